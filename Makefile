@@ -4,7 +4,8 @@ CGO := $(shell command -v $$($(GO) env CC) >/dev/null 2>&1 && echo 1 || echo 0)
 RACE := $(if $(filter 1,$(CGO)),-race,)
 COUNT ?= 5
 # A test waits for other nodes most of the time, so more of them run at once than there are processors.
-TESTING := -shuffle=on -timeout 20m -parallel 8
+# "make check" runs vet by itself.
+TESTING := -vet=off -shuffle=on -timeout 20m -parallel 8
 
 .PHONY: build demo test test-mail test-login check api race bench fuzz soak chaos clean
 

@@ -5,6 +5,8 @@ set -u
 cd "$(dirname "$0")/.."
 GO=${GO:-go}
 [ -z "${PKG:-}" ] || exec $GO test "$@" $PKG
+# With an empty build cache each of the three would compile the same libraries.
+$GO build ./testnet || exit
 apart='^TestE1_SitesApart$'
 $GO test "$@" -run "$apart" ./testnet &
 first=$!
