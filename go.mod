@@ -21,7 +21,7 @@ require (
 	github.com/ipfs/go-cid v0.6.2 // content addresses
 	github.com/ipfs/go-ipld-format v0.6.3 // bitswap's word for a block that is not here
 	github.com/ipld/go-car/v2 v2.17.0 // tests: packs and streams are CARs that others read
-	github.com/libp2p/go-libp2p v0.51.0 // the road
+	github.com/libp2p/go-libp2p v0.51.0 // the network between nodes
 	github.com/libp2p/go-libp2p-kad-dht v0.42.2 // who holds a root, when the ledger does not help
 	github.com/multiformats/go-multiaddr v0.16.1 // addresses of nodes
 	github.com/multiformats/go-multihash v0.2.3 // content addresses

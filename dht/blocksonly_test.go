@@ -9,7 +9,7 @@ import (
 
 // R2, R5: a blocks-only node follows the list and serves what its rooms handle. Its ledger lane listens
 // nowhere and lets nobody through in either direction, and it has no part in the routing.
-func TestR5_BlocksOnlyRoad(t *testing.T) {
+func TestR5_BlocksOnlyNetwork(t *testing.T) {
 	t.Parallel()
 	o := newOrg(t)
 	member, nas := o.open(), o.open(func(c *Config) { c.BlocksOnly = true })

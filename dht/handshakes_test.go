@@ -24,7 +24,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-func testDoor(t *testing.T) *handshakes {
+func testPort(t *testing.T) *handshakes {
 	g := &gate{clock: time.Now, reach: func(peer.ID) bool { return true }}
 	g.table.Store(newTable("", List{Peers: []Peer{
 		{ID: fixedID(t, 1), Class: Member, Bulk: addrs("/ip4/198.51.100.7/tcp/4101", "/ip4/198.51.100.8/tcp/4101")},
@@ -44,7 +44,7 @@ func enterAll(d *handshakes, n int, from func(i int) string) (in []*pending) {
 
 func TestPromise6_UnfinishedHandshakesAreBounded(t *testing.T) {
 	t.Parallel()
-	d := testDoor(t)
+	d := testPort(t)
 	one := enterAll(d, 1000, func(i int) string { return fmt.Sprintf("/ip4/203.0.113.1/tcp/%d", i+1) })
 	if len(one) != maxPendingIP {
 		t.Errorf("one address holds %d, want %d", len(one), maxPendingIP)
@@ -78,7 +78,7 @@ func TestPromise6_PeersOfTheOtherLaneStayCounted(t *testing.T) {
 		pending int
 		left    float64
 	}{1: {0, handshakeBurst}, 2: {1, handshakeBurst - 1}, 3: {1, handshakeBurst - 1}} {
-		d := testDoor(t)
+		d := testPort(t)
 		d.otherRate.perSecond = 0
 		scope, err := d.OpenConnection(network.DirInbound, false, multiaddr.StringCast("/ip4/203.0.113.1/udp/1/quic-v1"))
 		if err != nil {
@@ -101,7 +101,7 @@ func TestPromise6_PeersOfTheOtherLaneStayCounted(t *testing.T) {
 // their unit back, so that a whole site behind one address can come in.
 func TestPromise6_HandshakesAreBoundedByRate(t *testing.T) {
 	t.Parallel()
-	d := testDoor(t)
+	d := testPort(t)
 	in := 0
 	for range 20 * handshakeBurst {
 		if p, ok := d.enter(multiaddr.StringCast("/ip4/203.0.113.1/tcp/1")); ok {
@@ -133,7 +133,7 @@ func TestPromise6_HandshakesAreBoundedByRate(t *testing.T) {
 // one that all unlisted addresses share: who joins by a ticket gets in beside it.
 func TestPromise6_OneAddressDoesNotShutOutTheOthers(t *testing.T) {
 	t.Parallel()
-	d := testDoor(t)
+	d := testPort(t)
 	knock := func(ip string) bool {
 		p, ok := d.enter(multiaddr.StringCast("/ip4/" + ip + "/tcp/1"))
 		if ok {

@@ -36,10 +36,10 @@ var errNoRoutes = errors.New("a blocks-only node has no routes")
 // only, on the bulk lane, for members. The list names everybody, so the routing
 // table is filled from it and there is nothing to bootstrap from or refresh.
 type routes struct {
-	road  *Network
-	kad   *kad.IpfsDHT
-	told  *records // what members announced to this node
-	queue chan cid.Cid
+	network *Network
+	kad     *kad.IpfsDHT
+	told    *records // what members announced to this node
+	queue   chan cid.Cid
 }
 
 func openRoutes(r *Network) (*routes, error) {
@@ -58,7 +58,7 @@ func openRoutes(r *Network) (*routes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start kademlia: %w", err)
 	}
-	x := &routes{road: r, kad: d, told: told, queue: make(chan cid.Cid, announceQueue)}
+	x := &routes{network: r, kad: d, told: told, queue: make(chan cid.Cid, announceQueue)}
 	for range announceWorkers {
 		r.working.Go(x.announce)
 	}
@@ -79,8 +79,8 @@ func (x *routes) follow(before, now *table) {
 // whoever is on the list is worth another try.
 func (x *routes) fill() {
 	rt := x.kad.RoutingTable()
-	for id := range x.road.gate.table.Load().peers {
-		if x.road.gate.class(id) == Member {
+	for id := range x.network.gate.table.Load().peers {
+		if x.network.gate.class(id) == Member {
 			rt.TryAddPeer(id, true, true) // an error is a full bucket, as it should be
 		}
 	}
@@ -112,18 +112,18 @@ func (r *Network) Announce(ctx context.Context, root cid.Cid) error {
 func (x *routes) announce() {
 	for {
 		select {
-		case <-x.road.ctx.Done():
+		case <-x.network.ctx.Done():
 			return
 		case root := <-x.queue:
-			if err := x.provide(root); err != nil && x.road.ctx.Err() == nil {
-				x.road.log.Error("announce", "cid", root, "error", err)
+			if err := x.provide(root); err != nil && x.network.ctx.Err() == nil {
+				x.network.log.Error("announce", "cid", root, "error", err)
 			}
 		}
 	}
 }
 
 func (x *routes) provide(root cid.Cid) error {
-	ctx, cancel := context.WithTimeout(x.road.ctx, announceTimeout)
+	ctx, cancel := context.WithTimeout(x.network.ctx, announceTimeout)
 	defer cancel()
 	x.fill()
 	alone := x.kad.RoutingTable().Size() == 0

@@ -19,7 +19,7 @@ import (
 )
 
 // Every server of a node asks the same authenticator, who works on the node's own copy of the ledger.
-func TestPorterKnowsCallers(t *testing.T) {
+func TestAuthenticatorKnowsCallers(t *testing.T) {
 	t.Parallel()
 	n := running(t)
 	id, device := account(t, n), authz.NewSecret()
@@ -67,7 +67,7 @@ func TestNewKeysEndLogIns(t *testing.T) {
 
 // Promise 6: 10,000 wrong passwords at the door cost no entry of the ledger, and after a restart the guesser still waits, while the
 // owner gets in from another network and from the browser that the account knows.
-func TestPromise6_GuessesAtTheDoor(t *testing.T) {
+func TestPromise6_GuessesAtLogIn(t *testing.T) {
 	t.Parallel()
 	c := alone(t)
 	c.Public.TrustedProxies = []string{"127.0.0.0/8"}

@@ -26,10 +26,10 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// joinWard makes a running blocks-only node that its leader has found.
-func joinWard(t *testing.T, at *Node) *blocksonly.Node {
+// joinBlocksOnly makes a running blocks-only node that its leader has found.
+func joinBlocksOnly(t *testing.T, at *Node) *blocksonly.Node {
 	t.Helper()
-	w := openWard(t, wardFolder(t, at))
+	w := startBlocksOnly(t, blocksOnlyFolder(t, at))
 	eventually(t, "the blocks-only node to be a holder", func() bool { return slicesHas(at, w.ID()) && at.cluster.Reaches(w.ID()) })
 	return w
 }
@@ -43,7 +43,7 @@ func slicesHas(at *Node, id peer.ID) bool {
 	return false
 }
 
-func wardFolder(t *testing.T, at *Node) Config {
+func blocksOnlyFolder(t *testing.T, at *Node) Config {
 	t.Helper()
 	ticket, err := at.Admin().Invite(t.Context(), api.InviteRequest{Site: "paris", BlocksOnly: true})
 	if err != nil {
@@ -58,7 +58,7 @@ func wardFolder(t *testing.T, at *Node) Config {
 	return c
 }
 
-func openWard(t *testing.T, c Config) *blocksonly.Node {
+func startBlocksOnly(t *testing.T, c Config) *blocksonly.Node {
 	t.Helper()
 	w, err := OpenBlocksOnly(t.Context(), c)
 	if err != nil {
@@ -73,8 +73,8 @@ func openWard(t *testing.T, c Config) *blocksonly.Node {
 func TestR5_NothingToKnowOnABlocksOnlyNode(t *testing.T) {
 	t.Parallel()
 	berlin, _, _ := pair(t, nil)
-	c := wardFolder(t, berlin)
-	w := openWard(t, c)
+	c := blocksOnlyFolder(t, berlin)
+	w := startBlocksOnly(t, c)
 	eventually(t, "the blocks-only node to be a holder", func() bool { return slicesHas(berlin, w.ID()) })
 	if _, err := berlin.Admin().AddAccount(t.Context(), api.AccountRequest{Address: "sender@example.org"}); err != nil {
 		t.Fatal(err)
@@ -160,7 +160,7 @@ func filesUnder(t *testing.T, fs vfs.FS, dir string) map[string][]byte {
 func TestR5_BlocksOnlyFolderAndOperator(t *testing.T) {
 	t.Parallel()
 	n := running(t)
-	c := wardFolder(t, n)
+	c := blocksOnlyFolder(t, n)
 	if ok, err := BlocksOnly(c); !ok || err != nil {
 		t.Errorf("not told from a member's folder: %v, %v", ok, err)
 	}
@@ -170,7 +170,7 @@ func TestR5_BlocksOnlyFolderAndOperator(t *testing.T) {
 	if _, err := Open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "blocks-only") {
 		t.Errorf("opened as a member's: %v", err)
 	}
-	w := openWard(t, c)
+	w := startBlocksOnly(t, c)
 	s, err := w.Status(t.Context())
 	if err != nil || s.Class != "blocks-only" || len(s.Members) != 2 || s.Site != "paris" {
 		t.Errorf("status: %+v, %v", s, err)
@@ -195,7 +195,7 @@ func TestR5_BlocksOnlyFolderAndOperator(t *testing.T) {
 func TestR5_RemovedBlocksOnlyNode(t *testing.T) {
 	t.Parallel()
 	n := running(t)
-	w := joinWard(t, n)
+	w := joinBlocksOnly(t, n)
 	epochs := func() (r keys.EpochsRecord) {
 		if err := n.cluster.Ledger.View(func(tx *replication.Tx) (err error) { r, err = keys.EpochsIn(tx); return err }); err != nil {
 			t.Fatal(err)
@@ -223,7 +223,7 @@ func TestR5_RemovedBlocksOnlyNode(t *testing.T) {
 func TestR4_TicketOfAnotherClass(t *testing.T) {
 	t.Parallel()
 	n := running(t)
-	w := joinWard(t, n)
+	w := joinBlocksOnly(t, n)
 	for name, c := range map[string]struct {
 		id         *keys.Identity
 		blocksOnly bool
@@ -247,10 +247,10 @@ func TestR4_TicketOfAnotherClass(t *testing.T) {
 }
 
 // A blocks-only node does what a member asks, and no more than makes sense.
-func TestR5_WardRefuses(t *testing.T) {
+func TestR5_BlocksOnlyNodeRefuses(t *testing.T) {
 	t.Parallel()
 	n := running(t)
-	w := joinWard(t, n)
+	w := joinBlocksOnly(t, n)
 	for name, r := range map[string]contents.CareRequest{
 		"what is not known":  {Op: "vacuum"},
 		"no root":            {Op: contents.CareHold, Root: []byte("root")},

@@ -46,8 +46,8 @@ var servedTo = map[string]map[string]dht.Class{
 	},
 }
 
-// wardServesTo is the same of a blocks-only node, which has the bulk lane alone.
-var wardServesTo = map[string]dht.Class{
+// blocksOnlyServesTo is the same of a blocks-only node, which has the bulk lane alone.
+var blocksOnlyServesTo = map[string]dht.Class{
 	"alive/1":    dht.Member,
 	"farewell/1": dht.Member,
 	"blocks/1":   dht.Member | dht.BlocksOnly,
@@ -99,9 +99,9 @@ func TestR2_EveryProtocolOpensForItsClassesOnly(t *testing.T) {
 func TestR2_ProtocolsOfABlocksOnlyNode(t *testing.T) {
 	t.Parallel()
 	n := running(t)
-	w := joinWard(t, n)
+	w := joinBlocksOnly(t, n)
 	want := map[protocol.ID]dht.Class{}
-	for name, classes := range wardServesTo {
+	for name, classes := range blocksOnlyServesTo {
 		want[protocol.ID("/valise/"+n.cluster.File.Cluster+"/"+name)] = classes
 	}
 	lane := w.Cluster.Net.Bulk()

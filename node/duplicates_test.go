@@ -84,7 +84,7 @@ func TestForeignHandInOwnRecordIsNoticed(t *testing.T) {
 	eventually(t, "the node to notice", func() bool { return book.has("level=ERROR", told, "192.0.2.7", "same_store=true", "hint=") })
 }
 
-func TestTwins(t *testing.T) {
+func TestTwoDaemonsWithOneKey(t *testing.T) {
 	t.Parallel()
 	const id = peer.ID("paris")
 	begin := time.Unix(1e9, 0)

@@ -23,7 +23,7 @@ import (
 )
 
 // R4: whoever cannot join is told what is wrong with this ticket, not what may be wrong with any.
-func TestR4_HintOfARefusedTicketIsTheRoads(t *testing.T) {
+func TestR4_HintOfARefusedTicketIsTheNetworks(t *testing.T) {
 	t.Parallel()
 	inviter, other := running(t), running(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts in the kernel, and says nothing

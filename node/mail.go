@@ -95,7 +95,7 @@ func (n *Node) openMail() error {
 	n.life.Opened("Sent folders", &n.mailboxes.Filer)
 	m.life, m.gate = n.life, gate
 	m.ctx, m.end = context.WithCancel(context.WithoutCancel(n.life.Context()))
-	return m.serveSubmission(n.servers.letters.Door())
+	return m.serveSubmission(n.servers.letters.Listener())
 }
 
 // serve runs a mail listener until the node closes.

@@ -45,7 +45,6 @@ type Node struct {
 	cfg     Config
 	cluster *cluster.Cluster
 
-	cache     *pebble.Cache
 	contents  *contents.Contents
 	mailboxes *mailbox.Mailboxes
 	links     *links.Links
@@ -164,7 +163,7 @@ func newNode(c Config) (*Node, error) {
 		Cluster: n.cluster, Contents: n.contents, Links: n.links, Mailboxes: n.mailboxes, Retention: n.retention,
 		Config: status.Config{
 			Organisation: c.Organisation, Site: c.Site, File: ConfigName, SpoolDir: c.spoolDir(), Reserve: int64(c.Store.Reserve), Free: c.free,
-			Faces: func() api.FacesStatus {
+			Servers: func() api.FacesStatus {
 				f := &n.servers
 				return api.FacesStatus{SMTP: f.smtp, SMTPS: f.smtps, Files: f.files, App: f.app, Metrics: f.metrics}
 			},
@@ -212,8 +211,8 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	n.life.Log = n.cluster.Log
 	n.cluster.Keys = keys.NewRing(n.cluster.File.Cluster, n.cluster.Identity)
 	n.cluster.SigningKeys = authz.NewKeyring()
-	n.cache = pebble.NewCache(int64(n.cfg.Store.Cache))
-	n.life.Opened("cache", lifecycle.CloseFunc(func() error { n.cache.Unref(); return nil }))
+	n.cluster.Cache = pebble.NewCache(int64(n.cfg.Store.Cache))
+	n.life.Opened("cache", lifecycle.CloseFunc(func() error { n.cluster.Cache.Unref(); return nil }))
 	return nil
 }
 
@@ -234,7 +233,7 @@ func (n *Node) openNetwork(ctx context.Context) error {
 	if err != nil {
 		return portHint(err, n.cfg.Listen.Libp2p+" or "+n.cfg.Listen.Ledger)
 	}
-	n.life.Opened("road", n.cluster.Net)
+	n.life.Opened("network", n.cluster.Net)
 	joined, err := smallfile.Read(n.cluster.FS, n.cluster.FS.PathJoin(n.cfg.Dir, listName))
 	if err == nil {
 		err = n.cluster.Net.Publish(joined)
@@ -262,7 +261,7 @@ func (n *Node) pullList(ctx context.Context, within time.Duration) {
 
 func (n *Node) openLedger(ctx context.Context) (err error) {
 	c := replication.Config{
-		Dir: n.cluster.FS.PathJoin(n.cfg.Dir, ledgerDir), FS: n.cluster.FS, Cache: n.cache, ID: n.cluster.Identity.ID, Site: n.cluster.Site(),
+		Dir: n.cluster.FS.PathJoin(n.cfg.Dir, ledgerDir), FS: n.cluster.FS, Cache: n.cluster.Cache, ID: n.cluster.Identity.ID, Site: n.cluster.Site(),
 		Lane: n.cluster.Net.Ledger().For(dht.Member), Logger: n.cluster.Log, Newcomers: &n.cluster.Members,
 	}
 	if n.cfg.Seams.Fast {
@@ -295,7 +294,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		return fmt.Errorf("what a backup left when the node was killed: %w", err)
 	}
 	n.contents.Store, err = store.Open(ctx, store.Config{
-		Dir: n.cluster.FS.PathJoin(n.cfg.Dir, "store"), FS: n.cluster.FS, Cache: n.cache, Reserve: int64(n.cfg.Store.Reserve), Free: n.cfg.free, Logger: n.cluster.Log,
+		Dir: n.cluster.FS.PathJoin(n.cfg.Dir, "store"), FS: n.cluster.FS, Cache: n.cluster.Cache, Reserve: int64(n.cfg.Store.Reserve), Free: n.cfg.free, Logger: n.cluster.Log,
 		PackSize: n.cfg.Seams.PackSize,
 	})
 	if err != nil {

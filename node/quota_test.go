@@ -159,7 +159,7 @@ func TestQuotaHoldsOnSeveralNodesAtOnce(t *testing.T) {
 }
 
 // What is uploaded and refused again and again stays within the quota, too.
-func TestRefusedUploadsAreRationed(t *testing.T) {
+func TestRefusedUploadsAreLimited(t *testing.T) {
 	t.Parallel()
 	n := running(t)
 	id := account(t, n)
@@ -181,7 +181,7 @@ func TestRefusedUploadsAreRationed(t *testing.T) {
 	})
 }
 
-func TestRations(t *testing.T) {
+func TestUnrecordedUploadsAreLimited(t *testing.T) {
 	t.Parallel()
 	var r contents.Unrecorded
 	for _, step := range []struct {

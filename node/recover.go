@@ -37,13 +37,13 @@ func (r Recovered) Lost() (out []peer.ID) {
 // opened for that: replication.ErrAlive where one of them leads.
 func Recover(c Config) (Recovered, error) {
 	got, err := stoppedLedger(c, func(rc replication.Config) (replication.Recovered, error) {
-		road, err := c.askingRoad()
+		network, err := c.askingNetwork()
 		if err != nil {
 			rc.Logger.Warn("the other nodes cannot be asked whether they have a leader", "err", err)
 			return replication.Recover(rc)
 		}
-		defer road.Close()
-		rc.Lane = road.Ledger().For(dht.Member)
+		defer network.Close()
+		rc.Lane = network.Ledger().For(dht.Member)
 		return replication.Recover(rc)
 	})
 	if errors.Is(err, replication.ErrAlive) {
@@ -55,8 +55,8 @@ func Recover(c Config) (Recovered, error) {
 	return got, err
 }
 
-// askingRoad opens the way to the other nodes for a node that does not run.
-func (c Config) askingRoad() (*dht.Network, error) {
+// askingNetwork opens the way to the other nodes for a node that does not run.
+func (c Config) askingNetwork() (*dht.Network, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), pullTime)
 	defer cancel()
 	fs := c.fs()

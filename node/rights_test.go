@@ -17,7 +17,7 @@ import (
 )
 
 // Rows B1 to B4, J1: what a credential may do is said by the one table, on every server; what it may not see is not there.
-func TestJ1_EveryFaceAsksTheTable(t *testing.T) {
+func TestJ1_EveryServerAsksTheTable(t *testing.T) {
 	t.Parallel()
 	n, id, links := withLink(t)
 	app, err := n.Admin().AddPassword(t.Context(), api.PasswordRequest{Account: string(id)})

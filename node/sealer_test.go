@@ -11,21 +11,21 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-type slipValue struct {
+type sealedValue struct {
 	Text string `cbor:"1,keyasint"`
 	replication.Unknown
 }
 
-func TestSlips(t *testing.T) {
+func TestSealedTexts(t *testing.T) {
 	t.Parallel()
 	n := running(t)
 	now := time.Now()
 	s := keys.Sealer{Keys: n.cluster.Keys, Now: func() time.Time { return now }}
-	text, err := s.Write("proof", now.Add(time.Minute), slipValue{Text: "user@example.org"})
+	text, err := s.Write("proof", now.Add(time.Minute), sealedValue{Text: "user@example.org"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got slipValue
+	var got sealedValue
 	if err := s.Read("proof", text, &got); err != nil || got.Text != "user@example.org" {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -53,15 +53,15 @@ func TestSlips(t *testing.T) {
 }
 
 // R5: a node that has left knows the cookie key of its time, and no slip made under that counts.
-func TestR5_SlipsEndWithTheirEpoch(t *testing.T) {
+func TestR5_SealedTextsEndWithTheirEpoch(t *testing.T) {
 	t.Parallel()
 	berlin, gone, _ := trio(t, cluster.AtOnce)
 	until := time.Now().Add(time.Hour)
-	text, err := keys.Sealer{Keys: gone.cluster.Keys, Now: time.Now}.Write("proof", until, slipValue{Text: "x"})
+	text, err := keys.Sealer{Keys: gone.cluster.Keys, Now: time.Now}.Write("proof", until, sealedValue{Text: "x"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got slipValue
+	var got sealedValue
 	if err := (keys.Sealer{Keys: berlin.cluster.Keys, Now: time.Now}).Read("proof", text, &got); err != nil {
 		t.Fatal(err)
 	}

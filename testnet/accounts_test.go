@@ -10,8 +10,8 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// appFace is a house's app server under the name localhost, which may have passkeys.
-func appFace(t *testing.T, ctx context.Context, v *Village, i int) string {
+// appServer is a house's app server under the name localhost, which may have passkeys.
+func appServer(t *testing.T, ctx context.Context, v *Village, i int) string {
 	t.Helper()
 	s, err := v.Houses[i].Node().Admin().Status(ctx)
 	if err != nil {
@@ -38,7 +38,7 @@ func TestAccountsInABrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	berlin, paris := appFace(t, ctx, v, 0), appFace(t, ctx, v, 1)
+	berlin, paris := appServer(t, ctx, v, 0), appServer(t, ctx, v, 1)
 
 	phone := driver.telephone(t, "en")
 	phone.open(strings.Replace(invited.Link, "127.0.0.1", "localhost", 1))

@@ -64,7 +64,7 @@ func foundClusterOf(t testing.TB, ctx context.Context, program string, l *lab, s
 	}
 	t.Cleanup(func() { c.Mail.Close() })
 	if l != nil {
-		l.mailDoor(t, c.Mail.Addr())
+		l.mailPort(t, c.Mail.Addr())
 	}
 	t.Cleanup(func() {
 		for i := range c.daemons {

@@ -21,7 +21,7 @@ func TestJ5_MailboxAddedInABrowser(t *testing.T) {
 	p := person(t, ctx, v, "user@example.org")
 	invited, err := admin.InviteAccount(ctx, api.InviteAccountRequest{Account: p.Address})
 	check0(t, err)
-	page := appFace(t, ctx, v, 0) + "/account"
+	page := appServer(t, ctx, v, 0) + "/account"
 
 	phone := driver.telephone(t, "en")
 	phone.open(strings.Replace(invited.Link, "127.0.0.1", "localhost", 1))

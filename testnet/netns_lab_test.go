@@ -150,8 +150,8 @@ func (l *lab) house(t testing.TB, site string, base int) {
 	}
 }
 
-// mailDoor lets every site reach the catcher at its own loopback.
-func (l *lab) mailDoor(t testing.TB, addr string) {
+// mailPort lets every site reach the catcher at its own loopback.
+func (l *lab) mailPort(t testing.TB, addr string) {
 	t.Helper()
 	for _, site := range l.names {
 		l.serve(t, l.space(site), addr, func(from net.Conn) { l.splice(from, "", addr) })

@@ -25,7 +25,7 @@ func TestOfficesInABrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	local := func(link string) string { return strings.Replace(link, "127.0.0.1", "localhost", 1) }
-	paris := appFace(t, ctx, v, 1)
+	paris := appServer(t, ctx, v, 1)
 
 	ada := driver.telephone(t, "en")
 	ada.open(local(invited.Link))

@@ -13,7 +13,7 @@ import (
 
 // G5 at every node, whether it holds the file or not: bytes for programs, pages
 // for browsers in their language, and only GET and HEAD, and only under our names.
-func TestG5_ReceiversDoor(t *testing.T) {
+func TestG5_ReceiversServer(t *testing.T) {
 	t.Parallel()
 	v, ctx := village(t, Config{Sites: threeAtTwo, Adjust: twoCopies})
 	p := person(t, ctx, v, "sender@example.org")

@@ -24,15 +24,15 @@ func TestLogin_C5_FiftyFirstLogInsAtOnce(t *testing.T) {
 	w := newWalker(t, m)
 	const browsers = 50
 	var fresh atomic.Int32
-	var all, atDoor sync.WaitGroup
-	atDoor.Add(browsers)
+	var all, atPort sync.WaitGroup
+	atPort.Add(browsers)
 	for i := range browsers {
 		all.Go(func() {
-			there := sync.OnceFunc(atDoor.Done)
+			there := sync.OnceFunc(atPort.Done)
 			defer there() // the others wait for who does not come as far, too
 			next, err := w.logIn(origin(v, i%3), "ann", func() {
 				there()
-				atDoor.Wait()
+				atPort.Wait()
 			})
 			if err != nil {
 				t.Error(err)

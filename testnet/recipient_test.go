@@ -70,7 +70,7 @@ func TestRecipientAndSenderInABrowser(t *testing.T) {
 	sender.open(strings.Replace(invited.Link, "127.0.0.1", "localhost", 1))
 	sender.write("#password", "four words of mine\n")
 	sender.reads("Your password is set")
-	berlin := appFace(t, ctx, v, 0)
+	berlin := appServer(t, ctx, v, 0)
 	check0(t, v.Wait(ctx, "the download to be seen", func() (bool, error) {
 		sender.open(berlin + "/links")
 		return strings.Contains(sender.text(), "partner@example.net: downloaded"), nil

@@ -11,15 +11,15 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// A Shed is a blocks-only node of the village: it has no door, so it is no house. It is not asked to hold
+// A Shed is a blocks-only node of the village: people cannot reach it, so it is no house. It is not asked to hold
 // what houses must by Verify, but for its share of the copies.
 type Shed struct {
 	*House
-	ward *node.Ward // nil while stopped
+	node *node.Ward // nil while stopped
 }
 
 // Ward is the running node, or nil.
-func (s *Shed) Ward() *node.Ward { return s.ward }
+func (s *Shed) Ward() *node.Ward { return s.node }
 
 // AddShed invites a blocks-only node through house i, has it join, and starts it.
 func (v *Village) AddShed(ctx context.Context, i int, site string) (*Shed, error) {
@@ -53,15 +53,15 @@ func (v *Village) OpenShed(ctx context.Context, s *Shed) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ward, s.life, s.peer, s.alone = w, life, w.ID(), false
+	s.node, s.life, s.peer, s.alone = w, life, w.ID(), false
 	return nil
 }
 
 // CloseShed stops a shed, in order or as a power cut would: then its disk is what had been synced.
 func (v *Village) CloseShed(s *Shed, kill bool) (err error) {
 	s.mu.Lock()
-	w := s.ward
-	s.ward, s.alone = nil, kill
+	w := s.node
+	s.node, s.alone = nil, kill
 	s.mu.Unlock()
 	if w == nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 const (
 	mostPackageLines = 6000
 	mostFileLines    = 500
-	mostNodeFields   = 15
+	mostNodeFields   = 14
 	mostNodeMethods  = 39
 )
 

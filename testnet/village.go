@@ -310,13 +310,13 @@ func (v *Village) reach(h *House, p peer.ID) bool {
 		!slices.Contains(v.cutLines, [2]peer.ID{self, p}) && !slices.Contains(v.cutLines, [2]peer.ID{p, self})
 }
 
-// listen is the house's doors: connections it accepted are cut at a Kill.
+// listen opens a port of the house: connections it accepted are cut at a Kill.
 func (h *House) listen(network, addr string) (net.Listener, error) {
 	l, err := net.Listen(network, addr)
 	if err != nil {
 		return nil, err
 	}
-	return &door{Listener: l, h: h}, nil
+	return &listener{Listener: l, h: h}, nil
 }
 
 // dial is the house's way to mail servers, which is cut at a Kill, too.
@@ -340,17 +340,17 @@ func (h *House) pass(c net.Conn) net.Conn {
 	return &guest{Conn: c, h: h}
 }
 
-type door struct {
+type listener struct {
 	net.Listener
 	h *House
 }
 
-func (d *door) Accept() (net.Conn, error) {
-	c, err := d.Listener.Accept()
+func (l *listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return d.h.pass(c), nil
+	return l.h.pass(c), nil
 }
 
 type guest struct {

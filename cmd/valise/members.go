@@ -18,7 +18,7 @@ var removeCommand = command{
 	long: `
 Removes a member, named by its name or id, for good. It says first what that
 means. The ledger lets go of the node, new epochs of the organisation's keys
-begin, which it does not learn, and the others close their doors to it; if it
+begin, which it does not learn, and the others refuse its connections; if it
 runs, it is told and stops. Links already sent go on working; everybody logs in
 again with their browser. Its key never comes back: the machine may join again
 with a new ticket and a new folder.

@@ -35,7 +35,7 @@ cluster in the moment the new one joins; where that one alone held something,
 files: a small machine at a third place ("valise node witness -h").
 
 With --blocks-only the new node gets encrypted blocks and nothing else: no
-ledger, no key, no door. It is for a machine that is trusted with room, not with
+ledger, no key, no users. It is for a machine that is trusted with room, not with
 the organisation. Members care for it: "valise status" on them shows it.`,
 	flags: func(c *call) {
 		dirFlag(c)

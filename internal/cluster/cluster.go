@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/multiformats/go-multiaddr"
 
@@ -26,6 +27,7 @@ type Cluster struct {
 	Life    *lifecycle.Group
 	Log     *slog.Logger
 	FS      vfs.FS
+	Cache   *pebble.Cache // shared by the ledger and the block index
 	Clock   func() time.Time
 	Started time.Time
 

@@ -15,7 +15,7 @@ import (
 )
 
 // A visitor beyond a server's limit is told so at once, and one who is silent is held for a moment only (promise 6).
-func TestOverload_AFullFaceAnswers503(t *testing.T) {
+func TestOverload_AFullServerAnswers503(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		scheme string
@@ -46,7 +46,7 @@ func TestOverload_AFullFaceAnswers503(t *testing.T) {
 }
 
 // More silent visitors than are given time: each is answered or cut, and none stays.
-func TestOverload_SilentVisitorsOfAFullFaceDoNotStay(t *testing.T) {
+func TestOverload_SilentVisitorsOfAFullServerDoNotStay(t *testing.T) {
 	t.Parallel()
 	l := fullListener(t, nil, questionTime)
 	var conns []net.Conn
@@ -68,7 +68,7 @@ func TestOverload_SilentVisitorsOfAFullFaceDoNotStay(t *testing.T) {
 }
 
 // Closing the server cuts who is still being turned away.
-func TestOverload_AFullFaceCloses(t *testing.T) {
+func TestOverload_AFullServerCloses(t *testing.T) {
 	t.Parallel()
 	l := fullListener(t, nil, questionTime)
 	c, err := net.Dial("tcp", l.Addr().String())

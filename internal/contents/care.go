@@ -150,12 +150,12 @@ func (s *care) collect(ctx context.Context, store [16]byte, present uint32) erro
 	if err != nil {
 		return err
 	}
-	buried, err := n.unprovenOf(s.id, store)
+	deleted, err := n.unprovenOf(s.id, store)
 	if err != nil {
 		return err
 	}
-	s.noteSeen(buried, epoch)
-	r := CareRequest{Op: CareCollect, Epoch: max(epoch, 1) - 1, Erase: len(buried) > 0, Store: store[:]}
+	s.noteSeen(deleted, epoch)
+	r := CareRequest{Op: CareCollect, Epoch: max(epoch, 1) - 1, Erase: len(deleted) > 0, Store: store[:]}
 	done, err := n.Call(ctx, s.id, r, func(to network.Stream) error {
 		out := liveWriter{s: to}
 		err := n.Copies.LiveOf(ctx, copies.Copy{Node: s.id, Store: store}, func(root cid.Cid, held bool) error { return out.add(root.Bytes(), held) })
@@ -174,9 +174,9 @@ func (s *care) collect(ctx context.Context, store [16]byte, present uint32) erro
 }
 
 // noteSeen notes since which epoch the node is to drop what.
-func (s *care) noteSeen(buried []drive.Deletion, epoch uint32) {
+func (s *care) noteSeen(deleted []drive.Deletion, epoch uint32) {
 	open := map[authz.FileID]bool{}
-	for _, b := range buried {
+	for _, b := range deleted {
 		open[b.File] = true
 		if _, ok := s.seen[b.File]; !ok {
 			s.seen[b.File] = epoch

@@ -147,19 +147,19 @@ func (c *Collector) Collect(ctx context.Context) error {
 		return err
 	}
 	c.began.Store(time.Now().UnixNano())
-	buried, err := n.Unproven(ctx)
+	deleted, err := n.Unproven(ctx)
 	if err != nil {
 		return err
 	}
-	for _, b := range buried {
+	for _, b := range deleted {
 		if _, ok := c.seen[b.File]; !ok {
 			c.seen[b.File] = epoch
 		}
 	}
-	if len(buried) == 0 {
+	if len(deleted) == 0 {
 		clear(c.seen)
 	}
-	done, err := n.Store.Collect(ctx, store.Collection{Before: max(epoch, 1) - 1, Live: n.Live, Erase: len(buried) > 0})
+	done, err := n.Store.Collect(ctx, store.Collection{Before: max(epoch, 1) - 1, Live: n.Live, Erase: len(deleted) > 0})
 	if err != nil {
 		return err
 	}
@@ -168,13 +168,13 @@ func (c *Collector) Collect(ctx context.Context) error {
 		c.room.CompareAndSwap(wanted, 0)
 	}
 	keep := n.Config.CacheSize
-	if len(buried) > 0 {
+	if len(deleted) > 0 {
 		keep = 0 // nobody knows whose the cached blocks are
 	}
 	if _, err := n.Store.EvictCache(ctx, keep); err != nil {
 		return err
 	}
-	for _, b := range buried {
+	for _, b := range deleted {
 		if first := c.seen[b.File]; first < done.Before {
 			if err := n.recordDropped(ctx, b.File, epoch); err != nil {
 				return err

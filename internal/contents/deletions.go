@@ -50,14 +50,14 @@ func (c *Contents) FinishDeletion(ctx context.Context, id authz.FileID) (drive.D
 func FinishDeletion(ctx context.Context, ledger *replication.DB, id authz.FileID) (b drive.Deletion, err error) {
 	for more := true; more; {
 		err := ledger.Update(ctx, func(tx *replication.Tx) error {
-			buried, err := drive.LoadDeletion(tx, id)
+			deleted, err := drive.LoadDeletion(tx, id)
 			if err != nil {
 				return err
 			}
 			if err := closeMessages(tx, id, DeleteStep); err != nil {
 				return err
 			}
-			erased, err := authz.EraseFile(tx, id, DeleteStep, buried.At)
+			erased, err := authz.EraseFile(tx, id, DeleteStep, deleted.At)
 			more = erased == DeleteStep
 			return err
 		})

@@ -30,15 +30,15 @@ type Letters struct {
 	Links     *links.Links
 	Mailboxes *mailbox.Mailboxes
 
-	door *door
+	listener *listener
 }
 
 var _ api.Letters = (*Letters)(nil)
 
-// Door is where the mail gateway is to serve mail programs. It is to be called once, before anybody sends.
-func (l *Letters) Door() net.Listener {
-	l.door = newDoor()
-	return l.door
+// Listener is where the mail gateway is to serve mail programs. It is to be called once, before anybody sends.
+func (l *Letters) Listener() net.Listener {
+	l.listener = newListener()
+	return l.listener
 }
 
 const (
@@ -190,7 +190,7 @@ func (l *Letters) submit(ctx context.Context, account authz.AccountID, r api.Let
 	}
 	ctx, cancel := context.WithTimeout(ctx, submitTime)
 	defer cancel()
-	h, err := nexthop.Dial(ctx, nexthop.Dialler{Dial: l.door.dial, Hostname: "localhost", Connect: time.Minute, Command: submitTime}, hop)
+	h, err := nexthop.Dial(ctx, nexthop.Dialler{Dial: l.listener.dial, Hostname: "localhost", Connect: time.Minute, Command: submitTime}, hop)
 	if err != nil {
 		return said(err)
 	}

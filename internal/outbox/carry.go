@@ -129,16 +129,16 @@ func (o *Outbox) turn(l *LetterRecord, now time.Time) bool {
 	return last == o.cluster.Identity.ID || last == "" || !o.cluster.Reaches(last) || now.Sub(l.Next) > 3*o.look()+time.Second
 }
 
-// carry takes a letter, which is grabbed, into this node's hands, brings the copies to whom it can, and puts it down again.
+// carry leases a letter that is grabbed, delivers the copies that it can, and ends the lease.
 func (o *Outbox) carry(ctx context.Context, m LetterID, beat uint64, doubt bool) error {
 	l, err := o.claim(ctx, m, beat, doubt)
 	if err != nil {
 		o.letGo(m)
 		return err
 	}
-	h := o.hands(m)
+	h := o.lease(m)
 	defer h.end()
-	r := round{hands: h, letter: l, now: o.cluster.Now()}
+	r := round{lease: h, letter: l, now: o.cluster.Now()}
 	err = r.copies()
 	if err == nil {
 		err = r.report()

@@ -41,7 +41,7 @@ type Outbox struct {
 	shut map[string]shutHop  // next hops that could not be spoken to a moment ago
 }
 
-// A glance is how a letter in other hands looked, and since when.
+// A glance is how a letter that another node has leased looked, and since when.
 type glance struct {
 	run   cluster.RunID
 	beat  uint64
@@ -63,7 +63,7 @@ func New(m *mailbox.Mailboxes, c *contents.Contents, cfg Config) *Outbox {
 	return &Outbox{cfg: cfg, cluster: m.Cluster, contents: c, trail: m.Trail, mailboxes: m, life: m.Life, poke: make(chan struct{}, 1), mine: map[LetterID]bool{}, seen: map[LetterID]glance{}, shut: map[string]shutHop{}}
 }
 
-// leaseLife is how long a letter whose record does not change stays in the hands that it names. It is measured by each node's
+// leaseLife is how long a letter whose record does not change stays leased to the run that it names. It is measured by each node's
 // own clock alone: who holds it stops before, and who waits begins to count when it first sees the record so.
 func (o *Outbox) leaseLife() time.Duration {
 	if o.cfg.Fast {
@@ -164,7 +164,7 @@ func (o *Outbox) isLapsed(m LetterID, l *LetterRecord) bool {
 	switch {
 	case o.mine[m]:
 		return false
-	case l == nil, len(l.Node) == 0, peer.ID(l.Node) == o.cluster.Identity.ID: // in the hands of a run of this node that is over
+	case l == nil, len(l.Node) == 0, peer.ID(l.Node) == o.cluster.Identity.ID: // leased to a run of this node that is over
 		return true
 	}
 	var run cluster.RunID
@@ -189,7 +189,7 @@ func (o *Outbox) Hold(ctx context.Context, w mailgw.Waiting) (mailgw.Held, error
 		o.letGo(id)
 		return nil, mailbox.MailError(err)
 	}
-	return heldLetter{o.hands(id), string(w.Sending.ID)}, nil
+	return heldLetter{o.lease(id), string(w.Sending.ID)}, nil
 }
 
 // clear makes place for a letter, also where an attempt before was given up, and makes it this run's.

@@ -30,7 +30,7 @@ type shutHop struct {
 // A round is one try at a letter. Copies go one after the other, and each result is in the ledger before the next copy
 // leaves: a crash sends one copy twice at most, the one whose answer it swallowed.
 type round struct {
-	*hands
+	*lease
 	letter LetterRecord
 	now    time.Time
 	answer string // why nobody could be sent to
@@ -140,7 +140,7 @@ func (r *round) open() (*store.File, *mailgw.Bundle, error) {
 // it, the link or the account may have ended.
 func (r *round) wanted(w waiter) error {
 	if err := r.o.cluster.Ledger.View(func(tx *replication.Tx) error {
-		if _, err := r.hands.letter(tx); err != nil {
+		if _, err := r.lease.letter(tx); err != nil {
 			return err
 		}
 		g, err := authz.LoadGrant(tx, w.grant())
@@ -253,11 +253,11 @@ func (r *round) putDown(bad error) error {
 	})
 }
 
-// insist writes what has happened, however long that takes, as long as the letter is in these hands.
-func (h *hands) insist(fn func(tx *replication.Tx, l *LetterRecord) error) error {
+// insist writes what has happened, however long that takes, as long as the lease lasts.
+func (ls *lease) insist(fn func(tx *replication.Tx, l *LetterRecord) error) error {
 	for {
-		err := h.o.cluster.Ledger.Update(h.ctx, func(tx *replication.Tx) error {
-			l, err := h.letter(tx)
+		err := ls.o.cluster.Ledger.Update(ls.ctx, func(tx *replication.Tx) error {
+			l, err := ls.letter(tx)
 			if err != nil {
 				return err
 			}
@@ -266,7 +266,7 @@ func (h *hands) insist(fn func(tx *replication.Tx, l *LetterRecord) error) error
 		if err == nil || errors.Is(err, mailgw.ErrLapsed) {
 			return err
 		}
-		if !lifecycle.Sleep(h.ctx, h.o.look()) {
+		if !lifecycle.Sleep(ls.ctx, ls.o.look()) {
 			return fmt.Errorf("write down what became of a copy: %w", err)
 		}
 	}

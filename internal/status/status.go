@@ -46,7 +46,7 @@ type Config struct {
 	SpoolDir     string // for messages in flight; "" is the system's
 	Reserve      int64  // free space that is to stay, in bytes
 	Free         func() (int64, error)
-	Faces        func() api.FacesStatus
+	Servers      func() api.FacesStatus
 	Certificate  func() string // what is wrong with it; "" where all is well
 }
 
@@ -58,7 +58,7 @@ func (r *Reporter) Status(ctx context.Context) (api.Status, error) {
 		Node: r.Cluster.Identity.ID.String(), Name: r.Cluster.Name, Site: r.Cluster.Site(), Class: dht.Member.String(), Started: r.Cluster.Started,
 		Ledger: api.LedgerStatus{State: ledgerState(ls), Leader: r.Cluster.Members.Label(ls.Leader), Quorum: ls.Quorum, Term: ls.Term, Applied: ls.Applied, Age: ls.Age.Seconds(), Format: ls.Format},
 		Copies: api.CopiesStatus{Wanted: policy.Wanted, Ack: policy.Ack, Patience: policy.Patience.Seconds()},
-		Faces:  r.Config.Faces(),
+		Faces:  r.Config.Servers(),
 	}
 	if !ls.Confirmed {
 		s.Ledger.Age = -1

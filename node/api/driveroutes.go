@@ -18,7 +18,7 @@ import (
 const maxWait = 50 * time.Second
 
 func (s *members) driveRoutes(d Drive) map[string]route {
-	v := driveFace{s, d}
+	v := driveHandler{s, d}
 	return map[string]route{
 		"GET /api/v1/drive":                                 {right: right{authz.List, authz.Drive}, do: v.look},
 		"GET /api/v1/drive/{id}":                            {right: right{authz.List, authz.Drive}, do: v.look},
@@ -38,8 +38,8 @@ func (s *members) driveRoutes(d Drive) map[string]route {
 	}
 }
 
-// A driveFace serves a Drive.
-type driveFace struct {
+// A driveHandler serves a Drive.
+type driveHandler struct {
 	*members
 	d Drive
 }
@@ -57,7 +57,7 @@ func number(r *http.Request, name string, most int) (int, error) {
 	return n, nil
 }
 
-func (v driveFace) look(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) look(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	q := r.URL.Query()
 	limit, err := number(r, "limit", 10_000)
 	if err != nil {
@@ -71,10 +71,10 @@ func (v driveFace) look(w http.ResponseWriter, r *http.Request, c session.Caller
 	return v.say(w, a, err)
 }
 
-func (v driveFace) store(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) store(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	q := StoreRequest{In: r.PathValue("id"), Path: r.URL.Query().Get("path"), If: conditionOf(r), Beside: r.URL.Query().Get("beside") != ""}
 	if u, ok := v.d.(Uploads); ok && (r.Header.Get("Upload-Complete") == "?1" || r.Header.Get("Upload-Complete") == "?0") {
-		return uploadFace{v.members, u}.upgrade(w, r, c, q)
+		return uploadHandler{v.members, u}.upgrade(w, r, c, q)
 	}
 	e, err := v.d.Store(r.Context(), c, q, r.Body)
 	if err == nil {
@@ -83,7 +83,7 @@ func (v driveFace) store(w http.ResponseWriter, r *http.Request, c session.Calle
 	return v.say(w, e, err)
 }
 
-func (v driveFace) arrange(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) arrange(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	var q struct {
 		Steps []DriveStep `json:"steps"`
 	}
@@ -108,7 +108,7 @@ func moment(text string) (t time.Time, err error) {
 	return t, err
 }
 
-func (v driveFace) rewind(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) rewind(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	var q struct {
 		At string `json:"at"`
 	}
@@ -126,11 +126,11 @@ func (v driveFace) rewind(w http.ResponseWriter, r *http.Request, c session.Call
 	return v.say(w, a, err)
 }
 
-func (v driveFace) purge(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) purge(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	return v.say(w, struct{}{}, v.d.Purge(r.Context(), c, r.PathValue("id")))
 }
 
-func (v driveFace) changes(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	q := ChangesRequest{By: c, Since: r.URL.Query().Get("since")}
 	if r.Header.Get("Accept") == eventStream {
 		return v.stream(w, r, q)
@@ -155,7 +155,7 @@ const eventStream = "text/event-stream"
 const heartbeat = 15 * time.Second
 
 // stream sends changes as they happen. Each event's id is the cursor behind it: a browser that comes back names the last one by itself.
-func (v driveFace) stream(w http.ResponseWriter, r *http.Request, q ChangesRequest) error {
+func (v driveHandler) stream(w http.ResponseWriter, r *http.Request, q ChangesRequest) error {
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		q.Since = last
 	}
@@ -193,7 +193,7 @@ func (v driveFace) stream(w http.ResponseWriter, r *http.Request, q ChangesReque
 // errStream ends a stream that has begun; whoever reads it comes again.
 var errStream = errors.New("the stream of changes ends")
 
-func (v driveFace) search(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) search(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	limit, err := number(r, "limit", 1000)
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ func (v driveFace) search(w http.ResponseWriter, r *http.Request, c session.Call
 }
 
 // archive sends files and folders as one ZIP archive, which is made while it goes out. One that breaks off ends the connection.
-func (v driveFace) archive(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) archive(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	name, all, err := v.d.Archive(r.Context(), c, r.URL.Query()["id"])
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (v driveFace) archive(w http.ResponseWriter, r *http.Request, c session.Cal
 	return nil
 }
 
-func (v driveFace) versions(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) versions(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	a, err := v.d.Versions(r.Context(), c, r.PathValue("id"))
 	return v.say(w, a, err)
 }
@@ -248,7 +248,7 @@ func versionOf(r *http.Request) (uint32, error) {
 	return uint32(n), nil
 }
 
-func (v driveFace) version(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) version(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	n, err := versionOf(r)
 	if err != nil {
 		return err
@@ -262,7 +262,7 @@ func (v driveFace) version(w http.ResponseWriter, r *http.Request, c session.Cal
 	return nil
 }
 
-func (v driveFace) nameVersion(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) nameVersion(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	n, err := versionOf(r)
 	if err != nil {
 		return err
@@ -276,7 +276,7 @@ func (v driveFace) nameVersion(w http.ResponseWriter, r *http.Request, c session
 	return v.say(w, struct{}{}, v.d.NameVersion(r.Context(), c, r.PathValue("id"), n, q.Name))
 }
 
-func (v driveFace) deleteVersion(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) deleteVersion(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	n, err := versionOf(r)
 	if err != nil {
 		return err
@@ -284,7 +284,7 @@ func (v driveFace) deleteVersion(w http.ResponseWriter, r *http.Request, c sessi
 	return v.say(w, struct{}{}, v.d.DeleteVersion(r.Context(), c, r.PathValue("id"), n))
 }
 
-func (v driveFace) restore(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v driveHandler) restore(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	n, err := versionOf(r)
 	if err != nil {
 		return err

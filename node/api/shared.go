@@ -44,7 +44,7 @@ type FolderMembers struct {
 }
 
 func (s *members) sharedRoutes(f SharedFolders) map[string]route {
-	v := sharedFace{s, f}
+	v := sharedHandler{s, f}
 	return map[string]route{
 		"POST /api/v1/shared": {right: right{authz.Share, authz.Drive}, do: v.share},
 		"GET /api/v1/groups": {right: right{authz.Share, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, _ session.Caller) error {
@@ -56,13 +56,13 @@ func (s *members) sharedRoutes(f SharedFolders) map[string]route {
 	}
 }
 
-// A sharedFace serves SharedFolders.
-type sharedFace struct {
+// A sharedHandler serves SharedFolders.
+type sharedHandler struct {
 	*members
 	f SharedFolders
 }
 
-func (v sharedFace) share(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v sharedHandler) share(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	var q ShareFolderRequest
 	if err := decode(w, r, &q); err != nil {
 		return err
@@ -71,12 +71,12 @@ func (v sharedFace) share(w http.ResponseWriter, r *http.Request, c session.Call
 	return v.say(w, e, err)
 }
 
-func (v sharedFace) list(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v sharedHandler) list(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	a, err := v.f.FolderMembers(r.Context(), c, r.PathValue("id"))
 	return v.say(w, a, err)
 }
 
-func (v sharedFace) change(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (v sharedHandler) change(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	var q FolderMember
 	if err := decode(w, r, &q); err != nil {
 		return err

@@ -25,7 +25,7 @@ const (
 )
 
 func (s *members) uploadRoutes(u Uploads) map[string]route {
-	f := uploadFace{s, u}
+	f := uploadHandler{s, u}
 	put := right{authz.Put, authz.Drive}
 	return map[string]route{
 		"OPTIONS /api/v1/uploads":     {right: put, do: f.options},
@@ -38,8 +38,8 @@ func (s *members) uploadRoutes(u Uploads) map[string]route {
 	}
 }
 
-// An uploadFace serves Uploads.
-type uploadFace struct {
+// An uploadHandler serves Uploads.
+type uploadHandler struct {
 	*members
 	u Uploads
 }
@@ -66,7 +66,7 @@ var errProtocol = errors.New("this node speaks another version")
 // errMedia is for a body of another type: 415.
 var errMedia = errors.New("a body of that type is not taken here")
 
-func (f uploadFace) options(w http.ResponseWriter, _ *http.Request, _ session.Caller) error {
+func (f uploadHandler) options(w http.ResponseWriter, _ *http.Request, _ session.Caller) error {
 	h := w.Header()
 	h.Set("Tus-Resumable", tusVersion)
 	h.Set("Tus-Version", tusVersion)
@@ -77,7 +77,7 @@ func (f uploadFace) options(w http.ResponseWriter, _ *http.Request, _ session.Ca
 }
 
 // begin makes an upload: a file at ?path= in the folder ?in=, or called as tus's metadata say.
-func (f uploadFace) begin(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (f uploadHandler) begin(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	tus, err := isTus(w, r)
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func bodyOf(w http.ResponseWriter, r *http.Request) UploadBody {
 }
 
 // tell puts an upload's state into the header.
-func (f uploadFace) tell(w http.ResponseWriter, s UploadState, tus bool) {
+func (f uploadHandler) tell(w http.ResponseWriter, s UploadState, tus bool) {
 	h := w.Header()
 	h.Set("Upload-Offset", strconv.FormatInt(s.Offset, 10))
 	if s.Size >= 0 {
@@ -167,7 +167,7 @@ func (f uploadFace) tell(w http.ResponseWriter, s UploadState, tus bool) {
 	h.Set("Upload-Limit", fmt.Sprintf("max-age=%d", max(0, int64(time.Until(s.Expires)/time.Second))))
 }
 
-func (f uploadFace) state(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (f uploadHandler) state(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	tus, err := isTus(w, r)
 	if err != nil {
 		return err
@@ -191,7 +191,7 @@ func (f uploadFace) state(w http.ResponseWriter, r *http.Request, c session.Call
 }
 
 // patch appends, by tus or by the draft.
-func (f uploadFace) patch(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (f uploadHandler) patch(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	tus, err := isTus(w, r)
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (f uploadFace) patch(w http.ResponseWriter, r *http.Request, c session.Call
 }
 
 // put appends what curl -C sends: a part of the file, which names its place; or all of it.
-func (f uploadFace) put(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (f uploadHandler) put(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	part, offset, last := r.Header.Get("Content-Range"), int64(0), true
 	if part != "" {
 		var end, size int64
@@ -228,7 +228,7 @@ func (f uploadFace) put(w http.ResponseWriter, r *http.Request, c session.Caller
 }
 
 // append answers with the file once it is whole.
-func (f uploadFace) append(w http.ResponseWriter, r *http.Request, c session.Caller, id string, offset int64, last, tus bool) error {
+func (f uploadHandler) append(w http.ResponseWriter, r *http.Request, c session.Caller, id string, offset int64, last, tus bool) error {
 	s, err := f.u.Append(r.Context(), c, id, offset, bodyOf(w, r), last)
 	if s.ID != "" {
 		f.tell(w, s, tus)
@@ -245,7 +245,7 @@ func (f uploadFace) append(w http.ResponseWriter, r *http.Request, c session.Cal
 }
 
 // instead is for clients that cannot send a PATCH or DELETE, as tus has it.
-func (f uploadFace) instead(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (f uploadHandler) instead(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	switch r.Header.Get("X-HTTP-Method-Override") {
 	case http.MethodPatch:
 		return f.patch(w, r, c)
@@ -255,7 +255,7 @@ func (f uploadFace) instead(w http.ResponseWriter, r *http.Request, c session.Ca
 	return fmt.Errorf("%w: X-HTTP-Method-Override names PATCH or DELETE", errHeader)
 }
 
-func (f uploadFace) cancel(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+func (f uploadHandler) cancel(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	if _, err := isTus(w, r); err != nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func (f uploadFace) cancel(w http.ResponseWriter, r *http.Request, c session.Cal
 }
 
 // upgrade takes the body of an ordinary request as an upload that can go on later, where the client asks for that (Upload-Complete). It says so before the body has come.
-func (f uploadFace) upgrade(w http.ResponseWriter, r *http.Request, c session.Caller, q StoreRequest) error {
+func (f uploadHandler) upgrade(w http.ResponseWriter, r *http.Request, c session.Caller, q StoreRequest) error {
 	last := r.Header.Get("Upload-Complete") == "?1"
 	size, err := count(r, "Upload-Length", false)
 	if err != nil {

@@ -90,11 +90,11 @@ func (p *Poster) send(ctx context.Context, l letter) (a answer, err error) {
 	if l.auth != "" {
 		req.Header.Set("Authorization", l.auth)
 	}
-	road := http.Transport{ // without a proxy, whatever the environment says
+	transport := http.Transport{ // without a proxy, whatever the environment says
 		DialContext: p.Dial, TLSClientConfig: &tls.Config{RootCAs: p.RootCAs, MinVersion: tls.VersionTLS12},
 		DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxAnswer,
 	}
-	resp, err := road.RoundTrip(req)
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return a, err
 	}

@@ -103,7 +103,7 @@ func Delete(tx authz.ReadWriter, account authz.AccountID, id authz.FileID, at ti
 	}
 	b := deletionRecord{Account: f.Account, Name: f.Name, At: at, By: by, Newest: f.Newest, Next: 1, Created: f.Created}
 	save(tx, deletionKey(id), b)
-	return b.burial(id), nil
+	return b.deletion(id), nil
 }
 
 // Clear takes up to limit versions of a deleted file away, with the keys that open them. It returns the
@@ -130,7 +130,7 @@ func Clear(tx Tx, id authz.FileID, limit int) (b Deletion, orphans []cid.Cid, er
 		}
 	}
 	save(tx, deletionKey(id), r)
-	return r.burial(id), orphans, nil
+	return r.deletion(id), orphans, nil
 }
 
 func loadDeletion(tx authz.Reader, id authz.FileID) (deletionRecord, error) {
@@ -145,7 +145,7 @@ func loadDeletion(tx authz.Reader, id authz.FileID) (deletionRecord, error) {
 	return r, nil
 }
 
-func (r deletionRecord) burial(id authz.FileID) Deletion {
+func (r deletionRecord) deletion(id authz.FileID) Deletion {
 	return Deletion{File: id, Account: authz.AccountID(r.Account), Name: r.Name, Created: r.Created.UTC(), At: r.At.UTC(), By: r.By, Versions: int(r.Versions), Done: r.Next == 0}
 }
 
@@ -155,7 +155,7 @@ func LoadDeletion(tx authz.Reader, id authz.FileID) (Deletion, error) {
 	if err != nil {
 		return Deletion{}, err
 	}
-	return r.burial(id), nil
+	return r.deletion(id), nil
 }
 
 // DeletionPrefix begins the keys of deleted files' records, for those who watch them.
@@ -167,7 +167,7 @@ func Deletions(tx authz.Reader) iter.Seq2[Deletion, error] {
 		for k, v := range tx.Scan(deletionKeys, replication.PrefixEnd(deletionKeys)) {
 			var r deletionRecord
 			err := replication.Unmarshal(v, &r)
-			if !yield(r.burial(authz.FileID(k[len(deletionKeys):])), err) {
+			if !yield(r.deletion(authz.FileID(k[len(deletionKeys):])), err) {
 				return
 			}
 		}
@@ -193,5 +193,5 @@ func DecodeDeletion(key, value []byte) (Deletion, error) {
 	if err := replication.Unmarshal(value, &r); err != nil {
 		return Deletion{}, fmt.Errorf("deleted file %q: %w", key, err)
 	}
-	return r.burial(authz.FileID(key[len(deletionKeys):])), nil
+	return r.deletion(authz.FileID(key[len(deletionKeys):])), nil
 }

@@ -62,7 +62,7 @@ func texts(t *testing.T, all ...string) (out []string) {
 	return out
 }
 
-func TestBuriedFilesAreGoneAtOnceAndClearedInSteps(t *testing.T) {
+func TestDeletedFilesAreGoneAtOnceAndClearedInSteps(t *testing.T) {
 	t.Parallel()
 	m := memory{}
 	attach(t, m, "f1", "a.txt", content(t, "one"))
@@ -126,7 +126,7 @@ func TestBuriedFilesAreGoneAtOnceAndClearedInSteps(t *testing.T) {
 }
 
 // L9: a burial stays readable.
-func TestL9_GoldenBurial(t *testing.T) {
+func TestL9_GoldenDeletion(t *testing.T) {
 	t.Parallel()
 	m := memory{}
 	attach(t, m, "f1", "报告.pdf", content(t, "one"))

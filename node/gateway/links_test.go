@@ -61,7 +61,7 @@ func TestLandingWithTheEndOfASentence(t *testing.T) {
 }
 
 // What stands on the wire reaches authz exactly: one unescape, no cleaning.
-func TestB8_PathsReachTheLawUnchanged(t *testing.T) {
+func TestB8_PathsReachTheDecisionUnchanged(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		target string

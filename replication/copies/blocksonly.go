@@ -41,9 +41,9 @@ func (c *Copies) careForOthers(ctx context.Context) {
 	tick := time.NewTicker(c.cfg.timing.table)
 	defer tick.Stop()
 	for {
-		wards := c.cared()
-		endAll(now, wards)
-		for _, w := range wards {
+		blocksOnly := c.cared()
+		endAll(now, blocksOnly)
+		for _, w := range blocksOnly {
 			if _, ok := now[w]; !ok {
 				now[w] = c.careFor(ctx, w)
 			}

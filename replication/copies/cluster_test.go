@@ -118,16 +118,16 @@ func (l *logLines) has(text string) bool {
 // testPeer is one node of a testCluster.
 type testPeer struct {
 	*Copies
-	cl        *testCluster
-	host      host.Host
-	lane      *hostLane
-	disk      *memDisk
-	site      string
-	log       *logLines
-	announced chan cid.Cid
-	stop      func()      // of Run; nil while it does not run
-	isWard    bool        // it has no ledger
-	ward      *BlocksOnly // instead of Copies, on such a node
+	cl           *testCluster
+	host         host.Host
+	lane         *hostLane
+	disk         *memDisk
+	site         string
+	log          *logLines
+	announced    chan cid.Cid
+	stop         func()      // of Run; nil while it does not run
+	isBlocksOnly bool        // it has no ledger
+	blocksOnly   *BlocksOnly // instead of Copies, on such a node
 }
 
 // testCluster is some nodes with real hosts and one ledger.
@@ -186,35 +186,35 @@ func (cl *testCluster) add(site string) *testPeer {
 	return p
 }
 
-// addWard makes a node without a ledger.
-func (cl *testCluster) addWard(site string) *testPeer {
+// addBlocksOnly makes a node without a ledger.
+func (cl *testCluster) addBlocksOnly(site string) *testPeer {
 	cl.t.Helper()
 	p := cl.add(site)
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	p.isWard, cl.nodes[len(cl.nodes)-1].Ward = true, true
+	p.isBlocksOnly, cl.nodes[len(cl.nodes)-1].Ward = true, true
 	return p
 }
 
 // hold is Config.Hold without a wire.
 func (cl *testCluster) hold(ctx context.Context, id peer.ID, root cid.Cid, epoch uint32, from []peer.ID) (uint32, error) {
 	for _, p := range cl.peers {
-		if p.id() == id && p.ward != nil {
-			since, err := p.ward.Hold(ctx, root, epoch, from)
+		if p.id() == id && p.blocksOnly != nil {
+			since, err := p.blocksOnly.Hold(ctx, root, epoch, from)
 			if cl.held != nil {
 				cl.held()
 			}
 			return since, err
 		}
 	}
-	return 0, errors.New("no ward")
+	return 0, errors.New("no blocksOnly")
 }
 
 // start opens every node that is not, with a table for all of them, and has node 0 lead.
 func (cl *testCluster) start() *testCluster {
 	cl.t.Helper()
 	for i := range cl.peers {
-		if cl.peers[i].Copies == nil && cl.peers[i].ward == nil {
+		if cl.peers[i].Copies == nil && cl.peers[i].blocksOnly == nil {
 			cl.open(i)
 		}
 	}
@@ -245,12 +245,12 @@ func (cl *testCluster) open(i int) {
 	if cl.swap {
 		cfg.Host, cfg.Prefix = swapCable{p.host, p.lane}, "/valise/test"
 	}
-	if p.isWard {
+	if p.isBlocksOnly {
 		w, err := OpenBlocksOnly(cfg, p.disk)
 		if err != nil {
 			cl.t.Fatal(err)
 		}
-		p.ward = w
+		p.blocksOnly = w
 		cl.t.Cleanup(func() { _ = w.Close() })
 		return
 	}

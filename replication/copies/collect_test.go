@@ -24,28 +24,28 @@ type collecting struct {
 // A life is a cluster in which files that share blocks are uploaded, recorded, forgotten and collected,
 // one step at a time in any order.
 type life struct {
-	t       *testing.T
-	cl      *testCluster
-	rng     *rand.Rand
-	files   []testFile
-	open    []*Upload
-	upload  map[*Upload]testFile
-	sent    map[*Upload]int // blocks added
-	placed  []Placed
-	sweeps  map[*testPeer]*collecting
-	keepers map[*testPeer]*keeper
-	freed   int
-	lapsed  int
-	counted int
-	ward    *testPeer  // the last node, if it has no ledger
-	mu      sync.Mutex // held while a pass's roots, side by side, do something else
+	t          *testing.T
+	cl         *testCluster
+	rng        *rand.Rand
+	files      []testFile
+	open       []*Upload
+	upload     map[*Upload]testFile
+	sent       map[*Upload]int // blocks added
+	placed     []Placed
+	sweeps     map[*testPeer]*collecting
+	keepers    map[*testPeer]*keeper
+	freed      int
+	lapsed     int
+	counted    int
+	blocksOnly *testPeer  // the last node, if it has no ledger
+	mu         sync.Mutex // held while a pass's roots, side by side, do something else
 }
 
-func newLife(t *testing.T, seed uint64, ward bool) *life {
+func newLife(t *testing.T, seed uint64, blocksOnly bool) *life {
 	cl := newCluster(t, 2+int(seed%2), "a", "b") // with three wanted, one may be late
 	add := cl.add
-	if ward {
-		add = cl.addWard
+	if blocksOnly {
+		add = cl.addBlocksOnly
 	}
 	last := add("b")
 	cl.start()
@@ -69,12 +69,12 @@ func newLife(t *testing.T, seed uint64, ward bool) *life {
 		l.files = append(l.files, f)
 	}
 	for _, p := range cl.peers {
-		if p.ward == nil {
+		if p.blocksOnly == nil {
 			l.keepers[p] = newKeeper(p.Copies)
 		}
 	}
-	if ward {
-		l.ward = last
+	if blocksOnly {
+		l.blocksOnly = last
 		cl.held = l.meanwhile
 	}
 	return l
@@ -83,7 +83,7 @@ func newLife(t *testing.T, seed uint64, ward bool) *life {
 // peer is a node with a ledger.
 func (l *life) peer() *testPeer {
 	all := l.cl.peers
-	if l.ward != nil {
+	if l.blocksOnly != nil {
 		all = all[:len(all)-1]
 	}
 	return all[l.rng.IntN(len(all))]
@@ -97,12 +97,12 @@ func (l *life) meanwhile() {
 		return
 	}
 	for range l.rng.IntN(6) {
-		l.collect(l.ward)
+		l.collect(l.blocksOnly)
 	}
 	root := l.files[l.rng.IntN(len(l.files))].root
 	l.peer().forget(l.t, root)
 	for range l.rng.IntN(6) {
-		l.collect(l.ward)
+		l.collect(l.blocksOnly)
 	}
 	l.record(l.peer())
 }
@@ -110,8 +110,8 @@ func (l *life) meanwhile() {
 // keeper is a pass over a node's copies, of a blocks-only node's by either leader.
 func (l *life) keeper(p *testPeer) {
 	k := l.keepers[p]
-	if l.ward != nil && l.rng.IntN(2) == 0 {
-		k = keeperOf(p.Copies, placement.Copy{Node: l.ward.id(), Store: l.ward.disk.ID()}, make(chan struct{}, 1))
+	if l.blocksOnly != nil && l.rng.IntN(2) == 0 {
+		k = keeperOf(p.Copies, placement.Copy{Node: l.blocksOnly.id(), Store: l.blocksOnly.disk.ID()}, make(chan struct{}, 1))
 	}
 	clear(k.failed)
 	k.pass(l.t.Context())
@@ -164,8 +164,8 @@ func (l *life) step() (what string) {
 		l.keeper(p)
 		return "keeper"
 	default:
-		if l.ward != nil && l.rng.IntN(2) == 0 {
-			return "ward: " + l.collect(l.ward)
+		if l.blocksOnly != nil && l.rng.IntN(2) == 0 {
+			return "blocksOnly: " + l.collect(l.blocksOnly)
 		}
 		return l.collect(p)
 	}
@@ -202,7 +202,7 @@ func (l *life) collect(p *testPeer) string {
 		return fmt.Sprintf("sweep before %d", sweep.epoch-1)
 	}
 	of, by := p.disk.ID(), p
-	if p == l.ward {
+	if p == l.blocksOnly {
 		by = l.peer()
 	}
 	epoch, err := by.BeginEpochOf(l.t.Context(), p.id(), p.disk)

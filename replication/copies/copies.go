@@ -118,7 +118,7 @@ type Config struct {
 	// Hold has a blocks-only node make every block under root durable on its own disk, from the nodes named or any
 	// other. since is the epoch of collection with which its blocks are noted there, or an earlier one,
 	// epoch where it fetched them. nil: there are no blocks-only nodes.
-	Hold func(ctx context.Context, ward peer.ID, root cid.Cid, epoch uint32, from []peer.ID) (since uint32, err error)
+	Hold func(ctx context.Context, node peer.ID, root cid.Cid, epoch uint32, from []peer.ID) (since uint32, err error)
 
 	// Leading says whether this node leads the ledger and therefore keeps the table. nil: it never
 	// does.

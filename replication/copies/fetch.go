@@ -290,8 +290,8 @@ func (c *Copies) others() (out []peer.ID) {
 
 // speakers are the others but the blocks-only nodes, which speak no bitswap.
 func (c *Copies) speakers() []peer.ID {
-	wards := c.othersBlocksOnly()
-	return slices.DeleteFunc(c.others(), func(id peer.ID) bool { return slices.Contains(wards, id) })
+	blocksOnly := c.othersBlocksOnly()
+	return slices.DeleteFunc(c.others(), func(id peer.ID) bool { return slices.Contains(blocksOnly, id) })
 }
 
 func (c *Copies) othersBlocksOnly() (out []peer.ID) {

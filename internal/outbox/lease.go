@@ -13,8 +13,8 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Hands are a letter's while this run works on it, as its record says.
-type hands struct {
+// A lease gives a letter to this run of the node, as the letter's record says.
+type lease struct {
 	o      *Outbox
 	m      LetterID
 	ctx    context.Context // ends when the letter is lost to others, and soon after the node is to end
@@ -25,9 +25,9 @@ type hands struct {
 // drainOutbox is what a copy gets to be taken by its next hop when the node is to end: cut off, it would go twice.
 const drainOutbox = 10 * time.Second
 
-// hands keeps a record alive that names this run.
-func (o *Outbox) hands(m LetterID) *hands {
-	h := &hands{o: o, m: m, done: make(chan struct{})}
+// lease keeps a record alive that names this run.
+func (o *Outbox) lease(m LetterID) *lease {
+	h := &lease{o: o, m: m, done: make(chan struct{})}
 	ctx, stop := o.life.UntilAbandoned(context.WithoutCancel(o.life.Context()))
 	var cut context.CancelFunc
 	h.ctx, cut = context.WithCancel(ctx)
@@ -38,21 +38,21 @@ func (o *Outbox) hands(m LetterID) *hands {
 }
 
 // beats says from time to time that this run still works on the letter, and ends its work when that could not be said for long.
-func (h *hands) beats() {
-	defer close(h.done)
-	defer h.cancel()
-	life := h.o.leaseLife()
+func (ls *lease) beats() {
+	defer close(ls.done)
+	defer ls.cancel()
+	life := ls.o.leaseLife()
 	last := time.Now()
-	for lifecycle.Sleep(h.ctx, life/4) {
+	for lifecycle.Sleep(ls.ctx, life/4) {
 		begun := time.Now()
-		ctx, stop := context.WithDeadline(h.ctx, last.Add(life*3/4))
-		err := h.o.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-			l, err := h.letter(tx)
+		ctx, stop := context.WithDeadline(ls.ctx, last.Add(life*3/4))
+		err := ls.o.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+			l, err := ls.letter(tx)
 			if err != nil {
 				return err
 			}
 			l.Beat++
-			records.Put(tx, LetterKey(h.m), l)
+			records.Put(tx, LetterKey(ls.m), l)
 			return nil
 		})
 		stop()
@@ -65,30 +65,30 @@ func (h *hands) beats() {
 	}
 }
 
-// letter is the record, as long as it is in these hands.
-func (h *hands) letter(tx *replication.Tx) (l LetterRecord, err error) {
-	ok, err := records.Get(tx, LetterKey(h.m), &l)
-	if err == nil && !(ok && l.heldBy(h.o.cluster.Identity.ID, h.o.cluster.Run)) {
+// letter is the record, as long as the lease lasts.
+func (ls *lease) letter(tx *replication.Tx) (l LetterRecord, err error) {
+	ok, err := records.Get(tx, LetterKey(ls.m), &l)
+	if err == nil && !(ok && l.heldBy(ls.o.cluster.Identity.ID, ls.o.cluster.Run)) {
 		err = mailgw.ErrLapsed
 	}
 	return l, err
 }
 
 // rest ends the beats.
-func (h *hands) rest() {
-	h.cancel()
-	<-h.done
+func (ls *lease) rest() {
+	ls.cancel()
+	<-ls.done
 }
 
 // end lets go of the letter in this run; its record may still name it.
-func (h *hands) end() {
-	h.rest()
-	h.o.letGo(h.m)
+func (ls *lease) end() {
+	ls.rest()
+	ls.o.letGo(ls.m)
 }
 
 // A heldLetter waits for its first copy to go out. When it was held for too long, another attempt at the message may have its place.
 type heldLetter struct {
-	*hands
+	*lease
 	sending string
 }
 
