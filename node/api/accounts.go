@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -155,41 +154,32 @@ type Credential struct {
 	Expires *time.Time `json:"expires,omitempty"`
 }
 
-func (s *server) accountRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/accounts/list", handle(s, s.admin.Accounts))
-	mux.HandleFunc("POST /v1/accounts/change", handle(s, s.admin.ChangeAccount))
-	mux.HandleFunc("POST /v1/accounts/quota", handle(s, s.admin.Quota))
-	mux.HandleFunc("POST /v1/accounts/delete", handle(s, s.admin.DeleteAccount))
-	mux.HandleFunc("POST /v1/accounts/invite", handle(s, s.admin.InviteAccount))
-	mux.HandleFunc("POST /v1/accounts/credentials", handle(s, s.admin.Credentials))
-}
-
 // Accounts lists accounts.
-func (c *Client) Accounts(ctx context.Context, r AccountsRequest) (a AccountsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/accounts/list", r, &a)
+func (c *Client) Accounts(ctx context.Context, r AccountsRequest) (AccountsAnswer, error) {
+	return callAccounts.ask(ctx, c, r)
 }
 
 // Quota shows or changes the quota of everybody who has none of their own.
-func (c *Client) Quota(ctx context.Context, r QuotaRequest) (a QuotaAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/accounts/quota", r, &a)
+func (c *Client) Quota(ctx context.Context, r QuotaRequest) (QuotaAnswer, error) {
+	return callQuota.ask(ctx, c, r)
 }
 
 // ChangeAccount changes an account's status, office, quota or language.
-func (c *Client) ChangeAccount(ctx context.Context, r ChangeAccountRequest) (a AccountStatus, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/accounts/change", r, &a)
+func (c *Client) ChangeAccount(ctx context.Context, r ChangeAccountRequest) (AccountStatus, error) {
+	return callChangeAccount.ask(ctx, c, r)
 }
 
 // DeleteAccount deletes an account, or goes on with it.
-func (c *Client) DeleteAccount(ctx context.Context, r DeleteAccountRequest) (a AccountDeletion, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/accounts/delete", r, &a)
+func (c *Client) DeleteAccount(ctx context.Context, r DeleteAccountRequest) (AccountDeletion, error) {
+	return callDeleteAccount.ask(ctx, c, r)
 }
 
 // InviteAccount makes an invitation.
-func (c *Client) InviteAccount(ctx context.Context, r InviteAccountRequest) (a AccountInvited, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/accounts/invite", r, &a)
+func (c *Client) InviteAccount(ctx context.Context, r InviteAccountRequest) (AccountInvited, error) {
+	return callInviteAccount.ask(ctx, c, r)
 }
 
 // Credentials lists and ends what logs in to an account.
-func (c *Client) Credentials(ctx context.Context, r CredentialsRequest) (a CredentialsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/accounts/credentials", r, &a)
+func (c *Client) Credentials(ctx context.Context, r CredentialsRequest) (CredentialsAnswer, error) {
+	return callCredentials.ask(ctx, c, r)
 }

@@ -129,13 +129,9 @@ type AuditEraseRequest struct {
 // auditRoutes serves what AuditAdmin has.
 func (s *server) auditRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /v1/audit", s.auditList)
-	mux.HandleFunc("POST /v1/audit/heads", handle(s, func(ctx context.Context, _ struct{}) (AuditHeads, error) { return s.admin.AuditHeads(ctx) }))
 	mux.HandleFunc("POST /v1/audit/verify", func(w http.ResponseWriter, r *http.Request) {
 		stream(s, w, r, maxRequest, s.admin.AuditVerify)
 	})
-	mux.HandleFunc("POST /v1/audit/erase", handle(s, func(ctx context.Context, r AuditEraseRequest) (struct{}, error) {
-		return struct{}{}, s.admin.AuditErase(ctx, r)
-	}))
 }
 
 // An auditLine is one line of the answer to AuditList; the last has one of the others.
@@ -207,8 +203,8 @@ func (c *Client) AuditList(ctx context.Context, r AuditRequest, each func(AuditE
 }
 
 // AuditHeads asks how far the chains go.
-func (c *Client) AuditHeads(ctx context.Context) (a AuditHeads, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/audit/heads", struct{}{}, &a)
+func (c *Client) AuditHeads(ctx context.Context) (AuditHeads, error) {
+	return callAuditHeads.ask(ctx, c, struct{}{})
 }
 
 // AuditVerify verifies all chains, however long they are.
@@ -218,5 +214,6 @@ func (c *Client) AuditVerify(ctx context.Context, r AuditVerifyRequest, progress
 
 // AuditErase erases a person's record.
 func (c *Client) AuditErase(ctx context.Context, r AuditEraseRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/audit/erase", r, nil)
+	_, err := callAuditErase.ask(ctx, c, r)
+	return err
 }

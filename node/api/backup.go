@@ -125,11 +125,6 @@ func (s *server) backupRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /v1/backups", func(w http.ResponseWriter, r *http.Request) {
 		stream(s, w, r, maxRequest, s.admin.Backup)
 	})
-	mux.HandleFunc("POST /v1/backups/list", handle(s, func(ctx context.Context, _ struct{}) (BackupsAnswer, error) { return s.admin.Backups(ctx) }))
-	mux.HandleFunc("POST /v1/backups/gone", handle(s, func(ctx context.Context, r BackupGoneRequest) (struct{}, error) {
-		return struct{}{}, s.admin.BackupGone(ctx, r)
-	}))
-	mux.HandleFunc("POST /v1/backups/keys", handle(s, func(ctx context.Context, _ struct{}) (KeysAnswer, error) { return s.admin.BackupKeys(ctx) }))
 	mux.HandleFunc("POST /v1/backups/files", func(w http.ResponseWriter, r *http.Request) {
 		stream(s, w, r, maxRequest, s.admin.RestoreFile)
 	})
@@ -218,18 +213,19 @@ func (c *Client) Backup(ctx context.Context, r BackupRequest, progress func(Back
 }
 
 // Backups lists the backups that the cluster knows of.
-func (c *Client) Backups(ctx context.Context) (a BackupsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/backups/list", struct{}{}, &a)
+func (c *Client) Backups(ctx context.Context) (BackupsAnswer, error) {
+	return callBackups.ask(ctx, c, struct{}{})
 }
 
 // BackupGone says that a backup's folder was deleted.
 func (c *Client) BackupGone(ctx context.Context, r BackupGoneRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/backups/gone", r, nil)
+	_, err := callBackupGone.ask(ctx, c, r)
+	return err
 }
 
 // BackupKeys asks for the organisation's secrets.
-func (c *Client) BackupKeys(ctx context.Context) (a KeysAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/backups/keys", struct{}{}, &a)
+func (c *Client) BackupKeys(ctx context.Context) (KeysAnswer, error) {
+	return callBackupKeys.ask(ctx, c, struct{}{})
 }
 
 // RestoreFile brings files back from a backup.

@@ -50,25 +50,21 @@ type ChatName struct {
 	Account string `json:"account,omitempty"`
 }
 
-func (s *server) chatRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/chats", handle(s, func(ctx context.Context, r ChatRequest) (struct{}, error) { return struct{}{}, s.admin.AddChat(ctx, r) }))
-	mux.HandleFunc("POST /v1/chats/list", handle(s, s.admin.Chats))
-	mux.HandleFunc("POST /v1/chats/remove", handle(s, func(ctx context.Context, r ChatName) (struct{}, error) { return struct{}{}, s.admin.RemoveChat(ctx, r) }))
-}
-
 // AddChat adds a chat.
 func (c *Client) AddChat(ctx context.Context, r ChatRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/chats", r, nil)
+	_, err := callAddChat.ask(ctx, c, r)
+	return err
 }
 
 // Chats lists them.
-func (c *Client) Chats(ctx context.Context, r ChatsRequest) (a ChatsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/chats/list", r, &a)
+func (c *Client) Chats(ctx context.Context, r ChatsRequest) (ChatsAnswer, error) {
+	return callChats.ask(ctx, c, r)
 }
 
 // RemoveChat removes one.
 func (c *Client) RemoveChat(ctx context.Context, r ChatName) error {
-	return c.do(ctx, http.MethodPost, "/v1/chats/remove", r, nil)
+	_, err := callRemoveChat.ask(ctx, c, r)
+	return err
 }
 
 func (s *members) chats(w http.ResponseWriter, r *http.Request, c session.Caller) error {

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -79,41 +78,34 @@ type GiveRequest struct {
 	Address string `json:"address"`
 }
 
-func (s *server) driveAdminRoutes(mux *http.ServeMux, a DriveAdmin) {
-	mux.HandleFunc("POST /v1/groups", handle(s, a.ChangeGroup))
-	mux.HandleFunc("POST /v1/groups/list", handle(s, func(ctx context.Context, _ struct{}) (GroupsAnswer, error) { return a.Groups(ctx) }))
-	mux.HandleFunc("POST /v1/holds", handle(s, func(ctx context.Context, r HoldRequest) (struct{}, error) { return struct{}{}, a.Hold(ctx, r) }))
-	mux.HandleFunc("POST /v1/holds/list", handle(s, func(ctx context.Context, _ struct{}) (HoldsAnswer, error) { return a.Holds(ctx) }))
-	mux.HandleFunc("POST /v1/shared/list", handle(s, func(ctx context.Context, _ struct{}) (AllShared, error) { return a.AllShared(ctx) }))
-	mux.HandleFunc("POST /v1/shared/give", handle(s, func(ctx context.Context, r GiveRequest) (struct{}, error) { return struct{}{}, a.GiveShared(ctx, r) }))
-}
-
 // Groups implements DriveAdmin.
-func (c *Client) Groups(ctx context.Context) (a GroupsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/groups/list", struct{}{}, &a)
+func (c *Client) Groups(ctx context.Context) (GroupsAnswer, error) {
+	return callGroups.ask(ctx, c, struct{}{})
 }
 
 // ChangeGroup implements DriveAdmin.
-func (c *Client) ChangeGroup(ctx context.Context, r GroupRequest) (a GroupStatus, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/groups", r, &a)
+func (c *Client) ChangeGroup(ctx context.Context, r GroupRequest) (GroupStatus, error) {
+	return callChangeGroup.ask(ctx, c, r)
 }
 
 // Holds implements DriveAdmin.
-func (c *Client) Holds(ctx context.Context) (a HoldsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/holds/list", struct{}{}, &a)
+func (c *Client) Holds(ctx context.Context) (HoldsAnswer, error) {
+	return callHolds.ask(ctx, c, struct{}{})
 }
 
 // Hold implements DriveAdmin.
 func (c *Client) Hold(ctx context.Context, r HoldRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/holds", r, &struct{}{})
+	_, err := callHold.ask(ctx, c, r)
+	return err
 }
 
 // AllShared implements DriveAdmin.
-func (c *Client) AllShared(ctx context.Context) (a AllShared, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/shared/list", struct{}{}, &a)
+func (c *Client) AllShared(ctx context.Context) (AllShared, error) {
+	return callAllShared.ask(ctx, c, struct{}{})
 }
 
 // GiveShared implements DriveAdmin.
 func (c *Client) GiveShared(ctx context.Context, r GiveRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/shared/give", r, &struct{}{})
+	_, err := callGiveShared.ask(ctx, c, r)
+	return err
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -42,6 +41,6 @@ type Kept struct {
 }
 
 // Keep implements KeepingAdmin.
-func (c *Client) Keep(ctx context.Context, r KeepRequest) (k Kept, err error) {
-	return k, c.do(ctx, http.MethodPost, "/v1/keep", r, &k)
+func (c *Client) Keep(ctx context.Context, r KeepRequest) (Kept, error) {
+	return callKeep.ask(ctx, c, r)
 }

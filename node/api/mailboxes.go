@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 )
 
 // MailAdmin is what an operator may ask about domains, mailboxes, and the servers they have.
@@ -117,59 +116,45 @@ type MailServer struct {
 	Sent     string   `json:"sent,omitempty"` // the folder that copies of what is sent go to; empty: none are made, or it was not looked for
 }
 
-func (s *server) mailRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/domains", handle(s, s.admin.AddDomain))
-	mux.HandleFunc("POST /v1/domains/list", handle(s, func(ctx context.Context, _ struct{}) (DomainsAnswer, error) { return s.admin.Domains(ctx) }))
-	mux.HandleFunc("POST /v1/domains/remove", handle(s, func(ctx context.Context, r DomainName) (struct{}, error) {
-		return struct{}{}, s.admin.RemoveDomain(ctx, r)
-	}))
-	mux.HandleFunc("POST /v1/mailboxes/list", handle(s, s.admin.Mailboxes))
-	mux.HandleFunc("POST /v1/mailboxes/aliases", handle(s, func(ctx context.Context, r AliasesRequest) (struct{}, error) {
-		return struct{}{}, s.admin.SetAliases(ctx, r)
-	}))
-	mux.HandleFunc("POST /v1/mailboxes/remove", handle(s, func(ctx context.Context, r RemoveMailboxRequest) (struct{}, error) {
-		return struct{}{}, s.admin.RemoveMailbox(ctx, r)
-	}))
-	mux.HandleFunc("POST /v1/mailboxes/test", handle(s, s.admin.TestMailbox))
-	mux.HandleFunc("POST /v1/mailboxes/rotate", handle(s, s.admin.RotatePassword))
-}
-
 // AddDomain says where a domain's mail is submitted.
-func (c *Client) AddDomain(ctx context.Context, r DomainRequest) (a DomainStatus, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/domains", r, &a)
+func (c *Client) AddDomain(ctx context.Context, r DomainRequest) (DomainStatus, error) {
+	return callAddDomain.ask(ctx, c, r)
 }
 
 // Domains lists domains.
-func (c *Client) Domains(ctx context.Context) (a DomainsAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/domains/list", struct{}{}, &a)
+func (c *Client) Domains(ctx context.Context) (DomainsAnswer, error) {
+	return callDomains.ask(ctx, c, struct{}{})
 }
 
 // RemoveDomain removes a domain.
 func (c *Client) RemoveDomain(ctx context.Context, r DomainName) error {
-	return c.do(ctx, http.MethodPost, "/v1/domains/remove", r, nil)
+	_, err := callRemoveDomain.ask(ctx, c, r)
+	return err
 }
 
 // Mailboxes lists mailboxes.
-func (c *Client) Mailboxes(ctx context.Context, r MailboxesRequest) (a MailboxesAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/mailboxes/list", r, &a)
+func (c *Client) Mailboxes(ctx context.Context, r MailboxesRequest) (MailboxesAnswer, error) {
+	return callMailboxes.ask(ctx, c, r)
 }
 
 // SetAliases says which further addresses a mailbox has.
 func (c *Client) SetAliases(ctx context.Context, r AliasesRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/mailboxes/aliases", r, nil)
+	_, err := callSetAliases.ask(ctx, c, r)
+	return err
 }
 
 // RemoveMailbox takes a mailbox from its account.
 func (c *Client) RemoveMailbox(ctx context.Context, r RemoveMailboxRequest) error {
-	return c.do(ctx, http.MethodPost, "/v1/mailboxes/remove", r, nil)
+	_, err := callRemoveMailbox.ask(ctx, c, r)
+	return err
 }
 
 // TestMailbox tries a mailbox's server.
-func (c *Client) TestMailbox(ctx context.Context, r MailboxName) (a MailServer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/mailboxes/test", r, &a)
+func (c *Client) TestMailbox(ctx context.Context, r MailboxName) (MailServer, error) {
+	return callTestMailbox.ask(ctx, c, r)
 }
 
 // RotatePassword replaces a mailbox's password at its own server.
-func (c *Client) RotatePassword(ctx context.Context, r RotateRequest) (a MailServer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/mailboxes/rotate", r, &a)
+func (c *Client) RotatePassword(ctx context.Context, r RotateRequest) (MailServer, error) {
+	return callRotatePassword.ask(ctx, c, r)
 }

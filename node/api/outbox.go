@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -57,17 +56,12 @@ type OutboxChanged struct {
 	Letters int `json:"letters"`
 }
 
-func (s *server) outboxRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/outbox/list", handle(s, s.admin.Outbox))
-	mux.HandleFunc("POST /v1/outbox", handle(s, s.admin.ChangeOutbox))
-}
-
 // Outbox lists what waits.
-func (c *Client) Outbox(ctx context.Context, r OutboxRequest) (a OutboxAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/outbox/list", r, &a)
+func (c *Client) Outbox(ctx context.Context, r OutboxRequest) (OutboxAnswer, error) {
+	return callOutbox.ask(ctx, c, r)
 }
 
 // ChangeOutbox has letters tried now, or drops one.
-func (c *Client) ChangeOutbox(ctx context.Context, r OutboxChange) (a OutboxChanged, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/outbox", r, &a)
+func (c *Client) ChangeOutbox(ctx context.Context, r OutboxChange) (OutboxChanged, error) {
+	return callChangeOutbox.ask(ctx, c, r)
 }

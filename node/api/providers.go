@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 )
 
 // ProviderAdmin is what an operator does about other log-ins that the organisation trusts.
@@ -57,25 +56,18 @@ type ProviderName struct {
 	Name string `json:"name"`
 }
 
-func (s *server) providerRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/providers", handle(s, s.admin.AddProvider))
-	mux.HandleFunc("POST /v1/providers/list", handle(s, func(ctx context.Context, _ struct{}) (ProvidersAnswer, error) { return s.admin.Providers(ctx) }))
-	mux.HandleFunc("POST /v1/providers/remove", handle(s, func(ctx context.Context, r ProviderName) (struct{}, error) {
-		return struct{}{}, s.admin.RemoveProvider(ctx, r)
-	}))
-}
-
 // AddProvider adds an identity provider, or replaces the one of its name.
-func (c *Client) AddProvider(ctx context.Context, r ProviderRequest) (a ProviderStatus, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/providers", r, &a)
+func (c *Client) AddProvider(ctx context.Context, r ProviderRequest) (ProviderStatus, error) {
+	return callAddProvider.ask(ctx, c, r)
 }
 
 // Providers lists them.
-func (c *Client) Providers(ctx context.Context) (a ProvidersAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/providers/list", struct{}{}, &a)
+func (c *Client) Providers(ctx context.Context) (ProvidersAnswer, error) {
+	return callProviders.ask(ctx, c, struct{}{})
 }
 
 // RemoveProvider removes one.
 func (c *Client) RemoveProvider(ctx context.Context, r ProviderName) error {
-	return c.do(ctx, http.MethodPost, "/v1/providers/remove", r, nil)
+	_, err := callRemoveProvider.ask(ctx, c, r)
+	return err
 }

@@ -35,42 +35,13 @@ func Handler(a Admin, explain func(error) (detail, hint string), log *slog.Logge
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) {
 		s.answer(w, r, func(ctx context.Context) (any, error) { return a.Status(ctx) })
 	})
-	mux.HandleFunc("POST /v1/tickets", handle(s, a.Invite))
-	mux.HandleFunc("POST /v1/tickets/cancel", handle(s, func(ctx context.Context, r CancelRequest) (struct{}, error) {
-		return struct{}{}, a.CancelTicket(ctx, r)
-	}))
-	mux.HandleFunc("POST /v1/members/remove", handle(s, a.Remove))
-	mux.HandleFunc("POST /v1/members/drain", handle(s, a.Drain))
-	mux.HandleFunc("POST /v1/members/move", handle(s, a.Move))
-	mux.HandleFunc("POST /v1/members/witness", handle(s, a.Witness))
-	mux.HandleFunc("POST /v1/copies", handle(s, a.Copies))
-	if k, ok := a.(KeepingAdmin); ok {
-		mux.HandleFunc("POST /v1/keep", handle(s, k.Keep))
+	for _, c := range calls {
+		c.serve(mux, s)
 	}
-	if d, ok := a.(DriveAdmin); ok {
-		s.driveAdminRoutes(mux, d)
-	}
-	mux.HandleFunc("POST /v1/passwords", handle(s, a.AddPassword))
-	mux.HandleFunc("POST /v1/accounts", handle(s, a.AddAccount))
-	mux.HandleFunc("POST /v1/mailboxes", handle(s, func(ctx context.Context, r MailboxRequest) (struct{}, error) {
-		return struct{}{}, a.AddMailbox(ctx, r)
-	}))
-	mux.HandleFunc("POST /v1/revocations", handle(s, a.Revoke))
-	mux.HandleFunc("POST /v1/links", handle(s, a.Share))
-	mux.HandleFunc("POST /v1/links/list", handle(s, a.Links))
-	mux.HandleFunc("POST /v1/keys/rotate", handle(s, func(ctx context.Context, _ struct{}) (KeysRotated, error) { return a.RotateKeys(ctx) }))
-	mux.HandleFunc("POST /v1/files/list", handle(s, a.Files))
-	mux.HandleFunc("POST /v1/files/delete", handle(s, a.Delete))
-	mux.HandleFunc("POST /v1/receipts", handle(s, a.Receipt))
 	mux.HandleFunc("PUT /v1/files", s.put)
 	mux.HandleFunc("POST /v1/originals", s.original)
-	s.accountRoutes(mux)
-	s.mailRoutes(mux)
 	s.backupRoutes(mux)
 	s.auditRoutes(mux)
-	s.outboxRoutes(mux)
-	s.providerRoutes(mux)
-	s.chatRoutes(mux)
 	profiles(mux)
 	return mux
 }

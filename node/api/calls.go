@@ -1,0 +1,96 @@
+package api
+
+import (
+	"context"
+	"net/http"
+)
+
+// The operator's calls that take JSON and give JSON. A line here is the route for the node and for Client, and the method gives both their types.
+var (
+	callAddAccount     = newCall("/v1/accounts", Admin.AddAccount)
+	callChangeAccount  = newCall("/v1/accounts/change", Admin.ChangeAccount)
+	callCredentials    = newCall("/v1/accounts/credentials", Admin.Credentials)
+	callDeleteAccount  = newCall("/v1/accounts/delete", Admin.DeleteAccount)
+	callInviteAccount  = newCall("/v1/accounts/invite", Admin.InviteAccount)
+	callAccounts       = newCall("/v1/accounts/list", Admin.Accounts)
+	callQuota          = newCall("/v1/accounts/quota", Admin.Quota)
+	callAuditErase     = newCall("/v1/audit/erase", noAnswer(Admin.AuditErase))
+	callAuditHeads     = newCall("/v1/audit/heads", noRequest(Admin.AuditHeads))
+	callBackupGone     = newCall("/v1/backups/gone", noAnswer(Admin.BackupGone))
+	callBackupKeys     = newCall("/v1/backups/keys", noRequest(Admin.BackupKeys))
+	callBackups        = newCall("/v1/backups/list", noRequest(Admin.Backups))
+	callAddChat        = newCall("/v1/chats", noAnswer(Admin.AddChat))
+	callChats          = newCall("/v1/chats/list", Admin.Chats)
+	callRemoveChat     = newCall("/v1/chats/remove", noAnswer(Admin.RemoveChat))
+	callCopies         = newCall("/v1/copies", Admin.Copies)
+	callAddDomain      = newCall("/v1/domains", Admin.AddDomain)
+	callDomains        = newCall("/v1/domains/list", noRequest(Admin.Domains))
+	callRemoveDomain   = newCall("/v1/domains/remove", noAnswer(Admin.RemoveDomain))
+	callDelete         = newCall("/v1/files/delete", Admin.Delete)
+	callFiles          = newCall("/v1/files/list", Admin.Files)
+	callChangeGroup    = newCall("/v1/groups", DriveAdmin.ChangeGroup)
+	callGroups         = newCall("/v1/groups/list", noRequest(DriveAdmin.Groups))
+	callHold           = newCall("/v1/holds", noAnswer(DriveAdmin.Hold))
+	callHolds          = newCall("/v1/holds/list", noRequest(DriveAdmin.Holds))
+	callKeep           = newCall("/v1/keep", KeepingAdmin.Keep)
+	callRotateKeys     = newCall("/v1/keys/rotate", noRequest(Admin.RotateKeys))
+	callShare          = newCall("/v1/links", Admin.Share)
+	callLinks          = newCall("/v1/links/list", Admin.Links)
+	callAddMailbox     = newCall("/v1/mailboxes", noAnswer(Admin.AddMailbox))
+	callSetAliases     = newCall("/v1/mailboxes/aliases", noAnswer(Admin.SetAliases))
+	callMailboxes      = newCall("/v1/mailboxes/list", Admin.Mailboxes)
+	callRemoveMailbox  = newCall("/v1/mailboxes/remove", noAnswer(Admin.RemoveMailbox))
+	callRotatePassword = newCall("/v1/mailboxes/rotate", Admin.RotatePassword)
+	callTestMailbox    = newCall("/v1/mailboxes/test", Admin.TestMailbox)
+	callDrain          = newCall("/v1/members/drain", Admin.Drain)
+	callMove           = newCall("/v1/members/move", Admin.Move)
+	callRemove         = newCall("/v1/members/remove", Admin.Remove)
+	callWitness        = newCall("/v1/members/witness", Admin.Witness)
+	callChangeOutbox   = newCall("/v1/outbox", Admin.ChangeOutbox)
+	callOutbox         = newCall("/v1/outbox/list", Admin.Outbox)
+	callAddPassword    = newCall("/v1/passwords", Admin.AddPassword)
+	callAddProvider    = newCall("/v1/providers", Admin.AddProvider)
+	callProviders      = newCall("/v1/providers/list", noRequest(Admin.Providers))
+	callRemoveProvider = newCall("/v1/providers/remove", noAnswer(Admin.RemoveProvider))
+	callReceipt        = newCall("/v1/receipts", Admin.Receipt)
+	callRevoke         = newCall("/v1/revocations", Admin.Revoke)
+	callGiveShared     = newCall("/v1/shared/give", noAnswer(DriveAdmin.GiveShared))
+	callAllShared      = newCall("/v1/shared/list", noRequest(DriveAdmin.AllShared))
+	callInvite         = newCall("/v1/tickets", Admin.Invite)
+	callCancelTicket   = newCall("/v1/tickets/cancel", noAnswer(Admin.CancelTicket))
+)
+
+// calls are all of the above. It does not change once the package is loaded.
+var calls []interface{ serve(*http.ServeMux, *server) }
+
+// A call is a POST of a request Q to a method of the interface I, which answers A.
+type call[I, Q, A any] struct {
+	path   string
+	method func(I, context.Context, Q) (A, error)
+}
+
+func newCall[I, Q, A any](path string, method func(I, context.Context, Q) (A, error)) call[I, Q, A] {
+	c := call[I, Q, A]{path, method}
+	calls = append(calls, c)
+	return c
+}
+
+func noRequest[I, A any](method func(I, context.Context) (A, error)) func(I, context.Context, struct{}) (A, error) {
+	return func(admin I, ctx context.Context, _ struct{}) (A, error) { return method(admin, ctx) }
+}
+
+func noAnswer[I, Q any](method func(I, context.Context, Q) error) func(I, context.Context, Q) (struct{}, error) {
+	return func(admin I, ctx context.Context, q Q) (struct{}, error) { return struct{}{}, method(admin, ctx, q) }
+}
+
+// serve adds the route, where the server's Admin has the method.
+func (c call[I, Q, A]) serve(mux *http.ServeMux, s *server) {
+	if admin, ok := s.admin.(I); ok {
+		mux.HandleFunc("POST "+c.path, handle(s, func(ctx context.Context, q Q) (A, error) { return c.method(admin, ctx, q) }))
+	}
+}
+
+func (c call[I, Q, A]) ask(ctx context.Context, client *Client, q Q) (answer A, err error) {
+	err = client.do(ctx, http.MethodPost, c.path, q, &answer)
+	return answer, err
+}
