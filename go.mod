@@ -28,6 +28,7 @@ require (
 	github.com/pelletier/go-toml/v2 v2.4.3 // the config file, strict
 	github.com/prometheus/client_golang v1.25.0 // /metrics
 	github.com/rogpeppe/go-internal v1.16.0 // tests: command scripts
+	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: answers against the OpenAPI document
 	github.com/veraison/go-cose v1.3.0 // tokens
 	github.com/zalando/go-keyring v0.2.8 // the token of a device that is logged in
 	github.com/zeebo/blake3 v0.2.4 // keys of chunks
@@ -38,8 +39,6 @@ require (
 	golang.org/x/term v0.47.0 // passwords from the terminal
 	golang.org/x/text v0.43.0 // charsets of mail, normal forms of names
 )
-
-require github.com/santhosh-tekuri/jsonschema/v6 v6.0.3
 
 require (
 	filippo.io/hpke v0.4.0 // indirect

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -27,7 +28,7 @@ func driveOf(t *testing.T, n *Node, id authz.AccountID) *driveclient.Client {
 // described is a client for which all that a node says must stand in the API's document.
 func described(t *testing.T) *http.Client {
 	t.Helper()
-	checker := must[*conform.Checker](t)(conform.New(api.Document()))
+	checker := must[*conform.Checker](t)(apiChecker())
 	return &http.Client{Transport: conform.Transport{RoundTripper: http.DefaultTransport, Checker: checker, Under: "/api/", Report: func(err error) { t.Error(err) }}}
 }
 
@@ -283,3 +284,5 @@ func TestL8_ChangesBeginAnewInARestoredLedger(t *testing.T) {
 		t.Errorf("what is no cursor: %v", err)
 	}
 }
+
+var apiChecker = sync.OnceValues(func() (*conform.Checker, error) { return conform.New(api.Document()) })

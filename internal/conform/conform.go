@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
@@ -17,6 +18,7 @@ import (
 // A Checker knows a document.
 type Checker struct {
 	paths   map[string]map[string]operation
+	mu      sync.Mutex // guards schemas, which keeps what it has compiled
 	schemas *jsonschema.Compiler
 }
 
@@ -146,7 +148,9 @@ func (t Transport) check(r *http.Request, resp *http.Response) error {
 	if err != nil || m.Schema.Ref == "" {
 		return err
 	}
+	t.mu.Lock()
 	schema, err := t.schemas.Compile(place + m.Schema.Ref)
+	t.mu.Unlock()
 	if err != nil {
 		return err
 	}
