@@ -184,3 +184,14 @@ func landingFolder(tx authz.Reader, g *authz.Grant, f *authz.GrantFile) (gateway
 	_, err := folderToGive(tx, g.Account, f.File)
 	return gateway.LandingFile{CID: folderRoot(f.File).String(), Name: f.Name, Folder: true}, err == nil
 }
+
+// stillHas says whether the giver of a link can read the file today. The links of somebody who has lost a shared folder give what was sent, and nothing newer.
+func stillHas(tx authz.Reader, g *authz.Grant, f drive.File) bool {
+	return tree.May(tx, g.Account, f.Account) > 0
+}
+
+// inTrash is false for a file that has no entry yet.
+func inTrash(tx authz.Reader, id authz.FileID) bool {
+	lives, err := tree.Lives(tx, id)
+	return err == nil && !lives
+}

@@ -67,7 +67,7 @@ func (l Library) Landing(ctx context.Context, r gateway.Request) (*gateway.Landi
 				}
 				continue
 			}
-			_, newest, err := drive.Newest(tx, f.File)
+			file, newest, err := drive.Newest(tx, f.File)
 			if errors.Is(err, drive.ErrNoFile) {
 				continue // deleted by its owner: its link is denied, whatever the mode
 			}
@@ -75,7 +75,7 @@ func (l Library) Landing(ctx context.Context, r gateway.Request) (*gateway.Landi
 				return err
 			}
 			size := f.Size
-			if f.Mode == authz.Following {
+			if f.Mode == authz.Following && stillHas(tx, &d.Grant, file) {
 				size = newest.Size
 			}
 			out.Files = append(out.Files, gateway.LandingFile{CID: root.String(), Name: f.Name, Size: size})
@@ -99,6 +99,8 @@ func (l Library) Still(ctx context.Context, r gateway.Request) error {
 			var d authz.Decision
 			if d, err = l.decide(tx, r); err == nil && d.File.Mode == authz.Folder {
 				err = stillFolder(tx, &d)
+			} else if err == nil && inTrash(tx, d.File.File) {
+				err = fmt.Errorf("%w: the file is in the trash", authz.ErrAccessDenied)
 			}
 		}
 		return err
@@ -242,7 +244,8 @@ func (l Library) resolve(tx *replication.Tx, r gateway.Request) (*gateway.Opened
 	if err != nil {
 		return nil, err
 	}
-	if r.Version == gateway.AsSent && !d.MaySent {
+	d.MayNewest = d.MayNewest && stillHas(tx, &d.Grant, file)
+	if (r.Version == gateway.AsSent || !d.MayNewest) && !d.MaySent {
 		return nil, fmt.Errorf("%w: the version sent was withdrawn", authz.ErrAccessDenied)
 	}
 	v := newest
