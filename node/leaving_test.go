@@ -1,9 +1,12 @@
 package node
 
 import (
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/driveclient"
@@ -63,5 +66,81 @@ func TestA4_LinksOfAFormerMemberGiveNothingNew(t *testing.T) {
 	storeText(t, ann, folder.ID, "plan.txt", plan.CID, "written after bob left")
 	if got := fetched(t, link); got != "as sent" {
 		t.Errorf("bob's link gives %q", got)
+	}
+}
+
+// rightOf is what somebody may do in their one shared folder.
+func rightOf(t *testing.T, d *driveclient.Client) string {
+	t.Helper()
+	for _, f := range must[api.MyShared](t)(d.Shared(t.Context())).Folders {
+		return f.May
+	}
+	return "none"
+}
+
+func TestD4_NoReaderInheritsAFolder(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	folder := team(t, ann, "bob@example.org", "read", "ann@example.org", "read")
+	if got := rightOf(t, ann); got != "manage" {
+		t.Errorf("its maker may %s", got)
+	}
+	if _, status := member(t, ann, folder.ID, "bbo@example.org", "none"); status != http.StatusNotFound {
+		t.Errorf("a mistyped address is taken off: %d", status)
+	}
+	setMember(t, ann, folder.ID, "ann@example.org", "none")
+	if got := rightOf(t, bob); got != "read" {
+		t.Errorf("the manager has left, and a reader may %s", got)
+	}
+}
+
+func TestD4_ALargeGroupLosesAFolder(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	group := api.GroupRequest{Name: "Staff"}
+	var staff []*driveclient.Client
+	for i := range 60 {
+		d, id := colleague(t, n, fmt.Sprint("person", i))
+		staff, group.Add = append(staff, d), append(group.Add, string(id))
+	}
+	must[api.GroupStatus](t)(n.Admin().(api.DriveAdmin).ChangeGroup(t.Context(), group))
+	folder := team(t, ann)
+	for _, want := range []string{"manage", "none"} {
+		setMember(t, ann, folder.ID, "staff", want)
+		for i, d := range staff {
+			if got := rightOf(t, d); got != want {
+				t.Fatalf("person %d may %s, want %s", i, got, want)
+			}
+		}
+	}
+}
+
+// A new member hears of all that is committed behind the admission and of nothing before it, whatever clocks say. The folder is news once.
+func TestD4_ChangesBeginWithTheAdmission(t *testing.T) {
+	t.Parallel()
+	n, pass := laterNode(t)
+	ctx := t.Context()
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	since := must[api.DriveChanges](t)(bob.Changes(ctx, "", 0)).Cursor
+	folder := team(t, ann)
+	pass(time.Minute)
+	storeText(t, ann, folder.ID, "before", "", "1")
+	setMember(t, ann, folder.ID, "bob@example.org", "read")
+	pass(-time.Minute)
+	storeText(t, ann, folder.ID, "after", "", "2")
+	if a := must[api.DriveChanges](t)(bob.Changes(ctx, since, 0)).Changes; len(a) != 2 || a[0].Name != "Team" || a[1].Name != "after" {
+		t.Errorf("bob hears of %+v", a)
+	}
+	for _, want := range []bool{true, false} {
+		if got := must[api.MyShared](t)(bob.Shared(ctx)).Folders[0].New; got != want {
+			t.Errorf("new: %v, want %v", got, want)
+		}
+		if err := bob.MarkSeen(ctx, folder.ID); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -263,3 +263,13 @@ func (c *Client) Purge(ctx context.Context, id string) error {
 	var out struct{}
 	return c.Ask(ctx, Request{Method: http.MethodDelete, Path: drivePath(id)}, nil, &out)
 }
+
+// Shared lists the account's shared folders.
+func (c *Client) Shared(ctx context.Context) (out api.MyShared, err error) {
+	return out, c.Ask(ctx, Request{Method: http.MethodGet, Path: "shared"}, nil, &out)
+}
+
+// MarkSeen takes note of a shared folder that is new.
+func (c *Client) MarkSeen(ctx context.Context, folder string) error {
+	return c.Ask(ctx, Request{Method: http.MethodPost, Path: "shared/" + url.PathEscape(folder) + "/seen"}, nil, &struct{}{})
+}

@@ -199,8 +199,7 @@ func (f *Folders) dropShared(ctx context.Context, now time.Time) error {
 	for _, s := range left {
 		if err == nil {
 			err = contents.DeleteDrive(ctx, f.Cluster.Ledger, s.Drive, now, "nobody has it", func(tx *replication.Tx) error {
-				tree.DropShared(tx, s.Drive)
-				return nil
+				return tree.DropShared(tx, s.Drive)
 			})
 		}
 	}

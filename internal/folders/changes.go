@@ -109,7 +109,11 @@ func (f *Folders) changesNow(tx *replication.Tx, r api.ChangesRequest) (api.Driv
 	next := max(string(now.at[:]), string(since.at[:])) // this node may be behind the one that gave the cursor
 	var all []tree.Change
 	for _, drive := range v.drives() { // positions are those of the ledger, so changes of several drives have one order
-		some, end, err := tree.Changes(tx, drive, since.at, tx.Index(), r.Limit+1)
+		from := since.at
+		if joined := tree.Joined(tx, drive, v.account); bytes.Compare(joined[:], from[:]) > 0 { // what was before is not told to who came later
+			from = joined
+		}
+		some, end, err := tree.Changes(tx, drive, from, tx.Index(), r.Limit+1)
 		if errors.Is(err, tree.ErrOld) {
 			out.Anew, out.Cursor = "old", now.String()
 			return out, nil
@@ -119,9 +123,6 @@ func (f *Folders) changesNow(tx *replication.Tx, r api.ChangesRequest) (api.Driv
 		}
 		if len(some) > r.Limit { // there are more, so nothing behind them is told yet
 			next, out.More = min(next, string(end[:])), true
-		}
-		if m, err := tree.MemberOf(tx, drive, v.account); err == nil { // what was before is not told to who came later
-			some = slices.DeleteFunc(some, func(c tree.Change) bool { return c.By.At.Before(m.Since) })
 		}
 		all = append(all, some...)
 	}

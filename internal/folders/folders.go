@@ -129,9 +129,7 @@ func (f *Folders) Look(ctx context.Context, r api.LookRequest) (out api.Looked, 
 		return f.lookAt(ctx, r, limit)
 	}
 	if folderOf(r.In) == tree.Top {
-		if err := f.welcome(ctx, account); err != nil {
-			f.Cluster.Log.InfoContext(ctx, "shared folders go on waiting for a member", "err", err)
-		}
+		f.welcomeOrWait(ctx, account)
 	}
 	err = f.view(ctx, func(tx *replication.Tx) error {
 		out = api.Looked{Entries: []api.DriveEntry{}}

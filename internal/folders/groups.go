@@ -2,6 +2,7 @@ package folders
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
@@ -10,59 +11,45 @@ import (
 )
 
 // settleStep is how many members one transaction lets in or takes off.
-const settleStep = 50
+const settleStep = 25
 
-// settle gives a shared folder to whoever has it by a group now, and takes it from who has it no more. They come first.
+// settle gives a shared folder to whoever has it by a group now, and takes it from those who have left the group.
 func (f *Folders) settle(ctx context.Context, folder authz.AccountID, by tree.By) error {
-	var leaving, coming []authz.AccountID
-	if err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		leaving, coming = nil, nil
-		groups, err := tree.SharedWithGroups(tx, folder)
-		if err != nil {
-			return err
+	var accounts []authz.AccountID
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		accounts, err = tree.Unsettled(tx, folder)
+		return err
+	})
+	for some := range slices.Chunk(accounts, settleStep) {
+		if err == nil {
+			err = f.settleSome(ctx, folder, some, by)
 		}
-		for m, err := range tree.Members(tx, folder) {
+	}
+	return err
+}
+
+func (f *Folders) settleSome(ctx context.Context, folder authz.AccountID, accounts []authz.AccountID, by tree.By) error {
+	entries := newIDs(len(accounts))
+	err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		for i, account := range accounts {
+			address, err := ownAddress(tx, account)
 			if err != nil {
 				return err
 			}
-			if m.Own < m.May {
-				leaving = append(leaving, m.Account) // perhaps
-			}
-		}
-		for _, g := range groups {
-			all, err := tree.InGroup(tx, g.Name)
+			admitted, err := tree.Settle(tx, folder, account, address, entries[i], by)
 			if err != nil {
 				return err
 			}
-			coming = append(coming, all...)
+			if admitted && by.Account != "" {
+				tree.Tell(tx, tree.News{Drive: folder, To: address, By: by.Account, At: by.At})
+			}
 		}
 		return nil
-	}); err != nil {
-		return err
+	})
+	if half := len(accounts) / 2; half > 0 && errors.Is(err, replication.ErrTooManyScanned) { // the folder has many groups
+		return errors.Join(f.settleSome(ctx, folder, accounts[:half], by), f.settleSome(ctx, folder, accounts[half:], by))
 	}
-	slices.Sort(coming)
-	for some := range slices.Chunk(append(leaving, slices.Compact(coming)...), settleStep) {
-		entries := newIDs(len(some))
-		if err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-			for i, account := range some {
-				address, err := ownAddress(tx, account)
-				if err != nil {
-					return err
-				}
-				admitted, err := tree.Settle(tx, folder, account, address, entries[i], by)
-				if err != nil {
-					return err
-				}
-				if admitted && by.Account != "" {
-					tree.Tell(tx, tree.News{Drive: folder, To: address, By: by.Account, At: by.At})
-				}
-			}
-			return nil
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 // settleAll ends what a node did not that stopped in the middle of it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
@@ -43,10 +44,10 @@ func (f *Folders) ShareFolder(ctx context.Context, by session.Caller, r api.Shar
 		tree.PutShared(tx, tree.SharedFolder{Drive: id, Name: r.Name, Created: now})
 		own, err := ownAddress(tx, by.Account)
 		if err == nil {
-			err = tree.Admit(tx, id, tree.Member{Account: by.Account, Address: own, May: tree.Manage, Since: now, Entry: entries[0]}, who)
+			err = tree.Admit(tx, id, tree.Member{Account: by.Account, Address: own, May: tree.Manage, Since: now, Entry: entries[0], Seen: true}, who)
 		}
 		for i, m := range members {
-			if err == nil {
+			if err == nil && accountAt(tx, m.Address) != by.Account { // its maker manages it, whatever the list says
 				err = invite(tx, id, m, entries[i+1], who)
 			}
 		}
@@ -181,123 +182,6 @@ func (f *Folders) welcome(ctx context.Context, account authz.AccountID) error {
 
 const maxWelcomed = 50 // shared folders that one transaction gives to somebody
 
-// FolderMembers implements api.SharedFolders.
-func (f *Folders) FolderMembers(ctx context.Context, by session.Caller, folder string) (out api.FolderMembers, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) (err error) {
-		if _, err = shared(tx, by, folder); err == nil {
-			out, err = listMembers(tx, authz.AccountID(folder))
-		}
-		return err
-	})
-	return out, answers(err)
-}
-
-// shared returns what an account may do in a shared folder; ErrNone where it is none, or none of its.
-func shared(tx authz.Reader, by session.Caller, folder string) (place, error) {
-	p, err := viewOf(tx, by).find(authz.FileID(folder))
-	if err == nil && p.Shared == "" {
-		err = fmt.Errorf("%s is not shared: %w", folder, tree.ErrNone)
-	}
-	return p, err
-}
-
-// listMembers tells nobody which of the addresses have accounts.
-func listMembers(tx authz.Reader, folder authz.AccountID) (out api.FolderMembers, err error) {
-	out.Members = []api.FolderMember{}
-	for m, err := range tree.Members(tx, folder) {
-		if err != nil {
-			return out, err
-		}
-		if m.Own > 0 { // the others are told of by their groups
-			out.Members = append(out.Members, api.FolderMember{Address: string(m.Address), May: m.Own.String()})
-		}
-	}
-	groups, err := tree.SharedWithGroups(tx, folder)
-	if err != nil {
-		return out, err
-	}
-	for _, g := range groups {
-		out.Members = append(out.Members, api.FolderMember{Address: g.Name, May: g.May.String()})
-	}
-	waiting, err := tree.InvitedTo(tx, folder)
-	for _, i := range waiting {
-		out.Members = append(out.Members, api.FolderMember{Address: string(i.Address), May: i.May.String()})
-	}
-	slices.SortFunc(out.Members, func(a, b api.FolderMember) int { return strings.Compare(a.Address, b.Address) })
-	return out, err
-}
-
-// ChangeFolderMember implements api.SharedFolders. Everybody may take themselves off.
-func (f *Folders) ChangeFolderMember(ctx context.Context, by session.Caller, folder string, m api.FolderMember) (out api.FolderMembers, err error) {
-	off := m.May == "none"
-	if off {
-		m.May = tree.Read.String()
-	}
-	i, err := memberOf(m)
-	if off {
-		i.May = 0
-	}
-	if err != nil {
-		return out, answers(err)
-	}
-	address := i.Address
-	now, entry, id := f.Cluster.Now(), drive.NewFileID(), authz.AccountID(folder)
-	act := f.act(by, acts.FolderShared).Of(by.Account, authz.FileID(id))
-	if err := f.view(ctx, func(tx *replication.Tx) error { // a transaction that writes may not go through all of them that often
-		all, err := listMembers(tx, id)
-		known := slices.ContainsFunc(all.Members, func(m api.FolderMember) bool { return m.Address == string(address) })
-		if err == nil && i.May != 0 && !known && len(all.Members) >= maxMembers {
-			err = fmt.Errorf("a folder has %d members at most", maxMembers)
-		}
-		return err
-	}); err != nil {
-		return out, answers(err)
-	}
-	if err = f.update(ctx, by, func(tx *replication.Tx) error {
-		p, err := shared(tx, by, folder)
-		if err != nil {
-			return err
-		}
-		who := madeBy(tx, by, now)
-		member, err := memberNamed(tx, id, address)
-		if err != nil {
-			return err
-		}
-		if i.May != 0 || member.Account != by.Account {
-			if err := p.needs(tree.Manage); err != nil {
-				return err
-			}
-		}
-		acts.Record(tx, act)
-		switch {
-		case i.May == 0 && isGroup(i):
-			tree.ShareWithGroup(tx, id, string(address), 0)
-			return nil
-		case i.May == 0 && member.Account != "":
-			return tree.Withdraw(tx, id, member.Account, who)
-		case i.May == 0:
-			tree.Invite(tx, id, i)
-			return nil
-		case member.May == tree.Manage && i.May < tree.Manage:
-			if err := othersManage(tx, id, member.Account); err != nil {
-				return err
-			}
-		}
-		return invite(tx, id, i, entry, who)
-	}); err != nil {
-		return out, answers(hint.Ledger(err))
-	}
-	if isGroup(i) {
-		if err := f.settle(ctx, id, tree.By{Account: by.Account, At: now}); err != nil {
-			return out, answers(hint.Ledger(err))
-		}
-	}
-	return out, f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		out, err = listMembers(tx, id)
-		return err
-	})
-}
-
 // Groups implements api.SharedFolders.
 func (f *Folders) Groups(context.Context) (out api.GroupNames, err error) {
 	out.Groups = []string{}
@@ -308,22 +192,47 @@ func (f *Folders) Groups(context.Context) (out api.GroupNames, err error) {
 	})
 }
 
-// othersManage is an error where nobody but one member manages a folder.
-func othersManage(tx authz.Reader, folder, but authz.AccountID) error {
-	for m, err := range tree.Members(tx, folder) {
-		if err != nil || m.May == tree.Manage && m.Account != but {
-			return err
+// MyShared implements api.SharedFolders.
+func (f *Folders) MyShared(ctx context.Context, by session.Caller) (out api.MyShared, err error) {
+	f.welcomeOrWait(ctx, by.Account)
+	err = f.view(ctx, func(tx *replication.Tx) error {
+		out.Folders = []api.MySharedFolder{}
+		v := viewOf(tx, by)
+		for _, id := range tree.SharedWith(tx, by.Account) {
+			p, err := v.find(tree.SharedTop(id))
+			if errors.Is(err, tree.ErrNone) {
+				continue // the program is bound to another folder
+			}
+			if err != nil {
+				return err
+			}
+			m, err := tree.MemberOf(tx, id, by.Account)
+			if err != nil {
+				return err
+			}
+			one := api.MySharedFolder{May: m.May.String(), New: !m.Seen, Stored: drive.Space(tx, id)}
+			if one.DriveEntry, err = v.located(p.Entry); err != nil {
+				return err
+			}
+			if one.Quota, err = contents.QuotaOf(tx, id); err != nil {
+				return err
+			}
+			out.Folders = append(out.Folders, one)
 		}
-	}
-	return hint.Add(fmt.Errorf("%w: nobody would manage the folder", api.ErrWhere), "have somebody else manage it first")
+		return nil
+	})
+	slices.SortFunc(out.Folders, func(a, b api.MySharedFolder) int { return strings.Compare(a.Path, b.Path) })
+	return out, answers(err)
 }
 
-// memberNamed finds a member by the address that the others see; none is no error.
-func memberNamed(tx authz.Reader, folder authz.AccountID, address authz.Address) (tree.Member, error) {
-	for m, err := range tree.Members(tx, folder) {
-		if err != nil || m.Address == address {
-			return m, err
-		}
+// MarkSeen implements api.SharedFolders.
+func (f *Folders) MarkSeen(ctx context.Context, by session.Caller, folder string) error {
+	return answers(f.update(ctx, by, func(tx *replication.Tx) error { return tree.MarkSeen(tx, authz.AccountID(folder), by.Account) }))
+}
+
+// welcomeOrWait is welcome for who only wants to read: that goes on where the ledger takes no writes.
+func (f *Folders) welcomeOrWait(ctx context.Context, account authz.AccountID) {
+	if err := f.welcome(ctx, account); err != nil {
+		f.Cluster.Log.InfoContext(ctx, "shared folders go on waiting for a member", "err", err)
 	}
-	return tree.Member{}, nil
 }

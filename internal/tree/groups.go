@@ -3,6 +3,7 @@ package tree
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
@@ -93,7 +94,8 @@ func LeaveGroups(tx authz.ReadWriter, account authz.AccountID) {
 }
 
 // ShareWithGroup has a shared folder be for a group, with a right; 0 ends that. It is to be settled for each of the group then.
-func ShareWithGroup(tx authz.Writer, drive authz.AccountID, name string, may Right) {
+func ShareWithGroup(tx authz.ReadWriter, drive authz.AccountID, name string, may Right) {
+	touch(tx, drive)
 	if may == 0 {
 		tx.Delete(folderGroupKey(drive, fold(name)))
 		tx.Delete(groupFolderKey(fold(name), drive))
@@ -151,6 +153,34 @@ func Settle(tx authz.ReadWriter, drive, account authz.AccountID, address authz.A
 		return false, Dismiss(tx, drive, account, by)
 	}
 	return false, admit(tx, drive, m, by)
+}
+
+// Unsettled are the accounts for which Settle has something to do in a shared folder. Its members come first: they may have to leave.
+func Unsettled(tx authz.Reader, drive authz.AccountID) (all []authz.AccountID, err error) {
+	groups, err := SharedWithGroups(tx, drive)
+	if err != nil {
+		return nil, err
+	}
+	due := map[authz.AccountID]Right{}
+	for _, g := range groups {
+		accounts, err := InGroup(tx, g.Name)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range accounts {
+			due[id] = max(due[id], g.May)
+		}
+	}
+	for m, err := range Members(tx, drive) {
+		if err != nil {
+			return nil, err
+		}
+		if m.May != max(m.Own, due[m.Account]) {
+			all = append(all, m.Account)
+		}
+		delete(due, m.Account)
+	}
+	return append(all, slices.Sorted(maps.Keys(due))...), nil
 }
 
 // ErrByGroup says that somebody has a shared folder by a group, and is not taken off it alone.

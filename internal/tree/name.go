@@ -58,6 +58,9 @@ func fold(name string) string {
 	return folded
 }
 
+// SameName says whether one folder could not hold both names.
+func SameName(a, b string) bool { return fold(a) == fold(b) }
+
 // Numbered is the nth name of several that are called the same, from 1: "report.pdf", "report (2).pdf".
 func Numbered(name string, n int) string {
 	if n == 1 {

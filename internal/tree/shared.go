@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -63,6 +64,7 @@ type Member struct {
 	Own     Right // given to them by name; the rest they have by groups
 	Since   time.Time
 	Entry   authz.FileID // in their own drive
+	Seen    bool         // they have taken note that the folder is shared with them
 }
 
 type sharedRecord struct {
@@ -78,7 +80,8 @@ type memberRecord struct {
 	May     Right     `cbor:"2,keyasint"`
 	Since   time.Time `cbor:"3,keyasint"`
 	Entry   string    `cbor:"4,keyasint"`
-	Own     Right     `cbor:"5,keyasint,omitempty"`
+	Own     *Right    `cbor:"5,keyasint,omitempty"` // nil: May
+	Seen    bool      `cbor:"6,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -122,7 +125,21 @@ func decodeShared(drive authz.AccountID, data []byte) (SharedFolder, error) {
 }
 
 // DropShared takes away a shared folder that has no members, and nothing in it.
-func DropShared(tx authz.Writer, drive authz.AccountID) { tx.Delete(sharedKey(drive)) }
+func DropShared(tx authz.ReadWriter, drive authz.AccountID) error {
+	holders, err := Holders(tx, drive)
+	for _, h := range holders {
+		err = errors.Join(err, Lower(tx, drive, h, 0, By{}))
+	}
+	tx.Delete(sharedKey(drive))
+	return err
+}
+
+// touch writes a shared folder's record again. Each change of who has the folder does that, so there is one key to watch.
+func touch(tx authz.ReadWriter, drive authz.AccountID) {
+	if data, ok := tx.Get(sharedKey(drive)); ok {
+		tx.Put(sharedKey(drive), data)
+	}
+}
 
 // SharedFolders yields all of the organisation.
 func SharedFolders(tx authz.Reader) iter.Seq2[SharedFolder, error] {
@@ -149,7 +166,7 @@ func decodeMember(account authz.AccountID, data []byte) (Member, error) {
 	if err := replication.Unmarshal(data, &r); err != nil {
 		return Member{}, fmt.Errorf("member %s: %w", account, err)
 	}
-	return Member{Account: account, Address: authz.Address(r.Address), May: r.May, Own: r.Own, Since: r.Since.UTC(), Entry: authz.FileID(r.Entry)}, nil
+	return Member{Account: account, Address: authz.Address(r.Address), May: r.May, Own: *cmp.Or(r.Own, &r.May), Seen: r.Seen, Since: r.Since.UTC(), Entry: authz.FileID(r.Entry)}, nil
 }
 
 // Members yields those of a shared folder.
@@ -180,9 +197,6 @@ func Admit(tx authz.ReadWriter, drive authz.AccountID, m Member, by By) error {
 }
 
 func admit(tx authz.ReadWriter, drive authz.AccountID, m Member, by By) error {
-	if !Known(tx) {
-		return ErrNotYet
-	}
 	s, err := LoadShared(tx, drive)
 	if err == nil {
 		m.May, err = byGroups(tx, drive, m.Account)
@@ -193,7 +207,7 @@ func admit(tx authz.ReadWriter, drive authz.AccountID, m Member, by By) error {
 	m.May = max(m.May, m.Own)
 	switch is, err := MemberOf(tx, drive, m.Account); {
 	case err == nil:
-		m.Entry, m.Since = is.Entry, is.Since
+		m.Entry, m.Since, m.Seen = is.Entry, is.Since, is.Seen
 	case !errors.Is(err, ErrNone):
 		return err
 	default:
@@ -211,11 +225,34 @@ func admit(tx authz.ReadWriter, drive authz.AccountID, m Member, by By) error {
 	return nil
 }
 
-func putMember(tx authz.Writer, drive authz.AccountID, m Member) {
-	tx.Put(memberKey(drive, m.Account), encode(memberRecord{Address: string(m.Address), May: m.May, Since: m.Since, Entry: string(m.Entry), Own: m.Own}))
+func putMember(tx authz.ReadWriter, drive authz.AccountID, m Member) {
+	r := memberRecord{Address: string(m.Address), May: m.May, Since: m.Since, Entry: string(m.Entry), Seen: m.Seen}
+	if m.Own != m.May {
+		r.Own = &m.Own
+	}
+	tx.Put(memberKey(drive, m.Account), encode(r))
+	touch(tx, drive)
 }
 
-// Dismiss takes an account off a shared folder. Where nobody is left to manage it, whoever may do most there does, and of those who came first.
+// MarkSeen notes that a shared folder is no news to a member any more.
+func MarkSeen(tx authz.ReadWriter, drive, account authz.AccountID) error {
+	m, err := MemberOf(tx, drive, account)
+	if err == nil && !m.Seen {
+		m.Seen = true
+		putMember(tx, drive, m)
+	}
+	return err
+}
+
+// Joined is the position from which on an account hears of a shared folder's changes. It is zero for the account's own drive.
+func Joined(tx *replication.Tx, drive, account authz.AccountID) Position {
+	if index := tx.ChangeIndex(sharedWithKey(account, drive)); index > 0 {
+		return After(index - 1)
+	}
+	return Position{}
+}
+
+// Dismiss takes an account off a shared folder.
 func Dismiss(tx authz.ReadWriter, drive, account authz.AccountID, by By) error {
 	m, err := MemberOf(tx, drive, account)
 	if errors.Is(err, ErrNone) {
@@ -226,26 +263,40 @@ func Dismiss(tx authz.ReadWriter, drive, account authz.AccountID, by By) error {
 	}
 	tx.Delete(memberKey(drive, account))
 	tx.Delete(sharedWithKey(account, drive))
+	touch(tx, drive)
 	if err := Remove(tx, m.Entry, by); err != nil {
 		return err
 	}
+	for _, err := range Members(tx, drive) {
+		if err == nil && m.May == Manage {
+			err = findManager(tx, drive)
+		}
+		return err
+	}
+	s, err := LoadShared(tx, drive)
+	if s.Left = by.At; err == nil {
+		PutShared(tx, s)
+	}
+	return err
+}
+
+// managersSought bounds the members that findManager reads: an Update scans 1,000 keys at most.
+const managersSought = 800
+
+// findManager gives a folder without a manager to the earliest member who was named to write there. Readers gain nothing, nor does anybody who has the
+// folder by a group: then an operator names a manager.
+func findManager(tx authz.ReadWriter, drive authz.AccountID) error {
 	var heir Member
+	read := 0
 	for m, err := range Members(tx, drive) {
-		if err != nil {
+		if read++; err != nil || m.May == Manage || read > managersSought {
 			return err
 		}
-		if m.May > heir.May || m.May == heir.May && m.Since.Before(heir.Since) {
+		if m.Own == Write && (heir.Account == "" || m.Since.Before(heir.Since)) {
 			heir = m
 		}
 	}
-	switch {
-	case heir.May == 0:
-		s, err := LoadShared(tx, drive)
-		if s.Left = by.At; err == nil {
-			PutShared(tx, s)
-		}
-		return err
-	case heir.May < Manage:
+	if heir.Account != "" {
 		heir.May, heir.Own = Manage, Manage
 		putMember(tx, drive, heir)
 	}
@@ -270,7 +321,8 @@ func invitedToKey(drive authz.AccountID, address authz.Address) []byte {
 }
 
 // Invite has a shared folder wait for whoever gets an address; 0 ends that.
-func Invite(tx authz.Writer, drive authz.AccountID, i Invited) {
+func Invite(tx authz.ReadWriter, drive authz.AccountID, i Invited) {
+	touch(tx, drive)
 	if i.May == 0 {
 		tx.Delete(invitedKey(i.Address, drive))
 		tx.Delete(invitedToKey(drive, i.Address))

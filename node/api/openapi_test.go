@@ -98,6 +98,8 @@ var operations = map[string]operation{
 	"DELETE /api/v1/files/{id}/versions/{version}":      {does: "Deletes an older version for good.", gives: nothing{}, status: whileChanging},
 	"POST /api/v1/files/{id}/versions/{version}/newest": {does: "Makes an older version the newest, by a copy of it.", gives: DriveEntry{}, status: whileChanging},
 	"POST /api/v1/shared":                               {does: "Makes a shared folder.", takes: ShareFolderRequest{}, gives: DriveEntry{}, status: whileChanging},
+	"GET /api/v1/shared":                                {does: "Lists the caller's shared folders, and says which are new.", gives: MyShared{}},
+	"POST /api/v1/shared/{id}/seen":                     {does: "Takes note of a shared folder, so that it is not new any more.", gives: nothing{}},
 	"GET /api/v1/groups":                                {does: "Lists groups that a folder can be shared with.", gives: GroupNames{}},
 	"GET /api/v1/shared/{id}/members":                   {does: "Says who has a shared folder.", gives: FolderMembers{}},
 	"POST /api/v1/shared/{id}/members":                  {does: "Says what somebody may do in a shared folder.", takes: FolderMember{}, gives: FolderMembers{}, status: whileChanging},

@@ -12,12 +12,30 @@ import (
 type SharedFolders interface {
 	// ShareFolder makes a folder at the top of the caller's drive, and of those of its other members.
 	ShareFolder(ctx context.Context, by session.Caller, r ShareFolderRequest) (DriveEntry, error)
+	// MyShared are the shared folders that the caller has.
+	MyShared(ctx context.Context, by session.Caller) (MyShared, error)
+	// MarkSeen ends that a shared folder is new to the caller, on all devices.
+	MarkSeen(ctx context.Context, by session.Caller, folder string) error
 	// FolderMembers are those of a shared folder, by its id.
 	FolderMembers(ctx context.Context, by session.Caller, folder string) (FolderMembers, error)
 	// ChangeFolderMember adds somebody, gives them another right, or takes them off.
 	ChangeFolderMember(ctx context.Context, by session.Caller, folder string, m FolderMember) (FolderMembers, error)
 	// Groups are those of the organisation, with which a folder can be shared.
 	Groups(ctx context.Context) (GroupNames, error)
+}
+
+// MyShared are the shared folders of one account.
+type MyShared struct {
+	Folders []MySharedFolder `json:"folders"`
+}
+
+// MySharedFolder is a shared folder as one member has it.
+type MySharedFolder struct {
+	DriveEntry
+	May    string `json:"may"`             // read, write or manage
+	New    bool   `json:"new,omitempty"`   // the member has not taken note of it yet
+	Stored int64  `json:"stored"`          // bytes, with versions and trash
+	Quota  int64  `json:"quota,omitempty"` // bytes; absent: any number
 }
 
 // GroupNames are names of groups.
@@ -46,7 +64,9 @@ type FolderMembers struct {
 func (s *members) sharedRoutes(f SharedFolders) map[string]route {
 	v := sharedHandler{s, f}
 	return map[string]route{
-		"POST /api/v1/shared": {right: right{authz.Share, authz.Drive}, do: v.share},
+		"POST /api/v1/shared":           {right: right{authz.Share, authz.Drive}, do: v.share},
+		"GET /api/v1/shared":            {right: right{authz.List, authz.Drive}, do: v.mine},
+		"POST /api/v1/shared/{id}/seen": {right: right{authz.Share, authz.Drive}, do: v.markSeen},
 		"GET /api/v1/groups": {right: right{authz.Share, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, _ session.Caller) error {
 			a, err := v.f.Groups(r.Context())
 			return v.say(w, a, err)
@@ -83,4 +103,13 @@ func (v sharedHandler) change(w http.ResponseWriter, r *http.Request, c session.
 	}
 	a, err := v.f.ChangeFolderMember(r.Context(), c, r.PathValue("id"), q)
 	return v.say(w, a, err)
+}
+
+func (v sharedHandler) mine(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	a, err := v.f.MyShared(r.Context(), c)
+	return v.say(w, a, err)
+}
+
+func (v sharedHandler) markSeen(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	return v.say(w, struct{}{}, v.f.MarkSeen(r.Context(), c, r.PathValue("id")))
 }
