@@ -163,7 +163,7 @@ func (c *call) printReplayed(r api.Replayed) {
 		fmt.Fprintf(c.stdout, ", with %s", plural(r.Accounts, "account"))
 	}
 	if r.Ended > 0 {
-		fmt.Fprintf(c.stdout, ", %s ended again", plural(r.Ended, "way into an account", "ways into accounts"))
+		fmt.Fprintf(c.stdout, ", %s ended again", plural(r.Ended, "way into an account or a shared folder", "ways into accounts and shared folders"))
 	}
 	if !r.Until.IsZero() {
 		fmt.Fprintf(c.stdout, "; the journal's last word is of %s", r.Until.Local().Format("2006-01-02 15:04:05 MST"))

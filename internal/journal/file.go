@@ -5,18 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/valise-mail/valise/internal/tree"
 )
 
 // A file is the journal of revocations on this machine's disk. Its methods may be called concurrently.
 type file struct {
-	mu   sync.Mutex // guards the fields below
-	f    *os.File
-	has  map[string]bool    // what the file says already
-	ways map[string]*member // what it says last of each account
-	last error
+	mu      sync.Mutex // guards the fields below
+	f       *os.File
+	has     map[string]bool                  // what the file says already
+	ways    map[string]*member               // what it says last of each account
+	holders map[string]map[string]tree.Right // what it says last of each shared folder and group
+	last    error
 }
 
 // open opens the file for appending, or makes it. A last line that was cut short is cut off.
@@ -25,7 +29,7 @@ func open(name, cluster string) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &file{f: f, has: map[string]bool{}, ways: map[string]*member{}}
+	j := &file{f: f, has: map[string]bool{}, ways: map[string]*member{}, holders: map[string]map[string]tree.Right{}}
 	if err := j.load(cluster); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), f.Close())
 	}
@@ -107,6 +111,8 @@ func (j *file) append(entries []Entry) error {
 func (j *file) note(e Entry) {
 	if e.Member != nil {
 		j.ways[e.Account] = e.Member
+	} else if e.hasHolders() {
+		j.holders[e.key()] = e.Holders
 	} else {
 		j.has[e.key()] = true
 	}
@@ -115,6 +121,9 @@ func (j *file) note(e Entry) {
 func (j *file) says(e Entry) bool {
 	if e.Member != nil {
 		return e.Member.same(j.ways[e.Account])
+	}
+	if said, ok := j.holders[e.key()]; ok {
+		return maps.Equal(said, e.Holders)
 	}
 	return j.has[e.key()]
 }

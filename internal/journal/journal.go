@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/trail"
+	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
 )
@@ -44,6 +45,10 @@ type Entry struct {
 	Erased  string    `json:"erased,omitempty"`  // a person of the audit trail, whose record went
 
 	Member *member `json:"member,omitempty"` // of Account
+
+	Shared  string                `json:"shared,omitempty"`  // id of a shared folder
+	Group   string                `json:"group,omitempty"`   // folded name of a group
+	Holders map[string]tree.Right `json:"holders,omitempty"` // all that either has, by holderDigest
 }
 
 // A member is all that got into an account at a time, and whether anything did: what a backup has beside it had ended by then.
@@ -59,7 +64,7 @@ func (m *member) same(as *member) bool {
 
 // key is the same for two lines that say the same.
 func (e Entry) key() string {
-	return e.Revoked + "/" + e.File + "/" + e.Deleted + "/" + e.Left + "/" + e.Erased
+	return e.Revoked + "/" + e.File + "/" + e.Deleted + "/" + e.Left + "/" + e.Erased + "/" + e.Shared + "/" + e.Group
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -199,6 +204,15 @@ func (a Admin) Revocations(ctx context.Context, w io.Writer) error {
 				return err
 			}
 			for _, e := range append(entries, accountEntries(account)...) {
+				bw.Write(Line(e))
+			}
+		}
+		for _, prefix := range holderPrefixes() {
+			for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+				e, err := holdersEntry(tx, key, a.All.Cluster.Clock().UTC())
+				if err != nil {
+					return err
+				}
 				bw.Write(Line(e))
 			}
 		}

@@ -56,7 +56,7 @@ func (j *Journal) follow(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ways := authz.WaysPrefixes()
-	done := make(chan error, 4+len(ways))
+	done := make(chan error, 4+len(ways)+len(holderPrefixes()))
 	follow := func(prefix []byte, deletions bool, entries func(value, key []byte) ([]Entry, error)) {
 		done <- func() error {
 			for change, err := range j.Cluster.Ledger.Watch(ctx, prefix) {
@@ -100,6 +100,16 @@ func (j *Journal) follow(ctx context.Context) error {
 				all, err = memberEntry(tx, authz.WaysOwner(prefix, key), j.Cluster.Clock().UTC())
 				return err
 			})
+		})
+	}
+	for _, prefix := range holderPrefixes() {
+		go follow(prefix, true, func(_, key []byte) ([]Entry, error) {
+			var e Entry
+			err := j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+				e, err = holdersEntry(tx, key, j.Cluster.Clock().UTC())
+				return err
+			})
+			return []Entry{e}, err
 		})
 	}
 	var all error

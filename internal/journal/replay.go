@@ -24,10 +24,15 @@ import (
 
 // Replay revokes and deletes what the journal names, as far as it is there.
 func Replay(ctx context.Context, ledger *replication.DB, cluster string, journal io.Reader, now time.Time) (out api.Replayed, err error) {
-	last := map[string]*member{} // by account: whether it is disabled counts as it was at the end
+	last := map[string]*member{}  // by account: whether it is disabled counts as it was at the end
+	holders := map[string]Entry{} // the last line of each shared folder and group
 	_, err = Read(journal, cluster, func(e Entry) error {
 		if e.At.After(out.Until) {
 			out.Until = e.At
+		}
+		if e.hasHolders() {
+			holders[e.key()] = e
+			return nil
 		}
 		if e.Member != nil {
 			last[e.Account] = e.Member
@@ -49,6 +54,13 @@ func Replay(ctx context.Context, ledger *replication.DB, cluster string, journal
 		}
 		return nil
 	})
+	for _, e := range holders {
+		if err == nil {
+			var ended int
+			ended, err = replayHolders(ctx, ledger, e)
+			out.Ended += ended
+		}
+	}
 	for account, m := range last {
 		if err == nil {
 			err = replayState(ctx, ledger, authz.AccountID(account), m)
