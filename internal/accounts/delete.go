@@ -39,15 +39,7 @@ func Delete(ctx context.Context, ledger *replication.DB, id authz.AccountID, at 
 	if err := contents.DropUploads(ctx, ledger, id, func(drive.Incoming) bool { return true }); err != nil {
 		return fmt.Errorf("delete uploads of account %s: %w", id, err)
 	}
-	if err := ledger.Update(ctx, func(tx *replication.Tx) error {
-		tree.LeaveGroups(tx, id)
-		for _, shared := range tree.SharedWith(tx, id) {
-			if err := tree.Dismiss(tx, shared, id, tree.By{Account: id, At: at}); err != nil {
-				return err
-			}
-		}
-		return nil
-	}); err != nil {
+	if err := leaveShared(ctx, ledger, id, at); err != nil {
 		return fmt.Errorf("take account %s off shared folders: %w", id, err)
 	}
 	err := contents.DeleteDrive(ctx, ledger, id, at, by, func(tx *replication.Tx) error { return authz.EndAccount(tx, id) })
@@ -141,4 +133,25 @@ func (a Admin) deletionOf(id authz.AccountID) (d api.AccountDeletion, err error)
 		return err
 	})
 	return d, err
+}
+
+// leaveShared takes an account out of its groups and off its shared folders. Each folder has a transaction: finding a new manager reads its members.
+func leaveShared(ctx context.Context, ledger *replication.DB, id authz.AccountID, at time.Time) error {
+	if err := ledger.Update(ctx, func(tx *replication.Tx) error {
+		tree.LeaveGroups(tx, id)
+		return nil
+	}); err != nil {
+		return err
+	}
+	var folders []authz.AccountID
+	err := ledger.View(func(tx *replication.Tx) error {
+		folders = tree.SharedWith(tx, id)
+		return nil
+	})
+	for _, folder := range folders {
+		if err == nil {
+			err = ledger.Update(ctx, func(tx *replication.Tx) error { return tree.Dismiss(tx, folder, id, tree.By{Account: id, At: at}) })
+		}
+	}
+	return err
 }
