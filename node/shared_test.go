@@ -209,3 +209,34 @@ func TestD4_ManyMembers(t *testing.T) {
 		}
 	}
 }
+
+// A shared folder has a quota of its own, and what was moved there stops counting for the one who had it.
+func TestD4_QuotaOfASharedFolder(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, id := colleague(t, n, "ann")
+	folder := team(t, ann)
+	if err := n.Admin().(api.DriveAdmin).SharedQuota(ctx, api.SharedQuotaRequest{Folder: folder.ID, Quota: "1KiB"}); err != nil {
+		t.Fatal(err)
+	}
+	for text, copies := range map[string]int{"few": 1, "many": 20} {
+		e := storeText(t, ann, "", text, "", text)
+		for i := range copies {
+			arrange(t, ann, api.DriveStep{Copy: e.ID, In: folder.ID, Name: fmt.Sprint(text, i)})
+		}
+		arrange(t, ann, api.DriveStep{Delete: e.ID})
+	}
+	if err := ann.Purge(ctx, api.DriveTrash); err != nil {
+		t.Fatal(err)
+	}
+	if got := stored(t, n, id).Stored; got > int64(len("many")) {
+		t.Errorf("%d bytes count right after the trash was emptied", got)
+	}
+	must[int](t)(n.contents.RecountAll(ctx))
+	if own, shared := stored(t, n, id).Stored, must[api.MyShared](t)(ann.Shared(ctx)).Folders[0]; own != 0 || shared.Stored != 7 || shared.Quota != 1024 {
+		t.Errorf("%d bytes count for ann; the folder: %+v", own, shared)
+	}
+	large := storeText(t, ann, "", "large", "", strings.Repeat("x", 1020))
+	_, err := ann.Arrange(ctx, api.DriveStep{Move: large.ID, In: folder.ID})
+	wantStatus(t, "a move beyond the folder's quota", err, http.StatusInsufficientStorage)
+}

@@ -82,16 +82,23 @@ ever: what they delete is in the trash, and opens to nobody outside.`,
 }
 
 var foldersCommand = command{
-	name: "cluster folders", args: "[FOLDER ADDRESS]", short: "list shared folders, or have somebody manage one",
+	name: "cluster folders", args: "[FOLDER [ADDRESS]]", short: "list shared folders, set the quota of one, or have somebody manage it",
 	long: `
 Lists the shared folders of the organisation: their ids, names, sizes, and who has
 them, those who manage them first. One that nobody has any more is deleted after 30
 days. With an id and an address it gives a folder to that account, to manage.`,
 	flags: func(c *call) {
+		c.flags.StringVar(&c.opt.quota, "quota", "", "the `SIZE` that the folder may store, such as 200GiB; \"none\", or \"default\" for what accounts have")
 		dirFlag(c)
 		jsonFlag(c)
 	},
 	run: func(ctx context.Context, c *call) error {
+		if c.opt.quota != "" {
+			if c.flags.NArg() != 1 {
+				return misused("cluster folders", "--quota is for one folder, named by its id")
+			}
+			return c.client().SharedQuota(ctx, api.SharedQuotaRequest{Folder: c.flags.Arg(0), Quota: c.opt.quota})
+		}
 		switch c.flags.NArg() {
 		case 0:
 		case 2:
@@ -109,7 +116,7 @@ days. With an id and an address it gives a folder to that account, to manage.`,
 			if f.Left != nil {
 				who = "nobody since " + f.Left.Local().Format("2006-01-02")
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", f.ID, f.Name, progress.Size(f.Stored), who)
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", f.ID, f.Name, usedOf(f.Stored, f.Quota), who)
 		}
 		return t.Flush()
 	},
@@ -121,4 +128,12 @@ func (c *call) printed(v any, err error) error {
 		return err
 	}
 	return c.printJSON(v)
+}
+
+// usedOf says how much of a quota is used; 0 is none.
+func usedOf(stored, quota int64) string {
+	if quota == 0 {
+		return progress.Size(stored)
+	}
+	return progress.Size(stored) + " of " + progress.Size(quota)
 }

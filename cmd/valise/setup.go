@@ -23,55 +23,55 @@ import (
 
 // options are the flags of all commands; each command registers its own.
 type options struct {
-	dir, config            string
-	org, site, name        string
-	listenBase             int
-	advertise              string
-	publicFiles, publicApp string
-	ticket, replaces       string
-	verbose, json          bool
-	yes, signed, successor bool
-	force, dryRun, witness bool
-	blocksOnly             bool
-	sealKey, remove        bool
-	passphraseFile         string
-	newFile                string
-	account, replace       string
-	everywhere             bool
-	end                    string
-	nextHop, tls, user     string
-	domain                 api.DomainRequest
-	imap, imapTLS, sent    string
-	oauth                  oauthOptions
-	provider               api.ProviderRequest
-	noBrowser              bool
-	chat                   api.ChatRequest
-	chatURLFile            string
-	chatSecretFile         string
-	shareTo, note          string
-	demoOnce               bool
-	message, keep          string
-	backup                 backupOptions
-	narrow                 narrowOptions
-	audit                  auditOptions
-	copies                 api.CopiesRequest
-	lives                  keepOptions
-	terms                  api.Terms
-	revoke                 api.RevokeRequest
-	all                    bool
-	limit                  int
-	before                 string
-	version                uint   // of a file
-	since                  string // a cursor
-	recursive              bool
-	at, named              string
-	search                 api.SearchRequest
-	letter                 api.Letter
-	group                  api.GroupRequest
-	hold                   api.HoldRequest
-	changed, until         string
-	drop                   uint
-	writers, readers       string // of a shared folder
+	dir, config             string
+	org, site, name         string
+	listenBase              int
+	advertise               string
+	publicFiles, publicApp  string
+	ticket, replaces        string
+	verbose, json           bool
+	yes, signed, successor  bool
+	force, dryRun, witness  bool
+	blocksOnly              bool
+	sealKey, remove         bool
+	passphraseFile          string
+	newFile                 string
+	account, replace        string
+	everywhere              bool
+	end                     string
+	nextHop, tls, user      string
+	domain                  api.DomainRequest
+	imap, imapTLS, sent     string
+	oauth                   oauthOptions
+	provider                api.ProviderRequest
+	noBrowser               bool
+	chat                    api.ChatRequest
+	chatURLFile             string
+	chatSecretFile          string
+	shareTo, note           string
+	demoOnce                bool
+	message, keep           string
+	backup                  backupOptions
+	narrow                  narrowOptions
+	audit                   auditOptions
+	copies                  api.CopiesRequest
+	lives                   keepOptions
+	terms                   api.Terms
+	revoke                  api.RevokeRequest
+	all                     bool
+	limit                   int
+	before                  string
+	version                 uint   // of a file
+	since                   string // a cursor
+	recursive               bool
+	at, named               string
+	search                  api.SearchRequest
+	letter                  api.Letter
+	group                   api.GroupRequest
+	hold                    api.HoldRequest
+	changed, until          string
+	drop                    uint
+	writers, readers, quota string // of a shared folder
 }
 
 func dirFlag(c *call) {

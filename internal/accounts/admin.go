@@ -124,7 +124,7 @@ func (a Admin) ChangeAccount(ctx context.Context, r api.ChangeAccountRequest) (a
 	var quota int64
 	if r.Quota != "" {
 		var err error
-		if quota, err = parseQuota(r.Quota); err != nil {
+		if quota, err = contents.ParseQuota(r.Quota); err != nil {
 			return api.AccountStatus{}, err
 		}
 	}

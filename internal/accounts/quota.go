@@ -2,42 +2,19 @@ package accounts
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
-	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/records"
-	"github.com/valise-mail/valise/internal/units"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
 )
 
-// parseQuota reads what an operator writes: a size, "none", or "default".
-func parseQuota(text string) (int64, error) {
-	switch text {
-	case "none":
-		return authz.NoQuota, nil
-	case "default":
-		return 0, nil
-	}
-	var s units.Size
-	err := s.UnmarshalText([]byte(text))
-	if err == nil && s == 0 {
-		err = errors.New("a quota of 0")
-	}
-	if err != nil {
-		return 0, hint.Add(fmt.Errorf("quota: %w", err), `write a size such as 20GiB, "none" for any number of bytes, or "default" for what everybody has`)
-	}
-	return int64(s), nil
-}
-
 // Quota implements api.Admin.
 func (a Admin) Quota(ctx context.Context, r api.QuotaRequest) (out api.QuotaAnswer, err error) {
 	if r.Quota != "" {
-		bytes, err := parseQuota(r.Quota)
+		bytes, err := contents.ParseQuota(r.Quota)
 		if err != nil {
 			return out, err
 		}

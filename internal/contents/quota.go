@@ -2,12 +2,14 @@ package contents
 
 import (
 	"errors"
+	"fmt"
 	"math"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/records"
 	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/internal/units"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
@@ -59,3 +61,22 @@ func QuotaError(err error) error {
 
 // ErrBeyondQuota says that one file is larger than all that the account may have.
 var ErrBeyondQuota = hint.Add(&hint.Said{Text: "the file is larger than all that the account may store", Err: mailgw.ErrQuota}, `"valise account quota" gives more`)
+
+// ParseQuota reads what an operator writes: a size, "none", or "default".
+func ParseQuota(text string) (int64, error) {
+	switch text {
+	case "none":
+		return authz.NoQuota, nil
+	case "default":
+		return 0, nil
+	}
+	var s units.Size
+	err := s.UnmarshalText([]byte(text))
+	if err == nil && s == 0 {
+		err = errors.New("a quota of 0")
+	}
+	if err != nil {
+		return 0, hint.Add(fmt.Errorf("quota: %w", err), `write a size such as 20GiB, "none" for any number of bytes, or "default" for what everybody has`)
+	}
+	return int64(s), nil
+}

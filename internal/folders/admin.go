@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
 	"github.com/valise-mail/valise/internal/tree"
@@ -87,6 +89,9 @@ func (a Admin) AllShared(context.Context) (out api.AllShared, err error) {
 				return err
 			}
 			one := api.SharedStatus{ID: string(s.Drive), Name: s.Name, Members: []string{}, Stored: drive.Space(tx, s.Drive)}
+			if one.Quota, err = contents.QuotaOf(tx, s.Drive); err != nil {
+				return err
+			}
 			if !s.Left.IsZero() {
 				one.Left = &s.Left
 			}
@@ -123,6 +128,28 @@ func (a Admin) GiveShared(ctx context.Context, r api.GiveRequest) error {
 		}
 		return tree.Admit(tx, id, tree.Member{Account: account, Address: address, May: tree.Manage, Since: now, Entry: entry}, tree.By{Account: account, At: now})
 	})
+	return sharedHint(err)
+}
+
+// SharedQuota implements api.DriveAdmin.
+func (a Admin) SharedQuota(ctx context.Context, r api.SharedQuotaRequest) error {
+	quota, err := contents.ParseQuota(r.Quota)
+	if err != nil {
+		return err
+	}
+	changed := a.Act(acts.QuotaChanged).Saying("%s for a shared folder", r.Quota).Of("", authz.FileID(r.Folder))
+	return sharedHint(a.Update(ctx, func(tx *replication.Tx) error {
+		s, err := tree.LoadShared(tx, authz.AccountID(r.Folder))
+		if err == nil {
+			s.Quota = quota
+			tree.PutShared(tx, s)
+			acts.Record(tx, changed)
+		}
+		return err
+	}))
+}
+
+func sharedHint(err error) error {
 	if errors.Is(err, tree.ErrNone) {
 		return hint.Add(err, `"valise cluster folders" lists the shared folders with their ids`)
 	}
@@ -168,6 +195,9 @@ const maxGroup = maxMembers
 func (a Admin) ChangeGroup(ctx context.Context, r api.GroupRequest) (out api.GroupStatus, err error) {
 	if err := tree.CheckName(r.Name); err != nil {
 		return out, err
+	}
+	if strings.ContainsAny(r.Name, "@,") {
+		return out, fmt.Errorf("%q: the name of a group has no @ and no comma: it stands in lists of addresses", r.Name)
 	}
 	change := map[authz.AccountID]bool{} // whether they are in it then
 	for _, list := range []struct {

@@ -102,12 +102,13 @@ func (f *Folders) catchUp(ctx context.Context) bool {
 
 // answers says what an error means to who asks.
 func answers(err error) error {
+	err = contents.QuotaError(err)
 	for _, k := range []struct{ ours, theirs error }{
 		{tree.ErrNone, api.ErrNoSuch}, {drive.ErrNoFile, api.ErrNoSuch}, {drive.ErrNoVersion, api.ErrNoSuch},
 		{tree.ErrTaken, api.ErrTaken}, {tree.ErrInside, api.ErrWhere}, {tree.ErrDeep, api.ErrWhere}, {tree.ErrFixed, api.ErrWhere}, {tree.ErrFilesOnly, api.ErrWhere}, {tree.ErrShared, api.ErrWhere},
 		{drive.ErrNewest, api.ErrWhere}, {drive.ErrHeld, api.ErrWhere}, {tree.ErrByGroup, api.ErrWhere}, {tree.ErrGroup, api.ErrNoSuch}, {errGiven, api.ErrWhere},
 		{errMayNot, api.ErrMayNot}, {errNotManager, api.ErrMayNot},
-		{tree.ErrNotYet, api.ErrLater}, {replication.ErrNoQuorum, api.ErrLater}, {mailgw.ErrNotScanned, api.ErrLater},
+		{tree.ErrNotYet, api.ErrLater}, {replication.ErrNoQuorum, api.ErrLater}, {replication.ErrUnknown, api.ErrLater}, {mailgw.ErrNotScanned, api.ErrLater},
 		{contents.ErrBeyondQuota, api.ErrTooLarge}, {mailgw.ErrQuota, api.ErrFull}, {copies.ErrNoSpace, api.ErrFull}, {copies.ErrNotDurable, api.ErrLater},
 	} {
 		if errors.Is(err, k.ours) {

@@ -56,6 +56,7 @@ var (
 	callRevoke         = newCall("/v1/revocations", Admin.Revoke)
 	callGiveShared     = newCall("/v1/shared/give", noAnswer(DriveAdmin.GiveShared))
 	callAllShared      = newCall("/v1/shared/list", noRequest(DriveAdmin.AllShared))
+	callSharedQuota    = newCall("/v1/shared/quota", noAnswer(DriveAdmin.SharedQuota))
 	callInvite         = newCall("/v1/tickets", Admin.Invite)
 	callCancelTicket   = newCall("/v1/tickets/cancel", noAnswer(Admin.CancelTicket))
 )

@@ -17,6 +17,8 @@ type DriveAdmin interface {
 	Hold(ctx context.Context, r HoldRequest) error
 	// AllShared are the shared folders of the organisation.
 	AllShared(ctx context.Context) (AllShared, error)
+	// SharedQuota sets how much a shared folder may store.
+	SharedQuota(ctx context.Context, r SharedQuotaRequest) error
 	// GiveShared has somebody manage a shared folder, such as one that nobody has any more.
 	GiveShared(ctx context.Context, r GiveRequest) error
 }
@@ -62,9 +64,10 @@ type HoldsAnswer struct {
 type SharedStatus struct {
 	ID      string     `json:"id"`
 	Name    string     `json:"name"`
-	Members []string   `json:"members"`        // who manages it comes first
-	Stored  int64      `json:"stored"`         // bytes
-	Left    *time.Time `json:"left,omitempty"` // when the last member went: it is deleted 30 days after that
+	Members []string   `json:"members"`         // who manages it comes first
+	Stored  int64      `json:"stored"`          // bytes
+	Quota   int64      `json:"quota,omitempty"` // bytes; absent: any number
+	Left    *time.Time `json:"left,omitempty"`  // when the last member went: it is deleted 30 days after that
 }
 
 // AllShared are those of the organisation.
@@ -107,5 +110,17 @@ func (c *Client) AllShared(ctx context.Context) (AllShared, error) {
 // GiveShared implements DriveAdmin.
 func (c *Client) GiveShared(ctx context.Context, r GiveRequest) error {
 	_, err := callGiveShared.ask(ctx, c, r)
+	return err
+}
+
+// SharedQuotaRequest names a shared folder by its id.
+type SharedQuotaRequest struct {
+	Folder string `json:"folder"`
+	Quota  string `json:"quota"` // a size, "none", or "default" for what accounts have
+}
+
+// SharedQuota implements DriveAdmin.
+func (c *Client) SharedQuota(ctx context.Context, r SharedQuotaRequest) error {
+	_, err := callSharedQuota.ask(ctx, c, r)
 	return err
 }

@@ -61,12 +61,13 @@ func removeVersion(tx Tx, id authz.FileID, f fileRecord, n uint32) (orphan cid.C
 	}
 	tx.Delete(rootKey(id, v.Root))
 	tx.Delete(userKey(v.Root, id))
-	for k := range tx.Scan(userPrefix(v.Root), replication.PrefixEnd(userPrefix(v.Root))) {
-		if !bytes.Equal(k, userKey(v.Root, id)) {
-			return cid.Undef, nil
-		}
+	anybody, own := usersOf(tx, authz.AccountID(f.Account), v.Root, usersAtOnce)
+	if !own {
+		uncount(tx, authz.AccountID(f.Account), v.Root)
 	}
-	uncount(tx, authz.AccountID(f.Account), v.Root)
+	if anybody {
+		return cid.Undef, nil
+	}
 	return v.Root, nil
 }
 

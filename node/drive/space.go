@@ -3,6 +3,7 @@ package drive
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -69,10 +70,11 @@ func uncount(tx Tx, account authz.AccountID, root cid.Cid) {
 
 // A Miscount is a content that is not counted, or counted though the account has it no more. Programs that did not count leave some.
 type Miscount struct {
-	Account authz.AccountID
-	Root    cid.Cid
-	file    authz.FileID // that has it; empty: none
-	version uint32
+	Account   authz.AccountID
+	Root      cid.Cid
+	file      authz.FileID // that has it; empty: none
+	version   uint32
+	elsewhere bool // files of other drives have it
 }
 
 // Miscounts lists up to limit of them.
@@ -104,7 +106,8 @@ func Miscounts(tx authz.Reader, limit int) (all []Miscount, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if !hasUsers(tx, m.Root) {
+		if anybody, own := usersOf(tx, m.Account, m.Root, math.MaxInt); !own {
+			m.elsewhere = anybody
 			if all = append(all, m); len(all) == limit {
 				return all, nil
 			}
@@ -150,17 +153,28 @@ func Alike(tx authz.Reader, account authz.AccountID, root cid.Cid) (all []authz.
 	return all, nil
 }
 
-func hasUsers(tx authz.Reader, root cid.Cid) bool {
-	for range tx.Scan(userPrefix(root), replication.PrefixEnd(userPrefix(root))) {
-		return true
+// usersAtOnce is how many files of other drives an Update looks at for one content. Where there are more, Miscounts gives the space back.
+const usersAtOnce = 6
+
+// usersOf says whether any file has a content, and whether one of the account's does: a copy in another drive has the same root. Behind limit files
+// it takes the second for true.
+func usersOf(tx authz.Reader, account authz.AccountID, root cid.Cid, limit int) (anybody, own bool) {
+	prefix := userPrefix(root)
+	for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		anybody = true
+		owner, err := ownerOf(tx, authz.FileID(key[len(prefix):]))
+		if limit--; err != nil || owner == account || limit < 0 {
+			return true, true
+		}
 	}
-	return false
+	return anybody, false
 }
 
 // Correct mends a Miscount, unless that has happened since.
 func (m Miscount) Correct(tx Tx) error {
 	if m.file == "" {
-		if !hasUsers(tx, m.Root) {
+		// Copies elsewhere may be too many to look at again. Should the account have got one back meanwhile, the next look counts it.
+		if _, own := usersOf(tx, m.Account, m.Root, 0); !own || m.elsewhere {
 			uncount(tx, m.Account, m.Root)
 		}
 		return nil
