@@ -118,6 +118,7 @@ func TestB3_ALinkToAFolder(t *testing.T) {
 	if got := fetched(t, list.Entries[0].URL+"/plan%3F.txt"); !strings.HasPrefix(got, "404") {
 		t.Errorf("moved out, it gives %q", got)
 	}
+	arrange(t, d, api.DriveStep{Move: team.ID, In: api.DriveTop})
 	if gone := must[api.Arranged](t)(d.Arrange(ctx, api.DriveStep{Delete: projects})); gone.Links != 1 {
 		t.Errorf("what is lost: %+v", gone)
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -107,24 +108,37 @@ func drivePath(id string) string {
 }
 
 // Look shows what lies at a path from a folder, and what lies in it behind after.
-func (c *Client) Look(ctx context.Context, in, path, after string) (out api.Looked, err error) {
-	q := url.Values{}
-	for name, value := range map[string]string{"path": path, "after": after} {
-		if value != "" {
-			q.Set(name, value)
-		}
-	}
-	if !c.At.IsZero() {
-		q.Set("at", c.At.UTC().Format(time.RFC3339))
-	}
+func (c *Client) Look(ctx context.Context, in, path, after string) (api.Looked, error) {
+	return c.look(ctx, in, url.Values{"path": {path}, "after": {after}})
+}
+
+// Stat shows what lies at a path from a folder, without a list.
+func (c *Client) Stat(ctx context.Context, in, path string) (api.DriveEntry, error) {
+	found, err := c.look(ctx, in, url.Values{"path": {path}, "limit": {"1"}})
+	return found.Entry, err
+}
+
+func (c *Client) look(ctx context.Context, in string, q url.Values) (out api.Looked, err error) {
+	q.Set("at", moment(c.At))
+	maps.DeleteFunc(q, func(_ string, v []string) bool { return v[0] == "" })
 	return out, c.Ask(ctx, Request{Method: http.MethodGet, Path: drivePath(in), Query: q}, nil, &out)
 }
 
 // List yields all that lies in a folder.
 func (c *Client) List(ctx context.Context, folder string) iter.Seq2[api.DriveEntry, error] {
+	return c.pages(ctx, folder, url.Values{})
+}
+
+// Trash yields what was deleted in a folder's drive: the account's own, or a shared folder.
+func (c *Client) Trash(ctx context.Context, folder string) iter.Seq2[api.DriveEntry, error] {
+	return c.pages(ctx, folder, url.Values{"trash": {"1"}})
+}
+
+func (c *Client) pages(ctx context.Context, folder string, q url.Values) iter.Seq2[api.DriveEntry, error] {
 	return func(yield func(api.DriveEntry, error) bool) {
 		for after := ""; ; {
-			page, err := c.Look(ctx, folder, "", after)
+			q.Set("after", after)
+			page, err := c.look(ctx, folder, q)
 			if err != nil {
 				yield(api.DriveEntry{}, err)
 				return

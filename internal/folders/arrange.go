@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
-	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit"
@@ -26,9 +25,14 @@ func (f *Folders) Arrange(ctx context.Context, by session.Caller, steps []api.Dr
 	now := f.Cluster.Now()
 	ids := make([][]authz.FileID, len(steps)) // of the folders to be made: a transaction may run twice
 	for i, s := range steps {
-		for range strings.Split(s.Make, "/") {
-			ids[i] = append(ids[i], drive.NewFileID())
-		}
+		ids[i] = newIDs(min(strings.Count(s.Make, "/"), tree.MaxDepth+1) + 1)
+	}
+	var shared []authz.AccountID // an account may have more than an Update can scan
+	if err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		shared = tree.SharedWith(tx, by.Account)
+		return nil
+	}); err != nil {
+		return out, answers(err)
 	}
 	var deleted []tree.Entry
 	err = f.update(ctx, by, func(tx *replication.Tx) error {
@@ -41,12 +45,21 @@ func (f *Folders) Arrange(ctx context.Context, by session.Caller, steps []api.Dr
 			}
 			if s.Delete != "" {
 				deleted = append(deleted, e)
+			} else if s.Move != "" && !e.Folder && string(e.ID) != s.Move { // to another drive: the file itself is in the trash
+				old, err := tree.FindAny(tx, authz.FileID(s.Move))
+				if err != nil {
+					return err
+				}
+				deleted = append(deleted, old)
 			}
 			shown, err := v.located(e)
 			if err != nil {
 				return err
 			}
 			out.Entries = append(out.Entries, shown)
+		}
+		if slices.ContainsFunc(deleted, func(e tree.Entry) bool { return e.Folder && e.Drive == by.Account }) {
+			return v.noneDeleted(shared)
 		}
 		return nil
 	})
@@ -56,7 +69,7 @@ func (f *Folders) Arrange(ctx context.Context, by session.Caller, steps []api.Dr
 			trashed.Files = append(trashed.Files, string(e.ID))
 		}
 		f.Trail.Tell(trashed)
-		err = f.losing(&out, deleted, now)
+		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error { return losing(tx, by, &out, deleted, now) })
 	}
 	return out, answers(hint.Ledger(err))
 }
@@ -102,7 +115,7 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 	if s.If != "" && !what.Folder && shown(what.Entry).CID != s.If {
 		return tree.Entry{}, changedSince(what.Entry)
 	}
-	if v.within != "" && (what.ID == v.within || authz.FileID(what.Shared) == v.within) {
+	if s.Copy == "" && v.within != "" && (what.ID == v.within || authz.FileID(what.Shared) == v.within) {
 		return tree.Entry{}, errMayNot // a program does not move the folder that it is bound to
 	}
 	if s.Copy == "" && what.Shared == "" { // the own entry of a shared folder is one's own
@@ -117,6 +130,9 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 		return drive.Untrash(tx, what.Drive, what.ID, by)
 	}
 	owner, folder := what.Drive, authz.FileID("")
+	if s.Copy != "" && s.In == "" { // beside the original, where the caller may only read, perhaps
+		s.In = string(what.Above())
+	}
 	if s.In != "" {
 		in, err := v.find(authz.FileID(s.In))
 		if err == nil {
@@ -136,10 +152,7 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 // copyFile makes a copy, in another drive or the same. To move something to another drive is to copy it, and then to delete it.
 func copyFile(tx *replication.Tx, what place, s api.DriveStep, owner authz.AccountID, folder, id authz.FileID, by tree.By) (tree.Entry, error) {
 	if what.Folder {
-		return tree.Entry{}, hint.Add(fmt.Errorf("%q: %w: a folder is not copied, or moved between your own files and a shared folder, in one step", what.Name, api.ErrWhere), "make it there, and then copy what lies in it")
-	}
-	if folder == "" {
-		folder = what.Parent
+		return tree.Entry{}, hint.Add(fmt.Errorf("%q: %w: a folder is not copied, or moved between your own files and a shared folder, in one step", what.Name, api.ErrWhere), "POST /api/v1/drive/{id}/copy does it in several")
 	}
 	if err := contents.WithinQuota(tx, owner); err != nil {
 		return tree.Entry{}, err
@@ -154,40 +167,4 @@ func copyFile(tx *replication.Tx, what place, s api.DriveStep, owner authz.Accou
 // changedSince refuses what is based on an older version.
 func changedSince(e tree.Entry) error {
 	return hint.Add(fmt.Errorf("%q: %w: its newest version is %s", e.Name, api.ErrChanged, shown(e).CID), "look at it again, and decide then")
-}
-
-const lookedAt = 1000 // files whose links are counted, of what was deleted
-
-// losing says who has lost something by a deletion.
-func (f *Folders) losing(out *api.Arranged, deleted []tree.Entry, now time.Time) error {
-	return f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		counted, looked := map[authz.GrantID]bool{}, 0
-		for _, e := range deleted {
-			files, folders, _, err := tree.Inside(tx, e, lookedAt-looked)
-			if err != nil {
-				return err
-			}
-			looked += len(files)
-			for _, file := range append(files, folders...) {
-				for g, err := range authz.GrantsOfFile(tx, file) {
-					if err != nil {
-						return err
-					}
-					if counted[g.ID] || !g.Ended(now).IsZero() {
-						continue
-					}
-					counted[g.ID] = true
-					s, err := links.StatusOf(tx, &g, now)
-					if err != nil {
-						return err
-					}
-					out.To = append(out.To, s.To...)
-				}
-			}
-		}
-		out.Links = len(counted)
-		slices.Sort(out.To)
-		out.To = slices.Compact(out.To)
-		return nil
-	})
 }

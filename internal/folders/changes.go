@@ -158,9 +158,9 @@ func (v view) bound(c *tree.Change) (tell bool, err error) {
 		return tell && c.ID != v.within, err
 	}
 	before := c.Entry
-	before.Parent = c.From
+	before.Parent, before.Name = c.From, c.FromName
 	if tell, err = v.inside(before); tell {
-		c.Kind = tree.Gone
+		c.Entry, c.Kind = before, tree.Gone // where it went is not the program's to know
 	}
 	return tell, err
 }

@@ -39,7 +39,8 @@ type Folders struct {
 	bell    bell
 	writers writers
 	telling sync.Mutex
-	expired time.Time // when files that are too old were looked for
+	tidying sync.Mutex // guards the field below
+	expired time.Time  // when files that are too old were looked for
 }
 
 var _ api.Drive = (*Folders)(nil)
@@ -116,59 +117,6 @@ func answers(err error) error {
 		}
 	}
 	return err
-}
-
-const listed = 1000 // entries in an answer, where nobody says how many
-
-// Look implements api.Drive.
-func (f *Folders) Look(ctx context.Context, r api.LookRequest) (out api.Looked, err error) {
-	account, limit := r.By.Account, r.Limit
-	if limit == 0 {
-		limit = listed
-	}
-	if !r.At.IsZero() {
-		return f.lookAt(ctx, r, limit)
-	}
-	if folderOf(r.In) == tree.Top {
-		f.welcomeOrWait(ctx, account)
-	}
-	err = f.view(ctx, func(tx *replication.Tx) error {
-		out = api.Looked{Entries: []api.DriveEntry{}}
-		v := viewOf(tx, r.By)
-		e, err := v.lookup(folderOf(r.In), r.Path)
-		if err != nil {
-			return err
-		}
-		if out.Entry, err = v.located(e.Entry); err != nil || !e.Folder {
-			return err
-		}
-		drive, folder := e.inside()
-		if r.Trash {
-			folder = tree.Trash
-		}
-		if folder == tree.Top && r.After == "" && !r.Trash {
-			attachments, err := tree.Find(tx, account, tree.Attachments)
-			if err != nil {
-				return err
-			}
-			out.Entries = append(out.Entries, shown(attachments))
-		}
-		for entry, err := range tree.List(tx, drive, folder, r.After) {
-			if err != nil {
-				return err
-			}
-			if len(out.Entries) >= limit {
-				last := out.Entries[len(out.Entries)-1]
-				if out.Next = last.Name; folder == tree.Trash {
-					out.Next = last.ID
-				}
-				break
-			}
-			out.Entries = append(out.Entries, shown(entry))
-		}
-		return nil
-	})
-	return out, answers(err)
 }
 
 // topFor is the folder that somebody names, by an id that means the same to others.

@@ -1,12 +1,14 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"mime"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -43,7 +45,7 @@ func targetOf(tx authz.Reader, by session.Caller, r api.StoreRequest) (t target,
 			err = errMayNot
 		}
 		if err != nil || !p.Folder {
-			return fileTarget(p, err, r)
+			return fileTarget(tx, p, err, r)
 		}
 	}
 	within, name := path.Split(r.Path)
@@ -56,6 +58,9 @@ func targetOf(tx authz.Reader, by session.Caller, r api.StoreRequest) (t target,
 	}
 	if err != nil {
 		return t, err
+	}
+	if lives, err := tree.Lives(tx, folder.ID); err != nil || !lives || !folder.Folder {
+		return t, cmp.Or(err, fmt.Errorf("%q is a file, or in the trash: %w", folder.Name, tree.ErrNone))
 	}
 	t.owner, t.folder = folder.inside()
 	there, err := v.child(folder, name)
@@ -72,18 +77,25 @@ func targetOf(tx authz.Reader, by session.Caller, r api.StoreRequest) (t target,
 	case r.If == nil && r.Beside:
 		t.name = tree.Free(tx, t.owner, t.folder, name)
 		return t, nil
-	case r.If == nil:
-		return t, hint.Add(fmt.Errorf("%q: %w already, and no version was named", r.Path, api.ErrChanged), `If-Match names the version that yours is based on, or "*" for any; If-None-Match: * stores a new file alone`)
 	}
-	return fileTarget(there, nil, r)
+	return fileTarget(tx, there, nil, r)
 }
 
 // fileTarget is a file that is there, and gets a new version.
-func fileTarget(p place, err error, r api.StoreRequest) (target, error) {
+func fileTarget(tx authz.Reader, p place, err error, r api.StoreRequest) (target, error) {
 	if err == nil {
 		err = p.needs(tree.Write)
 	}
-	if err == nil && r.If != nil && !r.If.Allows(shown(p.Entry).CID) {
+	if err == nil {
+		_, _, err = drive.Newest(tx, p.ID) // not in the trash
+	}
+	switch {
+	case err != nil:
+	case r.If == nil:
+		err = hint.Add(hint.As(fmt.Errorf("%q is there already, and no version was named", p.Name), api.ErrChanged), `If-Match names the version that yours is based on, or "*" for any`)
+	case slices.Contains(r.If.IsNot, "*"):
+		err = hint.Add(hint.As(fmt.Errorf("%q is there already", p.Name), api.ErrChanged), "names that differ only in case, or in how an accent is written, are one name")
+	case !r.If.Allows(shown(p.Entry).CID):
 		err = changedSince(p.Entry)
 	}
 	return target{owner: p.Drive, folder: p.Parent, name: p.Name, there: &p.Entry}, err

@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/web"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -161,6 +162,9 @@ func (f *Folders) NameVersion(ctx context.Context, by session.Caller, file strin
 	if len(name) > maxVersionName {
 		return fmt.Errorf("the name has %d bytes, of %d at most", len(name), maxVersionName)
 	}
+	if web.Printable(name) != name {
+		return fmt.Errorf("%q: the name has characters that are not seen", name)
+	}
 	return answers(hint.Ledger(f.update(ctx, by, func(tx *replication.Tx) error {
 		if _, err := changing(tx, by, file); err != nil {
 			return err
@@ -178,29 +182,29 @@ var errGiven = errors.New("a link gives this version")
 func (f *Folders) DeleteVersion(ctx context.Context, by session.Caller, file string, number uint32) error {
 	now, id := f.Cluster.Now(), authz.FileID(file)
 	var root cid.Cid
-	err := f.view(ctx, func(tx *replication.Tx) error {
+	may := func(tx *replication.Tx) error {
 		e, err := changing(tx, by, file)
+		if err == nil {
+			err = cmp.Or(by.Check(tx), e.needs(tree.Manage))
+		}
 		if err != nil {
 			return err
 		}
 		v, err := drive.Numbered(tx, id, number)
-		if err == nil {
-			root = v.Root
-			err = notGiven(tx, id, root, now)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			err = drive.MayDrop(tx, e.Drive, v, now)
+		root = v.Root
+		return drive.MayDrop(tx, e.Drive, v, now)
+	}
+	err := f.view(ctx, func(tx *replication.Tx) error {
+		if err := may(tx); err != nil {
+			return err
 		}
-		return err
+		return notGiven(tx, id, root, now)
 	})
 	if err == nil {
-		err = f.dropVersions(ctx, id, []uint32{number}, func(tx *replication.Tx) error {
-			if err := by.Check(tx); err != nil {
-				return err
-			}
-			_, err := changing(tx, by, file)
-			return err
-		})
+		err = f.dropVersions(ctx, id, []uint32{number}, may)
 	}
 	if err == nil {
 		f.Trail.Tell(audit.Event{Act: acts.VersionDeleted, Account: string(by.Account), Files: []string{file}, Content: root.Bytes()})
@@ -279,7 +283,7 @@ func (f *Folders) thin(ctx context.Context, now time.Time) error {
 			})
 			for some := range slices.Chunk(gone, careStep) {
 				if err == nil {
-					err = f.drop(ctx, id, some, func(*replication.Tx) error { return nil })
+					err = f.drop(ctx, id, some, func(tx *replication.Tx) error { return drive.StillThin(tx, id, some, now) })
 				}
 			}
 			if err == nil {

@@ -61,6 +61,9 @@ func (v view) find(id authz.FileID) (place, error) {
 	if id == tree.Top {
 		id = v.within
 	}
+	if lives, err := tree.Lives(v.tx, v.within); err == nil && !lives {
+		return place{}, fmt.Errorf("the folder of this token is in the trash: %w", tree.ErrNone)
+	}
 	p, err := v.anywhere(id)
 	if err == nil {
 		var inside bool
@@ -71,7 +74,7 @@ func (v view) find(id authz.FileID) (place, error) {
 	return p, err
 }
 
-// inside says whether something is the folder that a program is bound to, or lies in it.
+// inside says whether something is the folder that a program is bound to, lies in it, or was deleted from it.
 func (v view) inside(e tree.Entry) (bool, error) {
 	for {
 		if v.within == "" || e.ID == v.within || e.Shared != "" && authz.FileID(e.Shared) == v.within {
@@ -81,13 +84,13 @@ func (v view) inside(e tree.Entry) (bool, error) {
 		switch {
 		case e.Parent == "":
 			return false, nil
-		case e.Parent == tree.SharedTop(e.Drive):
+		case e.Above() == tree.SharedTop(e.Drive):
 			var m tree.Member
 			if m, err = tree.MemberOf(v.tx, e.Drive, v.account); err == nil {
 				e, err = tree.Find(v.tx, v.account, m.Entry)
 			}
 		default:
-			e, err = tree.Find(v.tx, e.Drive, e.Parent)
+			e, err = tree.Find(v.tx, e.Drive, e.Above())
 		}
 		if errors.Is(err, tree.ErrNone) {
 			return false, nil
@@ -168,7 +171,7 @@ func shown(e tree.Entry) api.DriveEntry {
 		out.CID = root.String()
 	}
 	if !e.Deleted.IsZero() {
-		out.Deleted = &e.Deleted
+		out.Deleted = new(e.Deleted)
 	}
 	return out
 }

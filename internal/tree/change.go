@@ -26,7 +26,7 @@ func checkFolder(tx authz.Reader, drive authz.AccountID, folder, moving authz.Fi
 		switch {
 		case folder == moving:
 			return ErrInside
-		case depth == maxDepth:
+		case depth == MaxDepth:
 			return ErrDeep
 		case folder == Trash:
 			return fmt.Errorf("that folder is in the trash: %w", ErrNone)

@@ -40,6 +40,7 @@ type Change struct {
 	By       By
 	Position Position     // behind it
 	From     authz.FileID // the folder that it lay in before, where that was another one
+	FromName string       // what it was called there
 }
 
 // An appender numbers what is written, in the order in which transactions are committed.
@@ -110,7 +111,7 @@ func Changes(tx authz.Reader, drive authz.AccountID, since Position, index uint6
 		copy(next[:], k[len(prefix):])
 		c := Change{Entry: r.entry(drive, authz.FileID(r.Parent)), Kind: r.Kind, By: By{Account: authz.AccountID(r.By), At: r.At.UTC()}, Position: next}
 		if r.Was != nil && r.Was.Parent != r.Parent {
-			c.From = authz.FileID(r.Was.Parent)
+			c.From, c.FromName = authz.FileID(r.Was.Parent), r.Was.Name
 		}
 		all = append(all, c)
 	}
@@ -145,19 +146,19 @@ func Forget(tx authz.ReadWriter, drive authz.AccountID, before time.Time, limit 
 	return more, nil
 }
 
-// Drives yields the drives of which changes are kept.
+// Drives are those that have entries or changes.
 func Drives(tx authz.Reader) (all []authz.AccountID) {
-	from := changeKeys
-	for {
-		next := authz.AccountID("")
-		for k := range tx.Scan(from, replication.PrefixEnd(changeKeys)) {
-			next = ChangedDrive(k)
-			break
+	for _, kind := range [][]byte{entryKeys, changeKeys} {
+		for from, more := kind, true; more; {
+			more = false
+			for key := range tx.Scan(from, replication.PrefixEnd(kind)) {
+				drive, _, _ := bytes.Cut(key[len(kind):], []byte{0})
+				all = append(all, authz.AccountID(drive))
+				from, more = replication.PrefixEnd(drivePrefix(kind, authz.AccountID(drive))), true
+				break
+			}
 		}
-		if next == "" {
-			return all
-		}
-		all = append(all, next)
-		from = replication.PrefixEnd(drivePrefix(changeKeys, next))
 	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }

@@ -242,11 +242,10 @@ func asOf(t *testing.T, m *memory, at time.Time) map[authz.FileID]string {
 	}
 	var look func(folder authz.FileID)
 	look = func(folder authz.FileID) {
-		inside, err := past.List(folder)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, e := range inside {
+		for e, err := range past.List(folder, "") {
+			if err != nil {
+				t.Fatal(err)
+			}
 			all[e.ID] = fmt.Sprintf("%s/%s v%d", folder, e.Name, e.Version)
 			if found, err := past.Child(folder, e.Name); err != nil || found.ID != e.ID {
 				t.Fatalf("%q in %s is %s, %v; want %s", e.Name, folder, found.ID, err, e.ID)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -31,19 +32,22 @@ func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (P
 	if err != nil {
 		return p, err
 	}
+	later := false
 	for k, data := range tx.Scan(first, replication.PrefixEnd(prefix)) {
 		var r record
 		if err := replication.Unmarshal(data, &r); err != nil {
 			return p, fmt.Errorf("change %x: %w", k, err)
 		}
 		id := authz.FileID(r.ID)
-		if _, known := p.was[id]; known || !r.At.After(at) {
+		// From the first later change on all are taken back, whatever their clocks said: so this is a state that the drive has really had.
+		later = later || r.At.After(at)
+		if _, known := p.was[id]; known || !later {
 			continue
 		}
 		e := r.entry(drive, authz.FileID(r.Parent))
 		switch {
 		case r.Was == nil: // it was deleted from there
-		case r.Was.Parent == "" && !e.Created.After(at): // an attachment, which got its entry later than it came
+		case r.Was.Parent == "" && e.Parent == Attachments && !e.Created.After(at): // an attachment, which got its entry later than it came
 		case r.Was.Parent == "" || r.Was.Parent == string(Trash):
 			e.Parent = ""
 		default:
@@ -86,25 +90,44 @@ func firstAfter(tx authz.Reader, prefix []byte, at time.Time, index uint64) ([]b
 	return key(low), nil
 }
 
-// List returns what lay in a folder, in the order of names. Of a file that has other versions since, there is only the number of the one that it had then.
-func (p Past) List(folder authz.FileID) (all []Entry, err error) {
-	for e, err := range List(p.tx, p.drive, folder, "") {
-		if err != nil {
-			return nil, err
+// List yields what lay in a folder, as List does what lies there now. Of a file that has other versions since, there is only the number of the one that it had then.
+func (p Past) List(folder authz.FileID, after string) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		changed := p.changedIn(folder, fold(after))
+		yieldChanged := func() bool {
+			e, err := p.Find(changed[0].id)
+			changed = changed[1:]
+			return errors.Is(err, ErrNone) || yield(e, err)
 		}
-		if _, changed := p.was[e.ID]; !changed {
-			all = append(all, e)
+		for e, err := range List(p.tx, p.drive, folder, after) {
+			for len(changed) > 0 && changed[0].folded < fold(e.Name) {
+				if !yieldChanged() {
+					return
+				}
+			}
+			if _, since := p.was[e.ID]; (!since || err != nil) && !yield(e, err) {
+				return
+			}
+		}
+		for len(changed) > 0 && yieldChanged() {
 		}
 	}
+}
+
+type namedID struct {
+	folded string
+	id     authz.FileID
+}
+
+// changedIn is what lay in a folder behind a folded name and has changed since, in the order of names.
+func (p Past) changedIn(folder authz.FileID, after string) (all []namedID) {
 	for _, id := range p.in[folder] {
-		if _, err := loadPlace(p.tx, id); err == nil {
-			all = append(all, p.was[id])
-		} else if !errors.Is(err, ErrNone) {
-			return nil, err
+		if folded := fold(p.was[id].Name); folded > after {
+			all = append(all, namedID{folded, id})
 		}
 	}
-	slices.SortFunc(all, func(a, b Entry) int { return strings.Compare(fold(a.Name), fold(b.Name)) })
-	return all, nil
+	slices.SortFunc(all, func(a, b namedID) int { return strings.Compare(a.folded, b.folded) })
+	return all
 }
 
 // Child returns what lay in a folder under a name.

@@ -7,6 +7,7 @@ package tree
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -30,8 +31,8 @@ func SharedTop(drive authz.AccountID) authz.FileID { return authz.FileID(drive) 
 // AttachmentsName is what that folder is called.
 const AttachmentsName = "Attachments"
 
-// maxDepth is how deep folders lie in each other where something is put into them.
-const maxDepth = 200
+// MaxDepth is how deep folders lie in each other where something is put into them.
+const MaxDepth = 200
 
 var (
 	// ErrNone says that nothing lies there.
@@ -41,7 +42,7 @@ var (
 	// ErrInside says that a folder would lie in itself.
 	ErrInside = errors.New("a folder cannot lie in itself")
 	// ErrDeep says that folders lie in each other too deep.
-	ErrDeep = fmt.Errorf("folders would lie in each other more than %d deep", maxDepth)
+	ErrDeep = fmt.Errorf("folders would lie in each other more than %d deep", MaxDepth)
 	// ErrFixed says that a folder belongs to every drive.
 	ErrFixed = errors.New("this folder stays where it is")
 	// ErrFilesOnly says that a folder takes no folders.
@@ -62,9 +63,10 @@ type Entry struct {
 	Shared authz.AccountID // of a folder that stands for a shared one: that drive, whose top it is
 	Newest                 // of a file
 
-	Created time.Time
-	Changed time.Time // when the newest version was made; of a folder, when it was made or renamed
-	Deleted time.Time // of what lies in the trash itself
+	Created     time.Time
+	Changed     time.Time    // when the newest version was made; of a folder, when it was made or renamed
+	Deleted     time.Time    // of what lies in the trash itself
+	DeletedFrom authz.FileID // of the same: the folder that it lay in
 }
 
 // Newest is a file's newest version.
@@ -181,7 +183,7 @@ func encode(v any) []byte {
 func (r *record) entry(drive authz.AccountID, parent authz.FileID) Entry {
 	return Entry{
 		ID: authz.FileID(r.ID), Drive: drive, Parent: parent, Name: r.Name, Folder: r.Folder, Shared: authz.AccountID(r.Shared), Newest: Newest{Version: r.Version, Size: r.Size, Root: r.Root},
-		Created: r.Created.UTC(), Changed: r.Changed.UTC(), Deleted: utc(r.Deleted),
+		Created: r.Created.UTC(), Changed: r.Changed.UTC(), Deleted: utc(r.Deleted), DeletedFrom: authz.FileID(r.From),
 	}
 }
 
@@ -272,20 +274,15 @@ func Child(tx authz.Reader, drive authz.AccountID, folder authz.FileID, name str
 	return r.entry(drive, folder), err
 }
 
-// List yields what lies in a folder, in the order of names without regard to case, from behind the name after on. What was deleted last is first in the
-// trash, where after is an id.
+// List yields what lies in a folder, in the order of names without regard to case. In the trash, what was deleted last comes first. after is "", or the
+// Mark of the last entry that the caller has.
 func List(tx authz.Reader, drive authz.AccountID, folder authz.FileID, after string) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		prefix := folderPrefix(drive, folder)
 		from := prefix
 		switch {
 		case after != "" && folder == Trash:
-			p, err := loadPlace(tx, authz.FileID(after))
-			if err != nil {
-				yield(Entry{}, err)
-				return
-			}
-			from = append(p.key(), 0)
+			from = append(entryKey(drive, Trash, after), 0)
 		case after != "":
 			from = append(entryKey(drive, folder, fold(after)), 0)
 		}
@@ -297,6 +294,14 @@ func List(tx authz.Reader, drive authz.AccountID, folder authz.FileID, after str
 			}
 		}
 	}
+}
+
+// Mark is an entry's place in its list. It holds when the entry is gone.
+func (e Entry) Mark() string {
+	if e.Parent == Trash {
+		return trashName(e.Deleted, e.ID)
+	}
+	return e.Name
 }
 
 // All yields every entry of a drive, in whatever folder, in the trash too.
@@ -333,7 +338,7 @@ func Lives(tx authz.Reader, id authz.FileID) (bool, error) {
 
 // DeletedAt is when something was put into the trash, itself or with a folder; zero where it is not there.
 func DeletedAt(tx authz.Reader, id authz.FileID) (time.Time, error) {
-	for id != Top && id != Attachments {
+	for id != Top && id != Attachments && id != Trash {
 		p, r, err := load(tx, id)
 		if err != nil || p.Parent == p.Drive {
 			return time.Time{}, err
@@ -345,15 +350,22 @@ func DeletedAt(tx authz.Reader, id authz.FileID) (time.Time, error) {
 	return time.Time{}, nil
 }
 
-// Path says where an entry lies, from the top of its drive: "Projects/2026/plan.pdf". In the trash that is its name.
+// Above is the folder that an entry lies in, or was deleted from.
+func (e Entry) Above() authz.FileID { return cmp.Or(e.DeletedFrom, e.Parent) }
+
+// Path says where an entry lies, from the top of its drive: "Projects/2026/plan.pdf". For one in the trash it says where it lay, as far as those
+// folders still exist.
 func Path(tx authz.Reader, e Entry) (string, error) {
 	path := e.Name
-	for e.Parent != Top && e.Parent != "" && e.Parent != Trash && e.Parent != SharedTop(e.Drive) {
-		var err error
-		if e, err = Find(tx, e.Drive, e.Parent); err != nil {
+	for up := e.Above(); up != Top && up != "" && up != SharedTop(e.Drive); up = e.Above() {
+		above, err := Find(tx, e.Drive, up)
+		if errors.Is(err, ErrNone) && e.Parent == Trash {
+			break
+		}
+		if err != nil {
 			return "", err
 		}
-		path = e.Name + "/" + path
+		e, path = above, above.Name+"/"+path
 	}
 	return path, nil
 }

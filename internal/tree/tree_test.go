@@ -202,7 +202,7 @@ func TestFoldersLieOnlySoDeep(t *testing.T) {
 			parent = id
 		}
 	}
-	if !errors.Is(err, ErrDeep) || parent != authz.FileID(fmt.Sprint(maxDepth)) {
+	if !errors.Is(err, ErrDeep) || parent != authz.FileID(fmt.Sprint(MaxDepth)) {
 		t.Errorf("the deepest is %s: %v", parent, err)
 	}
 }
@@ -245,7 +245,7 @@ func TestL9_GoldenRecords(t *testing.T) {
 		old.records[string(k)] = string(v)
 	}
 	e, err := Find(old, ann, "f2")
-	want := Entry{ID: "f2", Drive: ann, Parent: Trash, Name: "报告.pdf", Newest: Newest{3, 99, []byte("cid")}, Created: noon, Changed: noon.Add(time.Hour), Deleted: noon}
+	want := Entry{ID: "f2", Drive: ann, Parent: Trash, Name: "报告.pdf", Newest: Newest{3, 99, []byte("cid")}, Created: noon, Changed: noon.Add(time.Hour), Deleted: noon, DeletedFrom: "f1"}
 	if diff := cmp.Diff(want, e); diff != "" || err != nil {
 		t.Errorf("%v (-want +got)\n%s", err, diff)
 	}

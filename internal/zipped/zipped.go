@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"strings"
 	"time"
 )
 
@@ -73,7 +74,8 @@ func Write(ctx context.Context, w io.Writer, all []Entry) error {
 }
 
 func add(ctx context.Context, z *zip.Writer, e Entry) error {
-	to, err := z.CreateHeader(&zip.FileHeader{Name: e.Path, Method: zip.Store, Modified: e.Changed})
+	// On Windows a backslash would lead out of the folder that is unpacked.
+	to, err := z.CreateHeader(&zip.FileHeader{Name: strings.ReplaceAll(e.Path, `\`, "_"), Method: zip.Store, Modified: e.Changed})
 	if err != nil || e.Open == nil {
 		return err
 	}

@@ -17,7 +17,7 @@ type Drive interface {
 	Look(ctx context.Context, r LookRequest) (Looked, error)
 	// Arrange makes, moves, deletes and brings back: all that is asked for, or nothing.
 	Arrange(ctx context.Context, by session.Caller, steps []DriveStep) (Arranged, error)
-	// Purge deletes for good what is in the trash: one thing, or with DriveTrash all of it.
+	// Purge deletes for good what is in the trash: one thing, with DriveTrash all of the account's own, with a shared folder all of that.
 	Purge(ctx context.Context, by session.Caller, id string) error
 	// Store takes the bytes of a new file, or of a new version of one that is there.
 	Store(ctx context.Context, by session.Caller, r StoreRequest, content io.Reader) (DriveEntry, error)
@@ -52,6 +52,7 @@ const (
 var (
 	ErrTaken = errors.New("something there has that name") // 409
 	ErrWhere = errors.New("it cannot lie there")           // 409
+	ErrGone  = errors.New("it was deleted for good")       // 410
 )
 
 // A DriveEntry is a file or folder.
@@ -59,7 +60,7 @@ type DriveEntry struct {
 	ID      string     `json:"id"`               // never changes
 	Parent  string     `json:"parent,omitempty"` // id of the folder that it lies in
 	Name    string     `json:"name"`
-	Path    string     `json:"path,omitempty"` // from the top, such as "Projects/plan.pdf"; not in lists
+	Path    string     `json:"path,omitempty"` // from the top, such as "Projects/plan.pdf"; not in the list of a folder. In the trash: where it lay
 	Folder  bool       `json:"folder,omitempty"`
 	Shared  bool       `json:"shared,omitempty"`  // a folder that several accounts have
 	Size    int64      `json:"size"`              // bytes of the newest version
@@ -67,7 +68,7 @@ type DriveEntry struct {
 	CID     string     `json:"cid,omitempty"`     // its name for If-Match
 	Created time.Time  `json:"created,omitzero"`
 	Changed time.Time  `json:"changed,omitzero"`
-	Deleted *time.Time `json:"deleted,omitempty"` // in the trash
+	Deleted *time.Time `json:"deleted,omitempty"` // when it went into the trash, by itself or with a folder
 }
 
 // LookRequest names a file or folder by a path from a folder, "" for that folder itself.
@@ -113,9 +114,11 @@ type DriveStep struct {
 // Arranged has an entry for each step, as it is since.
 type Arranged struct {
 	Entries []DriveEntry `json:"entries"`
-	// Links are those that open nothing of what was deleted any more; To are whom they were for, as far as that is known.
-	Links int      `json:"links,omitempty"`
-	To    []string `json:"to,omitempty"`
+	// Links are those that open nothing of what was deleted any more; To are whom the caller had sent them.
+	Links     int      `json:"links,omitempty"`
+	To        []string `json:"to,omitempty"`
+	MoreLinks bool     `json:"more_links,omitempty"` // there may be more: the first 10,000 files were looked at
+	Members   []string `json:"members,omitempty"`    // colleagues and groups who had it in a shared folder
 }
 
 // StoreRequest says where bytes go.

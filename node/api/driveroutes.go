@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -44,6 +47,11 @@ type driveHandler struct {
 	d Drive
 }
 
+// isSet reads a switch of a query.
+func isSet(q url.Values, name string) bool {
+	return !slices.Contains([]string{"", "0", "false"}, q.Get(name))
+}
+
 // number reads a number of a query; 0 where there is none.
 func number(r *http.Request, name string, most int) (int, error) {
 	text := r.URL.Query().Get(name)
@@ -67,12 +75,12 @@ func (v driveHandler) look(w http.ResponseWriter, r *http.Request, c session.Cal
 	if err != nil {
 		return err
 	}
-	a, err := v.d.Look(r.Context(), LookRequest{By: c, In: r.PathValue("id"), Path: q.Get("path"), After: q.Get("after"), Limit: limit, At: at})
+	a, err := v.d.Look(r.Context(), LookRequest{By: c, In: r.PathValue("id"), Path: q.Get("path"), After: q.Get("after"), Limit: limit, At: at, Trash: isSet(q, "trash")})
 	return v.say(w, a, err)
 }
 
 func (v driveHandler) store(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	q := StoreRequest{In: r.PathValue("id"), Path: r.URL.Query().Get("path"), If: conditionOf(r), Beside: r.URL.Query().Get("beside") != ""}
+	q := StoreRequest{In: r.PathValue("id"), Path: r.URL.Query().Get("path"), If: conditionOf(r), Beside: isSet(r.URL.Query(), "beside")}
 	if u, ok := v.d.(Uploads); ok && (r.Header.Get("Upload-Complete") == "?1" || r.Header.Get("Upload-Complete") == "?0") {
 		return uploadHandler{v.members, u}.upgrade(w, r, c, q)
 	}
@@ -132,7 +140,7 @@ func (v driveHandler) purge(w http.ResponseWriter, r *http.Request, c session.Ca
 
 func (v driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	q := ChangesRequest{By: c, Since: r.URL.Query().Get("since")}
-	if r.Header.Get("Accept") == eventStream {
+	if strings.Contains(r.Header.Get("Accept"), eventStream) {
 		return v.stream(w, r, q)
 	}
 	var err error
@@ -185,13 +193,11 @@ func (v driveHandler) stream(w http.ResponseWriter, r *http.Request, q ChangesRe
 		}
 		q.Since, q.Wait = a.Cursor, heartbeat
 		if a, err = v.d.Changes(r.Context(), q); err != nil {
-			return errors.Join(errStream, err)
+			v.log.DebugContext(r.Context(), "a stream of changes ends", "err", err)
+			return nil // whoever reads it comes again, and hears the reason then
 		}
 	}
 }
-
-// errStream ends a stream that has begun; whoever reads it comes again.
-var errStream = errors.New("the stream of changes ends")
 
 func (v driveHandler) search(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	limit, err := number(r, "limit", 1000)
@@ -208,7 +214,7 @@ func (v driveHandler) search(w http.ResponseWriter, r *http.Request, c session.C
 		return err
 	}
 	a, err := v.d.Search(r.Context(), SearchRequest{
-		By: c, Words: q.Get("q"), Kind: q.Get("kind"), With: q.Get("with"), Shared: q.Get("shared") != "", Since: since, Until: until, Limit: limit,
+		By: c, Words: q.Get("q"), Kind: q.Get("kind"), With: q.Get("with"), Shared: isSet(q, "shared"), Since: since, Until: until, Limit: limit,
 	})
 	return v.say(w, a, err)
 }

@@ -183,6 +183,8 @@ func (s *members) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		status = http.StatusNotFound
 	case errors.Is(err, errPart), errors.Is(err, errHeader):
 		status = http.StatusBadRequest
+	case errors.Is(err, ErrGone):
+		status = http.StatusGone
 	case errors.Is(err, errMedia):
 		status = http.StatusUnsupportedMediaType
 	case errors.Is(err, ErrChanged), errors.Is(err, errProtocol):

@@ -64,7 +64,7 @@ type (
 
 const (
 	file    = bytesOf("application/octet-stream")
-	look    = "path: from there on; after: only what comes behind that name; limit: of entries, 1,000; at: as it was at that time"
+	look    = "path: from there on; after: next of the answer before; trash: list what was deleted in the folder's drive; limit: of entries, 1,000; at: as it was at that time"
 	uploads = "Resumable upload, by tus 1.0.0 or draft-ietf-httpbis-resumable-upload: "
 )
 
@@ -83,7 +83,7 @@ var operations = map[string]operation{
 	"PUT /api/v1/chats/{name}":                          {does: "Adds a chat of one's own.", takes: ChatRequest{}, gives: nothing{}},
 	"DELETE /api/v1/chats/{name}":                       {does: "Takes a chat away.", gives: nothing{}},
 	"GET /api/v1/drive":                                 {does: "Shows the top of the drive, or what lies at a path from there.", query: look, gives: Looked{}},
-	"GET /api/v1/drive/{id}":                            {does: "Shows a file or folder, with what lies in it.", query: look, gives: Looked{}},
+	"GET /api/v1/drive/{id}":                            {does: "Shows a file or folder, with what lies in it.", query: look, gives: Looked{}, status: []int{http.StatusGone}},
 	"PUT /api/v1/drive":                                 {does: "Stores the body as a file at a path.", query: "path: of the file; beside: where its name is taken, use the next free one", takes: file, gives: DriveEntry{}, status: append([]int{104, 201}, whileStoring...)},
 	"PUT /api/v1/drive/{id}":                            {does: "Stores the body as a file in a folder, or as a new version of a file.", query: "path: from there on; beside: where its name is taken, use the next free one", takes: file, gives: DriveEntry{}, status: append([]int{104, 201}, whileStoring...)},
 	"POST /api/v1/drive":                                {does: "Makes, moves, copies, deletes and brings back: all of it, or nothing.", takes: steps{}, gives: Arranged{}, status: append([]int{507}, whileChanging...)},

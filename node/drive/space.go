@@ -96,7 +96,7 @@ func Miscounts(tx authz.Reader, limit int) (all []Miscount, err error) {
 			return nil, err
 		}
 		if !Stores(tx, owner, found.Root) {
-			if all = append(all, Miscount{owner, found.Root, file, found.Number}); len(all) == limit {
+			if all = append(all, Miscount{Account: owner, Root: found.Root, file: file, version: found.Number}); len(all) == limit {
 				return all, nil
 			}
 		}

@@ -3,6 +3,7 @@ package drive
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -104,24 +105,42 @@ func PlanThinning(tx authz.Reader, id authz.FileID, now time.Time) (gone []Dropp
 		return nil, again, err
 	}
 	numbers, again := Thin(all, now, sent)
-	numbers = slices.DeleteFunc(numbers, func(n uint32) bool {
-		at := slices.IndexFunc(all, func(v Version) bool { return v.Number == n })
-		held := MayDrop(tx, authz.AccountID(f.Account), all[at], now) != nil
-		if tomorrow := now.Add(24 * time.Hour); held && (again.IsZero() || tomorrow.Before(again)) {
+	var going []Version
+	left := map[cid.Cid]uint32{} // the latest version that stays, by its root
+	for _, v := range all {
+		_, due := slices.BinarySearch(numbers, v.Number)
+		if due && MayDrop(tx, authz.AccountID(f.Account), v, now) == nil {
+			going = append(going, v)
+			continue
+		}
+		if tomorrow := now.Add(24 * time.Hour); due && (again.IsZero() || tomorrow.Before(again)) {
 			again = tomorrow
 		}
-		return held
-	})
-	left := map[string]uint32{} // the latest version that stays, by its root
-	for _, v := range all {
-		if !slices.Contains(numbers, v.Number) {
-			left[v.Root.KeyString()] = v.Number
-		}
+		left[v.Root] = v.Number
 	}
-	for _, v := range all {
-		if slices.Contains(numbers, v.Number) {
-			gone = append(gone, Dropping{v.Number, left[v.Root.KeyString()]})
-		}
+	for _, v := range going {
+		gone = append(gone, Dropping{v.Number, left[v.Root]})
 	}
 	return gone, again, nil
+}
+
+// StillThin is an error where one of the versions has got a name, or the drive a hold, since PlanThinning. The transaction that drops them asks.
+func StillThin(tx authz.Reader, id authz.FileID, planned []Dropping, now time.Time) error {
+	f, err := loadFile(tx, id)
+	if err != nil {
+		return err
+	}
+	for _, d := range planned {
+		v, err := loadVersion(tx, id, d.Number)
+		if err == nil && v.Name != "" {
+			err = fmt.Errorf("file %s, version %d: it has just got a name", id, d.Number)
+		}
+		if err == nil {
+			err = MayDrop(tx, authz.AccountID(f.Account), v, now)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -1,0 +1,106 @@
+package folders
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"strings"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
+)
+
+const listed = 1000 // entries in an answer, where nobody says how many
+
+// afterAttachments marks the place behind the folder Attachments, which comes first at the top. No entry is called so.
+const afterAttachments = "/"
+
+// Look implements api.Drive.
+func (f *Folders) Look(ctx context.Context, r api.LookRequest) (out api.Looked, err error) {
+	if !r.At.IsZero() {
+		return f.lookAt(ctx, r)
+	}
+	if folderOf(r.In) == tree.Top {
+		f.welcomeOrWait(ctx, r.By.Account)
+	}
+	err = f.view(ctx, func(tx *replication.Tx) error {
+		out = api.Looked{Entries: []api.DriveEntry{}}
+		v := viewOf(tx, r.By)
+		p, err := v.lookup(folderOf(r.In), r.Path)
+		if errors.Is(err, tree.ErrNone) && v.deletedForGood(authz.FileID(r.In)) {
+			return api.ErrGone
+		}
+		if err != nil {
+			return err
+		}
+		if p.Deleted, err = tree.DeletedAt(tx, p.ID); err != nil { // also with a folder above it
+			return err
+		}
+		if out.Entry, err = v.located(p.Entry); err != nil || !p.Folder {
+			return err
+		}
+		drive, folder := p.inside()
+		if r.Trash || folder == tree.Trash {
+			return page(&out, r, v.trash(drive, r.After), v.located)
+		}
+		return v.pageOfFolder(&out, r, folder, func(after string) iter.Seq2[tree.Entry, error] { return tree.List(tx, drive, folder, after) })
+	})
+	return out, answers(err)
+}
+
+// deletedForGood tells a file of the account's drives that was deleted from one that is merely unknown, as after a restore.
+func (v view) deletedForGood(id authz.FileID) bool {
+	d, err := drive.LoadDeletion(v.tx, id)
+	return err == nil && tree.May(v.tx, v.account, d.Account) > 0
+}
+
+// trash yields what was deleted in a drive, as far as it is in the view.
+func (v view) trash(drive authz.AccountID, after string) iter.Seq2[tree.Entry, error] {
+	return func(yield func(tree.Entry, error) bool) {
+		for e, err := range tree.List(v.tx, drive, tree.Trash, after) {
+			inside := false
+			if err == nil {
+				inside, err = v.inside(e)
+			}
+			if (inside || err != nil) && !yield(e, err) {
+				return
+			}
+		}
+	}
+}
+
+// pageOfFolder is page for a folder's own entries.
+func (v view) pageOfFolder(out *api.Looked, r api.LookRequest, folder authz.FileID, list func(after string) iter.Seq2[tree.Entry, error]) error {
+	if folder == tree.Top && r.After == "" {
+		attachments, err := tree.Find(v.tx, v.account, tree.Attachments)
+		if err != nil {
+			return err
+		}
+		out.Entries = append(out.Entries, shown(attachments))
+	}
+	return page(out, r, list(strings.TrimPrefix(r.After, afterAttachments)), func(e tree.Entry) (api.DriveEntry, error) { return shown(e), nil })
+}
+
+// page fills an answer with as many entries as were asked for, and says where the list goes on.
+func page(out *api.Looked, r api.LookRequest, all iter.Seq2[tree.Entry, error], show func(tree.Entry) (api.DriveEntry, error)) error {
+	mark := afterAttachments
+	for e, err := range all {
+		if err != nil {
+			return err
+		}
+		if len(out.Entries) >= cmp.Or(r.Limit, listed) {
+			out.Next = mark
+			break
+		}
+		entry, err := show(e)
+		if err != nil {
+			return err
+		}
+		out.Entries, mark = append(out.Entries, entry), e.Mark()
+	}
+	return nil
+}

@@ -1,0 +1,156 @@
+package folders
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/contents"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/replication"
+)
+
+// emptyTrash deletes for good what was put into a drive's trash before a time.
+func (f *Folders) emptyTrash(ctx context.Context, d authz.AccountID, before time.Time) error {
+	for {
+		var old []tree.Entry
+		if err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+			if drive.Held(tx, d) {
+				return nil
+			}
+			for e, err := range tree.Expired(tx, d, before) {
+				if err != nil {
+					return err
+				}
+				if old = append(old, e); len(old) == careStep {
+					break
+				}
+			}
+			return nil
+		}); err != nil || len(old) == 0 {
+			return err
+		}
+		for _, e := range old {
+			if err := f.purge(ctx, f.Cluster.Ledger, f.Cluster.Act(acts.FileDeleted), e, "trash"); err != nil && !errors.Is(err, errBack) {
+				return err
+			}
+		}
+	}
+}
+
+// Purge implements api.Drive.
+func (f *Folders) Purge(ctx context.Context, by session.Caller, id string) error {
+	who := operator.Operator{Cluster: f.Cluster, By: by.Account, Still: by.Check}
+	var e tree.Entry
+	err := f.view(ctx, func(tx *replication.Tx) error {
+		what, err := viewOf(tx, by).find(authz.FileID(id))
+		if err == nil {
+			err = what.needs(tree.Manage) // who may only write destroys nothing
+		}
+		if err == nil && what.Shared != "" {
+			what.Entry, err = tree.Find(tx, what.Shared, tree.Trash)
+		}
+		if e = what.Entry; err != nil || e.ID == tree.Trash {
+			return err
+		}
+		lives, err := tree.Lives(tx, e.ID)
+		if err == nil && lives {
+			err = hint.Add(hint.As(fmt.Errorf("%q is not in the trash", e.Name), api.ErrWhere), "delete it first: from the trash it can be had back for a while")
+		}
+		return err
+	})
+	if err == nil {
+		err = f.purge(ctx, who, who.Act(acts.FileDeleted), e, "its owner")
+	}
+	return answers(hint.Ledger(err))
+}
+
+// errBack says that somebody had something back from the trash while it was being deleted for good.
+var errBack = errors.New("it is not in the trash any more")
+
+// inTrash runs transactions about something only while that is in the trash.
+type inTrash struct {
+	contents.Updater
+	id authz.FileID
+}
+
+// Update implements contents.Updater.
+func (t inTrash) Update(ctx context.Context, fn func(tx *replication.Tx) error) error {
+	return t.Updater.Update(ctx, func(tx *replication.Tx) error {
+		lives, err := tree.Lives(tx, t.id)
+		if err == nil && lives {
+			err = errBack
+		}
+		if errors.Is(err, tree.ErrNone) {
+			return nil // deleted already
+		}
+		if err != nil {
+			return err
+		}
+		return fn(tx)
+	})
+}
+
+// purge deletes for good what is in the trash, with all that lies in it. Cut short, it goes on when it is done again.
+func (f *Folders) purge(ctx context.Context, who contents.Updater, act acts.Act, e tree.Entry, by string) error {
+	for whole := false; !whole; {
+		var files, folders []authz.FileID
+		if err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+			files, folders, whole, err = tree.Inside(tx, e, careStep)
+			return err
+		}); err != nil {
+			return err
+		}
+		for _, id := range files {
+			_, err := f.Contents.DeleteFile(ctx, inTrash{who, id}, act.Anew(), e.Drive, id, by)
+			if err != nil && !errors.Is(err, drive.ErrNoFile) {
+				return err
+			}
+		}
+		for _, id := range folders {
+			if err := (inTrash{who, id}).Update(ctx, func(tx *replication.Tx) error {
+				by := tree.By{Account: e.Drive, At: f.Cluster.Now()}
+				if n, err := authz.EraseFile(tx, id, careStep, by.At); err != nil || n == careStep { // links to the folder
+					whole = false
+					return err
+				}
+				if in, err := tree.Find(tx, e.Drive, id); err == nil && in.Shared != "" { // it lay in a folder that was deleted: the others keep it
+					return tree.Dismiss(tx, in.Shared, e.Drive, by)
+				}
+				return tree.Remove(tx, id, by)
+			}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// trashLife is how long what was deleted stays in the trash by itself.
+func trashLife(tx authz.Reader) (time.Duration, error) {
+	life, err := drive.DeletedKept(tx)
+	return max(life, TrashKept), err
+}
+
+// noneDeleted refuses a transaction that has put one of the account's shared folders into the trash, with a folder above it.
+func (v view) noneDeleted(shared []authz.AccountID) error {
+	for _, id := range shared {
+		p, err := v.anywhere(tree.SharedTop(id))
+		if err != nil {
+			continue // the account has just lost it
+		}
+		if lives, err := tree.Lives(v.tx, p.ID); err != nil || !lives {
+			return cmp.Or(err, hint.Add(hint.As(fmt.Errorf("the shared folder %q lies in what was to be deleted", p.Name), api.ErrWhere), "move it out of there, or leave it"))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+package node
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+)
+
+func trashOf(t *testing.T, d *driveclient.Client, folder string) (all []string) {
+	t.Helper()
+	for e, err := range d.Trash(t.Context(), folder) {
+		all = append(all, must[api.DriveEntry](t)(e, err).Path)
+	}
+	return all
+}
+
+// Members see what was deleted in a shared folder. Writers bring it back, managers alone destroy it, and readers change nothing.
+func TestD4_TheTrashOfASharedFolder(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, annID := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	carol, _ := colleague(t, n, "carol")
+	folder := team(t, ann, "bob@example.org", "write", "carol@example.org", "read")
+	plans := arrange(t, ann, api.DriveStep{Make: "Plans", In: folder.ID})
+	plan := storeText(t, ann, plans.ID, "plan.txt", storeText(t, ann, plans.ID, "plan.txt", "", "1").CID, "2")
+	must[api.Shared](t)(n.Admin().Share(ctx, api.ShareRequest{Account: string(annID), File: plan.ID, Terms: api.Terms{To: []string{"guest@example.net"}}}))
+
+	_, err := carol.Arrange(ctx, api.DriveStep{Copy: plan.ID, Name: "copy.txt"})
+	wantStatus(t, "a reader makes a copy beside the file", err, http.StatusForbidden)
+	wantStatus(t, "a writer destroys a version", bob.DeleteVersion(ctx, plan.ID, 1), http.StatusForbidden)
+	gone := must[api.Arranged](t)(bob.Arrange(ctx, api.DriveStep{Delete: plan.ID}))
+	if gone.Links != 1 || len(gone.To) > 0 || !slices.Equal(gone.Members, []string{"ann@example.org", "carol@example.org"}) {
+		t.Errorf("bob is told %+v", gone)
+	}
+	if got := trashOf(t, carol, folder.ID); !slices.Equal(got, []string{"Team/Plans/plan.txt"}) {
+		t.Errorf("in the trash: %q", got)
+	}
+	for _, id := range []string{plan.ID, folder.ID} {
+		wantStatus(t, "a writer destroys the file", bob.Purge(ctx, id), http.StatusForbidden)
+	}
+	if err := ann.Purge(ctx, folder.ID); err != nil || len(trashOf(t, ann, folder.ID)) > 0 || len(paths(t, ann, folder.ID)) != 1 {
+		t.Errorf("emptied: %v; the trash has %q, the folder %q", err, trashOf(t, ann, folder.ID), paths(t, ann, folder.ID))
+	}
+
+	old := arrange(t, bob, api.DriveStep{Make: "Old"})
+	arrange(t, bob, api.DriveStep{Move: folder.ID, In: old.ID})
+	_, err = bob.Arrange(ctx, api.DriveStep{Delete: old.ID})
+	wantStatus(t, "a folder is deleted that holds a shared one", err, http.StatusConflict)
+}
+
+// A client that misses an entry can tell by its id whether it was really deleted. Nothing is written into the trash, or over a version that was not named.
+func TestD4_AskingAboutAMissingEntry(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := colleague(t, n, "ann")
+	eve, _ := colleague(t, n, "eve")
+	folder := arrange(t, ann, api.DriveStep{Make: "Plans"})
+	plan := storeText(t, ann, folder.ID, "plan.txt", "", "1")
+	_, err := ann.Send(ctx, driveclient.Request{Method: http.MethodPut, Path: "drive/" + plan.ID, Body: strings.NewReader("2")})
+	wantStatus(t, "a write by id that names no version", err, http.StatusPreconditionFailed)
+	arrange(t, ann, api.DriveStep{Delete: folder.ID})
+	if e := must[api.DriveEntry](t)(ann.Stat(ctx, plan.ID, "")); e.Deleted == nil {
+		t.Errorf("deleted with its folder: %+v", e)
+	}
+	for in, name := range map[string]string{plan.ID: "", folder.ID: "plan.txt"} {
+		_, err = ann.Store(ctx, in, name, plan.CID, strings.NewReader("2"), 0)
+		wantStatus(t, "a write to a file in the trash", err, http.StatusNotFound)
+	}
+	if err := ann.Purge(ctx, api.DriveTrash); err != nil {
+		t.Fatal(err)
+	}
+	_, err = ann.Stat(ctx, plan.ID, "")
+	wantStatus(t, "deleted for good", err, http.StatusGone)
+	_, err = eve.Stat(ctx, plan.ID, "")
+	wantStatus(t, "somebody else asks", err, http.StatusNotFound)
+}
+
+func TestJ1_ABoundProgramHasItsPartOfTheTrash(t *testing.T) {
+	t.Parallel()
+	n, pass := laterNode(t)
+	ctx := t.Context()
+	ann, id := colleague(t, n, "ann")
+	scans := arrange(t, ann, api.DriveStep{Make: "Scans"})
+	program := bound(t, n, id, authz.Editing, scans.ID)
+	scan := storeText(t, ann, scans.ID, "scan.txt", "", "1")
+	arrange(t, ann, api.DriveStep{Delete: storeText(t, ann, "", "diary.txt", "", "2").ID})
+	arrange(t, program, api.DriveStep{Delete: scan.ID})
+	if got := trashOf(t, program, ""); !slices.Equal(got, []string{"scan.txt"}) {
+		t.Errorf("its trash has %q", got)
+	}
+	arrange(t, program, api.DriveStep{Undelete: scan.ID})
+	then := pass(time.Minute)
+	arrange(t, ann, api.DriveStep{Move: scan.ID, In: api.DriveTop})
+	if done := must[api.Rewound](t)(program.Rewind(ctx, api.DriveTop, then)); done.Back != 0 {
+		t.Error("it fetches back what was moved out of its reach")
+	}
+	arrange(t, ann, api.DriveStep{Delete: scans.ID})
+	_, err := program.Stat(ctx, "", "")
+	wantStatus(t, "its folder is in the trash", err, http.StatusNotFound)
+}
+
+// Pages of one entry leave nothing out: now, as it was, and in the trash. A rewind gives swapped names back.
+func TestB1_ListsInPagesOfOne(t *testing.T) {
+	t.Parallel()
+	n, pass := laterNode(t)
+	d, _ := colleague(t, n, "ann")
+	ids := map[string]string{}
+	for _, name := range []string{"1", "a", "m", "x", "z"} {
+		ids[name] = storeText(t, d, "", name, "", name).ID
+	}
+	before, then := drawn(t, d, "", ""), pass(time.Minute)
+	for _, step := range []api.DriveStep{{Move: ids["a"], Name: "t"}, {Move: ids["x"], Name: "a"}, {Move: ids["a"], Name: "x"}, {Delete: ids["z"]}, {Delete: ids["1"]}} {
+		pass(time.Second)
+		arrange(t, d, step)
+	}
+	for want, q := range map[string]url.Values{"Attachments a m x": {}, "1 z": {"trash": {"1"}}, "Attachments 1 a m x z": {"at": {then.Format(time.RFC3339)}}} {
+		var got []string
+		for q.Set("limit", "1"); !q.Has("after") || q.Get("after") != ""; {
+			var page api.Looked
+			if err := d.Ask(t.Context(), driveclient.Request{Method: http.MethodGet, Path: "drive", Query: q}, nil, &page); err != nil || len(page.Entries) != 1 {
+				t.Fatalf("%v: %+v, %v", q, page, err)
+			}
+			got = append(got, page.Entries[0].Name)
+			q.Set("after", page.Next)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	must[api.Rewound](t)(d.Rewind(t.Context(), api.DriveTop, then))
+	if got := drawn(t, d, "", ""); !slices.Equal(got, before) {
+		t.Errorf("rewound: %q, want %q", got, before)
+	}
+}
+
+// What lay in the trash is deleted in its time, also when the drive has no changes any more; and so is a shared folder that nobody has.
+func TestA9_TheTrashOfAQuietDrive(t *testing.T) {
+	t.Parallel()
+	n, pass := laterNode(t)
+	ctx := t.Context()
+	d, id := colleague(t, n, "ann")
+	const day = 24 * time.Hour
+	must[api.Kept](t)(n.Admin().(api.KeepingAdmin).Keep(ctx, api.KeepRequest{Deleted: 365 * day}))
+	arrange(t, d, api.DriveStep{Delete: storeText(t, d, "", "old", "", "1").ID})
+	folder := team(t, d)
+	storeText(t, d, folder.ID, "left", "", "1")
+	setMember(t, d, folder.ID, "ann@example.org", "none")
+	for _, want := range []int{1, 0} {
+		pass(200 * day)
+		eventually(t, "the chores are done", func() bool { return n.folders.Tidy(ctx) == nil })
+		if bytes, shared := stored(t, n, id).Stored, must[api.AllShared](t)(n.Admin().(api.DriveAdmin).AllShared(ctx)); int(bytes) != want || len(shared.Folders) != want {
+			t.Errorf("%d bytes and %d shared folders, want %d of each", bytes, len(shared.Folders), want)
+		}
+	}
+}
