@@ -30,7 +30,7 @@ var rooms = map[string][]string{
 		"replication/copies",
 	},
 
-	"node/api":        {"authz", "internal/zipped", "node/session", "node/web"},
+	"node/api":        {"authz", "internal/checksum", "internal/zipped", "node/session", "node/web"},
 	"node/audit":      {"replication"},
 	"node/backup":     {},
 	"node/chat":       {},
@@ -56,8 +56,8 @@ var rooms = map[string][]string{
 
 	"internal/accounts": {
 		"authz", "authz/login", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/keys", "internal/lifecycle",
-		"internal/links", "internal/mailbox", "internal/operator", "internal/records", "internal/trail", "internal/tree", "internal/units", "mailgw",
-		"node/api", "node/audit", "node/drive", "node/gateway", "node/session", "replication",
+		"internal/links", "internal/mailbox", "internal/operator", "internal/records", "internal/trail", "internal/tree", "mailgw", "node/api", "node/audit",
+		"node/drive", "node/gateway", "node/session", "replication",
 	},
 	"internal/acts": {"authz", "internal/records", "node/audit", "replication"},
 	"internal/backups": {
@@ -70,6 +70,7 @@ var rooms = map[string][]string{
 		"node/store", "replication/copies",
 	},
 	"internal/certificate": {"internal/lifecycle"},
+	"internal/checksum":    {},
 	"internal/cluster": {
 		"authz", "dht", "internal/acts", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle", "internal/records", "mailgw",
 		"node/api", "replication", "replication/copies",
@@ -78,22 +79,22 @@ var rooms = map[string][]string{
 	"internal/conform":   {},
 	"internal/connlimit": {},
 	"internal/contents": {
-		"authz", "dht", "internal/acts", "internal/cluster", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle",
-		"internal/records", "internal/smallfile", "internal/tree", "mailgw", "node/audit", "node/drive", "node/gateway", "node/scan", "node/store",
+		"authz", "dht", "internal/acts", "internal/cluster", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle", "internal/records",
+		"internal/smallfile", "internal/tree", "internal/units", "mailgw", "node/audit", "node/drive", "node/gateway", "node/scan", "node/store",
 		"replication", "replication/copies",
 	},
 	"internal/dbdisk":      {},
 	"internal/driveclient": {"internal/hint", "node/api"},
 	"internal/folders": {
-		"authz", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/lifecycle", "internal/links",
-		"internal/mailbox", "internal/operator", "internal/records", "internal/retention", "internal/trail", "internal/tree", "internal/zipped",
-		"mailgw", "node/api", "node/audit", "node/drive", "node/session", "node/web", "replication", "replication/copies",
+		"authz", "internal/acts", "internal/checksum", "internal/cluster", "internal/contents", "internal/hint", "internal/keys", "internal/lifecycle",
+		"internal/links", "internal/mailbox", "internal/operator", "internal/records", "internal/retention", "internal/trail", "internal/tree",
+		"internal/zipped", "mailgw", "node/api", "node/audit", "node/drive", "node/gateway", "node/session", "node/web", "replication", "replication/copies",
 	},
 	"internal/frame": {},
 	"internal/hint":  {"replication", "replication/copies"},
 	"internal/journal": {
-		"authz", "internal/accounts", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/lifecycle",
-		"internal/links", "internal/operator", "internal/records", "internal/trail", "node/api", "node/drive", "replication",
+		"authz", "internal/accounts", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/lifecycle", "internal/links",
+		"internal/operator", "internal/records", "internal/trail", "internal/tree", "node/api", "node/drive", "replication",
 	},
 	"internal/keys": {"dht", "internal/hint", "internal/records", "internal/smallfile", "node/store", "replication"},
 	"internal/letters": {

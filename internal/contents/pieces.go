@@ -1,7 +1,6 @@
 package contents
 
 import (
-	"bytes"
 	"context"
 	"errors"
 
@@ -40,7 +39,7 @@ func (c *Contents) Join(ctx context.Context, account authz.AccountID, mediaType 
 			return store.Join(ctx, key, pieces, chunks, add)
 		})
 	}
-	up, err := join(partition, false)
+	up, err := join(partition, c.Scanner != nil) // the scanner reads it here, before the ledger says who holds it
 	if errors.Is(err, copies.ErrNotDurable) {
 		c.Cluster.Log.InfoContext(ctx, "a file that came in pieces is stored anew", "err", err)
 		up, err = join(-1, true)
@@ -64,7 +63,7 @@ func (c *Contents) storePiece(ctx context.Context, scope, mediaType string, scan
 }
 
 // LastChunk reads the last chunk of a content.
-func (c *Contents) LastChunk(ctx context.Context, root cid.Cid, key [32]byte) (io.Reader, error) {
+func (c *Contents) LastChunk(ctx context.Context, root cid.Cid, key [32]byte) ([]byte, error) {
 	f, err := store.OpenFile(ctx, root, key, Source{c.Store, c.Copies, root})
 	if err != nil {
 		return nil, Unavailable(err)
@@ -78,5 +77,30 @@ func (c *Contents) LastChunk(ctx context.Context, root cid.Cid, key [32]byte) (i
 		return nil, Unavailable(err)
 	}
 	chunk, err := io.ReadAll(f)
-	return bytes.NewReader(chunk), Unavailable(err)
+	return chunk, Unavailable(err)
+}
+
+// CopyPieces writes the bytes of the file that Join makes of pieces.
+func (c *Contents) CopyPieces(ctx context.Context, w io.Writer, pieces []drive.Version) error {
+	for i, v := range pieces {
+		key, err := v.RootKey(c.Cluster.Keys)
+		if err != nil {
+			return err
+		}
+		f, err := store.OpenFile(ctx, v.Root, key, Source{c.Store, c.Copies, v.Root})
+		if err != nil {
+			return Unavailable(err)
+		}
+		end := f.Size()
+		if i < len(pieces)-1 { // the next one begins with this one's last chunk
+			end, err = f.LastChunk()
+		}
+		if err == nil {
+			_, err = io.CopyN(w, f, end)
+		}
+		if err = errors.Join(err, f.Close()); err != nil {
+			return Unavailable(err)
+		}
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/keys"
 	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/trail"
@@ -20,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -111,20 +113,13 @@ func answers(err error) error {
 		{errMayNot, api.ErrMayNot}, {errNotManager, api.ErrMayNot},
 		{tree.ErrNotYet, api.ErrLater}, {replication.ErrNoQuorum, api.ErrLater}, {replication.ErrUnknown, api.ErrLater}, {mailgw.ErrNotScanned, api.ErrLater},
 		{contents.ErrBeyondQuota, api.ErrTooLarge}, {mailgw.ErrQuota, api.ErrFull}, {copies.ErrNoSpace, api.ErrFull}, {copies.ErrNotDurable, api.ErrLater},
+		{copies.ErrLapsed, api.ErrLater}, {gateway.ErrUnavailable, api.ErrLater}, {keys.ErrNoKey, api.ErrLater}, {replication.ErrClosed, api.ErrLater}, {context.Canceled, api.ErrLater},
 	} {
 		if errors.Is(err, k.ours) {
 			return hint.As(err, k.theirs)
 		}
 	}
 	return err
-}
-
-// topFor is the folder that somebody names, by an id that means the same to others.
-func topFor(by session.Caller, id string) authz.FileID {
-	if folder := folderOf(id); folder != tree.Top || by.Folder == "" {
-		return folder
-	}
-	return by.Folder
 }
 
 func folderOf(id string) authz.FileID {

@@ -1,6 +1,8 @@
 package folders
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/checksum"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
@@ -28,7 +31,7 @@ var _ api.Uploads = (*Folders)(nil)
 
 // BeginUpload implements api.Uploads.
 func (f *Folders) BeginUpload(ctx context.Context, by session.Caller, r api.UploadRequest) (api.UploadState, error) {
-	i := drive.Incoming{ID: drive.NewFileID(), Account: by.Account, Folder: topFor(by, r.In), Path: r.Path, Note: r.Note, Size: r.Size, Partition: -1, Changed: f.Cluster.Now()}
+	i := drive.Incoming{ID: drive.NewFileID(), Account: by.Account, Note: r.Note, Checksum: r.Checksum, Size: r.Size, Partition: -1, Changed: f.Cluster.Now()}
 	if r.If != nil {
 		i.Is, i.IsNot = r.If.Is, r.If.IsNot
 	}
@@ -40,7 +43,10 @@ func (f *Folders) BeginUpload(ctx context.Context, by session.Caller, r api.Uplo
 		if err != nil {
 			return err
 		}
-		i.Owner = t.owner
+		i.Owner, i.Folder, i.Path = t.owner, t.folder, path.Base(r.Path) // the folder may be moved or renamed meanwhile
+		if r.Path == "" {
+			i.Folder, i.Path = t.there.ID, ""
+		}
 		switch quota, err := contents.QuotaOf(tx, t.owner); {
 		case err != nil:
 			return err
@@ -60,17 +66,22 @@ func uploadState(i drive.Incoming) api.UploadState {
 }
 
 // UploadState implements api.Uploads.
-func (f *Folders) UploadState(ctx context.Context, account, id string) (api.UploadState, error) {
-	defer f.writers.take(id, func() {})()
-	f.catchUp(ctx) // some of it may have come by way of another node, a moment ago
-	_, s, err := f.incoming(ctx, authz.AccountID(account), id)
-	return s, answers(err)
+func (f *Folders) UploadState(ctx context.Context, by session.Caller, id string) (api.UploadState, error) {
+	defer f.writers.take(by.Account, id, func() {})()
+	if !f.catchUp(ctx) { // some of it may have come by way of another node, and an offset must never go back
+		return api.UploadState{}, answers(hint.Ledger(replication.ErrNoQuorum))
+	}
+	i, s, err := f.incoming(ctx, by, id)
+	if err == nil && i.Done == "" && i.Offset == i.Size { // the request that brought the last byte did not make the file
+		s, err = f.finish(ctx, by, i)
+	}
+	return s, answers(f.Links.PutError(err))
 }
 
 // incoming returns an upload, and what is said of it.
-func (f *Folders) incoming(ctx context.Context, account authz.AccountID, id string) (i drive.Incoming, s api.UploadState, err error) {
+func (f *Folders) incoming(ctx context.Context, by session.Caller, id string) (i drive.Incoming, s api.UploadState, err error) {
 	err = f.view(ctx, func(tx *replication.Tx) error {
-		if i, err = drive.LoadIncoming(tx, account, authz.FileID(id)); err != nil {
+		if i, err = drive.LoadIncoming(tx, by.Account, authz.FileID(id)); err != nil {
 			return err
 		}
 		if s = uploadState(i); i.Done == "" {
@@ -79,7 +90,7 @@ func (f *Folders) incoming(ctx context.Context, account authz.AccountID, id stri
 		if i.Ended() {
 			return fmt.Errorf("upload %s was given up: %w", id, drive.ErrNoFile)
 		}
-		v := view{tx: tx, account: account}
+		v := viewOf(tx, by)
 		e, err := v.find(i.Done)
 		if errors.Is(err, tree.ErrNone) {
 			return nil // and deleted since
@@ -95,77 +106,95 @@ func (f *Folders) incoming(ctx context.Context, account authz.AccountID, id stri
 }
 
 // Append implements api.Uploads.
-func (f *Folders) Append(ctx context.Context, by session.Caller, id string, offset int64, content api.UploadBody, last bool) (api.UploadState, error) {
-	defer f.writers.take(id, content.Stop)()
+func (f *Folders) Append(ctx context.Context, by session.Caller, part api.UploadPart, content api.UploadBody) (api.UploadState, error) {
+	defer f.writers.take(by.Account, part.ID, content.Stop)()
 	// What has come is kept, though whoever sent it is gone.
 	ctx, end := f.Life.UntilAbandoned(context.WithoutCancel(ctx))
 	defer end()
-	i, s, err := f.incoming(ctx, by.Account, id)
-	if err == nil && i.Done == "" && offset != i.Offset {
+	i, s, err := f.incoming(ctx, by, part.ID)
+	if err == nil && i.Done == "" && part.Offset != i.Offset {
 		f.catchUp(ctx)
-		i, s, err = f.incoming(ctx, by.Account, id)
+		i, s, err = f.incoming(ctx, by, part.ID)
 	}
 	if err != nil || i.Done != "" {
 		return s, answers(err)
 	}
-	if offset != i.Offset {
-		return s, fmt.Errorf("%w: it has %d bytes, not %d", api.ErrOffset, i.Offset, offset)
+	if part.Offset != i.Offset {
+		return s, fmt.Errorf("%w: it has %d bytes, not %d", api.ErrOffset, i.Offset, part.Offset)
 	}
-	in := &incomingBytes{r: content, left: i.Size - i.Offset, bounded: i.Size >= 0}
+	err = f.setSize(ctx, by, &i, part.Size)
+	in := &incomingBytes{r: content, left: i.Size - i.Offset, bounded: i.Size >= 0, checked: content.Checked}
 	for err == nil && in.more() {
 		err = f.takePiece(ctx, by, &i, in)
 	}
-	if err == nil {
-		err = in.failed
-	}
-	if err == nil && last && i.Size < 0 {
+	if err = cmp.Or(in.failed, err); err == nil && part.Last && i.Size < 0 {
 		i.Size = i.Offset
 	}
-	if s = uploadState(i); err == nil && last && i.Offset < i.Size {
+	if s = uploadState(i); err == nil && part.Last && i.Offset < i.Size {
 		err = fmt.Errorf("%w: it was to be the end, at %d bytes of %d", api.ErrOffset, i.Offset, i.Size)
 	}
 	if err == nil && i.Offset == i.Size {
 		s, err = f.finish(ctx, by, i)
 	}
-	if err != nil {
-		return s, answers(f.Links.PutError(contents.QuotaError(err)))
+	return s, answers(f.Links.PutError(err))
+}
+
+// setSize notes a file's size when its client first says it. A negative one says nothing.
+func (f *Folders) setSize(ctx context.Context, by session.Caller, i *drive.Incoming, size int64) error {
+	if size < 0 || size == i.Size {
+		return nil
 	}
-	return s, nil
+	if i.Size >= 0 || size < i.Offset {
+		return fmt.Errorf("%w than %d bytes", api.ErrLength, size)
+	}
+	i.Size = size
+	return f.update(ctx, by, func(tx *replication.Tx) error {
+		err := stillAt(tx, i)
+		if err == nil {
+			drive.PutIncoming(tx, *i)
+		}
+		return err
+	})
+}
+
+// stillAt is an error where an upload went on at another node since it was loaded, or its sender has lost the folder.
+func stillAt(tx authz.Reader, i *drive.Incoming) error {
+	now, err := drive.LoadIncoming(tx, i.Account, i.ID)
+	if err == nil && (now.Offset != i.Offset || now.Done != "") {
+		err = fmt.Errorf("%w: it went on elsewhere", api.ErrOffset)
+	}
+	return cmp.Or(err, place{may: tree.May(tx, i.Account, i.Owner)}.needs(tree.Write))
 }
 
 // takePiece stores what comes until it is time to have it on disks, and notes that.
 func (f *Folders) takePiece(ctx context.Context, by session.Caller, i *drive.Incoming, in *incomingBytes) error {
-	tail, err := f.tail(ctx, i)
+	before, tail, err := f.tail(ctx, i)
 	if err != nil {
 		return err
 	}
 	in.begin(i.Offset)
-	up, err := f.Contents.StorePiece(ctx, i.Owner, io.MultiReader(tail, in), i.Partition)
+	up, err := f.Contents.StorePiece(ctx, i.Owner, io.MultiReader(bytes.NewReader(tail), in), i.Partition)
 	if err != nil {
 		return err
 	}
 	next := *i
+	next.Offset, next.Held, next.Changed = i.Offset+in.read, i.Held+in.read, f.Cluster.Now()
 	err = f.Contents.RecordContent(ctx, &up, func(tx *replication.Tx) error {
-		if err := by.Check(tx); err != nil {
+		if err := cmp.Or(by.Check(tx), stillAt(tx, i), contents.WithinQuota(tx, i.Owner)); err != nil {
 			return err
 		}
-		now, err := drive.LoadIncoming(tx, by.Account, i.ID)
-		if err == nil && (now.Offset != i.Offset || now.Done != "") {
-			err = fmt.Errorf("%w: it went on elsewhere", api.ErrOffset)
-		}
-		if err != nil {
-			return err
-		}
-		next = now
-		next.Offset += in.read
-		next.Held += up.Content.Size
-		next.Partition, next.Changed = int(up.Placed.Partition), f.Cluster.Now()
-		tx.Add(drive.SpaceKey(i.Owner), up.Content.Size)
-		if err := contents.WithinQuota(tx, i.Owner); err != nil {
-			return err
-		}
+		next.Partition = int(up.Placed.Partition)
+		tx.Add(drive.SpaceKey(i.Owner), in.read)
 		drive.PutIncoming(tx, next)
-		return drive.AddPiece(tx, i.Owner, i.ID, up.Content, next.Changed)
+		if err := drive.AddPiece(tx, i.Owner, i.ID, up.Content, next.Changed); err != nil || len(tail) == 0 || int64(len(tail)) < before.Size {
+			return err
+		}
+		// All of the piece before is in this one. So however small the requests are, there are no more pieces than chunks.
+		orphan, err := drive.Drop(tx, i.ID, drive.Dropping{Number: before.Number})
+		if err == nil && orphan.Defined() {
+			err = f.Contents.Copies.Forget(tx, orphan)
+		}
+		return err
 	})
 	if err == nil {
 		*i = next
@@ -174,23 +203,40 @@ func (f *Folders) takePiece(ctx context.Context, by session.Caller, i *drive.Inc
 	return err
 }
 
-// tail is the last chunk that has come. It was cut short, so the next piece begins with it.
-func (f *Folders) tail(ctx context.Context, i *drive.Incoming) (io.Reader, error) {
-	pieces, err := f.pieces(i.ID)
-	if err != nil || len(pieces) == 0 {
-		return eof{}, err
+// tail is the last piece that has come, and its last chunk. That was cut short, so the next piece begins with it.
+func (f *Folders) tail(ctx context.Context, i *drive.Incoming) (piece drive.Version, chunk []byte, err error) {
+	if i.Offset == 0 {
+		return piece, nil, nil
 	}
-	v := pieces[len(pieces)-1]
-	key, err := v.RootKey(f.Cluster.Keys)
-	if err != nil {
-		return nil, err
+	var key [32]byte
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		if piece, err = drive.LastPiece(tx, i.ID); err == nil {
+			key, err = piece.RootKey(f.Cluster.Keys)
+		}
+		return err
+	})
+	if err == nil {
+		chunk, err = f.Contents.LastChunk(ctx, piece.Root, key)
 	}
-	return f.Contents.LastChunk(ctx, v.Root, key)
+	return piece, chunk, err
 }
 
-type eof struct{}
-
-func (eof) Read([]byte) (int, error) { return 0, io.EOF }
+// verify holds an upload's pieces against the checksum of the whole file. One that has another is given up: nothing that follows could mend it.
+func (f *Folders) verify(ctx context.Context, i drive.Incoming, pieces []drive.Version) error {
+	if i.Checksum == "" {
+		return nil
+	}
+	r, w := io.Pipe()
+	var copying sync.WaitGroup
+	copying.Go(func() { w.CloseWithError(f.Contents.CopyPieces(ctx, w, pieces)) })
+	_, err := io.Copy(io.Discard, checksum.Sum(i.Checksum).Check(r))
+	r.Close()
+	copying.Wait()
+	if errors.Is(err, checksum.ErrWrong) {
+		return errors.Join(err, contents.DropUpload(ctx, f.Cluster.Ledger, f.Cluster.Ledger, i.Account, i.ID))
+	}
+	return err
+}
 
 func (f *Folders) pieces(id authz.FileID) (all []drive.Version, err error) {
 	return all, f.Cluster.Ledger.View(func(tx *replication.Tx) error {
@@ -208,6 +254,9 @@ func (f *Folders) pieces(id authz.FileID) (all []drive.Version, err error) {
 func (f *Folders) finish(ctx context.Context, by session.Caller, i drive.Incoming) (api.UploadState, error) {
 	s := uploadState(i)
 	pieces, err := f.pieces(i.ID)
+	if err == nil {
+		err = f.verify(ctx, i, pieces)
+	}
 	if err != nil {
 		return s, err
 	}
@@ -224,13 +273,10 @@ func (f *Folders) finish(ctx context.Context, by session.Caller, i drive.Incomin
 	}
 	k := f.keeping(by, r, i.Owner, &up)
 	if err := f.Contents.RecordContent(ctx, &up, func(tx *replication.Tx) error {
-		now, err := drive.LoadIncoming(tx, by.Account, i.ID)
-		if err == nil && now.Done != "" {
-			err = fmt.Errorf("%w: it was finished elsewhere", api.ErrOffset)
-		}
-		if err != nil {
+		if err := stillAt(tx, &i); err != nil {
 			return err
 		}
+		now := i
 		tx.Add(drive.SpaceKey(i.Owner), -now.Held) // from now on the file counts
 		if err := k.keep(tx); err != nil {
 			return err
@@ -251,7 +297,7 @@ func (f *Folders) finish(ctx context.Context, by session.Caller, i drive.Incomin
 
 // CancelUpload implements api.Uploads.
 func (f *Folders) CancelUpload(ctx context.Context, by session.Caller, id string) error {
-	defer f.writers.take(id, func() {})()
+	defer f.writers.take(by.Account, id, func() {})()
 	who := operator.Operator{Cluster: f.Cluster, By: by.Account, Still: by.Check}
 	return answers(hint.Ledger(contents.DropUpload(ctx, who, f.Cluster.Ledger, by.Account, authz.FileID(id))))
 }
@@ -266,106 +312,3 @@ func (f *Folders) dropUploads(ctx context.Context, now time.Time) error {
 
 // wholeKept is how long an upload is known that has become a file: whoever has not heard of that asks again.
 const wholeKept = time.Hour
-
-const (
-	pieceSize = 64 << 20         // bytes that are on no disk for certain at most, while they come fast
-	pieceTime = 30 * time.Second // and while they come slowly
-)
-
-// incomingBytes are what one request brings, piece by piece. What fails is the end, and is remembered.
-type incomingBytes struct {
-	r       io.Reader
-	bounded bool  // no more than left are to come
-	left    int64 // of the whole file
-	ahead   []byte
-	failed  error // nil also at a proper end
-	ended   bool
-
-	read  int64 // of the piece
-	most  int64
-	until time.Time
-}
-
-// errTooMuch says that more comes than was said.
-var errTooMuch = errors.New("more bytes came than the file was said to have")
-
-// more waits for a byte, and says whether there is one.
-func (b *incomingBytes) more() bool {
-	for len(b.ahead) == 0 && !b.ended {
-		buffer := make([]byte, 32<<10)
-		n, err := b.r.Read(buffer)
-		b.ahead = buffer[:n]
-		if b.bounded && int64(n) > b.left {
-			b.ahead, err = nil, errTooMuch
-		}
-		if err != nil {
-			b.ended = true
-			if !errors.Is(err, io.EOF) {
-				b.failed = err
-			}
-		}
-	}
-	return len(b.ahead) > 0
-}
-
-// begin begins a piece at an offset of the file. Later ones are larger, so that a file of any size has a few hundred.
-func (b *incomingBytes) begin(offset int64) {
-	b.read, b.most, b.until = 0, max(pieceSize, offset/64), time.Now().Add(pieceTime)
-}
-
-// Read implements io.Reader. It is at its end where the piece is.
-func (b *incomingBytes) Read(p []byte) (int, error) {
-	if b.read >= b.most || b.read > 0 && time.Now().After(b.until) || !b.more() {
-		return 0, io.EOF
-	}
-	n := copy(p, b.ahead)
-	b.ahead = b.ahead[n:]
-	b.read += int64(n)
-	b.left -= int64(n)
-	return n, nil
-}
-
-// writers are the requests that send to uploads, one for each: the next ends the one before, which its client has given up.
-type writers struct {
-	mu  sync.Mutex
-	now map[string]*writer
-}
-
-// stopAgain is the pause before a request is told once more that it has ended.
-const stopAgain = 50 * time.Millisecond
-
-type writer struct {
-	stop  func()
-	ended chan struct{}
-}
-
-// take waits until nobody else sends to an upload, and returns what is to be called at the end.
-func (w *writers) take(id string, stop func()) (end func()) {
-	me := &writer{stop, make(chan struct{})}
-	for {
-		w.mu.Lock()
-		if w.now == nil {
-			w.now = map[string]*writer{}
-		}
-		before := w.now[id]
-		if before == nil {
-			w.now[id] = me
-			w.mu.Unlock()
-			return func() {
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				delete(w.now, id)
-				close(me.ended)
-			}
-		}
-		w.mu.Unlock()
-		for waiting := true; waiting; { // it may have been about to read on, and heard nothing
-			before.stop()
-			select {
-			case <-before.ended:
-				waiting = false
-			case <-time.After(stopAgain):
-			}
-		}
-	}
-}

@@ -86,7 +86,7 @@ func (f *Folders) Version(ctx context.Context, by session.Caller, file string, n
 	}
 	content, err := f.Contents.Open(ctx, v.Root, key)
 	if err != nil {
-		return api.Content{}, err
+		return api.Content{}, answers(err)
 	}
 	still := func() error {
 		return f.Cluster.Ledger.View(func(tx *replication.Tx) error {

@@ -82,9 +82,14 @@ func (v driveHandler) look(w http.ResponseWriter, r *http.Request, c session.Cal
 func (v driveHandler) store(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	q := StoreRequest{In: r.PathValue("id"), Path: r.URL.Query().Get("path"), If: conditionOf(r), Beside: isSet(r.URL.Query(), "beside")}
 	if u, ok := v.d.(Uploads); ok && (r.Header.Get("Upload-Complete") == "?1" || r.Header.Get("Upload-Complete") == "?0") {
-		return uploadHandler{v.members, u}.upgrade(w, r, c, q)
+		return uploadHandler{v.members, u}.create(w, r, c, UploadRequest{StoreRequest: q}, false)
 	}
-	e, err := v.d.Store(r.Context(), c, q, r.Body)
+	content, err := v.fileOf(w, r, c)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	e, err := v.d.Store(r.Context(), c, q, content)
 	if err == nil {
 		w.Header().Set("ETag", `"`+e.CID+`"`)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/checksum"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -181,7 +182,9 @@ func (s *members) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		level, status, err = slog.LevelDebug, http.StatusUnauthorized, session.ErrNobody // strangers shall not fill a log
 	case errors.Is(err, ErrNoSuch):
 		status = http.StatusNotFound
-	case errors.Is(err, errPart), errors.Is(err, errHeader):
+	case errors.Is(err, checksum.ErrWrong) && r.Header.Get("Tus-Resumable") != "":
+		status = statusChecksum
+	case errors.Is(err, errPart), errors.Is(err, errHeader), errors.Is(err, ErrLength), errors.Is(err, checksum.ErrWrong), errors.Is(err, checksum.ErrSyntax):
 		status = http.StatusBadRequest
 	case errors.Is(err, ErrGone):
 		status = http.StatusGone
@@ -229,7 +232,12 @@ func (s *members) put(w http.ResponseWriter, r *http.Request, c session.Caller) 
 		}
 		req.If = nil
 	}
-	a, err := s.m.Put(r.Context(), c, req, r.Body)
+	content, err := s.fileOf(w, r, c)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	a, err := s.m.Put(r.Context(), c, req, content)
 	if !c.May(authz.Share, authz.Attachments) { // it may store; what it gives out it chooses
 		a.Link, a.Links = "", nil
 	}

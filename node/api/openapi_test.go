@@ -41,7 +41,7 @@ var problems = []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusN
 // What else may become of some requests.
 var (
 	whileChanging = []int{http.StatusConflict, http.StatusPreconditionFailed}
-	whileStoring  = []int{http.StatusBadRequest, http.StatusConflict, http.StatusPreconditionFailed, http.StatusRequestEntityTooLarge, http.StatusInsufficientStorage}
+	whileStoring  = []int{http.StatusBadRequest, http.StatusConflict, http.StatusPreconditionFailed, http.StatusRequestEntityTooLarge, statusChecksum, http.StatusInsufficientStorage}
 )
 
 type (
@@ -106,8 +106,8 @@ var operations = map[string]operation{
 	"GET /api/v1/letters/senders":                       {does: "Lists the addresses that letters can go out from.", gives: Senders{}},
 	"POST /api/v1/letters":                              {does: "Sends mail with links to files and folders.", takes: Letter{}, gives: LetterSent{}},
 	"OPTIONS /api/v1/uploads":                           {does: uploads + "which protocols there are."},
-	"POST /api/v1/uploads":                              {does: uploads + "begins one.", query: "in: id of the folder; path: of the file from there", gives: UploadState{}, status: append([]int{201}, whileStoring...)},
-	"GET /api/v1/uploads/{id}":                          {does: uploads + "says how much has come.", gives: UploadState{}, status: []int{204, 412}},
+	"POST /api/v1/uploads":                              {does: uploads + "begins one.", query: "in: id of the folder; path: of the file from there", gives: UploadState{}, status: append([]int{104, 201, 415}, whileStoring...)},
+	"GET /api/v1/uploads/{id}":                          {does: uploads + "says how much has come.", gives: UploadState{}, status: append([]int{204}, whileStoring...)},
 	"PATCH /api/v1/uploads/{id}":                        {does: uploads + "appends.", takes: file, gives: DriveEntry{}, status: append([]int{204, 415}, whileStoring...)},
 	"PUT /api/v1/uploads/{id}":                          {does: uploads + "appends a part that Content-Range names.", takes: file, gives: DriveEntry{}, status: append([]int{204}, whileStoring...)},
 	"POST /api/v1/uploads/{id}":                         {does: uploads + "for clients that can send neither PATCH nor DELETE.", takes: file, gives: DriveEntry{}, status: append([]int{204, 415}, whileStoring...)},
@@ -256,8 +256,13 @@ func (d *describer) operation(path string, op operation) object {
 		switch {
 		case status >= 400 && status != http.StatusRequestedRangeNotSatisfiable:
 			answer["content"] = object{problemType: object{"schema": d.schema(reflect.TypeFor[Problem]())}}
-		case status == http.StatusCreated || status == http.StatusPartialContent:
+		case status == http.StatusCreated:
+			answer["content"] = d.body(UploadState{})
+		case status == http.StatusPartialContent:
 			answer["content"] = d.body(op.gives)
+		}
+		if status == statusChecksum {
+			answer["description"] = "to a client of tus: the checksum is another one"
 		}
 		if status == statusResumable {
 			answer["description"] = "the upload can go on at the address in Location"

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -11,17 +12,25 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/checksum"
 	"github.com/valise-mail/valise/node/session"
 )
 
 // Uploads go on by three protocols: tus 1.0.0 (tus.io), the IETF's resumable uploads (draft-ietf-httpbis-resumable-upload), and a PUT with Content-Range, which is what curl -C sends.
 const (
 	tusVersion    = "1.0.0"
-	tusExtensions = "creation,creation-with-upload,creation-defer-length,expiration,termination"
+	tusExtensions = "creation,creation-with-upload,creation-defer-length,expiration,checksum,termination"
 	tusBody       = "application/offset+octet-stream"
 	draftBody     = "application/partial-upload"
 
 	maxNote = 4 << 10 // of Upload-Metadata, in octets
+
+	// A client of the draft heeds a 104 only where it names the client's own version of the draft.
+	interopField              = "Upload-Draft-Interop-Version"
+	firstInterop, lastInterop = 6, 10
+
+	statusResumable = 104 // the draft's interim answer, "Upload Resumption Supported"
+	statusChecksum  = 460 // tus's "Checksum Mismatch"
 )
 
 func (s *members) uploadRoutes(u Uploads) map[string]route {
@@ -71,6 +80,7 @@ func (f uploadHandler) options(w http.ResponseWriter, _ *http.Request, _ session
 	h.Set("Tus-Resumable", tusVersion)
 	h.Set("Tus-Version", tusVersion)
 	h.Set("Tus-Extension", tusExtensions)
+	h.Set("Tus-Checksum-Algorithm", checksum.Algorithms)
 	h.Set("Upload-Limit", "min-size=0")
 	w.WriteHeader(http.StatusNoContent)
 	return nil
@@ -82,35 +92,73 @@ func (f uploadHandler) begin(w http.ResponseWriter, r *http.Request, c session.C
 	if err != nil {
 		return err
 	}
-	q := UploadRequest{
-		StoreRequest: StoreRequest{In: r.URL.Query().Get("in"), Path: r.URL.Query().Get("path"), If: conditionOf(r), Beside: true},
-		Size:         -1, Note: r.Header.Get("Upload-Metadata"),
+	note := r.Header.Get("Upload-Metadata")
+	if len(note) > maxNote {
+		return fmt.Errorf("Upload-Metadata has %d octets, of %d at most", len(note), maxNote)
 	}
-	if len(q.Note) > maxNote {
-		return fmt.Errorf("Upload-Metadata has %d octets, of %d at most", len(q.Note), maxNote)
+	path := cmp.Or(r.URL.Query().Get("path"), metadata(note, "filename"))
+	return f.create(w, r, c, UploadRequest{StoreRequest: StoreRequest{In: r.URL.Query().Get("in"), Path: path, If: conditionOf(r), Beside: true}, Note: note}, tus)
+}
+
+// create makes an upload, and takes the request's body as its beginning. A client of the draft hears the upload's address before the body has come.
+func (f uploadHandler) create(w http.ResponseWriter, r *http.Request, c session.Caller, q UploadRequest, tus bool) (err error) {
+	complete := r.Header.Get("Upload-Complete")
+	if q.Size, err = count(r, "Upload-Length", tus && r.Header.Get("Upload-Defer-Length") == ""); err != nil {
+		return err
 	}
-	if q.Path == "" {
-		q.Path = metadata(q.Note, "filename")
-	}
-	if r.Header.Get("Upload-Defer-Length") == "" || r.Header.Get("Upload-Length") != "" {
-		if q.Size, err = count(r, "Upload-Length", tus); err != nil {
-			return err
+	if complete == "?1" && r.ContentLength >= 0 {
+		if q.Size >= 0 && q.Size != r.ContentLength {
+			return fmt.Errorf("%w: Upload-Length is %d, and Content-Length %d", ErrLength, q.Size, r.ContentLength)
 		}
+		q.Size = r.ContentLength
 	}
+	if tus && r.ContentLength > 0 && mediaOf(r) != tusBody {
+		return fmt.Errorf("%w: want %s", errMedia, tusBody)
+	}
+	sum, err := checksum.OfFile(r.Header)
+	if err != nil {
+		return err
+	}
+	q.Checksum = string(sum)
 	s, err := f.u.BeginUpload(r.Context(), c, q)
 	if err != nil {
 		return err
 	}
-	w.Header().Set("Location", uploadURL(s.ID))
-	if r.ContentLength != 0 && (!tus || r.Header.Get("Content-Type") == tusBody) {
-		if s, err = f.u.Append(r.Context(), c, s.ID, 0, bodyOf(w, r), false); err != nil {
-			return err
+	h := w.Header()
+	h.Set("Location", uploadURL(s.ID))
+	if complete != "" && r.ContentLength != 0 {
+		if version, _ := strconv.Atoi(r.Header.Get(interopField)); version >= firstInterop && version <= lastInterop {
+			h.Set(interopField, strconv.Itoa(version))
 		}
+		f.tell(w, s, false)
+		h.Del("Upload-Complete")
+		w.WriteHeader(statusResumable)
 	}
-	f.tell(w, s, tus)
-	w.Header().Set("Content-Type", "application/json")
+	part := UploadPart{ID: s.ID, Size: q.Size, Last: complete == "?1"}
+	if part.Last && r.Method == http.MethodPut {
+		h.Del("Location")
+		return f.append(w, r, c, part, false)
+	}
+	if s, err = f.take(w, r, c, part, tus); err != nil { // also without a body: an empty file is whole at once
+		return err
+	}
+	h.Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusCreated)
 	return f.say(w, s, nil)
+}
+
+// take appends a request's body, and puts the upload's state into the answer's header.
+func (f uploadHandler) take(w http.ResponseWriter, r *http.Request, c session.Caller, part UploadPart, tus bool) (UploadState, error) {
+	body, err := f.bodyOf(w, r, c)
+	if err != nil {
+		return UploadState{}, err
+	}
+	defer body.Close()
+	s, err := f.u.Append(r.Context(), c, part, body)
+	if s.ID != "" {
+		f.tell(w, s, tus)
+	}
+	return s, err
 }
 
 // count reads a header that is a number; -1 where there is none and none is needed.
@@ -142,12 +190,6 @@ func metadata(list, name string) string {
 	return ""
 }
 
-// bodyOf is a request's body, which another request may end.
-func bodyOf(w http.ResponseWriter, r *http.Request) UploadBody {
-	control := http.NewResponseController(w)
-	return UploadBody{r.Body, func() { _ = control.SetReadDeadline(time.Unix(1, 0)) }}
-}
-
 // tell puts an upload's state into the header.
 func (f uploadHandler) tell(w http.ResponseWriter, s UploadState, tus bool) {
 	h := w.Header()
@@ -172,7 +214,7 @@ func (f uploadHandler) state(w http.ResponseWriter, r *http.Request, c session.C
 	if err != nil {
 		return err
 	}
-	s, err := f.u.UploadState(r.Context(), string(c.Account), r.PathValue("id"))
+	s, err := f.u.UploadState(r.Context(), c, r.PathValue("id"))
 	if err != nil {
 		return err
 	}
@@ -200,7 +242,7 @@ func (f uploadHandler) patch(w http.ResponseWriter, r *http.Request, c session.C
 	if tus {
 		want = tusBody
 	}
-	if media, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); media != want {
+	if media := mediaOf(r); media != want {
 		return fmt.Errorf("%w: want %s", errMedia, want)
 	}
 	offset, err := count(r, "Upload-Offset", true)
@@ -211,28 +253,29 @@ func (f uploadHandler) patch(w http.ResponseWriter, r *http.Request, c session.C
 	if !tus && complete != "?0" && complete != "?1" {
 		return fmt.Errorf("%w: Upload-Complete is ?0 or ?1", errHeader)
 	}
-	return f.append(w, r, c, r.PathValue("id"), offset, complete == "?1", tus)
+	size, err := count(r, "Upload-Length", false)
+	if err != nil {
+		return err
+	}
+	return f.append(w, r, c, UploadPart{ID: r.PathValue("id"), Offset: offset, Size: size, Last: complete == "?1"}, tus)
 }
 
 // put appends what curl -C sends: a part of the file, which names its place; or all of it.
 func (f uploadHandler) put(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	part, offset, last := r.Header.Get("Content-Range"), int64(0), true
-	if part != "" {
-		var end, size int64
-		if _, err := fmt.Sscanf(part, "bytes %d-%d/%d", &offset, &end, &size); err != nil || offset < 0 || end < offset || end >= size {
-			return fmt.Errorf("%w: Content-Range: %q: want bytes FIRST-LAST/SIZE", errHeader, part)
+	part := UploadPart{ID: r.PathValue("id"), Size: -1, Last: true}
+	if text := r.Header.Get("Content-Range"); text != "" {
+		var end int64
+		if _, err := fmt.Sscanf(text, "bytes %d-%d/%d", &part.Offset, &end, &part.Size); err != nil || part.Offset < 0 || end < part.Offset || end >= part.Size {
+			return fmt.Errorf("%w: Content-Range: %q: want bytes FIRST-LAST/SIZE", errHeader, text)
 		}
-		last = end == size-1
+		part.Last = end == part.Size-1
 	}
-	return f.append(w, r, c, r.PathValue("id"), offset, last, false)
+	return f.append(w, r, c, part, false)
 }
 
 // append answers with the file once it is whole.
-func (f uploadHandler) append(w http.ResponseWriter, r *http.Request, c session.Caller, id string, offset int64, last, tus bool) error {
-	s, err := f.u.Append(r.Context(), c, id, offset, bodyOf(w, r), last)
-	if s.ID != "" {
-		f.tell(w, s, tus)
-	}
+func (f uploadHandler) append(w http.ResponseWriter, r *http.Request, c session.Caller, part UploadPart, tus bool) error {
+	s, err := f.take(w, r, c, part, tus)
 	switch {
 	case err != nil:
 		return err
@@ -265,38 +308,3 @@ func (f uploadHandler) cancel(w http.ResponseWriter, r *http.Request, c session.
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
-
-// upgrade takes the body of an ordinary request as an upload that can go on later, where the client asks for that (Upload-Complete). It says so before the body has come.
-func (f uploadHandler) upgrade(w http.ResponseWriter, r *http.Request, c session.Caller, q StoreRequest) error {
-	last := r.Header.Get("Upload-Complete") == "?1"
-	size, err := count(r, "Upload-Length", false)
-	if err != nil {
-		return err
-	}
-	if last && r.ContentLength >= 0 {
-		size = r.ContentLength
-	}
-	s, err := f.u.BeginUpload(r.Context(), c, UploadRequest{StoreRequest: q, Size: size})
-	if err != nil {
-		return err
-	}
-	h := w.Header()
-	h.Set("Location", uploadURL(s.ID))
-	f.tell(w, s, false)
-	h.Del("Upload-Complete")
-	w.WriteHeader(statusResumable)
-	h.Del("Location")
-	if last {
-		return f.append(w, r, c, s.ID, 0, true, false)
-	}
-	if s, err = f.u.Append(r.Context(), c, s.ID, 0, bodyOf(w, r), false); err != nil {
-		return err
-	}
-	h.Set("Location", uploadURL(s.ID))
-	f.tell(w, s, false)
-	w.WriteHeader(http.StatusCreated)
-	return nil
-}
-
-// statusResumable is "104 Upload Resumption Supported", an interim answer.
-const statusResumable = 104

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"io"
 	"time"
 
 	"github.com/valise-mail/valise/node/session"
@@ -11,14 +10,20 @@ import (
 
 // Uploads are files that come in pieces, over days and by way of any node. A Drive that has its methods, too, serves /api/v1/uploads.
 type Uploads interface {
+	// BeginUpload makes one, where the file could be stored now.
 	BeginUpload(ctx context.Context, by session.Caller, r UploadRequest) (UploadState, error)
-	// UploadState says how much has come. It ends a request that is still sending: whoever asks has given that up.
-	UploadState(ctx context.Context, account, id string) (UploadState, error)
-	// Append takes what follows at an offset, and ends another request that is still sending. Whatever comes before content fails is kept. last says that all is there
-	// at its end, or that it was before. ErrOffset, with the state, where the offset is another one.
-	Append(ctx context.Context, by session.Caller, id string, offset int64, content UploadBody, last bool) (UploadState, error)
+	// UploadState says how much has come. It ends a request that is still sending: whoever asks has given that up. It never says that all has come
+	// before the file is there: clients take that for the end.
+	UploadState(ctx context.Context, by session.Caller, id string) (UploadState, error)
+	// Append takes what follows at an offset, and ends another request that is still sending. Whatever comes before content fails is kept, unless
+	// it is checked. ErrOffset, with the state, where the offset is another one.
+	Append(ctx context.Context, by session.Caller, part UploadPart, content UploadBody) (UploadState, error)
+	// CancelUpload gives one up, and its room back.
 	CancelUpload(ctx context.Context, by session.Caller, id string) error
 }
+
+// ErrLength says that two lengths were named for one file: 400.
+var ErrLength = errors.New("the file was said to have another length")
 
 // ErrOffset says that an upload does not go on at that offset: 409.
 var ErrOffset = errors.New("the upload does not go on there")
@@ -26,14 +31,17 @@ var ErrOffset = errors.New("the upload does not go on there")
 // An UploadRequest says where a file is to lie.
 type UploadRequest struct {
 	StoreRequest
-	Size int64  // bytes; negative: not known yet
-	Note string // is in each UploadState
+	Size     int64  // bytes; negative: not known yet
+	Note     string // is in each UploadState
+	Checksum string // of the whole file, as in tus's Upload-Checksum; "": none
 }
 
-// UploadBody is what a request brings.
-type UploadBody struct {
-	io.Reader
-	Stop func() // has a Read that waits fail; it may be called at any time
+// An UploadPart says where a request's bytes belong.
+type UploadPart struct {
+	ID     string
+	Offset int64
+	Size   int64 // of the whole file, in bytes; negative: not said
+	Last   bool  // the file ends with them
 }
 
 // UploadState is how far an upload is.

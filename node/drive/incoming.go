@@ -28,10 +28,11 @@ type Incoming struct {
 	Path      string       // from there
 	Is, IsNot []string     // what there must be, and must not be (api.Condition)
 	Note      string       // what the client wants to be told again
+	Checksum  string       // what the client says of the whole file; "": nothing
 
 	Size      int64 // of the whole file; negative: not known yet
 	Offset    int64 // how much has come
-	Held      int64 // bytes of the pieces, which count for the quota until the file is whole
+	Held      int64 // bytes that count for the quota until the file is whole
 	Partition int   // of the pieces' copies; negative before the first
 	Changed   time.Time
 
@@ -52,6 +53,7 @@ type incomingRecord struct {
 	Changed   time.Time `cbor:"10,keyasint"`
 	Done      string    `cbor:"11,keyasint,omitempty"`
 	Owner     string    `cbor:"12,keyasint"`
+	Checksum  string    `cbor:"13,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -63,7 +65,7 @@ func incomingKey(account authz.AccountID, id authz.FileID) []byte {
 func PutIncoming(tx authz.Writer, i Incoming) {
 	save(tx, incomingKey(i.Account, i.ID), incomingRecord{
 		Folder: string(i.Folder), Path: i.Path, Is: i.Is, IsNot: i.IsNot, Note: i.Note, Size: i.Size, Offset: i.Offset, Held: i.Held, Partition: i.Partition, Changed: i.Changed, Done: string(i.Done),
-		Owner: string(i.Owner),
+		Owner: string(i.Owner), Checksum: i.Checksum,
 	})
 }
 
@@ -84,7 +86,7 @@ func decodeIncoming(key, data []byte) (Incoming, error) {
 	}
 	return Incoming{
 		ID: authz.FileID(id), Account: authz.AccountID(account), Folder: authz.FileID(r.Folder), Path: r.Path, Is: r.Is, IsNot: r.IsNot, Note: r.Note, Size: r.Size, Offset: r.Offset, Held: r.Held,
-		Partition: r.Partition, Changed: r.Changed.UTC(), Done: authz.FileID(r.Done), Owner: authz.AccountID(r.Owner),
+		Partition: r.Partition, Changed: r.Changed.UTC(), Done: authz.FileID(r.Done), Owner: authz.AccountID(r.Owner), Checksum: r.Checksum,
 	}, nil
 }
 
@@ -119,6 +121,15 @@ func AddPiece(tx Tx, owner authz.AccountID, id authz.FileID, c Content, now time
 	tx.Put(rootKey(id, c.Root), numberValue(f.Newest))
 	tx.Put(userKey(c.Root, id), []byte{1})
 	return nil
+}
+
+// LastPiece returns the piece of an upload that came last, or ErrNoFile.
+func LastPiece(tx authz.Reader, id authz.FileID) (Version, error) {
+	f, err := loadFile(tx, id)
+	if err != nil {
+		return Version{}, err
+	}
+	return loadVersion(tx, id, f.Newest)
 }
 
 // DropPieces takes up to limit pieces of an upload away, and says whether there are more. It returns the roots that nothing refers to any more; their records of copies must go in the same

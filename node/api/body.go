@@ -1,0 +1,43 @@
+package api
+
+import (
+	"io"
+	"mime"
+	"net/http"
+	"time"
+
+	"github.com/valise-mail/valise/internal/checksum"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// UploadBody is what a request brings of a file.
+type UploadBody struct {
+	io.Reader
+	io.Closer
+	Stop    func() // has a Read fail, also one that waits; it may be called at any time
+	Checked bool   // it has a checksum, so nothing of it counts before its end
+}
+
+// bodyOf is a request's body, held against its checksum.
+func (s *members) bodyOf(w http.ResponseWriter, r *http.Request, c session.Caller) (UploadBody, error) {
+	sum, err := checksum.OfBody(r.Header)
+	control := http.NewResponseController(w)
+	body := UploadBody{Reader: sum.Check(r.Body), Closer: io.NopCloser(nil), Stop: func() { _ = control.SetReadDeadline(time.Unix(1, 0)) }, Checked: sum != ""}
+	return body, err
+}
+
+// fileOf is bodyOf for a request that brings a whole file.
+func (s *members) fileOf(w http.ResponseWriter, r *http.Request, c session.Caller) (io.ReadCloser, error) {
+	sum, err := checksum.OfFile(r.Header)
+	if err != nil {
+		return nil, err
+	}
+	body, err := s.bodyOf(w, r, c)
+	body.Reader = sum.Check(body.Reader)
+	return body, err
+}
+
+func mediaOf(r *http.Request) string {
+	media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	return media
+}

@@ -1,0 +1,156 @@
+package node
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// A tusClient sends single requests of tus. Header fields are given as names and values in turn.
+type tusClient struct {
+	t *testing.T
+	d *driveclient.Client
+}
+
+func (c tusClient) ask(want int, method, path, body string, fields ...string) http.Header {
+	c.t.Helper()
+	header := map[string]string{"Tus-Resumable": "1.0.0", "Content-Type": "application/offset+octet-stream"}
+	for pair := range slices.Chunk(fields, 2) {
+		header[pair[0]] = pair[1]
+	}
+	resp := answered(c.t, c.t.Context(), c.d, method, path, header, strings.NewReader(body))
+	if resp == nil || resp.StatusCode != want {
+		c.t.Fatalf("%s %s %q: %+v, want %d", method, path, fields, resp, want)
+	}
+	return resp.Header
+}
+
+func (c tusClient) begin(path string, fields ...string) string {
+	c.t.Helper()
+	return c.ask(http.StatusCreated, http.MethodPost, "/api/v1/uploads?path="+path, "", fields...).Get("Location")
+}
+
+func (c tusClient) patch(want int, at string, offset int, body string, fields ...string) {
+	c.t.Helper()
+	c.ask(want, http.MethodPatch, at, body, append(fields, "Upload-Offset", strconv.Itoa(offset))...)
+}
+
+func sha256Of(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return base64.StdEncoding.EncodeToString(sum[:])
+}
+
+// When a client of tus is told that all has come, the file is there.
+func TestD5_AnUploadThatIsWholeIsAFile(t *testing.T) {
+	t.Parallel()
+	d, _ := colleague(t, running(t), "ann")
+	tus := tusClient{t, d}
+	tus.begin("empty", "Upload-Length", "0")
+
+	at := tus.begin("deferred", "Upload-Defer-Length", "1")
+	tus.patch(204, at, 0, "ab")
+	tus.patch(204, at, 2, "cd", "Upload-Length", "5")
+	tus.patch(400, at, 4, "e", "Upload-Length", "6")
+	tus.patch(204, at, 4, "e")
+
+	folder := arrange(t, d, api.DriveStep{Make: "Old"})
+	at = tus.begin("Old/late", "Upload-Length", "3")
+	arrange(t, d, api.DriveStep{Move: folder.ID, Name: "New"})
+	arrange(t, d, api.DriveStep{Delete: folder.ID})
+	tus.patch(404, at, 0, "abc")
+	tus.ask(404, http.MethodHead, at, "")
+	arrange(t, d, api.DriveStep{Undelete: folder.ID})
+	tus.ask(200, http.MethodHead, at, "")
+
+	if diff := cmp.Diff([]string{"deferred: abcde", "empty: ", "New/", "New/late: abc"}, drawn(t, d, "", "")); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestD5_ChecksumsThatLie(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	d, id := colleague(t, n, "ann")
+	tus := tusClient{t, d}
+	for field, value := range map[string]string{
+		"Content-Digest": "sha-256=:" + sha256Of("abc") + ":", "Repr-Digest": "crc32c=:AAAAAA==:, sha-256=:" + sha256Of("abc") + ":", "Content-MD5": "kAFQmDzST7DWlj99KOF/cg==",
+	} {
+		for _, path := range []string{"/api/v1/drive?path=", "/api/v1/files?name="} {
+			tus.ask(400, http.MethodPut, path+field, "abd", field, value, "Tus-Resumable", "")
+			tus.ask(200, http.MethodPut, path+field, "abc", field, value, "Tus-Resumable", "")
+		}
+	}
+	at := tus.begin("parts", "Upload-Length", "3")
+	tus.patch(400, at, 0, "abc", "Upload-Checksum", "rot13 nop")
+	tus.patch(460, at, 0, "abd", "Upload-Checksum", "sha256 "+sha256Of("abc"))
+	tus.patch(204, at, 0, "abc", "Upload-Checksum", "sha256 "+sha256Of("abc"))
+
+	large := string(noise(5_000_000, 3))
+	for want, end := range map[int]string{460: "x", 204: "y"} {
+		at = tus.begin(fmt.Sprint(want), "Upload-Length", "5000001", "Repr-Digest", "sha-256=:"+sha256Of(large+"y")+":")
+		tus.patch(204, at, 0, large[:3_000_000])
+		tus.patch(want, at, 3_000_000, large[3_000_000:]+end)
+	}
+	if got := stored(t, n, id).Stored; got != 3+5_000_001 {
+		t.Errorf("%d bytes are stored: %q", got, paths(t, d, ""))
+	}
+}
+
+// A file that fits the quota does so in small requests, too. Where the quota is reached half-way, the upload goes on once there is room.
+func TestD5_TheQuotaIsReachedHalfWay(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	d, id := colleague(t, n, "ann")
+	must[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: string(id), Quota: "3MiB"}))
+	tus, content := tusClient{t, d}, string(noise(3_000_000, 4))
+	at := tus.begin("large", "Upload-Length", "3000000")
+	other := storeText(t, d, "", "other", "", content[:1_500_000])
+	for offset := 0; offset < len(content); offset += 200_000 {
+		if offset == 1_600_000 {
+			tus.patch(507, at, offset, content[offset:][:200_000])
+			arrange(t, d, api.DriveStep{Delete: other.ID})
+			if err := d.Purge(ctx, other.ID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		tus.patch(204, at, offset, content[offset:][:200_000])
+	}
+	if got := drawn(t, d, "", ""); !slices.Equal(got, []string{"large: " + content}) || stored(t, n, id).Stored != 3_000_000 {
+		t.Errorf("%d files, %d bytes", len(got), stored(t, n, id).Stored)
+	}
+}
+
+func TestD5_APermissionGoesDuringAnUpload(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	folder, tus := team(t, ann, "bob@example.org", "write"), tusClient{t, bob}
+	at := tus.begin("Team/pieces", "Upload-Length", "9")
+	tus.patch(204, at, 0, "abc")
+	body, w := io.Pipe()
+	ended := make(chan error)
+	go func() {
+		_, err := bob.Store(t.Context(), folder.ID, "whole", "", body, 0)
+		ended <- err
+	}()
+	must[int](t)(w.Write(make([]byte, 16<<20))) // more than the sockets hold: the node is reading
+	setMember(t, ann, folder.ID, "bob@example.org", "read")
+	w.Close()
+	wantStatus(t, "the upload under way", <-ended, http.StatusForbidden)
+	tus.patch(403, at, 3, "def")
+	if got := paths(t, ann, folder.ID); len(got) > 0 {
+		t.Errorf("the folder has %q", got)
+	}
+}
