@@ -30,7 +30,7 @@ var rooms = map[string][]string{
 		"replication/copies",
 	},
 
-	"node/api":        {"authz", "internal/checksum", "internal/zipped", "node/session", "node/web"},
+	"node/api":        {"authz", "internal/checksum", "internal/delta", "internal/zipped", "node/session", "node/web"},
 	"node/audit":      {"replication"},
 	"node/backup":     {},
 	"node/chat":       {},
@@ -84,11 +84,13 @@ var rooms = map[string][]string{
 		"replication", "replication/copies",
 	},
 	"internal/dbdisk":      {},
+	"internal/delta":       {},
 	"internal/driveclient": {"internal/hint", "node/api"},
 	"internal/folders": {
 		"authz", "internal/acts", "internal/checksum", "internal/cluster", "internal/contents", "internal/hint", "internal/keys", "internal/lifecycle",
 		"internal/links", "internal/mailbox", "internal/operator", "internal/records", "internal/retention", "internal/trail", "internal/tree",
-		"internal/zipped", "mailgw", "node/api", "node/audit", "node/drive", "node/gateway", "node/session", "node/web", "replication", "replication/copies",
+		"internal/zipped", "mailgw", "node/api", "node/audit", "node/drive", "node/gateway", "node/session", "node/store", "node/web", "replication",
+		"replication/copies",
 	},
 	"internal/frame": {},
 	"internal/hint":  {"replication", "replication/copies"},

@@ -64,9 +64,9 @@ func (c *Contents) storePiece(ctx context.Context, scope, mediaType string, scan
 
 // LastChunk reads the last chunk of a content.
 func (c *Contents) LastChunk(ctx context.Context, root cid.Cid, key [32]byte) ([]byte, error) {
-	f, err := store.OpenFile(ctx, root, key, Source{c.Store, c.Copies, root})
+	f, err := c.OpenFile(ctx, root, key)
 	if err != nil {
-		return nil, Unavailable(err)
+		return nil, err
 	}
 	defer f.Close()
 	from, err := f.LastChunk()
@@ -87,9 +87,9 @@ func (c *Contents) CopyPieces(ctx context.Context, w io.Writer, pieces []drive.V
 		if err != nil {
 			return err
 		}
-		f, err := store.OpenFile(ctx, v.Root, key, Source{c.Store, c.Copies, v.Root})
+		f, err := c.OpenFile(ctx, v.Root, key)
 		if err != nil {
-			return Unavailable(err)
+			return err
 		}
 		end := f.Size()
 		if i < len(pieces)-1 { // the next one begins with this one's last chunk

@@ -198,11 +198,17 @@ func (c *Contents) look() time.Duration {
 
 // Open opens a file from local blocks, or from the nearest holder.
 func (c *Contents) Open(ctx context.Context, root cid.Cid, key [32]byte) (io.ReadSeekCloser, error) {
-	f, err := store.OpenFile(ctx, root, key, Source{c.Store, c.Copies, root})
+	f, err := c.OpenFile(ctx, root, key)
 	if err != nil {
-		return nil, Unavailable(err)
+		return nil, err
 	}
 	return f, nil
+}
+
+// OpenFile is Open for who needs the file's chunks.
+func (c *Contents) OpenFile(ctx context.Context, root cid.Cid, key [32]byte) (*store.File, error) {
+	f, err := store.OpenFile(ctx, root, key, Source{c.Store, c.Copies, root})
+	return f, Unavailable(err)
 }
 
 // CopiesLane is the bulk lane as package copies sees it. Only members push; who holds blocks may ask

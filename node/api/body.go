@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/checksum"
+	"github.com/valise-mail/valise/internal/delta"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -23,6 +24,9 @@ func (s *members) bodyOf(w http.ResponseWriter, r *http.Request, c session.Calle
 	sum, err := checksum.OfBody(r.Header)
 	control := http.NewResponseController(w)
 	body := UploadBody{Reader: sum.Check(r.Body), Closer: io.NopCloser(nil), Stop: func() { _ = control.SetReadDeadline(time.Unix(1, 0)) }, Checked: sum != ""}
+	if d, ok := s.m.(Drive); ok && mediaOf(r) == delta.MediaType {
+		body = expanded(r.Context(), d, c, body)
+	}
 	return body, err
 }
 

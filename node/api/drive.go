@@ -21,6 +21,10 @@ type Drive interface {
 	Purge(ctx context.Context, by session.Caller, id string) error
 	// Store takes the bytes of a new file, or of a new version of one that is there.
 	Store(ctx context.Context, by session.Caller, r StoreRequest, content io.Reader) (DriveEntry, error)
+	// ChunkKeys are those of the drive that a file or folder lies in, for who may write there.
+	ChunkKeys(ctx context.Context, by session.Caller, id string) (ChunkKeys, error)
+	// KnownChunks says where that drive has chunks, in files that the caller may read. Where id is a file, all places in its newest version come first.
+	KnownChunks(ctx context.Context, by session.Caller, id string, names ChunkNames) (KnownChunks, error)
 	// Changes says what has happened since a cursor. Where nothing has, it waits up to r.Wait for that.
 	Changes(ctx context.Context, r ChangesRequest) (DriveChanges, error)
 	// Rewind has all that lay in a folder at a time be there again as it was then. What has come since stays.

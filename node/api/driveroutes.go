@@ -30,6 +30,8 @@ func (s *members) driveRoutes(d Drive) map[string]route {
 		"POST /api/v1/drive":                                {right: right{authz.Change, authz.Drive}, do: v.arrange},
 		"POST /api/v1/drive/{id}/rewind":                    {right: right{authz.Change, authz.Drive}, do: v.rewind},
 		"DELETE /api/v1/drive/{id}":                         {right: right{authz.Change, authz.Drive}, do: v.purge},
+		"GET /api/v1/drive/{id}/chunks":                     {right: right{authz.Change, authz.Drive}, do: v.chunkKeys},
+		"POST /api/v1/drive/{id}/chunks":                    {right: right{authz.Change, authz.Drive}, do: v.knownChunks},
 		"GET /api/v1/changes":                               {right: right{authz.List, authz.Drive}, do: v.changes},
 		"GET /api/v1/zip":                                   {right: right{authz.Get, authz.Drive}, do: v.archive},
 		"GET /api/v1/search":                                {right: right{authz.List, authz.Drive}, do: v.search},

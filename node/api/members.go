@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/checksum"
+	"github.com/valise-mail/valise/internal/delta"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -184,7 +185,7 @@ func (s *members) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		status = http.StatusNotFound
 	case errors.Is(err, checksum.ErrWrong) && r.Header.Get("Tus-Resumable") != "":
 		status = statusChecksum
-	case errors.Is(err, errPart), errors.Is(err, errHeader), errors.Is(err, ErrLength), errors.Is(err, checksum.ErrWrong), errors.Is(err, checksum.ErrSyntax):
+	case errors.Is(err, errPart), errors.Is(err, errHeader), errors.Is(err, ErrLength), errors.Is(err, checksum.ErrWrong), errors.Is(err, checksum.ErrSyntax), errors.Is(err, delta.ErrSyntax):
 		status = http.StatusBadRequest
 	case errors.Is(err, ErrGone):
 		status = http.StatusGone

@@ -89,6 +89,8 @@ var operations = map[string]operation{
 	"POST /api/v1/drive":                                {does: "Makes, moves, copies, deletes and brings back: all of it, or nothing.", takes: steps{}, gives: Arranged{}, status: append([]int{507}, whileChanging...)},
 	"POST /api/v1/drive/{id}/rewind":                    {does: "Has a folder be as it was.", takes: moments{}, gives: Rewound{}, status: whileChanging},
 	"DELETE /api/v1/drive/{id}":                         {does: "Deletes for good what is in the trash.", gives: nothing{}, status: whileChanging},
+	"GET /api/v1/drive/{id}/chunks":                     {does: "Gives the keys by which chunks are cut and named for the drive of a file or folder.", gives: ChunkKeys{}},
+	"POST /api/v1/drive/{id}/chunks":                    {does: "Says which chunks that drive has. An upload of type application/vnd.valise.delta leaves them out.", takes: ChunkNames{}, gives: KnownChunks{}},
 	"GET /api/v1/changes":                               {does: "Says what has changed since a cursor; as server-sent events where Accept asks for them.", query: "since: cursor; wait: seconds for the first change; limit: of changes, 1,000", gives: DriveChanges{}},
 	"GET /api/v1/zip":                                   {does: "Gives files and folders as one archive.", query: "id: of a file or folder; several may be given", gives: bytesOf("application/zip")},
 	"GET /api/v1/search":                                {does: "Finds files and folders.", query: "q: words of the name; kind: image, video, audio, document, table, presentation, archive, mail or folder; since: changed then or later; until: changed then or before; with: address of who was sent it, or has its folder; shared: others can open it; limit: of entries, 100", gives: Found{}},

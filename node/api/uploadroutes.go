@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/checksum"
+	"github.com/valise-mail/valise/internal/delta"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -106,7 +107,7 @@ func (f uploadHandler) create(w http.ResponseWriter, r *http.Request, c session.
 	if q.Size, err = count(r, "Upload-Length", tus && r.Header.Get("Upload-Defer-Length") == ""); err != nil {
 		return err
 	}
-	if complete == "?1" && r.ContentLength >= 0 {
+	if complete == "?1" && r.ContentLength >= 0 && mediaOf(r) != delta.MediaType {
 		if q.Size >= 0 && q.Size != r.ContentLength {
 			return fmt.Errorf("%w: Upload-Length is %d, and Content-Length %d", ErrLength, q.Size, r.ContentLength)
 		}
@@ -242,7 +243,7 @@ func (f uploadHandler) patch(w http.ResponseWriter, r *http.Request, c session.C
 	if tus {
 		want = tusBody
 	}
-	if media := mediaOf(r); media != want {
+	if media := mediaOf(r); media != want && media != delta.MediaType {
 		return fmt.Errorf("%w: want %s", errMedia, want)
 	}
 	offset, err := count(r, "Upload-Offset", true)

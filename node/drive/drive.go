@@ -48,6 +48,7 @@ type Content struct {
 	MediaType string
 	keyEpoch  uint32
 	wrapped   []byte
+	samples   []byte
 
 	made    string // by which account, where that is not the owner
 	with    string // on which device
@@ -68,7 +69,7 @@ func NewContent(k Keys, s store.Sealed, mediaType string) (Content, error) {
 	if err != nil {
 		return Content{}, fmt.Errorf("wrap root key: %w", err)
 	}
-	return Content{Root: s.Root, Size: s.Size, MediaType: mediaType, keyEpoch: epoch, wrapped: wrapped}, nil
+	return Content{Root: s.Root, Size: s.Size, MediaType: mediaType, keyEpoch: epoch, wrapped: wrapped, samples: samplesOf(s)}, nil
 }
 
 // Epoch is that of the content key under which the root key is wrapped. The transaction that refers to
@@ -92,7 +93,7 @@ func (c Content) Rewrap(k Keys) (Content, error) {
 func (c Content) Encode(now time.Time) []byte { return encode(c.record(now)) }
 
 func (c Content) record(now time.Time) versionRecord {
-	return versionRecord{Root: c.Root.Bytes(), Size: c.Size, MediaType: c.MediaType, KeyEpoch: c.keyEpoch, Key: c.wrapped, Created: now, By: c.made, With: c.with, Passing: c.passing}
+	return versionRecord{Root: c.Root.Bytes(), Size: c.Size, MediaType: c.MediaType, KeyEpoch: c.keyEpoch, Key: c.wrapped, Created: now, By: c.made, With: c.with, Passing: c.passing, Samples: c.samples}
 }
 
 func rootAAD(root cid.Cid) []byte { return append([]byte("valise root key 1\x00"), root.Bytes()...) }
@@ -123,6 +124,7 @@ type Version struct {
 	Passing   bool            // it may thin out with age
 	keyEpoch  uint32
 	wrapped   []byte
+	samples   []byte
 }
 
 // RootKey unwraps the key that opens the version's manifest.
@@ -205,6 +207,7 @@ func addVersion(tx Tx, id authz.FileID, f *fileRecord, c Content, now time.Time)
 	save(tx, versionKey(id, f.Newest), c.record(now))
 	tx.Put(rootKey(id, c.Root), numberValue(f.Newest))
 	tx.Put(userKey(c.Root, id), []byte{1})
+	index(tx, f.Account, id, f.Newest, c.samples)
 	if f.Container == Attachments {
 		tx.Put(contentKey(authz.AccountID(f.Account), f.Container, c.Root, f.Name), []byte(id))
 	}

@@ -27,6 +27,7 @@ import (
 //	d q <account>                                  counter: the bytes that it stores
 //	d s <account> 0 <root>                         size of a content that is counted there: 8 bytes, big-endian
 //	d p <account> 0 <id>                           an upload that may go on later (incoming.go)
+//	d a <account> 0 <sample> <file id> <^number>   a version that has a chunk whose name begins with these 8 bytes (samples.go)
 //	d h <account>                                  that nothing of it is deleted for good (held.go)
 //	d k                                            for how long what was deleted is kept
 //	d t <file id>                                  when versions of the file are to be looked at next (thin.go): Unix seconds, 8 bytes, big-endian
@@ -45,6 +46,7 @@ var (
 	thinKeys     = []byte("dt")
 	holdKeys     = []byte("dh")
 	deletedKey   = []byte("dk")
+	sampleKeys   = []byte("da")
 )
 
 type fileRecord struct {
@@ -69,6 +71,7 @@ type versionRecord struct {
 	With      string    `cbor:"8,keyasint,omitempty"` // device
 	Name      string    `cbor:"9,keyasint,omitempty"`
 	Passing   bool      `cbor:"10,keyasint,omitempty"`
+	Samples   []byte    `cbor:"11,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -198,5 +201,5 @@ func DecodeContent(data []byte) (Version, error) {
 	if err != nil {
 		return Version{}, err
 	}
-	return Version{Root: root, Size: r.Size, MediaType: r.MediaType, Created: r.Created, By: authz.AccountID(r.By), With: r.With, Name: r.Name, Passing: r.Passing, keyEpoch: r.KeyEpoch, wrapped: r.Key}, nil
+	return Version{Root: root, Size: r.Size, MediaType: r.MediaType, Created: r.Created, By: authz.AccountID(r.By), With: r.With, Name: r.Name, Passing: r.Passing, keyEpoch: r.KeyEpoch, wrapped: r.Key, samples: r.Samples}, nil
 }

@@ -54,7 +54,7 @@ func removeVersion(tx Tx, id authz.FileID, f fileRecord, n uint32) (orphan cid.C
 		return cid.Undef, err
 	}
 	dropContent(tx, id, f, v.Root)
-	tx.Delete(versionKey(id, n))
+	deleteVersion(tx, f.Account, id, v)
 	latest, ok := tx.Get(rootKey(id, v.Root))
 	if ok && numberOf(latest) != n {
 		return cid.Undef, nil // a later version has the same root

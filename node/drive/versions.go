@@ -42,7 +42,7 @@ func Renew(tx Tx, owner authz.AccountID, id authz.FileID, number uint32, by tree
 }
 
 func (v Version) content() Content {
-	return Content{Root: v.Root, Size: v.Size, MediaType: v.MediaType, keyEpoch: v.keyEpoch, wrapped: v.wrapped}
+	return Content{Root: v.Root, Size: v.Size, MediaType: v.MediaType, keyEpoch: v.keyEpoch, wrapped: v.wrapped, samples: v.samples}
 }
 
 // ErrNewest says that a file's newest version is not taken away alone.
@@ -110,6 +110,6 @@ func Drop(tx Tx, id authz.FileID, d Dropping) (orphan cid.Cid, err error) {
 	} else if numberOf(latest) == d.Number {
 		return removeVersion(tx, id, f, d.Number)
 	}
-	tx.Delete(versionKey(id, d.Number))
+	deleteVersion(tx, f.Account, id, v)
 	return orphan, nil
 }

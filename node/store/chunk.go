@@ -124,7 +124,7 @@ type cutter struct {
 
 // newCutter reads up to chunkMin bytes. A stream that ends there is at most one chunk, and single
 // says so.
-func newCutter(r io.Reader, k *ScopeKey) (c *cutter, single bool, err error) {
+func newCutter(r io.Reader, key [32]byte) (c *cutter, single bool, err error) {
 	c = &cutter{r: r, buf: getBuffer(chunkMin)}
 	c.n, c.err = fill(r, c.buf)
 	if c.err == io.EOF {
@@ -134,7 +134,7 @@ func newCutter(r io.Reader, k *ScopeKey) (c *cutter, single bool, err error) {
 		c.close()
 		return nil, false, c.err
 	}
-	c.gear = newGear(k.subkey(forCutting))
+	c.gear = newGear(key)
 	head := c.buf
 	c.buf = getBuffer(chunkMax)
 	copy(c.buf, head)

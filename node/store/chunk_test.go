@@ -50,7 +50,7 @@ func TestT1_CutsAsTheLibraryDoes(t *testing.T) {
 		"largest":         make([]byte, chunkMax),
 		"largest and one": make([]byte, chunkMax+1),
 	} {
-		c, single, err := newCutter(bytes.NewReader(data), &k)
+		c, single, err := newCutter(bytes.NewReader(data), k.subkey(forCutting))
 		if err != nil || single {
 			t.Fatal(single, err)
 		}

@@ -26,6 +26,8 @@ type Sealed struct {
 	Key    [32]byte // opens the manifest, and through it the file
 	Size   int64    // bytes of content
 	Chunks int      // blocks besides manifests, repeated ones counted each time
+
+	Samples Samples // by which similar content finds this one
 }
 
 // sealAhead bounds the chunks between the reader and emit. With one that is being cut, and plaintext
@@ -38,7 +40,7 @@ const sealAhead = 4
 // for, even after ctx is done. Errors of r and emit are wrapped.
 func Seal(ctx context.Context, r io.Reader, k ScopeKey, emit func(context.Context, blocks.Block) error) (Sealed, error) {
 	s := newSealing(k, emit)
-	cut, single, err := newCutter(r, &k)
+	cut, single, err := newCutter(r, k.subkey(forCutting))
 	if err != nil {
 		return Sealed{}, fmt.Errorf("seal: read content: %w", err)
 	}
@@ -61,8 +63,9 @@ type sealing struct {
 	emit     func(context.Context, blocks.Block) error
 
 	// Owned by the goroutine that emits:
-	m   manifest // what was emitted and no manifest lists yet
-	top manifest // the leaves emitted so far; none unless the file is long
+	m       manifest // what was emitted and no manifest lists yet
+	top     manifest // the leaves emitted so far; none unless the file is long
+	samples Samples
 }
 
 // A chunk passes through the pipeline and comes out sealed.
@@ -187,6 +190,7 @@ func (s *sealing) list(ctx context.Context, id cid.Cid, key [32]byte, size int64
 	}
 	s.m.links = append(s.m.links, id)
 	s.m.keys = append(s.m.keys, key)
+	s.samples.add(chunkName(key))
 	s.m.sizes = append(s.m.sizes, size)
 	return nil
 }
@@ -233,5 +237,5 @@ func (s *sealing) finish(ctx context.Context) (Sealed, error) {
 	if err := s.send(ctx, root); err != nil {
 		return Sealed{}, err
 	}
-	return Sealed{Root: root.Cid(), Key: key, Size: m.size(), Chunks: chunks}, nil
+	return Sealed{Root: root.Cid(), Key: key, Size: m.size(), Chunks: chunks, Samples: s.samples}, nil
 }

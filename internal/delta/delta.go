@@ -1,0 +1,122 @@
+// Package delta is the format in which a device sends a file of which the drive has parts already.
+//
+// A delta is a sequence of two kinds of instruction, each a line that ends in LF. Numbers are decimal.
+//
+//	data LENGTH                       followed by so many bytes
+//	copy FILE VERSION OFFSET LENGTH   bytes of a version that the sender may read
+package delta
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// MediaType is the Content-Type of a delta.
+const MediaType = "application/vnd.valise.delta"
+
+// ErrSyntax says that a body is no delta.
+var ErrSyntax = errors.New("the delta cannot be read")
+
+// A Source is a version of a file.
+type Source struct {
+	File    string
+	Version uint32
+}
+
+// A Part is one instruction. Without a Source its bytes follow it.
+type Part struct {
+	Source
+	Offset, Length int64 // bytes
+}
+
+// String returns the instruction's line.
+func (p Part) String() string {
+	if p.File == "" {
+		return fmt.Sprintf("data %d\n", p.Length)
+	}
+	return fmt.Sprintf("copy %s %d %d %d\n", p.File, p.Version, p.Offset, p.Length)
+}
+
+func parse(line string) (p Part, err error) {
+	if strings.HasPrefix(line, "data") {
+		_, err = fmt.Sscanf(line, "data %d", &p.Length)
+	} else {
+		_, err = fmt.Sscanf(line, "copy %s %d %d %d", &p.File, &p.Version, &p.Offset, &p.Length)
+	}
+	if err != nil || p.Offset < 0 || p.Length <= 0 || p.File != "" && p.Version == 0 || p.String() != line {
+		return p, fmt.Errorf("%w: %.80q", ErrSyntax, line)
+	}
+	return p, nil
+}
+
+// A Reader yields the bytes that a delta stands for.
+type Reader struct {
+	in   *bufio.Reader
+	open func(Source) (io.ReadSeekCloser, error)
+
+	part   Part // what is left of it
+	source Source
+	file   io.ReadSeekCloser // of source; nil before the first copy
+	err    error
+}
+
+// NewReader reads a delta from r. open decides who may read what.
+func NewReader(r io.Reader, open func(Source) (io.ReadSeekCloser, error)) *Reader {
+	return &Reader{in: bufio.NewReader(r), open: open}
+}
+
+// Read implements io.Reader.
+func (r *Reader) Read(p []byte) (n int, _ error) {
+	if r.err == nil && r.part.Length == 0 {
+		r.err = r.next()
+	}
+	if r.err != nil {
+		return 0, r.err
+	}
+	from := io.Reader(r.in)
+	if r.part.File != "" {
+		from = r.file
+	}
+	n, r.err = from.Read(p[:min(int64(len(p)), r.part.Length)])
+	r.part.Length -= int64(n)
+	if r.err == io.EOF {
+		if r.err = nil; r.part.Length > 0 {
+			r.err = fmt.Errorf("%w: %d bytes are missing of what an instruction names", ErrSyntax, r.part.Length)
+		}
+	}
+	return n, r.err
+}
+
+func (r *Reader) next() error {
+	line, err := r.in.ReadSlice('\n')
+	if err == bufio.ErrBufferFull || err == io.EOF && len(line) > 0 {
+		return fmt.Errorf("%w: a line has no end", ErrSyntax)
+	}
+	if err != nil {
+		return err
+	}
+	if r.part, err = parse(string(line)); err != nil || r.part.File == "" {
+		return err
+	}
+	if r.part.Source != r.source {
+		file, err := r.open(r.part.Source)
+		if err != nil {
+			return err
+		}
+		r.Close()
+		r.file, r.source = file, r.part.Source
+	}
+	_, err = r.file.Seek(r.part.Offset, io.SeekStart)
+	return err
+}
+
+// Close closes the file that was copied from last.
+func (r *Reader) Close() error {
+	if r.file == nil {
+		return nil
+	}
+	return r.file.Close()
+}

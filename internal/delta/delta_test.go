@@ -1,0 +1,55 @@
+package delta
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+type digits struct{ *strings.Reader }
+
+func (digits) Close() error { return nil }
+
+func expand(delta io.Reader) (string, error) {
+	r := NewReader(delta, func(s Source) (io.ReadSeekCloser, error) {
+		if s != (Source{"f", 1}) {
+			return nil, fs.ErrNotExist
+		}
+		return digits{strings.NewReader("0123456789")}, nil
+	})
+	defer r.Close()
+	text, err := io.ReadAll(r)
+	return string(text), err
+}
+
+const sample = "copy f 1 7 3\ndata 2\na\ncopy f 1 0 2\n"
+
+func TestReader(t *testing.T) {
+	t.Parallel()
+	if got, err := expand(strings.NewReader(sample)); got != "789a\n01" || err != nil {
+		t.Errorf("%q, %v", got, err)
+	}
+	for delta, want := range map[string]error{
+		"data 3\nab": ErrSyntax, "data -1\n": ErrSyntax, "data 1": ErrSyntax, "copy f 1 8 3\n": ErrSyntax, "copy f 0 0 1\n": ErrSyntax,
+		strings.Repeat("x", 9000): ErrSyntax, "copy g 1 0 1\n": fs.ErrNotExist,
+	} {
+		if _, err := expand(strings.NewReader(delta)); !errors.Is(err, want) {
+			t.Errorf("%.20q: %v, want %v", delta, err, want)
+		}
+	}
+}
+
+// A delta means the same however its bytes arrive.
+func FuzzReader(f *testing.F) {
+	f.Add(sample)
+	f.Fuzz(func(t *testing.T, delta string) {
+		whole, err := expand(strings.NewReader(delta))
+		single, again := expand(iotest.DataErrReader(iotest.OneByteReader(strings.NewReader(delta))))
+		if whole != single || (err == nil) != (again == nil) {
+			t.Errorf("%q, %v; byte by byte %q, %v", whole, err, single, again)
+		}
+	})
+}

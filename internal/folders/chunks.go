@@ -1,0 +1,134 @@
+package folders
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication"
+)
+
+const (
+	maxSimilar   = 256 // versions whose manifests are read for one question
+	triedPerName = 8   // versions that are tried for one that the caller may read
+)
+
+// toWrite finds a file or folder that the caller may write to, and the drive in which that stores.
+func toWrite(tx authz.Reader, by session.Caller, id string) (p place, owner authz.AccountID, err error) {
+	if p, err = viewOf(tx, by).find(folderOf(id)); err == nil {
+		err = p.needs(tree.Write)
+	}
+	owner, _ = p.inside()
+	return p, owner, err
+}
+
+// ChunkKeys implements api.Drive.
+func (f *Folders) ChunkKeys(ctx context.Context, by session.Caller, id string) (out api.ChunkKeys, err error) {
+	err = f.view(ctx, func(tx *replication.Tx) error {
+		_, owner, err := toWrite(tx, by, id)
+		if err != nil {
+			return err
+		}
+		scope, err := f.Cluster.Keys.ScopeKey(string(owner))
+		keys := scope.ChunkKeys()
+		out = api.ChunkKeys{Cut: keys.Cut[:], Name: keys.Name[:]}
+		return err
+	})
+	return out, answers(err)
+}
+
+// A similar version may have chunks that a device asks about.
+type similar struct {
+	drive.Version
+	file authz.FileID
+}
+
+// KnownChunks implements api.Drive.
+func (f *Folders) KnownChunks(ctx context.Context, by session.Caller, id string, q api.ChunkNames) (api.KnownChunks, error) {
+	out := api.KnownChunks{Chunks: []api.KnownChunk{}}
+	missing := map[store.ChunkName]bool{}
+	for _, name := range q.Names {
+		if len(name) != len(store.ChunkName{}) {
+			return out, fmt.Errorf("a chunk's name has 16 bytes, not %d", len(name))
+		}
+		missing[store.ChunkName(name)] = true
+	}
+	var versions []similar
+	if err := f.view(ctx, func(tx *replication.Tx) (err error) {
+		versions, err = similarTo(tx, by, id, missing)
+		return err
+	}); err != nil {
+		return out, answers(err)
+	}
+	for _, v := range versions {
+		if len(missing) == 0 || ctx.Err() != nil {
+			break
+		}
+		found, err := f.chunksIn(ctx, v, missing)
+		if err != nil { // then the device sends them
+			f.Cluster.Log.InfoContext(ctx, "the chunks of a version cannot be listed", "file", string(v.file), "err", err)
+		}
+		for _, c := range found {
+			delete(missing, store.ChunkName(c.Name))
+		}
+		out.Chunks = append(out.Chunks, found...)
+	}
+	return out, nil
+}
+
+// similarTo returns the newest version of the file that is to be replaced, then those that have one of the names as a sample.
+func similarTo(tx authz.Reader, by session.Caller, id string, names map[store.ChunkName]bool) (all []similar, err error) {
+	p, owner, err := toWrite(tx, by, id)
+	if err != nil {
+		return nil, err
+	}
+	add := func(file authz.FileID, number uint32) bool {
+		v, err := drive.Numbered(tx, file, number)
+		if err == nil {
+			_, err = readable(tx, by, string(file))
+		}
+		if err == nil && !slices.ContainsFunc(all, func(s similar) bool { return s.Root == v.Root }) {
+			all = append(all, similar{v, file})
+		}
+		return err == nil
+	}
+	if !p.Folder {
+		add(p.ID, p.Version)
+	}
+	for name := range names {
+		tried := 0
+		for file, number := range drive.WithSample(tx, owner, name) {
+			if tried++; len(all) == maxSimilar || add(file, number) || tried == triedPerName {
+				break
+			}
+		}
+	}
+	return all, nil
+}
+
+func (f *Folders) chunksIn(ctx context.Context, v similar, names map[store.ChunkName]bool) (found []api.KnownChunk, err error) {
+	key, err := v.RootKey(f.Cluster.Keys)
+	if err != nil {
+		return nil, err
+	}
+	file, err := f.Contents.OpenFile(ctx, v.Root, key)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	for c, err := range file.Chunks() {
+		if err != nil || len(found) == 4*api.MaxChunkNames { // a chunk may stand in many places
+			return found, err
+		}
+		if names[c.Name] {
+			found = append(found, api.KnownChunk{Name: c.Name[:], File: string(v.file), Version: v.Number, Offset: c.Offset})
+		}
+	}
+	return found, nil
+}

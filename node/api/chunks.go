@@ -1,0 +1,71 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/delta"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// ChunkKeys let a device cut and name the chunks of a file for one drive, as node/store/DESIGN.md says.
+type ChunkKeys struct {
+	Cut  []byte `json:"cut"`
+	Name []byte `json:"name"`
+}
+
+// MaxChunkNames is how many chunks one request asks about.
+const MaxChunkNames = 32_000
+
+// ChunkNames are those of a file on a device.
+type ChunkNames struct {
+	Names [][]byte `json:"names"` // 16 bytes each
+}
+
+// KnownChunks are those that need not be sent.
+type KnownChunks struct {
+	Chunks []KnownChunk `json:"chunks"`
+}
+
+// A KnownChunk says where the drive has the bytes of a chunk.
+type KnownChunk struct {
+	Name    []byte `json:"name"`
+	File    string `json:"file"`
+	Version uint32 `json:"version"`
+	Offset  int64  `json:"offset"`
+}
+
+func (v driveHandler) chunkKeys(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	a, err := v.d.ChunkKeys(r.Context(), c, r.PathValue("id"))
+	return v.say(w, a, err)
+}
+
+func (v driveHandler) knownChunks(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	var q ChunkNames
+	if err := decode(w, r, &q); err != nil {
+		return err
+	}
+	if len(q.Names) > MaxChunkNames {
+		return fmt.Errorf("%d names: one request takes %d", len(q.Names), MaxChunkNames)
+	}
+	a, err := v.d.KnownChunks(r.Context(), c, r.PathValue("id"), q)
+	return v.say(w, a, err)
+}
+
+// expanded is the body that a delta stands for. It copies from what the caller could download, and from nothing else.
+func expanded(ctx context.Context, d Drive, c session.Caller, body UploadBody) UploadBody {
+	ctx, cancel := context.WithCancel(ctx)
+	r := delta.NewReader(body.Reader, func(s delta.Source) (io.ReadSeekCloser, error) {
+		if !c.May(authz.Get, authz.Drive) {
+			return nil, ErrMayNot
+		}
+		return d.Version(ctx, c, s.File, s.Version)
+	})
+	return UploadBody{Reader: r, Closer: r, Checked: body.Checked, Stop: func() {
+		cancel()
+		body.Stop()
+	}}
+}
