@@ -287,3 +287,8 @@ func (c *Client) Shared(ctx context.Context) (out api.MyShared, err error) {
 func (c *Client) MarkSeen(ctx context.Context, folder string) error {
 	return c.Ask(ctx, Request{Method: http.MethodPost, Path: "shared/" + url.PathEscape(folder) + "/seen"}, nil, &struct{}{})
 }
+
+// Copy copies a file or folder at the node.
+func (c *Client) Copy(ctx context.Context, id string, r api.CopyRequest) (out api.Arranged, err error) {
+	return out, c.Ask(ctx, Request{Method: http.MethodPost, Path: drivePath(id) + "/copy"}, r, &out)
+}

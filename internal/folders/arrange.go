@@ -94,15 +94,7 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 		return tree.Entry{}, errStep
 	}
 	if s.Make != "" {
-		in, err := v.find(folderOf(s.In))
-		if err == nil {
-			err = in.needs(tree.Write)
-		}
-		if err != nil {
-			return tree.Entry{}, err
-		}
-		drive, folder := in.inside()
-		return tree.MakeFolders(tx, drive, folder, s.Make, ids, by)
+		return makeFolders(tx, v, s, ids, by)
 	}
 	id := authz.FileID(s.Move + s.Copy + s.Delete + s.Undelete)
 	if err := drive.Place(tx, id, by.At); err != nil { // it may have come a moment ago
@@ -147,6 +139,30 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 		return drive.Move(tx, owner, what.ID, folder, s.Name, by)
 	}
 	return copyFile(tx, what, s, owner, folder, ids[0], by)
+}
+
+// makeFolders follows a path as far as it is there, into shared folders too, and makes the rest.
+func makeFolders(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tree.By) (tree.Entry, error) {
+	in, err := v.find(folderOf(s.In))
+	if err != nil {
+		return tree.Entry{}, err
+	}
+	if lives, err := tree.Lives(tx, in.ID); err != nil || !lives {
+		return tree.Entry{}, cmp.Or(err, fmt.Errorf("that folder is in the trash: %w", tree.ErrNone))
+	}
+	names := strings.FieldsFunc(s.Make, func(r rune) bool { return r == '/' })
+	for ; len(names) > 0; names = names[1:] {
+		next, err := v.child(in, names[0])
+		if err != nil || !next.Folder {
+			break
+		}
+		in = next
+	}
+	if err := in.needs(tree.Write); err != nil || len(names) == 0 {
+		return in.Entry, err
+	}
+	drive, folder := in.inside()
+	return tree.MakeFolders(tx, drive, folder, strings.Join(names, "/"), ids, by)
 }
 
 // copyFile makes a copy, in another drive or the same. To move something to another drive is to copy it, and then to delete it.

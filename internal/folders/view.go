@@ -181,6 +181,7 @@ func (v view) located(e tree.Entry) (api.DriveEntry, error) {
 	out := shown(e)
 	at, err := tree.Path(v.tx, e)
 	if err == nil && e.Drive != v.account {
+		out.Drive = string(e.Drive)
 		var m tree.Member
 		if m, err = tree.MemberOf(v.tx, e.Drive, v.account); err == nil {
 			var entry tree.Entry

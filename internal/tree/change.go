@@ -35,7 +35,7 @@ func checkFolder(tx authz.Reader, drive authz.AccountID, folder, moving authz.Fi
 		if err != nil {
 			return fmt.Errorf("folder %w", err)
 		}
-		if p.Drive != string(drive) || !r.Folder {
+		if p.Drive != string(drive) || !r.Folder || r.Shared != "" { // what lies in a shared folder is in another drive
 			return fmt.Errorf("folder %s: %w", folder, ErrNone)
 		}
 		folder = authz.FileID(p.Parent)

@@ -17,6 +17,8 @@ type Drive interface {
 	Look(ctx context.Context, r LookRequest) (Looked, error)
 	// Arrange makes, moves, deletes and brings back: all that is asked for, or nothing.
 	Arrange(ctx context.Context, by session.Caller, steps []DriveStep) (Arranged, error)
+	// Copy copies a file, or a folder with all that lies in it. It is not all or nothing: cut short, the same request goes on.
+	Copy(ctx context.Context, by session.Caller, id string, r CopyRequest) (Arranged, error)
 	// Purge deletes for good what is in the trash: one thing, with DriveTrash all of the account's own, with a shared folder all of that.
 	Purge(ctx context.Context, by session.Caller, id string) error
 	// Store takes the bytes of a new file, or of a new version of one that is there.
@@ -67,6 +69,7 @@ type DriveEntry struct {
 	Path    string     `json:"path,omitempty"` // from the top, such as "Projects/plan.pdf"; not in the list of a folder. In the trash: where it lay
 	Folder  bool       `json:"folder,omitempty"`
 	Shared  bool       `json:"shared,omitempty"`  // a folder that several accounts have
+	Drive   string     `json:"drive,omitempty"`   // beside a path: id of the shared folder that it lies in
 	Size    int64      `json:"size"`              // bytes of the newest version
 	Version uint32     `json:"version,omitempty"` // its number, from 1
 	CID     string     `json:"cid,omitempty"`     // its name for If-Match
@@ -113,6 +116,16 @@ type DriveStep struct {
 	In      string `json:"in,omitempty"`      // with Make, Move and Copy: id of the folder
 	Name    string `json:"name,omitempty"`    // with Move and Copy
 	If      string `json:"if,omitempty"`      // with Move and Delete: the CID that a file has as far as the caller knows; else nothing is done
+}
+
+// CopyRequest says where a copy is to lie. Folders that are there already are used, and so are files with the same content.
+type CopyRequest struct {
+	In      string    `json:"in,omitempty"`      // id of a folder; absent: the top
+	Name    string    `json:"name,omitempty"`    // absent: as the original's
+	Version uint32    `json:"version,omitempty"` // of a single file; absent: the newest
+	At      time.Time `json:"at,omitzero"`       // the original as it was then
+	Replace bool      `json:"replace,omitempty"` // other files that are there get a new version; else they are refused
+	Move    bool      `json:"move,omitempty"`    // to another drive: the original goes into the trash, with its versions and links
 }
 
 // Arranged has an entry for each step, as it is since.

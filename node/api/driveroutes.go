@@ -32,6 +32,7 @@ func (s *members) driveRoutes(d Drive) map[string]route {
 		"DELETE /api/v1/drive/{id}":                         {right: right{authz.Change, authz.Drive}, do: v.purge},
 		"GET /api/v1/drive/{id}/chunks":                     {right: right{authz.Change, authz.Drive}, do: v.chunkKeys},
 		"POST /api/v1/drive/{id}/chunks":                    {right: right{authz.Change, authz.Drive}, do: v.knownChunks},
+		"POST /api/v1/drive/{id}/copy":                      {right: right{authz.Change, authz.Drive}, do: v.copy},
 		"GET /api/v1/changes":                               {right: right{authz.List, authz.Drive}, do: v.changes},
 		"GET /api/v1/zip":                                   {right: right{authz.Get, authz.Drive}, do: v.archive},
 		"GET /api/v1/search":                                {right: right{authz.List, authz.Drive}, do: v.search},
@@ -109,6 +110,15 @@ func (v driveHandler) arrange(w http.ResponseWriter, r *http.Request, c session.
 		return fmt.Errorf("%d steps: one request takes %d", len(q.Steps), MaxSteps)
 	}
 	a, err := v.d.Arrange(r.Context(), c, q.Steps)
+	return v.say(w, a, err)
+}
+
+func (v driveHandler) copy(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	var q CopyRequest
+	if err := decode(w, r, &q); err != nil {
+		return err
+	}
+	a, err := v.d.Copy(r.Context(), c, r.PathValue("id"), q)
 	return v.say(w, a, err)
 }
 

@@ -106,6 +106,12 @@ func Copy(tx Tx, from authz.FileID, version uint32, owner authz.AccountID, id, f
 	return Add(tx, owner, id, folder, cmp.Or(name, f.Name), v.content(), by)
 }
 
+// CopyOver makes a version of any file the newest one of a file of the owner.
+func CopyOver(tx Tx, v Version, owner authz.AccountID, id authz.FileID, by tree.By) error {
+	_, err := ReplaceBy(tx, owner, id, v.content(), by)
+	return err
+}
+
 // follow has a file's own records follow its entry: its name, where somebody gave it one, and whether it is among the attachments. Others are called there what
 // their recipients were told, though their entries may have a number.
 func follow(tx authz.ReadWriter, name string, move func() (tree.Entry, error)) (tree.Entry, error) {

@@ -1,0 +1,179 @@
+package folders
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/contents"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A copying copies one file or folder, some entries in each transaction.
+type copying struct {
+	api.CopyRequest
+	by  session.Caller
+	now time.Time
+
+	source []tree.Entry                  // as one state of the ledger had it, each folder before what lies in it
+	copyOf map[authz.FileID]authz.FileID // of folders
+}
+
+// Copy implements api.Drive.
+func (f *Folders) Copy(ctx context.Context, by session.Caller, id string, r api.CopyRequest) (out api.Arranged, err error) {
+	if r.Move && (!r.At.IsZero() || r.Version > 0) {
+		return out, errors.New("only what is there now can be moved")
+	}
+	c := &copying{CopyRequest: r, by: by, now: f.Cluster.Now(), copyOf: map[authz.FileID]authz.FileID{}}
+	f.catchUp(ctx)
+	err = f.view(ctx, func(tx *replication.Tx) (err error) {
+		c.source, err = c.list(tx, folderOf(id))
+		return err
+	})
+	var made api.DriveEntry
+	for some := range slices.Chunk(c.source, careStep) {
+		if err != nil {
+			break
+		}
+		ids := newIDs(len(some))
+		err = f.update(ctx, by, func(tx *replication.Tx) error {
+			for i, e := range some {
+				copied, err := c.copy(tx, e, ids[i])
+				if err == nil && e.ID == c.source[0].ID {
+					made, err = viewOf(tx, by).located(copied)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err == nil && r.Move {
+		out, err = f.deleteCopied(ctx, c)
+	}
+	out.Entries = []api.DriveEntry{made}
+	return out, answers(hint.Ledger(err))
+}
+
+// list returns an entry and all that lies in it, also in shared folders there. Parents are those of the list.
+func (c *copying) list(tx *replication.Tx, id authz.FileID) (all []tree.Entry, err error) {
+	v := viewOf(tx, c.by)
+	find, inside := v.find, func(p place, after string) iter.Seq2[tree.Entry, error] {
+		drive, folder := p.inside()
+		return tree.List(tx, drive, folder, after)
+	}
+	if !c.At.IsZero() {
+		t, err := v.at(tx, c.At, c.now)
+		if err != nil {
+			return nil, err
+		}
+		find, inside = t.find, t.list
+	}
+	p, err := find(id)
+	switch {
+	case err != nil:
+	case p.Parent == "", c.Move && (p.ID == tree.Attachments || p.ID == v.within):
+		err = tree.ErrFixed
+	case c.Move:
+		err = c.mayMove(tx, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p.Version = cmp.Or(c.Version, p.Version)
+	all = []tree.Entry{p.Entry}
+	for i := 0; i < len(all); i++ {
+		if c.Move && all[i].Shared != "" {
+			return nil, hint.As(fmt.Errorf("%q is shared, and stays among your own folders", all[i].Name), api.ErrWhere)
+		}
+		if !all[i].Folder {
+			continue
+		}
+		for e, err := range inside(place{Entry: all[i]}, "") {
+			if err != nil {
+				return nil, err
+			}
+			e.Parent = all[i].ID
+			all = append(all, e)
+		}
+	}
+	return all, nil
+}
+
+func (c *copying) mayMove(tx authz.Reader, what place) error {
+	_, owner, err := toWrite(tx, c.by, c.In)
+	if err == nil && owner == what.Drive {
+		err = hint.As(errors.New("within one drive a move is one step of POST /api/v1/drive"), api.ErrWhere)
+	}
+	return cmp.Or(err, what.needs(tree.Write))
+}
+
+// copy makes the copy of one entry, unless an earlier try has.
+func (c *copying) copy(tx *replication.Tx, e tree.Entry, fresh authz.FileID) (tree.Entry, error) {
+	to, name := string(c.copyOf[e.Parent]), e.Name
+	if e.ID == c.source[0].ID {
+		to, name = c.In, cmp.Or(c.Name, e.Name)
+	}
+	in, owner, err := toWrite(tx, c.by, to)
+	if err = cmp.Or(err, place{may: tree.May(tx, c.by.Account, e.Drive)}.needs(tree.Read), tree.CheckName(name)); err != nil {
+		return e, err
+	}
+	_, folder := in.inside()
+	by := madeBy(tx, c.by, c.now)
+	if e.Folder {
+		made, err := tree.MakeFolders(tx, owner, folder, name, []authz.FileID{fresh}, by)
+		if err == nil && c.Move && made.Shared != "" { // the original may lie in there
+			err = fmt.Errorf("%q: %w", name, tree.ErrTaken)
+		}
+		c.copyOf[e.ID] = made.ID
+		return made, err
+	}
+	v, err := drive.Numbered(tx, e.ID, e.Version)
+	if err == nil && !drive.Stores(tx, owner, v.Root) {
+		err = contents.WithinQuota(tx, owner)
+	}
+	if err != nil {
+		return e, err
+	}
+	there, err := tree.Child(tx, owner, folder, name)
+	switch {
+	case errors.Is(err, tree.ErrNone):
+		return drive.Copy(tx, e.ID, e.Version, owner, fresh, folder, name, by)
+	case err != nil || bytes.Equal(there.Root, v.Root.Bytes()):
+		return there, err
+	case there.Folder || !c.Replace:
+		return e, fmt.Errorf("%q: %w", name, tree.ErrTaken)
+	}
+	if err := drive.CopyOver(tx, v, owner, there.ID, by); err != nil {
+		return e, err
+	}
+	return tree.Find(tx, owner, there.ID)
+}
+
+// deleteCopied ends a move. Where somebody has worked on the original meanwhile, both stay.
+func (f *Folders) deleteCopied(ctx context.Context, c *copying) (api.Arranged, error) {
+	top := c.source[0]
+	if err := f.view(ctx, func(tx *replication.Tx) error {
+		now, err := c.list(tx, top.ID)
+		if err == nil && !reflect.DeepEqual(now, c.source) {
+			err = hint.As(fmt.Errorf("%q changed while it was copied: the copy is made, and the original stays", top.Name), api.ErrChanged)
+		}
+		return err
+	}); err != nil {
+		return api.Arranged{}, err
+	}
+	return f.Arrange(ctx, c.by, []api.DriveStep{{Delete: string(top.ID), If: shown(top).CID}})
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+)
+
+func TestB1_FoldersAreCopiedAndMovedBetweenDrives(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	folder := team(t, ann, "bob@example.org", "read")
+	want := func(d *driveclient.Client, in string, all ...string) {
+		t.Helper()
+		if diff := cmp.Diff(all, drawn(t, d, in, "")); diff != "" {
+			t.Error(diff)
+		}
+	}
+	inner := arrange(t, ann, api.DriveStep{Make: "a/b"})
+	storeText(t, ann, inner.ID, "f", "", "new")
+	must[api.Arranged](t)(ann.Copy(ctx, inner.Parent, api.CopyRequest{In: inner.ID})) // into itself, once
+	want(ann, inner.ID, "a/", "a/b/", "a/b/f: new", "f: new")
+
+	there := arrange(t, ann, api.DriveStep{Make: "Team/b"}) // a path leads into the shared folder
+	storeText(t, ann, there.ID, "f", "", "old")
+	_, err := ann.Copy(ctx, inner.ID, api.CopyRequest{In: folder.ID, Move: true})
+	wantStatus(t, "a move over another file", err, http.StatusConflict)
+	want(bob, folder.ID, "b/", "b/f: old")
+	must[api.Arranged](t)(ann.Copy(ctx, inner.ID, api.CopyRequest{In: folder.ID, Move: true, Replace: true}))
+	want(bob, there.ID, "a/", "a/b/", "a/b/f: new", "f: new")
+	if got := trashOf(t, ann, ""); !slices.Equal(got, []string{"a/b"}) {
+		t.Errorf("in the trash: %q", got)
+	}
+
+	_, err = bob.Copy(ctx, there.ID, api.CopyRequest{Move: true})
+	wantStatus(t, "a reader moves it away", err, http.StatusForbidden)
+	_, err = bob.Arrange(ctx, api.DriveStep{Make: "Team/mine"})
+	wantStatus(t, "a reader makes a folder", err, http.StatusForbidden)
+	own := must[api.Arranged](t)(bob.Copy(ctx, folder.ID, api.CopyRequest{Name: "Mine"})).Entries[0]
+	want(bob, own.ID, drawn(t, bob, folder.ID, "")...)
+	_, err = bob.Copy(ctx, own.ID, api.CopyRequest{Name: "Team", Replace: true})
+	wantStatus(t, "a reader copies over it", err, http.StatusForbidden)
+}
