@@ -124,7 +124,7 @@ func (f *Folders) expireOf(ctx context.Context, id authz.AccountID, life time.Du
 
 // oldFiles are those of a drive that nobody has changed since a time, or keeps by a name.
 func oldFiles(tx *replication.Tx, id authz.AccountID, before time.Time) (old []tree.Entry, err error) {
-	for e, err := range tree.Search(tx, id, nil, nil) {
+	for e, err := range tree.Search(tx, id, tree.Query{Until: before}) {
 		if err != nil {
 			return nil, err
 		}

@@ -40,6 +40,7 @@ type Folders struct {
 
 	bell    bell
 	writers writers
+	names   tree.Index
 	telling sync.Mutex
 	tidying sync.Mutex // guards the field below
 	expired time.Time  // when files that are too old were looked for

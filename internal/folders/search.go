@@ -30,35 +30,22 @@ var kinds = map[string]string{
 
 const folderKind = "folder"
 
-// A sieve is what somebody looks for.
-type sieve struct {
-	words        tree.Words
-	extensions   map[string]bool // nil: any
-	folders      bool            // and no files
-	since, until time.Time
-}
-
-func sieveOf(r api.SearchRequest) (s sieve, err error) {
-	s = sieve{words: tree.ParseWords(r.Words), since: r.Since, until: r.Until, folders: r.Kind == folderKind}
-	if r.Kind != "" && !s.folders {
+func queryOf(r api.SearchRequest) (q tree.Query, err error) {
+	q = tree.Query{Words: tree.ParseWords(r.Words), Since: r.Since, Until: r.Until, Folders: r.Kind == folderKind}
+	if r.Kind != "" && !q.Folders {
 		list, known := kinds[r.Kind]
 		if !known {
-			return s, fmt.Errorf("kind %q: want one of %s, %s", r.Kind, folderKind, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
+			return q, fmt.Errorf("kind %q: want one of %s, %s", r.Kind, folderKind, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
 		}
-		s.extensions = map[string]bool{}
+		q.Extensions = map[string]bool{}
 		for extension := range strings.FieldsSeq(list) {
-			s.extensions[extension] = true
+			q.Extensions[extension] = true
 		}
 	}
-	if len(s.words) == 0 && r.Kind == "" && r.With == "" && !r.Shared && r.Since.IsZero() && r.Until.IsZero() {
+	if len(q.Words) == 0 && r.Kind == "" && r.With == "" && !r.Shared && r.Since.IsZero() && r.Until.IsZero() {
 		err = errors.New("a search needs a word, or something else that it looks for")
 	}
-	return s, err
-}
-
-// fits is for what tree.Search has found.
-func (s *sieve) fits(e tree.Entry) bool {
-	return (s.extensions == nil || !e.Folder) && (!s.folders || e.Folder) && (s.since.IsZero() || !e.Changed.Before(s.since)) && (s.until.IsZero() || !e.Changed.After(s.until))
+	return q, err
 }
 
 // Search implements api.Drive.
@@ -67,7 +54,7 @@ func (f *Folders) Search(_ context.Context, r api.SearchRequest) (out api.Found,
 	if limit == 0 {
 		limit = 100
 	}
-	s, err := sieveOf(r)
+	q, err := queryOf(r)
 	if err != nil {
 		return out, err
 	}
@@ -76,7 +63,7 @@ func (f *Folders) Search(_ context.Context, r api.SearchRequest) (out api.Found,
 		out = api.Found{Entries: []api.DriveEntry{}}
 		v := viewOf(tx, r.By)
 		take := func(e tree.Entry) (more bool, err error) {
-			if inside, err := v.inside(e); err != nil || !inside || !s.fits(e) {
+			if inside, err := v.inside(e); err != nil || !inside {
 				return true, err
 			}
 			if out.More = len(out.Entries) == limit; out.More {
@@ -96,7 +83,7 @@ func (f *Folders) Search(_ context.Context, r api.SearchRequest) (out api.Found,
 				return err
 			}
 			for _, e := range given {
-				if !s.words.Fit(e.Name) || s.extensions != nil && !s.extensions[tree.Extension(e.Name)] {
+				if !q.Fits(e) || slices.Contains(drives, e.Drive) { // those come below
 					continue
 				}
 				if more, err := take(e); err != nil || !more {
@@ -105,7 +92,7 @@ func (f *Folders) Search(_ context.Context, r api.SearchRequest) (out api.Found,
 			}
 		}
 		for _, drive := range drives {
-			for e, err := range tree.Search(tx, drive, s.words, s.extensions) {
+			for e, err := range f.names.Search(tx, tx.Index(), drive, q) {
 				more := true
 				if err == nil {
 					more, err = take(e)

@@ -21,9 +21,6 @@ func ParseWords(text string) (w Words) {
 	return w
 }
 
-// Fit says whether a name has them all.
-func (w Words) Fit(name string) bool { return w.in([]byte(fold(name))) }
-
 func (w Words) in(folded []byte) bool {
 	for _, word := range w {
 		if !bytes.Contains(folded, []byte(word)) {
@@ -33,27 +30,70 @@ func (w Words) in(folded []byte) bool {
 	return true
 }
 
-// Extension is what stands behind the last dot of a name, in lower case.
-func Extension(name string) string { return string(extension([]byte(fold(name)))) }
+func extension(folded []byte) []byte {
+	if dot := bytes.LastIndexByte(folded, '.'); dot >= 0 {
+		return folded[dot+1:]
+	}
+	return nil
+}
 
-func extension(folded []byte) []byte { return folded[bytes.LastIndexByte(folded, '.')+1:] }
+// A Query is what somebody looks for. What is empty fits everything.
+type Query struct {
+	Words        Words
+	Extensions   map[string]bool // of files, in lower case
+	Folders      bool            // and no files
+	Since, Until time.Time       // of the last change
+}
 
-// Search yields what lives in a drive, has the words in its name, and one of some extensions, where there are any. It looks at names alone, which stand in the keys.
-func Search(tx authz.Reader, drive authz.AccountID, words Words, extensions map[string]bool) iter.Seq2[Entry, error] {
+func (q *Query) fitsName(folded []byte) bool {
+	return q.Words.in(folded) && (q.Extensions == nil || q.Extensions[string(extension(folded))])
+}
+
+// meets says whether the query's time has a moment in common with another.
+func (q *Query) meets(from, to time.Time) bool {
+	return !to.Before(q.Since) && (q.Until.IsZero() || !from.After(q.Until))
+}
+
+// Fits says whether an entry is what is looked for.
+func (q *Query) Fits(e Entry) bool {
+	return (q.Extensions == nil || !e.Folder) && (!q.Folders || e.Folder) && q.meets(e.Changed, e.Changed) && q.fitsName([]byte(fold(e.Name)))
+}
+
+// A span is the keys from one on, up to before another.
+type span struct{ from, to []byte }
+
+func wholeDrive(drive authz.AccountID) span {
+	prefix := drivePrefix(entryKeys, drive)
+	return span{prefix, replication.PrefixEnd(prefix)}
+}
+
+// Search yields what lives in a drive and fits a query. It reads all entries; an Index does not.
+func Search(tx authz.Reader, drive authz.AccountID, q Query) iter.Seq2[Entry, error] {
+	return search(tx, drive, q, []span{wholeDrive(drive)})
+}
+
+func search(tx authz.Reader, drive authz.AccountID, q Query, spans []span) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		prefix := drivePrefix(entryKeys, drive)
-		for k, data := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
-			folder, name, _ := bytes.Cut(k[len(prefix):], []byte{0})
-			if !words.in(name) || extensions != nil && !extensions[string(extension(name))] {
-				continue
-			}
-			if lives, err := Lives(tx, authz.FileID(folder)); err == nil && !lives {
-				continue
-			}
-			var r record
-			err := replication.Unmarshal(data, &r)
-			if !yield(r.entry(drive, authz.FileID(folder)), err) {
-				return
+		folder, lives := authz.FileID(""), false
+		for _, s := range spans {
+			for k, data := range tx.Scan(s.from, s.to) {
+				in, name, _ := bytes.Cut(k[len(prefix):], []byte{0})
+				if !q.fitsName(name) {
+					continue
+				}
+				if string(in) != string(folder) {
+					folder = authz.FileID(in)
+					lives, _ = Lives(tx, folder)
+				}
+				if !lives && folder != SharedTop(drive) {
+					continue
+				}
+				var r record
+				err := replication.Unmarshal(data, &r)
+				if e := r.entry(drive, folder); (err != nil || q.Fits(e)) && !yield(e, err) {
+					return
+				}
 			}
 		}
 	}
