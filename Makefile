@@ -56,7 +56,7 @@ soak: chaos ## chaos, and COUNT rounds of the other long tests
 	CGO_ENABLED=$(CGO) $(GO) test $(RACE) -count=$(COUNT) -timeout 0 -run '^(TestL9_|TestPromise5_|TestOverload_|TestM7_KilledProcess)' ./testnet
 
 chaos: ## mail through a failing village for CHAOS, from seed SEED or a random one, which is printed
-	CGO_ENABLED=$(CGO) VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test $(RACE) -count=1 -timeout 0 -v -run '^(TestChaos|TestE1_PowerIsCutBetweenAnySteps|TestE1_SitesApart)$$' ./testnet/
+	CGO_ENABLED=$(CGO) VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test $(RACE) -count=1 -timeout 0 -v -run '^(TestChaos|TestD4_ThreePeopleWhileNodesFail|TestE1_PowerIsCutBetweenAnySteps|TestE1_SitesApart)$$' ./testnet/
 
 clean:
 	rm -rf bin
