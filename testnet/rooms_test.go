@@ -85,7 +85,7 @@ var rooms = map[string][]string{
 	},
 	"internal/dbdisk":      {},
 	"internal/delta":       {},
-	"internal/driveclient": {"internal/hint", "node/api"},
+	"internal/driveclient": {"internal/delta", "internal/hint", "node/api", "node/store"},
 	"internal/folders": {
 		"authz", "internal/acts", "internal/checksum", "internal/cluster", "internal/contents", "internal/hint", "internal/keys", "internal/lifecycle",
 		"internal/links", "internal/mailbox", "internal/operator", "internal/records", "internal/retention", "internal/trail", "internal/tree",

@@ -60,6 +60,13 @@ func (c *Client) Send(ctx context.Context, q Request) (*http.Response, error) {
 	}
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	resp, err := c.HTTP.Do(req)
+	if failed, ok := errors.AsType[*url.Error](err); ok { // the address of the request tells people nothing
+		if err = failed.Err; errors.Is(err, errWritten) {
+			err = errWritten
+		} else if !lasts(err) && ctx.Err() == nil {
+			err = hint.Add(fmt.Errorf("no answer from %s: %w", c.Site, err), `is the network there? "valise login" at another node reaches the same drive`)
+		}
+	}
 	if err != nil || resp.StatusCode/100 == 2 {
 		return resp, err
 	}
@@ -69,7 +76,7 @@ func (c *Client) Send(ctx context.Context, q Request) (*http.Response, error) {
 	}
 	var p api.Problem
 	if json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&p) != nil || p.Error() == "" {
-		return nil, fmt.Errorf("the answer is %s", resp.Status)
+		p = api.Problem{Status: resp.StatusCode, Detail: "the answer is " + resp.Status} // a proxy's
 	}
 	return nil, &p
 }
@@ -165,16 +172,17 @@ const Beside = "beside"
 
 // Store uploads size bytes, 0 where that is not known, as a file in a folder. based is the CID of the version that they replace; "" for a new file, or Beside.
 func (c *Client) Store(ctx context.Context, folder, name, based string, content io.Reader, size int64) (out api.DriveEntry, err error) {
+	q := storeRequest(folder, name, based)
+	q.Body, q.Size = content, size
+	return out, c.Ask(ctx, q, nil, &out)
+}
+
+func storeRequest(folder, name, based string) Request {
 	q := url.Values{"path": {name}}
 	if based == Beside {
 		q.Set("beside", "1")
 	}
-	resp, err := c.Send(ctx, Request{Method: http.MethodPut, Path: drivePath(folder), Query: q, Header: conditionFor(based), Body: content, Size: size})
-	if err != nil {
-		return out, err
-	}
-	defer resp.Body.Close()
-	return out, json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&out)
+	return Request{Method: http.MethodPut, Path: drivePath(folder), Query: q, Header: conditionFor(based)}
 }
 
 // conditionFor has a file stored only while based is its newest version; "": while there is none.
@@ -205,6 +213,11 @@ func (c *Client) Open(ctx context.Context, file string, version uint32, offset i
 	if err != nil {
 		return nil, err
 	}
+	if offset > 0 && resp.StatusCode != http.StatusPartialContent { // a proxy has dropped the range
+		if _, err := io.CopyN(io.Discard, resp.Body, offset); err != nil {
+			return nil, errors.Join(err, resp.Body.Close())
+		}
+	}
 	return resp.Body, nil
 }
 
@@ -227,6 +240,9 @@ func (c *Client) Search(ctx context.Context, r api.SearchRequest) (out api.Found
 		if value != "" {
 			q.Set(name, value)
 		}
+	}
+	if r.Limit != 0 {
+		q.Set("limit", strconv.Itoa(r.Limit))
 	}
 	if r.Shared {
 		q.Set("shared", "1")

@@ -7,6 +7,8 @@ import (
 	"path"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -14,24 +16,23 @@ import (
 // InDrive begins a path in the drive where one on this machine may stand, too.
 const InDrive = "drive:"
 
-// pathOf is a path as people write it, from the top.
-func pathOf(arg string) string { return strings.Trim(strings.TrimPrefix(arg, InDrive), "/") }
+// Path is a path as people write it, from the top.
+func Path(arg string) string { return path.Clean("/" + strings.TrimPrefix(arg, InDrive))[1:] }
 
 // Find returns what has a path; "" is the top.
 func (c *Client) Find(ctx context.Context, at string) (api.DriveEntry, error) {
-	at = pathOf(at)
-	found, err := c.Look(ctx, "", at, "")
+	at = Path(at)
+	e, err := c.Stat(ctx, "", at)
 	if Status(err) == http.StatusNotFound {
-		err = hint.Add(fmt.Errorf("there is no %q in the drive", at), `"valise ls" shows what there is`)
+		err = &api.Problem{Status: http.StatusNotFound, Detail: fmt.Sprintf("there is no %q in the drive", at), Hint: `"valise ls" shows what there is`}
 	}
-	return found.Entry, err
+	return e, err
 }
 
-// Match returns what a path stands for. One with * ? or [ stands for all that match, as file names do in a shell.
+// Match returns what a path stands for. One with * ? or [ stands for all that match, as file names do in a shell, unless something is called just so.
 func (c *Client) Match(ctx context.Context, arg string) ([]api.DriveEntry, error) {
-	pattern := pathOf(arg)
-	if !strings.ContainsAny(pattern, "*?[") {
-		e, err := c.Find(ctx, pattern)
+	pattern := Path(arg)
+	if e, err := c.Find(ctx, pattern); Status(err) != http.StatusNotFound || !strings.ContainsAny(pattern, "*?[") {
 		return []api.DriveEntry{e}, err
 	}
 	at := []api.DriveEntry{{ID: api.DriveTop, Folder: true}}
@@ -41,14 +42,18 @@ func (c *Client) Match(ctx context.Context, arg string) ([]api.DriveEntry, error
 			if !folder.Folder {
 				continue
 			}
+			if e, err := c.Stat(ctx, folder.ID, part); err == nil {
+				next = append(next, e)
+				continue
+			}
 			for e, err := range c.List(ctx, folder.ID) {
 				if err != nil {
 					return nil, err
 				}
-				if fits, err := path.Match(part, e.Name); err != nil {
+				if fits, err := path.Match(folded(part), folded(e.Name)); err != nil {
 					return nil, fmt.Errorf("%q: %w", arg, err)
 				} else if fits {
-					e.Path = path.Join(folder.Path, e.Name)
+					e.Path, e.Drive = path.Join(folder.Path, e.Name), DriveIn(folder)
 					next = append(next, e)
 				}
 			}
@@ -76,10 +81,10 @@ func (c *Client) MatchAll(ctx context.Context, args []string) (all []api.DriveEn
 // Destination is where something goes that is copied or moved to a path: into the folder there, or under a new name into the folder above. folder says that it must be
 // one; so does a slash at its end.
 func (c *Client) Destination(ctx context.Context, arg string, folder bool) (in api.DriveEntry, name string, err error) {
-	at := pathOf(arg)
-	found, err := c.Look(ctx, "", at, "")
-	if err == nil && found.Entry.Folder {
-		return found.Entry, "", nil
+	at := Path(arg)
+	found, err := c.Stat(ctx, "", at)
+	if err == nil && found.Folder {
+		return found, "", nil
 	}
 	missing := Status(err) == http.StatusNotFound
 	if err != nil && !missing {
@@ -92,3 +97,14 @@ func (c *Client) Destination(ctx context.Context, arg string, folder bool) (in a
 	in, err = c.Find(ctx, strings.Trim(above, "/"))
 	return in, name, err
 }
+
+// DriveIn is the id of the shared folder that a folder is or lies in; "" among the account's own.
+func DriveIn(folder api.DriveEntry) string {
+	if folder.Shared {
+		return folder.ID
+	}
+	return folder.Drive
+}
+
+// folded is a name without what the drive does not tell apart: case, and how an accent is written.
+func folded(name string) string { return norm.NFC.String(strings.ToLower(name)) }

@@ -1,159 +1,162 @@
 package driveclient
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"os"
-	"path"
 	"path/filepath"
-	"strconv"
+	"unicode/utf8"
 
-	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/node/api"
 )
 
-// resumedFrom is the size from which on an upload can go on where it broke off, in this run of the program or in another. A smaller one begins anew.
-const resumedFrom = 8 << 20
-
-// A steadyFile is what it was when it was opened: one that somebody writes to meanwhile is not read to its end, or what nobody ever had would be stored.
-type steadyFile struct {
-	*os.File
-	was fs.FileInfo
-}
-
-func openSteady(name string) (*steadyFile, error) {
-	f, err := os.Open(name)
+// Upload copies files and folders of this machine to a path in the drive.
+func (p *Copier) Upload(ctx context.Context, from []string, to string) error {
+	in, name, err := p.Destination(ctx, to, len(from) > 1)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	was, err := f.Stat()
-	if err != nil {
-		f.Close()
-		return nil, err
-	}
-	return &steadyFile{f, was}, nil
-}
-
-var errWritten = errors.New("it is being written to")
-
-// from reads the file from an offset on. Each try has a reader of its own: an HTTP client may go on reading for a moment after a request has failed.
-func (f *steadyFile) from(offset int64) io.Reader { return &steadyReader{f, offset} }
-
-type steadyReader struct {
-	f  *steadyFile
-	at int64
-}
-
-// Read implements io.Reader.
-func (r *steadyReader) Read(p []byte) (int, error) {
-	n, err := r.f.ReadAt(p, r.at)
-	if r.at += int64(n); r.at < r.f.was.Size() && (err == nil || err == io.EOF && n > 0) {
-		return n, nil
-	}
-	if now, bad := r.f.Stat(); bad != nil || now.Size() != r.f.was.Size() || !now.ModTime().Equal(r.f.was.ModTime()) {
-		return 0, errors.Join(errOnce, hint.Add(errWritten, "nothing was stored of this state: copy it again when it is finished"))
-	}
-	return n, err
-}
-
-// A begun upload is remembered in a file, whose name says of what it is.
-type begunUpload struct {
-	At string `json:"at"` // its address
-}
-
-func (c *Client) begunFile(f *steadyFile, folder, name, based string) (string, error) {
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
-	}
-	full, err := filepath.Abs(f.Name())
-	if err != nil {
-		return "", err
-	}
-	h := sha256.New()
-	for _, part := range []string{c.Site, c.Token, folder, name, based, full, strconv.FormatInt(f.was.Size(), 10), f.was.ModTime().String()} {
-		fmt.Fprintf(h, "%d %s", len(part), part)
-	}
-	return filepath.Join(cache, "valise", "uploads", hex.EncodeToString(h.Sum(nil)[:16])+".json"), nil
-}
-
-// storeLarge is Store for a file that may take long. moved hears of bytes that went out.
-func (p *Copier) storeLarge(ctx context.Context, f *steadyFile, folder, name, based string) (out api.DriveEntry, err error) {
-	note, err := p.begunFile(f, folder, name, based)
-	if err != nil {
-		return out, err
-	}
-	var begun begunUpload
-	if data, err := os.ReadFile(note); err == nil {
-		_ = json.Unmarshal(data, &begun) // else it begins anew
-	}
-	err = p.again(ctx, func() error {
-		state, err := p.uploadState(ctx, begun.At)
-		if begun.At == "" || Status(err) == http.StatusNotFound {
-			if begun.At, err = p.beginUpload(ctx, folder, name, based, f.was.Size()); err != nil {
-				return err
-			}
-			state = api.UploadState{}
-			remember(note, begun)
+	for _, source := range from {
+		if source == "-" && name == "" {
+			return errors.New("standard input needs a name: drive:notes.txt")
 		}
+		full, err := filepath.Abs(source)
 		if err != nil {
 			return err
 		}
-		if state.Entry != nil {
-			out = *state.Entry
-			return nil
-		}
-		resp, err := p.Send(ctx, Request{
-			Method: http.MethodPatch, Path: begun.At, Body: io.TeeReader(f.from(state.Offset), p), Size: f.was.Size() - state.Offset,
-			Header: map[string]string{"Upload-Offset": strconv.FormatInt(state.Offset, 10), "Upload-Complete": "?1", "Content-Type": "application/partial-upload"},
-		})
-		if Status(err) == http.StatusConflict { // what was sent before has come after all
-			return errAgain
-		}
-		if err != nil {
+		t := target{folder: in.ID, name: cmp.Or(name, filepath.Base(full))}
+		if t.there, err = p.Stat(ctx, t.folder, t.name); err != nil && Status(err) != http.StatusNotFound {
 			return err
 		}
-		defer resp.Body.Close()
-		return json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&out)
+		if name == "" && t.there.Name != t.name { // another file, whose name differs in case: the node refuses
+			t.there = api.DriveEntry{}
+		}
+		if source == "-" {
+			p.do(source, func() (api.DriveEntry, error) {
+				return p.Store(ctx, t.folder, t.name, p.based(t), io.TeeReader(p.In, p), 0)
+			})
+		} else if err := p.upload(ctx, source, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A target is where an upload goes.
+type target struct {
+	folder, name string
+	there        api.DriveEntry // zero: nothing
+}
+
+// based is the version that an upload replaces.
+func (p *Copier) based(t target) string {
+	if p.Beside {
+		return Beside
+	}
+	return t.there.CID
+}
+
+// upload returns only errors that end all copying.
+func (p *Copier) upload(ctx context.Context, source string, t target) error {
+	info, err := os.Stat(source)
+	switch {
+	case err != nil:
+	case info.Mode().IsRegular():
+		p.expect(info.Size())
+		p.do(source, func() (api.DriveEntry, error) { return p.uploadFile(ctx, source, t) })
+	case !info.IsDir():
+		err = errors.New("it is no file")
+	case !p.Recursive:
+		err = errFolder(source)
+	default:
+		err = p.uploadFolder(ctx, source, t)
+	}
+	if err != nil {
+		p.fail(source, err)
+	}
+	return p.stopped(ctx)
+}
+
+func (p *Copier) uploadFolder(ctx context.Context, source string, t target) error {
+	inside, err := os.ReadDir(source)
+	if err != nil {
+		return err
+	}
+	if !utf8.ValidString(t.name) { // JSON would make another name of it
+		return errors.New("its name is not in UTF-8")
+	}
+	var made api.Arranged
+	if err := p.again(ctx, func() (_ int64, err error) {
+		made, err = p.Arrange(ctx, api.DriveStep{Make: t.name, In: t.folder})
+		return 0, err
+	}); err != nil {
+		return err
+	}
+	folder := made.Entries[0]
+	if folder.Name != t.name {
+		return fmt.Errorf("the drive has a folder %q there, and takes both for one name", folder.Name)
+	}
+	there, err := p.listed(ctx, folder.ID)
+	if err != nil {
+		return err
+	}
+	for _, e := range inside {
+		at := filepath.Join(source, e.Name())
+		if e.Type()&fs.ModeSymlink != 0 && isFolder(at) {
+			p.fail(at, errors.New("a link to a folder is not followed"))
+		} else if p.upload(ctx, at, target{folder.ID, e.Name(), there[e.Name()]}) != nil {
+			break // the caller asks why
+		}
+	}
+	return nil
+}
+
+func isFolder(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// uploadFile sends what the drive lacks of a file: nothing, where it lies there already.
+func (p *Copier) uploadFile(ctx context.Context, source string, t target) (api.DriveEntry, error) {
+	f, err := openSteady(source)
+	if err != nil {
+		return api.DriveEntry{}, err
+	}
+	defer f.Close()
+	size := f.was.Size()
+	content := plan{file: f}
+	if size >= comparedFrom || t.there.CID != "" && t.there.Size == size {
+		content = p.compare(ctx, f, t)
+	}
+	if content.same {
+		p.expect(-size)
+		return t.there, nil
+	}
+	store := p.storeSmall
+	if size >= resumedFrom {
+		store = p.storeLarge
+	}
+	e, err := store(ctx, content, t)
+	if Status(err) == http.StatusNotFound && content.parts != nil { // what it was to be copied from is gone, perhaps
+		e, err = store(ctx, plan{file: f}, t)
+	}
+	if Status(err) == http.StatusPreconditionFailed { // an earlier try may have stored it, and lost its answer
+		if t.there, _ = p.Stat(ctx, t.folder, t.name); t.there.Name == t.name && p.compare(ctx, f, t).same {
+			return t.there, nil
+		}
+	}
+	return e, err
+}
+
+func (p *Copier) storeSmall(ctx context.Context, content plan, t target) (out api.DriveEntry, err error) {
+	p.expect(content.toSend(0) - content.file.was.Size())
+	err = p.again(ctx, func() (int64, error) {
+		return 0, p.Ask(ctx, content.fill(storeRequest(t.folder, t.name, p.based(t)), 0, p), nil, &out)
 	})
-	if err == nil || Status(err)/100 == 4 {
-		_ = os.Remove(note)
-	}
 	return out, err
-}
-
-var errAgain = errors.New("the upload went on meanwhile")
-
-// remember has a later run of the program go on. Without that it begins anew.
-func remember(note string, b begunUpload) {
-	data, err := json.Marshal(b)
-	if err == nil && os.MkdirAll(filepath.Dir(note), 0o700) == nil {
-		_ = os.WriteFile(note, data, 0o600)
-	}
-}
-
-func (c *Client) beginUpload(ctx context.Context, folder, name, based string, size int64) (at string, err error) {
-	header := conditionFor(based)
-	header["Upload-Length"] = strconv.FormatInt(size, 10)
-	resp, err := c.Send(ctx, Request{Method: http.MethodPost, Path: "uploads", Query: url.Values{"in": {folder}, "path": {name}}, Header: header})
-	if err != nil {
-		return "", err
-	}
-	resp.Body.Close()
-	return "uploads/" + path.Base(resp.Header.Get("Location")), nil
-}
-
-func (c *Client) uploadState(ctx context.Context, at string) (s api.UploadState, err error) {
-	if at == "" {
-		return s, nil
-	}
-	return s, c.Ask(ctx, Request{Method: http.MethodGet, Path: at}, nil, &s)
 }

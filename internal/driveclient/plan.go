@@ -1,0 +1,166 @@
+package driveclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/delta"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/store"
+)
+
+// comparedFrom is the size from which on a node is asked what it has of a new file.
+const comparedFrom = 256 << 10
+
+// A steadyFile is what it was when it was opened. One that somebody writes to meanwhile is not sent to its end, or what nobody ever had would be stored.
+type steadyFile struct {
+	*os.File
+	was fs.FileInfo
+}
+
+func openSteady(name string) (*steadyFile, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	was, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return &steadyFile{f, was}, nil
+}
+
+var errWritten = hint.Add(errors.New("it is being written to"), "nothing was stored of this state: copy it again when it is finished")
+
+func (f *steadyFile) changed() bool {
+	now, err := f.Stat()
+	return err != nil || now.Size() != f.was.Size() || !now.ModTime().Equal(f.was.ModTime())
+}
+
+// A steadyBody holds back its last bytes where its file has changed.
+type steadyBody struct {
+	r    io.Reader
+	file *steadyFile
+	left int64
+}
+
+// Read implements io.Reader.
+func (b *steadyBody) Read(p []byte) (int, error) {
+	n, err := b.r.Read(p)
+	if b.left -= int64(n); (b.left == 0 && n > 0 || b.left > 0 && err != nil) && b.file.changed() {
+		return 0, errWritten
+	}
+	return n, err
+}
+
+// A plan says which stretches of a file are sent, and which the node copies from what it has.
+type plan struct {
+	file  *steadyFile
+	parts []delta.Part // of the whole file, in order; nil: all is sent. Those that are sent have their offset in the file
+	same  bool         // it is the target's newest version
+}
+
+// compare asks which chunks the drive has. Where that fails, all is sent, and that says what is wrong.
+func (c *Client) compare(ctx context.Context, f *steadyFile, t target) plan {
+	q := Request{Method: http.MethodGet, Path: drivePath(cmp.Or(t.there.ID, t.folder, api.DriveTop)) + "/chunks"}
+	var given api.ChunkKeys
+	var keys store.ChunkKeys
+	if c.Ask(ctx, q, nil, &given) != nil {
+		return plan{file: f}
+	}
+	copy(keys.Cut[:], given.Cut)
+	copy(keys.Name[:], given.Name)
+	var chunks []store.Chunk
+	var names [][]byte
+	for chunk, err := range keys.Chunks(io.NewSectionReader(f, 0, f.was.Size())) {
+		if err != nil || ctx.Err() != nil {
+			return plan{file: f}
+		}
+		chunks, names = append(chunks, chunk), append(names, chunk.Name[:])
+	}
+	var known []api.KnownChunk
+	q.Method = http.MethodPost
+	for some := range slices.Chunk(names, api.MaxChunkNames) {
+		var a api.KnownChunks
+		if c.Ask(ctx, q, api.ChunkNames{Names: some}, &a) != nil || f.changed() {
+			return plan{file: f}
+		}
+		known = append(known, a.Chunks...)
+	}
+	return planOf(f, chunks, known, t.there)
+}
+
+func planOf(f *steadyFile, chunks []store.Chunk, known []api.KnownChunk, there api.DriveEntry) plan {
+	p := plan{file: f, same: there.CID != "" && there.Size == f.was.Size()}
+	places, newest := map[string]api.KnownChunk{}, map[int64]string{}
+	for _, k := range known {
+		if places[string(k.Name)] = k; k.File == there.ID && k.Version == there.Version {
+			newest[k.Offset] = string(k.Name)
+		}
+	}
+	for _, c := range chunks {
+		name, part := string(c.Name[:]), delta.Part{Offset: c.Offset, Length: c.Size}
+		p.same = p.same && newest[c.Offset] == name
+		if k, ok := places[name]; ok {
+			part.Source, part.Offset = delta.Source{File: k.File, Version: k.Version}, k.Offset
+		}
+		if n := len(p.parts) - 1; n >= 0 && p.parts[n].Source == part.Source && p.parts[n].Offset+p.parts[n].Length == part.Offset {
+			p.parts[n].Length += part.Length
+		} else {
+			p.parts = append(p.parts, part)
+		}
+	}
+	if len(known) == 0 {
+		p.parts = nil
+	}
+	return p
+}
+
+// from returns the parts from an offset of the file on.
+func (p plan) from(offset int64) (rest []delta.Part) {
+	if p.parts == nil {
+		return []delta.Part{{Offset: offset, Length: p.file.was.Size() - offset}}
+	}
+	for _, part := range p.parts {
+		skipped := min(offset, part.Length)
+		offset, part.Offset, part.Length = offset-skipped, part.Offset+skipped, part.Length-skipped
+		if part.Length > 0 {
+			rest = append(rest, part)
+		}
+	}
+	return rest
+}
+
+// toSend is how many bytes of the file travel, from an offset on.
+func (p plan) toSend(offset int64) (n int64) {
+	for _, part := range p.from(offset) {
+		if part.File == "" {
+			n += part.Length
+		}
+	}
+	return n
+}
+
+// fill gives a request the file from an offset on as its body. shown is written the file's bytes that travel.
+func (p plan) fill(q Request, offset int64, shown io.Writer) Request {
+	var all []io.Reader
+	for _, part := range p.from(offset) {
+		if p.parts != nil {
+			q.Header["Content-Type"] = delta.MediaType
+			all, q.Size = append(all, strings.NewReader(part.String())), q.Size+int64(len(part.String()))
+		}
+		if part.File == "" {
+			all, q.Size = append(all, io.TeeReader(io.NewSectionReader(p.file, part.Offset, part.Length), shown)), q.Size+part.Length
+		}
+	}
+	q.Body = &steadyBody{io.MultiReader(all...), p.file, q.Size}
+	return q
+}

@@ -1,0 +1,88 @@
+package driveclient
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+
+	"github.com/valise-mail/valise/node/api"
+)
+
+// resumedFrom is the size from which on a copy goes on where it broke off, in this run of the program or in another. A smaller one begins anew.
+const resumedFrom = 8 << 20
+
+// noteOf names the file that has the id of an upload that was begun; "" where the user has no folder for that.
+func (p *Copier) noteOf(f *steadyFile, t target) string {
+	cache, err := os.UserCacheDir()
+	full, bad := filepath.Abs(f.Name())
+	if err != nil || bad != nil {
+		return ""
+	}
+	what := fmt.Appendf(nil, "%q %d %d", []string{p.Site, t.folder, t.name, p.based(t), full}, f.was.Size(), f.was.ModTime().UnixNano())
+	return filepath.Join(cache, "valise", "uploads", fmt.Sprintf("%.16x", sha256.Sum256(what)))
+}
+
+func uploadPath(id string) string { return "uploads/" + url.PathEscape(id) }
+
+// storeLarge stores a file that may take long.
+func (p *Copier) storeLarge(ctx context.Context, content plan, t target) (out api.DriveEntry, err error) {
+	note, size := p.noteOf(content.file, t), content.file.was.Size()
+	id, _ := os.ReadFile(note) // without one it begins anew
+	state := api.UploadState{ID: string(id)}
+	var expected sync.Once
+	err = p.again(ctx, func() (_ int64, err error) {
+		if state.ID != "" {
+			err = p.Ask(ctx, Request{Method: http.MethodGet, Path: uploadPath(state.ID)}, nil, &state)
+		}
+		if state.ID == "" || Status(err) == http.StatusNotFound || err == nil && deletedSince(state) {
+			if state, err = p.beginUpload(ctx, t, size); err == nil && os.MkdirAll(filepath.Dir(note), 0o700) == nil {
+				_ = os.WriteFile(note, []byte(state.ID), 0o600)
+			}
+		}
+		if err != nil {
+			return 0, err
+		}
+		expected.Do(func() { p.expect(content.toSend(state.Offset) - size) })
+		if state.Entry != nil {
+			out = *state.Entry
+			return size, nil
+		}
+		err = p.Ask(ctx, content.fill(Request{
+			Method: http.MethodPatch, Path: uploadPath(state.ID),
+			Header: map[string]string{"Upload-Offset": strconv.FormatInt(state.Offset, 10), "Upload-Complete": "?1", "Content-Type": "application/partial-upload"},
+		}, state.Offset, p), nil, &out)
+		if Status(err) == http.StatusConflict { // what was sent before may have come after all: the state says
+			err = errors.New(err.Error())
+		}
+		return state.Offset, err
+	})
+	hopeless := Status(err)/100 == 4 || errors.Is(err, errWritten)
+	if hopeless && state.ID != "" { // else it would count against the quota for a week
+		if resp, err := p.Send(ctx, Request{Method: http.MethodDelete, Path: uploadPath(state.ID)}); err == nil {
+			resp.Body.Close()
+		}
+	}
+	if err == nil || hopeless {
+		_ = os.Remove(note)
+	}
+	return out, err
+}
+
+// deletedSince says that an upload has become a file, which is not there any more.
+func deletedSince(s api.UploadState) bool {
+	return s.Offset == s.Size && (s.Entry == nil || s.Entry.Deleted != nil)
+}
+
+func (p *Copier) beginUpload(ctx context.Context, t target, size int64) (s api.UploadState, err error) {
+	header := conditionFor(p.based(t))
+	header["Upload-Length"] = strconv.FormatInt(size, 10)
+	err = p.Ask(ctx, Request{Method: http.MethodPost, Path: "uploads", Query: url.Values{"in": {t.folder}, "path": {t.name}}, Header: header}, nil, &s)
+	return s, err
+}
