@@ -23,8 +23,11 @@ output.
 
 A file that is in the drive already gets a new version, and links to it give
 that; the older ones stay ("valise versions"). If it was changed there while this
-copies, nothing is written over: copy again. Where the line breaks, it goes on as
-soon as there is one again, for a minute.`,
+copies, nothing is written over: copy again. What the drive has already, also in
+other files, is not sent again.
+
+Where the line breaks it tries for a minute. After that, or after Ctrl-C, the same
+command goes on where it was.`,
 	flags: func(c *call) {
 		jsonFlag(c)
 		c.flags.BoolVar(&c.opt.recursive, "r", false, "folders, too, with all that lies in them")
@@ -47,8 +50,8 @@ soon as there is one again, for a minute.`,
 			return misused("cp", `what to copy is all in the drive ("drive:PATH"), or all on this machine; one side is in the drive`)
 		}
 		d, err := c.loggedInAt()
-		if err == nil && !d.At.IsZero() && there == 0 {
-			err = misused("cp", "--at is for what is copied from the drive")
+		if err == nil && (!d.At.IsZero() || c.opt.version > 0) && there == 0 {
+			err = misused("cp", "--at and --version are for what is copied from the drive")
 		}
 		if err != nil {
 			return err

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"path"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -45,8 +44,10 @@ func (c *call) loggedInAt() (*driveclient.Client, error) {
 
 // parsePast reads a time in the past, as the clock here has it; "" is the zero time.
 func parsePast(text string, now time.Time) (time.Time, error) {
-	if t, err := time.ParseInLocation("2006-01-02 15:04", text, time.Local); err == nil {
-		return t, nil
+	for layout, lasts := range map[string]time.Duration{"2006-01-02 15:04": 59 * time.Second, time.DateTime: 0} { // as ls and watch print it
+		if t, err := time.ParseInLocation(layout, strings.Replace(text, "T", " ", 1), time.Local); err == nil {
+			return t.Add(lasts), nil
+		}
 	}
 	t, err := parseMoment("--at", text, now)
 	if _, day := time.Parse(time.DateOnly, text); day == nil && err == nil {
@@ -75,6 +76,7 @@ copies files from there, and "valise rewind" has a whole folder be so again.`,
 	flags: func(c *call) {
 		jsonFlag(c)
 		atFlag(c)
+		c.flags.BoolVar(&c.opt.recursive, "r", false, "what lies in the folders there, too")
 	},
 	run: func(ctx context.Context, c *call) error {
 		d, err := c.loggedInAt()
@@ -89,7 +91,8 @@ copies files from there, and "valise rewind" has a whole folder be so again.`,
 			return err
 		}
 		shown := []api.DriveEntry{}
-		for _, e := range at {
+		for i := 0; i < len(at); i++ {
+			e := at[i]
 			if !e.Folder {
 				shown = append(shown, e)
 				continue
@@ -98,16 +101,21 @@ copies files from there, and "valise rewind" has a whole folder be so again.`,
 				if err != nil {
 					return err
 				}
-				if len(at) > 1 {
-					inside.Name = path.Join(e.Path, inside.Name)
+				inside.Path = path.Join(e.Path, inside.Name)
+				if shown = append(shown, inside); inside.Folder && c.opt.recursive {
+					at = append(at, inside)
 				}
-				shown = append(shown, inside)
 			}
 		}
 		if c.opt.json {
 			return c.printJSON(shown)
 		}
-		printEntries(c.stdout, shown, func(e api.DriveEntry) string { return e.Name })
+		printEntries(c.stdout, shown, func(e api.DriveEntry) string {
+			if len(at) > 1 {
+				return e.Path
+			}
+			return e.Name
+		})
 		return nil
 	},
 }
@@ -125,113 +133,4 @@ func printEntries(w io.Writer, all []api.DriveEntry, name func(api.DriveEntry) s
 		fmt.Fprintf(t, "%s\t%s\t  %s%s\n", size, changed, name(e), slash)
 	}
 	t.Flush()
-}
-
-var mkdirCommand = command{
-	name: "mkdir", args: "PATH...", short: "make folders in your drive",
-	long: `
-Makes folders, with those that they lie in. What is there already stays.`,
-	flags: jsonFlag,
-	run: func(ctx context.Context, c *call) error {
-		if c.flags.NArg() == 0 {
-			return misused("mkdir", "a path is needed")
-		}
-		var steps []api.DriveStep
-		for _, arg := range c.flags.Args() {
-			steps = append(steps, api.DriveStep{Make: strings.TrimPrefix(arg, driveclient.InDrive)})
-		}
-		return c.arrange(ctx, steps, nil)
-	},
-}
-
-// arrange does steps, as many at once as a node takes, and says what came of it.
-func (c *call) arrange(ctx context.Context, steps []api.DriveStep, say func(api.Arranged)) error {
-	d, err := loggedIn()
-	if err != nil {
-		return err
-	}
-	all := api.Arranged{Entries: []api.DriveEntry{}}
-	for some := range slices.Chunk(steps, api.MaxSteps) {
-		done, err := d.Arrange(ctx, some...)
-		if err != nil {
-			if len(all.Entries) > 0 {
-				fmt.Fprintf(c.stderr, "%d of %d were done before that.\n", len(all.Entries), len(steps))
-			}
-			return err
-		}
-		all.Entries, all.Links, all.To = append(all.Entries, done.Entries...), all.Links+done.Links, append(all.To, done.To...)
-	}
-	if c.opt.json {
-		return c.printJSON(all)
-	}
-	if say != nil {
-		say(all)
-	}
-	return nil
-}
-
-var mvCommand = command{
-	name: "mv", args: "PATH... TO", short: "move or rename files and folders of your drive",
-	long: `
-Moves files and folders into the folder TO, or gives one the name TO. Links that
-you gave out go on opening. Nothing is written over.`,
-	flags: jsonFlag,
-	run: func(ctx context.Context, c *call) error {
-		if c.flags.NArg() < 2 {
-			return misused("mv", "what to move is needed, and where to")
-		}
-		d, err := loggedIn()
-		if err != nil {
-			return err
-		}
-		last := c.flags.NArg() - 1
-		what, err := d.MatchAll(ctx, c.flags.Args()[:last])
-		if err != nil {
-			return err
-		}
-		to, name, err := d.Destination(ctx, c.flags.Arg(last), len(what) > 1)
-		if err != nil {
-			return err
-		}
-		var steps []api.DriveStep
-		for _, e := range what {
-			steps = append(steps, api.DriveStep{Move: e.ID, In: to.ID, Name: name, If: e.CID})
-		}
-		return c.arrange(ctx, steps, nil)
-	},
-}
-
-var rmCommand = command{
-	name: "rm", args: "PATH...", short: "put files and folders of your drive into the trash",
-	long: `
-Puts files and folders into the trash, folders with all that lies in them, and
-says whose links open nothing any more. For 30 days "valise trash restore"
-brings them back, and the links too. Until then they take room.`,
-	flags: jsonFlag,
-	run: func(ctx context.Context, c *call) error {
-		if c.flags.NArg() == 0 {
-			return misused("rm", "a path is needed")
-		}
-		d, err := loggedIn()
-		if err != nil {
-			return err
-		}
-		what, err := d.MatchAll(ctx, c.flags.Args())
-		if err != nil {
-			return err
-		}
-		var steps []api.DriveStep
-		for _, e := range what {
-			steps = append(steps, api.DriveStep{Delete: e.ID, If: e.CID})
-		}
-		return c.arrange(ctx, steps, func(a api.Arranged) {
-			if a.Links > 0 {
-				whose := ""
-				if len(a.To) > 0 {
-					whose = ", which " + strings.Join(a.To, ", ") + " had"
-				}
-				fmt.Fprintf(c.stderr, "%s no more%s. \"valise trash restore\" changes that.\n", plural(a.Links, "link opens it", "links open it"), whose)
-			}
-		})
-	},
 }

@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -19,10 +20,10 @@ or as soon as somebody has that address. Each of them may move it and call it as
 they like. What lies in it is the same for all.
 
 You manage it: you say who has it. Its files count for the folder and not for you,
-and stay there when you leave.`,
+and stay there when you leave. It begins empty: "valise mv" and "valise cp" fill it.`,
 	flags: func(c *call) {
-		c.flags.StringVar(&c.opt.writers, "with", "", "mail `ADDRESSES` of those who may read and write there, with commas between them")
-		c.flags.StringVar(&c.opt.readers, "read", "", "of those who may read")
+		c.flags.StringVar(&c.opt.writers, "with", "", "mail `ADDRESSES` or groups that may read and write there, with commas between them")
+		c.flags.StringVar(&c.opt.readers, "read", "", "`ADDRESSES` or groups that may read")
 		jsonFlag(c)
 	},
 	run: func(ctx context.Context, c *call) error {
@@ -40,6 +41,13 @@ and stay there when you leave.`,
 					r.Members = append(r.Members, api.FolderMember{Address: address, May: may})
 				}
 			}
+		}
+		if there, err := d.Find(ctx, r.Name); err == nil {
+			next := `a shared folder begins empty: give it another name, and fill it with "valise mv"`
+			if there.Shared {
+				next = `"valise folder members" says who has it, and changes that`
+			}
+			return &node.HintError{Err: fmt.Errorf("%q is there already", there.Path), Hint: next}
 		}
 		var e api.DriveEntry
 		if err := d.Ask(ctx, driveclient.Request{Method: http.MethodPost, Path: "shared"}, r, &e); err != nil {
@@ -90,6 +98,34 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
 		for _, m := range all.Members {
 			fmt.Fprintf(t, "%s\t%s\n", m.Address, m.May)
+		}
+		return t.Flush()
+	},
+}
+
+var folderListCommand = command{
+	name: "folder list", short: "list the shared folders that you have",
+	long: `
+Lists your shared folders: what you may do there, how much each stores, and its
+path. Those that you have not been shown before are marked as new.`,
+	flags: jsonFlag,
+	run: func(ctx context.Context, c *call) error {
+		d, err := loggedIn()
+		if err != nil {
+			return err
+		}
+		all, err := d.Shared(ctx)
+		if err != nil || c.opt.json {
+			return c.printed(all, err)
+		}
+		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
+		for _, f := range all.Folders {
+			news := ""
+			if f.New {
+				news = "  (new)"
+				_ = d.MarkSeen(ctx, f.ID) // else it is new once more
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s/%s\n", f.May, usedOf(f.Stored, f.Quota), f.Path, news)
 		}
 		return t.Flush()
 	},

@@ -21,6 +21,7 @@ words, in whatever case and order, and what the flags ask for is so, too.
 		jsonFlag(c)
 		c.flags.StringVar(&c.opt.search.Kind, "kind", "", "`KIND` of file: image, video, audio, document, table, presentation, archive or mail; or folder")
 		c.flags.StringVar(&c.opt.search.With, "with", "", "mail `ADDRESS` of somebody whom you sent it to, or who has the folder that it lies in")
+		c.flags.IntVar(&c.opt.limit, "limit", 100, "print so many at most, up to 1000")
 		c.flags.BoolVar(&c.opt.search.Shared, "shared", false, "others can open it")
 		c.flags.StringVar(&c.opt.changed, "since", "", "changed since that `TIME`, such as 2026-12-01 or 7d")
 		c.flags.StringVar(&c.opt.until, "until", "", "changed until then")
@@ -41,6 +42,7 @@ words, in whatever case and order, and what the flags ask for is so, too.
 		if err != nil {
 			return err
 		}
+		r.Limit = c.opt.limit
 		found, err := d.Search(ctx, r)
 		if err != nil {
 			return err
@@ -50,7 +52,7 @@ words, in whatever case and order, and what the flags ask for is so, too.
 		}
 		printEntries(c.stdout, found.Entries, func(e api.DriveEntry) string { return e.Path })
 		if found.More {
-			fmt.Fprintln(c.stderr, "There are more: another word finds fewer.")
+			fmt.Fprintln(c.stderr, "There are more: another word finds fewer, and --limit prints more.")
 		}
 		return nil
 	},

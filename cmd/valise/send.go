@@ -53,7 +53,10 @@ kept nowhere you are asked for it.`,
 			if c.typed() {
 				fmt.Fprintln(c.stderr, "Write the text, and end it with Ctrl-D on a line of its own:")
 			}
-			text, err := io.ReadAll(io.LimitReader(c.stdin, maxText))
+			text, err := io.ReadAll(io.LimitReader(c.stdin, maxText+1))
+			if len(text) > maxText {
+				err = fmt.Errorf("the text has more than %d KiB: send it as a file", maxText>>10)
+			}
 			if err != nil {
 				return err
 			}
@@ -67,12 +70,13 @@ kept nowhere you are asked for it.`,
 			return err
 		}
 		if c.opt.json {
-			return c.printJSON(sent)
+			err = c.printJSON(sent)
 		}
 		for _, r := range sent.Refused {
 			fmt.Fprintf(c.stderr, "%s did not get it: %s\n", r.Address, r.Why)
+			err = errors.New("the mail went out to the other recipients only")
 		}
-		return nil
+		return err
 	},
 }
 

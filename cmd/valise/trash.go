@@ -3,44 +3,76 @@ package main
 import (
 	"context"
 	"fmt"
-	"path"
-	"text/tabwriter"
+	"slices"
+	"strings"
 
+	"github.com/valise-mail/valise/internal/driveclient"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
+// inTrash is what was deleted in the account's drive and its shared folders, the latest first.
+func inTrash(ctx context.Context, d *driveclient.Client) ([]api.DriveEntry, error) {
+	shared, err := d.Shared(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all, folders := []api.DriveEntry{}, []string{api.DriveTop}
+	for _, f := range shared.Folders {
+		if f.Path != "" { // else it is the top: the token is bound to it
+			folders = append(folders, f.ID)
+		}
+	}
+	for _, folder := range folders {
+		for e, err := range d.Trash(ctx, folder) {
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, e)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b api.DriveEntry) int { return b.Deleted.Compare(*a.Deleted) })
+	return all, nil
+}
+
+// deletedAs finds what was deleted last with that id or path, or else with that name.
+func deletedAs(all []api.DriveEntry, arg string) (string, error) {
+	at := driveclient.Path(arg)
+	i := slices.IndexFunc(all, func(e api.DriveEntry) bool { return e.ID == at || strings.EqualFold(e.Path, at) })
+	if i < 0 {
+		i = slices.IndexFunc(all, func(e api.DriveEntry) bool { return strings.EqualFold(e.Name, at) })
+	}
+	if i < 0 {
+		return "", &node.HintError{Err: fmt.Errorf("there is no %q in the trash", arg), Hint: `"valise trash" lists what there is; what lay in a deleted folder comes back with that`}
+	}
+	return all[i].ID, nil
+}
+
 var trashCommand = command{
-	name: "trash", short: "list what you deleted in the last 30 days",
+	name: "trash", short: "list what was deleted in the last 30 days",
 	long: `
-Lists what is in the trash of your drive, with its id, when it was deleted, and
-its name. What was deleted last comes first.`,
+Lists what is in the trash of your drive and of your shared folders: its id, when
+it was deleted, and where it lay. What was deleted last comes first.
+"valise trash restore" brings something back, "valise trash empty" frees its room.`,
 	flags: jsonFlag,
 	run: func(ctx context.Context, c *call) error {
 		d, err := loggedIn()
 		if err != nil {
 			return err
 		}
-		all := []api.DriveEntry{}
-		for e, err := range d.List(ctx, api.DriveTrash) {
-			if err != nil {
-				return err
-			}
-			all = append(all, e)
+		all, err := inTrash(ctx, d)
+		if err != nil || c.opt.json {
+			return c.printed(all, err)
 		}
-		if c.opt.json {
-			return c.printJSON(all)
-		}
-		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
 		for _, e := range all {
-			fmt.Fprintf(t, "%s\t%s\t%s\n", e.ID, e.Deleted.Local().Format("2006-01-02 15:04"), e.Name)
+			fmt.Fprintf(c.stdout, "%s  %s  %s\n", e.ID, e.Deleted.Local().Format("2006-01-02 15:04"), e.Path)
 		}
-		return t.Flush()
+		return nil
 	},
 }
 
 var trashRestoreCommand = command{
-	name: "trash restore", args: "NAME|ID...", short: "bring back what you deleted",
+	name: "trash restore", args: "PATH|NAME|ID...", short: "bring back what you deleted",
 	long: `
 Brings something back from the trash, to where it was. Of several that had the
 same name it is the one that was deleted last; an id from "valise trash" names
@@ -54,20 +86,15 @@ one of them.`,
 		if err != nil {
 			return err
 		}
-		ids := map[string]string{}
-		for e, err := range d.List(ctx, api.DriveTrash) {
-			if err != nil {
-				return err
-			}
-			if ids[e.ID] = e.ID; ids[e.Name] == "" {
-				ids[e.Name] = e.ID
-			}
+		all, err := inTrash(ctx, d)
+		if err != nil {
+			return err
 		}
 		var steps []api.DriveStep
 		for _, arg := range c.flags.Args() {
-			id := ids[path.Base(arg)]
-			if id == "" {
-				return &node.HintError{Err: fmt.Errorf("there is no %q in the trash", arg), Hint: `"valise trash" lists what there is`}
+			id, err := deletedAs(all, arg)
+			if err != nil {
+				return err
 			}
 			steps = append(steps, api.DriveStep{Undelete: id})
 		}
@@ -80,10 +107,11 @@ one of them.`,
 }
 
 var trashEmptyCommand = command{
-	name: "trash empty", args: "[ID...]", short: "delete for good what is in the trash",
+	name: "trash empty", args: "[ID|SHARED-FOLDER...]", short: "delete for good what is in the trash",
 	long: `
-Deletes for good all that is in the trash of your drive, or what is named by its
-id, and gives its room back. Nobody can have it back after that.`,
+Deletes for good all that is in the trash of your own drive, or of a shared folder
+that you manage, or one thing by its id, and gives its room back. Nobody can have
+it back after that.`,
 	flags: func(c *call) { c.flags.BoolVar(&c.opt.yes, "yes", false, "it cannot be undone, and I know that") },
 	run: func(ctx context.Context, c *call) error {
 		d, err := loggedIn()
@@ -98,6 +126,9 @@ id, and gives its room back. Nobody can have it back after that.`,
 			return misused("trash empty", "what is deleted for good does not come back: say --yes")
 		}
 		for _, id := range ids {
+			if e, err := d.Find(ctx, id); err == nil && c.flags.NArg() > 0 {
+				id = e.ID
+			}
 			if err := d.Purge(ctx, id); err != nil {
 				return err
 			}

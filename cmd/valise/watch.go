@@ -44,7 +44,7 @@ told twice, also after weeks and at another node.`,
 				}
 				continue
 			}
-			if err := c.printChanges(a); err != nil {
+			if err := c.printChanges(a, since == ""); err != nil {
 				return err
 			}
 			since = a.Cursor
@@ -57,7 +57,8 @@ const (
 	changesPause = 5 * time.Second
 )
 
-func (c *call) printChanges(a api.DriveChanges) error {
+// printChanges prints an answer. The first one has no changes, and the cursor that a script begins with.
+func (c *call) printChanges(a api.DriveChanges, first bool) error {
 	if a.Anew != "" {
 		fmt.Fprintf(c.stderr, "Some changes are not known any more (%s): list the drive anew.\n", a.Anew)
 	}
@@ -71,7 +72,7 @@ func (c *call) printChanges(a api.DriveChanges) error {
 		}
 		fmt.Fprintf(c.stdout, "%s  %-8s  %s%s\n", change.At.Local().Format("2006-01-02 15:04:05"), change.What, cmp.Or(change.Path, change.Name), slash)
 	}
-	if c.opt.json && (len(a.Changes) > 0 || a.Anew != "") {
+	if c.opt.json && (first || len(a.Changes) > 0 || a.Anew != "") {
 		return json.NewEncoder(c.stdout).Encode(a)
 	}
 	return nil

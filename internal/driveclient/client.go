@@ -12,6 +12,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -307,4 +308,23 @@ func (c *Client) MarkSeen(ctx context.Context, folder string) error {
 // Copy copies a file or folder at the node.
 func (c *Client) Copy(ctx context.Context, id string, r api.CopyRequest) (out api.Arranged, err error) {
 	return out, c.Ask(ctx, Request{Method: http.MethodPost, Path: drivePath(id) + "/copy"}, r, &out)
+}
+
+// Sent returns up to limit links that the account gave to an address, the newest first; "" is anybody.
+func (c *Client) Sent(ctx context.Context, to string, limit int) ([]api.LinkStatus, error) {
+	all, q := []api.LinkStatus{}, url.Values{"all": {"1"}}
+	for more := true; more && len(all) < limit; {
+		var page api.LinksAnswer
+		if err := c.Ask(ctx, Request{Method: http.MethodGet, Path: "links", Query: q}, nil, &page); err != nil {
+			return nil, err
+		}
+		for _, l := range page.Links {
+			if l.Writer == "" && (to == "" || slices.ContainsFunc(append(l.To, l.Former...), func(a string) bool { return strings.EqualFold(a, to) })) {
+				all = append(all, l)
+			}
+		}
+		more = page.More
+		q.Set("before", page.Next)
+	}
+	return all[:min(limit, len(all))], nil
 }

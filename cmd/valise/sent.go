@@ -1,0 +1,62 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+)
+
+var sentCommand = command{
+	name: "sent", args: "[ADDRESS]", short: "list the files that you sent, message by message, or end a link",
+	long: `
+Lists your messages and links, the newest first: when, to whom, the link's id and
+state, and below that its files, as their recipients know them. With an address it
+lists what went there. "valise search --with ADDRESS" says where those files lie.`,
+	flags: func(c *call) {
+		jsonFlag(c)
+		c.flags.IntVar(&c.opt.limit, "limit", 100, "list so many at most")
+		c.flags.StringVar(&c.opt.end, "end", "", "end the link with this `ID`, for everybody")
+	},
+	run: func(ctx context.Context, c *call) error {
+		if c.flags.NArg() > 1 || c.opt.limit < 1 || c.opt.end != "" && c.flags.NArg() > 0 {
+			return misused("sent", "it takes one address and a limit above 0, or --end alone")
+		}
+		d, err := loggedIn()
+		if err != nil {
+			return err
+		}
+		if c.opt.end != "" {
+			return c.endLink(ctx, d)
+		}
+		all, err := d.Sent(ctx, strings.TrimSpace(c.flags.Arg(0)), c.opt.limit)
+		if err != nil || c.opt.json {
+			return c.printed(all, err)
+		}
+		for _, l := range all {
+			fmt.Fprintf(c.stdout, "%s  %s  %s  %s\n", l.Created.Local().Format("2006-01-02 15:04"), cmp.Or(strings.Join(l.To, ", "), "whoever has the link"), l.Link, l.State)
+			for _, f := range l.Files {
+				fmt.Fprintf(c.stdout, "    %s\n", f.Name)
+			}
+		}
+		return nil
+	},
+}
+
+func (c *call) endLink(ctx context.Context, d *driveclient.Client) error {
+	var ended api.Revoked
+	err := d.Ask(ctx, driveclient.Request{Method: http.MethodDelete, Path: "links/" + url.PathEscape(c.opt.end)}, nil, &ended)
+	if err != nil || c.opt.json {
+		return c.printed(ended, err)
+	}
+	fmt.Fprintf(c.stdout, "Ended: %s.\n", strings.Join(ended.Files, ", "))
+	if len(ended.Unheard) > 0 {
+		fmt.Fprintf(c.stdout, "It may open at %s until they hear of that.\n", strings.Join(ended.Unheard, ", "))
+	}
+	return nil
+}
