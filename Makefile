@@ -22,8 +22,8 @@ test-mail: ## real Postfix, Dovecot and clamd around Valise; as root it installs
 	@sh testnet/realmail/install.sh
 	CGO_ENABLED=$(CGO) $(GO) test $(TESTING) -tags realmail ./testnet/realmail
 
-test-login: ## log-ins by Dex in Chromium, and links into ejabberd; as root it installs what is missing
-	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -tags reallogin -run '^TestLogin_' ./testnet
+test-login: ## log-ins by Dex in Chromium, links into ejabberd, uploads by tus-js-client and curl; as root it installs what is missing
+	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -tags reallogin -run '^Test(Login|Uploads)_' ./testnet
 
 check: ## gofmt, vet, staticcheck, go.mod, exported names, all tests, and the race detector
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "not gofmt-ed:"; echo "$$bad"; exit 1; }

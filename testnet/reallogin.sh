@@ -1,9 +1,9 @@
 #!/bin/sh
 # Installs what the tests of log-ins run beside Valise, where it may: a browser and a chat server from Debian packages, Dex from its Go
-# module, axe-core from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last two.
+# module, axe-core and tus-js-client from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last three.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
-dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1
+dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1
 want=
 need() { # package, then the program it brings
 	command -v "$2" >/dev/null 2>&1 || want="$want $1"
@@ -12,6 +12,7 @@ need chromium chromium
 need chromium-driver chromedriver
 need ejabberd ejabberdctl
 need npm npm
+need curl curl
 
 # The packages start no server of their own, neither now nor when the machine starts again.
 install() (
@@ -50,9 +51,14 @@ build_dex() {
 fetch_axe() {
 	npm pack --silent "axe-core@$axe" && tar -xzf "axe-core-$axe.tgz" && mv package/axe.min.js made
 }
+fetch_tus() {
+	npm install --silent --ignore-scripts --prefix made "tus-js-client@$tus"
+}
 go=${GO:-go}
 cache=$(dirname "$($go env GOCACHE)")
 export VALISE_DEX="$cache/valise-dex-$dex" VALISE_AXE="$cache/valise-axe-$axe.js"
 once "$VALISE_DEX" build_dex
 once "$VALISE_AXE" fetch_axe
+once "$cache/valise-tus-$tus" fetch_tus
+export VALISE_TUS="$cache/valise-tus-$tus/node_modules/tus-js-client"
 [ $# = 0 ] || exec "$@"
