@@ -22,7 +22,7 @@ import (
 )
 
 // deviceToken logs a program in to an account: by its invitation, a password, and its page of devices.
-func deviceToken(t *testing.T, ctx context.Context, person *visitor, app, invitation string) string {
+func deviceToken(t testing.TB, ctx context.Context, person *visitor, app, invitation string) string {
 	t.Helper()
 	_, _, page := person.askAt(t, ctx, app, invitation, nil)
 	keep := keepField.FindStringSubmatch(page)
@@ -41,7 +41,7 @@ func deviceToken(t *testing.T, ctx context.Context, person *visitor, app, invita
 }
 
 // drives are clients of one person's drive at every node.
-func drives(t *testing.T, ctx context.Context, v *Village, p Person) (all []*driveclient.Client) {
+func drives(t testing.TB, ctx context.Context, v *Village, p Person) (all []*driveclient.Client) {
 	t.Helper()
 	invited, err := v.Houses[0].Node().Admin().InviteAccount(ctx, api.InviteAccountRequest{Account: p.Address})
 	check0(t, err)

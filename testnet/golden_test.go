@@ -208,7 +208,7 @@ func (c *cluster) inheritance(t *testing.T, ctx context.Context, will heirloom) 
 }
 
 // drive is a client of somebody's drive at the first node.
-func (c *cluster) drive(t *testing.T, ctx context.Context, p Person) *driveclient.Client {
+func (c *cluster) drive(t testing.TB, ctx context.Context, p Person) *driveclient.Client {
 	t.Helper()
 	invited, err := api.Dial(c.daemons[0].dir).InviteAccount(ctx, api.InviteAccountRequest{Account: p.Address})
 	check0(t, err)

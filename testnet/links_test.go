@@ -34,7 +34,7 @@ func (b *visitor) ask(t *testing.T, ctx context.Context, i int, link string, for
 }
 
 // askAt is ask at any server.
-func (b *visitor) askAt(t *testing.T, ctx context.Context, addr, link string, form url.Values) (int, string, string) {
+func (b *visitor) askAt(t testing.TB, ctx context.Context, addr, link string, form url.Values) (int, string, string) {
 	t.Helper()
 	u, err := url.Parse(link)
 	check0(t, err)
@@ -64,7 +64,7 @@ func (b *visitor) askAt(t *testing.T, ctx context.Context, addr, link string, fo
 	return resp.StatusCode, resp.Header.Get("Location"), string(data)
 }
 
-func check0(t *testing.T, err error) {
+func check0(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
