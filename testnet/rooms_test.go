@@ -18,7 +18,7 @@ const module = "github.com/valise-mail/valise"
 // rooms says which of our packages each of our packages may import. A new
 // import between folders comes with its line here.
 var rooms = map[string][]string{
-	"cmd/valise": {"internal/driveclient", "internal/progress", "internal/savedlogin", "node", "node/api", "testnet"},
+	"cmd/valise": {"internal/driveclient", "internal/progress", "internal/savedlogin", "internal/show", "node", "node/api", "testnet"},
 	"testnet":    {"mailgw/message", "node", "node/api"},
 
 	"node": {
@@ -134,6 +134,7 @@ var rooms = map[string][]string{
 		"internal/records", "internal/trail", "internal/tree", "node/api", "node/drive", "replication", "replication/copies",
 	},
 	"internal/savedlogin": {"internal/hint"},
+	"internal/show":       {"internal/progress", "node/api"},
 	"internal/smallfile":  {},
 	"internal/status": {
 		"dht", "internal/cluster", "internal/contents", "internal/hint", "internal/keys", "internal/links", "internal/mailbox", "internal/retention",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -101,7 +103,7 @@ func (c *call) printAccount(s api.AccountStatus) error {
 	for _, m := range s.Mailboxes {
 		fmt.Fprintf(c.stdout, "Mail from:  %s\n", submittedTo(m))
 	}
-	fmt.Fprintf(c.stdout, "Logs in by: password: %s; %s, %s, %s\n", yesNo(s.Password), plural(s.Passkeys, "passkey"), plural(s.LogIns, "log-in"), plural(s.AppPasswords, "app password"))
+	fmt.Fprintf(c.stdout, "Logs in by: password: %s; %s, %s, %s\n", yesNo(s.Password), show.Plural(s.Passkeys, "passkey"), show.Plural(s.LogIns, "log-in"), show.Plural(s.AppPasswords, "app password"))
 	fmt.Fprintf(c.stdout, "Stores:     %s\n", ofQuota(s.Space))
 	return nil
 }
@@ -172,7 +174,7 @@ func submittedTo(m api.MailboxStatus) string {
 	}
 	copies := ""
 	if m.IMAP != "" {
-		copies = "; copies go into " + first(m.Sent, "the Sent folder") + " at " + m.IMAP
+		copies = "; copies go into " + cmp.Or(m.Sent, "the Sent folder") + " at " + m.IMAP
 	}
 	return fmt.Sprintf("%s is submitted to %s, TLS: %s%s%s", m.Address, m.NextHop, m.TLS, as, copies)
 }
@@ -331,7 +333,7 @@ run again. To keep the files, "valise account disable" is the way.`,
 				return err
 			}
 			if !d.Done && d.Files != left && !c.opt.json {
-				fmt.Fprintf(c.stdout, "%s left.\n", plural(d.Files, "file"))
+				fmt.Fprintf(c.stdout, "%s left.\n", show.Plural(d.Files, "file"))
 			}
 		}
 		if c.opt.json {
@@ -347,9 +349,9 @@ func printDeletion(w io.Writer, d api.AccountDeletion) {
 	if len(d.Addresses) > 0 {
 		fmt.Fprintf(w, "  addresses:  %s: free for others\n", strings.Join(d.Addresses, ", "))
 	}
-	fmt.Fprintf(w, "  files:      %s, with all versions: gone for good\n", plural(d.Files, "file"))
-	fmt.Fprintf(w, "  links:      those of %s: never open again\n", plural(d.Links, "message"))
-	fmt.Fprintf(w, "  log-ins:    %s, %s: ended\n", plural(d.LogIns, "log-in"), plural(d.AppPasswords, "app password"))
+	fmt.Fprintf(w, "  files:      %s, with all versions: gone for good\n", show.Plural(d.Files, "file"))
+	fmt.Fprintf(w, "  links:      those of %s: never open again\n", show.Plural(d.Links, "message"))
+	fmt.Fprintf(w, "  log-ins:    %s, %s: ended\n", show.Plural(d.LogIns, "log-in"), show.Plural(d.AppPasswords, "app password"))
 }
 
 var accountPasswordsCommand = command{

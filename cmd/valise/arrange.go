@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -67,7 +68,7 @@ func (c *call) sayLosses(a api.Arranged) {
 		if len(a.To) > 0 {
 			whose = ", which " + strings.Join(a.To, ", ") + " had"
 		}
-		fmt.Fprintf(c.stderr, "%s no more%s. \"valise trash restore\" changes that.\n", plural(a.Links, "link opens it", "links open it"), whose)
+		fmt.Fprintf(c.stderr, "%s no more%s. \"valise trash restore\" changes that.\n", show.Plural(a.Links, "link opens it", "links open it"), whose)
 	}
 	if a.MoreLinks {
 		fmt.Fprintln(c.stderr, "Of so many files not all were looked at: more links may have closed.")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -72,7 +73,7 @@ not shown where their records are gone ("valise audit erase -h").`,
 			if c.opt.json {
 				return lines.Encode(e)
 			}
-			_, err := fmt.Fprintln(c.stdout, auditLine(e))
+			_, err := fmt.Fprintln(c.stdout, show.AuditLine(e))
 			return err
 		})
 		if err != nil {
@@ -102,76 +103,6 @@ func parseMoment(flag, text string, now time.Time) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("%s %q: write it like 2026-12-01, 2026-12-01T08:00:00Z, 36h or 7d", flag, text)
 }
 
-// refusals say why a link did not open, by the step of the decision that refused it.
-var refusals = map[string]string{
-	"token": "it has expired",
-	"S301":  "it names no sender",
-	"S302":  "its sender's account or mailbox is disabled or gone",
-	"S303":  "it was ended, has expired, or is for somebody else",
-	"S304":  "it has no such file",
-}
-
-// auditLine is one event for people.
-func auditLine(e api.AuditEvent) string {
-	words := []string{e.At.Local().Format("2006-01-02 15:04:05"), first(e.NodeName, e.Node), e.Act}
-	add := func(format string, args ...any) { words = append(words, fmt.Sprintf(format, args...)) }
-	if why := refusals[e.Outcome]; why != "" {
-		add("(%s: %s)", e.Outcome, why)
-	} else if e.Outcome != "" {
-		add("(%s)", e.Outcome)
-	}
-	if e.Times > 1 {
-		add("%d times", e.Times)
-	}
-	if e.First != nil {
-		add("since %s", e.First.Local().Format("15:04:05"))
-	}
-	if e.Account != "" {
-		add("of %s", first(e.Address, e.Account))
-	}
-	if e.By != "" {
-		add("by %s", first(e.ByAddress, e.By))
-	}
-	for _, f := range e.Files {
-		add("%s", strings.TrimSpace(f.File+" "+quoted(f.Name)))
-	}
-	if e.Bytes > 0 {
-		add("%s", progress.Size(e.Bytes))
-	}
-	if len(e.Grants) > 0 {
-		add("%s", plural(len(e.Grants), "link"))
-	}
-	if len(e.Persons) > 0 {
-		add("%s", map[bool]string{true: "by", false: "to"}[strings.HasSuffix(e.Act, ".downloaded")])
-	}
-	for _, p := range e.Persons {
-		add("%s", first(p.Address, "somebody whose record was erased"))
-	}
-	if e.MessageID != "" {
-		add("<%s>", e.MessageID)
-	}
-	if e.About != "" {
-		add("%s", e.About)
-	}
-	return strings.Join(words, "  ")
-}
-
-func quoted(name string) string {
-	if name == "" {
-		return ""
-	}
-	return fmt.Sprintf("%q", name)
-}
-
-func first(words ...string) string {
-	for _, w := range words {
-		if w != "" {
-			return w
-		}
-	}
-	return ""
-}
-
 var auditHeadCommand = command{
 	name: "audit head", short: "print how far each node's audit trail goes, signed, to be kept elsewhere",
 	long: `
@@ -193,7 +124,7 @@ day when something happened.`,
 			return c.printJSON(a)
 		}
 		for _, h := range a.Heads {
-			fmt.Fprintf(c.stdout, "%s %s %s %s\n", h.At.UTC().Format(time.RFC3339), h.Name, plural(int(h.Entries), "entry", "entries"), h.Head)
+			fmt.Fprintf(c.stdout, "%s %s %s %s\n", h.At.UTC().Format(time.RFC3339), h.Name, show.Plural(int(h.Entries), "entry", "entries"), h.Head)
 			if h.Away {
 				fmt.Fprintf(c.stderr, "%s is not in reach, or no member any more: this is the last that others know.\n", h.Name)
 			}
@@ -225,9 +156,9 @@ not in reach, and what only that one has could not be checked.`,
 				return err
 			}
 		}
-		show := progress.On(c.stderr.Writer, 0)
-		a, err := c.client().AuditVerify(ctx, r, backupProgress(show))
-		show.End()
+		shown := progress.On(c.stderr.Writer, 0)
+		a, err := c.client().AuditVerify(ctx, r, backupProgress(shown))
+		shown.End()
 		if err != nil {
 			return err
 		}
@@ -249,7 +180,7 @@ var errUnchecked = errors.New("not all of the audit trail could be checked")
 func verdict(a api.AuditVerified) error {
 	switch {
 	case len(a.Problems) > 0:
-		return fmt.Errorf("the audit trail does not verify: %s", plural(len(a.Problems), "problem"))
+		return fmt.Errorf("the audit trail does not verify: %s", show.Plural(len(a.Problems), "problem"))
 	case len(a.Unchecked) > 0:
 		return &node.HintError{Err: fmt.Errorf("%w; nothing is wrong in the rest", errUnchecked), Hint: "verify again when all nodes are in reach"}
 	}
@@ -289,7 +220,7 @@ func printVerified(w io.Writer, a api.AuditVerified, heads bool) error {
 		state := "whole"
 		switch {
 		case n.Problems > 0:
-			state = plural(n.Problems, "problem")
+			state = show.Plural(n.Problems, "problem")
 		case n.Unchecked > 0:
 			state = "not all checked"
 		}
@@ -302,10 +233,10 @@ func printVerified(w io.Writer, a api.AuditVerified, heads bool) error {
 		return err
 	}
 	if heads {
-		fmt.Fprintf(w, "\n%s of those kept %s part of the trail.\n", plural(a.Heads, "head"), map[bool]string{true: "is", false: "are"}[a.Heads == 1])
+		fmt.Fprintf(w, "\n%s of those kept %s part of the trail.\n", show.Plural(a.Heads, "head"), map[bool]string{true: "is", false: "are"}[a.Heads == 1])
 	}
 	if a.HeadsLater > 0 {
-		fmt.Fprintf(w, "%s of those kept could not be checked.\n", plural(a.HeadsLater, "head"))
+		fmt.Fprintf(w, "%s of those kept could not be checked.\n", show.Plural(a.HeadsLater, "head"))
 	}
 	for _, u := range a.Unchecked {
 		fmt.Fprintf(w, "\nNot checked: %s\n", u)

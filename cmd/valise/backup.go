@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -56,9 +57,9 @@ it is encrypted, and NO KEY THAT OPENS IT IS IN IT: without the file that
 			return misused("backup", "%v", err)
 		}
 		c.warnOfNewFolders(dir)
-		show := progress.On(c.stderr.Writer, 0)
-		a, err := c.client().Backup(ctx, api.BackupRequest{Dir: dir, Keep: keep}, backupProgress(show))
-		show.End()
+		shown := progress.On(c.stderr.Writer, 0)
+		a, err := c.client().Backup(ctx, api.BackupRequest{Dir: dir, Keep: keep}, backupProgress(shown))
+		shown.End()
 		if err != nil {
 			return err
 		}
@@ -67,8 +68,8 @@ it is encrypted, and NO KEY THAT OPENS IT IS IN IT: without the file that
 		}
 		fmt.Fprintf(c.stdout, "Place:    %s\nFolder:   %s\n", dir, a.Folder)
 		fmt.Fprintf(c.stdout, "Backup:   state %d, of %s\n", a.State, a.At.Local().Format("2006-01-02 15:04:05 MST"))
-		fmt.Fprintf(c.stdout, "Holds:    %s in %s (%s); the ledger with %s\n", plural(a.Contents, "content"), plural(a.Blocks, "block"), progress.Size(a.Bytes), plural(a.Entries, "entry", "entries"))
-		fmt.Fprintf(c.stdout, "Written:  %s (%s); dropped %s\n", plural(a.New, "new block"), progress.Size(a.NewBytes), progress.Size(a.Dropped))
+		fmt.Fprintf(c.stdout, "Holds:    %s in %s (%s); the ledger with %s\n", show.Plural(a.Contents, "content"), show.Plural(a.Blocks, "block"), progress.Size(a.Bytes), show.Plural(a.Entries, "entry", "entries"))
+		fmt.Fprintf(c.stdout, "Written:  %s (%s); dropped %s\n", show.Plural(a.New, "new block"), progress.Size(a.NewBytes), progress.Size(a.Dropped))
 		if a.Until != nil {
 			fmt.Fprintf(c.stdout, "Keep:     until %s; then delete the folder\n", a.Until.Local().Format("2006-01-02"))
 		}
@@ -170,7 +171,7 @@ func (c *call) keysPassphrase(ctx context.Context) (text string, err error) {
 		return "", fmt.Errorf("read passphrase: %w", err)
 	}
 	if len(text) < minPassphrase {
-		return "", &node.HintError{Err: fmt.Errorf("the passphrase has %s", plural(len(text), "byte")), Hint: fmt.Sprintf("use at least %d, such as five words drawn by dice: it is all that protects the file", minPassphrase)}
+		return "", &node.HintError{Err: fmt.Errorf("the passphrase has %s", show.Plural(len(text), "byte")), Hint: fmt.Sprintf("use at least %d, such as five words drawn by dice: it is all that protects the file", minPassphrase)}
 	}
 	return text, nil
 }
@@ -213,7 +214,7 @@ is named with its file, offset and block. No node and no key is needed. A damage
 		if len(damaged) > 0 {
 			return &node.HintError{Err: errors.Join(damaged...), Hint: `delete the .car files named and run "valise backup" again; or, to restore all the same, "valise restore --damaged"`}
 		}
-		fmt.Fprintf(c.stdout, "Whole: state %d of %s, %s, read with %s.\n", h.State, h.Organisation, h.At.Local().Format("2006-01-02 15:04:05 MST"), plural(n, "block"))
+		fmt.Fprintf(c.stdout, "Whole: state %d of %s, %s, read with %s.\n", h.State, h.Organisation, h.At.Local().Format("2006-01-02 15:04:05 MST"), show.Plural(n, "block"))
 		return nil
 	},
 }
@@ -270,9 +271,9 @@ receipts no longer name it. "valise backup list" shows the ids.`,
 func backupProgress(p *progress.Progress) func(api.BackupProgress) {
 	return func(b api.BackupProgress) {
 		if b.Of > 0 {
-			p.Say(fmt.Sprintf("%d of %s, %s written", b.Contents, plural(b.Of, "content"), progress.Size(b.Bytes)))
+			p.Say(fmt.Sprintf("%d of %s, %s written", b.Contents, show.Plural(b.Of, "content"), progress.Size(b.Bytes)))
 			return
 		}
-		p.Say(fmt.Sprintf("%s, %s", plural(b.Blocks, "block"), progress.Size(b.Bytes)))
+		p.Say(fmt.Sprintf("%s, %s", show.Plural(b.Blocks, "block"), progress.Size(b.Bytes)))
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/driveclient"
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 )
 
 var cpCommand = command{
@@ -56,12 +57,12 @@ command goes on where it was.`,
 		if err != nil {
 			return err
 		}
-		show := progress.On(c.stderr.Writer, 0)
+		shown := progress.On(c.stderr.Writer, 0)
 		p := &driveclient.Copier{
-			Client: d, Recursive: c.opt.recursive, Version: uint32(c.opt.version), Moved: show, In: c.stdin, Out: c.stdout.(terminal).Writer, Umask: umask,
-			Expect: func(bytes int64) { show.Total += bytes },
+			Client: d, Recursive: c.opt.recursive, Version: uint32(c.opt.version), Moved: shown, In: c.stdin, Out: c.stdout.(terminal).Writer, Umask: umask,
+			Expect: func(bytes int64) { shown.Total += bytes },
 			Failed: func(name string, err error) {
-				show.End()
+				shown.End()
 				fmt.Fprintf(c.stderr, "%s: %v\n", name, err)
 				if h := hintOf(err); h != "" {
 					fmt.Fprintf(c.stderr, "    %s\n", h)
@@ -76,7 +77,7 @@ command goes on where it was.`,
 		}
 		err = copy(ctx, from, to)
 		copied, failed := p.Wait()
-		show.End()
+		shown.End()
 		if err != nil {
 			return err
 		}
@@ -86,7 +87,7 @@ command goes on where it was.`,
 			}
 		}
 		if failed > 0 {
-			return fmt.Errorf("%s not copied, of %d", plural(failed, "file was", "files were"), failed+len(copied))
+			return fmt.Errorf("%s not copied, of %d", show.Plural(failed, "file was", "files were"), failed+len(copied))
 		}
 		return nil
 	},

@@ -3,10 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
-	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -62,8 +61,8 @@ Without --yes nothing is changed, and you see what would go.`,
 		if c.opt.json {
 			return c.printJSON(k)
 		}
-		printKept(c.stdout, k)
-		switch old := plural(k.OldSegments, "segment") + " of the audit trail and " + plural(k.OldLinks, "link"); {
+		show.Kept(c.stdout, k)
+		switch old := show.Plural(k.OldSegments, "segment") + " of the audit trail and " + show.Plural(k.OldLinks, "link"); {
 		case r.Trail == 0 && r.Links == 0 && r.Files == 0 && r.Deleted == 0:
 		case r.Plan:
 			fmt.Fprintf(c.stdout, "\nThat is how it would be. Nothing is changed yet: with --yes it is, and %s go for good within the hour.\n", old)
@@ -80,26 +79,4 @@ func parseLife(flag, text string) (time.Duration, error) {
 		return api.ForEver, nil
 	}
 	return parseSpan(flag, text)
-}
-
-func printKept(w io.Writer, k api.Kept) {
-	since := ""
-	if k.Since != nil {
-		since = " since " + k.Since.Local().Format("2006-01-02")
-	}
-	fmt.Fprintf(w, "Audit trail:  kept %s; %s%s, and what each node is writing to\n", life(k.Trail), progress.Size(k.Bytes), since)
-	fmt.Fprintf(w, "Operators:    kept for ever; %s\n", plural(k.Acts, "act"))
-	fmt.Fprintf(w, "Ended links:  kept %s; %d of %s\n", life(k.Links), k.Ended, plural(k.Granted, "link"))
-	deleted := "for 30 days, or as their owners like"
-	if k.Deleted > 0 {
-		deleted = life(k.Deleted)
-	}
-	fmt.Fprintf(w, "Files:        kept %s without a change; deleted ones %s\n", life(k.Files), deleted)
-}
-
-func life(d time.Duration) string {
-	if d == 0 {
-		return "for ever"
-	}
-	return "for " + plural(int(d/(24*time.Hour)), "day")
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -75,12 +76,12 @@ mailboxes listed should be changed there, and set with "valise mailbox add".`,
 // printPlan says in words what a removal means.
 func printPlan(w io.Writer, r api.Removal) {
 	fmt.Fprintf(w, "Removing %s, at site %s, %s:\n", r.Name, r.Site, map[bool]string{true: "in reach", false: "NOT in reach"}[r.Reached])
-	fmt.Fprintf(w, "  ledger:  %s left, %d in reach; %s\n", plural(r.VotersAfter, "voter"), r.VotersReached, majority(r))
+	fmt.Fprintf(w, "  ledger:  %s left, %d in reach; %s\n", show.Plural(r.VotersAfter, "voter"), r.VotersReached, majority(r))
 	switch {
 	case r.Sole > 0:
-		fmt.Fprintf(w, "  files:   it alone holds %s: gone with it, and links to them answer that the file is not available\n", plural(r.Sole, "content"))
+		fmt.Fprintf(w, "  files:   it alone holds %s: gone with it, and links to them answer that the file is not available\n", show.Plural(r.Sole, "content"))
 	case r.Left > 0:
-		fmt.Fprintf(w, "  files:   %s will have a copy less than wanted, until the others have made it\n", plural(r.Left, "content"))
+		fmt.Fprintf(w, "  files:   %s will have a copy less than wanted, until the others have made it\n", show.Plural(r.Left, "content"))
 	default:
 		fmt.Fprintf(w, "  files:   nothing counts on it\n")
 	}
@@ -88,7 +89,7 @@ func printPlan(w io.Writer, r api.Removal) {
 		fmt.Fprintf(w, "  keys:    it knows none, and none are changed\n")
 		return
 	}
-	fmt.Fprintf(w, "  keys:    new epochs begin, which it does not learn; %s sealed for other servers\n", plural(len(r.Mailboxes), "password it knows is", "passwords it knows are"))
+	fmt.Fprintf(w, "  keys:    new epochs begin, which it does not learn; %s sealed for other servers\n", show.Plural(len(r.Mailboxes), "password it knows is", "passwords it knows are"))
 }
 
 func majority(r api.Removal) string {
@@ -144,7 +145,7 @@ func (c *call) drain(ctx context.Context, name string, undo bool) error {
 	case a.Left == 0:
 		fmt.Fprintf(c.stdout, "%s is drained: nothing counts on it.\n", a.Name)
 	default:
-		fmt.Fprintf(c.stdout, "%s gets no new copies; %s still on it. \"valise status\" shows how many are left.\n", a.Name, plural(a.Left, "content counts", "contents count"))
+		fmt.Fprintf(c.stdout, "%s gets no new copies; %s still on it. \"valise status\" shows how many are left.\n", a.Name, show.Plural(a.Left, "content counts", "contents count"))
 	}
 	return nil
 }
@@ -179,7 +180,7 @@ It is trusted like any node: it has the organisation's keys.`,
 		case a.Left == 0:
 			fmt.Fprintf(c.stdout, "%s is a witness: it votes, and no copy counts on it.\n", a.Name)
 		default:
-			fmt.Fprintf(c.stdout, "%s is a witness and gets no new copies; %s still on it. \"valise status\" shows how many are left.\n", a.Name, plural(a.Left, "content counts", "contents count"))
+			fmt.Fprintf(c.stdout, "%s is a witness and gets no new copies; %s still on it. \"valise status\" shows how many are left.\n", a.Name, show.Plural(a.Left, "content counts", "contents count"))
 		}
 		return nil
 	},
@@ -233,7 +234,7 @@ func (c *call) awaitDrained(ctx context.Context) error {
 		}
 		left := s.Members[i].Left
 		if left != last {
-			fmt.Fprintf(c.stdout, "%s on this node.\n", plural(left, "content still counts", "contents still count"))
+			fmt.Fprintf(c.stdout, "%s on this node.\n", show.Plural(left, "content still counts", "contents still count"))
 			moved, said = time.Now(), false
 		}
 		if !said && time.Since(moved) > quietFor { // somebody waits, and wants to know for what
@@ -277,34 +278,4 @@ is the node whose folder this is.`,
 		fmt.Fprintf(c.stdout, "%s stands at site %s now, no longer at %s.\nSet site = %q in its valise.toml and start it again, so that it counts itself there, too.\n", a.Name, a.Site, a.From, a.Site)
 		return nil
 	},
-}
-
-// stateOf is what a member is besides what it does for the ledger.
-func stateOf(m api.MemberStatus) string {
-	var words []string
-	if m.Leaving {
-		words = append(words, "leaving")
-	}
-	if m.Witness {
-		words = append(words, "witness")
-	}
-	if m.Drained && m.Left == 0 {
-		words = append(words, "drained")
-	} else if m.Drained {
-		words = append(words, "draining")
-	}
-	if m.Left > 0 {
-		words = append(words, fmt.Sprintf("%d left", m.Left))
-	}
-	if len(words) == 0 {
-		return "-"
-	}
-	return strings.Join(words, ", ")
-}
-
-func keyOf(m api.MemberStatus) string {
-	if m.KeySealed {
-		return "sealed"
-	}
-	return "unsealed"
 }

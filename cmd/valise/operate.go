@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -267,7 +268,7 @@ of one message. Others who were sent the same content keep it, unless you say
 			if c.opt.everywhere {
 				keep = ", where the new version is given now, too"
 			}
-			fmt.Fprintf(c.stderr, "The same file went out in %s%s.\n", plural(a.Others, "other message"), keep)
+			fmt.Fprintf(c.stderr, "The same file went out in %s%s.\n", show.Plural(a.Others, "other message"), keep)
 		}
 		if a.AsSent {
 			fmt.Fprintln(c.stderr, `What was sent can still be had, as "as sent" and with the original message. "valise revoke --as-sent LINK" withdraws that version alone.`)
@@ -323,103 +324,6 @@ var statusCommand = command{
 		if c.opt.json {
 			return c.printJSON(s)
 		}
-		return printStatus(c.stdout, s)
+		return show.Status(c.stdout, s)
 	},
-}
-
-func printStatus(w io.Writer, s api.Status) error {
-	if s.Class == "blocks-only" {
-		return printBlocksOnlyStatus(w, s)
-	}
-	leader := "no leader"
-	if s.Ledger.Leader != "" {
-		leader = "leader " + s.Ledger.Leader
-	}
-	fmt.Fprintf(w, "%s, node %s at site %s, up %s\n", s.Organisation, s.Name, s.Site, time.Since(s.Started).Round(time.Second))
-	fmt.Fprintf(w, "Ledger:  %s, %s, entry %d, format %d, %s\n", leader, plural(s.Ledger.Voters, "voter"), s.Ledger.Applied, s.Ledger.Format, age(s.Ledger.Age))
-	fmt.Fprintf(w, "Copies:  %d wanted, %d before an answer, %s; %s stored, %s\n", s.Copies.Wanted, s.Copies.Ack,
-		plural(s.Copies.Holding, "node holds them", "nodes hold them"), plural(s.Copies.Files, "content"), missing(s.Copies.Missing))
-	fmt.Fprintf(w, "Disk:    %s free; below %s nothing more is stored", progress.Size(s.Store.Free), progress.Size(s.Store.Reserve))
-	if at := s.Store.Collected; at != nil {
-		fmt.Fprintf(w, "; garbage last collected %s, %s given back", at.Local().Format("15:04:05"), progress.Size(s.Store.Freed))
-	}
-	if k := s.Kept; k != nil {
-		fmt.Fprintf(w, "\nKept:    %s of audit trail (%s), %s of which %d have ended (%s); counted %s", progress.Size(k.Bytes), life(k.Trail), plural(k.Granted, "link"), k.Ended, life(k.Links),
-			k.Counted.Local().Format("15:04:05"))
-	}
-	fmt.Fprint(w, "\n\n")
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "NODE\tSITE\tLEDGER\tREACHED\tCOPIES\tKEY\tPROGRAM\tFILES")
-	for _, m := range s.Members {
-		role := m.Role
-		if m.Leader {
-			role = "leader"
-		}
-		reached := "yes"
-		switch {
-		case m.Self:
-			reached = "this node"
-		case !m.Connected:
-			reached = "NO"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Site, role, reached, stateOf(m), keyOf(m), m.Program, m.Files)
-	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	return printWarnings(w, s.Warnings)
-}
-
-// printBlocksOnlyStatus is what a blocks-only node knows: its disk, and who is in reach. Of others it knows no names.
-func printBlocksOnlyStatus(w io.Writer, s api.Status) error {
-	fmt.Fprintf(w, "%s, blocks-only node %s at site %s, up %s\n", s.Organisation, s.Name, s.Site, time.Since(s.Started).Round(time.Second))
-	fmt.Fprintf(w, "Blocks:  %s held, encrypted; this node has no ledger, no keys, and no page or mail port\n", progress.Size(s.Store.Held))
-	fmt.Fprintf(w, "Disk:    %s free; below %s nothing more is stored\n\n", progress.Size(s.Store.Free), progress.Size(s.Store.Reserve))
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "NODE\tSITE\tCLASS\tREACHED")
-	for _, m := range s.Members {
-		reached := "yes"
-		switch {
-		case m.Self:
-			reached = "this node"
-		case !m.Connected:
-			reached = "NO"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", m.Name, m.Site, m.Role, reached)
-	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	return printWarnings(w, s.Warnings)
-}
-
-func printWarnings(w io.Writer, warnings []string) error {
-	for _, warn := range warnings {
-		fmt.Fprintf(w, "\nNote: %s\n", warn)
-	}
-	return nil
-}
-
-func age(seconds float64) string {
-	if seconds < 0 {
-		return "this copy was not confirmed since the start"
-	}
-	return fmt.Sprintf("this copy is %.1f s old", seconds)
-}
-
-func missing(n int) string {
-	if n == 0 {
-		return "all copies made"
-	}
-	return plural(n, "copy", "copies") + " still to be made"
-}
-
-func plural(n int, words ...string) string {
-	switch {
-	case n == 1:
-		return "1 " + words[0]
-	case len(words) > 1:
-		return fmt.Sprintf("%d %s", n, words[1])
-	}
-	return fmt.Sprintf("%d %ss", n, words[0])
 }

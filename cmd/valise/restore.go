@@ -10,6 +10,7 @@ import (
 	"regexp"
 
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -83,11 +84,11 @@ If it is cut short, run it again.`,
 		cfg := c.baseConfig()
 		cfg.Organisation, cfg.Site = c.opt.org, c.opt.site
 		cfg.Public.Files, cfg.Public.App = c.opt.publicFiles, c.opt.publicApp
-		show := progress.On(c.stderr.Writer, 0)
-		r.Progress = backupProgress(show)
+		shown := progress.On(c.stderr.Writer, 0)
+		r.Progress = backupProgress(shown)
 		c.warnOfNewFolders(cfg.Dir)
 		out, err := node.Restore(ctx, cfg, r)
-		show.End()
+		shown.End()
 		if err != nil {
 			return err
 		}
@@ -139,12 +140,12 @@ func (o *opening) messageID() string {
 
 func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	fmt.Fprintf(c.stdout, "Restored %s as of %s, with one node, %s, at site %s.\n", cfg.Organisation, r.At.Local().Format("2006-01-02 15:04:05 MST"), nodeName(cfg), cfg.Site)
-	fmt.Fprintf(c.stdout, "It has %s in %s (%s).\n", plural(r.Contents, "content"), plural(r.Blocks, "block"), progress.Size(r.Bytes))
+	fmt.Fprintf(c.stdout, "It has %s in %s (%s).\n", show.Plural(r.Contents, "content"), show.Plural(r.Blocks, "block"), progress.Size(r.Bytes))
 	for _, bad := range r.Damaged {
 		fmt.Fprintf(c.stdout, "Damaged and left out: %v\n", bad)
 	}
 	if r.Lacking > 0 {
-		fmt.Fprintf(c.stdout, "%s cannot be read for want of blocks.\n", plural(r.Lacking, "content"))
+		fmt.Fprintf(c.stdout, "%s cannot be read for want of blocks.\n", show.Plural(r.Lacking, "content"))
 	}
 	switch {
 	case r.Closed:
@@ -158,12 +159,12 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 }
 
 func (c *call) printReplayed(r api.Replayed) {
-	fmt.Fprintf(c.stdout, "Links are open. Replayed: %s revoked again, %s deleted again", plural(r.Revoked, "link"), plural(r.Deleted, "file"))
+	fmt.Fprintf(c.stdout, "Links are open. Replayed: %s revoked again, %s deleted again", show.Plural(r.Revoked, "link"), show.Plural(r.Deleted, "file"))
 	if r.Accounts > 0 {
-		fmt.Fprintf(c.stdout, ", with %s", plural(r.Accounts, "account"))
+		fmt.Fprintf(c.stdout, ", with %s", show.Plural(r.Accounts, "account"))
 	}
 	if r.Ended > 0 {
-		fmt.Fprintf(c.stdout, ", %s ended again", plural(r.Ended, "way into an account or a shared folder", "ways into accounts and shared folders"))
+		fmt.Fprintf(c.stdout, ", %s ended again", show.Plural(r.Ended, "way into an account or a shared folder", "ways into accounts and shared folders"))
 	}
 	if !r.Until.IsZero() {
 		fmt.Fprintf(c.stdout, "; the journal's last word is of %s", r.Until.Local().Format("2006-01-02 15:04:05 MST"))
@@ -273,9 +274,9 @@ links are made.`,
 		if err != nil {
 			return err
 		}
-		show := progress.On(c.stderr.Writer, 0)
-		a, err := c.client().RestoreFile(ctx, api.RestoreFileRequest{Dir: dir, Keys: keys, Account: c.opt.account, File: o.file, All: o.all}, backupProgress(show))
-		show.End()
+		shown := progress.On(c.stderr.Writer, 0)
+		a, err := c.client().RestoreFile(ctx, api.RestoreFileRequest{Dir: dir, Keys: keys, Account: c.opt.account, File: o.file, All: o.all}, backupProgress(shown))
+		shown.End()
 		if err != nil {
 			return err
 		}

@@ -141,14 +141,14 @@ func (c *call) filesToSend(ctx context.Context, d *driveclient.Client) (ids []st
 	if len(here) == 0 {
 		return ids, nil
 	}
-	show := progress.On(c.stderr.Writer, 0)
-	p := &driveclient.Copier{Client: d, Beside: true, Moved: show, Expect: func(bytes int64) { show.Total += bytes }, Failed: func(name string, err error) {
-		show.End()
+	shown := progress.On(c.stderr.Writer, 0)
+	p := &driveclient.Copier{Client: d, Beside: true, Moved: shown, Expect: func(bytes int64) { shown.Total += bytes }, Failed: func(name string, err error) {
+		shown.End()
 		fmt.Fprintf(c.stderr, "%s: %v\n", name, err)
 	}}
 	err = p.Upload(ctx, here, driveclient.InDrive+"Attachments")
 	stored, failed := p.Wait()
-	show.End()
+	shown.End()
 	if err == nil && failed > 0 {
 		err = errors.New("not all files could be stored, so nothing was sent")
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -22,7 +23,7 @@ func TestNothingSteersTheTerminal(t *testing.T) {
 			return nil
 		},
 		"audit list": func(c *call) error {
-			_, err := fmt.Fprintln(c.stdout, auditLine(api.AuditEvent{At: time.Unix(0, 0), MessageID: evil, About: evil, Address: evil, Account: evil, Files: []api.AuditFile{{Name: evil}}}))
+			_, err := fmt.Fprintln(c.stdout, show.AuditLine(api.AuditEvent{At: time.Unix(0, 0), MessageID: evil, About: evil, Address: evil, Account: evil, Files: []api.AuditFile{{Name: evil}}}))
 			return err
 		},
 		"json":  func(c *call) error { return c.printJSON(evil) },

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/driveclient"
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/show"
 )
 
 var versionsCommand = command{
@@ -119,7 +120,7 @@ still there. It goes back 30 days at most. "valise ls --at" shows it before.`,
 		if c.opt.json {
 			return c.printJSON(done)
 		}
-		_, err = fmt.Fprintf(c.stdout, "%s back.\n", plural(done.Back, "file or folder was put", "files and folders were put"))
+		_, err = fmt.Fprintf(c.stdout, "%s back.\n", show.Plural(done.Back, "file or folder was put", "files and folders were put"))
 		return err
 	},
 }
