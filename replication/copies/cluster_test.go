@@ -223,6 +223,14 @@ func (cl *testCluster) start() *testCluster {
 	} else if _, err := cl.peers[0].fitTable(cl.t.Context(), table, cl.members()); err != nil {
 		cl.t.Fatal(err)
 	}
+	// Running nodes are connected. On a busy machine a handshake takes longer than tests give a new stream.
+	for i, p := range cl.peers {
+		for _, other := range cl.peers[:i] {
+			if p.lane.reaches(other.id()) && other.lane.reaches(p.id()) {
+				_ = p.host.Connect(cl.t.Context(), peer.AddrInfo{ID: other.id()}) // a test may have closed it
+			}
+		}
+	}
 	return cl
 }
 
