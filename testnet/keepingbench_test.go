@@ -1,0 +1,41 @@
+package testnet
+
+import (
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/node/api"
+)
+
+// BenchmarkKeep has 50,000 links of which half have ended. It times what "valise cluster keep" shows, and how fast those are forgotten.
+func BenchmarkKeep(b *testing.B) {
+	const links = 50_000
+	ctx := b.Context()
+	v, err := Open(ctx, Config{Sites: []string{"berlin"}, Dir: b.TempDir()})
+	check(b, err)
+	defer v.Close()
+	p, admin := person(b, ctx, v, "sender@example.org"), v.Houses[0].Node().Admin()
+	keep := func(r api.KeepRequest) api.Kept {
+		k, err := admin.(api.KeepingAdmin).Keep(ctx, r)
+		check(b, err)
+		return k
+	}
+	files := []string{put(b, ctx, v, 0, p, 10), put(b, ctx, v, 0, p, 10)}
+	inParallel(b, links-len(files), 32, func(i int) error {
+		_, err := admin.Share(ctx, api.ShareRequest{Account: p.Address, File: files[i%2]})
+		return err
+	})
+	_, err = admin.Revoke(ctx, api.RevokeRequest{File: files[0]})
+	check(b, err)
+	for b.Loop() {
+		keep(api.KeepRequest{Links: time.Millisecond, Plan: true})
+	}
+	begun := time.Now()
+	k := keep(api.KeepRequest{Links: time.Millisecond})
+	for ; k.Ended > 0 && pause(ctx, 2*time.Second); k = keep(api.KeepRequest{}) {
+	}
+	if k.Granted != links/2 {
+		b.Fatalf("%d links are left", k.Granted)
+	}
+	b.ReportMetric(links/2/time.Since(begun).Seconds(), "forgotten/s")
+}
