@@ -136,13 +136,13 @@ func goodStanding(r Reader, g *Grant) error {
 	key, ok := ownerOf(r, g.Sender)
 	if ok {
 		var m mailboxOwner
-		if err := glance(r, idKey(mailboxPrefix, key), &m); err != nil {
+		if err := loadPartial(r, idKey(mailboxPrefix, key), &m); err != nil {
 			return fmt.Errorf("read mailbox %s: %w", key, err)
 		}
 		ok = m.Account == g.Account
 	}
 	var a accountStatus
-	err := glance(r, AccountKey(g.Account), &a)
+	err := loadPartial(r, AccountKey(g.Account), &a)
 	if isNotFound(err) {
 		return denied("S302", ErrUnknownSender)
 	}
@@ -176,7 +176,7 @@ type (
 	}
 )
 
-func glance(r Reader, key []byte, rec record) error {
+func loadPartial(r Reader, key []byte, rec record) error {
 	data, ok := r.Get(key)
 	if !ok {
 		return ErrNotFound

@@ -111,7 +111,7 @@ func RevokeFile(rw ReadWriter, id FileID, from []byte, limit int, at time.Time, 
 
 // opens says whether a grant has neither ended as a whole nor for this file.
 func (g *Grant) opens(id FileID, now time.Time) bool {
-	return g.RevokedAt.IsZero() && !expired(g.Expires, now) &&
+	return g.Ended(now).IsZero() &&
 		slices.ContainsFunc(g.Files, func(f GrantFile) bool { return f.File == id && f.RevokedAt.IsZero() })
 }
 

@@ -448,7 +448,7 @@ func (w *clientConn) admitted() {
 	w.by = time.Time{}
 }
 
-// drain ends the session when it waits for a command next, or now if it does. A message goes on to its end.
+// Drain ends the session when it waits for a command next, or now if it does. A message goes on to its end.
 func (w *clientConn) Drain() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -60,8 +60,7 @@ func newSendingID(mark func([]byte) []byte) SendingID {
 
 var receivedID = regexp.MustCompile(`\sid ([0-9a-f]{32});`)
 
-// passed says whether a message has been through a gateway of the same organisation before: what stays in it was to stay. Anybody can copy such a line, and
-// only has their own mail left as it is.
+// passed says whether a gateway of this organisation has handled the message already. Forging the mark only leaves the forger's own mail unchanged.
 func (l *delivery) passed(h *message.Header) bool {
 	if l.c.Mark == nil {
 		return false
@@ -119,7 +118,7 @@ func (l *delivery) take(ctx context.Context, p message.Part, content io.Reader) 
 		_, err := io.Copy(io.Discard, content)
 		return err
 	}
-	r := &remembering{r: content}
+	r := &errReader{r: content}
 	st, err := l.put(ctx, Attachment{Name: p.Name, MediaType: p.MediaType}, r)
 	switch {
 	case errors.Is(r.err, message.ErrLeft): // whatever Put made of it

@@ -21,7 +21,7 @@ const releaseEvery = time.Second
 // before gets none.
 //
 // A copy among the sender's sent mail has links of its own, too, so that nobody is said to have opened what the sender did.
-func (t *transaction) deliverEach(p *patience, m *message.Message) (nexthop.Reply, error) {
+func (t *transaction) deliverEach(p *storeDeadline, m *message.Message) (nexthop.Reply, error) {
 	key, all, left, err := t.unsettled(p.ctx, m)
 	if err != nil {
 		return nexthop.Reply{}, p.because(err)
@@ -122,7 +122,7 @@ func (t *transaction) hold(ctx context.Context, m *message.Message, key MessageK
 }
 
 // first submits the first recipient's copy.
-func (t *transaction) first(p *patience, write func(io.Writer) error) (nexthop.Reply, error) {
+func (t *transaction) first(p *storeDeadline, write func(io.Writer) error) (nexthop.Reply, error) {
 	if err := p.stop(); err != nil {
 		return nexthop.Reply{}, err
 	}

@@ -300,10 +300,10 @@ func TestM7_CourierOutcomes(t *testing.T) {
 	t.Parallel()
 	kept := errors.New("not wanted any more")
 	tests := []struct {
-		stage, act string
-		dotting    error
-		want       Outcome
-		delivered  int
+		stage, act     string
+		beforeFinalDot error
+		want           Outcome
+		delivered      int
 	}{
 		{"", "", nil, Outcome{Sent: true, Answer: "250 2.0.0 queued as ABC123"}, 1},
 		{"greeting", "drop", nil, Outcome{Away: true, Answer: "451 4.4.2 "}, 0},
@@ -325,9 +325,9 @@ func TestM7_CourierOutcomes(t *testing.T) {
 			h := newHost(t, hostOptions{acts: map[string]string{tt.stage: tt.act}})
 			c := NewCourier(Submission{Hostname: "gw.example.org", Timeouts: Timeouts{Command: 10 * time.Second}}, newVillage(h).hop)
 			defer c.Close()
-			out := c.Deliver(t.Context(), errand("bob@example.net", tt.dotting))
+			out := c.Deliver(t.Context(), errand("bob@example.net", tt.beforeFinalDot))
 			if out.Sent != tt.want.Sent || out.Final != tt.want.Final || out.Maybe != tt.want.Maybe || out.Away != tt.want.Away ||
-				!strings.HasPrefix(out.Answer, tt.want.Answer) || (out.Err == nil) != out.Sent || tt.dotting != nil && !errors.Is(out.Err, tt.dotting) {
+				!strings.HasPrefix(out.Answer, tt.want.Answer) || (out.Err == nil) != out.Sent || tt.beforeFinalDot != nil && !errors.Is(out.Err, tt.beforeFinalDot) {
 				t.Errorf("got %+v, want %+v", out, tt.want)
 			}
 			if n := len(h.mails()); n != tt.delivered {
@@ -337,8 +337,8 @@ func TestM7_CourierOutcomes(t *testing.T) {
 	}
 }
 
-func errand(to string, dotting error) Errand {
-	return Errand{From: "ann@example.org", To: to, Dotting: func() error { return dotting }, Write: func(w io.Writer) error {
+func errand(to string, beforeFinalDot error) Errand {
+	return Errand{From: "ann@example.org", To: to, Dotting: func() error { return beforeFinalDot }, Write: func(w io.Writer) error {
 		_, err := fmt.Fprint(w, simple)
 		return err
 	}}

@@ -21,7 +21,7 @@ var (
 	errManyReceivers = errors.New("more recipients than one message may have")
 )
 
-// A held is a message that an MTA holds and shows to us. It pushes the message in pieces; a letter wants to pull: so the
+// A heldMessage is a message that an MTA holds and shows to us. It pushes the message in pieces; a delivery wants to pull: so the
 // delivery has a goroutine of its own, and at most two pieces are in memory.
 type heldMessage struct {
 	*delivery
@@ -104,7 +104,7 @@ func (l *heldMessage) work() {
 	}
 	leave := sync.OnceFunc(func() { l.incoming.leave(l.pace) })
 	defer leave()
-	p := newPatience(l.ctx, &l.c.Timeouts)
+	p := newStoreDeadline(l.ctx, &l.c.Timeouts)
 	defer p.stop()
 	if l.m, l.err = l.read(p.ctx, arrival{l, p}); l.err != nil {
 		l.err = p.because(l.err)

@@ -146,7 +146,7 @@ func (t *transaction) hear(at []int, each []nexthop.Reply, rep nexthop.Reply, er
 // rewrite stores what is taken from a message that came in, for the letter's owner, and returns what writes their copy. No store
 // keeps mail from arriving: if it refuses, that is the error, and the copy is the message as it came. Done ends the use of write.
 func (l *delivery) rewrite(ctx context.Context, whole *message.Message) (write func(io.Writer) error, done func(), refused error) {
-	p := newPatience(ctx, &l.c.Timeouts)
+	p := newStoreDeadline(ctx, &l.c.Timeouts)
 	defer p.stop()
 	m, err := l.read(p.ctx, arrival{whole.Original(), p})
 	if err == nil {

@@ -27,7 +27,7 @@ func incoming(t *testing.T, v *village, h *host, untouched ...authz.Address) *cl
 	return dial(t, startFilter(t, v, h, Port{Direction: In, LMTP: true, Untouched: untouched})).lhlo()
 }
 
-// send hands a message on to the recipients, all of whom are accepted, and returns the answers.
+// sendEach hands a message on to the recipients, all of whom are accepted, and returns the answers.
 func (c *client) sendEach(from, msg string, to ...string) []string {
 	c.t.Helper()
 	c.must("250", "MAIL FROM:<%s>", from)

@@ -12,7 +12,7 @@ import (
 // A session keeps the connection that got its last message, as a client would that speaks to the next hop itself: a
 // further message needs no greeting, no TLS and no log-in.
 
-// keep has h, which leads to nh, wait for the next message. What waited before hears goodbye.
+// keep saves the connection h to nh for the next message, and ends the one saved before with QUIT.
 func (s *session) keep(h *nexthop.Hop, nh nexthop.NextHop) {
 	if s.ready != nil {
 		s.h.wg.Go(s.ready.Quit)

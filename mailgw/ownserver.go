@@ -31,14 +31,16 @@ func (o *ownServer) String() string { return o.to.String() }
 // GoString shows an ownServer without its credential.
 func (o *ownServer) GoString() string { return o.to.GoString() }
 
-// A saidNo is a server's refusal of a client's own login. It is the client's answer, as it stands.
-type saidNo struct{ rep nexthop.Reply }
+// A loginRefusal is a server's refusal of a client's own login. It is the client's answer, as it stands.
+type loginRefusal struct{ rep nexthop.Reply }
 
 // Error implements error.
-func (e *saidNo) Error() string { return "the mailbox's own server: " + e.rep.Error() }
+func (e *loginRefusal) Error() string { return "the mailbox's own server: " + e.rep.Error() }
 
 // Is makes a final refusal count as a wrong guess. Another is nobody's fault.
-func (e *saidNo) Is(target error) bool { return target == ErrBadCredentials && e.rep.Code/100 == 5 }
+func (e *loginRefusal) Is(target error) bool {
+	return target == ErrBadCredentials && e.rep.Code/100 == 5
+}
 
 // askOwnServer lets l's own server say whether its password is right. Where there is none to be asked, the answer is otherwise.
 func (s *session) askOwnServer(ctx context.Context, l Login, otherwise error) error {
@@ -95,7 +97,7 @@ func (s *session) heard(ctx context.Context, l Login, rep nexthop.Reply, err err
 	if err != nil {
 		at.leave()
 		if no, ok := errors.AsType[*nexthop.StageError](err); ok && no.Err == nil && no.Rep.Code/100 >= 4 && no.Rep.Code != 421 {
-			return &saidNo{no.Rep}
+			return &loginRefusal{no.Rep}
 		}
 		return fmt.Errorf("login of %s: %w", l.User, err)
 	}

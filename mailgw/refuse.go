@@ -151,7 +151,7 @@ func answer(err error) nexthop.Reply {
 	if errors.Is(err, errLastTry) { // whoever was to blame
 		err = errLastTry
 	}
-	if no, ok := errors.AsType[*saidNo](err); ok {
+	if no, ok := errors.AsType[*loginRefusal](err); ok {
 		return no.rep
 	}
 	if at, ok := errors.AsType[*nexthop.StageError](err); ok {

@@ -16,7 +16,7 @@ func TestS2_PatienceIsForTheStore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		client := slowly{iotest.OneByteReader(strings.NewReader("a\r\n.\r\n")), 4 * time.Minute}
-		p := newPatience(t.Context(), &Timeouts{Copies: 30 * time.Second})
+		p := newStoreDeadline(t.Context(), &Timeouts{Copies: 30 * time.Second})
 		defer p.stop()
 		a := arrival{newBody(client, false), p}
 		buf := make([]byte, 10)

@@ -95,7 +95,7 @@ func (t *transaction) deliver(b *body) (nexthop.Reply, error) {
 		return nexthop.Reply{}, err
 	}
 	defer leave()
-	p := newPatience(t.upstream.ctx, &t.c.Timeouts)
+	p := newStoreDeadline(t.upstream.ctx, &t.c.Timeouts)
 	defer p.stop()
 	if t.port.Direction == In {
 		t.tryOwner()
@@ -152,7 +152,7 @@ func (t *transaction) enter(b *body) (leave func(), err error) {
 	}
 	b.w.widen(p)
 	return sync.OnceFunc(func() {
-		t.incoming.leave(p) // first: who is in no more is not sent away
+		t.incoming.leave(p) // first, so that the limit cannot evict this message any more
 		b.w.narrow()
 	}), nil
 }
@@ -184,7 +184,7 @@ func (t *transaction) submit(dot time.Time, write func(io.Writer) error) (nextho
 		}
 	}()
 	fits := func(h *nexthop.Hop) error { return check8Bit(h, write) }
-	rep, err := t.upstream.submit(dot.Add(t.c.Timeouts.Answer), fits, write, t.dotting)
+	rep, err := t.upstream.submit(dot.Add(t.c.Timeouts.Answer), fits, write, t.beforeFinalDot)
 	t.answers = t.upstream.each()
 	if err == nil {
 		t.log.InfoContext(t.ctx, "mail sent", "recipients", len(t.sending.Recipients), "files", t.linked, "answer", rep.Code)
@@ -202,9 +202,9 @@ func (t *transaction) submit(dot time.Time, write func(io.Writer) error) (nextho
 	return nexthop.Reply{}, err
 }
 
-// dotting asks once more whether this sender may send: the log-in may have ended since MAIL, and from here on nothing is taken back.
+// beforeFinalDot asks once more whether this sender may send: the log-in may have ended since MAIL, and from here on nothing is taken back.
 // Who may send through an MTA is that MTA's to say.
-func (t *transaction) dotting() error {
+func (t *transaction) beforeFinalDot() error {
 	if !t.relayed {
 		if _, err := t.c.Directory.Upstream(t.upstream.ctx, t.sending.Sender, t.sending.From); err != nil {
 			return fmt.Errorf("at the final dot: %w", err)

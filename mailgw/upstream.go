@@ -162,7 +162,7 @@ func (v *upstream) wake() {
 
 // submit ends the wait and gives the message to the next hop. Fits says whether a connection can take it, dotting is
 // called right before the final dot is written, which an error keeps back. At deadline the connection is closed, whatever it is at.
-func (v *upstream) submit(deadline time.Time, fits func(*nexthop.Hop) error, write func(io.Writer) error, dotting func() error) (nexthop.Reply, error) {
+func (v *upstream) submit(deadline time.Time, fits func(*nexthop.Hop) error, write func(io.Writer) error, beforeFinalDot func() error) (nexthop.Reply, error) {
 	v.rest()
 	late := time.AfterFunc(time.Until(deadline), func() { v.cancel(errAnswerLate) })
 	defer late.Stop()
@@ -178,7 +178,7 @@ func (v *upstream) submit(deadline time.Time, fits func(*nexthop.Hop) error, wri
 	if err != nil {
 		return nexthop.Reply{}, err
 	}
-	return v.hop.Message(deadline, write, dotting)
+	return v.hop.Message(deadline, write, beforeFinalDot)
 }
 
 // each returns the answers to the message, one for each recipient, where the next hop speaks LMTP.

@@ -431,7 +431,7 @@ func wrap64(size int) string {
 	return b.String()
 }
 
-// body returns what follows our one Received line, and fails if that is not there.
+// body1 returns what follows our one Received line, and fails if that is not there.
 func body1(t testing.TB, data string) string {
 	t.Helper()
 	return behindReceived(t, data, "ESMTPA")

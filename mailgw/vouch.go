@@ -10,8 +10,8 @@ import (
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
-// vouch makes a letter that of the account whose login a trusted MTA names, if that account owns the reverse path.
-// Every other letter is nobody's and passes untouched: one without a login, with a login that is not known here, with
+// vouch makes a delivery that of the account whose login a trusted MTA names, if that account owns the reverse path.
+// Every other delivery is nobody's and passes untouched: one without a login, with a login that is not known here, with
 // somebody else's reverse path, and a bounce. MAIL FROM and the header alone prove nothing: a stranger's mail, forged with
 // care, may come through the same filter.
 //

@@ -47,7 +47,11 @@ type (
 	foldersAdmin   = folders.Admin
 )
 
-var _ api.Admin = admin{}
+var _ interface {
+	api.Admin
+	api.KeepingAdmin
+	api.DriveAdmin
+} = admin{}
 
 // Status implements api.Admin.
 func (a admin) Status(ctx context.Context) (api.Status, error) { return a.status.Status(ctx) }
@@ -59,7 +63,7 @@ func (n *Node) admin() admin {
 	return a.as(operator.Operator{Cluster: n.cluster})
 }
 
-// as answers somebody else.
+// as returns a copy that acts for who.
 func (a admin) as(who operator.Operator) admin {
 	a.Operator = who
 	a.mailboxAdmin.Operator, a.linksAdmin.Operator, a.outboxAdmin.Operator, a.accountsAdmin.Operator = who, who, who, who

@@ -50,7 +50,7 @@ func aDeletion(b *testing.B, n *Node, id authz.AccountID) (d deletion) {
 		b.Fatal(err)
 	}
 	eventually(b, "its bytes to be gone", func() bool {
-		open, err := n.contents.Unproven(b.Context())
+		open, err := n.contents.PendingErasures(b.Context())
 		return err == nil && len(open) == 0
 	})
 	if err := n.cluster.Ledger.View(func(tx *replication.Tx) error {

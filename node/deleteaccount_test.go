@@ -17,7 +17,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// sent is a file of the account with its link, as a stranger asks for it.
+// sentBy is a file of the account with its link, as a stranger asks for it.
 func sentBy(t *testing.T, n *Node, id authz.AccountID, name string) gateway.Request {
 	t.Helper()
 	s := aSharing(t, n, id, name, "content of "+name)

@@ -30,7 +30,7 @@ func (c *Config) fs() vfs.FS {
 // fastScryptWork is for villages.
 const fastScryptWork = 10
 
-// keys.File is the node's private key, with who opens it.
+// keyFile is the node's private key, with who opens it.
 func (c *Config) keyFile() keys.File {
 	f := keys.File{FS: c.fs(), Dir: c.Dir, Passphrase: c.Passphrase, Next: c.NewPassphrase}
 	if c.Seams.Fast {

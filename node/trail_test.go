@@ -62,7 +62,7 @@ func TestJ7_FoundByEachKey(t *testing.T) {
 		s := aSharing(t, n, id, name, "the text of "+name)
 		s.Sending.MessageID = message
 		var err error
-		if s.To, err = n.trail.Guests([]string{recipient}); err != nil {
+		if s.To, err = n.trail.Recipients([]string{recipient}); err != nil {
 			t.Fatal(err)
 		}
 		given, err := n.links.Share(t.Context(), s)
@@ -160,7 +160,7 @@ func TestJ7_ErasingAPersonLeavesTheChainWhole(t *testing.T) {
 		t.Helper()
 		s := aSharing(t, n, id, name, name)
 		var err error
-		if s.To, err = n.trail.Guests([]string{"bob@example.net", "eve@example.net"}); err != nil {
+		if s.To, err = n.trail.Recipients([]string{"bob@example.net", "eve@example.net"}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.links.Share(t.Context(), s); err != nil {
@@ -313,7 +313,7 @@ func TestJ7_WhoseLinkEnded(t *testing.T) {
 	s := aSharing(t, n, id, "a.txt", "hello")
 	s.Terms = links.Terms{To: []authz.Address{bob, eve}, Proof: true}
 	var err error
-	if s.To, err = n.trail.Guests([]string{string(bob), string(eve)}); err != nil {
+	if s.To, err = n.trail.Recipients([]string{string(bob), string(eve)}); err != nil {
 		t.Fatal(err)
 	}
 	given, err := n.links.Share(t.Context(), s)

@@ -186,7 +186,7 @@ func TestJ7_ARestoreKeepsTheTrail(t *testing.T) {
 	n := running(t)
 	s := aSharing(t, n, account(t, n), "a.txt", "hello")
 	var err error
-	if s.To, err = n.trail.Guests([]string{"bob@example.net", "eve@example.net", "before@example.net"}); err != nil {
+	if s.To, err = n.trail.Recipients([]string{"bob@example.net", "eve@example.net", "before@example.net"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.links.Share(t.Context(), s); err != nil {

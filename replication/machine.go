@@ -147,7 +147,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	}
 	m.fatal.Rest()
 	// Unsynced: the log is the durable copy.
-	if err := st.lately.commit(b.changed, func() error { return b.b.Commit(pebble.NoSync) }); err != nil {
+	if err := st.readCache.commit(b.changed, func() error { return b.b.Commit(pebble.NoSync) }); err != nil {
 		m.fatal.Park(fmt.Errorf("apply ledger entry %d: %w", b.seen, err))
 	}
 	m.term.Store(b.term)

@@ -104,9 +104,9 @@ func encodeApplied(index, term uint64) []byte {
 
 // A stateDB is one generation of the state on disk.
 type stateDB struct {
-	pdb    *pebble.DB
-	name   string // folder below Config.Dir
-	lately lately
+	pdb       *pebble.DB
+	name      string // folder below Config.Dir
+	readCache readCache
 
 	// guarded by states.mu
 	refs    int

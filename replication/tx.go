@@ -19,12 +19,12 @@ const maxScanned = 1000
 // Errors of reading or writing are sticky: later reads find nothing and View or
 // Update returns the first.
 type Tx struct {
-	snap   *pebble.Snapshot
-	lately *lately
-	phase  uint64 // of snap
-	update bool
-	format uint64 // active format when it began
-	err    error
+	snap      *pebble.Snapshot
+	readCache *readCache
+	phase     uint64 // of snap
+	update    bool
+	format    uint64 // active format when it began
+	err       error
 
 	index   uint64 // 0: not read yet
 	reads   map[string]uint64
@@ -97,16 +97,16 @@ func (tx *Tx) sum(base []byte, exists bool, delta int64) []byte {
 
 // read reads a key of the snapshot and remembers that it was read.
 func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
-	r, known := tx.lately.get(key, tx.phase)
+	r, known := tx.readCache.get(key, tx.phase)
 	if !known {
 		err := getUser(tx.snap, key, func(at uint64, stored []byte) {
-			r = latelyRead{index: at, value: append(make([]byte, 0, len(stored)), stored...), ok: true}
+			r = cachedRead{index: at, value: append(make([]byte, 0, len(stored)), stored...), ok: true}
 		})
 		if err != nil {
 			tx.fail(err)
 			return 0, nil, false
 		}
-		tx.lately.put(key, tx.phase, r)
+		tx.readCache.put(key, tx.phase, r)
 	}
 	index, value, ok = r.index, r.copied(), r.ok
 	if tx.update {

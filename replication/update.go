@@ -27,8 +27,8 @@ func (db *DB) run(update bool, fn func(tx *Tx) error) (*Tx, error) {
 		return nil, err
 	}
 	defer db.states.release(st)
-	tx := &Tx{update: update, format: db.machine.active().Format, lately: &st.lately}
-	tx.phase = st.lately.during(func() { tx.snap = st.pdb.NewSnapshot() })
+	tx := &Tx{update: update, format: db.machine.active().Format, readCache: &st.readCache}
+	tx.phase = st.readCache.during(func() { tx.snap = st.pdb.NewSnapshot() })
 	defer func() {
 		tx.fail(errTxEnded)
 		tx.snap.Close()

@@ -64,7 +64,7 @@ type Options struct {
 
 const ScratchDir = "scratch" // in the node's folder: what a backup looks things up in
 
-// Backup makes the folder hold the cluster's present state and nothing else. The state is one view of the
+// Write makes the folder hold the cluster's present state and nothing else. The state is one view of the
 // ledger, confirmed by a read index, with every block that it refers to; blocks that are not here come
 // from the other nodes. A folder that holds an earlier state gets only what is new.
 func (b *Backups) Write(ctx context.Context, o Options) (api.BackupDone, error) {

@@ -214,7 +214,7 @@ func (c *Cluster) AdmitKey(ctx context.Context, ticket, id peer.ID, r JoinReques
 // ErrOtherClass keeps a key what it was: a ticket does not make a blocks-only node a member.
 var ErrOtherClass = hint.Add(errors.New("this key is a node of the cluster already, of another class"), "join with a new folder; the old node goes by \"valise cluster remove\"")
 
-// admitBlocksOnly is admitKey for a node that gets no secret: nothing is wrapped to it, and of the
+// admitBlocksOnly is AdmitKey for a node that gets no secret: nothing is wrapped to it, and of the
 // organisation it learns the name. It has no ledger lane, so no address of one.
 func (c *Cluster) admitBlocksOnly(tx *replication.Tx, a *JoinAnswer, used TicketRecord, id peer.ID, r JoinRequest, next *Rotation, now time.Time) error {
 	var org OrganisationRecord

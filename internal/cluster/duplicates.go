@@ -17,8 +17,8 @@ const (
 	duplicateGrace = time.Second      // the last words of a run may be heard after its successor's first
 )
 
-// A voice is one run of a daemon, as this node hears it.
-type voice struct {
+// A daemonRun is one run of a daemon, as this node hears it.
+type daemonRun struct {
 	run         RunID
 	from        string
 	first, last time.Time
@@ -28,13 +28,13 @@ type voice struct {
 // copied: of a restarted node the old run never speaks again, of a copied one
 // both do.
 type Duplicates struct {
-	mu      sync.Mutex // guards the fields below
-	voices  map[peer.ID][]voice
-	told    map[peer.ID]bool
-	ours    string    // where others hear a second node under our key
-	oursAt  time.Time // when they last said so
-	written *MemberRecord
-	foreign bool // somebody else has written our record
+	mu         sync.Mutex // guards the fields below
+	daemonRuns map[peer.ID][]daemonRun
+	told       map[peer.ID]bool
+	ours       string    // where others hear a second node under our key
+	oursAt     time.Time // when they last said so
+	written    *MemberRecord
+	foreign    bool // somebody else has written our record
 }
 
 // Heard notes that a run of the node spoke. It returns where another run of the
@@ -42,16 +42,16 @@ type Duplicates struct {
 func (t *Duplicates) Heard(id peer.ID, run RunID, from string, now time.Time) (other string, news bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.voices == nil {
-		t.voices, t.told = map[peer.ID][]voice{}, map[peer.ID]bool{}
+	if t.daemonRuns == nil {
+		t.daemonRuns, t.told = map[peer.ID][]daemonRun{}, map[peer.ID]bool{}
 	}
-	all := slices.DeleteFunc(t.voices[id], func(v voice) bool { return now.Sub(v.last) > voiceLife })
-	i := slices.IndexFunc(all, func(v voice) bool { return v.run == run })
+	all := slices.DeleteFunc(t.daemonRuns[id], func(v daemonRun) bool { return now.Sub(v.last) > voiceLife })
+	i := slices.IndexFunc(all, func(v daemonRun) bool { return v.run == run })
 	if i < 0 {
-		i, all = len(all), append(all, voice{run: run, first: now})
+		i, all = len(all), append(all, daemonRun{run: run, first: now})
 	}
 	all[i].from, all[i].last = from, now
-	t.voices[id] = all
+	t.daemonRuns[id] = all
 	for j, v := range all {
 		if j != i && overlap(v, all[i]) {
 			other = v.from
@@ -63,7 +63,7 @@ func (t *Duplicates) Heard(id peer.ID, run RunID, from string, now time.Time) (o
 }
 
 // overlap says whether the older of two runs spoke after the newer had begun.
-func overlap(a, b voice) bool {
+func overlap(a, b daemonRun) bool {
 	if b.first.Before(a.first) {
 		a, b = b, a
 	}

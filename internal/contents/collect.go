@@ -119,8 +119,7 @@ func (c *Contents) waitsForProof(change replication.Change) bool {
 	return open || err != nil
 }
 
-// makeRoom has what broke off until now collected soon: at once, where the last collection was long enough ago, and again after the pause that an
-// upload has to be recorded in.
+// makeRoom schedules the collection of aborted uploads: now, unless one has just run, and again after their grace period.
 func (c *Collector) makeRoom() {
 	if c.room.CompareAndSwap(0, c.contents.Store.Epoch()+1) {
 		c.wake()
@@ -135,9 +134,8 @@ func (c *Collector) wake() {
 	}
 }
 
-// Collect is one collection. Its order is the argument: the epoch begins in the store and in the ledger
-// before anything is looked at, so that whatever is recorded later than the look counts on no block that
-// goes. A node that is cut off begins no epoch, and frees nothing.
+// Collect frees blocks that nothing refers to. It begins an epoch in the store and the ledger before it scans, so no later record relies on a
+// block that it frees. A node that is cut off begins no epoch, and frees nothing.
 func (c *Collector) Collect(ctx context.Context) error {
 	c.turn.Lock()
 	defer c.turn.Unlock()
@@ -147,7 +145,7 @@ func (c *Collector) Collect(ctx context.Context) error {
 		return err
 	}
 	c.began.Store(time.Now().UnixNano())
-	deleted, err := n.Unproven(ctx)
+	deleted, err := n.PendingErasures(ctx)
 	if err != nil {
 		return err
 	}
@@ -340,14 +338,14 @@ func (c *Contents) MendLost(ctx context.Context) error {
 	return err
 }
 
-// Unproven lists the deleted files for which this node, with the store it has, has not yet said that
+// PendingErasures lists the deleted files for which this node, with the store it has, has not yet said that
 // their bytes are gone.
-func (c *Contents) Unproven(context.Context) ([]drive.Deletion, error) {
-	return c.unprovenOf(c.Cluster.Identity.ID, c.Store.ID())
+func (c *Contents) PendingErasures(context.Context) ([]drive.Deletion, error) {
+	return c.pendingErasuresOf(c.Cluster.Identity.ID, c.Store.ID())
 }
 
-// unprovenOf is Unproven, for any node and the store it has.
-func (c *Contents) unprovenOf(node peer.ID, store [16]byte) (open []drive.Deletion, err error) {
+// pendingErasuresOf is Unproven, for any node and the store it has.
+func (c *Contents) pendingErasuresOf(node peer.ID, store [16]byte) (open []drive.Deletion, err error) {
 	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		open = nil
 		for b, err := range drive.Deletions(tx) {

@@ -58,7 +58,7 @@ func (s Source) Refetch(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 	return nil, Unavailable(fmt.Errorf("block %s: %w", c, copies.ErrNotFound))
 }
 
-// Unavailable says of bytes that exist and are not to be had now that this is so, and that trying again may help.
+// Unavailable marks an error about missing blocks as worth another try.
 func Unavailable(err error) error {
 	if errors.Is(err, copies.ErrNotFound) || errors.Is(err, copies.ErrNotRecorded) {
 		return fmt.Errorf("%w: %w", gateway.ErrUnavailable, err)

@@ -32,7 +32,7 @@ func (c *Contents) OpenCopies(context.Context) (err error) {
 			return c.Store.NewBatch(store.Kept)
 		},
 		Links: store.Links, Nodes: c.Cluster.Members.Holders, Stays: cluster.Stays,
-		Policy: c.Cluster.Members.Policy, Away: c.silence(time.Now()), Look: c.look(),
+		Policy: c.Cluster.Members.Policy, Away: c.silence(time.Now()), Look: c.repairInterval(),
 		Leading:  func() bool { return c.Cluster.Ledger.Status().Leader == c.Cluster.Identity.ID },
 		Announce: c.Cluster.Net.Announce, Find: c.Cluster.Net.Holders,
 		Host: c.Cluster.Net.Bulk().Host(), Prefix: c.Cluster.Net.Bulk().Prefix(),
@@ -68,7 +68,7 @@ func (c *Contents) OpenCopies(context.Context) (err error) {
 	return nil
 }
 
-// silence says for how long a member was not heard of: since a time at the most, which is when this node began to listen.
+// silence returns the time since a member was last heard, or since this node began to listen.
 func (c *Contents) silence(since time.Time) func(peer.ID) time.Duration {
 	return func(id peer.ID) time.Duration {
 		c.Cluster.Contacts.Mu.Lock()
@@ -118,15 +118,14 @@ func (c *Contents) storeContent(ctx context.Context, account authz.AccountID, me
 	return *up, nil
 }
 
-// StoreAhead is storeContent without the wait for copies, which is durable's: it completes what is returned, and must be called before
-// ctx ends. Something else can be stored meanwhile.
+// StoreAhead stores r without waiting for copies, so that something else can be stored meanwhile. Call durable before ctx ends: it waits for them, and sets Placed.
 func (c *Contents) StoreAhead(ctx context.Context, scope, mediaType string, r io.Reader, scanner *scanner) (_ *Upload, durable func() error, err error) {
 	return c.storeBy(ctx, scope, mediaType, scanner, c.Copies.Begin, func(key store.ScopeKey, add emit) (store.Sealed, error) { return store.Seal(ctx, r, key, add) })
 }
 
 type emit = func(context.Context, blocks.Block) error
 
-// storeBy is StoreAhead for what seal makes, in an upload that begin begins.
+// storeBy opens an upload with begin, and gives it the blocks that seal makes.
 func (c *Contents) storeBy(ctx context.Context, scope, mediaType string, scanner *scanner, begin func(context.Context) (*copies.Upload, error), seal func(store.ScopeKey, emit) (store.Sealed, error)) (_ *Upload, durable func() error, err error) {
 	key, err := c.Cluster.Keys.ScopeKey(scope)
 	if err != nil {
@@ -176,7 +175,7 @@ func (c *Contents) RecordContent(ctx context.Context, up *Upload, fn func(tx *re
 			})
 		})
 	}
-	return c.Lasting(ctx, record, up)
+	return c.RetryIfLapsed(ctx, record, up)
 }
 
 // Rewrap puts an upload's root key under the newest content key this node has.
@@ -188,8 +187,8 @@ func (c *Contents) Rewrap(up *Upload) (err error) {
 	return err
 }
 
-// look is how often the keeper of copies looks for what is missing; 0: as usual.
-func (c *Contents) look() time.Duration {
+// repairInterval is how often the keeper of copies looks for what is missing; 0: as usual.
+func (c *Contents) repairInterval() time.Duration {
 	if c.Config.Fast {
 		return 5 * time.Second
 	}
@@ -225,9 +224,8 @@ func (l CopiesLane) Handle(name string, fn func(network.Stream)) {
 	l.Lane.Handle(name, classes, fn)
 }
 
-// Lasting runs do, which has something refer to uploads. Where a node that one counts on has begun to leave since it came, or has collected, its
-// blocks are placed anew, once: whoever sent them need not know.
-func (c *Contents) Lasting(ctx context.Context, do func() error, uploads ...*Upload) error {
+// RetryIfLapsed runs do, which records uploads. If a holder has begun to leave or has collected garbage since, it places the uploads again and retries once.
+func (c *Contents) RetryIfLapsed(ctx context.Context, do func() error, uploads ...*Upload) error {
 	err := do()
 	if !errors.Is(err, copies.ErrLapsed) {
 		return err

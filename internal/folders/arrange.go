@@ -69,7 +69,7 @@ func (f *Folders) Arrange(ctx context.Context, by session.Caller, steps []api.Dr
 			trashed.Files = append(trashed.Files, string(e.ID))
 		}
 		f.Trail.Tell(trashed)
-		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error { return losing(tx, by, &out, deleted, now) })
+		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error { return listLosses(tx, by, &out, deleted, now) })
 	}
 	return out, answers(hint.Ledger(err))
 }

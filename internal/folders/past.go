@@ -17,8 +17,8 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// A then is what an account would have seen at a time, by what it may see now.
-type then struct {
+// A pastView is what an account would have seen at a time, by what it may see now.
+type pastView struct {
 	view
 	at     time.Time
 	index  uint64
@@ -29,7 +29,7 @@ type then struct {
 var errTime = errors.New("how it was then is not known")
 
 // at is a view of how things were. Only times count of which all that was deleted since can still be there.
-func (v view) at(tx *replication.Tx, at, now time.Time) (*then, error) {
+func (v view) at(tx *replication.Tx, at, now time.Time) (*pastView, error) {
 	restored, err := links.Restored(tx)
 	if err != nil {
 		return nil, err
@@ -46,10 +46,10 @@ func (v view) at(tx *replication.Tx, at, now time.Time) (*then, error) {
 	case at.Before(restored):
 		return nil, fmt.Errorf("%w: the organisation's files were restored from a backup on %s", errTime, restored.Format(time.RFC3339))
 	}
-	return &then{view: v, at: at, index: tx.Index(), drives: map[authz.AccountID]tree.Past{}}, nil
+	return &pastView{view: v, at: at, index: tx.Index(), drives: map[authz.AccountID]tree.Past{}}, nil
 }
 
-func (t *then) past(drive authz.AccountID) (p tree.Past, err error) {
+func (t *pastView) past(drive authz.AccountID) (p tree.Past, err error) {
 	p, known := t.drives[drive]
 	if !known {
 		if p, err = tree.AsOf(t.tx, drive, t.at, t.index); err == nil {
@@ -60,7 +60,7 @@ func (t *then) past(drive authz.AccountID) (p tree.Past, err error) {
 }
 
 // lookup is view.lookup, as it was.
-func (t *then) lookup(in authz.FileID, at string) (place, error) {
+func (t *pastView) lookup(in authz.FileID, at string) (place, error) {
 	p, err := t.find(in)
 	for name := range strings.SplitSeq(at, "/") {
 		if err != nil || name == "" {
@@ -88,7 +88,7 @@ func (t *then) lookup(in authz.FileID, at string) (place, error) {
 	return p, err
 }
 
-func (t *then) find(id authz.FileID) (place, error) {
+func (t *pastView) find(id authz.FileID) (place, error) {
 	p, err := t.view.find(id)
 	if err != nil || p.Shared != "" || p.ID == tree.Top {
 		return p, err
@@ -104,7 +104,7 @@ func (t *then) find(id authz.FileID) (place, error) {
 }
 
 // list yields what lay in a folder.
-func (t *then) list(p place, after string) iter.Seq2[tree.Entry, error] {
+func (t *pastView) list(p place, after string) iter.Seq2[tree.Entry, error] {
 	return func(yield func(tree.Entry, error) bool) {
 		drive, folder := p.inside()
 		past, err := t.past(drive)
@@ -129,7 +129,7 @@ func (t *then) list(p place, after string) iter.Seq2[tree.Entry, error] {
 }
 
 // versioned fills in the version that a file had, where that is not its newest one. Where it has thinned out it is the next one that is kept.
-func (t *then) versioned(e tree.Entry) (tree.Entry, error) {
+func (t *pastView) versioned(e tree.Entry) (tree.Entry, error) {
 	if e.Folder || e.Root != nil {
 		return e, nil
 	}
@@ -146,7 +146,7 @@ func (t *then) versioned(e tree.Entry) (tree.Entry, error) {
 }
 
 // located is view.located, as it was.
-func (t *then) located(p place) (api.DriveEntry, error) {
+func (t *pastView) located(p place) (api.DriveEntry, error) {
 	out := shown(p.Entry)
 	out.Path = p.Name
 	for up := p.Parent; up != tree.Top && up != "" && up != tree.SharedTop(p.Drive) && up != t.within && p.ID != t.within; {

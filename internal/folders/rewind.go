@@ -50,7 +50,7 @@ func (f *Folders) Rewind(ctx context.Context, by session.Caller, folder string, 
 }
 
 // planRewind returns the entries of a folder that are otherwise now, as they were, each folder before what lay in it.
-func (t *then) planRewind(folder authz.FileID) (back []tree.Entry, err error) {
+func (t *pastView) planRewind(folder authz.FileID) (back []tree.Entry, err error) {
 	p, err := t.find(folder)
 	if err == nil && !p.Folder {
 		err = hint.As(fmt.Errorf("%q is a file, which goes back to one of its versions", p.Name), api.ErrWhere)
@@ -96,7 +96,7 @@ func (t *then) planRewind(folder authz.FileID) (back []tree.Entry, err error) {
 }
 
 // takenByNew says whether something that has come since has an entry's old name. It keeps it.
-func (t *then) takenByNew(e tree.Entry) bool {
+func (t *pastView) takenByNew(e tree.Entry) bool {
 	there, err := tree.Child(t.tx, e.Drive, e.Parent, e.Name)
 	if err != nil {
 		return false

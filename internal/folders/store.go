@@ -128,7 +128,7 @@ func (f *Folders) store(ctx context.Context, by session.Caller, r api.StoreReque
 	if err != nil {
 		return err
 	}
-	k := f.keeping(by, r, t.owner, &up)
+	k := f.newVersion(by, r, t.owner, &up)
 	err = f.surely(ctx, func() error {
 		return f.Contents.RecordContent(ctx, &up, func(tx *replication.Tx) error { return k.keep(tx) })
 	})
@@ -140,8 +140,8 @@ func (f *Folders) store(ctx context.Context, by session.Caller, r api.StoreReque
 	return err
 }
 
-// A keeping makes a file of what was stored.
-type keeping struct {
+// A newVersion makes a file of what was stored.
+type newVersion struct {
 	by    session.Caller
 	r     api.StoreRequest
 	owner authz.AccountID // for whom it was stored
@@ -153,12 +153,12 @@ type keeping struct {
 	act   string
 }
 
-func (f *Folders) keeping(by session.Caller, r api.StoreRequest, owner authz.AccountID, up *contents.Upload) *keeping {
-	return &keeping{by: by, r: r, owner: owner, up: up, fresh: drive.NewFileID(), now: f.Cluster.Now()}
+func (f *Folders) newVersion(by session.Caller, r api.StoreRequest, owner authz.AccountID, up *contents.Upload) *newVersion {
+	return &newVersion{by: by, r: r, owner: owner, up: up, fresh: drive.NewFileID(), now: f.Cluster.Now()}
 }
 
 // keep is to be called in the transaction that records the copies.
-func (k *keeping) keep(tx *replication.Tx) error {
+func (k *newVersion) keep(tx *replication.Tx) error {
 	if err := k.by.Check(tx); err != nil {
 		return err
 	}

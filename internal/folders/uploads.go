@@ -271,7 +271,7 @@ func (f *Folders) finish(ctx context.Context, by session.Caller, i drive.Incomin
 	if len(i.Is)+len(i.IsNot) > 0 {
 		r.If = &api.Condition{Is: i.Is, IsNot: i.IsNot}
 	}
-	k := f.keeping(by, r, i.Owner, &up)
+	k := f.newVersion(by, r, i.Owner, &up)
 	if err := f.Contents.RecordContent(ctx, &up, func(tx *replication.Tx) error {
 		if err := stillAt(tx, &i); err != nil {
 			return err

@@ -116,7 +116,7 @@ func (l Library) Take(ctx context.Context, r gateway.Request) (string, error) {
 		d, err = l.decide(tx, r)
 		return err
 	}
-	if err := l.decided(ctx, decide); err != nil {
+	if err := l.viewFresh(ctx, decide); err != nil {
 		return "", err
 	}
 	if d.Grant.MaxDownloads > 0 {

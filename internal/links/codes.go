@@ -35,8 +35,8 @@ var errPanic = errors.New("panic")
 
 // AskCode implements gateway.Library: what it answers, and when, does not depend on the address.
 func (l Library) AskCode(ctx context.Context, r gateway.Request, typed string, lang web.Lang) (string, error) {
-	if err := l.decided(ctx, func(tx *replication.Tx) error {
-		_, err := l.land(tx, r)
+	if err := l.viewFresh(ctx, func(tx *replication.Tx) error {
+		_, err := l.decideLanding(tx, r)
 		if errors.Is(err, gateway.ErrProofNeeded) {
 			return nil
 		}
@@ -205,7 +205,7 @@ func (l *Links) AnswerStep() time.Duration {
 // Judge says what a code is worth. It asks the ledger the same for every address, and so fails alike where that has no majority.
 func (l Library) Judge(ctx context.Context, r gateway.Request, a mailbox.AskedText, typed string) (string, error) {
 	to, named := authz.Address(a.Address), false
-	if err := l.decided(ctx, func(tx *replication.Tx) error {
+	if err := l.viewFresh(ctx, func(tx *replication.Tx) error {
 		_, err := l.provable(tx, r.Token, r.Version == gateway.Message, to)
 		if named = err == nil; errors.Is(err, errNotFor) {
 			return nil

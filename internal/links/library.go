@@ -35,7 +35,7 @@ func (l Library) Open(ctx context.Context, r gateway.Request) (*gateway.Opened, 
 	if r.Version == gateway.Message {
 		resolve = l.resolveMessage
 	}
-	err := l.decided(ctx, func(tx *replication.Tx) (err error) {
+	err := l.viewFresh(ctx, func(tx *replication.Tx) (err error) {
 		o, err = resolve(tx, r)
 		return err
 	})
@@ -46,8 +46,8 @@ func (l Library) Open(ctx context.Context, r gateway.Request) (*gateway.Opened, 
 // Landing implements gateway.Library.
 func (l Library) Landing(ctx context.Context, r gateway.Request) (*gateway.Landing, error) {
 	var out *gateway.Landing
-	err := l.decided(ctx, func(tx *replication.Tx) error {
-		d, err := l.land(tx, r)
+	err := l.viewFresh(ctx, func(tx *replication.Tx) error {
+		d, err := l.decideLanding(tx, r)
 		if err != nil {
 			return err
 		}
@@ -107,9 +107,9 @@ func (l Library) Still(ctx context.Context, r gateway.Request) error {
 	})
 }
 
-// decided runs fn in a View. A genuine token whose grant is not known here is
+// viewFresh runs fn in a View. A genuine token whose grant is not known here is
 // not refused before this copy was seen to be fresh.
-func (l Library) decided(ctx context.Context, fn func(tx *replication.Tx) error) error {
+func (l Library) viewFresh(ctx context.Context, fn func(tx *replication.Tx) error) error {
 	if err := l.fresh(); err != nil {
 		return err
 	}
@@ -136,9 +136,8 @@ func (l Library) decided(ctx context.Context, fn func(tx *replication.Tx) error)
 	return err
 }
 
-// awaitKeys waits until all signing keys that there were at a moment are known here: a token under one that is not
-// may be genuine, and this copy behind. Anybody may write such a token, so nobody is asked for it: this copy is
-// confirmed several times a second anyway.
+// awaitKeys waits until this copy of the ledger is confirmed after a moment, and so has all signing keys of then. It sends no request: anybody can
+// name an unknown key, and confirmations come several times a second anyway.
 func (l Library) awaitKeys(ctx context.Context, at time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, grantWait)
 	defer cancel()
@@ -190,8 +189,8 @@ func (l Library) decide(tx *replication.Tx, r gateway.Request) (authz.Decision, 
 	return d, proofNeeded(err)
 }
 
-// land decides about the list of files behind a link.
-func (l Library) land(tx *replication.Tx, r gateway.Request) (authz.Landing, error) {
+// decideLanding decides about the list of files behind a link.
+func (l Library) decideLanding(tx *replication.Tx, r gateway.Request) (authz.Landing, error) {
 	if err := linksClosed(tx); err != nil {
 		return authz.Landing{}, err
 	}

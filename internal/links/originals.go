@@ -144,7 +144,7 @@ func messageFor(tx *replication.Tx, t authz.Token, g *authz.Grant) (r contents.M
 // decideMessage is decide for the message that a link came with. A link is passed on for the sake of a file; the letter, with all that it says and to
 // whom, is for those it went to: one of their addresses must be proven. It returns which one was.
 func (l Library) decideMessage(tx *replication.Tx, r gateway.Request) (d authz.Landing, to authz.Address, err error) {
-	if d, err = l.land(tx, r); err != nil {
+	if d, err = l.decideLanding(tx, r); err != nil {
 		return d, "", err
 	}
 	if _, yes, err := messageFor(tx, r.Token, &d.Grant); err != nil || !yes {

@@ -63,7 +63,7 @@ func (p Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.S
 	if err != nil {
 		return mailgw.Links{}, fmt.Errorf("sender %q: %w", from, err)
 	}
-	to, err := p.All.Trail.Guests(s.Recipients)
+	to, err := p.All.Trail.Recipients(s.Recipients)
 	if err != nil {
 		return mailgw.Links{}, err
 	}
@@ -71,10 +71,10 @@ func (p Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.S
 	if s.Pinned {
 		mode = authz.Pinned
 	}
-	var by *trail.Guests
+	var by *trail.Recipients
 	var owned Terms
 	if s.Incoming {
-		if by, err = p.All.Trail.Guests([]string{s.HeaderFrom}); err != nil {
+		if by, err = p.All.Trail.Recipients([]string{s.HeaderFrom}); err != nil {
 			return mailgw.Links{}, err
 		}
 		// An answer quotes the links to strangers.

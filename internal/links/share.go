@@ -26,8 +26,8 @@ type Sharing struct {
 	Files   []File
 	Mode    authz.Mode
 	Terms   Terms
-	To      *trail.Guests // whom it is for; nil where nobody is named
-	by      *trail.Guests // who wrote it, where it came in; nil: the sender
+	To      *trail.Recipients // whom it is for; nil where nobody is named
+	by      *trail.Recipients // who wrote it, where it came in; nil: the sender
 	Message *SentMessage
 	still   operator.Standing
 }
@@ -55,7 +55,7 @@ func (l *Links) Share(ctx context.Context, s Sharing) (links Shared, err error) 
 		return links, err
 	}
 	if s.To == nil && len(s.Terms.To) > 0 {
-		if s.To, err = l.Trail.Guests(operator.Texts(s.Terms.To)); err != nil {
+		if s.To, err = l.Trail.Recipients(operator.Texts(s.Terms.To)); err != nil {
 			return links, err
 		}
 	}
@@ -73,7 +73,7 @@ func (l *Links) Share(ctx context.Context, s Sharing) (links Shared, err error) 
 	if s.Message != nil {
 		uploads = append(uploads, &s.Message.Upload)
 	}
-	err = l.Contents.Lasting(ctx, func() error {
+	err = l.Contents.RetryIfLapsed(ctx, func() error {
 		return l.Cluster.UnderNewestKeys(func() error {
 			links, err = l.shareOnce(ctx, s)
 			return err

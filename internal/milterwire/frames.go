@@ -127,7 +127,7 @@ func (f *Conn) Work(busy bool) {
 	f.busy, f.reading = busy, false
 }
 
-// drain ends the connection when it waits for a command next, or now if it does. A message goes on to its end.
+// Drain ends the connection when it waits for a command next, or now if it does. A message goes on to its end.
 func (f *Conn) Drain() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -366,7 +366,7 @@ func (h *Hop) Data() error {
 
 // Message sends the message that write writes. It calls dotting right before it writes the final dot, or gives up if that says so:
 // from then on the next hop may have the message, unless message returns an answer that says no. An answer is returned only if it is a yes.
-func (h *Hop) Message(deadline time.Time, write func(io.Writer) error, dotting func() error) (Reply, error) {
+func (h *Hop) Message(deadline time.Time, write func(io.Writer) error, beforeFinalDot func() error) (Reply, error) {
 	h.Conn.SetDeadline(deadline)
 	h.w = bufio.NewWriterSize(h.Conn, 16<<10) // commands do with less; many hops wait long for their messages. What is longer passes by it
 	out := &writeError{w: h.w}
@@ -377,7 +377,7 @@ func (h *Hop) Message(deadline time.Time, write func(io.Writer) error, dotting f
 	if err := h.w.Flush(); err != nil {
 		return Reply{}, h.refused(stageBody, err)
 	}
-	if err := dotting(); err != nil {
+	if err := beforeFinalDot(); err != nil {
 		h.Lost = err
 		return Reply{}, err
 	}

@@ -88,7 +88,7 @@ func (o *Outbox) due(most int) (todo []func(context.Context) error, err error) {
 	})
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.seen, func(m LetterID, _ glance) bool { return !there[m] })
+	maps.DeleteFunc(o.seen, func(m LetterID, _ leaseSeen) bool { return !there[m] })
 	return todo, err
 }
 

@@ -35,14 +35,14 @@ type Outbox struct {
 	life      *lifecycle.Group
 	poke      chan struct{}
 
-	mu   sync.Mutex          // guards the fields below
-	mine map[LetterID]bool   // letters that this run works on
-	seen map[LetterID]glance // letters that others work on
-	shut map[string]shutHop  // next hops that could not be spoken to a moment ago
+	mu   sync.Mutex                // guards the fields below
+	mine map[LetterID]bool         // letters that this run works on
+	seen map[LetterID]leaseSeen    // letters that others work on
+	shut map[string]unreachableHop // next hops that could not be spoken to a moment ago
 }
 
-// A glance is how a letter that another node has leased looked, and since when.
-type glance struct {
+// A leaseSeen is how a letter that another node has leased looked, and since when.
+type leaseSeen struct {
 	run   cluster.RunID
 	beat  uint64
 	since time.Time
@@ -60,7 +60,7 @@ type Config struct {
 }
 
 func New(m *mailbox.Mailboxes, c *contents.Contents, cfg Config) *Outbox {
-	return &Outbox{cfg: cfg, cluster: m.Cluster, contents: c, trail: m.Trail, mailboxes: m, life: m.Life, poke: make(chan struct{}, 1), mine: map[LetterID]bool{}, seen: map[LetterID]glance{}, shut: map[string]shutHop{}}
+	return &Outbox{cfg: cfg, cluster: m.Cluster, contents: c, trail: m.Trail, mailboxes: m, life: m.Life, poke: make(chan struct{}, 1), mine: map[LetterID]bool{}, seen: map[LetterID]leaseSeen{}, shut: map[string]unreachableHop{}}
 }
 
 // leaseLife is how long a letter whose record does not change stays leased to the run that it names. It is measured by each node's
@@ -171,7 +171,7 @@ func (o *Outbox) isLapsed(m LetterID, l *LetterRecord) bool {
 	copy(run[:], l.Run)
 	g, ok := o.seen[m]
 	if !ok || g.run != run || g.beat != l.Beat {
-		g = glance{run, l.Beat, time.Now()}
+		g = leaseSeen{run, l.Beat, time.Now()}
 		o.seen[m] = g
 	}
 	return time.Since(g.since) > o.leaseLife()

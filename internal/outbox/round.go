@@ -21,8 +21,8 @@ import (
 // shutFor is how long a next hop that could not be spoken to is left alone: many letters may wait for it.
 const shutFor = 30 * time.Second
 
-// A shutHop could not be spoken to.
-type shutHop struct {
+// An unreachableHop could not be spoken to.
+type unreachableHop struct {
 	until  time.Time
 	answer string
 }
@@ -66,7 +66,7 @@ func (r *round) copies() error {
 		})
 		if out.Away {
 			r.answer = out.Answer
-			r.o.shutHop(hop, r.now, out.Answer)
+			r.o.unreachableHop(hop, r.now, out.Answer)
 			return errAway
 		}
 		return r.note(w, out)
@@ -282,9 +282,9 @@ func (o *Outbox) isShut(hop mailgw.NextHop, now time.Time) string {
 	return ""
 }
 
-func (o *Outbox) shutHop(hop mailgw.NextHop, now time.Time, answer string) {
+func (o *Outbox) unreachableHop(hop mailgw.NextHop, now time.Time, answer string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.shut, func(_ string, s shutHop) bool { return !now.Before(s.until) })
-	o.shut[hop.Addr+" "+hop.User] = shutHop{now.Add(shutFor), answer}
+	maps.DeleteFunc(o.shut, func(_ string, s unreachableHop) bool { return !now.Before(s.until) })
+	o.shut[hop.Addr+" "+hop.User] = unreachableHop{now.Add(shutFor), answer}
 }

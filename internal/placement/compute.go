@@ -14,7 +14,7 @@ import (
 // it can. Every row gets min(wanted, nodes) distinct nodes, at two sites if there are two; a node's
 // share follows its weight in steps of a quarter of the largest, and once it has rows, they move
 // only while it is off by more than one step. A node new to a row is Incoming there, except in the
-// very first table; who has to go stays as Leaving, which ends by endLeaving alone. A node that is away
+// very first table; who has to go stays as Leaving, which only replication/copies ends. A node that is away
 // has its rows given to others, as far as there are others: where there are none it keeps its seat. When
 // it comes back while it is Leaving it takes its seats again. Without nodes that can
 // hold copies the table stays as it is. Epochs count on where rows changed. It is deterministic.

@@ -12,6 +12,6 @@ type Node struct {
 	Weight int64
 	// Away is set by the leader, for Compute: the node was not heard of for the policy's Patience.
 	Away bool
-	// Ward says that the node has no ledger: whoever leads keeps its copies for it (leader.go).
+	// Ward says that the node has no ledger: whoever leads keeps its copies for it (replication/copies/blocksonly.go).
 	Ward bool
 }

@@ -196,7 +196,7 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 }
 
 // mayCut refuses to take away the log's end where the state has applied it: what is applied is committed, and raft never changes that. It is told
-// to do so by a leader that has lost it (incarnation.go). A log may go from its first entry on: a snapshot has those.
+// to do so by a leader that has lost it (replication/incarnation.go). A log may go from its first entry on: a snapshot has those.
 func (s *LogStore) mayCut(low, high uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -66,35 +66,35 @@ func PersonAddress(text string) string {
 	return text[:min(len(text), maxPersonText)]
 }
 
-// Guests are those whom something is given to. A nil one is nobody.
-type Guests struct{ all []guest }
+// Recipients are those whom something is given to. A nil one is nobody.
+type Recipients struct{ all []recipient }
 
-type guest struct {
+type recipient struct {
 	id  []byte
 	new *PersonRecord // nil where the ledger knew the person already
 }
 
-// Guests looks up who is known. That is done before the transaction, so that a message to a thousand people who are
+// Recipients looks up who is known. That is done before the transaction, so that a message to a thousand people who are
 // known makes that one no larger.
-func (t *Trail) Guests(addresses []string) (*Guests, error) {
-	g, now := &Guests{}, t.Cluster.Now()
+func (t *Trail) Recipients(addresses []string) (*Recipients, error) {
+	g, now := &Recipients{}, t.Cluster.Now()
 	return g, t.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for _, text := range addresses {
 			address := PersonAddress(text)
 			if id, ok := tx.Get(AddressKey(address)); ok {
-				g.all = append(g.all, guest{id: id})
+				g.all = append(g.all, recipient{id: id})
 				continue
 			}
 			r := &PersonRecord{Salt: make([]byte, 16), Address: address, Created: now}
 			rand.Read(r.Salt)
-			g.all = append(g.all, guest{id: audit.Person(r.Salt, address), new: r})
+			g.all = append(g.all, recipient{id: audit.Person(r.Salt, address), new: r})
 		}
 		return nil
 	})
 }
 
 // Record writes the records of those who are new, in the transaction that gives them something.
-func (g *Guests) Record(tx *replication.Tx) {
+func (g *Recipients) Record(tx *replication.Tx) {
 	if g == nil {
 		return
 	}
@@ -113,7 +113,7 @@ func (g *Guests) Record(tx *replication.Tx) {
 	}
 }
 
-func (g *Guests) IDs() (ids [][]byte) {
+func (g *Recipients) IDs() (ids [][]byte) {
 	if g == nil {
 		return nil
 	}

@@ -124,7 +124,7 @@ func (t *Trail) Count(act string) {
 	t.counts[act] = onceMore(t.counts[act], t.Cluster.Clock().UnixMicro())
 }
 
-// sum tells what tellOnce and count have kept back.
+// sum tells what TellOnce and count have kept back.
 func (t *Trail) sum(ctx context.Context) error {
 	counted := time.Now()
 	for open := true; open; {

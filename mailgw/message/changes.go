@@ -97,8 +97,8 @@ func (c *changes) past(m mark, to int64) mark {
 	return c.from(m).skip(to)
 }
 
-// asCame reads octets of the normal form as they came.
-type asCame struct {
+// originalReader reads octets of the normal form as they came.
+type originalReader struct {
 	r   io.Reader
 	was *undoer
 	at  int64
@@ -107,7 +107,7 @@ type asCame struct {
 }
 
 // Read implements io.Reader.
-func (a *asCame) Read(p []byte) (int, error) {
+func (a *originalReader) Read(p []byte) (int, error) {
 	if len(a.out) == 0 {
 		if a.buf == nil {
 			a.buf = make([]byte, 32<<10)

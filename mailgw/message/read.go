@@ -109,7 +109,7 @@ func (m *Message) WriteOriginal(w io.Writer, trace []byte) error {
 
 // Original reads the message as it came, from its first octet; Normalise gives the form that WriteOriginal writes. It ends with Close.
 func (m *Message) Original() io.Reader {
-	return &asCame{r: m.spool.section(0, m.size), was: m.was.from(mark{})}
+	return &originalReader{r: m.spool.section(0, m.size), was: m.was.from(mark{})}
 }
 
 // copy writes the octets [from, to) of the original.

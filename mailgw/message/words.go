@@ -16,7 +16,7 @@ func Words(r io.Reader, least, most int, found func(string)) (*Header, error) {
 		one := runs{least: least, most: most, found: found}
 		return reader{plain: one, joined: one, defended: one}
 	}
-	plain, quoted, coded := each(), unquoting{to: each()}, uncoding{to: each()}
+	plain, quoted, coded := each(), unquoting{to: each()}, base64LineReader{to: each()}
 	var head []byte
 	inHead, begin := true, true // begin: of a line
 	for b := bufio.NewReaderSize(Normalise(r), 32<<10); ; {
@@ -172,14 +172,14 @@ func (u *unquoting) write(p []byte) {
 	}
 }
 
-// uncoding undoes base64 in lines that have nothing else.
-type uncoding struct {
+// base64LineReader undoes base64 in lines that have nothing else.
+type base64LineReader struct {
 	to   reader
 	held []byte // less than a quantum
 	out  []byte
 }
 
-func (u *uncoding) write(line []byte) {
+func (u *base64LineReader) write(line []byte) {
 	line = bytes.TrimRight(line, " \t\r\n")
 	u.held = append(u.held, line...)
 	whole := len(u.held) / 4 * 4

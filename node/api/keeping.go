@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// KeepingAdmin is what an operator says of how long it is known what has ended. A node implements it beside Admin.
+// KeepingAdmin shows and sets retention periods. A node implements it beside Admin.
 type KeepingAdmin interface {
 	Keep(ctx context.Context, r KeepRequest) (Kept, error)
 }

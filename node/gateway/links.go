@@ -68,9 +68,7 @@ const (
 	landingLink          // /m/{token}
 )
 
-// splitPath takes an escaped path apart. Everything behind the token's slash
-// is the name, further slashes included: no name holds one, so authz refuses
-// it in its turn, after the token. A cut-off name is an empty one.
+// splitPath takes an escaped path apart. Everything behind the token's slash is the name; in a link to a folder it may be a path. A cut-off name is an empty one.
 func splitPath(escaped string) link {
 	switch {
 	case strings.HasPrefix(escaped, "/a/"):

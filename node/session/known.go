@@ -16,23 +16,23 @@ const (
 	maxKnown     = 8
 )
 
-// An acquaintance is a browser that has logged in before. Its wrong passwords are counted apart, so that nobody can keep an
+// A browserMark is a browser that has logged in before. Its wrong passwords are counted apart, so that nobody can keep an
 // account's owner out by guessing at the account. It opens nothing.
-type acquaintance struct {
+type browserMark struct {
 	ID       []byte   `cbor:"1,keyasint"`
 	Accounts []string `cbor:"2,keyasint"` // that it has logged in to, the newest last
 }
 
-func (p *Authenticator) acquaintance(r *http.Request) (a acquaintance) {
+func (p *Authenticator) browserMark(r *http.Request) (a browserMark) {
 	if cookie, err := r.Cookie(p.cookieName(r, knownCookie)); err == nil && p.c.Sealer.Read(knownPurpose, cookie.Value, &a) == nil {
 		return a
 	}
-	return acquaintance{}
+	return browserMark{}
 }
 
 // knownBrowser returns what names the browser, if it has logged in to this account before.
 func (p *Authenticator) knownBrowser(r *http.Request, id authz.AccountID) []byte {
-	if a := p.acquaintance(r); id != "" && slices.Contains(a.Accounts, string(id)) {
+	if a := p.browserMark(r); id != "" && slices.Contains(a.Accounts, string(id)) {
 		return a.ID
 	}
 	return nil
@@ -40,7 +40,7 @@ func (p *Authenticator) knownBrowser(r *http.Request, id authz.AccountID) []byte
 
 // greet has a browser be known to an account from now on.
 func (p *Authenticator) greet(w http.ResponseWriter, r *http.Request, id authz.AccountID) error {
-	a := p.acquaintance(r)
+	a := p.browserMark(r)
 	if a.ID == nil {
 		a.ID = make([]byte, 16)
 		rand.Read(a.ID)

@@ -58,7 +58,7 @@ func (s *Pages) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("GET /invitation/{account}/{secret}", s.showInvitation)
 	mux.HandleFunc("POST /invitation/{account}/{secret}", s.form(s.acceptInvitation))
 	mux.HandleFunc("GET /account", s.showAccount)
-	for path, do := range map[string]deed{
+	for path, do := range map[string]formAction{
 		"password": s.changePassword, "logins/end": s.endLogIn, "app-passwords": s.newAppPassword, "app-passwords/end": s.endAppPassword,
 		"devices": s.newDevice, "passkeys": s.newPasskey, "passkeys/end": s.endPasskey, "identities": s.addIdentity, "identities/end": s.endIdentity,
 	} {
@@ -73,7 +73,7 @@ func (s *Pages) Mount(mux *http.ServeMux) {
 	if s.p.c.Mailboxes == nil {
 		return
 	}
-	for path, do := range map[string]deed{"": s.askCode, "/claim": s.claimMailbox, "/login": s.setLogIn, "/remove": s.removeMailbox} {
+	for path, do := range map[string]formAction{"": s.askCode, "/claim": s.claimMailbox, "/login": s.setLogIn, "/remove": s.removeMailbox} {
 		mux.HandleFunc("POST /account/mailboxes"+path, s.form(s.mine("", do)))
 	}
 }
@@ -96,12 +96,12 @@ func (s *Pages) form(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// A deed is something that a caller does to the own account. The word it returns says what was done; with none, it has answered
+// A formAction is something that a caller does to the own account. The word it returns says what was done; with none, it has answered
 // by itself.
-type deed func(w http.ResponseWriter, r *http.Request, c Caller) (done string, err error)
+type formAction func(w http.ResponseWriter, r *http.Request, c Caller) (done string, err error)
 
 // mine lets members through, in a browser that is logged in. path names what they do; empty: the deed tells the trail by itself.
-func (s *Pages) mine(path string, do deed) http.HandlerFunc {
+func (s *Pages) mine(path string, do formAction) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		c, err := s.p.byCookie(r)
 		if err != nil {

@@ -33,9 +33,9 @@ const (
 	journeyLife = 15 * time.Minute
 )
 
-// A journey is what must be known again when a browser comes back from a provider, at whichever node. It travels in a sealed cookie.
+// A loginFlow is what must be known again when a browser comes back from a provider, at whichever node. It travels in a sealed cookie.
 // The secret is that of the log-in that one journey makes.
-type journey struct {
+type loginFlow struct {
 	Provider string        `cbor:"1,keyasint"`
 	Attempt  login.Attempt `cbor:"2,keyasint"`
 	Next     string        `cbor:"3,keyasint,omitempty"`
@@ -74,7 +74,7 @@ func (s *Pages) leave(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/login?next="+url.QueryEscape(here(cmp.Or(r.FormValue("next"), "/account"))), http.StatusSeeOther)
 		return
 	}
-	j := journey{Provider: name, Attempt: login.NewAttempt(s.p.Callback(name)), Next: here(cmp.Or(r.FormValue("next"), "/account")), Secret: authz.NewSecret().Reveal()}
+	j := loginFlow{Provider: name, Attempt: login.NewAttempt(s.p.Callback(name)), Next: here(cmp.Or(r.FormValue("next"), "/account")), Secret: authz.NewSecret().Reveal()}
 	j.Attempt.Anew = r.FormValue("again") != ""
 	if r.FormValue("link") != "" {
 		c, err := s.p.byCookie(r)
@@ -115,7 +115,7 @@ func (p *Authenticator) provider(name string) (*login.Provider, error) {
 	return ready, err
 }
 
-func (p *Authenticator) pageOf(r *http.Request, j journey) (page string, err error) {
+func (p *Authenticator) pageOf(r *http.Request, j loginFlow) (page string, err error) {
 	provider, err := p.provider(j.Provider)
 	if err != nil {
 		return "", err
@@ -191,7 +191,7 @@ func (s *Pages) comeBack(w http.ResponseWriter, r *http.Request) {
 }
 
 // proven returns the journey that a browser comes back from, and whom the provider says it brings.
-func (p *Authenticator) proven(r *http.Request) (j journey, who login.Identity, err error) {
+func (p *Authenticator) proven(r *http.Request) (j loginFlow, who login.Identity, err error) {
 	cookie, err := r.Cookie(p.cookieName(r, journeyCookie))
 	if err == nil {
 		err = p.c.Sealer.Read(journeyPurpose, cookie.Value, &j)
@@ -200,7 +200,7 @@ func (p *Authenticator) proven(r *http.Request) (j journey, who login.Identity, 
 		err = errors.New("another provider was asked")
 	}
 	if err != nil {
-		return journey{Provider: r.PathValue("provider")}, who, fmt.Errorf("%w: %w", errNoJourney, err)
+		return loginFlow{Provider: r.PathValue("provider")}, who, fmt.Errorf("%w: %w", errNoJourney, err)
 	}
 	provider, err := p.provider(j.Provider)
 	if err != nil {
@@ -222,7 +222,7 @@ func identityOf(i login.Identity) authz.Identity {
 }
 
 // notProven shows the log-in page with what went wrong, or the account's where somebody wanted to add a log-in to it.
-func (s *Pages) notProven(w http.ResponseWriter, r *http.Request, j journey, err error) {
+func (s *Pages) notProven(w http.ResponseWriter, r *http.Request, j loginFlow, err error) {
 	lang := s.langOf(r)
 	problem := s.say(lang, err)
 	if problem == "" {
@@ -247,7 +247,7 @@ type linkView struct {
 	Provider, Name, Email, State string
 }
 
-func (s *Pages) offerLink(w http.ResponseWriter, r *http.Request, j journey, who authz.Identity) {
+func (s *Pages) offerLink(w http.ResponseWriter, r *http.Request, j loginFlow, who authz.Identity) {
 	c, err := s.p.byCookie(r)
 	if err != nil || string(c.Account) != j.Account {
 		s.AskToLogIn(w, r, errors.Join(ErrNobody, err))

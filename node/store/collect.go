@@ -43,11 +43,11 @@ type marker interface {
 	has(digest) bool
 }
 
-// exactly is a marker that makes no mistakes.
-type exactly map[digest]struct{}
+// exactSet is a marker that makes no mistakes.
+type exactSet map[digest]struct{}
 
-func (m exactly) add(d digest)      { m[d] = struct{}{} }
-func (m exactly) has(d digest) bool { _, ok := m[d]; return ok }
+func (m exactSet) add(d digest)      { m[d] = struct{}{} }
+func (m exactSet) has(d digest) bool { _, ok := m[d]; return ok }
 
 // exactBits is about what a map needs for a digest.
 const exactBits = 8 * 64
@@ -106,7 +106,7 @@ func (r *collector) run(ctx context.Context) error {
 	passes := total*bits/8/memory + 1
 	for i := range passes {
 		part := span{from: uint64(i), of: uint64(passes)}
-		var live marker = make(exactly)
+		var live marker = make(exactSet)
 		if !r.Erase {
 			live = newFilter(min(total/passes+total/8+64, math.MaxInt32))
 		}

@@ -9,7 +9,7 @@ import (
 
 // The ledger keys of this package:
 //
-//	ct ‖ group            group of 256 rows of the table        (table.go)
+//	ct ‖ group            group of 256 rows of the table        (tablecodec.go)
 //	cr ‖ root             record of a root                      (root.go)
 //	cp ‖ partition ‖ root 1; which roots a partition has, for whoever has to fetch it whole
 //	cm ‖ peer ‖ root      1; what a node has to fetch: it is in the record's missing list and in the row

@@ -34,7 +34,7 @@ type files map[string][]byte
 // Equal spares cmp.Diff seconds for every megabyte.
 func (f files) Equal(other files) bool { return maps.EqualFunc(f, other, bytes.Equal) }
 
-// Row A5 (S105): what three mail programs send through Valise is relayed by Postfix and delivered to Dovecot, and read
+// Row A5: what three mail programs send through Valise is relayed by Postfix and delivered to Dovecot, and read
 // from there over POP3 and over IMAP4. The links in it lead to what was attached, with nothing but an HTTP client.
 func TestA5_ReadBackOverPOP3AndIMAP4(t *testing.T) {
 	t.Parallel()

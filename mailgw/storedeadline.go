@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// A patience bounds how long storing may take: Timeouts.Copies from the message's end to the recorded grant, and
+// A storeDeadline bounds how long storing may take: Timeouts.Copies from the message's end to the recorded grant, and
 // the same for each piece of the message before, since a store that holds up a piece also holds up the sight of the
 // final dot. The time in which the client is waited for does not count.
-type patience struct {
+type storeDeadline struct {
 	ctx    context.Context // for whatever stores
 	cancel context.CancelCauseFunc
 	limit  time.Duration
@@ -18,15 +18,15 @@ type patience struct {
 	dot    time.Time // when the message had come to its end
 }
 
-func newPatience(ctx context.Context, limits *Timeouts) *patience {
-	p := &patience{limit: limits.Copies}
+func newStoreDeadline(ctx context.Context, limits *Timeouts) *storeDeadline {
+	p := &storeDeadline{limit: limits.Copies}
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	p.timer = time.AfterFunc(p.limit, func() { p.cancel(errCopiesLate) })
 	return p
 }
 
 // stop ends the watch and says what ended the context before, if anything did.
-func (p *patience) stop() error {
+func (p *storeDeadline) stop() error {
 	p.timer.Stop()
 	err := context.Cause(p.ctx)
 	p.cancel(nil)
@@ -34,7 +34,7 @@ func (p *patience) stop() error {
 }
 
 // because adds what ended the context to err, if that is why it came.
-func (p *patience) because(err error) error {
+func (p *storeDeadline) because(err error) error {
 	if cause := context.Cause(p.ctx); cause != nil {
 		return errors.Join(cause, err)
 	}
@@ -44,7 +44,7 @@ func (p *patience) because(err error) error {
 // An arrival is a message on its way in.
 type arrival struct {
 	r io.Reader
-	p *patience
+	p *storeDeadline
 }
 
 // Read implements io.Reader.
@@ -61,14 +61,14 @@ func (a arrival) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// A remembering reader knows what it ended with.
-type remembering struct {
+// An errReader reader knows what it ended with.
+type errReader struct {
 	r   io.Reader
 	err error
 }
 
 // Read implements io.Reader.
-func (r *remembering) Read(p []byte) (int, error) {
+func (r *errReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	if err != nil {
 		r.err = err

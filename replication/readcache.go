@@ -7,24 +7,24 @@ import (
 
 // Bounds of what is kept of values read lately: two generations of so many bytes, and no value that takes much of one.
 const (
-	latelyBytes = 4 << 20
-	latelyValue = 16 << 10
-	latelyExtra = 96 // what an entry takes besides its key and value
+	readCacheBytes = 4 << 20
+	readCacheValue = 16 << 10
+	readCacheExtra = 96 // what an entry takes besides its key and value
 )
 
-// lately keeps values that Views have read, and keys that they did not find: a link is opened more than once, and what its
+// readCache keeps values that Views have read, and keys that they did not find: a link is opened more than once, and what its
 // decision rests on is read each time. A View sees what its snapshot shows, whether it comes from here or from there:
 // a value leaves before the batch that changes it is committed, and one that was read in an older state does not enter.
-type lately struct {
+type readCache struct {
 	phase atomic.Uint64 // two more after each batch; odd while one is being committed
 
 	mu         sync.RWMutex // guards the fields below
-	young, old map[string]latelyRead
+	young, old map[string]cachedRead
 	bytes      int // of young
 }
 
-// A latelyRead is a value as it has been since a phase.
-type latelyRead struct {
+// A cachedRead is a value as it has been since a phase.
+type cachedRead struct {
 	since uint64
 	index uint64
 	value []byte
@@ -35,7 +35,7 @@ type latelyRead struct {
 const notSteady = 1
 
 // during runs snapshot and returns the phase it shows.
-func (l *lately) during(snapshot func()) uint64 {
+func (l *readCache) during(snapshot func()) uint64 {
 	before := l.phase.Load()
 	snapshot()
 	if before%2 == 1 || l.phase.Load() != before {
@@ -45,9 +45,9 @@ func (l *lately) during(snapshot func()) uint64 {
 }
 
 // get returns what key has in the snapshot of a phase. The value is not to be changed.
-func (l *lately) get(key []byte, at uint64) (r latelyRead, known bool) {
+func (l *readCache) get(key []byte, at uint64) (r cachedRead, known bool) {
 	if at == notSteady {
-		return latelyRead{}, false
+		return cachedRead{}, false
 	}
 	l.mu.RLock()
 	r, known = l.young[string(key)]
@@ -58,7 +58,7 @@ func (l *lately) get(key []byte, at uint64) (r latelyRead, known bool) {
 	}
 	l.mu.RUnlock()
 	if !known || r.since > at {
-		return latelyRead{}, false
+		return cachedRead{}, false
 	}
 	if old {
 		l.put(key, at, r) // since at too, as it was here all the time
@@ -67,8 +67,8 @@ func (l *lately) get(key []byte, at uint64) (r latelyRead, known bool) {
 }
 
 // put remembers what key has in the snapshot of a phase, unless that is over.
-func (l *lately) put(key []byte, at uint64, r latelyRead) {
-	if at == notSteady || len(r.value) > latelyValue {
+func (l *readCache) put(key []byte, at uint64, r cachedRead) {
+	if at == notSteady || len(r.value) > readCacheValue {
 		return
 	}
 	r.since = at
@@ -77,15 +77,15 @@ func (l *lately) put(key []byte, at uint64, r latelyRead) {
 	if l.phase.Load() != at {
 		return
 	}
-	if l.young == nil || l.bytes >= latelyBytes {
-		l.young, l.old, l.bytes = make(map[string]latelyRead), l.young, 0
+	if l.young == nil || l.bytes >= readCacheBytes {
+		l.young, l.old, l.bytes = make(map[string]cachedRead), l.young, 0
 	}
 	l.young[string(key)] = r
-	l.bytes += len(key) + len(r.value) + latelyExtra
+	l.bytes += len(key) + len(r.value) + readCacheExtra
 }
 
 // commit runs what changes these keys.
-func (l *lately) commit(changed []changedKey, commit func() error) error {
+func (l *readCache) commit(changed []changedKey, commit func() error) error {
 	l.phase.Add(1)
 	defer l.phase.Add(1)
 	l.mu.Lock()
@@ -97,7 +97,7 @@ func (l *lately) commit(changed []changedKey, commit func() error) error {
 	return commit()
 }
 
-func (r latelyRead) copied() []byte {
+func (r cachedRead) copied() []byte {
 	if !r.ok {
 		return nil
 	}

@@ -28,7 +28,7 @@ func labelOf(r *http.Request) string {
 	return label
 }
 
-// idOf is the id of what a form is about. One that is none is nobody's.
+// idOf returns the id in a form. A malformed one matches nothing.
 func idOf(r *http.Request) []byte {
 	id, err := hex.DecodeString(r.PostFormValue("id"))
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 
 const lookedAt = 10_000 // files whose links are counted, of what was deleted
 
-// losing says who has lost something by a deletion. Links of colleagues are counted, but whom they wrote to is theirs to know.
-func losing(tx *replication.Tx, by session.Caller, out *api.Arranged, deleted []tree.Entry, now time.Time) error {
+// listLosses says who has lost something by a deletion. Links of colleagues are counted, but whom they wrote to is theirs to know.
+func listLosses(tx *replication.Tx, by session.Caller, out *api.Arranged, deleted []tree.Entry, now time.Time) error {
 	var ids []authz.FileID
 	drives := map[authz.AccountID]bool{}
 	for _, e := range deleted {

@@ -57,8 +57,8 @@ func (c *Contents) caresFor(id peer.ID) bool {
 	return ok && dht.Class(m.Class) == dht.BlocksOnly && c.Cluster.Ledger.Status().Leader == c.Cluster.Identity.ID
 }
 
-// A care is the care for one blocks-only node. It is owned by its loop.
-type care struct {
+// A blocksOnlyCollector is the care for one blocks-only node. It is owned by its loop.
+type blocksOnlyCollector struct {
 	contents *Contents
 	id       peer.ID
 	next     time.Time // of its collections
@@ -66,12 +66,12 @@ type care struct {
 	at       int64 // how many changes of deleted files there were when it last looked; negative: it never did
 }
 
-func newCare(n *Contents, id peer.ID) *care {
-	return &care{contents: n, id: id, next: time.Now().Add(n.Config.CollectEvery), seen: map[authz.FileID]uint32{}, at: -1}
+func newCare(n *Contents, id peer.ID) *blocksOnlyCollector {
+	return &blocksOnlyCollector{contents: n, id: id, next: time.Now().Add(n.Config.CollectEvery), seen: map[authz.FileID]uint32{}, at: -1}
 }
 
 // run ends when another node leads, or the node has gone.
-func (s *care) run(ctx context.Context) {
+func (s *blocksOnlyCollector) run(ctx context.Context) {
 	n := s.contents
 	for ctx.Err() == nil && n.caresFor(s.id) {
 		if err := s.look(ctx); err != nil && ctx.Err() == nil {
@@ -82,7 +82,7 @@ func (s *care) run(ctx context.Context) {
 }
 
 // look brings the node's record up to date, and collects when it is time.
-func (s *care) look(ctx context.Context) error {
+func (s *blocksOnlyCollector) look(ctx context.Context) error {
 	n := s.contents
 	a, err := n.Call(ctx, s.id, CareRequest{Op: CareLook}, nil)
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *care) look(ctx context.Context) error {
 	}
 	store := [16]byte(a.Store)
 	if at := n.Deletions.Load(); at != s.at {
-		open, err := n.unprovenOf(s.id, store)
+		open, err := n.pendingErasuresOf(s.id, store)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (s *care) look(ctx context.Context) error {
 	return err
 }
 
-func (s *care) soon() {
+func (s *blocksOnlyCollector) soon() {
 	if soon := time.Now().Add(s.contents.Config.CollectSoon()); soon.Before(s.next) {
 		s.next = soon
 	}
@@ -144,13 +144,13 @@ func (c *Contents) noteRecord(ctx context.Context, id peer.ID, a CareAnswer) err
 
 // collect is what a member does for itself in clean, in the same order: the epoch begins in the node's
 // store and in the ledger before this node looks for what is live there.
-func (s *care) collect(ctx context.Context, store [16]byte, present uint32) error {
+func (s *blocksOnlyCollector) collect(ctx context.Context, store [16]byte, present uint32) error {
 	n := s.contents
 	epoch, err := n.Copies.BeginEpochOf(ctx, s.id, &remoteStore{ctx: ctx, contents: n, id: s.id, epoch: present})
 	if err != nil {
 		return err
 	}
-	deleted, err := n.unprovenOf(s.id, store)
+	deleted, err := n.pendingErasuresOf(s.id, store)
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (s *care) collect(ctx context.Context, store [16]byte, present uint32) erro
 }
 
 // noteSeen notes since which epoch the node is to drop what.
-func (s *care) noteSeen(deleted []drive.Deletion, epoch uint32) {
+func (s *blocksOnlyCollector) noteSeen(deleted []drive.Deletion, epoch uint32) {
 	open := map[authz.FileID]bool{}
 	for _, b := range deleted {
 		open[b.File] = true
@@ -187,7 +187,7 @@ func (s *care) noteSeen(deleted []drive.Deletion, epoch uint32) {
 
 // recordDropped writes down the node's word that a collection has freed all that was noted before an epoch,
 // and who took it.
-func (s *care) recordDropped(ctx context.Context, store [16]byte, epoch, before uint32) error {
+func (s *blocksOnlyCollector) recordDropped(ctx context.Context, store [16]byte, epoch, before uint32) error {
 	for id, first := range s.seen {
 		if first >= before {
 			continue
