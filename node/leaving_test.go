@@ -74,6 +74,24 @@ func TestA4_LinksOfAFormerMemberGiveNothingNew(t *testing.T) {
 	if got := fetched(t, link); got != "as sent" {
 		t.Errorf("bob's link gives %q", got)
 	}
+
+	// Who manages the folder sees the link, and ends it. Nobody else does, nor by way of another folder.
+	var all api.FolderLinks
+	list := driveclient.Request{Method: http.MethodGet, Path: "shared/" + folder.ID + "/links"}
+	if err := ann.Ask(t.Context(), list, nil, &all); err != nil || len(all.Links) != 1 || all.Links[0].Sender != "bob@example.org" || all.Links[0].Path != "plan.txt" {
+		t.Fatalf("%+v, %v", all, err)
+	}
+	end := func(d *driveclient.Client, folder string) error {
+		return d.Ask(t.Context(), driveclient.Request{Method: http.MethodDelete, Path: "shared/" + folder + "/links/" + all.Links[0].Link}, nil, &api.Revoked{})
+	}
+	carol, _ := colleague(t, n, "carol")
+	setMember(t, ann, folder.ID, "carol@example.org", "write")
+	wantStatus(t, "a writer lists links", carol.Ask(t.Context(), list, nil, &all), http.StatusForbidden)
+	wantStatus(t, "a writer ends it", end(carol, folder.ID), http.StatusForbidden)
+	wantStatus(t, "the manager of another folder ends it", end(carol, team(t, carol).ID), http.StatusNotFound)
+	if err := end(ann, folder.ID); err != nil || !strings.HasPrefix(fetched(t, link), "403") {
+		t.Errorf("ended, it gives %q: %v", fetched(t, link), err)
+	}
 }
 
 // rightOf is what somebody may do in their one shared folder.

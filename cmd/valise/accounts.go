@@ -124,7 +124,10 @@ has who has no quota of their own, and without a size it is shown.
 
 All versions of files count, and what is kept of messages (restore); equal content
 counts once. What is deleted is given back. An account that is over its quota
-receives and shares as before, but stores nothing new: mail programs hear 452 4.2.2.`,
+receives and shares as before, but stores nothing new: mail programs hear 452 4.2.2.
+
+Shared folders count apart from their members. Each begins with the quota of its
+maker; "valise cluster folders" lists them, and changes it.`,
 	flags: dirAndJSON,
 	run: func(ctx context.Context, c *call) error {
 		account, size := c.flags.Arg(0), c.flags.Arg(1)

@@ -126,13 +126,18 @@ Makes a link to a file that is stored for you, and prints it. The file is named 
 its place in your drive, such as drive:Projects/plan.pdf, by its id, or by a link
 to it that you have. With --share-to it is posted to a channel or room:
 one that your organisation has named, or one of yours. It is a link of its own,
-so ending it ends no other.
+so ending it ends no other ("valise sent" lists and ends them).
+
+A link to a file of your own gives its newest version; from a shared folder it
+gives the file as it is now. A link to a folder gives whatever lies there when it
+is opened, also what colleagues put there later.
 
 This asks the node of "valise login", as the account that logged in there.`,
 	flags: func(c *call) {
 		c.flags.StringVar(&c.opt.shareTo, "share-to", "", "post it to the chat of that `name`")
 		c.flags.StringVar(&c.opt.note, "note", "", "a word with it")
 		c.flags.DurationVar(&c.opt.terms.Expires, "expires", 0, "after which it opens nothing, such as 720h (default: never)")
+		newestFlag(c)
 		c.flags.BoolVar(&c.opt.terms.Pinned, "pinned", false, "only the version that is the newest now")
 	},
 	run: func(ctx context.Context, c *call) error {

@@ -113,6 +113,12 @@ days. With an id and an address it gives a folder to that account, to manage.`,
 		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
 		for _, f := range all.Folders {
 			who := strings.Join(f.Members, ", ")
+			if len(f.Waiting) > 0 {
+				who += "; waits for " + strings.Join(f.Waiting, ", ")
+			}
+			if !f.Managed {
+				who += "; nobody manages it"
+			}
 			if f.Left != nil {
 				who = "nobody since " + f.Left.Local().Format("2006-01-02")
 			}

@@ -72,14 +72,7 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 		if n := c.flags.NArg(); n != 1 && n != 3 {
 			return misused("folder members", "a folder is needed, or with it an address and a right")
 		}
-		d, err := loggedIn()
-		if err != nil {
-			return err
-		}
-		e, err := d.Find(ctx, c.flags.Arg(0))
-		if err == nil && !e.Shared {
-			err = fmt.Errorf("%q is not shared itself", e.Path)
-		}
+		d, e, err := sharedFolder(ctx, c.flags.Arg(0))
 		if err != nil {
 			return err
 		}
@@ -96,7 +89,13 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 			return c.printJSON(all)
 		}
 		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
+		if c.flags.Arg(2) == "none" {
+			fmt.Fprintln(c.stderr, `Files that they have sent stay open, as they were then: "valise folder links" lists and ends those links.`)
+		}
 		for _, m := range all.Members {
+			if m.Former {
+				m.Address += " (former)"
+			}
 			fmt.Fprintf(t, "%s\t%s\n", m.Address, m.May)
 		}
 		return t.Flush()
@@ -104,10 +103,11 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 }
 
 var folderListCommand = command{
-	name: "folder list", short: "list the shared folders that you have",
+	name: "folder list", short: "list your shared folders, and how much room is used",
 	long: `
 Lists your shared folders: what you may do there, how much each stores, and its
-path. Those that you have not been shown before are marked as new.`,
+path. Those that you have not been shown before are marked as new. The first line
+is of your own files.`,
 	flags: jsonFlag,
 	run: func(ctx context.Context, c *call) error {
 		d, err := loggedIn()
@@ -119,6 +119,7 @@ path. Those that you have not been shown before are marked as new.`,
 			return c.printed(all, err)
 		}
 		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintf(t, "own\t%s\t/\n", usedOf(all.Stored, all.Quota))
 		for _, f := range all.Folders {
 			news := ""
 			if f.New {
@@ -128,5 +129,47 @@ path. Those that you have not been shown before are marked as new.`,
 			fmt.Fprintf(t, "%s\t%s\t%s/%s\n", f.May, usedOf(f.Stored, f.Quota), f.Path, news)
 		}
 		return t.Flush()
+	},
+}
+
+func sharedFolder(ctx context.Context, path string) (d *driveclient.Client, e api.DriveEntry, err error) {
+	if d, err = loggedIn(); err == nil {
+		e, err = d.Find(ctx, path)
+	}
+	if err == nil && !e.Shared {
+		err = fmt.Errorf("%q is not shared itself", e.Path)
+	}
+	return d, e, err
+}
+
+var folderLinksCommand = command{
+	name: "folder links", args: "PATH", short: "list or end the links into a shared folder that you manage",
+	long: `
+Lists the links that members, also former ones, have given to what lies in a shared
+folder: the link's id, when and by whom it was made, and what it gives.`,
+	flags: func(c *call) {
+		jsonFlag(c)
+		c.flags.StringVar(&c.opt.end, "end", "", "end the link with this `ID`")
+	},
+	run: func(ctx context.Context, c *call) error {
+		if c.flags.NArg() != 1 {
+			return misused("folder links", "one shared folder is needed")
+		}
+		d, e, err := sharedFolder(ctx, c.flags.Arg(0))
+		if err != nil {
+			return err
+		}
+		q := driveclient.Request{Method: http.MethodGet, Path: "shared/" + e.ID + "/links"}
+		if c.opt.end != "" {
+			return c.endLink(ctx, d, q.Path)
+		}
+		var all api.FolderLinks
+		if err := d.Ask(ctx, q, nil, &all); err != nil || c.opt.json {
+			return c.printed(all, err)
+		}
+		for _, l := range all.Links {
+			fmt.Fprintf(c.stdout, "%s  %s  %s  %s/%s\n", l.Link, l.Created.Local().Format("2006-01-02 15:04"), l.Sender, e.Path, l.Path)
+		}
+		return nil
 	},
 }

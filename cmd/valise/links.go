@@ -23,6 +23,10 @@ func termsFlags(c *call) {
 	c.flags.IntVar(&c.opt.terms.Downloads, "downloads", 0, "how often each file may be downloaded (default: any number)")
 	c.flags.BoolVar(&c.opt.terms.PassOn, "pass-on", false, "whoever has the link may make narrower ones of it for others (\"valise narrow\")")
 	c.flags.BoolVar(&c.opt.terms.Pinned, "pinned", false, "always this version, though the file may change")
+	newestFlag(c)
+}
+
+func newestFlag(c *call) {
 	c.flags.BoolVar(&c.opt.terms.Newest, "newest", false, "of a file in a shared folder: always its newest version, with what colleagues change")
 }
 

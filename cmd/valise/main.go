@@ -50,7 +50,7 @@ func commands() []command {
 		mailboxAddCommand, mailboxListCommand, mailboxTestCommand, mailboxRotateCommand, mailboxAliasCommand, mailboxRemoveCommand, putCommand, filesCommand, shareCommand, linksOpenCommand, linksCommand, revokeCommand, narrowCommand, deleteCommand, receiptCommand, keysRotateCommand,
 		backupKeysCommand, backupVerifyCommand, backupListCommand, backupGoneCommand, backupCommand, restoreCommand, revocationsCommand, restoreFileCommand,
 		auditListCommand, auditHeadCommand, auditVerifyCommand, auditEraseCommand,
-		lsCommand, cpCommand, mvCommand, mkdirCommand, rmCommand, trashRestoreCommand, trashEmptyCommand, trashCommand, versionsCommand, rewindCommand, searchCommand, watchCommand, sendCommand, sentCommand, folderShareCommand, folderListCommand, folderMembersCommand,
+		lsCommand, cpCommand, mvCommand, mkdirCommand, rmCommand, trashRestoreCommand, trashEmptyCommand, trashCommand, versionsCommand, rewindCommand, searchCommand, watchCommand, sendCommand, sentCommand, folderShareCommand, folderListCommand, folderMembersCommand, folderLinksCommand,
 		demoCommand, configExampleCommand, versionCommand,
 	}
 }

@@ -32,7 +32,7 @@ lists what went there. "valise search --with ADDRESS" says where those files lie
 			return err
 		}
 		if c.opt.end != "" {
-			return c.endLink(ctx, d)
+			return c.endLink(ctx, d, "links")
 		}
 		all, err := d.Sent(ctx, strings.TrimSpace(c.flags.Arg(0)), c.opt.limit)
 		if err != nil || c.opt.json {
@@ -48,9 +48,10 @@ lists what went there. "valise search --with ADDRESS" says where those files lie
 	},
 }
 
-func (c *call) endLink(ctx context.Context, d *driveclient.Client) error {
+// endLink ends the link that --end names, of those under a path of the API.
+func (c *call) endLink(ctx context.Context, d *driveclient.Client, under string) error {
 	var ended api.Revoked
-	err := d.Ask(ctx, driveclient.Request{Method: http.MethodDelete, Path: "links/" + url.PathEscape(c.opt.end)}, nil, &ended)
+	err := d.Ask(ctx, driveclient.Request{Method: http.MethodDelete, Path: under + "/" + url.PathEscape(c.opt.end)}, nil, &ended)
 	if err != nil || c.opt.json {
 		return c.printed(ended, err)
 	}

@@ -54,7 +54,7 @@ func WithinQuota(tx *replication.Tx, id authz.AccountID) error {
 // QuotaError says what the ledger's refusal of a sum means here.
 func QuotaError(err error) error {
 	if errors.Is(err, replication.ErrBound) {
-		return hint.Add(mailgw.ErrQuota, `what is deleted is given back: "valise files" lists what there is, with all versions it counts, and what is in the trash; "valise account quota" gives more`)
+		return hint.Add(mailgw.ErrQuota, `old versions and the trash count, too: "valise folder list" says what is used, "valise trash empty" frees room. An operator sees it by "valise files", and gives more by "valise account quota"`)
 	}
 	return err
 }

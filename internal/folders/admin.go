@@ -104,7 +104,17 @@ func (a Admin) AllShared(context.Context) (out api.AllShared, err error) {
 			}
 			slices.SortStableFunc(all, func(a, b tree.Member) int { return int(b.May) - int(a.May) })
 			for _, m := range all {
-				one.Members = append(one.Members, string(m.Address))
+				one.Members = append(one.Members, nameOf(tx, m.Account))
+				if a, err := authz.LoadAccount(tx, m.Account); err == nil && a.Status == authz.Active && m.May == tree.Manage {
+					one.Managed = true
+				}
+			}
+			waiting, err := tree.InvitedTo(tx, s.Drive)
+			if err != nil {
+				return err
+			}
+			for _, i := range waiting {
+				one.Waiting = append(one.Waiting, string(i.Address))
 			}
 			out.Folders = append(out.Folders, one)
 		}
@@ -177,12 +187,7 @@ func groupStatus(tx authz.Reader, name string) (g api.GroupStatus, err error) {
 	g = api.GroupStatus{Name: name, Members: []string{}}
 	all, err := tree.InGroup(tx, name)
 	for _, id := range all {
-		if err != nil {
-			return g, err
-		}
-		var address authz.Address
-		address, err = ownAddress(tx, id)
-		g.Members = append(g.Members, string(address))
+		g.Members = append(g.Members, nameOf(tx, id))
 	}
 	slices.Sort(g.Members)
 	return g, err

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -42,10 +43,21 @@ func listMembers(tx authz.Reader, folder authz.AccountID) (api.FolderMembers, er
 	out := api.FolderMembers{Members: []api.FolderMember{}}
 	holders, err := tree.Holders(tx, folder)
 	for _, h := range holders {
-		out.Members = append(out.Members, api.FolderMember{Address: h.Name, May: h.May.String()})
+		out.Members = append(out.Members, api.FolderMember{Address: h.Name, May: h.May.String(), Former: h.Account != "" && accountAt(tx, authz.Address(h.Name)) != h.Account})
 	}
 	slices.SortFunc(out.Members, func(a, b api.FolderMember) int { return strings.Compare(a.Address, b.Address) })
 	return out, err
+}
+
+// nameOf is how people are shown an account. One whose address has passed to a successor is told apart from them.
+func nameOf(tx authz.Reader, id authz.AccountID) string {
+	if address := trail.AddressOf(tx, string(id)); address != "" {
+		return address
+	}
+	if a, err := authz.LoadAccount(tx, id); err == nil && len(a.Former) > 0 {
+		return string(a.Former[0]) + " (former)"
+	}
+	return "somebody who has left"
 }
 
 // accountAt is whose an address is; "" for nobody's.

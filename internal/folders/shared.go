@@ -41,7 +41,11 @@ func (f *Folders) ShareFolder(ctx context.Context, by session.Caller, r api.Shar
 		}
 		acts.Record(tx, act)
 		who := madeBy(tx, by, now)
-		tree.PutShared(tx, tree.SharedFolder{Drive: id, Name: r.Name, Created: now})
+		maker, err := authz.LoadAccount(tx, by.Account)
+		if err != nil {
+			return err
+		}
+		tree.PutShared(tx, tree.SharedFolder{Drive: id, Name: r.Name, Created: now, Quota: max(maker.Quota, 0)})
 		own, err := ownAddress(tx, by.Account)
 		if err == nil {
 			err = tree.Admit(tx, id, tree.Member{Account: by.Account, Address: own, May: tree.Manage, Since: now, Entry: entries[0], Seen: true}, who)
@@ -219,7 +223,12 @@ func (f *Folders) MyShared(ctx context.Context, by session.Caller) (out api.MySh
 			}
 			out.Folders = append(out.Folders, one)
 		}
-		return nil
+		if by.Folder != "" {
+			return nil
+		}
+		out.Stored = drive.Space(tx, by.Account)
+		out.Quota, err = contents.QuotaOf(tx, by.Account)
+		return err
 	})
 	slices.SortFunc(out.Folders, func(a, b api.MySharedFolder) int { return strings.Compare(a.Path, b.Path) })
 	return out, answers(err)

@@ -14,7 +14,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/hint"
-	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit"
@@ -36,7 +35,7 @@ func (f *Folders) Versions(ctx context.Context, by session.Caller, file string) 
 			if err != nil {
 				return err
 			}
-			who := trail.AddressOf(tx, string(cmp.Or(v.By, owner)))
+			who := nameOf(tx, cmp.Or(v.By, owner))
 			out.Versions = append(out.Versions, api.FileVersion{Version: v.Number, CID: v.Root.String(), Size: v.Size, Created: v.Created.UTC(), By: who, With: v.With, Name: v.Name})
 		}
 		slices.Reverse(out.Versions)

@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
@@ -244,4 +245,4 @@ func (v view) drives() []authz.AccountID {
 	return append([]authz.AccountID{v.account}, tree.SharedWith(v.tx, v.account)...)
 }
 
-var errNotManager = errors.New("only who manages this folder does that")
+var errNotManager = hint.Add(errors.New("only who manages this folder does that"), `"valise folder members" says who does; where nobody is left, an operator names somebody ("valise cluster folders")`)

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/internal/zipped"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/replication"
@@ -54,6 +56,9 @@ func folderToGive(tx authz.Reader, account authz.AccountID, id authz.FileID) (tr
 // grantFolder is what a grant says of a folder.
 func (s *Sharing) grantFolder(tx authz.Reader, id authz.FileID) (authz.GrantFile, error) {
 	e, err := folderToGive(tx, s.Sending.Account, id)
+	if may := tree.May(tx, s.Sending.Account, cmp.Or(e.Drive, authz.AccountID(id))); (may == tree.Read || may == tree.Write) && (e.Folder || e.Drive == "") {
+		err = hint.As(errors.New("in a shared folder only who manages it gives out links to folders; every member can send its files"), api.ErrMayNot)
+	}
 	if err == nil && (s.Mode == authz.Pinned || s.Terms.downloads > 0) {
 		err = hint.Add(errFolderTerms, "leave out --pinned and --downloads")
 	}

@@ -64,10 +64,12 @@ type HoldsAnswer struct {
 type SharedStatus struct {
 	ID      string     `json:"id"`
 	Name    string     `json:"name"`
-	Members []string   `json:"members"`         // who manages it comes first
-	Stored  int64      `json:"stored"`          // bytes
-	Quota   int64      `json:"quota,omitempty"` // bytes; absent: any number
-	Left    *time.Time `json:"left,omitempty"`  // when the last member went: it is deleted 30 days after that
+	Members []string   `json:"members"`           // who manages it comes first
+	Managed bool       `json:"managed"`           // by an account that is not disabled
+	Waiting []string   `json:"waiting,omitempty"` // addresses that get it with their first look at a drive
+	Stored  int64      `json:"stored"`            // bytes
+	Quota   int64      `json:"quota,omitempty"`   // bytes; absent: any number
+	Left    *time.Time `json:"left,omitempty"`    // when the last member went: it is deleted 30 days after that
 }
 
 // AllShared are those of the organisation.

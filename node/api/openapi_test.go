@@ -103,6 +103,8 @@ var operations = map[string]operation{
 	"POST /api/v1/shared":                               {does: "Makes a shared folder.", takes: ShareFolderRequest{}, gives: DriveEntry{}, status: whileChanging},
 	"GET /api/v1/shared":                                {does: "Lists the caller's shared folders, and says which are new.", gives: MyShared{}},
 	"POST /api/v1/shared/{id}/seen":                     {does: "Takes note of a shared folder, so that it is not new any more.", gives: nothing{}},
+	"GET /api/v1/shared/{id}/links":                     {does: "Lists the links that members gave to what lies in a shared folder, for who manages it.", gives: FolderLinks{}},
+	"DELETE /api/v1/shared/{id}/links/{link}":           {does: "Ends what a link gives of a shared folder.", gives: Revoked{}},
 	"GET /api/v1/groups":                                {does: "Lists groups that a folder can be shared with.", gives: GroupNames{}},
 	"GET /api/v1/shared/{id}/members":                   {does: "Says who has a shared folder.", gives: FolderMembers{}},
 	"POST /api/v1/shared/{id}/members":                  {does: "Says what somebody may do in a shared folder.", takes: FolderMember{}, gives: FolderMembers{}, status: whileChanging},

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/session"
@@ -20,6 +21,10 @@ type SharedFolders interface {
 	FolderMembers(ctx context.Context, by session.Caller, folder string) (FolderMembers, error)
 	// ChangeFolderMember adds somebody, gives them another right, or takes them off.
 	ChangeFolderMember(ctx context.Context, by session.Caller, folder string, m FolderMember) (FolderMembers, error)
+	// FolderLinks are the links that anybody gave to something in a shared folder, and that have not ended. They are for who manages it.
+	FolderLinks(ctx context.Context, by session.Caller, folder string) (FolderLinks, error)
+	// EndFolderLink ends one of them. Other files of the same message stay open.
+	EndFolderLink(ctx context.Context, by session.Caller, folder, link string) (Revoked, error)
 	// Groups are those of the organisation, with which a folder can be shared.
 	Groups(ctx context.Context) (GroupNames, error)
 }
@@ -27,6 +32,8 @@ type SharedFolders interface {
 // MyShared are the shared folders of one account.
 type MyShared struct {
 	Folders []MySharedFolder `json:"folders"`
+	Stored  int64            `json:"stored"`          // bytes of the account's own files, beside these; 0 to a token that is bound to a folder
+	Quota   int64            `json:"quota,omitempty"` // of the same; absent: any number
 }
 
 // MySharedFolder is a shared folder as one member has it.
@@ -36,6 +43,19 @@ type MySharedFolder struct {
 	New    bool   `json:"new,omitempty"`   // the member has not taken note of it yet
 	Stored int64  `json:"stored"`          // bytes, with versions and trash
 	Quota  int64  `json:"quota,omitempty"` // bytes; absent: any number
+}
+
+// FolderLinks are those into one shared folder, the newest first.
+type FolderLinks struct {
+	Links []FolderLink `json:"links"`
+}
+
+// A FolderLink says who gave something out. To whom is for its sender to know.
+type FolderLink struct {
+	Link    string    `json:"link"` // its id
+	Sender  string    `json:"sender"`
+	Created time.Time `json:"created"`
+	Path    string    `json:"path"` // from the shared folder on; "" is that itself
 }
 
 // GroupNames are names of groups.
@@ -54,6 +74,8 @@ type FolderMember struct {
 	Address string `json:"address"` // or the name of a group
 	// May is what: read; write; or manage, which is to say who has it. "none", in a change, takes them off.
 	May string `json:"may"`
+	// Former says, in a list, that this is who had the address before. Whoever has it now has nothing by this line.
+	Former bool `json:"former,omitempty"`
 }
 
 // FolderMembers are all of a shared folder, with addresses that perhaps nobody has yet.
@@ -64,9 +86,11 @@ type FolderMembers struct {
 func (s *members) sharedRoutes(f SharedFolders) map[string]route {
 	v := sharedHandler{s, f}
 	return map[string]route{
-		"POST /api/v1/shared":           {right: right{authz.Share, authz.Drive}, do: v.share},
-		"GET /api/v1/shared":            {right: right{authz.List, authz.Drive}, do: v.mine},
-		"POST /api/v1/shared/{id}/seen": {right: right{authz.Share, authz.Drive}, do: v.markSeen},
+		"POST /api/v1/shared":                     {right: right{authz.Share, authz.Drive}, do: v.share},
+		"GET /api/v1/shared":                      {right: right{authz.List, authz.Drive}, do: v.mine},
+		"POST /api/v1/shared/{id}/seen":           {right: right{authz.Share, authz.Drive}, do: v.markSeen},
+		"GET /api/v1/shared/{id}/links":           {right: right{authz.Share, authz.Drive}, do: v.links},
+		"DELETE /api/v1/shared/{id}/links/{link}": {right: right{authz.Share, authz.Drive}, do: v.endLink},
 		"GET /api/v1/groups": {right: right{authz.Share, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, _ session.Caller) error {
 			a, err := v.f.Groups(r.Context())
 			return v.say(w, a, err)
@@ -112,4 +136,14 @@ func (v sharedHandler) mine(w http.ResponseWriter, r *http.Request, c session.Ca
 
 func (v sharedHandler) markSeen(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	return v.say(w, struct{}{}, v.f.MarkSeen(r.Context(), c, r.PathValue("id")))
+}
+
+func (v sharedHandler) links(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	a, err := v.f.FolderLinks(r.Context(), c, r.PathValue("id"))
+	return v.say(w, a, err)
+}
+
+func (v sharedHandler) endLink(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	a, err := v.f.EndFolderLink(r.Context(), c, r.PathValue("id"), r.PathValue("link"))
+	return v.say(w, a, err)
 }
