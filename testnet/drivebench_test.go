@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -28,7 +29,9 @@ func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Mi
 
 // driveVillage is three nodes at three sites, on real disks, and one person's clients of each.
 func driveVillage(b *testing.B, wires bool) (*Village, []*driveclient.Client) {
-	v, err := Open(b.Context(), Config{Sites: []string{"berlin", "paris", "rome"}, Dir: b.TempDir(), Wires: wires})
+	v, err := Open(b.Context(), Config{Sites: []string{"berlin", "paris", "rome"}, Dir: b.TempDir(), Wires: wires, Adjust: func(_ int, c *node.Config) {
+		c.Store.Cache = 32 << 20 // as a node has it by default
+	}})
 	check(b, err)
 	b.Cleanup(func() { v.Close() })
 	return v, drives(b, b.Context(), v, person(b, b.Context(), v, "sender@example.org"))

@@ -169,6 +169,11 @@ brings them back, and the links too. Until then they take room.`,
 		for _, e := range what {
 			steps = append(steps, api.DriveStep{Delete: e.ID, If: e.CID})
 		}
-		return c.arrange(ctx, steps, c.sayLosses)
+		return c.arrange(ctx, steps, func(a api.Arranged) {
+			for _, e := range a.Entries {
+				fmt.Fprintf(c.stdout, "In the trash: %s\n", e.Path)
+			}
+			c.sayLosses(a)
+		})
 	},
 }

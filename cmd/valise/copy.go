@@ -22,13 +22,16 @@ output.
   valise cp 'drive:Projects/*.pdf' .
   tar c notes | valise cp - drive:notes.tar
 
-A file that is in the drive already gets a new version, and links to it give
-that; the older ones stay ("valise versions"). If it was changed there while this
+A file that is in the drive already gets a new version;
+the older ones stay ("valise versions"). If it was changed there while this
 copies, nothing is written over: copy again. What the drive has already, also in
 other files, is not sent again.
 
 Where the line breaks it tries for a minute. After that, or after Ctrl-C, the same
-command goes on where it was.`,
+command goes on where it was.
+
+The drive keeps names and bytes: no modes or owners, and as a file's time that of
+its upload. A symbolic link to a file is copied as that file.`,
 	flags: func(c *call) {
 		jsonFlag(c)
 		c.flags.BoolVar(&c.opt.recursive, "r", false, "folders, too, with all that lies in them")

@@ -68,7 +68,7 @@ they changed, and their names. Folders end in a slash. Without a path it is the
 top. "Attachments" has what you sent by mail.
 
 This and the other commands of the drive ask the node of "valise login". Their
-paths begin at the top; * ? and [a-z] stand for characters, as in a shell. Quote
+paths begin at the top; * and ? stand for characters, as in a shell. Quote
 those, so that your shell leaves them alone.
 
 With --at it is what lay there at a time of the last 30 days. "valise cp --at"

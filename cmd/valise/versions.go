@@ -87,7 +87,8 @@ var rewindCommand = command{
 Has all that lay in a folder at a time be there again, as it was then: what was
 deleted, moved or renamed since comes back, and files get the version that they
 had. Nothing is lost by it: what has come since stays, and newer versions are
-still there. It goes back 30 days at most. "valise ls --at" shows it before.`,
+still there. It goes back 30 days at most. "valise ls --at" shows it before.
+Where something new has an old name, the old one comes back as "name (2)".`,
 	flags: func(c *call) {
 		jsonFlag(c)
 		atFlag(c)

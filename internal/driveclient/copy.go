@@ -142,6 +142,10 @@ func errFolder(name string) error {
 	return fmt.Errorf("%q is a folder: -r copies it with all that lies in it", name)
 }
 
+func errTwice(name string) error {
+	return fmt.Errorf("something else that is being copied there is called %q, too", name)
+}
+
 // Within copies files and folders of the drive to another place there. No bytes move.
 func (p *Copier) Within(ctx context.Context, from []string, to string) error {
 	what, err := p.MatchAll(ctx, from)
@@ -154,7 +158,18 @@ func (p *Copier) Within(ctx context.Context, from []string, to string) error {
 	if err != nil {
 		return err
 	}
+	note := p.noteOf("/", "within", what[0].ID, Path(to))
+	if len(what) == 1 && p.Recursive && what[0].Folder && p.isTheCopy(note, name == "") && name == "" {
+		in.ID, name = in.Parent, in.Name
+	}
+	defer p.finished(note)
+	taken := map[string]bool{}
 	for _, e := range what {
+		if taken[folded(e.Name)] {
+			p.fail(e.Path, errTwice(e.Name))
+			continue
+		}
+		taken[folded(e.Name)] = true
 		p.do(e.Path, func() (api.DriveEntry, error) {
 			if e.Folder && !p.Recursive {
 				return e, errFolder(e.Path)

@@ -45,20 +45,25 @@ func (p *Copier) Download(ctx context.Context, from []string, to string) error {
 	if !folder && (len(what) > 1 || strings.HasSuffix(to, string(filepath.Separator)) && !what[0].Folder) {
 		return fmt.Errorf("%s is no folder", to)
 	}
+	note := p.noteOf(to, "down", what[0].ID)
+	if len(what) == 1 && p.Recursive && what[0].Folder && p.isTheCopy(note, folder) {
+		folder = false
+	}
 	taken := map[string]bool{}
 	for _, e := range what {
 		target := to
 		if folder {
 			target = filepath.Join(to, localName(e.Name))
 		}
-		if taken[target] && !e.Folder {
-			p.fail(e.Path, fmt.Errorf("another file is being copied to %s", target))
+		if taken[target] {
+			p.fail(e.Path, errTwice(e.Name))
 		} else if err := p.download(ctx, e, target); err != nil {
 			return err
 		}
 		taken[target] = true
 	}
-	return nil
+	p.finished(note)
+	return p.stopped(ctx)
 }
 
 // asVersion is a file with the version that was asked for.
@@ -166,9 +171,18 @@ func (p *Copier) downloadFile(ctx context.Context, e api.DriveEntry, to string) 
 
 // openPart opens the file in which one version grows beside its target, behind what an earlier run has left there.
 func openPart(to string, e api.DriveEntry) (f *os.File, done int64, err error) {
-	name := filepath.Join(filepath.Dir(to), fmt.Sprintf(".valise-%.12x.part", sha256.Sum256([]byte(e.CID+filepath.Base(to)))))
+	dir, ofTarget := filepath.Dir(to), fmt.Sprintf(".valise-%.8x-", sha256.Sum256([]byte(filepath.Base(to))))
+	name := filepath.Join(dir, fmt.Sprintf("%s%.12x.part", ofTarget, sha256.Sum256([]byte(e.CID))))
+	if e.Version > 1 && e.Size >= resumedFrom { // the part of an older version may lie there
+		parts, _ := fs.Glob(os.DirFS(dir), ofTarget+"*.part")
+		for _, part := range parts {
+			if part != filepath.Base(name) {
+				_ = os.Remove(filepath.Join(dir, part))
+			}
+		}
+	}
 	if f, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NOFOLLOW, 0o600); err != nil {
-		return nil, 0, &fs.PathError{Op: "write into", Path: filepath.Dir(to), Err: errors.Unwrap(err)}
+		return nil, 0, &fs.PathError{Op: "write into", Path: dir, Err: errors.Unwrap(err)}
 	}
 	if errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 		return nil, 0, errors.Join(fmt.Errorf("another program is copying this to %s", to), f.Close())

@@ -29,10 +29,11 @@ func (c *Client) Find(ctx context.Context, at string) (api.DriveEntry, error) {
 	return e, err
 }
 
-// Match returns what a path stands for. One with * ? or [ stands for all that match, as file names do in a shell, unless something is called just so.
+// Match returns what a path stands for. One with * or ? stands for all that match, as in a shell, unless something is called just so. Brackets stand for
+// themselves: many names have them.
 func (c *Client) Match(ctx context.Context, arg string) ([]api.DriveEntry, error) {
 	pattern := Path(arg)
-	if e, err := c.Find(ctx, pattern); Status(err) != http.StatusNotFound || !strings.ContainsAny(pattern, "*?[") {
+	if e, err := c.Find(ctx, pattern); Status(err) != http.StatusNotFound || !strings.ContainsAny(pattern, "*?") {
 		return []api.DriveEntry{e}, err
 	}
 	at := []api.DriveEntry{{ID: api.DriveTop, Folder: true}}
@@ -50,7 +51,7 @@ func (c *Client) Match(ctx context.Context, arg string) ([]api.DriveEntry, error
 				if err != nil {
 					return nil, err
 				}
-				if fits, err := path.Match(folded(part), folded(e.Name)); err != nil {
+				if fits, err := path.Match(strings.ReplaceAll(folded(part), "[", `\[`), folded(e.Name)); err != nil {
 					return nil, fmt.Errorf("%q: %w", arg, err)
 				} else if fits {
 					e.Path, e.Drive = path.Join(folder.Path, e.Name), DriveIn(folder)

@@ -18,22 +18,46 @@ import (
 // resumedFrom is the size from which on a copy goes on where it broke off, in this run of the program or in another. A smaller one begins anew.
 const resumedFrom = 8 << 20
 
-// noteOf names the file that has the id of an upload that was begun; "" where the user has no folder for that.
-func (p *Copier) noteOf(f *steadyFile, t target) string {
+// noteOf names the file in which something is remembered for the next run; "" where the user has no folder for that.
+func (p *Copier) noteOf(local string, more ...string) string {
 	cache, err := os.UserCacheDir()
-	full, bad := filepath.Abs(f.Name())
+	full, bad := filepath.Abs(local)
 	if err != nil || bad != nil {
 		return ""
 	}
-	what := fmt.Appendf(nil, "%q %d %d", []string{p.Site, t.folder, t.name, p.based(t), full}, f.was.Size(), f.was.ModTime().UnixNano())
-	return filepath.Join(cache, "valise", "uploads", fmt.Sprintf("%.16x", sha256.Sum256(what)))
+	return filepath.Join(cache, "valise", "copies", fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", p.Site, full, more))))
+}
+
+// remember writes a note. Where it cannot, the next run begins anew.
+func remember(note, text string) {
+	if os.MkdirAll(filepath.Dir(note), 0o700) == nil {
+		_ = os.WriteFile(note, []byte(text), 0o600)
+	}
+}
+
+// isTheCopy says whether the target of a folder's copy is that copy, and not the folder that is to hold it. It is where the target is not there yet, and
+// where the same command made it and did not come to its end.
+func (p *Copier) isTheCopy(note string, targetExists bool) bool {
+	if _, err := os.Stat(note); targetExists && err != nil {
+		return false
+	}
+	remember(note, "")
+	return true
+}
+
+// finished forgets a command's note once all is copied.
+func (p *Copier) finished(note string) {
+	if _, failed := p.Wait(); failed == 0 {
+		_ = os.Remove(note)
+	}
 }
 
 func uploadPath(id string) string { return "uploads/" + url.PathEscape(id) }
 
 // storeLarge stores a file that may take long.
 func (p *Copier) storeLarge(ctx context.Context, content plan, t target) (out api.DriveEntry, err error) {
-	note, size := p.noteOf(content.file, t), content.file.was.Size()
+	size := content.file.was.Size()
+	note := p.noteOf(content.file.Name(), t.folder, t.name, p.based(t), fmt.Sprint(size, content.file.was.ModTime().UnixNano()))
 	id, _ := os.ReadFile(note) // without one it begins anew
 	state := api.UploadState{ID: string(id)}
 	var expected sync.Once
@@ -42,8 +66,8 @@ func (p *Copier) storeLarge(ctx context.Context, content plan, t target) (out ap
 			err = p.Ask(ctx, Request{Method: http.MethodGet, Path: uploadPath(state.ID)}, nil, &state)
 		}
 		if state.ID == "" || Status(err) == http.StatusNotFound || err == nil && deletedSince(state) {
-			if state, err = p.beginUpload(ctx, t, size); err == nil && os.MkdirAll(filepath.Dir(note), 0o700) == nil {
-				_ = os.WriteFile(note, []byte(state.ID), 0o600)
+			if state, err = p.beginUpload(ctx, t, size); err == nil {
+				remember(note, state.ID)
 			}
 		}
 		if err != nil {

@@ -21,6 +21,11 @@ func (p *Copier) Upload(ctx context.Context, from []string, to string) error {
 	if err != nil {
 		return err
 	}
+	note := p.noteOf(from[0], "up", Path(to))
+	if len(from) == 1 && p.Recursive && isFolder(from[0]) && p.isTheCopy(note, name == "") && name == "" {
+		in.ID, name = in.Parent, in.Name
+	}
+	taken := map[string]bool{}
 	for _, source := range from {
 		if source == "-" && name == "" {
 			return errors.New("standard input needs a name: drive:notes.txt")
@@ -30,6 +35,11 @@ func (p *Copier) Upload(ctx context.Context, from []string, to string) error {
 			return err
 		}
 		t := target{folder: in.ID, name: cmp.Or(name, filepath.Base(full))}
+		if taken[t.name] && !p.Beside {
+			p.fail(source, errTwice(t.name))
+			continue
+		}
+		taken[t.name] = true
 		if t.there, err = p.Stat(ctx, t.folder, t.name); err != nil && Status(err) != http.StatusNotFound {
 			return err
 		}
@@ -44,7 +54,8 @@ func (p *Copier) Upload(ctx context.Context, from []string, to string) error {
 			return err
 		}
 	}
-	return nil
+	p.finished(note)
+	return p.stopped(ctx)
 }
 
 // A target is where an upload goes.
