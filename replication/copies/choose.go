@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/internal/placement"
@@ -101,6 +102,9 @@ func (u *Upload) pick(tx Reader) (best []placement.Seat, err error) {
 func (u *Upload) enough(row []placement.Seat) bool {
 	seats, sites, all := 0, map[string]bool{}, map[string]bool{}
 	for _, s := range row {
+		if s.Wanted() && slices.ContainsFunc(u.nodes, func(n placement.Node) bool { return n.ID == s.Node && n.Weight < 0 }) {
+			return false // it was just drained: its copy would be waited for, and then not count
+		}
 		if site, member := u.site[s.Node]; member && s.Wanted() {
 			seats++
 			sites[site] = true

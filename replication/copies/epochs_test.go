@@ -347,3 +347,22 @@ func TestT6_SlowUploadsAreTouchedAtTheirEnd(t *testing.T) {
 		})
 	}
 }
+
+// Between a drain and the next table, an upload takes no row that counts on the drained node.
+func TestP1_NoRowWithADrainedNode(t *testing.T) {
+	t.Parallel()
+	cl := newCluster(t, 2, "a", "b", "c").start()
+	cl.mu.Lock()
+	cl.nodes[1].Weight = -1
+	cl.mu.Unlock()
+	for range 20 {
+		u, err := cl.peers[0].Begin(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, chosen := u.tried[cl.peers[1].id()]
+		if u.Abort(); chosen {
+			t.Fatal("the drained node is to get a copy")
+		}
+	}
+}
