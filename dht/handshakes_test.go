@@ -241,13 +241,19 @@ func TestPromise6_UnfinishedQUIC(t *testing.T) {
 	ctx := within(t)
 	held, letGo := context.WithCancel(ctx)
 	defer letGo()
-	config.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { <-held.Done(); return errors.New("no") }
 	var wg sync.WaitGroup
 	for range 2 * maxPendingIP {
 		wg.Go(func() {
-			if c, err := from.Dial(ctx, to, config, nil); err == nil {
-				c.CloseWithError(0, "")
-				t.Error("a handshake is done that cannot be")
+			// On a busy machine the first ones time out before the last have begun, so they come again.
+			for held.Err() == nil && r.Status().Crowded == 0 {
+				try, giveUp := context.WithTimeout(held, 5*time.Second)
+				config := config.Clone()
+				config.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { <-try.Done(); return errors.New("no") }
+				if c, err := from.Dial(try, to, config, nil); err == nil {
+					c.CloseWithError(0, "")
+					t.Error("a handshake is done that cannot be")
+				}
+				giveUp()
 			}
 		})
 	}
