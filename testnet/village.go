@@ -154,7 +154,11 @@ func (v *Village) build(ctx context.Context) (err error) {
 			if err != nil {
 				return fmt.Errorf("invite %s: %w", h.Name, err)
 			}
-			if h.cfg, err = node.Join(ctx, h.cfg, ticket.Ticket); err != nil {
+			joined, err := node.Join(ctx, h.cfg, ticket.Ticket)
+			for try := 0; err != nil && try < 3; try++ { // on a busy machine the first two may be in an election
+				joined, err = node.Join(ctx, h.cfg, ticket.Ticket)
+			}
+			if h.cfg = joined; err != nil {
 				return fmt.Errorf("join %s: %w", h.Name, err)
 			}
 		}
