@@ -91,6 +91,7 @@ func TestD5_ChecksumsThatLie(t *testing.T) {
 			tus.ask(200, http.MethodPut, path+field, "abc", field, value, "Tus-Resumable", "")
 		}
 	}
+	tus.ask(200, http.MethodPut, "/api/v1/files?name=hex", "abc", "Content-MD5", "900150983cd24fb0d6963f7d28e17f72")
 	at := tus.begin("parts", "Upload-Length", "3")
 	tus.patch(400, at, 0, "abc", "Upload-Checksum", "rot13 nop")
 	tus.patch(460, at, 0, "abd", "Upload-Checksum", "sha256 "+sha256Of("abc"))

@@ -234,6 +234,9 @@ func (s *members) put(w http.ResponseWriter, r *http.Request, c session.Caller) 
 		req.If = nil
 	}
 	content, err := s.fileOf(w, r, c)
+	if errors.Is(err, checksum.ErrSyntax) { // programs written for 0.1.0 may send such fields, which it passed over
+		content, err = io.NopCloser(r.Body), nil
+	}
 	if err != nil {
 		return err
 	}
