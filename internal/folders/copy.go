@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/replication"
@@ -60,6 +62,9 @@ func (f *Folders) Copy(ctx context.Context, by session.Caller, id string, r api.
 			}
 			return nil
 		})
+	}
+	if made.ID != "" && err == nil {
+		f.Trail.Tell(audit.Event{Act: acts.FileStored, Outcome: "copied", Account: string(by.Account), Files: []string{id, made.ID}})
 	}
 	if err == nil && r.Move {
 		out, err = f.deleteCopied(ctx, c)
