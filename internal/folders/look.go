@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
@@ -99,6 +100,9 @@ func page(out *api.Looked, r api.LookRequest, all iter.Seq2[tree.Entry, error], 
 		entry, err := show(e)
 		if err != nil {
 			return err
+		}
+		if n := len(out.Entries); n == cap(out.Entries) { // append alone would copy a long list some twenty times
+			out.Entries = slices.Grow(out.Entries, min(3*n, cmp.Or(r.Limit, listed)-n))
 		}
 		out.Entries, mark = append(out.Entries, entry), e.Mark()
 	}
