@@ -8,6 +8,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -21,6 +23,9 @@ func TestManyFilesInOneMessage(t *testing.T) {
 		var s links.Sharing
 		for i := range tt.files {
 			one := aSharing(t, n, id, fmt.Sprintf("%d %s.pdf", i, strings.Repeat("计划", 35)), fmt.Sprint(tt.files, i))
+			content := &one.Files[0].Content // recorded as a large one is, with all its samples
+			large := store.Sealed{Root: content.Root, Size: 5 << 20, Samples: store.Samples{{1}, {2}, {3}, {4}}}
+			*content = must[drive.Content](t)(drive.NewContent(n.cluster.Keys, large, content.MediaType))
 			s.Mode, s.Sending, s.Files = one.Mode, one.Sending, append(s.Files, one.Files...)
 		}
 		for i := range tt.people {

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/zipped"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -159,6 +160,14 @@ func BenchmarkDriveLarge(b *testing.B) {
 	timed("search-rare", func(b *testing.B) { search(b, d, api.SearchRequest{Words: "offer 0004321"}, 1) })
 	timed("search-common", func(b *testing.B) { search(b, d, api.SearchRequest{Words: "inv"}, 100) })
 	timed("search-kind", func(b *testing.B) { search(b, d, api.SearchRequest{Kind: "video"}, 0) })
+	if files >= zipped.MaxEntries {
+		timed("zip-refused", func(b *testing.B) {
+			err := d.Ask(ctx, driveclient.Request{Method: http.MethodGet, Path: "zip", Query: url.Values{"id": {all}}}, nil, nil)
+			if err == nil || err.Error() != zipped.ErrMany.Error() {
+				b.Fatal(err)
+			}
+		})
+	}
 	moves := 0
 	timed("move", func(b *testing.B) {
 		moves++

@@ -86,3 +86,14 @@ func TestAFileThatIsNotWholeIsNoArchive(t *testing.T) {
 		}
 	}
 }
+
+func TestNoNameLeadsOutOfTheArchive(t *testing.T) {
+	t.Parallel()
+	var out bytes.Buffer
+	if err := Write(t.Context(), &out, []Entry{{Path: `..\..\start.bat`, Open: text("")}}); err != nil {
+		t.Fatal(err)
+	}
+	if z, err := zip.NewReader(bytes.NewReader(out.Bytes()), int64(out.Len())); err != nil || z.File[0].Name != ".._.._start.bat" {
+		t.Errorf("%+v, %v", z, err)
+	}
+}
