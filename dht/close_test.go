@@ -19,10 +19,15 @@ import (
 // After Close no goroutine that this road began is left, libp2p's included.
 func TestCloseLeavesNoGoroutine(t *testing.T) {
 	t.Parallel()
+	t.Run("TCP first", func(t *testing.T) { closeLeavesNothing(t, "/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1") })
+	t.Run("QUIC alone", func(t *testing.T) { closeLeavesNothing(t, "/ip4/127.0.0.1/udp/0/quic-v1") })
+}
+
+func closeLeavesNothing(t *testing.T, listen ...string) {
 	label := t.Name()
 	pprof.Do(t.Context(), pprof.Labels("road", label), func(context.Context) {
 		o := newOrg(t)
-		roads := o.members(3, func(c *Config) { c.BulkListen = addrs("/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1") })
+		roads := o.members(3, func(c *Config) { c.BulkListen = addrs(listen...) })
 		for _, r := range roads {
 			r.Bulk().Handle("echo/1", Member, echo)
 			s, err := roads[0].Bulk().Dial(within(t), roads[1].Self(), membersProtocol)

@@ -161,8 +161,8 @@ func newQUIC(s *swarm.Swarm, c netConfig) (*quicreuse.ConnManager, error) {
 		}
 		copy(into, key)
 	}
+	// Dials share a socket. With DisableReuseport each has its own, which the library never closes.
 	cm, err := quicreuse.NewConnManager(reset, token,
-		quicreuse.DisableReuseport(),
 		quicreuse.VerifySourceAddress(func(net.Addr) bool { return true }),
 		quicreuse.ConnContext(func(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
 			from, err := quicreuse.ToQuicMultiaddr(info.RemoteAddr, quic.Version1)
