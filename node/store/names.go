@@ -5,7 +5,7 @@ import (
 	"io"
 	"iter"
 
-	"lukechampine.com/blake3"
+	"github.com/zeebo/blake3"
 )
 
 // ChunkKeys let a device cut a file where Seal would, and name its chunks. They are one scope's, of one epoch, and open nothing: the key of a chunk
