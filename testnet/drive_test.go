@@ -85,7 +85,7 @@ func TestD4_ManyAtOneDrive(t *testing.T) {
 	const people, deeds = 9, 110
 	var mu sync.Mutex
 	ids := []string{api.DriveTop}
-	done, refused, later := 0, 0, 0
+	done, refused := 0, 0
 	var all sync.WaitGroup
 	for who := range people {
 		r := rand.New(rand.NewPCG(uint64(who), 4))
@@ -113,9 +113,7 @@ func TestD4_ManyAtOneDrive(t *testing.T) {
 					mu.Lock()
 					if err == nil {
 						ids, done = append(ids, e.ID), done+1
-					} else if s := driveclient.Status(err); s == http.StatusServiceUnavailable {
-						later++
-					} else if s != http.StatusNotFound && s != http.StatusConflict {
+					} else if s := driveclient.Status(err); s != http.StatusNotFound && s != http.StatusConflict {
 						t.Errorf("store: %v", err)
 					}
 					mu.Unlock()
@@ -130,8 +128,6 @@ func TestD4_ManyAtOneDrive(t *testing.T) {
 					}
 				case status == http.StatusNotFound || status == http.StatusConflict:
 					refused++
-				case status == http.StatusServiceUnavailable:
-					later++
 				default:
 					t.Errorf("%+v: %v", step, err)
 				}
@@ -141,11 +137,6 @@ func TestD4_ManyAtOneDrive(t *testing.T) {
 	}
 	all.Wait()
 	t.Logf("%d deeds done, %d refused", done, refused)
-	if later > people { // a busy machine may cause an election, in which each is told once to try again
-		t.Errorf("%d times somebody was told to try again", later)
-	}
-	_, err = at[0].Arrange(ctx, api.DriveStep{Make: "last"}) // so this node has all that the others did
-	check0(t, err)
 
 	want := driveMap(t, ctx, at[0])
 	for i, d := range at[1:] {
