@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +29,7 @@ func (db *DB) openRaft() error {
 		}
 		return raft.Configuration{}
 	})}
+	db.transport.Expects = db.expects
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(db.self)
 	rc.Logger = logger
@@ -54,11 +56,11 @@ func (db *DB) openRaft() error {
 	if err := db.leadAlone(); err != nil {
 		return errors.Join(err, r.Shutdown().Error(), db.transport.Close())
 	}
-	db.running.Store(r)
 	db.leader = &leader{
 		raft: r, self: db.self, heard: heard, log: db.log, machine: db.machine, down: db.fatal.Down,
 		siteOf: db.siteOf, siteLive: db.c.SiteLive, handOverTime: 2 * db.c.Heartbeat, nudge: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
+	db.running.Store(r)
 	db.caller = raftnet.NewCaller(db.c.Lane, db.handshaker)
 	db.responder = &raftnet.Responder{Allowed: db.isServer, Handshaker: db.handshaker, Answer: db.leader.answer, Ctx: db.ctx, Open: make(map[peer.ID]int)}
 	db.reads.ask = db.askLeader
@@ -90,4 +92,13 @@ func (db *DB) leadAlone() error {
 		return fmt.Errorf("stand for election: %w", err)
 	}
 	return nil
+}
+
+// expects reports whether this node still leads the term, means to go on, and has the server in its configuration.
+func (db *DB) expects(id raft.ServerID, term uint64) bool {
+	r := db.running.Load()
+	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || db.leader.handsOver() {
+		return false
+	}
+	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
 }

@@ -320,3 +320,19 @@ func TestHandOverToNobody(t *testing.T) {
 	}
 	v.put(0, "goes on", "x")
 }
+
+// raft pauses longer after each failure to send entries, at last for ten seconds. A node that comes back must not wait that long.
+func TestL4_ANodeThatComesBackIsSentEntriesAtOnce(t *testing.T) {
+	t.Parallel()
+	v := newVillage(t, func(_ int, c *Config) { c.WriteTimeout = 6 * time.Second }, "berlin", "paris", "rome")
+	l := v.leader()
+	away := (l + 1) % 3
+	v.stop(away)
+	for begin := time.Now(); time.Since(begin) < 12*time.Second; pause(t.Context(), 50*time.Millisecond) {
+		v.ok(v.members[l].db.Update(v.ctx(), func(tx *Tx) error { tx.Put([]byte("k"), []byte("v")); return nil }))
+	}
+	v.start(away)
+	db := v.members[away].db
+	v.until("it to hear of the leader", func() bool { return db.raft.Leader() != "" })
+	v.ok(db.ReadIndex(v.ctx()))
+}

@@ -146,6 +146,7 @@ func underPartitions(t *testing.T, v *village, do func(client int, db *DB, rando
 	progress()
 	v.start(l)
 	dbs[l].Store(v.members[l].db)
+	v.until("it to hear of the leader", func() bool { return v.members[l].db.raft.Leader() != "" })
 	progress()
 	stop()
 	wg.Wait()

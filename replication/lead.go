@@ -32,6 +32,8 @@ type leader struct {
 	// handOverTime is after what raft has surely given up a transfer.
 	handOverTime time.Duration
 
+	handOverEnd atomic.Pointer[time.Time] // of the last transfer
+
 	confirmed atomic.Uint64  // term in which an entry of this leader was applied
 	newest    atomic.Uint64  // highest index given to a group
 	coming    atomic.Int64   // groups on their way into the log
@@ -61,6 +63,7 @@ func (l *leader) await(ctx context.Context, f raft.Future) error {
 // handOver gives leadership to a voter, or to any if none is named. raft may forget such a request when it
 // shuts down, so nobody asks it for an answer: that it leads no more is the answer.
 func (l *leader) handOver(ctx context.Context, to string) error {
+	l.handOverEnd.Store(new(time.Now().Add(l.handOverTime)))
 	if to == "" {
 		l.raft.LeadershipTransfer()
 	} else {
@@ -80,6 +83,12 @@ func (l *leader) handOver(ctx context.Context, to string) error {
 		}
 	}
 	return nil
+}
+
+// handsOver reports whether a transfer may be under way. It needs raft's sender to the other voter, which must then not be held up.
+func (l *leader) handsOver() bool {
+	end := l.handOverEnd.Load()
+	return end != nil && time.Now().Before(*end)
 }
 
 // propose appends a group as one entry and returns once it is applied here and

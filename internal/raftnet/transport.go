@@ -208,6 +208,8 @@ type Transport struct {
 	*raft.NetworkTransport
 	Heard *Contacts
 	Polls *polls
+	// Expects reports whether the leader of a term still waits for a server to come back.
+	Expects func(id raft.ServerID, term uint64) bool
 }
 
 var (
@@ -223,8 +225,18 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 	if err == nil {
 		t.Heard.appended(string(id), sent, req, resp)
+	} else if req.PrevLogEntry > 0 || len(req.Entries) > 0 { // no heartbeat
+		t.awaitReturn(id, req.Term, sent)
 	}
 	return err
+}
+
+// awaitReturn holds a failure back until the server answers a heartbeat. raft doubles its pause with each failure to
+// send entries, up to ten seconds: for so long a node that came back would have a leader, and not the ledger.
+func (t *Transport) awaitReturn(id raft.ServerID, term uint64, since time.Time) {
+	for t.Expects(id, term) && t.Heard.Get(string(id), term).Answered.Before(since) {
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 // InstallSnapshot implements raft.Transport: an installed snapshot is durable.
