@@ -100,7 +100,7 @@ func (p *Pages) form(next handler) handler {
 }
 
 func (p *Pages) send(w http.ResponseWriter, r *http.Request, status int, page *web.Page, lang web.Lang, title string, data any) {
-	body, err := page.Render(web.View{Lang: lang, Title: title, Data: data})
+	body, err := page.RenderFramed(r, web.View{Lang: lang, Title: title, Data: data})
 	if err != nil {
 		p.fail(w, r, lang, err)
 		return

@@ -83,7 +83,7 @@ func (p *Pages) sendChats(w http.ResponseWriter, r *http.Request, c session.Call
 	v.Chats, v.Kinds = a.Chats, own
 	var body []byte
 	if err == nil {
-		body, err = p.chats.Render(web.View{Lang: lang, Title: lang.Pick("Chats", "聊天"), Data: v})
+		body, err = p.chats.RenderFramed(r, web.View{Lang: lang, Title: lang.Pick("Chats", "聊天"), Data: v})
 	}
 	if err != nil {
 		p.fail(w, r, lang, err)

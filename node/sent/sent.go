@@ -126,7 +126,7 @@ func (p *Pages) show(w http.ResponseWriter, r *http.Request, c session.Caller) {
 		v.Links = append(v.Links, linkOf(lang, s))
 	}
 	title := lang.Pick("What I have sent", "我发送的文件")
-	body, err := p.links.Render(web.View{Lang: lang, Title: title, Data: v})
+	body, err := p.links.RenderFramed(r, web.View{Lang: lang, Title: title, Data: v})
 	if err != nil {
 		p.fail(w, r, lang, err)
 		return

@@ -30,14 +30,14 @@ func (s *Pages) showLogin(w http.ResponseWriter, r *http.Request) {
 			s.labelOf(by)+" 未要求您输入密码就允许了登录，因此无法确认是您本人。请使用其他方式证明。")
 	}
 	if _, err := s.p.byCookie(r); err == nil && !v.Again {
-		http.Redirect(w, r, here(cmp.Or(v.Next, "/account")), http.StatusSeeOther)
+		http.Redirect(w, r, here(cmp.Or(v.Next, s.Home)), http.StatusSeeOther)
 		return
 	}
 	s.sendLogin(w, r, http.StatusOK, v)
 }
 
 func (s *Pages) sendLogin(w http.ResponseWriter, r *http.Request, status int, v loginView) {
-	v.Next = here(cmp.Or(v.Next, "/account"))
+	v.Next = here(cmp.Or(v.Next, s.Home))
 	if c, err := s.p.byCookie(r); err == nil && v.Again {
 		v.MailTo = s.p.onlyByMail(c.Account)
 	}
@@ -69,7 +69,7 @@ func (s *Pages) logInWithPasskey(w http.ResponseWriter, r *http.Request) {
 // loggedIn sends somebody on to where they wanted, or back to the form.
 func (s *Pages) loggedIn(w http.ResponseWriter, r *http.Request, err error) {
 	if err == nil {
-		http.Redirect(w, r, here(cmp.Or(r.PostFormValue("next"), "/account")), http.StatusSeeOther)
+		http.Redirect(w, r, here(cmp.Or(r.PostFormValue("next"), s.Home)), http.StatusSeeOther)
 		return
 	}
 	problem := s.say(s.langOf(r), err)

@@ -20,6 +20,8 @@ var files embed.FS
 // Pages are where people log in and look after their account, on the app server. They work without a script; passkeys alone
 // need one.
 type Pages struct {
+	// Home is where a log-in leads that names no other page; "/account" unless it is set before Mount.
+	Home         string
 	p            *Authenticator
 	look         *web.Look
 	lang         web.Lang // for who asks for none that we have
@@ -32,7 +34,7 @@ type Pages struct {
 
 // NewPages makes the pages in a look. The organisation's name is what nobody may use as a password.
 func NewPages(p *Authenticator, look *web.Look, organisation string, lang web.Lang) (*Pages, error) {
-	s := &Pages{p: p, look: look, lang: lang, organisation: organisation, sites: http.NewCrossOriginProtection()}
+	s := &Pages{Home: "/account", p: p, look: look, lang: lang, organisation: organisation, sites: http.NewCrossOriginProtection()}
 	for name, page := range map[string]**web.Page{
 		"login.html": &s.login, "account.html": &s.account, "invitation.html": &s.invitation, "once.html": &s.once, "claim.html": &s.claim, "link.html": &s.link, "welcome.html": &s.welcome,
 		"program.html": &s.programs,
@@ -161,7 +163,11 @@ func (s *Pages) langOf(r *http.Request) web.Lang {
 // send answers with a page that may send forms to this site, and run our script if it is on it. What else a form may lead to is named.
 func (s *Pages) send(w http.ResponseWriter, r *http.Request, status int, p *web.Page, title string, data any, elsewhere ...string) {
 	lang := s.langOf(r)
-	body, err := p.Render(web.View{Lang: lang, Title: title, Data: data})
+	render := p.Render
+	if strings.HasPrefix(r.URL.Path, "/account") {
+		render = func(v web.View) ([]byte, error) { return p.RenderFramed(r, v) }
+	}
+	body, err := render(web.View{Lang: lang, Title: title, Data: data})
 	if err != nil {
 		s.fail(w, r, err)
 		return

@@ -71,10 +71,10 @@ func (s *Pages) leave(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Header.Get("Sec-Fetch-Site") == "cross-site" { // a link elsewhere logs nobody in, or in as somebody else, without a click here
-		http.Redirect(w, r, "/login?next="+url.QueryEscape(here(cmp.Or(r.FormValue("next"), "/account"))), http.StatusSeeOther)
+		http.Redirect(w, r, "/login?next="+url.QueryEscape(here(cmp.Or(r.FormValue("next"), s.Home))), http.StatusSeeOther)
 		return
 	}
-	j := loginFlow{Provider: name, Attempt: login.NewAttempt(s.p.Callback(name)), Next: here(cmp.Or(r.FormValue("next"), "/account")), Secret: authz.NewSecret().Reveal()}
+	j := loginFlow{Provider: name, Attempt: login.NewAttempt(s.p.Callback(name)), Next: here(cmp.Or(r.FormValue("next"), s.Home)), Secret: authz.NewSecret().Reveal()}
 	j.Attempt.Anew = r.FormValue("again") != ""
 	if r.FormValue("link") != "" {
 		c, err := s.p.byCookie(r)
@@ -376,7 +376,7 @@ func (s *Pages) showWelcome(w http.ResponseWriter, r *http.Request) {
 		s.AskToLogIn(w, r, err)
 		return
 	}
-	v := welcomeView{Next: here(cmp.Or(r.FormValue("next"), "/account")), Adding: s.p.c.Mailboxes != nil && !s.p.c.NoCodes}
+	v := welcomeView{Next: here(cmp.Or(r.FormValue("next"), s.Home)), Adding: s.p.c.Mailboxes != nil && !s.p.c.NoCodes}
 	err = s.p.c.Ledger.View(func(tx authz.Reader) error {
 		a, err := authz.LoadAccount(tx, c.Account)
 		if err != nil {

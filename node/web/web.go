@@ -28,6 +28,7 @@ type Look struct {
 	layout       *template.Template
 	assets       []asset
 	refusal      *Page
+	frame        Frame
 }
 
 // An asset is served as /-/NAME-HASH.EXT. The hash is the content's, so that
@@ -92,9 +93,11 @@ type View struct {
 }
 
 // Render returns the whole page.
-func (p *Page) Render(v View) ([]byte, error) {
+func (p *Page) Render(v View) ([]byte, error) { return p.execute("layout.html", v) }
+
+func (p *Page) execute(name string, v View) ([]byte, error) {
 	var b bytes.Buffer
-	err := p.t.ExecuteTemplate(&b, "layout.html", struct {
+	err := p.t.ExecuteTemplate(&b, name, struct {
 		View
 		Organisation, Style, Icon string
 	}{
