@@ -168,6 +168,13 @@ func BenchmarkDriveLarge(b *testing.B) {
 			}
 		})
 	}
+	if files >= 200_000 {
+		timed("copy-refused", func(b *testing.B) {
+			if _, err := d.Copy(ctx, all, api.CopyRequest{Name: "copy"}); driveclient.Status(err) != http.StatusUnprocessableEntity {
+				b.Fatal(err)
+			}
+		})
+	}
 	moves := 0
 	timed("move", func(b *testing.B) {
 		moves++

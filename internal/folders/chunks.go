@@ -71,7 +71,7 @@ func (f *Folders) KnownChunks(ctx context.Context, by session.Caller, id string,
 			break
 		}
 		found, err := f.chunksIn(ctx, v, missing)
-		if err != nil { // pastView the device sends them
+		if err != nil { // then the device sends them
 			f.Cluster.Log.InfoContext(ctx, "the chunks of a version cannot be listed", "file", string(v.file), "err", err)
 		}
 		for _, c := range found {

@@ -23,6 +23,11 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
+// maxCopied bounds the entries of one copy, whose list is held in memory.
+const maxCopied = 200_000
+
+var errCopyTooLarge = hint.Add(errors.New("one copy takes 200,000 files and folders at most"), "nothing was copied: copy the folders in it one by one")
+
 // A copying copies one file or folder, some entries in each transaction.
 type copying struct {
 	api.CopyRequest
@@ -110,6 +115,9 @@ func (c *copying) list(tx *replication.Tx, id authz.FileID) (all []tree.Entry, e
 		for e, err := range inside(place{Entry: all[i]}, "") {
 			if err != nil {
 				return nil, err
+			}
+			if len(all) == maxCopied {
+				return nil, errCopyTooLarge
 			}
 			e.Parent = all[i].ID
 			all = append(all, e)
