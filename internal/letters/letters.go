@@ -44,6 +44,7 @@ func (l *Letters) Listener() net.Listener {
 const (
 	maxFiles      = 300
 	maxRecipients = 1000
+	maxSubject    = 980              // bytes: it fits one line (RFC 5322, 2.1.1)
 	submitTime    = 10 * time.Minute // RFC 5321, 4.5.3.2.6
 )
 
@@ -92,6 +93,7 @@ func (l *Letters) Send(ctx context.Context, by session.Caller, r api.Letter) (ou
 		until = s.Created.Add(r.Terms.Expires)
 	}
 	language := l.Mailboxes.LanguageOf(by.Account)
+	sent := 0
 	for i, one := range given {
 		to := recipients
 		if one.To() != "" {
@@ -101,14 +103,18 @@ func (l *Letters) Send(ctx context.Context, by session.Caller, r api.Letter) (ou
 		if err == nil {
 			err = l.submit(ctx, by.Account, r, w, to, text, &out)
 		}
+		if errors.Is(err, errNobody) && (sent > 0 || i < len(given)-1) { // the others have letters of their own
+			l.Links.EndUnsent(ctx, one)
+			continue
+		}
 		if err == nil {
-			if len(r.Files) > 0 {
+			if sent++; len(r.Files) > 0 {
 				l.Links.Trail.Tell(l.Links.Trail.OfSending(acts.MailSent, s.ID))
 			}
 			continue
 		}
-		if _, unknown := errors.AsType[*unknownError](err); unknown || i > 0 { // some have the letter, and perhaps all
-			return out, fmt.Errorf("%d of %d letters are out for certain: %w", i, len(given), err)
+		if _, unknown := errors.AsType[*unknownError](err); unknown || sent > 0 { // some have the letter, and perhaps all
+			return out, fmt.Errorf("%d of %d letters are out for certain: %w", sent, len(given), err)
 		}
 		if len(r.Files) > 0 {
 			err = errors.Join(err, l.Links.Undo(context.WithoutCancel(ctx), s.ID))
@@ -147,6 +153,8 @@ func (l *Letters) prepare(by session.Caller, r api.Letter) (*letter, []authz.Add
 		return nil, nil, errors.New("a letter needs a recipient")
 	case len(recipients) > maxRecipients:
 		return nil, nil, fmt.Errorf("%d recipients: a letter takes %d", len(recipients), maxRecipients)
+	case len(w.subject) > maxSubject:
+		return nil, nil, fmt.Errorf("the subject has %d bytes: a letter takes %d", len(w.subject), maxSubject)
 	case len(r.Files) > maxFiles:
 		return nil, nil, hint.Add(fmt.Errorf("%d files: a letter takes %d", len(r.Files), maxFiles), "a folder counts as one")
 	}
@@ -176,6 +184,8 @@ func (l *Letters) prepare(by session.Caller, r api.Letter) (*letter, []authz.Add
 	w.id = authz.NewID() + "@" + cmp.Or(host, l.Mailboxes.Config.Hostname)
 	return w, recipients, err
 }
+
+var errNobody = errors.New("no recipient was taken")
 
 // An unknownError says that a letter may be out.
 type unknownError struct{ error }
@@ -210,7 +220,7 @@ func (l *Letters) submit(ctx context.Context, account authz.AccountID, r api.Let
 		taken++
 	}
 	if taken == 0 {
-		return fmt.Errorf("no recipient was taken: %s", out.Refused[len(out.Refused)-1].Why)
+		return fmt.Errorf("%w: %s", errNobody, out.Refused[len(out.Refused)-1].Why)
 	}
 	if err := h.Data(); err != nil {
 		return said(err)

@@ -64,3 +64,11 @@ func letterFile(tx authz.Reader, account authz.AccountID, id authz.FileID) (Lett
 
 // To is whom links were made for alone; "" where they are for all.
 func (g *Given) To() authz.Address { return g.to }
+
+// EndUnsent ends a link whose only recipient was refused. If that fails it stays listed, and nobody has it.
+func (l *Links) EndUnsent(ctx context.Context, g Given) {
+	now := l.Cluster.Now()
+	if err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return authz.RevokeGrant(tx, g.Grant, now, "not delivered") }); err != nil {
+		l.Cluster.Log.InfoContext(ctx, "a link that was not sent stays open", "err", err)
+	}
+}

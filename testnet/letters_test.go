@@ -1,0 +1,40 @@
+package testnet
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/emersion/go-smtp"
+
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+)
+
+func TestA2_ARefusedRecipientHoldsUpNoOtherLetter(t *testing.T) {
+	t.Parallel()
+	v, ctx := village(t, Config{Sites: []string{"berlin"}})
+	d := drives(t, ctx, v, person(t, ctx, v, "sender@example.org"))[0]
+	file, err := d.Store(ctx, "", "plan.txt", "", strings.NewReader("plan"), 0)
+	check0(t, err)
+	for _, to := range []string{"first@example.net", "last@example.net"} {
+		v.Mail.RefuseTo(to, &smtp.SMTPError{Code: 550, Message: "no such user"})
+	}
+	var sent api.LetterSent
+	send := func(to ...string) error {
+		return d.Ask(ctx, driveclient.Request{Method: http.MethodPost, Path: "letters"}, api.Letter{To: to, Files: []string{file.ID}, Terms: api.Terms{Each: true}}, &sent)
+	}
+	check0(t, send("first@example.net", "partner@example.net", "last@example.net"))
+	if len(sent.Refused) != 2 || len(v.Mail.Messages()) != 1 {
+		t.Errorf("%d messages, refused: %+v", len(v.Mail.Messages()), sent.Refused)
+	}
+	if send("first@example.net", "last@example.net") == nil {
+		t.Error("a letter that nobody took counts as sent")
+	}
+	var open api.LinksAnswer
+	check0(t, d.Ask(ctx, driveclient.Request{Method: http.MethodGet, Path: "links"}, nil, &open))
+	if len(open.Links) != 1 || !slices.Equal(open.Links[0].To, []string{"partner@example.net"}) {
+		t.Errorf("open links: %+v", open.Links)
+	}
+}
