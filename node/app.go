@@ -180,7 +180,7 @@ func (a *appServer) serveHome(w http.ResponseWriter, r *http.Request, lang web.L
 	}
 	body, err := a.home.Render(web.View{Lang: lang, Title: "Valise", Data: homeView{
 		Heading:    lang.Pick("Attachments that stay home", "附件留在家里"),
-		Intro:      lang.Pick("This is a Valise node of "+a.organisation+". It takes the attachments out of what you send, keeps them here, and puts a link into the message.", "这是 "+a.organisation+" 的 Valise 节点。它取出您邮件中的附件，保存在这里，并在邮件中放入链接。"),
+		Intro:      lang.Pickf("This is a Valise node of %s. It takes the attachments out of what you send, keeps them here, and puts a link into the message.", "这是 %s 的 Valise 节点。它取出您邮件中的附件，保存在这里，并在邮件中放入链接。", a.organisation),
 		Mail:       lang.Pick("Your mail program's outgoing server", "邮件程序的发件服务器"),
 		ServerName: lang.Pick("Server", "服务器"), Server: a.origin.Hostname(),
 		PortName: lang.Pick("Port", "端口"), Port: port,

@@ -41,7 +41,7 @@ type Config struct {
 	Organisation string   `toml:"organisation" comment:"The organisation's name, usually its domain. Shown to recipients."`
 	Site         string   `toml:"site" comment:"The place this node stands at: the unit that may fail as a whole."`
 	Name         string   `toml:"name,omitempty" comment:"What this node is called in \"valise status\". Default: the site."`
-	Language     string   `toml:"language" comment:"Language of what Valise writes into messages whose own is not sure: en, de or zh-CN. Pages follow the reader's browser."`
+	Language     string   `toml:"language" comment:"Language of what Valise writes into messages whose own is not sure: en, de or zh-CN. Pages follow the reader's browser, and are in this language where it asks for none of the three."`
 	Advertise    []string `toml:"advertise" comment:"Host names or addresses, without ports, at which the other nodes reach this one. Empty: the listen addresses."`
 
 	Listen Listen       `toml:"listen" comment:"Where this node listens. Off loopback, SMTP and the web servers need a certificate."`
@@ -334,7 +334,7 @@ func (c *Config) Validate() error {
 	return c.Mail.checkPolicy()
 }
 
-// pageLanguage is that of pages for those who ask for none there is. They are not in every language that messages are.
+// pageLanguage is that of pages for those who ask for none there is.
 func (c *Config) pageLanguage() web.Lang {
 	lang, err := web.ParseLang(c.Language)
 	if err != nil {

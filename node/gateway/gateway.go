@@ -29,7 +29,7 @@ type Config struct {
 	Origin         *url.URL       // public URL of the files server: scheme and host, nothing else
 	Hosts          []string       // further Host values served, such as a listen address; URLs still carry Origin
 	Organisation   string         // who runs this, shown on every page; default the host of Origin
-	Language       string         // of those who ask for no language we have: "en" (default) or "zh-CN"
+	Language       string         // of those who ask for no language we have: "en" (default), "de" or "zh-CN"
 	TrustedProxies []netip.Prefix // whose X-Forwarded-For counts
 
 	Stall time.Duration // a write that takes longer ends the transfer; default 60 s

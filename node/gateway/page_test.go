@@ -172,6 +172,23 @@ func TestF3_Pages(t *testing.T) {
 	}
 }
 
+func TestGermanPages(t *testing.T) {
+	t.Parallel()
+	g := newGateway(t, newMemory(), func(c *Config) { c.Logger, c.Language = nil, "de" })
+	for path, want := range map[string]string{
+		"/m/TOK-limited":                   "Bis 24. Dezember 2026, 18:00 UTC",
+		"/m/TOK-named":                     "Ihre E-Mail-Adresse",
+		"/a/bafysent/TOK-spent/report.pdf": "keiner mehr übrig. Bitten Sie",
+		"/a/x/TOK-unknown/y":               "Erneut versuchen",
+	} {
+		d := parse(t, ask(g, "GET", path, "Accept", browser).Body.String())
+		if !strings.Contains(d.text, want) {
+			t.Errorf("%q is not in %q", want, d.text)
+		}
+		wantSound(t, g, d)
+	}
+}
+
 func wantSound(t *testing.T, g *Gateway, d document) {
 	t.Helper()
 	for _, a := range []atom.Atom{atom.H1, atom.Main, atom.Title, atom.Article, atom.Footer} {

@@ -18,7 +18,7 @@ func passOnChoices(lang web.Lang, words *pageWords, end time.Time) (all []passOn
 	for _, hours := range passOnTimes {
 		text := words.PassOnAll
 		if hours > 0 {
-			text = lang.Pick(hoursEnglish(hours), hoursChinese(hours))
+			text = hoursWords(lang, hours)
 		}
 		if hours == 0 || end.IsZero() || time.Until(end) > time.Duration(hours)*time.Hour {
 			all = append(all, passOnTime{hours, text})

@@ -89,7 +89,7 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, _ session.Call
 }
 
 func entryOf(lang web.Lang, e *api.AuditEvent) entry {
-	out := entry{When: e.At.UTC().Format(lang.Pick("2 January 2006, 15:04:05 UTC", "2006年1月2日 15:04:05 UTC")), Where: web.Printable(first(e.NodeName, e.Node)), What: actWords(lang, e.Act, e.Outcome)}
+	out := entry{When: lang.ExactTime(e.At), Where: web.Printable(first(e.NodeName, e.Node)), What: actWords(lang, e.Act, e.Outcome)}
 	add := func(before, text, question, about string) {
 		if text = web.Printable(text); text == "" {
 			return

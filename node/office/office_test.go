@@ -195,7 +195,7 @@ func TestStrangersTextIsText(t *testing.T) {
 	ask := open(t, h)
 	for who, paths := range map[string][]string{"bob": {"/audit", "/audit?account=" + url.QueryEscape(bad), "/audit?since=" + url.QueryEscape(bad)}, "ada": {"/people", "/people?find=" + url.QueryEscape("<script>"), "/people/eve"}} {
 		for _, path := range paths {
-			for _, lang := range []string{"en", "zh"} {
+			for _, lang := range []string{"en", "zh", "de"} {
 				w := ask(who, "GET", path, nil, "Accept-Language", lang)
 				page := w.Body.String()
 				if strings.Contains(page, "<script") || strings.Contains(page, "<i>") || !strings.Contains(page, "&lt;script&gt;") {

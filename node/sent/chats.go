@@ -116,7 +116,11 @@ func (p *Pages) changeChats(w http.ResponseWriter, r *http.Request, c session.Ca
 		return
 	}
 	if err != nil {
-		p.sendChats(w, r, c, http.StatusUnprocessableEntity, chatsView{Problem: lang.Pick("", "请检查名称、所属服务和 Webhook 地址：") + web.Printable(err.Error()), Name: name, Kind: r.PostFormValue("kind")})
+		problem := web.Printable(err.Error())
+		if lang != web.English { // which the error is in
+			problem = lang.Pickf("Check name, service and webhook address: %s", "请检查名称、所属服务和 Webhook 地址：%s", problem)
+		}
+		p.sendChats(w, r, c, http.StatusUnprocessableEntity, chatsView{Problem: problem, Name: name, Kind: r.PostFormValue("kind")})
 		return
 	}
 	http.Redirect(w, r, "/chats", http.StatusSeeOther)

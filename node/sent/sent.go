@@ -116,7 +116,7 @@ func (p *Pages) show(w http.ResponseWriter, r *http.Request, c session.Caller) {
 	default:
 		v.Done = lang.Pick("The link is ended: from now on no node opens it.", "链接已撤销，所有节点都不再打开它。")
 		if away := strings.Join(a.Unheard, ", "); away != "" {
-			v.Done = lang.Pick("The link is ended. One part of the organisation is out of reach, "+away+": there it opens until that is back.", "链接已撤销。但 "+away+" 目前无法连接，恢复连接之前，该处仍可打开此链接。")
+			v.Done = lang.Pickf("The link is ended. One part of the organisation is out of reach, %s: there it opens until that is back.", "链接已撤销。但 %s 目前无法连接，恢复连接之前，该处仍可打开此链接。", away)
 		}
 	}
 	if chats, err := p.c.Links.Chats(r.Context(), api.ChatsRequest{Account: string(c.Account)}); err == nil { // without them the page is good, too

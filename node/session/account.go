@@ -168,9 +168,9 @@ func (p *Authenticator) storedWords(tx authz.Reader, id authz.AccountID, lang we
 		return "", err
 	}
 	if quota == 0 {
-		return lang.Pick("Your files take "+lang.Size(stored)+".", "您的文件占用 "+lang.Size(stored)+"。"), nil
+		return lang.Pickf("Your files take %s.", "您的文件占用 %s。", lang.Size(stored)), nil
 	}
-	return lang.Pick("Your files take "+lang.Size(stored)+" of "+lang.Size(quota)+".", "您的文件占用 "+lang.Size(stored)+"，共 "+lang.Size(quota)+"。"), nil
+	return lang.Pickf("Your files take %s of %s.", "您的文件占用 %s，共 %s。", lang.Size(stored), lang.Size(quota)), nil
 }
 
 // mayWords says what a program may, where that is less than its owner may.

@@ -25,9 +25,10 @@ type loginView struct {
 func (s *Pages) showLogin(w http.ResponseWriter, r *http.Request) {
 	v := loginView{Next: r.FormValue("next"), Again: r.FormValue("again") != ""}
 	if by := r.FormValue("unasked"); by != "" {
-		v.Problem = s.langOf(r).Pick(
-			s.labelOf(by)+" let you in without asking for your password, so anybody could be sitting there. Prove that it is you in another way.",
-			s.labelOf(by)+" 未要求您输入密码就允许了登录，因此无法确认是您本人。请使用其他方式证明。")
+		v.Problem = s.langOf(r).Pickf(
+			"%s let you in without asking for your password, so anybody could be sitting there. Prove that it is you in another way.",
+			"%s 未要求您输入密码就允许了登录，因此无法确认是您本人。请使用其他方式证明。",
+			s.labelOf(by))
 	}
 	if _, err := s.p.byCookie(r); err == nil && !v.Again {
 		http.Redirect(w, r, here(cmp.Or(v.Next, s.Home)), http.StatusSeeOther)

@@ -3,7 +3,6 @@ package session
 import (
 	"embed"
 	"errors"
-	"fmt"
 	"html/template"
 	"net/http"
 	"net/url"
@@ -200,9 +199,9 @@ var (
 
 func (s *Pages) refuse(w http.ResponseWriter, r *http.Request, status int, title string, words refusalWords) {
 	lang, retry := s.langOf(r), 0
-	said := words[0]
-	if lang == web.Chinese {
-		said = words[1]
+	var said [3]string
+	for i := range said {
+		said[i] = lang.Pick(words[0][i], words[1][i])
 	}
 	if status == http.StatusServiceUnavailable {
 		retry = 10
@@ -221,7 +220,10 @@ func (s *Pages) fail(w http.ResponseWriter, r *http.Request, err error) {
 // say puts an error that its reader can do something about into words; "" for any other.
 func (s *Pages) say(lang web.Lang, err error) string {
 	if wait, ok := errors.AsType[*waitError](err); ok {
-		return lang.Pick("There were too many tries. Wait "+lang.Wait(wait.wait)+", then try again.", "尝试次数过多，请等待"+lang.Wait(wait.wait)+"后再试。")
+		return lang.Pickf("There were too many tries. Wait %s, then try again.", "尝试次数过多，请等待%s后再试。", lang.Wait(wait.wait))
+	}
+	if errors.Is(err, errShortPassword) {
+		return lang.Pickf("A password has at least %d characters: four words that have nothing to do with each other are a good one.", "密码至少需要 %d 个字符。", minPassword)
 	}
 	for _, known := range []struct {
 		err    error
@@ -230,7 +232,6 @@ func (s *Pages) say(lang web.Lang, err error) string {
 		{authz.ErrDisabled, "This account is disabled. Your administrator can tell you more.", "此账户已停用，请联系管理员。"},
 		{errOldPassword, "That is not your present password.", "当前密码不正确。"},
 		{authz.ErrBadCredentials, "Address and password do not belong together.", "地址或密码不正确。"},
-		{errShortPassword, fmt.Sprintf("A password has at least %d characters: four words that have nothing to do with each other are a good one.", minPassword), fmt.Sprintf("密码至少需要 %d 个字符。", minPassword)},
 		{errLongPassword, "That password is too long.", "密码过长。"},
 		{errEasyPassword, "That password is easy to guess. Four words that have nothing to do with each other are a good one.", "该密码容易被猜到，请换一个。"},
 		{errPasskey, "That passkey could not be used. Try again, or log in with your password.", "无法使用该通行密钥，请重试，或使用密码登录。"},

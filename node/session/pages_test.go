@@ -386,15 +386,15 @@ func TestInvitationPage(t *testing.T) {
 	}
 }
 
-// F3: both languages, and a policy that lets nothing run but our script, on pages that send forms only here.
+// F3: every language, and a policy that lets nothing run but our script, on pages that send forms only here.
 func TestF3_AccountPages(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	v := s.enter("192.0.2.1")
-	for path, want := range map[string][2]string{
-		"/login?again=1": {"Log in once more", "请再次登录"}, "/account?done=welcome": {"Your password is set", "密码已设置"},
+	for path, want := range map[string][3]string{
+		"/login?again=1": {"Log in once more", "请再次登录", "Erneut anmelden"}, "/account?done=welcome": {"Your password is set", "密码已设置", "Ihr Passwort ist festgelegt"},
 	} {
-		for i, lang := range []string{"en", "zh-CN"} {
+		for i, lang := range []string{"en", "zh-CN", "de"} {
 			r := v.request(http.MethodGet, path, nil)
 			r.Header.Set("Accept-Language", lang)
 			w := httptest.NewRecorder()

@@ -3,7 +3,6 @@ package web
 import (
 	"crypto/sha256"
 	"encoding/base64"
-	"fmt"
 	"net/http"
 	"net/url"
 	"time"
@@ -27,16 +26,12 @@ func AllowForms(h http.Header, script string, elsewhere ...string) {
 
 // Wait writes how long somebody has to wait: "40 seconds", "12 minutes". It says rather too much than too little.
 func (l Lang) Wait(d time.Duration) string {
-	unit, words := time.Second, [2]string{"second", "秒"}
 	if d > 90*time.Second {
-		unit, words = time.Minute, [2]string{"minute", "分钟"}
+		return l.Pickf("%d minutes", " %d 分钟", (d+time.Minute-1)/time.Minute)
 	}
-	n := (d + unit - 1) / unit
-	if l == Chinese {
-		return fmt.Sprintf(" %d %s", n, words[1])
-	}
+	n := (d + time.Second - 1) / time.Second
 	if n == 1 {
-		return "1 " + words[0]
+		return l.Pick("1 second", " 1 秒")
 	}
-	return fmt.Sprintf("%d %ss", n, words[0])
+	return l.Pickf("%d seconds", " %d 秒", n)
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ type Lang string
 const (
 	English Lang = "en"
 	Chinese Lang = "zh-CN"
+	German  Lang = "de"
 )
 
 // ParseLang reads a language from a config; "" is English.
@@ -24,10 +26,10 @@ func ParseLang(s string) (Lang, error) {
 	switch l := Lang(s); l {
 	case "":
 		return English, nil
-	case English, Chinese:
+	case English, German, Chinese:
 		return l, nil
 	}
-	return "", fmt.Errorf("language %q: want %s or %s", s, English, Chinese)
+	return "", fmt.Errorf("language %q: want %s, %s or %s", s, English, German, Chinese)
 }
 
 // maxAcceptLanguage bounds what a stranger makes us parse, in bytes. Browsers send under 100.
@@ -47,6 +49,8 @@ func ChooseLang(accept string, fallback Lang) Lang {
 		switch base, _ := t.Base(); base.String() {
 		case "en":
 			return English
+		case "de":
+			return German
 		case "zh":
 			return Chinese
 		}
@@ -54,15 +58,23 @@ func ChooseLang(accept string, fallback Lang) Lang {
 	return fallback
 }
 
-// Pick returns the text in l.
+// Pick returns the text in l. German is looked up by the English text, which stands in where the catalogue has none.
 func (l Lang) Pick(en, zh string) string {
 	if l == Chinese {
 		return zh
 	}
+	if l == German {
+		return cmp.Or(german()[en], en)
+	}
 	return en
 }
 
-// Size writes n bytes for people: "4.2 MB".
+// Pickf is Pick for a format of package fmt. A language that needs the arguments in another order numbers them: %[2]s.
+func (l Lang) Pickf(en, zh string, args ...any) string {
+	return fmt.Sprintf(l.Pick(en, zh), args...)
+}
+
+// Size writes n bytes for people: "4.2 MB", in German "4,2 MB".
 func (l Lang) Size(n int64) string {
 	if n < 1000 {
 		return strconv.FormatInt(n, 10) + " " + l.unit(n)
@@ -76,14 +88,21 @@ func (l Lang) Size(n int64) string {
 	if f < 9.95 {
 		digits = 1
 	}
-	return strconv.FormatFloat(f, 'f', digits, 64) + " " + units[unit:unit+1] + "B"
+	s := strconv.FormatFloat(f, 'f', digits, 64)
+	if l == German {
+		s = strings.Replace(s, ".", ",", 1)
+	}
+	return s + " " + units[unit:unit+1] + "B"
 }
 
-// Bytes writes n exactly: "4,194,304 bytes".
+// Bytes writes n exactly: "4,194,304 bytes", in German "4.194.304 Byte".
 func (l Lang) Bytes(n int64) string {
-	s := strconv.FormatInt(n, 10)
+	s, mark := strconv.FormatInt(n, 10), ","
+	if l == German {
+		mark = "."
+	}
 	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
+		s = s[:i] + mark + s[i:]
 	}
 	return s + " " + l.unit(n)
 }
@@ -97,7 +116,25 @@ func (l Lang) unit(n int64) string {
 
 // Time writes t to the minute, in UTC: nobody asked where the reader is.
 func (l Lang) Time(t time.Time) string {
-	return t.UTC().Format(l.Pick("2 January 2006, 15:04 UTC", "2006年1月2日 15:04 UTC"))
+	return l.format(t, l.Pick("2 January 2006, 15:04 UTC", "2006年1月2日 15:04 UTC"))
+}
+
+// ExactTime is Time to the second.
+func (l Lang) ExactTime(t time.Time) string {
+	return l.format(t, l.Pick("2 January 2006, 15:04:05 UTC", "2006年1月2日 15:04:05 UTC"))
+}
+
+// Day writes the day that t is in UTC, in digits: "2026-03-02", in German "02.03.2026".
+func (l Lang) Day(t time.Time) string {
+	return l.format(t, l.Pick("2006-01-02", "2006-01-02"))
+}
+
+func (l Lang) format(t time.Time, layout string) string {
+	t = t.UTC()
+	if l == German {
+		return strings.Replace(t.Format(layout), t.Month().String(), germanMonths[t.Month()-1], 1)
+	}
+	return t.Format(layout)
 }
 
 // Printable is s without the characters that steer a terminal or a line of

@@ -19,7 +19,7 @@ func TestChooseLang(t *testing.T) {
 	t.Parallel()
 	for header, want := range map[string]Lang{
 		"": Chinese, "en": English, "en-US,en;q=0.5": English, "zh": Chinese, "zh-Hant-HK": Chinese,
-		"fr": Chinese, "fr, en;q=0.1": English, "en;q=0.1, zh;q=0.2": Chinese, "*": Chinese,
+		"de-AT,en;q=0.5": German, "en,de;q=0.5": English, "fr": Chinese, "fr, en;q=0.1": English, "en;q=0.1, zh;q=0.2": Chinese, "*": Chinese,
 		"en;q=x": Chinese, "\x00": Chinese, strings.Repeat("en,", 1000): Chinese,
 	} {
 		if got := ChooseLang(header, Chinese); got != want {
@@ -30,12 +30,12 @@ func TestChooseLang(t *testing.T) {
 
 func TestParseLang(t *testing.T) {
 	t.Parallel()
-	for s, want := range map[string]Lang{"": English, "en": English, "zh-CN": Chinese} {
+	for s, want := range map[string]Lang{"": English, "en": English, "de": German, "zh-CN": Chinese} {
 		if got, err := ParseLang(s); got != want || err != nil {
 			t.Errorf("%q: got %s, %v", s, got, err)
 		}
 	}
-	for _, s := range []string{"de", "zh", "EN"} {
+	for _, s := range []string{"fr", "zh", "EN"} {
 		if _, err := ParseLang(s); err == nil {
 			t.Errorf("%q: no error", s)
 		}
