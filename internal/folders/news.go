@@ -2,7 +2,6 @@ package folders
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -101,9 +100,10 @@ func (f *Folders) notify(ctx context.Context, n tree.News) error {
 			if may == tree.Read {
 				what = lang.Pick("read what lies there", "查看其中的内容")
 			}
-			return lang.Pick(fmt.Sprintf("The folder %s is shared with you", name), fmt.Sprintf("文件夹“%s”已与您共享", name)), lang.Pick(
-				fmt.Sprintf("%s shares the folder \"%s\" with you. You may %s.\n\nIt is in your drive when you log in with this address.%s\n\nThis is the only mail about it: what changes there you see in the drive.\n", sender, name, what, app),
-				fmt.Sprintf("%s 与您共享了文件夹“%s”。您可以%s。\n\n使用此地址登录后，即可在您的网盘中找到该文件夹。%s\n\n这是关于此文件夹的唯一一封邮件，之后的变化请在网盘中查看。\n", sender, name, what, app))
+			return lang.Pickf("The folder %s is shared with you", "文件夹“%s”已与您共享", name), lang.Pickf(
+				"%s shares the folder \"%s\" with you. You may %s.\n\nIt is in your drive when you log in with this address.%s\n\nThis is the only mail about it: what changes there you see in the drive.\n",
+				"%s 与您共享了文件夹“%s”。您可以%s。\n\n使用此地址登录后，即可在您的网盘中找到该文件夹。%s\n\n这是关于此文件夹的唯一一封邮件，之后的变化请在网盘中查看。\n",
+				sender, name, what, app)
 		},
 	})
 }
