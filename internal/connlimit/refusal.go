@@ -15,7 +15,8 @@ import (
 const (
 	refusedAtOnce = 512         // with time for their question: an answer that comes before it is an error to many programs
 	questionTime  = time.Second // for one, its handshake included; as long again for the answer
-	words         = "This server has no room for another visitor just now. Please try again in a few seconds.\n服务器繁忙，请稍后重试。\n"
+	words         = "This server has no room for another visitor just now. Please try again in a few seconds.\n服务器繁忙，请稍后重试。\n" +
+		"Dieser Server ist gerade ausgelastet. Bitte versuchen Sie es in ein paar Sekunden noch einmal.\n"
 )
 
 // unheard is the whole answer to who comes beyond those: it fits into a new connection's buffer.
