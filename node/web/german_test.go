@@ -102,7 +102,7 @@ func packagesWithTexts(t *testing.T, module fs.FS) map[string]bool {
 			return err
 		case name == "internal/drivepage", name == "internal/preview": // they have a catalogue of their own
 			return fs.SkipDir
-		case d.IsDir() && (name == "testnet" || d.Name() == "testdata" || d.Name()[0] == '.'):
+		case d.IsDir() && (name == "testnet" || name == "bin" || d.Name() == "testdata" || d.Name()[0] == '.'):
 			return fs.SkipDir
 		case !isSource(name):
 			return nil
