@@ -78,7 +78,7 @@ func (n *Node) Admin() api.Admin { return n.admin() }
 func (n *Node) members() members {
 	return members{
 		links.Members{Admin: n.admin().linksAdmin, Recent: func(c session.Caller) bool { return n.accounts.Authenticator.Recent(c) }},
-		n.folders, n.folders, n.folders, n.servers.letters, n.folders,
+		n.folders, n.folders, n.folders, n.folders, n.servers.letters, n.folders,
 	}
 }
 
@@ -87,6 +87,7 @@ type members struct {
 	api.Drive
 	api.Uploads
 	api.SharedFolders
+	api.Activity
 	api.Letters
 	folders *folders.Folders
 }

@@ -25,7 +25,11 @@ func laterNode(t *testing.T) (n *Node, pass func(time.Duration) time.Time) {
 	if err := Init(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
-	return start(t, c), func(d time.Duration) time.Time {
+	n = start(t, c)
+	if err := n.folders.Tidy(t.Context()); err != nil { // else its first round would come in the middle of the test
+		t.Fatal(err)
+	}
+	return n, func(d time.Duration) time.Time {
 		before := c.Seams.Clock()
 		ahead.Add(int64(d))
 		return before

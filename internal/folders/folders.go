@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -42,8 +43,9 @@ type Folders struct {
 	writers writers
 	names   tree.Index
 	telling sync.Mutex
-	tidying sync.Mutex // guards the field below
-	expired time.Time  // when files that are too old were looked for
+	tidied  atomic.Pointer[time.Time] // when Tidy last succeeded
+	tidying sync.Mutex                // guards the field below
+	expired time.Time                 // when files that are too old were looked for
 }
 
 var _ api.Drive = (*Folders)(nil)
@@ -107,6 +109,9 @@ func (f *Folders) catchUp(ctx context.Context) bool {
 // answers says what an error means to who asks.
 func answers(err error) error {
 	err = contents.QuotaError(err)
+	if errors.Is(err, copies.ErrNoSpace) { // which block on which disk is not a member's affair
+		err = &hint.Said{Text: "the organisation's nodes have no room for it: tell their operator, and try again later", Err: err}
+	}
 	for _, k := range []struct{ ours, theirs error }{
 		{tree.ErrNone, api.ErrNoSuch}, {drive.ErrNoFile, api.ErrNoSuch}, {drive.ErrNoVersion, api.ErrNoSuch},
 		{tree.ErrTaken, api.ErrTaken}, {tree.ErrInside, api.ErrWhere}, {tree.ErrDeep, api.ErrWhere}, {tree.ErrFixed, api.ErrWhere}, {tree.ErrFilesOnly, api.ErrWhere}, {tree.ErrShared, api.ErrWhere},

@@ -28,13 +28,13 @@ const (
 // care is what the leader does for all drives by itself: attachments of before there were folders get their entries, the trash is emptied, and old changes are forgotten.
 func (f *Folders) care(ctx context.Context) error {
 	var placed bool
-	var last time.Time
 	for lifecycle.Sleep(ctx, time.Second) {
 		if !f.leads() {
-			placed, last = false, time.Time{}
+			placed = false
+			f.tidied.Store(nil)
 			continue
 		}
-		if placed && time.Since(last) < careEvery || !f.known() {
+		if last := f.tidied.Load(); placed && last != nil && time.Since(*last) < careEvery || !f.known() {
 			continue
 		}
 		do := f.Tidy
@@ -44,8 +44,6 @@ func (f *Folders) care(ctx context.Context) error {
 		if err := do(ctx); err != nil && ctx.Err() == nil {
 			f.Cluster.Log.WarnContext(ctx, "drives were not cared for; trying again", "err", err)
 			lifecycle.Sleep(ctx, time.Minute)
-		} else if placed {
-			last = time.Now()
 		} else {
 			placed = true
 		}
@@ -137,7 +135,7 @@ func (f *Folders) Tidy(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	err := errors.Join(f.settleAll(ctx), f.dropUploads(ctx, now), f.dropShared(ctx, now, life), f.thin(ctx, now), f.expire(ctx, now))
+	err := errors.Join(f.settleAll(ctx), f.dropUploads(ctx, now), f.dropShared(ctx, now, life), f.thin(ctx, now), f.expire(ctx, now), f.forgetLeftOpen(ctx, now))
 	if err := f.tell(ctx, nil, now); err != nil {
 		f.Cluster.Log.InfoContext(ctx, "people were not told yet of folders that are shared with them", "err", err)
 	}
@@ -146,6 +144,9 @@ func (f *Folders) Tidy(ctx context.Context) error {
 			break
 		}
 		err = cmp.Or(err, f.emptyTrash(ctx, d, now.Add(-life)), f.forgetChanges(ctx, d, now.Add(-ChangesKept)))
+	}
+	if err == nil {
+		f.tidied.Store(new(time.Now()))
 	}
 	return err
 }

@@ -31,7 +31,7 @@ func (f *Folders) FolderLinks(ctx context.Context, by session.Caller, folder str
 				if err != nil {
 					return err
 				}
-				if !g.Ended(now).IsZero() || !slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == e.ID && f.RevokedAt.IsZero() }) {
+				if !gives(&g, e.ID, now) {
 					continue
 				}
 				path, err := tree.Path(tx, e)

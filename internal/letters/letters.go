@@ -80,11 +80,7 @@ func (l *Letters) Send(ctx context.Context, by session.Caller, r api.Letter) (ou
 		for _, a := range recipients {
 			r.Terms.To = append(r.Terms.To, string(a))
 		}
-		var ids []authz.FileID
-		for _, id := range r.Files {
-			ids = append(ids, authz.FileID(id))
-		}
-		if given, w.files, err = l.Links.ForLetter(ctx, s, ids, r.Terms, by.Check); err != nil {
+		if given, w.files, err = l.Links.ForLetter(ctx, s, r.Files, r.Terms, by.Check); err != nil {
 			return out, links.NoSuch(hint.Ledger(err))
 		}
 	}

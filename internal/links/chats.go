@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/internal/keys"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/chat"
-	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 	"github.com/valise-mail/valise/replication"
@@ -142,15 +141,12 @@ func (a Admin) shareTo(ctx context.Context, r api.ShareRequest) (api.Shared, err
 
 // cardOf is what a chat is told of a file.
 func cardOf(tx *replication.Tx, owner authz.AccountID, id authz.FileID) (m chat.Message, err error) {
-	f, v, err := drive.Newest(tx, id)
-	if err == nil && f.Account != owner {
-		err = drive.ErrNoFile
-	}
+	f, err := letterFile(tx, owner, id)
 	if err != nil {
 		return m, err
 	}
 	a, err := authz.LoadAccount(tx, owner)
-	m = chat.Message{Who: a.Name, Name: f.Name, Size: web.English.Size(v.Size)}
+	m = chat.Message{Who: a.Name, Name: f.Name, Size: web.English.Size(f.Size)}
 	for box, err := range authz.Mailboxes(tx, owner) {
 		if err != nil {
 			return m, err

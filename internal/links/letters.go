@@ -18,23 +18,28 @@ type LetterFile struct {
 }
 
 // ForLetter makes links to files and folders that are kept, for whom a letter goes to: one link for all, or one for each. Terms.To are the recipients.
-func (l *Links) ForLetter(ctx context.Context, s authz.Sending, ids []authz.FileID, t api.Terms, still operator.Standing) (given []Given, files []LetterFile, err error) {
+func (l *Links) ForLetter(ctx context.Context, s authz.Sending, ids []string, t api.Terms, still operator.Standing) (given []Given, files []LetterFile, err error) {
 	terms, mode, err := l.termsOf(t)
 	if err != nil {
 		return nil, nil, err
 	}
 	sharing := Sharing{Mode: mode, Terms: terms, still: still, Sending: s}
 	for _, id := range ids {
-		sharing.Files = append(sharing.Files, File{id: id})
+		sharing.Files = append(sharing.Files, File{id: authz.FileID(id)})
 	}
 	shared, err := l.Share(ctx, sharing)
 	if err != nil {
 		return nil, nil, err
 	}
-	return shared.each, files, l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		files = nil
+	files, err = l.LetterFiles(s.Account, ids)
+	return shared.each, files, err
+}
+
+// LetterFiles are the names and sizes of files and folders that an account may send.
+func (l *Links) LetterFiles(account authz.AccountID, ids []string) (files []LetterFile, err error) {
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for _, id := range ids {
-			f, err := letterFile(tx, s.Account, id)
+			f, err := letterFile(tx, account, authz.FileID(id))
 			if err != nil {
 				return err
 			}
@@ -42,10 +47,11 @@ func (l *Links) ForLetter(ctx context.Context, s authz.Sending, ids []authz.File
 		}
 		return nil
 	})
+	return files, err
 }
 
 func letterFile(tx authz.Reader, account authz.AccountID, id authz.FileID) (LetterFile, error) {
-	if f, v, err := drive.Newest(tx, id); err == nil {
+	if f, v, err := drive.Newest(tx, id); err == nil && tree.May(tx, account, f.Account) > 0 {
 		return LetterFile{f.Name, v.Size}, nil
 	}
 	folder, err := folderToGive(tx, account, id)

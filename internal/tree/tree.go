@@ -95,6 +95,7 @@ type Newest struct {
 //	t k <account> 0 <group>                       the same, by the account
 //	t r <drive> 0 <group>                         that a shared folder is shared with it, and the right
 //	t b <group> 0 <drive>                         the same, by the group
+//	t v <id> 0 <account>                          until when somebody has a file open (open.go)
 var (
 	entryKeys  = []byte("te")
 	placeKeys  = []byte("tp")

@@ -14,6 +14,13 @@ type Letters interface {
 	Senders(ctx context.Context, by session.Caller) (Senders, error)
 	// Send sends a letter with links to files of the drive. Refused recipients are told; where all are, or the letter itself, it is an error.
 	Send(ctx context.Context, by session.Caller, l Letter) (LetterSent, error)
+	// Preview is the text that recipients would get, with … in the place of each link. It needs no recipients, and gives nothing out.
+	Preview(ctx context.Context, by session.Caller, l Letter) (LetterPreview, error)
+}
+
+// A LetterPreview is the body of a letter.
+type LetterPreview struct {
+	Text string `json:"text"`
 }
 
 // A Letter is mail with files of the drive.
@@ -56,6 +63,14 @@ func (s *members) letterRoutes(l Letters) map[string]route {
 	return map[string]route{
 		"GET /api/v1/letters/senders": {right: right{authz.Share, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 			a, err := l.Senders(r.Context(), c)
+			return s.say(w, a, err)
+		}},
+		"POST /api/v1/letters/preview": {right: right{authz.Share, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+			var q Letter
+			if err := decode(w, r, &q); err != nil {
+				return err
+			}
+			a, err := l.Preview(r.Context(), c, q)
 			return s.say(w, a, err)
 		}},
 		"POST /api/v1/letters": {right: right{authz.Share, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {

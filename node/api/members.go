@@ -108,6 +108,9 @@ func MembersHandler(m Members, o Offices, who func(*http.Request) (session.Calle
 	if f, ok := m.(SharedFolders); ok {
 		maps.Copy(all, s.sharedRoutes(f))
 	}
+	if a, ok := m.(Activity); ok {
+		maps.Copy(all, s.activityRoutes(a))
+	}
 	if l, ok := m.(Letters); ok {
 		maps.Copy(all, s.letterRoutes(l))
 	}

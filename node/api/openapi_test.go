@@ -105,6 +105,11 @@ var operations = map[string]operation{
 	"POST /api/v1/shared/{id}/seen":                     {does: "Takes note of a shared folder, so that it is not new any more.", gives: nothing{}},
 	"GET /api/v1/shared/{id}/links":                     {does: "Lists the links that members gave to what lies in a shared folder, for who manages it.", gives: FolderLinks{}},
 	"DELETE /api/v1/shared/{id}/links/{link}":           {does: "Ends what a link gives of a shared folder.", gives: Revoked{}},
+	"GET /api/v1/activity":                              {does: "Says who changed entries last, who has them open, and how many links lead there.", query: "id: of a file or folder; up to 200 may be given", gives: Activities{}},
+	"GET /api/v1/files/{id}/links":                      {does: "Lists the caller's open links to a file or folder.", gives: LinksAnswer{}},
+	"PUT /api/v1/files/{id}/open":                       {does: "Tells colleagues for 150 seconds that the caller has a file open.", gives: nothing{}},
+	"DELETE /api/v1/files/{id}/open":                    {does: "Tells colleagues that the caller has closed a file.", gives: nothing{}},
+	"POST /api/v1/letters/preview":                      {does: "Shows the text that recipients of a letter would get.", takes: Letter{}, gives: LetterPreview{}},
 	"GET /api/v1/groups":                                {does: "Lists groups that a folder can be shared with.", gives: GroupNames{}},
 	"GET /api/v1/shared/{id}/members":                   {does: "Says who has a shared folder.", gives: FolderMembers{}},
 	"POST /api/v1/shared/{id}/members":                  {does: "Says what somebody may do in a shared folder.", takes: FolderMember{}, gives: FolderMembers{}, status: whileChanging},
@@ -130,7 +135,7 @@ func TestOpenAPI(t *testing.T) {
 	t.Parallel()
 	s := &members{}
 	all := s.routes()
-	for _, more := range []map[string]route{s.officeRoutes(), s.driveRoutes(nil), s.sharedRoutes(nil), s.letterRoutes(nil), s.uploadRoutes(nil)} {
+	for _, more := range []map[string]route{s.officeRoutes(), s.driveRoutes(nil), s.sharedRoutes(nil), s.letterRoutes(nil), s.activityRoutes(nil), s.uploadRoutes(nil)} {
 		maps.Copy(all, more)
 	}
 	if diff := cmp.Diff(slices.Sorted(maps.Keys(all)), slices.Sorted(maps.Keys(operations))); diff != "" {

@@ -1,0 +1,52 @@
+package tree
+
+import (
+	"bytes"
+	"encoding/binary"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/replication"
+)
+
+// OpenFor is how long a file counts as open after somebody said so. It is a hint for colleagues, and locks nothing.
+const OpenFor = 150 * time.Second
+
+var openKeys = []byte("tv")
+
+func openPrefix(file authz.FileID) []byte { return drivePrefix(openKeys, authz.AccountID(file)) }
+
+// SetOpen notes until when somebody has a file open. The zero time ends that.
+func SetOpen(tx authz.Writer, file authz.FileID, account authz.AccountID, until time.Time) {
+	key := append(openPrefix(file), account...)
+	if until.IsZero() {
+		tx.Delete(key)
+		return
+	}
+	tx.Put(key, binary.BigEndian.AppendUint64(nil, uint64(until.Unix())))
+}
+
+func stillOpen(value []byte, now time.Time) bool {
+	return len(value) >= 8 && int64(binary.BigEndian.Uint64(value)) > now.Unix()
+}
+
+// OpenBy are the accounts that have a file open.
+func OpenBy(tx authz.Reader, file authz.FileID, now time.Time) (all []authz.AccountID) {
+	prefix := openPrefix(file)
+	for key, value := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		if stillOpen(value, now) {
+			all = append(all, authz.AccountID(key[len(prefix):]))
+		}
+	}
+	return all
+}
+
+// LeftOpen are the keys of notes that ran out because nobody ended them.
+func LeftOpen(tx authz.Reader, now time.Time) (keys [][]byte) {
+	for key, value := range tx.Scan(openKeys, replication.PrefixEnd(openKeys)) {
+		if !stillOpen(value, now) {
+			keys = append(keys, bytes.Clone(key))
+		}
+	}
+	return keys
+}

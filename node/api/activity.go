@@ -1,0 +1,57 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// Activity says what people do with files. A Drive that has its methods, too, serves /api/v1/activity.
+type Activity interface {
+	// ActivityOf leaves out ids that the caller does not have.
+	ActivityOf(ctx context.Context, by session.Caller, ids []string) (Activities, error)
+	// SetOpen tells colleagues that the caller has a file open, for 150 seconds, or has it open no more.
+	SetOpen(ctx context.Context, by session.Caller, file string, open bool) error
+	// LinksTo are the caller's open links to a file or folder, up to 100.
+	LinksTo(ctx context.Context, by session.Caller, id string) (LinksAnswer, error)
+}
+
+// Activities are those of several entries.
+type Activities struct {
+	Entries []EntryActivity `json:"entries"`
+}
+
+// EntryActivity is what would make the list of a large folder slow. Ask for the entries that somebody looks at.
+type EntryActivity struct {
+	ID    string   `json:"id"`
+	By    string   `json:"by,omitempty"`    // address of who made the newest version, unless that was the caller
+	Links int      `json:"links,omitempty"` // open links that the caller gave out, up to 100
+	Open  []string `json:"open,omitempty"`  // colleagues who have it open
+}
+
+const maxActivities = 200
+
+func (s *members) activityRoutes(a Activity) map[string]route {
+	setOpen := route{right: right{authz.Get, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+		return s.say(w, struct{}{}, a.SetOpen(r.Context(), c, r.PathValue("id"), r.Method == http.MethodPut))
+	}}
+	return map[string]route{
+		"PUT /api/v1/files/{id}/open":    setOpen,
+		"DELETE /api/v1/files/{id}/open": setOpen,
+		"GET /api/v1/activity": {right: right{authz.List, authz.Drive}, do: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+			ids := r.URL.Query()["id"]
+			if len(ids) > maxActivities {
+				return fmt.Errorf("%d ids: one request takes %d", len(ids), maxActivities)
+			}
+			out, err := a.ActivityOf(r.Context(), c, ids)
+			return s.say(w, out, err)
+		}},
+		"GET /api/v1/files/{id}/links": {right: right{authz.List, authz.Grants}, do: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+			out, err := a.LinksTo(r.Context(), c, r.PathValue("id"))
+			return s.say(w, out, err)
+		}},
+	}
+}
