@@ -30,9 +30,11 @@ require (
 	github.com/rogpeppe/go-internal v1.16.0 // tests: command scripts
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: answers against the OpenAPI document
 	github.com/veraison/go-cose v1.3.0 // tokens
+	github.com/yuin/goldmark v1.8.7 // previews of Markdown
 	github.com/zalando/go-keyring v0.2.8 // the token of a device that is logged in
 	github.com/zeebo/blake3 v0.2.4 // keys of chunks
 	golang.org/x/crypto v0.58.0 // argon2id: passwords
+	golang.org/x/image v0.47.0 // thumbnails: scaling, WebP
 	golang.org/x/net v0.62.0 // host names in addresses (IDNA); tests: HTML
 	golang.org/x/oauth2 v0.37.0 // access tokens for mail servers that take no passwords
 	golang.org/x/sys v0.49.0 // peer credentials of the admin socket
@@ -45,6 +47,7 @@ require (
 	github.com/cskr/pubsub v1.0.2 // indirect
 	github.com/danieljoos/wincred v1.2.3 // indirect
 	github.com/emersion/go-message v0.18.2 // indirect
+	github.com/evanw/esbuild v0.28.2 // indirect
 	github.com/gammazero/chanqueue v1.1.2 // indirect
 	github.com/gammazero/deque v1.2.1 // indirect
 	github.com/go-viper/mapstructure/v2 v2.5.0 // indirect
@@ -196,6 +199,7 @@ require (
 )
 
 tool (
+	github.com/evanw/esbuild/cmd/esbuild
 	golang.org/x/exp/cmd/apidiff
 	honnef.co/go/tools/cmd/staticcheck
 )

@@ -1,0 +1,68 @@
+package preview
+
+import (
+	"bytes"
+	"fmt"
+	"sync"
+)
+
+// A cache keeps results in memory, the newest that fit. Nothing readable goes to a disk.
+type cache struct {
+	limit int // bytes
+
+	mu      sync.Mutex // guards the fields below
+	results map[string][]byte
+	order   []string
+	size    int
+}
+
+const entryCost = 256 // bytes beside a result
+
+func (c *cache) get(key string) ([]byte, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	data, ok := c.results[key]
+	return data, ok
+}
+
+// once returns what is kept under a key, or produces and keeps it.
+func (c *cache) once(key string, produce func() ([]byte, error)) ([]byte, error) {
+	if data, ok := c.get(key); ok {
+		return data, nil
+	}
+	data, err := produce()
+	if err == nil && len(data) < c.limit/2 {
+		c.put(key, bytes.Clone(data))
+	}
+	return data, err
+}
+
+func (c *cache) put(key string, data []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, kept := c.results[key]; kept {
+		return
+	}
+	if c.results == nil {
+		c.results = map[string][]byte{}
+	}
+	c.results[key], c.order = data, append(c.order, key)
+	for c.size += len(data) + entryCost; c.size > c.limit; c.order = c.order[1:] {
+		c.size -= len(c.results[c.order[0]]) + entryCost
+		delete(c.results, c.order[0])
+	}
+}
+
+// A boundedBuffer refuses to grow past maxResult.
+type boundedBuffer struct{ data []byte }
+
+const maxResult = 32 << 20
+
+// Write implements io.Writer.
+func (b *boundedBuffer) Write(p []byte) (int, error) {
+	if len(b.data)+len(p) > maxResult {
+		return 0, fmt.Errorf("%w: it would be too large", errNone)
+	}
+	b.data = append(b.data, p...)
+	return len(p), nil
+}
