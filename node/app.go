@@ -81,6 +81,9 @@ func (n *Node) serveApp(l net.Listener) error {
 	if a.pages, err = session.NewPages(a.authenticator, a.look, a.organisation, a.lang); err != nil {
 		return err
 	}
+	if err := a.mountDrive(n.members(), n.servers.previews); err != nil {
+		return err
+	}
 	a.pages.Mount(a.mux)
 	links, err := sent.New(sent.Config{
 		Links: n.members(), Who: a.authenticator.Who, AskLogIn: a.pages.AskToLogIn, Look: a.look, Language: a.lang, Logger: n.cluster.Log,
@@ -108,6 +111,9 @@ func (n *Node) serveApp(l net.Listener) error {
 // who says who asks, and has the connection count for that log-in.
 func (a *appServer) who(r *http.Request) (session.Caller, error) {
 	c, err := a.authenticator.Who(r)
+	if meant := r.Header.Get("Valise-Account"); err == nil && meant != "" && meant != string(c.Account) {
+		return session.Caller{}, session.ErrNobody // a page that stayed open while somebody else logged in
+	}
 	if err == nil && !connlimit.Known(r.Context(), string(c.LogIn[:])) {
 		return c, hint.Add(errors.New("this log-in has too many connections open"), "use those that are there, or close some")
 	}
@@ -166,7 +172,7 @@ type homeView struct {
 	SecurityName, Security string
 	UserName, User         string
 	PasswordName, Password string
-	After, Account         string
+	After, Account, Files  string
 }
 
 func (a *appServer) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang) {
@@ -178,7 +184,7 @@ func (a *appServer) serveHome(w http.ResponseWriter, r *http.Request, lang web.L
 	if a.ownServers.Any() {
 		password = lang.Pick("your mailbox's own, or an app password", "您邮箱的密码，或应用密码")
 	}
-	body, err := a.home.Render(web.View{Lang: lang, Title: "Valise", Data: homeView{
+	body, err := a.home.RenderFramed(r, web.View{Lang: lang, Title: "Valise", Data: homeView{
 		Heading:    lang.Pick("Attachments that stay home", "附件留在家里"),
 		Intro:      lang.Pickf("This is a Valise node of %s. It takes the attachments out of what you send, keeps them here, and puts a link into the message.", "这是 %s 的 Valise 节点。它取出您邮件中的附件，保存在这里，并在邮件中放入链接。", a.organisation),
 		Mail:       lang.Pick("Your mail program's outgoing server", "邮件程序的发件服务器"),
@@ -188,6 +194,7 @@ func (a *appServer) serveHome(w http.ResponseWriter, r *http.Request, lang web.L
 		UserName: lang.Pick("User name", "用户名"), User: lang.Pick("your mail address", "您的邮件地址"),
 		PasswordName: lang.Pick("Password", "密码"), Password: password,
 		After:   lang.Pick("Your incoming server stays as it is.", "收件设置保持不变。"),
+		Files:   lang.Pick("My files", "我的文件"),
 		Account: lang.Pick("My account", "我的账户"),
 	}})
 	if err != nil {

@@ -8,12 +8,13 @@ import (
 // A budget is how much a node does at once, so that what it holds in memory is bounded, and by what the operator
 // allows it: GOMEMLIMIT, as Go's runtime understands it.
 type budget struct {
-	conns       int   // of one web server
-	secureConns int   // of one that speaks TLS
-	reading     int   // files
-	messages    int   // coming in
-	spoolMemory int64 // for one message, bytes
-	hashes      int   // passwords checked
+	conns         int   // of one web server
+	secureConns   int   // of one that speaks TLS
+	reading       int   // files
+	messages      int   // coming in
+	spoolMemory   int64 // for one message, bytes
+	previewMemory int64 // for the one image that is decoded, bytes
+	hashes        int   // passwords checked
 }
 
 // maxConns is how many connections a web server holds where memory allows it.
@@ -39,11 +40,12 @@ func budgetFor(limit int64) budget {
 	}
 	share := func(of, cost, least, most int64) int { return int(min(max(of/cost, least), most)) }
 	return budget{
-		conns:       share(limit/8, connCost, 256, maxConns),
-		secureConns: share(limit/8, secureCost, 128, maxConns),
-		reading:     share(limit/6, readingCost, 4, 256),
-		messages:    share(limit/3, messageCost, 4, 500),
-		spoolMemory: min(max(limit/4096, 64<<10), 1<<20),
-		hashes:      share(limit/8, hashCost, 1, 4),
+		conns:         share(limit/8, connCost, 256, maxConns),
+		secureConns:   share(limit/8, secureCost, 128, maxConns),
+		reading:       share(limit/6, readingCost, 4, 256),
+		messages:      share(limit/3, messageCost, 4, 500),
+		spoolMemory:   min(max(limit/4096, 64<<10), 1<<20),
+		previewMemory: min(limit/8, 160<<20),
+		hashes:        share(limit/8, hashCost, 1, 4),
 	}
 }

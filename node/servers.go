@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/letters"
 	"github.com/valise-mail/valise/internal/links"
+	"github.com/valise-mail/valise/internal/preview"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 )
@@ -34,6 +35,7 @@ type servers struct {
 	web                              webServers
 	mail                             mailServer
 	letters                          *letters.Letters
+	previews                         *preview.Previews
 }
 
 // openServers binds every address first, so that a port in use is found before
@@ -104,6 +106,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		closeBound()
 		return err
 	}
+	n.servers.previews = newPreviews(n.cluster, n.folders, n.filesOrigin(), n.servers.budget)
 	for i, b := range binds {
 		if listeners[i] == nil {
 			continue
@@ -150,7 +153,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 	for range links.CodeMailers {
 		n.life.Start("codes", n.links.MailCodes)
 	}
-	n.servers.web.serve("files", l, files, func(s *http.Server) { s.ConnContext = gateway.ConnContext })
+	n.servers.web.serve("files", l, n.servers.previews.Before(files), func(s *http.Server) { s.ConnContext = gateway.ConnContext })
 	return nil
 }
 

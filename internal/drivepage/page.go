@@ -1,0 +1,142 @@
+// Package drivepage is the page on which members work with their files, and the frame around all pages of members.
+package drivepage
+
+import (
+	"context"
+	"embed"
+	"html/template"
+	"io"
+	"log/slog"
+	"mime/multipart"
+	"net/http"
+	"net/url"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/preview"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/web"
+)
+
+//go:generate go tool esbuild script/main.ts style/main.css --bundle --minify --charset=utf8 --format=esm --target=chrome114,firefox125,safari17 --entry-names=drive --outdir=assets --log-level=warning
+
+//go:embed *.html icons.svg words.json assets
+var files embed.FS
+
+// Config is what the page works with.
+type Config struct {
+	Drive    api.Drive
+	Shared   api.SharedFolders
+	Senders  func(context.Context, session.Caller) (api.Senders, error)
+	Previews *preview.Previews
+	Who      func(*http.Request) (session.Caller, error)
+	AskLogIn func(w http.ResponseWriter, r *http.Request, err error) // answers who is nobody
+	Look     *web.Look
+	Language web.Lang // of those who ask for none we have
+	Scheme   string   // of the app server, as browsers see it
+	Now      func() time.Time
+	Log      *slog.Logger
+}
+
+// A Page is mounted on the app server.
+type Page struct {
+	c     Config
+	list  *web.Page
+	frame *template.Template
+}
+
+// New makes the page, and gives the Look its frame.
+func New(c Config) (p *Page, err error) {
+	p = &Page{c: c}
+	if p.list, err = c.Look.Page(files, "list.html"); err != nil {
+		return nil, err
+	}
+	c.Look.SetFrame(p.framed)
+	p.frame, err = template.ParseFS(files, "frame.html", "icons.svg")
+	return p, err
+}
+
+// Mount puts it under /drive.
+func (p *Page) Mount(mux *http.ServeMux) {
+	mux.Handle("GET /drive", p.member(p.show))
+	mux.Handle("GET /drive/{id}", p.member(p.show))
+	mux.Handle("POST /drive/{id}", http.NewCrossOriginProtection().Handler(p.member(p.receive)))
+	mux.Handle("GET /drive/{id}/{version}/{form}", p.member(p.toPreview))
+	mux.HandleFunc("GET /-/drive/{name}", serveAsset)
+}
+
+// browser is who has logged in with a browser. Tokens and app passwords have the API, which knows their narrower rights.
+func (p *Page) browser(r *http.Request) (session.Caller, error) {
+	c, err := p.c.Who(r)
+	if err == nil && (c.Device || !c.May(authz.Change, authz.Drive)) {
+		err = session.ErrNobody
+	}
+	return c, err
+}
+
+func (p *Page) member(next func(http.ResponseWriter, *http.Request, session.Caller) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c, err := p.browser(r)
+		if err == nil {
+			err = next(w, r, c)
+		}
+		if err != nil {
+			p.c.AskLogIn(w, r, err) // it also answers for trouble on this side
+		}
+	})
+}
+
+func (p *Page) wordsOf(r *http.Request) words {
+	return words{web.ChooseLang(r.Header.Get("Accept-Language"), p.c.Language)}
+}
+
+// toPreview sends the browser on to the files server, with a ticket for one version.
+func (p *Page) toPreview(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	version, malformed := strconv.ParseUint(r.PathValue("version"), 10, 32)
+	found, err := p.c.Drive.Look(r.Context(), api.LookRequest{By: c, In: r.PathValue("id"), Limit: 1})
+	if err != nil || malformed != nil || version == 0 || strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") {
+		http.NotFound(w, r)
+		return nil
+	}
+	to, err := p.c.Previews.URL(preview.Ticket{
+		Account: c.Account, LogIn: c.LogIn, File: found.Entry.ID, Version: uint32(version),
+		Extension: strings.ToLower(strings.TrimPrefix(path.Ext(found.Entry.Name), ".")), Embedder: p.c.Scheme + "://" + r.Host, Lang: p.wordsOf(r).Lang,
+	}, r.PathValue("form"))
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	if r.PathValue("form") == "thumbnail" {
+		w.Header().Set("Cache-Control", "private, max-age=600")
+		w.Header().Set("Vary", "Cookie")
+	}
+	http.Redirect(w, r, to, http.StatusFound)
+	return nil
+}
+
+// receive stores the files of a form: that of the page without its script, or what another app of a telephone shares.
+func (p *Page) receive(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	web.TakeTime(w, r)
+	parts, err := r.MultipartReader()
+	stored := url.Values{}
+	for err == nil {
+		var part *multipart.Part
+		if part, err = parts.NextPart(); err != nil || part.FileName() == "" {
+			continue
+		}
+		var e api.DriveEntry
+		e, err = p.c.Drive.Store(r.Context(), c, api.StoreRequest{In: r.PathValue("id"), Path: authz.CleanName(part.FileName()), Beside: true}, part)
+		if len(stored["select"]) < shownRows {
+			stored.Add("select", e.ID)
+		}
+	}
+	if err != io.EOF { // a form that was cut off wraps it
+		return p.showWith(w, r, c, err)
+	}
+	http.Redirect(w, r, "/drive/"+url.PathEscape(r.PathValue("id"))+"?"+stored.Encode(), http.StatusSeeOther)
+	return nil
+}

@@ -1,0 +1,117 @@
+// Making, moving, copying and deleting, each with its way back.
+import { arrange, ask, contentsOf, driveInside } from './api'
+import { askName, question } from './dialogs'
+import { checkedName } from './files'
+import { folderUrl, go, load } from './navigation'
+import { insist, tell } from './notices'
+import { refreshShared, select, state } from './state'
+import type { Arranged, Entry, Step } from './types'
+import { exactly, folded, listed, nameOf, named, t } from './words'
+
+export async function newFolder(parent: Entry) {
+  let made: Entry[] = []
+  await askName(t('New folder'), t('Create'), async name => made = await arrange([{ make: checkedName(name), in: parent.id }]))
+  if (made.length) select(made, true)
+}
+
+/** Runs an action that notes how to take back each step. What was done before a failure can be undone, too. */
+async function undoably(action: (back: Step[]) => Promise<string>) {
+  const back: Step[] = [], revert = () => arrange(back)
+  try {
+    tell(await action(back), revert)
+  } catch (error) {
+    if (!back.length) throw error
+    tell(t('Only a part was done. {0}', (error as Error).message), revert)
+  }
+}
+
+export const trash = (entries: Entry[]) => undoably(async back => {
+  const people = new Set<string>()
+  let links = 0
+  await arrange(entries.map(e => ({ delete: e.id, if: e.cid })), answer => {
+    back.unshift(...answer.entries.map(e => ({ undelete: e.id })).reverse())
+    links += answer.links ?? 0
+    for (const who of [...answer.to ?? [], ...answer.members ?? []]) people.add(who)
+  })
+  return [
+    t('Moved {0} to the trash.', named(entries)), links && t('{0} link opens nothing now.|{0} links open nothing now.', links),
+    people.size && t('That also takes it from {0}.', listed([...people])),
+  ].filter(Boolean).join(' ')
+})
+
+export const putBack = (entries: Entry[]) => undoably(async back => {
+  await arrange(entries.map(e => ({ undelete: e.id })), answer => back.unshift(...answer.entries.map(e => ({ delete: e.id })).reverse()))
+  return t('Restored {0}.', named(entries))
+})
+
+/** `ids` may name a whole trash in the place of its entries. */
+export async function purge(entries: Entry[], ids = entries.map(e => e.id)) {
+  if (!await question(t('Delete {0} for good?', named(entries)), t('All versions go, too. This cannot be undone.'), t('Delete for good'))) return
+  try {
+    insist(t('Deleting…'))
+    for (const id of ids) await ask('DELETE', `drive/${id}`)
+    tell(t('Deleted for good.'))
+  } finally {
+    await Promise.all([load(), refreshShared()])
+  }
+}
+
+/** Gives out names that nothing in a folder has: nothing is written over or merged. */
+async function freeNames(folder: Entry) {
+  const taken = new Set((await contentsOf(folder.id)).map(e => folded(e.name)))
+  return (entry: Entry) => {
+    let name = entry.name
+    for (let n = 2; taken.has(folded(name)); n++) name = entry.name.replace(entry.folder ? /$/ : /(?!^)(\.tar)?(\.[^.]*)?$/, ` (${n})$&`)
+    taken.add(folded(name))
+    return name
+  }
+}
+
+async function copyEach(entries: Entry[], to: Entry, back: Step[], how: { move?: boolean; at?: string }) {
+  const freeName = await freeNames(to)
+  for (const [i, entry] of entries.entries()) {
+    insist(t('Copying {0} of {1}…', i + 1, entries.length))
+    const made = (await ask<Arranged>('POST', `drive/${entry.id}/copy`, { ...how, in: to.id, name: freeName(entry) })).entries[0]!
+    back.push({ delete: made.id, if: made.cid }, ...how.move ? [{ undelete: entry.id }] : [])
+  }
+}
+
+export const copy = (entries: Entry[], to: Entry, at = state.at) => undoably(async back => {
+  await copyEach(entries, to, back, { at: at || undefined })
+  return t('Copied {0} to “{1}”.', named(entries), nameOf(to))
+})
+
+export async function move(all: Entry[], to: Entry) {
+  const entries = all.filter(e => e.parent !== to.id && e.id !== to.id)
+  const within = entries.filter(e => e.drive === driveInside(to)), across = entries.filter(e => e.drive !== driveInside(to))
+  if (!entries.length || across.length && !await question(t('Move {0} to “{1}”?', named(across), nameOf(to)),
+    t('That changes who sees it. Older versions stay behind in the trash, and its links stop working.'), t('Move'))) return
+  await undoably(async back => {
+    const freeName = await freeNames(to)
+    await arrange(within.map(e => ({ move: e.id, in: to.id, name: freeName(e) })), answer =>
+      back.push(...within.slice(back.length, back.length + answer.entries.length).map(e => ({ move: e.id, in: e.parent, name: e.name }))))
+    if (across.length) await copyEach(across, to, back, { move: true })
+    return t('Moved {0} to “{1}”.', named(entries), nameOf(to))
+  })
+}
+
+export let clipboard: { entries: Entry[]; cut: boolean; at: string } | undefined
+
+export function pickUp(entries: Entry[], cut: boolean) {
+  clipboard = { entries, cut, at: state.at }
+  tell(t('Open a folder and paste {0} there.', named(entries)))
+}
+
+export async function paste(to: Entry) {
+  if (!clipboard) return
+  if (!clipboard.cut) return copy(clipboard.entries, to, clipboard.at)
+  await move(clipboard.entries, to)
+  clipboard = undefined
+}
+
+export async function rewind(folder: Entry, at: string) {
+  if (!await question(t('Restore {0} as it was on {1}?', named([folder]), exactly(at)), t('Newer files stay, and newer versions are kept as older ones.'), t('Restore'))) return
+  const { back } = await ask<{ back: number }>('POST', `drive/${folder.id}/rewind`, { at })
+  await go(folderUrl(folder.id))
+  tell(t('Restored {0}.', t('{0} item|{0} items', back)))
+}

@@ -1,0 +1,93 @@
+// What can be done with entries and with the folder. The bar and the menus offer the same.
+import { driveInside } from './api'
+import { clipboard, copy, move, newFolder, paste, purge, putBack, trash } from './arrange'
+import { detailsDialog } from './details'
+import { formDialog, type Command, type Commands } from './dialogs'
+import { element, field, narrow } from './dom'
+import { download } from './files'
+import { leave } from './members'
+import { folderUrl, go } from './navigation'
+import { pick } from './picker'
+import { rename } from './rename'
+import { showsPlace } from './row'
+import { compose } from './send'
+import { share } from './share'
+import { day, now } from './start'
+import { isLive, mayChange, rightIn, select, state, writableFolder } from './state'
+import type { Entry } from './types'
+import { chooseFiles, uploadInto } from './upload/intake'
+import { enqueue } from './upload/queue'
+import { view } from './viewer'
+import { named, t } from './words'
+
+export const open = (entry: Entry) => entry.folder ? go(folderUrl(entry.id, state.at)) : view(entry, file => commandsFor([file]).slice(0, 4))
+
+export const mayTrash = (entries: Entry[]) => entries.length > 0 && entries.every(e => mayChange(e) && !e.shared)
+
+const mayLink = (e: Entry) => isLive() && !!e.parent && e.id !== 'attachments' && (!e.folder || rightIn(driveInside(e)) === 'manage')
+
+async function toFolder(title: string, verb: string, entries: Entry[], action: typeof move) {
+  const [folder] = await pick('folder', title, verb, entries)
+  if (folder) await action(entries, folder)
+}
+
+async function replace(entry: Entry) {
+  const [file] = await chooseFiles({ multiple: false })
+  if (file) enqueue(file, { folder: entry.parent!, name: entry.name, base: entry.cid })
+}
+
+/** The first three are shown in the bar, and four in the viewer. */
+export function commandsFor(entries: Entry[]): Command[] {
+  const one = entries.length === 1 ? entries[0] : undefined, live = isLive(), changes = entries.every(mayChange)
+  const inTrash = state.mode === 'trash', right = rightIn(entries[0]?.drive)
+  const isWhole = state.mode === 'folder' && entries.length > 1 && entries.length === state.entries.size
+  const all: Commands = [
+    inTrash && right !== 'read' && { label: t('Restore'), icon: 'undo', run: () => putBack(entries) },
+    inTrash && right === 'manage' && { label: t('Delete for good'), icon: 'trash', run: () => purge(entries) },
+    entries.every(mayLink) && { label: t('Send by mail'), icon: 'mail', run: () => compose(entries) },
+    one && mayLink(one) && { label: t('Share'), icon: 'link', run: () => share(one) },
+    (live || one && !one.folder) && { label: t('Download'), icon: 'download', run: () => download(isWhole ? [state.folder!] : entries) },
+    one && live && { label: one.folder ? t('Details') : t('Versions and details'), icon: 'clock', run: () => detailsDialog(one) },
+    one && live && showsPlace() && { label: t('Show in folder'), icon: 'folder', run: () => go(`${folderUrl(one.parent!)}?select=${one.id}`) },
+    one && changes && !one.folder && { label: t('Upload a new version'), icon: 'upload', run: () => replace(one) },
+    one && changes && { label: t('Rename'), icon: 'pen', run: () => rename(one) },
+    changes && { label: t('Move to…'), icon: 'folder', run: () => toFolder(t('Move {0}', named(entries)), t('Move here'), entries, move) },
+    !inTrash && { label: t('Copy to…'), icon: 'copy', run: () => toFolder(t('Copy {0}', named(entries)), t('Copy here'), entries, copy) },
+    one && narrow.matches && !state.selected.has(one.id) && { label: t('Select'), icon: 'check', run: () => select([one]) },
+    mayTrash(entries) && { label: t('Delete'), icon: 'trash', run: () => trash(entries) },
+    live && one?.shared && { label: t('Leave'), icon: 'close', run: () => leave(one) },
+  ]
+  return all.filter(c => !!c)
+}
+
+export function uploadCommands(folder: Entry): Commands {
+  const upload = (attributes = {}) => async () => {
+    const files = await chooseFiles(attributes)
+    await uploadInto(folder, { folders: [], files: files.map(file => ({ file, path: file.webkitRelativePath.replace(/\/[^/]*$/, '') })) })
+  }
+  const takesFolders = folder.id !== 'attachments'
+  return [
+    { label: t('Upload files'), icon: 'upload', run: upload() },
+    takesFolders && { label: t('Upload a folder'), icon: 'folder', run: upload({ webkitdirectory: true }) },
+    matchMedia('(pointer: coarse)').matches && { label: t('Take a photo'), icon: 'image', run: upload({ accept: 'image/*', capture: 'environment' }) },
+    takesFolders && narrow.matches && { label: t('New folder'), icon: 'plus', run: () => newFolder(folder) },
+  ]
+}
+
+export function chooseTime(folder: Entry) {
+  const local = (time: number) => new Date(time - new Date(time).getTimezoneOffset() * 60_000).toISOString().slice(0, 16)
+  const input = element('input', { type: 'datetime-local', required: true, autofocus: true, max: local(now()), value: local(Date.parse(state.at) || now() - day) })
+  formDialog({ title: t('As it was on…'), verb: t('Show'), content: [field(t('Day and time'), input)], submit: () => go(folderUrl(folder.id, new Date(input.value).toISOString())) })
+}
+
+export function folderCommands(folder: Entry): Commands {
+  const drive = driveInside(folder)
+  return [
+    clipboard && writableFolder() && { label: t('Paste'), icon: 'copy', run: () => paste(folder) },
+    mayLink(folder) && { label: t('Share'), icon: 'link', run: () => share(folder) },
+    { label: t('Download'), icon: 'download', run: () => download([folder]) },
+    { label: t('As it was on…'), icon: 'clock', run: () => chooseTime(folder) },
+    { label: t('Deleted files'), icon: 'trash', run: () => go(drive ? `/drive/${drive}?trash=1` : '/drive/trash') },
+    { label: t('Details'), icon: 'info', run: () => detailsDialog(folder) },
+  ]
+}

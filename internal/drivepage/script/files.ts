@@ -1,0 +1,54 @@
+// What follows from a file's name and version.
+import { element } from './dom'
+import { start } from './start'
+import type { Entry } from './types'
+import { t } from './words'
+
+const extensionOf = (entry: Entry) => entry.folder ? '' : /\.([a-z0-9]{1,8})$/.exec(entry.name.toLowerCase())?.[1] ?? ''
+
+export const viewerOf = (entry: Entry) => start.previews.viewers[extensionOf(entry)]
+
+export const isPdf = (entry: Entry) => extensionOf(entry) === 'pdf'
+
+export function iconOf(entry: Entry) {
+  if (entry.folder) return entry.shared ? 'people' : 'folder'
+  const extension = extensionOf(entry), viewer = viewerOf(entry)
+  if (/^(xlsx?|ods|[ct]sv)$/.test(extension)) return 'table'
+  if (/^(pdf|docx?|od[tp]|pptx?|rtf|txt|md)$/.test(extension)) return 'document'
+  if (viewer === 'audio' || viewer === 'video') return 'media'
+  return viewer === 'image' ? 'image' : 'file'
+}
+
+export const previewUrl = (entry: Entry, form: string | number) => `/drive/${entry.id}/${entry.version}/${form}`
+
+/** It lies over the file's icon, and goes away if there is none to be had. */
+export function thumbnail(entry: Entry) {
+  if (!start.previews.thumbnails.includes(extensionOf(entry))) return undefined
+  const image = element('img', { loading: 'lazy', alt: '', draggable: 'false', src: previewUrl(entry, 'thumbnail') })
+  image.onerror = () => image.remove()
+  return image
+}
+
+export const fileUrl = (entry: Entry) => `/api/v1/files/${entry.id}/versions/${entry.version}`
+
+/** So many ids fit the address of a request, also behind a proxy. */
+export const maxArchived = 250
+
+export function downloadOf(entries: Entry[]) {
+  const first = entries[0]!
+  if (entries.length === 1 && !first.folder) return { href: fileUrl(first), download: first.name }
+  return { href: `/api/v1/zip?${entries.map(e => `id=${e.id}`).join('&')}`, download: `${entries.length === 1 ? first.name : 'Valise'}.zip` }
+}
+
+export function download(entries: Entry[]) {
+  if (entries.length > maxArchived) throw new Error(t('Choose {0} at most, or download their folder.', maxArchived))
+  element('a', downloadOf(entries)).click()
+}
+
+/** Returns a typed name without blanks around it, or throws what is wrong with it. */
+export function checkedName(typed: string) {
+  const name = typed.trim()
+  if (/^\.{0,2}$|[/\p{Cc}\u2028-\u202e\u2066-\u2069]/u.test(name)) throw new Error(t('A name cannot be empty, or have a slash or invisible characters.'))
+  if (new Blob([name]).size > 255) throw new Error(t('That name is too long.'))
+  return name
+}

@@ -1,0 +1,150 @@
+// The table. Every entry has a row; the browser lays out only the groups of rows that are near the screen.
+import { button, byId, element, icon, refill } from './dom'
+import { Row, showsPlace } from './row'
+import { emit, on, select, selection, sortBy, state, writableFolder, type Column } from './state'
+import { t } from './words'
+
+/** Rows of a group. Any number of tiles side by side, up to six, divides it. */
+const groupRows = 60
+
+const scroller = byId('list')
+const head = element('tr', { role: 'row' })
+const all = element('input', { type: 'checkbox', 'aria-label': t('Select all') })
+const empty = element('div', { id: 'empty' })
+export const table = element('table', { id: 'files', role: 'grid', 'aria-multiselectable': 'true', 'aria-label': t('Files') }, element('thead', {}, head))
+
+const rows = new Map<string, Row>()
+const groups: HTMLElement[] = []
+const near = new Set<Element>()
+
+/** The row that Tab leads to. */
+let current: Row | undefined
+let currentIndex = 0
+let frozen = false
+
+export const rowAt = (target: EventTarget | null) => rows.get((target as Element).closest?.('tr')?.id ?? '')
+export const rowOf = (id: string) => rows.get(id)
+
+const rowsInView = () => [...near].flatMap(group => [...group.children].flatMap(node => rows.get(node.id) ?? []))
+export const entriesInView = () => rowsInView().map(row => row.entry)
+
+const observer = new IntersectionObserver(seen => {
+  for (const { target, isIntersecting } of seen) {
+    near[isIntersecting ? 'add' : 'delete'](target)
+    target.classList.toggle('near', isIntersecting)
+  }
+  emit('viewport')
+}, { root: scroller, rootMargin: '800px' })
+
+function setCurrent(row: Row | undefined) {
+  if (current) current.link.tabIndex = -1
+  current = row
+  if (!row) return
+  currentIndex = state.shown.indexOf(row.entry)
+  row.draw()
+  row.link.tabIndex = 0
+}
+
+export function focusRow(row = current) {
+  setCurrent(row)
+  ;(row?.link ?? byId('main')).focus({ preventScroll: true })
+  row?.node.scrollIntoView({ block: 'nearest' })
+}
+
+/** While a name is typed, no row moves. */
+export function freeze(on: boolean) {
+  frozen = on
+  if (!on) drawEntries()
+}
+
+function drawRows() {
+  for (const row of rowsInView()) row.draw()
+  const count = selection().length
+  all.checked = count > 0 && count === state.shown.length
+  all.indeterminate = count > 0 && !all.checked
+  table.classList.toggle('selecting', count > 0)
+  const revealed = rows.get(state.reveal)
+  if (revealed && !state.loading) {
+    state.reveal = ''
+    focusRow(revealed)
+  }
+}
+
+/** Gives a group these rows, and touches no row that stays. */
+function fillGroup(group: HTMLElement, wanted: HTMLElement[]) {
+  const stays = new Set<Element>(wanted)
+  group.style.setProperty('--rows', String(wanted.length))
+  if (!wanted.some(node => node.parentNode === group)) return group.replaceChildren(...wanted)
+  for (const node of [...group.children]) if (!stays.has(node)) node.remove()
+  let next = group.firstChild
+  for (const node of wanted) {
+    if (node === next) next = next.nextSibling
+    else group.insertBefore(node, next)
+  }
+}
+
+function drawEntries() {
+  if (frozen) return
+  const hadFocus = !!current?.node.contains(document.activeElement)
+  for (const id of rows.keys()) if (!state.entries.has(id)) rows.delete(id)
+  const nodes = state.shown.map(entry => {
+    let row = rows.get(entry.id)
+    if (!row) rows.set(entry.id, row = new Row(entry))
+    if (row.entry !== entry) row.set(entry)
+    return row.node
+  })
+  const needed = Math.ceil(nodes.length / groupRows)
+  for (const group of groups.splice(needed)) {
+    observer.unobserve(group)
+    near.delete(group)
+    group.remove()
+  }
+  for (let i = 0; i < needed; i++) {
+    if (!groups[i]) observer.observe(groups[i] = table.appendChild(element('tbody')))
+    fillGroup(groups[i]!, nodes.slice(i * groupRows, (i + 1) * groupRows))
+  }
+  if (groups[0] && !near.size) near.add(groups[0])
+  table.classList.toggle('tiles', state.tiles)
+  table.hidden = !nodes.length
+  setCurrent(current?.node.isConnected ? current : rowAt(nodes[currentIndex] ?? nodes.at(-1) ?? table))
+  if (hadFocus && document.activeElement === document.body) (current?.link ?? byId('main')).focus({ preventScroll: true })
+  drawHead()
+  drawEmpty()
+  drawRows()
+  for (const { entry, node } of rowsInView()) if (state.arrived.has(entry.id)) node.animate({ background: ['var(--fresh)', 'transparent'] }, 4000)
+}
+
+export const columnNames = (): Record<Column, string> => ({ name: t('Name'), changed: state.mode === 'trash' ? t('Deleted') : t('Changed'), size: t('Size') })
+
+function drawHead() {
+  const sortable = (column: Column) => element('th', { class: column, 'aria-sort': state.sort === column && (state.descending ? 'descending' : 'ascending') },
+    button(columnNames()[column], () => sortBy(column)))
+  const unseen = (text: string) => element('span', { class: 'unseen' }, text)
+  refill(head, element('th', { class: 'pick' }, all, unseen(t('Select'))), sortable('name'), element('th', { class: 'who' }, showsPlace() ? t('Folder') : t('Who sees it')),
+    sortable('changed'), sortable('size'), element('th', { class: 'more' }, unseen(t('More'))))
+}
+
+function emptyText() {
+  if (state.filter || state.mode === 'search') return t('Nothing was found.')
+  if (state.mode === 'shared') return t('Folders that you have together with colleagues appear here.')
+  if (state.folder?.id === 'attachments') return t('What you attach to mail appears here.')
+  return writableFolder() ? t('Nothing here yet. Drop files here, or use Upload.') : t('There is nothing here.')
+}
+
+function drawEmpty() {
+  if (state.shown.length || state.loading) return refill(empty)
+  refill(empty, icon(state.problem ? 'info' : 'folder'), element('p', { role: 'status' }, state.problem || emptyText()),
+    state.problem && element('a', { href: '/drive' }, t('My files')))
+}
+
+export function mountList() {
+  all.onchange = () => select(all.checked ? state.shown : [])
+  table.addEventListener('focusin', event => setCurrent(rowAt(event.target) ?? current))
+  on(['place'], () => {
+    if (!table.isConnected) scroller.replaceChildren(table, empty)
+    rows.clear()
+    scroller.scrollTop = currentIndex = 0
+  })
+  on(['entries'], drawEntries)
+  on(['selection', 'viewport', 'activity', 'folder'], drawRows)
+}

@@ -1,0 +1,43 @@
+// What the page says about what was done, and how that is undone.
+import { button, element, refill, type Child } from './dom'
+import { t } from './words'
+
+const toast = element('div', { id: 'toast', role: 'status' })
+const bannerBox = element('div', { id: 'banner', role: 'alert' })
+const notices = element('div', { id: 'notices' }, bannerBox, toast)
+
+/** Everything outside an open dialog is inert, so notices move into the topmost. */
+export function placeNotices() {
+  const host = [...document.querySelectorAll('dialog[open]:not(.menu)')].at(-1) ?? document.querySelector('main')!
+  if (notices.parentNode !== host) host.append(notices)
+}
+
+export function banner(...children: Child[]) {
+  if (element('div', {}, ...children).textContent !== bannerBox.textContent) refill(bannerBox, ...children)
+}
+
+let timer = 0
+
+export const dismiss = () => refill(toast)
+
+function show(text: string, seconds: number, action?: Child) {
+  clearTimeout(timer)
+  refill(toast, element('span', {}, text), action, button(t('Close'), dismiss, 'close', 'bare'))
+  if (seconds) timer = setTimeout(() => toast.matches(':hover, :focus-within') || dismiss(), seconds * 1000)
+}
+
+const undoable: (() => Promise<unknown>)[] = []
+
+export function tell(text: string, revert?: () => Promise<unknown>) {
+  if (revert) undoable.push(revert)
+  show(text, 15, revert && button(t('Undo'), undo))
+}
+
+/** Stays until it is closed or replaced. */
+export const insist = (text: string) => show(text, 0)
+
+export async function undo() {
+  const revert = undoable.pop()
+  await revert?.()
+  tell(revert ? t('Undone.') : t('There is nothing to undo.'))
+}

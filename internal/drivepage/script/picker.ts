@@ -1,0 +1,52 @@
+// A dialog in which one walks through the drive, and chooses a folder or some files.
+import { contentsOf, find, get } from './api'
+import { formDialog } from './dialogs'
+import { button, element, icon, refill } from './dom'
+import { iconOf } from './files'
+import { takesFiles, writableFolder } from './state'
+import { gathered, turns } from './timing'
+import type { Entry, Found } from './types'
+import { byName, nameOf, t } from './words'
+
+const maxShown = 500
+
+/** Returns nothing if it is closed. `excluded` are folders that cannot be entered. */
+export async function pick(what: 'folder' | 'files', title: string, verb: string, excluded: Entry[] = []) {
+  const chosen = new Map<string, Entry>(), loads = turns()
+  const search = element('input', { type: 'search', 'aria-label': t('Search'), placeholder: t('Search') })
+  const list = element('div', { class: 'choices' })
+  let folder = writableFolder() ?? await find('top'), result: Entry[] = []
+  const { main, closed } = formDialog({ title, verb, content: [search, list], submit: () => result = what === 'folder' ? [folder] : [...chosen.values()] })
+  const judge = () => { main.disabled = what === 'folder' ? !!search.value || !takesFiles(folder) : !chosen.size }
+
+  const enter = async (id: string) => {
+    folder = await find(id)
+    search.value = ''
+    await show()
+    list.querySelector<HTMLElement>('button, input')?.focus()
+  }
+  const line = (entry: Entry) => {
+    const name = entry.path ?? nameOf(entry)
+    if (entry.folder) return button(name, () => enter(entry.id), iconOf(entry))
+    const box = element('input', { type: 'checkbox', checked: chosen.has(entry.id) })
+    box.onchange = () => {
+      if (!chosen.delete(entry.id)) chosen.set(entry.id, entry)
+      judge()
+    }
+    return element('label', {}, box, icon(iconOf(entry)), element('bdi', {}, name))
+  }
+  const show = async () => {
+    const isLast = loads(), q = search.value.trim(), { parent } = folder
+    const all = q ? (await get<Found>('search', { q, kind: what === 'folder' ? what : '', limit: maxShown + 1 })).entries : await contentsOf(folder.id)
+    if (!isLast()) return
+    const entries = all.filter(e => e.folder ? !excluded.some(x => x.id === e.id) : what === 'files').sort((a, b) => +!a.folder - +!b.folder || byName(a.name, b.name))
+    refill(list, !q && element('h3', {}, parent && button(t('Up'), () => enter(parent), 'left', 'bare'), element('bdi', {}, nameOf(folder))),
+      ...entries.slice(0, maxShown).map(line), entries.length > maxShown && element('p', {}, t('There is more. Search to narrow it down.')))
+    judge()
+  }
+  search.oninput = gathered(150, show)
+  judge()
+  await show()
+  await closed
+  return result
+}

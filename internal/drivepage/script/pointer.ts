@@ -1,0 +1,57 @@
+// Clicks and taps in the list.
+import { commandsFor, open } from './commands'
+import { menu } from './dialogs'
+import { isTyping, narrow } from './dom'
+import { focusRow, rowAt, table } from './list'
+import type { Row } from './row'
+import { emit, select, selection, state } from './state'
+import type { Entry } from './types'
+import { named } from './words'
+
+/** Where a range begins. */
+let anchor = ''
+
+export function selectOnly(entry: Entry) {
+  anchor = entry.id
+  select([entry])
+}
+
+export function toggle(entry: Entry) {
+  anchor = entry.id
+  if (!state.selected.delete(entry.id)) state.selected.add(entry.id)
+  emit('selection')
+}
+
+export function extendTo(entry: Entry) {
+  const from = state.shown.findIndex(e => e.id === anchor), to = state.shown.indexOf(entry)
+  if (from < 0) return selectOnly(entry)
+  select(state.shown.slice(Math.min(from, to), Math.max(from, to) + 1))
+}
+
+/** What an action on a row means: all that is selected if the row is, else the row alone. */
+export const meantBy = (row: Row) => state.selected.has(row.entry.id) ? selection() : [row.entry]
+
+export const rowMenu = (row: Row) => menu(row.node, named(meantBy(row)), commandsFor(meantBy(row)))
+
+function click(event: MouseEvent) {
+  const row = rowAt(event.target), within = (part: string) => (event.target as Element).closest(part)
+  if (!row || isTyping(event)) return
+  if (within('.more')) return rowMenu(row)
+  if (within('a')) event.preventDefault()
+  if (!within('input')) focusRow(row)
+  const isTap = narrow.matches && event.detail > 0
+  if (event.shiftKey) extendTo(row.entry)
+  else if (within('input') || event.ctrlKey || event.metaKey || isTap && selection().length) toggle(row.entry)
+  else if (within('a') ? event.detail < 2 : isTap || event.detail === 2) void open(row.entry)
+  else selectOnly(row.entry)
+}
+
+export function mountPointer() {
+  table.addEventListener('click', click)
+  table.addEventListener('contextmenu', event => {
+    const row = rowAt(event.target)
+    if (!row || isTyping(event)) return
+    event.preventDefault()
+    rowMenu(row)
+  })
+}

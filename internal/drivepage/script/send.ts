@@ -1,0 +1,125 @@
+// Writing a message with files.
+import { ask } from './api'
+import { dialog, formDialog, question } from './dialogs'
+import { button, element, field, item, refill } from './dom'
+import { addressInput, checkedAddresses, namesIn, senderFields, sendLetter, suggestions, termsFields } from './letter'
+import { pick } from './picker'
+import { start } from './start'
+import type { Entry } from './types'
+import { chooseFiles, dropped } from './upload/intake'
+import type { Job } from './upload/job'
+import { cancel, enqueue, onProgress } from './upload/queue'
+import { statusOf } from './upload/tray'
+import { size, t } from './words'
+
+/** The files of a message: those that are in the drive, and those on their way there. */
+function attachments(first: Entry[], changed: () => void) {
+  const entries = new Map(first.map(e => [e.id, e])), uploads = new Map<Job, Text>(), list = element('ul')
+  const removal = (name: string, remove: () => unknown) => button(t('Remove {0}', name), () => { remove(); draw() }, 'close', 'bare')
+  const draw = () => {
+    refill(list,
+      ...[...entries.values()].map(e => item(e.name, [`${e.folder ? t('Folder') : size(e.size)} · ${t('in your drive')}`], removal(e.name, () => entries.delete(e.id)))),
+      ...[...uploads].map(([job, status]) => item(job.name, [status], removal(job.name, () => uploads.delete(job) && cancel(job)))))
+    changed()
+  }
+  const upload = (files: File[]) => {
+    for (const file of files) uploads.set(enqueue(file, { folder: 'attachments', beside: true }), new Text())
+    draw()
+  }
+  const choose = async () => {
+    for (const entry of await pick('files', t('From my files'), t('Add'))) entries.set(entry.id, entry)
+    draw()
+  }
+  let wake = () => {}
+  return {
+    node: element('div', { class: 'attached' }, list, button(t('From my files'), choose, 'folder'), button(t('From this device'), () => chooseFiles().then(upload), 'upload')),
+    draw, upload,
+    entries: () => [...entries.values()],
+    follow() {
+      for (const [job, status] of uploads) {
+        status.data = statusOf(job)
+        if (!job.entry) continue
+        uploads.delete(job)
+        entries.set(job.entry.id, job.entry)
+        draw()
+      }
+      wake()
+    },
+    async uploaded() {
+      while (uploads.size) {
+        const failed = [...uploads.keys()].find(job => job.status === 'failed')
+        if (failed) throw new Error(`${failed.name}: ${failed.note}`)
+        await new Promise<void>(resolve => wake = resolve)
+      }
+    },
+  }
+}
+
+const draftKey = `draft ${start.account}`
+
+/** A message that was open when the page was loaded anew, as telephones do by themselves. */
+export function resumeDraft() {
+  const draft = JSON.parse(sessionStorage.getItem(draftKey) ?? 'null')
+  if (draft) compose(draft.entries, draft.fields)
+}
+
+function restoreFields(form: HTMLFormElement, fields: Record<string, string>) {
+  for (const [name, value] of Object.entries(fields)) {
+    const control = form.elements.namedItem(name) as HTMLInputElement
+    if (control.type === 'checkbox') control.checked = true
+    else control.value = value
+    if (value) control.closest('details')?.setAttribute('open', '')
+    for (const type of ['input', 'change']) control.dispatchEvent(new Event(type))
+  }
+}
+
+export function compose(first: Entry[], fields: Record<string, string> = {}) {
+  const to = addressInput('to'), cc = addressInput('cc'), bcc = addressInput('bcc')
+  const subject = element('input', { name: 'subject', autocomplete: 'off', maxlength: 300, value: first.length === 1 && first[0]!.name })
+  const text = element('textarea', { name: 'text', rows: 4 }), outcome = element('span')
+  const changed = () => {
+    outcome.textContent = files.entries().length ? `${terms.explain()} ` : ''
+    sessionStorage.setItem(draftKey, JSON.stringify({ entries: files.entries().slice(0, 1000), fields: Object.fromEntries(new FormData(form)) }))
+  }
+  const sender = senderFields(), files = attachments(first, changed), terms = termsFields(files.entries)
+  const body = () => ({ subject: subject.value, text: text.value, files: files.entries().map(e => e.id), terms: terms.value() })
+  const preview = async () => dialog(t('What arrives'), '', element('h3', { dir: 'auto' }, subject.value),
+    element('pre', {}, (await ask<{ text: string }>('POST', 'letters/preview', body())).text))
+  const addresses = (input: HTMLInputElement) => checkedAddresses(namesIn(input.value))
+  to.required = to.autofocus = true
+  const { box, form, closed, signal } = formDialog({
+    title: t('New message'), style: 'compose', verb: t('Send'),
+    content: [
+      sender.node, field(t('To'), to), suggestions(to), field(t('Subject'), subject), field(t('Message'), text), files.node,
+      element('details', {}, element('summary', {}, t('Copies, and terms of the links')), element('div', { class: 'pair' }, field(t('Cc'), cc), field(t('Bcc'), bcc)), terms.node),
+      element('p', { class: 'outcome' }, outcome, button(t('See what arrives'), preview, '', 'textual')),
+    ],
+    async submit() {
+      await files.uploaded()
+      await sendLetter({ ...sender.value(), to: addresses(to), cc: addresses(cc), bcc: addresses(bcc), ...body() })
+    },
+  })
+  restoreFields(form, fields)
+  files.draw()
+  onProgress(files.follow, signal)
+  form.oninput = changed
+  form.onkeydown = event => {
+    if (event.key !== 'Enter' || event.isComposing) return
+    if (event.target instanceof HTMLInputElement) event.preventDefault() // half a message must not go out
+    if (event.ctrlKey || event.metaKey) form.requestSubmit()
+  }
+  box.ondragover = event => event.preventDefault()
+  box.ondrop = async event => {
+    if (!event.dataTransfer?.files.length) return
+    event.preventDefault()
+    const found = await dropped(event.dataTransfer)
+    if (found.folders.length) throw new Error(t('Upload a folder to your files first, and send it from there.'))
+    files.upload(found.files.map(f => f.file))
+  }
+  box.oncancel = async event => {
+    if (!event.cancelable || !to.value && !text.value) return
+    event.preventDefault()
+    if (await question(t('Discard this message?'), t('Its files stay in your drive.'), t('Discard'))) box.close()
+  }
+  void closed.then(() => sessionStorage.removeItem(draftKey))
+}

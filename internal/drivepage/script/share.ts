@@ -1,0 +1,114 @@
+// One dialog for colleagues, people outside, a link and a chat.
+import { arrange, ask, find, get } from './api'
+import { askName, formDialog, menu } from './dialogs'
+import { button, choice, element, field, refill } from './dom'
+import { checkedName } from './files'
+import { addressInput, checkedAddresses, namesIn, senderFields, sendLetter, suggestions, termsFields } from './letter'
+import { linksSection } from './links'
+import { membersSection, rightNames, setRight } from './members'
+import { folderUrl, go } from './navigation'
+import { tell } from './notices'
+import { start } from './start'
+import { emit, refreshShared, state } from './state'
+import type { Entry, Right } from './types'
+import { folded, listed, named, t } from './words'
+
+export async function newSharedFolder() {
+  let made: Entry | undefined
+  await askName(t('New shared folder'), t('Create'), async name => made = await ask<Entry>('POST', 'shared', { name: checkedName(name) }))
+  if (!made) return
+  await refreshShared()
+  await go(folderUrl(made.id))
+  await share(made)
+}
+
+/** A shared folder is a drive of its own. So one is made, filled by a copy, and put in the place of the folder. */
+async function makeShared(id: string) {
+  const folder = await find(id)
+  if (state.shared.folders.some(f => f.path?.startsWith(`${folder.path}/`))) throw new Error(t('A shared folder lies in this one. Move it out first.'))
+  const made = await ask<Entry>('POST', 'shared', { name: folder.name })
+  await ask('POST', `drive/${id}/copy`, { name: made.name })
+  const [, placed] = await arrange([{ delete: id }, { move: made.id, in: folder.parent, name: folder.name }])
+  await refreshShared()
+  if (state.folder?.id === id) await go(folderUrl(made.id), true)
+  return placed!
+}
+
+const domainOf = (address: string) => address.split('@')[1]?.toLowerCase()
+
+/** The node does not tell who has an account. So colleagues are guessed by their domain, and the guess can be changed. */
+const seemsColleague = (name: string) => start.senders.some(s => domainOf(s.address) === domainOf(name))
+
+/** The buttons that give a link to nobody in particular, and the field that shows it. */
+function openLinks(entry: () => Entry, terms: ReturnType<typeof termsFields>, chats: { name: string }[]) {
+  const shown = element('input', { readonly: true, hidden: true, 'aria-label': t('Link') })
+  const make = async (chat?: string) => {
+    if (terms.value().proof) throw new Error(t('A link that asks for a code goes out by mail: enter an address.'))
+    const { links } = await ask<{ links: { link: string }[] }>('POST', `files/${entry().id}/links`, { ...terms.value(), share_to: chat })
+    emit('links')
+    return links[0]?.link ?? ''
+  }
+  const copy = async () => {
+    shown.value = await make()
+    shown.hidden = false
+    shown.focus()
+    shown.select()
+    await navigator.clipboard?.writeText(shown.value).then(() => tell(t('The link is copied.')), () => {}) // else it stands there, selected
+  }
+  const posts = chats.map(({ name }) => ({ label: name, run: () => make(name).then(() => tell(t('Sent to {0}.', name))) }))
+  return { shown, buttons: [button(t('Copy a link'), copy, 'link'), posts.length > 0 && button(t('To a chat'), from => menu(from, t('To a chat'), posts))] }
+}
+
+export async function share(entry: Entry) {
+  const [{ groups }, { chats }] = await Promise.all([get<{ groups: string[] }>('groups'), get<{ chats: { name: string }[] | null }>('chats')])
+  const takesMembers = !!entry.folder && !entry.drive, ways = new Map<string, string>()
+  const people = addressInput('people'), each = element('div'), outcome = element('div', { class: 'outcome', role: 'status' }), given = element('div')
+  const sender = senderFields(), terms = termsFields(() => [entry]), links = openLinks(() => entry, terms, chats ?? [])
+  const isGroup = (name: string) => takesMembers && groups.some(group => folded(group) === folded(name))
+  const wayOf = (name: string) => ways.get(name) ?? (takesMembers && (isGroup(name) || seemsColleague(name)) ? 'read' : 'link')
+  const known = () => namesIn(people.value).filter(name => name.includes('@') || isGroup(name))
+  const getting = (way: string) => known().filter(name => wayOf(name) === way)
+
+  const explain = () => {
+    const mailed = getting('link'), hasMembers = mailed.length < known().length
+    const sentences: Record<Right, (who: string) => string> = {
+      read: who => t('{0} will find it under “Shared”, and can read it.', who),
+      write: who => t('{0} will find it under “Shared”, and can add, change and delete.', who),
+      manage: who => t('{0} will find it under “Shared”, and can also say who has it.', who),
+    }
+    terms.node.hidden = hasMembers && !mailed.length
+    sender.node.hidden = !mailed.length || !sender.hasQuestion
+    refill(outcome, ...[
+      ...Object.entries(sentences).map(([right, say]) => getting(right).length > 0 && say(listed(getting(right)))),
+      hasMembers && !entry.shared && t('It becomes a shared folder. Older versions stay behind in your trash, and earlier links stop working.'),
+      mailed.length > 0 && t('{0} will get a link by mail.', listed(mailed)), !terms.node.hidden && terms.explain(),
+      !entry.folder && !entry.drive && mailed.some(seemsColleague) && t('To work on it together, move it to a shared folder.'),
+    ].map(text => text && element('p', {}, text)))
+  }
+  const wayChoice = (name: string) => {
+    const made = choice(Object.entries(isGroup(name) ? rightNames : { link: t('gets a link'), ...rightNames }))
+    made.value = wayOf(name)
+    made.oninput = () => ways.set(name, made.value)
+    return element('label', { class: 'item' }, element('div', {}, name), made)
+  }
+  const submit = async () => {
+    checkedAddresses(namesIn(people.value).filter(name => !isGroup(name)))
+    const to = getting('link'), members = known().filter(name => !to.includes(name)), from = to.length > 0 && sender.value()
+    if (members.length && !entry.shared) entry = await makeShared(entry.id)
+    for (const name of members) await setRight(entry.id, name, wayOf(name))
+    if (from) return sendLetter({ ...from, to, subject: entry.name, files: [entry.id], terms: terms.value() })
+    tell(t('Shared with {0}.', listed(members)))
+    emit('links')
+  }
+  people.required = people.autofocus = true
+  people.placeholder = takesMembers ? t('Addresses or groups') : t('Mail addresses')
+  if (takesMembers) people.oninput = () => refill(each, ...known().map(wayChoice))
+  const { form, signal } = formDialog({
+    title: t('Share {0}', named([entry])), verb: t('Share'), others: links.buttons, submit,
+    content: [field(t('With'), people), suggestions(people, takesMembers ? groups : []), each, terms.node, sender.node, outcome, links.shown],
+  })
+  form.oninput = explain
+  explain()
+  refill(given, entry.shared && membersSection(entry.id, signal, true), linksSection(entry, signal))
+  form.after(given)
+}

@@ -1,0 +1,46 @@
+// The versions of a file.
+import { ask, get } from './api'
+import { askName, menu, question } from './dialogs'
+import { button, element, item } from './dom'
+import { download } from './files'
+import { isMine } from './members'
+import { tell } from './notices'
+import { section } from './section'
+import { mayChange, rightIn } from './state'
+import type { Entry, Version } from './types'
+import { view } from './viewer'
+import { exactly, size, t } from './words'
+
+const shownAtFirst = 5
+
+export function versionsSection(entry: Entry) {
+  const path = `files/${entry.id}/versions`, changes = mayChange(entry)
+  let limit = shownAtFirst
+  return section(t('Versions'), async reload => {
+    const { versions } = await get<{ versions: Version[] }>(path), newest = versions[0]!
+    const makeNewest = (v: Version, over: Version) =>
+      ask('POST', `${path}/${v.version}/newest`, undefined, { headers: { 'If-Match': `"${over.cid}"` } }).finally(reload)
+    const restore = async (v: Version) => {
+      await makeNewest(v, newest)
+      tell(t('The version of {0} is the current one again.', exactly(v.created)), () => makeNewest(newest, v))
+    }
+    const remove = async (v: Version) => {
+      if (!await question(t('Delete the version of {0}?', exactly(v.created)), t('This cannot be undone.'), t('Delete for good'))) return
+      await ask('DELETE', `${path}/${v.version}`).then(reload)
+    }
+    const line = (v: Version) => {
+      const then = { ...entry, version: v.version, size: v.size, changed: v.created }
+      const label = (name: string) => ask('PATCH', `${path}/${v.version}`, { name: name.trim() }).then(reload)
+      return item(button(exactly(v.created), () => view(then), '', 'textual'),
+        [v.name, [v === newest && t('current'), isMine(v.by) ? t('you') : v.by, size(v.size)].filter(Boolean).join(' · ')],
+        changes && v.cid !== newest.cid && button(t('Restore'), () => restore(v)),
+        button(t('Actions for {0}', exactly(v.created)), from => menu(from, exactly(v.created), [
+          { label: t('Download'), icon: 'download', run: () => download([then]) },
+          changes && { label: t('Name and keep'), icon: 'pen', run: () => askName(t('Name and keep'), t('Save'), label, v.name) },
+          v !== newest && rightIn(entry.drive) === 'manage' && { label: t('Delete for good'), icon: 'trash', run: () => remove(v) },
+        ]), 'more', 'bare'))
+    }
+    const showAll = () => { limit = Infinity; return reload() }
+    return [...versions.slice(0, limit).map(line), versions.length > limit && element('li', {}, button(t('{0} more', versions.length - limit), showAll))]
+  }).node
+}

@@ -1,0 +1,85 @@
+// Shows what is in a file. All of it comes from the files server, as pictures, sound, or a frame without scripts.
+import { ask } from './api'
+import { dialog, type Command } from './dialogs'
+import { button, element, icon, refill } from './dom'
+import { download, iconOf, isPdf, previewUrl, viewerOf } from './files'
+import { start } from './start'
+import { on, state } from './state'
+import type { Entry } from './types'
+import { exactly, size, t } from './words'
+
+const maxPages = 2000
+
+const nothing = (entry: Entry) => element('div', { class: 'nothing' }, icon(iconOf(entry)), element('p', {}, t('There is no preview of this file.')),
+  button(t('Download'), () => download([entry]), 'download', 'main'))
+
+function pagesOf(entry: Entry) {
+  const node = element('div', { class: 'pages', tabindex: 0, role: 'group', 'aria-label': entry.name }, t('Loading…'))
+  void fetch(previewUrl(entry, 'pages')).then(r => r.text()).then(Number, () => 0).then(count => {
+    if (!count) return node.replaceWith(nothing(entry))
+    refill(node, ...Array.from({ length: Math.min(count, maxPages) }, (_, i) =>
+      element('img', { loading: 'lazy', width: 1273, height: 1800, alt: t('Page {0} of {1}', i + 1, count), src: previewUrl(entry, i + 1) })))
+  })
+  return node
+}
+
+function contentOf(entry: Entry) {
+  const viewer = viewerOf(entry), src = previewUrl(entry, 'raw')
+  if (viewer === 'pages') return pagesOf(entry)
+  if (viewer === 'text') return element('iframe', { sandbox: 'allow-popups allow-popups-to-escape-sandbox', title: entry.name, src: previewUrl(entry, 'text') })
+  if (viewer === 'application' && navigator.pdfViewerEnabled) return element('iframe', { title: entry.name, src })
+  if (viewer !== 'image' && viewer !== 'audio' && viewer !== 'video') return nothing(entry)
+  const node = viewer === 'image' ? element('img', { alt: entry.name, src }) : element(viewer, { controls: true, src })
+  node.onerror = () => node.replaceWith(nothing(entry))
+  return node
+}
+
+/** Tells colleagues that a file is open here, and returns what ends that. It is a hint, so failures are passed over. */
+function announce(entry: Entry) {
+  if (!entry.drive) return () => {}
+  const say = (method: string) => ask(method, `files/${entry.id}/open`, undefined, { keepalive: true }).catch(() => {})
+  const said = say('PUT'), timer = setInterval(() => say('PUT'), 60_000)
+  return () => {
+    clearInterval(timer)
+    void said.then(() => say('DELETE'))
+  }
+}
+
+/** With `commands` it is a file of the list: it has neighbours and follows changes. Without, it is one version. */
+export function view(entry: Entry, commands?: (entry: Entry) => Command[]) {
+  const stage = element('div', { class: 'stage' }), tools = element('div', { class: 'tools' })
+  const { box, heading, closed, signal } = dialog(entry.name, 'viewer', stage, tools)
+  let leave = () => {}
+  const step = (by: number) => {
+    const files = state.shown.filter(e => !e.folder), next = files.at((files.findIndex(e => e.id === entry.id) + by) % files.length)
+    if (commands && next) show(next)
+  }
+  const show = (next: Entry) => {
+    if (next.id !== entry.id || !stage.firstChild) {
+      leave()
+      leave = announce(next)
+    }
+    entry = next
+    heading.textContent = box.ariaLabel = entry.name
+    refill(stage, contentOf(entry))
+    const isCut = viewerOf(entry) === 'text' && entry.size > start.previews.textBytes
+    refill(tools, commands && button(t('Previous'), () => step(-1), 'left', 'bare'), commands && button(t('Next'), () => step(1), 'right', 'bare'),
+      element('span', { class: 'count' }, isCut ? t('Only the beginning is shown.') : `${size(entry.size)} · ${exactly(entry.changed!)}`),
+      isPdf(entry) && element('a', { class: 'action', href: previewUrl(entry, 'raw'), target: '_blank' }, t('Open in a tab')),
+      ...(commands?.(entry) ?? []).map(c => button(c.label, c.run, c.icon, 'stacked')))
+  }
+  box.onkeydown = event => {
+    const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key]
+    if (by && !(event.target instanceof HTMLMediaElement)) step(by)
+  }
+  if (commands) {
+    on(['entries'], () => {
+      const now = state.entries.get(entry.id)
+      if (!now) box.close()
+      else if (now.version !== entry.version || now.name !== entry.name) show(now)
+    }, signal)
+  }
+  addEventListener('pagehide', () => leave(), { signal })
+  void closed.then(() => leave())
+  show(entry)
+}

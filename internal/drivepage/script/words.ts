@@ -1,0 +1,61 @@
+// Texts, sizes and times in the reader's language.
+import catalogue from '../words.json'
+import { day, now } from './start'
+import type { Entry } from './types'
+
+export const language = document.documentElement.lang
+const column = ['de', 'zh-CN'].indexOf(language)
+const locale = navigator.languages.find(tag => tag.startsWith(language)) ?? language
+
+/** Keeps a name that is written from right to left from turning the sentence around it. */
+const isolated = (text: string) => /[\u0590-\u08ff\u200f\ufb1d-\ufefc]/.test(text) ? `\u2068${text}\u2069` : text
+
+/** Translates. A text "one|many" goes by its first value. */
+export function t(text: keyof typeof catalogue, ...values: (string | number)[]) {
+  const form = (catalogue[text][column] ?? text).split('|').at(values[0] === 1 ? 0 : -1)!
+  return form.replace(/\{(\d)\}/g, (_, i) => isolated(values[i]!.toLocaleString(locale)))
+}
+
+const tenths = new Intl.NumberFormat(locale, { maximumFractionDigits: 1 })
+
+export function size(bytes: number) {
+  let unit = 0
+  for (; bytes >= 999.5 && unit < 5; unit++) bytes /= 1000
+  return `${tenths.format(bytes < 10 ? bytes : Math.round(bytes))} ${['B', 'kB', 'MB', 'GB', 'TB', 'PB'][unit]}`
+}
+
+const times = new Intl.DateTimeFormat(locale, { timeStyle: 'short' })
+const dates = new Intl.DateTimeFormat(locale, { dateStyle: 'medium' })
+
+export const exactly = (time: string) => `${dates.format(new Date(time))}, ${times.format(new Date(time))}`
+
+export function when(time: string | undefined) {
+  if (!time) return ''
+  const at = new Date(time), date = dates.format(at)
+  if (date === dates.format(now())) return t('today, {0}', times.format(at))
+  return date === dates.format(now() - day) ? t('yesterday, {0}', times.format(at)) : date
+}
+
+export function duration(seconds: number) {
+  const [unit, length] = seconds < 90 ? ['second', 1] : seconds < 5400 ? ['minute', 60] : ['hour', 3600]
+  return Math.ceil(seconds / length).toLocaleString(locale, { style: 'unit', unit })
+}
+
+export const listed = (names: string[]) =>
+  new Intl.ListFormat(locale).format(names.length > 6 ? [...names.slice(0, 5), t('{0} more', names.length - 5)] : names)
+
+export function nameOf(entry: Entry) {
+  switch (entry.id) {
+    case 'top': return t('My files')
+    case 'attachments': return t('Attachments')
+    case 'trash': return t('Trash')
+  }
+  return entry.name
+}
+
+export const named = (entries: Entry[]) => entries.length === 1 ? t('“{0}”', nameOf(entries[0]!)) : t('{0} item|{0} items', entries.length)
+
+export const byName = new Intl.Collator(locale, { numeric: true }).compare
+
+/** Close to how the node compares names; it has the last word. */
+export const folded = (name: string) => name.normalize().toLowerCase()

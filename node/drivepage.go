@@ -1,0 +1,36 @@
+package node
+
+import (
+	"context"
+	"net/url"
+
+	"github.com/valise-mail/valise/internal/cluster"
+	"github.com/valise-mail/valise/internal/drivepage"
+	"github.com/valise-mail/valise/internal/folders"
+	"github.com/valise-mail/valise/internal/preview"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/replication"
+)
+
+func newPreviews(c *cluster.Cluster, f *folders.Folders, origin *url.URL, b budget) *preview.Previews {
+	return preview.New(preview.Config{
+		Open: f.Version, Sealer: c.Sealer(), Now: c.Clock, Origin: origin, Memory: b.previewMemory, Log: c.Log,
+		LoggedIn: func(ctx context.Context, by session.Caller) error {
+			return c.ViewFresh(ctx, session.ErrNobody, func(tx *replication.Tx) error { return by.Check(tx) })
+		},
+	})
+}
+
+// mountDrive serves the drive's page, and has log-ins lead there.
+func (a *appServer) mountDrive(m members, previews *preview.Previews) error {
+	page, err := drivepage.New(drivepage.Config{
+		Drive: m.Drive, Shared: m.SharedFolders, Senders: m.Senders, Previews: previews, Who: a.who, AskLogIn: a.pages.AskToLogIn,
+		Look: a.look, Language: a.lang, Scheme: a.origin.Scheme, Now: a.cluster.Now, Log: a.cluster.Log,
+	})
+	if err != nil {
+		return err
+	}
+	a.pages.Home = "/drive"
+	page.Mount(a.mux)
+	return nil
+}
