@@ -7,7 +7,7 @@ COUNT ?= 5
 # "make check" runs vet by itself.
 TESTING := -vet=off -shuffle=on -timeout 20m -parallel 8
 
-.PHONY: build demo test test-mail test-login check api race bench fuzz soak chaos clean
+.PHONY: build demo test test-mail test-login test-page page check api race bench fuzz soak chaos clean
 
 build: ## bin/valise
 	$(GO) build -o bin/valise ./cmd/valise
@@ -24,6 +24,14 @@ test-mail: ## real Postfix, Dovecot and clamd around Valise; as root it installs
 
 test-login: ## log-ins by Dex in Chromium, links into ejabberd, uploads by tus-js-client and curl; as root it installs what is missing
 	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -tags reallogin -run '^Test(Login|Uploads)_' ./testnet
+
+page: ## bundle the drive page's script and styles; the result is committed
+	$(GO) generate ./internal/drivepage
+
+test-page: ## the drive's page: its types, its bundle, and all of it in Chromium; as root it installs what is missing
+	GO="$(GO)" sh testnet/reallogin.sh sh -c '"$$VALISE_TSC" -p internal/drivepage'
+	@was=$$(cksum internal/drivepage/assets/*); $(MAKE) -s page && test "$$was" = "$$(cksum internal/drivepage/assets/*)" || { echo "the bundle was out of date: commit the new one"; exit 1; }
+	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -parallel 2 -tags reallogin -run '^TestPage_' ./internal/preview ./testnet
 
 check: ## gofmt, vet, staticcheck, go.mod, exported names, all tests, and the race detector
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "not gofmt-ed:"; echo "$$bad"; exit 1; }

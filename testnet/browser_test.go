@@ -26,7 +26,7 @@ type browsers struct{ url string }
 var toDriver = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
 // openBrowsers starts chromedriver for one test. Without Chromium the test is skipped, and in CI it fails.
-func openBrowsers(t *testing.T) *browsers {
+func openBrowsers(t testing.TB) *browsers {
 	t.Helper()
 	name, err := exec.LookPath("chromedriver")
 	if err != nil {
@@ -45,7 +45,7 @@ func openBrowsers(t *testing.T) *browsers {
 }
 
 // startDriver is nil where chromedriver ended by itself.
-func startDriver(t *testing.T, name string) *browsers {
+func startDriver(t testing.TB, name string) *browsers {
 	t.Helper()
 	cmd := exec.Command(name, "--port=0")
 	cmd.Env = append(os.Environ(), "HOME="+t.TempDir())   // browsers write there, whatever profile they are given
@@ -84,17 +84,17 @@ func startDriver(t *testing.T, name string) *browsers {
 
 // A chromium is one browser window with a profile of its own.
 type chromium struct {
-	t   *testing.T
+	t   testing.TB
 	url string
 }
 
 // telephone is a window as small as a telephone's.
-func (b *browsers) telephone(t *testing.T, lang string) *chromium {
+func (b *browsers) telephone(t testing.TB, lang string) *chromium {
 	t.Helper()
 	return b.window(t, lang, map[string]any{"mobileEmulation": map[string]any{"deviceMetrics": map[string]any{"width": 390, "height": 844, "pixelRatio": 2}}})
 }
 
-func (b *browsers) window(t *testing.T, lang string, options map[string]any) *chromium {
+func (b *browsers) window(t testing.TB, lang string, options map[string]any) *chromium {
 	t.Helper()
 	options["args"] = []string{
 		"--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Installs what the tests of log-ins run beside Valise, where it may: a browser and a chat server from Debian packages, Dex from its Go
-# module, axe-core and tus-js-client from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last three.
+# Installs what the tests of log-ins and pages run beside Valise, where it may: a browser, converters and a chat server from Debian packages, Dex from its Go
+# module, axe-core, tus-js-client and TypeScript from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last four.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
-dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1
+dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1 typescript=6.0.3
 want=
 need() { # package, then the program it brings
 	command -v "$2" >/dev/null 2>&1 || want="$want $1"
@@ -13,6 +13,9 @@ need chromium-driver chromedriver
 need ejabberd ejabberdctl
 need npm npm
 need curl curl
+need bubblewrap bwrap
+need poppler-utils pdftoppm
+need libreoffice-writer-nogui soffice
 
 # The packages start no server of their own, neither now nor when the machine starts again.
 install() (
@@ -54,6 +57,9 @@ fetch_axe() {
 fetch_tus() {
 	npm install --silent --ignore-scripts --prefix made "tus-js-client@$tus"
 }
+fetch_typescript() {
+	npm install --silent --ignore-scripts --prefix made "typescript@$typescript"
+}
 go=${GO:-go}
 cache=$(dirname "$($go env GOCACHE)")
 export VALISE_DEX="$cache/valise-dex-$dex" VALISE_AXE="$cache/valise-axe-$axe.js"
@@ -61,4 +67,6 @@ once "$VALISE_DEX" build_dex
 once "$VALISE_AXE" fetch_axe
 once "$cache/valise-tus-$tus" fetch_tus
 export VALISE_TUS="$cache/valise-tus-$tus/node_modules/tus-js-client"
+once "$cache/valise-typescript-$typescript" fetch_typescript
+export VALISE_TSC="$cache/valise-typescript-$typescript/node_modules/typescript/bin/tsc"
 [ $# = 0 ] || exec "$@"

@@ -103,13 +103,13 @@ func (b *chromium) dark() {
 	b.ask(http.MethodPost, "/goog/cdp/execute", map[string]any{"cmd": "Emulation.setEmulatedMedia", "params": map[string]any{"features": features}}, nil)
 }
 
-// axe looks for what keeps people with disabilities from using the page: findings of impact serious and critical.
+// axe looks for what keeps people with disabilities from using the page.
 func (b *chromium) axe(source []byte) (found []string) {
 	b.t.Helper()
 	b.ask(http.MethodPost, "/execute/async", map[string]any{"args": []any{}, "script": `const done = arguments[0]
 ` + string(source) + `
-axe.run().then(
-	r => done(r.violations.filter(v => ["serious", "critical"].includes(v.impact)).map(v => v.help + ": " + v.nodes.map(n => n.html + " " + n.failureSummary).join("\n"))),
+axe.run({iframes: false}).then(
+	r => done(r.violations.map(v => v.help + ": " + v.nodes.map(n => n.html + " " + n.failureSummary).join("\n"))),
 	e => done([String(e)]))`}, &found)
 	return found
 }

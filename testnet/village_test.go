@@ -31,7 +31,7 @@ var threeAtTwo = []string{"berlin", "berlin", "paris"}
 // twoCopies makes a village where one of three nodes holds no copy.
 func twoCopies(_ int, c *node.Config) { c.Copies.Wanted, c.Copies.Ack = 2, 2 }
 
-func village(t *testing.T, c Config) (*Village, context.Context) {
+func village(t testing.TB, c Config) (*Village, context.Context) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)

@@ -1,0 +1,144 @@
+//go:build reallogin
+
+package testnet
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/valise-mail/valise/node/api"
+)
+
+// gives is what the links of the last message to somebody give.
+func (u *pageUser) gives(address string) (all []string) {
+	for _, m := range u.v.Mail.Messages() {
+		if !slices.Contains(m.To, address) {
+			continue
+		}
+		all = nil
+		links, _ := u.v.FileLinks(u.ctx, 0, Links(m.Data)[0]) // none, where it has ended
+		for _, link := range links {
+			resp, body, err := u.v.Fetch(u.ctx, 0, link, nil)
+			check0(u.t, err)
+			if resp.StatusCode == http.StatusOK {
+				all = append(all, string(body))
+			}
+		}
+	}
+	return all
+}
+
+func TestPage_A2_SendFromATelephone(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	u.put(u.drive, "offer.txt", "offer")
+	u.put(u.drive, "Site/plan.txt", "plan")
+	u.resize(390)
+	u.logIn(pageAddress)
+	u.click("Actions for offer.txt", "Send by mail")
+	u.enter(`"Client, The" <client@example.net>； partner`)
+	u.click("From my files", "Site", "plan.txt", "Add", "Message")
+	u.enter("Grüße")
+	u.visit("top") // what was written is still there
+	u.click("Send")
+	u.reads("“partner” is no mail address.")
+	u.write("input[name=to]", "@example.net ")
+	u.click("See what arrives")
+	u.until(`/Grüße[^]*offer.txt[^]*plan.txt/.test($('pre')?.textContent)`)
+	u.click("Close")
+	u.drop("Message", u.localFile("photo.txt", []byte("photo")))
+	u.reads("photo.txt")
+	u.click("Send")
+	u.reads("Sent to client@example.net and partner@example.net.")
+	want := []string{"offer", "plan", "photo"}
+	if got := u.gives("client@example.net"); !slices.Equal(got, want) {
+		t.Errorf("the links give %q", got)
+	}
+
+	u.reads("2 links")
+	u.eventually("true", func() string { // uses are written a little later
+		u.click("Actions for offer.txt", "Versions and details")
+		text := u.until(`$('dialog').textContent.includes('client@') && $('dialog').textContent`).(string)
+		u.hit("Esc")
+		return fmt.Sprint(strings.Contains(text, "fetched by a program") && strings.Contains(text, "not opened yet"))
+	})
+	u.click("Actions for offer.txt", "Share", "End", "End link")
+	u.reads("The link is ended.")
+	if got := append(u.gives("client@example.net"), u.gives("partner@example.net")...); !slices.Equal(got, want) {
+		t.Errorf("with one of two links ended, they give %q", got)
+	}
+}
+
+func TestPage_A2_AsksForAPasswordThatIsNotKept(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	const address = "own@example.com"
+	admin := u.v.Houses[0].Node().Admin()
+	_, err := admin.AddDomain(u.ctx, api.DomainRequest{Domain: "example.com", NextHop: u.v.Mail.Addr(), TLS: "none", PassThrough: true, Force: true})
+	check0(t, err)
+	_, err = admin.AddAccount(u.ctx, api.AccountRequest{Address: address})
+	check0(t, err)
+	u.v.Mail.Demand(address, "its own")
+	u.put(drives(t, u.ctx, u.v, Person{Address: address})[0], "offer.txt", "offer")
+	u.logIn(address)
+	u.click("Actions for offer.txt", "Send by mail")
+	u.enter("client@example.net")
+	u.click("Send")
+	u.reads("Enter the password of this mailbox.")
+	u.write("input[type=password]", "its own")
+	u.until(`!JSON.stringify(sessionStorage).includes('its own')`)
+	u.click("Send")
+	u.reads("Sent to client@example.net.")
+}
+
+func TestPage_B3_OneDialogSharesWithEverybody(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	var posted atomic.Bool
+	chat := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		posted.Store(bytes.Contains(body, []byte("/a/")))
+		fmt.Fprint(w, "ok")
+	}))
+	defer chat.Close()
+	check0(t, u.v.Houses[0].Node().Admin().AddChat(u.ctx, api.ChatRequest{Name: "site", Kind: "mattermost", URL: chat.URL + "/hooks/x"}))
+	other := u.colleague("planning@example.org")
+	u.put(u.drive, "Tender/plan.txt", "plan")
+	u.logIn(pageAddress)
+	u.click("Actions for Tender", "Share")
+	u.enter("planning@example.org, client@example.net")
+	u.reads("planning@example.org will find it under “Shared”, and can read it.")
+	u.reads("client@example.net will get a link by mail.")
+	u.click("Share")
+	u.reads("Sent to client@example.net.")
+	u.lists("Attachments", "Tender")
+	u.holds(other, "Tender/plan.txt", "plan")
+	if got := u.gives("client@example.net"); len(got) != 1 || !strings.Contains(got[0], "plan.txt") {
+		t.Errorf("the link gives %q", got)
+	}
+	if _, err := other.Arrange(u.ctx, api.DriveStep{Make: "Tender/mine"}); err == nil {
+		t.Error("a reader has made a folder")
+	}
+	u.click("Actions for Tender", "Share")
+	u.press(`select[aria-label="planning@example.org"] [value=write]`)
+	u.reads("Changed for planning@example.org.")
+	u.put(other, "Tender/plan.txt", "better")
+
+	u.click("Close", "Tender", "Actions for plan.txt", "Share", "Copy a link")
+	link := u.until(`$('input[readonly]').value`).(string)
+	u.put(other, "Tender/plan.txt", "internal")
+	if _, body, err := u.v.Fetch(u.ctx, 0, link, nil); err != nil || string(body) != "better" {
+		t.Errorf("the link gives %q, %v", body, err)
+	}
+	u.click("To a chat", "site")
+	if u.reads("Sent to site."); !posted.Load() {
+		t.Error("the chat has no link")
+	}
+}

@@ -1,0 +1,131 @@
+//go:build reallogin
+
+package testnet
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+)
+
+func (u *pageUser) upload(path string) {
+	u.t.Helper()
+	u.click("Upload", "Upload files")
+	u.write("input[type=file]", path)
+}
+
+// slowUpload begins one that would take minutes, and returns its content.
+func (u *pageUser) slowUpload(name string) string {
+	u.t.Helper()
+	content := randomBytes(24 << 20)
+	u.line(200_000, 0)
+	u.upload(u.localFile(name, content))
+	u.until(`/\/s, .* left/.test($('#uploads').textContent) && /[3-9]\d\d kB of|MB of/.test($('#uploads').textContent)`)
+	return string(content)
+}
+
+func TestPage_D5_DropsAndClashes(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	u.logIn(pageAddress)
+	tree := filepath.Dir(u.localFile("Survey/empty.txt", nil))
+	check0(t, os.MkdirAll(filepath.Join(tree, "a", "hollow"), 0o700))
+	for i := range 120 { // more than a browser lists at a time
+		check0(t, os.WriteFile(filepath.Join(tree, "a", fmt.Sprint(i)), fmt.Append(nil, i), 0o600))
+	}
+	u.drop("css:#list", tree)
+	u.reads("121 files uploaded")
+	u.holds(u.drive, "Survey/a/119", "119")
+	_, err := u.drive.Find(u.ctx, "Survey/a/hollow")
+	check0(t, err)
+
+	u.drop("Survey", u.localFile("EMPTY.txt", []byte("replaced")))
+	u.click("Replace")
+	u.holds(u.drive, "Survey/empty.txt", "replaced")
+	u.drop("Survey", u.localFile("empty.txt", []byte("mine")))
+	u.spot("Replace")
+	u.put(u.drive, "Survey/empty.txt", "theirs, meanwhile")
+	u.click("Replace")
+	u.reads("stored as “empty (2).txt”")
+	u.holds(u.drive, "Survey/empty.txt", "theirs, meanwhile")
+	u.holds(u.drive, "Survey/empty (2).txt", "mine")
+
+	_, err = u.v.Houses[0].Node().Admin().Quota(u.ctx, api.QuotaRequest{Quota: "1MiB"})
+	check0(t, err)
+	u.upload(u.localFile("large", randomBytes(3<<20)))
+	u.reads("There is no room for it.")
+}
+
+func TestPage_D5_UploadsOutliveThePageAndTheLogIn(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	other := u.colleague("planning@example.org")
+	u.logIn(pageAddress)
+	content := u.slowUpload("first")
+	u.click("Pause first")
+	u.reads("paused")
+	u.until(`new Promise(done => indexedDB.open('uploads').onsuccess = e => e.target.result.transaction('files').objectStore('files').count().onsuccess = e => done(e.target.result))`)
+	u.line(-1, 0)
+	u.visit("top")
+	u.holds(u.drive, "first", content)
+	u.until(`performance.getEntriesByType('resource').every(r => !r.name.includes('/uploads?'))`) // it did not begin anew
+
+	content = u.slowUpload("second")
+	changeTo := func(address string) {
+		u.inOtherTab(func() {
+			u.open(u.site + "/account")
+			u.click("Log out")
+			u.until(`location.pathname !== '/account'`)
+			u.logIn(address)
+		})
+	}
+	changeTo("planning@example.org")
+	u.line(-1, 0)
+	u.reads("Log in again, and this page goes on.")
+	u.reads("You are not logged in any more. Trying again")
+	changeTo(pageAddress)
+	u.holds(u.drive, "second", content)
+	u.lists("Attachments", "first", "second")
+	if _, err := other.Find(u.ctx, "second"); err == nil {
+		t.Error("it is in the drive of who logged in meanwhile")
+	}
+}
+
+// One name stands for all nodes, as with several addresses in the DNS.
+func TestPage_E1_GoesOnAtAnotherNode(t *testing.T) {
+	front, err := net.Listen("tcp", "127.0.0.1:0")
+	check0(t, err)
+	defer front.Close()
+	u := atPage(t, Config{Sites: []string{"berlin", "paris", "rome"}, Adjust: func(_ int, c *node.Config) { c.Public.App = "http://" + front.Addr().String() }})
+	go func() {
+		for in, err := front.Accept(); err == nil; in, err = front.Accept() {
+			go func() {
+				defer in.Close()
+				for _, h := range u.v.Houses[:2] {
+					if out, err := net.Dial("tcp", h.cfg.Listen.App); err == nil {
+						go func() { io.Copy(out, in); out.Close() }()
+						io.Copy(in, out)
+						return
+					}
+				}
+			}()
+		}
+	}()
+	u.logIn(pageAddress)
+	content := u.slowUpload("survey")
+	check0(t, u.v.Kill(0))
+	u.line(-1, 0)
+	u.lists("Attachments", "survey")
+	u.holds(u.drive, "survey", content)
+
+	check0(t, u.v.Kill(1))
+	u.reads("No server answers.")
+	check0(t, u.v.Restart(u.ctx, 1))
+	u.until(`!$('#banner').textContent`)
+}
