@@ -69,3 +69,16 @@ func TestB1_Search(t *testing.T) {
 		}
 	}
 }
+
+func TestB1_SearchPassesOverAccents(t *testing.T) {
+	t.Parallel()
+	d, _ := colleague(t, running(t), "ann")
+	for _, name := range []string{"Müller.txt", "Muller.txt", "Miller.txt"} {
+		storeText(t, d, "", name, "", name)
+	}
+	for _, typed := range []string{"muller", "MÜLLER", "mu\u0308ller"} {
+		if found := must[api.Found](t)(d.Search(t.Context(), api.SearchRequest{Words: typed})); len(found.Entries) != 2 {
+			t.Errorf("%q finds %+v", typed, found.Entries)
+		}
+	}
+}

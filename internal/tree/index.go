@@ -38,7 +38,7 @@ type driveIndex struct {
 // A segment sums up some entries that stand side by side. It may still have names that have gone.
 type segment struct {
 	span
-	names          []byte // folded, each followed by NUL; nil: not read, or changed since
+	names          []byte // folded and unaccented, each followed by NUL; nil: not read, or changed since
 	oldest, newest time.Time
 	folders        bool
 }
@@ -139,7 +139,7 @@ func (d *driveIndex) read(tx authz.Reader, drive authz.AccountID) (size int) {
 				break
 			}
 			_, name, _ := bytes.Cut(k[len(prefix):], []byte{0})
-			s.add(name, &r)
+			s.add(unaccented(name), &r)
 			entries++
 		}
 		keep(s)

@@ -6,19 +6,34 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/replication"
 )
 
-// Words are what a name is to have, in whatever case and order. None fit every name.
+// Words are what a name is to have, in whatever case and order, with or without accents. None fit every name.
 type Words []string
 
 // ParseWords takes them from what somebody typed.
 func ParseWords(text string) (w Words) {
 	for _, word := range strings.Fields(text) {
-		w = append(w, fold(word))
+		w = append(w, string(unaccented([]byte(fold(word)))))
 	}
 	return w
+}
+
+// unaccented takes the accents off Latin, Greek and Cyrillic letters.
+func unaccented(name []byte) []byte {
+	if norm.NFD.QuickSpan(name) == len(name) {
+		return name
+	}
+	return norm.NFC.Bytes(bytes.Map(func(r rune) rune {
+		if r >= '\u0300' && r <= '\u036f' {
+			return -1
+		}
+		return r
+	}, norm.NFD.Bytes(name)))
 }
 
 func (w Words) in(folded []byte) bool {
@@ -56,7 +71,7 @@ func (q *Query) meets(from, to time.Time) bool {
 
 // Fits says whether an entry is what is looked for.
 func (q *Query) Fits(e Entry) bool {
-	return (q.Extensions == nil || !e.Folder) && (!q.Folders || e.Folder) && q.meets(e.Changed, e.Changed) && q.fitsName([]byte(fold(e.Name)))
+	return (q.Extensions == nil || !e.Folder) && (!q.Folders || e.Folder) && q.meets(e.Changed, e.Changed) && q.fitsName(unaccented([]byte(fold(e.Name))))
 }
 
 // A span is the keys from one on, up to before another.
@@ -79,7 +94,7 @@ func search(tx authz.Reader, drive authz.AccountID, q Query, spans []span) iter.
 		for _, s := range spans {
 			for k, data := range tx.Scan(s.from, s.to) {
 				in, name, _ := bytes.Cut(k[len(prefix):], []byte{0})
-				if !q.fitsName(name) {
+				if !q.fitsName(unaccented(name)) {
 					continue
 				}
 				if string(in) != string(folder) {
