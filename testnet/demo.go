@@ -248,6 +248,12 @@ func (d *Demo) Watch(ctx context.Context) {
 	}
 }
 
+// Invitation is a line for behind Addresses, with a link by which the sender sets a password and comes to the drive's page.
+func (d *Demo) Invitation(ctx context.Context) (string, error) {
+	invited, err := d.Houses[0].Node().Admin().InviteAccount(ctx, api.InviteAccountRequest{Account: d.Person.Address})
+	return fmt.Sprintf("    the drive      set a password, then open \"My files\": %s\n", invited.Link), err
+}
+
 // Addresses says in words where the village can be used; program is how this one was called.
 func (d *Demo) Addresses(program string) string {
 	var b strings.Builder

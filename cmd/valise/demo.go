@@ -62,7 +62,11 @@ func runDemo(ctx context.Context, c *call) error {
 	if err != nil || c.opt.json || c.opt.demoOnce {
 		return err
 	}
-	fmt.Fprint(c.stdout, d.Addresses(os.Args[0]))
+	invitation, err := d.Invitation(ctx)
+	if err != nil {
+		return err
+	}
+	fmt.Fprint(c.stdout, d.Addresses(os.Args[0])+invitation)
 	d.Watch(ctx)
 	fmt.Fprintln(c.stdout, "Stopping.")
 	return nil
