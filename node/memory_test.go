@@ -13,11 +13,11 @@ func TestBudget(t *testing.T) {
 		limit int64
 		want  budget
 	}{
-		{"next to nothing", 1 << 20, budget{conns: 256, secureConns: 128, reading: 4, messages: 4, spoolMemory: 64 << 10, hashes: 1}},
-		{"256 MiB", 256 << 20, budget{conns: 1365, secureConns: 512, reading: 5, messages: 7, spoolMemory: 64 << 10, hashes: 1}},
-		{"1 GiB", 1 << 30, budget{conns: maxConns, secureConns: 2048, reading: 21, messages: 28, spoolMemory: 256 << 10, hashes: 2}},
-		{"none", math.MaxInt64, budget{conns: maxConns, secureConns: maxConns, reading: 85, messages: 113, spoolMemory: 1 << 20, hashes: 4}},
-		{"64 GiB", 64 << 30, budget{conns: maxConns, secureConns: maxConns, reading: 256, messages: 500, spoolMemory: 1 << 20, hashes: 4}},
+		{"next to nothing", 1 << 20, budget{conns: 256, secureConns: 128, reading: 4, messages: 4, spoolMemory: 64 << 10, previewMemory: 128 << 10, hashes: 1}},
+		{"256 MiB", 256 << 20, budget{conns: 1365, secureConns: 512, reading: 5, messages: 7, spoolMemory: 64 << 10, previewMemory: 32 << 20, hashes: 1}},
+		{"1 GiB", 1 << 30, budget{conns: maxConns, secureConns: 2048, reading: 21, messages: 28, spoolMemory: 256 << 10, previewMemory: 128 << 20, hashes: 2}},
+		{"none", math.MaxInt64, budget{conns: maxConns, secureConns: maxConns, reading: 85, messages: 113, spoolMemory: 1 << 20, previewMemory: 160 << 20, hashes: 4}},
+		{"64 GiB", 64 << 30, budget{conns: maxConns, secureConns: maxConns, reading: 256, messages: 500, spoolMemory: 1 << 20, previewMemory: 160 << 20, hashes: 4}},
 	} {
 		if got := budgetFor(c.limit); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)

@@ -72,6 +72,8 @@ func TestAccountsInABrowser(t *testing.T) {
 	phone.reads("Use a passkey")
 	phone.picture("login")
 	phone.press(`form[data-passkey] button`)
+	phone.element("#files")
+	phone.press(`a[href="/account"]`)
 	phone.reads("this telephone")
 
 	desk := driver.telephone(t, "zh-CN")

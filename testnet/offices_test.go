@@ -31,7 +31,7 @@ func TestOfficesInABrowser(t *testing.T) {
 	ada.open(local(invited.Link))
 	ada.write("#password", "four words of mine\n")
 	ada.reads("Your password is set")
-	ada.press(`a[href="/people"]`)
+	ada.press(`main a[href="/people"]`)
 	ada.write("#address", "eve@example.org")
 	ada.write("#name", "Eve <b>Example</b>\n")
 	ada.reads("Copy this now")
@@ -60,7 +60,7 @@ func TestOfficesInABrowser(t *testing.T) {
 	ada.reads("smtp.example.org:587")
 	ada.press(`input[value="disabled"] + button`)
 	ada.reads("disabled: nothing of it works")
-	ada.press(`a[href="/people"]`)
+	ada.press(`main a[href="/people"]`)
 	ada.reads("Ada Example")
 	ada.picture("people")
 

@@ -54,7 +54,7 @@ func TestLogin_PagesAreForEverybody(t *testing.T) {
 				}
 			}
 			look("login", "/login")
-			d.enter(window, site+"/login", "ann@example.org")
+			d.enter(window, site+"/login?next=/account", "ann@example.org")
 			window.element(`form[action="/logout"], form[action="/account/mailboxes"]`) // the first time it is another page
 			look("welcome", "/welcome")
 			if i+j == 0 { // the other windows see what is there then

@@ -34,7 +34,7 @@ func TestLogin_C5_FirstAndNextByDex(t *testing.T) {
 	phone.press(`form[action="/logout"] button`)
 	phone.reads("Log in")
 
-	d.enter(phone, origin(v, 0)+"/login", "ann@example.org")
+	d.enter(phone, origin(v, 0)+"/login?next=/account", "ann@example.org")
 	phone.reads("Where you are logged in")
 	phone.reads("ann@example.org")
 
@@ -75,7 +75,7 @@ func TestLogin_J5_DexAddedToAnAccount(t *testing.T) {
 	phone.reads("Other log-ins")
 	phone.press(`form[action="/logout"] button`)
 
-	d.enter(phone, origin(v, 0)+"/login", "bob@example.org")
+	d.enter(phone, origin(v, 0)+"/login?next=/account", "bob@example.org")
 	phone.reads("Where you are logged in")
 	phone.reads("Present password") // it is the account that has one
 	verify(t, ctx, v)
