@@ -60,10 +60,10 @@ func TestPage_B1_WithTheMouse(t *testing.T) {
 	u.click("Select none", `css:input[aria-label="plan 2.txt"]`, `css:input[aria-label="plan 10.txt"]`, "More", "Delete")
 	u.reads("Moved 2 items to the trash.")
 	u.click("Trash")
-	u.reads("Empty the trash")
+	u.reads("Empty my trash")
 	u.click("Actions for plan 2.txt", "Restore")
 	u.lists("plan 10.txt")
-	u.click("Empty the trash", "Delete for good")
+	u.click("Empty my trash", "Delete for good")
 	u.lists()
 	u.click("css:#search")
 	u.enter("PLAN (")
@@ -135,7 +135,7 @@ func TestPage_D4_WhatColleaguesDoAppears(t *testing.T) {
 	file := u.put(other, "Team/Plans/a.txt", "a")
 	u.click("Team", "Plans")
 	u.lists("a.txt")
-	u.until(`!$('#places .mark') && /^planning, (today|yesterday)/.test($('td.changed').textContent)`)
+	u.until(`!$('#places .mark') && /^(today|yesterday).*planning$/.test($('td.changed').textContent)`)
 
 	check0(t, other.Ask(u.ctx, driveclient.Request{Method: http.MethodPut, Path: "files/" + file.ID + "/open"}, nil, &struct{}{}))
 	u.reads("open at planning")
@@ -146,7 +146,7 @@ func TestPage_D4_WhatColleaguesDoAppears(t *testing.T) {
 	}
 	u.click("a.txt")
 	u.eventually(pageAddress, openAt)
-	u.click("Close")
+	u.run("history.back()") // closes the file, and no more
 	u.eventually("", openAt)
 
 	u.inOtherTab(func() { u.put(other, "Team/Plans/b.txt", "b") }) // this one is hidden meanwhile, as on a telephone that sleeps

@@ -142,3 +142,38 @@ func TestPage_B3_OneDialogSharesWithEverybody(t *testing.T) {
 		t.Error("the chat has no link")
 	}
 }
+
+func TestPage_B1_SharingAndLeavingLoseNothing(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	other := u.colleague("planning@example.org")
+	u.post(u.drive, "letters", api.Letter{To: []string{"client@example.net"}, Files: []string{u.put(u.drive, "Tender/plan.txt", "plan").ID}})
+	u.logIn(pageAddress)
+	u.click("Actions for Tender", "Share")
+	u.enter("planning@example.org")
+	u.press("dialog [value=write]")
+	u.click("Share")
+	u.reads("Shared with planning@example.org.")
+	u.lists("Attachments", "Tender", "Tender (before sharing)")
+	if got := u.gives("client@example.net"); !slices.Equal(got, []string{"plan"}) {
+		t.Errorf("the earlier link gives %q", got)
+	}
+
+	theirs := u.put(other, "Tender/theirs.txt", "theirs")
+	u.post(other, "letters", api.Letter{To: []string{"friend@example.net"}, Files: []string{theirs.ID}})
+	u.step(other, api.DriveStep{Delete: theirs.ID})
+	u.click("Trash", "Actions for theirs.txt", "Restore")
+	u.lists()
+	u.click("My files", "Actions for Tender", "Share")
+	u.spot("End")
+	u.click("Remove planning@example.org")
+	u.until(`!$('dialog .item select')`)
+	u.click("End", "End link")
+	u.eventually("", func() string { return strings.Join(u.gives("friend@example.net"), "") })
+	u.hit("Esc")
+	u.click("Actions for Tender", "Leave")
+	u.reads("You are its last member.")
+	u.click("Keep a copy")
+	u.reads("You have left")
+	u.holds(u.drive, "Tender/theirs.txt", "theirs")
+}

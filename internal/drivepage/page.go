@@ -114,6 +114,9 @@ func (p *Page) toPreview(w http.ResponseWriter, r *http.Request, c session.Calle
 		w.Header().Set("Cache-Control", "private, max-age=600")
 		w.Header().Set("Vary", "Cookie")
 	}
+	if r.PathValue("form") == "raw" {
+		to += "/" + url.PathEscape(found.Entry.Name)
+	}
 	http.Redirect(w, r, to, http.StatusFound)
 	return nil
 }

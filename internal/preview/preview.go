@@ -88,6 +88,7 @@ func (p *Previews) Before(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest, ours := strings.CutPrefix(r.URL.Path, "/p/")
 		text, form, _ := strings.Cut(rest, "/")
+		form, _, _ = strings.Cut(form, "/") // a name may follow, for the browser's title
 		var t Ticket
 		if !ours || r.Method != http.MethodGet || p.c.Sealer.Read(ticketPurpose, text, &t) != nil || scheme+"://"+r.Host == t.Embedder {
 			next.ServeHTTP(w, r)

@@ -4,14 +4,16 @@ import { askName, question } from './dialogs'
 import { checkedName } from './files'
 import { folderUrl, go, load } from './navigation'
 import { insist, tell } from './notices'
-import { refreshShared, select, state } from './state'
+import { emit, refreshShared, state } from './state'
 import type { Arranged, Entry, Step } from './types'
 import { exactly, folded, listed, nameOf, named, t } from './words'
 
 export async function newFolder(parent: Entry) {
   let made: Entry[] = []
   await askName(t('New folder'), t('Create'), async name => made = await arrange([{ make: checkedName(name), in: parent.id }]))
-  if (made.length) select(made, true)
+  state.reveal = made[0]?.id ?? ''
+  emit('selection')
+  return made[0]
 }
 
 /** Runs an action that notes how to take back each step. What was done before a failure can be undone, too. */
@@ -40,16 +42,16 @@ export const trash = (entries: Entry[]) => undoably(async back => {
 })
 
 export const putBack = (entries: Entry[]) => undoably(async back => {
-  await arrange(entries.map(e => ({ undelete: e.id })), answer => back.unshift(...answer.entries.map(e => ({ delete: e.id })).reverse()))
-  return t('Restored {0}.', named(entries))
+  const [first] = await arrange(entries.map(e => ({ undelete: e.id })), answer => back.unshift(...answer.entries.map(e => ({ delete: e.id })).reverse()))
+  return t('Restored {0}.', entries.length === 1 ? t('“{0}”', `${t('My files')}/${first!.path}`) : named(entries))
 })
 
-/** `ids` may name a whole trash in the place of its entries. */
-export async function purge(entries: Entry[], ids = entries.map(e => e.id)) {
+/** Deletes just these: what has come into the trash since was not asked about. */
+export async function purge(entries: Entry[]) {
   if (!await question(t('Delete {0} for good?', named(entries)), t('All versions go, too. This cannot be undone.'), t('Delete for good'))) return
   try {
     insist(t('Deleting…'))
-    for (const id of ids) await ask('DELETE', `drive/${id}`)
+    for (const { id } of entries) await ask('DELETE', `drive/${id}`)
     tell(t('Deleted for good.'))
   } finally {
     await Promise.all([load(), refreshShared()])
@@ -57,7 +59,7 @@ export async function purge(entries: Entry[], ids = entries.map(e => e.id)) {
 }
 
 /** Gives out names that nothing in a folder has: nothing is written over or merged. */
-async function freeNames(folder: Entry) {
+export async function freeNames(folder: { id: string }) {
   const taken = new Set((await contentsOf(folder.id)).map(e => folded(e.name)))
   return (entry: Entry) => {
     let name = entry.name

@@ -19,7 +19,7 @@ const filter = element('input', { id: 'filter', type: 'search', autocomplete: 'o
 
 function title() {
   const own = { search: t('Search'), recent: t('Recent'), shared: t('Shared'), trash: t('Trash'), past: '', folder: '' }[state.mode]
-  return own || (state.folder ? nameOf(state.folder) : t('My files'))
+  return own || (state.folder ? nameOf(state.folder) : t('Not available'))
 }
 
 function drawHeading() {
@@ -30,24 +30,24 @@ function drawHeading() {
   document.title = `${title()} – Valise`
 }
 
+async function emptyTrash(drive?: string) {
+  const entries = [...state.entries.values()].filter(e => e.drive === drive)
+  if (entries.length) await purge(entries)
+  else if (state.entries.size) throw new Error(t('These are from shared folders. Who manages those can delete them for good.'))
+}
+
 function placeActions(): Child[] {
   const { folder, mode, at } = state, writable = writableFolder()
   if (mode === 'shared') return [button(t('New shared folder'), newSharedFolder, 'plus', 'main')]
+  const drive = folder && driveInside(folder), right = rightIn(drive)
+  if (mode === 'trash') return [right === 'manage' && button(drive ? t('Empty the trash') : t('Empty my trash'), () => emptyTrash(drive), 'trash')]
   if (!folder) return []
-  const right = rightIn(driveInside(folder))
   if (mode === 'past') {
     return [button(t('Back to now'), () => go(folderUrl(folder.id))), right !== 'read' && button(t('Restore all'), () => rewind(folder, at), 'undo', 'main floating')]
   }
-  if (mode === 'trash') {
-    const trashes = [{ label: t('My files'), run: () => go('/drive/trash') }, ...state.shared.folders.map(f => ({ label: f.name, run: () => go(`/drive/${f.id}?trash=1`) }))]
-    return [
-      trashes.length > 1 && button(t('Trash of…'), from => menu(from, t('Trash of…'), trashes)),
-      right === 'manage' && button(t('Empty the trash'), () => state.entries.size && purge([...state.entries.values()], [folder.id]), 'trash', 'shrinks'),
-    ]
-  }
   return [
     writable && folder.id !== 'attachments' && button(t('New folder'), () => newFolder(folder), 'plus', 'desk'),
-    button(t('New message'), () => compose(isLive() ? selection() : []), 'mail', 'shrinks'),
+    button(t('New message'), () => compose(isLive() ? selection() : []), 'pen', 'shrinks'),
     writable && button(t('Upload'), from => menu(from, t('Upload'), uploadCommands(folder)), 'upload', 'main floating'),
   ]
 }
@@ -92,6 +92,7 @@ function drawLooks() {
 function countText() {
   const { folder } = state
   if (state.loading) return t('Loading…')
+  if (state.problem) return ''
   if (state.more) return t('There is more. Search to narrow it down.')
   if (folder?.deleted) return t('This folder is in the trash.')
   return t('{0} item|{0} items', state.shown.length) + (folder && rightIn(driveInside(folder)) === 'read' ? ` · ${t('read only')}` : '')
@@ -100,6 +101,7 @@ function countText() {
 function drawTools() {
   const entries = selection()
   count.textContent = countText()
+  filter.hidden = state.entries.size < 12 && !state.filter
   if (!entries.length && chosen.contains(document.activeElement)) focusRow()
   tools.hidden = entries.length > 0
   chosen.hidden = !entries.length

@@ -39,11 +39,11 @@ async function replace(entry: Entry) {
 /** The first three are shown in the bar, and four in the viewer. */
 export function commandsFor(entries: Entry[]): Command[] {
   const one = entries.length === 1 ? entries[0] : undefined, live = isLive(), changes = entries.every(mayChange)
-  const inTrash = state.mode === 'trash', right = rightIn(entries[0]?.drive)
+  const inTrash = state.mode === 'trash', rights = new Set(entries.map(e => rightIn(e.drive)))
   const isWhole = state.mode === 'folder' && entries.length > 1 && entries.length === state.entries.size
   const all: Commands = [
-    inTrash && right !== 'read' && { label: t('Restore'), icon: 'undo', run: () => putBack(entries) },
-    inTrash && right === 'manage' && { label: t('Delete for good'), icon: 'trash', run: () => purge(entries) },
+    inTrash && !rights.has('read') && { label: t('Restore'), icon: 'undo', run: () => putBack(entries) },
+    inTrash && rights.has('manage') && rights.size === 1 && { label: t('Delete for good'), icon: 'trash', run: () => purge(entries) },
     entries.every(mayLink) && { label: t('Send by mail'), icon: 'mail', run: () => compose(entries) },
     one && mayLink(one) && { label: t('Share'), icon: 'link', run: () => share(one) },
     (live || one && !one.folder) && { label: t('Download'), icon: 'download', run: () => download(isWhole ? [state.folder!] : entries) },
@@ -83,6 +83,7 @@ export function chooseTime(folder: Entry) {
 export function folderCommands(folder: Entry): Commands {
   const drive = driveInside(folder)
   return [
+    narrow.matches && writableFolder() && folder.id !== 'attachments' && { label: t('New folder'), icon: 'plus', run: () => newFolder(folder) },
     clipboard && writableFolder() && { label: t('Paste'), icon: 'copy', run: () => paste(folder) },
     mayLink(folder) && { label: t('Share'), icon: 'link', run: () => share(folder) },
     { label: t('Download'), icon: 'download', run: () => download([folder]) },

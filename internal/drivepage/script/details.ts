@@ -4,7 +4,7 @@ import { dialog } from './dialogs'
 import { byId, element, icon, refill, type Child } from './dom'
 import { iconOf, thumbnail } from './files'
 import { linksSection } from './links'
-import { membersSection } from './members'
+import { membersLinksSection, membersSection } from './members'
 import { isLive, on, selection, state } from './state'
 import { gathered } from './timing'
 import type { Entry } from './types'
@@ -22,8 +22,8 @@ function sections(entry: Entry, signal: AbortSignal): Child[] {
 const summary = (entry: Entry) => soft([entry.folder ? t('Folder') : size(entry.size), entry.changed && exactly(entry.changed)].filter(Boolean).join(' · '))
 
 export function detailsDialog(entry: Entry) {
-  const content = element('div'), { signal } = dialog(nameOf(entry), '', content)
-  refill(content, entry.folder && summary(entry), ...sections(entry, signal))
+  const content = element('div'), drive = driveInside(entry), { signal } = dialog(nameOf(entry), '', content)
+  refill(content, entry.folder && summary(entry), ...sections(entry, signal), drive && membersLinksSection(drive))
 }
 
 export function mountDetails() {

@@ -1,5 +1,6 @@
 // Dialogs and menus. The browser keeps the focus inside them, and gives it back.
 import { button, element, field, narrow, whileBusy, type Action, type Child } from './dom'
+import { addDialogEntry, cancel } from './history'
 import { dismiss, placeNotices } from './notices'
 import { t } from './words'
 
@@ -13,12 +14,10 @@ function present(box: HTMLDialogElement) {
   }))
   document.body.append(box)
   box.showModal()
+  addDialogEntry()
   placeNotices()
   return { box, closed, signal: life.signal }
 }
-
-/** Closes as Escape does: a listener for "cancel" may object. */
-const cancel = (box: HTMLDialogElement) => box.dispatchEvent(new Event('cancel', { cancelable: true })) && box.close()
 
 export function dialog(title: string, style: string, ...children: Child[]) {
   const heading = element('h2', { dir: 'auto' }, title)
@@ -82,7 +81,8 @@ export interface Command { label: string; icon?: string; run: Action }
 /** What does not apply is false or undefined. */
 export type Commands = (Command | false | undefined)[]
 
-export function menu(from: HTMLElement, title: string, commands: Commands) {
+/** It opens at the pointer if that is given, else below `from`. */
+export function menu(from: HTMLElement, title: string, commands: Commands, pointer?: MouseEvent) {
   const items = commands.filter(c => !!c).map(c => {
     const made = button(c.label, () => { box.close(); return c.run(from) }, c.icon)
     made.role = 'menuitem'
@@ -99,7 +99,7 @@ export function menu(from: HTMLElement, title: string, commands: Commands) {
     items.at(to % items.length)?.focus()
   }
   if (narrow.matches) return
-  const { right, bottom } = from.getBoundingClientRect()
+  const { right, bottom } = pointer ? { right: Math.min(pointer.x + box.offsetWidth, innerWidth - 8), bottom: pointer.y } : from.getBoundingClientRect()
   box.style.left = `${Math.max(8, right - box.offsetWidth)}px`
   box.style.top = `${Math.max(8, Math.min(bottom + 4, innerHeight - box.offsetHeight - 8))}px`
 }

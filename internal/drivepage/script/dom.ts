@@ -31,7 +31,12 @@ export type Action = (from: HTMLElement) => unknown
 export function button(label: string, action: Action, iconName = '', style = '') {
   const made = element('button', { type: 'button', class: `action ${style}`, title: iconName ? label : undefined },
     iconName && icon(iconName), element('span', {}, label))
-  made.onclick = () => whileBusy(made, () => action(made))
+  let wasPressed = false
+  made.onclick = event => {
+    if (event.detail > 1 && !wasPressed && !style.includes('bare')) return // it has come under the pointer during a double click
+    wasPressed = true
+    return whileBusy(made, () => action(made))
+  }
   return made
 }
 
@@ -65,4 +70,4 @@ export function refill(parent: HTMLElement, ...children: Child[]) {
 
 export const isTyping = (event: Event) => (event.target as Element).matches('input:not([type=checkbox]), textarea, select')
 
-export const narrow = matchMedia('(max-width: 48rem)')
+export const narrow = matchMedia('(max-width: 48rem), (max-height: 30rem)')

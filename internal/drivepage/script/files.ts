@@ -14,7 +14,8 @@ export function iconOf(entry: Entry) {
   if (entry.folder) return entry.shared ? 'people' : 'folder'
   const extension = extensionOf(entry), viewer = viewerOf(entry)
   if (/^(xlsx?|ods|[ct]sv)$/.test(extension)) return 'table'
-  if (/^(pdf|docx?|od[tp]|pptx?|rtf|txt|md)$/.test(extension)) return 'document'
+  if (/^(docx?|od[tp]|pptx?|rtf)$/.test(extension)) return 'document'
+  if (extension === 'pdf') return 'pdf'
   if (viewer === 'audio' || viewer === 'video') return 'media'
   return viewer === 'image' ? 'image' : 'file'
 }

@@ -1,7 +1,7 @@
 // Keeps the frame of frame.html up to date, and follows its links without loading the page anew.
 import { ask, driveInside } from './api'
 import { searchUrl } from './bar'
-import { byId, element, icon, refill } from './dom'
+import { byId, element, icon, narrow, refill } from './dom'
 import { focusRow } from './list'
 import { go, parameter } from './navigation'
 import { on, refreshShared, sharedFolder, state } from './state'
@@ -15,7 +15,7 @@ function drawPlaces() {
     icon('people'), element('bdi', {}, f.name), f.new && element('span', { class: 'mark' }, t('new')))))
   refill(byId('room'), !!quota && element('progress', { max: quota, value: stored, 'aria-hidden': 'true' }),
     quota ? t('{0} of {1}', size(stored), size(quota)) : t('{0} stored', size(stored)))
-  const here = inside ? `/drive/${inside.id}` : state.mode === 'folder' || state.mode === 'past' ? '/drive' : location.pathname
+  const here = inside ? `/drive/${narrow.matches ? 'shared' : inside.id}` : state.mode === 'folder' || state.mode === 'past' ? '/drive' : location.pathname
   for (const link of byId('places').querySelectorAll('a')) link.ariaCurrent = link.getAttribute('href') === here ? 'page' : null
   if (inside?.new) ask('POST', `shared/${inside.id}/seen`).then(refreshShared).catch(() => {}) // else it is new next time, too
 }
@@ -49,4 +49,8 @@ export function mountFrame() {
   on(['folder'], drawPlaces)
   document.querySelector('#places a[href="/drive"]')!.setAttribute('data-path', '')
   addEventListener('click', follow)
+  document.querySelector<HTMLElement>('.skip')!.onclick = event => {
+    event.preventDefault()
+    focusRow()
+  }
 }

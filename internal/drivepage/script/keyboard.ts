@@ -76,7 +76,8 @@ function keyDown(event: KeyboardEvent) {
     enter: row && !onControl && (() => open(row.entry)),
     ' ': row && !onControl && (() => toggle(row.entry)),
   }
-  const action = actions[event.key.toLowerCase()]
+  const entersList = !row && ['ArrowDown', 'ArrowUp', 'Home', 'End'].includes(event.key) && !byId('details').contains(event.target as Node)
+  const action = entersList ? () => focusRow(rowOf(state.shown.at(event.key === 'End' ? -1 : 0)?.id ?? '')) : actions[event.key.toLowerCase()]
   if (action) action()
   if (action || row && event.key !== ' ' && moveFocus(event, row, control)) event.preventDefault()
 }

@@ -59,7 +59,7 @@ export function senderFields() {
 
 export function termsFields(entries: () => Entry[]) {
   const until = choice([['0', t('until I end it')], ...[1, 7, 30, 365].map((n): [string, string] => [String(n), t('for {0} day|for {0} days', n)])], { name: 'until' })
-  const version = choice([['newest', t('always the newest')], ['pinned', t('as it is now')]], { name: 'version' }), versionField = field(t('Version'), version)
+  const version = choice([['newest', t('the newest')], ['pinned', t('as it is now')]], { name: 'version' }), versionField = field(t('Version'), version)
   const proof = element('input', { type: 'checkbox', name: 'proof' })
   let chosen = false
   version.addEventListener('input', () => chosen = true)

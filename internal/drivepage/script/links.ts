@@ -15,10 +15,12 @@ function useText(use: Use) {
   return use.opened ? t('opened {0}', when(use.opened_at)) : t('fetched by a program {0}', when(use.fetched_at))
 }
 
-async function end(link: Link) {
-  const lost = t('{0} can no longer open {1}. This cannot be undone.', holders(link), listed(link.files.map(f => t('“{0}”', f.name))))
+const end = (link: Link) =>
+  endLink(`links/${link.link}`, t('{0} can no longer open {1}. This cannot be undone.', holders(link), listed(link.files.map(f => t('“{0}”', f.name)))))
+
+export async function endLink(route: string, lost: string) {
   if (!await question(t('End this link?'), lost, t('End link'))) return
-  const { unheard } = await ask<{ unheard?: string[] }>('DELETE', `links/${link.link}`)
+  const { unheard } = await ask<{ unheard?: string[] }>('DELETE', route)
   if (unheard) insist(t('The link is ended. It still opens at {0}, until that is in reach again.', listed(unheard)))
   else tell(t('The link is ended.'))
   emit('links')

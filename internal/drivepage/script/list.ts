@@ -4,8 +4,8 @@ import { Row, showsPlace } from './row'
 import { emit, on, select, selection, sortBy, state, writableFolder, type Column } from './state'
 import { t } from './words'
 
-/** Rows of a group. Any number of tiles side by side, up to six, divides it. */
-const groupRows = 60
+/** Rows of a group. Each number of tiles side by side in list.css divides it. */
+const groupRows = 24
 
 const scroller = byId('list')
 const head = element('tr', { role: 'row' })
@@ -34,7 +34,7 @@ const observer = new IntersectionObserver(seen => {
     target.classList.toggle('near', isIntersecting)
   }
   emit('viewport')
-}, { root: scroller, rootMargin: '800px' })
+}, { root: scroller, rootMargin: '300px' })
 
 function setCurrent(row: Row | undefined) {
   if (current) current.link.tabIndex = -1
@@ -45,7 +45,16 @@ function setCurrent(row: Row | undefined) {
   row.link.tabIndex = 0
 }
 
+/** Groups far from the screen get their rows after the next frame. */
+const unfilled = new Map<HTMLElement, HTMLElement[]>()
+
+function fillRest() {
+  for (const [group, nodes] of unfilled) fillGroup(group, nodes)
+  unfilled.clear()
+}
+
 export function focusRow(row = current) {
+  fillRest()
   setCurrent(row)
   ;(row?.link ?? byId('main')).focus({ preventScroll: true })
   row?.node.scrollIntoView({ block: 'nearest' })
@@ -73,7 +82,6 @@ function drawRows() {
 /** Gives a group these rows, and touches no row that stays. */
 function fillGroup(group: HTMLElement, wanted: HTMLElement[]) {
   const stays = new Set<Element>(wanted)
-  group.style.setProperty('--rows', String(wanted.length))
   if (!wanted.some(node => node.parentNode === group)) return group.replaceChildren(...wanted)
   for (const node of [...group.children]) if (!stays.has(node)) node.remove()
   let next = group.firstChild
@@ -82,6 +90,18 @@ function fillGroup(group: HTMLElement, wanted: HTMLElement[]) {
     else group.insertBefore(node, next)
   }
 }
+
+function scrollToTop() {
+  scroller.scrollTop = 0
+  for (const group of near) {
+    group.classList.remove('near')
+    observer.unobserve(group)
+    observer.observe(group) // it is told again if the group is still near
+  }
+  near.clear()
+}
+
+let drawnOrder = ''
 
 function drawEntries() {
   if (frozen) return
@@ -93,7 +113,23 @@ function drawEntries() {
     if (row.entry !== entry) row.set(entry)
     return row.node
   })
+  setCurrent(current && nodes.includes(current.node) ? current : rowAt(nodes[currentIndex] ?? nodes.at(-1) ?? table))
+  const order = [state.sort, state.descending, state.filter].join()
+  if (order !== drawnOrder) scrollToTop()
+  drawnOrder = order
+  fillGroups(nodes)
+  table.classList.toggle('tiles', state.tiles)
+  table.hidden = !nodes.length
+  if (hadFocus && document.activeElement === document.body) (current?.link ?? byId('main')).focus({ preventScroll: true })
+  drawHead()
+  drawEmpty()
+  drawRows()
+  for (const { entry, node } of rowsInView()) if (state.arrived.has(entry.id)) node.animate({ background: ['var(--fresh)', 'transparent'] }, 4000)
+}
+
+function fillGroups(nodes: HTMLElement[]) {
   const needed = Math.ceil(nodes.length / groupRows)
+  unfilled.clear()
   for (const group of groups.splice(needed)) {
     observer.unobserve(group)
     near.delete(group)
@@ -101,17 +137,13 @@ function drawEntries() {
   }
   for (let i = 0; i < needed; i++) {
     if (!groups[i]) observer.observe(groups[i] = table.appendChild(element('tbody')))
-    fillGroup(groups[i]!, nodes.slice(i * groupRows, (i + 1) * groupRows))
+    const group = groups[i]!, wanted = nodes.slice(i * groupRows, (i + 1) * groupRows)
+    group.style.setProperty('--rows', String(wanted.length))
+    if (i === 0) near.add(group) // a new list begins there
+    if (near.has(group) || i === Math.floor(currentIndex / groupRows)) fillGroup(group, wanted)
+    else unfilled.set(group, wanted)
   }
-  if (groups[0] && !near.size) near.add(groups[0])
-  table.classList.toggle('tiles', state.tiles)
-  table.hidden = !nodes.length
-  setCurrent(current?.node.isConnected ? current : rowAt(nodes[currentIndex] ?? nodes.at(-1) ?? table))
-  if (hadFocus && document.activeElement === document.body) (current?.link ?? byId('main')).focus({ preventScroll: true })
-  drawHead()
-  drawEmpty()
-  drawRows()
-  for (const { entry, node } of rowsInView()) if (state.arrived.has(entry.id)) node.animate({ background: ['var(--fresh)', 'transparent'] }, 4000)
+  requestAnimationFrame(() => setTimeout(() => { fillRest(); drawRows() }, 30))
 }
 
 export const columnNames = (): Record<Column, string> => ({ name: t('Name'), changed: state.mode === 'trash' ? t('Deleted') : t('Changed'), size: t('Size') })

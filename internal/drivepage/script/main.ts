@@ -3,6 +3,7 @@ import { mountBar } from './bar'
 import { mountDetails } from './details'
 import { mountDragging } from './dragging'
 import { mountFrame } from './frame'
+import { followHistory } from './history'
 import { mountKeyboard } from './keyboard'
 import { mountList } from './list'
 import { followActivity, followChanges } from './live'
@@ -16,7 +17,7 @@ import { mountTray } from './upload/tray'
 
 // Whatever fails in an action is said here, unless a dialog says it.
 addEventListener('unhandledrejection', event => insist(event.reason.message))
-addEventListener('popstate', showAddress)
+followHistory(showAddress)
 
 const serversProblem = document.getElementById('problem')?.textContent
 for (const mount of [mountFrame, mountBar, mountList, mountDetails, mountTray, mountPointer, mountKeyboard, mountDragging, placeNotices, followActivity]) mount()

@@ -1,13 +1,15 @@
 // Who has a shared folder.
-import { ask, get } from './api'
+import { arrange, ask, get } from './api'
+import { freeNames } from './arrange'
 import { question } from './dialogs'
-import { choice, item } from './dom'
+import { button, choice, item } from './dom'
+import { endLink } from './links'
 import { tell } from './notices'
 import { section } from './section'
 import { start } from './start'
 import { emit, on, refreshShared, rightIn } from './state'
-import type { Entry, Member, Right } from './types'
-import { named, t } from './words'
+import type { Arranged, Entry, Member, Right } from './types'
+import { named, t, when } from './words'
 
 export const rightNames: Record<Right, string> = { read: t('may read'), write: t('may change'), manage: t('may manage') }
 
@@ -15,27 +17,48 @@ export const isMine = (address: string) => start.senders.some(s => s.address ===
 
 export const setRight = (folder: string, address: string, may: string) => ask('POST', `shared/${folder}/members`, { address, may })
 
+const membersOf = async (folder: string) => (await get<{ members: Member[] }>(`shared/${folder}/members`)).members.filter(m => !m.former)
+
 export async function leave(folder: Entry) {
-  if (!await question(t('Leave {0}?', named([folder])), t('The others keep it. Only who manages it can let you in again. Without members it is deleted.'), t('Leave'))) return
+  const isLast = (await membersOf(folder.id)).every(m => isMine(m.address)), keep = t('Keep a copy'), title = t('Leave {0}?', named([folder]))
+  const answer = await (isLast
+    ? question(title, t('You are its last member. If you leave, it is deleted with all its files. A copy in your own files has their newest versions.'), t('Delete'), keep)
+    : question(title, t('The other members keep it. Only who manages it can let you in again.'), keep, t('Leave')))
+  if (!answer) return
+  const copy = answer === keep && await ask<Arranged>('POST', `drive/${folder.id}/copy`, { in: folder.parent, name: (await freeNames({ id: folder.parent! }))(folder) })
   await setRight(folder.id, start.senders[0]?.address ?? '', 'none')
+  if (copy) await arrange([{ move: copy.entries[0]!.id, name: folder.name }])
+  tell(t('You have left {0}.', named([folder])))
 }
 
-function rightChoice(folder: string, member: Member) {
-  const made = choice([...Object.entries(rightNames), ['none', t('Remove')]], { 'aria-label': member.address })
+/** Links that other members gave out, for who manages the folder. They outlast their sender's membership. */
+export function membersLinksSection(folder: string) {
+  return rightIn(folder) === 'manage' && section(t('Links that others gave out of this shared folder'), async reload => {
+    const { links } = await get<{ links: { link: string; sender: string; created: string; path: string }[] }>(`shared/${folder}/links`)
+    return links.filter(l => !isMine(l.sender)).map(l => item(l.path || t('Folder'), [`${l.sender} · ${when(l.created)}`],
+      button(t('End'), () => endLink(`shared/${folder}/links/${l.link}`, t('This cannot be undone.')).then(reload))))
+  }).node
+}
+
+function controls(folder: string, member: Member) {
+  const made = choice(Object.entries(rightNames), { 'aria-label': member.address })
   const set = (may: string) => setRight(folder, member.address, may).then(refreshShared).finally(() => emit('links'))
   made.value = member.may
   made.onchange = async () => {
     await set(made.value)
     tell(t('Changed for {0}.', member.address), () => set(member.may))
   }
-  return made
+  const remove = async () => {
+    await set('none')
+    tell(t('Removed {0}. Links that they gave out stay open until you end them.', member.address), () => set(member.may))
+  }
+  return [made, button(t('Remove {0}', member.address), remove, 'close', 'bare')]
 }
 
 export function membersSection(folder: string, signal: AbortSignal, editable = false) {
   const { node, reload } = section(t('Members'), async () => {
-    const { members } = await get<{ members: Member[] }>(`shared/${folder}/members`)
-    return members.filter(m => !m.former).map(m => editable && rightIn(folder) === 'manage' && !isMine(m.address)
-      ? item(m.address, [], rightChoice(folder, m))
+    return (await membersOf(folder)).map(m => editable && rightIn(folder) === 'manage' && !isMine(m.address)
+      ? item(m.address, [], ...controls(folder, m))
       : item(m.address, [rightNames[m.may]]))
   })
   on(['links'], reload, signal)

@@ -1,5 +1,6 @@
 // From the address to the list, and from changes to the list.
 import { find, get, hasStatus, pages, query } from './api'
+import { setAddress } from './history'
 import { day, now } from './start'
 import { emit, entriesChanged, refreshShared, select, state, type Mode } from './state'
 import { gathered, turns } from './timing'
@@ -12,7 +13,7 @@ export const parameter = (name: string) => new URLSearchParams(location.search).
 const placeId = () => location.pathname.split('/')[2] || 'top'
 
 export function go(url: string, replace = false) {
-  history[replace ? 'replaceState' : 'pushState'](null, '', url)
+  setAddress(url, replace || new URL(url, location.href).href === location.href)
   return showAddress()
 }
 
@@ -25,10 +26,11 @@ let shownAddress = ''
 let isNewPlace = true
 
 export async function showAddress() {
-  if (shownAddress === location.pathname + location.search) return
+  if (shownAddress === location.pathname + location.search) return false
   shownAddress = location.pathname + location.search
   isNewPlace = true
   await load()
+  return true
 }
 
 /** Leaves the old list. That waits for the new one, so the screen is never empty in between. */
@@ -41,7 +43,7 @@ function enter(mode: Mode) {
   emit('place')
   select(new URLSearchParams(location.search).getAll('select').map(id => ({ id })), true)
   if (state.folder && (parameter('path') || parameter('select'))) { // a path may change, an id does not
-    history.replaceState(null, '', shownAddress = folderUrl(state.folder.id, state.at))
+    setAddress(shownAddress = folderUrl(state.folder.id, state.at), true)
   }
 }
 
@@ -65,9 +67,19 @@ async function recent(): Promise<Found> {
   return { entries: entries.filter(e => !e.folder), more: entries.length >= 500 }
 }
 
+/** One's own, and those of the shared folders that one may change. */
+async function allTrash(): Promise<Found> {
+  const entries: Entry[] = []
+  for (const id of ['trash', ...state.shared.folders.filter(f => f.may !== 'read').map(f => f.id)]) {
+    for await (const page of pages(id, { trash: 1 })) entries.push(...page.entries)
+  }
+  return { entries }
+}
+
 async function* read(mode: Mode): AsyncGenerator<Found & { entry?: Entry; next?: string }> {
   if (mode === 'search') yield search()
   else if (mode === 'recent') yield recent()
+  else if (placeId() === 'trash') yield allTrash()
   else if (mode === 'shared') yield refreshShared().then(() => ({ entries: state.shared.folders }))
   else yield* pages(placeId(), { path: parameter('path'), at: parameter('at'), trash: parameter('trash') })
 }

@@ -1,5 +1,6 @@
 // A dialog in which one walks through the drive, and chooses a folder or some files.
 import { contentsOf, find, get } from './api'
+import { newFolder } from './arrange'
 import { formDialog } from './dialogs'
 import { button, element, icon, refill } from './dom'
 import { iconOf } from './files'
@@ -16,10 +17,11 @@ export async function pick(what: 'folder' | 'files', title: string, verb: string
   const search = element('input', { type: 'search', 'aria-label': t('Search'), placeholder: t('Search') })
   const list = element('div', { class: 'choices' })
   let folder = writableFolder() ?? await find('top'), result: Entry[] = []
-  const { main, closed } = formDialog({ title, verb, content: [search, list], submit: () => result = what === 'folder' ? [folder] : [...chosen.values()] })
+  const others = [what === 'folder' && button(t('New folder'), () => newFolder(folder).then(made => made && enter(made.id)), 'plus')]
+  const { main, closed } = formDialog({ title, verb, others, content: [search, list], submit: () => result = what === 'folder' ? [folder] : [...chosen.values()] })
   const judge = () => { main.disabled = what === 'folder' ? !!search.value || !takesFiles(folder) : !chosen.size }
 
-  const enter = async (id: string) => {
+  const enter = async (id: string): Promise<void> => {
     folder = await find(id)
     search.value = ''
     await show()
@@ -39,7 +41,7 @@ export async function pick(what: 'folder' | 'files', title: string, verb: string
     const isLast = loads(), q = search.value.trim(), { parent } = folder
     const all = q ? (await get<Found>('search', { q, kind: what === 'folder' ? what : '', limit: maxShown + 1 })).entries : await contentsOf(folder.id)
     if (!isLast()) return
-    const entries = all.filter(e => e.folder ? !excluded.some(x => x.id === e.id) : what === 'files').sort((a, b) => +!a.folder - +!b.folder || byName(a.name, b.name))
+    const entries = all.filter(e => e.folder ? what === 'files' || takesFiles(e) && !excluded.some(x => x.id === e.id) : what === 'files').sort((a, b) => +!a.folder - +!b.folder || byName(a.name, b.name))
     refill(list, !q && element('h3', {}, parent && button(t('Up'), () => enter(parent), 'left', 'bare'), element('bdi', {}, nameOf(folder))),
       ...entries.slice(0, maxShown).map(line), entries.length > maxShown && element('p', {}, t('There is more. Search to narrow it down.')))
     judge()

@@ -31,13 +31,20 @@ export function extendTo(entry: Entry) {
 /** What an action on a row means: all that is selected if the row is, else the row alone. */
 export const meantBy = (row: Row) => state.selected.has(row.entry.id) ? selection() : [row.entry]
 
-export const rowMenu = (row: Row) => menu(row.node, named(meantBy(row)), commandsFor(meantBy(row)))
+export function rowMenu(row: Row, pointer?: MouseEvent) {
+  if (!narrow.matches && !state.selected.has(row.entry.id)) selectOnly(row.entry) // what is marked is what the menu acts on
+  menu(row.node, named(meantBy(row)), commandsFor(meantBy(row)), pointer)
+}
+
+let firstClicked: Row | undefined
 
 function click(event: MouseEvent) {
   const row = rowAt(event.target), within = (part: string) => (event.target as Element).closest(part)
   if (!row || isTyping(event)) return
   if (within('.more')) return rowMenu(row)
   if (within('a')) event.preventDefault()
+  if (event.detail > 1 && row !== firstClicked && !firstClicked?.node.isConnected) return // the first click has opened this folder
+  firstClicked = row
   if (!within('input')) focusRow(row)
   const isTap = narrow.matches && event.detail > 0
   if (event.shiftKey) extendTo(row.entry)
@@ -52,6 +59,7 @@ export function mountPointer() {
     const row = rowAt(event.target)
     if (!row || isTyping(event)) return
     event.preventDefault()
-    rowMenu(row)
+    if ((event as PointerEvent).pointerType === 'touch') toggle(row.entry)
+    else rowMenu(row, event)
   })
 }

@@ -11,12 +11,13 @@ export function rename(entry: Entry) {
   const row = rowOf(entry.id)
   if (!row) return
   const input = element('input', { value: entry.name, 'aria-label': t('Name'), enterkeyhint: 'done' })
+  const { draggable } = row.node
   const end = () => {
     const hadFocus = document.activeElement === input
     input.onblur = null
     input.remove()
     row.link.hidden = false
-    row.node.draggable = true
+    row.node.draggable = draggable
     if (hadFocus) focusRow(row)
     freeze(false)
   }

@@ -1,5 +1,5 @@
 // One row of the list. Far from the screen it has only its name, for the browser's own search.
-import { element, icon, refill } from './dom'
+import { element, icon, narrow, refill } from './dom'
 import { fileUrl, iconOf, thumbnail } from './files'
 import { folderUrl } from './navigation'
 import { sharedFolder, state, timeOf } from './state'
@@ -13,7 +13,7 @@ const pattern = element('tr', { role: 'row' }, element('td', { class: 'name', ro
 function whoSees(entry: Entry) {
   const activity = state.activity.get(entry.id)
   if (activity?.open) return t('open at {0}', listed(activity.open.map(withoutDomain)))
-  const shared = entry.shared && (sharedFolder(entry.id)?.new ? t('newly shared') : t('shared'))
+  const shared = (entry.shared || entry.drive && !narrow.matches) && (sharedFolder(entry.id)?.new ? t('newly shared') : t('shared'))
   return [shared, activity?.links && t('{0} link|{0} links', activity.links)].filter(Boolean).join(', ')
 }
 
@@ -53,7 +53,7 @@ export class Row {
       who: cell('who'), changed: cell('changed'), size: cell('size'),
     }
     Object.assign(this.link, { tabIndex: -1, dir: 'auto', draggable: false })
-    this.node.draggable = true
+    this.node.draggable = !narrow.matches // there a long press selects
     this.node.prepend(element('td', { class: 'pick', role: 'gridcell' }, parts.box, parts.picture))
     this.node.append(parts.who, parts.changed, parts.size, element('td', { class: 'more', role: 'gridcell' }, parts.more))
     return parts
@@ -70,10 +70,10 @@ export class Row {
     this.node.ariaSelected = String(parts.box.checked)
     setText(parts.who, parts.who.title = showsPlace() ? placeOf(entry) : whoSees(entry))
     parts.who.classList.toggle('open', !showsPlace() && !!activity?.open)
-    setText(parts.changed, (activity?.by ? `${withoutDomain(activity.by)}, ` : '') + when(timeOf(entry)))
+    setText(parts.changed, parts.changed.title = when(timeOf(entry)) + (activity?.by ? `, ${withoutDomain(activity.by)}` : ''))
     setText(parts.size, entry.folder ? '' : size(entry.size))
     const pictured = `${state.tiles} ${entry.version} ${entry.name}`
-    if (pictured !== this.pictured) refill(parts.picture, icon(iconOf(entry)), state.tiles && thumbnail(entry))
+    if (pictured !== this.pictured) refill(parts.picture, icon(iconOf(entry)), (state.tiles || narrow.matches && iconOf(entry) === 'image') && thumbnail(entry))
     this.pictured = pictured
   }
 }

@@ -91,7 +91,7 @@ export function compose(first: Entry[], fields: Record<string, string> = {}) {
     title: t('New message'), style: 'compose', verb: t('Send'),
     content: [
       sender.node, field(t('To'), to), suggestions(to), field(t('Subject'), subject), field(t('Message'), text), files.node,
-      element('details', {}, element('summary', {}, t('Copies, and terms of the links')), element('div', { class: 'pair' }, field(t('Cc'), cc), field(t('Bcc'), bcc)), terms.node),
+      element('details', {}, element('summary', {}, t('Cc, Bcc and link settings')), element('div', { class: 'pair' }, field(t('Cc'), cc), field(t('Bcc'), bcc)), terms.node),
       element('p', { class: 'outcome' }, outcome, button(t('See what arrives'), preview, '', 'textual')),
     ],
     async submit() {

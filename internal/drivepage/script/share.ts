@@ -1,16 +1,17 @@
 // One dialog for colleagues, people outside, a link and a chat.
-import { arrange, ask, find, get } from './api'
+import { arrange, ask, contentsOf, find, get } from './api'
+import { freeNames } from './arrange'
 import { askName, formDialog, menu } from './dialogs'
 import { button, choice, element, field, refill } from './dom'
 import { checkedName } from './files'
 import { addressInput, checkedAddresses, namesIn, senderFields, sendLetter, suggestions, termsFields } from './letter'
 import { linksSection } from './links'
-import { membersSection, rightNames, setRight } from './members'
+import { membersLinksSection, membersSection, rightNames, setRight } from './members'
 import { folderUrl, go } from './navigation'
 import { tell } from './notices'
 import { start } from './start'
 import { emit, refreshShared, state } from './state'
-import type { Entry, Right } from './types'
+import type { Entry, Found, Right } from './types'
 import { folded, listed, named, t } from './words'
 
 export async function newSharedFolder() {
@@ -22,13 +23,28 @@ export async function newSharedFolder() {
   await share(made)
 }
 
-/** A shared folder is a drive of its own. So one is made, filled by a copy, and put in the place of the folder. */
+/** Whether a copy of a folder would lack something: older versions, or links. */
+async function hasHistory(folder: Entry) {
+  const given = await get<Found>('search', { shared: 1, limit: 1000 }) // what has links comes before what lies in shared folders
+  if (given.more && !given.entries.at(-1)?.drive || given.entries.some(e => `${e.path}/`.startsWith(`${folder.path}/`))) return true
+  const folders = [folder]
+  for (const { id } of folders) {
+    for (const entry of await contentsOf(id)) {
+      if (entry.folder) folders.push(entry)
+      else if (entry.version !== 1) return true
+    }
+  }
+  return false
+}
+
+/** A shared folder is a drive of its own. So one is made, filled by a copy, and put in the folder's place. A folder with a history stays beside it. */
 async function makeShared(id: string) {
   const folder = await find(id)
   if (state.shared.folders.some(f => f.path?.startsWith(`${folder.path}/`))) throw new Error(t('A shared folder lies in this one. Move it out first.'))
   const made = await ask<Entry>('POST', 'shared', { name: folder.name })
   await ask('POST', `drive/${id}/copy`, { name: made.name })
-  const [, placed] = await arrange([{ delete: id }, { move: made.id, in: folder.parent, name: folder.name }])
+  const name = (await freeNames({ id: folder.parent! }))({ ...folder, name: t('{0} (before sharing)', [...folder.name].slice(0, 55).join('')).replace(/[\u2068\u2069]/g, '') })
+  const [, placed] = await arrange([{ move: id, name }, { move: made.id, in: folder.parent, name: folder.name }, ...await hasHistory(folder) ? [] : [{ delete: id }]])
   await refreshShared()
   if (state.folder?.id === id) await go(folderUrl(made.id), true)
   return placed!
@@ -80,7 +96,8 @@ export async function share(entry: Entry) {
     sender.node.hidden = !mailed.length || !sender.hasQuestion
     refill(outcome, ...[
       ...Object.entries(sentences).map(([right, say]) => getting(right).length > 0 && say(listed(getting(right)))),
-      hasMembers && !entry.shared && t('It becomes a shared folder. Older versions stay behind in your trash, and earlier links stop working.'),
+      hasMembers && !entry.shared && t('A shared copy takes this folder’s place. If it has older versions or links, the original stays beside it, for you alone.'),
+      takesMembers && !known().length && t('Enter colleagues to work in it together. Others get a link.'),
       mailed.length > 0 && t('{0} will get a link by mail.', listed(mailed)), !terms.node.hidden && terms.explain(),
       !entry.folder && !entry.drive && mailed.some(seemsColleague) && t('To work on it together, move it to a shared folder.'),
     ].map(text => text && element('p', {}, text)))
@@ -88,7 +105,7 @@ export async function share(entry: Entry) {
   const wayChoice = (name: string) => {
     const made = choice(Object.entries(isGroup(name) ? rightNames : { link: t('gets a link'), ...rightNames }))
     made.value = wayOf(name)
-    made.oninput = () => ways.set(name, made.value)
+    made.onchange = () => { ways.set(name, made.value); explain() }
     return element('label', { class: 'item' }, element('div', {}, name), made)
   }
   const submit = async () => {
@@ -109,6 +126,6 @@ export async function share(entry: Entry) {
   })
   form.oninput = explain
   explain()
-  refill(given, entry.shared && membersSection(entry.id, signal, true), linksSection(entry, signal))
+  refill(given, entry.shared && membersSection(entry.id, signal, true), linksSection(entry, signal), entry.shared && membersLinksSection(entry.id))
   form.after(given)
 }

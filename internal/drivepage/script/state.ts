@@ -2,7 +2,7 @@
 import { driveInside, get } from './api'
 import { start } from './start'
 import type { Activity, Entry, Right, Shared } from './types'
-import { byName, folded, nameOf } from './words'
+import { byName, nameOf } from './words'
 
 export type Mode = 'folder' | 'past' | 'trash' | 'search' | 'recent' | 'shared'
 export type Column = 'name' | 'changed' | 'size'
@@ -55,9 +55,11 @@ export function entriesChanged() {
 
 export const timeOf = (entry: Entry) => entry.deleted ?? entry.changed ?? ''
 
+const unaccented = (text: string) => text.toLowerCase().normalize('NFD').replace(/[\u0300-\u036f]/g, '')
+
 export function orderChanged() {
-  const words = folded(state.filter).split(/\s+/).filter(Boolean)
-  const shown = alphabetical.filter(e => words.every(word => folded(nameOf(e)).includes(word)))
+  const words = unaccented(state.filter).split(/\s+/).filter(Boolean)
+  const shown = alphabetical.filter(e => words.every(word => unaccented(nameOf(e)).includes(word)))
   if (state.sort === 'size') shown.sort((a, b) => a.size - b.size)
   if (state.sort === 'changed') shown.sort((a, b) => +(timeOf(a) > timeOf(b)) - +(timeOf(a) < timeOf(b)))
   if (state.descending) shown.reverse()

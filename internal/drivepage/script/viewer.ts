@@ -45,14 +45,16 @@ function announce(entry: Entry) {
   }
 }
 
-/** With `commands` it is a file of the list: it has neighbours and follows changes. Without, it is one version. */
-export function view(entry: Entry, commands?: (entry: Entry) => Command[]) {
+/** A file of the list has neighbours, and follows changes. A single version does not. */
+export function view(entry: Entry, commands: (entry: Entry) => Command[], isOfList = true) {
   const stage = element('div', { class: 'stage' }), tools = element('div', { class: 'tools' })
   const { box, heading, closed, signal } = dialog(entry.name, 'viewer', stage, tools)
   let leave = () => {}
+  const files = () => isOfList ? state.shown.filter(e => !e.folder) : []
+  const index = () => files().findIndex(e => e.id === entry.id)
   const step = (by: number) => {
-    const files = state.shown.filter(e => !e.folder), next = files.at((files.findIndex(e => e.id === entry.id) + by) % files.length)
-    if (commands && next) show(next)
+    const next = files().at((index() + by) % files().length)
+    if (next) show(next)
   }
   const show = (next: Entry) => {
     if (next.id !== entry.id || !stage.firstChild) {
@@ -60,19 +62,22 @@ export function view(entry: Entry, commands?: (entry: Entry) => Command[]) {
       leave = announce(next)
     }
     entry = next
-    heading.textContent = box.ariaLabel = entry.name
+    heading.textContent = box.ariaLabel = isOfList ? entry.name : `${entry.name} · ${t('As it was on {0}', exactly(entry.changed!))}`
     refill(stage, contentOf(entry))
     const isCut = viewerOf(entry) === 'text' && entry.size > start.previews.textBytes
-    refill(tools, commands && button(t('Previous'), () => step(-1), 'left', 'bare'), commands && button(t('Next'), () => step(1), 'right', 'bare'),
-      element('span', { class: 'count' }, isCut ? t('Only the beginning is shown.') : `${size(entry.size)} · ${exactly(entry.changed!)}`),
+    refill(tools, isOfList && button(t('Previous'), () => step(-1), 'left', 'bare'), isOfList && button(t('Next'), () => step(1), 'right', 'bare'),
+      element('span', { class: 'count' }, isCut ? t('Only the beginning is shown.') : (isOfList ? `${t('{0} of {1}', index() + 1, files().length)} · ` : '') + size(entry.size)),
       isPdf(entry) && element('a', { class: 'action', href: previewUrl(entry, 'raw'), target: '_blank' }, t('Open in a tab')),
-      ...(commands?.(entry) ?? []).map(c => button(c.label, c.run, c.icon, 'stacked')))
+      ...commands(entry).map(c => button(c.label, c.run, c.icon, 'stacked')))
   }
   box.onkeydown = event => {
     const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key]
     if (by && !(event.target instanceof HTMLMediaElement)) step(by)
   }
-  if (commands) {
+  stage.onpointerdown = down => stage.onpointerup = up => {
+    if (up.pointerType === 'touch' && Math.abs(down.x - up.x) > 60 && visualViewport?.scale === 1) step(Math.sign(down.x - up.x))
+  }
+  if (isOfList) {
     on(['entries'], () => {
       const now = state.entries.get(entry.id)
       if (!now) box.close()
@@ -82,4 +87,5 @@ export function view(entry: Entry, commands?: (entry: Entry) => Command[]) {
   addEventListener('pagehide', () => leave(), { signal })
   void closed.then(() => leave())
   show(entry)
+  return box
 }

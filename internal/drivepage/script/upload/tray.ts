@@ -11,7 +11,7 @@ const maxShown = 50
 const wasRenamed = (job: Job) => !!job.entry && folded(job.entry.name) !== folded(job.name)
 
 export function statusOf(job: Job) {
-  if (job.entry) return wasRenamed(job) ? t('The name was taken: stored as “{0}”', job.entry.name) : t('stored')
+  if (job.entry) return wasRenamed(job) ? t('The name was taken: stored as “{0}”', job.entry.name) : t('stored in {0}', job.entry.path?.split('/').at(-2) ?? t('My files'))
   if (lacksFile(job)) return t('Choose the file again, and it goes on where it was.')
   if (job.note) return job.status === 'failed' ? job.note : `${job.note} ${t('Trying again…')}`
   if (job.status === 'waiting') return t('waiting')
