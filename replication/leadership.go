@@ -58,13 +58,23 @@ func (r *leadership) leaderless() time.Duration {
 	return time.Since(r.none)
 }
 
-// patience is how long a write or a read index may wait for a leader: long enough for an election. Once one should
-// have been over, there is no majority here, and whoever asks is told so soon.
-func (db *DB) patience() time.Duration {
-	if db.leadership.leaderless() > 3*db.c.Heartbeat && db.raft.Leader() == "" { // a change at the very start may have gone unheard
-		return min(2*db.c.Heartbeat, db.c.WriteTimeout)
+// patience returns a context that ends when a write or a read index has waited long enough for an election. Once one should
+// have been over, there is no majority here, and whoever asks is told so soon, unless a leader has come by then.
+func (db *DB) patience(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, db.c.WriteTimeout)
+	hopeless := func() bool {
+		return db.leadership.leaderless() > 3*db.c.Heartbeat && db.raft.Leader() == "" // a change at the very start may have gone unheard
 	}
-	return db.c.WriteTimeout
+	if !hopeless() {
+		return ctx, cancel
+	}
+	ctx, giveUp := context.WithCancelCause(ctx)
+	early := time.AfterFunc(2*db.c.Heartbeat, func() {
+		if hopeless() {
+			giveUp(context.DeadlineExceeded)
+		}
+	})
+	return ctx, func() { early.Stop(); cancel() }
 }
 
 // observer is told by raft. It acts where raft asks whether it would like to: an observer's channel may be full.

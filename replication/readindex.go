@@ -148,11 +148,10 @@ func (db *DB) ReadIndex(ctx context.Context) error {
 }
 
 func (db *DB) readIndex(ctx context.Context) error {
-	patience := db.patience()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := db.patience(ctx)
 	defer cancel()
 	asked := time.Now()
-	index, err := db.reads.index(ctx, patience)
+	index, err := db.reads.index(ctx, db.c.WriteTimeout)
 	if err == nil {
 		err = db.applied.wait(ctx, index)
 	}
@@ -163,7 +162,7 @@ func (db *DB) readIndex(ctx context.Context) error {
 	case db.ctx.Err() != nil:
 		return raftnet.ErrClosed
 	case ctx.Err() != nil:
-		return fmt.Errorf("read index: %w: %w", ErrNoQuorum, ctx.Err())
+		return fmt.Errorf("read index: %w: %w", ErrNoQuorum, context.Cause(ctx))
 	}
 	return err
 }

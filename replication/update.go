@@ -116,9 +116,9 @@ func (db *DB) propose(ctx context.Context, tx *Tx) (again bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	patience := db.patience()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	begun := time.Now()
+	limit, stop := db.patience(context.Background())
+	defer stop()
 	var o outcome
 	select {
 	case o = <-a.outcome:
@@ -128,8 +128,8 @@ func (db *DB) propose(ctx context.Context, tx *Tx) (again bool, err error) {
 		return false, db.gaveUp(a, raftnet.ErrClosed)
 	case <-a.lost:
 		return false, db.gaveUp(a, errResumed)
-	case <-limit.C:
-		return false, db.gaveUp(a, fmt.Errorf("no answer in %s", patience))
+	case <-limit.Done():
+		return false, db.gaveUp(a, fmt.Errorf("no answer in %s", time.Since(begun).Round(100*time.Millisecond)))
 	}
 	switch o.verdict {
 	case conflicted:
@@ -151,8 +151,8 @@ func (db *DB) propose(ctx context.Context, tx *Tx) (again bool, err error) {
 		err = raftnet.ErrClosed
 	case <-a.lost:
 		err = errResumed
-	case <-limit.C:
-		err = fmt.Errorf("not durable at two sites in %s", patience)
+	case <-limit.Done():
+		err = fmt.Errorf("not durable at two sites in %s", time.Since(begun).Round(100*time.Millisecond))
 	}
 	return false, db.gaveUp(a, err)
 }
