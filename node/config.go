@@ -147,7 +147,7 @@ type Seams struct {
 	Clock  func() time.Time
 	// Reach says whether a peer may be talked to: a cut cable when it says no.
 	Reach func(peer.ID) bool
-	// Fast shortens the timers of elections and promotions, for villages.
+	// Fast shortens the timers of promotions and chores, for villages.
 	Fast bool
 	// PackSize is the size in bytes at which the store begins another pack; zero means the store's own. A disk in memory
 	// copies a whole file at each sync.

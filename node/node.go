@@ -265,7 +265,7 @@ func (n *Node) openLedger(ctx context.Context) (err error) {
 		Lane: n.cluster.Net.Ledger().For(dht.Member), Logger: n.cluster.Log, Newcomers: &n.cluster.Members,
 	}
 	if n.cfg.Seams.Fast {
-		c.Heartbeat, c.PromoteAfter, c.WriteTimeout = 500*time.Millisecond, 300*time.Millisecond, 15*time.Second
+		c.PromoteAfter, c.WriteTimeout = 300*time.Millisecond, 15*time.Second // not the heartbeat: a busy machine would cause elections
 	}
 	n.cluster.Ledger, err = replication.Open(ctx, c)
 	if beyond(err) {
