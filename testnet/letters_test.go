@@ -32,9 +32,14 @@ func TestA2_ARefusedRecipientHoldsUpNoOtherLetter(t *testing.T) {
 	if send("first@example.net", "last@example.net") == nil {
 		t.Error("a letter that nobody took counts as sent")
 	}
+	v.Mail.Hold(func(Caught) { v.Mail.Refuse(&smtp.SMTPError{Code: 451, Message: "too many"}) })
+	check0(t, send("a@example.net", "b@example.net", "c@example.net"))
+	if len(sent.Refused) != 2 || sent.Refused[0].Address != "b@example.net" || sent.Refused[1].Address != "c@example.net" {
+		t.Errorf("the server took one letter and no more; refused: %+v", sent.Refused)
+	}
 	var open api.LinksAnswer
 	check0(t, d.Ask(ctx, driveclient.Request{Method: http.MethodGet, Path: "links"}, nil, &open))
-	if len(open.Links) != 1 || !slices.Equal(open.Links[0].To, []string{"partner@example.net"}) {
+	if len(open.Links) != 2 || !slices.Equal(slices.Sorted(slices.Values(append(open.Links[0].To, open.Links[1].To...))), []string{"a@example.net", "partner@example.net"}) {
 		t.Errorf("open links: %+v", open.Links)
 	}
 }

@@ -89,8 +89,8 @@ func (l *Letters) Send(ctx context.Context, by session.Caller, r api.Letter) (ou
 		until = s.Created.Add(r.Terms.Expires)
 	}
 	language := l.Mailboxes.LanguageOf(by.Account)
-	sent := 0
-	for i, one := range given {
+	ctx = context.WithoutCancel(ctx) // a browser that closes must not cut the list of recipients
+	sent, err := l.toEach(ctx, given, &out, func(one links.Given) error {
 		to := recipients
 		if one.To() != "" {
 			to = []authz.Address{one.To()}
@@ -99,25 +99,53 @@ func (l *Letters) Send(ctx context.Context, by session.Caller, r api.Letter) (ou
 		if err == nil {
 			err = l.submit(ctx, by.Account, r, w, to, text, &out)
 		}
-		if errors.Is(err, errNobody) && (sent > 0 || i < len(given)-1) { // the others have letters of their own
-			l.Links.EndUnsent(ctx, one)
-			continue
+		if err == nil && len(r.Files) > 0 {
+			l.Links.Trail.Tell(l.Links.Trail.OfSending(acts.MailSent, s.ID))
 		}
-		if err == nil {
-			if sent++; len(r.Files) > 0 {
-				l.Links.Trail.Tell(l.Links.Trail.OfSending(acts.MailSent, s.ID))
-			}
-			continue
-		}
-		if _, unknown := errors.AsType[*unknownError](err); unknown || sent > 0 { // some have the letter, and perhaps all
-			return out, fmt.Errorf("%d of %d letters are out for certain: %w", sent, len(given), err)
-		}
-		if len(r.Files) > 0 {
-			err = errors.Join(err, l.Links.Undo(context.WithoutCancel(ctx), s.ID))
-		}
-		return out, err
+		return err
+	})
+	if isUnknown(err) {
+		return out, fmt.Errorf("%d of %d letters are out for certain: %w", sent, len(given), err)
 	}
-	return out, nil
+	if sent > 0 {
+		return out, nil
+	}
+	if len(r.Files) > 0 {
+		err = errors.Join(err, l.Links.Undo(ctx, s.ID))
+	}
+	return out, err
+}
+
+// toEach sends one letter for each set of links, and returns the last error. After a failure other than a refused recipient, nobody else is tried.
+// Who certainly got nothing is listed as refused, and their link ends.
+func (l *Letters) toEach(ctx context.Context, given []links.Given, out *api.LetterSent, send func(links.Given) error) (sent int, err error) {
+	var unsent []links.Given
+	for _, one := range given {
+		tried := err == nil || errors.Is(err, errNobody)
+		if tried {
+			err = send(one)
+		}
+		switch {
+		case err == nil:
+			sent++
+		case tried && isUnknown(err):
+		case errors.Is(err, errNobody): // listed already
+			unsent = append(unsent, one)
+		default:
+			unsent, out.Refused = append(unsent, one), append(out.Refused, api.RefusedRecipient{Address: string(one.To()), Why: err.Error()})
+		}
+	}
+	if sent > 0 || isUnknown(err) { // else the whole sending is taken back
+		for _, one := range unsent {
+			l.Links.EndUnsent(ctx, one)
+		}
+	}
+	return sent, err
+}
+
+func isUnknown(err error) bool {
+	_, is := errors.AsType[*unknownError](err)
+	return is
 }
 
 // prepare looks through what somebody wrote.
