@@ -97,7 +97,7 @@ func (db *DB) leadAlone() error {
 // expects reports whether this node still leads the term, means to go on, and has the server in its configuration.
 func (db *DB) expects(id raft.ServerID, term uint64) bool {
 	r := db.running.Load()
-	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term || db.leader.handsOver() {
+	if r == nil || db.ctx.Err() != nil || r.State() != raft.Leader || r.CurrentTerm() != term || db.leader.handsOver() {
 		return false
 	}
 	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
