@@ -2,8 +2,11 @@ package preview
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"sync"
+	"time"
 )
 
 // A cache keeps results in memory, the newest that fit. Nothing readable goes to a disk.
@@ -25,14 +28,30 @@ func (c *cache) get(key string) ([]byte, bool) {
 	return data, ok
 }
 
-// once returns what is kept under a key, or produces and keeps it.
-func (c *cache) once(key string, produce func() ([]byte, error)) ([]byte, error) {
+// once returns what is kept under a key, or waits for its turn and produces it. That there is no preview is kept for up to ten minutes:
+// finding that out may take long.
+func (c *cache) once(ctx context.Context, key string, turn chan struct{}, produce func() ([]byte, error)) ([]byte, error) {
 	if data, ok := c.get(key); ok {
 		return data, nil
+	}
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if data, ok := c.get(key); ok {
+		return data, nil
+	}
+	failure := fmt.Sprint(time.Now().Unix()/600, " ", key)
+	if _, failed := c.get(failure); failed {
+		return nil, errNone
 	}
 	data, err := produce()
 	if err == nil && len(data) < c.limit/2 {
 		c.put(key, bytes.Clone(data))
+	} else if errors.Is(err, errNone) && ctx.Err() == nil {
+		c.put(failure, nil)
 	}
 	return data, err
 }

@@ -61,13 +61,21 @@ func (p *Previews) document(ctx context.Context, file api.Content, extension, fo
 	case "pages":
 		return convert(ctx, pdf, `cat >in && pdfinfo in >info && sed -n 's/^Pages: *//p' info | tail -n 1`)
 	case "thumbnail":
-		form, pixels = "1", thumbnailPixels
+		soon, cancel := context.WithTimeout(ctx, convertTime/6)
+		defer cancel()
+		ctx, form, pixels = soon, "1", thumbnailPixels
 	}
 	page, err := strconv.Atoi(form)
 	if err != nil || page < 1 {
 		return nil, errNone
 	}
 	return convert(ctx, pdf, `cat >in && pdftoppm -jpeg -jpegopt quality=85 -cropbox -singlefile -f "$1" -scale-to "$2" in`, strconv.Itoa(page), strconv.Itoa(pixels))
+}
+
+// converted is the office document that was opened last. It may be too large for the cache, and each of its pages needs it.
+type converted struct {
+	key string
+	pdf []byte
 }
 
 func (p *Previews) asPDF(ctx context.Context, file api.Content, extension string) (io.Reader, error) {
@@ -77,8 +85,15 @@ func (p *Previews) asPDF(ctx context.Context, file api.Content, extension string
 	if _, err := file.Seek(0, io.SeekStart); err != nil || extension == "pdf" {
 		return file, err
 	}
-	pdf, err := p.cache.once("pdf of "+file.CID+" "+extension, func() ([]byte, error) {
+	key := "pdf of " + file.CID + " " + extension
+	if p.last.key == key {
+		return bytes.NewReader(p.last.pdf), nil
+	}
+	pdf, err := p.cache.once(ctx, key, make(chan struct{}, 1), func() ([]byte, error) { // the caller has the turn
 		return convert(ctx, file, `cat >"in.$1" && soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to pdf "in.$1" >/dev/null && cat in.pdf`, extension)
 	})
+	if err == nil {
+		p.last = converted{key, pdf}
+	}
 	return bytes.NewReader(pdf), err
 }

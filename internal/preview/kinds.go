@@ -65,6 +65,7 @@ func (p *Previews) hasPages(extension string) bool {
 // render returns one form of a file.
 func (p *Previews) render(ctx context.Context, t *Ticket, file api.Content, form string) (body io.ReadSeeker, mediaType string, err error) {
 	var produce func() ([]byte, error)
+	turn := p.decoding
 	switch {
 	case form == "raw" && rawTypes[t.Extension] != "":
 		return file, rawTypes[t.Extension], nil
@@ -75,21 +76,12 @@ func (p *Previews) render(ctx context.Context, t *Ticket, file api.Content, form
 		mediaType, produce = "image/jpeg", func() ([]byte, error) { return thumbnail(file, p.c.Memory) }
 	case p.hasPages(t.Extension):
 		mediaType, produce = "image/jpeg", func() ([]byte, error) { return p.document(ctx, file, t.Extension, form) }
-		if form == "pages" {
+		if turn = p.converting; form == "pages" {
 			mediaType = "text/plain"
 		}
 	default:
 		return nil, "", errNone
 	}
-	key := file.CID + " " + t.Extension + " " + form
-	if _, kept := p.cache.get(key); !kept {
-		select {
-		case p.work <- struct{}{}:
-			defer func() { <-p.work }()
-		case <-ctx.Done():
-			return nil, "", ctx.Err()
-		}
-	}
-	data, err := p.cache.once(key, produce)
+	data, err := p.cache.once(ctx, file.CID+" "+t.Extension+" "+form, turn, produce)
 	return bytes.NewReader(data), mediaType, err
 }

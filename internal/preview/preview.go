@@ -33,14 +33,16 @@ type Config struct {
 type Previews struct {
 	c          Config
 	cache      cache
-	work       chan struct{}   // held while an image is decoded or a converter runs
+	decoding   chan struct{} // held while an image or a text is worked on
+	converting chan struct{} // held while a converter runs; guards the field below
+	last       converted
 	converters func() []string // those that are installed, and run in the sandbox
 }
 
 // New starts nothing.
 func New(c Config) *Previews {
 	return &Previews{
-		c: c, cache: cache{limit: int(c.Memory / 4)}, work: make(chan struct{}, 1),
+		c: c, cache: cache{limit: int(c.Memory / 4)}, decoding: make(chan struct{}, 1), converting: make(chan struct{}, 1),
 		converters: sync.OnceValue(func() []string { return findConverters(c.Log) }),
 	}
 }

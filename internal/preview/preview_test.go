@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/image/draw"
 	"golang.org/x/text/encoding/unicode"
@@ -114,6 +116,21 @@ func FuzzText(f *testing.F) {
 			if page, _ := textPage(strings.NewReader(text), kind, web.English); bytes.Contains(bytes.ToLower(page), []byte("<script")) {
 				t.Errorf("%s: %s", kind, page)
 			}
+		}
+	})
+}
+
+func TestAFailureIsNotRepeatedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, tries := cache{limit: 3000}, 0
+		for range 3 {
+			if _, err := c.once(t.Context(), "a", make(chan struct{}, 1), func() ([]byte, error) { tries++; return nil, errNone }); !errors.Is(err, errNone) {
+				t.Error(err)
+			}
+			time.Sleep(6 * time.Minute)
+		}
+		if tries != 2 {
+			t.Errorf("%d tries in twelve minutes", tries)
 		}
 	})
 }
