@@ -40,7 +40,7 @@ func TestPage_D5_DropsAndClashes(t *testing.T) {
 		check0(t, os.WriteFile(filepath.Join(tree, "a", fmt.Sprint(i)), fmt.Append(nil, i), 0o600))
 	}
 	u.drop("css:#list", tree)
-	u.reads("121 files uploaded")
+	u.until(`$('#uploads').textContent.includes('121 files uploaded')`)
 	u.holds(u.drive, "Survey/a/119", "119")
 	_, err := u.drive.Find(u.ctx, "Survey/a/hollow")
 	check0(t, err)

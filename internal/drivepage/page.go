@@ -22,7 +22,7 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
-//go:generate go tool esbuild script/main.ts style/main.css --bundle --minify --charset=utf8 --format=esm --target=chrome114,firefox125,safari17 --entry-names=drive --outdir=assets --log-level=warning
+//go:generate go tool esbuild script/main.ts style/main.css --bundle --minify --charset=utf8 --format=esm --target=chrome116,firefox125,safari17.4 --entry-names=drive --outdir=assets --log-level=warning
 
 //go:embed *.html icons.svg words.json assets
 var files embed.FS

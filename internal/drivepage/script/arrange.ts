@@ -101,6 +101,8 @@ export let clipboard: { entries: Entry[]; cut: boolean; at: string } | undefined
 
 export function pickUp(entries: Entry[], cut: boolean) {
   clipboard = { entries, cut, at: state.at }
+  navigator.clipboard?.writeText(entries.map(nameOf).join('\n')).catch(() => {}) // in the place of a picture that would be pasted first
+  addEventListener('blur', () => clipboard = undefined, { once: true }) // something else may be copied elsewhere
   tell(t('Open a folder and paste {0} there.', named(entries)))
 }
 

@@ -3,7 +3,7 @@ import { driveInside, query } from './api'
 import { newFolder, purge, rewind } from './arrange'
 import { chooseTime, commandsFor, folderCommands, uploadCommands } from './commands'
 import { menu } from './dialogs'
-import { button, byId, choice, element, narrow, refill, type Child } from './dom'
+import { button, byId, changes, choice, element, narrow, refill, type Child } from './dom'
 import { showKeys } from './keyboard'
 import { columnNames, focusRow } from './list'
 import { folderUrl, go, parameter } from './navigation'
@@ -98,6 +98,8 @@ function countText() {
   return t('{0} item|{0} items', state.shown.length) + (folder && rightIn(driveInside(folder)) === 'read' ? ` · ${t('read only')}` : '')
 }
 
+const choiceChanged = changes()
+
 function drawTools() {
   const entries = selection()
   count.textContent = countText()
@@ -107,6 +109,7 @@ function drawTools() {
   chosen.hidden = !entries.length
   if (!entries.length) return
   const commands = commandsFor(entries)
+  if (!choiceChanged(entries, state.entries.size === entries.length, commands.map(c => c.label))) return
   refill(chosen, button(t('Select none'), () => select([]), 'close', 'bare'), element('span', { class: 'count' }, t('{0} selected', entries.length)),
     ...commands.slice(0, 3).map(c => button(c.label, c.run, c.icon, 'shrinks')), button(t('More'), from => menu(from, named(entries), commands), 'more', 'bare'))
 }
@@ -118,15 +121,13 @@ export function mountBar() {
     orderChanged()
   }
   drawLooks()
-  let drawn = ''
+  const placeChanged = changes()
   on(['place'], () => {
     if (!heading.isConnected) refill(byId('bar'), heading, actions, tools, chosen)
     drawNarrowing()
   })
   on(['folder'], () => {
-    const now = JSON.stringify([state.mode, state.at, state.folder, state.shared.folders.map(f => f.name + f.may)])
-    if (now === drawn) return // a button that is replaced loses the press that has begun on it
-    drawn = now
+    if (!placeChanged(state.mode, state.at, state.folder, rightIn(state.folder && driveInside(state.folder)))) return
     drawHeading()
     refill(actions, ...placeActions())
   })

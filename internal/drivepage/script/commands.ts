@@ -33,7 +33,7 @@ async function toFolder(title: string, verb: string, entries: Entry[], action: t
 
 async function replace(entry: Entry) {
   const [file] = await chooseFiles({ multiple: false })
-  if (file) enqueue(file, { folder: entry.parent!, name: entry.name, base: entry.cid })
+  if (file) enqueue(file, { folder: entry.parent!, name: entry.name, base: entry })
 }
 
 /** The first three are shown in the bar, and four in the viewer. */

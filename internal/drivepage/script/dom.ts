@@ -68,6 +68,12 @@ export function refill(parent: HTMLElement, ...children: Child[]) {
   if (at >= 0) (controls()[at] ?? controls()[0])?.focus({ preventScroll: true })
 }
 
+/** Returns a test of whether values differ from those of the call before. A control that is replaced loses a press that has begun on it. */
+export function changes() {
+  let last: string | undefined
+  return (...values: unknown[]) => last !== (last = JSON.stringify(values))
+}
+
 export const isTyping = (event: Event) => (event.target as Element).matches('input:not([type=checkbox]), textarea, select')
 
 export const narrow = matchMedia('(max-width: 48rem), (max-height: 30rem)')

@@ -1,6 +1,6 @@
 // Dragging: from the device into the drive, within the drive, and out of it.
 import { find } from './api'
-import { copy, move } from './arrange'
+import { copy, move, paste } from './arrange'
 import { byId, isTyping } from './dom'
 import { downloadOf, maxArchived } from './files'
 import { rowAt, table } from './list'
@@ -68,7 +68,7 @@ export function mountDragging() {
   addEventListener('drop', drop)
   addEventListener('paste', async event => {
     const folder = writableFolder()
-    if (!folder || !event.clipboardData?.files.length || isTyping(event) || document.querySelector('dialog[open]')) return
-    await uploadInto(folder, await dropped(event.clipboardData))
+    if (!folder || isTyping(event) || document.querySelector('dialog[open]')) return
+    await (event.clipboardData?.files.length ? uploadInto(folder, await dropped(event.clipboardData)) : paste(folder))
   })
 }

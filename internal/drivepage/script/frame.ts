@@ -1,7 +1,7 @@
 // Keeps the frame of frame.html up to date, and follows its links without loading the page anew.
 import { ask, driveInside } from './api'
 import { searchUrl } from './bar'
-import { byId, element, icon, narrow, refill } from './dom'
+import { byId, changes, element, icon, narrow, refill } from './dom'
 import { focusRow } from './list'
 import { go, parameter } from './navigation'
 import { on, refreshShared, sharedFolder, state } from './state'
@@ -9,9 +9,11 @@ import { gathered } from './timing'
 import { isUploading } from './upload/queue'
 import { size, t } from './words'
 
+const foldersChanged = changes()
+
 function drawPlaces() {
   const inside = state.folder && sharedFolder(driveInside(state.folder)), { stored, quota } = inside ?? state.shared
-  refill(byId('shared-folders'), ...state.shared.folders.map(f => element('a', { href: `/drive/${f.id}`, 'data-path': f.path },
+  if (foldersChanged(state.shared.folders.map(f => [f.id, f.path, f.new]))) refill(byId('shared-folders'), ...state.shared.folders.map(f => element('a', { href: `/drive/${f.id}`, 'data-path': f.path },
     icon('people'), element('bdi', {}, f.name), f.new && element('span', { class: 'mark' }, t('new')))))
   refill(byId('room'), !!quota && element('progress', { max: quota, value: stored, 'aria-hidden': 'true' }),
     quota ? t('{0} of {1}', size(stored), size(quota)) : t('{0} stored', size(stored)))

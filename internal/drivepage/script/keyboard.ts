@@ -1,5 +1,5 @@
 // The keys of the list, after the grid pattern of WAI-ARIA, and those of the whole page.
-import { clipboard, paste, pickUp, trash } from './arrange'
+import { pickUp, trash } from './arrange'
 import { mayTrash, open } from './commands'
 import { dialog } from './dialogs'
 import { byId, element, isTyping } from './dom'
@@ -9,7 +9,7 @@ import { undo } from './notices'
 import { extendTo, meantBy, rowMenu, selectOnly, toggle } from './pointer'
 import { rename } from './rename'
 import type { Row } from './row'
-import { mayChange, select, selection, state, writableFolder } from './state'
+import { mayChange, select, selection, state } from './state'
 import { folded, nameOf, t } from './words'
 
 export function showKeys() {
@@ -57,13 +57,12 @@ function keyDown(event: KeyboardEvent) {
   if (isTyping(event) || event.altKey || event.defaultPrevented || document.querySelector('dialog[open]')) return
   const control = event.ctrlKey || event.metaKey, row = rowAt(event.target), onControl = (event.target as Element).matches('button, input')
   const entries = row ? meantBy(row) : selection(), copies = entries.length > 0 && !getSelection()?.toString()
-  const { folder } = state, writable = writableFolder()
+  const { folder } = state
   const actions: Record<string, false | undefined | (() => unknown)> = control ? {
     a: () => select(state.shown),
-    z: !event.shiftKey && undo,
+    z: !event.shiftKey && !event.repeat && undo,
     x: copies && entries.every(mayChange) && (() => pickUp(entries, true)),
     c: copies && (() => pickUp(entries, false)),
-    v: clipboard && writable && (() => paste(writable)),
     backspace: mayTrash(entries) && (() => trash(entries)),
   } : {
     '/': () => byId('search').focus(),

@@ -10,12 +10,16 @@ import { listed, t } from './words'
 /** Addresses and names of groups, as people type and paste them. */
 export function namesIn(text: string) {
   const pieces = text.normalize('NFKC').replace(/\p{Cf}|mailto:/gu, '').match(/(?:"[^"]*"|[^,;、\n])+/g) ?? []
-  const names = pieces.flatMap(piece => piece.replace(/"[^"]*"\s*</g, '<').match(/[^\s<>"]+@[^\s<>"]*/g) ?? piece.trim())
+  const names = pieces.flatMap(piece => {
+    const bracketed = piece.match(/(?<=<)[^<>]*(?=>)/g), words = piece.trim().split(/\s+/)
+    if (bracketed && piece.trim().endsWith('>')) return bracketed.map(address => address.trim())
+    return words.every(word => word.includes('@')) ? words : piece.trim() // a stray blank must not make another address
+  })
   return [...new Set(names.filter(Boolean))]
 }
 
 export function checkedAddresses(names: string[]) {
-  const wrong = names.find(name => !/^[^@]+@[^@]+\.[^@]+$/.test(name))
+  const wrong = names.find(name => !/^[^@\s<>]+@[^@\s]+\.[^@\s<>]+$/.test(name))
   if (wrong) throw new Error(t('“{0}” is no mail address.', wrong))
   return names
 }
@@ -59,10 +63,9 @@ export function senderFields() {
 
 export function termsFields(entries: () => Entry[]) {
   const until = choice([['0', t('until I end it')], ...[1, 7, 30, 365].map((n): [string, string] => [String(n), t('for {0} day|for {0} days', n)])], { name: 'until' })
-  const version = choice([['newest', t('the newest')], ['pinned', t('as it is now')]], { name: 'version' }), versionField = field(t('Version'), version)
+  const version = choice([['newest', t('the newest')], ['pinned', t('as it is now')]], { id: 'version' }), versionField = field(t('Version'), version)
   const proof = element('input', { type: 'checkbox', name: 'proof' })
-  let chosen = false
-  version.addEventListener('input', () => chosen = true)
+  version.addEventListener('input', () => version.name = 'version') // only what was chosen goes into a draft
   const hasFolder = () => entries().some(e => e.folder)
   return {
     node: element('div', {}, element('div', { class: 'pair' }, field(t('The link works'), until), versionField),
@@ -70,11 +73,12 @@ export function termsFields(entries: () => Entry[]) {
     /** Fits the fields to the entries, and says in words what they mean. */
     explain() {
       versionField.hidden = hasFolder()
-      if (!chosen) version.value = entries().some(e => e.drive) ? 'pinned' : 'newest' // else a colleague's edit would reach outsiders
+      if (!version.name) version.value = entries().some(e => e.drive) ? 'pinned' : 'newest' // else a colleague's edit would reach outsiders
       const gives = version.value === 'pinned' ? t('Later changes are not passed on.') : t('It always gives the newest version.')
       return [
         proof.checked ? t('Only the recipients can open the link.') : t('Whoever has the link can read, and change nothing.'),
         hasFolder() ? t('A folder shows what lies in it at the time.') : gives,
+        ...hasFolder() && entries().some(e => !e.folder && !e.drive) ? [t('Beside a folder, your own files are always given in their newest version.')] : [],
         +until.value ? t('It ends after {0} day.|It ends after {0} days.', +until.value) : t('You can end it at any time.'),
       ].join(' ')
     },

@@ -1,5 +1,5 @@
 // The table. Every entry has a row; the browser lays out only the groups of rows that are near the screen.
-import { button, byId, element, icon, refill } from './dom'
+import { button, byId, changes, element, icon, refill } from './dom'
 import { Row, showsPlace } from './row'
 import { emit, on, select, selection, sortBy, state, writableFolder, type Column } from './state'
 import { t } from './words'
@@ -148,7 +148,10 @@ function fillGroups(nodes: HTMLElement[]) {
 
 export const columnNames = (): Record<Column, string> => ({ name: t('Name'), changed: state.mode === 'trash' ? t('Deleted') : t('Changed'), size: t('Size') })
 
+const headChanged = changes()
+
 function drawHead() {
+  if (!headChanged(state.mode, state.sort, state.descending)) return
   const sortable = (column: Column) => element('th', { class: column, 'aria-sort': state.sort === column && (state.descending ? 'descending' : 'ascending') },
     button(columnNames()[column], () => sortBy(column)))
   const unseen = (text: string) => element('span', { class: 'unseen' }, text)

@@ -1,5 +1,5 @@
 // Who has a shared folder.
-import { arrange, ask, get } from './api'
+import { arrange, ask, get, hasStatus } from './api'
 import { freeNames } from './arrange'
 import { question } from './dialogs'
 import { button, choice, item } from './dom'
@@ -17,16 +17,19 @@ export const isMine = (address: string) => start.senders.some(s => s.address ===
 
 export const setRight = (folder: string, address: string, may: string) => ask('POST', `shared/${folder}/members`, { address, may })
 
-const membersOf = async (folder: string) => (await get<{ members: Member[] }>(`shared/${folder}/members`)).members.filter(m => !m.former)
+export const membersOf = async (folder: string) => (await get<{ members: Member[] }>(`shared/${folder}/members`)).members.filter(m => !m.former)
 
 export async function leave(folder: Entry) {
   const isLast = (await membersOf(folder.id)).every(m => isMine(m.address)), keep = t('Keep a copy'), title = t('Leave {0}?', named([folder]))
   const answer = await (isLast
     ? question(title, t('You are its last member. If you leave, it is deleted with all its files. A copy in your own files has their newest versions.'), t('Delete'), keep)
-    : question(title, t('The other members keep it. Only who manages it can let you in again.'), keep, t('Leave')))
+    : question(title, t('Members who have an account here keep it. If there is none, it is deleted. Only who manages it can let you in again.'), keep, t('Leave')))
   if (!answer) return
   const copy = answer === keep && await ask<Arranged>('POST', `drive/${folder.id}/copy`, { in: folder.parent, name: (await freeNames({ id: folder.parent! }))(folder) })
-  await setRight(folder.id, start.senders[0]?.address ?? '', 'none')
+  await setRight(folder.id, start.senders[0]?.address ?? '', 'none').catch(async error => {
+    if (copy && hasStatus(error, 403, 409)) await arrange([{ delete: copy.entries[0]!.id }]) // as for who has it by a group
+    throw error
+  })
   if (copy) await arrange([{ move: copy.entries[0]!.id, name: folder.name }])
   tell(t('You have left {0}.', named([folder])))
 }

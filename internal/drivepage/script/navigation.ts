@@ -1,5 +1,5 @@
 // From the address to the list, and from changes to the list.
-import { find, get, hasStatus, pages, query } from './api'
+import { find, get, hasStatus, pages, Problem, query } from './api'
 import { setAddress } from './history'
 import { day, now } from './start'
 import { emit, entriesChanged, refreshShared, select, state, type Mode } from './state'
@@ -26,7 +26,7 @@ let shownAddress = ''
 let isNewPlace = true
 
 export async function showAddress() {
-  if (shownAddress === location.pathname + location.search) return false
+  if (shownAddress === location.pathname + location.search && !state.problem) return false
   shownAddress = location.pathname + location.search
   isNewPlace = true
   await load()
@@ -107,7 +107,9 @@ export async function load() {
       if (isNewPlace || !page.next) show({ entries, folder: page.entry, more: !!page.more, loading: !!page.next, problem: '' })
     }
   } catch (error) {
-    if (isLast()) show({ entries: new Map(), folder: undefined, loading: false, problem: (error as Error).message })
+    const passing = error instanceof Problem && error.passing
+    if (passing) setTimeout(() => isLast() && load(), 3000)
+    if (isLast() && (isNewPlace || !passing)) show({ entries: new Map(), folder: undefined, loading: false, problem: (error as Error).message })
   }
 }
 

@@ -26,10 +26,17 @@ function show(text: string, seconds: number, action?: Child) {
   if (seconds) timer = setTimeout(() => toast.matches(':hover, :focus-within') || dismiss(), seconds * 1000)
 }
 
-const undoable: (() => Promise<unknown>)[] = []
+/** What is older is not what somebody means by "undo". */
+const undoTime = 120_000
+
+let undoable: { text: string; at: number; revert: () => Promise<unknown> }[] = []
+
+/** After something that cannot be undone, "undo" must not take back what came before. */
+export const forgetUndo = () => { undoable = [] }
 
 export function tell(text: string, revert?: () => Promise<unknown>) {
-  if (revert) undoable.push(revert)
+  if (revert) undoable.push({ text, at: Date.now(), revert })
+  else forgetUndo()
   show(text, 15, revert && button(t('Undo'), undo))
 }
 
@@ -37,7 +44,11 @@ export function tell(text: string, revert?: () => Promise<unknown>) {
 export const insist = (text: string) => show(text, 0)
 
 export async function undo() {
-  const revert = undoable.pop()
-  await revert?.()
-  tell(revert ? t('Undone.') : t('There is nothing to undo.'))
+  const last = undoable.pop()
+  if (!last || Date.now() - last.at > undoTime) return tell(t('There is nothing to undo.'))
+  await last.revert().catch(error => {
+    undoable.push(last)
+    throw error
+  })
+  show(t('Undone: {0}', last.text), 15)
 }

@@ -22,6 +22,7 @@ export async function pick(what: 'folder' | 'files', title: string, verb: string
   const judge = () => { main.disabled = what === 'folder' ? !!search.value || !takesFiles(folder) : !chosen.size }
 
   const enter = async (id: string): Promise<void> => {
+    main.disabled = true
     folder = await find(id)
     search.value = ''
     await show()

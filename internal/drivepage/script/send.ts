@@ -3,6 +3,7 @@ import { ask } from './api'
 import { dialog, formDialog, question } from './dialogs'
 import { button, element, field, item, refill } from './dom'
 import { addressInput, checkedAddresses, namesIn, senderFields, sendLetter, suggestions, termsFields } from './letter'
+import { insist } from './notices'
 import { pick } from './picker'
 import { start } from './start'
 import type { Entry } from './types'
@@ -10,7 +11,7 @@ import { chooseFiles, dropped } from './upload/intake'
 import type { Job } from './upload/job'
 import { cancel, enqueue, onProgress } from './upload/queue'
 import { statusOf } from './upload/tray'
-import { size, t } from './words'
+import { listed, size, t } from './words'
 
 /** The files of a message: those that are in the drive, and those on their way there. */
 function attachments(first: Entry[], changed: () => void) {
@@ -45,8 +46,9 @@ function attachments(first: Entry[], changed: () => void) {
       }
       wake()
     },
-    async uploaded() {
-      while (uploads.size) {
+    pending: () => [...uploads.keys()].map(job => job.name),
+    async uploaded(isWanted: () => boolean) {
+      while (uploads.size && isWanted()) {
         const failed = [...uploads.keys()].find(job => job.status === 'failed')
         if (failed) throw new Error(`${failed.name}: ${failed.note}`)
         await new Promise<void>(resolve => wake = resolve)
@@ -61,6 +63,7 @@ const draftKey = `draft ${start.account}`
 export function resumeDraft() {
   const draft = JSON.parse(sessionStorage.getItem(draftKey) ?? 'null')
   if (draft) compose(draft.entries, draft.fields)
+  if (draft?.pending.length) insist(t('Not attached yet: {0}. Add that from “Attachments” when it is uploaded.', listed(draft.pending)))
 }
 
 function restoreFields(form: HTMLFormElement, fields: Record<string, string>) {
@@ -79,15 +82,16 @@ export function compose(first: Entry[], fields: Record<string, string> = {}) {
   const text = element('textarea', { name: 'text', rows: 4 }), outcome = element('span')
   const changed = () => {
     outcome.textContent = files.entries().length ? `${terms.explain()} ` : ''
-    sessionStorage.setItem(draftKey, JSON.stringify({ entries: files.entries().slice(0, 1000), fields: Object.fromEntries(new FormData(form)) }))
+    sessionStorage.setItem(draftKey, JSON.stringify({ entries: files.entries().slice(0, 1000), pending: files.pending(), fields: Object.fromEntries(new FormData(form)) }))
   }
   const sender = senderFields(), files = attachments(first, changed), terms = termsFields(files.entries)
   const body = () => ({ subject: subject.value, text: text.value, files: files.entries().map(e => e.id), terms: terms.value() })
   const preview = async () => dialog(t('What arrives'), '', element('h3', { dir: 'auto' }, subject.value),
     element('pre', {}, (await ask<{ text: string }>('POST', 'letters/preview', body())).text))
   const addresses = (input: HTMLInputElement) => checkedAddresses(namesIn(input.value))
+  let touched = false
   to.required = to.autofocus = true
-  const { box, form, closed, signal } = formDialog({
+  const { box, form, main, closed, signal } = formDialog({
     title: t('New message'), style: 'compose', verb: t('Send'),
     content: [
       sender.node, field(t('To'), to), suggestions(to), field(t('Subject'), subject), field(t('Message'), text), files.node,
@@ -95,10 +99,13 @@ export function compose(first: Entry[], fields: Record<string, string> = {}) {
       element('p', { class: 'outcome' }, outcome, button(t('See what arrives'), preview, '', 'textual')),
     ],
     async submit() {
-      await files.uploaded()
+      touched = false
+      await files.uploaded(() => !touched)
+      if (touched) throw new Error(t('Not sent: you went on with the message while its files were uploaded.'))
       await sendLetter({ ...sender.value(), to: addresses(to), cc: addresses(cc), bcc: addresses(bcc), ...body() })
     },
   })
+  for (const type of ['click', 'input', 'drop', 'cancel']) box.addEventListener(type, event => touched ||= event.target !== main, true)
   restoreFields(form, fields)
   files.draw()
   onProgress(files.follow, signal)

@@ -1,17 +1,17 @@
 // One dialog for colleagues, people outside, a link and a chat.
-import { arrange, ask, contentsOf, find, get } from './api'
-import { freeNames } from './arrange'
+import { ask, get } from './api'
 import { askName, formDialog, menu } from './dialogs'
 import { button, choice, element, field, refill } from './dom'
 import { checkedName } from './files'
 import { addressInput, checkedAddresses, namesIn, senderFields, sendLetter, suggestions, termsFields } from './letter'
 import { linksSection } from './links'
-import { membersLinksSection, membersSection, rightNames, setRight } from './members'
+import { makeShared } from './makeshared'
+import { membersLinksSection, membersOf, membersSection, rightNames, setRight } from './members'
 import { folderUrl, go } from './navigation'
-import { tell } from './notices'
+import { insist, tell } from './notices'
 import { start } from './start'
-import { emit, refreshShared, state } from './state'
-import type { Entry, Found, Right } from './types'
+import { emit, refreshShared } from './state'
+import type { Entry, Right } from './types'
 import { folded, listed, named, t } from './words'
 
 export async function newSharedFolder() {
@@ -21,33 +21,6 @@ export async function newSharedFolder() {
   await refreshShared()
   await go(folderUrl(made.id))
   await share(made)
-}
-
-/** Whether a copy of a folder would lack something: older versions, or links. */
-async function hasHistory(folder: Entry) {
-  const given = await get<Found>('search', { shared: 1, limit: 1000 }) // what has links comes before what lies in shared folders
-  if (given.more && !given.entries.at(-1)?.drive || given.entries.some(e => `${e.path}/`.startsWith(`${folder.path}/`))) return true
-  const folders = [folder]
-  for (const { id } of folders) {
-    for (const entry of await contentsOf(id)) {
-      if (entry.folder) folders.push(entry)
-      else if (entry.version !== 1) return true
-    }
-  }
-  return false
-}
-
-/** A shared folder is a drive of its own. So one is made, filled by a copy, and put in the folder's place. A folder with a history stays beside it. */
-async function makeShared(id: string) {
-  const folder = await find(id)
-  if (state.shared.folders.some(f => f.path?.startsWith(`${folder.path}/`))) throw new Error(t('A shared folder lies in this one. Move it out first.'))
-  const made = await ask<Entry>('POST', 'shared', { name: folder.name })
-  await ask('POST', `drive/${id}/copy`, { name: made.name })
-  const name = (await freeNames({ id: folder.parent! }))({ ...folder, name: t('{0} (before sharing)', [...folder.name].slice(0, 55).join('')).replace(/[\u2068\u2069]/g, '') })
-  const [, placed] = await arrange([{ move: id, name }, { move: made.id, in: folder.parent, name: folder.name }, ...await hasHistory(folder) ? [] : [{ delete: id }]])
-  await refreshShared()
-  if (state.folder?.id === id) await go(folderUrl(made.id), true)
-  return placed!
 }
 
 const domainOf = (address: string) => address.split('@')[1]?.toLowerCase()
@@ -71,17 +44,22 @@ function openLinks(entry: () => Entry, terms: ReturnType<typeof termsFields>, ch
     shown.select()
     await navigator.clipboard?.writeText(shown.value).then(() => tell(t('The link is copied.')), () => {}) // else it stands there, selected
   }
+  terms.node.addEventListener('input', () => {
+    if (!shown.hidden) insist(t('The link that you copied keeps its terms. Copy a new one, and end the old one below.'))
+    shown.hidden = true
+  })
   const posts = chats.map(({ name }) => ({ label: name, run: () => make(name).then(() => tell(t('Sent to {0}.', name))) }))
   return { shown, buttons: [button(t('Copy a link'), copy, 'link'), posts.length > 0 && button(t('To a chat'), from => menu(from, t('To a chat'), posts))] }
 }
 
 export async function share(entry: Entry) {
   const [{ groups }, { chats }] = await Promise.all([get<{ groups: string[] }>('groups'), get<{ chats: { name: string }[] | null }>('chats')])
-  const takesMembers = !!entry.folder && !entry.drive, ways = new Map<string, string>()
+  const takesMembers = !!entry.folder && !entry.drive, members = entry.shared ? await membersOf(entry.id) : []
+  const ways = new Map<string, string>(members.map(m => [folded(m.address), m.may]))
   const people = addressInput('people'), each = element('div'), outcome = element('div', { class: 'outcome', role: 'status' }), given = element('div')
   const sender = senderFields(), terms = termsFields(() => [entry]), links = openLinks(() => entry, terms, chats ?? [])
   const isGroup = (name: string) => takesMembers && groups.some(group => folded(group) === folded(name))
-  const wayOf = (name: string) => ways.get(name) ?? (takesMembers && (isGroup(name) || seemsColleague(name)) ? 'read' : 'link')
+  const wayOf = (name: string) => ways.get(folded(name)) ?? (takesMembers && (isGroup(name) || seemsColleague(name)) ? 'read' : 'link')
   const known = () => namesIn(people.value).filter(name => name.includes('@') || isGroup(name))
   const getting = (way: string) => known().filter(name => wayOf(name) === way)
 
@@ -93,6 +71,7 @@ export async function share(entry: Entry) {
       manage: who => t('{0} will find it under “Shared”, and can also say who has it.', who),
     }
     terms.node.hidden = hasMembers && !mailed.length
+    for (const control of links.buttons) if (control) control.hidden = terms.node.hidden
     sender.node.hidden = !mailed.length || !sender.hasQuestion
     refill(outcome, ...[
       ...Object.entries(sentences).map(([right, say]) => getting(right).length > 0 && say(listed(getting(right)))),
@@ -105,7 +84,7 @@ export async function share(entry: Entry) {
   const wayChoice = (name: string) => {
     const made = choice(Object.entries(isGroup(name) ? rightNames : { link: t('gets a link'), ...rightNames }))
     made.value = wayOf(name)
-    made.onchange = () => { ways.set(name, made.value); explain() }
+    made.onchange = () => { ways.set(folded(name), made.value); explain() }
     return element('label', { class: 'item' }, element('div', {}, name), made)
   }
   const submit = async () => {

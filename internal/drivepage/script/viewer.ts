@@ -13,9 +13,13 @@ const maxPages = 2000
 const nothing = (entry: Entry) => element('div', { class: 'nothing' }, icon(iconOf(entry)), element('p', {}, t('There is no preview of this file.')),
   button(t('Download'), () => download([entry]), 'download', 'main'))
 
+/** Ends the conversion of a document that nobody looks at any more. */
+let conversion = new AbortController()
+
 function pagesOf(entry: Entry) {
+  conversion = new AbortController()
   const node = element('div', { class: 'pages', tabindex: 0, role: 'group', 'aria-label': entry.name }, t('Loading…'))
-  void fetch(previewUrl(entry, 'pages')).then(r => r.text()).then(Number, () => 0).then(count => {
+  void fetch(previewUrl(entry, 'pages'), { signal: conversion.signal }).then(r => r.text()).then(Number, () => 0).then(count => {
     if (!count) return node.replaceWith(nothing(entry))
     refill(node, ...Array.from({ length: Math.min(count, maxPages) }, (_, i) =>
       element('img', { loading: 'lazy', width: 1273, height: 1800, alt: t('Page {0} of {1}', i + 1, count), src: previewUrl(entry, i + 1) })))
@@ -63,6 +67,7 @@ export function view(entry: Entry, commands: (entry: Entry) => Command[], isOfLi
     }
     entry = next
     heading.textContent = box.ariaLabel = isOfList ? entry.name : `${entry.name} · ${t('As it was on {0}', exactly(entry.changed!))}`
+    conversion.abort()
     refill(stage, contentOf(entry))
     const isCut = viewerOf(entry) === 'text' && entry.size > start.previews.textBytes
     refill(tools, isOfList && button(t('Previous'), () => step(-1), 'left', 'bare'), isOfList && button(t('Next'), () => step(1), 'right', 'bare'),
@@ -85,7 +90,7 @@ export function view(entry: Entry, commands: (entry: Entry) => Command[], isOfLi
     }, signal)
   }
   addEventListener('pagehide', () => leave(), { signal })
-  void closed.then(() => leave())
+  void closed.then(() => { conversion.abort(); leave() })
   show(entry)
   return box
 }

@@ -56,7 +56,8 @@ export async function uploadInto(target: Entry, { files, folders }: Brought) {
   const contents = new Map<string, Map<string, Entry>>(), clashes: { file: File; folder: string; there: Entry }[] = []
   for (const { file, path } of files) {
     const folder = ids.get(path)!
-    if (!contents.has(folder)) contents.set(folder, new Map((await contentsOf(folder)).map(e => [folded(e.name), e])))
+    // Without the list the files go up all the same: where a name is taken, both stay.
+    if (!contents.has(folder)) contents.set(folder, new Map((await contentsOf(folder).catch(() => [])).map(e => [folded(e.name), e])))
     const there = contents.get(folder)!.get(folded(file.name)), job = interrupted.get(folder + fingerprintOf(file))
     if (job) resume(Object.assign(job, { file }))
     else if (there && !there.folder) clashes.push({ file, folder, there })
@@ -66,5 +67,5 @@ export async function uploadInto(target: Entry, { files, folders }: Brought) {
   const answer = await question(t('{0} file is there already|{0} files are there already', clashes.length),
     t('Replace {0}? What is there now stays as an older version.', listed(clashes.map(c => t('“{0}”', c.there.name)))), t('Keep both'), t('Replace'))
   if (!answer) return
-  for (const { file, folder, there } of clashes) enqueue(file, answer === t('Replace') ? { folder, base: there.cid } : { folder, beside: true })
+  for (const { file, folder, there } of clashes) enqueue(file, answer === t('Replace') ? { folder, base: there } : { folder, beside: true })
 }

@@ -4,8 +4,8 @@ import type { Entry } from '../types'
 export interface Target {
   folder: string
   name?: string
-  /** The CID of the version that it replaces. */
-  base?: string
+  /** The version that it replaces, wherever its file lies by then. */
+  base?: Entry
   /** Where its name is taken, it gets the next free one. */
   beside?: boolean
 }

@@ -1,5 +1,6 @@
 // All uploads of the page: a few run at once, and each tries again for as long as that may help.
 import { hasStatus, Problem } from '../api'
+import { forgetUndo } from '../notices'
 import { gathered, pause } from '../timing'
 import { fingerprintOf, type Job, type Target } from './job'
 import { adopt, forget, randomKey, save } from './saved'
@@ -34,7 +35,7 @@ function keepAwake() {
 }
 
 async function run(job: Job, signal: AbortSignal) {
-  for (let failures = 0; !signal.aborted; failures++) {
+  for (let failures = 0, conflicts = 0; !signal.aborted; failures++) {
     try {
       job.note = undefined
       job.entry = await transfer(job, signal)
@@ -44,7 +45,7 @@ async function run(job: Job, signal: AbortSignal) {
     } catch (error) {
       if (signal.aborted) return
       job.note = (error as Error).message
-      const wrongOffset = hasStatus(error, 409) && job.upload && failures < 3
+      const wrongOffset = hasStatus(error, 409) && job.upload && conflicts++ < 5
       if (!(error instanceof Problem && error.passing) && !wrongOffset) {
         job.status = 'failed'
         return forget(job)
@@ -82,6 +83,7 @@ export function resume(job: Job) {
 
 export function enqueue(file: File, target: Target) {
   const job: Job = { name: file.name, ...target, key: randomKey(), size: file.size, fingerprint: fingerprintOf(file), file, status: 'waiting', sent: 0 }
+  forgetUndo()
   resume(job)
   return job
 }

@@ -1,5 +1,5 @@
 // Sends one file. Any attempt may be repeated: nothing is stored twice, and nothing written over unseen.
-import { ask, find, get, hasStatus, identity, Problem, query, valueOf } from '../api'
+import { ask, find, hasStatus, identity, Problem, query, valueOf } from '../api'
 import { fileUrl } from '../files'
 import type { Entry, UploadState } from '../types'
 import { t } from '../words'
@@ -32,9 +32,11 @@ async function send(job: Job, method: string, path: string, headers: Record<stri
   return valueOf<Entry>(request.status, request.responseText)
 }
 
+const placeOf = (job: Job) => job.base ? { in: job.base.id, path: '' } : { in: job.folder, path: job.name }
+
 /** The file at the job's place, if it has the job's bytes: then only the answer to an earlier attempt was lost. */
 async function alreadyThere(job: Job) {
-  const there = await find(job.folder, job.name).catch(error => { if (!hasStatus(error, 404)) throw error })
+  const there = await find(placeOf(job).in, placeOf(job).path).catch(error => { if (!hasStatus(error, 404)) throw error })
   if (!there?.cid || there.size !== job.size) return undefined
   const theirs = new Uint8Array(await fetch(fileUrl(there)).then(r => r.arrayBuffer()).catch(() => { throw new Problem(0) }))
   return new Uint8Array(await job.file!.arrayBuffer()).every((byte, i) => byte === theirs[i]) ? there : undefined
@@ -43,7 +45,7 @@ async function alreadyThere(job: Job) {
 async function sendWhole(job: Job, signal: AbortSignal) {
   job.sent = 0
   try {
-    return await send(job, 'PUT', `drive/${job.folder}${query({ path: job.name })}`, job.base ? { 'If-Match': `"${job.base}"` } : { 'If-None-Match': '*' }, job.size, signal)
+    return await send(job, 'PUT', `drive/${placeOf(job).in}${query({ path: placeOf(job).path })}`, job.base ? { 'If-Match': `"${job.base.cid}"` } : { 'If-None-Match': '*' }, job.size, signal)
   } catch (error) {
     const there = hasStatus(error, 412) && await alreadyThere(job)
     if (there) return there
@@ -52,9 +54,10 @@ async function sendWhole(job: Job, signal: AbortSignal) {
 }
 
 async function sendResumably(job: Job, signal: AbortSignal) {
-  const begun = job.upload && await get<UploadState>(`uploads/${job.upload}`).catch(error => { if (!hasStatus(error, 404)) throw error })
-  const headers = { 'Upload-Length': String(job.size), 'Upload-Complete': '?0', ...job.base && { 'If-Match': `"${job.base}"` } }
-  const upload = begun || await ask<UploadState>('POST', `uploads${query({ in: job.folder, path: job.name })}`, undefined, { headers })
+  const limited = AbortSignal.any([signal, AbortSignal.timeout(4 * stallTime)])
+  const begun = job.upload && await ask<UploadState>('GET', `uploads/${job.upload}`, undefined, { signal: limited }).catch(error => { if (!hasStatus(error, 404)) throw error })
+  const headers = { 'Upload-Length': String(job.size), 'Upload-Complete': '?0', ...job.base && { 'If-Match': `"${job.base.cid}"` } }
+  const upload = begun || await ask<UploadState>('POST', `uploads${query(placeOf(job))}`, undefined, { headers, signal: limited })
   if (upload.entry) return upload.entry
   job.upload = upload.id
   job.sent = upload.offset
