@@ -28,7 +28,7 @@ type delivery struct {
 	log     *slog.Logger
 	trace   func() []byte // our own header lines, in front of the message
 	sending Sending
-	stored  map[int]Stored // by message.Part.Index
+	stored  map[int]Stored // by message.Attachment.Index
 	waiting func() error   // for copies of what was stored last; nil for none
 	linked  int            // files that went out as links; some of those stored may have been put back
 	each    bool           // every recipient gets a link of their own; policy for this message may change it
@@ -113,7 +113,7 @@ func (l *delivery) head(ctx context.Context, h *message.Header, o *message.Optio
 }
 
 // take stores one attachment.
-func (l *delivery) take(ctx context.Context, p message.Part, content io.Reader) error {
+func (l *delivery) take(ctx context.Context, p message.Attachment, content io.Reader) error {
 	if l.trial {
 		_, err := io.Copy(io.Discard, content)
 		return err

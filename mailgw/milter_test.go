@@ -250,7 +250,7 @@ func TestM4_MilterCorpus(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := message.Read(t.Context(), bytes.NewReader(normal), message.Options{}, func(_ context.Context, _ message.Part, r io.Reader) error {
+		m, err := message.Read(t.Context(), bytes.NewReader(normal), message.Options{}, func(_ context.Context, _ message.Attachment, r io.Reader) error {
 			_, err := io.Copy(io.Discard, r)
 			return err
 		})

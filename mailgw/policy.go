@@ -80,7 +80,7 @@ func (c *Choice) tell(o *message.Options) {
 }
 
 // wish is for message.Options.
-func (c *Choice) wish(p message.Part) message.Wish {
+func (c *Choice) wish(p message.Attachment) message.Wish {
 	switch {
 	case onList(c.Never, p):
 		return message.Leave
@@ -90,7 +90,7 @@ func (c *Choice) wish(p message.Part) message.Wish {
 	return message.Weigh
 }
 
-func onList(list []string, p message.Part) bool {
+func onList(list []string, p message.Attachment) bool {
 	return slices.ContainsFunc(list, func(pattern string) bool {
 		text := p.Name
 		if strings.Contains(pattern, "/") {

@@ -22,7 +22,7 @@ const aLetter = "From: sender@example.org\r\nSubject: a file\r\nMIME-Version: 1.
 // aMessage has an account send aLetter, whose attachment became a link, and returns its link and the id of its sending.
 func aMessage(t *testing.T, n *Node, id authz.AccountID) (link links.Given, sending string) {
 	t.Helper()
-	m, err := message.Read(t.Context(), strings.NewReader(aLetter), message.Options{Record: true}, func(_ context.Context, _ message.Part, r io.Reader) error {
+	m, err := message.Read(t.Context(), strings.NewReader(aLetter), message.Options{Record: true}, func(_ context.Context, _ message.Attachment, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
 		return err
 	})

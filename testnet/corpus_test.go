@@ -197,7 +197,7 @@ func TestM3M5_CorpusLinksGiveWhatTheSecondParserDecodes(t *testing.T) {
 // takenFrom is how many parts of a message are taken at threshold 0.
 func takenFrom(t *testing.T, ctx context.Context, in []byte) int {
 	t.Helper()
-	m, err := message.Read(ctx, bytes.NewReader(in), message.Options{}, func(_ context.Context, _ message.Part, r io.Reader) error {
+	m, err := message.Read(ctx, bytes.NewReader(in), message.Options{}, func(_ context.Context, _ message.Attachment, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
 		return err
 	})

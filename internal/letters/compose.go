@@ -37,7 +37,7 @@ func (l *letter) write(ctx context.Context, given links.Given, language string, 
 	if err != nil {
 		return nil, err
 	}
-	m, err := message.Read(ctx, bytes.NewReader(draft), message.Options{}, func(_ context.Context, _ message.Part, content io.Reader) error {
+	m, err := message.Read(ctx, bytes.NewReader(draft), message.Options{}, func(_ context.Context, _ message.Attachment, content io.Reader) error {
 		_, err := io.Copy(io.Discard, content)
 		return err
 	})

@@ -32,6 +32,7 @@ type Sharing struct {
 	still   operator.Standing
 }
 
+// A File is one that is shared: new content with its name, or one that is in the drive.
 type File struct {
 	Name string
 	contents.Upload

@@ -32,7 +32,7 @@ func withAttachment(encoding string, body []byte) []byte {
 		string(body) + "--=_b1--\r\n")
 }
 
-func discard(_ context.Context, _ Part, content io.Reader) error {
+func discard(_ context.Context, _ Attachment, content io.Reader) error {
 	_, err := io.Copy(io.Discard, content)
 	return err
 }

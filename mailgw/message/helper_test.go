@@ -17,7 +17,7 @@ import (
 type result struct {
 	m         *Message
 	taken     map[int][]byte // content of the parts of Taken, by index
-	offered   []Part         // parts given to Take, in order
+	offered   []Attachment   // parts given to Take, in order
 	original  []byte
 	rewritten []byte
 }
@@ -36,7 +36,7 @@ func pass(t testing.TB, r io.Reader, o Options, lang string) result {
 func tryPass(ctx context.Context, r io.Reader, o Options, lang string) (result, error) {
 	var res result
 	contents := map[int][]byte{}
-	m, err := Read(ctx, r, o, func(_ context.Context, p Part, content io.Reader) error {
+	m, err := Read(ctx, r, o, func(_ context.Context, p Attachment, content io.Reader) error {
 		res.offered = append(res.offered, p)
 		b, err := io.ReadAll(content)
 		contents[p.Index] = b

@@ -154,7 +154,7 @@ func TestPromise4_Memory(t *testing.T) {
 		{"nothing but lines", &repeat{s: "\n", n: 6 << 20}, 0},
 	} {
 		var most uint64
-		take := func(_ context.Context, _ Part, content io.Reader) error {
+		take := func(_ context.Context, _ Attachment, content io.Reader) error {
 			buf := make([]byte, 64<<10)
 			var m runtime.MemStats
 			for i := 0; ; i++ {
@@ -207,18 +207,18 @@ func TestRead_Errors(t *testing.T) {
 		}
 	}
 	// Take may hide that its content broke off: the message is not whole all the same.
-	hide := func(_ context.Context, _ Part, content io.Reader) error {
+	hide := func(_ context.Context, _ Attachment, content io.Reader) error {
 		_, _ = io.Copy(io.Discard, content)
 		return nil
 	}
 	if _, err := Read(t.Context(), broken(2000), Options{}, hide); !errors.Is(err, errWire) {
 		t.Errorf("hidden: %v, want %v", err, errWire)
 	}
-	refuse := func(context.Context, Part, io.Reader) error { return errDisk }
+	refuse := func(context.Context, Attachment, io.Reader) error { return errDisk }
 	if _, err := Read(t.Context(), str(in), Options{}, refuse); !errors.Is(err, errDisk) {
 		t.Errorf("Take refuses: %v, want %v", err, errDisk)
 	}
-	lazy := func(_ context.Context, _ Part, content io.Reader) error {
+	lazy := func(_ context.Context, _ Attachment, content io.Reader) error {
 		_, err := content.Read(make([]byte, 10))
 		return err
 	}
@@ -226,7 +226,7 @@ func TestRead_Errors(t *testing.T) {
 		t.Errorf("Take does not read on: %v, want %v", err, ErrUnread)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	stop := func(_ context.Context, _ Part, content io.Reader) error {
+	stop := func(_ context.Context, _ Attachment, content io.Reader) error {
 		cancel()
 		_, err := io.Copy(io.Discard, content)
 		return err
@@ -245,7 +245,7 @@ func TestRead_LeftParts(t *testing.T) {
 	in := string(withAttachment("base64", append(base64Lines(50_000), "!!!!\r\n"...)))
 	for _, threshold := range []int64{0, 1000, 1 << 20} {
 		offered := 0
-		m, err := Read(t.Context(), str(in), Options{Threshold: threshold}, func(_ context.Context, _ Part, content io.Reader) error {
+		m, err := Read(t.Context(), str(in), Options{Threshold: threshold}, func(_ context.Context, _ Attachment, content io.Reader) error {
 			offered++
 			if _, err := io.Copy(io.Discard, content); !errors.Is(err, ErrLeft) {
 				t.Errorf("threshold %d: content ends with %v, want %v", threshold, err, ErrLeft)

@@ -46,7 +46,7 @@ type Options struct {
 	// what o says about taking and dropping. Its error ends Read and is Read's.
 	Header func(ctx context.Context, h *Header, o *Options) error
 	// Wish, if not nil, is asked about each part that may be taken, by its header: Size is not known yet.
-	Wish func(p Part) Wish
+	Wish func(p Attachment) Wish
 	// Drop names header fields of the message, in any case, that are not sent: WriteRewritten leaves out every one of them.
 	Drop []string
 	// AuthServID, if not empty, is the name under which the organisation's own mail server writes Authentication-Results
@@ -68,8 +68,8 @@ const (
 	Link              // it is taken whatever its size, and does not count for its siblings
 )
 
-// A Part is an attachment that is taken out.
-type Part struct {
+// An Attachment is a part of a message that is taken out.
+type Attachment struct {
 	Index     int    // position among all leaf parts of the message, from 0
 	Name      string // decoded file name without path, control and bidi characters, in NFC, at most 255 bytes; may be empty
 	MediaType string // in lower case, without parameters
@@ -79,7 +79,7 @@ type Part struct {
 // Take receives one part's decoded content while the message arrives. It reads content to its end and returns nil, or
 // returns an error, which ends Read, unless it is the content's own ErrLeft. Calls come one after another, not always
 // in the order of Index. A part given to Take may be put back later: Message.Taken says what is really taken.
-type Take func(ctx context.Context, p Part, content io.Reader) error
+type Take func(ctx context.Context, p Attachment, content io.Reader) error
 
 // A Block is what the reader of the message is told instead of the attachments.
 type Block struct {

@@ -384,7 +384,7 @@ func (p *parser) judge(n *node, h *Header) {
 func (p *parser) wanted(n *node, h *Header) bool {
 	wish := Weigh
 	if p.o.Wish != nil {
-		wish = p.o.Wish(Part{Index: n.index, Name: n.name, MediaType: n.media, Size: -1})
+		wish = p.o.Wish(Attachment{Index: n.index, Name: n.name, MediaType: n.media, Size: -1})
 	}
 	n.surely = wish == Link
 	if h.Count("X-Mozilla-Altered") > 0 { // Thunderbird's note about a file that its owner has taken out

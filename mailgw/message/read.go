@@ -69,10 +69,10 @@ func (o Options) withDefaults() Options {
 }
 
 // Taken returns the parts that WriteRewritten replaces by links, in the order of the message.
-func (m *Message) Taken() []Part {
-	var parts []Part
+func (m *Message) Taken() []Attachment {
+	var parts []Attachment
 	for _, n := range m.taken {
-		parts = append(parts, Part{Index: n.index, Name: n.name, MediaType: n.media, Size: n.size})
+		parts = append(parts, Attachment{Index: n.index, Name: n.name, MediaType: n.media, Size: n.size})
 	}
 	return parts
 }

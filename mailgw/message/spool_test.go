@@ -63,7 +63,7 @@ func TestRead_ClosesItsSpool(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		before := 0
-		take := func(context.Context, Part, io.Reader) error {
+		take := func(context.Context, Attachment, io.Reader) error {
 			before = openIn(t, dir)
 			return end()
 		}

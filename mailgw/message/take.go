@@ -97,7 +97,7 @@ func (p *parser) hand(c *content) error {
 		p.m.sum = sum
 	}
 	c.size = 0
-	err := p.take(p.src.ctx, Part{Index: n.index, Name: n.name, MediaType: n.media, Size: -1}, c)
+	err := p.take(p.src.ctx, Attachment{Index: n.index, Name: n.name, MediaType: n.media, Size: -1}, c)
 	switch {
 	case c.broken != nil && !errors.Is(c.broken, ErrLeft):
 		return c.broken

@@ -10,7 +10,7 @@ import (
 )
 
 // wishes are made by the end of a file's name.
-func wishes(p Part) Wish {
+func wishes(p Attachment) Wish {
 	return map[string]Wish{".keep": Leave, ".link": Link}[path.Ext(p.Name)]
 }
 
@@ -104,10 +104,10 @@ func TestCloudFiles(t *testing.T) {
 		return attached("Content-Type: text/html; name=film.mp4.html\r\nX-Mozilla-Cloud-Part: cloudFile;\r\n url=" + url + "; name=film.mp4")
 	}
 	own := func(u string) bool { return u == "https://files.example.org/m/abc" }
-	wish := func(w Wish) func(Part) Wish { return func(Part) Wish { return w } }
+	wish := func(w Wish) func(Attachment) Wish { return func(Attachment) Wish { return w } }
 	for _, c := range []struct {
 		url  string
-		wish func(Part) Wish
+		wish func(Attachment) Wish
 		want int
 	}{
 		{"https://cloud.example.com/x", nil, 0},

@@ -136,7 +136,7 @@ func (foretold) Owns(context.Context, mailgw.Sender, string) error { return nil 
 // rewritten is what the message package makes of a message when all that may be taken is taken, and of how many files.
 func rewritten(t testing.TB, ctx context.Context, in []byte) ([]byte, int) {
 	t.Helper()
-	m, err := message.Read(ctx, bytes.NewReader(in), message.Options{}, func(_ context.Context, _ message.Part, r io.Reader) error {
+	m, err := message.Read(ctx, bytes.NewReader(in), message.Options{}, func(_ context.Context, _ message.Attachment, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
 		return err
 	})

@@ -1,0 +1,6 @@
+package message
+
+// Part is Attachment.
+//
+// Deprecated: use Attachment.
+type Part = Attachment
