@@ -108,6 +108,8 @@ func (n *Node) serveApp(l net.Listener) error {
 	return nil
 }
 
+var errManyConnections = hint.Add(errors.New("this log-in has too many connections open"), "use those that are there, or close some")
+
 // who says who asks, and has the connection count for that log-in.
 func (a *appServer) who(r *http.Request) (session.Caller, error) {
 	c, err := a.authenticator.Who(r)
@@ -115,7 +117,7 @@ func (a *appServer) who(r *http.Request) (session.Caller, error) {
 		return session.Caller{}, session.ErrNobody // a page that stayed open while somebody else logged in
 	}
 	if err == nil && !connlimit.Known(r.Context(), string(c.LogIn[:])) {
-		return c, hint.Add(errors.New("this log-in has too many connections open"), "use those that are there, or close some")
+		return c, errManyConnections
 	}
 	return c, err
 }

@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/valise-mail/valise/internal/cluster"
+	"github.com/valise-mail/valise/internal/connlimit"
 	"github.com/valise-mail/valise/internal/drivepage"
 	"github.com/valise-mail/valise/internal/folders"
 	"github.com/valise-mail/valise/internal/preview"
@@ -16,7 +17,11 @@ func newPreviews(c *cluster.Cluster, f *folders.Folders, origin *url.URL, b budg
 	return preview.New(preview.Config{
 		Open: f.Version, Sealer: c.Sealer(), Now: c.Clock, Origin: origin, Memory: b.previewMemory, Log: c.Log,
 		LoggedIn: func(ctx context.Context, by session.Caller) error {
-			return c.ViewFresh(ctx, session.ErrNobody, func(tx *replication.Tx) error { return by.Check(tx) })
+			err := c.ViewFresh(ctx, session.ErrNobody, func(tx *replication.Tx) error { return by.Check(tx) })
+			if err == nil && !connlimit.Known(ctx, string(by.LogIn[:])) { // else an office's thumbnails would use up its address's connections
+				err = errManyConnections
+			}
+			return err
 		},
 	})
 }

@@ -153,7 +153,11 @@ func (n *Node) serveFiles(l net.Listener) error {
 	for range links.CodeMailers {
 		n.life.Start("codes", n.links.MailCodes)
 	}
-	n.servers.web.serve("files", l, n.servers.previews.Before(files), func(s *http.Server) { s.ConnContext = gateway.ConnContext })
+	n.servers.web.serve("files", l, n.servers.previews.Before(files), func(s *http.Server) {
+		s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+			return gateway.ConnContext(connlimit.ConnContext(ctx, c), c)
+		}
+	})
 	return nil
 }
 
