@@ -129,3 +129,44 @@ func TestPage_E1_GoesOnAtAnotherNode(t *testing.T) {
 	check0(t, u.v.Restart(u.ctx, 1))
 	u.until(`!$('#banner').textContent`)
 }
+
+func TestPage_D5_ALargeFileIsChosenAgain(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	u.logIn(pageAddress)
+	file := u.localFile("film", nil)
+	check0(t, os.Truncate(file, 257<<20))
+	u.line(200_000, 0)
+	u.upload(file)
+	u.until(`/[3-9]\d\d kB of|MB of/.test($('#uploads').textContent)`)
+	u.click("Pause film")
+	u.line(-1, 0)
+	u.visit("top")
+	u.reads("Choose the file again")
+	u.click("Go on with film")
+	u.write("input[type=file]", u.localFile("film", []byte("another")))
+	u.reads("That is another file")
+	u.drop("css:#list", file)
+	u.lists("Attachments", "film")
+	u.until(`performance.getEntriesByType('resource').every(r => !r.name.includes('/uploads?'))`)
+}
+
+// A telephone's camera and its list of apps to share to are not to be had here. This is the page's half of both.
+func TestPage_D5_CameraAndOtherApps(t *testing.T) {
+	t.Parallel()
+	u := atPage(t, Config{})
+	u.resize(390)
+	u.logIn(pageAddress)
+	u.click("Upload", "Take a photo")
+	u.write("input[capture]", u.localFile("image.jpg", []byte("taken")))
+	u.holds(u.drive, "image.jpg", "taken")
+	if found := u.cdp("Page.getInstallabilityErrors", `{}`)["installabilityErrors"].([]any); len(found) > 0 {
+		t.Errorf("it cannot go on a home screen: %v", found)
+	}
+	u.until(`fetch($('[rel=manifest]').href).then(r => r.json()).then(({share_target: to}) => {
+		const body = new FormData()
+		body.append(to.params.files[0].name, new File(['shared'], 'image.jpg'))
+		return fetch(to.action, {method: to.method, body}).then(r => r.ok)
+	})`)
+	u.holds(u.drive, "image (2).jpg", "shared")
+}
