@@ -378,7 +378,7 @@ func TestS2_OwnServerLost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			addr, v, own := startOwn(t, hostOptions{extensions: oauth, acts: map[string]string{"NOOP": "drop"}, again: []hostOptions{{extensions: oauth, users: tt.then}}},
+			addr, v, own := startOwn(t, hostOptions{extensions: oauth, acts: map[string]string{"NOOP": "drop"}, noopFrom: 2, again: []hostOptions{{extensions: oauth, users: tt.then}}},
 				func(_ *village, c *Config) { c.Timeouts.Awake = 50 * time.Millisecond })
 			c := dial(t, addr).hello()
 			token := bearer(nexthop.XOAuth2, "eve@example.com", "monday")

@@ -186,7 +186,7 @@ func TestS2_LostAtTheDot(t *testing.T) {
 func TestS2_TLSGone(t *testing.T) {
 	t.Parallel()
 	cert, pool := testCA(t, "host.example.net")
-	h := newHost(t, hostOptions{tls: cert, startTLS: true, acts: map[string]string{"NOOP": "drop"}, again: []hostOptions{{}}})
+	h := newHost(t, hostOptions{tls: cert, startTLS: true, acts: map[string]string{"NOOP": "drop"}, noopFrom: 1, again: []hostOptions{{}}})
 	v := newVillage(h)
 	v.hop.TLS, v.hop.Host, v.hop.RootCAs = authz.StartTLS, "host.example.net", pool
 	c := dial(t, start(t, v, func(c *Config) { c.Timeouts.Awake = 50 * time.Millisecond })).login().envelope()
