@@ -47,7 +47,7 @@ function placeActions(): Child[] {
   }
   return [
     writable && folder.id !== 'attachments' && button(t('New folder'), () => newFolder(folder), 'plus', 'desk'),
-    button(t('New message'), () => compose(isLive() ? selection() : []), 'pen', 'shrinks'),
+    button(t('New message'), () => compose(isLive() ? selection() : []), 'mail', 'shrinks'),
     writable && button(t('Upload'), from => menu(from, t('Upload'), uploadCommands(folder)), 'upload', 'main floating'),
   ]
 }

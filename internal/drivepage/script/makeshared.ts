@@ -2,7 +2,7 @@
 import { arrange, ask, contentsOf, find, get } from './api'
 import { freeNames } from './arrange'
 import { folderUrl, go } from './navigation'
-import { refreshShared, state } from './state'
+import { refreshShared, select, state } from './state'
 import type { Entry, Found } from './types'
 import { isUploading } from './upload/queue'
 import { t } from './words'
@@ -37,6 +37,7 @@ export async function makeShared(id: string) {
   const [, placed] = await arrange([{ move: id, name }, { move: made.id, in: folder.parent, name: folder.name }, ...await hasMore(folder, made) ? [] : [{ delete: id }]])
   begun.delete(id)
   await refreshShared()
+  if (state.selected.has(id)) select([made])
   if (state.folder?.id === id) await go(folderUrl(made.id), true)
   return placed!
 }

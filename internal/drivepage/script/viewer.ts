@@ -71,7 +71,7 @@ export function view(entry: Entry, commands: (entry: Entry) => Command[], isOfLi
     refill(stage, contentOf(entry))
     const isCut = viewerOf(entry) === 'text' && entry.size > start.previews.textBytes
     refill(tools, isOfList && button(t('Previous'), () => step(-1), 'left', 'bare'), isOfList && button(t('Next'), () => step(1), 'right', 'bare'),
-      element('span', { class: 'count' }, isCut ? t('Only the beginning is shown.') : (isOfList ? `${t('{0} of {1}', index() + 1, files().length)} · ` : '') + size(entry.size)),
+      element('span', { class: 'count' }, isCut ? t('Only the beginning is shown.') : (isOfList ? `${t('File {0} of {1}', index() + 1, files().length)} · ` : '') + size(entry.size)),
       isPdf(entry) && element('a', { class: 'action', href: previewUrl(entry, 'raw'), target: '_blank' }, t('Open in a tab')),
       ...commands(entry).map(c => button(c.label, c.run, c.icon, 'stacked')))
   }
