@@ -77,8 +77,8 @@ func TestP4_SlotsAreFair(t *testing.T) {
 
 func until(t *testing.T, ok func() bool) {
 	t.Helper()
-	for !ok() {
-		if t.Context().Err() != nil {
+	for end := time.Now().Add(time.Minute); !ok(); {
+		if time.Now().After(end) {
 			t.Fatal("waited in vain")
 		}
 		time.Sleep(time.Millisecond)
