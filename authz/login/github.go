@@ -3,6 +3,7 @@ package login
 import (
 	"context"
 	"net/url"
+	"strconv"
 	"strings"
 )
 
@@ -42,4 +43,23 @@ func github(ctx context.Context, p *Provider, a Attempt, code string) (Identity,
 		err = proofless("somebody who is not of %s, or it does not let Valise see who is", who.Tenant)
 	}
 	return who, err
+}
+
+// LastingTenant is Config.Tenant in a form that nobody else can take over: of a GitHub organisation that is only named, it asks for the id.
+func (p *Provider) LastingTenant(ctx context.Context) (string, error) {
+	name := p.conf.Tenant
+	if p.conf.Kind != "github" || name == "" || strings.Contains(name, "/") {
+		return name, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	organisation, err := p.ask(ctx, question{url: p.at("https://api.github.com/orgs/" + url.PathEscape(name))}) // public: it needs no token
+	id := organisation.at("id").text()
+	if _, wrong := strconv.ParseUint(id, 10, 64); err == nil && (wrong != nil || !strings.EqualFold(organisation.at("login").text(), name)) {
+		err = away("it answers with another organisation")
+	}
+	if err != nil {
+		return name, p.failed(err)
+	}
+	return name + "/" + id, nil
 }

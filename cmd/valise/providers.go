@@ -74,8 +74,8 @@ They become members; behind a colon may stand an office, as in
 		if err != nil {
 			return err
 		}
-		if r.Kind == "github" && r.Tenant != "" && !strings.Contains(r.Tenant, "/") {
-			fmt.Fprintf(c.stderr, "valise: warning: anybody can take that name once it is given up. Add it again with --tenant %s/ID, as api.github.com/orgs/%[1]s shows it\n", r.Tenant)
+		if p.Kind == "github" && p.Tenant != "" && !strings.Contains(p.Tenant, "/") {
+			fmt.Fprintf(c.stderr, "valise: warning: GitHub did not tell the id of that organisation, and anybody can take its name once it is given up. Add it again, or with --tenant %s/ID, as api.github.com/orgs/%[1]s shows it\n", r.Tenant)
 		}
 		if c.opt.json {
 			return c.printJSON(p)

@@ -97,12 +97,15 @@ func (a Admin) AddProvider(ctx context.Context, r api.ProviderRequest) (api.Prov
 		}
 		p.Admits = append(p.Admits, authz.Admission{Domain: m.Domain, Group: m.Group, Tenant: m.Tenant, Everybody: m.Everybody, Office: office})
 	}
-	c := a.All.loginConfig(p, r.ClientSecret)
-	if err := c.Validate(); err != nil {
+	ready, err := login.New(a.All.loginConfig(p, r.ClientSecret))
+	if err != nil {
 		return api.ProviderStatus{}, hint.Add(err, `"valise provider add -h" says what each kind needs`)
 	}
+	if p.Tenant, err = ready.LastingTenant(ctx); err != nil {
+		a.All.Life.Log.Warn("an organisation is known by its name alone", "provider", p.Name, "err", err)
+	}
 	changed := a.Act(acts.ProviderChanged).Saying("%s", p.Name)
-	err := a.All.Cluster.UnderNewestKeys(func() (err error) {
+	err = a.All.Cluster.UnderNewestKeys(func() (err error) {
 		if p.Secret.Epoch, p.Secret.Box, err = a.All.Cluster.Keys.SealUnder(keys.Mail, providerAAD(p), []byte(r.ClientSecret)); err != nil {
 			return err
 		}

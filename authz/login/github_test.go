@@ -1,0 +1,36 @@
+package login
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+func TestAnOrganisationsIDIsLookedUp(t *testing.T) {
+	t.Parallel()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/orgs/example", "/orgs/renamed":
+			io.WriteString(w, `{"login": "Example", "id": 1342004}`)
+		case "/orgs/busy":
+			http.Error(w, `{"message": "too many requests"}`, http.StatusForbidden)
+		default:
+			http.Error(w, `{"message": "Not Found"}`, http.StatusNotFound)
+		}
+	}))
+	defer s.Close()
+	for typed, want := range map[string]string{"example": "example/1342004", "example/7": "example/7", "": "", "renamed": "fails", "busy": "fails", "unknown": "fails"} {
+		p, err := New(Config{Kind: "github", Issuer: s.URL, ClientID: "a", ClientSecret: "s", Tenant: typed, HTTP: s.Client()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := p.LastingTenant(t.Context())
+		if err != nil && got == typed {
+			got = "fails"
+		}
+		if got != want {
+			t.Errorf("%q: got %q, %v; want %q", typed, got, err, want)
+		}
+	}
+}
