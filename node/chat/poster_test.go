@@ -91,6 +91,24 @@ func TestPost(t *testing.T) {
 	}
 }
 
+func TestDiscordIsToldWhoAsks(t *testing.T) {
+	t.Parallel()
+	agents := make(chan string, 1)
+	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { agents <- r.UserAgent() }))
+	defer s.Close()
+	p := Poster{Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, s.Listener.Addr().String())
+	}}
+	for host, want := range map[string]string{"discord.com": `^DiscordBot \(https://\S+, \d+\)`, "hooks.slack.com": `^Valise$`} {
+		if _, err := p.send(t.Context(), letter{method: http.MethodPost, url: &url.URL{Scheme: "http", Host: host}}); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-agents; !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("%s is asked by %q", host, got)
+		}
+	}
+}
+
 func TestPersonsHaveADomainOfTheirOwn(t *testing.T) {
 	t.Parallel()
 	for to, want := range map[string]string{"ann@example.org": "chat", "ann@EXAMPLE.org/phone": "chat", "all@conference.example.org": "groupchat"} {
