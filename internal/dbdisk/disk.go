@@ -18,6 +18,9 @@ import (
 // Pebble panics there, in goroutines of its own and with locks in a state that makes Go end the process even if somebody recovers.
 func Open(dir string, o *pebble.Options, failed func(error)) (*pebble.DB, error) {
 	o.MaxOpenFiles = min(cmp.Or(o.MaxOpenFiles, 1000), machine.Descriptors()/16)
+	// The usual scheduler looks ten times a second whether more compactions may run at once. Here it is always one.
+	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
+	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	type result struct {
 		db  *pebble.DB
 		err error
