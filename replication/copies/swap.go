@@ -51,7 +51,9 @@ type swap struct {
 	c    *Copies
 	host *swapHost
 	met  *bsnetwork.ConnectEventManager // members that are connected
-	bs   *bitswap.Bitswap
+
+	first sync.Once        // bitswap starts when it is first needed: from then on it wakes ten times a second
+	bs    *bitswap.Bitswap // nil before that
 
 	mu            sync.Mutex // guards the fields below
 	asks          map[*ask]struct{}
@@ -69,6 +71,17 @@ type ask struct {
 func openSwap(c *Copies) *swap {
 	s := &swap{c: c, met: bsnetwork.NewConnectEventManager(), asks: make(map[*ask]struct{}), asked: make(map[cid.Cid]bool)}
 	s.host = &swapHost{Host: c.cfg.Host, c: c, met: s.met, in: make(map[peer.ID]int), freed: make(chan struct{})}
+	c.cfg.Host.SetStreamHandler(c.cfg.Prefix+bsnet.ProtocolBitswap, func(asked network.Stream) {
+		if !c.during(func() { s.first.Do(s.start); s.host.serve(asked) }) {
+			_ = asked.Reset()
+		}
+	})
+	c.cfg.Host.Network().Notify(s.host)
+	return s
+}
+
+func (s *swap) start() {
+	c := s.c
 	// Version 1.2 only: earlier ones cannot say that a block is not there, and no member speaks them.
 	net := bsnet.NewFromIpfsHost(s.host, bsnet.Prefix(c.cfg.Prefix), bsnet.SupportedProtocols([]protocol.ID{bsnet.ProtocolBitswap}), bsnet.WithConnectEventManager(s.met))
 	// No content routing: who might have a block are the members, and all are asked.
@@ -80,15 +93,15 @@ func openSwap(c *Copies) *swap {
 		bitswap.WithClientOption(client.WithPerPeerSendDelay(time.Millisecond)), bitswap.WithoutDuplicatedBlockStats(),
 		bitswap.WithTracer(s),
 	)
-	c.cfg.Host.Network().Notify(s.host)
-	return s
 }
 
 // close is called when every handler and every get has returned.
 func (s *swap) close() {
 	s.c.cfg.Host.Network().StopNotify(s.host)
 	s.host.RemoveStreamHandler(s.c.cfg.Prefix + bsnet.ProtocolBitswap)
-	_ = s.bs.Close() // it has no error to tell
+	if s.first.Do(func() {}); s.bs != nil {
+		_ = s.bs.Close() // it has no error to tell
+	}
 }
 
 // get asks all members for blocks and delivers them in the order of want, verified. It returns how many it
@@ -100,6 +113,9 @@ func (s *swap) get(ctx context.Context, want []cid.Cid, deliver func(blocks.Bloc
 	defer cancel()
 	a := s.begin(want)
 	defer func() { said = s.end(a) }()
+	if s.first.Do(s.start); s.bs == nil {
+		return 0, nil, ErrClosed
+	}
 	coming, err := s.bs.GetBlocks(ctx, a.want)
 	if err != nil {
 		return 0, nil, fmt.Errorf("ask all members: %w", err)

@@ -34,6 +34,8 @@ type swapHost struct {
 	met   *bsnetwork.ConnectEventManager
 	moved atomic.Int64 // bytes that came
 
+	handler network.StreamHandler
+
 	mu    sync.Mutex // guards the fields below
 	in    map[peer.ID]int
 	freed chan struct{} // closed and replaced when a stream of somebody's has ended
@@ -64,16 +66,11 @@ func (h *swapHost) NewStream(ctx context.Context, id peer.ID, names ...protocol.
 	return &swapStream{Stream: s, h: h}, nil
 }
 
-// SetStreamHandler serves a protocol. A peer's streams beyond swapStreams wait for their turn unread.
-func (h *swapHost) SetStreamHandler(name protocol.ID, serve network.StreamHandler) {
-	h.Host.SetStreamHandler(name, func(s network.Stream) {
-		if !h.c.during(func() { h.serve(s, serve) }) {
-			_ = s.Reset()
-		}
-	})
-}
+// SetStreamHandler notes how bitswap serves its one protocol.
+func (h *swapHost) SetStreamHandler(_ protocol.ID, serve network.StreamHandler) { h.handler = serve }
 
-func (h *swapHost) serve(s network.Stream, serve network.StreamHandler) {
+// serve hands a stream to bitswap. A peer's streams beyond swapStreams wait for their turn unread.
+func (h *swapHost) serve(s network.Stream) {
 	stop := context.AfterFunc(h.c.life, func() { _ = s.Reset() })
 	defer stop()
 	from := s.Conn().RemotePeer()
@@ -82,7 +79,7 @@ func (h *swapHost) serve(s network.Stream, serve network.StreamHandler) {
 	}
 	defer h.leave(from)
 	h.met.Connected(from)
-	serve(&swapStream{Stream: s, h: h})
+	h.handler(&swapStream{Stream: s, h: h})
 }
 
 // enter waits until the peer has fewer than swapStreams streams that are read.
