@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/raftnet"
 	"github.com/valise-mail/valise/internal/raftstore"
 )
@@ -187,15 +188,13 @@ func (db *DB) startLoops() {
 
 // getReady makes this node a ready leader whenever it leads.
 func (db *DB) getReady() {
-	tick := time.NewTicker(db.c.Heartbeat)
-	defer tick.Stop()
 	for {
 		if db.leader.becomeReady(db.ctx) {
 			db.wakeKeeper()
 		}
 		select {
 		case <-db.raft.LeaderCh():
-		case <-tick.C:
+		case <-time.After(lifecycle.UntilTick(db.c.Heartbeat)):
 		case <-db.ctx.Done():
 			return
 		}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/lifecycle"
 )
 
 // A disk may hang and fail nothing: a volume that stalls, a server of files that is away. raft's heartbeats need no disk, so such a node would go on leading
@@ -137,11 +139,9 @@ func (db *DB) Stalled() time.Duration {
 
 // keepWatch takes this node out of raft while its disk hangs.
 func (db *DB) keepWatch() {
-	tick := time.NewTicker(db.c.DiskPatience / 10)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(lifecycle.UntilTick(db.c.DiskPatience / 10)):
 		case <-db.ctx.Done():
 			return
 		}

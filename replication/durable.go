@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/valise-mail/valise/internal/lifecycle"
 )
 
 // stateSyncEvery is how far the state on disk may lag behind the one shown.
@@ -19,7 +21,7 @@ const stateSyncEvery = 250 * time.Millisecond
 func (db *DB) keepStateSynced(ctx context.Context) {
 	var synced uint64
 	for ctx.Err() == nil {
-		pause(ctx, stateSyncEvery)
+		lifecycle.Tick(ctx, stateSyncEvery)
 		applied := db.machine.applied.Load()
 		if applied == synced {
 			continue

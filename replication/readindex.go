@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/raftnet"
 )
 
@@ -190,7 +191,7 @@ func (db *DB) keepAge(ctx context.Context) {
 		if err == nil {
 			db.confirm(asked)
 		}
-		pause(ctx, db.c.AgeEvery)
+		lifecycle.Tick(ctx, db.c.AgeEvery)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/voters"
 )
 
@@ -83,12 +84,10 @@ func (db *DB) isServer(id peer.ID) bool {
 
 // keepServers makes raft's configuration what SetServers said, while this node leads.
 func (db *DB) keepServers() {
-	tick := time.NewTicker(min(250*time.Millisecond, db.c.PromoteAfter/4+time.Millisecond))
-	defer tick.Stop()
 	plan := voters.New(db.c.PromoteAfter, db.c.ReplaceAfter)
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(lifecycle.UntilTick(min(250*time.Millisecond, db.c.PromoteAfter/4+time.Millisecond))):
 		case <-db.wanted:
 		case <-db.ctx.Done():
 			return

@@ -53,8 +53,8 @@ var rooms = map[string][]string{
 	"mailgw":         {"authz", "internal/connlimit", "internal/milterwire", "internal/nexthop", "internal/report", "mailgw/message"},
 	"mailgw/message": {"internal/spoolfile"},
 
-	"replication":        {"internal/codec", "internal/dbdisk", "internal/raftnet", "internal/raftstore", "internal/voters"},
-	"replication/copies": {"internal/peers", "internal/placement", "replication"},
+	"replication":        {"internal/codec", "internal/dbdisk", "internal/lifecycle", "internal/raftnet", "internal/raftstore", "internal/voters"},
+	"replication/copies": {"internal/lifecycle", "internal/peers", "internal/placement", "replication"},
 
 	"authz":       {},
 	"authz/login": {},

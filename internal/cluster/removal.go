@@ -223,7 +223,7 @@ func (c *Cluster) awaitGone(ctx context.Context, id peer.ID) bool {
 // carryOutRemovals finishes, while this node leads, what Remove began anywhere.
 func (c *Cluster) carryOutRemovals(ctx context.Context) error {
 	next := map[peer.ID]time.Time{}
-	for ok := true; ok; ok = lifecycle.Sleep(ctx, removalEvery) {
+	for ok := true; ok; ok = lifecycle.Tick(ctx, removalEvery) {
 		for _, m := range c.Members.All() {
 			if m.Removal == nil || time.Now().Before(next[m.ID]) || !c.outOfRaft(m.ID) {
 				continue

@@ -28,7 +28,7 @@ const (
 // care is what the leader does for all drives by itself: attachments of before there were folders get their entries, the trash is emptied, and old changes are forgotten.
 func (f *Folders) care(ctx context.Context) error {
 	var placed bool
-	for lifecycle.Sleep(ctx, time.Second) {
+	for lifecycle.Tick(ctx, time.Second) {
 		if !f.leads() {
 			placed = false
 			f.tidied.Store(nil)

@@ -120,3 +120,11 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// UntilTick is the time until the clock next shows a multiple of every. Loops that wait for that wake together, and an idle process sleeps between.
+func UntilTick(every time.Duration) time.Duration {
+	return every - time.Duration(time.Now().UnixNano())%every
+}
+
+// Tick is Sleep until then.
+func Tick(ctx context.Context, every time.Duration) bool { return Sleep(ctx, UntilTick(every)) }

@@ -62,7 +62,7 @@ func (u *uses) take(n int) map[usedFile][]authz.Use {
 
 // KeepUses writes what waits until ctx ends, and then once more.
 func (l *Links) KeepUses(ctx context.Context) error {
-	for lifecycle.Sleep(ctx, usesEvery) {
+	for lifecycle.Tick(ctx, usesEvery) {
 		l.writeUses(ctx)
 	}
 	last, end := l.Life.UntilAbandoned(context.WithoutCancel(ctx))

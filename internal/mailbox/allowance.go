@@ -121,7 +121,7 @@ func counterOf(tx authz.Reader, key []byte) int64 {
 // KeepAllowance writes down what was sent until ctx ends, and then once more.
 func (m *Mailboxes) KeepAllowance(ctx context.Context) error {
 	for open := true; open; {
-		open = lifecycle.Sleep(ctx, writeEvery)
+		open = lifecycle.Tick(ctx, writeEvery)
 		writing, end := m.Life.UntilAbandoned(context.WithoutCancel(ctx))
 		writing, cancel := context.WithTimeout(writing, writeEvery)
 		if err := m.Allowance.Write(writing); err != nil && writing.Err() == nil && !errors.Is(err, replication.ErrNoQuorum) {

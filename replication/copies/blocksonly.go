@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/placement"
 )
 
@@ -38,8 +39,6 @@ func (c *Copies) careForOthers(ctx context.Context) {
 	}
 	now := make(map[placement.Copy]care)
 	defer func() { endAll(now, nil) }()
-	tick := time.NewTicker(c.cfg.timing.table)
-	defer tick.Stop()
 	for {
 		blocksOnly := c.cared()
 		endAll(now, blocksOnly)
@@ -49,7 +48,7 @@ func (c *Copies) careForOthers(ctx context.Context) {
 			}
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(lifecycle.UntilTick(c.cfg.timing.table)):
 		case <-ctx.Done():
 			return
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/placement"
 )
 
@@ -106,8 +107,6 @@ func (c *Copies) keepTable(ctx context.Context) {
 	var calm uint64 // the ledger as of which there was nothing to do; 0: there was
 	leaving := newLeaving(c)
 	looks := make(map[peer.ID]int)
-	tick := time.NewTicker(c.cfg.timing.table)
-	defer tick.Stop()
 	for {
 		if !c.cfg.Leading() {
 			clear(looks)
@@ -133,7 +132,7 @@ func (c *Copies) keepTable(ctx context.Context) {
 			}
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(lifecycle.UntilTick(c.cfg.timing.table)):
 		case <-ctx.Done():
 			return
 		}
