@@ -1,7 +1,9 @@
 package replication
 
 import (
+	"cmp"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +23,35 @@ type diskWatch struct {
 	mu    sync.Mutex // guards the fields below
 	calls uint64
 	since map[uint64]time.Time // when each call began that has not come back
+	syncs [9]timedSync         // the last ones, newest first
+}
+
+type timedSync struct {
+	ended time.Time
+	took  time.Duration
+}
+
+// syncsCount is for how long a sync says something about the disk.
+const syncsCount = time.Minute
+
+// synced notes how long a sync took.
+func (w *diskWatch) synced(begun time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	copy(w.syncs[1:], w.syncs[:])
+	w.syncs[0] = timedSync{time.Now(), time.Since(begun)}
+}
+
+// syncTime is the median of the last syncs; 0 where there were too few lately.
+func (w *diskWatch) syncTime() time.Duration {
+	w.mu.Lock()
+	last := w.syncs
+	w.mu.Unlock()
+	if time.Since(last[len(last)-1].ended) > syncsCount {
+		return 0
+	}
+	slices.SortFunc(last[:], func(a, b timedSync) int { return cmp.Compare(a.took, b.took) })
+	return last[len(last)/2].took
 }
 
 func watchDisk(fs vfs.FS) *diskWatch { return &diskWatch{FS: fs, since: make(map[uint64]time.Time)} }
@@ -112,6 +143,7 @@ func (f *watchedFile) Write(p []byte) (int, error) {
 
 // Sync implements vfs.File.
 func (f *watchedFile) Sync() error {
+	defer f.w.synced(time.Now())
 	defer f.w.call()()
 	return f.File.Sync()
 }
@@ -124,6 +156,7 @@ func (f *watchedFile) SyncTo(length int64) (bool, error) {
 
 // SyncData implements vfs.File.
 func (f *watchedFile) SyncData() error {
+	defer f.w.synced(time.Now())
 	defer f.w.call()()
 	return f.File.SyncData()
 }

@@ -37,6 +37,8 @@ type Status struct {
 	Confirmed bool           // this copy was confirmed since Open
 	// Age is the time since a read index confirmed by the leader was applied here, or since Open while Confirmed is false.
 	Age time.Duration
+	// SyncTime is how long this disk has lately taken to make an entry durable; 0 where too little was written to say.
+	SyncTime time.Duration
 }
 
 // Status reports what this node knows about the ledger now. After Close it is empty.
@@ -54,6 +56,7 @@ func (db *DB) Status() Status {
 		s.Leader = id
 	}
 	s.Waits, _ = db.waits.Load().(string)
+	s.SyncTime = db.disk.syncTime()
 	s.Apart = db.handshaker.Apart()
 	leads := db.raft.State() == raft.Leader
 	for _, server := range db.leader.servers() {

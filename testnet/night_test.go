@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,4 +86,40 @@ func TestR4_WhoHasJoinedHasAName(t *testing.T) {
 	if plan, err := admin.Remove(ctx, api.RemoveRequest{Node: "oslo", Plan: true}); err != nil || plan.Site != "oslo" {
 		t.Errorf("%+v, %v", plan, err)
 	}
+}
+
+// slowDisk does one thing at a time, and each takes so long.
+func slowDisk(each time.Duration) Step {
+	var arm sync.Mutex
+	return func(string, string) Fate {
+		arm.Lock()
+		defer arm.Unlock()
+		time.Sleep(each)
+		return Fate{}
+	}
+}
+
+// L11: a leader with a slow disk gives way, and an upload that is tried again makes no second file.
+func TestL11_ASlowDiskDoesNotLead(t *testing.T) {
+	t.Parallel()
+	v, ctx := village(t, Config{Sites: threeAtTwo})
+	p, admin := person(t, ctx, v, "sender@example.org"), v.Houses[1].Node().Admin()
+	leader := func() int {
+		s, err := admin.Status(ctx)
+		check0(t, err)
+		return slices.IndexFunc(v.Houses, func(h *House) bool { return h.peer.String() == s.Ledger.Leader })
+	}
+	var slow int
+	check0(t, v.Wait(ctx, "a leader", func() (bool, error) { slow = leader(); return slow >= 0, nil }))
+	v.Trouble(slow, slowDisk(110*time.Millisecond))
+	check0(t, v.Wait(ctx, "another node to lead", func() (bool, error) {
+		_, err := admin.Put(ctx, api.PutRequest{Account: p.Address, Name: "plan"}, strings.NewReader("plan"))
+		now := leader()
+		return err == nil && now >= 0 && now != slow, err
+	}))
+	v.Trouble(slow, nil)
+	if all, err := admin.Files(ctx, api.FilesRequest{Account: p.Address}); err != nil || len(all.Files) != 1 || all.Files[0].Version != 1 {
+		t.Errorf("%+v, %v", all.Files, err)
+	}
+	verify(t, ctx, v)
 }

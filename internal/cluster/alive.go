@@ -96,7 +96,7 @@ func (c *Cluster) watchMembers(ctx context.Context) error {
 		}
 		c.tellComings(ctx, reached)
 		if c.Ledger != nil {
-			c.leadWhereAllMeet(ctx, &place)
+			c.leadWhereBest(ctx, &place)
 		}
 	}
 	return nil

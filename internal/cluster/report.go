@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -17,6 +16,7 @@ type Report struct {
 	Away [][]byte `cbor:"2,keyasint,omitempty"` // the members that it does not reach
 	Full bool     `cbor:"3,keyasint,omitempty"` // its disk has no room for copies
 	Up   int64    `cbor:"4,keyasint,omitempty"` // milliseconds since it started
+	Sync int64    `cbor:"5,keyasint,omitempty"` // microseconds that its disk takes for an entry of the ledger; 0: not known
 }
 
 const (
@@ -30,7 +30,8 @@ func (c *Cluster) report() []byte {
 		return nil
 	}
 	r := Report{Age: -1, Full: c.LacksRoom(), Up: time.Since(c.Started).Milliseconds()}
-	if s := c.Ledger.Status(); s.Confirmed {
+	s := c.Ledger.Status()
+	if r.Sync = s.SyncTime.Microseconds(); s.Confirmed {
 		r.Age = s.Age.Milliseconds()
 	}
 	for _, m := range c.Members.All() {
@@ -86,59 +87,4 @@ func (c *Cluster) CutLines() (cut []cutLine) {
 		}
 	}
 	return cut
-}
-
-// betterPlaced is the voter that reaches all voters that this node reaches, and at least one more; "" if there is none. Who is cut off
-// from the leader alone can change nothing, and does not hear what was revoked.
-func (c *Cluster) betterPlaced(voters []peer.ID) peer.ID {
-	var lost []peer.ID
-	for _, id := range voters {
-		if id != c.Identity.ID && !c.Reaches(id) {
-			lost = append(lost, id)
-		}
-	}
-	for _, id := range voters {
-		said, ok := c.Contacts.ReportOf(id)
-		if age, works := said.confirmed(); !ok || !works || age > StaleAfter || !c.Reaches(id) {
-			continue
-		}
-		reachesOurs := !slices.ContainsFunc(voters, func(v peer.ID) bool { return v != id && !slices.Contains(lost, v) && !said.reaches(v) })
-		if m, listed := c.Members.Find(id); listed && !m.Drained && reachesOurs && slices.ContainsFunc(lost, said.reaches) {
-			return id
-		}
-	}
-	return ""
-}
-
-// placedLooks is how many looks in a row must find the same voter better placed before it leads.
-const placedLooks = 3
-
-// A placing remembers who was found better placed to lead, and how often in a row.
-type placing struct {
-	id    peer.ID
-	looks int
-}
-
-// leadWhereAllMeet gives the ledger's leadership to a voter that reaches more of the others.
-func (c *Cluster) leadWhereAllMeet(ctx context.Context, p *placing) {
-	s := c.Ledger.Status()
-	var better peer.ID
-	if s.Leader == c.Identity.ID {
-		var voters []peer.ID
-		for _, v := range s.Servers {
-			if v.Voter {
-				voters = append(voters, v.ID)
-			}
-		}
-		better = c.betterPlaced(voters)
-	}
-	if better == "" || better != p.id {
-		*p = placing{id: better}
-	}
-	if p.looks++; better == "" || p.looks < placedLooks {
-		return
-	}
-	*p = placing{}
-	err := c.Ledger.TransferLeadershipTo(ctx, better)
-	c.Log.WarnContext(ctx, "another node reaches voters that this one does not, and is to lead the ledger", "peer", better, "err", err)
 }
