@@ -3,7 +3,11 @@ package testnet
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -122,4 +126,36 @@ func TestL11_ASlowDiskDoesNotLead(t *testing.T) {
 		t.Errorf("%+v, %v", all.Files, err)
 	}
 	verify(t, ctx, v)
+}
+
+// The log names a node once when it goes, and once when it returns.
+func TestTheLogTellsWhoGoesAndReturns(t *testing.T) {
+	t.Parallel()
+	name := filepath.Join(t.TempDir(), "log")
+	file, err := os.Create(name)
+	check0(t, err)
+	t.Cleanup(func() { file.Close() })
+	v, ctx := village(t, Config{Sites: threeAtTwo, Adjust: func(i int, c *node.Config) {
+		if i == 1 {
+			c.Logger = slog.New(slog.NewTextHandler(file, nil))
+		}
+	}})
+	before, err := os.ReadFile(name)
+	check0(t, err)
+	var since string
+	told := func(line string) {
+		t.Helper()
+		check0(t, v.Wait(ctx, line, func() (bool, error) {
+			all, err := os.ReadFile(name)
+			since = string(all[len(before):])
+			return regexp.MustCompile(line + `.* name=berlin-1`).MatchString(since), err
+		}))
+	}
+	check0(t, v.Kill(0)) // the founder, which leads
+	told("a node is out of reach")
+	check0(t, v.Restart(ctx, 0))
+	told("a node is back")
+	if strings.Count(since, "name=berlin-1") != 2 || strings.Count(since, "\n") > 12 {
+		t.Errorf("the log has:\n%s", since)
+	}
 }

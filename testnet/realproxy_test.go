@@ -77,3 +77,21 @@ func TestUploads_BehindNginx(t *testing.T) {
 		says 421 curl -H 'Host: upstream' $app/; grep 'another host' log`,
 		"BASE="+strconv.Itoa(lowBase(t)), "PROXY="+strconv.Itoa(lowBase(t)), "MANUAL="+manual)
 }
+
+// A disk without inodes counts as full, and the node goes on.
+func TestUploads_T8_InodesRunOut(t *testing.T) {
+	t.Parallel()
+	script(t, t.TempDir(), `
+		mkdir disk; head -c 100000 /dev/urandom >plan
+		exec unshare -m sh -exc '
+		mount -t tmpfs -o size=64g,nr_inodes=1000 none disk
+		$VALISE init --org example.org --site berlin --dir disk/n --listen-base $BASE
+		$VALISE serve --dir disk/n 2>log & trap "kill $!; wait" EXIT
+		$VALISE account add --dir disk/n you@example.org
+		mkdir disk/other; seq $(($(stat -f -c %d disk) - 100)) | (cd disk/other; xargs touch)
+		until $VALISE status --dir disk/n | grep "df -i"; do kill -0 $!; sleep 0.1; done
+		if $VALISE put --dir disk/n --account you@example.org plan; then false; fi
+		$VALISE account add --dir disk/n other@example.org
+		rm -r disk/other
+		until $VALISE put --dir disk/n --account you@example.org plan; do kill -0 $!; sleep 0.1; done'`, "BASE="+strconv.Itoa(lowBase(t)))
+}
