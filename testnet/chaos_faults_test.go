@@ -99,6 +99,16 @@ func (c *chaos) suffer(ctx, until context.Context, n int, f fault) {
 	case "no space":
 		v.Trouble(i, noSpace)
 		end = func() { v.Trouble(i, nil) }
+	case "slow disk":
+		v.Trouble(i, slowDisk(25*time.Millisecond))
+		end = func() { v.Trouble(i, nil) }
+	case "no descriptors":
+		h.crowded.Store(true)
+		v.Trouble(i, noDescriptors)
+		end = func() {
+			v.Trouble(i, nil)
+			h.crowded.Store(false)
+		}
 	case "failed", "happened":
 		v.Trouble(i, someFail(f.Arg, f.Kind == "happened"))
 		end = func() { v.Trouble(i, nil) }
@@ -186,6 +196,13 @@ func (c *chaos) cut(n int, houses []int) {
 func noSpace(op, _ string) Fate {
 	if op == "create" || op == "write" {
 		return Fate{Err: syscall.ENOSPC}
+	}
+	return Fate{}
+}
+
+func noDescriptors(op, _ string) Fate {
+	if op == "create" {
+		return Fate{Err: syscall.EMFILE}
 	}
 	return Fate{}
 }

@@ -70,6 +70,7 @@ func faults(seed uint64) func() fault {
 	r, spoilt := rand.New(rand.NewPCG(seed, 1)), spoilt(seed)
 	kinds := weighted(map[string]int{
 		"kill": 18, "stop": 8, "cut": 14, "slow": 10, "silent": 8, "full": 6, "no space": 5, "failed": 14, "happened": 14, "flip": 10, "wipe": 5, "clock": 6, "no answer": 6, "hang": 8, "put back": 8,
+		"slow disk": 8, "no descriptors": 8,
 	})
 	return func() fault {
 		f := fault{Kind: kinds[r.IntN(len(kinds))], Houses: []int{r.IntN(plots)}, Arg: r.Uint64()}

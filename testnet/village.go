@@ -83,6 +83,7 @@ type House struct {
 
 	trouble trouble
 	full    atomic.Bool  // its disk has no room, the node is told
+	crowded atomic.Bool  // it has no descriptor for a connection that comes
 	skew    atomic.Int64 // nanoseconds its clock is ahead
 	asking  sync.WaitGroup
 
@@ -353,6 +354,10 @@ func (l *listener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
+	}
+	if l.h.crowded.Load() {
+		c.Close()
+		return nil, &net.OpError{Op: "accept", Net: "tcp", Addr: l.Addr(), Err: syscall.EMFILE}
 	}
 	return l.h.pass(c), nil
 }
