@@ -19,9 +19,9 @@ const module = "github.com/valise-mail/valise"
 // import between folders comes with its line here.
 var rooms = map[string][]string{
 	"cmd/valise": {
-		"internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/localfs", "internal/machine", "internal/mailaccess",
-		"internal/nodedir", "internal/progress", "internal/savedlogin", "internal/show", "internal/typed", "internal/units", "internal/virtualdisk",
-		"node", "node/api", "testnet",
+		"internal/batched", "internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/localfs", "internal/machine",
+		"internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin", "internal/show", "internal/typed", "internal/units",
+		"internal/virtualdisk", "node", "node/api", "testnet",
 	},
 	"thunderbird/chunker": {"internal/chunking"},
 	"thunderbird":         {},
@@ -36,7 +36,10 @@ var rooms = map[string][]string{
 		"node/drive", "node/gateway", "node/office", "node/sent", "node/session", "node/store", "node/web", "replication", "replication/copies",
 	},
 
-	"node/api":        {"authz", "internal/checksum", "internal/delta", "internal/hint", "internal/units", "internal/visit", "internal/zipped", "node/session", "node/web"},
+	"node/api": {
+		"authz", "internal/batched", "internal/checksum", "internal/delta", "internal/hint", "internal/units", "internal/visit", "internal/zipped",
+		"node/session", "node/web",
+	},
 	"node/audit":      {"replication"},
 	"node/backup":     {},
 	"node/chat":       {},
@@ -76,6 +79,7 @@ var rooms = map[string][]string{
 		"internal/lifecycle", "internal/links", "internal/operator", "internal/records", "internal/trail", "internal/tree", "node/api", "node/audit",
 		"node/backup", "node/drive", "node/store", "replication", "replication/copies",
 	},
+	"internal/batched":     {},
 	"internal/chunking":    {},
 	"internal/placeholder": {"internal/localfs"},
 	"internal/virtualdisk": {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/valise-mail/valise/internal/batched"
 	"github.com/valise-mail/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node"
@@ -68,15 +70,16 @@ not shown where their records are gone ("valise audit erase -h").`,
 		if _, err := time.Parse(time.DateOnly, c.opt.audit.until); err == nil {
 			r.Until = r.Until.AddDate(0, 0, 1).Add(-time.Microsecond)
 		}
-		lines := json.NewEncoder(c.stdout)
+		out := batched.New(c.stdout)
+		lines := json.NewEncoder(out)
 		a, err := c.client().AuditList(ctx, r, func(e api.AuditEvent) error {
 			if c.opt.json {
 				return lines.Encode(e)
 			}
-			_, err := fmt.Fprintln(c.stdout, show.AuditLine(e))
+			_, err := fmt.Fprintln(out, show.AuditLine(e))
 			return err
 		})
-		if err != nil {
+		if err := cmp.Or(out.Flush(), err); err != nil {
 			return err
 		}
 		for _, m := range a.Missing {

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/valise-mail/valise/internal/batched"
 )
 
 // AuditAdmin is what an operator may ask of the audit trail.
@@ -154,7 +156,9 @@ func (s *server) auditList(w http.ResponseWriter, r *http.Request) {
 
 // sendAudit answers with a line for each event as it is read. What is refused before there is one is a plain problem.
 func (s *server) sendAudit(w http.ResponseWriter, r *http.Request, q AuditRequest, list func(context.Context, AuditRequest, func(AuditEvent) error) (AuditListed, error)) {
-	enc, begun := json.NewEncoder(w), false
+	out := batched.New(w)
+	defer func() { _ = out.Flush() }()
+	enc, begun := json.NewEncoder(out), false
 	done, err := list(r.Context(), q, func(e AuditEvent) error {
 		if !begun {
 			begun = true
@@ -172,7 +176,9 @@ func (s *server) sendAudit(w http.ResponseWriter, r *http.Request, q AuditReques
 		_ = enc.Encode(auditLine{Problem: &Problem{Title: http.StatusText(http.StatusUnprocessableEntity), Status: http.StatusUnprocessableEntity, Detail: detail, Hint: hint}})
 		return
 	}
-	w.Header().Set("Content-Type", "application/x-ndjson")
+	if !begun {
+		w.Header().Set("Content-Type", "application/x-ndjson")
+	}
 	_ = enc.Encode(auditLine{Done: &done})
 }
 
