@@ -7,10 +7,14 @@ COUNT ?= 5
 # "make check" runs vet by itself.
 TESTING := -vet=off -shuffle=on -timeout 20m -parallel 8
 
-.PHONY: build desk addon demo test test-mail test-login test-page page check api race bench fuzz soak chaos clean
+.PHONY: build cross desk addon demo test test-mail test-login test-page page check api race bench fuzz soak chaos clean
 
 build: ## bin/valise
 	$(GO) build -o bin/valise ./cmd/valise
+
+ARCHS ?= amd64 arm64 arm
+cross: ## bin/linux-ARCH/valise for each of ARCHS
+	for arch in $(ARCHS); do GO="$(GO)" sh testnet/cross.sh $$arch bin/linux-$$arch/valise || exit; done
 
 desk: ## the program for macOS and Windows, with the desk's commands alone
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -o bin/macos/valise ./cmd/valise
