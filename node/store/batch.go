@@ -86,10 +86,9 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	if hit, err := b.hit(d); hit || err != nil {
 		return err
 	}
-	if err := s.throttle(ctx); err != nil {
+	if err := s.lockAppending(ctx, b.kind); err != nil {
 		return err
 	}
-	s.appending[b.kind].Lock()
 	defer s.appending[b.kind].Unlock()
 	if hit, err := b.hit(d); hit || err != nil { // somebody wrote it while we waited
 		return err

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -45,7 +44,7 @@ func (s *Store) appendBlock(k Kind, blk blocks.Block, d digest, from *place) (*p
 	}
 	s.pending[k][d] = &pendingBlock{pack: p, place: w.place, end: end}
 	s.unsynced += w.weight()
-	if s.unsynced >= syncEvery {
+	if s.unsynced >= min(syncEvery, s.window/2) {
 		s.askRound()
 	}
 	return p, end, nil
@@ -80,26 +79,6 @@ func (s *Store) packFor(k Kind, length int) (*pack, int64, error) {
 	}
 	s.active[k] = p
 	return p, p.written, nil
-}
-
-// throttle waits while too much is unsynced.
-func (s *Store) throttle(ctx context.Context) error {
-	for {
-		s.mu.Lock()
-		full, wait := s.unsynced >= maxUnsynced, s.rounded
-		s.mu.Unlock()
-		if !full {
-			return context.Cause(ctx)
-		}
-		s.askRound()
-		select {
-		case <-wait:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-s.index.dead:
-			return s.index.reason
-		}
-	}
 }
 
 // askRound wakes the committer; a round that begins after the call covers what was written before it.
@@ -176,13 +155,16 @@ func (s *Store) round() {
 	if len(took) == 0 && len(touched) == 0 {
 		return
 	}
+	begun := time.Now()
 	for i := range took {
 		took[i].err = s.syncPack(took[i].pack)
 	}
+	lasted := time.Since(begun)
 	err := s.writeRound(took, touched, epoch)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	before := s.unsynced
 	for _, t := range took {
 		if t.err == nil {
 			t.err = err
@@ -193,6 +175,7 @@ func (s *Store) round() {
 			s.settlePack(t)
 		}
 	}
+	s.window = nextWindow(s.window, before-s.unsynced, lasted)
 	if len(touched) > 0 {
 		s.turnErr = err
 	}

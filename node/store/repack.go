@@ -240,10 +240,9 @@ func (s *Store) deleteEntries(k Kind, gone []entry, sync bool) error {
 // move appends a block that lies elsewhere already. It may use the reserve, which is there for this.
 func (b *Batch) move(ctx context.Context, blk blocks.Block, d digest, from place) error {
 	s := b.store
-	if err := s.throttle(ctx); err != nil {
+	if err := s.lockAppending(ctx, b.kind); err != nil {
 		return err
 	}
-	s.appending[b.kind].Lock()
 	defer s.appending[b.kind].Unlock()
 	p, end, err := s.appendBlock(b.kind, blk, d, &from)
 	if err != nil {

@@ -59,7 +59,7 @@ const (
 	// syncEvery is how many bytes are written before they are synced without anybody waiting, so
 	// that a long upload's Commit finds most of the work done.
 	syncEvery = 16 << 20
-	// maxUnsynced is how many bytes may wait to be synced; writers beyond it wait. It also bounds
+	// maxUnsynced is how many bytes may wait to be synced on the quickest disk. It also bounds
 	// what a start after a crash has to verify.
 	maxUnsynced = 64 << 20
 )
@@ -106,6 +106,7 @@ type Store struct {
 	pending  [kinds]map[digest]*pendingBlock // written, not yet in the index
 	dirty    []*pack                         // packs with something for the next round
 	unsynced int64
+	window   int64             // how much may be unsynced
 	epoch    uint32            // the present one
 	touched  map[digest]uint64 // kept blocks met again, whose entries need the present epoch; by turn
 	turn     uint64            // which round takes what is touched now; from 1
@@ -143,6 +144,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		kick:     make(chan struct{}, 1),
 		done:     make(chan struct{}),
 		rounded:  make(chan struct{}),
+		window:   firstWindow,
 		nextPack: 1,
 		turn:     1,
 		touched:  make(map[digest]uint64),

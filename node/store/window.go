@@ -1,0 +1,54 @@
+package store
+
+import (
+	"context"
+	"time"
+)
+
+// The ledger shares the disk, and its syncs wait behind blocks. So no more blocks may be unsynced than the disk writes in windowTime.
+const (
+	windowTime  = time.Second
+	firstWindow = 8 << 20
+	leastWindow = 1 << 20
+)
+
+// nextWindow follows from a round that made so many bytes durable in so much time.
+func nextWindow(window, bytes int64, lasted time.Duration) int64 {
+	if bytes < window/4 && (bytes < leastWindow/2 || lasted < windowTime/4) { // it says nothing of the disk's rate
+		return window
+	}
+	fits := bytes * int64(windowTime) / int64(max(lasted, time.Millisecond))
+	return max(leastWindow, min(fits, 2*window, maxUnsynced))
+}
+
+// lockAppending takes the lock for appending to packs of a kind, once the window has room.
+func (s *Store) lockAppending(ctx context.Context, k Kind) error {
+	for ctx.Err() == nil {
+		wait := s.windowFull()
+		if wait == nil {
+			s.appending[k].Lock()
+			if wait = s.windowFull(); wait == nil { // others may have filled it meanwhile
+				return nil
+			}
+			s.appending[k].Unlock()
+		}
+		s.askRound()
+		select {
+		case <-wait:
+		case <-ctx.Done():
+		case <-s.index.dead:
+			return s.index.reason
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// windowFull is nil while there is room, and else closed when a round has ended.
+func (s *Store) windowFull() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsynced < s.window {
+		return nil
+	}
+	return s.rounded
+}

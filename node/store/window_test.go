@@ -1,0 +1,23 @@
+package store
+
+import (
+	"testing"
+	"time"
+)
+
+func TestTheWindowIsASecondOfTheDisk(t *testing.T) {
+	t.Parallel()
+	for rate, want := range map[int64]int64{100 << 10: leastWindow, 3 << 20: 3 << 20, 40 << 20: 40 << 20, 1 << 30: maxUnsynced} {
+		for _, window := range []int64{leastWindow, firstWindow, maxUnsynced} {
+			for range 8 {
+				window = nextWindow(window, window/2, time.Duration(window/2)*time.Second/time.Duration(rate))
+			}
+			if window < want-1000 || window > want+1000 {
+				t.Errorf("%d bytes a second: a window of %d", rate, window)
+			}
+		}
+	}
+	if got := nextWindow(maxUnsynced, 4096, time.Second); got != maxUnsynced {
+		t.Errorf("one slow sync of a few bytes leaves %d", got)
+	}
+}
