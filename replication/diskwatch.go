@@ -42,7 +42,7 @@ func (w *diskWatch) synced(begun time.Time) {
 	w.syncs[0] = timedSync{time.Now(), time.Since(begun)}
 }
 
-// syncTime is the median of the last syncs; 0 where there were too few lately.
+// syncTime is what a third of the last syncs took at least; 0 where there were too few lately.
 func (w *diskWatch) syncTime() time.Duration {
 	w.mu.Lock()
 	last := w.syncs
@@ -51,7 +51,7 @@ func (w *diskWatch) syncTime() time.Duration {
 		return 0
 	}
 	slices.SortFunc(last[:], func(a, b timedSync) int { return cmp.Compare(a.took, b.took) })
-	return last[len(last)/2].took
+	return last[len(last)*2/3].took
 }
 
 func watchDisk(fs vfs.FS) *diskWatch { return &diskWatch{FS: fs, since: make(map[uint64]time.Time)} }

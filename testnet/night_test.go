@@ -111,11 +111,11 @@ func TestL11_ASlowDiskDoesNotLead(t *testing.T) {
 	leader := func() int {
 		s, err := admin.Status(ctx)
 		check0(t, err)
-		return slices.IndexFunc(v.Houses, func(h *House) bool { return h.peer.String() == s.Ledger.Leader })
+		return slices.IndexFunc(v.Houses, func(h *House) bool { return h.Name == s.Ledger.Leader })
 	}
 	var slow int
 	check0(t, v.Wait(ctx, "a leader", func() (bool, error) { slow = leader(); return slow >= 0, nil }))
-	v.Trouble(slow, slowDisk(110*time.Millisecond))
+	v.Trouble(slow, slowDisk(60*time.Millisecond))
 	check0(t, v.Wait(ctx, "another node to lead", func() (bool, error) {
 		_, err := admin.Put(ctx, api.PutRequest{Account: p.Address, Name: "plan"}, strings.NewReader("plan"))
 		now := leader()

@@ -10,7 +10,7 @@ import (
 
 // Every change waits for the leader's disk. One that takes slowSync for an entry gives way to one that is quickerBy times as quick.
 const (
-	slowSync  = 100 * time.Millisecond
+	slowSync  = 50 * time.Millisecond
 	quickerBy = 5
 )
 
