@@ -89,12 +89,12 @@ func (c *Cluster) Reaches(id peer.ID) bool {
 // judges this node's clock by what they say. Links expire by that clock.
 func (c *Cluster) watchMembers(ctx context.Context) error {
 	var place placing
-	reached := map[peer.ID]bool{}
+	away := map[peer.ID]bool{}
 	for ok := true; ok; ok = lifecycle.Sleep(ctx, AliveEvery) {
 		if skews := c.AskMembers(ctx); len(skews) > 0 {
 			c.JudgeClock(ctx, skews)
 		}
-		c.tellComings(ctx, reached)
+		c.tellComings(ctx, away)
 		if c.Ledger != nil {
 			c.leadWhereBest(ctx, &place)
 		}
@@ -102,19 +102,18 @@ func (c *Cluster) watchMembers(ctx context.Context) error {
 	return nil
 }
 
-// tellComings gives the log one line when a member goes, and one when it returns.
-func (c *Cluster) tellComings(ctx context.Context, reached map[peer.ID]bool) {
+// tellComings gives the log one line when a member goes, and one when it returns. Right after a start nobody is missed.
+func (c *Cluster) tellComings(ctx context.Context, away map[peer.ID]bool) {
 	for _, m := range c.Members.All() {
-		was, seen := reached[m.ID]
-		switch now := !c.IsLost(m.ID); {
-		case ctx.Err() != nil || m.Removal != nil || now == was:
+		switch lost := c.IsLost(m.ID); {
+		case ctx.Err() != nil || m.Removal != nil || lost == away[m.ID] || c.Clock().Sub(c.Started) < reachedFor:
 			continue
-		case !now:
+		case lost:
 			c.Log.WarnContext(ctx, "a node is out of reach", "name", c.Members.Label(m.ID), "site", m.Site)
-		case seen:
+		default:
 			c.Log.InfoContext(ctx, "a node is back", "name", c.Members.Label(m.ID), "site", m.Site)
 		}
-		reached[m.ID] = !was
+		away[m.ID] = !away[m.ID]
 	}
 }
 
