@@ -27,6 +27,7 @@ require (
 	github.com/multiformats/go-multiaddr v0.16.1 // addresses of nodes
 	github.com/multiformats/go-multihash v0.2.3 // content addresses
 	github.com/pelletier/go-toml/v2 v2.4.3 // the config file, strict
+	github.com/pires/go-proxyproto v0.15.0 // the header by which a balancer names the client
 	github.com/prometheus/client_golang v1.25.0 // /metrics
 	github.com/rogpeppe/go-internal v1.16.0 // tests: command scripts
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: answers against the OpenAPI document

@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -86,6 +85,7 @@ type Public struct {
 	Files          string   `toml:"files" comment:"Origin of links, such as https://files.example.org. Empty: http:// and the address of listen.files."`
 	App            string   `toml:"app" comment:"Origin of log-in and drive. Empty: http:// and the address of listen.app."`
 	TrustedProxies []string `toml:"trusted-proxies" comment:"Networks whose X-Forwarded-For counts."`
+	ProxyProtocol  []string `toml:"proxy-protocol" comment:"Networks of balancers that begin each connection to the ports for mail programs and browsers with a PROXY header."`
 }
 
 // TLS is the certificate for SMTP and the web servers.
@@ -170,7 +170,7 @@ func DefaultConfig(base int) Config {
 		Language:  "en",
 		Advertise: []string{},
 		Listen:    Listen{SMTP: at(0), Files: at(1), App: at(2), Metrics: at(3), Libp2p: at(4), Ledger: at(5)},
-		Public:    Public{TrustedProxies: []string{}},
+		Public:    Public{TrustedProxies: []string{}, ProxyProtocol: []string{}},
 		Mail: Mail{
 			Threshold: 256 << 10, MaxMessage: 2 << 30, Never: []string{}, Always: []string{}, Internal: []string{},
 			Restore: true, Links: linksShared, RetryFor: Duration(5 * 24 * time.Hour), DailyMessages: 5000, DailyRecipients: 10_000,
@@ -302,9 +302,9 @@ func (c *Config) Validate() error {
 			return hint.Add(fmt.Errorf("public.%s %q is no origin", u.key, u.value), `use scheme and host only, such as "https://files.example.org"`)
 		}
 	}
-	for _, p := range c.Public.TrustedProxies {
-		if _, err := netip.ParsePrefix(p); err != nil {
-			return hint.Add(fmt.Errorf("public.trusted-proxies: %w", err), `use networks such as "10.0.0.0/8"`)
+	for key, texts := range map[string][]string{"trusted-proxies": c.Public.TrustedProxies, "proxy-protocol": c.Public.ProxyProtocol} {
+		if _, err := networks(texts); err != nil {
+			return hint.Add(fmt.Errorf("public.%s: %w", key, err), `use networks such as "10.0.0.0/8"`)
 		}
 	}
 	if err := c.Copies.check(c.Seams.Fast); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/net/idna"
 
+	"github.com/valise-mail/valise/internal/balanced"
 	"github.com/valise-mail/valise/internal/certificate"
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/connlimit"
@@ -54,6 +55,10 @@ func (n *Node) openServers(ctx context.Context) error {
 			return err
 		}
 	}
+	balancers, err := networks(n.cfg.Public.ProxyProtocol)
+	if err != nil {
+		return err
+	}
 	binds := []struct {
 		addr  string
 		bound *string
@@ -89,6 +94,8 @@ func (n *Node) openServers(ctx context.Context) error {
 		most := n.servers.budget.conns
 		if b.bound == &n.servers.metrics {
 			most = n.servers.budget.metricsConns
+		} else {
+			ln = balanced.Listen(ln, balancers, n.cluster.Log)
 		}
 		if b.tls && n.servers.tls != nil {
 			secure, most = n.servers.tls, n.servers.budget.secureConns
@@ -181,8 +188,10 @@ func public(origin *url.URL, h http.Handler) http.Handler {
 }
 
 // proxies are the networks whose word about a client's address counts.
-func (c *Config) proxies() (all []netip.Prefix, err error) {
-	for _, p := range c.Public.TrustedProxies {
+func (c *Config) proxies() ([]netip.Prefix, error) { return networks(c.Public.TrustedProxies) }
+
+func networks(texts []string) (all []netip.Prefix, err error) {
+	for _, p := range texts {
 		prefix, err := netip.ParsePrefix(p)
 		if err != nil {
 			return nil, err
