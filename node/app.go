@@ -107,8 +107,39 @@ func (n *Node) serveApp(l net.Listener) error {
 	for _, h := range append(loopbackHosts(n.servers.app), a.origin.Host) {
 		a.hosts[web.PlainHost(a.origin.Scheme, h)] = true
 	}
+	if l == nil {
+		n.servers.beside = a
+		return nil
+	}
 	n.servers.web.serve("app", l, public(a.origin, a), func(s *http.Server) { s.ConnContext = connlimit.ConnContext })
 	return nil
+}
+
+// before answers for the app's names on a port that it shares with files. A nil appServer leaves all to that.
+func (a *appServer) before(files http.Handler) http.Handler {
+	if a == nil {
+		return files
+	}
+	app := public(a.origin, a)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if a.sharesWith(r.Host) {
+			app.ServeHTTP(w, r)
+		} else {
+			files.ServeHTTP(w, r)
+		}
+	})
+}
+
+// sharesWith says whether a host on a shared port is the app's. A name that links have carried never is: uploads would get the app's cookies.
+func (a *appServer) sharesWith(host string) bool {
+	switch {
+	case isAmong([]*url.URL{a.files}, host):
+		return false
+	case isAmong([]*url.URL{a.origin}, host):
+		return true
+	}
+	files, app := a.cluster.PublicNames()
+	return isAmong(app, host) && !isAmong(files, host)
 }
 
 var errManyConnections = hint.Add(errors.New("this log-in has too many connections open"), "use those that are there, or close some")

@@ -8,11 +8,9 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,11 +19,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/smallfile"
 	"github.com/valise-mail/valise/internal/typed"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -74,7 +70,7 @@ type Listen struct {
 	SMTP    string `toml:"smtp" comment:"Mail programs send here, with STARTTLS."`
 	SMTPS   string `toml:"smtps" comment:"The same with TLS from the first octet, usually port 465. It needs a certificate, on loopback too."`
 	Files   string `toml:"files" comment:"Recipients fetch here."`
-	App     string `toml:"app" comment:"Log-in, drive, API."`
+	App     string `toml:"app" comment:"Log-in, drive, API. It may be the same as files: then the two public names tell them apart."`
 	Metrics string `toml:"metrics" comment:"/metrics, /healthz, /readyz; read-only."`
 	Libp2p  string `toml:"libp2p" comment:"Blocks, between nodes."`
 	Ledger  string `toml:"ledger" comment:"The ledger, between nodes; a port of its own so that bulk transfers cannot starve it."`
@@ -249,99 +245,6 @@ func (c Config) WriteTOML(w io.Writer) error {
 	return toml.NewEncoder(w).Encode(c)
 }
 
-// Validate names the first field that cannot work, with the remedy as a hint.
-func (c *Config) Validate() error {
-	if c.Organisation == "" {
-		return hint.Add(errors.New("organisation is empty"), `set organisation = "example.org"`)
-	}
-	if err := cluster.CheckSite(c.Site); err != nil {
-		return err
-	}
-	if len(c.Name) > cluster.MaxName {
-		return hint.Add(fmt.Errorf("name is %d bytes long", len(c.Name)), `use a short word such as "berlin-1"`)
-	}
-	if !hostname.MatchString(c.mailHostname()) || len(c.mailHostname()) > 253 {
-		return hint.Add(fmt.Errorf("%q is no host name for SMTP", c.mailHostname()), `set mail.hostname = "mail.example.org"; it is the organisation's name unless set`)
-	}
-	if len(c.Advertise) > cluster.MaxAddrs/2 {
-		return hint.Add(fmt.Errorf("advertise has %d names, %d are allowed", len(c.Advertise), cluster.MaxAddrs/2), "name the ones other nodes should use")
-	}
-	if !slices.Contains(mailgw.Languages(), c.Language) {
-		return hint.Add(fmt.Errorf("language %q is not known", c.Language), "use one of "+strings.Join(mailgw.Languages(), ", "))
-	}
-	for _, l := range c.Listen.all() {
-		if l.addr == "" && !l.needed {
-			continue
-		}
-		if err := checkListen(l.addr); err != nil {
-			return hint.Add(fmt.Errorf("listen.%s %q: %w", l.key, l.addr, err), `use host:port, such as "127.0.0.1:2525"`)
-		}
-		if l.tls && !cluster.IsLoopback(l.addr) && c.TLS.Cert == "" && !c.TLS.SelfSigned {
-			return hint.Add(fmt.Errorf("listen.%s %q is not loopback and there is no certificate", l.key, l.addr),
-				"set tls.cert and tls.key, or tls.self-signed = true for a trial")
-		}
-	}
-	if c.Listen.SMTPS != "" && c.TLS.Cert == "" && !c.TLS.SelfSigned {
-		return hint.Add(fmt.Errorf("listen.smtps %q begins with TLS, and there is no certificate", c.Listen.SMTPS), "set tls.cert and tls.key, or tls.self-signed = true for a trial")
-	}
-	if c.Public.Files == "" && c.Listen.Files != "" && !cluster.IsLoopback(c.Listen.Files) {
-		return hint.Add(fmt.Errorf("listen.files %q is not loopback and public.files is empty", c.Listen.Files), `links need a name that recipients can open: public.files = "https://files.example.org"`)
-	}
-	if c.Public.App == "" && c.Listen.App != "" && !cluster.IsLoopback(c.Listen.App) {
-		return hint.Add(fmt.Errorf("listen.app %q is not loopback and public.app is empty", c.Listen.App), `set public.app = "https://app.example.org"`)
-	}
-	if (c.TLS.Cert == "") != (c.TLS.Key == "") {
-		return hint.Add(errors.New("tls.cert and tls.key go together"), "set both or neither")
-	}
-	for _, u := range []struct{ key, value string }{{"files", c.Public.Files}, {"app", c.Public.App}} {
-		if u.value == "" {
-			continue
-		}
-		p, err := url.Parse(u.value)
-		if err != nil || p.Host == "" || p.Scheme != "http" && p.Scheme != "https" || strings.Trim(p.Path, "/") != "" || p.RawQuery != "" || p.User != nil {
-			return hint.Add(fmt.Errorf("public.%s %q is no origin", u.key, u.value), `use scheme and host only, such as "https://files.example.org"`)
-		}
-	}
-	for key, texts := range map[string][]string{"trusted-proxies": c.Public.TrustedProxies, "proxy-protocol": c.Public.ProxyProtocol} {
-		if _, err := networks(texts); err != nil {
-			return hint.Add(fmt.Errorf("public.%s: %w", key, err), `use networks such as "10.0.0.0/8"`)
-		}
-	}
-	if err := c.Copies.check(c.Seams.Fast); err != nil {
-		return err
-	}
-	if c.Store.CollectEvery < Duration(time.Minute) && !c.Seams.Fast {
-		return hint.Add(fmt.Errorf("store.collect-every = %s is too often", c.Store.CollectEvery), `use at least "1m": what was uploaded a moment ago must have been recorded by then`)
-	}
-	if c.Store.ScrubEvery < 0 || c.Store.ScrubRate < 1<<10 || c.Store.CacheSize < 0 {
-		return hint.Add(fmt.Errorf("store.scrub-every = %s, scrub-rate = %s, cache-size = %s", c.Store.ScrubEvery, c.Store.ScrubRate, c.Store.CacheSize), `scrub-every = "0s" turns scrubbing off; scrub-rate is at least "1KiB"`)
-	}
-	if err := c.Scan.check(); err != nil {
-		return err
-	}
-	if c.Mail.DailyMessages < 0 || c.Mail.DailyRecipients < 0 {
-		return hint.Add(fmt.Errorf("mail.daily-messages = %d, daily-recipients = %d", c.Mail.DailyMessages, c.Mail.DailyRecipients), "use 0 for any number, or more")
-	}
-	if c.Mail.MaxMessage < 1<<20 {
-		return hint.Add(fmt.Errorf("mail.max-message = %s is too small", c.Mail.MaxMessage), `use at least "1MiB"`)
-	}
-	if c.Mail.Links != linksShared && c.Mail.Links != linksEach {
-		return hint.Add(fmt.Errorf("mail.links = %q is not known", c.Mail.Links), `use "shared" or "each"`)
-	}
-	if c.Mail.RetryFor < Duration(time.Hour) || c.Mail.RetryFor > Duration(5*24*time.Hour) {
-		return hint.Add(fmt.Errorf("mail.retry-for = %s", c.Mail.RetryFor), `use some hours or days, such as "120h": at least "1h", at most "120h"`)
-	}
-	for i := range c.Mail.Filters {
-		if err := c.Mail.Filters[i].check(i+1, c); err != nil {
-			return err
-		}
-	}
-	if err := c.checkFoundAt(); err != nil {
-		return err
-	}
-	return c.Mail.checkPolicy()
-}
-
 // pageLanguage is that of pages for those who ask for none there is.
 func (c *Config) pageLanguage() web.Lang {
 	lang, err := web.ParseLang(c.Language)
@@ -356,38 +259,3 @@ const (
 	linksShared = "shared"
 	linksEach   = "each"
 )
-
-var hostname = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*$`)
-
-type listenAddr struct {
-	key, addr   string
-	needed, tls bool
-}
-
-func (l Listen) all() []listenAddr {
-	return []listenAddr{
-		{"smtp", l.SMTP, false, true}, {"smtps", l.SMTPS, false, true}, {"files", l.Files, false, true}, {"app", l.App, false, true},
-		{"metrics", l.Metrics, false, false}, {"libp2p", l.Libp2p, true, false}, {"ledger", l.Ledger, true, false},
-	}
-}
-
-func checkListen(addr string) error {
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return err
-	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return fmt.Errorf("port %q", port)
-	}
-	return nil
-}
-
-// checkFoundAt names the first host that cannot be one.
-func (c *Config) checkFoundAt() error {
-	for who, host := range c.FoundAt {
-		if _, err := cluster.HostMultiaddr(host, 1); err != nil || host == "" {
-			return hint.Add(fmt.Errorf("found-at: %q for %s is no host", host, who), `use a host name or an address without a port, such as paris = "192.0.2.7"; the ports are those that the node had`)
-		}
-	}
-	return nil
-}

@@ -41,6 +41,7 @@ type servers struct {
 	mail                             mailServer
 	letters                          *letters.Letters
 	previews                         *preview.Previews
+	beside                           *appServer // on the files server's port; nil where it has its own
 }
 
 // openServers binds every address first, so that a port in use is found before
@@ -81,6 +82,10 @@ func (n *Node) openServers(ctx context.Context) error {
 		}
 	}
 	for i, b := range binds {
+		if b.bound == &n.servers.app && l.sharesPort() {
+			n.servers.app = n.servers.files
+			continue
+		}
 		if b.addr == "" {
 			continue
 		}
@@ -121,6 +126,12 @@ func (n *Node) openServers(ctx context.Context) error {
 		return err
 	}
 	n.servers.previews = newPreviews(n.cluster, n.folders, n.filesOrigin(), n.servers.budget)
+	if l.sharesPort() {
+		if err := n.serveApp(nil); err != nil {
+			closeBound()
+			return err
+		}
+	}
 	for i, b := range binds {
 		if listeners[i] == nil {
 			continue
@@ -168,7 +179,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 	for range links.CodeMailers {
 		n.life.Start("codes", n.links.MailCodes)
 	}
-	n.servers.web.serve("files", l, public(n.filesOrigin(), n.servers.previews.Before(files)), func(s *http.Server) {
+	n.servers.web.serve("files", l, n.servers.beside.before(public(n.filesOrigin(), n.servers.previews.Before(files))), func(s *http.Server) {
 		s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 			return gateway.ConnContext(connlimit.ConnContext(ctx, c), c)
 		}

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// freePort is an address of a loopback network in which nothing else takes ports.
+func freePort(t *testing.T) string {
+	l := must[net.Listener](t)(net.Listen("tcp", "127.22.0.1:0"))
+	defer l.Close()
+	return l.Addr().String()
+}
+
+// initAndStart makes a node's folder, and starts it.
+func initAndStart(t *testing.T, c Config) *Node {
+	t.Helper()
+	if err := Init(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+	return start(t, c)
+}
+
+// askAs asks a server under a name.
+func askAs(t *testing.T, addr, host, method, path, body string) (int, string) {
+	t.Helper()
+	r := must[*http.Request](t)(http.NewRequestWithContext(t.Context(), method, "http://"+addr+path, strings.NewReader(body)))
+	r.Host, r.Close = host, true
+	resp := must[*http.Response](t)(http.DefaultTransport.RoundTrip(r))
+	defer resp.Body.Close()
+	return resp.StatusCode, string(must[[]byte](t)(io.ReadAll(resp.Body)))
+}
+
+func TestF1_TwoNamesOnOnePort(t *testing.T) {
+	t.Parallel()
+	c := alone(t)
+	c.Listen.Files = freePort(t)
+	c.Listen.App = c.Listen.Files
+	if err := c.Validate(); err == nil || !strings.Contains(Hint(err), "two different names") {
+		t.Errorf("without names: %v", err)
+	}
+	c.Public.Files, c.Public.App = "http://files.example.org", "http://app.example.org"
+	initAndStart(t, c)
+	for _, want := range []struct {
+		host, path string
+		status     int
+	}{
+		{"app.example.org", "/login", 200}, {"files.example.org", "/login", 404}, {"files.example.org", "/robots.txt", 200},
+		{"else.example.org", "/login", 421}, {c.Listen.App, "/login", 404},
+	} {
+		if got, _ := askAs(t, c.Listen.App, want.host, "GET", want.path, ""); got != want.status {
+			t.Errorf("%v: got %d", want, got)
+		}
+	}
+}
