@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/autoconfig"
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/connlimit"
 	"github.com/valise-mail/valise/internal/hint"
@@ -38,11 +39,12 @@ const (
 // An appServer is where members of the organisation log in and look after their accounts, with a first page that says how to
 // set up a mail program. Another host than the public name is refused with 421.
 type appServer struct {
-	organisation string
-	lang         web.Lang // where a browser names none
-	submission   string   // where mail programs send, host:port
-	security     string   // there; "" is none
-	files        *url.URL // where links lead
+	organisation   string
+	lang           web.Lang // where a browser names none
+	submission     string   // where mail programs send, host:port
+	submissionHost string   // under which name
+	security       string   // there; "" is none
+	files          *url.URL // where links lead
 
 	cluster       *cluster.Cluster
 	authenticator *session.Authenticator
@@ -61,7 +63,7 @@ type appServer struct {
 
 func (n *Node) serveApp(l net.Listener) error {
 	a := &appServer{
-		organisation: n.cfg.Organisation, lang: n.cfg.pageLanguage(), submission: n.servers.smtp, files: n.filesOrigin(),
+		organisation: n.cfg.Organisation, lang: n.cfg.pageLanguage(), submission: n.servers.smtp, submissionHost: n.cfg.SubmissionHost(), files: n.filesOrigin(),
 		cluster: n.cluster, authenticator: n.accounts.Authenticator, ownServers: mailbox.OwnServers{Mailboxes: n.mailboxes},
 		origin: n.appOrigin(), hosts: make(map[string]bool), mux: http.NewServeMux(),
 	}
@@ -122,7 +124,7 @@ func (a *appServer) before(files http.Handler) http.Handler {
 	}
 	app := public(a.origin, a)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if a.sharesWith(r.Host) {
+		if a.sharesWith(r.Host) || autoconfig.Asks(r) {
 			app.ServeHTTP(w, r)
 		} else {
 			files.ServeHTTP(w, r)
@@ -161,6 +163,10 @@ func (a *appServer) isOurs(host string) bool { return a.hosts[web.PlainHost(a.or
 func (a *appServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerWait)) // writers that know none, as in tests, have none
 	r = web.InTime(w, r, bodyWait)
+	if autoconfig.Asks(r) {
+		autoconfig.Handler(a.mailServers).ServeHTTP(w, r)
+		return
+	}
 	ours := a.isOurs(r.Host)
 	if !ours {
 		_, former := a.cluster.PublicNames()

@@ -1,0 +1,24 @@
+package autoconfig
+
+import (
+	"encoding/xml"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// What a stranger sends stays text in the answer.
+func FuzzAutodiscover(f *testing.F) {
+	f.Add(`<Autodiscover><Request><EMailAddress>&lt;a&gt;@example.org</EMailAddress></Request></Autodiscover>`)
+	h := Handler(func(domain string) (Servers, bool) { return Servers{Domain: domain, LocalUsers: true}, true })
+	f.Fuzz(func(t *testing.T, body string) {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequest("POST", paths[2], strings.NewReader(body)))
+		var got struct {
+			Logins []string `xml:"Response>Account>Protocol>LoginName"`
+		}
+		if err := xml.Unmarshal(w.Body.Bytes(), &got); w.Code != 400 && (err != nil || len(got.Logins) != 2) {
+			t.Errorf("%v: %s", err, w.Body)
+		}
+	})
+}

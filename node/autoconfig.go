@@ -1,0 +1,31 @@
+package node
+
+import (
+	"cmp"
+	"net"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/autoconfig"
+	"github.com/valise-mail/valise/replication"
+)
+
+// SubmissionHost is the name under which mail programs reach the nodes: mail.hostname, or else the app's.
+func (c *Config) SubmissionHost() string {
+	return cmp.Or(c.Mail.Hostname, originOf(c.Public.App, c.Listen.App, false).Hostname())
+}
+
+// mailServers are those of a domain. Programs want both, and both with TLS: so the domain has to name its IMAP server.
+func (a *appServer) mailServers(name string) (s autoconfig.Servers, known bool) {
+	var d authz.Domain
+	err := a.cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		if s.Domain, err = authz.ParseDomain(name); err == nil {
+			d, err = authz.LoadDomain(tx, s.Domain)
+		}
+		return err
+	})
+	s.Incoming.Host, s.Incoming.Port, _ = net.SplitHostPort(d.IMAP)
+	_, s.Outgoing.Port, _ = net.SplitHostPort(a.submission)
+	s.Incoming.Implicit, s.LocalUsers = d.IMAPTLS == authz.Implicit, d.LocalUsers
+	s.Outgoing.Host, s.Outgoing.Implicit = a.submissionHost, a.security == "SSL/TLS"
+	return s, err == nil && s.Incoming.Host != "" && d.IMAPTLS != authz.NoTLS && s.Outgoing.Port != "" && a.security != ""
+}
