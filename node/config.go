@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -71,6 +72,7 @@ type Listen struct {
 	SMTPS   string `toml:"smtps" comment:"The same with TLS from the first octet, usually port 465. It needs a certificate, on loopback too."`
 	Files   string `toml:"files" comment:"Recipients fetch here."`
 	App     string `toml:"app" comment:"Log-in, drive, API. It may be the same as files: then the two public names tell them apart."`
+	HTTP    string `toml:"http" comment:"Usually port 80: leads browsers to https, and answers the challenge http-01."`
 	Metrics string `toml:"metrics" comment:"/metrics, /healthz, /readyz; read-only."`
 	Libp2p  string `toml:"libp2p" comment:"Blocks, between nodes."`
 	Ledger  string `toml:"ledger" comment:"The ledger, between nodes; a port of its own so that bulk transfers cannot starve it."`
@@ -89,6 +91,13 @@ type TLS struct {
 	Cert       string `toml:"cert" comment:"PEM files; relative to the node's folder."`
 	Key        string `toml:"key"`
 	SelfSigned bool   `toml:"self-signed" comment:"true: make one at start. For trials; mail programs and browsers will warn."`
+
+	ACME          bool   `toml:"acme" comment:"true: get one for all nodes from the authority below, and agree to its terms. It is for the two public names, mail.hostname, and acme-names."`
+	ACMEDirectory string `toml:"acme-directory" comment:"Empty: Let's Encrypt."`
+	ACMEEmail     string `toml:"acme-email" comment:"Where the authority may write to."`
+	ACMENames     string `toml:"acme-names" comment:"Further names, with commas between: former public ones, autoconfig.example.org."`
+	ACMEChallenge string `toml:"acme-challenge" comment:"\"tls-alpn-01\" or empty: the authority comes to port 443. \"http-01\": to port 80, listen.http. \"dns-01\": it asks DNS, so no node need be reached."`
+	ACMEHook      string `toml:"acme-dns-hook" comment:"For dns-01: a program that is run as HOOK present NAME VALUE, sets that TXT record, and ends when it can be seen. Then as HOOK cleanup NAME VALUE."`
 }
 
 // Mail is policy for the submission port.
@@ -142,6 +151,8 @@ type Seams struct {
 	Listen func(network, addr string) (net.Listener, error)
 	Free   func() (int64, error)
 	Clock  func() time.Time
+	// Roots are the authorities that web servers are checked by; nil: the system's.
+	Roots *x509.CertPool
 	// Reach says whether a peer may be talked to: a cut cable when it says no.
 	Reach func(peer.ID) bool
 	// Fast shortens the timers of promotions and chores, for villages.

@@ -174,7 +174,7 @@ func newNode(c Config) (*Node, error) {
 				return api.FacesStatus{SMTP: f.smtp, SMTPS: f.smtps, Files: f.files, App: f.app, Metrics: f.metrics}
 			},
 			Scarcity: n.servers.budget.scarcity(), Public: []string{c.Public.Files, c.Public.App},
-			Certificate: func() string { return n.servers.certificate.Warning() },
+			Certificate: n.servers.certificateTrouble,
 		},
 	}
 	rand.Read(n.cluster.Run[:])

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/net/idna"
 
+	"github.com/valise-mail/valise/internal/acmecert"
 	"github.com/valise-mail/valise/internal/balanced"
 	"github.com/valise-mail/valise/internal/certificate"
 	"github.com/valise-mail/valise/internal/cluster"
@@ -33,15 +35,16 @@ var errAddrInUse = syscall.EADDRINUSE
 
 // servers are the ways in for people and programs, with the addresses as bound.
 type servers struct {
-	smtp, smtps, files, app, metrics string
-	budget                           budget
-	tls                              *tls.Config // nil on loopback without a certificate
-	certificate                      *certificate.Certificate
-	web                              webServers
-	mail                             mailServer
-	letters                          *letters.Letters
-	previews                         *preview.Previews
-	beside                           *appServer // on the files server's port; nil where it has its own
+	smtp, smtps, files, app, http, metrics string
+	budget                                 budget
+	tls                                    *tls.Config // nil on loopback without a certificate
+	certificate                            *certificate.Certificate
+	acme                                   *acmecert.Keeper // nil where no authority is asked
+	web                                    webServers
+	mail                                   mailServer
+	letters                                *letters.Letters
+	previews                               *preview.Previews
+	beside                                 *appServer // on the files server's port; nil where it has its own
 }
 
 // openServers binds every address first, so that a port in use is found before
@@ -71,6 +74,10 @@ func (n *Node) openServers(ctx context.Context) error {
 		{l.SMTPS, &n.servers.smtps, n.servers.mail.serveSubmissions, false, false},
 		{l.Files, &n.servers.files, n.serveFiles, true, true},
 		{l.App, &n.servers.app, n.serveApp, true, true},
+		{l.HTTP, &n.servers.http, func(l net.Listener) error {
+			n.servers.web.serve("http", l, plainServer(n.servers.acme, n.appOrigin(), n.filesOrigin()))
+			return nil
+		}, false, true},
 		{l.Metrics, &n.servers.metrics, n.serveMetrics, false, true},
 	}
 	listeners := make([]net.Listener, len(binds))
@@ -97,9 +104,10 @@ func (n *Node) openServers(ctx context.Context) error {
 		*b.bound = ln.Addr().String()
 		var secure *tls.Config
 		most := n.servers.budget.conns
-		if b.bound == &n.servers.metrics {
+		if b.web && !b.tls {
 			most = n.servers.budget.metricsConns
-		} else {
+		}
+		if b.bound != &n.servers.metrics {
 			ln = balanced.Listen(ln, balancers, n.cluster.Log)
 		}
 		if b.tls && n.servers.tls != nil {
@@ -144,6 +152,9 @@ func (n *Node) openServers(ctx context.Context) error {
 	}
 	for _, f := range filters {
 		n.servers.mail.serve(f.l, f.port)
+	}
+	if n.servers.acme != nil { // the authority comes to these ports
+		n.life.Start("acme", n.servers.acme.Run)
 	}
 	return n.serveSocket(api.Handler(n.Admin(), n.cluster.Explain, n.cluster.Log))
 }
@@ -252,6 +263,10 @@ func (n *Node) openCertificate() error {
 	if err := c.Load(); err != nil {
 		return hint.Add(err, "tls.cert and tls.key name PEM files; relative names start at the node's folder")
 	}
+	if n.cfg.TLS.ACME {
+		n.servers.acme = n.cfg.keeper(n.cluster, c)
+		n.servers.acme.Load()
+	}
 	n.servers.certificate, n.servers.tls = c, c.TLS()
 	n.life.Start("certificate", c.Run)
 	return nil
@@ -262,7 +277,16 @@ func (n *Node) Reload() error {
 	if n.servers.certificate == nil {
 		return nil
 	}
-	return n.servers.certificate.Load()
+	return errors.Join(n.servers.certificate.Load(), n.servers.acme.TryNow(n.life.Context()))
+}
+
+// certificateTrouble is "" where all is well.
+func (s *servers) certificateTrouble() string {
+	warning := s.certificate.Warning()
+	if failed := s.acme.Trouble(); failed != "" {
+		return cmp.Or(warning, "the certificate has not been renewed") + `. "valise reload" tries again at once; the last attempt: ` + failed
+	}
+	return warning
 }
 
 // appOrigin is where people log in.

@@ -1,10 +1,29 @@
 package node
 
 import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
 	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
 	"path/filepath"
+	"slices"
+	"strings"
+	"time"
 
+	"golang.org/x/crypto/acme"
+	"golang.org/x/net/idna"
+
+	"github.com/valise-mail/valise/internal/acmecert"
+	"github.com/valise-mail/valise/internal/autoconfig"
 	"github.com/valise-mail/valise/internal/certificate"
+	"github.com/valise-mail/valise/internal/cluster"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/typed"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // path is a file or folder that the config names: relative names start at the node's folder.
@@ -24,7 +43,7 @@ func (c *Config) mailHostname() string {
 
 // certificate is what the servers show; nil where they do without.
 func (c *Config) certificate(log *slog.Logger) *certificate.Certificate {
-	if c.TLS.Cert == "" && !c.TLS.SelfSigned {
+	if c.TLS.none() {
 		return nil
 	}
 	with := certificate.Config{
@@ -39,4 +58,81 @@ func (c *Config) certificate(log *slog.Logger) *certificate.Certificate {
 		}
 	}
 	return &certificate.Certificate{Config: with}
+}
+
+func (t TLS) none() bool { return t.Cert == "" && !t.SelfSigned && !t.ACME }
+
+// Names are those under which people reach the nodes with TLS, sorted.
+func (c *Config) Names() []string {
+	names := append(typed.List(c.TLS.ACMENames), c.Mail.Hostname)
+	for _, origin := range []string{c.Public.Files, c.Public.App} {
+		names = append(names, originOf(origin, "", false).Hostname())
+	}
+	for i, name := range names {
+		if ascii, err := idna.Lookup.ToASCII(name); err == nil {
+			names[i] = ascii
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+func (c *Config) checkACME() error {
+	t, names := c.TLS, c.Names()
+	bad := slices.IndexFunc(names, func(name string) bool {
+		return !hostname.MatchString(name) || !strings.Contains(name, ".") || net.ParseIP(name) != nil
+	})
+	switch {
+	case !t.ACME:
+	case t.Cert != "" || t.SelfSigned:
+		return hint.Add(errors.New("tls.acme is set beside another certificate"), "empty tls.cert and tls.key, and set tls.self-signed = false")
+	case len(names) == 0:
+		return hint.Add(errors.New("tls.acme is set, and there is no public name"), `set public.files = "https://files.example.org" and public.app`)
+	case bad >= 0:
+		return hint.Add(fmt.Errorf("tls.acme: no authority signs for %q", names[bad]), "use names that stand in DNS")
+	case t.ACMEDirectory != "" && !strings.HasPrefix(t.ACMEDirectory, "https://"):
+		return hint.Add(fmt.Errorf("tls.acme-directory %q", t.ACMEDirectory), "use the authority's URL, with https://")
+	case !slices.Contains([]string{"", acmecert.ALPN, acmecert.HTTP, acmecert.DNS}, t.ACMEChallenge):
+		return hint.Add(fmt.Errorf("tls.acme-challenge %q is not known", t.ACMEChallenge), `use "tls-alpn-01", "http-01" or "dns-01"`)
+	case t.ACMEChallenge == acmecert.HTTP && c.Listen.HTTP == "":
+		return hint.Add(errors.New("the challenge http-01 has no port"), `set listen.http = "0.0.0.0:80"`)
+	case t.ACMEChallenge == acmecert.DNS && t.ACMEHook == "":
+		return hint.Add(errors.New("the challenge dns-01 has no program that sets records"), "set tls.acme-dns-hook")
+	}
+	return nil
+}
+
+// keeper gets the certificate from an authority.
+func (c *Config) keeper(of *cluster.Cluster, shown *certificate.Certificate) *acmecert.Keeper {
+	hook, _ := filepath.Abs(c.path(c.TLS.ACMEHook)) // it is not looked for in PATH
+	k := &acmecert.Keeper{Cluster: of, Use: shown.Issued, Config: acmecert.Config{
+		Directory: cmp.Or(c.TLS.ACMEDirectory, acme.LetsEncryptURL), Email: c.TLS.ACMEEmail, Names: c.Names(), Challenge: cmp.Or(c.TLS.ACMEChallenge, acmecert.ALPN),
+		Hook: hook, Client: c.client(), Fast: c.Seams.Fast,
+	}}
+	shown.Config.Answer = k.AnswerTLS
+	return k
+}
+
+// client asks other people's web servers, seldom.
+func (c *Config) client() *http.Client {
+	return &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: c.dial, TLSClientConfig: &tls.Config{RootCAs: c.Seams.Roots}, DisableKeepAlives: true,
+	}}
+}
+
+// plainServer is for port 80. It leads to the public names alone.
+func plainServer(k *acmecert.Keeper, origins ...*url.URL) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if web.NoBody(w, r, bodyWait); k.AnswerHTTP(w, r) {
+			return
+		}
+		name, _, _ := strings.Cut(r.Host, ":")
+		for _, o := range origins {
+			if o.Scheme == "https" && (strings.EqualFold(name, o.Hostname()) || autoconfig.Asks(r)) {
+				http.Redirect(w, r, "https://"+o.Host+"/"+strings.TrimLeft(r.URL.RequestURI(), "/"), http.StatusPermanentRedirect)
+				return
+			}
+		}
+		http.Error(w, "This server does not answer to that name.", http.StatusMisdirectedRequest)
+	})
 }

@@ -43,13 +43,13 @@ func (c *Config) Validate() error {
 		if err := checkListen(l.addr); err != nil {
 			return hint.Add(fmt.Errorf("listen.%s %q: %w", l.key, l.addr, err), `use host:port, such as "127.0.0.1:2525"`)
 		}
-		if l.tls && !cluster.IsLoopback(l.addr) && c.TLS.Cert == "" && !c.TLS.SelfSigned {
+		if l.tls && !cluster.IsLoopback(l.addr) && c.TLS.none() {
 			return hint.Add(fmt.Errorf("listen.%s %q is not loopback and there is no certificate", l.key, l.addr),
-				"set tls.cert and tls.key, or tls.self-signed = true for a trial")
+				"set tls.acme = true, or tls.cert and tls.key, or tls.self-signed = true for a trial")
 		}
 	}
-	if c.Listen.SMTPS != "" && c.TLS.Cert == "" && !c.TLS.SelfSigned {
-		return hint.Add(fmt.Errorf("listen.smtps %q begins with TLS, and there is no certificate", c.Listen.SMTPS), "set tls.cert and tls.key, or tls.self-signed = true for a trial")
+	if c.Listen.SMTPS != "" && c.TLS.none() {
+		return hint.Add(fmt.Errorf("listen.smtps %q begins with TLS, and there is no certificate", c.Listen.SMTPS), "set tls.acme = true, or tls.cert and tls.key, or tls.self-signed = true for a trial")
 	}
 	if c.Public.Files == "" && c.Listen.Files != "" && !cluster.IsLoopback(c.Listen.Files) {
 		return hint.Add(fmt.Errorf("listen.files %q is not loopback and public.files is empty", c.Listen.Files), `links need a name that recipients can open: public.files = "https://files.example.org"`)
@@ -76,6 +76,9 @@ func (c *Config) Validate() error {
 		if _, err := networks(texts); err != nil {
 			return hint.Add(fmt.Errorf("public.%s: %w", key, err), `use networks such as "10.0.0.0/8"`)
 		}
+	}
+	if err := c.checkACME(); err != nil {
+		return err
 	}
 	if err := c.Copies.check(c.Seams.Fast); err != nil {
 		return err
@@ -122,7 +125,7 @@ type listenAddr struct {
 func (l Listen) all() []listenAddr {
 	return []listenAddr{
 		{"smtp", l.SMTP, false, true}, {"smtps", l.SMTPS, false, true}, {"files", l.Files, false, true}, {"app", l.App, false, true},
-		{"metrics", l.Metrics, false, false}, {"libp2p", l.Libp2p, true, false}, {"ledger", l.Ledger, true, false},
+		{"http", l.HTTP, false, false}, {"metrics", l.Metrics, false, false}, {"libp2p", l.Libp2p, true, false}, {"ledger", l.Ledger, true, false},
 	}
 }
 

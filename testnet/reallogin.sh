@@ -1,9 +1,9 @@
 #!/bin/sh
-# Installs what the tests of log-ins and pages run beside Valise, where it may: a browser, converters, WebDAV clients and a chat server from Debian packages, Dex from its Go
-# module, axe-core, tus-js-client and TypeScript from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last four.
+# Installs what the tests of log-ins and pages run beside Valise, where it may: a browser, converters, WebDAV clients and a chat server from Debian packages, Dex and Pebble from their Go
+# modules, axe-core, tus-js-client and TypeScript from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last five.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
-dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1 typescript=6.0.3
+dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1 typescript=6.0.3 pebble=v2.10.1
 want=
 need() { # package, then the program it brings
 	command -v "$2" >/dev/null 2>&1 || want="$want $1"
@@ -73,6 +73,11 @@ build_dex() {
 	export GOWORK=off GOFLAGS= CGO_ENABLED=0
 	$go mod init dex && $go get "github.com/dexidp/dex/cmd/dex@$dex" && $go build -o made github.com/dexidp/dex/cmd/dex
 }
+build_pebble() {
+	export GOWORK=off GOFLAGS= CGO_ENABLED=0
+	from=github.com/letsencrypt/pebble/v2/cmd
+	$go mod init pebble && $go get "$from/pebble@$pebble" "$from/pebble-challtestsrv@$pebble" && $go build -o made/ $from/pebble $from/pebble-challtestsrv
+}
 fetch_axe() {
 	npm pack --silent "axe-core@$axe" && tar -xzf "axe-core-$axe.tgz" && mv package/axe.min.js made
 }
@@ -86,6 +91,8 @@ go=${GO:-go}
 cache=$(dirname "$($go env GOCACHE)")
 export VALISE_DEX="$cache/valise-dex-$dex" VALISE_AXE="$cache/valise-axe-$axe.js"
 once "$VALISE_DEX" build_dex
+export VALISE_PEBBLE="$cache/valise-pebble-$pebble"
+once "$VALISE_PEBBLE" build_pebble
 once "$VALISE_AXE" fetch_axe
 once "$cache/valise-tus-$tus" fetch_tus
 export VALISE_TUS="$cache/valise-tus-$tus/node_modules/tus-js-client"

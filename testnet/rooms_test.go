@@ -28,13 +28,13 @@ var rooms = map[string][]string{
 	"testnet":             {"mailgw/message", "node", "node/api"},
 
 	"node": {
-		"authz", "dht", "internal/accounts", "internal/acts", "internal/autoconfig", "internal/backups", "internal/balanced", "internal/blocksonly",
-		"internal/certificate", "internal/cluster", "internal/connlimit", "internal/contents", "internal/drivepage", "internal/editing",
-		"internal/folders", "internal/frame", "internal/hint", "internal/journal", "internal/keys", "internal/letters", "internal/lifecycle",
-		"internal/links", "internal/machine", "internal/mailbox", "internal/openfiles", "internal/operator", "internal/outbox", "internal/preview",
-		"internal/records", "internal/retention", "internal/smallfile", "internal/status", "internal/trail", "internal/tree", "internal/typed",
-		"internal/units", "internal/webdav", "mailgw", "node/api", "node/backup", "node/drive", "node/gateway", "node/office", "node/sent",
-		"node/session", "node/store", "node/web", "replication", "replication/copies",
+		"authz", "dht", "internal/accounts", "internal/acmecert", "internal/acts", "internal/autoconfig", "internal/backups", "internal/balanced",
+		"internal/blocksonly", "internal/certificate", "internal/cluster", "internal/connlimit", "internal/contents", "internal/drivepage",
+		"internal/editing", "internal/folders", "internal/frame", "internal/hint", "internal/journal", "internal/keys", "internal/letters",
+		"internal/lifecycle", "internal/links", "internal/machine", "internal/mailbox", "internal/openfiles", "internal/operator", "internal/outbox",
+		"internal/preview", "internal/records", "internal/retention", "internal/smallfile", "internal/status", "internal/trail", "internal/tree",
+		"internal/typed", "internal/units", "internal/webdav", "mailgw", "node/api", "node/backup", "node/drive", "node/gateway", "node/office",
+		"node/sent", "node/session", "node/store", "node/web", "replication", "replication/copies",
 	},
 
 	"node/api": {
@@ -74,6 +74,7 @@ var rooms = map[string][]string{
 		"internal/links", "internal/mailbox", "internal/operator", "internal/records", "internal/trail", "internal/tree", "mailgw", "node/api", "node/audit",
 		"node/drive", "node/gateway", "node/session", "replication",
 	},
+	"internal/acmecert":   {"internal/cluster", "internal/keys", "internal/lifecycle", "internal/records", "replication"},
 	"internal/acts":       {"authz", "internal/records", "node/audit", "replication"},
 	"internal/autoconfig": {},
 	"internal/backups": {

@@ -1,4 +1,4 @@
-// Package certificate has the TLS certificate that a node shows: one from files, read again when they change, or one that the node signs itself.
+// Package certificate has the TLS certificate that a node shows: one from files, read again when they change, one that it is given, or one that it signs itself.
 package certificate
 
 import (
@@ -27,7 +27,9 @@ type Config struct {
 	Owner     string   // the organisation
 	Hosts     []string // names and addresses that its own is for
 	Clock     func() time.Time
-	Log       *slog.Logger
+	// Answer is asked first at each handshake, where an authority issues the certificate; nil where none does.
+	Answer func(*tls.ClientHelloInfo) *tls.Certificate
+	Log    *slog.Logger
 }
 
 // A Certificate is read again each minute, so that a renewed one is served without a restart. A pair of files that does not fit leaves the old one in place.
@@ -37,6 +39,7 @@ type Certificate struct {
 	mu      sync.Mutex // guards the fields below
 	now     *tls.Certificate
 	files   [2][]byte // what it was made of
+	issued  bool      // by an authority
 	trouble error     // why newer files are not used; nil: they are
 }
 
@@ -46,7 +49,7 @@ func (c *Certificate) Load() (err error) {
 	defer c.mu.Unlock()
 	defer func() { c.trouble = err }()
 	if c.Config.Cert == "" {
-		if c.now != nil && !c.endsSoon() {
+		if c.issued || c.now != nil && !c.endsSoon() {
 			return nil
 		}
 		own, err := c.Config.selfSigned()
@@ -75,6 +78,26 @@ func (c *Certificate) Load() (err error) {
 	return c.use(read)
 }
 
+// Issued takes one that an authority has signed.
+func (c *Certificate) Issued(cert tls.Certificate) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.issued = c.use(cert) == nil || c.issued
+}
+
+// Leaf is the one that is shown; nil without any, and while an authority's is waited for.
+func (c *Certificate) Leaf() *x509.Certificate {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.Config.Answer != nil && !c.issued {
+		return nil
+	}
+	return c.now.Leaf
+}
+
 func (c *Certificate) use(cert tls.Certificate) (err error) {
 	if cert.Leaf == nil {
 		cert.Leaf, err = x509.ParseCertificate(cert.Certificate[0])
@@ -91,7 +114,12 @@ func (c *Certificate) endsSoon() bool {
 }
 
 // get is tls.Config.GetCertificate.
-func (c *Certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (c *Certificate) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if c.Config.Answer != nil {
+		if answer := c.Config.Answer(hello); answer != nil {
+			return answer, nil
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now, nil
@@ -105,6 +133,10 @@ func (c *Certificate) Warning() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch end := c.now.Leaf.NotAfter; {
+	case c.Config.Answer != nil && !c.issued:
+		return "the authority has issued no certificate yet: mail programs and browsers refuse this node"
+	case c.issued && c.endsSoon():
+		return fmt.Sprintf("the certificate is good until %s, and the authority has not renewed it", end.UTC().Format(time.DateOnly))
 	case c.trouble != nil:
 		return fmt.Sprintf("the certificate's files have changed and cannot be used (%v): the old one is served until %s", c.trouble, end.UTC().Format(time.DateOnly))
 	case c.Config.Clock().After(end):
@@ -136,5 +168,9 @@ func (c *Certificate) Run(ctx context.Context) error {
 func (c *Certificate) TLS() *tls.Config {
 	// Without HTTP/2: there one connection begins many requests at once, and what a stranger's may take could not be kept small
 	// without making uploads slow (promise 6). A proxy in front may speak it.
-	return &tls.Config{GetCertificate: c.get, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
+	protocols := []string{"http/1.1"}
+	if c.Config.Answer != nil {
+		protocols = append(protocols, "acme-tls/1")
+	}
+	return &tls.Config{GetCertificate: c.get, MinVersion: tls.VersionTLS12, NextProtos: protocols}
 }

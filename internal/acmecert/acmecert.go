@@ -1,0 +1,163 @@
+// Package acmecert gets one certificate for all nodes from an authority that speaks ACME (RFC 8555), and renews it.
+package acmecert
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/valise-mail/valise/internal/cluster"
+	"github.com/valise-mail/valise/internal/keys"
+	"github.com/valise-mail/valise/internal/lifecycle"
+	"github.com/valise-mail/valise/internal/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// The ways to show the authority that a name is ours.
+const (
+	ALPN = "tls-alpn-01" // RFC 8737, at port 443
+	HTTP = "http-01"     // RFC 8555, 8.3, at port 80
+	DNS  = "dns-01"      // RFC 8555, 8.4
+)
+
+// Config says what is asked for, and of whom.
+type Config struct {
+	Directory string   // the authority's URL
+	Email     string   // for the authority's notices; may be empty
+	Names     []string // sorted
+	Challenge string
+	Hook      string // for DNS: a program that sets and removes records
+	Client    *http.Client
+	Fast      bool // for villages
+}
+
+// A Keeper has the certificate in the ledger renewed in time, by whichever node sees that first.
+type Keeper struct {
+	Cluster *cluster.Cluster
+	Config  Config
+	Use     func(tls.Certificate) // is given the one to show, now and then
+}
+
+const (
+	lookEvery = time.Minute
+	orderTime = 10 * time.Minute // of one attempt; so long no other node begins
+	// retryAfter keeps failures under the five an hour that Let's Encrypt allows for a name.
+	retryAfter = 20 * time.Minute
+)
+
+// Run keeps the certificate until ctx ends.
+func (k *Keeper) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		every := lookEvery
+		if k.Load() {
+			every = time.Second // another node may be about to get it
+			if err := k.renew(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNotNow) {
+				k.Cluster.Log.WarnContext(ctx, "no certificate was got", "err", err)
+				every = 10 * time.Second
+			}
+		}
+		if k.Config.Fast {
+			every = 200 * time.Millisecond
+		}
+		lifecycle.Tick(ctx, every)
+	}
+	return nil
+}
+
+// Load hands on what the ledger has, and says whether a new one is due: after two thirds of its life, with other names, or when a node that knew its key has gone.
+func (k *Keeper) Load() (due bool) {
+	var best certificateRecord
+	var own bool
+	var epochs keys.EpochsRecord
+	err := k.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		if own, err = records.Get(tx, k.key(certificateKeys), &best); err == nil && !own {
+			best, err = lastToEnd(tx) // most of its names are still right
+		}
+		if err == nil {
+			epochs, err = keys.EpochsIn(tx)
+		}
+		return err
+	})
+	if err != nil || best.Chain == nil {
+		return err == nil
+	}
+	key, err := k.open(best.Key)
+	if err != nil {
+		return false // this node gets the secrets of that epoch in a moment
+	}
+	k.Use(tls.Certificate{Certificate: best.Chain, PrivateKey: key})
+	return !own || best.Key.Epoch != epochs.Of(keys.Mail) || k.Cluster.Clock().After(best.Renew)
+}
+
+var errNotNow = errors.New("another attempt is under way, or has just failed")
+
+// renew makes one attempt, unless another node does.
+func (k *Keeper) renew(ctx context.Context) error {
+	now := k.Cluster.Now()
+	mine := attemptRecord{Node: []byte(k.Cluster.Identity.ID), Until: now.Add(orderTime)}
+	var before attemptRecord
+	if err := k.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		before = attemptRecord{}
+		if _, err := records.Get(tx, k.key(attemptKeys), &before); err != nil {
+			return err
+		}
+		if cutShort := string(before.Node) == string(mine.Node); now.Before(before.Until) && !cutShort {
+			return errNotNow
+		}
+		mine.Trouble = before.Trouble
+		records.Put(tx, k.key(attemptKeys), mine)
+		return nil
+	}); err != nil {
+		return err
+	}
+	var got certificateRecord
+	var failed error
+	if k.Load() { // this copy of the ledger may have been behind
+		ordering, cancel := context.WithTimeout(ctx, orderTime-time.Minute)
+		defer cancel()
+		got, failed = k.order(ordering)
+	}
+	return errors.Join(failed, k.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		for _, name := range k.Config.Names {
+			tx.Delete(challengeKey(name))
+		}
+		if failed != nil {
+			records.Put(tx, k.key(attemptKeys), attemptRecord{Until: k.Cluster.Now().Add(retryAfter), Trouble: failed.Error()})
+			return nil
+		}
+		if tx.Delete(k.key(attemptKeys)); got.Chain != nil {
+			dropEnded(tx, now)
+			records.Put(tx, k.key(certificateKeys), got)
+		}
+		return nil
+	}))
+}
+
+// Trouble is why the last attempt failed, at whichever node; "" where it did not. A nil Keeper has none.
+func (k *Keeper) Trouble() string {
+	var last attemptRecord
+	if k != nil {
+		_ = k.Cluster.Ledger.View(func(tx *replication.Tx) error { // what cannot be read is told elsewhere
+			_, err := records.Get(tx, k.key(attemptKeys), &last)
+			return err
+		})
+	}
+	return last.Trouble
+}
+
+// TryNow ends the pause after a failure.
+func (k *Keeper) TryNow(ctx context.Context) error {
+	if k.Trouble() == "" {
+		return nil
+	}
+	return k.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		var last attemptRecord
+		if found, err := records.Get(tx, k.key(attemptKeys), &last); err != nil || !found || last.Node != nil {
+			return err
+		}
+		records.Put(tx, k.key(attemptKeys), attemptRecord{Trouble: last.Trouble})
+		return nil
+	})
+}
