@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/backups"
 	"github.com/valise-mail/valise/internal/records"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
 )
@@ -127,5 +128,21 @@ func TestL8_RestoreIsDoneInSteps(t *testing.T) {
 	}
 	if !maps.Equal(want, got) {
 		t.Errorf("%d entries came back of %d, or they differ", len(got), len(want))
+	}
+}
+
+// A file of keys that opens no new backup is found out before it is needed.
+func TestOldKeysOfBackupsAreTold(t *testing.T) {
+	t.Parallel()
+	a, ctx := running(t).Admin(), t.Context()
+	for i, want := range []bool{false, false, true, false} {
+		if i%2 == 0 {
+			must[api.KeysRotated](t)(a.RotateKeys(ctx))
+		} else {
+			must[api.KeysAnswer](t)(a.BackupKeys(ctx))
+		}
+		if got := strings.Join(must[api.Status](t)(a.Status(ctx)).Warnings, "\n"); strings.Contains(got, "valise backup keys") != want {
+			t.Errorf("step %d: %s", i, got)
+		}
 	}
 }

@@ -64,7 +64,7 @@ mailboxes listed should be changed there, and set with "valise mailbox add".`,
 				fmt.Fprintf(c.stdout, "\n%s is let in by nobody any more.\n", plan.Name)
 				return nil
 			}
-			fmt.Fprintf(c.stdout, "\n%s is no member any more. New keys are in force; links already sent go on working.\n%s\n", plan.Name, loggedOut)
+			fmt.Fprintf(c.stdout, "\n%s is no member any more. New keys are in force; links already sent go on working. New backups need a new \"valise backup keys\".\n%s\n", plan.Name, loggedOut)
 			show.KnownSecrets(c.stdout, plan)
 		}
 		return nil

@@ -146,7 +146,7 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 		fmt.Fprintf(c.stdout, "Damaged and left out: %v\n", bad)
 	}
 	if r.Lacking > 0 {
-		fmt.Fprintf(c.stdout, "%s cannot be read for want of blocks.\n  %s\n", show.Plural(r.Lacking, "content"), strings.Join(r.Unreadable, "\n  "))
+		fmt.Fprintf(c.stdout, "%s cannot be read for want of blocks.\n  %s\nDelete these files for good (\"valise delete\"): until then their links say \"try again\", and no backup is whole.\n", show.Plural(r.Lacking, "content"), strings.Join(r.Unreadable, "\n  "))
 	}
 	switch {
 	case r.Closed:

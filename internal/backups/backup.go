@@ -133,7 +133,7 @@ func Hint(err error) error {
 	case errors.Is(err, keys.ErrNoKey):
 		return hint.Add(err, "run it on a full node: this one does not hold the organisation's secrets")
 	case errors.Is(err, copies.ErrNotFound):
-		return hint.Add(err, `no node in reach has that block: "valise status" shows which are away. The folder has the state it had before`)
+		return hint.Add(err, `no node in reach has that block: "valise status" shows which are away. If none is, it is lost: "valise delete" the files that "restore --damaged" or the log has named. The folder has the state it had before`)
 	}
 	return hint.Ledger(err)
 }
@@ -163,7 +163,11 @@ func (a Admin) Backup(ctx context.Context, r api.BackupRequest, progress func(ap
 func (a Admin) BackupKeys(ctx context.Context) (api.KeysAnswer, error) {
 	n := a.All
 	exported := n.Cluster.Act(acts.KeysExported)
-	if err := n.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { acts.Record(tx, exported); return nil }); err != nil {
+	if err := n.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		acts.Record(tx, exported)
+		now, err := keys.EpochsIn(tx)
+		return errors.Join(err, noteUpkeep(tx, func(r *upkeepRecord) { r.KeysEpoch = now.Of(keys.Content) }))
+	}); err != nil {
 		return api.KeysAnswer{}, hint.Ledger(err)
 	}
 	if err := n.Cluster.Ledger.View(n.Cluster.Keys.Load); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
@@ -243,7 +244,13 @@ func (l *Links) PutError(err error) error {
 		return hint.Ledger(err)
 	}
 	why := "nodes did not take them in time"
-	switch away := l.Cluster.Away(); len(away) {
+	var away []string
+	for _, m := range l.Cluster.Members.All() {
+		if m.Share() != cluster.NoShare && l.Cluster.IsLost(m.ID) {
+			away = append(away, l.Cluster.Members.Label(m.ID))
+		}
+	}
+	switch len(away) {
 	case 0:
 	case 1:
 		why = away[0] + " is not in reach"

@@ -172,7 +172,7 @@ func (r *Reporter) warnings(s api.Status, ls replication.Status) []string {
 		say("%s", ls.Waits)
 	}
 	if lost := notConnected(s.Members); ls.Recovery > 0 && len(lost) > 0 {
-		say("this ledger was recovered after its majority was lost (recovery %d): a member of before must be removed, and join anew with an empty folder; those not in reach: %s",
+		say("this ledger was recovered after its majority was lost (recovery %d): a member of before must be removed, and join anew in a new folder, into which its store/ was moved; those not in reach: %s",
 			ls.Recovery, strings.Join(lost, "; "))
 	}
 	if r.Links.AreClosed() {
@@ -214,6 +214,12 @@ func (r *Reporter) warnings(s api.Status, ls replication.Status) []string {
 	if full == 2 {
 		say("two nodes: both must be up to send or change anything; a third, at either site, lets any one be away")
 	}
+	if s.Copies.Ack == 1 && s.Copies.Wanted > 1 && s.Copies.Holding > 1 && s.Copies.Away == 0 {
+		say(`what is acknowledged may lie on one disk alone, though all nodes are there: "valise cluster copies --ack 2" waits for a second`)
+	}
+	if r.keysAreOld() {
+		say(`the organisation's keys have changed since "valise backup keys" ran: its file does not open new backups. Run it again`)
+	}
 	for _, cut := range r.Cluster.CutLines() {
 		say("%s and %s do not reach each other, though this node reaches both: mend the line between them", r.Cluster.Members.Label(cut.A), r.Cluster.Members.Label(cut.B))
 	}
@@ -238,6 +244,14 @@ func (r *Reporter) warnings(s api.Status, ls replication.Status) []string {
 		say("this node holds no signing key yet: it waits for its copy of the ledger")
 	}
 	return out
+}
+
+func (r *Reporter) keysAreOld() (old bool) {
+	_ = r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) { // Status has failed before, then
+		old, err = backups.KeysAreOld(tx)
+		return err
+	})
+	return old
 }
 
 // ledgerTrouble says what is wrong with this node's copy of the ledger; "" where nothing is.
@@ -275,7 +289,7 @@ func (r *Reporter) warnNames(say func(format string, args ...any)) {
 			u, err := url.Parse(ours)
 			return err == nil && u.Host == o.Host
 		}) {
-			say("%s is a name that this or another node has had or has, and is answered, too. Links and devices carry it: keep it in DNS and in the certificate", o)
+			say("%s is not in this node's config, and is answered, too: keep it in DNS and in the certificate, since links and devices carry it. If it is the new name, write it into [public] here as well", o)
 		}
 	}
 	if same := r.Cluster.Members.Namesakes(); same != "" {

@@ -1,0 +1,36 @@
+package backups
+
+import (
+	"time"
+
+	"github.com/valise-mail/valise/internal/keys"
+	"github.com/valise-mail/valise/internal/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// upkeepKey has what an operator has done to be able to restore.
+var upkeepKey = []byte("nsb")
+
+type upkeepRecord struct {
+	replication.Unknown
+	KeysEpoch uint32    `cbor:"1,keyasint,omitempty"` // of the content key, when the keys were last written out
+	Rehearsed time.Time `cbor:"2,keyasint,omitzero"`
+}
+
+func noteUpkeep(tx *replication.Tx, change func(*upkeepRecord)) error {
+	var r upkeepRecord
+	_, err := records.Get(tx, upkeepKey, &r)
+	change(&r)
+	records.Put(tx, upkeepKey, r)
+	return err
+}
+
+// KeysAreOld says whether the keys have changed since they were last written out.
+func KeysAreOld(tx *replication.Tx) (bool, error) {
+	var r upkeepRecord
+	if _, err := records.Get(tx, upkeepKey, &r); err != nil || r.KeysEpoch == 0 {
+		return false, err
+	}
+	now, err := keys.EpochsIn(tx)
+	return now.Of(keys.Content) > r.KeysEpoch, err
+}
