@@ -118,7 +118,7 @@ func newNode(c Config) (*Node, error) {
 		Life: n.life, Log: c.log(), FS: c.fs(), Clock: c.clock(), Started: c.clock()(), WrapAtOnce: cluster.AtOnce,
 		Self: cluster.Self{
 			Dir: c.Dir, Name: c.name(), Program: Version, ConfiguredSite: c.Site, Files: c.Listen.Files, Advertise: c.Advertise, FoundAt: c.FoundAt, Fast: c.Seams.Fast,
-			StoreID: func() [16]byte { return n.contents.Store.ID() }, LacksRoom: func() bool { return n.status.LacksRoom() },
+			StoreID: func() [16]byte { return n.contents.Store.ID() }, Free: c.free, LacksRoom: func() bool { return n.status.LacksRoom() },
 		},
 	}
 	n.trail = trail.New(n.cluster, n.life)

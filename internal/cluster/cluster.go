@@ -60,7 +60,8 @@ type Self struct {
 	Fast           bool              // short times, for villages
 
 	StoreID   func() [16]byte
-	LacksRoom func() bool // for copies
+	LacksRoom func() bool           // for copies
+	Free      func() (int64, error) // bytes on its disk
 	// EndTrails has members bring away what they alone have of their audit trails.
 	EndTrails func(ctx context.Context, who ...Member)
 }

@@ -17,6 +17,7 @@ type Report struct {
 	Full bool     `cbor:"3,keyasint,omitempty"` // its disk has no room for copies
 	Up   int64    `cbor:"4,keyasint,omitempty"` // milliseconds since it started
 	Sync int64    `cbor:"5,keyasint,omitempty"` // microseconds that its disk takes for an entry of the ledger; 0: not known
+	Free int64    `cbor:"6,keyasint,omitempty"` // bytes on that disk; 0: not known
 }
 
 const (
@@ -30,6 +31,7 @@ func (c *Cluster) report() []byte {
 		return nil
 	}
 	r := Report{Age: -1, Full: c.LacksRoom(), Up: time.Since(c.Started).Milliseconds()}
+	r.Free, _ = c.Free() // else it is not known
 	s := c.Ledger.Status()
 	if r.Sync = s.SyncTime.Microseconds(); s.Confirmed {
 		r.Age = s.Age.Milliseconds()

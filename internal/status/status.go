@@ -87,7 +87,9 @@ func (r *Reporter) Status(ctx context.Context) (api.Status, error) {
 		}
 		ms.LedgerAge = r.Cluster.LedgerAge(m.ID, s.Ledger.Age)
 		if said, ok := r.Cluster.Contacts.ReportOf(m.ID); ok {
-			ms.Full = said.Full
+			ms.Full, ms.Free = said.Full, said.Free
+		} else if ms.Self {
+			ms.Free, _ = r.Config.Free() // its error is told below
 		}
 		if m.Share() == cluster.NoShare { // a witness for good: reading every content's record would be too much
 			if err := r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {

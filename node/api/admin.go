@@ -357,6 +357,7 @@ type MemberStatus struct {
 	Leaving   bool   `json:"leaving,omitempty"` // it is being removed
 	Left      int    `json:"left,omitempty"`    // of a drained or leaving node, or a witness: contents that still count on it
 	Full      bool   `json:"full,omitempty"`    // its disk has no room for copies
+	Free      int64  `json:"free,omitempty"`    // bytes on its disk; missing where that is not known
 	KeySealed bool   `json:"key_sealed"`        // its key lies on its disk under a passphrase
 	// LedgerAge is how old its copy of the ledger is; -1 if that was not confirmed since its start. It is missing where it is not known.
 	LedgerAge *float64 `json:"ledger_age_seconds,omitempty"`

@@ -42,6 +42,7 @@ func Handler(a Admin, explain func(error) (detail, hint string), log *slog.Logge
 	mux.HandleFunc("POST /v1/originals", s.original)
 	s.backupRoutes(mux)
 	s.auditRoutes(mux)
+	s.siteRoutes(mux)
 	profiles(mux)
 	return mux
 }
