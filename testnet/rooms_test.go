@@ -85,6 +85,7 @@ var rooms = map[string][]string{
 	"internal/balanced":    {"internal/connlimit"},
 	"internal/batched":     {},
 	"internal/chunking":    {},
+	"internal/export":      {"authz", "internal/contents", "internal/links", "internal/trail", "internal/tree", "node/api", "node/drive", "replication"},
 	"internal/placeholder": {"internal/localfs"},
 	"internal/virtualdisk": {
 		"internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/lifecycle", "internal/localfs", "internal/placeholder",

@@ -46,6 +46,7 @@ const (
 	KeepingChanged  = "keeping.changed" // how long it is known what has ended
 	MailRead        = "mail.read"       // as it was before its attachments were taken out, by who is not its sender
 	KeysExported    = "keys.exported"
+	FilesExported   = "files.exported" // as plain files, of one account or of all
 	KeysRotated     = "keys.rotated"
 	BackupMade      = "backup.made"
 	BackupGone      = "backup.gone"

@@ -40,8 +40,9 @@ func (l *Links) keepMessage(tx *replication.Tx, by authz.Sending, m SentMessage,
 }
 
 var (
-	errNotKept  = errors.New("nothing is kept of that message")
-	errPartGone = errors.New("the message cannot be had back as it was")
+	errNotKept = errors.New("nothing is kept of that message")
+	// ErrPartGone says that a file of it was deleted for good.
+	ErrPartGone = errors.New("the message cannot be had back as it was")
 )
 
 // A SentOriginal is a message that can be had back.
@@ -52,12 +53,15 @@ type SentOriginal struct {
 	files  []sentContent
 }
 
+// Size is that of the whole message, in octets.
+func (o *SentOriginal) Size() int64 { return o.octets }
+
 type sentContent struct {
 	root cid.Cid
 	key  [32]byte
 }
 
-// Original finds what gives a message back. Errors are errNotKept, and errPartGone, which names what was deleted.
+// Original finds what gives a message back. Errors are errNotKept, and ErrPartGone, which names what was deleted.
 func (l *Links) Original(tx *replication.Tx, account authz.AccountID, id authz.SendingID) (*SentOriginal, error) {
 	var r contents.MessageRecord
 	ok, err := records.Get(tx, contents.MessageKey(account, id), &r)
@@ -75,7 +79,7 @@ func (l *Links) Original(tx *replication.Tx, account authz.AccountID, id authz.S
 		}
 		_, v, err := drive.WithRoot(tx, authz.FileID(file), root)
 		if b, gone := drive.LoadDeletion(tx, authz.FileID(file)); errors.Is(err, drive.ErrNoFile) && gone == nil {
-			return nil, fmt.Errorf("%q was deleted for good on %s: %w", b.Name, b.At.Format("2006-01-02"), errPartGone)
+			return nil, fmt.Errorf("%q was deleted for good on %s: %w", b.Name, b.At.Format("2006-01-02"), ErrPartGone)
 		}
 		if err != nil {
 			return nil, err

@@ -223,7 +223,7 @@ func originalHint(err error) error {
 	case errors.Is(err, authz.ErrNotFound):
 		return hint.Add(errors.New("all files of that message were deleted for good, with the links to them: it cannot be had back as it was"),
 			`"valise audit list --message-id ID" tells who did so, and when`)
-	case errors.Is(err, errPartGone):
+	case errors.Is(err, ErrPartGone):
 		return hint.Add(err, `"valise files" lists what is left of its files`)
 	case errors.Is(err, errNotKept):
 		return hint.Add(err, `messages are kept while "restore" is true in [mail] of the config of the node that sends them; a link made by "valise put" or "valise share" is of no message`)

@@ -25,6 +25,7 @@ var acts = map[string][2]string{
 	"mail.undone":      {"Message not sent, its links are gone", "邮件未发送，链接已取消"},
 	"mail.read":        {"Message read as it was sent, by an operator", "管理员查看了原始邮件"},
 	"mail.downloaded":  {"Message downloaded as it was sent", "原始邮件已下载"},
+	"files.exported":   {"Files exported, by an operator", "运维人员导出了文件"},
 	"link.revoked":     {"Link ended", "链接已撤销"},
 	"link.refused":     {"Link refused", "链接被拒绝"},
 	"links.opened":     {"Links opened after a restore", "恢复后链接已开放"},

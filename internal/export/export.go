@@ -1,0 +1,245 @@
+// Package export writes what the organisation has stored as plain files, which anybody reads without Valise.
+package export
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/contents"
+	"github.com/valise-mail/valise/internal/links"
+	"github.com/valise-mail/valise/internal/trail"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
+)
+
+const (
+	pageSize     = 500 // entries from one view of the ledger: no view is held while bytes are read
+	mostProblems = 100
+)
+
+// An Export is one run over drives.
+type Export struct {
+	Links    *links.Links
+	To       Target
+	Progress func(api.BackupProgress)
+
+	out   api.Exported
+	index *csv.Writer
+}
+
+// A place is a drive, and the folder that it goes into.
+type place struct {
+	drive authz.AccountID
+	path  string
+}
+
+// Run exports one account, or with "" all and the shared folders. What cannot be read is named, and the rest goes on.
+func (e *Export) Run(ctx context.Context, only authz.AccountID) (api.Exported, error) {
+	e.out.Problems = []string{}
+	places, err := e.places(only)
+	for _, p := range places {
+		if err == nil {
+			err = e.drive(ctx, p)
+		}
+	}
+	return e.out, err
+}
+
+func (e *Export) view(look func(*replication.Tx) error) error {
+	return e.Links.Cluster.Ledger.View(look)
+}
+
+// places are named with their ids, too: an address may have had several owners, and folders share names.
+func (e *Export) places(only authz.AccountID) (all []place, err error) {
+	add := func(kind, name string, id authz.AccountID) {
+		if only == "" || only == id {
+			name = strings.ToValidUTF8(strings.ReplaceAll(name, "/", "_")[:min(len(name), 200)], "")
+			all = append(all, place{id, path.Join(kind, strings.TrimSpace(name+" "+string(id)))})
+		}
+	}
+	return all, e.view(func(tx *replication.Tx) error {
+		for a, err := range authz.Accounts(tx) {
+			if err != nil {
+				return err
+			}
+			if name := trail.AddressOf(tx, string(a.ID)); a.Status != authz.Gone {
+				if name == "" && len(a.Former) > 0 {
+					name = string(a.Former[len(a.Former)-1])
+				}
+				add("accounts", name, a.ID)
+			}
+		}
+		for s, err := range tree.SharedFolders(tx) {
+			if err != nil {
+				return err
+			}
+			add("shared", s.Name, s.Drive)
+		}
+		return nil
+	})
+}
+
+func (e *Export) drive(ctx context.Context, p place) error {
+	index, err := e.To.Index(path.Join(p.path, "index.csv"))
+	if err != nil {
+		return err
+	}
+	buffer := bufio.NewWriter(index)
+	e.index = csv.NewWriter(buffer)
+	_ = e.index.Write([]string{"cid", "path"}) // Flush tells
+	top := tree.Top
+	if strings.HasPrefix(p.path, "shared/") {
+		top = tree.SharedTop(p.drive)
+	}
+	err = e.folder(ctx, p, top, "")
+	if err == nil {
+		err = e.messages(ctx, p)
+	}
+	e.index.Flush()
+	return cmp.Or(err, e.index.Error(), buffer.Flush(), index.Close())
+}
+
+func (e *Export) folder(ctx context.Context, p place, id authz.FileID, inside string) error {
+	if err := e.To.Folder(path.Join(p.path, "files", inside)); err != nil {
+		return e.failed(ctx, path.Join(p.path, "files", inside), err)
+	}
+	for after := ""; ; {
+		var page []tree.Entry
+		if err := e.view(func(tx *replication.Tx) error {
+			for entry, err := range tree.List(tx, p.drive, id, after) {
+				if page = append(page, entry); err != nil || len(page) == pageSize {
+					return err
+				}
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+		for _, entry := range page {
+			var err error
+			switch at := path.Join(inside, entry.Name); {
+			case entry.Shared != "": // it has a place of its own
+			case entry.Folder:
+				err = e.folder(ctx, p, entry.ID, at)
+			default:
+				err = e.file(ctx, p, entry, at)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if len(page) < pageSize {
+			return nil
+		}
+		after = page[pageSize-1].Mark()
+	}
+}
+
+func (e *Export) file(ctx context.Context, p place, entry tree.Entry, inside string) error {
+	var versions []drive.Version
+	if err := e.view(func(tx *replication.Tx) error {
+		for v, err := range drive.Versions(tx, entry.ID) {
+			if versions = append(versions, v); err != nil {
+				return err
+			}
+		}
+		return nil
+	}); err != nil {
+		return e.failed(ctx, path.Join(p.path, "files", inside), err)
+	}
+	for i, v := range versions {
+		name, count := path.Join("files", inside), &e.out.Files
+		if i < len(versions)-1 {
+			name, count = path.Join("versions", inside, strconv.Itoa(int(v.Number)), entry.Name), &e.out.Versions
+		}
+		_ = e.index.Write([]string{v.Root.String(), name})
+		f := File{Path: path.Join(p.path, name), Size: v.Size, Time: v.Created, Content: v.Root.Bytes(), Executable: v.Executable}
+		if v.Modified != 0 {
+			f.Time = time.Unix(0, v.Modified)
+		}
+		if err := e.put(ctx, f, count, func() (io.ReadCloser, error) {
+			key, err := v.RootKey(e.Links.Cluster.Keys)
+			if err != nil {
+				return nil, err
+			}
+			return e.Links.Contents.Open(ctx, v.Root, key)
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *Export) messages(ctx context.Context, p place) (err error) {
+	prefix := contents.MessageKey(p.drive, "")
+	for key := range e.Links.Cluster.Paged(prefix, nil, &err) {
+		id := authz.SendingID(bytes.TrimPrefix(key, prefix))
+		var sent time.Time
+		var original *links.SentOriginal
+		gone := e.view(func(tx *replication.Tx) error {
+			if kept, err := contents.HasOriginal(tx, p.drive, id); err != nil || !kept {
+				return err
+			}
+			s, err := authz.LoadSending(tx, id)
+			if sent = s.Created; err == nil {
+				original, err = e.Links.Original(tx, p.drive, id)
+			}
+			return err
+		})
+		if gone == nil && original == nil || errors.Is(gone, links.ErrPartGone) { // its sender has deleted it
+			continue
+		}
+		f := File{Path: path.Join(p.path, "messages", sent.UTC().Format("2006-01/2006-01-02 150405 ")+string(id)+".eml"), Time: sent, Content: []byte(id)}
+		if gone != nil {
+			gone = e.failed(ctx, f.Path, gone)
+		} else {
+			f.Size = original.Size()
+			gone = e.put(ctx, f, &e.out.Messages, func() (io.ReadCloser, error) { return e.Links.OpenOriginal(ctx, original) })
+		}
+		if gone != nil {
+			return gone
+		}
+	}
+	return err
+}
+
+func (e *Export) put(ctx context.Context, f File, count *int, open func() (io.ReadCloser, error)) error {
+	if !e.To.Has(f) {
+		content, err := open()
+		if err == nil {
+			err = cmp.Or(e.To.Write(f, content), content.Close())
+		}
+		if err != nil {
+			return e.failed(ctx, f.Path, err)
+		}
+		e.out.Written++
+		e.out.Bytes += f.Size
+	}
+	*count++
+	e.Progress(api.BackupProgress{Contents: e.out.Files + e.out.Versions + e.out.Messages, Bytes: e.out.Bytes})
+	return ctx.Err()
+}
+
+// failed notes what is left out. It is an error only where nothing else would go better.
+func (e *Export) failed(ctx context.Context, name string, err error) error {
+	if ctx.Err() != nil || isFull(err) {
+		return err
+	}
+	if e.out.Failed++; e.out.Failed <= mostProblems {
+		e.out.Problems = append(e.out.Problems, fmt.Sprintf("%s: %v", name, err))
+	}
+	return nil
+}
