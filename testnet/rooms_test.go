@@ -78,8 +78,8 @@ var rooms = map[string][]string{
 	"internal/acts":       {"authz", "internal/records", "node/audit", "replication"},
 	"internal/autoconfig": {},
 	"internal/backups": {
-		"authz", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/journal", "internal/keys",
-		"internal/lifecycle", "internal/links", "internal/operator", "internal/records", "internal/trail", "internal/tree", "node/api", "node/audit",
+		"authz", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/journal", "internal/keys", "internal/lifecycle",
+		"internal/links", "internal/operator", "internal/records", "internal/smallfile", "internal/trail", "internal/tree", "node/api", "node/audit",
 		"node/backup", "node/drive", "node/store", "replication", "replication/copies",
 	},
 	"internal/balanced":    {"internal/connlimit"},

@@ -1,8 +1,10 @@
 package backups
 
 import (
+	"context"
 	"time"
 
+	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/keys"
 	"github.com/valise-mail/valise/internal/records"
 	"github.com/valise-mail/valise/replication"
@@ -33,4 +35,19 @@ func KeysAreOld(tx *replication.Tx) (bool, error) {
 	}
 	now, err := keys.EpochsIn(tx)
 	return now.Of(keys.Content) > r.KeysEpoch, err
+}
+
+// Rehearsed is when a restore was last tried with success; zero: never.
+func Rehearsed(tx *replication.Tx) (time.Time, error) {
+	var r upkeepRecord
+	_, err := records.Get(tx, upkeepKey, &r)
+	return r.Rehearsed, err
+}
+
+// Rehearsed implements api.SiteAdmin.
+func (a Admin) Rehearsed(ctx context.Context) error {
+	now := a.Cluster.Now()
+	return hint.Ledger(a.Update(ctx, func(tx *replication.Tx) error {
+		return noteUpkeep(tx, func(r *upkeepRecord) { r.Rehearsed = now })
+	}))
 }

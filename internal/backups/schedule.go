@@ -1,0 +1,75 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/lifecycle"
+	"github.com/valise-mail/valise/internal/smallfile"
+)
+
+// A Plan says where a node backs up by itself.
+type Plan struct {
+	Dir         string // "": nowhere
+	Every, Keep time.Duration
+}
+
+// A Schedule makes the backups of a plan.
+type Schedule struct {
+	Backups *Backups
+	Plan    func() Plan
+
+	failure atomic.Pointer[error] // of the last one
+}
+
+const (
+	lastName   = "backed-up" // in the node's folder: when the last planned backup began, and where it went
+	retryAfter = time.Hour
+)
+
+// Run makes them until ctx ends.
+func (s *Schedule) Run(ctx context.Context) error {
+	c, look := s.Backups.Cluster, time.Minute
+	if c.Fast {
+		look = 200 * time.Millisecond
+	}
+	var failed Plan
+	var again time.Time
+	for lifecycle.Tick(ctx, look) {
+		p, now, name := s.Plan(), c.Now(), c.FS.PathJoin(c.Dir, lastName)
+		if p.Dir == "" {
+			s.failure.Store(nil)
+			continue
+		}
+		var last int64
+		var dir string
+		if text, err := smallfile.Read(c.FS, name); err == nil {
+			_, _ = fmt.Sscanf(string(text), "%d %q", &last, &dir) // else one is due
+		}
+		if since := now.Sub(time.Unix(last, 0)); dir == p.Dir && since >= 0 && since < p.Every || p == failed && now.Before(again) {
+			continue
+		}
+		_, err := c.FS.Stat(p.Dir)
+		if err != nil { // it is not made: where a disk is not mounted, all would go to the one below
+			err = hint.Add(err, "mount its disk, or make the folder for the user that runs the node")
+		} else if _, err = s.Backups.Write(ctx, Options{FS: c.FS, Dir: p.Dir, Keep: p.Keep}); err == nil {
+			err = smallfile.Write(c.FS, name, fmt.Appendf(nil, "%d %q\n", now.Unix(), p.Dir))
+		}
+		if s.failure.Store(&err); err != nil && ctx.Err() == nil {
+			failed, again = p, now.Add(retryAfter)
+			c.Log.WarnContext(ctx, "a planned backup failed", "err", err, "hint", hint.Of(err))
+		}
+	}
+	return nil
+}
+
+// Failure is that of the last planned backup, or nil.
+func (s *Schedule) Failure() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
