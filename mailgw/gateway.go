@@ -1,6 +1,7 @@
 package mailgw
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/emersion/go-smtp"
@@ -19,6 +21,7 @@ import (
 // A Gateway accepts mail from mail programs and submits it. Its methods may be called concurrently.
 type Gateway struct {
 	c        Config
+	changed  atomic.Pointer[Config] // c, with what SetPolicy has said; nil before that
 	log      *slog.Logger
 	limiter  *limiter
 	incoming *messageLimit
@@ -34,6 +37,16 @@ func New(c Config) (*Gateway, error) {
 	c = c.withDefaults()
 	return &Gateway{c: c, log: c.Logger, limiter: newLimiter(c.Limits, c.Clock), incoming: newMessageLimit(&c), filings: make(chan struct{}, c.Limits.Filings)}, nil
 }
+
+// SetPolicy takes Threshold, Policy, LinkEach and Intro from c, for messages that begin from now on.
+func (g *Gateway) SetPolicy(c Config) {
+	next := g.c
+	next.Threshold, next.Policy, next.LinkEach, next.Intro = c.Threshold, c.Policy, c.LinkEach, c.Intro
+	g.changed.Store(&next)
+}
+
+// current is the config for a message that begins.
+func (g *Gateway) current() *Config { return cmp.Or(g.changed.Load(), &g.c) }
 
 // Serve accepts sessions from l until ctx ends, and returns when all have ended: those that wait for a command at once,
 // those in a message when it is done or Timeouts.Drain is over. It closes l. A listener that hands out *tls.Conn

@@ -45,7 +45,7 @@ type heldMessage struct {
 func newHeldMessage(s *milterSession, from string) *heldMessage {
 	ctx, cancel := context.WithCancelCause(s.h.ctx)
 	l := &heldMessage{cancel: cancel, incoming: s.h.g.incoming, pieces: make(chan []byte)}
-	l.delivery = newDelivery(ctx, &s.h.g.c, s.log, &s.h.port, Sender{}, from)
+	l.delivery = newDelivery(ctx, s.h.g.current(), s.log, &s.h.port, Sender{}, from)
 	return l
 }
 

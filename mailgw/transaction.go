@@ -28,7 +28,7 @@ type transaction struct {
 
 // begin asks for the next hop and opens it. It returns the next hop's answer to MAIL.
 func (s *session) begin(from string, body8Bit bool) (*transaction, nexthop.Reply, error) {
-	c := &s.h.g.c
+	c := s.h.g.current()
 	asking, stop := context.WithTimeout(s.h.ctx, c.Timeouts.Command)
 	defer stop()
 	nh, err := s.way(asking, from)
