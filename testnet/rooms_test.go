@@ -84,6 +84,7 @@ var rooms = map[string][]string{
 	},
 	"internal/balanced":    {"internal/connlimit"},
 	"internal/batched":     {},
+	"internal/checks":      {"internal/hint", "internal/lifecycle", "internal/progress", "mailgw", "node/api"},
 	"internal/chunking":    {},
 	"internal/export":      {"authz", "internal/contents", "internal/links", "internal/trail", "internal/tree", "node/api", "node/drive", "replication"},
 	"internal/placeholder": {"internal/localfs"},

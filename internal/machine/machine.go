@@ -25,6 +25,14 @@ func FitMemory() {
 	}
 }
 
+// Memory is what the process may use, in bytes; 0 where nothing says it.
+func Memory() int64 {
+	if size := memory(os.DirFS("/")); size < math.MaxInt64 {
+		return size
+	}
+	return 0
+}
+
 // memory is the least of the machine's and of all control groups that the process is in, by cgroups(7); math.MaxInt64 where nothing says it.
 func memory(root fs.FS) int64 {
 	least := int64(math.MaxInt64)

@@ -1,0 +1,159 @@
+package checks
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// State is what a running node knows without asking anybody.
+type State struct {
+	api.Health // without findings
+	Now        time.Time
+	Memory     int64
+	Scarcity   string // of file descriptors
+	Clocks     []string
+	Unreaching map[string]bool // nodes that say they do not reach this one
+	Restart    []string        // keys of the config that wait for one
+	Scanner    *string         // its trouble; nil without one
+
+	Leaf               *x509.Certificate
+	Names              []string
+	CertificateTrouble string
+
+	BackupEvery   time.Duration // 0 without a plan
+	BackupFailure error
+	KeysAreOld    bool
+}
+
+const (
+	backupAge    = 8 * 24 * time.Hour // without a plan
+	rehearsalAge = 190 * 24 * time.Hour
+	waitingAge   = time.Hour
+)
+
+// Look judges it.
+func (s State) Look() []api.Finding {
+	all := []api.Finding{s.ready(), s.copies(), s.backup(), s.outbox(), Space(s.Store.Free, s.Store.Reserve), Memory(s.Memory)}
+	either := func(of subject, trouble, level, why, mend, good string) {
+		if trouble == "" {
+			all = append(all, of.good("%s", good))
+		} else {
+			all = append(all, of.found(level, trouble, why, mend))
+		}
+	}
+	either(subject{check: "descriptors"}, s.Scarcity, api.Warning, `people hear "try again" early`, "LimitNOFILE=65536 in the unit", "it may open enough files")
+	either(subject{check: "clock", cluster: true}, strings.Join(s.Clocks, "; "), api.Warning, "links end, and certificates are renewed, at the wrong time", "timedatectl set-ntp true", "no node's is far from the others'")
+	waiting := ""
+	if len(s.Restart) > 0 {
+		waiting = "not in force yet: " + strings.Join(s.Restart, ", ")
+	}
+	either(subject{check: "config"}, waiting, api.Warning, "the next start will differ from what runs", "systemctl restart valise", "it is in force")
+	if s.Scanner != nil {
+		either(subject{check: "clamd"}, *s.Scanner, api.Failure, "nothing is taken, or it goes out unscanned", "start clamd, and look at clamd under [scan]", "it answers")
+	}
+	if s.Leaf != nil || s.CertificateTrouble != "" {
+		all = append(all, Certificate(s.Leaf, s.Names, s.CertificateTrouble, s.Now))
+	}
+	if !s.Backup.IsZero() {
+		all = append(all, s.rehearsal())
+	}
+	for _, m := range s.Members {
+		if !m.Self && !m.Leaving {
+			all = append(all, s.member(m))
+		}
+	}
+	return all
+}
+
+func (s State) ready() api.Finding {
+	of := subject{check: "ready"}
+	if s.Unready != "" {
+		return of.found(api.Failure, s.Unready, `senders hear "try again later"`, `"valise status" names the nodes to start, and what to type if they are gone`)
+	}
+	return of.good("this node takes attachments")
+}
+
+func (s State) member(m api.MemberStatus) api.Finding {
+	name := cmp.Or(m.Name, m.Node)
+	switch of := (subject{"node", name, true}); {
+	case !m.Connected:
+		return of.found(api.Warning, fmt.Sprintf("%s at site %s is not in reach", name, m.Site), "one more failure may stop everything",
+			fmt.Sprintf(`start it, and look at the line. If it is gone for good: valise cluster remove --force %s`, name))
+	case s.Unreaching[m.Node]:
+		return of.found(api.Warning, name+" does not reach this node", "it cannot send copies here", "open the ports libp2p and ledger of [listen] to it, and look at advertise")
+	default:
+		return of.good("%s and this node reach each other", name)
+	}
+}
+
+func (s State) copies() api.Finding {
+	switch of := (subject{check: "copies", cluster: true}); {
+	case s.Copies.Holding == 1:
+		return of.found(api.Warning, "one node holds all files", "they are lost with its disk", "valise cluster invite --site NAME")
+	case s.Copies.Missing > 0:
+		return of.found(api.Warning, hint.Plural(s.Copies.Missing, "copy", "copies")+" still to be made", "some files lie on fewer disks than is wanted", "they are made by themselves where nodes are up and have room")
+	default:
+		return of.good("all are made")
+	}
+}
+
+func (s State) backup() api.Finding {
+	const why = "nothing else brings back what a mistake or an intruder has taken from all nodes"
+	old := backupAge
+	if s.BackupEvery > 0 {
+		old = 2*s.BackupEvery + time.Hour
+	}
+	switch of := (subject{check: "backup", cluster: s.BackupFailure == nil}); {
+	case s.BackupFailure != nil:
+		return of.found(api.Failure, "the last planned one failed: "+s.BackupFailure.Error(), why, cmp.Or(hint.Of(s.BackupFailure), `"valise backup" tries at once`))
+	case s.Backup.IsZero():
+		return of.found(api.Warning, "there is none", why, `set dir under [backup], "valise reload", and "valise backup keys FILE"`)
+	case s.KeysAreOld:
+		return of.found(api.Failure, "the keys have changed since they were written out", "that file opens no new backup", "valise backup keys FILE")
+	case s.Now.Sub(s.Backup) > old:
+		return of.found(api.Warning, "the last is of "+s.Backup.Format(time.DateOnly), why, `"valise backup DIR", or set dir under [backup]`)
+	default:
+		return of.good("the last is of %s", s.Backup.UTC().Format("2006-01-02 15:04 MST"))
+	}
+}
+
+func (s State) rehearsal() api.Finding {
+	of := subject{check: "rehearsal", cluster: true}
+	if s.Now.Sub(s.Rehearsed) > rehearsalAge {
+		return of.found(api.Warning, "no restore was tried in the last half year", "nobody knows whether backup, keys and passphrase fit together", "valise backup rehearse --keys FILE DIR")
+	}
+	return of.good("a restore went well on %s", s.Rehearsed.Format(time.DateOnly))
+}
+
+func (s State) outbox() api.Finding {
+	of := subject{check: "outbox", cluster: true}
+	if s.Waiting > 0 && s.Now.Sub(s.Oldest) > waitingAge {
+		return of.found(api.Warning, fmt.Sprintf("%s, the oldest since %s", hint.Plural(s.Waiting, "message waits", "messages wait"), s.Oldest.UTC().Format("2006-01-02 15:04 MST")),
+			"their senders take them for sent", `"valise outbox" says why`)
+	}
+	return of.good("no mail has waited for long")
+}
+
+// Certificate judges the one that is shown; leaf is nil without any.
+func Certificate(leaf *x509.Certificate, names []string, trouble string, now time.Time) api.Finding {
+	const why, mend = "mail programs and browsers refuse a node without a good one", `[tls] in the config says where it comes from; then "valise reload"`
+	of := subject{check: "certificate"}
+	if leaf == nil || now.After(leaf.NotAfter) {
+		return of.found(api.Failure, cmp.Or(trouble, "it has ended"), why, mend)
+	}
+	for _, name := range names {
+		if leaf.VerifyHostname(name) != nil {
+			return of.found(api.Failure, strings.TrimSuffix(fmt.Sprintf("it is not for %s; %s", name, trouble), "; "), why, mend)
+		}
+	}
+	if trouble != "" {
+		return of.found(api.Warning, trouble, why, mend)
+	}
+	return of.good("it is good until %s", leaf.NotAfter.UTC().Format(time.DateOnly))
+}

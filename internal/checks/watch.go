@@ -1,0 +1,134 @@
+package checks
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/valise-mail/valise/internal/lifecycle"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// A Watch runs the checks by itself, and tells the administrators once when one turns bad, and once when it is good again.
+type Watch struct {
+	State        func(context.Context) (State, error)
+	Surroundings func(context.Context) (Surroundings, error)
+	Mail         func(ctx context.Context, subject, text string) error
+	Load         func() ([]byte, error) // what Save was given, also before a restart
+	Save         func([]byte) error
+	Every        time.Duration
+	Log          *slog.Logger
+
+	around atomic.Pointer[[]api.Finding]
+}
+
+const (
+	// aroundEvery is after how many looks the surroundings are asked again while all is well with them.
+	aroundEvery = 15
+	// badLooks in a row make a mail: a restart makes none.
+	badLooks = 3
+)
+
+// Around is what was last found in the surroundings.
+func (w *Watch) Around() []api.Finding {
+	if found := w.around.Load(); found != nil {
+		return *found
+	}
+	return nil
+}
+
+// LookAround asks the surroundings now.
+func (w *Watch) LookAround(ctx context.Context) error {
+	s, err := w.Surroundings(ctx)
+	if err != nil {
+		return err
+	}
+	if found := s.Look(ctx); ctx.Err() == nil {
+		w.around.Store(&found)
+	}
+	return ctx.Err()
+}
+
+// Run looks until ctx ends.
+func (w *Watch) Run(ctx context.Context) error {
+	t := teller{told: map[string]string{}}
+	if saved, err := w.Load(); err == nil {
+		_ = json.Unmarshal(saved, &t.told) // else it is told once more
+	}
+	var failed string
+	for look := 0; lifecycle.Sleep(ctx, w.Every); look++ {
+		err := w.look(ctx, &t, look%aroundEvery == 0 || Sorted(w.Around()).Count(api.Failure) > 0)
+		if err != nil && ctx.Err() == nil && err.Error() != failed {
+			failed = err.Error()
+			w.Log.WarnContext(ctx, "administrators were not told what the checks have found", "err", err)
+		}
+	}
+	return nil
+}
+
+func (w *Watch) look(ctx context.Context, t *teller, around bool) error {
+	if around {
+		if err := w.LookAround(ctx); err != nil {
+			return err
+		}
+	}
+	s, err := w.State(ctx)
+	if err != nil {
+		return err
+	}
+	news, told := t.news(Sorted(s.Look(), w.Around()).Findings, s.Ledger.State == "leader")
+	if len(news) > 0 {
+		var text strings.Builder
+		for _, f := range news {
+			text.WriteString(Words(f) + "\n")
+		}
+		if text.WriteString(`"valise check" at ` + s.Name + " shows all of it.\n"); s.Contact != "" {
+			text.WriteString("Whom to call: " + s.Contact + "\n")
+		}
+		level := strings.Replace(news[0].Level, api.Good, "good again", 1)
+		if err := w.Mail(ctx, "Valise at "+s.Name+": "+strings.TrimSpace(news[0].Check+" "+news[0].About)+": "+level, text.String()); err != nil {
+			return err
+		}
+	}
+	if maps.Equal(told, t.told) {
+		return nil
+	}
+	t.told = told
+	saved, err := json.Marshal(told)
+	if err != nil {
+		return err
+	}
+	return w.Save(saved)
+}
+
+// A teller knows the level that administrators have last heard of, for each subject that was not good.
+type teller struct {
+	told  map[string]string
+	looks map[string]int // in a row that a subject differed from that
+}
+
+// news is what is to be mailed, and what has been told after that. What every node sees, only the leader mails.
+func (t *teller) news(found []api.Finding, leads bool) (news []api.Finding, told map[string]string) {
+	looks, told := map[string]int{}, map[string]string{}
+	for _, f := range found {
+		key := f.Check + " " + f.About
+		was, now := t.told[key], strings.TrimPrefix(f.Level, api.Good)
+		if was != now {
+			looks[key] = t.looks[key] + 1
+		}
+		if looks[key] < badLooks {
+			now = was
+		} else if leads || !f.Cluster {
+			news = append(news, f)
+		}
+		if now != "" {
+			told[key] = now
+		}
+	}
+	t.looks = looks
+	return news, told
+}
