@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/internal/operator"
 	"github.com/valise-mail/valise/internal/outbox"
 	"github.com/valise-mail/valise/internal/retention"
-	"github.com/valise-mail/valise/internal/status"
 	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
@@ -22,7 +21,8 @@ import (
 type admin struct {
 	api.ClusterAdmin
 	operator.Operator
-	status *status.Reporter
+	upkeep  *upkeep
+	servers *servers
 	mailboxAdmin
 	linksAdmin
 	outboxAdmin
@@ -51,13 +51,11 @@ var _ interface {
 	api.Admin
 	api.KeepingAdmin
 	api.DriveAdmin
+	api.SiteAdmin
 } = admin{}
 
-// Status implements api.Admin.
-func (a admin) Status(ctx context.Context) (api.Status, error) { return a.status.Status(ctx) }
-
 func (n *Node) admin() admin {
-	a := admin{ClusterAdmin: n.cluster, status: n.status}
+	a := admin{ClusterAdmin: n.cluster, upkeep: &n.upkeep, servers: &n.servers}
 	a.mailboxAdmin.All, a.linksAdmin.All, a.outboxAdmin.All, a.accountsAdmin.All = n.mailboxes, n.links, n.outbox, n.accounts
 	a.trailAdmin.All, a.retentionAdmin.All, a.backupsAdmin.All, a.journalAdmin.All, a.foldersAdmin.All = n.trail, n.retention, n.backups, n.backups.Journal, n.folders
 	return a.as(operator.Operator{Cluster: n.cluster})

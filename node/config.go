@@ -34,6 +34,8 @@ const ConfigName = "valise.toml"
 type Config struct {
 	// Dir is the node's folder. It comes from the command line, not from the file.
 	Dir string `toml:"-"`
+	// File is what it was read from, and what a reload reads; "" for one that a program has made.
+	File string `toml:"-"`
 
 	Organisation string   `toml:"organisation" comment:"The organisation's name, usually its domain. Shown to recipients."`
 	Site         string   `toml:"site" comment:"The place this node stands at: the unit that may fail as a whole."`
@@ -49,6 +51,7 @@ type Config struct {
 	Store  StoreConfig  `toml:"store"`
 	Ledger LedgerConfig `toml:"ledger"`
 	Backup BackupConfig `toml:"backup"`
+	Check  CheckConfig  `toml:"check"`
 
 	FoundAt map[string]string `toml:"found-at,omitempty" commented:"true" comment:"Where other nodes are now, by name, for when all have got new addresses at once and no node finds another: paris = \"192.0.2.7\". Their ports are what they were. Once they have met, nobody needs it."`
 
@@ -142,6 +145,16 @@ type LedgerConfig struct {
 // BackupConfig is about what a restore needs beside a backup.
 type BackupConfig struct {
 	Journal string `toml:"journal" comment:"File to which this node appends what is revoked and deleted; a relative name starts at the node's folder. Ship it to where no backup lies: a restore needs it to know which links stay closed. Empty: none is written."`
+
+	Dir   string   `toml:"dir" comment:"Folder into which this node backs up by itself. It has to be there. Set it on one node only. Empty: none."`
+	Every Duration `toml:"every" comment:"How often."`
+	Keep  Duration `toml:"keep" comment:"How long you keep copies of that folder: receipts of deletions say it. 0s: no end is named."`
+}
+
+// CheckConfig is about "valise check", the health page, and the mails to administrators.
+type CheckConfig struct {
+	Contact       string `toml:"contact" comment:"Whom to call about this node, with a telephone number."`
+	DKIMSelectors string `toml:"dkim-selectors" comment:"Under which your mail servers sign, with commas between. Empty: some usual ones are tried."`
 }
 
 // Seams are where tests and the model village reach in. The zero value is the real world.
@@ -151,6 +164,8 @@ type Seams struct {
 	Listen func(network, addr string) (net.Listener, error)
 	Free   func() (int64, error)
 	Clock  func() time.Time
+	// CheckEvery is how often the checks run by themselves; zero is each minute, and never where Fast is set; below zero, never.
+	CheckEvery time.Duration
 	// Roots are the authorities that web servers are checked by; nil: the system's.
 	Roots *x509.CertPool
 	// Reach says whether a peer may be talked to: a cut cable when it says no.
@@ -182,6 +197,7 @@ func DefaultConfig(base int) Config {
 			Threshold: 256 << 10, MaxMessage: 2 << 30, Never: []string{}, Always: []string{}, Internal: []string{},
 			Restore: true, Links: linksShared, RetryFor: Duration(5 * 24 * time.Hour), DailyMessages: 5000, DailyRecipients: 10_000,
 		},
+		Backup: BackupConfig{Every: Duration(24 * time.Hour)},
 		Scan:   ScanConfig{Away: failClosed, Unfinished: failOpen},
 		Copies: defaultCopies(),
 		Store: StoreConfig{
@@ -204,7 +220,7 @@ func LoadConfig(name string) (Config, error) {
 	if err != nil {
 		return Config{}, fmt.Errorf("config %s: %w", name, err)
 	}
-	c.Dir = filepath.Dir(name)
+	c.Dir, c.File = filepath.Dir(name), name
 	return c, nil
 }
 

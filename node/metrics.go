@@ -1,14 +1,20 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
+	"math"
 	"net"
 	"net/http"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -33,6 +39,16 @@ func (n *Node) serveMetrics(l net.Listener) error {
 		}
 		return float64(free)
 	})
+	health := lately(n.admin().health)
+	for _, f := range figures {
+		gauge(f.name, f.help, func() float64 {
+			h, err := health(n.life.Context())
+			if err != nil {
+				return math.NaN()
+			}
+			return f.value(h)
+		})
+	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { answerHealth(w, true, "") })
@@ -45,6 +61,45 @@ func (n *Node) serveMetrics(l net.Listener) error {
 		mux.ServeHTTP(w, r)
 	}))
 	return nil
+}
+
+// figures are what alerts need of a node's health.
+var figures = []struct {
+	name, help string
+	value      func(api.Health) float64
+}{
+	{"ready", "1 while this node takes attachments.", func(h api.Health) float64 { return truth(h.Unready == "") }},
+	{"members_away", "Nodes that are not in reach.", func(h api.Health) float64 {
+		return float64(len(slices.DeleteFunc(slices.Clone(h.Members), func(m api.MemberStatus) bool { return m.Connected })))
+	}},
+	{"contents", "Contents that the cluster stores.", func(h api.Health) float64 { return float64(h.Copies.Files) }},
+	{"copies_missing", "Copies that are still to be made.", func(h api.Health) float64 { return float64(h.Copies.Missing) }},
+	{"store_reserve_bytes", "Free space under which nothing more is stored.", func(h api.Health) float64 { return float64(h.Store.Reserve) }},
+	{"outbox_letters", "Messages of which copies wait, up to 1,000.", func(h api.Health) float64 { return float64(h.Waiting) }},
+	{"certificate_end_timestamp_seconds", "When the certificate ends; 0 without one.", func(h api.Health) float64 { return seconds(h.Certificate) }},
+	{"backup_timestamp_seconds", "When the newest whole backup began; 0 without one.", func(h api.Health) float64 { return seconds(h.Backup) }},
+	{"rehearsal_timestamp_seconds", "When a restore was last tried with success; 0 if never.", func(h api.Health) float64 { return seconds(h.Rehearsed) }},
+	{"check_failures", "Failures that valise check would name.", func(h api.Health) float64 { return float64(h.Count(api.Failure)) }},
+	{"check_warnings", "Warnings that valise check would name.", func(h api.Health) float64 { return float64(h.Count(api.Warning)) }},
+}
+
+func seconds(t time.Time) float64 { return float64(max(0, t.Unix())) }
+
+// lately answers with what look has found in the last five seconds: whoever reaches the port may ask as often as they like.
+func lately(look func(context.Context) (api.Health, error)) func(context.Context) (api.Health, error) {
+	var mu sync.Mutex
+	var at time.Time
+	var h api.Health
+	var err error
+	return func(ctx context.Context) (api.Health, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(at) > 5*time.Second {
+			h, err = look(ctx)
+			at = time.Now()
+		}
+		return h, err
+	}
 }
 
 func truth(b bool) float64 {

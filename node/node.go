@@ -57,8 +57,7 @@ type Node struct {
 	outbox    *outbox.Outbox
 	retention *retention.Retention
 
-	backups *backups.Backups
-	status  *status.Reporter
+	upkeep
 
 	servers servers
 
@@ -87,6 +86,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		{"open the drives", n.folders.Open},
 		{"open the outbox", func(context.Context) error { n.life.Start("outbox", n.outbox.Run); return nil }},
 		{"open the servers", n.openServers}, // people last: everything behind is there
+		{"start the upkeep", n.startUpkeep},
 	})
 	if errors.Is(err, syscall.ENOSPC) && hint.Of(err) == "" {
 		err = hint.Add(err, "make room on the node's disk, and start it again: nothing that was acknowledged is lost")
@@ -177,6 +177,7 @@ func newNode(c Config) (*Node, error) {
 			Certificate: n.servers.certificateTrouble,
 		},
 	}
+	planUpkeep(n)
 	rand.Read(n.cluster.Run[:])
 	return n, nil
 }

@@ -272,12 +272,10 @@ func (n *Node) openCertificate() error {
 	return nil
 }
 
-// Reload reads again what may change while the node runs: the certificate. It also does so by itself, each minute.
+// Reload reads the config and the certificate again, as api.SiteAdmin says. The log names what has changed.
 func (n *Node) Reload() error {
-	if n.servers.certificate == nil {
-		return nil
-	}
-	return errors.Join(n.servers.certificate.Load(), n.servers.acme.TryNow(n.life.Context()))
+	_, err := n.admin().Reload(n.life.Context())
+	return err
 }
 
 // certificateTrouble is "" where all is well.

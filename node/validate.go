@@ -89,6 +89,9 @@ func (c *Config) Validate() error {
 	if c.Store.ScrubEvery < 0 || c.Store.ScrubRate < 1<<10 || c.Store.CacheSize < 0 {
 		return hint.Add(fmt.Errorf("store.scrub-every = %s, scrub-rate = %s, cache-size = %s", c.Store.ScrubEvery, c.Store.ScrubRate, c.Store.CacheSize), `scrub-every = "0s" turns scrubbing off; scrub-rate is at least "1KiB"`)
 	}
+	if c.Backup.Dir != "" && c.Backup.Every < Duration(10*time.Minute) && !c.Seams.Fast {
+		return hint.Add(fmt.Errorf("backup.every = %s is too often", c.Backup.Every), `use "24h", and at least "10m"`)
+	}
 	if err := c.Scan.check(); err != nil {
 		return err
 	}

@@ -29,12 +29,12 @@ var rooms = map[string][]string{
 
 	"node": {
 		"authz", "dht", "internal/accounts", "internal/acmecert", "internal/acts", "internal/autoconfig", "internal/backups", "internal/balanced",
-		"internal/blocksonly", "internal/certificate", "internal/cluster", "internal/connlimit", "internal/contents", "internal/drivepage",
-		"internal/editing", "internal/folders", "internal/frame", "internal/hint", "internal/journal", "internal/keys", "internal/letters",
-		"internal/lifecycle", "internal/links", "internal/machine", "internal/mailbox", "internal/openfiles", "internal/operator", "internal/outbox",
-		"internal/preview", "internal/records", "internal/retention", "internal/smallfile", "internal/status", "internal/trail", "internal/tree",
-		"internal/typed", "internal/units", "internal/webdav", "mailgw", "node/api", "node/backup", "node/drive", "node/gateway", "node/office",
-		"node/sent", "node/session", "node/store", "node/web", "replication", "replication/copies",
+		"internal/blocksonly", "internal/certificate", "internal/checks", "internal/cluster", "internal/connlimit", "internal/contents",
+		"internal/drivepage", "internal/editing", "internal/export", "internal/folders", "internal/frame", "internal/hint", "internal/journal",
+		"internal/keys", "internal/letters", "internal/lifecycle", "internal/links", "internal/machine", "internal/mailbox", "internal/openfiles",
+		"internal/operator", "internal/outbox", "internal/preview", "internal/records", "internal/retention", "internal/smallfile", "internal/status",
+		"internal/trail", "internal/tree", "internal/typed", "internal/units", "internal/webdav", "mailgw", "node/api", "node/backup", "node/drive",
+		"node/gateway", "node/office", "node/sent", "node/session", "node/store", "node/web", "replication", "replication/copies",
 	},
 
 	"node/api": {

@@ -65,6 +65,17 @@ func (a *Contacts) ReportOf(id peer.ID) (Report, bool) {
 	return r, ok && time.Since(a.Last[id]) < reachedFor
 }
 
+// Unreaching has the ids of members that answer, and say that they do not reach this node.
+func (c *Cluster) Unreaching() map[string]bool {
+	all := map[string]bool{}
+	for _, m := range c.Members.All() {
+		if said, ok := c.Contacts.ReportOf(m.ID); ok && !said.reaches(c.Identity.ID) {
+			all[m.ID.String()] = true
+		}
+	}
+	return all
+}
+
 // A cutLine is a pair of members that do not reach each other, while this node reaches both.
 type cutLine struct{ A, B peer.ID }
 

@@ -1,0 +1,45 @@
+package mailbox
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Servers names up to most domains that mail is sent from, and as many next hops, each with what tries it without logging in.
+func (m *Mailboxes) Servers(most int) (domains map[string]bool, hops map[string]func(context.Context) error, err error) {
+	domains, hops = map[string]bool{}, map[string]func(context.Context) error{}
+	add := func(domain, addr string, tls authz.TLSMode) {
+		if addr != "" && len(domains) < most {
+			domains[domain] = true
+		}
+		if addr != "" && len(hops) < most {
+			hops[addr] = func(ctx context.Context) error {
+				_, err := m.probe(ctx, mailgw.NextHop{Addr: addr, TLS: tls})
+				return err
+			}
+		}
+	}
+	return domains, hops, m.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for d, err := range authz.Domains(tx) {
+			if err != nil {
+				return err
+			}
+			add(d.Name, d.NextHop, d.TLS)
+		}
+		for a, err := range authz.Accounts(tx) {
+			if err != nil {
+				return err
+			}
+			for box, err := range authz.Mailboxes(tx, a.ID) {
+				if err != nil {
+					return err
+				}
+				add(box.Address.Domain(), box.NextHop, box.TLS)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,176 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/backups"
+	"github.com/valise-mail/valise/internal/checks"
+	"github.com/valise-mail/valise/internal/machine"
+	"github.com/valise-mail/valise/internal/mailbox"
+	"github.com/valise-mail/valise/internal/typed"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/web"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Status implements api.Admin.
+func (a admin) Status(ctx context.Context) (api.Status, error) {
+	s, err := a.upkeep.status.Status(ctx)
+	for _, f := range checks.Sorted(a.upkeep.watch.Around()).Findings {
+		if f.Level != api.Good {
+			s.Warnings = append(s.Warnings, f.What+`: "valise check" says what mends it`)
+		}
+	}
+	if failed := a.upkeep.schedule.Failure(); failed != nil {
+		s.Warnings = append(s.Warnings, "the last planned backup failed: "+failed.Error())
+	}
+	return s, err
+}
+
+// state asks nobody.
+func (a admin) state(ctx context.Context) (s checks.State, err error) {
+	c, r := a.Operator.Cluster, a.upkeep.status
+	if s.Status, err = r.Status(ctx); err != nil {
+		return s, err
+	}
+	config, restart := a.upkeep.settings.get()
+	s.Now, s.Memory, s.Scarcity, s.Clocks, s.Unreaching, s.Restart = c.Clock(), machine.Memory(), r.Config.Scarcity, r.Clocks(), c.Unreaching(), restart
+	s.Unready, s.Contact, s.BackupFailure, s.BackupEvery = r.Readiness(), config.Check.Contact, a.upkeep.schedule.Failure(), config.backupPlan().Every
+	if s.Leaf, s.Names, s.CertificateTrouble = a.servers.certificate.Leaf(), config.Names(), a.servers.certificateTrouble(); s.Leaf != nil {
+		s.Certificate = s.Leaf.NotAfter
+	}
+	if config.Scan.Clamd != "" {
+		s.Scanner = new(r.Contents.Scanner.Trouble())
+	}
+	ended, cancel := context.WithCancel(ctx) // so it waits for no leader
+	cancel()
+	waiting, err := a.Outbox(ended, api.OutboxRequest{})
+	if s.Waiting = len(waiting.Letters); s.Waiting > 0 {
+		s.Oldest = waiting.Letters[0].Created
+	}
+	return s, errors.Join(err, c.Ledger.View(func(tx *replication.Tx) (err error) {
+		if s.Rehearsed, err = backups.Rehearsed(tx); err == nil {
+			s.KeysAreOld, err = backups.KeysAreOld(tx)
+		}
+		return err
+	}))
+}
+
+// health has the surroundings as they were last found.
+func (a admin) health(ctx context.Context) (api.Health, error) {
+	s, err := a.state(ctx)
+	s.Checked = checks.Sorted(s.Look(), a.upkeep.watch.Around())
+	return s.Health, err
+}
+
+// Check implements api.SiteAdmin.
+func (a admin) Check(ctx context.Context) (api.Checked, error) {
+	if err := a.upkeep.watch.LookAround(ctx); err != nil {
+		return api.Checked{}, err
+	}
+	h, err := a.health(ctx)
+	if now, _ := a.upkeep.settings.get(); now.File != "" { // the next start reads the file, whatever was reloaded
+		if f := now.checkFile(); f.Level != api.Good {
+			h.Checked = checks.Sorted(slices.DeleteFunc(h.Findings, func(other api.Finding) bool { return other.Check == f.Check }), []api.Finding{f})
+		}
+	}
+	return h.Checked, err
+}
+
+// checkFile compares the config in force with its file.
+func (c *Config) checkFile() api.Finding {
+	file, err := LoadConfig(c.File)
+	if err != nil {
+		return brokenConfig(err)
+	}
+	if keys, _ := c.Differences(file); len(keys) > 0 { // both were written out when they were read
+		return api.Finding{Check: "config", Level: api.Warning, What: "not in force yet: " + strings.Join(keys, ", "), Why: "the next start will differ from what runs", Mend: `"valise reload" says which of them need a restart`}
+	}
+	return api.Finding{Level: api.Good}
+}
+
+func brokenConfig(err error) api.Finding {
+	return api.Finding{Check: "config", Level: api.Failure, What: err.Error(), Why: "the node does not start with it", Mend: cmp.Or(Hint(err), `"valise config example" prints a file that works`)}
+}
+
+func (c *Config) surroundings() checks.Surroundings {
+	s := checks.Surroundings{Names: c.Names(), Selectors: typed.List(c.Check.DKIMSelectors)}
+	if c.fs() == vfs.Default {
+		s.Dir = c.Dir
+	}
+	return s
+}
+
+// mostServers is how many domains, and how many mail servers, are looked at.
+const mostServers = 32
+
+func (a admin) surroundings(context.Context) (checks.Surroundings, error) {
+	config, _ := a.upkeep.settings.get()
+	s := config.surroundings()
+	s.Client, s.Origins = config.client(), []*url.URL{originOf(config.Public.Files, "", false), originOf(config.Public.App, "", false)}
+	var domains map[string]bool
+	var err error
+	domains, s.Hops, err = a.mailboxAdmin.All.Servers(mostServers)
+	s.Domains = slices.Sorted(maps.Keys(domains))
+	return s, err
+}
+
+// Check is what can be found out about a node that does not run, by its config file.
+func Check(ctx context.Context, file string) api.Checked {
+	c, err := LoadConfig(file)
+	if err != nil {
+		return checks.Sorted([]api.Finding{brokenConfig(err)})
+	}
+	found := []api.Finding{
+		{Check: "node", Level: api.Failure, What: "it does not run", Why: "it takes no mail, and opens no link", Mend: `"systemctl start valise", or "valise serve"; "journalctl -u valise" says why it ended`},
+		{Check: "config", Level: api.Good, What: "it can be read"}, checks.Memory(machine.Memory()),
+	}
+	for _, l := range c.Listen.all() {
+		if l.addr != "" {
+			found = append(found, checks.Port(l.key, l.addr))
+		}
+	}
+	if free, err := c.free(); err == nil { // else the disk's speed says why
+		found = append(found, checks.Space(free, int64(c.Store.Reserve)))
+	}
+	if shown := c.certificate(c.log()); c.TLS.Cert != "" {
+		if err := shown.Load(); err != nil {
+			found = append(found, checks.Certificate(nil, nil, err.Error(), time.Time{}))
+		} else {
+			found = append(found, checks.Certificate(shown.Leaf(), c.Names(), shown.Warning(), c.now()))
+		}
+	}
+	return checks.Sorted(found, c.surroundings().Look(ctx))
+}
+
+// mailAdministrators succeeds where one of them has the mail, or there is none.
+func (a admin) mailAdministrators(ctx context.Context, subject, text string) error {
+	all, err := a.Accounts(ctx, api.AccountsRequest{})
+	told := false
+	for _, one := range all.Accounts {
+		if one.Status != "active" || !strings.Contains(one.Office, "administrator") || len(one.Addresses) == 0 {
+			continue
+		}
+		sending, cancel := context.WithTimeout(ctx, time.Minute)
+		to := authz.Address(one.Addresses[0])
+		failed := a.mailboxAdmin.All.Notify(sending, mailbox.Notice{
+			Account: authz.AccountID(one.Account), Sender: to, To: to, Lang: web.English, Say: func(web.Lang) (string, string) { return subject, text },
+		})
+		cancel()
+		told, err = told || failed == nil, errors.Join(err, failed)
+	}
+	if told {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/backups"
+	"github.com/valise-mail/valise/internal/export"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/backup"
+)
+
+// Rehearse restores a backup into scratch, a folder that it makes and removes again, and reads every file and message there to its end. The node
+// of the rehearsal serves nobody and reaches nothing: mail that waited in the backup stays where it is.
+func Rehearse(ctx context.Context, scratch string, o RestoreOptions) (at time.Time, read api.Exported, err error) {
+	b, err := backup.Open(vfs.Default, o.From)
+	if err != nil {
+		return at, read, backups.Hint(err)
+	}
+	if err := os.Mkdir(scratch, 0o700); err != nil {
+		return at, read, hint.Add(err, "if no rehearsal runs, one was killed: remove that folder")
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	c := DefaultConfig(0)
+	c.Dir, c.Organisation, c.Site, c.Listen = scratch, b.Header.Organisation, "rehearsal", Listen{Libp2p: "127.0.0.1:0", Ledger: "127.0.0.1:0"}
+	c.Seams.Reach, c.Seams.CheckEvery = func(peer.ID) bool { return false }, -1
+	c.Seams.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("this is a rehearsal") }
+	if o.Lost = o.Journal == nil; o.Progress == nil {
+		o.Progress = func(api.BackupProgress) {}
+	}
+	if _, err := Restore(ctx, c, o); err != nil {
+		return at, read, err
+	}
+	n, err := Open(ctx, c)
+	if err != nil {
+		return at, read, err
+	}
+	defer n.Close()
+	if read, err = (&export.Export{Links: n.links, To: export.Nowhere{}, Progress: o.Progress}).Run(ctx, ""); err == nil && read.Failed > 0 {
+		err = fmt.Errorf("%d cannot be read, first %s", read.Failed, read.Problems[0])
+	}
+	return b.Header.At, read, err
+}

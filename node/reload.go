@@ -1,0 +1,99 @@
+package node
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// settings are a node's config as it is in force.
+type settings struct {
+	mu      sync.Mutex // guards the fields below
+	now     Config
+	restart []string // keys in which the file differed from that, when it was last read
+}
+
+func (s *settings) get() (now Config, restart []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.now, s.restart
+}
+
+// takeOver is what can change while a node runs.
+func (c *Config) takeOver(from Config) {
+	m := from.Mail
+	c.Mail.Threshold, c.Mail.Never, c.Mail.Always, c.Mail.Internal = m.Threshold, m.Never, m.Always, m.Internal
+	c.Mail.Rules, c.Mail.Intro, c.Mail.Links = m.Rules, m.Intro, m.Links
+	c.Backup.Dir, c.Backup.Every, c.Backup.Keep, c.Check = from.Backup.Dir, from.Backup.Every, from.Backup.Keep, from.Check
+}
+
+// reload reads the file again, where there is one.
+func (s *settings) reload(gate *mailgw.Gateway) (out api.Reloaded, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	file, next := s.now, s.now
+	if s.now.File != "" {
+		if file, err = LoadConfig(s.now.File); err != nil {
+			return out, err
+		}
+	}
+	next.takeOver(file)
+	if out.Changed, err = s.now.Differences(next); err != nil {
+		return out, err
+	}
+	if out.Restart, err = next.Differences(file); err != nil {
+		return out, err
+	}
+	s.now, s.restart = next, out.Restart
+	gate.SetPolicy(mailgw.Config{Threshold: int64(next.Mail.Threshold), Policy: next.mailPolicy(), LinkEach: next.Mail.Links == linksEach, Intro: next.Mail.Intro})
+	return out, nil
+}
+
+// Differences names the keys that two configs would have otherwise in their files, sorted: "site", "mail.threshold".
+func (c Config) Differences(other Config) ([]string, error) {
+	ours, err := c.values()
+	if err != nil {
+		return nil, err
+	}
+	theirs, err := other.values()
+	differ := map[string]bool{}
+	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(ours)), maps.Keys(theirs)) {
+		if !reflect.DeepEqual(ours[key], theirs[key]) {
+			differ[key] = true
+		}
+	}
+	return append([]string{}, slices.Sorted(maps.Keys(differ))...), err
+}
+
+// values are those of the file, by key.
+func (c Config) values() (map[string]any, error) {
+	text, err := toml.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	var all map[string]any
+	if err := toml.Unmarshal(text, &all); err != nil {
+		return nil, err
+	}
+	for table, value := range maps.Clone(all) {
+		if inside, ok := value.(map[string]any); ok {
+			delete(all, table)
+			for key, value := range inside {
+				all[table+"."+key] = value
+			}
+		}
+	}
+	// These are written as comments.
+	for key, value := range map[string]any{"found-at": c.FoundAt, "mail.rule": c.Mail.Rules, "mail.intro": c.Mail.Intro, "mail.filter": c.Mail.Filters} {
+		if reflect.ValueOf(value).Len() > 0 {
+			all[key] = value
+		}
+	}
+	return all, nil
+}

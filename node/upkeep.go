@@ -1,0 +1,143 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/backups"
+	"github.com/valise-mail/valise/internal/checks"
+	"github.com/valise-mail/valise/internal/export"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/smallfile"
+	"github.com/valise-mail/valise/internal/status"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/replication"
+)
+
+// upkeep is how a node looks after itself.
+type upkeep struct {
+	backups  *backups.Backups
+	schedule *backups.Schedule
+	status   *status.Reporter
+	watch    *checks.Watch
+	settings *settings
+
+	exporting *sync.Mutex
+}
+
+// toldName is the file in which a node remembers what it has told the administrators.
+const toldName = "told"
+
+// planUpkeep makes what runs by itself.
+func planUpkeep(n *Node) {
+	n.settings, n.exporting = &settings{now: n.cfg}, new(sync.Mutex)
+	n.schedule = &backups.Schedule{Backups: n.backups, Plan: func() backups.Plan { now, _ := n.settings.get(); return now.backupPlan() }}
+	told := n.cluster.FS.PathJoin(n.cfg.Dir, toldName)
+	n.watch = &checks.Watch{
+		State:        func(ctx context.Context) (checks.State, error) { return n.admin().state(ctx) },
+		Surroundings: func(ctx context.Context) (checks.Surroundings, error) { return n.admin().surroundings(ctx) },
+		Mail: func(ctx context.Context, subject, text string) error {
+			return n.admin().mailAdministrators(ctx, subject, text)
+		},
+		Load:  func() ([]byte, error) { return smallfile.Read(n.cluster.FS, told) },
+		Save:  func(data []byte) error { return smallfile.Write(n.cluster.FS, told, data) },
+		Every: n.cfg.Seams.CheckEvery,
+	}
+	if n.watch.Every == 0 && !n.cfg.Seams.Fast {
+		n.watch.Every = time.Minute
+	}
+}
+
+// startUpkeep comes last: it looks at all the rest.
+func (u *upkeep) startUpkeep(context.Context) error {
+	c := u.backups.Cluster
+	c.Life.Start("turn", c.EndTurn)
+	c.Life.Start("planned backups", u.schedule.Run)
+	if u.watch.Log = c.Log; u.watch.Every > 0 {
+		c.Life.Start("checks", u.watch.Run)
+	}
+	return nil
+}
+
+func (c *Config) backupPlan() backups.Plan {
+	if c.Backup.Dir == "" {
+		return backups.Plan{}
+	}
+	return backups.Plan{Dir: c.path(c.Backup.Dir), Every: time.Duration(c.Backup.Every), Keep: time.Duration(c.Backup.Keep)}
+}
+
+// Reload implements api.SiteAdmin.
+func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
+	out, err := a.upkeep.settings.reload(a.servers.mail.gate)
+	if err != nil {
+		return out, fmt.Errorf("nothing is changed: %w", err)
+	}
+	a.Operator.Cluster.Log.InfoContext(ctx, "the config was read again", "changed", out.Changed, "after a restart", out.Restart)
+	if a.servers.certificate == nil {
+		return out, nil
+	}
+	return out, errors.Join(a.servers.certificate.Load(), a.servers.acme.TryNow(ctx))
+}
+
+// Turn implements api.SiteAdmin. A turn that is taken is no promise that all was well: so the nodes are asked afterwards.
+func (a admin) Turn(ctx context.Context) (api.Turn, error) {
+	c := a.Operator.Cluster
+	ready := func() (string, error) {
+		if away := c.Unheard(ctx); len(away) > 0 {
+			return "not in reach: " + strings.Join(away, ", "), nil
+		}
+		s, err := a.Status(ctx)
+		if err == nil && s.Copies.Missing > 0 {
+			return hint.Plural(s.Copies.Missing, "copy", "copies") + " still to be made", nil
+		}
+		return "", err
+	}
+	if why, err := ready(); why != "" || err != nil {
+		return api.Turn{Wait: why}, err
+	}
+	if other, err := c.TakeTurn(ctx); err != nil {
+		return api.Turn{}, hint.Ledger(err)
+	} else if other != "" {
+		return api.Turn{Wait: "it is the turn of " + other}, nil
+	}
+	why, err := ready()
+	return api.Turn{Wait: why}, err
+}
+
+// Export implements api.SiteAdmin. It stands in the audit trail before the first byte is read.
+func (a admin) Export(ctx context.Context, r api.ExportRequest, progress func(api.BackupProgress)) (out api.Exported, err error) {
+	ctx, cancel := a.Operator.Cluster.Life.During(ctx)
+	defer cancel()
+	if !a.upkeep.exporting.TryLock() {
+		return out, hint.Add(errors.New("this node is busy with an export already"), "wait until that one has ended")
+	}
+	defer a.upkeep.exporting.Unlock()
+	did := a.Act(acts.FilesExported)
+	if r.Account != "" {
+		id, err := a.Account(ctx, r.Account)
+		if err != nil {
+			return out, err
+		}
+		did = did.Of(id)
+	}
+	if err := os.Mkdir(r.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return out, backups.Hint(err)
+	}
+	root, err := os.OpenRoot(r.Dir)
+	if err != nil {
+		return out, backups.Hint(err)
+	}
+	defer root.Close()
+	if err := a.Update(ctx, func(tx *replication.Tx) error { acts.Record(tx, did); return nil }); err != nil {
+		return out, hint.Ledger(err)
+	}
+	out, err = (&export.Export{Links: a.linksAdmin.All, To: export.Folder{Root: root}, Progress: progress}).Run(ctx, authz.AccountID(did.Account))
+	return out, backups.Hint(err)
+}
