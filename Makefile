@@ -50,6 +50,7 @@ check: ## gofmt, vet, staticcheck, go.mod, exported names, all tests, and the ra
 	$(GO) vet -tags realmail,reallogin ./...
 	GOOS=darwin $(GO) vet ./internal/localfs
 	GOOS=windows $(GO) vet ./internal/localfs
+	for os in darwin windows; do GOOS=$$os $(GO) list -deps ./cmd/valise >/dev/null || exit; done
 	GOOS=wasip1 GOARCH=wasm $(GO) vet ./thunderbird/chunker
 	$(GO) tool staticcheck -tags realmail,reallogin ./...
 	$(GO) mod tidy -diff
