@@ -55,6 +55,7 @@ const (
 	People     Object = 64 // all accounts, and what they log in with
 	AuditTrail Object = 65 // who did what
 	Messages   Object = 66 // those that went out with links, as they were sent
+	Nodes      Object = 67 // how they are, who is one, and how much they hold
 )
 
 // May says whether a role may do op to an object of its own. It is the one table; what is not in it is refused,
@@ -87,6 +88,8 @@ func MayInOffice(role Role, office Office, op Op, object Object) bool {
 	switch object {
 	case People:
 		return op == List && office&allOffices != 0 || (op == Put || op == Change) && office&Administrator != 0
+	case Nodes:
+		return (op == List || op == Change) && office&Administrator != 0
 	case AuditTrail, Messages:
 		return (op == List || op == Get) && office&Auditor != 0
 	}

@@ -44,14 +44,14 @@ func TestRoleNames(t *testing.T) {
 func TestJ1_OfficeMatrix(t *testing.T) {
 	t.Parallel()
 	want := map[Office]map[Object]string{
-		Administrator:           {People: "lpc"},
+		Administrator:           {People: "lpc", Nodes: "lc"},
 		Auditor:                 {People: "l", AuditTrail: "lg", Messages: "lg"},
-		Administrator | Auditor: {People: "lpc", AuditTrail: "lg", Messages: "lg"},
+		Administrator | Auditor: {People: "lpc", Nodes: "lc", AuditTrail: "lg", Messages: "lg"},
 	}
 	const letters = " lgpocsr"
 	for role := range Role(Receiver + 3) {
 		for office := range Office(8) {
-			for object := range Object(Messages + 3) {
+			for object := range Object(Nodes + 3) {
 				for op := range Op(lastOp + 3) {
 					yes := role == Member && int(op) > 0 && int(op) < len(letters) && strings.IndexByte(want[office&allOffices][object], letters[op]) >= 0
 					if got := MayInOffice(role, office, op, object); got != yes {

@@ -98,7 +98,7 @@ func (n *Node) serveApp(l net.Listener) error {
 	}
 	links.Mount(a.mux)
 	holders, err := office.New(office.Config{
-		Offices: n.offices(), Who: a.authenticator.Who, AskLogIn: a.pages.AskToLogIn, Look: a.look, Language: a.lang, Logger: n.cluster.Log,
+		Offices: n.offices(), Site: n.offices(), Who: a.authenticator.Who, AskLogIn: a.pages.AskToLogIn, Look: a.look, Language: a.lang, Logger: n.cluster.Log,
 	})
 	if err != nil {
 		return err

@@ -2,13 +2,16 @@ package node
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/operator"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/office"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/replication"
 )
@@ -120,4 +123,17 @@ func (o offices) ReadMessage(ctx context.Context, c session.Caller, sending stri
 		return nil, links.NoSuch(err)
 	}
 	return a.linksAdmin.All.OpenOriginal(ctx, m)
+}
+
+// Health implements office.Site.
+func (o offices) Health(ctx context.Context) (api.Health, int64, error) {
+	h, err := o.admin.health(ctx)
+	quota, unknown := o.admin.Quota(ctx, api.QuotaRequest{})
+	return h, quota.Quota, errors.Join(err, unknown)
+}
+
+// Steer implements office.Site.
+func (o offices) Steer(ctx context.Context, c session.Caller) (context.Context, office.Steering, error) {
+	a, err := o.by(c)
+	return cluster.AskedBy(ctx, c.Account, c.Check), a, err
 }

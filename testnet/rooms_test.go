@@ -46,7 +46,7 @@ var rooms = map[string][]string{
 	"node/chat":       {},
 	"node/drive":      {"authz", "internal/filename", "internal/tree", "node/store", "replication"},
 	"node/gateway":    {"authz", "internal/filename", "internal/openfiles", "internal/zipped", "node/web"},
-	"node/office":     {"authz", "node/api", "node/session", "node/web"},
+	"node/office":     {"authz", "internal/hint", "node/api", "node/session", "node/web"},
 	"node/scan":       {},
 	"node/sent":       {"authz", "node/api", "node/session", "node/web"},
 	"node/sentfolder": {"authz"},

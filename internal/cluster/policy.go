@@ -64,8 +64,8 @@ func (c *Cluster) Copies(ctx context.Context, r api.CopiesRequest) (api.CopiesPo
 	if r == (api.CopiesRequest{}) {
 		return c.CopiesPolicy(), nil
 	}
-	changed := c.Act(acts.CopiesChanged)
-	if err := c.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	changed := c.askedAct(ctx, acts.CopiesChanged)
+	if err := c.askedUpdate(ctx, func(tx *replication.Tx) error {
 		p, err := loadPolicy(tx)
 		if err != nil {
 			return err

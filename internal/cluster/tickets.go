@@ -71,8 +71,8 @@ func (c *Cluster) Invite(ctx context.Context, r api.InviteRequest) (api.Invited,
 	if err := t.Validate(); err != nil {
 		return api.Invited{}, err
 	}
-	made := c.Act(acts.TicketMade).Saying("%s, for site %s", t.PeerID(), t.Site)
-	err = c.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	made := c.askedAct(ctx, acts.TicketMade).Saying("%s, for site %s", t.PeerID(), t.Site)
+	err = c.askedUpdate(ctx, func(tx *replication.Tx) error {
 		if err := dropOldTickets(tx, now); err != nil {
 			return err
 		}

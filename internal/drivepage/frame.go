@@ -43,6 +43,9 @@ func (p *Page) framed(r *http.Request, page web.Framed) ([]byte, error) {
 	if c.May(authz.List, authz.People) {
 		v.Own = append(v.Own, at("/people", "people", v.T("People")))
 	}
+	if c.May(authz.List, authz.Nodes) {
+		v.Own = append(v.Own, at("/health", "check", v.T("Health")))
+	}
 	if c.May(authz.Get, authz.AuditTrail) {
 		v.Own = append(v.Own, at("/audit", "list", v.T("Audit trail")))
 	}

@@ -1,4 +1,4 @@
-// Package office is the pages of those who hold an office: the audit trail, and people's accounts.
+// Package office is the pages of those who hold an office: the audit trail, people's accounts, and the nodes' health.
 package office
 
 import (
@@ -14,12 +14,13 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
-//go:embed audit.html people.html person.html invited.html
+//go:embed audit.html people.html person.html invited.html health.html
 var templates embed.FS
 
 // Config is what the pages work with.
 type Config struct {
 	Offices  api.Offices
+	Site     Site // nil: there is no health page
 	Who      func(*http.Request) (session.Caller, error)
 	AskLogIn func(w http.ResponseWriter, r *http.Request, err error) // answers who is nobody
 	Look     *web.Look
@@ -29,14 +30,14 @@ type Config struct {
 
 // Pages are mounted on the app server.
 type Pages struct {
-	c                              Config
-	audit, people, person, invited *web.Page
+	c                                      Config
+	audit, people, person, invited, health *web.Page
 }
 
 // New makes the pages.
 func New(c Config) (*Pages, error) {
 	p := &Pages{c: c}
-	for name, page := range map[string]**web.Page{"audit.html": &p.audit, "people.html": &p.people, "person.html": &p.person, "invited.html": &p.invited} {
+	for name, page := range map[string]**web.Page{"audit.html": &p.audit, "people.html": &p.people, "person.html": &p.person, "invited.html": &p.invited, "health.html": &p.health} {
 		var err error
 		if *page, err = c.Look.Page(templates, name); err != nil {
 			return nil, err
@@ -55,6 +56,10 @@ func (p *Pages) Mount(mux *http.ServeMux) {
 	mux.Handle("POST /people", sites.Handler(p.guarded(authz.Put, authz.People, p.form(p.add))))
 	mux.Handle("POST /people/{id}", sites.Handler(p.guarded(authz.Change, authz.People, p.form(p.change))))
 	mux.Handle("POST /people/{id}/invitation", sites.Handler(p.guarded(authz.Change, authz.People, p.form(p.invite))))
+	if p.c.Site != nil {
+		mux.Handle("GET /health", p.guarded(authz.List, authz.Nodes, p.showHealth))
+		mux.Handle("POST /health/{what}", sites.Handler(p.guarded(authz.Change, authz.Nodes, p.form(p.steer))))
+	}
 }
 
 // A handler answers somebody who may come to it, in a language.
@@ -98,6 +103,8 @@ func (p *Pages) form(next handler) handler {
 		switch err := c.CheckForm(r); {
 		case err != nil:
 			p.c.AskLogIn(w, r, err)
+		case web.WasDone(r) && r.PathValue("what") != "":
+			http.Redirect(w, r, "/health", http.StatusSeeOther)
 		case web.WasDone(r):
 			http.Redirect(w, r, "/people?done=before", http.StatusSeeOther)
 		default:
@@ -126,6 +133,9 @@ func (p *Pages) fail(w http.ResponseWriter, r *http.Request, lang web.Lang, err 
 		back := "/people"
 		if r.URL.Path == "/audit/message" {
 			back = "/audit?message-id=" + url.QueryEscape(r.PostForm.Get("message-id"))
+		}
+		if r.PathValue("what") != "" {
+			back = "/health"
 		}
 		if id := r.PathValue("id"); id != "" {
 			back += "/" + url.PathEscape(id)

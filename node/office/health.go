@@ -1,0 +1,133 @@
+package office
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/web"
+)
+
+// A Site is the cluster as administrators see it.
+type Site interface {
+	// Health needs no other node.
+	Health(ctx context.Context) (h api.Health, quota int64, err error)
+	// Steer is for a log-in that is fresh. What is asked with the context that it returns stands in the trail with the caller's name.
+	Steer(ctx context.Context, by session.Caller) (context.Context, Steering, error)
+}
+
+// Steering is what an operator's commands do.
+type Steering interface {
+	api.ClusterAdmin
+	Quota(ctx context.Context, r api.QuotaRequest) (api.QuotaAnswer, error)
+	ChangeAccount(ctx context.Context, r api.ChangeAccountRequest) (api.AccountStatus, error)
+}
+
+type healthView struct {
+	api.Health
+	Trouble []api.Finding
+	Sites   []siteView
+	Quota   int64
+	Done    bool
+	Problem string
+	Plan    *api.Removal // that is asked about
+	Ticket  *api.Invited
+}
+
+type siteView struct {
+	Name  string
+	Nodes []api.MemberStatus
+}
+
+func (p *Pages) showHealth(w http.ResponseWriter, r *http.Request, c session.Caller, lang web.Lang) {
+	p.sendHealth(w, r, http.StatusOK, c, lang, healthView{Done: r.URL.Query().Get("done") != ""})
+}
+
+func (p *Pages) sendHealth(w http.ResponseWriter, r *http.Request, status int, c session.Caller, lang web.Lang, v healthView) {
+	var err error
+	if v.Health, v.Quota, err = p.c.Site.Health(r.Context()); err != nil {
+		p.fail(w, r, lang, err)
+		return
+	}
+	v.Trouble = v.Findings[:len(v.Findings)-v.Count(api.Good)]
+	slices.SortFunc(v.Members, func(a, b api.MemberStatus) int {
+		return cmp.Or(cmp.Compare(a.Site, b.Site), cmp.Compare(a.Name, b.Name))
+	})
+	for _, m := range v.Members {
+		if len(v.Sites) == 0 || v.Sites[len(v.Sites)-1].Name != m.Site {
+			v.Sites = append(v.Sites, siteView{Name: m.Site})
+		}
+		last := &v.Sites[len(v.Sites)-1]
+		last.Nodes = append(last.Nodes, m)
+	}
+	p.send(w, r, status, c, p.health, lang, lang.Pick("Health", "运行状况"), v)
+}
+
+// Days says a life of the ledger's in days.
+func (healthView) Days(d time.Duration) int { return int(d / (24 * time.Hour)) }
+
+// steer does what a form of the health page asks for. What goes wrong is said in the words of the commands.
+func (p *Pages) steer(w http.ResponseWriter, r *http.Request, c session.Caller, lang web.Lang) {
+	var v healthView
+	ctx, s, err := p.c.Site.Steer(r.Context(), c)
+	if err == nil {
+		err = v.do(ctx, s, r.PathValue("what"), r.PostForm)
+	}
+	switch {
+	case errors.Is(err, session.ErrNobody), errors.Is(err, session.ErrProveAgain), errors.Is(err, api.ErrNoSuch):
+		p.fail(w, r, lang, err)
+	case err != nil:
+		p.sendHealth(w, r, http.StatusUnprocessableEntity, c, lang, healthView{Problem: strings.TrimSuffix(err.Error()+". "+hint.Of(err), " ")})
+	case v.Ticket != nil:
+		web.MarkDone(w, r)
+		fallthrough
+	case v.Plan != nil:
+		p.sendHealth(w, r, http.StatusOK, c, lang, v)
+	default:
+		http.Redirect(w, r, "/health?done=1", http.StatusSeeOther)
+	}
+}
+
+func (v *healthView) do(ctx context.Context, s Steering, what string, form url.Values) (err error) {
+	field := func(name string) string { return strings.TrimSpace(form.Get(name)) }
+	node := field("node")
+	switch {
+	case what == "invite":
+		v.Ticket = new(api.Invited)
+		*v.Ticket, err = s.Invite(ctx, api.InviteRequest{Site: field("site"), Witness: field("kind") == "witness", BlocksOnly: field("kind") == "blocks-only"})
+	case what == "copies":
+		wanted, _ := strconv.Atoi(field("wanted"))
+		ack, _ := strconv.Atoi(field("ack"))
+		if wanted < 1 || ack < 1 {
+			return errors.New("both are numbers from 1 on")
+		}
+		_, err = s.Copies(ctx, api.CopiesRequest{Wanted: wanted, Ack: ack})
+	case what == "quota" && field("account") != "":
+		_, err = s.ChangeAccount(ctx, api.ChangeAccountRequest{Account: field("account"), Quota: field("quota")})
+	case what == "quota":
+		_, err = s.Quota(ctx, api.QuotaRequest{Quota: field("quota")})
+	case node == "": // that would be whichever node has got the form
+		err = api.ErrNoSuch
+	case what == "drain":
+		_, err = s.Drain(ctx, api.DrainRequest{Node: node, Undo: field("undo") != ""})
+	case what == "plan":
+		v.Plan = new(api.Removal)
+		if *v.Plan, err = s.Remove(ctx, api.RemoveRequest{Node: node, Plan: true}); err == nil && !v.Plan.Reached {
+			*v.Plan, err = s.Remove(ctx, api.RemoveRequest{Node: node, Plan: true, Force: true})
+		}
+	case what == "remove":
+		_, err = s.Remove(ctx, api.RemoveRequest{Node: node, Force: field("force") != ""})
+	default:
+		err = api.ErrNoSuch
+	}
+	return err
+}
