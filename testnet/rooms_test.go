@@ -88,6 +88,7 @@ var rooms = map[string][]string{
 	"internal/chunking":    {},
 	"internal/export":      {"authz", "internal/contents", "internal/links", "internal/trail", "internal/tree", "node/api", "node/drive", "replication"},
 	"internal/placeholder": {"internal/localfs"},
+	"internal/snippets":    {"node"},
 	"internal/virtualdisk": {
 		"internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/lifecycle", "internal/localfs", "internal/placeholder",
 		"internal/units",
