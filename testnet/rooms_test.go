@@ -20,8 +20,8 @@ const module = "github.com/valise-mail/valise"
 var rooms = map[string][]string{
 	"cmd/valise": {
 		"internal/batched", "internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/localfs", "internal/machine",
-		"internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin", "internal/show", "internal/typed", "internal/units",
-		"internal/virtualdisk", "node", "node/api", "testnet",
+		"internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin", "internal/service", "internal/show", "internal/sitecmd",
+		"internal/typed", "internal/units", "internal/virtualdisk", "node", "node/api", "testnet",
 	},
 	"thunderbird/chunker": {"internal/chunking"},
 	"thunderbird":         {},
@@ -88,7 +88,12 @@ var rooms = map[string][]string{
 	"internal/chunking":    {},
 	"internal/export":      {"authz", "internal/contents", "internal/links", "internal/trail", "internal/tree", "node/api", "node/drive", "replication"},
 	"internal/placeholder": {"internal/localfs"},
-	"internal/snippets":    {"node"},
+	"internal/service":     {},
+	"internal/sitecmd": {
+		"authz", "internal/checks", "internal/cluster", "internal/hint", "internal/lifecycle", "internal/nodedir", "internal/progress", "internal/show",
+		"internal/smallfile", "internal/snippets", "mailgw", "node", "node/api",
+	},
+	"internal/snippets": {"node"},
 	"internal/virtualdisk": {
 		"internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/lifecycle", "internal/localfs", "internal/placeholder",
 		"internal/units",

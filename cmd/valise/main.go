@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/binding"
 	"github.com/valise-mail/valise/internal/localfs"
 	"github.com/valise-mail/valise/internal/show"
+	"github.com/valise-mail/valise/internal/sitecmd"
 	"github.com/valise-mail/valise/internal/typed"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -58,7 +59,7 @@ func commands() []command {
 	if runtime.GOOS != "linux" {
 		return desk
 	}
-	return append(nodeCommands(), desk...)
+	return slices.Concat(siteCommands(), nodeCommands(), desk)
 }
 
 func nodeCommands() []command {
@@ -73,7 +74,7 @@ func nodeCommands() []command {
 		mailboxAddCommand, mailboxListCommand, mailboxTestCommand, mailboxRotateCommand, mailboxAliasCommand, mailboxRemoveCommand, putCommand, filesCommand, shareCommand, linksOpenCommand, linksCommand, revokeCommand, narrowCommand, deleteCommand, receiptCommand, keysRotateCommand,
 		backupKeysCommand, backupVerifyCommand, backupListCommand, backupGoneCommand, backupCommand, restoreCommand, revocationsCommand, restoreFileCommand,
 		auditListCommand, auditHeadCommand, auditVerifyCommand, auditEraseCommand,
-		demoCommand, configExampleCommand,
+		demoCommand,
 	}
 }
 
@@ -166,11 +167,11 @@ func (cmd command) exec(ctx context.Context, args []string, stdin io.Reader, std
 		err = misused(cmd.name, "an argument is empty: perhaps a variable that is not set")
 	} else if cmd.args == "" && c.flags.NArg() > 0 {
 		err = misused(cmd.name, "%q stands alone: flags begin with --, and this command takes nothing else", c.flags.Arg(0))
-	} else if err = binding.ResolvePaths(ctx, loggedIn, c.flags.Args()[:min(cmd.paths, c.flags.NArg())]); err == nil {
+	} else if err = cmp.Or(c.findDir(cmd.name), binding.ResolvePaths(ctx, loggedIn, c.flags.Args()[:min(cmd.paths, c.flags.NArg())])); err == nil {
 		err = cmd.run(ctx, c)
 	}
-	if err == nil {
-		return 0
+	if status, said := errors.AsType[sitecmd.Exit](err); said || err == nil {
+		return int(status)
 	}
 	fmt.Fprintf(c.stderr, "valise: error: %v\n", err)
 	if h := c.hintFor(err); h != "" {

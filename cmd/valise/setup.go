@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/term"
 
@@ -20,6 +18,8 @@ import (
 	"github.com/valise-mail/valise/internal/mailaccess"
 	"github.com/valise-mail/valise/internal/nodedir"
 	"github.com/valise-mail/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/service"
+	"github.com/valise-mail/valise/internal/sitecmd"
 	"github.com/valise-mail/valise/internal/typed"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -67,6 +67,7 @@ type options struct {
 	all                     bool
 	limit                   int
 	before                  string
+	prepared                sitecmd.Run
 	version                 uint   // of a file
 	since                   string // a cursor
 	recursive               bool
@@ -81,7 +82,7 @@ type options struct {
 }
 
 func dirFlag(c *call) {
-	c.flags.StringVar(&c.opt.dir, "dir", ".", "the node's folder")
+	c.flags.StringVar(&c.opt.dir, "dir", ".", "the node's folder (default: this one, or else the package's)")
 }
 
 var initCommand = command{
@@ -269,8 +270,8 @@ var serveCommand = command{
 	long: `
 Runs a node until it is told to stop (Ctrl-C or SIGTERM). Everything it needs
 stands in the folder's valise.toml; "valise config example" explains each key. A
-renewed certificate is served a minute after its files changed, or at once after
-a SIGHUP.
+renewed certificate is served a minute after its files changed. SIGHUP does what
+"valise reload" does.
 kill -9 at any moment is safe: what was acknowledged is there after a restart.
 Where the node's key is sealed, the passphrase is read from
 --key-passphrase-file, from the systemd credential valise-node-key-passphrase
@@ -310,7 +311,8 @@ Where the node's key is sealed, the passphrase is read from
 		if err != nil {
 			return err
 		}
-		c.announce(ctx, n)
+		service.Notify(service.Ready)
+		sitecmd.Announce(ctx, n, c.stdout, c.stderr)
 		return c.stay(ctx, n, hangup)
 	},
 }
@@ -328,6 +330,7 @@ func (c *call) serveBlocksOnly(ctx context.Context, cfg node.Config, hangup <-ch
 	if err != nil {
 		return err
 	}
+	service.Notify(service.Ready)
 	if s, err := w.Status(ctx); err != nil {
 		fmt.Fprintf(c.stderr, "valise: %v\n", err)
 	} else {
@@ -338,10 +341,16 @@ func (c *call) serveBlocksOnly(ctx context.Context, cfg node.Config, hangup <-ch
 
 // stay waits until the node is told to stop, or cannot go on.
 func (c *call) stay(ctx context.Context, n daemon, hangup <-chan os.Signal) error {
+	full, isMember := n.(*node.Node)
+	go service.Watch(ctx, func() {
+		if isMember {
+			full.Age() // it takes the ledger's locks
+		}
+	})
 	for on := true; on; {
 		select {
 		case <-hangup:
-			if full, is := n.(*node.Node); is {
+			if isMember {
 				if err := full.Reload(); err != nil {
 					fmt.Fprintf(c.stderr, "valise: error: %v\n", err)
 				}
@@ -353,74 +362,9 @@ func (c *call) stay(ctx context.Context, n daemon, hangup <-chan os.Signal) erro
 			on = false
 		}
 	}
-	if errors.Is(n.Err(), node.ErrLeft) {
+	if service.Notify(service.Stopping); errors.Is(n.Err(), node.ErrLeft) {
 		fmt.Fprintln(c.stdout, "This node has left the cluster. Its folder may be deleted.")
 		return n.Close()
 	}
 	return errors.Join(n.Err(), n.Close())
-}
-
-// announce says where the node can be used, in words. It gives an election a moment first.
-func (c *call) announce(ctx context.Context, n *node.Node) {
-	wait, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	s, err := n.Admin().Status(ctx)
-	for err == nil && !s.Ledger.Quorum && wait.Err() == nil {
-		select {
-		case <-wait.Done():
-		case <-n.Done():
-			return
-		case <-time.After(50 * time.Millisecond):
-		}
-		s, err = n.Admin().Status(ctx)
-	}
-	if err != nil {
-		fmt.Fprintf(c.stderr, "valise: %v\n", err)
-		return
-	}
-	fmt.Fprintf(c.stdout, "Node %s of %s is up at site %s.\n", s.Name, s.Organisation, s.Site)
-	fmt.Fprintf(c.stdout, "  mail programs send to  %s (a mailbox's address and its app password)\n", s.Faces.SMTP)
-	if s.Faces.SMTPS != "" {
-		fmt.Fprintf(c.stdout, "  or, with TLS at once   %s\n", s.Faces.SMTPS)
-	}
-	fmt.Fprintf(c.stdout, "  recipients fetch from  %s\n", s.Faces.Files)
-	if app := n.AppOrigin(); app != "" {
-		fmt.Fprintf(c.stdout, "  people log in at       %s (\"valise account invite\" lets somebody in)\n", app)
-	}
-	for _, w := range s.Warnings {
-		fmt.Fprintf(c.stdout, "  note: %s\n", w)
-	}
-}
-
-var configExampleCommand = command{
-	name: "config example", short: "print a config file with every key explained",
-	long: "Prints a config file that works, with every key and its meaning.",
-	run: func(_ context.Context, c *call) error {
-		cfg := node.DefaultConfig(0)
-		cfg.Organisation, cfg.Site, cfg.Name = "example.org", "berlin", "berlin-1"
-		large := node.Size(25 << 20)
-		cfg.Mail.Rules = []node.MailRule{
-			{Recipients: []string{"*@fax.example.org"}, Never: []string{"*"}},
-			{To: "internal", Threshold: &large},
-			{From: []string{"press.example.org"}, Always: []string{"*"}, Links: "each"},
-		}
-		cfg.Mail.Intro = map[string]string{"en": "{count} files ({size}) from Example Ltd.:"}
-		cfg.FoundAt = map[string]string{"paris": "192.0.2.7"}
-		cfg.Mail.Filters = []node.Filter{
-			{
-				Listen: "0.0.0.0:10025", Protocol: "smtp", Direction: "out", Login: "received", LoginDomain: "example.org", NextHop: "mail.example.org:10026",
-				Peers: []string{"192.0.2.25/32"}, ClientCA: "mta-ca.pem",
-			},
-			{
-				Listen: "127.0.0.1:10024", Protocol: "lmtp", Direction: "in", AuthServID: "mx.example.org", Untouched: []string{"sales@example.org"},
-				NextHop: "lmtp:unix:/run/dovecot/lmtp",
-			},
-		}
-		var buf bytes.Buffer
-		if err := cfg.WriteTOML(&buf); err != nil {
-			return err
-		}
-		_, err := c.stdout.Write(buf.Bytes())
-		return err
-	},
 }

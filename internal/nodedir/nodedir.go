@@ -1,6 +1,5 @@
 //go:build unix
 
-// Package nodedir says why a user cannot write a node's folder.
 package nodedir
 
 import (
@@ -23,6 +22,24 @@ func Warning(dir string, uid int) string {
 		return ""
 	}
 	return fmt.Sprintf("%s belongs to %s, who cannot open what root writes there. Run the node as that user, after: chown -R %[2]s %[1]s", dir, nameOf(ownerOf(info)))
+}
+
+// Become makes root the owner of a folder for the rest of the process, so that it leaves nothing there which that one cannot open.
+func Become(dir string) error {
+	info, err := os.Stat(dir)
+	if err != nil || os.Geteuid() != 0 || ownerOf(info) == 0 {
+		return nil
+	}
+	return errors.Join(syscall.Setgroups(nil), syscall.Setgid(int(info.Sys().(*syscall.Stat_t).Gid)), syscall.Setuid(ownerOf(info)))
+}
+
+// Owner is the name of who has a folder; "" where it is not there.
+func Owner(dir string) string {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return ""
+	}
+	return nameOf(ownerOf(info))
 }
 
 // Explain puts advice to an error that a user has had with the folder.

@@ -7,3 +7,9 @@ func Warning(string, int) string { return "" }
 
 // Explain leaves the error as it is.
 func Explain(err error, _ string, _ int) error { return err }
+
+// Become does nothing.
+func Become(string) error { return nil }
+
+// Owner is not known.
+func Owner(string) string { return "" }
