@@ -66,7 +66,7 @@ const (
 
 // A Store keeps blocks in pack files on one disk. Its methods may be called concurrently.
 //
-// Where locks are held together the order is life, collecting, appending, placing, mu.
+// Where locks are held together the order is life, collecting, queue, appending, placing, mu.
 type Store struct {
 	fs       vfs.FS
 	dir      string
@@ -93,6 +93,7 @@ type Store struct {
 
 	// appending is held, per kind, by the one who writes to a pack; it guards active.
 	appending [kinds]sync.Mutex
+	queue     [kinds]chan struct{} // held by the writer whose turn it is to wait for the window
 	active    [kinds]*pack
 
 	// placing is held by whoever changes places in the index: rounds and the collector.
@@ -145,6 +146,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		done:     make(chan struct{}),
 		rounded:  make(chan struct{}),
 		window:   firstWindow,
+		queue:    [kinds]chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)},
 		nextPack: 1,
 		turn:     1,
 		touched:  make(map[digest]uint64),

@@ -21,17 +21,23 @@ func nextWindow(window, bytes int64, lasted time.Duration) int64 {
 	return max(leastWindow, min(fits, 2*window, maxUnsynced))
 }
 
-// lockAppending takes the lock for appending to packs of a kind, once the window has room.
+// lockAppending takes the lock for appending to packs of a kind, once the window has room. Writers get it in the order of their coming: on a slow disk
+// one would else lose each race for room until its time is over.
 func (s *Store) lockAppending(ctx context.Context, k Kind) error {
+	select {
+	case s.queue[k] <- struct{}{}:
+		defer func() { <-s.queue[k] }()
+	case <-ctx.Done():
+	case <-s.index.dead:
+		return s.index.reason
+	}
 	for ctx.Err() == nil {
+		s.appending[k].Lock()
 		wait := s.windowFull()
 		if wait == nil {
-			s.appending[k].Lock()
-			if wait = s.windowFull(); wait == nil { // others may have filled it meanwhile
-				return nil
-			}
-			s.appending[k].Unlock()
+			return nil
 		}
+		s.appending[k].Unlock()
 		s.askRound()
 		select {
 		case <-wait:
