@@ -44,6 +44,9 @@ func Rehearse(ctx context.Context, scratch string, o RestoreOptions) (at time.Ti
 		return at, read, err
 	}
 	defer n.Close()
+	if err := n.folders.PlaceAll(ctx); err != nil {
+		return at, read, err
+	}
 	if read, err = (&export.Export{Links: n.links, To: export.Nowhere{}, Progress: o.Progress}).Run(ctx, ""); err == nil && read.Failed > 0 {
 		err = fmt.Errorf("%d cannot be read, first %s", read.Failed, read.Problems[0])
 	}

@@ -138,6 +138,9 @@ func (a admin) Export(ctx context.Context, r api.ExportRequest, progress func(ap
 	if err := a.Update(ctx, func(tx *replication.Tx) error { acts.Record(tx, did); return nil }); err != nil {
 		return out, hint.Ledger(err)
 	}
+	if err := a.foldersAdmin.All.PlaceAll(ctx); err != nil { // attachments of a moment ago are in no folder yet
+		return out, hint.Ledger(err)
+	}
 	out, err = (&export.Export{Links: a.linksAdmin.All, To: export.Folder{Root: root}, Progress: progress}).Run(ctx, authz.AccountID(did.Account))
 	return out, backups.Hint(err)
 }

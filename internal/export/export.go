@@ -105,6 +105,9 @@ func (e *Export) drive(ctx context.Context, p place) error {
 		top = tree.SharedTop(p.drive)
 	}
 	err = e.folder(ctx, p, top, "")
+	if err == nil && top == tree.Top {
+		err = e.folder(ctx, p, tree.Attachments, tree.AttachmentsName)
+	}
 	if err == nil {
 		err = e.messages(ctx, p)
 	}
