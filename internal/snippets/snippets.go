@@ -34,7 +34,7 @@ func Write(w io.Writer, name string, v Values) error {
 	if err != nil {
 		return err
 	}
-	return t.ExecuteTemplate(w, name+".tmpl", v)
+	return t.ExecuteTemplate(w, name+".tmpl", &v)
 }
 
 func port(addr string) string {
