@@ -7,7 +7,7 @@ COUNT ?= 5
 # "make check" runs vet by itself.
 TESTING := -vet=off -shuffle=on -timeout 20m -parallel 8
 
-.PHONY: build cross desk addon demo test test-mail test-login test-page page check api race bench fuzz soak chaos clean
+.PHONY: build cross packages desk addon demo test test-mail test-login test-page page check api race bench fuzz soak chaos clean
 
 build: ## bin/valise
 	$(GO) build -o bin/valise ./cmd/valise
@@ -15,6 +15,10 @@ build: ## bin/valise
 ARCHS ?= amd64 arm64 arm
 cross: ## bin/linux-ARCH/valise for each of ARCHS
 	for arch in $(ARCHS); do GO="$(GO)" sh testnet/cross.sh $$arch bin/linux-$$arch/valise || exit; done
+
+packages: ARCHS = amd64 arm64
+packages: build cross ## in bin: a .deb and a container archive for each; it needs dpkg-deb
+	for arch in $(ARCHS); do sh packaging/build.sh $$arch bin || exit; done
 
 desk: ## the program for macOS and Windows, with the desk's commands alone
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -o bin/macos/valise ./cmd/valise

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs what the tests of log-ins and pages run beside Valise, where it may: a browser, converters, WebDAV clients and a chat server from Debian packages, Dex and Pebble from their Go
-# modules, axe-core, tus-js-client and TypeScript from npm. Elsewhere it says what is missing. Then it runs the command given, whose environment names the last five.
+# modules, axe-core, tus-js-client and TypeScript from npm, a bare Debian. Elsewhere it says what is missing. Then it runs the command given, whose environment names those that are no packages.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
 dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1 typescript=6.0.3 pebble=v2.10.1
@@ -18,6 +18,12 @@ need nginx-light nginx
 need openssl openssl
 need unzip unzip
 need systemd systemctl
+need systemd-container systemd-nspawn
+need debootstrap debootstrap
+need prometheus promtool
+need haproxy haproxy
+need skopeo skopeo
+need man-db man
 need thunderbird thunderbird
 need rsync rsync
 need exfat-fuse mount.exfat-fuse
@@ -50,6 +56,7 @@ install() (
 	apt-get update -q
 	apt-get install -y -q --no-install-recommends "$@" fonts-wqy-microhei # without a Chinese font, pictures of Chinese pages show boxes
 	case "$*" in *ejabberd*) systemctl disable ejabberd.service epmd.service epmd.socket || true ;; esac
+	for server in prometheus haproxy; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
 	case "$*" in *nginx*) systemctl disable nginx.service || true ;; esac
 )
 if [ -n "$want" ]; then
@@ -78,6 +85,9 @@ build_pebble() {
 	from=github.com/letsencrypt/pebble/v2/cmd
 	$go mod init pebble && $go get "$from/pebble@$pebble" "$from/pebble-challtestsrv@$pebble" && $go build -o made/ $from/pebble $from/pebble-challtestsrv
 }
+fetch_debian() {
+	debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,curl,ca-certificates bookworm made >log 2>&1 || { tail log; false; }
+}
 fetch_axe() {
 	npm pack --silent "axe-core@$axe" && tar -xzf "axe-core-$axe.tgz" && mv package/axe.min.js made
 }
@@ -93,6 +103,8 @@ export VALISE_DEX="$cache/valise-dex-$dex" VALISE_AXE="$cache/valise-axe-$axe.js
 once "$VALISE_DEX" build_dex
 export VALISE_PEBBLE="$cache/valise-pebble-$pebble"
 once "$VALISE_PEBBLE" build_pebble
+export VALISE_DEBIAN="$cache/valise-debian-bookworm"
+once "$VALISE_DEBIAN" fetch_debian
 once "$VALISE_AXE" fetch_axe
 once "$cache/valise-tus-$tus" fetch_tus
 export VALISE_TUS="$cache/valise-tus-$tus/node_modules/tus-js-client"

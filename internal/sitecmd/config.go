@@ -48,10 +48,11 @@ func snippetCommands() (all []Command) {
 		{"nginx", "what nginx in front needs"}, {"caddy", "what Caddy in front needs"}, {"postfix", "how Postfix hands outgoing mail on"}, {"dovecot", "how incoming mail reaches Dovecot"},
 	} {
 		all = append(all, Command{
-			Name: "config " + s[0], Short: "print " + s[1], Long: "Prints " + s[1] + ", with this node's values.\nWhere there is no node, it has those of the package.",
-			Prepare: func(*flag.FlagSet) Run {
+			Name: "config " + s[0], Short: "print " + s[1], Long: "Prints " + s[1] + ", with this node's values.",
+			Prepare: func(f *flag.FlagSet) Run {
+				packaged := f.Bool("packaged", false, "with those of a node that the package has just installed")
 				return func(_ context.Context, c *Call) error {
-					v, err := c.values()
+					v, err := c.values(*packaged)
 					if err != nil {
 						return err
 					}
@@ -63,8 +64,8 @@ func snippetCommands() (all []Command) {
 	return all
 }
 
-func (c *Call) values() (v snippets.Values, err error) {
-	if !c.isNode() && (c.Dir == "." || c.Dir == nodedir.Packaged) {
+func (c *Call) values(packaged bool) (v snippets.Values, err error) {
+	if packaged {
 		v = snippets.Values{Config: node.DefaultConfig(0), Program: "/usr/bin/valise", User: "valise"}
 		v.Dir, v.Organisation = nodedir.Packaged, "example.org"
 		return v, nil

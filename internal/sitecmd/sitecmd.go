@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/valise-mail/valise/node"
@@ -52,11 +51,6 @@ func All() []Command {
 func (c *Call) client() *api.Client { return api.Dial(c.Dir) }
 
 func (c *Call) configFile() string { return filepath.Join(c.Dir, node.ConfigName) }
-
-func (c *Call) isNode() bool {
-	_, err := os.Stat(c.configFile())
-	return !os.IsNotExist(err)
-}
 
 func (c *Call) say(format string, args ...any) { fmt.Fprintf(c.Stdout, format+"\n", args...) }
 

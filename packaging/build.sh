@@ -1,0 +1,68 @@
+#!/bin/sh
+# build.sh ARCH OUT: OUT/valise_VERSION_ARCH.deb, and OUT/valise_VERSION_ARCH.oci.tar for "docker load" or "podman load".
+# PROGRAM is the program for ARCH, NATIVE one that runs here. VERSION is the program's, with the commit's time.
+set -eu
+umask 022
+arch=$1 out=$(realpath "$2") here=$(realpath "$(dirname "$0")")
+program=$(realpath "${PROGRAM:-bin/linux-$arch/valise}") native=$(realpath "${NATIVE:-bin/valise}")
+export SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct)}"
+version=${VERSION:-$("$native" version | cut -d' ' -f2 | tr - '~')+$(date -ud "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+
+install -D -m 755 "$program" tree/usr/bin/valise
+mkdir -p tree/lib/systemd/system tree/usr/share/doc/valise image/blobs/sha256
+"$native" manual tree/usr/share
+gzip -9n tree/usr/share/man/man1/*
+"$native" config systemd --packaged >tree/lib/systemd/system/valise.service
+cp "$here/valise-upgrade.service" tree/lib/systemd/system
+"$native" config example >tree/usr/share/doc/valise/valise.toml
+cp "$here"/../[A-Z]*.md tree/usr/share/doc/valise
+cp "$here/../LICENSE" tree/usr/share/doc/valise/copyright
+
+cp -R tree deb
+mkdir deb/DEBIAN
+install -m 755 "$here/postinst" "$here/prerm" "$here/postrm" deb/DEBIAN
+cat >deb/DEBIAN/control <<END
+Package: valise
+Version: $version
+Architecture: $arch
+Maintainer: The Valise project
+Installed-Size: $(du -sk tree | cut -f1)
+Depends: passwd, ca-certificates
+Section: mail
+Priority: optional
+Homepage: https://github.com/valise-mail/valise
+Description: attachments that stay home
+ Takes the attachments out of outgoing mail, keeps them encrypted on the
+ organisation's own machines, and puts links into the message.
+END
+dpkg-deb --root-owner-group -Zgzip -b deb "$out/valise_${version}_$arch.deb"
+
+# The image is an OCI layout with one layer. Its user has no name on the host.
+user=65532
+install -D -m 644 /etc/ssl/certs/ca-certificates.crt tree/etc/ssl/certs/ca-certificates.crt
+echo "valise:x:$user:$user::/var/lib/valise:/nonexistent" >tree/etc/passwd
+mkdir -p tree/var/lib
+mkdir -m 1777 tree/tmp
+pack() { tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --numeric-owner "$@"; }
+pack --owner=0 --group=0 -C tree -cf layer .
+mkdir -m 700 tree/var/lib/valise
+pack --owner=$user --group=$user -C tree -rf layer ./var/lib/valise
+digest() { sha256sum "$1" | cut -d' ' -f1; }
+blob() { # file, media type: stores it, and prints the fields that describe it
+	cp "$1" "image/blobs/sha256/$(digest "$1")"
+	printf '"mediaType":"application/vnd.oci.image.%s","digest":"sha256:%s","size":%s' "$2" "$(digest "$1")" "$(wc -c <"$1")"
+}
+gzip -nk layer
+cat >config <<END
+{"architecture":"$arch","os":"linux","rootfs":{"type":"layers","diff_ids":["sha256:$(digest layer)"]},
+"config":{"User":"$user:$user","Entrypoint":["/usr/bin/valise"],"Cmd":["serve"],"WorkingDir":"/var/lib/valise","Volumes":{"/var/lib/valise":{}}}}
+END
+tag=$(echo "$version" | sed 's/[~+]/-/g')
+echo "{\"schemaVersion\":2,\"config\":{$(blob config config.v1+json)},\"layers\":[{$(blob layer.gz layer.v1.tar+gzip)}]}" >manifest
+echo "{\"schemaVersion\":2,\"manifests\":[{$(blob manifest manifest.v1+json),\"annotations\":{\"org.opencontainers.image.ref.name\":\"valise:$tag\"}}]}" >image/index.json
+echo '{"imageLayoutVersion":"1.0.0"}' >image/oci-layout
+echo "[{\"Config\":\"blobs/sha256/$(digest config)\",\"RepoTags\":[\"valise:$tag\"],\"Layers\":[\"blobs/sha256/$(digest layer.gz)\"]}]" >image/manifest.json
+pack --owner=0 --group=0 -C image -cf "$out/valise_${version}_$arch.oci.tar" blobs index.json manifest.json oci-layout

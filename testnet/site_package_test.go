@@ -1,0 +1,87 @@
+//go:build reallogin
+
+package testnet
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+// packageStory is what an operator does on a machine that has just booted.
+const packageStory = `
+soon() { for i in $(seq 600); do if eval "$1" >out 2>&1; then return; fi; sleep 0.2; done; cat out; false; }
+trap 'journalctl --no-pager -u valise -u valise-upgrade | tail -40' EXIT
+cd /root; echo 127.0.0.1 files.example.test drive.example.test >>/etc/hosts
+apt-get install -y /packages/valise_1_*.deb | grep 'valise setup'
+systemctl start valise; test "$(systemctl is-failed valise)" = inactive
+valise setup --org example.test --site berlin --certificate self-signed --admin boss@example.test | grep 'systemctl restart valise'
+systemctl restart valise
+systemd-analyze security --no-pager --threshold 29 valise | tail -1
+test "$(stat -c %U /proc/$(systemctl show -P MainPID valise))" = valise
+head -c 3000000 /dev/urandom >plan
+link=$(valise put --account boss@example.test plan | sed -n 's/^Link: *//p')
+curl -fsSk -r 0-999999 -o got "$link"
+curl -fsSk https://drive.example.test/login | grep -q password
+curl -fsSkL http://drive.example.test/login | grep -q password
+systemctl reload valise
+install -d -o valise /var/backups/valise; valise backup /var/backups/valise
+
+systemctl stop valise
+echo 'four long words of mine' >/tmp/passphrase; chmod 644 /tmp/passphrase
+valise node passphrase --new-key-passphrase-file /tmp/passphrase
+mkdir -p /etc/credstore.encrypted
+systemd-creds encrypt /tmp/passphrase /etc/credstore.encrypted/valise-node-key-passphrase
+systemctl start valise
+valise status --json | grep '"key_sealed": true'
+
+before=$(systemctl show -P MainPID valise)
+apt-get install -y /packages/valise_2_*.deb | grep 'its turn'
+soon 'test $(systemctl show -P MainPID valise) != $before && systemctl is-active valise'
+curl -fsSk -C - -o got "$link"; cmp got plan
+
+before=$(systemctl show -P MainPID valise); kill -9 $before
+soon 'test $(systemctl show -P MainPID valise) != $before && systemctl is-active valise'
+
+apt-get remove -y valise | grep 'stays'
+test -e /var/lib/valise/cluster.json; test "$(systemctl is-active valise)" = inactive
+apt-get install -y /packages/valise_2_*.deb | grep 'does not run'
+systemctl start valise; curl -fsSk "$link" | cmp - plan
+apt-get purge -y valise | grep 'About to delete /var/lib/valise'
+test ! -e /var/lib/valise; test -d /var/backups/valise
+touch /done
+`
+
+// On a bare Debian with its own systemd and network, the package is installed, set up, upgraded, removed and purged. The container's program runs from its layer alone.
+func TestSite_ThePackage(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	source, err := filepath.Abs("..")
+	check0(t, err)
+	check0(t, os.WriteFile(dir+"/story", []byte(packageStory), 0o600))
+	cmd := exec.CommandContext(t.Context(), "timeout", "-k", "20", "15m", "unshare", "--mount", "--cgroup", "sh", "-exc", `
+		arch=$(dpkg --print-architecture) work=$PWD
+		(cd "$SOURCE"; sh testnet/cross.sh $arch "$work/valise")
+		cp -a "$DEBIAN" root; mkdir root/packages; cp story root
+		for version in 1 2; do PROGRAM=valise NATIVE=valise VERSION=$version sh "$SOURCE/packaging/build.sh" $arch root/packages; done
+
+		skopeo copy --insecure-policy -q oci-archive:root/packages/valise_2_$arch.oci.tar dir:copied
+		skopeo inspect docker-archive:root/packages/valise_2_$arch.oci.tar | grep $arch
+		mkdir layer; tar -C layer -xf "copied/$(ls -S copied | head -1)"
+		chroot --userspec 65532:65532 layer /usr/bin/valise setup --org example.test --site berlin --files localhost
+		test -e layer/var/lib/valise/cluster.json
+		for page in valise valise-setup valise-export; do MANWIDTH=100 man --warnings -l layer/usr/share/man/man1/$page.1.gz 2>warnings | grep DESCRIPTION; test ! -s warnings; done
+
+		printf '[Unit]\nRequires=multi-user.target\nAfter=multi-user.target\nSuccessAction=exit\nFailureAction=exit\n[Service]\nType=oneshot\nExecStart=/bin/sh -ex /story\nStandardOutput=file:/log\n' >root/etc/systemd/system/story.service
+		mount -t cgroup2 none /sys/fs/cgroup; mount -t tmpfs none /run
+		SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 systemd-nspawn -q -D root --register=no --keep-unit --private-network --link-journal=no --console=pipe --boot -- systemd.unit=story.service || true
+		cat root/log; test -e root/done`)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "SOURCE="+source, "DEBIAN="+fromScript(t, "VALISE_DEBIAN"), "PATH="+os.Getenv("PATH")+":/usr/sbin")
+	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(ownCgroup(t).Fd())}
+	out, err := cmd.CombinedOutput()
+	if t.Logf("%s", out[max(0, len(out)-12000):]); err != nil {
+		t.Error(err)
+	}
+}
