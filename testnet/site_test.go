@@ -1,0 +1,81 @@
+package testnet
+
+import (
+	"bytes"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+)
+
+func siteAdmin(v *Village, i int) api.SiteAdmin { return v.Houses[i].Node().Admin().(api.SiteAdmin) }
+
+// Of nodes that want to restart, one may; the next when that one is back, and none while a node is away.
+func TestNodesTakeTurns(t *testing.T) {
+	t.Parallel()
+	v, ctx := village(t, Config{Sites: threeAtTwo})
+	hears := func(i int, want string) {
+		t.Helper()
+		check0(t, v.Wait(ctx, v.Houses[i].Name+" to hear: "+want, func() (bool, error) {
+			turn, err := siteAdmin(v, i).Turn(ctx)
+			return err == nil && turn.Wait == want, err
+		}))
+	}
+	hears(1, "")
+	hears(2, "it is the turn of berlin-2")
+	check0(t, v.Stop(1))
+	hears(2, "not in reach: berlin-2")
+	check0(t, v.Restart(ctx, 1))
+	hears(2, "")
+	hears(1, "it is the turn of paris-3")
+}
+
+// An administrator gets one mail when a disk fills, and one when it has room again.
+func TestAdministratorsHearOfAFullDisk(t *testing.T) {
+	t.Parallel()
+	v, ctx := village(t, Config{Sites: []string{"berlin"}, Adjust: func(_ int, c *node.Config) {
+		c.Seams.CheckEvery, c.Store.Reserve, c.Check.Contact = 50*time.Millisecond, 1<<20, "the night desk"
+	}})
+	admin := v.Houses[0].Node().Admin()
+	person(t, ctx, v, "member@example.org")
+	_, err := admin.ChangeAccount(ctx, api.ChangeAccountRequest{Account: person(t, ctx, v, "boss@example.org").Address, Office: "administrator"})
+	check0(t, err)
+	about := func(subject string) (all []Caught) {
+		for _, m := range v.Mail.Messages() {
+			if bytes.Contains(m.Data, []byte("Subject: Valise at berlin-1: "+subject)) {
+				all = append(all, m)
+			}
+		}
+		return all
+	}
+	for _, subject := range []string{"disk: failure", "disk: good again"} {
+		v.Houses[0].full.Store(subject == "disk: failure")
+		check0(t, v.Wait(ctx, subject, func() (bool, error) { return len(about(subject)) > 0, nil }))
+	}
+	if got := about("disk: failure"); len(got) != 1 || got[0].To[0] != "boss@example.org" || !bytes.Contains(got[0].Data, []byte("Whom to call: the night desk")) {
+		t.Errorf("%d mails, the first to %s:\n%s", len(got), got[0].To, got[0].Data)
+	}
+}
+
+// A planned backup goes into a folder that is there, and status tells when it is not.
+func TestBackupsByASchedule(t *testing.T) {
+	t.Parallel()
+	there := t.TempDir()
+	for dir, want := range map[string]string{there: "", filepath.Join(there, "unmounted"): "the last planned backup failed"} {
+		v, ctx := village(t, Config{Sites: []string{"berlin"}, Dir: t.TempDir(), Adjust: func(_ int, c *node.Config) {
+			c.Backup.Dir, c.Backup.Every = dir, node.Duration(time.Second)
+		}})
+		begun := time.Now()
+		check0(t, v.Wait(ctx, "a further backup, or its failure", func() (bool, error) {
+			s, err := v.Houses[0].Node().Admin().Status(ctx)
+			if want == "" {
+				return s.Backup.After(begun.Add(time.Second)), err
+			}
+			return s.Backup.IsZero() && strings.Contains(strings.Join(s.Warnings, "\n"), want), err
+		}))
+		check0(t, v.Close())
+	}
+}
