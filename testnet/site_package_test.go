@@ -31,7 +31,7 @@ install -d -o valise /var/backups/valise; valise backup /var/backups/valise
 
 systemctl stop valise
 echo 'four long words of mine' >/tmp/passphrase; chmod 644 /tmp/passphrase
-valise node passphrase --new-key-passphrase-file /tmp/passphrase
+valise node passphrase --new-file /tmp/passphrase
 mkdir -p /etc/credstore.encrypted
 systemd-creds encrypt /tmp/passphrase /etc/credstore.encrypted/valise-node-key-passphrase
 systemctl start valise
@@ -61,7 +61,7 @@ func TestSite_ThePackage(t *testing.T) {
 	source, err := filepath.Abs("..")
 	check0(t, err)
 	check0(t, os.WriteFile(dir+"/story", []byte(packageStory), 0o600))
-	cmd := exec.CommandContext(t.Context(), "timeout", "-k", "20", "15m", "unshare", "--mount", "--cgroup", "sh", "-exc", `
+	cmd := exec.CommandContext(t.Context(), "timeout", "-k", "20", "15m", "unshare", "--mount-proc", "--pid", "--fork", "--kill-child", "--cgroup", "sh", "-exc", `
 		arch=$(dpkg --print-architecture) work=$PWD
 		(cd "$SOURCE"; sh testnet/cross.sh $arch "$work/valise")
 		cp -a "$DEBIAN" root; mkdir root/packages; cp story root
