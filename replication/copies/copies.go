@@ -274,6 +274,7 @@ type timing struct {
 	beat     time.Duration // a peer that syncs says so that often
 	idle     time.Duration // a peer waits that long for an upload's next block
 	linger   time.Duration // slower peers may finish that long after Commit
+	ownDisk  time.Duration // an upload waits that long for this disk to take a block, where it need not; longer than dial
 	table    time.Duration // how often the leader looks at the members
 	retryMin time.Duration // the keeper's first and
 	retryMax time.Duration // last pause before it tries a root again
@@ -291,6 +292,7 @@ func (t timing) withDefaults(look time.Duration) timing {
 		{&t.beat, 2 * time.Second},
 		{&t.idle, 10 * time.Minute},
 		{&t.linger, time.Minute},
+		{&t.ownDisk, 3500 * time.Millisecond},
 		{&t.table, time.Second},
 		{&t.retryMin, time.Second},
 		{&t.retryMax, look},

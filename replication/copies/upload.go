@@ -163,7 +163,7 @@ func (u *Upload) add(ctx context.Context, b blocks.Block) error {
 	if u.local == nil {
 		return nil
 	}
-	err := u.local.Add(ctx, b)
+	err := u.addLocal(ctx, b)
 	if err == nil && u.reread.Swap(false) {
 		err = u.settleSome(ctx)
 	}

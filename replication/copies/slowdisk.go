@@ -1,0 +1,43 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	blocks "github.com/ipfs/go-block-format"
+)
+
+var errSlowDisk = errors.New("this node's disk is slow, and other nodes take enough copies")
+
+// addLocal writes a block to this disk. It gives up where that takes long and the upload can do without: the keeper fetches the copy later.
+func (u *Upload) addLocal(ctx context.Context, b blocks.Block) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	late := time.AfterFunc(u.c.cfg.timing.ownDisk, func() {
+		if u.othersSuffice() {
+			cancel(errSlowDisk)
+		}
+	})
+	defer late.Stop()
+	return u.local.Add(ctx, b)
+}
+
+// othersSuffice says whether the pushes that have had all blocks so far are enough, by number and by sites.
+func (u *Upload) othersSuffice() bool {
+	all, reached := map[string]bool{}, map[string]bool{}
+	for _, n := range u.nodes {
+		if canHold(n) {
+			all[n.Site] = true
+		}
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	pushes := 0
+	for l, n := range u.pushes {
+		if !u.latePushes[l] {
+			pushes, reached[n.Site] = pushes+1, true
+		}
+	}
+	return pushes >= u.need && len(reached) >= min(2, u.need, len(all))
+}

@@ -1,0 +1,60 @@
+package copies
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	blocks "github.com/ipfs/go-block-format"
+
+	"github.com/valise-mail/valise/internal/placement"
+)
+
+// A slowBatch takes a while for each block.
+type slowBatch struct {
+	Batch
+	each time.Duration
+}
+
+func (b slowBatch) Add(ctx context.Context, block blocks.Block) error {
+	select {
+	case <-time.After(b.each):
+		return b.Batch.Add(ctx, block)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// An upload goes on without this node's slow disk, but only where others make the copies that it needs, at two sites.
+func TestP1_ASlowDiskIsWaitedForOnlyIfNeeded(t *testing.T) {
+	t.Parallel()
+	for sites, needed := range map[string]bool{"a b c": false, "a b": true, "a b b": true} {
+		names, each := strings.Fields(sites), time.Hour
+		if needed {
+			each = 100 * time.Millisecond
+		}
+		cl := newCluster(t, len(names), names...)
+		cl.timing.ownDisk = 10 * time.Millisecond
+		p, f := cl.start().peers[0], newFile(2, 1000)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		u, err := p.Begin(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		u.mu.Lock()
+		u.local = slowBatch{u.local, each}
+		u.mu.Unlock()
+		for _, b := range f.blocks {
+			if err := u.Add(ctx, b); err != nil {
+				t.Fatal(sites, err)
+			}
+		}
+		placed, err := u.Commit(ctx, f.root)
+		if here := slices.ContainsFunc(placed.Copies, func(c placement.Copy) bool { return c.Node == p.id() }); err != nil || here != needed {
+			t.Errorf("%s: %v, %v", sites, placed.Copies, err)
+		}
+	}
+}
