@@ -68,8 +68,10 @@ func (s Surroundings) Look(ctx context.Context) []api.Finding {
 // Sorted has the worst first.
 func Sorted(all ...[]api.Finding) api.Checked {
 	levels, found := []string{api.Failure, api.Warning, api.Good}, slices.Concat(all...)
+	urgent := []string{"ready", "node", "disk"} // the last one most: it is the cause of those before
 	slices.SortStableFunc(found, func(a, b api.Finding) int {
-		return cmp.Or(slices.Index(levels, a.Level)-slices.Index(levels, b.Level), cmp.Compare(a.Check, b.Check), cmp.Compare(a.About, b.About))
+		return cmp.Or(slices.Index(levels, a.Level)-slices.Index(levels, b.Level), slices.Index(urgent, b.Check)-slices.Index(urgent, a.Check),
+			cmp.Compare(a.Check, b.Check), cmp.Compare(a.About, b.About))
 	})
 	return api.Checked{Findings: found}
 }
