@@ -49,14 +49,16 @@ const (
 
 // Run keeps the certificate until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
+	for told := ""; ctx.Err() == nil; {
 		every := lookEvery
 		if k.Load() {
 			every = time.Second // another node may be about to get it
-			if err := k.renew(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNotNow) {
+			if err := k.renew(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNotNow) && err.Error() != told {
+				told = err.Error()
 				k.Cluster.Log.WarnContext(ctx, "no certificate was got", "err", err)
-				every = 10 * time.Second
 			}
+		} else {
+			told = ""
 		}
 		if k.Config.Fast {
 			every = 200 * time.Millisecond
