@@ -38,7 +38,7 @@ test-mail: ## real Postfix, Dovecot and clamd around Valise; as root it installs
 	@sh testnet/realmail/install.sh
 	CGO_ENABLED=$(CGO) $(GO) test $(TESTING) -tags realmail ./testnet/realmail
 
-test-login: ## log-ins by Dex in Chromium, links into ejabberd, uploads by tus-js-client and curl, WebDAV clients, the virtual disk, Thunderbird; as root it installs what is missing
+test-login: ## log-ins by Dex in Chromium, links into ejabberd, uploads by tus-js-client and curl, WebDAV clients, the virtual disk, Thunderbird, ACME, the package; as root it installs what is missing
 	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -parallel 3 -tags reallogin -run '^Test(Login|Uploads|WebDAV|Mount|Thunderbird|Site)_' ./testnet
 
 page: ## bundle the drive page's script and styles; the result is committed

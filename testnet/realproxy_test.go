@@ -5,7 +5,6 @@ package testnet
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -44,18 +43,16 @@ func TestLogin_AFolderOfAnotherUser(t *testing.T) {
 		says 'hint: .*read-only file system' unshare -m sh -c "mount --bind -o ro n n; ./valise serve --dir n"`, "BASE="+strconv.Itoa(lowBase(t)))
 }
 
-// The manual's config for nginx and its commands for curl and wget do what it says.
+// The snippet for nginx, and the manual's commands for curl and wget, do what it says.
 func TestUploads_BehindNginx(t *testing.T) {
 	t.Parallel()
-	manual, err := filepath.Abs("../OPERATE.md")
-	check0(t, err)
 	script(t, openDir(t), `
 		files=https://localhost:$((PROXY)) app=https://localhost:$((PROXY + 1))
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost -keyout valise.key -out valise.pem
 		export CURL_CA_BUNDLE=$PWD/valise.pem; echo "ca_certificate = $CURL_CA_BUNDLE" >.wgetrc
 		$VALISE init --org example.org --site berlin --dir n --listen-base $BASE --public-files $files --public-app $app
-		server() { sed -n "/^    server {/,/^    }/{s,/etc/ssl,$PWD,; s/443/127.0.0.1:$1/; s/:8080/:$2/; p}" "$MANUAL"; }
-		{ echo "daemon off; pid $PWD/pid; error_log stderr; events {} http { access_log off;"; server $PROXY $((BASE + 1)); server $((PROXY + 1)) $((BASE + 2)); echo '}'; } >nginx.conf
+		servers() { $VALISE config nginx --dir n | sed "s,/etc/ssl,$PWD," | awk -v port=$PROXY '/listen 443/ { sub(443, "127.0.0.1:" port++) } 1'; }
+		{ echo "daemon off; pid $PWD/pid; error_log stderr; events {} http { access_log off;"; servers; echo '}'; } >nginx.conf
 		$VALISE serve --dir n 2>log & node=$!
 		nginx -e stderr -c $PWD/nginx.conf & trap "kill $node $!; wait" EXIT
 		until $VALISE status --dir n && curl -fs $app/ >/dev/null; do kill -0 $node $!; sleep 0.1; done
@@ -75,7 +72,7 @@ func TestUploads_BehindNginx(t *testing.T) {
 		head -c 1M large >once.bin; curl -fLO -C - "$address"; cmp large once.bin
 		says 'no download left' curl --data do=get $once
 		says 421 curl -H 'Host: upstream' $app/; grep 'another host' log`,
-		"BASE="+strconv.Itoa(lowBase(t)), "PROXY="+strconv.Itoa(lowBase(t)), "MANUAL="+manual)
+		"BASE="+strconv.Itoa(lowBase(t)), "PROXY="+strconv.Itoa(lowBase(t)))
 }
 
 // A disk without inodes counts as full, and the node goes on.
