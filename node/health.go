@@ -69,7 +69,7 @@ func (a admin) state(ctx context.Context) (s checks.State, err error) {
 // health has the surroundings as they were last found.
 func (a admin) health(ctx context.Context) (api.Health, error) {
 	s, err := a.state(ctx)
-	s.Checked = checks.Sorted(s.Look(), a.upkeep.watch.Around())
+	s.Checked = checks.Sorted(s.Look(), a.upkeep.watch.Around(), a.upkeep.watch.Unsent())
 	return s.Health, err
 }
 

@@ -41,7 +41,13 @@ func (s Surroundings) Look(ctx context.Context) []api.Finding {
 	if s.Dir != "" {
 		all = append(all, func() api.Finding { return diskSpeed(s.Dir) })
 	}
-	for _, name := range slices.DeleteFunc(slices.Clone(s.Names), s.unasked) {
+	for _, name := range s.Names {
+		if s.unasked(name) {
+			all = append(all, func() api.Finding {
+				return subject{"dns", name, true}.good("%s is a name for trials, and is not looked at", name)
+			})
+			continue
+		}
 		all = append(all, func() api.Finding { return s.Address(ctx, name) })
 	}
 	for _, d := range slices.DeleteFunc(slices.Clone(s.Domains), s.unasked) {

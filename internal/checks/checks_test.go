@@ -62,6 +62,7 @@ func TestState(t *testing.T) {
 		{"failure certificate", func(s *State) { s.Names = []string{"example.org"} }},
 		{"failure certificate", func(s *State) { s.Now = s.Now.Add(2 * time.Hour) }},
 		{"warning certificate", func(s *State) { s.CertificateTrouble = "not renewed" }},
+		{"warning certificate", func(s *State) { s.Leaf.RawIssuer, s.Leaf.RawSubject = []byte("us"), []byte("us") }},
 		{"warning backup", func(s *State) { s.Backup = time.Time{} }},
 		{"warning backup", func(s *State) { s.Backup, s.BackupEvery = s.Now.Add(-4*time.Hour), time.Hour }},
 		{"failure backup", func(s *State) { s.BackupFailure = errors.New("full") }},
@@ -175,8 +176,12 @@ func TestAdministratorsHearOnce(t *testing.T) {
 			if mails = nil; w.Run(ctx) != nil || !slices.Equal(mails, want) {
 				t.Errorf("got %q, want %q", mails, want)
 			}
+			if got := bad(t, w.Unsent()); (got != "") != (now == 'D') {
+				t.Errorf("of its last mail it says %q", got)
+			}
 		}
 		run("leader", "..dd.dd..")
+		run("follower", "DDDD")
 		run("follower", "DDDDdddddd", "disk: failure")
 		run("follower", "dddddd.....", "disk: good again")
 		run("follower", "pppppp....")

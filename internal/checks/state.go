@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
 	"fmt"
@@ -111,7 +112,9 @@ func (s State) backup() api.Finding {
 	}
 	switch of := (subject{check: "backup", cluster: s.BackupFailure == nil}); {
 	case s.BackupFailure != nil:
-		return of.found(api.Failure, "the last planned one failed: "+s.BackupFailure.Error(), why, cmp.Or(hint.Of(s.BackupFailure), `"valise backup" tries at once`))
+		return of.found(api.Failure, "the last planned one failed: "+s.BackupFailure.Error(), why, cmp.Or(hint.Of(s.BackupFailure), "see to that")+`. It is tried again within the hour, or a minute after "valise reload"`)
+	case s.Backup.IsZero() && s.BackupEvery > 0:
+		return of.found(api.Warning, "the first planned one is not made yet", why, `it begins within a minute; "valise backup keys FILE" writes what opens it`)
 	case s.Backup.IsZero():
 		return of.found(api.Warning, "there is none", why, `set dir under [backup], "valise reload", and "valise backup keys FILE"`)
 	case s.KeysAreOld:
@@ -151,6 +154,9 @@ func Certificate(leaf *x509.Certificate, names []string, trouble string, now tim
 		if leaf.VerifyHostname(name) != nil {
 			return of.found(api.Failure, strings.TrimSuffix(fmt.Sprintf("it is not for %s; %s", name, trouble), "; "), why, mend)
 		}
+	}
+	if trouble == "" && leaf.RawIssuer != nil && bytes.Equal(leaf.RawIssuer, leaf.RawSubject) {
+		trouble = "no authority has signed it"
 	}
 	if trouble != "" {
 		return of.found(api.Warning, trouble, why, mend)

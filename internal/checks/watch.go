@@ -24,6 +24,7 @@ type Watch struct {
 	Log          *slog.Logger
 
 	around atomic.Pointer[[]api.Finding]
+	unsent atomic.Pointer[error] // of the last mail
 }
 
 const (
@@ -39,6 +40,16 @@ func (w *Watch) Around() []api.Finding {
 		return *found
 	}
 	return nil
+}
+
+// Unsent has a finding while a mail to the administrators does not go out.
+func (w *Watch) Unsent() []api.Finding {
+	err := w.unsent.Load()
+	if err == nil || *err == nil {
+		return nil
+	}
+	return []api.Finding{subject{check: "mail to administrators"}.found(api.Warning, (*err).Error(), "nobody hears of trouble",
+		`"valise mailbox add --user" gives an administrator's mailbox its server and password`)}
 }
 
 // LookAround asks the surroundings now.
@@ -90,9 +101,10 @@ func (w *Watch) look(ctx context.Context, t *teller, around bool) error {
 			text.WriteString("Whom to call: " + s.Contact + "\n")
 		}
 		level := strings.Replace(news[0].Level, api.Good, "good again", 1)
-		if err := w.Mail(ctx, "Valise at "+s.Name+": "+strings.TrimSpace(news[0].Check+" "+news[0].About)+": "+level, text.String()); err != nil {
-			return err
-		}
+		err = w.Mail(ctx, "Valise at "+s.Name+": "+strings.TrimSpace(news[0].Check+" "+news[0].About)+": "+level, text.String())
+	}
+	if w.unsent.Store(&err); err != nil {
+		return err
 	}
 	if maps.Equal(told, t.told) {
 		return nil
