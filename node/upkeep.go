@@ -80,7 +80,7 @@ func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
 		return out, fmt.Errorf("nothing is changed: %w", err)
 	}
 	a.Operator.Cluster.Log.InfoContext(ctx, "the config was read again", "changed", out.Changed, "after a restart", out.Restart)
-	if a.servers.certificate == nil {
+	if a.upkeep.schedule.TryNow(); a.servers.certificate == nil {
 		return out, nil
 	}
 	return out, errors.Join(a.servers.certificate.Load(), a.servers.acme.TryNow(ctx))

@@ -2,6 +2,8 @@ package testnet
 
 import (
 	"bytes"
+	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -60,22 +62,25 @@ func TestAdministratorsHearOfAFullDisk(t *testing.T) {
 	}
 }
 
-// A planned backup goes into a folder that is there, and status tells when it is not.
+// A planned backup goes into a folder that is there, again and again. Status tells while it is not there.
 func TestBackupsByASchedule(t *testing.T) {
 	t.Parallel()
-	there := t.TempDir()
-	for dir, want := range map[string]string{there: "", filepath.Join(there, "unmounted"): "the last planned backup failed"} {
-		v, ctx := village(t, Config{Sites: []string{"berlin"}, Dir: t.TempDir(), Adjust: func(_ int, c *node.Config) {
-			c.Backup.Dir, c.Backup.Every = dir, node.Duration(time.Second)
-		}})
-		begun := time.Now()
+	dir := filepath.Join(t.TempDir(), "unmounted")
+	v, ctx := village(t, Config{Sites: []string{"berlin"}, Dir: t.TempDir(), Adjust: func(_ int, c *node.Config) {
+		c.Backup.Dir, c.Backup.Every = dir, node.Duration(time.Second)
+	}})
+	var last time.Time
+	for _, fails := range []bool{true, false, false} {
 		check0(t, v.Wait(ctx, "a further backup, or its failure", func() (bool, error) {
 			s, err := v.Houses[0].Node().Admin().Status(ctx)
-			if want == "" {
-				return s.Backup.After(begun.Add(time.Second)), err
+			done := strings.Contains(strings.Join(s.Warnings, "\n"), "the last planned backup failed") == fails && s.Backup.After(last) != fails
+			if done {
+				last = s.Backup
 			}
-			return s.Backup.IsZero() && strings.Contains(strings.Join(s.Warnings, "\n"), want), err
+			return done, err
 		}))
-		check0(t, v.Close())
+		if fails {
+			check0(t, errors.Join(os.Mkdir(dir, 0o700), v.Houses[0].Node().Reload()))
+		}
 	}
 }

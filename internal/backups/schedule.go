@@ -23,6 +23,7 @@ type Schedule struct {
 	Plan    func() Plan
 
 	failure atomic.Pointer[error] // of the last one
+	again   atomic.Int64          // Unix time before which that is not tried again
 }
 
 const (
@@ -36,8 +37,6 @@ func (s *Schedule) Run(ctx context.Context) error {
 	if c.Fast {
 		look = 200 * time.Millisecond
 	}
-	var failed Plan
-	var again time.Time
 	for lifecycle.Tick(ctx, look) {
 		p, now, name := s.Plan(), c.Now(), c.FS.PathJoin(c.Dir, lastName)
 		if p.Dir == "" {
@@ -49,7 +48,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 		if text, err := smallfile.Read(c.FS, name); err == nil {
 			_, _ = fmt.Sscanf(string(text), "%d %q", &last, &dir) // else one is due
 		}
-		if since := now.Sub(time.Unix(last, 0)); dir == p.Dir && since >= 0 && since < p.Every || p == failed && now.Before(again) {
+		if since := now.Sub(time.Unix(last, 0)); dir == p.Dir && since >= 0 && since < p.Every || now.Unix() < s.again.Load() {
 			continue
 		}
 		_, err := c.FS.Stat(p.Dir)
@@ -59,12 +58,15 @@ func (s *Schedule) Run(ctx context.Context) error {
 			err = smallfile.Write(c.FS, name, fmt.Appendf(nil, "%d %q\n", now.Unix(), p.Dir))
 		}
 		if s.failure.Store(&err); err != nil && ctx.Err() == nil {
-			failed, again = p, now.Add(retryAfter)
+			s.again.Store(now.Add(retryAfter).Unix())
 			c.Log.WarnContext(ctx, "a planned backup failed", "err", err, "hint", hint.Of(err))
 		}
 	}
 	return nil
 }
+
+// TryNow ends the pause after a failure.
+func (s *Schedule) TryNow() { s.again.Store(0) }
 
 // Failure is that of the last planned backup, or nil.
 func (s *Schedule) Failure() error {
