@@ -167,6 +167,9 @@ func (c *Call) interview(ctx context.Context, flags *flag.FlagSet, now answers, 
 		_, has := given[q.flag]
 		asks = asks && !has
 	}
+	if asks && len(now) > 0 {
+		c.say(`This node is set up already. Enter keeps an answer; "none" leaves the mail server and the administrators as they are.`)
+	}
 	for _, q := range questions {
 		usual := now[q.flag]
 		if q.skip != nil && q.skip(a) {
@@ -178,7 +181,7 @@ func (c *Call) interview(ctx context.Context, flags *flag.FlagSet, now answers, 
 			}
 			continue
 		}
-		if usual == "" && q.usual != nil {
+		if usual == "" && q.usual != nil && (asks || q.flag != "certificate") { // nobody agrees to an authority's terms unseen
 			usual = q.usual(a)
 		}
 		if asks {
@@ -193,6 +196,12 @@ func (c *Call) interview(ctx context.Context, flags *flag.FlagSet, now answers, 
 					return nil, hint.Add(fmt.Errorf("no answer: %w", err), `nothing was changed; "valise setup -h" has a flag for each question`)
 				}
 				typed = cmp.Or(strings.Trim(line, " \t\r\n\"\ufeff"), usual)
+			}
+			switch lower := strings.ToLower(typed); {
+			case lower == "no" && strings.Contains(q.text, `"none"`):
+				typed = none
+			case lower == none, lower == "acme", lower == "self-signed":
+				typed = lower
 			}
 			kept, note, err := typed, "", errors.New("it is needed")
 			if typed != "" && typed == now[q.flag] {

@@ -31,7 +31,7 @@ the DNS records and what to type next. With a public name the node listens at
 ports 80, 443, 465 and 587.
 
 With a flag for any question it asks none, and takes the usual answers for the
-rest. Run again, it offers what is there, and changes only what you change.
+rest, but for --certificate. Run again, it changes only what you change.
 
 With --ticket the machine joins a cluster, whose names and mail server count.`,
 	Prepare: func(f *flag.FlagSet) Run {
@@ -82,6 +82,8 @@ func (s *setup) run(ctx context.Context) (err error) {
 	}
 	before := s.config
 	switch {
+	case s.exists && (s.flags.Lookup("listen-base").Value.String() != "0" || isTrial(a) && !isTrial(now)):
+		return s.Misused("the ports of a node that is there are changed in %s, and so is its way back to localhost", s.configFile())
 	case joins:
 		s.apply(answers{"advertise": a["advertise"]}, now)
 		if s.config, err = node.Join(ctx, s.config, s.ticket); err != nil {
@@ -310,6 +312,10 @@ func (s *setup) sayNext(a answers, changed []string, running bool) error {
 	s.say("    valise check%s", dir)
 	if admin := cmp.Or(a["admin"], none); admin != none {
 		s.say("\nThe administrator's way into the pages:\n\n    valise account invite%s %s", dir, admin)
+		if hop := cmp.Or(a["next-hop"], none); hop != none {
+			s.say("\nIf %s wants a log-in, the node needs that mailbox's password: to mail its warnings, and for the app password.\n", hop)
+			s.say("    valise mailbox add%s --next-hop %s --tls %s --user %s %[4]s", dir, hop, security(hop), admin)
+		}
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ each event and without names or addresses.`,
 			if len(c.Args) != 1 {
 				return c.Misused("one Message-ID is needed")
 			}
-			id := strings.Trim(c.Args[0], "<> ")
+			id := strings.Trim(c.Args[0][max(0, strings.IndexByte(c.Args[0], '<')):], "<> \r\n") // the whole field may be pasted
 			events, missing, err := story(ctx, c.client(), id)
 			if err != nil {
 				return err

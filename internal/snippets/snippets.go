@@ -92,6 +92,9 @@ func (v Values) Servers() (all []Server) {
 	return all
 }
 
+// TakesPort says whether the node listens where a proxy would.
+func (v Values) TakesPort() bool { return port(v.Listen.Files) == "443" || port(v.Listen.App) == "443" }
+
 // Writes are the folders that the config has the node write to, beside its own.
 func (v Values) Writes() (all []string) {
 	all = []string{v.Backup.Dir, v.Mail.SpoolDir, filepath.Dir(v.Backup.Journal)}
