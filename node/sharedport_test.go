@@ -16,7 +16,7 @@ func freePort(t *testing.T) string {
 }
 
 // initAndStart makes a node's folder, and starts it.
-func initAndStart(t *testing.T, c Config) *Node {
+func initAndStart(t testing.TB, c Config) *Node {
 	t.Helper()
 	if err := Init(t.Context(), c); err != nil {
 		t.Fatal(err)

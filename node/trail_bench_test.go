@@ -1,0 +1,42 @@
+package node
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/audit"
+)
+
+// BenchmarkAuditList reads 100,000 events, each about another file, through the operator's socket.
+func BenchmarkAuditList(b *testing.B) {
+	const events = 100_000
+	c := alone(b)
+	c.Dir, c.Seams.FS = b.TempDir(), nil
+	n := initAndStart(b, c)
+	id, client := account(b, n), api.Dial(c.Dir)
+	list := func() (count int, first time.Duration) {
+		begun := time.Now()
+		if _, err := client.AuditList(b.Context(), api.AuditRequest{}, func(api.AuditEvent) error {
+			if count++; count == 1 {
+				first = time.Since(begun)
+			}
+			return nil
+		}); err != nil {
+			b.Fatal(err)
+		}
+		return count, first
+	}
+	for i := range events {
+		n.trail.Tell(audit.Event{Act: acts.FileDownloaded, Account: string(id), Files: []string{fmt.Sprintf("%026d", i)}})
+		if i%5000 == 4999 { // the log holds only so many that are not written
+			eventually(b, "the events to be written", func() bool { count, _ := list(); return count > i })
+		}
+	}
+	for b.Loop() {
+		_, first := list()
+		b.ReportMetric(float64(first.Milliseconds()), "ms-to-first")
+	}
+}
