@@ -146,12 +146,14 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		done:     make(chan struct{}),
 		rounded:  make(chan struct{}),
 		window:   firstWindow,
-		queue:    [kinds]chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)},
 		nextPack: 1,
 		turn:     1,
 		touched:  make(map[digest]uint64),
 		doomed:   make(map[digest]bool),
 		batches:  make(map[*Batch]uint32),
+	}
+	for k := range s.queue {
+		s.queue[k] = make(chan struct{}, 1)
 	}
 	if s.fs == nil {
 		s.fs = vfs.Default
