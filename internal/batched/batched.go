@@ -4,7 +4,6 @@ package batched
 import (
 	"bufio"
 	"io"
-	"sync"
 	"time"
 )
 
@@ -13,7 +12,7 @@ const longest = 50 * time.Millisecond
 
 // A Writer passes on what it is given in large pieces, or after a moment.
 type Writer struct {
-	mu     sync.Mutex // guards the fields below
+	turn   chan struct{} // held to use the fields below, also while the writer behind takes its time
 	buffer *bufio.Writer
 	late   *time.Timer // nil while nothing waits
 	flush  func()
@@ -21,7 +20,7 @@ type Writer struct {
 
 // New returns a Writer to w. Where w has a buffer of its own, as an HTTP answer has, that is emptied, too.
 func New(w io.Writer) *Writer {
-	b := &Writer{buffer: bufio.NewWriterSize(w, 64<<10), flush: func() {}}
+	b := &Writer{turn: make(chan struct{}, 1), buffer: bufio.NewWriterSize(w, 64<<10), flush: func() {}}
 	if f, ok := w.(interface{ Flush() }); ok {
 		b.flush = f.Flush
 	}
@@ -30,8 +29,8 @@ func New(w io.Writer) *Writer {
 
 // Write implements io.Writer. Its error may be that of earlier bytes.
 func (b *Writer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.turn <- struct{}{}
+	defer func() { <-b.turn }()
 	if b.late == nil {
 		b.late = time.AfterFunc(longest, func() { _ = b.Flush() }) // the buffer remembers an error
 	}
@@ -40,8 +39,8 @@ func (b *Writer) Write(p []byte) (int, error) {
 
 // Flush passes on what waits. Until the next Write, nothing touches the writer behind.
 func (b *Writer) Flush() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.turn <- struct{}{}
+	defer func() { <-b.turn }()
 	if b.late == nil {
 		return b.buffer.Flush()
 	}

@@ -40,7 +40,7 @@ func (plenty) Put(_ context.Context, _ session.Caller, _ PutRequest, content io.
 }
 
 func (plenty) AuditList(_ context.Context, _ AuditRequest, each func(AuditEvent) error) (done AuditListed, err error) {
-	for range 100 {
+	for range 100_000 {
 		if err := each(AuditEvent{}); err != nil {
 			return done, err
 		}
