@@ -54,7 +54,7 @@ func TestFormerNamesAreAnswered(t *testing.T) {
 		t.Error("browsers are not told to keep to HTTPS")
 	}
 	said := strings.Join(must[api.Status](t)(n.Admin().Status(ctx)).Warnings, "\n")
-	if !n.links.IsOurs(links[0]) || !strings.Contains(said, "https://files.first.example is a name") || strings.Count(said, "is a name") != 4 {
+	if !n.links.IsOurs(links[0]) || !strings.Contains(said, "https://files.first.example is not in this node's config") || strings.Count(said, "is not in this node's config") != 4 {
 		t.Error(said)
 	}
 }
