@@ -106,7 +106,7 @@ func TestRemovalIsRefusedWhereSomethingWouldBeLost(t *testing.T) {
 	if _, err := admin.Remove(ctx, api.RemoveRequest{Node: "nowhere"}); err == nil || node.Hint(err) == "" {
 		t.Errorf("an unknown node: %v", err)
 	}
-	link := putFile(t, ctx, v, 2, p, "only.bin", randomBytes(10_000))
+	link := putFile(t, ctx, v, 0, p, "only.bin", randomBytes(10_000)) // a node that has no seat yet would keep it as cache, and make a copy of that
 	var names []string
 	check0(t, v.Wait(ctx, "it to lie where it belongs, and nowhere else", func() (bool, error) { // copies may still move to the node that came last
 		s, err := admin.Status(ctx)
