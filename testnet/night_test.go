@@ -128,7 +128,7 @@ func TestL11_ASlowDiskDoesNotLead(t *testing.T) {
 	verify(t, ctx, v)
 }
 
-// The log names a node once when it goes, and once when it returns.
+// The log names a node once when it goes, and once when it returns. An election adds a few lines.
 func TestTheLogTellsWhoGoesAndReturns(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "log")
@@ -155,7 +155,7 @@ func TestTheLogTellsWhoGoesAndReturns(t *testing.T) {
 	told("a node is out of reach")
 	check0(t, v.Restart(ctx, 0))
 	told("a node is back")
-	if strings.Count(since, "name=berlin-1") != 2 || strings.Count(since, "\n") > 12 {
+	if strings.Count(since, " name=berlin-1") != 2 || strings.Count(since, "\n") > 25 {
 		t.Errorf("the log has:\n%s", since)
 	}
 }
