@@ -202,16 +202,15 @@ func (d *disk) serve(ctx, keeping context.Context, tree fuse.RawFileSystem) erro
 		server.Serve()
 		close(ended)
 	}()
-	if err = server.WaitMount(); err == nil {
-		d.Mounted()
-		select {
-		case <-ended:
-			return nil
-		case <-ctx.Done():
-		case <-keeping.Done():
-		}
+	// NewServer has mounted it. WaitMount would open a file on the disk, and a process that is killed while it waits for its own answer never ends.
+	d.Mounted()
+	select {
+	case <-ended:
+		return nil
+	case <-ctx.Done():
+	case <-keeping.Done():
 	}
-	return cmp.Or(err, detach(d.Dir))
+	return detach(d.Dir)
 }
 
 // isDead is true of what the kernel says for a disk whose program is gone.
