@@ -39,7 +39,9 @@ test-mail: ## real Postfix, Dovecot and clamd around Valise; as root it installs
 	CGO_ENABLED=$(CGO) $(GO) test $(TESTING) -tags realmail ./testnet/realmail
 
 test-login: ## log-ins by Dex in Chromium, links into ejabberd, uploads by tus-js-client and curl, WebDAV clients, the virtual disk, Thunderbird, ACME, the package; as root it installs what is missing
-	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -parallel 3 -tags reallogin -run '^Test(Login|Uploads|WebDAV|Mount|Thunderbird|Site)_' ./testnet
+	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -parallel 3 -tags reallogin -run '^Test(Login|Uploads|WebDAV|Mount|Thunderbird)_' ./testnet
+	@# Apart, since one of them builds the program anew.
+	CGO_ENABLED=$(CGO) GO="$(GO)" sh testnet/reallogin.sh $(GO) test $(TESTING) -tags reallogin -run '^TestSite_' ./testnet
 
 page: ## bundle the drive page's script and styles; the result is committed
 	$(GO) generate ./internal/drivepage

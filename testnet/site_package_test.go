@@ -55,8 +55,8 @@ touch /done
 `
 
 // On a bare Debian with its own systemd and network, the package is installed, set up, upgraded, removed and purged. The container's program runs from its layer alone.
+// It builds the program, so it runs beside no other test.
 func TestSite_ThePackage(t *testing.T) {
-	t.Parallel()
 	dir := t.TempDir()
 	source, err := filepath.Abs("..")
 	check0(t, err)
