@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/valise-mail/valise/internal/folders"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // ownCloud's chunked uploads: a client makes a folder, puts the chunks there in order, and moves that folder's ".file" into the drive.
@@ -75,9 +75,10 @@ func (r *request) putChunk() error {
 	if err != nil {
 		return refuse(http.StatusBadRequest, "a chunk needs OC-Chunk-Offset, or the name FIRST-LAST")
 	}
-	control := http.NewResponseController(r.w)
-	body := api.UploadBody{Reader: &sizedReader{r.Body, r.ContentLength}, Closer: io.NopCloser(nil), Checked: true, Stop: func() { _ = control.SetReadDeadline(time.Unix(1, 0)) }}
+	stopper := web.NewStopper(r.w, r.Request)
+	body := api.UploadBody{Reader: &sizedReader{r.Body, r.ContentLength}, Closer: stopper, Checked: true, Stop: stopper.Stop}
 	s, err := r.Folders.Append(r.ctx, r.by, api.UploadPart{ID: id, Offset: offset, Size: -1}, body)
+	stopper.Close()
 	if errors.Is(err, api.ErrOffset) && r.ContentLength > 0 && offset+r.ContentLength == s.Offset { // it has come, and the answer was lost
 		_, err = io.Copy(io.Discard, body)
 	}

@@ -4,11 +4,11 @@ import (
 	"io"
 	"mime"
 	"net/http"
-	"time"
 
 	"github.com/valise-mail/valise/internal/checksum"
 	"github.com/valise-mail/valise/internal/delta"
 	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // UploadBody is what a request brings of a file.
@@ -22,8 +22,8 @@ type UploadBody struct {
 // bodyOf is a request's body, held against its checksum.
 func (s *members) bodyOf(w http.ResponseWriter, r *http.Request, c session.Caller) (UploadBody, error) {
 	sum, err := checksum.OfBody(r.Header)
-	control := http.NewResponseController(w)
-	body := UploadBody{Reader: sum.Check(r.Body), Closer: io.NopCloser(nil), Stop: func() { _ = control.SetReadDeadline(time.Unix(1, 0)) }, Checked: sum != ""}
+	stopper := web.NewStopper(w, r)
+	body := UploadBody{Reader: sum.Check(r.Body), Closer: stopper, Stop: stopper.Stop, Checked: sum != ""}
 	if d, ok := s.m.(Drive); ok && mediaOf(r) == delta.MediaType {
 		body = expanded(r.Context(), d, c, body)
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -89,8 +90,14 @@ func expanded(ctx context.Context, d Drive, c session.Caller, body UploadBody) U
 		}
 		return d.Version(ctx, c, s.File, s.Version)
 	})
-	return UploadBody{Reader: r, Closer: r, Checked: body.Checked, Stop: func() {
+	return UploadBody{Reader: r, Closer: closers{r, body}, Checked: body.Checked, Stop: func() {
 		cancel()
 		body.Stop()
 	}}
 }
+
+// closers are closed together.
+type closers [2]io.Closer
+
+// Close implements io.Closer.
+func (c closers) Close() error { return errors.Join(c[0].Close(), c[1].Close()) }

@@ -1,0 +1,46 @@
+package web
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// A request that is stopped when its body has come, or after its answer, spoils no later one: behind a proxy, that is somebody else's.
+func TestAStoppedRequestSpoilsNoOther(t *testing.T) {
+	t.Parallel()
+	earlier := make(chan *Stopper, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		stopper := NewStopper(w, r)
+		select {
+		case s := <-earlier:
+			s.Stop()
+		default:
+		}
+		_, err := io.Copy(io.Discard, r.Body)
+		if err != nil || r.Context().Err() != nil {
+			t.Errorf("%s: the body: %v; the context: %v", r.URL.Path, err, r.Context().Err())
+		}
+		switch r.URL.Path {
+		case "/stopped":
+			stopper.Stop()
+			<-r.Context().Done()
+		case "/stopped-late":
+			earlier <- stopper
+		}
+		stopper.Close()
+	}))
+	defer server.Close()
+	for _, path := range []string{"/stopped", "/next", "/stopped-late", "/next"} {
+		resp, err := server.Client().Post(server.URL+path, "text/plain", strings.NewReader(strings.Repeat("all of it", 10_000)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.Close != (path == "/stopped") {
+			t.Errorf("%s: the connection ends: %v", path, resp.Close)
+		}
+	}
+}
