@@ -172,6 +172,8 @@ type Seams struct {
 	Reach func(peer.ID) bool
 	// Fast shortens the timers of promotions and chores, for villages.
 	Fast bool
+	// Lease is how long the waiting copies of a mail stay with a node that has fallen silent; zero is two minutes.
+	Lease time.Duration
 	// PackSize is the size in bytes at which the store begins another pack; zero means the store's own. A disk in memory
 	// copies a whole file at each sync.
 	PackSize int64

@@ -150,7 +150,7 @@ func newNode(c Config) (*Node, error) {
 	n.folders = &folders.Folders{Cluster: n.cluster, Contents: n.contents, Links: n.links, Trail: n.trail, Life: n.life, App: n.appOrigin}
 	n.servers.letters = &letters.Letters{Cluster: n.cluster, Links: n.links, Mailboxes: n.mailboxes}
 	n.outbox = outbox.New(n.mailboxes, n.contents, outbox.Config{
-		Hostname: c.mailHostname(), Language: c.Language, RetryFor: time.Duration(c.Mail.RetryFor), Dial: c.dial, Fast: c.Seams.Fast,
+		Hostname: c.mailHostname(), Language: c.Language, RetryFor: time.Duration(c.Mail.RetryFor), Lease: c.Seams.Lease, Dial: c.dial, Fast: c.Seams.Fast,
 	})
 	proxies, err := c.proxies()
 	if err != nil {

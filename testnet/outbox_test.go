@@ -21,6 +21,12 @@ func linkEach(i int, c *node.Config) {
 	c.Mail.Links = "each"
 }
 
+// shortLeases is linkEach for tests that wait for a dead node's lease to end.
+func shortLeases(i int, c *node.Config) {
+	linkEach(i, c)
+	c.Seams.Lease = 10 * time.Second
+}
+
 // caughtFor waits until n messages are out, and returns the one to each recipient.
 func caughtFor(t *testing.T, ctx context.Context, v *Village, n int) map[string]Caught {
 	t.Helper()
@@ -200,7 +206,7 @@ func later(v *Village, by time.Duration) {
 // M7: what was acknowledged goes out though the node that took it is gone for good, and the mail server was away for hours.
 func TestM7_AnotherNodeTakesOver(t *testing.T) {
 	t.Parallel()
-	v, ctx := village(t, Config{Sites: threeAtTwo, Adjust: linkEach})
+	v, ctx := village(t, Config{Sites: threeAtTwo, Adjust: shortLeases})
 	p := person(t, ctx, v, "sender@example.org")
 	everybody := []string{"one@example.net", "two@example.net", "three@example.net"}
 	shutBehind(t, ctx, v, 0, p, everybody, letter("plan.pdf", randomBytes(300_000)))
@@ -240,7 +246,7 @@ func TestM7_AnotherNodeTakesOver(t *testing.T) {
 // its way goes twice.
 func TestM7_TakenOutOfDeadHands(t *testing.T) {
 	t.Parallel()
-	v, ctx := village(t, Config{Sites: threeAtTwo, Adjust: linkEach})
+	v, ctx := village(t, Config{Sites: threeAtTwo, Adjust: shortLeases})
 	p := person(t, ctx, v, "sender@example.org")
 	everybody := []string{"one@example.net", "two@example.net", "three@example.net"}
 	arrived, goOn := make(chan struct{}), make(chan struct{})

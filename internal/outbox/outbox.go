@@ -2,6 +2,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -56,6 +57,7 @@ type Config struct {
 	Language string // of reports, where their reader has chosen none
 	RetryFor time.Duration
 	Dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+	Lease    time.Duration // zero: two minutes
 	Fast     bool
 }
 
@@ -65,12 +67,7 @@ func New(m *mailbox.Mailboxes, c *contents.Contents, cfg Config) *Outbox {
 
 // leaseLife is how long a letter whose record does not change stays leased to the run that it names. It is measured by each node's
 // own clock alone: who holds it stops before, and who waits begins to count when it first sees the record so.
-func (o *Outbox) leaseLife() time.Duration {
-	if o.cfg.Fast {
-		return 3 * time.Second
-	}
-	return 2 * time.Minute
-}
+func (o *Outbox) leaseLife() time.Duration { return cmp.Or(o.cfg.Lease, 2*time.Minute) }
 
 // Serves implements mailgw.Outbox: the way to the sender's server must be in the ledger, since nobody is logged in later. Who came
 // in with the mailbox's own password has taken that along, unless it is stored, too.
