@@ -74,9 +74,7 @@ func (p people) View(fn func(authz.Reader) error) error {
 
 // Fresh implements session.Ledger.
 func (p people) Fresh(ctx context.Context, fn func(authz.Reader) error) error {
-	wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	heard := p.n.Cluster.Ledger.ReadIndex(wait)
+	heard := p.n.Cluster.CatchUp(ctx)
 	err := p.View(fn)
 	if heard != nil && (errors.Is(err, authz.ErrWrongSecret) || errors.Is(err, authz.ErrNotFound)) {
 		return &cluster.UnsureError{Missing: err}

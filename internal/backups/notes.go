@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/acts"
-	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/records"
 	"github.com/valise-mail/valise/node/api"
@@ -102,9 +101,7 @@ func MayHold(tx *replication.Tx, b drive.Deletion, now time.Time) ([]api.Receipt
 
 // Backups implements api.Admin: the folders that the ledger knows of.
 func (a Admin) Backups(ctx context.Context) (api.BackupsAnswer, error) {
-	wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	_ = a.All.Cluster.Ledger.ReadIndex(wait)
+	_ = a.All.Cluster.CatchUp(ctx)
 	out := api.BackupsAnswer{Backups: []api.ReceiptBackup{}}
 	err := a.All.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		out.Backups = out.Backups[:0]

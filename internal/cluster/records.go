@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
@@ -117,8 +118,22 @@ func MemberKey(id peer.ID) []byte { return append(slices.Clone(memberKeys), id..
 func TicketKey(id peer.ID) []byte { return append(slices.Clone(TicketPrefix), id...) }
 func formerKey(id peer.ID) []byte { return append(slices.Clone(FormerPrefix), id...) }
 
-// FreshWait is how long somebody waits for news that another node may have.
-const FreshWait = 2 * time.Second
+// freshWait is how long somebody waits for news that another node may have, where no leader is known.
+const freshWait = 2 * time.Second
+
+// CatchUp has this copy of the ledger know all that was committed by now. While a leader is known it waits as long as a write would:
+// a cluster that is busy is not out of reach.
+func (c *Cluster) CatchUp(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watch := time.AfterFunc(freshWait, func() {
+		for c.Ledger.Status().Leader != "" && lifecycle.Sleep(ctx, freshWait/10) {
+		}
+		cancel(context.DeadlineExceeded)
+	})
+	defer watch.Stop()
+	return c.Ledger.ReadIndex(ctx)
+}
 
 // An UnsureError says that this copy has no such thing, and that nobody could say whether others have.
 type UnsureError struct{ Missing error }
@@ -144,9 +159,7 @@ func (c *Cluster) ViewFresh(ctx context.Context, missing error, fn func(tx *repl
 	if !errors.Is(err, missing) {
 		return err
 	}
-	wait, cancel := context.WithTimeout(ctx, FreshWait)
-	defer cancel()
-	if c.Ledger.ReadIndex(wait) != nil {
+	if c.CatchUp(ctx) != nil {
 		return &UnsureError{err}
 	}
 	return c.Ledger.View(fn)

@@ -101,11 +101,7 @@ func refused(err error) bool {
 }
 
 // catchUp has this copy of the ledger know all that was committed by now, or says that it cannot.
-func (f *Folders) catchUp(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	return f.Cluster.Ledger.ReadIndex(ctx) == nil
-}
+func (f *Folders) catchUp(ctx context.Context) bool { return f.Cluster.CatchUp(ctx) == nil }
 
 // answers says what an error means to who asks.
 func answers(err error) error {

@@ -66,9 +66,7 @@ func (a Admin) Delete(ctx context.Context, r api.DeleteRequest) (api.ReceiptAnsw
 // Receipt implements api.Admin.
 func (a Admin) Receipt(ctx context.Context, r api.ReceiptRequest) (api.ReceiptAnswer, error) {
 	// A later word of another node matters here, not only the file.
-	wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	_ = a.All.Cluster.Ledger.ReadIndex(wait)
+	_ = a.All.Cluster.CatchUp(ctx)
 	out, signed, err := a.All.Receipt(authz.FileID(r.File))
 	if errors.Is(err, drive.ErrNoFile) {
 		return api.ReceiptAnswer{}, hint.Add(err, "a receipt is asked for by the file's id, as \"valise delete\" printed it")

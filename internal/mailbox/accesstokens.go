@@ -104,9 +104,7 @@ func (t *accessTokens) of(key authz.MailboxKey) *heldToken {
 
 // newerRenewal looks for what another node has stored after box.
 func (m *Mailboxes) newerRenewal(ctx context.Context, old authz.Mailbox) (authz.Mailbox, renewal, error) {
-	wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	if err := m.Cluster.Ledger.ReadIndex(wait); err != nil {
+	if err := m.Cluster.CatchUp(ctx); err != nil {
 		return old, renewal{}, err
 	}
 	box, r, err := m.renewalOf(old.Key())

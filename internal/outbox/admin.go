@@ -12,7 +12,6 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
-	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
 	"github.com/valise-mail/valise/internal/records"
@@ -34,9 +33,7 @@ func (a Admin) Outbox(ctx context.Context, r api.OutboxRequest) (api.OutboxAnswe
 			return api.OutboxAnswer{}, err
 		}
 	}
-	wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	_ = a.All.cluster.Ledger.ReadIndex(wait) // what is known here is better than nothing
+	_ = a.All.cluster.CatchUp(ctx) // what is known here is better than nothing
 	out := api.OutboxAnswer{Letters: []api.OutboxLetter{}}
 	err := a.All.cluster.Ledger.View(func(tx *replication.Tx) error {
 		for m, l := range letters(tx, LetterPrefix) {

@@ -48,9 +48,7 @@ func (t *Trail) Find(ctx context.Context) ([]*NodeTrail, error) {
 		})
 	}
 	wg.Wait()
-	wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-	defer cancel()
-	_ = t.Cluster.Ledger.ReadIndex(wait)
+	_ = t.Cluster.CatchUp(ctx)
 	before, err := t.former(all)
 	return append(all, before...), err
 }
@@ -153,9 +151,7 @@ func (t *Trail) Pieces(ctx context.Context, of *NodeTrail, since time.Time) iter
 		for _, number := range of.OnDisk {
 			a, err := t.ask(ctx, of.ID, request{Op: opRead, Segment: number})
 			if errors.Is(err, errDropped) { // it was brought away since
-				wait, cancel := context.WithTimeout(ctx, cluster.FreshWait)
-				_ = t.Cluster.Ledger.ReadIndex(wait)
-				cancel()
+				_ = t.Cluster.CatchUp(ctx)
 				if !shipped(append(slices.Clone(HeadPrefix), segmentsNumbered(of.ID, number)...)) {
 					return
 				}
