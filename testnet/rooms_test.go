@@ -186,7 +186,7 @@ var rooms = map[string][]string{
 	"internal/smallfile":  {},
 	"internal/status": {
 		"dht", "internal/backups", "internal/cluster", "internal/contents", "internal/hint", "internal/keys", "internal/links", "internal/mailbox",
-		"internal/retention", "node/api", "replication",
+		"internal/retention", "node/api", "replication", "replication/copies",
 	},
 	"internal/trail": {
 		"authz", "dht", "internal/acts", "internal/cluster", "internal/contents", "internal/filename", "internal/frame", "internal/hint",

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -25,6 +26,7 @@ import (
 	"github.com/valise-mail/valise/internal/retention"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
+	"github.com/valise-mail/valise/replication/copies"
 )
 
 // settling is what a start may take until the nodes have found each other and a leader: nobody is to be frightened by then.
@@ -38,6 +40,8 @@ type Reporter struct {
 	Mailboxes *mailbox.Mailboxes
 	Retention *retention.Retention
 	Config    Config
+
+	tallies sync.Map // of *tally, by what it counts
 }
 
 // Config is what a node's config says, and what was made of it.
@@ -92,10 +96,8 @@ func (r *Reporter) Status(ctx context.Context) (api.Status, error) {
 			ms.Free, _ = r.Config.Free() // its error is told below
 		}
 		if m.Share() == cluster.NoShare { // a witness for good: reading every content's record would be too much
-			if err := r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-				ms.Left, err = r.Contents.Copies.Drained(tx, m.ID)
-				return err
-			}); err != nil {
+			var err error
+			if ms.Left, err = r.count(m.ID, func(tx *replication.Tx) (int, error) { return r.Contents.Copies.Drained(tx, m.ID) }); err != nil {
 				return s, err
 			}
 		}
@@ -143,12 +145,24 @@ func ledgerState(s replication.Status) string {
 }
 
 // countCopies counts contents and the copies that are still to be fetched.
-func (r *Reporter) countCopies(c *api.CopiesStatus) error {
+func (r *Reporter) countCopies(c *api.CopiesStatus) (err error) {
 	c.Nodes, c.Holding = len(r.Cluster.Members.Holders()), r.Cluster.CopiesPolicy().Nodes
 	c.Away = max(0, c.Holding-r.holdersReached())
-	return r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		c.Files, c.Missing, err = r.Contents.Copies.Count(tx)
-		return err
+	if c.Files, err = r.count("roots", func(tx *replication.Tx) (int, error) { return copies.Roots(tx), nil }); err == nil {
+		c.Missing, err = r.count("missing", func(tx *replication.Tx) (int, error) { return r.Contents.Copies.Missing(tx) })
+	}
+	return err
+}
+
+// count reads a number from the ledger by way of its tally.
+func (r *Reporter) count(what any, read func(*replication.Tx) (int, error)) (int, error) {
+	t, _ := r.tallies.LoadOrStore(what, new(tally))
+	return t.(*tally).get(func() (n int, err error) {
+		err = r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+			n, err = read(tx)
+			return err
+		})
+		return n, err
 	})
 }
 

@@ -13,13 +13,22 @@ type Scanner interface {
 	Scan(from, to []byte) iter.Seq2[[]byte, []byte]
 }
 
-// Count says how many roots the ledger records, and how many copies of them some node still has to fetch: those
-// listed as missing, and those of whole rows whose node has just got its seat, or is gone, or lost its disk. What such a
-// node has already is counted until it has the row, and what was recorded meanwhile twice: only zero is exact. It reads one key for each root and keeps none.
+// Count is Roots and Missing.
 func (c *Copies) Count(tx Scanner) (roots, missing int, err error) {
+	missing, err = c.Missing(tx)
+	return Roots(tx), missing, err
+}
+
+// Roots says how many the ledger records. It reads one key for each and keeps none.
+func Roots(tx Scanner) int { return count(tx, []byte(rootPrefix)) }
+
+// Missing says how many copies some node still has to fetch: those
+// listed as missing, and those of whole rows whose node has just got its seat, or is gone, or lost its disk. What such a
+// node has already is counted until it has the row, and what was recorded meanwhile twice: only zero is exact.
+func (c *Copies) Missing(tx Scanner) (missing int, err error) {
 	table, err := c.tables.table(tx)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	stores := c.stores()
 	var open [placement.Partitions]int // seats without their row
@@ -36,7 +45,7 @@ func (c *Copies) Count(tx Scanner) (roots, missing int, err error) {
 			missing += seats * count(tx, partitionKeys(uint16(r)))
 		}
 	}
-	return count(tx, []byte(rootPrefix)), missing, nil
+	return missing, nil
 }
 
 func count(tx Scanner, prefix []byte) (n int) {

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/replication"
+)
+
+// BenchmarkStatus asks over the operator's socket while the ledger has the records of the copies of a million files. The limit is 200 ms.
+func BenchmarkStatus(b *testing.B) {
+	const files, batch = 1_000_000, 2000
+	c := alone(b)
+	c.Dir, c.Seams.FS, c.Seams.Fast = b.TempDir(), nil, false
+	if err := Init(b.Context(), c); err != nil {
+		b.Fatal(err)
+	}
+	n := start(b, c)
+	for from := 0; from < files; from += batch {
+		if err := n.cluster.Ledger.Update(b.Context(), func(tx *replication.Tx) error {
+			for i := range batch {
+				sum := sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(from+i)))
+				root, partition := append([]byte{1, 0x71, 0x12, 32}, sum[:]...), []byte{sum[0] & 15, sum[1]}
+				tx.Put(slices.Concat([]byte("cr"), root), append([]byte{0xa1, 1, 0x19}, partition...))
+				tx.Put(slices.Concat([]byte("cp"), partition, root), []byte{1})
+			}
+			return nil
+		}); err != nil {
+			b.Fatal(err)
+		}
+	}
+	client := api.Dial(c.Dir)
+	ask := func() time.Duration {
+		begun := time.Now()
+		if s, err := client.Status(b.Context()); err != nil || s.Copies.Files != files {
+			b.Fatalf("%+v, %v", s.Copies, err)
+		}
+		return time.Since(begun)
+	}
+	first, slowest := ask(), time.Duration(0)
+	for b.Loop() {
+		slowest = max(slowest, ask())
+	}
+	b.ReportMetric(first.Seconds()*1000, "first-ms")
+	b.ReportMetric(slowest.Seconds()*1000, "slowest-ms")
+}
