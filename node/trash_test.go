@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/driveclient"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
 )
 
 func trashOf(t *testing.T, d *driveclient.Client, folder string) (all []string) {
@@ -160,4 +163,56 @@ func TestA9_TheTrashOfAQuietDrive(t *testing.T) {
 			t.Errorf("%d bytes and %d shared folders, want %d of each", bytes, len(shared.Folders), want)
 		}
 	}
+}
+
+// Older versions end when the organisation says, and not before. The newest stays, and what has a name, was sent, or is under a hold.
+func TestVersionsEndOnTime(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	n, pass := laterNode(t)
+	ctx, id := t.Context(), account(t, n)
+	d := driveOf(t, n, id)
+	var file api.DriveEntry
+	for version := 1; version <= 5; version++ { // ten days apart, so that none thins out
+		file = must[api.DriveEntry](t)(d.Store(ctx, "", "novel.txt", file.CID, strings.NewReader(strconv.Itoa(version)), 0))
+		if version == 2 {
+			must[api.Shared](t)(n.Admin().Share(ctx, api.ShareRequest{Account: string(id), File: file.ID}))
+		}
+		pass(10 * day)
+	}
+	if err := d.NameVersion(ctx, file.ID, 3, "as agreed"); err != nil {
+		t.Fatal(err)
+	}
+	left := func(want ...uint32) {
+		t.Helper()
+		var got []uint32
+		for begun := n.cluster.Now(); ; time.Sleep(20 * time.Millisecond) { // until a round that has begun since is over
+			if k := n.retention.Counted(); k != nil && k.Counted.After(begun) && k.OldVersions == 0 {
+				break
+			}
+		}
+		for _, v := range must[api.FileVersions](t)(d.Versions(ctx, file.ID)).Versions {
+			got = append(got, v.Version)
+		}
+		if k := must[api.Kept](t)(n.admin().Keep(ctx, api.KeepRequest{})); !slices.Equal(got, want) || k.Replaced != len(want)-1 || k.ReplacedBytes != int64(k.Replaced) {
+			t.Errorf("versions %v, want %v; counted: %+v", got, want, k)
+		}
+	}
+	left(5, 4, 3, 2, 1)
+	if k := must[api.Kept](t)(n.admin().Keep(ctx, api.KeepRequest{Versions: 41 * day})); k.OldVersions != 0 {
+		t.Errorf("a day before the end: %+v", k)
+	}
+	left(5, 4, 3, 2, 1)
+	pass(2 * day)
+	left(5, 4, 3, 2)
+	hold := func(change func(tx *replication.Tx)) {
+		if err := n.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { change(tx); return nil }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	hold(func(tx *replication.Tx) { drive.PutHold(tx, drive.Hold{Drive: id}) })
+	pass(50 * day)
+	left(5, 4, 3, 2)
+	hold(func(tx *replication.Tx) { drive.EndHold(tx, id) })
+	left(5, 3, 2)
 }

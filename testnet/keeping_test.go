@@ -1,6 +1,7 @@
 package testnet
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net/http"
@@ -113,4 +114,39 @@ func TestKeeping(t *testing.T) {
 	}
 	v.acks = nil
 	verify(t, ctx, v)
+}
+
+// A message can be had back for as long as the organisation says, and under a hold for longer. Its link opens all the same.
+func TestOriginalsEndOnTime(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	v, ctx := village(t, Config{Sites: []string{"berlin"}})
+	admin := v.Houses[0].Node().Admin()
+	ann, bob := person(t, ctx, v, "ann@example.org"), person(t, ctx, v, "bob@example.org")
+	send := func(p Person) string {
+		caught, content := len(v.Mail.Messages()), randomBytes(300_000)
+		check0(t, v.Send(ctx, 0, p, to, bytes.Replace(letter("plan.pdf", content), []byte("sender@example.org"), []byte(p.Address), 1)))
+		link := onlyLink(t, ctx, v, caught)
+		v.Promise(link, content)
+		return link
+	}
+	links := []string{send(ann), send(bob)}
+	later(v, 39*day)
+	links = append(links, send(ann))
+	check0(t, admin.(api.DriveAdmin).Hold(ctx, api.HoldRequest{Of: bob.Address}))
+	k, err := admin.(api.KeepingAdmin).Keep(ctx, api.KeepRequest{Originals: 40 * day})
+	if err != nil || k.Messages != 3 || k.MessageBytes == 0 || k.OldMessages != 0 {
+		t.Errorf("a day before the end: %+v, %v", k, err)
+	}
+	later(v, 2*day)
+	check0(t, v.Wait(ctx, "one original to go", func() (bool, error) {
+		k, err := admin.(api.KeepingAdmin).Keep(ctx, api.KeepRequest{})
+		return k.Messages == 2 && k.OldMessages == 0, err
+	}))
+	for i, link := range links {
+		if _, err := original(ctx, v, 0, []byte(link)); (err != nil) != (i == 0) {
+			t.Errorf("message %d: %v", i, err)
+		}
+		everywhere(t, ctx, v, link)
+	}
 }

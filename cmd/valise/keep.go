@@ -9,10 +9,10 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-type keepOptions struct{ trail, links, files, deleted string }
+type keepOptions struct{ trail, links, files, deleted, originals, versions string }
 
 var keepCommand = command{
-	name: "cluster keep", short: "show or set for how long it is known what has ended",
+	name: "cluster keep", short: "show or set for how long things are kept",
 	long: `
 Shows how much there is of what only grows, and for how long it is kept, or sets
 that for all nodes at once: everything for ever, until somebody says otherwise.
@@ -27,19 +27,28 @@ who they were for, and what was downloaded. Then the message cannot be had back
 as it was ("valise restore"). Its files stay. Make it longer than you keep
 backups: a restored one may bring a link back that was ended and forgotten.
 
+--originals is how long after its sending a message can be had back as it was.
+Its files and links stay.
+
+--versions is how long a version stays after it was replaced, but no less than
+--deleted. One that has a name or was sent stays.
+
 --files is the life of files that nobody changes: then they go into the trash, and
 their links close. Their owners are told 30 days before.
 
 --deleted is for how long what people delete can be had back: until then nobody
 deletes it for good. Without it that is 30 days, or as their owners like.
 
-Without --yes nothing is changed, and you see what would go.`,
+What is under "valise hold" stays. Without --yes nothing is changed, and you see
+what would go.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		c.flags.StringVar(&c.opt.lives.trail, "trail", "", "life of the audit trail, such as 2y")
 		c.flags.StringVar(&c.opt.lives.links, "links", "", "life of links that have ended, such as 1y")
 		c.flags.StringVar(&c.opt.lives.files, "files", "", "life of files that nobody changes, such as 3y")
 		c.flags.StringVar(&c.opt.lives.deleted, "deleted", "", "life of deleted files, such as 10y")
+		c.flags.StringVar(&c.opt.lives.originals, "originals", "", "life of messages as they were, such as 1y")
+		c.flags.StringVar(&c.opt.lives.versions, "versions", "", "life of older versions, such as 180d")
 		c.flags.BoolVar(&c.opt.yes, "yes", false, "what is older is to go for good, and I know that")
 		c.flags.BoolVar(&c.opt.json, "json", false, "print JSON")
 	},
@@ -48,7 +57,10 @@ Without --yes nothing is changed, and you see what would go.`,
 		for _, life := range []struct {
 			flag, text string
 			into       *time.Duration
-		}{{"--trail", c.opt.lives.trail, &r.Trail}, {"--links", c.opt.lives.links, &r.Links}, {"--files", c.opt.lives.files, &r.Files}, {"--deleted", c.opt.lives.deleted, &r.Deleted}} {
+		}{
+			{"--trail", c.opt.lives.trail, &r.Trail}, {"--links", c.opt.lives.links, &r.Links}, {"--files", c.opt.lives.files, &r.Files}, {"--deleted", c.opt.lives.deleted, &r.Deleted},
+			{"--originals", c.opt.lives.originals, &r.Originals}, {"--versions", c.opt.lives.versions, &r.Versions},
+		} {
 			var err error
 			if *life.into, err = parseLife(life.flag, life.text); err != nil {
 				return err
@@ -62,8 +74,9 @@ Without --yes nothing is changed, and you see what would go.`,
 			return c.printJSON(k)
 		}
 		show.Kept(c.stdout, k)
-		switch old := show.Plural(k.OldSegments, "segment") + " of the audit trail and " + show.Plural(k.OldLinks, "link"); {
-		case r.Trail == 0 && r.Links == 0 && r.Files == 0 && r.Deleted == 0:
+		old := fmt.Sprintf("%s, %s, %s of the audit trail and %s", show.Plural(k.OldMessages, "original"), show.Plural(k.OldVersions, "version"), show.Plural(k.OldSegments, "segment"), show.Plural(k.OldLinks, "link"))
+		switch {
+		case r == api.KeepRequest{Plan: r.Plan}:
 		case r.Plan:
 			fmt.Fprintf(c.stdout, "\nThat is how it would be. Nothing is changed yet: with --yes it is, and %s go for good within the hour.\n", old)
 		default:

@@ -39,6 +39,12 @@ func MessageKey(account authz.AccountID, id authz.SendingID) []byte {
 	return append(messagesOf(account), id...)
 }
 
+// SenderOf is the account in a MessageKey.
+func SenderOf(key []byte) authz.AccountID {
+	account, _, _ := bytes.Cut(key[len(MessagePrefix):], []byte{0})
+	return authz.AccountID(account)
+}
+
 // MessageScope is whose content the rest of a message is to the store: the message's alone, so that nothing else has its root and
 // it can go when the message does. Accounts' ids have no space.
 func MessageScope(account authz.AccountID, id authz.SendingID) string {
@@ -55,8 +61,7 @@ func (r *MessageRecord) forget(tx *replication.Tx, key []byte) error {
 		return err
 	}
 	r.Rest = nil
-	account, _, _ := bytes.Cut(key[len(MessagePrefix):], []byte{0})
-	tx.Add(drive.SpaceKey(authz.AccountID(account)), -rest.Size)
+	tx.Add(drive.SpaceKey(SenderOf(key)), -rest.Size)
 	return copies.Forget(tx, rest.Root)
 }
 

@@ -29,8 +29,11 @@ const (
 
 // old is what has outlived its life.
 type old struct {
-	segments [][]byte // names, in the order of each node's
-	messages []oldMessage
+	segments  [][]byte // names, in the order of each node's
+	messages  []oldMessage
+	originals [][]byte // keys of their records
+	file      authz.FileID
+	versions  []drive.Dropping // of that file
 }
 
 // An oldMessage is a message, or another act of sharing, whose links have all ended long ago.
@@ -65,8 +68,7 @@ func (r *Retention) Forget(ctx context.Context) error {
 func (r *Retention) forgetSome(ctx context.Context) (more bool, err error) {
 	var lives record
 	if err := r.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		lives = record{}
-		_, err := records.Get(tx, Key, &lives)
+		lives, err = loadLives(tx)
 		return err
 	}); err != nil {
 		return false, err
@@ -109,7 +111,7 @@ func (r *Retention) pause() time.Duration {
 
 // lookForOld counts what only grows, and hands over what is beyond its life, some at a time.
 func (r *Retention) lookForOld(ctx context.Context, lives record, hand func(old) error) (k api.Kept, err error) {
-	k = api.Kept{Counted: r.Cluster.Now().UTC(), Trail: lives.Trail, Links: lives.Links, Files: lives.Files, Deleted: lives.deleted}
+	k = api.Kept{Counted: r.Cluster.Now().UTC(), Trail: lives.Trail, Links: lives.Links, Files: lives.Files, Deleted: lives.deleted, Originals: lives.Originals, Versions: lives.Versions}
 	segments, err := r.oldSegments(&k)
 	if err == nil && len(segments) > 0 {
 		err = hand(old{segments: segments})
@@ -123,7 +125,8 @@ func (r *Retention) lookForOld(ctx context.Context, lives record, hand func(old)
 	if err != nil {
 		return k, err
 	}
-	return k, errors.Join(r.oldLinks(ctx, &k, hand), context.Cause(ctx))
+	err = errors.Join(r.oldLinks(ctx, &k, hand), r.oldOriginals(ctx, &k, hand), r.oldVersions(ctx, &k, hand), context.Cause(ctx))
+	return k, err
 }
 
 func (r *Retention) oldSegments(k *api.Kept) (names [][]byte, err error) {
@@ -176,6 +179,7 @@ func (r *Retention) oldLinks(ctx context.Context, k *api.Kept, hand func(old) er
 		if !known {
 			if err := r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 				all, err = authz.EndedBefore(tx, g.Sending, then)
+				all = all && !drive.Held(tx, g.Account)
 				return err
 			}); err != nil {
 				return err
@@ -209,11 +213,11 @@ func (r *Retention) forgetOld(ctx context.Context, lives record, found old) erro
 	now := r.Cluster.Now()
 	update := func(change func(tx *replication.Tx) error) error {
 		return r.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-			var current record
-			if _, err := records.Get(tx, Key, &current); err != nil {
+			current, err := loadLives(tx)
+			if err != nil {
 				return err
 			}
-			if current.Trail != lives.Trail || current.Links != lives.Links {
+			if current.Trail != lives.Trail || current.Links != lives.Links || current.Originals != lives.Originals || current.Versions != lives.Versions || current.deleted != lives.deleted {
 				return errOtherLives
 			}
 			return change(tx)
@@ -234,6 +238,9 @@ func (r *Retention) forgetOld(ctx context.Context, lives record, found old) erro
 	for _, m := range found.messages {
 		for done := false; !done; {
 			if err := update(func(tx *replication.Tx) (err error) {
+				if done = drive.Held(tx, m.account); done {
+					return nil
+				}
 				if err := contents.DropMessage(tx, contents.MessageKey(m.account, m.sending)); err != nil {
 					return err
 				}
@@ -244,7 +251,10 @@ func (r *Retention) forgetOld(ctx context.Context, lives record, found old) erro
 			}
 		}
 	}
-	r.Cluster.Log.InfoContext(ctx, "forgot what has outlived its life", "messages", len(found.messages), "segments of the audit trail", len(found.segments))
+	if err := r.dropContents(found, update); err != nil || len(found.versions) > 0 { // a line for each file would be too many
+		return err
+	}
+	r.Cluster.Log.InfoContext(ctx, "forgot what has outlived its life", "messages", len(found.messages), "originals", len(found.originals), "segments of the audit trail", len(found.segments))
 	return nil
 }
 

@@ -1,4 +1,4 @@
-// Package retention says for how long it is known what has ended, and forgets it afterwards: links, and the audit trail.
+// Package retention says for how long what only grows is kept, and forgets it afterwards: links, the audit trail, messages' originals and older versions.
 package retention
 
 import (
@@ -23,12 +23,21 @@ var Key = []byte("nh")
 
 // A record has the lives of what would only grow. Without one, and where one is 0, everything is kept.
 type record struct {
-	Trail time.Duration `cbor:"1,keyasint,omitempty"` // of a segment of the audit trail, since it was closed
-	Links time.Duration `cbor:"2,keyasint,omitempty"` // of a message's links, since the last of them ended
-	Files time.Duration `cbor:"3,keyasint,omitempty"` // of a file that nobody changes
+	Trail     time.Duration `cbor:"1,keyasint,omitempty"` // of a segment of the audit trail, since it was closed
+	Links     time.Duration `cbor:"2,keyasint,omitempty"` // of a message's links, since the last of them ended
+	Files     time.Duration `cbor:"3,keyasint,omitempty"` // of a file that nobody changes
+	Originals time.Duration `cbor:"4,keyasint,omitempty"` // of what gives a message back, since it was sent
+	Versions  time.Duration `cbor:"5,keyasint,omitempty"` // of a version, since it was replaced
 	replication.Unknown
 
 	deleted time.Duration // of what was deleted; drive.DeletedKept has it
+}
+
+func loadLives(tx *replication.Tx) (lives record, err error) {
+	if _, err = records.Get(tx, Key, &lives); err == nil {
+		lives.deleted, err = drive.DeletedKept(tx)
+	}
+	return lives, err
 }
 
 // FilesKept is for how long a file is kept that nobody changes; 0: for ever.
@@ -46,7 +55,10 @@ func (r *record) change(asked api.KeepRequest, fast bool) error {
 		name string
 		new  time.Duration
 		old  *time.Duration
-	}{{"trail", asked.Trail, &r.Trail}, {"links", asked.Links, &r.Links}, {"files", asked.Files, &r.Files}, {"deleted", asked.Deleted, &r.deleted}} {
+	}{
+		{"trail", asked.Trail, &r.Trail}, {"links", asked.Links, &r.Links}, {"files", asked.Files, &r.Files}, {"deleted", asked.Deleted, &r.deleted},
+		{"originals", asked.Originals, &r.Originals}, {"versions", asked.Versions, &r.Versions},
+	} {
 		switch {
 		case life.new == 0:
 		case life.new == api.ForEver:
@@ -84,13 +96,8 @@ type Admin struct {
 // Keep implements api.KeepingAdmin. Where nothing is to change it says what is so.
 func (a Admin) Keep(ctx context.Context, r api.KeepRequest) (api.Kept, error) {
 	var lives record
-	load := func(tx *replication.Tx) error {
-		lives = record{}
-		_, err := records.Get(tx, Key, &lives)
-		if err == nil {
-			lives.deleted, err = drive.DeletedKept(tx)
-		}
-		if err != nil {
+	load := func(tx *replication.Tx) (err error) {
+		if lives, err = loadLives(tx); err != nil {
 			return err
 		}
 		return lives.change(r, a.Cluster.Fast)
@@ -103,14 +110,15 @@ func (a Admin) Keep(ctx context.Context, r api.KeepRequest) (api.Kept, error) {
 			if err := load(tx); err != nil {
 				return err
 			}
-			if r.Files > 0 && !tree.Known(tx) || r.Deleted != 0 && !tree.Known(tx) {
+			if (r.Files > 0 || r.Deleted != 0 || r.Versions > 0) && !tree.Known(tx) {
 				return hint.Add(tree.ErrNotYet, "upgrade the nodes first")
 			}
 			records.Put(tx, Key, lives)
 			if r.Deleted != 0 {
 				drive.KeepDeleted(tx, lives.deleted)
 			}
-			acts.Record(tx, changed.Saying("audit trail %s, ended links %s, files %s, deleted files %s", lifeInWords(lives.Trail), lifeInWords(lives.Links), lifeInWords(lives.Files), lifeInWords(lives.deleted)))
+			acts.Record(tx, changed.Saying("audit trail %s, ended links %s, files %s, deleted files %s, originals %s, older versions %s",
+				lifeInWords(lives.Trail), lifeInWords(lives.Links), lifeInWords(lives.Files), lifeInWords(lives.deleted), lifeInWords(lives.Originals), lifeInWords(lives.Versions)))
 			return nil
 		})
 	}

@@ -20,6 +20,9 @@ type KeepRequest struct {
 	Files   time.Duration `json:"files,omitempty"`   // of files that nobody changes: then they go into the trash, and their owner is told 30 days before
 	Deleted time.Duration `json:"deleted,omitempty"` // of what was deleted: until then nobody deletes it for good
 	Plan    bool          `json:"plan,omitempty"`    // only say what would go
+
+	Originals time.Duration `json:"originals,omitempty"` // of messages as they were, since they were sent
+	Versions  time.Duration `json:"versions,omitempty"`  // of versions without a name or a link, since they were replaced
 }
 
 // Kept is how much there is of what only grows, and for how long it is kept.
@@ -38,6 +41,16 @@ type Kept struct {
 	// OldSegments and OldLinks are beyond their lives, and go within the hour.
 	OldSegments int `json:"old_segments"`
 	OldLinks    int `json:"old_links"`
+
+	Originals    time.Duration `json:"originals"`
+	Messages     int           `json:"originals_kept"`
+	MessageBytes int64         `json:"originals_bytes"` // without their files
+	OldMessages  int           `json:"old_originals"`
+
+	Versions      time.Duration `json:"versions"`
+	Replaced      int           `json:"versions_kept"`  // that are not their files' newest
+	ReplacedBytes int64         `json:"versions_bytes"` // on disks less: what versions share lies there once
+	OldVersions   int           `json:"old_versions"`
 }
 
 // Keep implements KeepingAdmin.

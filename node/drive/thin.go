@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -86,6 +87,50 @@ func SentRoots(tx authz.Reader, id authz.FileID) (func(cid.Cid) bool, error) {
 
 // PlanThinning looks through a file's versions.
 func PlanThinning(tx authz.Reader, id authz.FileID, now time.Time) (gone []Dropping, again time.Time, err error) {
+	return planDropping(tx, id, now, Thin)
+}
+
+// PlanEnding finds the versions of a file that were replaced before a time. Those that have a name or were sent stay.
+func PlanEnding(tx authz.Reader, id authz.FileID, before, now time.Time) ([]Dropping, error) {
+	gone, _, err := planDropping(tx, id, now, func(all []Version, _ time.Time, sent func(cid.Cid) bool) (old []uint32, never time.Time) {
+		for i, v := range all[:len(all)-1] {
+			if all[i+1].Created.Before(before) && v.Name == "" && !sent(v.Root) {
+				old = append(old, v.Number)
+			}
+		}
+		return old, never
+	})
+	return gone, err
+}
+
+// A Replaced is a version of a file that is not its newest.
+type Replaced struct {
+	File authz.FileID
+	Size int64
+	At   time.Time // when the next one came
+}
+
+// AllReplaced yields those of all files, file by file. scan yields the records under a prefix. The pieces of uploads are among them.
+func AllReplaced(scan func(prefix []byte) iter.Seq2[[]byte, []byte]) iter.Seq2[Replaced, error] {
+	return func(yield func(Replaced, error) bool) {
+		var file authz.FileID
+		var before []byte
+		for key, data := range scan(versionKeys) {
+			if id := versionFile(key); id != file {
+				file, before = id, data
+				continue
+			}
+			old, err := DecodeContent(before)
+			next, unread := DecodeContent(data)
+			if before = data; !yield(Replaced{file, old.Size, next.Created}, errors.Join(err, unread)) {
+				return
+			}
+		}
+	}
+}
+
+// planDropping has choose say which versions are to go, and leaves out what the organisation keeps.
+func planDropping(tx authz.Reader, id authz.FileID, now time.Time, choose func([]Version, time.Time, func(cid.Cid) bool) ([]uint32, time.Time)) (gone []Dropping, again time.Time, err error) {
 	var all []Version
 	for v, err := range Versions(tx, id) {
 		if err != nil {
@@ -94,7 +139,7 @@ func PlanThinning(tx authz.Reader, id authz.FileID, now time.Time) (gone []Dropp
 		all = append(all, v)
 	}
 	f, err := loadFile(tx, id)
-	if errors.Is(err, ErrNoFile) || len(all) == 0 {
+	if errors.Is(err, ErrNoFile) || len(all) == 0 || f.Container == Uploads {
 		return nil, again, nil
 	}
 	if err != nil {
@@ -104,7 +149,7 @@ func PlanThinning(tx authz.Reader, id authz.FileID, now time.Time) (gone []Dropp
 	if err != nil {
 		return nil, again, err
 	}
-	numbers, again := Thin(all, now, sent)
+	numbers, again := choose(all, now, sent)
 	var going []Version
 	left := map[cid.Cid]uint32{} // the latest version that stays, by its root
 	for _, v := range all {
@@ -124,7 +169,7 @@ func PlanThinning(tx authz.Reader, id authz.FileID, now time.Time) (gone []Dropp
 	return gone, again, nil
 }
 
-// StillThin is an error where one of the versions has got a name, or the drive a hold, since PlanThinning. The transaction that drops them asks.
+// StillThin is an error where one of the versions has got a name, or the drive a hold, since it was planned to go. The transaction that drops them asks.
 func StillThin(tx authz.Reader, id authz.FileID, planned []Dropping, now time.Time) error {
 	f, err := loadFile(tx, id)
 	if err != nil {

@@ -72,8 +72,13 @@ func (p *Pages) sendHealth(w http.ResponseWriter, r *http.Request, status int, c
 	p.send(w, r, status, c, p.health, lang, lang.Pick("Health", "运行状况"), v)
 }
 
-// Days says a life of the ledger's in days.
-func (healthView) Days(d time.Duration) int { return int(d / (24 * time.Hour)) }
+// Life says for how long something is kept.
+func (healthView) Life(l web.Lang, d time.Duration) string {
+	if d == 0 {
+		return l.Pick("kept for ever, so it grows", "永久保留，因此会持续增长")
+	}
+	return l.Pickf("kept for %d days", "保留 %d 天", int(d/(24*time.Hour)))
+}
 
 // steer does what a form of the health page asks for. What goes wrong is said in the words of the commands.
 func (p *Pages) steer(w http.ResponseWriter, r *http.Request, c session.Caller, lang web.Lang) {
