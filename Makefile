@@ -54,6 +54,7 @@ test-page: ## the drive's page: its types, its bundle, and all of it in Chromium
 check: ## gofmt, vet, staticcheck, go.mod, exported names, all tests, and the race detector
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "not gofmt-ed:"; echo "$$bad"; exit 1; }
 	$(GO) vet -tags realmail,reallogin ./...
+	$(GO) vet -tags seams ./internal/sitecmd
 	GOOS=darwin $(GO) vet ./internal/localfs
 	GOOS=windows $(GO) vet ./internal/localfs
 	for os in darwin windows; do GOOS=$$os $(GO) list -deps ./cmd/valise >/dev/null || exit; done

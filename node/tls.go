@@ -107,8 +107,11 @@ func (c *Config) keeper(of *cluster.Cluster, shown *certificate.Certificate) *ac
 	hook, _ := filepath.Abs(c.path(c.TLS.ACMEHook)) // it is not looked for in PATH
 	k := &acmecert.Keeper{Cluster: of, Use: shown.Issued, Config: acmecert.Config{
 		Directory: cmp.Or(c.TLS.ACMEDirectory, acme.LetsEncryptURL), Email: c.TLS.ACMEEmail, Names: c.Names(), Challenge: cmp.Or(c.TLS.ACMEChallenge, acmecert.ALPN),
-		Hook: hook, Client: c.client(), Fast: c.Seams.Fast,
+		Hook: hook, Client: c.client(), Every: max(0, c.Seams.CheckEvery),
 	}}
+	if c.Seams.Fast {
+		k.Config.Every = 200 * time.Millisecond
+	}
 	shown.Config.Answer = k.AnswerTLS
 	return k
 }

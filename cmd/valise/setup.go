@@ -300,6 +300,7 @@ Where the node's key is sealed, the passphrase is read from
 		}
 		machine.FitMemory()
 		cfg.Logger, cfg.Passphrase = c.logger(slog.LevelInfo), c.existingPassphrase
+		cfg.Seams = sitecmd.Seams(cfg.Dir)
 		blocksOnly, err := node.BlocksOnly(cfg)
 		if err != nil {
 			return err

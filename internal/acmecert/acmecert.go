@@ -2,6 +2,7 @@
 package acmecert
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -30,7 +31,7 @@ type Config struct {
 	Challenge string
 	Hook      string // for DNS: a program that sets and removes records
 	Client    *http.Client
-	Fast      bool // for villages
+	Every     time.Duration // between two looks at the ledger, for tests; zero: a minute
 }
 
 // A Keeper has the certificate in the ledger renewed in time, by whichever node sees that first.
@@ -60,10 +61,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		} else {
 			told = ""
 		}
-		if k.Config.Fast {
-			every = 200 * time.Millisecond
-		}
-		lifecycle.Tick(ctx, every)
+		lifecycle.Tick(ctx, cmp.Or(k.Config.Every, every))
 	}
 	return nil
 }
