@@ -69,7 +69,7 @@ func (a admin) state(ctx context.Context) (s checks.State, err error) {
 // health has the surroundings as they were last found.
 func (a admin) health(ctx context.Context) (api.Health, error) {
 	s, err := a.state(ctx)
-	s.Checked = checks.Sorted(s.Look(), a.upkeep.watch.Around(), a.upkeep.watch.Unsent())
+	s.Checked = checks.Sorted(s.Look(), s.Elsewhere(), a.upkeep.watch.Around(), a.upkeep.watch.Unsent())
 	return s.Health, err
 }
 
@@ -100,7 +100,7 @@ func (c *Config) checkFile() api.Finding {
 }
 
 func brokenConfig(err error) api.Finding {
-	return api.Finding{Check: "config", Level: api.Failure, What: err.Error(), Why: "the node does not start with it", Mend: cmp.Or(Hint(err), `"valise config example" prints a file that works`)}
+	return api.Finding{Check: "config", Level: api.Failure, What: strings.TrimPrefix(err.Error(), "config "), Why: "the node does not start with it", Mend: cmp.Or(Hint(err), `"valise config example" prints a file that works`)}
 }
 
 func (c *Config) surroundings() checks.Surroundings {

@@ -58,6 +58,8 @@ func TestState(t *testing.T) {
 		{"failure clamd", func(s *State) { s.Scanner = new("away") }},
 		{"warning node paris", func(s *State) { s.Members[1].Connected = false }},
 		{"warning node paris", func(s *State) { s.Unreaching = map[string]bool{"p": true} }},
+		{"warning disk paris", func(s *State) { s.Members[1].Full = true }},
+		{"warning voters", func(s *State) { s.Ledger.Voters = 2 }},
 		{"warning copies", func(s *State) { s.Copies.Missing = 1 }},
 		{"failure certificate", func(s *State) { s.Names = []string{"example.org"} }},
 		{"failure certificate", func(s *State) { s.Now = s.Now.Add(2 * time.Hour) }},
@@ -72,7 +74,7 @@ func TestState(t *testing.T) {
 	} {
 		s := well()
 		c.spoil(&s)
-		if got := bad(t, s.Look()); got != c.want {
+		if got := bad(t, append(s.Look(), s.Elsewhere()...)); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
@@ -187,4 +189,16 @@ func TestAdministratorsHearOnce(t *testing.T) {
 		run("follower", "pppppp....")
 		run("leader", "pppppp", "node paris: warning")
 	})
+}
+
+// What all nodes see is mailed once, by the leader; also where it turned bad while there was none.
+func TestTroubleWaitsForALeader(t *testing.T) {
+	t.Parallel()
+	found, one := []api.Finding{{Check: "node", About: "rome", Cluster: true, Level: api.Warning}}, teller{}
+	for i, role := range []string{"no leader", "no leader", "no leader", "no leader", "leader", "leader"} {
+		var news []api.Finding
+		if news, one.told = one.news(found, role); (len(news) == 1) != (i == 4) {
+			t.Errorf("look %d: %v", i, news)
+		}
+	}
 }

@@ -49,7 +49,7 @@ func (s State) Look() []api.Finding {
 		}
 	}
 	either(subject{check: "descriptors"}, s.Scarcity, api.Warning, `people hear "try again" early`, "LimitNOFILE=65536 in the unit", "it may open enough files")
-	either(subject{check: "clock", cluster: true}, strings.Join(s.Clocks, "; "), api.Warning, "links end, and certificates are renewed, at the wrong time", "timedatectl set-ntp true", "no node's is far from the others'")
+	either(subject{check: "clock", cluster: true}, strings.Join(s.Clocks, "; "), api.Warning, "links end, and certificates are renewed, at the wrong time", "on that machine: timedatectl set-ntp true", "no node's is far from the others'")
 	waiting := ""
 	if len(s.Restart) > 0 {
 		waiting = "not in force yet: " + strings.Join(s.Restart, ", ")
@@ -64,6 +64,9 @@ func (s State) Look() []api.Finding {
 	if !s.Backup.IsZero() {
 		all = append(all, s.rehearsal())
 	}
+	if s.Ledger.Voters == 2 {
+		all = append(all, subject{check: "voters", cluster: true}.found(api.Warning, "two nodes vote", "both must be up to send or change anything", "valise cluster invite --site NAME; with --witness a small machine will do"))
+	}
 	for _, m := range s.Members {
 		if !m.Self && !m.Leaving {
 			all = append(all, s.member(m))
@@ -72,8 +75,21 @@ func (s State) Look() []api.Finding {
 	return all
 }
 
+// Elsewhere is the trouble that other nodes mail by themselves.
+func (s State) Elsewhere() (all []api.Finding) {
+	for _, m := range s.Members {
+		if name := cmp.Or(m.Name, m.Node); m.Full && m.Connected && !m.Self {
+			all = append(all, subject{"disk", name, true}.found(api.Warning, name+" has no room for copies", "files lie on fewer disks than is wanted", "make room there, or: valise node drain "+name))
+		}
+	}
+	return all
+}
+
 func (s State) ready() api.Finding {
 	of := subject{check: "ready"}
+	if s.Unready != "" && s.Store.Free < s.Store.Reserve {
+		return of.found(api.Failure, s.Unready, `senders hear "try again later" here`, "make room on its disk")
+	}
 	if s.Unready != "" {
 		return of.found(api.Failure, s.Unready, `senders hear "try again later"`, `"valise status" names the nodes to start, and what to type if they are gone`)
 	}

@@ -91,7 +91,7 @@ func (w *Watch) look(ctx context.Context, t *teller, around bool) error {
 	if err != nil {
 		return err
 	}
-	news, told := t.news(Sorted(s.Look(), w.Around()).Findings, s.Ledger.State == "leader")
+	news, told := t.news(Sorted(s.Look(), w.Around()).Findings, s.Ledger.State)
 	if len(news) > 0 {
 		var text strings.Builder
 		for _, f := range news {
@@ -123,8 +123,8 @@ type teller struct {
 	looks map[string]int // in a row that a subject differed from that
 }
 
-// news is what is to be mailed, and what has been told after that. What every node sees, only the leader mails.
-func (t *teller) news(found []api.Finding, leads bool) (news []api.Finding, told map[string]string) {
+// news is what is to be mailed, and what has been told after that. What every node sees, only the leader mails: it waits while there is none.
+func (t *teller) news(found []api.Finding, role string) (news []api.Finding, told map[string]string) {
 	looks, told := map[string]int{}, map[string]string{}
 	for _, f := range found {
 		key := f.Check + " " + f.About
@@ -132,9 +132,9 @@ func (t *teller) news(found []api.Finding, leads bool) (news []api.Finding, told
 		if was != now {
 			looks[key] = t.looks[key] + 1
 		}
-		if looks[key] < badLooks {
+		if looks[key] < badLooks || f.Cluster && role == "no leader" {
 			now = was
-		} else if leads || !f.Cluster {
+		} else if role == "leader" || !f.Cluster {
 			news = append(news, f)
 		}
 		if now != "" {

@@ -72,7 +72,8 @@ func (c *Cluster) JudgeClock(ctx context.Context, skews []time.Duration) {
 	}
 }
 
-const ClockHint = "links expire by this clock: set it, and run a time service such as chrony or systemd-timesyncd"
+// ClockHint is what to do about one that is off.
+const ClockHint = "set it, and run a time service such as chrony or systemd-timesyncd"
 
 // medianSkew is how far this node's clock is ahead of the median of all, its own included.
 func medianSkew(others []time.Duration) time.Duration {

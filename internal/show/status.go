@@ -36,7 +36,7 @@ func Status(w io.Writer, s api.Status) error {
 	if s.Backup.IsZero() {
 		fmt.Fprint(w, "\nBackup:  none is known\n\n")
 	} else {
-		fmt.Fprintf(w, "\nBackup:  the last is of %s, %s ago\n\n", s.Backup.Local().Format("2006-01-02 15:04"), Plural(int(time.Since(s.Backup).Hours()), "hour"))
+		fmt.Fprintf(w, "\nBackup:  the last is of %s, %s ago\n\n", s.Backup.Local().Format("2006-01-02 15:04"), ago(time.Since(s.Backup)))
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NODE\tSITE\tLEDGER\tREACHED\tCOPIES\tKEY\tPROGRAM\tFILES")
@@ -123,6 +123,16 @@ func Kept(w io.Writer, k api.Kept) {
 		deleted = life(k.Deleted)
 	}
 	fmt.Fprintf(w, "Files:        kept %s without a change; deleted ones %s\n", life(k.Files), deleted)
+}
+
+func ago(d time.Duration) string {
+	switch {
+	case d < time.Hour:
+		return Plural(max(0, int(d.Minutes())), "minute")
+	case d < 72*time.Hour:
+		return Plural(int(d.Hours()), "hour")
+	}
+	return Plural(int(d.Hours()/24), "day")
 }
 
 func life(d time.Duration) string {

@@ -62,11 +62,11 @@ func (r *Reporter) LacksRoom() bool {
 // Clocks says whose are off.
 func (r *Reporter) Clocks() (out []string) {
 	if skew := r.Cluster.Skew.Get(); skew.Abs() > cluster.MaxSkew {
-		out = append(out, fmt.Sprintf("this node's clock is off by %s against the others: %s", skew.Round(time.Second), cluster.ClockHint))
+		out = append(out, fmt.Sprintf("this node's clock is off by %s against the others", skew.Round(time.Second)))
 	}
 	for _, m := range r.Cluster.Members.All() {
 		if skew := r.Cluster.Skew.Of(m.ID); skew.Abs() > cluster.MaxSkew && r.Cluster.Reaches(m.ID) {
-			out = append(out, fmt.Sprintf("the clock of %s is off by %s: %s", r.Cluster.Members.Label(m.ID), skew.Round(time.Second), cluster.ClockHint))
+			out = append(out, fmt.Sprintf("the clock of %s is off by %s", r.Cluster.Members.Label(m.ID), skew.Round(time.Second)))
 		}
 	}
 	return out

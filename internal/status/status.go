@@ -194,7 +194,9 @@ func (r *Reporter) warnings(s api.Status, ls replication.Status) []string {
 	if r.Links.AreClosed() {
 		say(`restored from a backup: every link is closed, since it is not known which were revoked after it. "valise links open" with the journal of revocations opens them`)
 	}
-	out = append(out, r.Clocks()...)
+	for _, off := range r.Clocks() {
+		say("%s: %s", off, cluster.ClockHint)
+	}
 	if duplicate := r.Cluster.Duplicates.OfUs(); duplicate != "" {
 		say("another running node, heard at %s, has this node's identity: %s", duplicate, cluster.DuplicateHint)
 	}
