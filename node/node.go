@@ -75,8 +75,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	err = n.openAll(ctx, []step{
 		{"read the node's identity", n.openIdentity}, // also locks the folder: one daemon at a time
 		{"look what kind of node it is", n.mustBeMember},
-		{"open the network", n.openNetwork}, // the gate works by the stored member list
-		{"open the ledger", n.openLedger},   // needs the network's ledger lane
+		{"listen for other nodes", n.openNetwork}, // the gate works by the stored member list
+		{"open the ledger", n.openLedger},         // needs the network's ledger lane
 		{"look for nodes that have moved", n.cluster.LookElsewhere},
 		{"open the store", n.openStore},
 		{"open the copies", n.contents.OpenCopies}, // from here on other nodes may send blocks

@@ -36,7 +36,7 @@ func OpenBlocksOnly(ctx context.Context, c Config) (*blocksonly.Node, error) {
 	err = n.openAll(ctx, []step{
 		{"read the node's identity", n.openIdentity},
 		{"look what kind of node it is", w.CheckFolder},
-		{"open the network", n.openNetwork},
+		{"listen for other nodes", n.openNetwork},
 		{"open the store", n.openStore},
 		{"open the copies", w.OpenCopies}, // from here on members may send blocks
 		{"settle in", w.Settle},
