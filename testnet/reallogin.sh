@@ -22,7 +22,9 @@ need systemd-container systemd-nspawn
 need debootstrap debootstrap
 need prometheus promtool
 need haproxy haproxy
+need caddy caddy
 need skopeo skopeo
+need dnsmasq-base dnsmasq
 need man-db man
 need thunderbird thunderbird
 need rsync rsync
@@ -56,7 +58,7 @@ install() (
 	apt-get update -q
 	apt-get install -y -q --no-install-recommends "$@" fonts-wqy-microhei # without a Chinese font, pictures of Chinese pages show boxes
 	case "$*" in *ejabberd*) systemctl disable ejabberd.service epmd.service epmd.socket || true ;; esac
-	for server in prometheus haproxy; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
+	for server in prometheus haproxy caddy; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
 	case "$*" in *nginx*) systemctl disable nginx.service || true ;; esac
 )
 if [ -n "$want" ]; then

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Alerts and dashboard are what Prometheus reads, and name only figures that a node has. HAProxy's word about the client is taken, and nginx reads its snippet.
+// Alerts and dashboard are what Prometheus reads, and name only figures that a node has. HAProxy's word about the client is taken, nginx reads its snippet, and a link opens through Caddy.
 func TestSite_Snippets(t *testing.T) {
 	t.Parallel()
 	script(t, openDir(t), `
@@ -29,7 +29,7 @@ func TestSite_Snippets(t *testing.T) {
 			  server node 127.0.0.1:$((BASE + 1)) send-proxy-v2
 		END
 		$VALISE serve --dir n 2>log & node=$!
-		haproxy -db -f haproxy.cfg & trap "kill $node $!; wait" EXIT
+		haproxy -db -f haproxy.cfg & balancer=$!; trap "kill $node $balancer; wait" EXIT
 		until $VALISE status --dir n && curl -fs -H 'Host: files.example.org' 127.0.0.1:$((PROXY + 1))/robots.txt; do kill -0 $node; sleep 0.1; done
 		if curl -fs -H 'Host: files.example.org' 127.0.0.1:$((BASE + 1))/robots.txt; then false; fi
 		curl -sv smtp://127.0.0.1:$PROXY 2>said || true
@@ -46,7 +46,12 @@ func TestSite_Snippets(t *testing.T) {
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout valise.key -out valise.pem
 		{ echo "pid $PWD/pid; events {} http { access_log off;"; $VALISE config nginx --dir n | sed "s,/etc/ssl,$PWD,; s/listen 443/listen 127.0.0.1:$((PROXY + 2))/"; echo '}'; } >nginx.conf
 		nginx -t -e stderr -c $PWD/nginx.conf
-		says 'reverse_proxy http://127.0.0.1' $VALISE config caddy --dir n
+		{ printf '{\nadmin off\nlocal_certs\nskip_install_trust\ndefault_bind 127.0.0.1\nhttps_port %d\nhttp_port %d\n}\n' $((PROXY + 3)) $((PROXY + 4))
+			$VALISE config caddy --dir n | sed "s/:$((BASE + 1)) /:$((PROXY + 1)) /"; } >Caddyfile # by way of HAProxy, as this node wants
+		caddy run 2>caddy.log & trap "kill $node $balancer $!; wait" EXIT
+		$VALISE account add --dir n ann@example.org
+		link=$($VALISE put --dir n --account ann@example.org metrics | sed -n 's/^Link: *//p')
+		until curl -fsk --connect-to ::127.0.0.1:$((PROXY + 3)) -o got "$link"; do kill -0 $!; sleep 0.1; done; cmp got metrics
 		$VALISE config postfix --dir n >more; $VALISE config dovecot --dir n >>more; cat more >>n/valise.toml
 		says 'content_filter=valise:inet:127.0.0.1:10025' $VALISE config postfix --dir n
 		says 'virtual_transport = lmtp:inet:127.0.0.1:10024' $VALISE config dovecot --dir n
