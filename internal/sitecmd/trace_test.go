@@ -1,0 +1,54 @@
+package sitecmd
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/node/api"
+)
+
+// Events at two nodes are the spans of one trace below one root, and name nobody.
+func TestSpansOfAMessage(t *testing.T) {
+	t.Parallel()
+	bodies := make(chan []byte, 1)
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/traces" || r.Header.Get("Content-Type") != "application/json" {
+			w.WriteHeader(http.StatusBadRequest)
+		}
+		body, _ := io.ReadAll(r.Body)
+		bodies <- body
+	}))
+	defer collector.Close()
+	at := time.Unix(1_800_000_000, 0)
+	trace, err := sendSpans(t.Context(), collector.URL+"/", "1@example.org", []api.AuditEvent{
+		{At: at, Node: "a", NodeName: "berlin", Act: "mail.sent", Address: "ann@example.org"}, {At: at.Add(time.Hour), Node: "b", NodeName: "paris", Act: "file.downloaded"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var sent struct {
+		ResourceSpans []struct {
+			ScopeSpans []struct {
+				Spans []struct{ TraceID, SpanID, ParentSpanID, EndTimeUnixNano string }
+			}
+		}
+	}
+	body := <-bodies
+	if err := json.Unmarshal(body, &sent); err != nil || len(sent.ResourceSpans) != 3 || strings.Contains(string(body), "example.org") || !strings.Contains(string(body), "paris") {
+		t.Fatalf("%v: %s", err, body)
+	}
+	root := sent.ResourceSpans[0].ScopeSpans[0].Spans[0]
+	if root.ParentSpanID != "" || root.EndTimeUnixNano != "1800003600000000000" || len(trace) != 32 {
+		t.Errorf("the root of %s: %+v", trace, root)
+	}
+	for _, of := range sent.ResourceSpans[1:] {
+		if s := of.ScopeSpans[0].Spans[0]; s.TraceID != trace || len(s.SpanID) != 16 || s.ParentSpanID != root.SpanID {
+			t.Errorf("%+v", s)
+		}
+	}
+}
