@@ -85,3 +85,10 @@ func TestSite_ThePackage(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The module is installed from a git repository on this machine, as it is committed.
+func TestSite_GoInstall(t *testing.T) {
+	(&town{t: t, dir: ".."}).run(`module=$(go list -m) commit=$(git rev-parse HEAD) repository=$(git rev-parse --absolute-git-dir)
+		export GOBIN='` + t.TempDir() + `' GOPRIVATE=$module GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$repository.insteadOf GIT_CONFIG_VALUE_0=https://$module
+		cd "$GOBIN"; go install $module/cmd/valise@$commit; ./valise version`)
+}
