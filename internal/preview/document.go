@@ -36,7 +36,7 @@ func convert(ctx context.Context, in io.Reader, script string, args ...string) (
 	cmd := exec.CommandContext(ctx, "bwrap", slices.Concat(sandbox, []string{"/bin/sh", "-c", limits + script, "sh"}, args)...)
 	var out boundedBuffer
 	cmd.Stdin, cmd.Stdout, cmd.Env = in, &out, []string{"PATH=/usr/bin:/bin", "HOME=/tmp", "LANG=C.UTF-8"}
-	if err := cmd.Run(); err != nil {
+	if err := runWithoutCapabilities(cmd); err != nil {
 		return nil, fmt.Errorf("%w: %w", errNone, err)
 	}
 	return out.data, nil
