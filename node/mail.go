@@ -84,7 +84,7 @@ func (n *Node) openMail() error {
 		Limits:  mailgw.Limits{Messages: n.servers.budget.messages, Sessions: n.servers.budget.mailSessions, Filings: min(100, n.servers.budget.mailSessions/2)},
 		Ended:   links.Publisher{All: n.links}.Ended,
 		Refused: func() { n.trail.Count(acts.LoginRefused) }, Allowance: n.mailboxes.Allowance,
-		Dial: n.cfg.dial, Clock: n.cfg.clock(), Logger: n.cluster.Log,
+		Dial: n.cfg.dial, Clock: n.cluster.Clock, Logger: n.cluster.Log,
 		Mark:    n.mailboxes.Mark,
 		Filing:  n.mailboxes.Filing,
 		Unfiled: n.mailboxes.Unfiled,

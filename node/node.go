@@ -115,7 +115,7 @@ func newNode(c Config) (*Node, error) {
 	n.servers.budget, n.servers.web.life = budgetFor(memoryLimit()).within(machine.Descriptors()), n.life
 	n.life.Hint, n.life.Wanted = hint.Of, func(err error) bool { return errors.Is(err, cluster.ErrLeft) }
 	n.cluster = &cluster.Cluster{
-		Life: n.life, Log: c.log(), FS: c.fs(), Clock: c.clock(), Started: c.clock()(), WrapAtOnce: cluster.AtOnce,
+		Life: n.life, Log: c.log(), FS: c.fs(), MachineClock: c.clock(), Started: c.clock()(), WrapAtOnce: cluster.AtOnce,
 		Self: cluster.Self{
 			Dir: c.Dir, Name: c.name(), Program: Version, ConfiguredSite: c.Site, Files: c.Listen.Files, Advertise: c.Advertise, FoundAt: c.FoundAt, Fast: c.Seams.Fast,
 			StoreID: func() [16]byte { return n.contents.Store.ID() }, Free: c.free, LacksRoom: func() bool { return n.status.LacksRoom() },

@@ -159,3 +159,41 @@ func TestTheLogTellsWhoGoesAndReturns(t *testing.T) {
 		t.Errorf("the log has:\n%s", since)
 	}
 }
+
+// A leader whose clock leaps ahead deletes nothing for its age: not of three nodes, where it goes by the others' time, and not of two.
+func TestALeapingClockDeletesNothing(t *testing.T) {
+	t.Parallel()
+	const leap = 40 * 24 * time.Hour
+	for _, sites := range [][]string{threeAtTwo, {"berlin", "paris"}} {
+		v, ctx := village(t, Config{Sites: sites})
+		p := person(t, ctx, v, "sender@example.org")
+		link := sendFile(t, ctx, v, 0, p, "plan.pdf", randomBytes(300_000))
+		s, err := v.Houses[0].Node().Admin().Status(ctx)
+		check0(t, err)
+		at := max(0, slices.IndexFunc(v.Houses, func(h *House) bool { return h.Name == s.Ledger.Leader }))
+		admin := v.Houses[at].Node().Admin()
+		_, err = admin.(api.KeepingAdmin).Keep(ctx, api.KeepRequest{Originals: 30 * 24 * time.Hour})
+		check0(t, err)
+		v.Houses[at].skew.Store(int64(leap))
+		counts := map[time.Time]bool{}
+		check0(t, v.Wait(ctx, "three more looks for what is old, with a clock that is known to be off", func() (bool, error) {
+			s, err := admin.Status(ctx)
+			if err == nil && s.Kept != nil && strings.Contains(strings.Join(s.Warnings, " "), "clock is off") {
+				counts[s.Kept.Counted] = true
+			}
+			return len(counts) > 3, err
+		}))
+		if _, err := original(ctx, v, at, []byte(link)); err != nil {
+			t.Errorf("of %d nodes: %v", len(sites), err)
+		}
+		if len(sites) == 2 {
+			continue
+		}
+		_, err = admin.Put(ctx, api.PutRequest{Account: p.Address, Name: "plan", Terms: api.Terms{Expires: time.Hour}}, strings.NewReader("plan"))
+		check0(t, err)
+		links, err := admin.Links(ctx, api.LinksRequest{Account: p.Address})
+		if check0(t, err); !slices.ContainsFunc(links.Links, func(l api.LinkStatus) bool { return l.Expires != nil && time.Until(*l.Expires) < 2*time.Hour }) {
+			t.Errorf("no link ends in an hour: %+v", links.Links)
+		}
+	}
+}

@@ -115,7 +115,7 @@ func TestSite_CertificatesByACME(t *testing.T) {
 			}
 			ask()
 			if reached == 0 { // it goes on answering, and by its clock nothing is due
-				v.Houses[0].skew.Store(int64(-time.Hour))
+				v.Houses[0].skew.Store(int64(-50 * time.Second))
 			} else {
 				check0(t, v.Stop(0))
 			}

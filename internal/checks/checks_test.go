@@ -68,6 +68,7 @@ func TestState(t *testing.T) {
 		{"warning backup", func(s *State) { s.Backup = time.Time{} }},
 		{"warning backup", func(s *State) { s.Backup, s.BackupEvery = s.Now.Add(-4*time.Hour), time.Hour }},
 		{"failure backup", func(s *State) { s.BackupFailure = errors.New("full") }},
+		{"warning backup", func(s *State) { s.Backup = s.Now.Add(48 * time.Hour) }},
 		{"failure backup", func(s *State) { s.KeysAreOld = true }},
 		{"warning rehearsal", func(s *State) { s.Rehearsed = time.Time{} }},
 		{"warning outbox", func(s *State) { s.Waiting, s.Oldest = 1, s.Now.Add(-2*time.Hour) }},

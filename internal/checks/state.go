@@ -49,7 +49,7 @@ func (s State) Look() []api.Finding {
 		}
 	}
 	either(subject{check: "descriptors"}, s.Scarcity, api.Warning, `people hear "try again" early`, "LimitNOFILE=65536 in the unit", "it may open enough files")
-	either(subject{check: "clock", cluster: true}, strings.Join(s.Clocks, "; "), api.Warning, "links end, and certificates are renewed, at the wrong time", "on that machine: timedatectl set-ntp true", "no node's is far from the others'")
+	either(subject{check: "clock", cluster: true}, strings.Join(s.Clocks, "; "), api.Warning, "where fewer than most clocks are right, links end at the wrong time, and nothing old is deleted", "on that machine: timedatectl set-ntp true", "no node's is far from the others'")
 	waiting := ""
 	if len(s.Restart) > 0 {
 		waiting = "not in force yet: " + strings.Join(s.Restart, ", ")
@@ -135,6 +135,8 @@ func (s State) backup() api.Finding {
 		return of.found(api.Warning, "there is none", why, `set dir under [backup], "valise reload", and "valise backup keys FILE"`)
 	case s.KeysAreOld:
 		return of.found(api.Failure, "the keys have changed since they were written out", "that file opens no new backup", "valise backup keys FILE")
+	case s.Backup.Sub(s.Now) > time.Hour:
+		return of.found(api.Warning, "one is dated "+s.Backup.Format(time.DateOnly)+", so the age of the last is not known", why, `look at the clocks, and at "valise backup list"`)
 	case s.Now.Sub(s.Backup) > old:
 		return of.found(api.Warning, "the last is of "+s.Backup.Format(time.DateOnly), why, `"valise backup DIR", or set dir under [backup]`)
 	default:

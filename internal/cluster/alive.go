@@ -86,7 +86,7 @@ func (c *Cluster) Reaches(id peer.ID) bool {
 }
 
 // watchMembers asks every member every few seconds whether it is there, and
-// judges this node's clock by what they say. Links expire by that clock.
+// judges this node's clock by what they say.
 func (c *Cluster) watchMembers(ctx context.Context) error {
 	var place placing
 	away := map[peer.ID]bool{}
@@ -106,7 +106,7 @@ func (c *Cluster) watchMembers(ctx context.Context) error {
 func (c *Cluster) tellComings(ctx context.Context, away map[peer.ID]bool) {
 	for _, m := range c.Members.All() {
 		switch lost := c.IsLost(m.ID); {
-		case ctx.Err() != nil || m.Removal != nil || lost == away[m.ID] || c.Clock().Sub(c.Started) < reachedFor:
+		case ctx.Err() != nil || m.Removal != nil || lost == away[m.ID] || c.MachineClock().Sub(c.Started) < reachedFor:
 			continue
 		case lost:
 			c.Log.WarnContext(ctx, "a node is out of reach", "name", c.Members.Label(m.ID), "site", m.Site)
@@ -180,7 +180,7 @@ type aliveAnswer struct {
 func (c *Cluster) askAlive(ctx context.Context, id peer.ID) (a aliveAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
-	start := time.Now()
+	start, began := time.Now(), c.MachineClock().Round(0)
 	s, err := c.Net.Bulk().Dial(ctx, id, AliveProtocol)
 	if err != nil {
 		return a, err
@@ -202,7 +202,10 @@ func (c *Cluster) askAlive(ctx context.Context, id peer.ID) (a aliveAnswer, err 
 		return a, fmt.Errorf("ask %s whether it is there: %w", id, err)
 	}
 	theirs := time.Unix(0, int64(binary.BigEndian.Uint64(answer))).Add(time.Since(start) / 2)
-	a.skew = c.Clock().Sub(theirs)
+	a.skew = began.Add(time.Since(start)).Sub(theirs)
+	if set := c.MachineClock().Sub(began) - time.Since(start); set.Abs() > MaxSkew {
+		return a, errors.New("the clock was set meanwhile")
+	}
 	duplicate, rest, reported := bytes.Cut(answer[8:], []byte{0})
 	a.duplicate = string(duplicate[:min(len(duplicate), maxAddrText)])
 	if reported {
@@ -230,7 +233,7 @@ func (c *Cluster) ServeAlive(s network.Stream) {
 	if news {
 		c.Log.ErrorContext(c.Life.Context(), "two running nodes have one identity", "peer", id, "address", from, "other", duplicate, "hint", DuplicateHint)
 	}
-	answer := binary.BigEndian.AppendUint64(nil, uint64(c.Clock().UnixNano()))
+	answer := binary.BigEndian.AppendUint64(nil, uint64(c.MachineClock().UnixNano()))
 	answer = append(answer, duplicate[:min(len(duplicate), maxAddrText)]...)
 	if more, _ := io.ReadAll(io.LimitReader(s, 1)); len(more) > 0 {
 		if said := c.report(); said != nil {

@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -17,6 +19,47 @@ type skewWatch struct {
 	mu    sync.Mutex
 	skew  time.Duration             // ours less the median of the members'
 	ahead map[peer.ID]time.Duration // ours less each one's
+
+	outvoted atomic.Pointer[agreedTime] // nil while this machine's clock counts
+}
+
+// An agreedTime is what most nodes' clocks showed at a moment. From there it goes on by the monotonic clock, whatever the machine's is set to.
+type agreedTime struct{ was, at time.Time }
+
+// Clock is the time that a node goes by: the machine's, or that of the others where most agree that the machine's is off.
+func (c *Cluster) Clock() time.Time {
+	if agreed := c.Skew.outvoted.Load(); agreed != nil {
+		return agreed.was.Add(time.Since(agreed.at))
+	}
+	return c.MachineClock()
+}
+
+// ErrClocks says that it is not sure what time it is.
+var ErrClocks = errors.New(`the nodes' clocks differ, and nothing is deleted for its age meanwhile: "valise status" says which is off`)
+
+// SureNow is Now for what deletes by age. It asks the members, since this machine's clock may have been set a moment ago.
+func (c *Cluster) SureNow(ctx context.Context) (time.Time, error) {
+	before := c.MachineClock().Round(0)
+	skews := c.AskMembers(ctx)
+	off, agreed := agreedSkew(skews)
+	if !agreed || len(skews) == 0 && c.Members.CountLedgers() > 1 {
+		return time.Time{}, ErrClocks
+	}
+	if off.Abs() <= MaxSkew {
+		off = 0
+	}
+	return before.Add(-off).UTC().Truncate(time.Second), nil
+}
+
+// agreedSkew is medianSkew, and whether most of the clocks, this one included, are near that median.
+func agreedSkew(others []time.Duration) (skew time.Duration, agreed bool) {
+	skew, near := medianSkew(others), 0
+	for _, one := range append([]time.Duration{0}, others...) {
+		if (one - skew).Abs() <= MaxSkew {
+			near++
+		}
+	}
+	return skew, 2*near > len(others)+1
 }
 
 func (s *skewWatch) Get() time.Duration {
@@ -51,18 +94,24 @@ func (s *skewWatch) Of(id peer.ID) time.Duration {
 	return 0
 }
 
-// LinkTime is what links end by: this node's clock, or the cluster's where this one is known to be behind. So no link opens after its end.
+// LinkTime is what links end by: Clock, or the others' where they are ahead without being a majority. So no link opens after its end.
 func (c *Cluster) LinkTime() time.Time {
-	if skew := c.Skew.Get(); skew < -MaxSkew {
+	if skew := c.Skew.Get(); skew < -MaxSkew && c.Skew.outvoted.Load() == nil {
 		return c.Clock().Add(-skew)
 	}
 	return c.Clock()
 }
 
 // JudgeClock compares this node's clock with the members' median. The ledger
-// depends on no clock; the expiry of links does.
+// depends on no clock; what ends with age does.
 func (c *Cluster) JudgeClock(ctx context.Context, skews []time.Duration) {
-	skew := medianSkew(skews)
+	skew, agreed := agreedSkew(skews)
+	switch { // while too few answer to say more, it stays as it is
+	case skew.Abs() <= MaxSkew:
+		c.Skew.outvoted.Store(nil)
+	case agreed:
+		c.Skew.outvoted.Store(&agreedTime{c.MachineClock().Round(0).Add(-skew), time.Now()})
+	}
 	was := c.Skew.set(skew)
 	if skew.Abs() > MaxSkew && was.Abs() <= MaxSkew {
 		c.Log.ErrorContext(ctx, "this node's clock is off", "skew", skew.Round(time.Second), "hint", ClockHint)

@@ -24,12 +24,12 @@ import (
 // Of a blocks-only node's, ledger and copies are nil.
 type Cluster struct {
 	Self
-	Life    *lifecycle.Group
-	Log     *slog.Logger
-	FS      vfs.FS
-	Cache   *pebble.Cache // shared by the ledger and the block index
-	Clock   func() time.Time
-	Started time.Time
+	Life         *lifecycle.Group
+	Log          *slog.Logger
+	FS           vfs.FS
+	Cache        *pebble.Cache    // shared by the ledger and the block index
+	MachineClock func() time.Time // see Clock
+	Started      time.Time
 
 	Identity    *keys.Identity
 	File        keys.ClusterFile

@@ -128,7 +128,10 @@ func (f *Folders) leads() bool { return f.Cluster.Ledger.Status().Leader == f.Cl
 func (f *Folders) Tidy(ctx context.Context) error {
 	f.tidying.Lock()
 	defer f.tidying.Unlock()
-	now := f.Cluster.Now()
+	now, err := f.Cluster.SureNow(ctx)
+	if err != nil {
+		return err
+	}
 	var drives []authz.AccountID
 	var life time.Duration
 	if err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -138,7 +141,7 @@ func (f *Folders) Tidy(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	err := errors.Join(f.settleAll(ctx), f.dropUploads(ctx, now), f.dropShared(ctx, now, life), f.thin(ctx, now), f.expire(ctx, now), f.forgetLeftOpen(ctx, now))
+	err = errors.Join(f.settleAll(ctx), f.dropUploads(ctx, now), f.dropShared(ctx, now, life), f.thin(ctx, now), f.expire(ctx, now), f.forgetLeftOpen(ctx, now))
 	if err := f.tell(ctx, nil, now); err != nil {
 		f.Cluster.Log.InfoContext(ctx, "people were not told yet of folders that are shared with them", "err", err)
 	}

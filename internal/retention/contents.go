@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/contents"
@@ -101,7 +102,7 @@ func (r *Retention) oldVersions(ctx context.Context, k *api.Kept, hand func(old)
 }
 
 // dropContents takes away the originals and the versions that were found, in steps.
-func (r *Retention) dropContents(found old, update func(func(*replication.Tx) error) error) error {
+func dropContents(found old, now time.Time, update func(func(*replication.Tx) error) error) error {
 	for step := range slices.Chunk(found.originals, forgetStep) {
 		if err := update(func(tx *replication.Tx) error {
 			for _, key := range step {
@@ -116,7 +117,7 @@ func (r *Retention) dropContents(found old, update func(func(*replication.Tx) er
 	}
 	for step := range slices.Chunk(found.versions, forgetStep) {
 		if err := update(func(tx *replication.Tx) error {
-			if err := drive.StillThin(tx, found.file, step, r.Cluster.Now()); err != nil {
+			if err := drive.StillThin(tx, found.file, step, now); err != nil {
 				return err
 			}
 			for _, d := range step {

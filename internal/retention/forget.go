@@ -73,18 +73,28 @@ func (r *Retention) forgetSome(ctx context.Context) (more bool, err error) {
 	}); err != nil {
 		return false, err
 	}
-	leads := r.Cluster.Ledger.Status().Leader == r.Cluster.Identity.ID
-	k, err := r.lookForOld(ctx, lives, func(found old) error {
-		if !leads {
+	now, forgets := r.Cluster.Now(), r.Cluster.Ledger.Status().Leader == r.Cluster.Identity.ID && max(lives.Trail, lives.Links, lives.Originals, lives.Versions) > 0
+	var unsure error
+	if forgets {
+		var sure time.Time
+		if sure, unsure = r.Cluster.SureNow(ctx); unsure == nil {
+			now = sure
+		}
+	}
+	k, err := r.lookForOld(ctx, lives, now, func(found old) error {
+		if !forgets || unsure != nil {
 			return nil
 		}
 		more = true
-		return r.forgetOld(ctx, lives, found)
+		return r.forgetOld(ctx, lives, now, found)
 	})
 	if err == nil {
 		r.counted.Store(&k)
 	}
-	return more && err == nil, err
+	if more && err == nil {
+		r.Cluster.Log.InfoContext(ctx, "forgot what has outlived its life", "links", k.OldLinks, "originals", k.OldMessages, "versions", k.OldVersions, "segments of the audit trail", k.OldSegments)
+	}
+	return more && err == nil, errors.Join(err, unsure)
 }
 
 // errOtherLives stops forgetting: an operator has changed the lives since.
@@ -93,7 +103,7 @@ var errOtherLives = errors.New("how long things are kept was changed meanwhile")
 // Counted is what was counted last; it has it counted anew where that is a minute old.
 func (r *Retention) Counted() *api.Kept {
 	k := r.counted.Load()
-	if k == nil || r.Cluster.Now().Sub(k.Counted) > time.Minute {
+	if k == nil || r.Cluster.Now().Sub(k.Counted).Abs() > time.Minute {
 		select {
 		case r.wanted <- struct{}{}:
 		default:
@@ -110,8 +120,8 @@ func (r *Retention) pause() time.Duration {
 }
 
 // lookForOld counts what only grows, and hands over what is beyond its life, some at a time.
-func (r *Retention) lookForOld(ctx context.Context, lives record, hand func(old) error) (k api.Kept, err error) {
-	k = api.Kept{Counted: r.Cluster.Now().UTC(), Trail: lives.Trail, Links: lives.Links, Files: lives.Files, Deleted: lives.deleted, Originals: lives.Originals, Versions: lives.Versions}
+func (r *Retention) lookForOld(ctx context.Context, lives record, now time.Time, hand func(old) error) (k api.Kept, err error) {
+	k = api.Kept{Counted: now, Trail: lives.Trail, Links: lives.Links, Files: lives.Files, Deleted: lives.deleted, Originals: lives.Originals, Versions: lives.Versions}
 	segments, err := r.oldSegments(&k)
 	if err == nil && len(segments) > 0 {
 		err = hand(old{segments: segments})
@@ -209,8 +219,7 @@ func (r *Retention) oldLinks(ctx context.Context, k *api.Kept, hand func(old) er
 }
 
 // forgetOld forgets what was found, in steps, as long as the lives are what they were. What is forgotten already is no error.
-func (r *Retention) forgetOld(ctx context.Context, lives record, found old) error {
-	now := r.Cluster.Now()
+func (r *Retention) forgetOld(ctx context.Context, lives record, now time.Time, found old) error {
 	update := func(change func(tx *replication.Tx) error) error {
 		return r.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			current, err := loadLives(tx)
@@ -251,11 +260,7 @@ func (r *Retention) forgetOld(ctx context.Context, lives record, found old) erro
 			}
 		}
 	}
-	if err := r.dropContents(found, update); err != nil || len(found.versions) > 0 { // a line for each file would be too many
-		return err
-	}
-	r.Cluster.Log.InfoContext(ctx, "forgot what has outlived its life", "messages", len(found.messages), "originals", len(found.originals), "segments of the audit trail", len(found.segments))
-	return nil
+	return dropContents(found, now, update)
 }
 
 // forgetSegment gives up a segment's copies. Its head stays, for good: it says that the segment was there.

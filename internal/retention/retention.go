@@ -2,6 +2,7 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -64,7 +65,7 @@ func (r *record) change(asked api.KeepRequest, fast bool) error {
 		case life.new == api.ForEver:
 			*life.old = 0
 		case life.new < leastLife && !(fast && life.new > 0):
-			return hint.Add(fmt.Errorf("%s: a life of %s is too short", life.name, life.new), `use at least 30d, or "ever"`)
+			return hint.Add(fmt.Errorf("%s: a life of %.3g days is too short", life.name, life.new.Hours()/24), `use at least 30d, or "ever"`)
 		default:
 			*life.old = life.new
 		}
@@ -118,14 +119,14 @@ func (a Admin) Keep(ctx context.Context, r api.KeepRequest) (api.Kept, error) {
 				drive.KeepDeleted(tx, lives.deleted)
 			}
 			acts.Record(tx, changed.Saying("audit trail %s, ended links %s, files %s, deleted files %s, originals %s, older versions %s",
-				lifeInWords(lives.Trail), lifeInWords(lives.Links), lifeInWords(lives.Files), lifeInWords(lives.deleted), lifeInWords(lives.Originals), lifeInWords(lives.Versions)))
+				lifeInWords(lives.Trail), lifeInWords(lives.Links), lifeInWords(lives.Files), lifeInWords(cmp.Or(lives.deleted, leastLife)), lifeInWords(lives.Originals), lifeInWords(lives.Versions)))
 			return nil
 		})
 	}
 	if err != nil {
 		return api.Kept{}, hint.Ledger(err)
 	}
-	k, err := a.All.lookForOld(ctx, lives, func(old) error { return nil })
+	k, err := a.All.lookForOld(ctx, lives, a.Cluster.Now(), func(old) error { return nil })
 	return k, hint.Ledger(err)
 }
 
