@@ -226,7 +226,7 @@ func originalHint(err error) error {
 	case errors.Is(err, ErrPartGone):
 		return hint.Add(err, `"valise files" lists what is left of its files`)
 	case errors.Is(err, errNotKept):
-		return hint.Add(err, `messages are kept while "restore" is true in [mail] of the config of the node that sends them; a link made by "valise put" or "valise share" is of no message`)
+		return hint.Add(err, `messages are kept while "restore" is true in [mail] of the config of the node that sends them, and for as long as "valise cluster keep" says; a link made by "valise put" or "valise share" is of no message`)
 	}
 	return err
 }

@@ -117,7 +117,11 @@ func Kept(w io.Writer, k api.Kept) {
 	fmt.Fprintf(w, "Operators:    kept for ever; %s\n", Plural(k.Acts, "act"))
 	fmt.Fprintf(w, "Ended links:  kept %s; %d of %s\n", life(k.Links), k.Ended, Plural(k.Granted, "link"))
 	fmt.Fprintf(w, "Originals:    kept %s; %s, %s without their files\n", life(k.Originals), Plural(k.Messages, "message"), progress.Size(k.MessageBytes))
-	fmt.Fprintf(w, "Versions:     kept %s, fewer with age; %s, %s\n", life(k.Versions), Plural(k.Replaced, "older one"), progress.Size(k.ReplacedBytes))
+	versions := k.Versions
+	if versions > 0 {
+		versions = max(versions, k.Deleted)
+	}
+	fmt.Fprintf(w, "Versions:     kept %s, fewer with age; %s, %s\n", life(versions), Plural(k.Replaced, "older one"), progress.Size(k.ReplacedBytes))
 	deleted := "for 30 days, or as their owners like"
 	if k.Deleted > 0 {
 		deleted = life(k.Deleted)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/node"
@@ -42,7 +43,9 @@ and deletes nothing. The exit status is 1 if something could not be read.`,
 			}
 			shown := progress.On(c.Terminal, 0)
 			out, err := c.client().Export(ctx, api.ExportRequest{Dir: dir, Account: *account}, counted(shown))
-			if shown.End(); err != nil {
+			if shown.End(); err != nil && ctx.Err() != nil {
+				return hint.Add(errors.New("the export was broken off"), "run it again: it goes on where it was")
+			} else if err != nil {
 				return err
 			}
 			if *asJSON {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -106,6 +107,9 @@ func Unseal(sealed []byte, passphrase string) ([]byte, error) {
 		return nil, err
 	}
 	r, err := age.Decrypt(bytes.NewReader(sealed), id)
+	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
+		return nil, fmt.Errorf("keys file: that is not its passphrase: %w", ErrKeys)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("keys file: %w: %w", err, ErrKeys)
 	}
