@@ -32,7 +32,9 @@ func spacedMask(ones int) (mask uint64) {
 
 // A Gear gives each byte its part in the rolling hash. It depends on a key, so that somebody who knows
 // a public file cannot recognise it by the sizes of its blocks.
-type Gear [256]uint64
+//
+// It has four tables: the parts as they are, and shifted left by one, two and three.
+type Gear [4][256]uint64
 
 // NewGear draws one from a key.
 func NewGear(key [32]byte) *Gear {
@@ -47,8 +49,10 @@ func NewGear(key [32]byte) *Gear {
 	h.Write(table[:])
 	h.Digest().Read(table[:]) // never fails
 	g := new(Gear)
-	for i := range g {
-		g[i] = binary.LittleEndian.Uint64(table[8*i:])
+	for shift := range g {
+		for i := range g[shift] {
+			g[shift][i] = binary.LittleEndian.Uint64(table[8*i:]) << shift
+		}
 	}
 	return g
 }
@@ -78,39 +82,60 @@ func (g *Gear) Cut(data []byte) int {
 
 // scan rolls hash over data and returns the first position where it has no bit of mask, else -1.
 //
-// Four bytes go at a time, so that each hash need not wait for the one before it:
-// ((h<<1 + a)<<1 + b) is h<<2 + (a<<1 + b), and so on.
+// Four bytes go at a time, with one shift for all: on the way the hash stands further left than it should. It has lost its
+// highest bits then, so what looks like a cut is looked at again, byte by byte.
 //
 //go:norace
 func (g *Gear) scan(data []byte, hash, mask uint64) (int, uint64) {
-	i := 0
-	for ; i+4 <= len(data); i += 4 {
-		four := data[i : i+4 : i+4]
-		a := g[four[0]]
-		b := a<<1 + g[four[1]]
-		c := b<<1 + g[four[2]]
-		d := c<<1 + g[four[3]]
-		h1, h2, h3 := hash<<1+a, hash<<2+b, hash<<3+c
-		hash = hash<<4 + d
-		if h1&mask == 0 || h2&mask == 0 || h3&mask == 0 || hash&mask == 0 {
-			switch {
-			case h1&mask == 0:
-				return i, h1
-			case h2&mask == 0:
-				return i + 1, h2
-			case h3&mask == 0:
-				return i + 2, h3
+	for at := 0; at < len(data); {
+		var skipped int
+		skipped, hash = g.skip(data[at:], hash, mask)
+		at += skipped
+		for end := min(at+8, len(data)); at < end; at++ {
+			if hash = hash<<1 + g[0][data[at]]; hash&mask == 0 {
+				return at, hash
 			}
-			return i + 3, hash
-		}
-	}
-	for ; i < len(data); i++ {
-		hash = hash<<1 + g[data[i]]
-		if hash&mask == 0 {
-			return i, hash
 		}
 	}
 	return -1, hash
+}
+
+// skip says how many bytes surely have no cut, and the hash behind them.
+//
+//go:norace
+func (g *Gear) skip(data []byte, hash, mask uint64) (int, uint64) {
+	mask1, mask2, mask3 := mask<<1, mask<<2, mask<<3
+	at := 0
+	for ; at < len(data)-7; at += 8 {
+		eight := (*[8]byte)(data[at : at+8])
+		h := hash<<4 + g[3][eight[0]]
+		if h&mask3 == 0 {
+			break
+		}
+		if h += g[2][eight[1]]; h&mask2 == 0 {
+			break
+		}
+		if h += g[1][eight[2]]; h&mask1 == 0 {
+			break
+		}
+		if h += g[0][eight[3]]; h&mask == 0 {
+			break
+		}
+		if h = h<<4 + g[3][eight[4]]; h&mask3 == 0 {
+			break
+		}
+		if h += g[2][eight[5]]; h&mask2 == 0 {
+			break
+		}
+		if h += g[1][eight[6]]; h&mask1 == 0 {
+			break
+		}
+		if h += g[0][eight[7]]; h&mask == 0 {
+			break
+		}
+		hash = h
+	}
+	return at, hash
 }
 
 // Key derives the key that seals exactly these bytes with exactly this additional data:
