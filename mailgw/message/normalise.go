@@ -72,7 +72,7 @@ func (n *normaliser) slow(scratch []byte) {
 // regular returns how many octets of p are in normal form for sure. A CR at the very end is not: its LF may come. (No CR is
 // handed out before its LF, so an LF at the start is a bare one.)
 func regular(p []byte) int {
-	pos := 0
+	pos := evenLines(p)
 	for pos < len(p) {
 		i := bytes.IndexByte(p[pos:], '\n')
 		line := p[pos:]
@@ -94,6 +94,24 @@ func regular(p []byte) int {
 		}
 	}
 	return pos
+}
+
+// evenLines returns how many octets at the start of p are lines in normal form of which all but the first have one length, as those
+// of base64 have; or 0. Counting all CR and LF at once is quicker than looking through each line.
+func evenLines(p []byte) int {
+	first := bytes.IndexByte(p, '\n') + 1
+	width := bytes.IndexByte(p[first:], '\n') + 1
+	if first < 2 || width < 2 {
+		return 0
+	}
+	lines, end := 0, 0
+	for next := first; next <= len(p) && p[next-2] == '\r' && p[next-1] == '\n'; next += width {
+		lines, end = lines+1, next
+	}
+	if bytes.Count(p[:end], []byte{'\r'}) != lines || bytes.Count(p[:end], []byte{'\n'}) != lines {
+		return 0
+	}
+	return end
 }
 
 // convert appends the normal form of p to out.
