@@ -20,7 +20,7 @@ const module = "github.com/valise-mail/valise"
 var rooms = map[string][]string{
 	"cmd/valise": {
 		"internal/batched", "internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/localfs", "internal/machine",
-		"internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin", "internal/service", "internal/show", "internal/sitecmd",
+		"internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin", "internal/service", "internal/show", "internal/sitecmd", "internal/spoolfile",
 		"internal/typed", "internal/units", "internal/virtualdisk", "node", "node/api", "testnet",
 	},
 	"thunderbird/chunker": {"internal/chunking"},

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/service"
 	"github.com/valise-mail/valise/internal/sitecmd"
+	"github.com/valise-mail/valise/internal/spoolfile"
 	"github.com/valise-mail/valise/internal/typed"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -299,6 +301,7 @@ Where the node's key is sealed, the passphrase is read from
 			return err
 		}
 		machine.FitMemory()
+		spoolfile.Lend(min(debug.SetMemoryLimit(-1)/24, 72<<20))
 		cfg.Logger, cfg.Passphrase = c.logger(slog.LevelInfo), c.existingPassphrase
 		cfg.Seams = sitecmd.Seams(cfg.Dir)
 		blocksOnly, err := node.BlocksOnly(cfg)

@@ -8,8 +8,10 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/valise-mail/valise/internal/machine"
@@ -24,29 +26,67 @@ const (
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // A File is written at its end, and read anywhere. It is AES in counter mode: no place is written twice.
+// Its beginning lies in memory, as far as the process has some to lend.
 type File struct {
+	mu     sync.RWMutex // Close waits for who reads: the memory goes to others
+	head   []*[bufferSize]byte
+	inHead int64
+	closed bool
+
 	dir   string
 	file  *os.File
 	block cipher.Block
-	size  int64
+	size  int64 // of file
 	look  int64 // at which size
 }
 
+// mostInMemory is how much of one File may lie in memory: a mail with 25 MiB attached.
+const mostInMemory = 36 << 20
+
+// spare is how many bytes of memory are left to lend.
+var spare atomic.Int64
+
+// Lend gives all Files together so many bytes of memory. Without it everything goes to the disk, which costs a fifth of a large mail's time.
+func Lend(bytes int64) { spare.Add(bytes) }
+
 // New makes one in a folder; "" is the system's temporary one.
 func New(dir string) (*File, error) {
+	f := &File{dir: cmp.Or(dir, os.TempDir())}
+	if f.borrow() {
+		return f, nil
+	}
+	if err := f.create(); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+func (f *File) borrow() bool {
+	if f.inHead >= mostInMemory {
+		return false
+	}
+	if spare.Add(-bufferSize) < 0 {
+		spare.Add(bufferSize)
+		return false
+	}
+	f.head = append(f.head, buffers.Get().(*[bufferSize]byte))
+	return true
+}
+
+func (f *File) create() error {
 	var key [32]byte
 	rand.Read(key[:])
-	block, _ := aes.NewCipher(key[:]) // that size is right
-	dir = cmp.Or(dir, os.TempDir())
-	file, err := os.CreateTemp(dir, "valise-spool-*")
+	f.block, _ = aes.NewCipher(key[:]) // that size is right
+	file, err := os.CreateTemp(f.dir, "valise-spool-*")
 	if err != nil {
-		return nil, fmt.Errorf("make spool: %w", err)
+		return fmt.Errorf("make spool: %w", err)
 	}
 	if err := os.Remove(file.Name()); err != nil {
 		file.Close()
-		return nil, fmt.Errorf("unlink spool: %w", err)
+		return fmt.Errorf("unlink spool: %w", err)
 	}
-	return &File{dir: dir, file: file, block: block}, nil
+	f.file = file
+	return nil
 }
 
 func (f *File) streamAt(offset int64) cipher.Stream {
@@ -59,9 +99,25 @@ func (f *File) streamAt(offset int64) cipher.Stream {
 
 // Write implements io.Writer. It is ENOSPC before the disk is quite full.
 func (f *File) Write(p []byte) (done int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closed {
+		return 0, os.ErrClosed
+	}
+	for f.file == nil && done < len(p) {
+		if f.inHead < int64(len(f.head))*bufferSize || f.borrow() {
+			n := copy(f.head[len(f.head)-1][f.inHead%bufferSize:], p[done:])
+			done, f.inHead = done+n, f.inHead+int64(n)
+		} else if err := f.create(); err != nil {
+			return done, err
+		}
+	}
+	if done == len(p) {
+		return done, nil
+	}
 	if f.size >= f.look {
 		if room, known := machine.RoomIn(f.dir); known && room.Bytes < min(mostKept, room.Of/20) {
-			return 0, fmt.Errorf("write spool in %s: %w", f.dir, syscall.ENOSPC)
+			return done, fmt.Errorf("write spool in %s: %w", f.dir, syscall.ENOSPC)
 		}
 		f.look = f.size + lookEvery
 	}
@@ -79,11 +135,37 @@ func (f *File) Write(p []byte) (done int, err error) {
 }
 
 // ReadAt implements io.ReaderAt.
-func (f *File) ReadAt(p []byte, offset int64) (int, error) {
+func (f *File) ReadAt(p []byte, offset int64) (done int, err error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	if f.closed {
+		return 0, os.ErrClosed
+	}
+	for done < len(p) && offset < f.inHead {
+		n := copy(p[done:done+int(min(int64(len(p)-done), f.inHead-offset))], f.head[offset/bufferSize][offset%bufferSize:])
+		done, offset = done+n, offset+int64(n)
+	}
+	switch p, offset = p[done:], offset-f.inHead; {
+	case len(p) == 0:
+		return done, nil
+	case f.file == nil:
+		return done, io.EOF
+	}
 	n, err := f.file.ReadAt(p, offset)
 	f.streamAt(offset).XORKeyStream(p[:n], p[:n])
-	return n, err
+	return done + n, err
 }
 
 // Close gives the room back.
-func (f *File) Close() error { return f.file.Close() }
+func (f *File) Close() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, b := range f.head {
+		buffers.Put(b)
+		spare.Add(bufferSize)
+	}
+	if f.head, f.closed = nil, true; f.file == nil {
+		return nil
+	}
+	return f.file.Close()
+}

@@ -2,13 +2,25 @@ package spoolfile
 
 import (
 	"bytes"
+	"io"
 	"math/rand/v2"
 	"os"
 	"testing"
 )
 
-func TestTheDiskShowsNothing(t *testing.T) {
-	t.Parallel()
+func TestTheDiskShowsNothing(t *testing.T) { spooled(t, 0) }
+
+// What is lent is used as far as it goes, and comes back.
+func TestTheBeginningLiesInMemory(t *testing.T) {
+	for _, lent := range []int64{3 * bufferSize, 100 * bufferSize} {
+		Lend(lent)
+		if spooled(t, lent); spare.Swap(0) != lent {
+			t.Errorf("of %d bytes not all came back", lent)
+		}
+	}
+}
+
+func spooled(t *testing.T, lent int64) {
 	dir, random := t.TempDir(), rand.New(rand.NewPCG(1, 2))
 	f, err := New(dir)
 	if err != nil {
@@ -29,7 +41,13 @@ func TestTheDiskShowsNothing(t *testing.T) {
 			t.Fatalf("%d bytes at %d differ: %v", len(got), at, err)
 		}
 	}
-	raw := make([]byte, len(text))
+	if n, err := f.ReadAt(make([]byte, 9), int64(len(text)-4)); n != 4 || err != io.EOF || f.inHead != min(lent, int64(len(text))) {
+		t.Errorf("at the end: %d, %v; %d bytes lie in memory", n, err, f.inHead)
+	}
+	if f.file == nil {
+		return
+	}
+	raw := make([]byte, f.size)
 	_, err = f.file.ReadAt(raw, 0)
 	if names, _ := os.ReadDir(dir); err != nil || len(names) > 0 || bytes.Contains(raw, []byte("Dear Anna")) {
 		t.Errorf("the disk shows it: %v, %v", names, err)
