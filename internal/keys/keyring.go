@@ -59,6 +59,7 @@ type Ring struct {
 	mu      sync.RWMutex // guards the fields below
 	secrets map[secretID][]byte
 	newest  map[string]uint32
+	signing sync.Map // of ed25519.PrivateKey, by its seed: making one takes as long as signing
 }
 
 // NewRing is an empty keyring of a node.
@@ -185,7 +186,11 @@ func (k *Ring) SigningKey() (ed25519.PrivateKey, uint32, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	return ed25519.NewKeyFromSeed(s), epoch, nil
+	key, made := k.signing.Load(string(s))
+	if !made {
+		key, _ = k.signing.LoadOrStore(string(s), ed25519.NewKeyFromSeed(s))
+	}
+	return key.(ed25519.PrivateKey), epoch, nil
 }
 
 // ScopeKey returns the secret under which an account's content is sealed.
