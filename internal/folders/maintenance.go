@@ -21,8 +21,9 @@ const (
 	// ChangesKept is how long a program may be away and still hear what has changed, and not only how things are now.
 	ChangesKept = 180 * 24 * time.Hour
 
-	careEvery = time.Hour
-	careStep  = 100 // files or changes in one transaction
+	followRest = 50 * time.Millisecond // so that attachments which come in a row share a transaction
+	careEvery  = time.Hour
+	careStep   = 100 // files or changes in one transaction
 )
 
 // care is what the leader does for all drives by itself: attachments of before there were folders get their entries, the trash is emptied, and old changes are forgotten.
@@ -118,6 +119,7 @@ func (f *Folders) follow(ctx context.Context) error {
 			}
 			more = err == nil && len(files) == careStep
 		}
+		lifecycle.Sleep(ctx, followRest)
 	}
 	return nil
 }

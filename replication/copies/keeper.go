@@ -60,11 +60,15 @@ func keeperOf(c *Copies, of placement.Copy, wake chan struct{}) *keeper {
 // own says whether it is this node's.
 func (k *keeper) own() bool { return k.of.Node == k.c.cfg.Self }
 
+// passRest lies between two passes: each upload asks for one, and it reads the whole table.
+const passRest = 25 * time.Millisecond
+
 // run makes passes until ctx ends: when something changed, when a root is due again, and now and
 // then anyway.
 func (k *keeper) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		k.pass(ctx)
+		time.Sleep(passRest)
 		wait := time.NewTimer(k.due())
 		select {
 		case <-k.wake:
