@@ -147,7 +147,15 @@ func connect(ctx context.Context, dir string) (net.Conn, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrNotRunning, err)
 	}
-	return c, nil
+	return pouring{c}, nil
+}
+
+// A pouring connection sends a request's body in large writes: those of net/http are so small that both sides spend their time waking each other.
+type pouring struct{ net.Conn }
+
+// ReadFrom implements io.ReaderFrom.
+func (c pouring) ReadFrom(r io.Reader) (int64, error) {
+	return io.CopyBuffer(struct{ io.Writer }{c.Conn}, r, make([]byte, 512<<10))
 }
 
 func exists(dir string) bool {
