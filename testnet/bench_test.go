@@ -85,7 +85,7 @@ func download(b *testing.B, client *http.Client, host, link string, want int64) 
 }
 
 // Hot download over HTTP from the node that holds the file, and Go's file server on the same bytes in the same run.
-func BenchmarkHotDownload1GiB(b *testing.B) {
+func BenchmarkSpeedHotDownload(b *testing.B) {
 	const size = 1 << 30
 	v, ctx, p := benchVillage(b, "berlin")
 	link := put(b, ctx, v, 0, p, size)

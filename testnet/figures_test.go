@@ -104,22 +104,36 @@ func (c *cluster) leader(t testing.TB, ctx context.Context) (leader int) {
 	return leader
 }
 
-// BenchmarkIdle measures what a node costs that has nothing to do, one of three: memory and a share of a core over half a minute.
-func BenchmarkIdle(b *testing.B) {
-	ctx, cancel := context.WithTimeout(b.Context(), 20*time.Minute)
-	defer cancel()
-	c := foundCluster(b, ctx, threeAtTwo)
-	const watched = 30 * time.Second
-	for b.Loop() {
-		begun, from := time.Now(), c.processorTime(b, 1)
-		select { // it is time itself that is measured
-		case <-time.After(watched):
-		case <-ctx.Done():
-			b.Fatal(ctx.Err())
-		}
-		b.ReportMetric(100*(c.processorTime(b, 1)-from).Seconds()/time.Since(begun).Seconds(), "%-of-a-core")
-		b.ReportMetric(c.memory(b, 1), "MiB-resident")
+// BenchmarkSpeedIdle measures what a node costs that has nothing to do, alone and as the second of three: memory, a share of a core, and how often its threads wake.
+func BenchmarkSpeedIdle(b *testing.B) {
+	for name, sites := range map[string][]string{"alone": {"berlin"}, "one of three": threeAtTwo} {
+		b.Run(name, func(b *testing.B) {
+			c, i := foundCluster(b, b.Context(), sites), len(sites)/2
+			pause(b.Context(), 5*time.Second)
+			for b.Loop() {
+				begun, from, woken := time.Now(), c.processorTime(b, i), c.wakeUps(b, i)
+				pause(b.Context(), 20*time.Second) // it is time itself that is measured
+				b.ReportMetric(100*(c.processorTime(b, i)-from).Seconds()/time.Since(begun).Seconds(), "%-of-a-core")
+				b.ReportMetric(float64(c.wakeUps(b, i)-woken)/time.Since(begun).Seconds(), "wake-ups/s")
+				b.ReportMetric(c.memory(b, i), "MiB-resident")
+			}
+		})
 	}
+}
+
+// wakeUps is how often the threads of a daemon have gone to sleep so far.
+func (c *cluster) wakeUps(b *testing.B, i int) (sum int) {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", c.daemons[i].cmd.Process.Pid))
+	check(b, err)
+	for _, name := range threads {
+		data, err := os.ReadFile(name)
+		_, rest, _ := strings.Cut(string(data), "\nvoluntary_ctxt_switches:")
+		var n int
+		_, unread := fmt.Sscan(rest, &n)
+		check(b, errors.Join(err, unread))
+		sum += n
+	}
+	return sum
 }
 
 // processorTime is what a daemon has used of it so far.

@@ -19,14 +19,14 @@ import (
 // "of-postfix" is how many times faster we are. "of-postfix-cpu" is how many times less processor time it takes, that of
 // source and sink included: where others use the machine, too, that says more.
 
-func BenchmarkMail5MiB(b *testing.B)           { benchmarkRelay(b, 1, 4, 16, 5<<20, nil) }
-func BenchmarkMail25MiB(b *testing.B)          { benchmarkRelay(b, 1, 2, 4, 25<<20, nil) }
-func BenchmarkMail5MiBTwoCopies(b *testing.B)  { benchmarkRelay(b, 2, 4, 16, 5<<20, nil) }
-func BenchmarkMail25MiBTwoCopies(b *testing.B) { benchmarkRelay(b, 2, 2, 4, 25<<20, nil) }
-func BenchmarkMail10KiB(b *testing.B)          { benchmarkRelay(b, 1, 8, 1000, 0, nil) }
+func BenchmarkSpeedMail5MiB(b *testing.B)           { benchmarkRelay(b, 1, 4, 16, 5<<20, nil) }
+func BenchmarkSpeedMail25MiB(b *testing.B)          { benchmarkRelay(b, 1, 2, 4, 25<<20, nil) }
+func BenchmarkSpeedMail5MiBTwoCopies(b *testing.B)  { benchmarkRelay(b, 2, 4, 16, 5<<20, nil) }
+func BenchmarkSpeedMail25MiBTwoCopies(b *testing.B) { benchmarkRelay(b, 2, 2, 4, 25<<20, nil) }
+func BenchmarkMail10KiB(b *testing.B)               { benchmarkRelay(b, 1, 8, 1000, 0, nil) }
 
 // In the place of Postfix alone stands one with MIMEDefang, which puts attachments into a folder and links into mail.
-func BenchmarkMail5MiBMIMEDefang(b *testing.B) {
+func BenchmarkSpeedMail5MiBMIMEDefang(b *testing.B) {
 	benchmarkRelay(b, 1, 4, 16, 5<<20, map[string]string{"smtpd_milters": startMIMEDefang(b, 8), "milter_content_timeout": "600s"})
 }
 
