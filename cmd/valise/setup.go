@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -301,7 +300,7 @@ Where the node's key is sealed, the passphrase is read from
 			return err
 		}
 		machine.FitMemory()
-		spoolfile.Lend(min(debug.SetMemoryLimit(-1)/24, 72<<20))
+		spoolfile.LendShare()
 		cfg.Logger, cfg.Passphrase = c.logger(slog.LevelInfo), c.existingPassphrase
 		cfg.Seams = sitecmd.Seams(cfg.Dir)
 		blocksOnly, err := node.BlocksOnly(cfg)

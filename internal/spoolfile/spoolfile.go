@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -46,8 +47,9 @@ const mostInMemory = 36 << 20
 // spare is how many bytes of memory are left to lend.
 var spare atomic.Int64
 
-// Lend gives all Files together so many bytes of memory. Without it everything goes to the disk, which costs a fifth of a large mail's time.
-func Lend(bytes int64) { spare.Add(bytes) }
+// LendShare gives all Files together a share of what Go's collector may use, enough for two large mails at most. Without it everything
+// goes to the disk, which costs a fifth of such a mail's time.
+func LendShare() { spare.Add(min(debug.SetMemoryLimit(-1)/24, 2*mostInMemory)) }
 
 // New makes one in a folder; "" is the system's temporary one.
 func New(dir string) (*File, error) {

@@ -13,7 +13,7 @@ func TestTheDiskShowsNothing(t *testing.T) { spooled(t, 0) }
 // What is lent is used as far as it goes, and comes back.
 func TestTheBeginningLiesInMemory(t *testing.T) {
 	for _, lent := range []int64{3 * bufferSize, 100 * bufferSize} {
-		Lend(lent)
+		spare.Store(lent)
 		if spooled(t, lent); spare.Swap(0) != lent {
 			t.Errorf("of %d bytes not all came back", lent)
 		}
