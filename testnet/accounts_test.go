@@ -72,7 +72,7 @@ func TestAccountsInABrowser(t *testing.T) {
 	if loud := phone.run(`return document.querySelector("form[action='/logout'] button").offsetWidth * 2 > document.querySelector("h1").parentElement.offsetWidth`); loud != false {
 		t.Error("logging out is the most prominent thing on the page")
 	}
-	phone.press(`form[action="/logout"] button`)
+	phone.logOut()
 	phone.reads("Use a passkey")
 	phone.picture("login")
 	phone.ask(http.MethodPost, "/goog/cdp/execute", map[string]any{

@@ -190,6 +190,13 @@ func (b *chromium) press(css string) {
 	b.ask(http.MethodPost, "/element/"+b.element(css)+"/click", map[string]any{}, nil)
 }
 
+// logOut waits for the next page, too: the account's own has the words "Log in" as well.
+func (b *chromium) logOut() {
+	b.t.Helper()
+	b.press(`form[action="/logout"] button`)
+	b.element(`html:not(:has(form[action="/logout"])) main`)
+}
+
 // confirm presses a button that asks first, and then Yes. It is found by something in its question.
 func (b *chromium) confirm(css string) {
 	b.t.Helper()

@@ -64,7 +64,7 @@ func TestIncoming_OpensForItsOwner(t *testing.T) {
 	phone.open(invited.Link)
 	phone.write("#password", "four words of mine\n")
 	phone.reads("Your password is set")
-	phone.press(`form[action="/logout"] button`)
+	phone.logOut()
 	phone.reads("No password yet")
 	phone.open(links[0])
 	phone.reads("Who is this for?")

@@ -31,7 +31,7 @@ func TestLogin_C5_FirstAndNextByDex(t *testing.T) {
 	phone.press(`main a`)
 	phone.reads("What I have sent") // what she came for
 	phone.open(origin(v, 0) + "/account")
-	phone.press(`form[action="/logout"] button`)
+	phone.logOut()
 	phone.reads("Log in")
 
 	d.enter(phone, origin(v, 0)+"/login?next=/account", "ann@example.org")
@@ -73,7 +73,7 @@ func TestLogin_J5_DexAddedToAnAccount(t *testing.T) {
 	phone.reads("One more way to log in?")
 	phone.press(`form[action="/account/identities"] button`)
 	phone.reads("Other log-ins")
-	phone.press(`form[action="/logout"] button`)
+	phone.logOut()
 	phone.reads("No password yet")
 
 	d.enter(phone, origin(v, 0)+"/login?next=/account", "bob@example.org")
