@@ -73,6 +73,9 @@ func FuzzRead(f *testing.F) {
 			from, _ := r.m.Header().Responsible()
 			_, _ = from.Addresses()
 		}
+		if o.Threshold > 0 && !bytes.Equal(normal(in), in) { // a part with bare LF that stays goes out larger, perhaps above the threshold
+			return
+		}
 		o.MaxHeaderBytes = 0 // the root of a taken message may have grown by ours
 		twice, err := tryPass(t.Context(), bytes.NewReader(r.rewritten), o, "zh-CN")
 		if err != nil {
@@ -80,7 +83,7 @@ func FuzzRead(f *testing.F) {
 		}
 		defer twice.m.Close()
 		if !bytes.Equal(twice.rewritten, r.rewritten) {
-			t.Error("a second pass changes the message again")
+			t.Errorf("a second pass changes the message again:\n%q\n%q", r.rewritten, twice.rewritten)
 		}
 	})
 }

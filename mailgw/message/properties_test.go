@@ -85,7 +85,11 @@ func checkRewritten(t *testing.T, in []byte, r result) {
 			if err == nil {
 				want, err = d.finish(want)
 			}
-			if err != nil || !bytes.Equal(r.taken[n.index], want) {
+			got := r.taken[n.index]
+			if n.changed { // it was not encoded, and is taken as it came, with its bare LF and CR
+				got = bytes.TrimSuffix(normal(append(bytes.Clone(got), '.')), []byte(".\r\n"))
+			}
+			if err != nil || !bytes.Equal(got, want) {
 				t.Errorf("content of part %d is not what its octets stand for (%v)", n.index, err)
 			}
 			if len(r.m.texts) == 0 && n == r.m.place {

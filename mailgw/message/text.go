@@ -153,7 +153,7 @@ func (t *textScan) quoted(c byte) {
 		t.esc = e[:0]
 		t.octet(byte(unhex(e[1])<<4|unhex(c)), at)
 	default:
-		t.esc = e[:0]
+		t.esc, t.odd = e[:0], true // readers differ in what follows: to some, ==80 ends with an escape
 		for _, b := range e {
 			t.octet(b, at)
 		}
