@@ -38,6 +38,7 @@ func (c *Cluster) Clock() time.Time {
 var ErrClocks = errors.New(`the nodes' clocks differ, and nothing is deleted for its age meanwhile: "valise status" says which is off`)
 
 // SureNow is Now for what deletes by age. It asks the members, since this machine's clock may have been set a moment ago.
+// It is ErrClocks where no majority of the clocks agrees, or no other member answers.
 func (c *Cluster) SureNow(ctx context.Context) (time.Time, error) {
 	before := c.MachineClock().Round(0)
 	skews := c.AskMembers(ctx)

@@ -21,8 +21,8 @@ type KeepRequest struct {
 	Deleted time.Duration `json:"deleted,omitempty"` // of what was deleted: until then nobody deletes it for good
 	Plan    bool          `json:"plan,omitempty"`    // only say what would go
 
-	Originals time.Duration `json:"originals,omitempty"` // of messages as they were, since they were sent
-	Versions  time.Duration `json:"versions,omitempty"`  // of versions without a name or a link, since they were replaced
+	Originals time.Duration `json:"originals,omitempty"` // of messages as they were, since they were sent, in nanoseconds
+	Versions  time.Duration `json:"versions,omitempty"`  // of versions without a name or a link, since they were replaced, in nanoseconds
 }
 
 // Kept is how much there is of what only grows, and for how long it is kept.
@@ -42,15 +42,15 @@ type Kept struct {
 	OldSegments int `json:"old_segments"`
 	OldLinks    int `json:"old_links"`
 
-	Originals    time.Duration `json:"originals"`
+	Originals    time.Duration `json:"originals"` // their life, in nanoseconds; 0: for ever
 	Messages     int           `json:"originals_kept"`
 	MessageBytes int64         `json:"originals_bytes"` // without their files
-	OldMessages  int           `json:"old_originals"`
+	OldMessages  int           `json:"old_originals"`   // beyond their life: they go within the hour
 
-	Versions      time.Duration `json:"versions"`
+	Versions      time.Duration `json:"versions"`       // the life of older ones, in nanoseconds; 0: for ever
 	Replaced      int           `json:"versions_kept"`  // that are not their files' newest
 	ReplacedBytes int64         `json:"versions_bytes"` // on disks less: what versions share lies there once
-	OldVersions   int           `json:"old_versions"`
+	OldVersions   int           `json:"old_versions"`   // beyond their life: they go within the hour
 }
 
 // Keep implements KeepingAdmin.
