@@ -185,12 +185,27 @@ func (b *chromium) element(css string) string {
 	}
 }
 
-func (b *chromium) press(css string) {
+// act does something with the page. If that posts a form, it waits until the page is left: what a test looks for next may stand
+// on the old page as well. A form that is answered with a download leaves nothing, so the wait has an end.
+func (b *chromium) act(do func()) {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/element/"+b.element(css)+"/click", map[string]any{}, nil)
+	b.run(`window.leaving = false; window.watched ??= !addEventListener('submit', e => { leaving = !e.defaultPrevented && e.target.matches('[method=post]:not([target])') })`)
+	do()
+	question := map[string]any{"script": "return window.leaving === true", "args": []any{}}
+	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		if leaving := false; b.try(http.MethodPost, "/execute/sync", question, &leaving) != nil || !leaving {
+			return
+		}
+	}
+	b.t.Log("a form was posted, and its page stayed")
 }
 
-// logOut waits for the next page, too: the account's own has the words "Log in" as well.
+func (b *chromium) press(css string) {
+	b.t.Helper()
+	element := b.element(css)
+	b.act(func() { b.ask(http.MethodPost, "/element/"+element+"/click", map[string]any{}, nil) })
+}
+
 func (b *chromium) logOut() {
 	b.t.Helper()
 	b.press(`form[action="/logout"] button`)
@@ -206,7 +221,8 @@ func (b *chromium) confirm(css string) {
 
 func (b *chromium) write(css, text string) {
 	b.t.Helper()
-	b.ask(http.MethodPost, "/element/"+b.element(css)+"/value", map[string]string{"text": text}, nil)
+	element := b.element(css)
+	b.act(func() { b.ask(http.MethodPost, "/element/"+element+"/value", map[string]string{"text": text}, nil) })
 }
 
 // keys types on the keyboard, whatever has the focus.

@@ -143,8 +143,10 @@ func (u *pageUser) click(names ...string) {
 	u.t.Helper()
 	for _, name := range names {
 		x, y := u.spot(name)
-		u.mouse("mousePressed", x, y)
-		u.mouse("mouseReleased", x, y)
+		u.act(func() {
+			u.mouse("mousePressed", x, y)
+			u.mouse("mouseReleased", x, y)
+		})
 	}
 }
 

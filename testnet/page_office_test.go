@@ -93,7 +93,7 @@ func TestPage_B1_TheDesksProgramOpensAndSaves(t *testing.T) {
 	u.post(other, "shared/"+team.ID+"/members", api.FolderMember{Address: pageAddress, May: "none"})
 	answers(http.MethodGet, mine, http.StatusNotFound)
 	u.click("My account", "Log out")
-	u.element("input[name=password]")
+	u.element(`form[action="/login"]`)
 	answers(http.MethodGet, theirs, http.StatusNotFound)
 }
 
