@@ -121,6 +121,8 @@ func BenchmarkSpeedSmallFiles(b *testing.B) {
 	ctx, c, p, theirs := besideKubo(b)
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: connections}}
 	var storing race
+	both := func() time.Duration { return c.processorTime(b, 0) + c.processorTime(b, 1) }
+	before := both()
 	for round := 0; b.Loop(); round++ {
 		dir, contents := b.TempDir(), make([][]byte, files)
 		for i := range contents {
@@ -147,4 +149,6 @@ func BenchmarkSpeedSmallFiles(b *testing.B) {
 		}, func() { theirs[0].run(b, "add", "-Q", "-r", dir) })
 	}
 	storing.report(b, "store")
+	pause(ctx, 2*time.Second) // what the nodes have put off counts, too
+	b.ReportMetric((both()-before).Seconds()/float64(b.N), "store-cpu-s")
 }

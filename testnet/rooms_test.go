@@ -51,14 +51,14 @@ var rooms = map[string][]string{
 	"node/sent":       {"authz", "node/api", "node/session", "node/web"},
 	"node/sentfolder": {"authz"},
 	"node/session":    {"authz", "authz/login", "node/web"},
-	"node/store":      {"internal/chunking", "internal/dbdisk", "internal/machine"},
+	"node/store":      {"internal/chunking", "internal/dbdisk", "internal/machine", "internal/pooled"},
 	"node/web":        {},
 
 	"mailgw":         {"authz", "internal/connlimit", "internal/milterwire", "internal/nexthop", "internal/report", "mailgw/message"},
 	"mailgw/message": {"internal/spoolfile"},
 
 	"replication":        {"internal/codec", "internal/dbdisk", "internal/lifecycle", "internal/raftnet", "internal/raftstore", "internal/voters"},
-	"replication/copies": {"internal/lifecycle", "internal/peers", "internal/placement", "replication"},
+	"replication/copies": {"internal/lifecycle", "internal/peers", "internal/placement", "internal/pooled", "replication"},
 
 	"authz":       {},
 	"authz/login": {},
@@ -116,7 +116,7 @@ var rooms = map[string][]string{
 	"internal/conform":   {},
 	"internal/connlimit": {},
 	"internal/contents": {
-		"authz", "dht", "internal/acts", "internal/cluster", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle",
+		"authz", "dht", "internal/acts", "internal/cluster", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle", "internal/pooled",
 		"internal/openfiles", "internal/records", "internal/smallfile", "internal/spoolfile", "internal/tree", "internal/units", "mailgw", "node/audit",
 		"node/drive", "node/gateway", "node/scan", "node/store", "replication", "replication/copies",
 	},
@@ -193,6 +193,7 @@ var rooms = map[string][]string{
 		"internal/lifecycle", "internal/operator", "internal/records", "node/api", "node/audit", "node/drive", "replication",
 	},
 	"internal/tree":   {"authz", "internal/filename", "replication"},
+	"internal/pooled": {},
 	"internal/typed":  {},
 	"internal/units":  {},
 	"internal/voters": {},

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/keys"
+	"github.com/valise-mail/valise/internal/pooled"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
@@ -139,7 +140,10 @@ func (c *Contents) storeBy(ctx context.Context, scope, mediaType string, scanner
 		return nil, nil, err
 	}
 	defer up.Abort()
-	sealed, err := seal(key, up.Add)
+	sealed, err := seal(key, func(ctx context.Context, b blocks.Block) error {
+		defer pooled.Release(b) // the upload holds it by itself for as long as a peer needs it
+		return up.Add(ctx, b)
+	})
 	if err != nil {
 		return nil, nil, err
 	}

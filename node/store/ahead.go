@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	blocks "github.com/ipfs/go-block-format"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // aheadDepth is how many decrypted chunks may wait for the reader. One more is in its hands and one
@@ -192,13 +193,13 @@ func (l *leaf) plain(at int, content []byte, free func()) plain {
 
 // openInto decrypts into memory of its own.
 func (l *leaf) openInto(at int, sealed []byte) (plain, error) {
-	buf := getBuffer(int(l.sizes[at]))
+	buf := pooled.Get(int(l.sizes[at]))
 	out, err := l.open(at, buf[:0], sealed)
 	if err != nil {
-		putBuffer(buf)
+		pooled.Put(buf)
 		return plain{}, err
 	}
-	return l.plain(at, out, func() { putBuffer(buf) }), nil
+	return l.plain(at, out, func() { pooled.Put(buf) }), nil
 }
 
 func (l *leaf) open(at int, dst, sealed []byte) ([]byte, error) {

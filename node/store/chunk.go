@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"github.com/valise-mail/valise/internal/chunking"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // chunkerID stands for the algorithm and the parameters of package chunking. Others are another id.
@@ -13,7 +14,7 @@ const chunkerID = 1
 type cutter struct {
 	r    io.Reader
 	gear *chunking.Gear
-	buf  []byte // from getBuffer; the first n bytes are read and not cut yet
+	buf  []byte // from pooled.Get; the first n bytes are read and not cut yet
 	n    int
 	err  error // of r, io.EOF included
 }
@@ -21,7 +22,7 @@ type cutter struct {
 // newCutter reads up to chunking.Least bytes. A stream that ends there is at most one chunk, and single
 // says so.
 func newCutter(r io.Reader, key [32]byte) (c *cutter, single bool, err error) {
-	c = &cutter{r: r, buf: getBuffer(chunking.Least)}
+	c = &cutter{r: r, buf: pooled.Get(chunking.Least)}
 	c.n, c.err = fill(r, c.buf)
 	if c.err == io.EOF {
 		return c, true, nil
@@ -32,13 +33,13 @@ func newCutter(r io.Reader, key [32]byte) (c *cutter, single bool, err error) {
 	}
 	c.gear = chunking.NewGear(key)
 	head := c.buf
-	c.buf = getBuffer(chunking.Most)
+	c.buf = pooled.Get(chunking.Most)
 	copy(c.buf, head)
-	putBuffer(head)
+	pooled.Put(head)
 	return c, false, nil
 }
 
-// next returns the next chunk, from getBuffer and the caller's, and io.EOF after the last.
+// next returns the next chunk, from pooled.Get and the caller's, and io.EOF after the last.
 func (c *cutter) next() ([]byte, error) {
 	if c.err == nil {
 		var n int
@@ -55,7 +56,7 @@ func (c *cutter) next() ([]byte, error) {
 	}
 	c.buf = nil
 	if rest := data[len(chunk):]; len(rest) > 0 || c.err == nil {
-		c.buf = getBuffer(chunking.Most)
+		c.buf = pooled.Get(chunking.Most)
 		c.n = copy(c.buf, rest)
 	} else {
 		c.n = 0
@@ -65,7 +66,7 @@ func (c *cutter) next() ([]byte, error) {
 
 // close gives the memory back.
 func (c *cutter) close() {
-	putBuffer(c.buf)
+	pooled.Put(c.buf)
 	c.buf = nil
 }
 

@@ -10,6 +10,7 @@ import (
 	chunkers "github.com/PlakarKorp/go-cdc-chunkers"
 
 	"github.com/valise-mail/valise/internal/chunking"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // reference cuts data with the library whose algorithm this is. The library's loop ends with a
@@ -68,7 +69,7 @@ func TestT1_CutsAsTheLibraryDoes(t *testing.T) {
 			}
 			sizes = append(sizes, len(chunk))
 			joined = append(joined, chunk...)
-			putBuffer(chunk)
+			pooled.Put(chunk)
 		}
 		c.close()
 		if want := reference(t, data, k.subkey(forCutting)); !slices.Equal(sizes, want) {

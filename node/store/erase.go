@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // erase overwrites condemned blocks where they lie, and deletes their entries. That they are condemned
@@ -43,11 +44,11 @@ func (s *Store) overwrite(id uint64, entries []entry) error {
 		return err
 	}
 	for _, e := range entries {
-		zeros := getBuffer(e.length)
+		zeros := pooled.Get(e.length)
 		clear(zeros)
 		name := cidOf(cid.Raw, sha256.Sum256(zeros)).Bytes() // as long as every other
 		_, err = f.WriteAt(zeros, e.offset)
-		putBuffer(zeros)
+		pooled.Put(zeros)
 		if err == nil {
 			_, err = f.WriteAt(name, e.offset-int64(len(name)))
 		}

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/valise-mail/valise/internal/chunking"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // ChunkKeys let a device cut a file where Seal would, and name its chunks. They are one scope's, of one epoch, and open nothing: the key of a chunk
@@ -42,7 +43,7 @@ func (k ChunkKeys) Chunks(r io.Reader) iter.Seq2[Chunk, error] {
 				return
 			}
 			c.Name, c.Size = chunking.Name(chunking.Key(k.Name, nil, plain)), int64(len(plain))
-			putBuffer(plain)
+			pooled.Put(plain)
 			if !yield(c, nil) {
 				return
 			}

@@ -9,6 +9,7 @@ import (
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // Block returns a block, kept or cached, verified against its CID; blocks not committed yet
@@ -28,16 +29,16 @@ func (s *Store) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 
 // Blocks yields the blocks of want in order, kept or cached, until one cannot be read. They are NOT
 // checked against their CIDs: it is meant for a File, whose decryption authenticates them, and
-// saves it the hashing. A block handed to a peer comes from Block. The blocks yielded are Scratch.
+// saves it the hashing. A peer that is sent them hashes them itself. The blocks yielded are Scratch.
 func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
 	return func(yield func(blocks.Block, error) bool) {
 		for _, c := range want {
-			_, data, err := s.read(ctx, c, getBuffer)
+			_, data, err := s.read(ctx, c, pooled.Get)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if !yield(&scratchBlock{cid: c, data: data}, nil) {
+			if !yield(pooled.NewBlock(c, data), nil) {
 				return
 			}
 		}
@@ -122,21 +123,4 @@ func (s *Store) locate(d digest) (Kind, place, error) {
 type Scratch interface {
 	blocks.Block
 	Release()
-}
-
-type scratchBlock struct {
-	cid  cid.Cid
-	data []byte
-}
-
-func (b *scratchBlock) RawData() []byte          { return b.data }
-func (b *scratchBlock) Cid() cid.Cid             { return b.cid }
-func (b *scratchBlock) String() string           { return "[Block " + b.cid.String() + "]" }
-func (b *scratchBlock) Loggable() map[string]any { return map[string]any{"block": b.cid.String()} }
-
-func (b *scratchBlock) Release() {
-	if b.data != nil {
-		putBuffer(b.data)
-		b.data = nil
-	}
 }

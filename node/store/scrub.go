@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // scrubPage is how many blocks are looked up, and noted as read, at a time.
@@ -80,8 +81,8 @@ func (s *Store) sound(ctx context.Context, d digest) (bool, error) {
 		return moved && os.IsNotExist(err), nil
 	}
 	defer s.files.release(f)
-	data := getBuffer(p.length)
-	defer putBuffer(data)
+	data := pooled.Get(p.length)
+	defer pooled.Put(data)
 	n, _ := f.ReadAt(data, p.offset) // an error is a block that cannot be read
 	if err := context.Cause(ctx); err != nil {
 		return false, err

@@ -12,6 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/internal/chunking"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // A ScopeKey is the secret from which the keys of one scope's content are derived. Equal content
@@ -37,7 +38,7 @@ type SealedContent struct {
 const sealAhead = 4
 
 // Seal reads r to its end, cuts it into chunks, encrypts them and hands each block to emit, children
-// before the manifest that lists them and the root last. emit is called from one goroutine, in order, and may keep the blocks. Seal uses at
+// before the manifest that lists them and the root last. emit is called from one goroutine, in order, and may keep the blocks; chunks are Scratch. Seal uses at
 // most about 24 MiB, and returns only when all it started has ended: a Read that blocks is waited
 // for, even after ctx is done. Errors of r and emit are wrapped.
 func Seal(ctx context.Context, r io.Reader, k ScopeKey, emit func(context.Context, blocks.Block) error) (SealedContent, error) {
@@ -72,7 +73,7 @@ type sealing struct {
 
 // A chunk passes through the pipeline and comes out sealed.
 type chunk struct {
-	plain  []byte // from getBuffer, given back once sealed
+	plain  []byte // from pooled.Get, given back once sealed
 	size   int64
 	key    [32]byte
 	cid    cid.Cid
@@ -87,10 +88,10 @@ func newSealing(k ScopeKey, emit func(context.Context, blocks.Block) error) *sea
 	return s
 }
 
-// encrypt fills in what follows from plain. The ciphertext is not from a pool: emit may keep it.
+// encrypt fills in what follows from plain.
 func (s *sealing) encrypt(c *chunk) {
 	c.key = chunking.Key(s.chunkKey, nil, c.plain)
-	c.sealed = sealTo(make([]byte, 0, len(c.plain)+tagSize), c.key, c.plain, nil)
+	c.sealed = sealTo(pooled.Get(len(c.plain) + tagSize)[:0], c.key, c.plain, nil)
 	c.cid = cidOf(cid.Raw, sha256.Sum256(c.sealed))
 }
 
@@ -105,7 +106,7 @@ func (s *sealing) inline(ctx context.Context, cut *cutter) error {
 	}
 	c := &chunk{plain: plain, size: int64(len(plain))}
 	s.encrypt(c)
-	putBuffer(plain)
+	pooled.Put(plain)
 	return s.deliver(ctx, c)
 }
 
@@ -129,7 +130,7 @@ func (s *sealing) pipeline(ctx context.Context, cut *cutter) error {
 		wg.Go(func() {
 			for c := range work {
 				s.encrypt(c)
-				putBuffer(c.plain)
+				pooled.Put(c.plain)
 				c.plain = nil
 				close(c.done)
 			}
@@ -165,7 +166,7 @@ func (s *sealing) cutAll(ctx context.Context, cut chunkReader, order, work chan<
 		case order <- c:
 			work <- c
 		case <-ctx.Done():
-			putBuffer(c.plain)
+			pooled.Put(c.plain)
 			return fmt.Errorf("seal: %w", context.Cause(ctx))
 		}
 	}
@@ -173,14 +174,10 @@ func (s *sealing) cutAll(ctx context.Context, cut chunkReader, order, work chan<
 
 // deliver emits one chunk and notes it in the manifest.
 func (s *sealing) deliver(ctx context.Context, c *chunk) error {
-	blk, err := blocks.NewBlockWithCid(c.sealed, c.cid)
-	if err != nil {
-		return err
-	}
 	if err := s.list(ctx, c.cid, c.key, c.size); err != nil {
 		return err
 	}
-	return s.send(ctx, blk)
+	return s.send(ctx, pooled.NewBlock(c.cid, c.sealed))
 }
 
 // list notes a chunk in the manifest.

@@ -13,6 +13,7 @@ import (
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // A push streams one upload's blocks to one peer. When that peer fails and too few copies can be had
@@ -131,6 +132,7 @@ func (l *push) send(ctx context.Context, p *pushStream, named *atomic.Bool) erro
 		}
 		err = writeSection(p.w.w, b)
 		u.c.slots.Release(l.node.ID)
+		pooled.Release(b)
 		if err != nil {
 			return err
 		}

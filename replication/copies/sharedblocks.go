@@ -7,6 +7,7 @@ import (
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // maxNames bounds how many blocks' names one upload keeps, to send them again: some 70 GiB.
@@ -81,7 +82,7 @@ func (t *sharedBlocks) add(ctx context.Context, b blocks.Block) error {
 	if len(t.all) == t.first+len(t.held) && len(t.all) < maxNames {
 		t.all = append(t.all, b.Cid())
 	}
-	t.held = append(t.held, b)
+	t.held = append(t.held, pooled.Hold(b))
 	t.bytes += len(b.RawData())
 	t.trim()
 	return nil
@@ -102,7 +103,7 @@ func (t *sharedBlocks) stir() {
 	t.changed.Broadcast()
 }
 
-// next returns block at to a reader, and nil at the end or when ctx is done. It calls idle before
+// next returns block at to a reader, who releases it, and nil at the end or when ctx is done. It calls idle before
 // it waits. What is before it is passed by this call.
 func (t *sharedBlocks) next(ctx context.Context, l *push, at int, idle func() error) (blocks.Block, error) {
 	t.mu.Lock()
@@ -112,7 +113,7 @@ func (t *sharedBlocks) next(ctx context.Context, l *push, at int, idle func() er
 		t.trim()
 	}
 	if i := t.readers[l] - t.first; i < len(t.held) {
-		return t.held[i], nil
+		return pooled.Hold(t.held[i]), nil
 	}
 	t.mu.Unlock()
 	err := idle()
@@ -126,7 +127,7 @@ func (t *sharedBlocks) next(ctx context.Context, l *push, at int, idle func() er
 			return nil, context.Cause(ctx)
 		}
 		if i := t.readers[l] - t.first; i < len(t.held) {
-			return t.held[i], nil
+			return pooled.Hold(t.held[i]), nil
 		}
 		if t.ended {
 			return nil, nil
@@ -143,6 +144,7 @@ func (t *sharedBlocks) trim() {
 	}
 	for t.first < low {
 		t.bytes -= len(t.held[0].RawData())
+		pooled.Release(t.held[0])
 		t.held[0] = nil
 		t.held = t.held[1:]
 		t.first++
