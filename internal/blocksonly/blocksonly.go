@@ -59,6 +59,7 @@ func (n *Node) CheckFolder(context.Context) error {
 func (n *Node) OpenCopies(context.Context) (err error) {
 	n.copies, err = copies.OpenBlocksOnly(copies.Config{
 		Lane: contents.CopiesLane{Lane: n.Cluster.Net.Bulk()}, Self: n.Cluster.Identity.ID, Disk: n.Contents.Store,
+		Unchecked: n.Contents.Store.Blocks, Recycle: true,
 		NewBatch: func(bool) copies.Batch { return n.Contents.Store.NewBatch(store.Kept) },
 		Links:    store.Links, Nodes: n.peers,
 		NoSpace: func(err error) bool { return errors.Is(err, store.ErrNoSpace) || errors.Is(err, copies.ErrNoSpace) },

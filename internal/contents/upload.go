@@ -26,6 +26,7 @@ import (
 func (c *Contents) OpenCopies(context.Context) (err error) {
 	c.Copies, err = copies.Open(copies.Config{
 		Ledger: c.Cluster.Ledger, Lane: CopiesLane{c.Cluster.Net.Bulk()}, Self: c.Cluster.Identity.ID, Disk: c.Store,
+		Unchecked: c.Store.Blocks, Recycle: true,
 		NewBatch: func(cache bool) copies.Batch {
 			if cache {
 				return c.Store.NewBatch(store.Cached)

@@ -12,6 +12,7 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	mh "github.com/multiformats/go-multihash"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 const (
@@ -46,7 +47,7 @@ func writeSection(w *bufio.Writer, b blocks.Block) error {
 }
 
 // readSection reads one section, errEnd at the end, and does not verify it. Its memory is bounded
-// by maxSection; reserve is asked before it is taken.
+// by maxSection and comes from the pool; reserve is asked before it is taken.
 func readSection(r *bufio.Reader, reserve func(n int) error) (cid.Cid, []byte, error) {
 	n, err := readLength(r, maxSection)
 	if err != nil {
@@ -58,15 +59,20 @@ func readSection(r *bufio.Reader, reserve func(n int) error) (cid.Cid, []byte, e
 	if err := reserve(n); err != nil {
 		return cid.Undef, nil, err
 	}
-	buf := make([]byte, n)
-	if _, err := io.ReadFull(r, buf); err != nil {
+	head, err := r.Peek(min(n, maxCID))
+	if err != nil {
 		return cid.Undef, nil, noEOF(err)
 	}
-	idLen, id, err := cid.CidFromBytes(buf)
-	if err != nil || idLen > maxCID || len(buf)-idLen > maxBlock {
+	idLen, id, err := cid.CidFromBytes(head)
+	if err != nil || n-idLen > maxBlock {
 		return cid.Undef, nil, errSection
 	}
-	return id, buf[idLen:], nil
+	_, _ = r.Discard(idLen) // it was peeked at
+	data := pooled.Get(n - idLen)
+	if _, err := io.ReadFull(r, data); err != nil {
+		return cid.Undef, nil, noEOF(err)
+	}
+	return id, data, nil
 }
 
 func unreserved(int) error { return nil }
@@ -81,6 +87,14 @@ func verify(c cid.Cid, data []byte) (blocks.Block, error) {
 		return nil, fmt.Errorf("%s: %w", c, errHash)
 	}
 	return blocks.NewBlockWithCid(data, c)
+}
+
+// verifyPooled is verify for what readSection has read. Releasing the block gives its memory back.
+func verifyPooled(c cid.Cid, data []byte) (blocks.Block, error) {
+	if _, err := verify(c, data); err != nil {
+		return nil, err
+	}
+	return pooled.NewBlock(c, data), nil
 }
 
 // knownCID says whether c is of the one kind that is moved: version 1 with a whole SHA-256.

@@ -246,9 +246,9 @@ func (cl *testCluster) open(i int) {
 		Away:       cl.away,
 		Hold:       cl.hold,
 		NoSpace:    func(err error) bool { return errors.Is(err, errNoRoom) },
-		CacheReads: cl.caching,
-		Logger:     slog.New(slog.NewTextHandler(p.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
-		timing:     cl.timing,
+		CacheReads: cl.caching, Unchecked: p.disk.unchecked, Recycle: true,
+		Logger: slog.New(slog.NewTextHandler(p.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		timing: cl.timing,
 	}
 	if cl.swap {
 		cfg.Host, cfg.Prefix = swapCable{p.host, p.lane}, "/valise/test"

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -137,6 +138,10 @@ type Config struct {
 	Look time.Duration
 	// NoSpace recognises the disk's error for want of room; nil: errors.Is with ErrNoSpace or ENOSPC.
 	NoSpace func(error) bool
+	// Unchecked reads blocks of Disk without verifying them, for peers, which do; nil: Disk.Block.
+	Unchecked func(context.Context, []cid.Cid) iter.Seq2[blocks.Block, error]
+	// Recycle says that batches keep no block that they are given, so that its memory can be used again.
+	Recycle bool
 	// CacheReads keeps what Blocks fetched from others in a cache batch of this node.
 	CacheReads bool
 	Logger     *slog.Logger // nil discards

@@ -127,6 +127,9 @@ func (r *reading) fill(ctx context.Context, w *window, part []cid.Cid) error {
 	}
 	at := slices.Index(part, missing[0])
 	return r.fetch(ctx, missing, func(b blocks.Block) {
+		if r.caches() { // a reader may overwrite a pooled block, and the cache may keep it
+			b, _ = blocks.NewBlockWithCid(b.RawData(), b.Cid())
+		}
 		w.blocks <- b
 		for at++; at < len(part) && local[at] != nil; at++ {
 			w.blocks <- local[at]
@@ -311,10 +314,12 @@ func (c *Copies) sites() map[peer.ID]string {
 	return out
 }
 
+func (r *reading) caches() bool { return r.c.cfg.CacheReads && r.why == peers.ForReader }
+
 // keep writes a fetched block to the cache, if reads are cached. Whoever asked for it has it already and may be gone:
 // who opens a file takes its manifest and leaves.
 func (r *reading) keep(b blocks.Block) {
-	if !r.c.cfg.CacheReads || r.why != peers.ForReader {
+	if !r.caches() {
 		return
 	}
 	r.mu.Lock()
@@ -350,6 +355,19 @@ func (r *reading) end() {
 // fetchFrom asks one peer for blocks and delivers them in order, verified. It returns how many it
 // delivered. deliver does not wait for anybody, so that the slot is held only while bytes move.
 func (c *Copies) fetchFrom(ctx context.Context, id peer.ID, want []cid.Cid, why peers.Purpose, deliver func(blocks.Block)) (n int, err error) {
+	n, err = c.fetchOnce(ctx, id, want, why, deliver)
+	if errors.Is(err, errHash) && len(want) > 1 {
+		// A peer checks a block that is asked for alone. So it learns of its damage, and we whether it lies.
+		more, again := c.fetchOnce(ctx, id, want[n:n+1], why, deliver)
+		n, err = n+more, again
+	}
+	if errors.Is(err, errHash) {
+		c.log.ErrorContext(ctx, "peer sent a corrupt block", "peer", id, "cid", want[n], "error", err)
+	}
+	return n, err
+}
+
+func (c *Copies) fetchOnce(ctx context.Context, id peer.ID, want []cid.Cid, why peers.Purpose, deliver func(blocks.Block)) (n int, err error) {
 	if err := c.slots.Acquire(ctx, id, why); err != nil {
 		return 0, err
 	}
@@ -382,7 +400,6 @@ func (c *Copies) fetchFrom(ctx context.Context, id peer.ID, want []cid.Cid, why 
 		c.ranks.Answered(id)
 	case errors.Is(err, errHash):
 		c.ranks.Failed(id)
-		c.log.ErrorContext(ctx, "peer sent a corrupt block", "peer", id, "cid", want[n], "error", err)
 	case err == nil:
 		c.ranks.Answered(id)
 		c.ranks.Measured(id, first, time.Since(begun), bytes)
@@ -417,7 +434,7 @@ func (c *Copies) request(w *peerStream, want []cid.Cid, begun time.Time, first *
 		if n == len(want) || id != want[n] {
 			return n, fmt.Errorf("block %s was not asked for: %w", id, errSection)
 		}
-		b, err := verify(id, data)
+		b, err := verifyPooled(id, data)
 		if err != nil {
 			return n, err
 		}

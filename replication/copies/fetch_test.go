@@ -415,3 +415,20 @@ func TestP4_AReaderThatLeavesIsCached(t *testing.T) {
 		t.Error("it is not in the cache")
 	}
 }
+
+// A holder sends blocks without hashing them, and still hears of its own damage. It is not taken for a liar.
+func TestT7_AHolderLearnsOfItsDamage(t *testing.T) {
+	t.Parallel()
+	cl := newCluster(t, 2, "a", "b", "a")
+	cl.nodes[2].Weight = -1
+	cl.start()
+	f, near, reader := newFile(20, 20_000), cl.peers[0], cl.peers[2]
+	near.store(t, f)
+	near.disk.set(func(d *memDisk) { d.lost[f.blocks[3].Cid()] = true })
+	if err := reader.read(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+	if told, blamed := near.log.has("a block kept here cannot be read"), reader.log.has("peer sent a corrupt block"); !told || blamed {
+		t.Errorf("told %t, blamed %t", told, blamed)
+	}
+}

@@ -384,6 +384,7 @@ func (f *fetching) take(ctx context.Context, want []cid.Cid, depth int) error {
 			if err != nil {
 				return err
 			}
+			f.k.c.recycle(b)
 			if err := f.take(ctx, links, depth+1); err != nil {
 				return err
 			}

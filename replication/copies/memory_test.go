@@ -181,7 +181,7 @@ func (d *memDisk) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 	}
 	d.reads.Add(1)
 	if d.lost[c] {
-		return nil, errors.New("corrupt on this disk")
+		return nil, errCorrupt
 	}
 	if d.badFor[c] {
 		bad := bytes.Clone(b.RawData())
@@ -190,6 +190,19 @@ func (d *memDisk) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 	}
 	return b, nil
 }
+
+// unchecked gives a block that is lost with wrong bytes, as a disk does.
+func (d *memDisk) unchecked(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
+	return func(yield func(blocks.Block, error) bool) {
+		b, err := d.Block(ctx, want[0])
+		if errors.Is(err, errCorrupt) {
+			b, err = blocks.NewBlockWithCid([]byte("damaged"), want[0])
+		}
+		yield(b, err)
+	}
+}
+
+var errCorrupt = errors.New("corrupt on this disk")
 
 func (d *memDisk) newBatch(cache bool) Batch {
 	b := &memBatch{d: d, cache: cache}
@@ -219,6 +232,7 @@ func (b *memBatch) alone() func() {
 
 func (b *memBatch) Add(ctx context.Context, blk blocks.Block) error {
 	defer b.alone()()
+	blk, _ = blocks.NewBlockWithCid(bytes.Clone(blk.RawData()), blk.Cid()) // as a disk, it keeps a copy
 	b.d.mu.Lock()
 	onAdd := b.d.onAdd
 	b.d.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/valise-mail/valise/internal/pooled"
 )
 
 // serving makes a stream handler of fn: counted, bounded per peer, ended by Close. A stream too many is
@@ -121,7 +122,7 @@ func (c *Copies) sendBlocks(ctx context.Context, to peer.ID, w *peerStream, want
 			if share.Take(ctx, maxBlock) != nil {
 				return
 			}
-			b, err := c.cfg.Disk.Block(ctx, id)
+			b, err := c.toSend(ctx, id, len(want) == 1)
 			if err != nil {
 				end.code = codeNotFound
 				if c.cfg.Disk.Has(id) && ctx.Err() == nil {
@@ -145,8 +146,26 @@ func (c *Copies) sendBlocks(ctx context.Context, to peer.ID, w *peerStream, want
 			return status{}, err
 		}
 		share.Give(len(b.RawData()))
+		c.recycle(b)
 	}
 	return end, ctx.Err()
+}
+
+// toSend reads a block for a peer, which hashes it. It is hashed here as well only if it was asked for alone.
+func (c *Copies) toSend(ctx context.Context, id cid.Cid, alone bool) (blocks.Block, error) {
+	if !alone && c.cfg.Unchecked != nil {
+		for b, err := range c.cfg.Unchecked(ctx, []cid.Cid{id}) {
+			return b, err
+		}
+	}
+	return c.cfg.Disk.Block(ctx, id)
+}
+
+// recycle gives a block's memory back, unless a batch may have kept it.
+func (c *Copies) recycle(b blocks.Block) {
+	if c.cfg.Recycle {
+		pooled.Release(b)
+	}
 }
 
 // servePush takes an upload's blocks in, and acknowledges once they are durable.
@@ -291,7 +310,7 @@ func (c *Copies) takeBlocks(ctx context.Context, w *peerStream, share *peers.Sha
 		reader.Wait()
 	}()
 	for s := range read {
-		b, err := verify(s.id, s.data)
+		b, err := verifyPooled(s.id, s.data)
 		if err != nil {
 			return cid.Undef, nil, refuse("%v", err)
 		}
@@ -309,6 +328,7 @@ func (c *Copies) takeBlocks(ctx context.Context, w *peerStream, share *peers.Sha
 			return cid.Undef, nil, fmt.Errorf("%w: %w", errDisk, err)
 		}
 		last = s.id
+		c.recycle(b)
 		share.Give(s.size)
 	}
 	whole = true
