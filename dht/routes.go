@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	kad "github.com/libp2p/go-libp2p-kad-dht"
+	pb "github.com/libp2p/go-libp2p-kad-dht/pb"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/libp2p/go-libp2p/core/protocol"
 )
@@ -36,10 +38,11 @@ var errNoRoutes = errors.New("a blocks-only node has no routes")
 // only, on the bulk lane, for members. The list names everybody, so the routing
 // table is filled from it and there is nothing to bootstrap from or refresh.
 type routes struct {
-	network *Network
-	kad     *kad.IpfsDHT
-	told    *records // what members announced to this node
-	queue   chan cid.Cid
+	network   *Network
+	kad       *kad.IpfsDHT
+	messenger *pb.ProtocolMessenger
+	told      *records // what members announced to this node
+	queue     chan cid.Cid
 }
 
 func openRoutes(r *Network) (*routes, error) {
@@ -58,7 +61,11 @@ func openRoutes(r *Network) (*routes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start kademlia: %w", err)
 	}
-	x := &routes{network: r, kad: d, told: told, queue: make(chan cid.Cid, announceQueue)}
+	messenger, err := pb.NewProtocolMessenger(d.MessageSender())
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("start kademlia: %w", err), d.Close())
+	}
+	x := &routes{network: r, kad: d, messenger: messenger, told: told, queue: make(chan cid.Cid, announceQueue)}
 	for range announceWorkers {
 		r.working.Go(x.announce)
 	}
@@ -126,8 +133,18 @@ func (x *routes) provide(root cid.Cid) error {
 	ctx, cancel := context.WithTimeout(x.network.ctx, announceTimeout)
 	defer cancel()
 	x.fill()
-	alone := x.kad.RoutingTable().Size() == 0
-	return x.kad.Provide(ctx, root, !alone)
+	members := x.kad.RoutingTable().ListPeers()
+	few := len(members) < x.kad.BucketSize() // then all of them are the closest, and none need be asked who is
+	if err := x.kad.Provide(ctx, root, !few); err != nil || !few {
+		return err
+	}
+	self := peer.AddrInfo{ID: x.kad.PeerID(), Addrs: x.kad.FilteredAddrs()}
+	var telling sync.WaitGroup
+	for _, id := range members {
+		telling.Go(func() { _ = x.messenger.PutProviderAddrs(ctx, id, root.Hash(), self) }) // who is away does not hear of it
+	}
+	telling.Wait()
+	return nil
 }
 
 // Holders returns the other members known to have announced root, in no order,
