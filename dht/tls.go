@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
@@ -67,7 +68,8 @@ func (t *secureTLS) SecureOutbound(ctx context.Context, insecure net.Conn, p pee
 func (t *secureTLS) handshake(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
 	config, key := t.identity.ConfigForPeer(p)
 	config.NextProtos = t.alpn
-	c := side(insecure, config)
+	socket := &gathering{Conn: insecure}
+	c := side(socket, config)
 	if err := c.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, insecure.Close())
 	}
@@ -83,7 +85,7 @@ func (t *secureTLS) handshake(ctx context.Context, insecure net.Conn, p peer.ID,
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("tls: %w", err), insecure.Close())
 	}
-	conn := &secureConn{Conn: c, self: t.self, peer: id, key: proven}
+	conn := &secureConn{Conn: c, socket: socket, self: t.self, peer: id, key: proven}
 	if chosen := c.ConnectionState().NegotiatedProtocol; chosen == t.alpn[0] {
 		conn.state = network.ConnectionState{StreamMultiplexer: protocol.ID(chosen), UsedEarlyMuxerNegotiation: true}
 	}
@@ -93,9 +95,38 @@ func (t *secureTLS) handshake(ctx context.Context, insecure net.Conn, p peer.ID,
 // secureConn is a connection after its handshake.
 type secureConn struct {
 	*tls.Conn
+	socket     *gathering
+	writing    sync.Mutex
 	self, peer peer.ID
 	key        crypto.PubKey
 	state      network.ConnectionState
+}
+
+// tlsRecord is the most that one record holds (RFC 8446, 5.1).
+const tlsRecord = 16 << 10
+
+// Write implements net.Conn.
+func (c *secureConn) Write(p []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	if len(p) <= tlsRecord {
+		return c.Conn.Write(p)
+	}
+	c.socket.begin()
+	n, err := c.Conn.Write(p)
+	if failed := c.socket.end(); failed != nil {
+		return 0, failed
+	}
+	return n, err
+}
+
+// Close implements net.Conn. As TLS itself does, it breaks a write off, and does not wait behind it to say goodbye.
+func (c *secureConn) Close() error {
+	if !c.writing.TryLock() {
+		return c.socket.Close()
+	}
+	defer c.writing.Unlock()
+	return c.Conn.Close()
 }
 
 func (c *secureConn) LocalPeer() peer.ID                 { return c.self }

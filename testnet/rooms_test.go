@@ -62,7 +62,7 @@ var rooms = map[string][]string{
 
 	"authz":       {},
 	"authz/login": {},
-	"dht":         {"internal/machine"},
+	"dht":         {"internal/machine", "internal/pooled"},
 
 	"internal/machine":   {},
 	"internal/spoolfile": {"internal/machine"},

@@ -1,0 +1,85 @@
+package dht
+
+import (
+	"bytes"
+	"crypto/rand"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+
+	"github.com/libp2p/go-libp2p/core/crypto"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/libp2p/go-libp2p/p2p/muxer/yamux"
+)
+
+type countedWrites struct {
+	net.Conn
+	writes atomic.Int32
+}
+
+func (c *countedWrites) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+// securePair is both ends of TLS over a pipe, and what lies under the first.
+func securePair(t *testing.T) (client, server net.Conn, under *countedWrites) {
+	key, _, err := crypto.GenerateEd25519Key(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id, _ := peer.IDFromPrivateKey(key)
+	secure, err := newTLS(key, id, yamux.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	near, far := net.Pipe()
+	t.Cleanup(func() { near.Close(); far.Close() })
+	under, served := &countedWrites{Conn: near}, make(chan error, 1)
+	go func() {
+		var err error
+		server, err = secure.SecureInbound(t.Context(), far, id)
+		served <- err
+	}()
+	if client, err = secure.SecureOutbound(t.Context(), under, id); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-served; err != nil {
+		t.Fatal(err)
+	}
+	return client, server, under
+}
+
+func TestRecordsGoToTheSocketTogether(t *testing.T) {
+	t.Parallel()
+	client, server, under := securePair(t)
+	for _, c := range []struct{ size, writes int }{{1, 1}, {64 << 10, 1}, {300 << 10, 3}} {
+		sent, got := make([]byte, c.size), make([]byte, c.size)
+		rand.Read(sent)
+		under.writes.Store(0)
+		go func() { _, _ = client.Write(sent) }()
+		if _, err := io.ReadFull(server, got); err != nil || !bytes.Equal(got, sent) || int(under.writes.Load()) != c.writes {
+			t.Errorf("%d bytes in %d writes, want %d: %v", c.size, under.writes.Load(), c.writes, err)
+		}
+	}
+}
+
+func TestCloseBreaksAWriteOff(t *testing.T) {
+	t.Parallel()
+	client, server, _ := securePair(t)
+	wrote := make(chan error)
+	go func() {
+		_, err := client.Write(make([]byte, 64<<10))
+		wrote <- err
+	}()
+	if _, err := server.Read(make([]byte, 1)); err != nil { // the rest waits
+		t.Fatal(err)
+	}
+	if err := client.Close(); err != nil {
+		t.Errorf("it tried to say goodbye: %v", err)
+	}
+	if err := <-wrote; err == nil {
+		t.Error("the write is said to have worked")
+	}
+}
