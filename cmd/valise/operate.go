@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -260,7 +259,7 @@ of one message. Others who were sent the same content keep it, unless you say
 			name = filepath.Base(f.Name())
 		}
 		p := progress.On(c.stderr.Writer, info.Size())
-		a, err := c.client().Put(ctx, api.PutRequest{Account: c.opt.account, Name: name, Replace: c.opt.replace, Everywhere: c.opt.everywhere, Terms: c.opt.terms}, io.TeeReader(f, p), info.Size())
+		a, err := c.client().Put(ctx, api.PutRequest{Account: c.opt.account, Name: name, Replace: c.opt.replace, Everywhere: c.opt.everywhere, Terms: c.opt.terms}, p.Reading(f), info.Size())
 		p.End()
 		if err != nil {
 			return err

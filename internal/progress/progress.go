@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 	"time"
 
 	"golang.org/x/term"
@@ -29,12 +30,30 @@ func On(stream io.Writer, total int64) *Progress {
 
 // Write implements io.Writer: it counts.
 func (p *Progress) Write(b []byte) (int, error) {
-	p.done += int64(len(b))
+	p.Count(len(b))
+	return len(b), nil
+}
+
+// Count adds to what is done.
+func (p *Progress) Count(bytes int) {
+	p.done += int64(bytes)
 	if p.w != nil {
 		p.Say(p.line(time.Now()))
 	}
-	return len(b), nil
 }
+
+// A File counts what is read of it. Whoever reads through its descriptor calls Count.
+type File struct {
+	io.Reader
+	syscall.Conn
+	progress *Progress
+}
+
+// Reading makes p that of reading f.
+func (p *Progress) Reading(f *os.File) File { return File{io.TeeReader(f, p), f, p} }
+
+// Count is Progress.Count.
+func (f File) Count(bytes int) { f.progress.Count(bytes) }
 
 // Say shows something else, a few times a second at most.
 func (p *Progress) Say(text string) {

@@ -155,7 +155,23 @@ type pouring struct{ net.Conn }
 
 // ReadFrom implements io.ReaderFrom.
 func (c pouring) ReadFrom(r io.Reader) (int64, error) {
-	return io.CopyBuffer(struct{ io.Writer }{c.Conn}, r, make([]byte, 512<<10))
+	var handed int64
+	if part, ok := r.(*io.LimitedReader); ok {
+		if file, ok := part.R.(countedFile); ok {
+			handed = handOver(c.Conn, file, part.N)
+			part.N -= handed
+		}
+	}
+	copied, err := io.CopyBuffer(struct{ io.Writer }{c.Conn}, r, make([]byte, pourSize))
+	return handed + copied, err
+}
+
+const pourSize = 512 << 10
+
+// A countedFile is a body that the kernel can send by itself. It is told of the bytes that did not pass its Read.
+type countedFile interface {
+	syscall.Conn
+	Count(bytes int)
 }
 
 func exists(dir string) bool {

@@ -1,0 +1,60 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+type handedFile struct {
+	*os.File
+	counted int
+}
+
+func (f *handedFile) Count(n int) { f.counted += n }
+
+// A file goes from where it stands. One that is shorter than was said is an error, and no shorter upload.
+func TestAFileIsHandedToTheKernel(t *testing.T) {
+	t.Parallel()
+	dir, content := t.TempDir(), make([]byte, 3<<20+17)
+	rand.Read(content)
+	if err := os.WriteFile(filepath.Join(dir, "file"), content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	path, done, err := socketPath(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer done()
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if got, err := io.ReadAll(r.Body); err == nil && bytes.Equal(got, content[10:]) {
+			_, _ = io.WriteString(w, "{}")
+		} else {
+			w.WriteHeader(http.StatusBadRequest)
+		}
+	})}
+	go func() { _ = server.Serve(l) }()
+	defer server.Close()
+	for _, missing := range []int{0, 1} {
+		f, err := os.Open(filepath.Join(dir, "file"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = f.Seek(10, io.SeekStart)
+		body := &handedFile{File: f}
+		_, err = Dial(dir).Put(context.Background(), PutRequest{}, body, int64(len(content)-10+missing))
+		if (err == nil) != (missing == 0) || missing == 0 && body.counted != len(content)-10 {
+			t.Errorf("%d bytes missing: %d handed over, %v", missing, body.counted, err)
+		}
+	}
+}
