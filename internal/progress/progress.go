@@ -52,6 +52,9 @@ type File struct {
 // Reading makes p that of reading f.
 func (p *Progress) Reading(f *os.File) File { return File{io.TeeReader(f, p), f, p} }
 
+// Close leaves the file open. Without it, net/http would wrap a File, and hide what it is.
+func (File) Close() error { return nil }
+
 // Count is Progress.Count.
 func (f File) Count(bytes int) { f.progress.Count(bytes) }
 
