@@ -20,7 +20,6 @@ require (
 	github.com/hashicorp/raft v1.8.0 // the ledger
 	github.com/ipfs/boxo v0.41.0 // bitswap: reading from many members where one after the other did not help
 	github.com/ipfs/go-cid v0.6.2 // content addresses
-	github.com/ipfs/go-ipld-format v0.6.3 // bitswap's word for a block that is not here
 	github.com/ipld/go-car/v2 v2.17.0 // tests: packs and streams are CARs that others read
 	github.com/libp2p/go-libp2p v0.51.0 // the network between nodes
 	github.com/libp2p/go-libp2p-kad-dht v0.42.2 // who holds a root, when the ledger does not help
@@ -31,6 +30,7 @@ require (
 	github.com/prometheus/client_golang v1.25.0 // /metrics
 	github.com/rogpeppe/go-internal v1.16.0 // tests: command scripts
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: answers against the OpenAPI document
+	github.com/segmentio/asm v1.2.1 // base64 by vector instructions
 	github.com/veraison/go-cose v1.3.0 // tokens
 	github.com/yuin/goldmark v1.8.7 // previews of Markdown
 	github.com/zalando/go-keyring v0.2.8 // the token of a device that is logged in
@@ -100,15 +100,16 @@ require (
 	github.com/google/gopacket v1.1.19 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/gorilla/websocket v1.5.3 // indirect
-	github.com/hashicorp/go-hclog v1.6.3
+	github.com/hashicorp/go-hclog v1.6.3 // comes with raft, libp2p or bitswap
 	github.com/hashicorp/go-immutable-radix v1.3.1 // indirect
 	github.com/hashicorp/go-metrics v0.7.0 // indirect
 	github.com/hashicorp/go-msgpack/v2 v2.1.5 // indirect
 	github.com/hashicorp/golang-lru v1.0.2 // indirect
 	github.com/huin/goupnp v1.3.0 // indirect
-	github.com/ipfs/go-block-format v0.2.4
-	github.com/ipfs/go-datastore v0.9.2
+	github.com/ipfs/go-block-format v0.2.4 // comes with raft, libp2p or bitswap
+	github.com/ipfs/go-datastore v0.9.2 // comes with raft, libp2p or bitswap
 	github.com/ipfs/go-ipld-cbor v0.2.1 // indirect
+	github.com/ipfs/go-ipld-format v0.6.3 // comes with raft, libp2p or bitswap
 	github.com/ipfs/go-log/v2 v2.9.2 // indirect
 	github.com/ipld/go-ipld-prime v0.24.0 // indirect
 	github.com/jackpal/go-nat-pmp v1.0.2 // indirect
@@ -128,7 +129,7 @@ require (
 	github.com/libp2p/go-msgio v0.3.0 // indirect
 	github.com/libp2p/go-netroute v0.4.0 // indirect
 	github.com/libp2p/go-reuseport v0.4.0 // indirect
-	github.com/libp2p/go-yamux/v5 v5.1.0
+	github.com/libp2p/go-yamux/v5 v5.1.0 // comes with raft, libp2p or bitswap
 	github.com/marten-seemann/tcp v0.0.0-20210406111302-dfbc87cc63fd // indirect
 	github.com/mattn/go-colorable v0.1.13 // indirect
 	github.com/mattn/go-isatty v0.0.22 // indirect
@@ -143,7 +144,7 @@ require (
 	github.com/multiformats/go-multiaddr-fmt v0.1.0 // indirect
 	github.com/multiformats/go-multibase v0.3.0 // indirect
 	github.com/multiformats/go-multicodec v0.10.0 // indirect
-	github.com/multiformats/go-multistream v0.6.1
+	github.com/multiformats/go-multistream v0.6.1 // comes with raft, libp2p or bitswap
 	github.com/multiformats/go-varint v0.1.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
@@ -171,7 +172,7 @@ require (
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
 	github.com/quic-go/qpack v0.6.0 // indirect
-	github.com/quic-go/quic-go v0.64.1
+	github.com/quic-go/quic-go v0.64.1 // comes with raft, libp2p or bitswap
 	github.com/quic-go/webtransport-go v0.13.0 // indirect
 	github.com/spaolacci/murmur3 v1.1.0 // indirect
 	github.com/whyrusleeping/cbor v0.0.0-20171005072247-63513f603b11 // indirect

@@ -1,22 +1,32 @@
 package message
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"slices"
+
+	vector "github.com/segmentio/asm/base64"
 )
 
 // base64Decoder allows white space anywhere and wants the padding complete and at the end.
 type base64Decoder struct {
 	quantum [4]byte
-	n       int  // octets in quantum
-	ended   bool // padding was seen
+	n       int    // octets in quantum
+	ended   bool   // padding was seen
+	joined  []byte // room for wholeLines
 }
 
 func (d *base64Decoder) decode(dst, src []byte) ([]byte, error) {
 	dst = slices.Grow(dst, len(src)+decoderSlack/2)
+	tried := false // once only: what is not in even lines is not looked through again and again
 	for len(src) > 0 {
 		if d.n == 0 && !d.ended {
+			if !tried {
+				dst, src = firstLine(dst, src)
+				dst, src = d.wholeLines(dst, src)
+				tried = true
+			}
 			dst, src = bulk(dst, src)
 			if len(src) == 0 {
 				break
@@ -51,6 +61,38 @@ func (d *base64Decoder) finish(dst []byte) ([]byte, error) {
 		return dst, errUnclean
 	}
 	return dst, nil
+}
+
+// firstLine decodes what bulk can of the line that src begins in.
+func firstLine(dst, src []byte) (decoded, rest []byte) {
+	end := bytes.IndexByte(src, '\n') + 1
+	dst, left := bulk(dst, src[:end])
+	return dst, src[end-len(left):]
+}
+
+// wholeLines decodes lines that are as long as the first, which is how mail programs write. It lays some of them end to end,
+// for vector instructions, and stops before a group in which anything is amiss. dst has room.
+func (d *base64Decoder) wholeLines(dst, src []byte) (decoded, rest []byte) {
+	width := bytes.IndexByte(src, '\r')
+	if width <= 0 || width%4 != 0 {
+		return dst, src
+	}
+	if size := min(len(src), 8<<10); len(d.joined) < size {
+		d.joined = make([]byte, size)
+	}
+	joined := d.joined
+	for {
+		n, after := 0, src
+		for n+width <= len(joined) && len(after) >= width+2 && after[width] == '\r' && after[width+1] == '\n' {
+			n += copy(joined[n:], after[:width])
+			after = after[width+2:]
+		}
+		// Padding, and line ends within, give fewer octets.
+		if got, err := vector.StdEncoding.Decode(dst[len(dst):cap(dst)], joined[:n]); n == 0 || err != nil || got != n/4*3 {
+			return dst, src
+		}
+		dst, src = dst[:len(dst)+n/4*3], after
+	}
 }
 
 // bulk decodes as long as there is nothing but whole quanta, and lines that end behind one, and returns what is left.

@@ -1,7 +1,9 @@
 package message
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -67,6 +69,31 @@ func TestM6_SoftEnd(t *testing.T) {
 		r := pass(t, str(in), Options{}, "en")
 		if got := decoded(t, r.rewritten); len(r.taken) != 1 || !strings.HasPrefix(got, "Hello\r\n\r\nThe attachment of") {
 			t.Errorf("%q: the reader sees %q", end, got)
+		}
+	}
+}
+
+// Lines go by vector instructions where they come whole. Any octet in any place gives what it gives octet by octet.
+func TestBase64LinesAtOnce(t *testing.T) {
+	t.Parallel()
+	decode := func(text []byte, step int) (out []byte, err error) {
+		var d base64Decoder
+		for piece := range slices.Chunk(text, step) {
+			if out, err = d.decode(out, piece); err != nil {
+				return out, err
+			}
+		}
+		return d.finish(out)
+	}
+	clean := base64Lines(4 * 57)
+	for at := range clean {
+		for octet := range 256 {
+			text := slices.Clone(clean)
+			text[at] = byte(octet)
+			got, err := decode(text, len(text))
+			if want, wantErr := decode(text, 1); !bytes.Equal(got, want) || err != wantErr {
+				t.Fatalf("%#x at %d: %d octets, %v; want %d, %v", octet, at, len(got), err, len(want), wantErr)
+			}
 		}
 	}
 }
