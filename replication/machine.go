@@ -2,7 +2,6 @@ package replication
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -129,7 +128,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 		return make([]any, len(logs)) // closing: raft is told, nobody reads it
 	}
 	defer m.states.release(st)
-	b := &batch{m: m, b: st.pdb.NewIndexedBatch(), seen: m.applied.Load(), term: m.term.Load(), format: m.active()}
+	b := &batch{m: m, state: st, written: keySet{}, b: st.pdb.NewIndexedBatch(), seen: m.applied.Load(), term: m.term.Load(), format: m.active()}
 	defer b.b.Close()
 	for _, log := range logs {
 		if log.Index <= b.seen {
@@ -167,7 +166,9 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 // A batch collects entries that become visible together.
 type batch struct {
 	m       *machine
+	state   *stateDB
 	b       *pebble.Batch
+	written keySet // the keys of changed
 	seen    uint64
 	term    uint64
 	entries uint64
@@ -273,7 +274,7 @@ func (b *batch) group(index uint64, g *codec.Group) error {
 
 // propose checks and applies one attempt; on any verdict but applied it changes nothing.
 func (b *batch) propose(index uint64, p *codec.Proposal) (outcome, error) {
-	changed, at, err := readsChanged(b.b, p.Keys, p.Ranges)
+	changed, at, err := readsChanged(b.b, b.get, p.Keys, p.Ranges)
 	if err != nil {
 		return outcome{}, err
 	}
@@ -292,42 +293,6 @@ func (b *batch) propose(index uint64, p *codec.Proposal) (outcome, error) {
 	return outcome{applied, index}, nil
 }
 
-// readsChanged reports whether r shows something else than what was read, and
-// the index of the change, as far as it can be seen.
-func readsChanged(r pebble.Reader, keys []codec.KeyRead, ranges []codec.RangeRead) (changed bool, at uint64, err error) {
-	for i := range keys {
-		now := uint64(0)
-		err := getUser(r, keys[i].Key, func(index uint64, _ []byte) { now = index })
-		if err != nil || now != keys[i].Index {
-			return true, max(now, keys[i].Index), err
-		}
-	}
-	for i := range ranges {
-		count, highest, err := rangeState(r, &ranges[i])
-		if err != nil || count != ranges[i].Count || highest != ranges[i].Highest {
-			return true, max(highest, ranges[i].Highest), err
-		}
-	}
-	return false, 0, nil
-}
-
-// rangeState counts the keys of a range, up to one more than was seen.
-func rangeState(r pebble.Reader, seen *codec.RangeRead) (count, highest uint64, err error) {
-	it, err := r.NewIter(userBounds(seen.From, seen.To))
-	if err != nil {
-		return 0, 0, fmt.Errorf("read ledger state: %w", err)
-	}
-	for ok := it.First(); ok && count <= seen.Count; ok = it.Next() {
-		index, _, err := splitValue(it.Value())
-		if err != nil {
-			return 0, 0, errors.Join(err, it.Close())
-		}
-		count++
-		highest = max(highest, index)
-	}
-	return count, highest, it.Close()
-}
-
 // checkWrites decides what only the present state can: write-once keys, and what
 // each Add adds to.
 func (b *batch) checkWrites(writes []codec.Write) (sums map[string]int64, v verdict, err error) {
@@ -338,17 +303,14 @@ func (b *batch) checkWrites(writes []codec.Write) (sums map[string]int64, v verd
 		if !adds && !once {
 			continue
 		}
-		found, counter, base := false, true, int64(0)
-		err := getUser(b.b, w.Key, func(_ uint64, value []byte) {
-			found = true
-			base, counter = counterValue(value)
-		})
+		now, err := b.get(w.Key)
+		base, counter := counterValue(now.value)
 		switch {
 		case err != nil:
 			return nil, 0, err
-		case once && found:
+		case once && now.ok:
 			return nil, writeOnceHit, nil
-		case adds && !counter:
+		case adds && now.ok && !counter:
 			return nil, notCounter, nil
 		case w.Op == codec.AddWithin && !w.Allows(base):
 			return nil, outOfBounds, nil
@@ -370,6 +332,7 @@ func (b *batch) write(index uint64, w *codec.Write, sums map[string]int64) error
 		b.appended++
 	}
 	b.changed = append(b.changed, changedKey{w.Key, index})
+	b.written.add(w.Key)
 	key := userKey(w.Key)
 	switch w.Op {
 	case codec.Delete:

@@ -3,6 +3,8 @@ package replication
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // Bounds of what is kept of values read lately: two generations of so many bytes, and no value that takes much of one.
@@ -12,7 +14,7 @@ const (
 	readCacheExtra = 96 // what an entry takes besides its key and value
 )
 
-// readCache keeps values that Views have read, and keys that they did not find: a link is opened more than once, and what its
+// readCache keeps values that transactions and the machine have read, and keys that they did not find: a link is opened more than once, and what its
 // decision rests on is read each time. A View sees what its snapshot shows, whether it comes from here or from there:
 // a value leaves before the batch that changes it is committed, and one that was read in an older state does not enter.
 type readCache struct {
@@ -42,6 +44,17 @@ func (l *readCache) during(snapshot func()) uint64 {
 		return notSteady
 	}
 	return before
+}
+
+// read returns what key has in from, the state of a phase. The value is not to be changed.
+func (l *readCache) read(from pebble.Reader, key []byte, at uint64) (r cachedRead, err error) {
+	r, known := l.get(key, at)
+	if !known {
+		if r, err = readUser(from, key); err == nil {
+			l.put(key, at, r)
+		}
+	}
+	return r, err
 }
 
 // get returns what key has in the snapshot of a phase. The value is not to be changed.

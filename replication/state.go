@@ -61,25 +61,21 @@ func splitValue(stored []byte) (index uint64, value []byte, err error) {
 	return binary.BigEndian.Uint64(stored), stored[versionSize:], nil
 }
 
-// getUser calls found with the key's change index and value, which are valid during
-// the call; it is not called if the key is absent.
-func getUser(r pebble.Reader, key []byte, found func(index uint64, value []byte)) error {
-	var short [64]byte
-	k := append(append(short[:0], spaceUser), key...)
-	stored, closer, err := r.Get(k)
+// readUser reads a user key. The value is a copy.
+func readUser(r pebble.Reader, key []byte) (cachedRead, error) {
+	stored, closer, err := r.Get(userKey(key))
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
+		return cachedRead{}, nil
 	}
 	if err != nil {
-		return fmt.Errorf("read ledger state: %w", err)
+		return cachedRead{}, fmt.Errorf("read ledger state: %w", err)
 	}
 	defer closer.Close()
 	index, value, err := splitValue(stored)
 	if err != nil {
-		return err
+		return cachedRead{}, err
 	}
-	found(index, value)
-	return nil
+	return cachedRead{index: index, value: append(make([]byte, 0, len(value)), value...), ok: true}, nil
 }
 
 // readApplied reads the index and term of the last entry in r.

@@ -97,16 +97,10 @@ func (tx *Tx) sum(base []byte, exists bool, delta int64) []byte {
 
 // read reads a key of the snapshot and remembers that it was read.
 func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
-	r, known := tx.readCache.get(key, tx.phase)
-	if !known {
-		err := getUser(tx.snap, key, func(at uint64, stored []byte) {
-			r = cachedRead{index: at, value: append(make([]byte, 0, len(stored)), stored...), ok: true}
-		})
-		if err != nil {
-			tx.fail(err)
-			return 0, nil, false
-		}
-		tx.readCache.put(key, tx.phase, r)
+	r, err := tx.readCache.read(tx.snap, key, tx.phase)
+	if err != nil {
+		tx.fail(err)
+		return 0, nil, false
 	}
 	index, value, ok = r.index, r.copied(), r.ok
 	if tx.update {
