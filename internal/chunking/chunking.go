@@ -3,7 +3,9 @@
 package chunking
 
 import (
+	"crypto/subtle"
 	"encoding/binary"
+	"sync"
 
 	"github.com/PlakarKorp/go-cdc-chunkers/chunkers/fastcdc"
 	"github.com/zeebo/blake3"
@@ -150,15 +152,39 @@ func Key(subkey [32]byte, aad, plain []byte) [32]byte {
 
 // Keyed is the keyed BLAKE3 hash of some parts in a row.
 func Keyed(key [32]byte, parts ...[]byte) (sum [32]byte) {
-	h, err := blake3.NewKeyed(key[:])
-	if err != nil {
-		panic(err) // only a key of another length is refused
-	}
+	recent := hashers.Get().(*recentHashers)
+	defer hashers.Put(recent)
+	h := recent.under(key)
+	defer h.Reset()
 	for _, p := range parts {
 		h.Write(p)
 	}
 	h.Sum(sum[:0])
 	return sum
+}
+
+// A hasher has 10 KiB and cannot be given another key. A file needs seven hashes under three keys, the same as the next file does.
+var hashers = sync.Pool{New: func() any { return new(recentHashers) }}
+
+type recentHashers struct {
+	keys    [4][32]byte
+	hashers [4]*blake3.Hasher
+	next    int
+}
+
+func (r *recentHashers) under(key [32]byte) *blake3.Hasher {
+	for i, h := range r.hashers {
+		if h != nil && subtle.ConstantTimeCompare(r.keys[i][:], key[:]) == 1 {
+			return h
+		}
+	}
+	h, err := blake3.NewKeyed(key[:])
+	if err != nil {
+		panic(err) // only a key of another length is refused
+	}
+	r.keys[r.next], r.hashers[r.next] = key, h
+	r.next = (r.next + 1) % len(r.hashers)
+	return h
 }
 
 // Name is that of the chunk with a Key: the first half of the key's BLAKE3 hash.
