@@ -92,14 +92,19 @@ const cidLength = 4 + len(digest{})
 // bytes lie and the offset after them.
 func (p *pack) append(c cid.Cid, data []byte, at int64) (offset, end int64, err error) {
 	head := sectionHead(c, len(data))
+	offset = at + int64(len(head))
+	end = offset + int64(len(data))
+	if len(data) <= smallBlock {
+		head, data = append(head, data...), nil
+	}
 	if _, err := p.w.WriteAt(head, at); err != nil {
 		return 0, 0, err
 	}
-	offset = at + int64(len(head))
-	if _, err := p.w.WriteAt(data, offset); err != nil {
-		return 0, 0, err
+	if len(data) > 0 {
+		if _, err := p.w.WriteAt(data, offset); err != nil {
+			return 0, 0, err
+		}
 	}
-	end = offset + int64(len(data))
 	if end-p.pushed >= pushEvery {
 		// The disk begins while more comes in, so that the sync at the end finds little left to do. An
 		// error here is met again by that sync, which goes through a handle with its own memory of errors.
@@ -108,6 +113,9 @@ func (p *pack) append(c cid.Cid, data []byte, at int64) (offset, end int64, err 
 	}
 	return offset, end, nil
 }
+
+// smallBlock is one that is cheaper to copy behind its head than to write by a call of its own.
+const smallBlock = 4 << 10
 
 // pushEvery is how many bytes may wait in the page cache before the disk is asked to write them.
 const pushEvery = 8 << 20
