@@ -232,7 +232,7 @@ func open(c Config, led ledger) (*Copies, error) {
 		led:    led,
 		log:    c.Logger,
 		wake:   make(chan struct{}, 1),
-		told:   make(chan cid.Cid, 256),
+		told:   make(chan cid.Cid, 4096),
 		slots:  peers.NewSlots(peers.BulkStreams),
 		budget: peers.NewBudget(peers.PeerBudget),
 		ranks:  peers.NewRanks(),

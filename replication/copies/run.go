@@ -85,9 +85,13 @@ func (c *Copies) announce(ctx context.Context) {
 				c.log.InfoContext(ctx, "a root is not announced", "root", root, "error", err)
 			}
 			cancel()
+			pause(ctx, announceRest)
 		}
 	}
 }
+
+// announceRest lets a burst of uploads go first: people wait for those, and nobody for this.
+const announceRest = 10 * time.Millisecond
 
 // pause waits, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) {
