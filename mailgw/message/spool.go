@@ -25,7 +25,7 @@ type spool struct {
 func (s *spool) Write(p []byte) (int, error) {
 	done := len(p)
 	for len(p) > 0 {
-		if s.file != nil && len(p) >= spoolBlock/2 {
+		if s.file != nil && len(p) >= spoolBlock/8 {
 			return done, s.direct(p)
 		}
 		last := len(s.blocks) - 1
