@@ -61,25 +61,37 @@ func NewGear(key [32]byte) *Gear {
 
 // Cut returns how many of data's bytes are the next chunk. data has Most bytes, or is all there
 // is.
+func (g *Gear) Cut(data []byte) int {
+	n, _ := g.Search(new(Search), data)
+	return n
+}
+
+// A Search is how far a chunk's end has been looked for. The zero value has not begun.
+type Search struct {
+	at   int
+	hash uint64
+}
+
+// Search is Cut for bytes that are still coming: data is what has come, and is longer at each call. sure says that no further byte can move the cut.
 //
 // It is arithmetic on memory its caller owns; watching every byte of it would make a node under the
 // race detector many times slower.
 //
 //go:norace
-func (g *Gear) Cut(data []byte) int {
-	if len(data) <= Least {
-		return len(data)
-	}
+func (g *Gear) Search(s *Search, data []byte) (n int, sure bool) {
 	data = data[:min(len(data), Most)]
-	normal := min(len(data), Normal)
-	i, hash := g.scan(data[Least:normal], 0, maskSmall)
-	if i >= 0 {
-		return Least + i
+	for s.at = max(s.at, Least); s.at < len(data); {
+		end, mask := len(data), maskLarge
+		if s.at < Normal {
+			end, mask = min(end, Normal), maskSmall
+		}
+		i, hash := g.scan(data[s.at:end], s.hash, mask)
+		if i >= 0 {
+			return s.at + i, true
+		}
+		s.at, s.hash = end, hash
 	}
-	if i, _ = g.scan(data[normal:], hash, maskLarge); i >= 0 {
-		return normal + i
-	}
-	return len(data)
+	return len(data), len(data) == Most
 }
 
 // scan rolls hash over data and returns the first position where it has no bit of mask, else -1.

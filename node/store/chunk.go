@@ -41,27 +41,39 @@ func newCutter(r io.Reader, key [32]byte) (c *cutter, single bool, err error) {
 
 // next returns the next chunk, from pooled.Get and the caller's, and io.EOF after the last.
 func (c *cutter) next() ([]byte, error) {
-	if c.err == nil {
-		var n int
-		n, c.err = fill(c.r, c.buf[c.n:])
-		c.n += n
-	}
+	size := c.find()
 	if c.err != nil && c.err != io.EOF || c.n == 0 {
 		return nil, c.err
 	}
-	data := c.buf[:c.n]
-	chunk := data
-	if c.gear != nil {
-		chunk = data[:c.gear.Cut(data)]
-	}
+	chunk, rest := c.buf[:size], c.buf[size:c.n]
 	c.buf = nil
-	if rest := data[len(chunk):]; len(rest) > 0 || c.err == nil {
+	if len(rest) > 0 || c.err == nil {
 		c.buf = pooled.Get(chunking.Most)
 		c.n = copy(c.buf, rest)
 	} else {
 		c.n = 0
 	}
 	return chunk, nil
+}
+
+// readStep is how much is read before the cut is looked for again. So a chunk goes on as soon as it is whole, is looked through
+// while the processor's cache has it, and leaves little behind that must be copied.
+const readStep = 128 << 10
+
+// find reads until the next chunk's size is known.
+func (c *cutter) find() int {
+	if c.gear == nil {
+		return c.n
+	}
+	for search := new(chunking.Search); ; {
+		size, sure := c.gear.Search(search, c.buf[:c.n])
+		if sure || c.err != nil {
+			return size
+		}
+		var n int
+		n, c.err = fill(c.r, c.buf[c.n:min(c.n+readStep, len(c.buf))])
+		c.n += n
+	}
 }
 
 // close gives the memory back.

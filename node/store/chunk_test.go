@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -89,6 +90,25 @@ func BenchmarkCut(b *testing.B) {
 	for b.Loop() {
 		for rest := data; len(rest) > 0; {
 			rest = rest[g.Cut(rest):]
+		}
+	}
+}
+
+// A chunk goes on when it is whole: with two copies, what waits here for more is not on the second node's disk yet.
+func TestT1_AChunkDoesNotWaitForMore(t *testing.T) {
+	t.Parallel()
+	const size = 16 << 20
+	r := &io.LimitedReader{R: rand.NewChaCha8([32]byte{7}), N: size}
+	c, _, err := newCutter(r, [32]byte{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.close()
+	for cut := int64(0); cut < size; {
+		chunk, err := c.next()
+		cut += int64(len(chunk))
+		if ahead := size - r.N - cut; err != nil || ahead > readStep {
+			t.Fatalf("at %d: %d bytes were read ahead, %v", cut, ahead, err)
 		}
 	}
 }
