@@ -9,6 +9,7 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/pooled"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication/copies"
@@ -43,7 +44,7 @@ func (s Source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 			return
 		}
 		for b, err := range s.Copies.Blocks(ctx, s.Root, want) {
-			if !yield(b, Unavailable(err)) || err != nil {
+			if !yield(pooled.Scratch(b), Unavailable(err)) || err != nil { // reads are not cached, so nobody else has it
 				return
 			}
 		}

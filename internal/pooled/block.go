@@ -32,25 +32,41 @@ func (b *Block) String() string { return "[Block " + b.id.String() + "]" }
 // Loggable implements blocks.Block.
 func (b *Block) Loggable() map[string]any { return map[string]any{"block": b.id.String()} }
 
-// Release ends one holder's use.
-func (b *Block) Release() {
-	if b.holders.Add(-1) == 0 {
-		Put(b.data)
-		b.data = nil
+// ours is the Block that b is, or nil.
+func ours(b blocks.Block) *Block {
+	if s, ok := b.(scratch); ok {
+		return s.Block
 	}
+	block, _ := b.(*Block)
+	return block
 }
 
 // Hold adds a holder to a block that somebody holds now, and returns it. Blocks of other kinds need none.
 func Hold(b blocks.Block) blocks.Block {
-	if ours, ok := b.(*Block); ok {
-		ours.holders.Add(1)
+	if block := ours(b); block != nil {
+		block.holders.Add(1)
 	}
 	return b
 }
 
-// Release is Block.Release for a block of any kind.
+// Release ends one holder's use. It leaves blocks of other kinds alone.
 func Release(b blocks.Block) {
-	if ours, ok := b.(*Block); ok {
-		ours.Release()
+	if block := ours(b); block != nil && block.holders.Add(-1) == 0 {
+		clear(block.data[:min(len(block.data), 16)]) // so a use after this fails every time, and not only under load
+		Put(block.data)
+		block.data = nil
 	}
 }
+
+// Scratch hands a block of which the caller is the only holder to a reader, as a store.Scratch: that may overwrite and release it.
+// A Block is none by itself, since somebody may keep it and give it to many readers.
+func Scratch(b blocks.Block) blocks.Block {
+	if block := ours(b); block != nil {
+		return scratch{block}
+	}
+	return b
+}
+
+type scratch struct{ *Block }
+
+func (s scratch) Release() { Release(s.Block) }

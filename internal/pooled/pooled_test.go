@@ -22,7 +22,7 @@ func TestABlockLastsUntilItsLastHolderIsDone(t *testing.T) {
 	t.Parallel()
 	b := NewBlock(cid.Undef, Get(100))
 	second := Hold(b)
-	if b.Release(); len(second.RawData()) != 100 {
+	if Release(b); len(second.RawData()) != 100 {
 		t.Fatal("it went while it was held")
 	}
 	if Release(second); b.RawData() != nil {

@@ -38,7 +38,7 @@ func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 				yield(nil, err)
 				return
 			}
-			if !yield(pooled.NewBlock(c, data), nil) {
+			if !yield(pooled.Scratch(pooled.NewBlock(c, data)), nil) {
 				return
 			}
 		}

@@ -38,7 +38,7 @@ type SealedContent struct {
 const sealAhead = 4
 
 // Seal reads r to its end, cuts it into chunks, encrypts them and hands each block to emit, children
-// before the manifest that lists them and the root last. emit is called from one goroutine, in order, and may keep the blocks; chunks are Scratch. Seal uses at
+// before the manifest that lists them and the root last. emit is called from one goroutine, in order, and may keep the blocks. Seal uses at
 // most about 24 MiB, and returns only when all it started has ended: a Read that blocks is waited
 // for, even after ctx is done. Errors of r and emit are wrapped.
 func Seal(ctx context.Context, r io.Reader, k ScopeKey, emit func(context.Context, blocks.Block) error) (SealedContent, error) {

@@ -254,3 +254,17 @@ func TestScopeKey_LogsNoSecret(t *testing.T) {
 		t.Errorf("logged as %s", s)
 	}
 }
+
+// Who keeps what Seal emits may give it to any number of readers.
+func TestSealedBlocksAreNoScratch(t *testing.T) {
+	t.Parallel()
+	_, err := Seal(t.Context(), bytes.NewReader(make([]byte, 3<<20)), ScopeKey{}, func(_ context.Context, b blocks.Block) error {
+		if _, is := b.(Scratch); is {
+			t.Errorf("a File would overwrite %s", b.Cid())
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

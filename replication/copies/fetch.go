@@ -127,9 +127,6 @@ func (r *reading) fill(ctx context.Context, w *window, part []cid.Cid) error {
 	}
 	at := slices.Index(part, missing[0])
 	return r.fetch(ctx, missing, func(b blocks.Block) {
-		if r.caches() { // a reader may overwrite a pooled block, and the cache may keep it
-			b, _ = blocks.NewBlockWithCid(b.RawData(), b.Cid())
-		}
 		w.blocks <- b
 		for at++; at < len(part) && local[at] != nil; at++ {
 			w.blocks <- local[at]
@@ -314,12 +311,10 @@ func (c *Copies) sites() map[peer.ID]string {
 	return out
 }
 
-func (r *reading) caches() bool { return r.c.cfg.CacheReads && r.why == peers.ForReader }
-
 // keep writes a fetched block to the cache, if reads are cached. Whoever asked for it has it already and may be gone:
 // who opens a file takes its manifest and leaves.
 func (r *reading) keep(b blocks.Block) {
-	if !r.caches() {
+	if !r.c.cfg.CacheReads || r.why != peers.ForReader {
 		return
 	}
 	r.mu.Lock()
