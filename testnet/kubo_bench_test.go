@@ -91,12 +91,13 @@ func BenchmarkSpeedLargeFile(b *testing.B) {
 	_, c, p, theirs := besideKubo(b)
 	name := filepath.Join(b.TempDir(), "large.bin")
 	var storing, cold race
-	var used time.Duration
+	var used, disk time.Duration
 	for b.Loop() {
 		f, err := os.Create(name)
 		check(b, err)
 		_, err = io.Copy(f, noise(size))
 		check(b, errors.Join(err, f.Close()))
+		disk += copyToDisk(b, name)
 		var stored struct{ Link string }
 		var root string
 		storing.run(func() {
@@ -113,6 +114,16 @@ func BenchmarkSpeedLargeFile(b *testing.B) {
 	storing.report(b, "store")
 	cold.report(b, "cold")
 	b.ReportMetric(used.Seconds()/float64(b.N), "store-cpu-s")
+	b.ReportMetric(float64(disk)/float64(storing.ours), "store-of-disk")
+}
+
+// copyToDisk is how long a plain copy of a file takes until it is synced.
+func copyToDisk(b *testing.B, name string) time.Duration {
+	syscall.Sync()
+	begun := time.Now()
+	_, err := output(exec.Command("dd", "if="+name, "of="+name+".copy", "bs=1M", "conv=fdatasync", "status=none"))
+	check(b, err)
+	return time.Since(begun) // the copy stays: its memory would make the next writer quicker
 }
 
 // BenchmarkSpeedSmallFiles stores 1,000 files of 100 KiB: here each by a request of its own, over 16 connections; in Kubo as one folder.
