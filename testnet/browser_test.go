@@ -206,6 +206,12 @@ func (b *chromium) press(css string) {
 	b.act(func() { b.ask(http.MethodPost, "/element/"+element+"/click", map[string]any{}, nil) })
 }
 
+// download presses a button that is answered with a file: the page stays.
+func (b *chromium) download(css string) {
+	b.t.Helper()
+	b.ask(http.MethodPost, "/element/"+b.element(css)+"/click", map[string]any{}, nil)
+}
+
 func (b *chromium) logOut() {
 	b.t.Helper()
 	b.press(`form[action="/logout"] button`)

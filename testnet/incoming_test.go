@@ -73,7 +73,7 @@ func TestIncoming_OpensForItsOwner(t *testing.T) {
 	phone.write("#password", "four words of mine\n")
 	phone.reads("This file came with a message to you")
 	phone.picture("incoming")
-	phone.press(`button[value="get"]`)
+	phone.download(`button[value="get"]`)
 	check0(t, v.Wait(ctx, "the download to be seen", func() (bool, error) {
 		a, err := admin.Links(ctx, api.LinksRequest{Account: ann.Address})
 		if err != nil || len(a.Links) != 1 {

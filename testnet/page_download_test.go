@@ -60,7 +60,7 @@ func TestPage_G5_ADownloadGoesOn(t *testing.T) {
 	defer line.Close()
 	u.cdp("Browser.setDownloadBehavior", `{"behavior": "allow", "downloadPath": %q}`, saved)
 	u.open(line.URL + link.EscapedPath())
-	u.press(`button[value="get"]`)
+	u.download(`button[value="get"]`)
 	if got := u.downloaded(saved, "film.bin"); !bytes.Equal(got, content) || whole.Load() != 1 || parts.Load() == 0 {
 		t.Errorf("%d bytes, after %d beginnings and %d further parts", len(got), whole.Load(), parts.Load())
 	}
@@ -76,7 +76,7 @@ func TestPage_G6_AllFilesOfAMessage(t *testing.T) {
 	u.cdp("Browser.setDownloadBehavior", `{"behavior": "allow", "downloadPath": %q}`, saved)
 	u.open(Links(u.v.Mail.Messages()[0].Data)[0])
 	u.picture("message")
-	u.press(`button[value="all"]`)
+	u.download(`button[value="all"]`)
 	data := u.downloaded(saved, "attachments-*.zip")
 	archive, err := zip.NewReader(bytes.NewReader(data), int64(len(data)))
 	if check0(t, err); len(archive.File) != 2 || archive.File[0].Name != "plan 2.bin" {

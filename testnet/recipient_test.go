@@ -44,7 +44,7 @@ func TestRecipientAndSenderInABrowser(t *testing.T) {
 	phone.write("#field", mailed(t, ctx, v, 0, shortCode)+"\n")
 	phone.reads("plan.pdf")
 	phone.picture("recipient-file")
-	phone.press(`button[value="get"]`)
+	phone.download(`button[value="get"]`)
 
 	// Another link of the file may be passed on: its holder makes one for a colleague, who has to prove to be that.
 	holder := driver.telephone(t, "en") // the first one's download may still be what that browser goes to
