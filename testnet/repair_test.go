@@ -82,6 +82,23 @@ func TestT7_ScrubMendsAFlippedBit(t *testing.T) {
 	verify(t, ctx, v)
 }
 
+// T7: damage that a download meets is mended then, and not at the next scrub.
+func TestT7_AReadMendsWhatItMeets(t *testing.T) {
+	t.Parallel()
+	v, ctx := village(t, Config{Sites: []string{"berlin", "paris"}, Adjust: twoCopies})
+	content := randomBytes(600_000)
+	link := sendFile(t, ctx, v, 0, person(t, ctx, v, "sender@example.org"), "a.bin", content)
+	sample := flipped(t, v.Houses[0], contentOf(t, v, cidOf(link))[1])
+	if _, data, err := v.Fetch(ctx, 0, link, nil); err != nil || !bytes.Equal(data, content) {
+		t.Fatalf("%d bytes, %v", len(data), err)
+	}
+	check0(t, v.Wait(ctx, "the block to be mended", func() (bool, error) {
+		found, _ := findOn(t, v.Houses[0], sample)
+		return found != "", nil
+	}))
+	verify(t, ctx, v)
+}
+
 // T7: what is found damaged while nobody can give it is mended when somebody can, also after a restart.
 func TestT7_WhatNobodyCouldGiveIsMendedLater(t *testing.T) {
 	t.Parallel()

@@ -60,7 +60,7 @@ func TestP4_TwoDamagedHoldersAndACache(t *testing.T) {
 	flip(t, holders[0], all[1])
 	flip(t, holders[1], all[2])
 	read("another block on each")
-	flip(t, holders[1], all[1])
+	flipEverywhere(t, holders, all[3]) // the first two may be mended by now
 	read("the same block on both")
 	verify(t, ctx, v)
 }

@@ -280,26 +280,49 @@ func (c *Contents) Heal(ctx context.Context, block cid.Cid) error {
 func (c *Contents) scrub(ctx context.Context) error { return c.ScrubThen(ctx, c.MendLost) }
 
 func (c *Contents) ScrubThen(ctx context.Context, then func(context.Context) error) error {
+	var found sync.WaitGroup
+	defer found.Wait()
+	found.Go(func() { c.mendWhatIsRead(ctx) })
 	every := c.Config.ScrubEvery
 	for every > 0 && lifecycle.Sleep(ctx, every) {
-		err := c.Store.Scrub(ctx, c.Config.ScrubRate, func(ctx context.Context, block cid.Cid) error {
-			if err := c.Heal(ctx, block); err != nil {
-				if ctx.Err() != nil {
-					return err
-				}
-				c.Cluster.Log.ErrorContext(ctx, "a damaged block cannot be mended: no other node gave it", "cid", block, "err", err,
-					"hint", `"valise status" shows which nodes are away; the block is tried again at the next scrub and when somebody reads the file`)
-				return nil
-			}
-			c.Cluster.Log.WarnContext(ctx, "a damaged block was mended from another node", "cid", block)
-			return nil
-		})
+		err := c.Store.Scrub(ctx, c.Config.ScrubRate, c.mend)
 		if err != nil && ctx.Err() == nil {
 			c.Cluster.Log.WarnContext(ctx, "scrub ended early; it goes on where it was", "err", err)
 		}
 		if err := then(ctx); err != nil && ctx.Err() == nil {
 			c.Cluster.Log.WarnContext(ctx, "not everything that is counted on here could be looked for", "err", err)
 		}
+	}
+	return nil
+}
+
+// mendWhatIsRead mends damage that a reader meets, so that it need not wait for a scrub.
+func (c *Contents) mendWhatIsRead(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case block := <-c.Store.Corrupt():
+			if !c.Store.Has(block) { // cached, being erased, or known to be damaged
+				continue
+			}
+			if _, err := c.Store.Block(ctx, block); errors.Is(err, store.ErrCorrupt) { // else it was named twice, and is mended
+				_ = c.mend(ctx, block)
+			}
+		}
+	}
+}
+
+// mend heals a block and logs how that went. Its error is that of ctx.
+func (c *Contents) mend(ctx context.Context, block cid.Cid) error {
+	switch err := c.Heal(ctx, block); {
+	case err == nil:
+		c.Cluster.Log.WarnContext(ctx, "a damaged block was mended from another node", "cid", block)
+	case ctx.Err() != nil:
+		return err
+	default:
+		c.Cluster.Log.ErrorContext(ctx, "a damaged block cannot be mended: no other node gave it", "cid", block, "err", err,
+			"hint", `"valise status" shows which nodes are away; the block is tried again at the next scrub`)
 	}
 	return nil
 }

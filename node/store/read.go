@@ -22,10 +22,17 @@ func (s *Store) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 	}
 	if sha256.Sum256(data) != d {
 		s.log.ErrorContext(ctx, "block on disk is corrupt", "cid", c)
+		select {
+		case s.corrupt <- c:
+		default: // the next read or a scrub finds it again
+		}
 		return nil, fmt.Errorf("block %s: %w", c, ErrCorrupt)
 	}
 	return blocks.NewBlockWithCid(data, c)
 }
+
+// Corrupt yields blocks whose bytes Block has found wrong, for one receiver who mends them.
+func (s *Store) Corrupt() <-chan cid.Cid { return s.corrupt }
 
 // Blocks yields the blocks of want in order, kept or cached, until one cannot be read. They are NOT
 // checked against their CIDs: it is meant for a File, whose decryption authenticates them, and

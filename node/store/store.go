@@ -79,6 +79,7 @@ type Store struct {
 	index    *index
 	files    *openPacks
 	fatal    chan error
+	corrupt  chan cid.Cid
 
 	kick chan struct{} // asks the committer for a round; closed by Close
 	done chan struct{} // closed when the committer has ended
@@ -141,6 +142,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		free:     c.Free,
 		packSize: c.PackSize,
 		fatal:    make(chan error, 1),
+		corrupt:  make(chan cid.Cid, 64),
 		placing:  make(chan struct{}, 1),
 		kick:     make(chan struct{}, 1),
 		done:     make(chan struct{}),
