@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -53,7 +54,7 @@ func TestAFileIsHandedToTheKernel(t *testing.T) {
 		_, _ = f.Seek(10, io.SeekStart)
 		body := &handedFile{File: f}
 		_, err = Dial(dir).Put(context.Background(), PutRequest{}, body, int64(len(content)-10+missing))
-		if (err == nil) != (missing == 0) || missing == 0 && body.counted != len(content)-10 {
+		if body.counted != len(content)-10 || (err == nil) != (missing == 0) || err != nil && !strings.Contains(err.Error(), "changed its size") {
 			t.Errorf("%d bytes missing: %d handed over, %v", missing, body.counted, err)
 		}
 	}

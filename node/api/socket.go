@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -286,7 +287,10 @@ func (c *Client) Put(ctx context.Context, r PutRequest, content io.Reader, size 
 		return a, err
 	}
 	req.ContentLength = size
-	return a, c.send(req, &a)
+	if err = c.send(req, &a); err != nil && strings.Contains(err.Error(), "with Body length") { // net/http has no type for it
+		err = errors.New("the file changed its size while it was read, and was not stored; try again when it is complete")
+	}
+	return a, err
 }
 
 func (c *Client) do(ctx context.Context, method, path string, in, out any) error {
