@@ -354,6 +354,9 @@ func (c *Copies) fetchFrom(ctx context.Context, id peer.ID, want []cid.Cid, why 
 	if errors.Is(err, errHash) && len(want) > 1 {
 		// A peer checks a block that is asked for alone. So it learns of its damage, and we whether it lies.
 		more, again := c.fetchOnce(ctx, id, want[n:n+1], why, deliver)
+		if again == nil {
+			c.log.WarnContext(ctx, "peer sent a block wrong once, and then right", "peer", id, "cid", want[n])
+		}
 		n, err = n+more, again
 	}
 	if errors.Is(err, errHash) {

@@ -57,10 +57,11 @@ type status struct {
 type statusError struct{ status }
 
 func (e *statusError) Error() string {
+	words := [...]string{"done", "not found", "no space", "refused", "busy", "its disk failed", "working"}[min(e.code, codeWorking)]
 	if e.reason == "" {
-		return fmt.Sprintf("peer answers %d", e.code)
+		return fmt.Sprintf("peer answers %d (%s)", e.code, words)
 	}
-	return fmt.Sprintf("peer answers %d: %q", e.code, e.reason)
+	return fmt.Sprintf("peer answers %d (%s): %q", e.code, words, e.reason)
 }
 
 // Is makes the codes that matter to callers their errors.
