@@ -246,7 +246,7 @@ func (cl *testCluster) open(i int) {
 		Away:       cl.away,
 		Hold:       cl.hold,
 		NoSpace:    func(err error) bool { return errors.Is(err, errNoRoom) },
-		CacheReads: cl.caching, Unchecked: p.disk.unchecked, Recycle: true,
+		CacheReads: cl.caching, Unchecked: p.disk.unchecked, Recycle: !cl.caching,
 		Logger: slog.New(slog.NewTextHandler(p.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		timing: cl.timing,
 	}

@@ -158,6 +158,8 @@ func (c Config) Validate() error {
 		return errors.New("copies: Config.Self is empty; set it to this node's peer id")
 	case c.Disk == nil, c.NewBatch == nil, c.Links == nil:
 		return errors.New("copies: Config.Disk, NewBatch or Links is nil; set them from the node's store")
+	case c.Recycle && c.CacheReads:
+		return errors.New("copies: Config.Recycle and CacheReads are both set; a reader would give back what is being cached")
 	case c.Nodes == nil:
 		return errors.New("copies: Config.Nodes is nil; set it to the list of members")
 	case c.Host != nil && c.Prefix == "":
