@@ -155,3 +155,24 @@ func TestD5_APermissionGoesDuringAnUpload(t *testing.T) {
 		t.Errorf("the folder has %q", got)
 	}
 }
+
+// D5: a request that its client has given up may come late, and end the one that lives. That is no reason to throw the upload away.
+func TestD5_AnEndedRequestIsToBeTriedAgain(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	d := driveOf(t, n, account(t, n))
+	at := answered(t, ctx, d, http.MethodPost, "/api/v1/uploads?path=slow.bin", map[string]string{"Upload-Length": "1000"}, nil).Header.Get("Location")
+	body, more := io.Pipe()
+	defer more.Close()
+	go func() { _, _ = more.Write([]byte("the beginning")) }()
+	answer := make(chan *http.Response, 1)
+	go func() {
+		answer <- answered(t, ctx, d, http.MethodPatch, at, map[string]string{"Upload-Complete": "?1", "Upload-Offset": "0", "Content-Type": "application/partial-upload"}, body)
+	}()
+	for len(answer) == 0 {
+		answered(t, ctx, d, http.MethodHead, at, nil, nil)
+	}
+	if resp := <-answer; resp == nil || resp.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("got %+v, want 503", resp)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 
@@ -53,7 +54,7 @@ func refusalOf(err error) *refusal {
 		errors []error
 	}{
 		{http.StatusUnauthorized, []error{session.ErrNobody}},
-		{http.StatusServiceUnavailable, []error{errUnchecked, api.ErrLater}},
+		{http.StatusServiceUnavailable, []error{errUnchecked, api.ErrLater, os.ErrDeadlineExceeded}},
 		{http.StatusNotFound, []error{api.ErrNoSuch}},
 		{http.StatusBadRequest, []error{filename.ErrInvalid, checksum.ErrWrong, checksum.ErrSyntax, api.ErrLength}},
 		{http.StatusForbidden, []error{api.ErrMayNot, api.ErrWhere}},

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/checksum"
 	"github.com/valise-mail/valise/internal/delta"
+	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/visit"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -203,6 +205,8 @@ func (s *members) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		status = http.StatusRequestEntityTooLarge
 	case errors.Is(err, ErrFull):
 		status = http.StatusInsufficientStorage
+	case errors.Is(err, os.ErrDeadlineExceeded): // clients take a 4xx for final, and would throw away what has come
+		status, err = http.StatusServiceUnavailable, &hint.Said{Text: "nothing came for too long, or another request took this one's place; try again", Err: err}
 	case errors.Is(err, ErrLater):
 		w.Header().Set("Retry-After", "60")
 		status = http.StatusServiceUnavailable
