@@ -9,12 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/acts"
-	"github.com/valise-mail/valise/internal/frame"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/keys"
 	"github.com/valise-mail/valise/internal/lifecycle"
@@ -211,13 +209,19 @@ func (c *Cluster) awaitGone(ctx context.Context, id peer.ID) bool {
 			return id == c.Identity.ID
 		default:
 		}
-		if id != c.Identity.ID && !slices.ContainsFunc(c.Net.Peers().Peers, func(p dht.Peer) bool { return p.ID == id }) {
+		if id != c.Identity.ID && c.shutOut(id) {
 			return true
 		}
 		if !lifecycle.Sleep(ctx, 20*time.Millisecond) {
 			return false
 		}
 	}
+}
+
+// shutOut says whether the list in force does not name a peer, and no connection to it is left. They are closed a moment after the list changes.
+func (c *Cluster) shutOut(id peer.ID) bool {
+	listed := slices.ContainsFunc(c.Net.Peers().Peers, func(p dht.Peer) bool { return p.ID == id })
+	return !listed && !c.Net.Bulk().Connected(id) && !c.Net.Ledger().Connected(id)
 }
 
 // carryOutRemovals finishes, while this node leads, what Remove began anywhere.
@@ -384,83 +388,4 @@ func cancelTicketsOf(tx *replication.Tx, id peer.ID) error {
 		}
 	}
 	return nil
-}
-
-const (
-	LeavingProtocol = "farewell/1"
-	leavingTimeout  = 2 * time.Second
-)
-
-// sayLeaving hands the new list to members that are not in it, before the gate
-// closes for them: afterwards nobody could tell them.
-func (c *Cluster) sayLeaving(list dht.List, signed []byte) {
-	stays := map[peer.ID]bool{c.Identity.ID: true}
-	for _, p := range list.Peers {
-		stays[p.ID] = true
-	}
-	ctx, cancel := context.WithTimeout(c.Life.Context(), leavingTimeout)
-	defer cancel()
-	var all []<-chan struct{}
-	for _, p := range c.Net.Peers().Peers {
-		if p.Class&(dht.Member|dht.BlocksOnly) == 0 || stays[p.ID] || !c.Net.Bulk().Connected(p.ID) {
-			continue
-		}
-		done := make(chan struct{})
-		all = append(all, done)
-		go func() {
-			defer close(done)
-			if err := c.farewell(ctx, p.ID, signed); err != nil {
-				c.Log.InfoContext(ctx, "a removed node could not be told", "peer", p.ID, "err", err)
-			}
-		}()
-	}
-	for _, done := range all {
-		<-done
-	}
-}
-
-func (c *Cluster) farewell(ctx context.Context, id peer.ID, signed []byte) error {
-	s, err := c.Net.Bulk().Dial(ctx, id, LeavingProtocol)
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	defer dht.Deadline(ctx, s, leavingTimeout)()
-	if err := frame.Write(s, signed); err != nil {
-		s.Reset()
-		return err
-	}
-	var heard bool
-	return frame.Read(s, &heard) // once it is heard the connection may be cut
-}
-
-// ServeLeaving hears that this node was removed. The list proves it by its
-// signature; who brings it does not matter.
-func (c *Cluster) ServeLeaving(s network.Stream) {
-	defer s.Close()
-	_ = s.SetDeadline(time.Now().Add(leavingTimeout))
-	var signed []byte
-	err := frame.Read(s, &signed)
-	if err == nil {
-		err = frame.Write(s, true)
-	}
-	if err == nil {
-		err = c.Net.Publish(signed)
-	}
-	if err != nil {
-		c.Log.WarnContext(c.Life.Context(), "a farewell was not understood", "peer", s.Conn().RemotePeer(), "err", err)
-	}
-}
-
-// StopWhenRemoved ends the node when it is no member any more.
-func (c *Cluster) StopWhenRemoved(ctx context.Context) error {
-	select {
-	case <-c.Net.Removed():
-		if c.leaving.Load() {
-			return hint.Add(ErrLeft, "its folder may be deleted; to come back, join with a new ticket and a new folder")
-		}
-		return hint.Add(errors.New("this node was removed from the cluster"), "its folder may be deleted; to come back, join with a new ticket and a new folder")
-	case <-ctx.Done():
-		return nil
-	}
 }

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"bytes"
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/network"
+
+	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/frame"
+)
+
+// hungUp is a stream whose other side has said all it had to, and is gone.
+type hungUp struct {
+	network.Stream
+	said io.Reader
+}
+
+func (s hungUp) Read(p []byte) (int, error) { return s.said.Read(p) }
+func (hungUp) Write([]byte) (int, error)    { return 0, network.ErrReset }
+func (hungUp) SetDeadline(time.Time) error  { return nil }
+func (hungUp) Close() error                 { return nil }
+
+// Who brings the farewell waits two seconds and then closes its gate. A slow node has the list by then, and nobody would bring it again.
+func TestR5_AFarewellCountsWithoutItsAnswer(t *testing.T) {
+	t.Parallel()
+	berlin, paris, _ := pair(t, func(*Config) {})
+	list := berlin.cluster.Net.Peers()
+	list.Number += 1000
+	list.Peers = slices.DeleteFunc(list.Peers, func(p dht.Peer) bool { return p.ID == paris.cluster.Identity.ID })
+	key, err := berlin.cluster.Keys.OrganisationKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	signed, err := dht.SignList(key, list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var said bytes.Buffer
+	if err := frame.Write(&said, signed); err != nil {
+		t.Fatal(err)
+	}
+	stream, err := paris.cluster.Net.Bulk().Dial(t.Context(), berlin.cluster.Identity.ID, "members/1") // for its connection only
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Close()
+
+	paris.cluster.ServeLeaving(hungUp{stream, &said})
+	select {
+	case <-paris.cluster.Net.Removed():
+	default:
+		t.Error("the node goes on as a member")
+	}
+}
