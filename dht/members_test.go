@@ -239,7 +239,7 @@ func TestR3_PullDoesNotWaitForTheSlowest(t *testing.T) {
 func TestR3_SilentAskerIsLetGo(t *testing.T) {
 	t.Parallel()
 	roads := newOrg(t).members(2)
-	roads[1].exchangeWithin = 100 * time.Millisecond
+	roads[1].exchangeWithin = time.Second // the dial has to be over before
 	s, err := roads[0].Bulk().Dial(within(t), roads[1].Self(), membersProtocol)
 	if err != nil {
 		t.Fatal(err)

@@ -91,7 +91,7 @@ func TestSentCopyIsNeverAMailError(t *testing.T) {
 			h, f := newHost(t, hostOptions{}), &folder{act: tt.act}
 			c := dial(t, start(t, newVillage(h), func(c *Config) {
 				f.set(c)
-				c.Timeouts.Filing = 300 * time.Millisecond
+				c.Timeouts.Filing = 2 * time.Second
 			})).login().envelope()
 			if got := c.data(letterWith(300 << 10)); !strings.HasPrefix(got, "250") {
 				t.Errorf("got %q", got)

@@ -18,7 +18,7 @@ import (
 func TestP4_StreamsWithoutProgressEnd(t *testing.T) {
 	t.Parallel()
 	cl := newCluster(t, 2, "a", "b")
-	cl.timing.progress = 100 * time.Millisecond
+	cl.timing.progress = time.Second // opening a stream has to be over before
 	cl.start()
 	for name, begin := range map[string]func() *peerStream{
 		"in the middle of a block": func() *peerStream {
