@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +21,8 @@ type hangingFS struct {
 	cond sync.Cond // on mu
 	hung bool
 	err  error // of syncs, from now on
+
+	waiting atomic.Int64 // syncs
 }
 
 func newHangingFS() *hangingFS {
@@ -46,7 +49,9 @@ func (f *hangingFS) pass() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for f.hung {
+		f.waiting.Add(1)
 		f.cond.Wait()
+		f.waiting.Add(-1)
 	}
 	return f.err
 }
@@ -215,6 +220,36 @@ func TestL3_LiveSite(t *testing.T) {
 	check("and nothing heard in it", live(2, 15), false)
 }
 
+// stall has raft's goroutine write to the leader's disk, which hangs, and returns once it does.
+func (v *village) stall(db *DB) {
+	v.Helper()
+	go db.Update(v.ctx(), func(tx *Tx) error { tx.Put([]byte("a"), nil); return nil })
+	v.until("raft to wait for its disk", func() bool { return db.c.FS.(*hangingFS).waiting.Load() > 0 })
+}
+
+// A leader whose disk hangs gives read indexes to more askers than raft has places for.
+func TestL11_ManyReadIndexesWhileTheDiskHangs(t *testing.T) {
+	t.Parallel()
+	v := newVillage(t, func(_ int, c *Config) {
+		c.FS, c.DiskPatience = newHangingFS(), 2*patience // it goes on leading
+	}, "berlin", "paris", "rome")
+	db := v.members[v.leader()].db
+	v.ok(db.ReadIndex(v.ctx()))
+	disk := db.c.FS.(*hangingFS)
+	disk.hang(true)
+	defer disk.hang(false)
+	v.stall(db)
+	var given atomic.Int64
+	for range 200 {
+		go func() {
+			if _, err := db.leader.readIndex(v.ctx(), false); err == nil {
+				given.Add(1)
+			}
+		}()
+	}
+	v.until("every read index", func() bool { return given.Load() == 200 })
+}
+
 // A leader whose disk hangs and then fails closes, though more read indexes were asked
 // of it meanwhile than raft takes in.
 func TestL11_CloseWithReadIndexesWaiting(t *testing.T) {
@@ -230,7 +265,7 @@ func TestL11_CloseWithReadIndexesWaiting(t *testing.T) {
 	m, f := v.members[l], v.members[(l+1)%3]
 	db := m.db
 	disks[l].hang(true)
-	go db.Update(v.ctx(), func(tx *Tx) error { tx.Put([]byte("a"), nil); return nil })
+	v.stall(db)
 	var asked sync.WaitGroup
 	taken := make(chan struct{}, 1000)
 	for range cap(taken) { // until raft takes no more

@@ -37,6 +37,7 @@ type leader struct {
 	confirmed atomic.Uint64  // term in which an entry of this leader was applied
 	newest    atomic.Uint64  // highest index given to a group
 	coming    atomic.Int64   // groups on their way into the log
+	rounds    atomic.Int64   // forced rounds of heartbeats that raft has not answered
 	nudge     chan struct{}  // asks for the empty entry
 	flights   sync.WaitGroup // futures being waited for
 	ended     chan struct{}  // closed when raft has ended: what it did not answer until then it never will
@@ -233,7 +234,7 @@ func (l *leader) readIndex(ctx context.Context, lazy bool) (uint64, error) {
 	})
 	defer forget()
 	if !lazy {
-		l.raft.VerifyLeader()
+		l.forceRound()
 	}
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -254,6 +255,23 @@ func (l *leader) readIndex(ctx context.Context, lazy bool) (uint64, error) {
 			}
 		}
 	}
+}
+
+// maxRounds is half of what raft queues. With that queue full its heartbeats stand still, at its shutdown for ever.
+const maxRounds = 32
+
+// forceRound has heartbeats sent now. Where many such rounds are open, the ordinary heartbeats have to do.
+func (l *leader) forceRound() {
+	if l.rounds.Add(1) > maxRounds {
+		l.rounds.Add(-1)
+		return
+	}
+	round := l.raft.VerifyLeader()
+	endsWith(round, l.ended)
+	l.flights.Go(func() {
+		_ = round.Error() // its count is of no use, see readIndex
+		l.rounds.Add(-1)
+	})
 }
 
 // lastEffective is the last entry up to index that can have changed the state: nobody
