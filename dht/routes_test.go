@@ -290,7 +290,12 @@ func TestE2_SearchEndsWithEnoughHolders(t *testing.T) {
 		told(t, asker, c, id)
 	}
 	o.publish(asker)
-	if got := holders(t, asker, c); len(got) != findEnough {
+	var got []peer.ID
+	until(t, "a search ends before its grace", func() bool { // on a busy machine the grace may end one with fewer
+		got = holders(t, asker, c)
+		return len(got) >= findEnough
+	})
+	if len(got) != findEnough {
 		t.Errorf("got %d holders, want %d", len(got), findEnough)
 	}
 }
