@@ -192,8 +192,9 @@ func TestL4_RevokeThenRead(t *testing.T) {
 			return op
 		}
 		s := db.Status()
-		value, _ := get(db, "grant")
-		return operation{out: value, keep: s.Confirmed, stale: true, age: s.Age}
+		var value string
+		err := db.View(func(tx *Tx) error { b, _ := tx.Get([]byte("grant")); value = string(b); return nil }) // its node may have been stopped meanwhile
+		return operation{out: value, keep: s.Confirmed && err == nil, stale: true, age: s.Age}
 	})
 	if len(stale) < 100 {
 		t.Errorf("%d stale reads", len(stale))
