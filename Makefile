@@ -7,7 +7,7 @@ COUNT ?= 5
 # "make check" runs vet by itself.
 TESTING := -vet=off -shuffle=on -timeout 20m -parallel 8
 
-.PHONY: build cross packages desk addon demo test test-mail test-login test-page page check api race bench fuzz soak chaos clean
+.PHONY: build cross packages desk addon demo test test-mail test-login test-page page check api race jitter bench fuzz soak chaos clean
 
 build: ## bin/valise
 	$(GO) build -o bin/valise ./cmd/valise
@@ -75,6 +75,9 @@ else
 	VALISE_CHAOS_PERSONS=2 $(GO) test -race $(TESTING) -run '^(TestChaos|TestMainJob)$$' ./testnet
 	VALISE_SCALE=6000 $(GO) test -race $(TESTING) -run '^TestD3_ThreeDesksAtRandom$$' ./testnet
 endif
+
+jitter: ## tests with goroutines held up at random: it finds those that are not steady; PKG=./node those of one package
+	GO="$(GO)" PKG="$(PKG)" sh testnet/jitter.sh $(TESTING)
 
 api: ## exported Go names against those of the first release
 	GO="$(GO)" sh testnet/api.sh 20fc2d8

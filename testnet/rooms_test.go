@@ -64,6 +64,9 @@ var rooms = map[string][]string{
 	"authz/login": {},
 	"dht":         {"internal/machine", "internal/pooled"},
 
+	"internal/jitter":         {},
+	"internal/jitter/overlay": {"internal/jitter"},
+
 	"internal/machine":   {},
 	"internal/spoolfile": {"internal/machine"},
 	"internal/openfiles": {},

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"go/parser"
+	"go/token"
+	"strings"
+	"testing"
+)
+
+func TestWherePausesGo(t *testing.T) {
+	const source = `package p
+
+func f() {
+	go func() { work() }() // pause
+	group.Go(func() { work() }) // pause
+	select {
+	case <-c: // pause
+		work()
+	default:
+	}
+	defer mu.Unlock()
+	mu.Unlock() // pause
+	n, err := w.Write(b) // pause
+	if err := w.Close(); err != nil {
+		return
+	}
+	for range ledger.Watch() { // pause
+	}
+}`
+	got, err := withPauses("p.go", []byte(source))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := parser.ParseFile(token.NewFileSet(), "p.go", got, 0); err != nil || strings.Count(string(got), "\n") != strings.Count(source, "\n") {
+		t.Fatalf("%v in\n%s", err, got)
+	}
+	for line := range strings.Lines(string(got)) {
+		if strings.Contains(line, "jitter.Pause(") != strings.Contains(line, "// pause") {
+			t.Errorf("wrong: %s", line)
+		}
+	}
+	if got, err := withPauses("q.go", []byte("package q")); err != nil || string(got) != "package q" {
+		t.Errorf("a file without a place: %q, %v", got, err)
+	}
+}
