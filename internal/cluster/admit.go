@@ -138,6 +138,7 @@ func (c *Cluster) Admit(ctx context.Context, ticket peer.ID, nonce []byte, r Joi
 	if err != nil {
 		return JoinAnswer{}, err
 	}
+	_ = c.Follow() // the gate knows who came and who went before the joiner hears it; after an error followMembers tries again
 	var list dht.List
 	if err := c.Ledger.View(func(tx *replication.Tx) (err error) {
 		list, err = peerList(tx, c.File.Cluster)
