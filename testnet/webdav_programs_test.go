@@ -37,7 +37,7 @@ func TestWebDAV_D2_RealPrograms(t *testing.T) {
 			rclone copy --create-empty-src-dirs v: b; diff -r a b; test $(stat -c %Y b/d/é) = 1000000000
 			rclone moveto v:d v:e; echo 22 >b/d/é; rclone copy b/d v:e`,
 		"rclone-mount": rclone + `
-			mkdir mnt; rclone mount --vfs-cache-mode writes --vfs-write-back 500ms v: mnt & trap 'umount -l mnt; kill $!' EXIT
+			mkdir mnt; rclone mount --vfs-cache-mode writes --vfs-write-back 500ms v: mnt & trap 'umount -l mnt; kill $! || true' EXIT # it may have ended with its mount
 			until mountpoint -q mnt; do sleep 0.1; done
 			arrives() { until rclone cat v:$1 2>/dev/null | cmp -s - $2; do sleep 0.5; done; }
 			` + build + `; arrives m m; arrives d/é mnt/d/é; ./m 2>mnt/d/é; arrives d/é mnt/d/é; mv mnt/d mnt/e`, // after that, rclone 1.60 may write to the old path
