@@ -23,12 +23,17 @@ func (u *pageUser) gives(address string) (all []string) {
 			continue
 		}
 		all = nil
-		links, _ := u.v.FileLinks(u.ctx, 0, Links(m.Data)[0]) // none, where it has ended
+		links, err := u.v.FileLinks(u.ctx, 0, Links(m.Data)[0]) // none, where it has ended
+		if err != nil {
+			u.t.Logf("the link for %s: %v", address, err)
+		}
 		for _, link := range links {
 			resp, body, err := u.v.Fetch(u.ctx, 0, link, nil)
 			check0(u.t, err)
 			if resp.StatusCode == http.StatusOK {
 				all = append(all, string(body))
+			} else {
+				u.t.Logf("a file for %s: %s", address, resp.Status)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -149,12 +150,17 @@ func (v *Village) Fetch(ctx context.Context, i int, link string, header http.Hea
 
 var linkPattern = regexp.MustCompile(`https?://[^\s<>"]+/[am]/[^\s<>"]+`)
 
+// escapePattern finds what quoted-printable may put into a link: a soft line break, "=", and what must not begin a line.
+var escapePattern = regexp.MustCompile(`=(?:\r\n|3D|2E|2D|46)`)
+
 var codedPattern = regexp.MustCompile(`(?:(?:^|\n)[A-Za-z0-9+/]{4,}={0,2}\r)+`)
 
 // Links returns our links in a message's readable text, each once. Quoted-printable and base64 are undone first.
 func Links(message []byte) []string {
-	text := bytes.ReplaceAll(message, []byte("=\r\n"), nil)
-	text = bytes.ReplaceAll(text, []byte("=3D"), []byte("="))
+	text := escapePattern.ReplaceAllFunc(message, func(escape []byte) []byte {
+		plain, _ := hex.DecodeString(string(escape[1:])) // nothing of a soft line break
+		return plain
+	})
 	for _, coded := range codedPattern.FindAll(message, -1) {
 		plain, _ := base64.StdEncoding.DecodeString(string(coded)) // which leaves line breaks out
 		text = append(append(text, '\n'), plain...)
