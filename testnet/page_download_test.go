@@ -22,12 +22,19 @@ import (
 )
 
 // downloaded waits for the one file that the browser has finished in a folder.
-func (u *pageUser) downloaded(folder, pattern string) []byte {
+// Chromium holds the name with an empty file first, and then moves the download there.
+func (u *pageUser) downloaded(folder, pattern string) (data []byte) {
 	u.t.Helper()
-	var names []string
-	u.eventually("1", func() string { names, _ = filepath.Glob(filepath.Join(folder, pattern)); return fmt.Sprint(len(names)) })
-	data, err := os.ReadFile(names[0])
-	check0(u.t, err)
+	u.eventually("finished", func() string {
+		names, err := filepath.Glob(filepath.Join(folder, pattern))
+		if check0(u.t, err); len(names) != 1 {
+			return fmt.Sprint("files: ", names)
+		}
+		if data, err = os.ReadFile(names[0]); err != nil || len(data) == 0 {
+			return fmt.Sprint("nothing in it: ", err)
+		}
+		return "finished"
+	})
 	return data
 }
 
