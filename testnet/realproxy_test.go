@@ -84,6 +84,7 @@ func TestUploads_T8_InodesRunOut(t *testing.T) {
 		mount -t tmpfs -o size=64g,nr_inodes=1000 none disk
 		$VALISE init --org example.org --site berlin --dir disk/n --listen-base $BASE
 		$VALISE serve --dir disk/n 2>log & trap "kill $!; wait" EXIT
+		until $VALISE status --dir disk/n; do kill -0 $!; sleep 0.1; done
 		$VALISE account add --dir disk/n you@example.org
 		mkdir disk/other; seq $(($(stat -f -c %d disk) - 100)) | (cd disk/other; xargs touch)
 		until $VALISE status --dir disk/n | grep "df -i"; do kill -0 $!; sleep 0.1; done
