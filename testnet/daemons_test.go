@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -134,31 +132,6 @@ func (c *cluster) run(t testing.TB, ctx context.Context, stdin, program string, 
 		t.Fatalf("%s %s: %v\n%s", filepath.Base(program), args[0], err, errs.Bytes())
 	}
 	return out.String()
-}
-
-// lowBase finds six free ports in a row, below those that the system gives to
-// clients: a killed node must find its own free again. No two rows overlap in
-// part: at a lab's sites only the first of a row is seen from here.
-func lowBase(t testing.TB) int {
-	t.Helper()
-	for range 500 {
-		if base := 10_000 + 6*rand.IntN(1_500); free(base, 6) {
-			return base
-		}
-	}
-	t.Fatal("no six free ports in a row")
-	return 0
-}
-
-func free(base, n int) bool {
-	for port := base; port < base+n; port++ {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			return false
-		}
-		l.Close()
-	}
-	return true
 }
 
 // start runs the daemon of house i.

@@ -32,7 +32,7 @@ func startKubo(b *testing.B, ctx context.Context) *kubo {
 	ended := make(chan struct{})
 	go func() { _ = cmd.Wait(); close(ended) }()
 	b.Cleanup(func() { _ = cmd.Process.Kill(); <-ended })
-	for free(k.port+1, 1) {
+	for tryPorts("127.0.0.1", k.port+1, 1) == nil {
 		select {
 		case <-ended:
 			b.Fatal("Kubo has ended")

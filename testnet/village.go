@@ -6,7 +6,6 @@ package testnet
 import (
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -16,7 +15,6 @@ import (
 	"path/filepath"
 	"runtime/pprof"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -231,48 +229,6 @@ func (v *Village) lay(h *House, c *node.Config) (err error) {
 		}
 	}
 	return fmt.Errorf("lay a wire to %s: %w", h.Name, err)
-}
-
-// address is where a house listens. Connections going out take their ports at
-// 127.0.0.1, so a port of another loopback address stays free while its node is
-// away. Where the system has only the one, that has to do.
-func (v *Village) address() (string, error) {
-	const usual = "127.0.0.1"
-	if v.cfg.Plain {
-		return usual, nil
-	}
-	var b [3]byte
-	rand.Read(b[:])
-	own := fmt.Sprintf("127.%d.%d.%d", 64+b[0]%128, b[1], 1+b[2]%250)
-	l, err := net.Listen("tcp", net.JoinHostPort(own, "0"))
-	if err != nil {
-		return usual, nil
-	}
-	return own, l.Close()
-}
-
-// freeAddrs finds free ports, each another. They must be known before the node runs, and must be the
-// same after a restart. They lie below those that kernels give away by themselves: another program would get one before the node has it.
-func freeAddrs(ip string, addrs ...*string) error {
-	const first, last, tries = 10_000, 32_000, 100
-	for _, addr := range addrs {
-		var l net.Listener
-		var err error
-		for range tries {
-			var b [2]byte
-			rand.Read(b[:])
-			port := first + int(binary.BigEndian.Uint16(b[:]))%(last-first)
-			if l, err = net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port))); err == nil {
-				break
-			}
-		}
-		if err != nil {
-			return err
-		}
-		defer l.Close() // only when all are found: a port that is given back may be given again
-		*addr = l.Addr().String()
-	}
-	return nil
 }
 
 // start starts the node of a house. Its port may be taken for a moment: by a connection that is closing still, since no process ended that took it along, or by
