@@ -63,9 +63,10 @@ modules:
 	file := filepath.Join(dir, "ejabberd.yml")
 	check0(t, os.WriteFile(file, []byte(config), 0o600))
 	// Without a name the node needs no epmd, which there is one of on each machine.
+	// Schedulers that spin starve on a busy machine, those that read files too.
 	beside(t, []string{e.people, e.api}, []string{
 		"HOME=" + dir, "EJABBERD_CONFIG_PATH=" + file, "EJABBERD_LOG_PATH=" + filepath.Join(dir, "log"), "ERL_LIBS=" + filepath.Dir(filepath.Dir(found[0])),
-	}, "erl", "+S", "1", "+sbwt", "none", "-noinput", "-mnesia", "dir", `"`+filepath.Join(dir, "spool")+`"`, "-s", "ejabberd") // schedulers that spin starve on a busy machine
+	}, "erl", "+S", "1", "+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none", "-noinput", "-mnesia", "dir", `"`+filepath.Join(dir, "spool")+`"`, "-s", "ejabberd")
 
 	name, host, _ := strings.Cut(chatBot, "@")
 	body, err := json.Marshal(map[string]string{"user": name, "host": host, "password": botPassword})
