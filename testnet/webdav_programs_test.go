@@ -40,7 +40,8 @@ func TestWebDAV_D2_RealPrograms(t *testing.T) {
 			mkdir mnt; rclone mount --vfs-cache-mode writes --vfs-write-back 500ms v: mnt & trap 'umount -l mnt; kill $! || true' EXIT # it may have ended with its mount
 			until mountpoint -q mnt; do sleep 0.1; done
 			arrives() { until rclone cat v:$1 2>/dev/null | cmp -s - $2; do sleep 0.5; done; }
-			` + build + `; arrives m m; arrives d/é mnt/d/é; ./m 2>mnt/d/é; arrives d/é mnt/d/é; mv mnt/d mnt/e`, // after that, rclone 1.60 may write to the old path
+			echo 1 >one; echo 22 >two # to compare with: rclone deletes an upload whose file was opened in the mount meanwhile
+			` + build + `; arrives m m; arrives d/é one; ./m 2>mnt/d/é; arrives d/é two; mv mnt/d mnt/e`, // after that, rclone 1.60 may write to the old path
 		"davfs2": `
 			mkdir mnt; echo delay_upload 0 >conf
 			printf '%s\n' "$TOKEN" | mount -t davfs -o "username=$USER,conf=$PWD/conf" "$URL" mnt; trap 'umount -l mnt' EXIT
