@@ -163,6 +163,23 @@ func (d *desk) before(method, part string, do func()) {
 	})
 }
 
+// unanswered saves a file by a script, and does something after the node has stored it and before the desk hears so.
+func (d *desk) unanswered(script string, do func()) {
+	stored, answer := make(chan struct{}), make(chan struct{})
+	defer close(answer)
+	d.tamper.Store(new(tampering(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		resp, err := pass()
+		if err == nil && r.Method == http.MethodPut && d.tamper.Swap(nil) != nil {
+			close(stored)
+			<-answer
+		}
+		return resp, err
+	})))
+	d.sh(script)
+	<-stored
+	do()
+}
+
 func (d *desk) start() *desk {
 	log, err := os.OpenFile(d.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	check0(d.t, err)

@@ -94,6 +94,20 @@ func TestD1_BoundFolders(t *testing.T) {
 			}
 			both(a, b, "a=second d/ d/b=2 new=second")
 		},
+		"a new file's name is taken before its upload is answered": func(_ *testing.T, a, b *desk) {
+			a.unanswered("echo 3 >new", func() {
+				a.sh("mv new other; mv d new; mkdir later")
+				b.until(func() string { return b.sh("test -d later || echo the desk has not planned yet") })
+			})
+			both(a, b, "a=1 later/ new/ new/b=2 other=3")
+		},
+		"a new file's folder is deleted before its upload is answered": func(_ *testing.T, a, b *desk) {
+			a.unanswered("echo 3 >d/new", func() {
+				a.sh("rm -r d a")
+				b.until(func() string { return b.sh("test ! -e a || echo the desk has not planned yet") })
+			})
+			both(a, b, "")
+		},
 		"half written": func(t *testing.T, a, b *desk) {
 			f, err := os.Create(filepath.Join(a.dir, "a"))
 			check0(t, err)

@@ -94,7 +94,7 @@ func (e *engine) next(id itemID, taken map[itemID]bool) reconcile.Step {
 	waits := func(id itemID) bool {
 		return id != 0 && (e.isDelayed(id) || taken[id] || e.busy[id] != nil)
 	}
-	if waits(id) {
+	if waits(id) || e.mayBeEcho(e.Get(id)) {
 		return reconcile.Step{}
 	}
 	step := reconcile.Next(e, id)
@@ -102,7 +102,7 @@ func (e *engine) next(id itemID, taken map[itemID]bool) reconcile.Step {
 	if step.Why != "" && it.Drive.Shared {
 		e.sayOnce(it.ID, "%s: %s.", e.shown(it.ID), step.Why)
 	}
-	if step.Kind == reconcile.Wait || waits(step.Item) || waits(step.Partner) || it.Missing() && (e.holdsDeletions() || e.asks()) {
+	if step.Kind == reconcile.Wait || waits(step.Item) || waits(step.Partner) || it.Missing() && (e.holdsDeletions() || e.asks() || e.expectsIn(it)) {
 		return reconcile.Step{}
 	}
 	switch taken[step.Item], taken[step.Partner] = true, true; step.Kind {

@@ -40,6 +40,24 @@ func (e *engine) queueOf(step reconcile.Step, it item) *queue {
 	return &e.small
 }
 
+// mayBeEcho is true of a new entry of the drive at a place that an upload is on its way to. The changes may tell of it before the answer does.
+func (e *engine) mayBeEcho(it item) bool {
+	return !it.Has(local) && e.arriving[it.On[remote].Place] > 0
+}
+
+// expectsIn says whether a new file is on its way into a folder. Its echo would pass for somebody else's file there.
+func (e *engine) expectsIn(it item) bool {
+	if !it.Folder {
+		return false
+	}
+	for at := range e.arriving {
+		if at.Parent == it.ID {
+			return true
+		}
+	}
+	return false
+}
+
 // start begins a transfer, if its queue has room.
 func (e *engine) start(ctx context.Context, step reconcile.Step) {
 	it := e.Get(step.Item)
@@ -47,7 +65,7 @@ func (e *engine) start(ctx context.Context, step reconcile.Step) {
 	if q.room == 0 && len(e.pass.backlog) < planAtOnce {
 		e.pass.backlog = append(e.pass.backlog, it.ID)
 	}
-	if q.room == 0 || step.Side == local && e.arriving[step.To] > 0 { // that may be the echo of an upload
+	if q.room == 0 {
 		return
 	}
 	t := &transfer{
