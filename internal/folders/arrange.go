@@ -76,7 +76,7 @@ func madeBy(tx authz.Reader, by session.Caller, now time.Time) tree.By {
 
 func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tree.By) (tree.Entry, error) {
 	given := 0
-	for _, what := range []string{s.Make, s.Move, s.Copy, s.Delete, s.Undelete} {
+	for _, what := range []string{s.Make, s.Move, s.Copy, s.Delete, s.Undelete, s.Touch} {
 		if what != "" {
 			given++
 		}
@@ -87,7 +87,7 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 	if s.Make != "" {
 		return makeFolders(tx, v, s, ids, by)
 	}
-	id := authz.FileID(s.Move + s.Copy + s.Delete + s.Undelete)
+	id := authz.FileID(s.Move + s.Copy + s.Delete + s.Undelete + s.Touch)
 	if err := drive.Place(tx, id, by.At); err != nil { // it may have come a moment ago
 		return tree.Entry{}, err
 	}
@@ -111,6 +111,8 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 		return drive.Trash(tx, what.Drive, what.ID, by)
 	case s.Undelete != "":
 		return drive.Untrash(tx, what.Drive, what.ID, by)
+	case s.Touch != "":
+		return touch(tx, what, s.Modified, by)
 	}
 	owner, folder := what.Drive, authz.FileID("")
 	if s.Copy != "" && s.In == "" { // beside the original, where the caller may only read, perhaps
@@ -130,6 +132,21 @@ func step(tx *replication.Tx, v view, s api.DriveStep, ids []authz.FileID, by tr
 		return drive.Move(tx, owner, what.ID, folder, s.Name, by)
 	}
 	return copyFile(tx, what, s, owner, folder, ids[0], by)
+}
+
+// touch sets the modification time of a file's newest version. It creates no version.
+func touch(tx *replication.Tx, file place, modified time.Time, by tree.By) (tree.Entry, error) {
+	if file.Folder {
+		return tree.Entry{}, fmt.Errorf("touch %q: only a file has a modification time", file.Name)
+	}
+	if !modified.Equal(time.Unix(0, modified.UnixNano())) {
+		return tree.Entry{}, fmt.Errorf("touch %q: modified must be a time in the years 1678 to 2261", file.Name)
+	}
+	attributes := attributesOf(api.Attributes{Modified: modified, Executable: file.Executable})
+	if err := drive.SetAttributes(tx, file.ID, attributes, by); err != nil {
+		return tree.Entry{}, err
+	}
+	return tree.Find(tx, file.Drive, file.ID)
 }
 
 // makeFolders follows a path as far as it is there, into shared folders too, and makes the rest.

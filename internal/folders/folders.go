@@ -132,7 +132,7 @@ func folderOf(id string) authz.FileID {
 	return authz.FileID(id)
 }
 
-var errStep = errors.New("a step is one of make, move, copy, delete and undelete")
+var errStep = errors.New("a step is one of make, move, copy, delete, undelete and touch")
 
 // atStep says which of several steps cannot be done.
 func atStep(i, of int, err error) error {

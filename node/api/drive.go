@@ -114,20 +114,23 @@ type Looked struct {
 // MaxSteps is how many steps one request may take.
 const MaxSteps = 500
 
-// A DriveStep is one thing to do; one of Make, Move, Copy, Delete and Undelete is given.
+// A DriveStep is one thing to do; one of Make, Move, Copy, Delete, Undelete and Touch is given.
 type DriveStep struct {
 	Make     string `json:"make,omitempty"`     // folders, such as "2026/June"; what is there already is used
 	Move     string `json:"move,omitempty"`     // id of what gets another place, another name, or both
 	Copy     string `json:"copy,omitempty"`     // id of a file, whose newest version is to be another file, too
 	Delete   string `json:"delete,omitempty"`   // id of what goes into the trash, with all that lies in it
 	Undelete string `json:"undelete,omitempty"` // id of what comes back from there
+	Touch    string `json:"touch,omitempty"`    // id of a file whose newest version gets another modification time
 
 	Version uint32 `json:"version,omitempty"` // with Copy: that version, also of a file in the trash
 	In      string `json:"in,omitempty"`      // with Make, Move and Copy: id of the folder
 	Name    string `json:"name,omitempty"`    // with Move and Copy
-	If      string `json:"if,omitempty"`      // with Move and Delete: the CID that a file has as far as the caller knows; else nothing is done
+	If      string `json:"if,omitempty"`      // with Move, Delete and Touch: the CID that a file has as far as the caller knows; else nothing is done
 	Since   string `json:"since,omitempty"`   // with Delete: a cursor since which nothing in the folder has changed; else nothing is done
 	New     bool   `json:"new,omitempty"`     // with Make: a folder that is there already is refused
+
+	Modified time.Time `json:"modified,omitzero"` // with Touch: the new modification time
 }
 
 // CopyRequest says where a copy is to lie. Folders that are there already are used, and so are files with the same content.
@@ -220,4 +223,6 @@ type FileVersion struct {
 	By      string    `json:"by"`             // address of who made it
 	With    string    `json:"with,omitempty"` // on which device, in its owner's words
 	Name    string    `json:"name,omitempty"` // by which somebody keeps it
+
+	Modified time.Time `json:"modified,omitzero"` // the modification time that the storing device reported
 }
