@@ -35,10 +35,10 @@ var auditListCommand = command{
 	name: "audit list", short: "show what happened, on all nodes",
 	long: `
 Shows the audit trail, oldest first: files shared, downloaded, replaced and
-deleted, links revoked and refused, mail whose outcome is unknown, and what
-operators did. Each node keeps its own; this command reads all of them, from any
-node, and says at the end what is missing. The flags choose: events must fit all
-that are given.
+deleted, links revoked and refused, mail whose outcome is unknown, changes to the
+members of shared folders and groups, and what operators did. Each node keeps its
+own; this command reads all of them, from any node, and says at the end what is
+missing. The flags choose: events must fit all that are given.
 
 What happens often is counted for a minute, and what strangers can cause for an
 hour. Such an entry has the time of the last, and says since when. A download has
@@ -54,7 +54,7 @@ not shown where their records are gone ("valise audit erase -h").`,
 		c.flags.StringVar(&r.Account, "account", "", "one of an account's addresses, or its id: a deleted one has no address")
 		c.flags.StringVar(&r.Link, "link", "", "a link, as it stands in a message")
 		c.flags.StringVar(&r.MessageID, "message-id", "", "a message's Message-ID")
-		c.flags.StringVar(&r.Recipient, "to", "", "a recipient's address")
+		c.flags.StringVar(&r.Recipient, "to", "", "the address of a recipient, or of an invited person without an account")
 		c.flags.StringVar(&c.opt.audit.since, "since", "", "a day, such as 2026-12-01, a time in RFC 3339, or how long ago: 36h, 7d")
 		c.flags.StringVar(&c.opt.audit.until, "until", "", "the same; a day is meant to its end")
 		c.flags.BoolVar(&c.opt.json, "json", false, "print a line of JSON for each event")

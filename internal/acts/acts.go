@@ -34,7 +34,7 @@ const (
 	FileDeleted     = "file.deleted"
 	GroupChanged    = "group.changed"
 	HoldChanged     = "hold.changed"  // what is in a drive is kept, whoever deletes it, or no more
-	FolderShared    = "folder.shared" // with whom, was changed
+	FolderShared    = "folder.shared" // its members or their rights changed
 	PersonErased    = "person.erased"
 	TicketMade      = "ticket.made"
 	TicketCancelled = "ticket.cancelled"
@@ -52,6 +52,8 @@ const (
 	BackupGone      = "backup.gone"
 	RestoredAll     = "cluster.restored"
 	LinksOpened     = "links.opened"
+
+	AccountOffboarded = "account.offboarded" // disabled, and its files and managed folders given to a colleague
 )
 
 // Prefix begins the keys of acts: w x <microseconds, 8 bytes> <random, 8 bytes>.

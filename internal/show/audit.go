@@ -60,7 +60,23 @@ func AuditLine(e api.AuditEvent) string {
 	if e.About != "" {
 		add("%s", e.About)
 	}
+	for _, m := range e.Members {
+		add("%s", memberChange(m))
+	}
 	return strings.Join(words, "  ")
+}
+
+// memberChange formats a change such as "bob@example.org: write -> read".
+func memberChange(m api.AuditMember) string {
+	name := cmp.Or(m.Address, m.Account, "(erased)")
+	if m.Group != "" {
+		name = "group " + m.Group
+	}
+	text := fmt.Sprintf("%s: %s -> %s", name, m.Before, m.Right)
+	if m.Effective != "" {
+		text += fmt.Sprintf(" (%s through a group)", m.Effective)
+	}
+	return text
 }
 
 func quoted(name string) string {

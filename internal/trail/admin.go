@@ -22,7 +22,6 @@ import (
 	"github.com/valise-mail/valise/internal/records"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit"
-	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -41,12 +40,12 @@ func (a Admin) namedLike(text string) func(file string) bool {
 		if has, ok := known.Load(file); ok {
 			return has.(bool)
 		}
-		var f drive.File
-		_ = a.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			f, _, err = drive.Stored(tx, authz.FileID(file))
-			return err
+		var name string
+		_ = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+			name = fileName(tx, file)
+			return nil
 		})
-		has := strings.Contains(filename.Fold(f.Name), filename.Fold(text))
+		has := strings.Contains(filename.Fold(name), filename.Fold(text))
 		known.Store(file, has)
 		return has
 	}
@@ -209,7 +208,7 @@ func (a Admin) AuditErase(ctx context.Context, r api.AuditEraseRequest) error {
 		id, ok := tx.Get(AddressKey(address))
 		if !ok {
 			return hint.Add(fmt.Errorf("%s: %w in the audit trail", address, ErrNoPerson),
-				"the record of a person is made when files are sent to that address; people of the organisation are in the trail by the ids of their accounts")
+				"the record of a person is made when files are sent to that address or a folder is shared with it; people of the organisation are in the trail by the ids of their accounts")
 		}
 		ErasePerson(tx, id, address, now)
 		e := erased

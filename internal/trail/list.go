@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/records"
+	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
@@ -33,12 +34,14 @@ type Query struct {
 }
 
 func (q *Query) fits(e *audit.Event) bool {
+	isAccount := func(m audit.Member) bool { return m.Account == q.Account }
+	isPerson := func(m audit.Member) bool { return bytes.Equal(m.Person, q.Person) }
 	return e.Micros >= q.Since && e.Micros <= q.Until &&
 		(q.File == "" || slices.Contains(e.Files, q.File)) &&
-		(q.Account == "" || e.Account == q.Account || e.By == q.Account) &&
+		(q.Account == "" || e.Account == q.Account || e.By == q.Account || slices.ContainsFunc(e.Members, isAccount)) &&
 		(q.Grant == nil || bytes.Equal(e.Grant, q.Grant) || has(e.Grants, q.Grant) || q.Sending != "" && e.Sending == q.Sending) &&
 		(q.Message == nil || bytes.Equal(e.Message, q.Message)) &&
-		(q.Person == nil || has(e.Persons, q.Person)) &&
+		(q.Person == nil || has(e.Persons, q.Person) || slices.ContainsFunc(e.Members, isPerson)) &&
 		(q.Named == nil || slices.ContainsFunc(e.Files, q.Named))
 }
 
@@ -121,11 +124,10 @@ func (t *Trail) Describe(e *audit.Event) api.AuditEvent {
 			out.Original, _ = contents.HasOriginal(tx, s.Account, s.ID)
 		}
 		for _, file := range e.Files {
-			f, _, err := drive.Stored(tx, authz.FileID(file))
-			if err != nil {
-				f.Name = ""
-			}
-			out.Files = append(out.Files, api.AuditFile{File: file, Name: f.Name})
+			out.Files = append(out.Files, api.AuditFile{File: file, Name: fileName(tx, file)})
+		}
+		for _, m := range e.Members {
+			out.Members = append(out.Members, describeMember(tx, m))
 		}
 		for _, person := range e.Persons {
 			var p PersonRecord
@@ -135,6 +137,17 @@ func (t *Trail) Describe(e *audit.Event) api.AuditEvent {
 		return nil
 	})
 	return out
+}
+
+// fileName returns the current name of a file or shared folder, or "" if it no longer exists.
+func fileName(tx authz.Reader, id string) string {
+	if f, _, err := drive.Stored(tx, authz.FileID(id)); err == nil {
+		return f.Name
+	}
+	if s, err := tree.LoadShared(tx, authz.AccountID(id)); err == nil {
+		return s.Name
+	}
+	return ""
 }
 
 // AddressOf is an account's first address, where there is one.

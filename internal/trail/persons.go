@@ -74,6 +74,12 @@ type recipient struct {
 	new *PersonRecord // nil where the ledger knew the person already
 }
 
+func newRecipient(address string, now time.Time) recipient {
+	r := &PersonRecord{Salt: make([]byte, 16), Address: address, Created: now}
+	rand.Read(r.Salt)
+	return recipient{id: audit.Person(r.Salt, address), new: r}
+}
+
 // Recipients looks up who is known. That is done before the transaction, so that a message to a thousand people who are
 // known makes that one no larger.
 func (t *Trail) Recipients(addresses []string) (*Recipients, error) {
@@ -85,9 +91,7 @@ func (t *Trail) Recipients(addresses []string) (*Recipients, error) {
 				g.all = append(g.all, recipient{id: id})
 				continue
 			}
-			r := &PersonRecord{Salt: make([]byte, 16), Address: address, Created: now}
-			rand.Read(r.Salt)
-			g.all = append(g.all, recipient{id: audit.Person(r.Salt, address), new: r})
+			g.all = append(g.all, newRecipient(address, now))
 		}
 		return nil
 	})

@@ -56,6 +56,7 @@ type AuditEvent struct {
 	MessageID string        `json:"message_id,omitempty"`
 	Original  bool          `json:"original,omitempty"` // that message can be had as it was sent
 	Persons   []AuditPerson `json:"persons,omitempty"`
+	Members   []AuditMember `json:"members,omitempty"` // of a shared folder or group, as far as they changed
 	About     string        `json:"about,omitempty"`
 	CID       string        `json:"cid,omitempty"`
 	Bytes     int64         `json:"bytes,omitempty"`
@@ -73,6 +74,17 @@ type AuditFile struct {
 type AuditPerson struct {
 	Person  string `json:"person"`
 	Address string `json:"address,omitempty"` // empty: erased
+}
+
+// AuditMember is a change to one member of a shared folder or group.
+type AuditMember struct {
+	Account   string `json:"account,omitempty"`   // the account's id, if the member is an account
+	Person    string `json:"person,omitempty"`    // a pseudonym, if the member is an invited address without an account
+	Address   string `json:"address,omitempty"`   // of the account or person; absent: deleted or erased
+	Group     string `json:"group,omitempty"`     // the group's name, if the member is a group
+	Before    string `json:"before"`              // the right before the change
+	Right     string `json:"right"`               // none, read, write or manage; in a group, none or member
+	Effective string `json:"effective,omitempty"` // the right through groups, if it exceeds right
 }
 
 // AuditListed says what an answer lacks.

@@ -33,6 +33,21 @@ type Event struct {
 	By      string   `cbor:"16,keyasint,omitempty"` // the account that asked for it, where it was no operator at a node
 	First   int64    `cbor:"17,keyasint,omitempty"` // when the first of Times was, as Micros, which says when the last was; 0: then, too
 	Grants  [][]byte `cbor:"18,keyasint,omitempty"` // in the place of Grant, where it was done to several at once
+	Members []Member `cbor:"19,keyasint,omitempty"` // of a shared folder or group, as far as they changed
+	replication.Unknown
+}
+
+// A Member is a change to one member of a shared folder or group. Exactly one of Account, Person and Group is set.
+type Member struct {
+	Account string `cbor:"1,keyasint,omitempty"`
+	Person  []byte `cbor:"2,keyasint,omitempty"` // an invited address that has no account; see Person
+	Group   string `cbor:"3,keyasint,omitempty"`
+
+	// Before and Right are "none", "read", "write" or "manage" in a folder, and "none" or "member" in a group.
+	Before string `cbor:"4,keyasint"`
+	Right  string `cbor:"5,keyasint"`
+	// Effective is set if the account's groups give it more than Right.
+	Effective string `cbor:"6,keyasint,omitempty"`
 	replication.Unknown
 }
 

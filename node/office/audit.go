@@ -111,6 +111,18 @@ func entryOf(lang web.Lang, e *api.AuditEvent) entry {
 	for _, who := range e.Persons {
 		add(lang.Pick("recipient", "接收人"), first(who.Address, lang.Pick("somebody whose record was erased", "记录已删除的人")), "to", who.Address)
 	}
+	for _, m := range e.Members {
+		change := ": " + rightChange(lang, e.Act, m)
+		switch {
+		case m.Group != "":
+			add(lang.Pick("group", "群组"), m.Group+change, "", "")
+		case m.Account != "":
+			add(lang.Pick("member", "成员"), first(m.Address, m.Account)+change, "account", m.Account)
+		default:
+			name := first(m.Address, lang.Pick("somebody whose record was erased", "记录已删除的人"))
+			add(lang.Pick("member", "成员"), name+change, "to", m.Address)
+		}
+	}
 	add(lang.Pick("message", "邮件"), e.MessageID, "message-id", e.MessageID)
 	add(lang.Pick("link", "链接"), e.Grant, "link", e.Grant)
 	if len(e.Grants) > 0 {
@@ -127,6 +139,26 @@ func entryOf(lang web.Lang, e *api.AuditEvent) entry {
 	}
 	add(lang.Pick("about", "说明"), e.About, "", "")
 	return out
+}
+
+// rightChange formats a member's previous and new right, such as "editor → viewer".
+func rightChange(lang web.Lang, act string, m api.AuditMember) string {
+	names := map[string]string{
+		"none":   lang.Pick("no access", "无权限"),
+		"read":   lang.Pick("viewer", "查看者"),
+		"write":  lang.Pick("editor", "编辑者"),
+		"manage": lang.Pick("manager", "管理者"),
+		"member": lang.Pick("member", "成员"),
+	}
+	if act == "group.changed" {
+		names["none"] = lang.Pick("not a member", "非成员")
+	}
+	name := func(right string) string { return first(names[right], right) }
+	text := name(m.Before) + " → " + name(m.Right)
+	if m.Effective != "" {
+		text += " (" + lang.Pickf("%s through a group", "通过群组：%s", name(m.Effective)) + ")"
+	}
+	return text
 }
 
 // message answers with one as it was sent. It comes by POST, since the trail then says who read it.
