@@ -55,6 +55,9 @@ func put(tx authz.ReadWriter, drive authz.AccountID, folder authz.FileID, r reco
 	if _, err := Child(tx, drive, folder, r.Name); !errors.Is(err, ErrNone) {
 		return Entry{}, errors.Join(fmt.Errorf("%q: %w", r.Name, ErrTaken), err)
 	}
+	if before.Parent != "" && before.Parent != string(folder) {
+		r.Moved = true
+	}
 	e := write(tx, drive, folder, filename.Fold(r.Name), r)
 	note(tx, e, Changed, by, &before)
 	return e, nil

@@ -144,6 +144,7 @@ type record struct {
 	Deleted time.Time `cbor:"10,keyasint,omitzero"`  // in the trash
 	From    string    `cbor:"11,keyasint,omitempty"` // in the trash: where it was
 	Shared  string    `cbor:"12,keyasint,omitempty"`
+	Moved   bool      `cbor:"13,keyasint,omitempty"` // it has changed folders, so the revocation journal records its location
 	Attributes
 
 	Parent string    `cbor:"20,keyasint,omitempty"` // of a Change, and what follows
