@@ -36,7 +36,10 @@ func (f *Folders) Versions(ctx context.Context, by session.Caller, file string) 
 				return err
 			}
 			who := nameOf(tx, cmp.Or(v.By, owner))
-			out.Versions = append(out.Versions, api.FileVersion{Version: v.Number, CID: v.Root.String(), Size: v.Size, Created: v.Created.UTC(), By: who, With: v.With, Name: v.Name})
+			out.Versions = append(out.Versions, api.FileVersion{
+				Version: v.Number, CID: v.Root.String(), Size: v.Size, Created: v.Created.UTC(), By: who, With: v.With, Name: v.Name,
+				Modified: shownAttributes(v.Attributes).Modified,
+			})
 		}
 		slices.Reverse(out.Versions)
 		return nil
@@ -203,7 +206,7 @@ func (f *Folders) DeleteVersion(ctx context.Context, by session.Caller, file str
 		return notGiven(tx, id, root, now)
 	})
 	if err == nil {
-		err = f.dropVersions(ctx, id, []uint32{number}, may)
+		err = f.deleteVersion(ctx, id, number, may)
 	}
 	if err == nil {
 		f.Trail.Tell(audit.Event{Act: acts.VersionDeleted, Account: string(by.Account), Files: []string{file}, Content: root.Bytes()})
@@ -226,41 +229,50 @@ func notGiven(tx authz.Reader, id authz.FileID, root cid.Cid, now time.Time) err
 	return nil
 }
 
-// dropVersions takes versions away, and their bytes where nothing else has them.
-func (f *Folders) dropVersions(ctx context.Context, id authz.FileID, numbers []uint32, may func(tx *replication.Tx) error) error {
-	var all []drive.Dropping
-	if err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		all = nil
-		for _, number := range numbers {
-			d, err := drive.ToDrop(tx, id, number)
-			if err != nil {
-				return err
-			}
-			all = append(all, d)
-		}
-		return nil
-	}); err != nil {
+// deleteVersion permanently deletes a version at a user's request. It leaves a tombstone, so that no restore brings
+// the version back.
+func (f *Folders) deleteVersion(ctx context.Context, id authz.FileID, number uint32, may func(tx *replication.Tx) error) error {
+	var d drive.Dropping
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		d, err = drive.ToDrop(tx, id, number)
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	return f.drop(ctx, id, all, may)
-}
-
-func (f *Folders) drop(ctx context.Context, id authz.FileID, all []drive.Dropping, may func(tx *replication.Tx) error) error {
+	now := f.Cluster.Now()
 	return f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		if err := may(tx); err != nil {
 			return err
 		}
-		for _, d := range all {
-			orphan, err := drive.Drop(tx, id, d)
-			if err == nil && orphan.Defined() {
-				err = f.Contents.Copies.Forget(tx, orphan)
-			}
-			if err != nil {
-				return err
-			}
+		v, err := drive.Numbered(tx, id, number)
+		if err != nil {
+			return err
 		}
+		if err := f.dropVersions(tx, id, d); err != nil {
+			return err
+		}
+		at := now
+		if at.Before(v.Created) { // the node that stored it had a faster clock
+			at = v.Created
+		}
+		drive.NoteVersionDeleted(tx, id, v.Root, at)
 		return nil
 	})
+}
+
+// dropVersions removes versions, and their bytes unless another file has them.
+func (f *Folders) dropVersions(tx *replication.Tx, id authz.FileID, all ...drive.Dropping) error {
+	for _, d := range all {
+		orphan, err := drive.Drop(tx, id, d)
+		if err == nil && orphan.Defined() {
+			err = f.Contents.Copies.Forget(tx, orphan)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // thin takes away versions that have been there long enough for fewer of them to do.
@@ -282,7 +294,12 @@ func (f *Folders) thin(ctx context.Context, now time.Time) error {
 			})
 			for some := range slices.Chunk(gone, careStep) {
 				if err == nil {
-					err = f.drop(ctx, id, some, func(tx *replication.Tx) error { return drive.StillThin(tx, id, some, now) })
+					err = f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+						if err := drive.StillThin(tx, id, some, now); err != nil {
+							return err
+						}
+						return f.dropVersions(tx, id, some...)
+					})
 				}
 			}
 			if err == nil {

@@ -15,18 +15,23 @@ func Part(tx Tx, from, to authz.FileID, by authz.SendingID, at time.Time, roots 
 	if _, there := tx.Get(fileKey(to)); there {
 		return nil
 	}
-	old, err := loadFile(tx, from)
+	_, newest, err := Newest(tx, from)
 	if err != nil {
 		return err
 	}
-	_, newest, err := Newest(tx, from)
+	return PartVersions(tx, from, to, by, at, append(roots, newest.Root))
+}
+
+// PartVersions is Part without the newest version: the new file, which must not exist yet, has exactly these roots.
+func PartVersions(tx Tx, from, to authz.FileID, by authz.SendingID, at time.Time, roots []cid.Cid) error {
+	old, err := loadFile(tx, from)
 	if err != nil {
 		return err
 	}
 	f := fileRecord{Account: old.Account, Container: Attachments, Name: old.Name, Created: at, Sending: string(by)}
 	save(tx, listKey(authz.AccountID(f.Account), f.Container, f.Name, to), listRecord{Created: at})
 	var last cid.Cid
-	for _, root := range append(roots, newest.Root) {
+	for _, root := range roots {
 		if root.Equals(last) {
 			continue
 		}

@@ -65,6 +65,9 @@ func removeVersion(tx Tx, id authz.FileID, f fileRecord, n uint32) (orphan cid.C
 	if !own {
 		uncount(tx, authz.AccountID(f.Account), v.Root)
 	}
+	if f.Container != Uploads {
+		markSurviving(tx, v.Root, anybody)
+	}
 	if anybody {
 		return cid.Undef, nil
 	}

@@ -1,0 +1,65 @@
+package authz
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// PinGrantFile stops a grant from serving any version of a file except the one that was sent. If that version was
+// withdrawn, or the grant is for a folder, nothing is left to serve and the file is revoked.
+func PinGrantFile(rw ReadWriter, id GrantID, file FileID, at time.Time, why string) error {
+	g, err := LoadGrant(rw, id)
+	if err != nil {
+		return err
+	}
+	for i := range g.Files {
+		f := &g.Files[i]
+		if f.File != file {
+			continue
+		}
+		if f.Mode == Folder || !f.Withdrawn.IsZero() {
+			return revokeFile(rw, &g, file, at, why)
+		}
+		f.Mode = Pinned
+	}
+	return save(rw, GrantKey(id), &g)
+}
+
+// KeepRecipients removes the recipients of a grant for whose RecipientHash keep returns false. If none is left, the
+// grant is revoked, because a grant without recipients would admit anyone.
+func KeepRecipients(rw ReadWriter, id GrantID, keep func(hash [32]byte) bool, at time.Time, why string) error {
+	g, err := LoadGrant(rw, id)
+	if err != nil {
+		return err
+	}
+	kept := slices.DeleteFunc(slices.Clone(g.Recipients), func(hash [32]byte) bool { return !keep(hash) })
+	if len(kept) == len(g.Recipients) {
+		return nil
+	}
+	if len(kept) == 0 {
+		return revoke(rw, &g, at, why)
+	}
+	g.Recipients = kept
+	return save(rw, GrantKey(id), &g)
+}
+
+// TakenPrefix begins the keys of the counters that Taken reads.
+func TakenPrefix() []byte { return []byte(takenPrefix) }
+
+// ParseTakenKey returns the grant and file of a key under TakenPrefix.
+func ParseTakenKey(key []byte) (GrantID, FileID, error) {
+	var id GrantID
+	rest := bytes.TrimPrefix(key, TakenPrefix())
+	if len(rest) <= len(id) {
+		return id, "", fmt.Errorf("download counter %q: %w", key, ErrInvalid)
+	}
+	return GrantID(rest), FileID(rest[len(id):]), nil
+}
+
+// ProviderPrefix begins the keys of all identity providers. The provider's name follows.
+func ProviderPrefix() []byte { return []byte(providerPrefix) }
+
+// DomainPrefix begins the keys of all domains. The domain's name follows.
+func DomainPrefix() []byte { return []byte(domainPrefix) }

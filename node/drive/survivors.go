@@ -1,0 +1,65 @@
+package drive
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A move to another drive is a copy followed by a deletion. If a backup has only the original, replaying the
+// deletion would destroy content that still exists in the copy. So content that outlives one of its files is marked,
+// and the revocation journal lists the files that still have it.
+//
+//	d w <root digest>   the root; empty once no file has it
+var survivorKeys = []byte("dw")
+
+// maxSurvivors limits the files that are listed for one content.
+const maxSurvivors = 100
+
+// markSurviving is called when a file loses a root. inUse reports whether other files still have it.
+func markSurviving(tx authz.ReadWriter, root cid.Cid, inUse bool) {
+	key := append(slices.Clone(survivorKeys), DigestOf(root)...)
+	switch {
+	case inUse:
+		tx.Put(key, root.Bytes())
+	case has(tx, key):
+		tx.Put(key, []byte{})
+	}
+}
+
+// SurvivorPrefix begins the keys of content that has outlived one of its files.
+func SurvivorPrefix() []byte { return slices.Clone(survivorKeys) }
+
+// Survivors reads a record under SurvivorPrefix, and returns up to 100 files that have its content now.
+func Survivors(tx authz.Reader, key, value []byte) (RootDigest, []File, error) {
+	digest := RootDigest(bytes.TrimPrefix(key, survivorKeys))
+	if len(value) == 0 {
+		return digest, nil, nil
+	}
+	root, err := cid.Cast(value)
+	if err != nil {
+		return digest, nil, fmt.Errorf("decode surviving content %s: %w", digest, err)
+	}
+	var files []File
+	prefix := userPrefix(root)
+	for user := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		f, _, err := Stored(tx, authz.FileID(user[len(prefix):]))
+		if errors.Is(err, ErrNoFile) {
+			continue // it is being deleted, or is an unfinished upload
+		}
+		if err != nil {
+			return digest, nil, err
+		}
+		files = append(files, f)
+		if len(files) == maxSurvivors {
+			break
+		}
+	}
+	return digest, files, nil
+}
