@@ -63,6 +63,9 @@ type plan struct {
 	file  *steadyFile
 	parts []delta.Part // of the whole file, in order; nil: all is sent. Those that are sent have their offset in the file
 	same  bool         // it is the target's newest version
+
+	compared bool // parts come from compare
+	sent     bool // a request has used parts
 }
 
 // compare asks which chunks the drive has. Where that fails, all is sent, and that says what is wrong.
@@ -93,7 +96,7 @@ func (c *Client) compare(ctx context.Context, f *steadyFile, t target) plan {
 }
 
 func planOf(f *steadyFile, chunks []store.Chunk, known []api.KnownChunk, there api.DriveEntry) plan {
-	p := plan{file: f, same: there.CID != "" && there.Size == f.was.Size}
+	p := plan{file: f, compared: true, same: there.CID != "" && there.Size == f.was.Size}
 	places, newest := map[string]api.KnownChunk{}, map[int64]string{}
 	for _, k := range known {
 		if places[string(k.Name)] = k; k.File == there.ID && k.Version == there.Version {
@@ -116,6 +119,23 @@ func planOf(f *steadyFile, chunks []store.Chunk, known []api.KnownChunk, there a
 		p.parts = nil
 	}
 	return p
+}
+
+// prepare is called before each request that sends the plan. Before a retry it compares again: parts refer to
+// versions by number, and if the node was rolled back in the meantime, those numbers may belong to other content.
+func (p *plan) prepare(ctx context.Context, c *Client, t target) error {
+	if p.sent && p.compared && p.parts != nil {
+		current := c.compare(ctx, p.file, t)
+		if p.file.changed() {
+			return errWritten
+		}
+		if !current.compared {
+			return errors.New("the node did not report which chunks it has")
+		}
+		*p = current
+	}
+	p.sent = true
+	return nil
 }
 
 // from returns the parts from an offset of the file on.

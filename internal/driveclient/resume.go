@@ -78,6 +78,9 @@ func (p *Copier) storeLarge(ctx context.Context, content plan, t target) (out ap
 			out = *state.Entry
 			return size, nil
 		}
+		if err := content.prepare(ctx, p.Client, t); err != nil {
+			return state.Offset, err
+		}
 		err = p.Ask(ctx, content.fill(Request{
 			Method: http.MethodPatch, Path: uploadPath(state.ID),
 			Header: map[string]string{"Upload-Offset": strconv.FormatInt(state.Offset, 10), "Upload-Complete": "?1", "Content-Type": "application/partial-upload"},

@@ -188,6 +188,9 @@ func (p *Copier) store(ctx context.Context, content plan, t target) (api.DriveEn
 func (p *Copier) storeSmall(ctx context.Context, content plan, t target) (out api.DriveEntry, err error) {
 	p.expect(content.toSend(0) - content.file.was.Size)
 	err = p.again(ctx, func() (int64, error) {
+		if err := content.prepare(ctx, p.Client, t); err != nil {
+			return 0, err
+		}
 		q := storeRequest(t.folder, t.name, p.based(t))
 		q.Query = t.query(q.Query)
 		return 0, p.Ask(ctx, content.fill(q, 0, p), nil, &out)
