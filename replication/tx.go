@@ -198,6 +198,11 @@ func (tx *Tx) Append(prefix, value []byte) {
 	}
 }
 
+// HasAppended reports whether this transaction has called Append with prefix.
+func (tx *Tx) HasAppended(prefix []byte) bool {
+	return slices.ContainsFunc(tx.appends, func(w codec.Write) bool { return bytes.Equal(w.Key, prefix) })
+}
+
 // MayAppend says whether Append can be used: every server of the ledger reads it.
 func (tx *Tx) MayAppend() bool { return tx.format >= codec.FormatAppend }
 

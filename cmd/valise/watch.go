@@ -18,7 +18,8 @@ var watchCommand = command{
 Prints a line for each file or folder that is new, changes, or goes: from any
 device, until it is stopped. With --json each line is an object with some changes
 and a cursor. --since goes on behind that cursor: nothing is left out and nothing
-told twice, also after weeks and at another node.`,
+told twice, also after weeks and at another node. If the cluster was restored or
+rolled back to a state before the cursor, a warning is printed ("anew" in JSON).`,
 	flags: func(c *call) {
 		c.flags.BoolVar(&c.opt.json, "json", false, "print JSON, one object on a line")
 		c.flags.StringVar(&c.opt.since, "since", "", "go on behind this `CURSOR`")

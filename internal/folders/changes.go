@@ -3,53 +3,17 @@ package folders
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/base32"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/cluster"
-	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
 )
-
-// A cursor is a position in the changes of one ledger: in base 32, eight bytes that name the ledger, and the position there.
-type cursor struct {
-	ledger [8]byte
-	at     tree.Position
-}
-
-var base = base32.StdEncoding.WithPadding(base32.NoPadding)
-
-func (c cursor) String() string {
-	return strings.ToLower(base.EncodeToString(append(c.ledger[:], c.at[:]...)))
-}
-
-var errCursor = errors.New("this is no cursor: take the one of the answer before, or none to begin")
-
-func parseCursor(text string) (c cursor, err error) {
-	b, err := base.DecodeString(strings.ToUpper(text))
-	if err != nil || len(b) != len(c.ledger)+len(c.at) {
-		return c, errCursor
-	}
-	copy(c.at[:], b[copy(c.ledger[:], b):])
-	return c, nil
-}
-
-// ledgerName tells apart what positions are of: the cluster may have gone on from an earlier state since, by a recovery or a restore.
-func (f *Folders) ledgerName(tx *replication.Tx) (name [8]byte) {
-	h := sha256.New()
-	h.Write([]byte(f.Cluster.Ledger.Lineage()))
-	h.Write(links.RestoredAt(tx))
-	copy(name[:], h.Sum(nil))
-	return name
-}
 
 // Changes implements api.Drive.
 func (f *Folders) Changes(ctx context.Context, r api.ChangesRequest) (out api.DriveChanges, err error) {
@@ -63,6 +27,7 @@ func (f *Folders) Changes(ctx context.Context, r api.ChangesRequest) (out api.Dr
 	defer end()
 	late := time.NewTimer(r.Wait)
 	defer late.Stop()
+	caughtUp := r.Fresh
 	for {
 		var rung <-chan struct{}
 		stop := func() {}
@@ -72,9 +37,17 @@ func (f *Folders) Changes(ctx context.Context, r api.ChangesRequest) (out api.Dr
 		})
 		if err == nil {
 			err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-				out, err = f.changesNow(tx, r)
+				out, err = f.changesNow(ctx, tx, r, caughtUp)
 				return err
 			})
+		}
+		if errors.Is(err, errBehind) {
+			stop()
+			caughtUp = f.catchUp(ctx)
+			if !caughtUp {
+				return out, answers(replication.ErrNoQuorum)
+			}
+			continue
 		}
 		if err != nil || len(out.Changes) > 0 || out.Anew != "" || r.Since == "" || r.Wait == 0 {
 			stop()
@@ -93,33 +66,52 @@ func (f *Folders) Changes(ctx context.Context, r api.ChangesRequest) (out api.Dr
 	}
 }
 
-func (f *Folders) changesNow(tx *replication.Tx, r api.ChangesRequest) (api.DriveChanges, error) {
+// errBehind means that a cursor can only be checked once this node has caught up with the cluster.
+var errBehind = errors.New("the cursor is ahead of this node")
+
+// changesNow answers from one state of the ledger. caughtUp is true if that state includes everything that was
+// committed before the request arrived.
+func (f *Folders) changesNow(ctx context.Context, tx *replication.Tx, r api.ChangesRequest, caughtUp bool) (api.DriveChanges, error) {
 	out := api.DriveChanges{Changes: []api.DriveChange{}}
-	now := cursor{f.ledgerName(tx), tree.After(tx.Index())}
+	now := tree.After(tx.Index())
+	startOver := func(reason string) (api.DriveChanges, error) {
+		return api.DriveChanges{Changes: []api.DriveChange{}, Cursor: f.cursorAt(tx, now).String(), Anew: reason}, nil
+	}
 	if r.Since == "" {
-		out.Cursor = now.String()
-		return out, nil
+		return startOver("")
 	}
 	since, err := parseCursor(r.Since)
 	if err != nil {
 		return out, err
 	}
-	if since.ledger != now.ledger {
-		out.Anew, out.Cursor = "restored", now.String()
+	switch state := f.checkCursor(tx, since); state {
+	case cursorOtherLedger:
+		return startOver("restored")
+	case cursorPruned:
+		return startOver("old")
+	case cursorAhead, cursorLost:
+		if state == cursorAhead && !caughtUp {
+			return out, errBehind
+		}
+		f.Cluster.Log.InfoContext(ctx, "a client has seen changes that this cluster lacks; was it rolled back to a snapshot?",
+			"account", r.By.Account)
+		return startOver("restored")
+	}
+	if since.at.Index() > tx.Index() { // this node is behind the one that issued the cursor
+		out.Cursor = since.String()
 		return out, nil
 	}
 	v := viewOf(tx, r.By)
-	next := max(string(now.at[:]), string(since.at[:])) // this node may be behind the one that gave the cursor
+	next := string(now[:])
 	var all []tree.Change
 	for _, drive := range v.drives() { // positions are those of the ledger, so changes of several drives have one order
-		from := since.at
+		from := since.position()
 		if joined := tree.Joined(tx, drive, v.account); bytes.Compare(joined[:], from[:]) > 0 { // what was before is not told to who came later
 			from = joined
 		}
 		some, end, err := tree.Changes(tx, drive, from, tx.Index(), r.Limit+1)
 		if errors.Is(err, tree.ErrOld) {
-			out.Anew, out.Cursor = "old", now.String()
-			return out, nil
+			return startOver("old")
 		}
 		if err != nil {
 			return out, err
@@ -132,8 +124,9 @@ func (f *Folders) changesNow(tx *replication.Tx, r api.ChangesRequest) (api.Driv
 	all = slices.DeleteFunc(all, func(c tree.Change) bool { return string(c.Position[:]) > next })
 	slices.SortFunc(all, func(a, b tree.Change) int { return bytes.Compare(a.Position[:], b.Position[:]) })
 	if len(all) > r.Limit {
-		all, out.More = all[:r.Limit], true
-		next = string(all[r.Limit-1].Position[:])
+		var end tree.Position
+		all, end = firstPage(all, r.Limit)
+		next, out.More = string(end[:]), true
 	}
 	for _, c := range all {
 		if tell, err := v.bound(&c); err != nil || !tell {
@@ -148,8 +141,19 @@ func (f *Folders) changesNow(tx *replication.Tx, r api.ChangesRequest) (api.Driv
 		}
 		out.Changes = append(out.Changes, api.DriveChange{DriveEntry: e, What: c.Kind.String(), By: string(c.By.Account), At: c.By.At})
 	}
-	out.Cursor = cursor{now.ledger, tree.Position([]byte(next))}.String()
+	out.Cursor = f.cursorAt(tx, tree.Position([]byte(next))).String()
 	return out, nil
+}
+
+// firstPage returns at most limit of more than limit changes, and the position after them. The page ends with a
+// whole log entry if it can, because every release accepts a cursor for that position.
+func firstPage(all []tree.Change, limit int) ([]tree.Change, tree.Position) {
+	split := all[limit].Position.Index()
+	whole := slices.IndexFunc(all, func(c tree.Change) bool { return c.Position.Index() == split })
+	if whole == 0 {
+		return all[:limit], all[limit-1].Position
+	}
+	return all[:whole], tree.After(all[whole-1].Position.Index())
 }
 
 // bound says whether a program that is bound to a folder is told of a change. What was moved out of it is gone there.

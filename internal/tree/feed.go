@@ -62,7 +62,9 @@ func note(tx authz.ReadWriter, e Entry, kind Kind, by By, before *was) {
 	}
 	r := recordOf(e)
 	r.Parent, r.Kind, r.By, r.At, r.Was = string(e.Parent), kind, string(by.Account), by.At, before
-	tx.(appender).Append(drivePrefix(changeKeys, e.Drive), encode(r))
+	change := encode(r)
+	tx.(appender).Append(drivePrefix(changeKeys, e.Drive), change)
+	markHistory(tx, change, by.At)
 }
 
 // ChangePrefix begins the keys of all drives' changes, for who watches them.
@@ -81,6 +83,9 @@ func ChangedDrive(key []byte) authz.AccountID {
 
 // A Position is between two changes of a ledger: the number of the one before it.
 type Position [12]byte
+
+// Index returns the index of the log entry that contains or precedes the position.
+func (p Position) Index() uint64 { return binary.BigEndian.Uint64(p[:]) }
 
 // After is the position behind all changes of a ledger up to an index.
 func After(index uint64) (p Position) {

@@ -1,0 +1,20 @@
+package api
+
+import "context"
+
+// RollbackAdmin handles a cluster that was rolled back to a snapshot. A node implements it beside Admin.
+type RollbackAdmin interface {
+	// DeclareRollback invalidates all cursors and folder ETags and changes the ownCloud data fingerprint,
+	// as a restore does. Clients then compare all their files with the drive.
+	DeclareRollback(ctx context.Context) error
+}
+
+var callDeclareRollback = newCall("/v1/rollback", func(a RollbackAdmin, ctx context.Context, _ struct{}) (struct{}, error) {
+	return struct{}{}, a.DeclareRollback(ctx)
+})
+
+// DeclareRollback implements RollbackAdmin.
+func (c *Client) DeclareRollback(ctx context.Context) error {
+	_, err := callDeclareRollback.ask(ctx, c, struct{}{})
+	return err
+}

@@ -1,0 +1,29 @@
+package api
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/valise-mail/valise/node/session"
+)
+
+// matchedVersion returns the version number in the request's path, after checking If-Match and If-None-Match against
+// that version's CID. After a rollback or a restore, the same number can belong to different content.
+// A version's content never changes, so the check need not share a transaction with the change it guards.
+func (v driveHandler) matchedVersion(r *http.Request, c session.Caller) (uint32, error) {
+	number, err := versionOf(r)
+	condition := conditionOf(r)
+	if err != nil || condition == nil {
+		return number, err
+	}
+	all, err := v.d.Versions(r.Context(), c, r.PathValue("id"))
+	if err != nil {
+		return 0, err
+	}
+	for _, version := range all.Versions {
+		if version.Version == number && condition.Allows(version.CID) {
+			return number, nil
+		}
+	}
+	return 0, fmt.Errorf("version %d: %w", number, ErrChanged)
+}
