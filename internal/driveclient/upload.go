@@ -164,7 +164,8 @@ func (p *Copier) uploadFile(ctx context.Context, source string, t target) (api.D
 func (p *Copier) send(ctx context.Context, f *steadyFile, t target) (api.DriveEntry, error) {
 	size := f.was.Size
 	content := plan{file: f}
-	if size >= comparedFrom || t.there.CID != "" && t.there.Size == size {
+	// An empty file is always sent: it has no chunk by which the node could say that its manifest needs repair.
+	if size >= comparedFrom || size > 0 && t.there.CID != "" && t.there.Size == size {
 		content = p.compare(ctx, f, t)
 	}
 	if content.same {
