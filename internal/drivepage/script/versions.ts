@@ -18,19 +18,20 @@ export function versionsSection(entry: Entry) {
   let limit = shownAtFirst
   return section(t('Versions'), async reload => {
     const { versions } = await get<{ versions: Version[] }>(path), newest = versions[0]!
+    const ifMatch = (v: Version) => ({ headers: { 'If-Match': `"${v.cid}"` } }) // version numbers repeat after a rollback
     const makeNewest = (v: Version, over: Version) =>
-      ask('POST', `${path}/${v.version}/newest`, undefined, { headers: { 'If-Match': `"${over.cid}"` } }).finally(reload)
+      ask('POST', `${path}/${v.version}/newest`, undefined, ifMatch(over)).finally(reload)
     const restore = async (v: Version) => {
       await makeNewest(v, newest)
       tell(t('Version {0} of {1} is the current one again.', v.version, exactly(v.created)), () => makeNewest(newest, v))
     }
     const remove = async (v: Version) => {
       if (!await question(t('Delete the version of {0}?', exactly(v.created)), t('This cannot be undone.'), t('Delete for good'))) return
-      await ask('DELETE', `${path}/${v.version}`).then(reload)
+      await ask('DELETE', `${path}/${v.version}`, undefined, ifMatch(v)).finally(reload)
     }
     const line = (v: Version) => {
       const then = { ...entry, version: v.version, size: v.size, changed: v.created }
-      const label = (name: string) => ask('PATCH', `${path}/${v.version}`, { name: name.trim() }).then(reload)
+      const label = (name: string) => ask('PATCH', `${path}/${v.version}`, { name: name.trim() }, ifMatch(v)).then(reload)
       const restorable = changes && v.cid !== newest.cid, save = { label: t('Download'), icon: 'download', run: () => download([then]) }
       const original = versions.findLast(older => older.cid === v.cid)!, numbered = `${t('Version')} ${v.version}`
       const look = () => {
