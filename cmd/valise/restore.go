@@ -41,7 +41,8 @@ A backup does not know what was revoked and deleted after it. The journal that
 "valise revocations" or the config's [backup] journal wrote does: with
 --revocations FILE it is replayed, and deleted files stay deleted. If there is
 none, --revocations-lost confirms it. With neither, every link answers that the
-organisation is restoring, until "valise links open".
+organisation is restoring, until "valise links open". Until then nothing can be
+permanently deleted, because legal holds placed after the backup are not known.
 
 If it is cut short, run it again.`,
 	flags: func(c *call) {
@@ -171,6 +172,20 @@ func (c *call) printReplayed(r api.Replayed) {
 		fmt.Fprintf(c.stdout, "; the journal's last word is of %s", r.Until.Local().Format("2006-01-02 15:04:05 MST"))
 	}
 	fmt.Fprintln(c.stdout, ".")
+	if r.Versions > 0 {
+		fmt.Fprintf(c.stdout, "Deleted %s again.\n", show.Plural(r.Versions, "version"))
+	}
+	if r.Moved > 0 {
+		fmt.Fprintf(c.stdout, "Moved %s that had left a linked folder, changed owner, or been moved to or from the trash.\n",
+			show.Plural(r.Moved, "file or folder", "files or folders"))
+	}
+	if r.Folders > 0 {
+		fmt.Fprintf(c.stdout, "Shared %s again. The journal holds no names: folders created after the backup are called %q.\n",
+			show.Plural(r.Folders, "folder"), "Restored folder")
+	}
+	if r.Holds > 0 {
+		fmt.Fprintf(c.stdout, "Placed %s again.\n", show.Plural(r.Holds, "legal hold"))
+	}
 }
 
 func fromFlags(c *call) {
@@ -217,7 +232,8 @@ var linksOpenCommand = command{
 	long: `
 Opens the links of a cluster that was restored without its journal of
 revocations. With --revocations FILE, what the journal names is revoked and
-deleted first; --revocations-lost confirms that there is none.`,
+deleted first; --revocations-lost confirms that there is none. Until this command
+has run, nothing can be permanently deleted.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		revocationFlags(c)

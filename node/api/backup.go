@@ -92,6 +92,11 @@ type Replayed struct {
 
 	Accounts int `json:"accounts,omitempty"` // deleted ones that were back
 	Ended    int `json:"ended,omitempty"`    // passwords, log-ins and mailboxes that had ended, and were back
+
+	Versions int `json:"versions,omitempty"` // permanently deleted versions that were deleted again
+	Moved    int `json:"moved,omitempty"`    // files and folders that were moved, or moved to or from the trash
+	Folders  int `json:"folders,omitempty"`  // shared folders that were created again
+	Holds    int `json:"holds,omitempty"`    // legal holds that were placed again
 }
 
 // RestoreFileRequest names what is to come back: one file, or all of the account.
