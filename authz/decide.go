@@ -132,6 +132,7 @@ func recorded(g *Grant, hash [32]byte) bool {
 }
 
 // goodStanding asks whether the sender's address is still the mailbox of the account that granted, or was passed on from it, and that account active.
+// An offboarded account whose links were kept passes too.
 func goodStanding(r Reader, g *Grant) error {
 	key, ok := ownerOf(r, g.Sender)
 	if ok {
@@ -152,7 +153,7 @@ func goodStanding(r Reader, g *Grant) error {
 	if !ok && !a.had(g.Sender) {
 		return denied("S302", ErrUnknownSender)
 	}
-	if a.Status != Active {
+	if a.Status != Active && (a.Status != Disabled || !a.KeepLinks) {
 		return denied("S302", ErrDisabled)
 	}
 	return nil
@@ -171,8 +172,9 @@ type (
 	}
 	accountStatus struct {
 		Unknown
-		Status Status    `cbor:"3,keyasint"`
-		Former []Address `cbor:"22,keyasint,omitempty"`
+		Status    Status    `cbor:"3,keyasint"`
+		Former    []Address `cbor:"22,keyasint,omitempty"`
+		KeepLinks bool      `cbor:"25,keyasint,omitempty"`
 	}
 )
 

@@ -2,17 +2,68 @@ package authz
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
 // SetStatus disables an account or enables it again. ErrGone where it is being deleted.
+// Disabling an offboarded account closes the links that were kept; enabling it makes it an ordinary account.
 func SetStatus(rw ReadWriter, id AccountID, s Status) error {
 	a, err := loadKept(rw, id)
 	if err != nil {
 		return err
 	}
 	a.Status = s
+	a.KeepLinks = false
+	a.Offboarded = a.Offboarded && s == Disabled
 	return PutAccount(rw, a)
+}
+
+// Offboard disables the account of a user who has left, and removes its roles. Its links keep opening if keepLinks
+// is set. The account keeps its addresses and provider identities, so that neither a mail server nor an identity
+// provider can create a new account for the same user. It returns ErrGone if the account is being deleted.
+func Offboard(rw ReadWriter, id AccountID, keepLinks bool) error {
+	a, err := loadKept(rw, id)
+	if err != nil {
+		return err
+	}
+	a.Status = Disabled
+	a.Office = 0
+	a.Offboarded = true
+	a.KeepLinks = keepLinks
+	return PutAccount(rw, a)
+}
+
+// HasLeft reports whether the user of an account has left the organisation: the account is offboarded or deleted, or
+// a successor has its last address and nothing logs in to it. An account that is only disabled has not left.
+func HasLeft(r Reader, id AccountID) (bool, error) {
+	a, err := LoadAccount(r, id)
+	if err != nil {
+		return false, err
+	}
+	if a.Status == Leaving || a.Status == Gone || a.Status == Disabled && a.Offboarded {
+		return true, nil
+	}
+	if len(a.Former) == 0 {
+		return false, nil
+	}
+	ways, err := Ways(r, id)
+	return err == nil && len(ways) == 0, err
+}
+
+// FormerOwners returns the accounts that lost an address to a successor. It reads all accounts, so it needs a
+// read-only transaction.
+func FormerOwners(r Reader, address Address) ([]AccountID, error) {
+	var owners []AccountID
+	for a, err := range Accounts(r) {
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(a.Former, address) {
+			owners = append(owners, a.ID)
+		}
+	}
+	return owners, nil
 }
 
 // EndSecrets takes away up to limit of the secrets that somebody holds who was let in: an invitation, the log-ins of browsers and

@@ -85,6 +85,10 @@ type Account struct {
 	Former []Address `cbor:"22,keyasint,omitempty"`
 	// ProveAnew is when all that browsers remember of a proof of its addresses ended, in Unix milliseconds: they prove them once more.
 	ProveAnew int64 `cbor:"23,keyasint,omitempty"`
+	// Offboarded marks a disabled account whose user has left the organisation.
+	Offboarded bool `cbor:"24,keyasint,omitempty"`
+	// KeepLinks lets the links of an offboarded account open although the account is disabled.
+	KeepLinks bool `cbor:"25,keyasint,omitempty"`
 }
 
 // NoQuota lets an account store any number of bytes.

@@ -57,6 +57,7 @@ func goldenRecords() map[string]record {
 
 		"quota.hex":      &Account{ID: "dave", Status: Active, Created: t0, Quota: 10 << 30},
 		"language.hex":   &Account{ID: "erin", Status: Active, Created: t0, Language: "zh-CN"},
+		"offboarded.hex": &Account{ID: "frank", Status: Disabled, Created: t0, Offboarded: true, KeepLinks: true},
 		"officer.hex":    &Account{ID: "carol", Status: Leaving, Created: t0, Office: Administrator | Auditor, Deleted: t0.Add(time.Hour)},
 		"login.hex":      &LogIn{Hash: [32]byte{1, 31: 3}, Account: "alice", Kind: Device, Label: "laptop", How: "password", Created: t0, Expires: t0.Add(time.Hour)},
 		"password.hex":   &Password{Account: "alice", PHC: "$argon2id$v=19$m=65536,t=3,p=4$c2FsdA$aGFzaA", Changed: t0},

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"net/mail"
+	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
 )
@@ -68,7 +70,9 @@ func (a Admin) AddAccountWith(ctx context.Context, added acts.Act, r api.Account
 		}
 	}
 	passed := a.Act(acts.MailboxChanged).Saying("given to somebody new")
+	var predecessor authz.AccountID
 	err = a.Update(ctx, func(tx *replication.Tx) error {
+		predecessor = ""
 		acts.Record(tx, added)
 		if err := authz.PutAccount(tx, account); err != nil {
 			return err
@@ -77,6 +81,7 @@ func (a Admin) AddAccountWith(ctx context.Context, added acts.Act, r api.Account
 		if r.Successor {
 			old, err := authz.PassOn(tx, address)
 			if err == nil {
+				predecessor = old
 				box.TakenOver = now
 				acts.Record(tx, passed.Of(old))
 			} else if !errors.Is(err, authz.ErrNotFound) { // then it was nobody's
@@ -97,15 +102,44 @@ func (a Admin) AddAccountWith(ctx context.Context, added acts.Act, r api.Account
 	if err != nil {
 		return api.AccountAdded{}, hint.Ledger(err)
 	}
+	if predecessor != "" {
+		// The new account exists and its password must be shown, so a failure here is left to the leader.
+		if err := a.afterPassingOn(ctx, predecessor); err != nil {
+			a.All.Cluster.Log.WarnContext(ctx, "the predecessor is still in groups or shared folders; the leader will retry",
+				"account", string(predecessor), "err", err)
+		}
+	}
 	return api.AccountAdded{Account: string(account.ID), Address: string(address)}, nil
 }
 
+// afterPassingOn removes an account that has lost its last address from its groups and shared folders.
+func (a Admin) afterPassingOn(ctx context.Context, id authz.AccountID) error {
+	var left, offboarding bool
+	err := a.All.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		left, err = authz.HasLeft(tx, id)
+		if err == nil {
+			_, offboarding, err = unfinishedOffboarding(tx, id)
+		}
+		return err
+	})
+	if err != nil || !left || offboarding { // an offboarding first hands the managed folders to the colleague
+		return err
+	}
+	return a.All.departure(id, a.Act(acts.FolderShared), reasonLeft).removeMemberships(ctx, tree.DismissLeaver)
+}
+
 // beforePassingOn ends the log-ins of an account that is about to lose its only address: there may be more than one transaction takes.
+// It also cancels the invitations to shared folders that wait for the address.
 func (a Admin) beforePassingOn(ctx context.Context, address authz.Address) error {
+	var owner authz.AccountID
 	for done := false; !done; {
 		err := a.Update(ctx, func(tx *replication.Tx) error {
 			done = true
 			box, err := authz.FindMailbox(tx, address)
+			owner = ""
+			if box.Address == address || slices.Contains(box.Aliases, address) {
+				owner = box.Account
+			}
 			if errors.Is(err, authz.ErrNotFound) || err == nil && box.Address != address { // an alias is not what its owner has
 				return nil
 			}
@@ -125,5 +159,9 @@ func (a Admin) beforePassingOn(ctx context.Context, address authz.Address) error
 			return hint.Ledger(err)
 		}
 	}
-	return nil
+	if owner == "" {
+		return nil
+	}
+	d := a.All.departure(owner, a.Act(acts.FolderShared), "the address passed to a successor")
+	return hint.Ledger(d.cancelInvitations(ctx, address))
 }

@@ -197,6 +197,11 @@ func setStatus(tx *replication.Tx, id authz.AccountID, to authz.Status) (done bo
 	if err != nil || to == 0 || to == authz.Active && account.Status == authz.Active {
 		return true, err
 	}
+	if to == authz.Active {
+		if err := notOffboarding(tx, id); err != nil {
+			return false, err
+		}
+	}
 	done, err = authz.EndSecrets(tx, id, contents.DeleteStep)
 	if err != nil || to == authz.Active && !done {
 		return false, err

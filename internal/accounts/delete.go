@@ -17,10 +17,18 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Delete finishes the deletion of an account that is leaving, in steps that may be repeated: what it logs in with, its
+// Delete finishes the deletion of an account that is leaving, in steps that may be repeated: its memberships, what it logs in with, its
 // addresses and its links; then its files, each as any file that is deleted for good; its record last. Cut short, it is gone on
 // with by whoever leads, or by asking again.
 func Delete(ctx context.Context, ledger *replication.DB, id authz.AccountID, at time.Time, by string) error {
+	return departure{ledger: ledger, account: id, at: at}.deleteAccount(ctx, by)
+}
+
+func (d departure) deleteAccount(ctx context.Context, by string) error {
+	ledger, id := d.ledger, d.account
+	if err := d.removeMemberships(ctx, tree.Dismiss); err != nil { // while the account still has its addresses
+		return err
+	}
 	for done := false; !done; {
 		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
 			done, err = authz.EraseAccount(tx, id, contents.DeleteStep)
@@ -36,20 +44,15 @@ func Delete(ctx context.Context, ledger *replication.DB, id authz.AccountID, at 
 	if err := contents.DropMessages(ctx, ledger, id); err != nil {
 		return fmt.Errorf("delete messages of account %s: %w", id, err)
 	}
-	if err := contents.DropUploads(ctx, ledger, id, func(drive.Incoming) bool { return true }); err != nil {
-		return fmt.Errorf("delete uploads of account %s: %w", id, err)
-	}
-	if err := leaveShared(ctx, ledger, id, at); err != nil {
-		return fmt.Errorf("take account %s off shared folders: %w", id, err)
-	}
-	err := contents.DeleteDrive(ctx, ledger, id, at, by, func(tx *replication.Tx) error { return authz.EndAccount(tx, id) })
+	err := contents.DeleteDrive(ctx, ledger, id, d.at, by, func(tx *replication.Tx) error { return authz.EndAccount(tx, id) })
 	if errors.Is(err, authz.ErrNotFound) {
 		return nil
 	}
 	return err
 }
 
-// FinishDeletions goes on with deletions of accounts whose node stopped in the middle, while this node leads.
+// FinishDeletions resumes interrupted deletions and offboardings of accounts, and removes users who have left from
+// their groups and shared folders. It does nothing unless this node leads.
 func (a *Accounts) FinishDeletions(ctx context.Context) error {
 	if a.Cluster.Ledger.Status().Leader != a.Cluster.Identity.ID {
 		return nil
@@ -68,10 +71,12 @@ func (a *Accounts) FinishDeletions(ctx context.Context) error {
 	})
 	for _, account := range leaving {
 		if err == nil {
-			err = Delete(ctx, a.Cluster.Ledger, account.ID, account.Deleted, "deletion of its account")
+			d := a.departure(account.ID, a.Cluster.Act(acts.FolderShared), reasonDeleted)
+			d.at = account.Deleted
+			err = d.deleteAccount(ctx, "deletion of its account")
 		}
 	}
-	return err
+	return errors.Join(err, a.finishDepartures(ctx))
 }
 
 // deleteTime is how long one request works at a deletion. The operator's program asks again.
@@ -98,6 +103,9 @@ func (a Admin) DeleteAccount(ctx context.Context, r api.DeleteAccountRequest) (a
 		if account, err := authz.LoadAccount(tx, id); err != nil || account.Status == authz.Leaving {
 			return err // begun before: the same request goes on
 		}
+		if err := notOffboarding(tx, id); err != nil {
+			return err
+		}
 		acts.Record(tx, deleted)
 		return authz.BeginLeaving(tx, id, now)
 	})
@@ -106,7 +114,7 @@ func (a Admin) DeleteAccount(ctx context.Context, r api.DeleteAccountRequest) (a
 	}
 	short, cancel := context.WithTimeout(ctx, deleteTime)
 	defer cancel()
-	err = Delete(short, a.All.Cluster.Ledger, id, now, "deletion of its account")
+	err = a.All.departure(id, deleted, reasonDeleted).deleteAccount(short, "deletion of its account")
 	if err != nil && (short.Err() == nil || ctx.Err() != nil) {
 		return api.AccountDeletion{}, hint.Add(err, "nobody can log in to the account any more, and none of its links opens; run the command again to delete the rest, or leave that to the cluster, which goes on by itself within the hour")
 	}
@@ -133,25 +141,4 @@ func (a Admin) deletionOf(id authz.AccountID) (d api.AccountDeletion, err error)
 		return err
 	})
 	return d, err
-}
-
-// leaveShared takes an account out of its groups and off its shared folders. Each folder has a transaction: finding a new manager reads its members.
-func leaveShared(ctx context.Context, ledger *replication.DB, id authz.AccountID, at time.Time) error {
-	if err := ledger.Update(ctx, func(tx *replication.Tx) error {
-		tree.LeaveGroups(tx, id)
-		return nil
-	}); err != nil {
-		return err
-	}
-	var folders []authz.AccountID
-	err := ledger.View(func(tx *replication.Tx) error {
-		folders = tree.SharedWith(tx, id)
-		return nil
-	})
-	for _, folder := range folders {
-		if err == nil {
-			err = ledger.Update(ctx, func(tx *replication.Tx) error { return tree.Dismiss(tx, folder, id, tree.By{Account: id, At: at}) })
-		}
-	}
-	return err
 }

@@ -36,10 +36,16 @@ var errFolderTerms = errors.New("a link to a folder gives what lies there now, a
 
 // folderToGive finds a folder of which an account may give out links: its own, or a shared one that it manages.
 func folderToGive(tx authz.Reader, account authz.AccountID, id authz.FileID) (tree.Entry, error) {
+	e, err := liveFolder(tx, id)
+	if err == nil && tree.May(tx, account, e.Drive) < tree.Manage {
+		err = fmt.Errorf("folder %s: %w", id, drive.ErrNoFile)
+	}
+	return e, err
+}
+
+// liveFolder finds a folder that is not in the trash, in any drive. A shared folder is named by its drive.
+func liveFolder(tx authz.Reader, id authz.FileID) (tree.Entry, error) {
 	if s, err := tree.LoadShared(tx, authz.AccountID(id)); err == nil {
-		if tree.May(tx, account, s.Drive) < tree.Manage {
-			return tree.Entry{}, fmt.Errorf("folder %s: %w", id, drive.ErrNoFile)
-		}
 		return tree.Entry{ID: tree.SharedTop(s.Drive), Drive: s.Drive, Name: s.Name, Folder: true}, nil
 	}
 	e, err := tree.FindAny(tx, id)
@@ -47,10 +53,23 @@ func folderToGive(tx authz.Reader, account authz.AccountID, id authz.FileID) (tr
 	if err == nil {
 		lives, err = tree.Lives(tx, id)
 	}
-	if errors.Is(err, tree.ErrNone) || err == nil && (!lives || !e.Folder || e.Shared != "" || tree.May(tx, account, e.Drive) < tree.Manage) {
+	if errors.Is(err, tree.ErrNone) || err == nil && (!lives || !e.Folder || e.Shared != "") {
 		err = fmt.Errorf("folder %s: %w", id, drive.ErrNoFile)
 	}
 	return e, err
+}
+
+// linkedFolder finds the folder that a grant names, and the part of it that the grant opens today.
+func linkedFolder(tx authz.Reader, g *authz.Grant, id authz.FileID) (tree.Entry, access, error) {
+	e, err := liveFolder(tx, id)
+	if err != nil {
+		return e, access{}, err
+	}
+	a, err := accessOf(tx, g, e.Drive)
+	if err == nil && a.right < tree.Manage {
+		err = fmt.Errorf("folder %s: %w", id, drive.ErrNoFile)
+	}
+	return e, a, err
 }
 
 // grantFolder is what a grant says of a folder.
@@ -66,10 +85,10 @@ func (s *Sharing) grantFolder(tx authz.Reader, id authz.FileID) (authz.GrantFile
 }
 
 // below finds what a link to a folder names there.
-func below(tx authz.Reader, d *authz.Decision) (tree.Entry, error) {
-	e, err := folderToGive(tx, d.Grant.Account, d.File.File)
+func below(tx authz.Reader, d *authz.Decision) (tree.Entry, access, error) {
+	e, a, err := linkedFolder(tx, &d.Grant, d.File.File)
 	if errors.Is(err, drive.ErrNoFile) {
-		return e, fmt.Errorf("%w: %w", authz.ErrAccessDenied, err) // deleted, or not its giver's to give any more
+		return e, a, fmt.Errorf("%w: %w", authz.ErrAccessDenied, err) // deleted, or not its giver's to give any more
 	}
 	e.Name = d.File.Name
 	for name := range strings.SplitSeq(d.Inside, "/") {
@@ -81,11 +100,14 @@ func below(tx authz.Reader, d *authz.Decision) (tree.Entry, error) {
 		} else {
 			err = tree.ErrNone
 		}
-		if errors.Is(err, tree.ErrNone) || err == nil && e.Shared != "" {
+		if err == nil {
+			e, err = a.entry(tx, e)
+		}
+		if errors.Is(err, tree.ErrNone) {
 			err = fmt.Errorf("%w: nothing of that name lies there", authz.ErrInvalidAccess)
 		}
 	}
-	return e, err
+	return e, a, err
 }
 
 // entriesAtOnce is how many entries of a folder one page has.
@@ -93,7 +115,7 @@ const entriesAtOnce = 1000
 
 // resolveFolder opens what a link to a folder names: the folder, or something that lies there.
 func (l Library) resolveFolder(tx *replication.Tx, r gateway.Request, d *authz.Decision) (*gateway.Opened, error) {
-	e, err := below(tx, d)
+	e, a, err := below(tx, d)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +126,7 @@ func (l Library) resolveFolder(tx *replication.Tx, r gateway.Request, d *authz.D
 		o.Claimed = claim.isTo(d)
 	}
 	if !e.Folder {
-		_, v, err := drive.Newest(tx, e.ID)
+		v, err := drive.Numbered(tx, e.ID, e.Version)
 		if err != nil {
 			return nil, err
 		}
@@ -114,11 +136,14 @@ func (l Library) resolveFolder(tx *replication.Tx, r gateway.Request, d *authz.D
 	o.Root = folderRoot(d.File.File).String()
 	o.Folder = &gateway.Folder{All: func() ([]gateway.ArchiveFile, error) { return l.archive(r) }}
 	for child, err := range tree.List(tx, e.Drive, e.ID, r.After) {
+		if err == nil {
+			child, err = a.entry(tx, child)
+		}
+		if errors.Is(err, tree.ErrNone) {
+			continue
+		}
 		if err != nil {
 			return nil, err
-		}
-		if child.Shared != "" {
-			continue
 		}
 		if n := len(o.Folder.Entries); n == entriesAtOnce {
 			o.Folder.Next = o.Folder.Entries[n-1].Name
@@ -148,16 +173,23 @@ func (l Library) archive(r gateway.Request) (all []gateway.ArchiveFile, err erro
 		if err != nil {
 			return err
 		}
-		top, err := below(tx, &d)
+		top, a, err := below(tx, &d)
 		if err != nil {
 			return err
 		}
+		hidden := map[authz.FileID]bool{} // folders that the link does not open
 		for e, err := range tree.Below(tx, top.Drive, top.ID) {
+			if err == nil {
+				e.Entry, err = a.entry(tx, e.Entry)
+			}
+			if errors.Is(err, tree.ErrNone) || hidden[e.Parent] {
+				if e.Folder {
+					hidden[e.ID] = true
+				}
+				continue
+			}
 			if err != nil {
 				return err
-			}
-			if e.Shared != "" {
-				continue
 			}
 			if len(all) == zipped.MaxEntries {
 				return zipped.ErrMany
@@ -180,19 +212,14 @@ func (l Library) archive(r gateway.Request) (all []gateway.ArchiveFile, err erro
 
 // stillFolder is for a transfer under way: what goes out must lie there still.
 func stillFolder(tx authz.Reader, d *authz.Decision) error {
-	_, err := below(tx, d)
+	_, _, err := below(tx, d)
 	return err
 }
 
 // landingFolder is a folder's line on the page of a message's files; ok says whether it can be opened.
 func landingFolder(tx authz.Reader, g *authz.Grant, f *authz.GrantFile) (gateway.LandingFile, bool) {
-	_, err := folderToGive(tx, g.Account, f.File)
+	_, _, err := linkedFolder(tx, g, f.File)
 	return gateway.LandingFile{CID: folderRoot(f.File).String(), Name: f.Name, Folder: true}, err == nil
-}
-
-// stillHas says whether the giver of a link can read the file today. The links of somebody who has lost a shared folder give what was sent, and nothing newer.
-func stillHas(tx authz.Reader, g *authz.Grant, f drive.File) bool {
-	return tree.May(tx, g.Account, f.Account) > 0
 }
 
 // inTrash is false for a file that has no entry yet.

@@ -75,7 +75,11 @@ func (l Library) Landing(ctx context.Context, r gateway.Request) (*gateway.Landi
 				return err
 			}
 			size := f.Size
-			if f.Mode == authz.Following && stillHas(tx, &d.Grant, file) {
+			newest, follows, err := newestFor(tx, &d.Grant, file, newest)
+			if err != nil {
+				return err
+			}
+			if f.Mode == authz.Following && follows {
 				size = newest.Size
 			}
 			out.Files = append(out.Files, gateway.LandingFile{CID: root.String(), Name: f.Name, Size: size})
@@ -251,7 +255,11 @@ func (l Library) resolve(tx *replication.Tx, r gateway.Request) (*gateway.Opened
 	if err != nil {
 		return nil, err
 	}
-	d.MayNewest = d.MayNewest && stillHas(tx, &d.Grant, file)
+	newest, follows, err := newestFor(tx, &d.Grant, file, newest)
+	if err != nil {
+		return nil, err
+	}
+	d.MayNewest = d.MayNewest && follows
 	if (r.Version == gateway.AsSent || !d.MayNewest) && !d.MaySent {
 		return nil, fmt.Errorf("%w: the version sent was withdrawn", authz.ErrAccessDenied)
 	}

@@ -139,7 +139,7 @@ func (a Admin) Links(ctx context.Context, r api.LinksRequest) (api.LinksAnswer, 
 			if s.State != "open" && !r.All {
 				continue
 			}
-			if s.State == "open" && owner.Status == authz.Disabled {
+			if s.State == "open" && owner.Status == authz.Disabled && !owner.KeepLinks {
 				s.State = "disabled"
 			}
 			if len(out.Links) == limit {

@@ -2,9 +2,12 @@ package tree
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/base32"
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/replication"
@@ -22,7 +25,10 @@ var (
 )
 
 // A Handover moves entries from an account's drive to a shared folder. An account has one at a time.
-type Handover struct{ From, To authz.AccountID }
+type Handover struct {
+	From, To authz.AccountID
+	Whole    bool // it moves the whole drive of an offboarded account, not one folder
+}
 
 func (h Handover) key() []byte { return append(slices.Clone(handoverKeys), h.From...) }
 
@@ -54,6 +60,17 @@ func (h Handover) Begin(tx authz.ReadWriter, owner Member, by By) error {
 	return err
 }
 
+// BeginWhole queues the top of the drive, its attachments and its trash. The shared folder's record must exist.
+// Calling it again is safe.
+//
+// Handovers does not list such a handover, because an older release would misplace the entries of these three
+// folders. The account's Offboarding records that it is incomplete.
+func (h Handover) BeginWhole(tx authz.Writer) {
+	for _, folder := range []authz.FileID{Top, Attachments, Trash} {
+		h.Pause(tx, folder, 0)
+	}
+}
+
 // Next returns an entry that is still to be handed over, and the version with which that goes on. After the last it ends the handover, and returns
 // ErrNone. An empty entry says that a folder is finished.
 func (h Handover) Next(tx authz.ReadWriter) (e Entry, version uint32, err error) {
@@ -82,18 +99,61 @@ func (h Handover) Move(tx authz.ReadWriter, e Entry, by By) error {
 	if err != nil {
 		return err
 	}
+	if h.Whole && e.Shared != "" { // a folder that was shared with the account after it had left
+		return DismissLeaver(tx, e.Shared, h.From, by)
+	}
 	tx.Delete(p.key())
 	if h.Pause(tx, e.Parent, 0); e.Folder {
 		h.Pause(tx, e.ID, 0)
 	}
-	_, err = put(tx, h.To, e.Parent, r, by, was{})
+	parent := h.counterpart(e.Parent)
+	r.Moved = r.Moved || parent != e.Parent
+	switch e.Parent {
+	case Trash:
+		r.From = string(h.counterpart(e.DeletedFrom))
+		write(tx, h.To, Trash, p.Folded, r)
+		return nil
+	case Attachments:
+		if err := h.makeAttachmentsFolder(tx, by); err != nil {
+			return err
+		}
+		fallthrough
+	case Top:
+		note(tx, e, Gone, by, nil)
+		r.Name = Free(tx, h.To, parent, r.Name)
+	}
+	_, err = put(tx, h.To, parent, r, by, was{})
+	return err
+}
+
+// counterpart returns the folder of the shared drive that receives the entries of a folder of the account.
+func (h Handover) counterpart(folder authz.FileID) authz.FileID {
+	switch folder {
+	case Top:
+		return SharedTop(h.To)
+	case Attachments:
+		sum := sha256.Sum256([]byte("valise handed-over attachments 1\x00" + h.To))
+		id := base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(sum[:16])
+		return authz.FileID(strings.ToLower(id))
+	}
+	return folder
+}
+
+// makeAttachmentsFolder creates the ordinary folder that receives the account's attachments, unless it exists.
+func (h Handover) makeAttachmentsFolder(tx authz.ReadWriter, by By) error {
+	id, top := h.counterpart(Attachments), SharedTop(h.To)
+	if _, err := loadPlace(tx, id); !errors.Is(err, ErrNone) {
+		return err
+	}
+	name := Free(tx, h.To, top, AttachmentsName)
+	_, err := Add(tx, Entry{ID: id, Drive: h.To, Parent: top, Name: name, Folder: true, Created: by.At, Changed: by.At}, by)
 	return err
 }
 
 // Handovers are those that have not ended.
 func Handovers(tx authz.Reader) (all []Handover) {
 	for key, to := range tx.Scan(handoverKeys, replication.PrefixEnd(handoverKeys)) {
-		all = append(all, Handover{authz.AccountID(key[len(handoverKeys):]), authz.AccountID(to)})
+		all = append(all, Handover{From: authz.AccountID(key[len(handoverKeys):]), To: authz.AccountID(to)})
 	}
 	return all
 }

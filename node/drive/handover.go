@@ -12,7 +12,7 @@ import (
 
 // HandOver moves up to limit entries and versions to a shared folder, and says whether there may be more. Each scans a dozen keys at most.
 func HandOver(tx Tx, h tree.Handover, limit int, by tree.By) (more bool, err error) {
-	if hold, held := tx.Get(holdKey(h.From)); held { // sharing is no way around it
+	if hold, held := tx.Get(holdKey(h.From)); held && !has(tx, holdKey(h.To)) { // sharing is no way around it
 		tx.Put(holdKey(h.To), hold)
 	}
 	for range limit {
@@ -44,6 +44,11 @@ func handOverVersion(tx Tx, h tree.Handover, id authz.FileID, from uint32) (uint
 		return 0, err
 	}
 	if f.Account != string(h.To) {
+		if h.Whole {
+			if err := inherit(tx, id, &f); err != nil {
+				return 0, err
+			}
+		}
 		f.Account, from = string(h.To), 0
 		save(tx, fileKey(id), f)
 	}
@@ -55,6 +60,9 @@ func handOverVersion(tx Tx, h tree.Handover, id authz.FileID, from uint32) (uint
 		}
 		deleteVersion(tx, string(h.From), id, v)
 		r.By, r.Samples = cmp.Or(r.By, string(h.From)), nil // the shared folder names chunks with another key
+		if v.Number == f.Inherited {
+			r.Passing = false // kept links serve this version, so it must not thin out
+		}
 		save(tx, key, r)
 		count(tx, h.To, v.Root, v.Size)
 		if _, own := usersOf(tx, h.From, v.Root, usersAtOnce); !own {
@@ -63,4 +71,31 @@ func handOverVersion(tx Tx, h tree.Handover, id authz.FileID, from uint32) (uint
 		return v.Number, nil
 	}
 	return f.Newest, nil
+}
+
+// inherit prepares a file of an offboarded account for a shared folder. It notes the user's last version, and turns
+// an attachment into an ordinary file, because a shared folder has no attachments container.
+func inherit(tx Tx, id authz.FileID, f *fileRecord) error {
+	f.Inherited = f.Newest
+	if f.Container != Attachments {
+		return nil
+	}
+	newest, err := loadVersion(tx, id, f.Newest)
+	if err != nil {
+		return err
+	}
+	dropContent(tx, id, *f, newest.Root)
+	tx.Delete(listKey(authz.AccountID(f.Account), Attachments, f.Name, id))
+	f.Container = Folders
+	return nil
+}
+
+// InheritedVersion returns the version that was the newest when the file's owner was offboarded. It returns
+// ErrNoVersion if the file was not handed over that way, or if that version was deleted.
+func InheritedVersion(tx authz.Reader, id authz.FileID) (Version, error) {
+	f, err := loadFile(tx, id)
+	if err != nil {
+		return Version{}, err
+	}
+	return loadVersion(tx, id, f.Inherited)
 }

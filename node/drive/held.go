@@ -18,12 +18,16 @@ type Hold struct {
 	Drive authz.AccountID
 	Since time.Time
 	Why   string
+	// Origin is the drive on which the operator placed the hold. It differs from Drive if a shared folder inherited
+	// the hold of an account. Older releases left it empty.
+	Origin authz.AccountID
 }
 
 type holdRecord struct {
-	Since time.Time     `cbor:"1,keyasint,omitzero"`
-	Why   string        `cbor:"2,keyasint,omitempty"`
-	Life  time.Duration `cbor:"3,keyasint,omitempty"` // of deletedKey
+	Since  time.Time     `cbor:"1,keyasint,omitzero"`
+	Why    string        `cbor:"2,keyasint,omitempty"`
+	Life   time.Duration `cbor:"3,keyasint,omitempty"` // of deletedKey
+	Origin string        `cbor:"4,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -34,7 +38,7 @@ func holdKey(drive authz.AccountID) []byte { return append(slices.Clone(holdKeys
 
 // PutHold begins a hold, EndHold ends it.
 func PutHold(tx authz.Writer, h Hold) {
-	save(tx, holdKey(h.Drive), holdRecord{Since: h.Since, Why: h.Why})
+	save(tx, holdKey(h.Drive), holdRecord{Since: h.Since, Why: h.Why, Origin: string(h.Origin)})
 }
 
 // EndHold is the other way round.
@@ -43,17 +47,77 @@ func EndHold(tx authz.Writer, drive authz.AccountID) { tx.Delete(holdKey(drive))
 // Holds are all there are.
 func Holds(tx authz.Reader) (all []Hold, err error) {
 	for k, data := range tx.Scan(holdKeys, replication.PrefixEnd(holdKeys)) {
-		var r holdRecord
-		if err := replication.Unmarshal(data, &r); err != nil {
-			return nil, fmt.Errorf("hold %q: %w", k, err)
+		h, err := decodeHold(authz.AccountID(k[len(holdKeys):]), data)
+		if err != nil {
+			return nil, err
 		}
-		all = append(all, Hold{authz.AccountID(k[len(holdKeys):]), r.Since.UTC(), r.Why})
+		all = append(all, h)
 	}
 	return all, nil
 }
 
-// Held says whether nothing of a drive is deleted for good.
-func Held(tx authz.Reader, drive authz.AccountID) bool { return has(tx, holdKey(drive)) }
+// LoadHold returns the hold on a drive, if there is one.
+func LoadHold(tx authz.Reader, drive authz.AccountID) (h Hold, held bool, err error) {
+	data, ok := tx.Get(holdKey(drive))
+	if !ok {
+		return Hold{}, false, nil
+	}
+	h, err = decodeHold(drive, data)
+	return h, true, err
+}
+
+func decodeHold(drive authz.AccountID, data []byte) (Hold, error) {
+	var r holdRecord
+	if err := replication.Unmarshal(data, &r); err != nil {
+		return Hold{}, fmt.Errorf("hold on %s: %w", drive, err)
+	}
+	return Hold{Drive: drive, Since: r.Since.UTC(), Why: r.Why, Origin: authz.AccountID(r.Origin)}, nil
+}
+
+// InheritedHolds returns the holds that shared folders inherited from a drive. It reads all holds, so it needs a
+// read-only transaction.
+//
+// An older release copied an account's hold without its origin. Such a copy is recognised by its time and reason,
+// on a folder that was shared while the hold was in force. If the holds of several accounts match, the copy counts
+// for none of them until one is left, so that it is never released too early.
+func InheritedHolds(tx authz.Reader, origin authz.AccountID) ([]Hold, error) {
+	all, err := Holds(tx)
+	if err != nil {
+		return nil, err
+	}
+	var inherited, copies []Hold
+	sources := map[Hold][]authz.AccountID{} // accounts whose hold has no origin, by its time and reason
+	for _, h := range all {
+		if h.Origin != "" {
+			if h.Origin == origin && h.Drive != origin {
+				inherited = append(inherited, h)
+			}
+			continue
+		}
+		folder, err := tree.LoadShared(tx, h.Drive)
+		switch {
+		case errors.Is(err, tree.ErrNone):
+			terms := Hold{Since: h.Since, Why: h.Why}
+			sources[terms] = append(sources[terms], h.Drive)
+		case err != nil:
+			return nil, err
+		case !folder.Created.Before(h.Since):
+			copies = append(copies, h)
+		}
+	}
+	for _, h := range copies {
+		if slices.Equal(sources[Hold{Since: h.Since, Why: h.Why}], []authz.AccountID{origin}) {
+			inherited = append(inherited, h)
+		}
+	}
+	return inherited, nil
+}
+
+// Held reports whether nothing of a drive may be deleted permanently: it is under a hold, or the cluster was restored
+// and has not yet recovered its holds from the revocation journal. LoadHold reports the hold alone.
+func Held(tx authz.Reader, drive authz.AccountID) bool {
+	return has(tx, holdKey(drive)) || deletionPaused(tx)
+}
 
 // KeepDeleted sets for how long what was deleted is kept before anybody can delete it for good; 0: as long as its owner likes.
 func KeepDeleted(tx authz.Writer, life time.Duration) {

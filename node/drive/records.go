@@ -31,6 +31,7 @@ import (
 //	d a <account> 0 <sample> <file id> <^number>   a version that has a chunk whose name begins with these 8 bytes (samples.go)
 //	d h <account>                                  that nothing of it is deleted for good (held.go)
 //	d k                                            for how long what was deleted is kept
+//	d g, d m, d o, d w, d z                        see tombstones.go
 //	d t <file id>                                  when versions of the file are to be looked at next (thin.go): Unix seconds, 8 bytes, big-endian
 var (
 	fileKeys     = []byte("df")
@@ -58,6 +59,7 @@ type fileRecord struct {
 	Changed   time.Time `cbor:"5,keyasint"`
 	Newest    uint32    `cbor:"6,keyasint"`
 	Sending   string    `cbor:"7,keyasint,omitempty"`
+	Inherited uint32    `cbor:"8,keyasint,omitempty"` // the newest version when its owner was offboarded
 	replication.Unknown
 }
 

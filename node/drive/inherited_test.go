@@ -1,0 +1,52 @@
+package drive
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/tree"
+)
+
+// The records that an offboarding writes stay readable: its own, an inherited file and an inherited hold.
+func TestL9_GoldenOffboarding(t *testing.T) {
+	t.Parallel()
+	offboarding := tree.Offboarding{Account: "ann", To: "bob", Folder: "folder", At: noon, KeepLinks: true, Done: true}
+	hold := Hold{Drive: "folder", Since: noon, Why: "case", Origin: "ann"}
+	m := memory{}
+	if err := tree.PutOffboarding(m, offboarding); err != nil {
+		t.Fatal(err)
+	}
+	PutHold(m, hold)
+	save(m, fileKey("f1"), fileRecord{Account: "folder", Container: Folders, Name: "a", Created: noon, Changed: noon, Newest: 3, Inherited: 2})
+	var lines strings.Builder
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		fmt.Fprintf(&lines, "%x %x\n", k, m[k])
+	}
+	stored := golden(t, "offboarding.hex", lines.String())
+	if diff := cmp.Diff(stored, lines.String()); diff != "" {
+		t.Errorf("records are written differently (-stored +now):\n%s", diff)
+	}
+
+	old := memory{}
+	for line := range strings.Lines(stored) {
+		var k, v []byte
+		if _, err := fmt.Sscanf(line, "%x %x", &k, &v); err != nil {
+			t.Fatal(err)
+		}
+		old[string(k)] = string(v)
+	}
+	if got, err := tree.Offboardings(old, ""); err != nil || !slices.Equal(got, []tree.Offboarding{offboarding}) {
+		t.Errorf("offboardings: %+v, %v", got, err)
+	}
+	if got, err := InheritedHolds(old, "ann"); err != nil || !slices.Equal(got, []Hold{hold}) {
+		t.Errorf("holds: %+v, %v", got, err)
+	}
+	if f, err := loadFile(old, "f1"); err != nil || f.Inherited != 2 {
+		t.Errorf("file: %+v, %v", f, err)
+	}
+}
