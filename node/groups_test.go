@@ -68,6 +68,7 @@ func TestD4_FoldersOfGroups(t *testing.T) {
 	change("Sales", nil, []string{"carol@example.org"})
 	sees("")
 	member(t, d, team.ID, "Sales", "none")
+	change("Sales", []string{"carol@example.org"}, nil)
 	change("Sales", nil, []string{"carol@example.org"})
 	if all := must[api.GroupsAnswer](t)(admin.Groups(ctx)); len(all.Groups) != 1 || all.Groups[0].Name != "Board" {
 		t.Errorf("groups: %+v", all)

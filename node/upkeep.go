@@ -121,7 +121,7 @@ func (a admin) Export(ctx context.Context, r api.ExportRequest, progress func(ap
 	defer a.upkeep.exporting.Unlock()
 	did := a.Act(acts.FilesExported)
 	if r.Account != "" {
-		id, err := a.Account(ctx, r.Account)
+		id, err := a.Drive(ctx, r.Account)
 		if err != nil {
 			return out, err
 		}

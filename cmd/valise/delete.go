@@ -19,22 +19,29 @@ gone from the ledger. The bytes follow, when each node next collects garbage (a
 few minutes): "valise receipt" shows how far that is.
 
 Named by a link, it is deleted for those whom the link is for. Others who were sent
-the same content keep it, unless you say --everywhere; while they do, its bytes stay.`,
+the same content keep it, unless you say --everywhere; while they do, its bytes stay.
+
+For a file in a shared folder, name the folder with --folder, or one of its members
+or the link's sender with --account. The file is deleted for all members.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		c.flags.StringVar(&c.opt.account, "account", "", "one of the account's addresses, or its id")
+		folderFlag(c)
 		c.flags.BoolVar(&c.opt.yes, "yes", false, "it cannot be undone, and I know that")
 		c.flags.BoolVar(&c.opt.everywhere, "everywhere", false, "with a link: for all who were sent the same")
 		c.flags.BoolVar(&c.opt.json, "json", false, "print the receipt so far as JSON")
 	},
 	run: func(ctx context.Context, c *call) error {
+		of, err := c.accountOrFolder("delete")
 		switch {
-		case c.flags.NArg() != 1 || c.opt.account == "":
-			return misused("delete", "--account and one file are needed")
+		case err != nil:
+			return err
+		case c.flags.NArg() != 1:
+			return misused("delete", "one file is needed")
 		case !c.opt.yes:
 			return misused("delete", "a deleted file does not come back: say --yes")
 		}
-		a, err := c.client().Delete(ctx, api.DeleteRequest{Account: c.opt.account, File: c.flags.Arg(0), Everywhere: c.opt.everywhere})
+		a, err := c.client().Delete(ctx, api.DeleteRequest{Account: of, File: c.flags.Arg(0), Everywhere: c.opt.everywhere})
 		if err != nil {
 			return err
 		}

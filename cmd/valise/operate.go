@@ -126,8 +126,10 @@ Adds an account with its first mail address, and prints an app password for its
 mail program. It is shown this once and cannot be read back.
 
 Where somebody new has the address of a colleague who left, --successor takes it
-from the old account: that keeps its files, its links go on opening, and nobody
-logs in to it any more. The new account has nothing of it.`,
+from the old account. The new account inherits nothing. If that was the old
+account's last address, nobody logs in to it any more, and it is removed from all
+groups and shared folders. It keeps its own files and the links to them. To give
+those to a colleague, run "valise account offboard" first.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		c.flags.BoolVar(&c.opt.successor, "successor", false, "somebody new has that address")
@@ -138,9 +140,16 @@ logs in to it any more. The new account has nothing of it.`,
 		if c.flags.NArg() != 1 {
 			return misused("account add", "one address is needed")
 		}
+		var previous api.AccountsAnswer
+		if c.opt.successor {
+			previous, _ = c.client().Accounts(ctx, api.AccountsRequest{Account: c.flags.Arg(0)}) // the address may be free
+		}
 		a, err := c.client().AddAccount(ctx, api.AccountRequest{Address: c.flags.Arg(0), Name: c.opt.name, Successor: c.opt.successor})
 		if err != nil {
 			return err
+		}
+		for _, predecessor := range previous.Accounts {
+			c.warnIfStillInUse(ctx, predecessor.Account)
 		}
 		if c.opt.json {
 			return c.printJSON(a)
@@ -284,19 +293,28 @@ of one message. Others who were sent the same content keep it, unless you say
 }
 
 var filesCommand = command{
-	name: "files", short: "list an account's files with their ids",
+	name: "files", short: "list the files of an account or a shared folder with their ids",
 	long: `
 Lists the files in an account's attachments container: id, newest version, when
 it changed, name, and the mailboxes that it went out from. What was sent from
-several is stored once.`,
+several is stored once.
+
+With --all it lists the account's whole drive by path, including the trash. With
+--folder it lists a shared folder in the same way.`,
 	flags: func(c *call) {
 		dirFlag(c)
+		folderFlag(c)
+		c.flags.BoolVar(&c.opt.all, "all", false, "the account's whole drive, not only its attachments")
 		c.flags.StringVar(&c.opt.account, "account", "", "one of the account's addresses, or its id")
 		c.flags.BoolVar(&c.opt.json, "json", false, "print JSON")
 	},
 	run: func(ctx context.Context, c *call) error {
-		if c.opt.account == "" {
-			return misused("files", "--account is needed")
+		of, err := c.accountOrFolder("files")
+		if err != nil {
+			return err
+		}
+		if c.opt.all || c.opt.sharedFolder != "" {
+			return c.listDriveFiles(ctx, of)
 		}
 		q, out := api.FilesRequest{Account: c.opt.account, From: true}, bufio.NewWriter(c.stdout)
 		if !c.opt.json {

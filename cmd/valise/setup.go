@@ -77,6 +77,8 @@ type options struct {
 	letter                  api.Letter
 	group                   api.GroupRequest
 	hold                    api.HoldRequest
+	offboard                api.OffboardRequest
+	sharedFolder            string // its id
 	changed, until          string
 	drop                    uint
 	writers, readers, quota string // of a shared folder

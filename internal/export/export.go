@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,9 +45,12 @@ type Export struct {
 type place struct {
 	drive authz.AccountID
 	path  string
+
+	// trashed is the directory, below path, of the entry of the trash that is being exported; "" for live files.
+	trashed string
 }
 
-// Run exports one account, or with "" all and the shared folders. What cannot be read is named, and the rest goes on.
+// Run exports one account or shared folder, or with "" all of them. What cannot be read is named, and the rest goes on.
 func (e *Export) Run(ctx context.Context, only authz.AccountID) (api.Exported, error) {
 	e.out.Problems = []string{}
 	places, err := e.places(only)
@@ -64,13 +68,20 @@ func (e *Export) view(look func(*replication.Tx) error) error {
 
 // places are named with their ids, too: an address may have had several owners, and folders share names.
 func (e *Export) places(only authz.AccountID) (all []place, err error) {
+	var selected []authz.AccountID
 	add := func(kind, name string, id authz.AccountID) {
-		if only == "" || only == id {
+		if only == "" || slices.Contains(selected, id) {
 			name = strings.ToValidUTF8(strings.ReplaceAll(name, "/", "_")[:min(len(name), 200)], "")
-			all = append(all, place{id, path.Join(kind, strings.TrimSpace(name+" "+string(id)))})
+			all = append(all, place{drive: id, path: path.Join(kind, strings.TrimSpace(name+" "+string(id)))})
 		}
 	}
-	return all, e.view(func(tx *replication.Tx) error {
+	err = e.view(func(tx *replication.Tx) (err error) {
+		if only != "" {
+			selected, err = drivesOf(tx, only)
+			if err != nil {
+				return err
+			}
+		}
 		for a, err := range authz.Accounts(tx) {
 			if err != nil {
 				return err
@@ -90,6 +101,27 @@ func (e *Export) places(only authz.AccountID) (all []place, err error) {
 		}
 		return nil
 	})
+	return all, err
+}
+
+// drivesOf returns a drive, and the shared folders that inherited its hold or received its files in an offboarding.
+func drivesOf(tx authz.Reader, id authz.AccountID) ([]authz.AccountID, error) {
+	holds, err := drive.InheritedHolds(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	offboardings, err := tree.Offboardings(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	drives := []authz.AccountID{id}
+	for _, h := range holds {
+		drives = append(drives, h.Drive)
+	}
+	for _, o := range offboardings {
+		drives = append(drives, o.Folder)
+	}
+	return drives, nil
 }
 
 func (e *Export) drive(ctx context.Context, p place) error {
@@ -109,20 +141,69 @@ func (e *Export) drive(ctx context.Context, p place) error {
 		err = e.folder(ctx, p, tree.Attachments, tree.AttachmentsName)
 	}
 	if err == nil {
+		err = e.trash(ctx, p)
+	}
+	if err == nil {
 		err = e.messages(ctx, p)
 	}
 	e.index.Flush()
 	return cmp.Or(err, e.index.Error(), buffer.Flush(), index.Close())
 }
 
-func (e *Export) folder(ctx context.Context, p place, id authz.FileID, inside string) error {
-	if err := e.To.Folder(path.Join(p.path, "files", inside)); err != nil {
-		return e.failed(ctx, path.Join(p.path, "files", inside), err)
+// trash exports the deleted files of a drive if the organisation must keep them. Each entry of the trash gets its own
+// directory, because several may have had the same path.
+func (e *Export) trash(ctx context.Context, p place) error {
+	kept := false
+	err := e.view(func(tx *replication.Tx) error {
+		_, held, err := drive.LoadHold(tx, p.drive)
+		if err != nil {
+			return err
+		}
+		retention, err := drive.DeletedKept(tx)
+		kept = held || retention > 0
+		return err
+	})
+	if err != nil || !kept {
+		return err
 	}
+	return e.each(p, tree.Trash, func(entry tree.Entry) error {
+		p.trashed = path.Join("deleted", entry.Deleted.Format("2006-01-02 150405 ")+string(entry.ID))
+		var was string
+		err := e.view(func(tx *replication.Tx) (err error) {
+			was, err = tree.Path(tx, entry)
+			return err
+		})
+		if err != nil {
+			return e.failed(ctx, path.Join(p.path, p.trashed), err)
+		}
+		return e.entry(ctx, p, entry, was)
+	})
+}
+
+func (e *Export) folder(ctx context.Context, p place, id authz.FileID, inside string) error {
+	dir := path.Join(p.path, p.trashed, "files", inside)
+	if err := e.To.Folder(dir); err != nil {
+		return e.failed(ctx, dir, err)
+	}
+	return e.each(p, id, func(entry tree.Entry) error { return e.entry(ctx, p, entry, path.Join(inside, entry.Name)) })
+}
+
+func (e *Export) entry(ctx context.Context, p place, entry tree.Entry, at string) error {
+	switch {
+	case entry.Shared != "": // it has a place of its own
+		return nil
+	case entry.Folder:
+		return e.folder(ctx, p, entry.ID, at)
+	}
+	return e.file(ctx, p, entry, at)
+}
+
+// each calls fn for every entry of a folder, outside any view of the ledger.
+func (e *Export) each(p place, folder authz.FileID, fn func(tree.Entry) error) error {
 	for after := ""; ; {
 		var page []tree.Entry
 		if err := e.view(func(tx *replication.Tx) error {
-			for entry, err := range tree.List(tx, p.drive, id, after) {
+			for entry, err := range tree.List(tx, p.drive, folder, after) {
 				if page = append(page, entry); err != nil || len(page) == pageSize {
 					return err
 				}
@@ -132,15 +213,7 @@ func (e *Export) folder(ctx context.Context, p place, id authz.FileID, inside st
 			return err
 		}
 		for _, entry := range page {
-			var err error
-			switch at := path.Join(inside, entry.Name); {
-			case entry.Shared != "": // it has a place of its own
-			case entry.Folder:
-				err = e.folder(ctx, p, entry.ID, at)
-			default:
-				err = e.file(ctx, p, entry, at)
-			}
-			if err != nil {
+			if err := fn(entry); err != nil {
 				return err
 			}
 		}
@@ -161,12 +234,15 @@ func (e *Export) file(ctx context.Context, p place, entry tree.Entry, inside str
 		}
 		return nil
 	}); err != nil {
-		return e.failed(ctx, path.Join(p.path, "files", inside), err)
+		return e.failed(ctx, path.Join(p.path, p.trashed, "files", inside), err)
 	}
 	for i, v := range versions {
-		name, count := path.Join("files", inside), &e.out.Files
+		name, count := path.Join(p.trashed, "files", inside), &e.out.Files
+		if p.trashed != "" {
+			count = &e.out.Deleted
+		}
 		if i < len(versions)-1 {
-			name, count = path.Join("versions", inside, strconv.Itoa(int(v.Number)), entry.Name), &e.out.Versions
+			name, count = path.Join(p.trashed, "versions", inside, strconv.Itoa(int(v.Number)), entry.Name), &e.out.Versions
 		}
 		_ = e.index.Write([]string{v.Root.String(), name})
 		f := File{Path: path.Join(p.path, name), Size: v.Size, Time: v.Created, Content: v.Root.Bytes(), Executable: v.Executable}
@@ -232,7 +308,7 @@ func (e *Export) put(ctx context.Context, f File, count *int, open func() (io.Re
 		e.out.Bytes += f.Size
 	}
 	*count++
-	e.Progress(api.BackupProgress{Contents: e.out.Files + e.out.Versions + e.out.Messages, Bytes: e.out.Bytes})
+	e.Progress(api.BackupProgress{Contents: e.out.Files + e.out.Deleted + e.out.Versions + e.out.Messages, Bytes: e.out.Bytes})
 	return ctx.Err()
 }
 

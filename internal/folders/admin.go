@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/filename"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -26,19 +28,6 @@ type Admin struct {
 }
 
 var _ api.DriveAdmin = Admin{}
-
-// driveOf finds an account, or a shared folder by its id.
-func (a Admin) driveOf(ctx context.Context, text string) (authz.AccountID, error) {
-	id := authz.AccountID(text)
-	err := a.Cluster.ViewFresh(ctx, tree.ErrNone, func(tx *replication.Tx) error {
-		_, err := tree.LoadShared(tx, id)
-		return err
-	})
-	if errors.Is(err, tree.ErrNone) {
-		return a.Account(ctx, text)
-	}
-	return id, err
-}
 
 // Holds implements api.DriveAdmin.
 func (a Admin) Holds(context.Context) (out api.HoldsAnswer, err error) {
@@ -54,31 +43,6 @@ func (a Admin) Holds(context.Context) (out api.HoldsAnswer, err error) {
 		}
 		return err
 	})
-}
-
-// Hold implements api.DriveAdmin.
-func (a Admin) Hold(ctx context.Context, r api.HoldRequest) error {
-	id, err := a.driveOf(ctx, r.Of)
-	if err != nil {
-		return err
-	}
-	now, what := a.Cluster.Now(), "begun"
-	if r.End {
-		what = "ended"
-	}
-	changed := a.Act(acts.HoldChanged).Saying("%s", what).Of(id)
-	return hint.Ledger(a.Update(ctx, func(tx *replication.Tx) error {
-		if !tree.Known(tx) {
-			return tree.ErrNotYet
-		}
-		acts.Record(tx, changed)
-		if r.End {
-			drive.EndHold(tx, id)
-		} else {
-			drive.PutHold(tx, drive.Hold{Drive: id, Since: now, Why: r.Why})
-		}
-		return nil
-	}))
 }
 
 // AllShared implements api.DriveAdmin.
@@ -106,10 +70,12 @@ func (a Admin) AllShared(context.Context) (out api.AllShared, err error) {
 			slices.SortStableFunc(all, func(a, b tree.Member) int { return int(b.May) - int(a.May) })
 			for _, m := range all {
 				one.Members = append(one.Members, nameOf(tx, m.Account))
-				if a, err := authz.LoadAccount(tx, m.Account); err == nil && a.Status == authz.Active && m.May == tree.Manage {
-					one.Managed = true
-				}
 			}
+			managers, err := tree.ActiveManagers(tx, s.Drive)
+			if err != nil {
+				return err
+			}
+			one.Managed = len(managers) > 0
 			waiting, err := tree.InvitedTo(tx, s.Drive)
 			if err != nil {
 				return err
@@ -132,14 +98,28 @@ func (a Admin) GiveShared(ctx context.Context, r api.GiveRequest) error {
 	now, entry, id := a.Cluster.Now(), drive.NewFileID(), authz.AccountID(r.Folder)
 	given := a.Act(acts.FolderShared).Saying("given by an operator").Of(account, authz.FileID(id))
 	err = a.Update(ctx, func(tx *replication.Tx) error {
-		acts.Record(tx, given)
+		if err := stillHere(tx, account, r.Address); err != nil {
+			return err
+		}
 		address, err := ownAddress(tx, account)
 		if err != nil {
 			return err
 		}
-		return tree.Admit(tx, id, tree.Member{Account: account, Address: address, May: tree.Manage, Since: now, Entry: entry}, tree.By{Account: account, At: now})
+		m := tree.Member{Account: account, Address: address, May: tree.Manage, Since: now, Entry: entry}
+		return trail.RecordMembers(tx, given, func(tx authz.ReadWriter) error {
+			return tree.Admit(tx, id, m, tree.By{Account: account, At: now})
+		})
 	})
 	return sharedHint(err)
+}
+
+// stillHere refuses to give a folder or a group to a user who has left.
+func stillHere(tx authz.Reader, id authz.AccountID, name string) error {
+	left, err := authz.HasLeft(tx, id)
+	if left {
+		return hint.Add(fmt.Errorf("%s has left the organisation", name), "name an account that is in use")
+	}
+	return err
 }
 
 // SharedQuota implements api.DriveAdmin.
@@ -205,18 +185,9 @@ func (a Admin) ChangeGroup(ctx context.Context, r api.GroupRequest) (out api.Gro
 	if strings.ContainsAny(r.Name, "@,") {
 		return out, fmt.Errorf("%q: the name of a group has no @ and no comma: it stands in lists of addresses", r.Name)
 	}
-	change := map[authz.AccountID]bool{} // whether they are in it then
-	for _, list := range []struct {
-		all []string
-		in  bool
-	}{{r.Remove, false}, {r.Add, true}} {
-		for _, text := range list.all {
-			id, err := a.Account(ctx, text)
-			if err != nil {
-				return out, err
-			}
-			change[id] = list.in
-		}
+	change, err := a.groupChange(ctx, r)
+	if err != nil {
+		return out, err
 	}
 	changed := a.Act(acts.GroupChanged).Saying("%s", r.Name)
 	var folders []authz.AccountID
@@ -224,14 +195,19 @@ func (a Admin) ChangeGroup(ctx context.Context, r api.GroupRequest) (out api.Gro
 		if !tree.Known(tx) {
 			return tree.ErrNotYet
 		}
-		acts.Record(tx, changed)
-		tree.PutGroup(tx, r.Name)
-		for id, in := range change {
-			if in {
-				tree.EnterGroup(tx, r.Name, id)
-			} else {
-				tree.LeaveGroup(tx, r.Name, id)
+		err := trail.RecordMembers(tx, changed, func(tx authz.ReadWriter) error {
+			tree.PutGroup(tx, r.Name)
+			for id, in := range change {
+				if in {
+					tree.EnterGroup(tx, r.Name, id)
+				} else {
+					tree.LeaveGroup(tx, r.Name, id)
+				}
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 		all, err := tree.InGroup(tx, r.Name)
 		if err == nil && len(all) > maxGroup {
@@ -259,4 +235,72 @@ func (a Admin) ChangeGroup(ctx context.Context, r api.GroupRequest) (out api.Gro
 		return nil // it is gone with its last member
 	})
 	return out, err
+}
+
+// groupChange resolves a request to accounts, each with whether it is in the group afterwards.
+func (a Admin) groupChange(ctx context.Context, r api.GroupRequest) (map[authz.AccountID]bool, error) {
+	if err := a.Cluster.CatchUp(ctx); err != nil { // another node may have just changed the group
+		return nil, hint.Ledger(err)
+	}
+	change := map[authz.AccountID]bool{}
+	for _, name := range r.Remove {
+		current, unknown := a.Account(ctx, name)
+		if unknown != nil && !errors.Is(unknown, operator.ErrNoAccount) {
+			return nil, unknown
+		}
+		var named []authz.AccountID
+		err := a.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+			named, err = groupMembersNamed(tx, r.Name, current, name)
+			return err
+		})
+		if err != nil {
+			return nil, hint.Add(err, `"valise group" lists the groups`)
+		}
+		if len(named) == 0 { // a typing mistake must not look like a removal
+			absent := hint.Add(fmt.Errorf("%s is not in the group %q", name, r.Name), `"valise group NAME" lists its members`)
+			return nil, cmp.Or(unknown, absent)
+		}
+		for _, id := range named {
+			change[id] = false
+		}
+	}
+	for _, name := range r.Add {
+		id, err := a.Account(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if err := a.Cluster.Ledger.View(func(tx *replication.Tx) error { return stillHere(tx, id, name) }); err != nil {
+			return nil, err
+		}
+		change[id] = true
+	}
+	return change, nil
+}
+
+// groupMembersNamed returns the members of a group that a name stands for: its current account, and users who had
+// that address before they left.
+func groupMembersNamed(tx authz.Reader, group string, current authz.AccountID, name string) ([]authz.AccountID, error) {
+	members, err := tree.InGroup(tx, group)
+	if err != nil {
+		return nil, err
+	}
+	address, _ := authz.ParseTypedAddress(name) // empty for an id
+	var named []authz.AccountID
+	for _, id := range members {
+		account, err := authz.LoadAccount(tx, id)
+		if err != nil {
+			return nil, err
+		}
+		left := false
+		if slices.Contains(account.Former, address) {
+			left, err = authz.HasLeft(tx, id)
+			if err != nil {
+				return nil, err
+			}
+		}
+		if id == current || left {
+			named = append(named, id)
+		}
+	}
+	return named, nil
 }

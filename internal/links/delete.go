@@ -30,11 +30,7 @@ func (a Admin) DeleteFile(ctx context.Context, account authz.AccountID, id authz
 
 // Delete implements api.Admin.
 func (a Admin) Delete(ctx context.Context, r api.DeleteRequest) (api.ReceiptAnswer, error) {
-	account, err := a.ActingFor(ctx, r.Account, authz.Change, authz.Attachments)
-	if err != nil {
-		return api.ReceiptAnswer{}, err
-	}
-	what, err := a.fileToChange(ctx, account, r.File, r.Everywhere)
+	account, what, err := a.deletionOf(ctx, r)
 	id := what.file
 	if err != nil {
 		return api.ReceiptAnswer{}, hint.Ledger(a.noFile(err, r.Account, id))

@@ -31,6 +31,9 @@ import (
 // Files implements api.Admin.
 func (a Admin) Files(ctx context.Context, r api.FilesRequest) (api.FilesAnswer, error) {
 	account, err := a.ActingFor(ctx, r.Account, authz.List, authz.Attachments)
+	if errors.Is(err, operator.ErrNoAccount) && a.IsSharedFolder(r.Account) {
+		err = hint.Add(fmt.Errorf("%s is a shared folder, not an account", r.Account), `list it with "valise files --folder ID"`)
+	}
 	if err != nil {
 		return api.FilesAnswer{}, err
 	}
@@ -83,6 +86,9 @@ func (a Admin) fileToChange(ctx context.Context, account authz.AccountID, text s
 		g, err := authz.LoadGrant(tx, link)
 		if err == nil && g.Account != account {
 			err = fmt.Errorf("file %s: %w", id, drive.ErrNoFile)
+		}
+		if f, _, bad := drive.Stored(tx, id); err == nil && bad == nil && f.Account != account && !everywhere {
+			err = fmt.Errorf("file %s: %w", id, drive.ErrNoFile) // it is in a shared folder, and must not be split
 		}
 		if err == nil && everywhere {
 			var h holding
@@ -203,7 +209,7 @@ func (a Admin) noFile(err error, account string, file authz.FileID) error {
 	if !errors.Is(err, drive.ErrNoFile) {
 		return err
 	}
-	way := `"valise files" lists the account's files with their ids; of one that was deleted, "valise receipt" tells`
+	way := `"valise files" lists the files of an account or a shared folder with their ids; of one that was deleted, "valise receipt" tells`
 	_ = a.All.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		f, _, err := drive.Newest(tx, file)
 		if err != nil || a.By != "" { // who has the address now learns nothing of who had it

@@ -109,7 +109,11 @@ func (l *Links) alike(tx *replication.Tx, link authz.GrantID, file authz.FileID)
 	if err != nil {
 		return nil, 0, err
 	}
-	found, err := drive.Alike(tx, g.Account, root)
+	owner := g.Account
+	if f, _, err := drive.Stored(tx, file); err == nil { // a shared folder may have it
+		owner = f.Account
+	}
+	found, err := drive.Alike(tx, owner, root)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -167,7 +171,7 @@ func (l *Links) separate(ctx context.Context, link authz.GrantID, file authz.Fil
 				return err
 			}
 			for _, id := range step {
-				if err := moveLink(tx, id, file, to); err != nil {
+				if err := MoveLink(tx, id, file, to); err != nil {
 					return err
 				}
 			}
@@ -188,8 +192,9 @@ func separateID(file authz.FileID, parts ...string) authz.FileID {
 	return authz.FileID(strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(hash.Sum(nil)[:16])))
 }
 
-// moveLink leads a link from one file to another, and what gives its message back as well.
-func moveLink(tx *replication.Tx, id authz.GrantID, from, to authz.FileID) error {
+// MoveLink leads a link from one file to another, and what gives its message back as well.
+func MoveLink(tx *replication.Tx, id authz.GrantID, from, to authz.FileID) error {
+	drive.NoteLinkMoved(tx, id, from, to)
 	if err := authz.MoveFile(tx, id, from, to); err != nil {
 		return err
 	}

@@ -27,22 +27,30 @@ Each account and each shared folder gets:
     files/       the newest versions, in their folders
     versions/    the older ones, by path and number
     messages/    what was sent with links, as it was written, as .eml
+    deleted/     files in the trash, if a legal hold or "valise cluster keep
+                 --deleted" covers them, with their older versions
     index.csv    for each CID that stands in a link, which file that is
 
-The trash is left out. Run again, it writes only what is missing or has changed,
-and deletes nothing. The exit status is 1 if something could not be read.`,
+Otherwise the trash is left out. --account also exports the shared folders that
+inherited the account's legal hold, or received its files when it was offboarded.
+Run again, it writes only what is missing or has changed, and deletes nothing.
+The exit status is 1 if something could not be read.`,
 	Prepare: func(f *flag.FlagSet) Run {
 		asJSON, account := jsonFlag(f), f.String("account", "", "only this one: an address, or its id")
+		folder := f.String("folder", "", "only the shared folder with this `ID`")
 		return func(ctx context.Context, c *Call) error {
 			if len(c.Args) != 1 {
 				return c.Misused("one folder is needed")
+			}
+			if *account != "" && *folder != "" {
+				return c.Misused("--account and --folder exclude each other")
 			}
 			dir, err := filepath.Abs(c.Args[0])
 			if err != nil {
 				return err
 			}
 			shown := progress.On(c.Terminal, 0)
-			out, err := c.client().Export(ctx, api.ExportRequest{Dir: dir, Account: *account}, counted(shown))
+			out, err := c.client().Export(ctx, api.ExportRequest{Dir: dir, Account: cmp.Or(*account, *folder)}, counted(shown))
 			if shown.End(); err != nil && ctx.Err() != nil {
 				return hint.Add(errors.New("the export was broken off"), "run it again: it goes on where it was")
 			} else if err != nil {
@@ -69,7 +77,11 @@ func counted(shown *progress.Progress) func(api.BackupProgress) {
 }
 
 func inWords(e api.Exported) string {
-	return fmt.Sprintf("%s, %s and %s", show.Plural(e.Files, "file"), show.Plural(e.Versions, "older version"), show.Plural(e.Messages, "message"))
+	files := show.Plural(e.Files, "file")
+	if e.Deleted > 0 {
+		files += ", " + show.Plural(e.Deleted, "deleted file")
+	}
+	return fmt.Sprintf("%s, %s and %s", files, show.Plural(e.Versions, "older version"), show.Plural(e.Messages, "message"))
 }
 
 var rehearseCommand = Command{

@@ -79,13 +79,14 @@ type Turn struct {
 // ExportRequest names the folder.
 type ExportRequest struct {
 	Dir     string `json:"dir"`
-	Account string `json:"account,omitempty"` // an address or id; empty: all, and the shared folders
+	Account string `json:"account,omitempty"` // an address or id, or the id of a shared folder; empty: everything
 }
 
 // Exported says what the folder has now.
 type Exported struct {
 	Files    int      `json:"files"`
 	Versions int      `json:"older_versions"`
+	Deleted  int      `json:"deleted_files,omitempty"` // in the trash, and under a legal hold or a retention period
 	Messages int      `json:"messages"`
 	Written  int      `json:"written"` // of all those; the others were there
 	Bytes    int64    `json:"bytes_written"`

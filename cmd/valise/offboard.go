@@ -1,0 +1,143 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/show"
+	"github.com/valise-mail/valise/node/api"
+)
+
+var accountOffboardCommand = command{
+	name: "account offboard", args: "ADDRESS", short: "disable a leaver's account and give its files to a colleague",
+	long: `
+Offboards a user who leaves the organisation. It prints the plan, and with --yes:
+
+  - disables the account, revokes its logins, tokens and app passwords, and
+    removes its roles;
+  - moves its files, with all versions, attachments and the trash, into a new
+    shared folder "Files of ADDRESS" that the colleague manages;
+  - makes the colleague a manager of the shared folders that the user managed;
+  - removes the user from all groups and shared folders.
+
+With --links keep, links to the user's own files and folders keep serving them as
+the user left them, without the colleague's later changes. Links to files in other
+shared folders serve only the version that was sent, and links to those folders
+stop working. With --links revoke, all the user's links are revoked permanently.
+
+A legal hold stays on the account and also covers the new folder. If the command
+is interrupted, run it again; otherwise the cluster completes it within the hour.
+Offboard first, and then give the address away with "valise account add
+--successor" or delete the account. Deleting it revokes the kept links, but
+leaves the files with the colleague.
+
+  valise account offboard --to bob@example.org --links keep --yes ann@example.org`,
+	flags: func(c *call) {
+		dirAndJSON(c)
+		c.flags.StringVar(&c.opt.offboard.To, "to", "", "`ADDRESS` of the colleague who takes over")
+		c.flags.StringVar(&c.opt.offboard.Links, "links", "", "`keep|revoke` the links that the user has sent")
+		c.flags.BoolVar(&c.opt.dryRun, "dry-run", false, "only print the plan")
+		c.flags.BoolVar(&c.opt.yes, "yes", false, "confirm; the files cannot be moved back")
+	},
+	run: runOffboard,
+}
+
+func runOffboard(ctx context.Context, c *call) error {
+	const name = "account offboard"
+	account, err := c.oneAccount(name)
+	if err != nil {
+		return err
+	}
+	r := c.opt.offboard
+	switch {
+	case r.To == "":
+		return misused(name, "--to is needed: the colleague who receives the files")
+	case r.Links != api.KeepLinks && r.Links != api.RevokeLinks:
+		return misused(name, "--links keep or --links revoke is needed")
+	}
+	r.Account = account
+	r.DryRun = true
+	plan, err := c.client().Offboard(ctx, r)
+	if err != nil {
+		return err
+	}
+	if !c.opt.json {
+		printOffboardingPlan(c.stdout, r, plan)
+	}
+	for _, warning := range plan.Warnings {
+		fmt.Fprintln(c.stderr, "Warning:", warning)
+	}
+	switch {
+	case c.opt.dryRun && c.opt.json:
+		return c.printJSON(plan)
+	case c.opt.dryRun:
+		fmt.Fprintln(c.stdout, "\nDry run: nothing was changed.")
+		return nil
+	case !c.opt.yes:
+		return misused(name, "nothing was changed: confirm with --yes")
+	}
+
+	// Use ids from here on, in case an address changes hands between two requests.
+	request := api.OffboardRequest{Account: plan.Account, To: plan.To, Links: r.Links}
+	var state api.Offboarding
+	for !state.Done {
+		state, err = c.client().Offboard(ctx, request)
+		if err != nil {
+			return err
+		}
+		if !state.Done && !c.opt.json {
+			fmt.Fprintf(c.stdout, "%s left.\n", show.Plural(state.Files, "file"))
+		}
+	}
+	c.sayUnheard(state.Unheard)
+	if c.opt.json {
+		return c.printJSON(state)
+	}
+	fmt.Fprintf(c.stdout, "\n%s is offboarded.\n", account)
+	if state.Folder != "" {
+		fmt.Fprintf(c.stdout, "The files are in the shared folder %q (%s).\n", state.FolderName, state.Folder)
+	}
+	return nil
+}
+
+func printOffboardingPlan(w io.Writer, r api.OffboardRequest, plan api.Offboarding) {
+	line := func(label, format string, args ...any) {
+		fmt.Fprintf(w, "  %-12s %s\n", label+":", fmt.Sprintf(format, args...))
+	}
+	fmt.Fprintf(w, "Offboarding account %s:\n", plan.Account)
+	if len(plan.Addresses) > 0 {
+		line("addresses", "%s: stay with the account", strings.Join(plan.Addresses, ", "))
+	}
+	line("login", "disabled")
+	line("files", "%s: moved to %q, managed by %s", show.Plural(plan.Files, "file"), plan.FolderName, r.To)
+	for _, folder := range plan.Managed {
+		line("folder", "%s: %s becomes a manager", folder.Name, r.To)
+	}
+	for _, folder := range plan.Other {
+		line("folder", "%s: membership removed", folder.Name)
+	}
+	for _, group := range plan.Groups {
+		line("group", "%s: membership removed", group)
+	}
+	fate := "revoked"
+	if r.Links == api.KeepLinks {
+		fate = "kept, without later changes"
+	}
+	line("links", "%s: %s", show.Plural(plan.Links, "link"), fate)
+	if plan.Held {
+		line("legal hold", "stays, and also covers the new folder")
+	}
+}
+
+// warnIfStillInUse warns if a predecessor has other addresses, and so keeps its login and its memberships.
+func (c *call) warnIfStillInUse(ctx context.Context, id string) {
+	found, _ := c.client().Accounts(ctx, api.AccountsRequest{Account: id}) // the successor was added in any case
+	for _, s := range found.Accounts {
+		if s.Status == "active" && len(s.Addresses) > 0 {
+			fmt.Fprintf(c.stderr, "Warning: the previous account still has %s, so it keeps its login, groups and shared folders.\n"+
+				"If its user has left, run \"valise account offboard %s\".\n", strings.Join(s.Addresses, ", "), s.Addresses[0])
+		}
+	}
+}

@@ -1,0 +1,242 @@
+package node
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/replication"
+)
+
+// An employee is an account with a logged-in client.
+type employee struct {
+	*driveclient.Client
+	t       *testing.T
+	n       *Node
+	id      authz.AccountID
+	address string
+}
+
+func hire(t *testing.T, n *Node, name string) employee {
+	t.Helper()
+	added := must[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: name + "@example.org"}))
+	id := authz.AccountID(added.Account)
+	return employee{Client: driveOf(t, n, id), t: t, n: n, id: id, address: added.Address}
+}
+
+// save stores a file, or a new version of it.
+func (e employee) save(folder, name, text string) api.DriveEntry {
+	e.t.Helper()
+	old, _ := e.Stat(e.t.Context(), folder, name)
+	return must[api.DriveEntry](e.t)(e.Store(e.t.Context(), folder, name, old.CID, strings.NewReader(text), 0))
+}
+
+func (e employee) step(s api.DriveStep) api.DriveEntry {
+	e.t.Helper()
+	return must[api.Arranged](e.t)(e.Arrange(e.t.Context(), s)).Entries[0]
+}
+
+func (e employee) link(id string, terms api.Terms) string {
+	e.t.Helper()
+	r := api.ShareRequest{Account: string(e.id), File: id, Terms: terms}
+	return must[api.Shared](e.t)(e.n.Admin().Share(e.t.Context(), r)).Links[0].Link
+}
+
+// shareWith creates a shared folder; members are pairs of a name and a right.
+func (e employee) shareWith(name string, members ...string) api.DriveEntry {
+	e.t.Helper()
+	r := api.ShareFolderRequest{Name: name}
+	for pair := range slices.Chunk(members, 2) {
+		r.Members = append(r.Members, api.FolderMember{Address: pair[0], May: pair[1]})
+	}
+	return share(e.t, e.Client, r)
+}
+
+func (e employee) rightIn(folder string) string {
+	return readLedger(e.t, e.n, func(tx *replication.Tx) (string, error) {
+		return tree.May(tx, e.id, authz.AccountID(folder)).String(), nil
+	})
+}
+
+func readLedger[T any](t *testing.T, n *Node, read func(*replication.Tx) (T, error)) (value T) {
+	t.Helper()
+	err := n.cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		value, err = read(tx)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
+
+func writeLedger(t *testing.T, n *Node, write func(*replication.Tx) error) {
+	t.Helper()
+	if err := n.cluster.Ledger.Update(t.Context(), write); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func unmanagedNames(t *testing.T, n *Node) (names []string) {
+	t.Helper()
+	for _, s := range readLedger(t, n, func(tx *replication.Tx) ([]tree.SharedFolder, error) { return tree.Unmanaged(tx) }) {
+		if !s.Left.IsZero() {
+			s.Name += " (scheduled for deletion)"
+		}
+		names = append(names, s.Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+func wantServed(t *testing.T, link, want string) {
+	t.Helper()
+	if got := fetched(t, link); got != want {
+		t.Errorf("the link to %s serves %.40q, want %q", link[strings.LastIndex(link, "/"):], got, want)
+	}
+}
+
+const (
+	linkRefused  = "403 Forbidden"
+	linkNotFound = "404 Not Found"
+)
+
+// A teamWithLeaver has Ann, who will leave, in a shared folder and a group with Bob, and alone in a second folder.
+type teamWithLeaver struct {
+	n                               *Node
+	ann, bob                        employee
+	team, solo                      api.DriveEntry
+	newestLink, folderLink, ownLink string
+}
+
+func newTeamWithLeaver(t *testing.T) teamWithLeaver {
+	t.Helper()
+	n := running(t)
+	w := teamWithLeaver{n: n, ann: hire(t, n, "ann"), bob: hire(t, n, "bob")}
+	must[api.GroupStatus](t)(n.admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "Sales", Add: []string{w.ann.address, w.bob.address}}))
+	w.team = w.ann.shareWith("Team", w.bob.address, "write", "Sales", "read")
+	w.solo = w.ann.shareWith("Solo")
+	w.ann.save(w.solo.ID, "only.txt", "the only copy")
+	w.newestLink = w.ann.link(w.ann.save(w.team.ID, "plan.txt", "as sent").ID, api.Terms{Newest: true})
+	w.folderLink = w.ann.link(w.team.ID, api.Terms{})
+	w.ownLink = w.ann.link(w.ann.save("", "own.txt", "her own").ID, api.Terms{})
+	wantServed(t, w.folderLink+"/plan.txt", "as sent")
+	return w
+}
+
+func (w teamWithLeaver) wantNoNewWorkServed(t *testing.T) {
+	t.Helper()
+	w.bob.save(w.team.ID, "plan.txt", "new work")
+	wantServed(t, w.newestLink, "as sent")
+	wantServed(t, w.folderLink+"/plan.txt", linkRefused)
+	wantServed(t, w.ownLink, "her own")
+}
+
+func (w teamWithLeaver) wantRemoved(t *testing.T) {
+	t.Helper()
+	if ann, bob := w.ann.rightIn(w.team.ID), w.bob.rightIn(w.team.ID); ann != "nothing" || bob != "manage" {
+		t.Errorf("in the shared folder the leaver may %s and the remaining editor may %s", ann, bob)
+	}
+	groups := must[api.GroupsAnswer](t)(w.n.admin().Groups(t.Context())).Groups
+	if !slices.Equal(groups[0].Members, []string{w.bob.address}) {
+		t.Errorf("the group has %q", groups[0].Members)
+	}
+	if names := unmanagedNames(t, w.n); !slices.Equal(names, []string{"Solo"}) {
+		t.Errorf("unmanaged folders: %q", names)
+	}
+}
+
+func TestSuccessorRemovesTheLeaverFromFoldersAndGroups(t *testing.T) {
+	t.Parallel()
+	w, ctx := newTeamWithLeaver(t), t.Context()
+	board := w.bob.shareWith("Board")
+	writeLedger(t, w.n, func(tx *replication.Tx) error { // as if invited before her account existed
+		tree.Invite(tx, authz.AccountID(board.ID), tree.Invited{Address: "ann@example.org", May: tree.Write})
+		return nil
+	})
+
+	added := must[api.AccountAdded](t)(w.n.Admin().AddAccount(ctx, api.AccountRequest{Address: w.ann.address, Successor: true}))
+	w.wantNoNewWorkServed(t)
+	w.wantRemoved(t)
+	if _, err := driveOf(t, w.n, authz.AccountID(added.Account)).Look(ctx, board.ID, "", ""); driveclient.Status(err) != http.StatusNotFound {
+		t.Errorf("the successor got a folder to which the predecessor was invited: %v", err)
+	}
+	if _, err := w.n.admin().ChangeGroup(ctx, api.GroupRequest{Name: "Sales", Add: []string{string(w.ann.id)}}); err == nil {
+		t.Error("the leaver was added to a group")
+	}
+	if err := w.n.admin().GiveShared(ctx, api.GiveRequest{Folder: w.solo.ID, Address: string(w.ann.id)}); err == nil {
+		t.Error("the leaver was given a folder")
+	}
+}
+
+// passOnAsReleased gives Ann's address to a successor the way earlier releases did, leaving her memberships.
+func (w teamWithLeaver) passOnAsReleased(t *testing.T) {
+	t.Helper()
+	writeLedger(t, w.n, func(tx *replication.Tx) error {
+		_, err := authz.PassOn(tx, "ann@example.org")
+		return errors.Join(err,
+			authz.PutAccount(tx, authz.Account{ID: "successor", Status: authz.Active}),
+			authz.AddMailbox(tx, authz.Mailbox{Address: "ann@example.org", Account: "successor"}))
+	})
+}
+
+func TestLeaversOfEarlierReleasesAreRemoved(t *testing.T) {
+	t.Parallel()
+	w := newTeamWithLeaver(t)
+	w.passOnAsReleased(t)
+	w.wantNoNewWorkServed(t)
+	if names := unmanagedNames(t, w.n); !slices.Contains(names, "Solo") {
+		t.Errorf("a leaver counts as an active manager; unmanaged folders: %q", names)
+	}
+	if err := w.n.accounts.FinishDeletions(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.wantRemoved(t)
+}
+
+func TestGroupRemoveRemovesAMemberOrFails(t *testing.T) {
+	t.Parallel()
+	w := newTeamWithLeaver(t)
+	hire(t, w.n, "carol")
+	w.passOnAsReleased(t)
+	remove := func(group string, names ...string) ([]string, error) {
+		g, err := w.n.admin().ChangeGroup(t.Context(), api.GroupRequest{Name: group, Remove: names})
+		return g.Members, err
+	}
+	if _, err := remove("Sales", w.bob.address, "carol@example.org"); err == nil || !strings.Contains(err.Error(), "carol@example.org is not in") {
+		t.Errorf("removing a user who is not in the group: %v", err)
+	}
+	if _, err := remove("Salse", w.bob.address); !errors.Is(err, tree.ErrGroup) {
+		t.Errorf("removing from a group that does not exist: %v", err)
+	}
+	if members, err := remove("Sales", w.ann.address); err != nil || !slices.Equal(members, []string{w.bob.address}) {
+		t.Errorf("after removing the leaver by her old address the group has %q, %v", members, err)
+	}
+}
+
+// Disabling is temporary, and an account that loses one of two addresses is still in use.
+func TestUsersWhoHaveNotLeftKeepTheirMemberships(t *testing.T) {
+	t.Parallel()
+	w, ctx := newTeamWithLeaver(t), t.Context()
+	writeLedger(t, w.n, func(tx *replication.Tx) error {
+		return authz.AddMailbox(tx, authz.Mailbox{Address: "sales@example.org", Account: w.bob.id})
+	})
+	must[api.AccountAdded](t)(w.n.Admin().AddAccount(ctx, api.AccountRequest{Address: "sales@example.org", Successor: true}))
+	must[api.AccountStatus](t)(w.n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: w.ann.address, Status: "disabled"}))
+	if err := w.n.accounts.FinishDeletions(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if ann, bob := w.ann.rightIn(w.team.ID), w.bob.rightIn(w.team.ID); ann != "manage" || bob != "write" {
+		t.Errorf("the disabled user may %s, and the user who lost an address may %s", ann, bob)
+	}
+	wantServed(t, w.newestLink, linkRefused)
+	if names := unmanagedNames(t, w.n); !slices.Equal(names, []string{"Solo", "Team"}) {
+		t.Errorf("unmanaged folders: %q", names)
+	}
+}

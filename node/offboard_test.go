@@ -1,0 +1,269 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/accounts"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
+)
+
+// offboard repeats the request until it is done, as the command does.
+func offboard(t *testing.T, leaver, colleague employee, links string) (state api.Offboarding) {
+	t.Helper()
+	r := api.OffboardRequest{Account: string(leaver.id), To: colleague.address, Links: links}
+	for !state.Done {
+		state = must[api.Offboarding](t)(leaver.n.admin().Offboard(t.Context(), r))
+	}
+	return state
+}
+
+// drivePaths returns the sorted paths of all files of a drive, as the operator sees them.
+func drivePaths(t *testing.T, n *Node, of string) (all []string) {
+	t.Helper()
+	for r := (api.DriveFilesRequest{Of: of}); ; {
+		page := must[api.DriveFiles](t)(n.admin().DriveFiles(t.Context(), r))
+		for _, f := range page.Files {
+			if !f.Deleted.IsZero() {
+				f.Path += " (trash)"
+			}
+			all = append(all, f.Path)
+		}
+		if page.Next == "" {
+			slices.Sort(all)
+			return all
+		}
+		r.After = page.Next
+	}
+}
+
+func wantNoMiscounts(t *testing.T, n *Node) {
+	t.Helper()
+	if wrong := readLedger(t, n, func(tx *replication.Tx) ([]drive.Miscount, error) { return drive.Miscounts(tx, 10) }); len(wrong) > 0 {
+		t.Errorf("stored bytes are counted wrongly: %+v", wrong)
+	}
+}
+
+func TestOffboardingHandsEverythingToTheColleague(t *testing.T) {
+	t.Parallel()
+	w, ctx := newTeamWithLeaver(t), t.Context()
+	n, ann, carol := w.n, w.ann, hire(t, w.n, "carol")
+	must[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: ann.address, Office: "administrator"}))
+	board := w.bob.shareWith("Board", "Sales", "manage")
+	projects := ann.step(api.DriveStep{Make: "Projects"})
+	ann.save(projects.ID, "offer.txt", "first")
+	offer := ann.save(projects.ID, "offer.txt", "second")
+	deleted := ann.save("", "deleted.txt", "deleted on her last day")
+	ann.step(api.DriveStep{Delete: deleted.ID})
+	attachment := must[api.PutDone](t)(n.Admin().Put(ctx, api.PutRequest{Account: ann.address, Name: "sent.txt"}, strings.NewReader("sent")))
+
+	r := api.OffboardRequest{Account: ann.address, To: carol.address, Links: api.KeepLinks, DryRun: true}
+	plan := must[api.Offboarding](t)(n.admin().Offboard(ctx, r))
+	if plan.Files != 4 || plan.Links != 4 || len(plan.Managed) != 2 || len(plan.Other) != 1 || len(plan.Groups) != 1 || plan.Done {
+		t.Errorf("plan: %+v", plan)
+	}
+	stored := must[api.MyShared](t)(ann.Shared(ctx)).Stored // the dry run has left her logged in
+
+	done := offboard(t, ann, carol, api.KeepLinks)
+	if _, err := ann.Shared(ctx); !errors.Is(err, driveclient.ErrLoggedOut) {
+		t.Errorf("the leaver's token: %v", err)
+	}
+	if _, err := n.Admin().AddPassword(ctx, api.PasswordRequest{Account: ann.address}); !errors.Is(err, authz.ErrDisabled) {
+		t.Errorf("a new app password for the leaver: %v", err)
+	}
+	status := must[api.AccountsAnswer](t)(n.Admin().Accounts(ctx, api.AccountsRequest{Account: ann.address})).Accounts[0]
+	if status.Status != "disabled" || status.Office != "none" || status.LogIns+status.AppPasswords > 0 || status.Stored != 0 {
+		t.Errorf("the leaver's account: %+v", status)
+	}
+
+	if diff := cmp.Diff([]string{"Attachments", "Files of ann@example.org", "Solo", "Team"}, paths(t, carol.Client, "")); diff != "" {
+		t.Errorf("the colleague's drive: %s", diff)
+	}
+	if team, other := carol.rightIn(w.team.ID), carol.rightIn(board.ID); team != "manage" || other != "nothing" {
+		t.Errorf("the colleague may %s in the leaver's folder, and %s in the folder that another user manages", team, other)
+	}
+	if bob, left := w.bob.rightIn(w.team.ID), ann.rightIn(board.ID); bob != "write" || left != "nothing" {
+		t.Errorf("the editor may %s, and the leaver may %s through her group", bob, left)
+	}
+	want := []string{"Attachments/sent.txt", "Projects/offer.txt", "deleted.txt (trash)", "own.txt"}
+	if diff := cmp.Diff(want, drivePaths(t, n, done.Folder)); diff != "" || len(drivePaths(t, n, ann.address)) > 0 {
+		t.Errorf("files handed over: %s", diff)
+	}
+	if versions := must[api.FileVersions](t)(carol.Versions(ctx, offer.ID)).Versions; len(versions) != 2 || versions[0].By != ann.address {
+		t.Errorf("versions: %+v", versions)
+	}
+	if back := carol.step(api.DriveStep{Undelete: deleted.ID}); back.Path != "Files of ann@example.org/deleted.txt" {
+		t.Errorf("restored from the trash to %q", back.Path)
+	}
+	if got := must[api.DriveFiles](t)(n.admin().DriveFiles(ctx, api.DriveFilesRequest{Of: done.Folder})).Stored; got != stored {
+		t.Errorf("the folder stores %d bytes, the account stored %d", got, stored)
+	}
+	wantNoMiscounts(t, n)
+	w.wantNoNewWorkServed(t)
+	wantServed(t, attachment.Link, "sent")
+
+	if again := offboard(t, ann, carol, api.KeepLinks); again.Folder != done.Folder {
+		t.Errorf("a second run made the folder %s beside %s", again.Folder, done.Folder)
+	}
+	events := slices.DeleteFunc(actsOf(trailed(t, n, api.AuditRequest{Account: ann.address})), func(act string) bool {
+		return act != acts.AccountOffboarded
+	})
+	if len(events) != 1 {
+		t.Errorf("%d audit events of the offboarding", len(events))
+	}
+
+	for done := false; !done; {
+		done = must[api.AccountDeletion](t)(n.Admin().DeleteAccount(ctx, api.DeleteAccountRequest{Account: string(ann.id)})).Done
+	}
+	if got := string(bytesOf(t, carol.Client, attachment.File)); got != "sent" {
+		t.Errorf("after the account was deleted the colleague reads %q", got)
+	}
+	wantServed(t, attachment.Link, linkRefused)
+}
+
+func TestKeptLinksDoNotServeTheColleaguesWork(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	inner := ann.step(api.DriveStep{Make: "Client/2026"})
+	fileLink := ann.link(ann.save(inner.ID, "offer.txt", "as sent").ID, api.Terms{})
+	folderLink := ann.link(inner.Parent, api.Terms{})
+	ann.save(inner.ID, "offer.txt", "her last version")
+
+	offboard(t, ann, bob, api.KeepLinks)
+	offboarded := n.cluster.Now()
+	bob.save(inner.ID, "offer.txt", "his version")
+	bob.save(inner.ID, "new.txt", "his file")
+	eventually(t, "the next second", func() bool { return n.cluster.Now().After(offboarded) })
+	bob.step(api.DriveStep{Make: "His folder", In: inner.Parent})
+
+	wantServed(t, fileLink, "her last version")
+	wantServed(t, folderLink+"/2026/offer.txt", "her last version")
+	wantServed(t, folderLink+"/2026/new.txt", linkNotFound)
+	_, archive, _ := got(t, folderLink, "*/*")
+	if diff := cmp.Diff([]string{"2026/: ", "2026/offer.txt: her last version"}, unzipped(t, archive)); diff != "" {
+		t.Errorf("archive: %s", diff)
+	}
+	if _, list, _ := got(t, folderLink+"/2026", "application/json"); strings.Contains(string(list), "new.txt") || !strings.Contains(string(list), "offer.txt") {
+		t.Errorf("list: %s", list)
+	}
+
+	must[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: ann.address, Status: "disabled"}))
+	wantServed(t, fileLink, linkRefused)
+	offboard(t, ann, bob, api.KeepLinks)
+	wantServed(t, fileLink, "her last version")
+
+	offboard(t, ann, bob, api.RevokeLinks)
+	if _, err := n.admin().Offboard(ctx, api.OffboardRequest{Account: ann.address, To: bob.address, Links: api.KeepLinks}); err == nil {
+		t.Error("revoked links are reported as kept")
+	}
+	must[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: ann.address, Status: "active"}))
+	wantServed(t, fileLink, linkRefused)
+	wantServed(t, folderLink, linkRefused)
+}
+
+func TestOffboardingRefusesBadRequests(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, bob, carol, dave := hire(t, n, "ann"), hire(t, n, "bob"), hire(t, n, "carol"), hire(t, n, "dave")
+	if done := offboard(t, carol, bob, api.RevokeLinks); done.Folder != "" {
+		t.Errorf("an empty drive became the folder %s", done.Folder)
+	}
+	for want, r := range map[string]api.OffboardRequest{
+		"want keep or revoke": {Account: ann.address, To: bob.address},
+		"to itself":           {Account: ann.address, To: ann.address, Links: api.KeepLinks},
+		"is not known":        {Account: ann.address, To: "bbo@example.org", Links: api.KeepLinks},
+		"no longer in use":    {Account: ann.address, To: carol.address, Links: api.KeepLinks},
+		"over to bob@":        {Account: carol.address, To: dave.address, Links: api.RevokeLinks},
+	} {
+		if _, err := n.admin().Offboard(ctx, r); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want %q", r, err, want)
+		}
+	}
+	must[api.MyShared](t)(ann.Shared(ctx))
+}
+
+// The drive is larger than one transaction can scan. Its offboarding is interrupted several times, and the leader
+// completes it.
+func TestAnInterruptedOffboardingIsCompleted(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	var file api.DriveEntry
+	for i := range 35 {
+		file = ann.save("", "versions.txt", fmt.Sprint(i))
+	}
+	for batch := range 3 {
+		folder := ann.step(api.DriveStep{Make: fmt.Sprint("batch ", batch)})
+		var steps []api.DriveStep
+		for i := range 350 {
+			steps = append(steps, api.DriveStep{Copy: file.ID, Version: uint32(1 + i%35), In: folder.ID, Name: fmt.Sprint(i)})
+		}
+		must[api.Arranged](t)(ann.Arrange(ctx, steps...))
+		if batch == 0 {
+			ann.step(api.DriveStep{Delete: folder.ID})
+		}
+	}
+	before := drivePaths(t, n, ann.address)
+	o := tree.Offboarding{Account: ann.id, To: bob.id, Folder: authz.AccountID(drive.NewFileID()), At: n.cluster.Now()}
+
+	// Stop where a crash could: with the account disabled and a part of the files moved.
+	writeLedger(t, n, func(tx *replication.Tx) error {
+		tree.PutShared(tx, tree.SharedFolder{Drive: o.Folder, Name: "Files"})
+		h := tree.Handover{From: o.Account, To: o.Folder, Whole: true}
+		h.BeginWhole(tx)
+		_, err := drive.HandOver(tx, h, 10, tree.By{At: o.At})
+		return errors.Join(err, authz.Offboard(tx, o.Account, false), tree.PutOffboarding(tx, o))
+	})
+	if _, err := n.Admin().DeleteAccount(ctx, api.DeleteAccountRequest{Account: ann.address}); err == nil {
+		t.Fatal("the account was deleted with files that are still to be handed over")
+	}
+	if _, err := n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: ann.address, Status: "active"}); err == nil {
+		t.Fatal("the account was enabled with half a drive")
+	}
+	for i := range 5 {
+		short, cancel := context.WithTimeout(ctx, time.Duration(i+1)*5*time.Millisecond)
+		_ = accounts.Offboard(short, n.cluster.Ledger, o) // it may stop at any step
+		cancel()
+	}
+	if err := n.accounts.FinishDeletions(ctx); err != nil {
+		t.Fatal(err)
+	}
+
+	if diff := cmp.Diff(before, drivePaths(t, n, string(o.Folder))); diff != "" || len(before) != 1051 {
+		t.Errorf("of %d files: %s", len(before), diff)
+	}
+	if versions := must[api.FileVersions](t)(bob.Versions(ctx, file.ID)).Versions; len(versions) != 35 {
+		t.Errorf("%d versions", len(versions))
+	}
+}
+
+// A replay finds the accounts as the backup has them.
+func TestReplayedOffboardingWithoutTheColleague(t *testing.T) {
+	t.Parallel()
+	w, ctx := newTeamWithLeaver(t), t.Context()
+	o := tree.Offboarding{Account: w.ann.id, To: "added-later", Folder: "folder", At: w.n.cluster.Now(), KeepLinks: true, Done: true}
+	missing := tree.Offboarding{Account: "added-later", To: w.bob.id, Folder: "other"}
+	for _, o := range []tree.Offboarding{missing, o, o} {
+		if err := accounts.Offboard(ctx, w.n.cluster.Ledger, o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if names := unmanagedNames(t, w.n); !slices.Equal(names, []string{"Files of ann@example.org", "Solo"}) {
+		t.Errorf("unmanaged folders: %q", names)
+	}
+	w.wantNoNewWorkServed(t)
+}

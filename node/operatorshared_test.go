@@ -1,0 +1,207 @@
+package node
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
+)
+
+func changeHold(t *testing.T, n *Node, r api.HoldRequest) {
+	t.Helper()
+	if err := n.admin().Hold(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantHolds(t *testing.T, n *Node, want ...string) {
+	t.Helper()
+	var held []string
+	for _, h := range must[api.HoldsAnswer](t)(n.admin().Holds(t.Context())).Holds {
+		held = append(held, h.Of)
+	}
+	slices.Sort(held)
+	slices.Sort(want)
+	if !slices.Equal(held, want) {
+		t.Errorf("held: %q, want %q", held, want)
+	}
+}
+
+// shareNew creates a private folder with a file, and then shares it.
+func (e employee) shareNew(name string) string {
+	e.t.Helper()
+	folder := e.step(api.DriveStep{Make: name})
+	e.save(folder.ID, "file.txt", name)
+	return share(e.t, e.Client, api.ShareFolderRequest{Folder: folder.ID}).ID
+}
+
+func TestTheOperatorDeletesFilesInSharedFolders(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, bob, eve := hire(t, n, "ann"), hire(t, n, "bob"), hire(t, n, "eve")
+	team := ann.shareWith("Team", bob.address, "read")
+	file := func(name string) string { return ann.save(team.ID, name, name).ID }
+	remove := func(of, file string) error {
+		_, err := n.Admin().Delete(ctx, api.DeleteRequest{Account: of, File: file})
+		return err
+	}
+	stays := file("stays.txt")
+	link := bob.link(file("linked.txt"), api.Terms{})
+	err := errors.Join(remove(team.ID, file("a.txt")), remove(bob.address, file("b.txt")), remove(bob.address, link))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantServed(t, link, linkRefused)
+
+	if err := remove(eve.address, stays); !errors.Is(err, drive.ErrNoFile) {
+		t.Errorf("by naming an account that is no member: %v", err)
+	}
+	err = bob.Ask(ctx, driveclient.Request{Method: http.MethodDelete, Path: "files/" + stays}, nil, nil)
+	if driveclient.Status(err) != http.StatusNotFound {
+		t.Errorf("a reader deletes a file permanently: %v", err)
+	}
+	changeHold(t, n, api.HoldRequest{Of: team.ID})
+	if err := remove(ann.address, stays); !errors.Is(err, drive.ErrHeld) {
+		t.Errorf("under a hold: %v", err)
+	}
+	if left := drivePaths(t, n, team.ID); !slices.Equal(left, []string{"stays.txt"}) {
+		t.Errorf("the folder has %q", left)
+	}
+}
+
+// exportedFiles returns the text of each exported file by its path, without ids and times.
+func exportedFiles(t *testing.T, n *Node, of string) map[string]string {
+	t.Helper()
+	dir := t.TempDir()
+	out := must[api.Exported](t)(n.admin().Export(t.Context(), api.ExportRequest{Dir: dir, Account: of}, func(api.BackupProgress) {}))
+	if out.Failed > 0 {
+		t.Fatal(out.Problems)
+	}
+	files := map[string]string{}
+	err := filepath.WalkDir(dir, func(name string, d os.DirEntry, err error) error {
+		if err != nil || d.IsDir() || d.Name() == "index.csv" {
+			return err
+		}
+		parts := strings.Split(filepath.ToSlash(strings.TrimPrefix(name, dir)), "/")[1:]
+		parts[1], _, _ = strings.Cut(parts[1], " ")
+		if parts[2] == "deleted" {
+			parts = slices.Delete(parts, 3, 4)
+		}
+		files[strings.Join(parts[1:], "/")] += string(must[[]byte](t)(os.ReadFile(name)))
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+func TestExportReachesSharedFoldersAndHeldTrash(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann := hire(t, n, "ann")
+	team := ann.shareWith("Team")
+	ann.save(team.ID, "plan.txt", "plan")
+	ann.step(api.DriveStep{Delete: ann.save(team.ID, "draft.txt", "draft").ID})
+	old := ann.step(api.DriveStep{Make: "Work/Old"})
+	ann.save(old.ID, "memo.txt", "first")
+	ann.save(old.ID, "memo.txt", "second")
+	ann.step(api.DriveStep{Delete: old.ID})
+	for range 2 { // two deleted files with the same path
+		ann.step(api.DriveStep{Delete: ann.save("", "twice.txt", "x").ID})
+	}
+	check := func(of string, want map[string]string) {
+		t.Helper()
+		if diff := cmp.Diff(want, exportedFiles(t, n, of)); diff != "" {
+			t.Error(diff)
+		}
+	}
+	check(ann.address, map[string]string{})
+	check(team.ID, map[string]string{"Team/files/plan.txt": "plan"})
+
+	changeHold(t, n, api.HoldRequest{Of: ann.address})
+	ann.shareNew("Case")
+	check(ann.address, map[string]string{
+		"ann@example.org/deleted/files/Work/Old/memo.txt":               "second",
+		"ann@example.org/deleted/versions/Work/Old/memo.txt/1/memo.txt": "first",
+		"ann@example.org/deleted/files/twice.txt":                       "xx",
+		"Case/files/file.txt":                                           "Case",
+	})
+
+	must[api.Kept](t)(n.admin().Keep(t.Context(), api.KeepRequest{Deleted: 365 * 24 * time.Hour}))
+	check(team.ID, map[string]string{"Team/files/plan.txt": "plan", "Team/deleted/files/draft.txt": "draft"})
+}
+
+func TestReleasingAHoldReleasesTheFoldersThatInheritedIt(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	changeHold(t, n, api.HoldRequest{Of: ann.address, Why: "case"})
+	changeHold(t, n, api.HoldRequest{Of: bob.address, Why: "case"})
+	inherited, own, bobs := ann.shareNew("Inherited"), ann.shareNew("Own"), bob.shareNew("Bob's")
+	changeHold(t, n, api.HoldRequest{Of: own, Why: "case"})
+	changeHold(t, n, api.HoldRequest{Of: ann.address, Why: "another reason"})
+	wantHolds(t, n, ann.address, bob.address, inherited, own, bobs)
+
+	changeHold(t, n, api.HoldRequest{Of: ann.address, End: true})
+	wantHolds(t, n, bob.address, own, bobs)
+}
+
+func TestHoldsInheritedUnderEarlierReleasesAreReleased(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, bob, carol := hire(t, n, "ann"), hire(t, n, "bob"), hire(t, n, "carol")
+	since := n.cluster.Now()
+	writeLedger(t, n, func(tx *replication.Tx) error {
+		for id, why := range map[authz.AccountID]string{ann.id: "same", bob.id: "same", carol.id: "other"} {
+			drive.PutHold(tx, drive.Hold{Drive: id, Since: since, Why: why})
+		}
+		return nil
+	})
+	bobs := bob.shareNew("Bob's")
+	carol.shareNew("Carol's")
+	changeHold(t, n, api.HoldRequest{Of: carol.address, End: true})
+	changeHold(t, n, api.HoldRequest{Of: ann.address, End: true})
+	wantHolds(t, n, bob.address, bobs)
+	changeHold(t, n, api.HoldRequest{Of: bob.address, End: true})
+	wantHolds(t, n)
+}
+
+func TestAHoldFollowsTheFilesOfAnOffboardedUser(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	evidence := ann.save("", "evidence.txt", "evidence")
+	ann.step(api.DriveStep{Delete: evidence.ID})
+	changeHold(t, n, api.HoldRequest{Of: ann.address})
+	folder := offboard(t, ann, bob, api.RevokeLinks).Folder
+	if _, err := n.Admin().Delete(ctx, api.DeleteRequest{Account: ann.address, File: evidence.ID}); !errors.Is(err, drive.ErrHeld) {
+		t.Errorf("deleting a held file after the offboarding: %v", err)
+	}
+	if diff := cmp.Diff(map[string]string{"Files/deleted/files/evidence.txt": "evidence"}, exportedFiles(t, n, ann.address)); diff != "" {
+		t.Error(diff)
+	}
+	changeHold(t, n, api.HoldRequest{Of: ann.address, End: true})
+	wantHolds(t, n)
+
+	changeHold(t, n, api.HoldRequest{Of: ann.address})
+	wantHolds(t, n, ann.address, folder)
+	must[api.AccountAdded](t)(n.Admin().AddAccount(ctx, api.AccountRequest{Address: ann.address, Successor: true}))
+	err := n.admin().Hold(ctx, api.HoldRequest{Of: ann.address, End: true})
+	if !strings.Contains(hint.Of(err), string(ann.id)) {
+		t.Errorf("releasing the predecessor's hold by the address: %v", err)
+	}
+}
