@@ -89,6 +89,9 @@ type Account struct {
 	Offboarded bool `cbor:"24,keyasint,omitempty"`
 	// KeepLinks lets the links of an offboarded account open although the account is disabled.
 	KeepLinks bool `cbor:"25,keyasint,omitempty"`
+	// Lapsed marks an account that a provider's admission rules created and no longer admit. Nothing logs in to it
+	// until they admit it again; its links keep opening.
+	Lapsed bool `cbor:"30,keyasint,omitempty"`
 }
 
 // NoQuota lets an account store any number of bytes.
