@@ -78,7 +78,7 @@ func TestD3_WhatOthersHaveLost(t *testing.T) {
 		},
 		"05 the drive is restored": func(t *testing.T, a, b *desk) {
 			a.away(func() { b.sh("rm -r d; echo 0 >a"); b.same(); a.anew("restored") })
-			both(a, b, "a!=1 a=0 d/ d/b=2")
+			both(a, b, "a=0")
 		},
 		"06 only the case changes": func(t *testing.T, a, b *desk) {
 			was := a.entry("d/b").ID

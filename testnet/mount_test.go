@@ -253,7 +253,7 @@ var diskCases = map[string]func(t *testing.T, disk, bound *desk){
 		settled(bound)
 		check0(t, disk.drive.Purge(t.Context(), api.DriveTrash))
 		disk.mend()
-		disk.says("its bytes never came here")
+		disk.says("the drive no longer has its content")
 		disk.sh("rm moved")
 		both(disk, bound, "d/ d/b=2")
 
@@ -312,7 +312,8 @@ func TestMount_D2_Commands(t *testing.T) {
 		kill -STOP $NODE; echo 2 >disk/b
 		says 'What has not gone up is only in' unmount disk; wait; grep 'is only in' log
 		says 'it is not mounted' status; says 'no disk that is mounted now' link disk/a; says 'valise unmount' umount disk; says 'is a disk' unbind disk
-		kill -CONT $NODE; mount; says /a/ link disk/b; says 'All that you saved is in the drive' unmount disk; wait
+		kill -CONT $NODE; mount; echo 3 >'disk/#2 plan#'; says '"#2 plan#" is left out' unmount disk; wait; grep 'not uploaded are only in' out log
+		mount; rm disk/#*; says /a/ link disk/b; says 'All that you saved is in the drive' unmount disk; wait
 		says 2 cp drive:b -; test ! -e other; says 'No folder is bound' status`)
 	cmd.Dir, cmd.WaitDelay = home, time.Second
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "SITE=" + d.Site, "TOKEN=" + d.Token, "VALISE=" + c.program, fmt.Sprint("NODE=", c.daemons[0].cmd.Process.Pid)}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/valise-mail/valise/internal/driveclient"
 	"github.com/valise-mail/valise/internal/reconcile"
@@ -35,6 +36,10 @@ func (e *engine) arrange(ctx context.Context, steps []reconcile.Step) {
 		switch {
 		case err == nil:
 			e.arranged(step, done.Entries[i])
+		case step.Kind == reconcile.SetDate && driveclient.Status(err) == http.StatusForbidden:
+			e.change(step.Item, func(it *item) { it.Dates[remote] = unknownDate }) // the drive's date is restored
+		case step.Kind == reconcile.SetDate && driveclient.Status(err) == http.StatusBadRequest:
+			e.record(step) // an older server cannot set dates
 		case driveclient.Status(err) == http.StatusForbidden && step.Kind != reconcile.Create:
 			e.say("%s comes back: you may only read there.", e.path(remote, step.Item))
 			if it := e.Get(step.Item); it.Has(local) {
@@ -52,6 +57,8 @@ func (e *engine) driveStep(step reconcile.Step) api.DriveStep {
 	switch {
 	case step.Kind == reconcile.Create:
 		return api.DriveStep{Make: step.To.Name, In: in, New: true}
+	case step.Kind == reconcile.SetDate:
+		return api.DriveStep{Touch: it.Drive.ID, If: it.Drive.CID, Modified: time.Unix(0, it.Disk.Modified).UTC()}
 	case step.Kind != reconcile.Delete:
 		return api.DriveStep{Move: it.Drive.ID, In: in, Name: step.To.Name, If: it.Drive.CID}
 	case it.Folder:
@@ -61,6 +68,16 @@ func (e *engine) driveStep(step reconcile.Step) api.DriveStep {
 }
 
 func (e *engine) arranged(step reconcile.Step, entry api.DriveEntry) {
+	if step.Kind == reconcile.SetDate {
+		e.change(step.Item, func(it *item) { e.feed.describe(it, entry) })
+		e.record(step)
+		e.succeeded(step.Item)
+		return
+	}
+	e.feed.expect(entry, step.Kind == reconcile.Delete)
+	if step.Kind != reconcile.Delete {
+		e.change(step.Item, func(it *item) { noteMove(it, step.To) })
+	}
 	missing := e.Count[missingFiles]
 	e.record(step)
 	if e.succeeded(step.Item); step.Kind == reconcile.Move && e.rules.Anchored() && e.Get(step.Item).Folder {

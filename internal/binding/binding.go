@@ -80,7 +80,7 @@ func Run(ctx context.Context, c Config) (err error) {
 			return err
 		case errors.Is(err, errDamaged):
 			return f.damaged(err)
-		case errors.Is(err, errRestored):
+		case errors.Is(err, errRolledBack):
 			f.say("Note: %v.", err)
 		case errors.Is(err, errRules):
 			lifecycle.Sleep(ctx, f.pause(renamePause)) // an editor may be in the middle of saving
@@ -93,7 +93,7 @@ func Run(ctx context.Context, c Config) (err error) {
 }
 
 func (f *folder) damaged(err error) error {
-	return hint.Add(err, fmt.Sprintf("delete %s, and bind again: both sides are compared, and nothing is deleted", filepath.Join(f.home.Name(), stateName)))
+	return hint.Add(err, fmt.Sprintf("delete %s, and bind again: both sides are compared, and no content is lost", filepath.Join(f.home.Name(), stateName)))
 }
 
 func (f *folder) openDatabase() (*bbolt.DB, error) {

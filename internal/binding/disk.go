@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
 	"regexp"
 	"strings"
@@ -74,7 +75,7 @@ func (e *engine) onDisk(step reconcile.Step) (err error) {
 			return err
 		}
 	}
-	if step.Kind != reconcile.Delete {
+	if step.Kind != reconcile.Delete && step.Kind != reconcile.SetDate {
 		if to, err = e.openFor(step.To); err != nil {
 			return err
 		}
@@ -83,6 +84,8 @@ func (e *engine) onDisk(step reconcile.Step) (err error) {
 	switch {
 	case step.Kind == reconcile.Create:
 		err = e.makeFolder(to, step.To.Name, &it)
+	case step.Kind == reconcile.SetDate:
+		err = e.setDate(from, &it)
 	case step.Kind != reconcile.Delete:
 		err = e.move(from, to, step.To, &it)
 	case it.Folder:
@@ -95,6 +98,7 @@ func (e *engine) onDisk(step reconcile.Step) (err error) {
 	}
 	e.Put(it)
 	reconcile.Record(e, step)
+	e.noteShared(it.ID)
 	if e.acted = true; it.Folder && step.Kind == reconcile.Move && e.rules.Anchored() {
 		e.applyRules(it.ID)
 		e.below(local, it.ID, e.scanner.unwatch)
@@ -121,7 +125,25 @@ func (e *engine) makeFolder(in *localfs.Dir, name string, it *item) error {
 	}
 	_ = in.Chmod(name, 0o777&^e.Umask) // not every file system can
 	it.Disk = reconcile.Disk{Stamp: info.Stamp}
-	e.noteShared(it.Drive)
+	return nil
+}
+
+// unknownDate in Item.Dates makes that side's modification time count as changed.
+const unknownDate = math.MinInt64
+
+// setDate gives a file the drive's modification time. The file is read again afterwards, because the new time
+// hides a write that happened just before.
+func (e *engine) setDate(dir *localfs.Dir, it *item) error {
+	at := it.On[local].Place
+	if err := dir.Chtimes(at.Name, time.Time{}, time.Unix(0, it.Drive.Modified)); err != nil {
+		return err
+	}
+	e.scanner.hint(at.Parent, at.Name, false)
+	info, err := dir.Look(at.Name)
+	if err != nil {
+		return err
+	}
+	it.Disk.Modified, it.On[local].Hash = info.Modified, reconcile.Hash{}
 	return nil
 }
 
@@ -196,25 +218,71 @@ func (e *engine) install(t *transfer) error {
 	if !it.Has(local) {
 		err = e.incoming.Move(t.part(), dir, at.Name)
 	} else if err = untouched(dir, it); err == nil {
-		err = e.replace(dir, it, t)
+		_, err = e.replace(dir, it, t)
 	}
+	if err == nil {
+		e.installed(dir, at, t)
+	}
+	return err
+}
+
+// displaced reports whether step renames a local file to a conflict copy to make way for a new file of the drive.
+func (e *engine) displaced(incoming item, step reconcile.Step) bool {
+	if step.Kind != reconcile.Conflict || incoming.Folder || incoming.Has(local) {
+		return false
+	}
+	own := e.Get(step.Item)
+	return !own.Folder && own.On[local].Place == incoming.On[remote].Place
+}
+
+// installOverConflict swaps a download with the local file that has its name, and keeps that file as a conflict copy.
+func (e *engine) installOverConflict(t *transfer) error {
+	own := e.Get(reconcile.Next(e, t.item.ID).Item)
+	at, aside := own.On[local].Place, e.freeName(own, local, e.conflictMark())
+	dir, err := e.openFor(aside)
 	if err != nil {
 		return err
 	}
+	defer e.closeWritten(dir)
+	if err := untouched(dir, own); err != nil {
+		return err
+	}
+	// Without its stamp the retired file does not count as spare, so after a crash it still becomes a conflict copy.
+	retired, err := e.replace(dir, item{On: own.On}, t)
+	e.scanner.hint(at.Parent, at.Name, false)
+	if err != nil {
+		return err
+	}
+	if err := e.retired.Move(retired, dir, aside.Name); err != nil {
+		return err
+	}
+	delete(e.toSweep, retired)
+	own.On[local].Place = aside
+	restamp(dir, aside.Name, &own)
+	e.Put(own)
+	e.sayConflict(at.Name, aside)
+	e.installed(dir, at, t)
+	return nil
+}
+
+// installed records that a download is in its place.
+func (e *engine) installed(dir *localfs.Dir, at place, t *transfer) {
+	it := t.item
 	it.On[remote].Hash, it.Sent, it.Disk = t.hash, reconcile.Hash{}, reconcile.Disk{Stamp: t.stamp}
 	it.On[local] = reconcile.State{Place: at, Content: it.On[remote].Content}
 	it.Synced = reconcile.State{Place: cmp.Or(t.step.To, it.Synced.Place), Content: it.On[remote].Content}
 	if restamp(dir, at.Name, &it); it.Disk.Coarse() && time.Since(time.Unix(0, it.Disk.Modified)).Abs() < 2*time.Second {
 		it.On[local].Hash = reconcile.Hash{} // a write in this tick would not show
 	}
+	it.Dates, it.Unverified = it.CurrentDates(), false
 	e.Put(it)
-	return nil
 }
 
-var conflictName = regexp.MustCompile(` \(conflict \d{4}-\d\d-\d\d [^()]*\)`)
+// conflictName matches the mark of a conflict copy, in its usual form and in that of gitMarked.
+var conflictName = regexp.MustCompile(` \(conflict \d{4}-\d\d-\d\d [^()]*\)|\.conflict-\d{4}-\d\d-\d\d-[\pL\pN_-]*`)
 
 func isConflictName(name string) bool {
-	return strings.Contains(name, " (conflict ") && conflictName.MatchString(name)
+	return strings.Contains(name, "conflict") && conflictName.MatchString(name)
 }
 
 func (e *engine) conflictMark() string {
@@ -224,9 +292,13 @@ func (e *engine) conflictMark() string {
 // freeName is a place beside an item that neither side has.
 func (e *engine) freeName(it item, side reconcile.Side, mark string) place {
 	at, name := it.On[side].Place, conflictName.ReplaceAllString(it.On[side].Name, "")
-	at.Name = filename.Marked(name, mark)
+	marked := filename.Marked
+	if insideGit(e.path(side, at.Parent)) {
+		marked = gitMarked
+	}
+	at.Name = marked(name, mark)
 	for n := 2; e.In(local, at.Parent, at.Name) != nil || e.In(remote, at.Parent, at.Name) != nil; n++ {
-		at.Name = filename.Marked(name, fmt.Sprint(mark, " ", n))
+		at.Name = marked(name, fmt.Sprint(mark, " ", n))
 	}
 	return at
 }

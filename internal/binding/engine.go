@@ -70,6 +70,7 @@ func newEngine(f *folder, s *state, client *driveclient.Client) *engine {
 		bell: make(chan struct{}, 1), nextPoll: time.Now().Add(f.pause(pollEvery)),
 	}
 	e.scanner = &scanner{trees: t, watcher: localfs.Watch(), hints: map[itemID]map[string]bool{}, polled: map[localfs.Identity]bool{}, changed: e.changedHere}
+	e.scanner.ignoring = map[localfs.Identity]bool{}
 	e.feed.await = e.await
 	return e
 }
@@ -114,6 +115,7 @@ func (e *engine) prepare() error {
 		it.Drive.Unlisted = it.Drive.Unlisted || it.Drive.ID == ""
 		it.Folder, it.Disk.Identity, it.Drive.ID = true, e.root.Info.Identity, e.marker.Folder
 	})
+	e.upgrade()
 	if !bytes.Equal(text, e.Rules) {
 		e.applyRules(reconcile.Root)
 		e.Rules = text
@@ -127,6 +129,21 @@ func (e *engine) prepare() error {
 		e.willSweep(name)
 	}
 	return err
+}
+
+// upgrade adds what a state of format 1 lacks. Its items are converted when they are next written.
+func (e *engine) upgrade() {
+	if e.Format == stateFormat {
+		return
+	}
+	listHidden := func(it *item) { it.Drive.Unlisted = it.Drive.Unlisted || it.Drive.Hides }
+	e.change(reconcile.Root, listHidden)
+	e.each(func(it *item) {
+		listHidden(it)
+		e.noteShared(it.ID)
+	})
+	e.Format = stateFormat
+	e.unsaved++
 }
 
 // round looks at both sides, and takes some steps. It says whether there is more to do now.
@@ -200,7 +217,7 @@ func (e *engine) finishAll() {
 // observe brings both trees up to date. With thorough it does not rely on being told.
 func (e *engine) observe(ctx context.Context, thorough bool) error {
 	if e.feed.behind = e.heard.Swap(false) || e.feed.behind || thorough; thorough || time.Now().After(e.offline.until) {
-		if err := e.catchUp(ctx); err != nil {
+		if err := e.noteConnection(ctx, e.catchUp(ctx)); err != nil {
 			return err
 		}
 	}
@@ -228,10 +245,21 @@ func (e *engine) observeDisk(ctx context.Context, thorough bool) error {
 	return cmp.Or(e.checkHome(), err, e.checkRules()) // a scan may take long
 }
 
-// catchUp returns only errors that waiting does not mend.
+// catchUp brings the remote tree up to date. With a new state it also matches that tree with the local one.
 func (e *engine) catchUp(ctx context.Context) error {
-	switch err := e.feed.catchUp(ctx); {
-	case errors.Is(err, errRestored), errors.Is(err, driveclient.ErrLoggedOut), ctx.Err() != nil:
+	if err := e.feed.catchUp(ctx); err != nil || !e.Unmatched {
+		return err
+	}
+	if err := e.observeDisk(ctx, false); err != nil {
+		return err
+	}
+	return e.match(ctx)
+}
+
+// noteConnection records the result of catchUp. It returns only errors that a retry does not fix.
+func (e *engine) noteConnection(ctx context.Context, err error) error {
+	switch {
+	case errors.Is(err, errRolledBack), errors.Is(err, errRules), errors.Is(err, driveclient.ErrLoggedOut), ctx.Err() != nil:
 		return cmp.Or(err, ctx.Err())
 	case err != nil:
 		pause := min(max(2*e.offline.pause, firstRetry), e.pause(10*time.Second))

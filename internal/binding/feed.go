@@ -33,8 +33,6 @@ type feed struct {
 	lost   map[string]time.Time // when ids were heard of as gone, for uploads whose answers come later
 }
 
-var errRestored = errors.New("the drive was restored from a backup: both sides are compared anew, and nothing is deleted")
-
 // catchUp reads until the tree is a state that the drive has had. In between it is none, and must not be planned by.
 func (f *feed) catchUp(ctx context.Context) (err error) {
 	for err == nil && (f.behind || f.ahead || f.Count[unlisted] > 0) {
@@ -46,7 +44,10 @@ func (f *feed) catchUp(ctx context.Context) (err error) {
 		f.checkpoint()
 		err = cmp.Or(f.err, err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return f.caughtUp()
 }
 
 func (f *feed) readChanges(ctx context.Context) error {
@@ -65,15 +66,13 @@ func (f *feed) readChanges(ctx context.Context) error {
 	case err != nil:
 		return err
 	case a.Anew == "old":
-		for _, id := range f.In(remote, reconcile.Root, "") {
-			f.drop(id, true)
-		}
-		f.change(reconcile.Root, func(it *item) { it.Drive.Unlisted = true })
+		f.each(func(it *item) { it.Drive.Stale = it.Drive.Stale || !it.Folder && it.Drive.ID != "" }) // the server cannot check so old a cursor
+		f.relist()
 	case a.Anew != "":
-		f.wipe()
-		return cmp.Or(f.save(), errRestored)
+		return f.rolledBack(a.Cursor)
 	}
 	for _, c := range a.Changes {
+		f.confirm(c.DriveEntry)
 		if c.What == "gone" {
 			if parent := f.byDriveID(c.Parent); parent.Drive.Hides && f.byDriveID(c.ID).ID == 0 { // that may have been the last that it hid
 				f.change(parent.ID, func(it *item) { it.Drive.Unlisted = true })
@@ -138,8 +137,11 @@ func (f *feed) see(e api.DriveEntry, isChange bool) {
 		return
 	}
 	hidden := parent.Has(remote) && (filename.Check(e.Name) != nil || f.rules.Match(f.path(remote, parent.ID), e.Name, e.Folder))
+	at := place{Parent: parent.ID, Name: e.Name}
 	if hidden && !ignore.Litter(e.Name) {
-		f.change(parent.ID, func(it *item) { it.Drive.Hides = true })
+		f.hide(e.ID, at)
+	} else {
+		f.unhide(e.ID)
 	}
 	if hidden || !parent.Has(remote) {
 		f.lost[e.ID] = time.Now()
@@ -147,15 +149,22 @@ func (f *feed) see(e api.DriveEntry, isChange bool) {
 		return
 	}
 	if it.ID == 0 {
+		it = f.unpark(e.ID)
+	}
+	if it.ID == 0 {
 		it = item{ID: f.NewID(), Folder: e.Folder}
 		it.Drive.Newcomer = e.Shared && (isChange || !f.hadShared(e.ID))
 	}
 	it.Drive.Unlisted = it.Drive.Unlisted || e.Folder && !it.Has(remote)
-	it.On[remote].Place = place{Parent: parent.ID, Name: e.Name}
-	if f.describe(&it, e); it.Has(local) {
-		f.noteShared(it.Drive)
+	noteMove(&it, at)
+	it.On[remote].Place = at
+	if it.Drive.Stale {
+		f.rebase(&it, e)
+	} else {
+		f.describe(&it, e)
 	}
 	f.Put(it)
+	f.noteShared(it.ID)
 }
 
 // describe takes all but its place from an entry, unless a later version is known.
@@ -167,10 +176,17 @@ func (f *feed) describe(it *item, e api.DriveEntry) {
 	if d.CID != e.CID || f.virtual && (d.ID != e.ID || d.Version != e.Version) { // a placeholder names the version, which may be thinned out
 		content.Hash = reconcile.Hash{}
 	}
+	if d.ID != e.ID || d.CID != e.CID || d.Version != e.Version {
+		d.Older = false
+	}
+	d.Changed, d.Stale, d.Purged = e.Changed.Unix(), false, false
 	content.Size, content.Executable = e.Size, e.Executable && f.disk.KeepsModes
-	d.ID, d.CID, d.Version, d.Executable, d.Modified = e.ID, e.CID, e.Version, e.Executable, cmp.Or(e.Modified, e.Changed).UnixNano()
+	d.ID, d.CID, d.Version, d.Executable, d.Modified = e.ID, e.CID, e.Version, e.Executable, modifiedOf(e)
 	d.Shared, d.Fixed = e.Shared, e.ID == api.DriveAttachments
 }
+
+// modifiedOf returns the modification time that a synced copy of an entry has, in Unix nanoseconds.
+func modifiedOf(e api.DriveEntry) int64 { return cmp.Or(e.Modified, e.Changed).UnixNano() }
 
 func (f *feed) drop(id itemID, unsure bool) {
 	if it := f.Get(id); it.Has(remote) {
@@ -187,7 +203,10 @@ func (f *feed) ask(ctx context.Context, it item) error {
 	if err != nil && !driveclient.IsGone(err) {
 		return err
 	}
-	if it.Drive.Unsure = false; driveclient.Status(err) == http.StatusNotFound && !it.Folder {
+	it.Drive.Unsure = false
+	it.Drive.Purged = driveclient.Status(err) == http.StatusGone
+	// The drive keeps no record of a purged folder, so an unknown one counts as deleted unless history was lost.
+	if driveclient.Status(err) == http.StatusNotFound && (!it.Folder || it.Drive.Stale) {
 		it.Synced = reconcile.State{}
 	}
 	if f.Put(it); err == nil && e.Deleted == nil {

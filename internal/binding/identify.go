@@ -29,10 +29,44 @@ func (s *scanner) identify(at place, there item, info localfs.Info) item {
 	if it.ID > reconcile.Root && it.Folder == folder && sure && s.hasLeft(it, at) {
 		return it
 	}
+	if before := s.renamedFrom(at); !folder && before.ID != 0 {
+		return before
+	}
 	if it.Has(local) && !folder { // the folder of the first link has heard nothing of the second
 		s.hint(it.On[local].Parent, it.On[local].Name, false)
 	}
 	return item{ID: s.NewID(), Folder: folder}
+}
+
+// renamedFrom returns the file that was renamed to a place, as the watcher reports it. The inode does not identify
+// a file that was also saved through a temporary one since the last scan.
+func (s *scanner) renamedFrom(at place) item {
+	for _, from := range s.renames[localfs.Event{Folder: s.Get(at.Parent).Disk.Identity, Name: at.Name}] {
+		was := place{Parent: s.byIdentity(from.Folder).ID, Name: from.Name}
+		if was.Parent == 0 {
+			continue
+		}
+		for _, id := range s.In(remote, was.Parent, was.Name) {
+			it := s.Get(id)
+			now := it.On[local].Place
+			stayed := now == was || now.Parent == limbo || !it.Has(local) // it was not found anywhere else
+			if !it.Folder && it.Synced.Place == was && stayed && s.isFree(was) {
+				return it
+			}
+		}
+	}
+	return item{}
+}
+
+// isFree reports whether nothing on the disk has a name.
+func (s *scanner) isFree(at place) bool {
+	dir, err := s.open(at.Parent)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	_, err = dir.Look(at.Name)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // hasLeft tells a move from a second link, and from a backup.

@@ -35,19 +35,20 @@ func (e *engine) retire(dir *localfs.Dir, it item) error {
 	return dir.Move(it.On[local].Name, e.retired, e.willSweep(retiredName(it, localfs.Stamp{})))
 }
 
-// replace leaves no moment without a file, where the system can.
-func (e *engine) replace(dir *localfs.Dir, it item, t *transfer) error {
+// replace leaves no moment without a file, where the system can. It returns the old file's name in .valise/retired.
+func (e *engine) replace(dir *localfs.Dir, it item, t *transfer) (string, error) {
 	name, aside := it.On[local].Name, e.willSweep(retiredName(it, t.stamp))
 	if err := e.incoming.Move(t.part(), e.retired, aside); err != nil {
-		return err
+		return "", err
 	}
 	err := dir.Exchange(name, e.retired, aside)
-	if errors.Is(err, errors.ErrUnsupported) {
-		if err = e.retire(dir, it); err == nil {
-			err = e.retired.Move(aside, dir, name)
-		}
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return aside, err
 	}
-	return err
+	if err := e.retire(dir, it); err != nil {
+		return "", err
+	}
+	return retiredName(it, localfs.Stamp{}), e.retired.Move(aside, dir, name)
 }
 
 // sweep looks at the retired files whose time has come.

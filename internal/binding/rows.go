@@ -38,7 +38,7 @@ func rowsOf(it *item) (rows [buckets]row) {
 	out := (it.Disk.Problem == problemLink || it.Disk.Problem == problemSpecial) && !it.Has(remote)
 	for bucket, in := range [buckets]bool{
 		unsettled: !it.Settled() && !out, leftOut: out, unlisted: it.Drive.Unlisted && it.Has(remote),
-		missingFiles: it.Missing() && !it.Folder, conflicts: isConflictName(it.On[local].Name),
+		missingFiles: it.Missing() && !it.Folder && !it.Disk.Routine, conflicts: isConflictName(it.On[local].Name),
 	} {
 		if in {
 			rows[bucket].key = id
@@ -102,6 +102,13 @@ func (c *codec) item(it *item) {
 	numbers(c, &d.Version)
 	c.texts(&disk.Problem, &d.ID, &d.CID)
 	c.flags(&it.Folder, &disk.Renamed, &d.Executable, &d.Shared, &d.Newcomer, &d.Fixed, &d.Hides, &d.Unlisted, &d.Unsure)
+	if c.reading && len(c.data) == 0 { // format 1 ends here
+		it.Dates = it.CurrentDates()
+		return
+	}
+	numbers(c, &it.Dates[local], &it.Dates[remote], &d.Changed)
+	numbers(c, &d.Former)
+	c.flags(&it.Unverified, &disk.Routine, &d.Stale, &d.Older, &d.Purged, &d.Guessed)
 }
 
 func numbers[N ~uint64 | ~uint32 | ~int64](c *codec, all ...*N) {

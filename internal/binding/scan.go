@@ -30,6 +30,9 @@ type scanner struct {
 	polled  map[localfs.Identity]bool  // folders of which the watcher does not tell everything
 	changed func(item)                 // hears of what is not as it was
 
+	ignoring map[localfs.Identity]bool // folders that had an ignored entry when they were last read
+	renames  localfs.Renames           // that the current scan knows of
+
 	lastLoss  time.Time // when something was found to be gone
 	unwatched error     // why a folder has no watch
 }
@@ -56,7 +59,8 @@ func (s *scanner) poll() {
 }
 
 func (s *scanner) takeEvents() {
-	events, overflow := s.watcher.Take()
+	events, renames, overflow := s.watcher.Take()
+	s.renames = renames
 	if overflow {
 		clear(s.polled)
 		s.hint(reconcile.Root, "", false)
@@ -92,6 +96,10 @@ func (s *scanner) scan(ctx context.Context) error {
 		s.below(local, id, func(it *item) {
 			s.unwatch(it)
 			it.On[local].Place, it.Disk.Problem, s.lastLoss = place{}, "", time.Now()
+			s.classifyDeletion(it)
+			if it.Drive.Unsure && it.WasSynced() { // the drive is being listed again
+				s.park(it)
+			}
 		})
 	}
 	for _, id := range slices.Collect(maps.Keys(s.hints)) {
@@ -218,6 +226,9 @@ func (s *scanner) scanName(in scanned, name string, renamed bool) {
 	there := s.localAt(at)
 	info, err := in.Look(name)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && s.rules.Match(in.path, name, info.Mode.IsDir()) {
+		if err == nil {
+			s.ignoring[in.Info.Identity] = true
+		}
 		s.leave(there)
 		s.changed(s.Get(in.id)) // a lock may have ended
 		return
@@ -256,6 +267,7 @@ func problemOf(info localfs.Info, err error, folder localfs.Info) string {
 
 func (s *scanner) note(it item, at place, info localfs.Info, renamed bool) {
 	was := it
+	it.Disk.Routine = false
 	if it.On[local].Place, it.Disk.Problem = at, ""; it.Disk.Stamp != info.Stamp {
 		it.Disk = reconcile.Disk{Stamp: info.Stamp, Renamed: renamed}
 		it.On[local].Content = reconcile.Content{Size: info.Size, Executable: !it.Folder && s.disk.KeepsModes && info.Mode&0o100 != 0}

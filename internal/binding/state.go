@@ -31,7 +31,7 @@ const (
 	limbo itemID = math.MaxUint64
 )
 
-// The buckets of the state. All but the first two follow from the items. Numbers have 8 bytes, big-endian.
+// The buckets of the state. Those from localNames to conflicts follow from the items. Numbers have 8 bytes, big-endian.
 const (
 	metaBucket  = iota // "meta": the record below
 	itemBucket         // id: item
@@ -44,11 +44,13 @@ const (
 	missingFiles
 	leftOut
 	conflicts
+	parked      // the drive's id: item that was deleted locally, while the drive is listed again
+	hiddenNames // the drive's id of an ignored entry: that of its folder, 0, name
 	buckets
 )
 
 const (
-	stateFormat = 1
+	stateFormat = 2    // format 1 is read too; see engine.upgrade
 	maxUnsaved  = 4000 // items that a transaction writes, where it can end in between
 )
 
@@ -61,6 +63,10 @@ type meta struct {
 	Count    [buckets]int // of keys
 	Files    int          // on this machine
 	Approved int          // deletions that somebody has agreed to
+
+	Unmatched bool              // the state is new, and engine.match has not finished
+	Copied    bool              // it replaces the state of a folder that was copied here
+	Expected  map[string]string // CID by the drive's id, of own writes that the change feed has not reported yet
 }
 
 // A state is the three trees on disk. It always has a transaction open. After an error nothing more is saved, so no caller but save's has to check.
@@ -82,9 +88,12 @@ func openState(db *bbolt.DB, file localfs.Identity) (*state, error) {
 	if err := s.begin(); err != nil {
 		return nil, err
 	}
-	if cbor.Unmarshal(s.bucket[metaBucket].Get([]byte("meta")), &s.meta) != nil || s.Format != stateFormat || s.File != file {
-		s.File = file
-		s.wipe()
+	err := cbor.Unmarshal(s.bucket[metaBucket].Get([]byte("meta")), &s.meta)
+	if err != nil || s.Format < 1 || s.Format > stateFormat || s.File != file {
+		s.wipe(file)
+	}
+	if s.Expected == nil {
+		s.Expected = map[string]string{}
 	}
 	return s, nil
 }
@@ -105,14 +114,19 @@ func (s *state) openBuckets() {
 	}
 }
 
-// wipe forgets all. Then both sides are compared by name and content, and nothing is deleted.
-func (s *state) wipe() {
+// wipe starts an empty state. Both sides are then compared by name and content (match.go).
+func (s *state) wipe(file localfs.Identity) {
 	for i := range s.bucket {
-		s.fail(s.tx.DeleteBucket([]byte{byte(i)}))
+		s.empty(i)
 	}
-	s.openBuckets()
-	s.meta = meta{Format: stateFormat, File: s.File, LastID: reconcile.Root}
+	s.meta = meta{Format: stateFormat, File: file, LastID: reconcile.Root, Unmatched: true, Copied: s.Cursor != ""}
 	clear(s.cache)
+}
+
+// empty removes all rows of a bucket.
+func (s *state) empty(bucket int) {
+	s.fail(s.tx.DeleteBucket([]byte{byte(bucket)}))
+	s.openBuckets()
 }
 
 // save makes all that was written durable.
@@ -184,7 +198,8 @@ func (s *state) Put(it item) {
 	was, is := rowsOf(&old), rowsOf(&it)
 	for i, b := range s.bucket {
 		sameKey := bytes.Equal(was[i].key, is[i].key)
-		if was[i].key != nil && !sameKey && bytes.Equal(b.Get(was[i].key), was[i].value) { // else another item has taken it
+		// Another item may have taken an index row. The item's own row may still be in format 1.
+		if was[i].key != nil && !sameKey && (i == itemBucket || bytes.Equal(b.Get(was[i].key), was[i].value)) {
 			s.fail(b.Delete(was[i].key))
 		}
 		if is[i].key != nil && (!sameKey || !bytes.Equal(was[i].value, is[i].value)) {

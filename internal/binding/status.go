@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,7 +31,14 @@ type Status struct {
 	Deletions int      `json:"deletions,omitempty"` // files whose deletion somebody has to agree to
 	Conflicts []string `json:"conflicts,omitempty"`
 	LeftOut   []Note   `json:"left_out,omitempty"`
+	Ignored   []Note   `json:"ignored,omitempty"` // some local files and folders that are not uploaded because of their names
+	Hidden    []Note   `json:"hidden,omitempty"`  // some entries of the drive that are not downloaded for that reason
 	Polling   string   `json:"polling,omitempty"` // why changes here may be noticed late
+}
+
+// HasLocalOnly reports whether the folder has entries that are never uploaded. Same does not cover those.
+func (s Status) HasLocalOnly() bool {
+	return len(s.Ignored) > 0 || slices.ContainsFunc(s.LeftOut, func(n Note) bool { return n.Path != ignore.FileName })
 }
 
 // A Note is about one file or folder.
@@ -114,7 +122,7 @@ func (e *engine) answer(q request) (r reply) {
 
 func (e *engine) status() Status {
 	s := Status{Problem: e.offline.why, Items: e.Count[localNames] - e.Count[leftOut], Pending: e.Count[unsettled]}
-	s.Same = s.Problem == "" && s.Pending+len(e.scanner.hints)+len(e.busy)+e.Count[unlisted] == 0
+	s.Same = s.Problem == "" && !e.Unmatched && s.Pending+len(e.scanner.hints)+len(e.busy)+e.Count[unlisted] == 0
 	for name := range e.toSweep {
 		s.Same = s.Same && isSpare(e.retired, name)
 	}
@@ -133,6 +141,7 @@ func (e *engine) status() Status {
 	for _, id := range e.list(leftOut, 0, maxListed) {
 		s.LeftOut = append(s.LeftOut, Note{e.shown(id), e.why(id)})
 	}
+	s.Ignored, s.Hidden = e.scanner.listIgnored(), e.listHidden()
 	for _, id := range e.list(conflicts, 0, maxListed) {
 		s.Conflicts = append(s.Conflicts, e.shown(id))
 	}
@@ -186,8 +195,13 @@ func (s Status) String() string {
 	if s.Pending > shown {
 		fmt.Fprintf(&b, "  and %d more\n", s.Pending-shown)
 	}
-	for _, n := range s.LeftOut[:min(len(s.LeftOut), shown)] {
-		fmt.Fprintf(&b, "  %q is left out: %s\n", n.Path, n.Why)
+	for _, notes := range [][]Note{s.LeftOut, s.Ignored, s.Hidden} {
+		for _, n := range notes[:min(len(notes), shown)] {
+			fmt.Fprintf(&b, "  %q is left out: %s\n", n.Path, n.Why)
+		}
+		if len(notes) > shown {
+			fmt.Fprintln(&b, "  and more like these")
+		}
 	}
 	for _, path := range s.Conflicts {
 		fmt.Fprintf(&b, "  %q is a conflict: it has somebody's changes that the file beside it lacks\n", path)

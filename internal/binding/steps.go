@@ -98,6 +98,9 @@ func (e *engine) next(id itemID, taken map[itemID]bool) reconcile.Step {
 		return reconcile.Step{}
 	}
 	step := reconcile.Next(e, id)
+	if incoming := e.Get(id); e.displaced(incoming, step) { // the local file keeps its name until the download is complete
+		step = reconcile.Step{Kind: reconcile.Create, Item: id, Side: local, To: incoming.On[remote].Place}
+	}
 	it := e.Get(step.Item)
 	if step.Why != "" && it.Drive.Shared {
 		e.sayOnce(it.ID, "%s: %s.", e.shown(it.ID), step.Why)
@@ -132,6 +135,7 @@ func (e *engine) take(ctx context.Context, step reconcile.Step) bool {
 			e.sayLeft(it)
 		}
 		e.record(step)
+		e.noteShared(step.Partner)
 		if e.acted = true; it.Folder && step.Kind >= reconcile.Join && e.scanner.hints[it.ID] != nil {
 			e.scanner.hint(e.byIdentity(it.Disk.Identity).ID, "", false) // it may have another id now
 		}

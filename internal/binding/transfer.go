@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -42,6 +43,8 @@ type transfer struct {
 	hashedHere bool           // that is the local file's, whatever failed afterwards
 	entry      api.DriveEntry // of an upload
 	stamp      localfs.Stamp  // of a download
+	verdict    verdict        // of a Verify step
+	rescued    bool           // the part holds the local placeholder's content, taken from the cache
 	err        error
 }
 
@@ -64,6 +67,8 @@ func (t *transfer) run(ctx context.Context) error {
 	case t.step.Kind == reconcile.Read && t.step.Side == local:
 		err = t.read(ctx, here[0])
 		t.hashedHere = err == nil
+	case t.step.Kind == reconcile.Verify:
+		err = t.verify(ctx, here[0])
 	case t.step.Kind == reconcile.Read && t.standsFor != nil:
 		t.hash = reconcile.Hash(remoteVersion(t.item).Hash())
 	case t.step.Kind == reconcile.Read:
@@ -151,7 +156,11 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 		file.In, file.Replaces = it.Drive.ID, it.Drive.CID
 	}
 	if t.standsFor != nil {
-		if file.Copy, err = t.sourceOf(ctx, *t.standsFor); err != nil {
+		file.Copy, err = t.sourceOf(ctx, *t.standsFor)
+		if errors.Is(err, errNowhere) {
+			return t.rescue(f)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -172,29 +181,41 @@ func (t *transfer) get(ctx context.Context, to io.Writer, similar []*os.File) er
 func (t *transfer) part() string { return fmt.Sprint(t.item.ID) }
 
 // download takes from an earlier try only the chunks that are right.
-func (t *transfer) download(ctx context.Context, similar []*os.File) error {
+func (t *transfer) download(ctx context.Context, replaced []*os.File) error {
 	if err := t.traits.CheckName(cmp.Or(t.step.To.Name, t.item.On[local].Name)); err != nil {
 		return err
 	}
-	mode := t.mode(similar)
+	similar := slices.Clone(replaced)
 	if earlier, err := t.incoming.Open(t.part()); err == nil {
 		defer earlier.Close()
 		similar = append(similar, earlier)
 	}
+	return t.writePart(replaced, t.mode(replaced), t.item.Drive.Modified, func(out *sparseWriter) error {
+		if !t.bringsPlaceholder(t.step, t.item) {
+			return t.get(ctx, out, similar)
+		}
+		v := remoteVersion(t.item)
+		t.hash, out.size = reconcile.Hash(v.Hash()), v.Size
+		return placeholder.Make(out.file, v)
+	})
+}
+
+// writePart writes the item's part with fill, and makes it durable. It gets the owner and the extended attributes
+// of the file that it is to replace, if there is one.
+func (t *transfer) writePart(replaced []*os.File, mode fs.FileMode, modified int64, fill func(*sparseWriter) error) error {
 	name := t.part() + ".new"
 	f, err := t.incoming.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	out := &sparseWriter{file: f}
-	if v := remoteVersion(t.item); t.bringsPlaceholder(t.step, t.item) {
-		t.hash, out.size, err = reconcile.Hash(v.Hash()), v.Size, placeholder.Make(f, v)
-	} else {
-		err = t.get(ctx, out, similar)
-	}
+	err = fill(out)
 	if err == nil {
+		for _, old := range replaced {
+			localfs.CopyMetadata(f, old)
+		}
 		_ = f.Chmod(mode) // not every file system can
-		err = cmp.Or(f.Truncate(out.size), t.incoming.Chtimes(name, time.Time{}, time.Unix(0, t.item.Drive.Modified)), f.Sync())
+		err = cmp.Or(f.Truncate(out.size), t.incoming.Chtimes(name, time.Time{}, time.Unix(0, modified)), f.Sync())
 	}
 	info, unknown := localfs.Describe(f)
 	t.stamp, err = info.Stamp, cmp.Or(err, unknown, f.Close())

@@ -106,6 +106,10 @@ func (e *engine) finish(t *transfer) {
 			it.Sent = t.hash
 		}
 		e.Put(it)
+	case t.rescued:
+		t.err = e.installRescued(it, t)
+	case t.step.Kind == reconcile.Verify:
+		e.verified(it, t)
 	case t.step.Kind == reconcile.Read:
 		if t.step.Side == remote && remoteVersion(it) == remoteVersion(t.item) {
 			it.On[remote].Hash = t.hash
@@ -115,6 +119,8 @@ func (e *engine) finish(t *transfer) {
 		e.uploaded(it, t)
 	case it == t.item && (it.Has(local) || e.In(local, t.step.To.Parent, t.step.To.Name) == nil):
 		t.err = e.install(t)
+	case it == t.item && e.displaced(it, reconcile.Next(e, it.ID)):
+		t.err = e.installOverConflict(t)
 	}
 	if t.err != nil {
 		e.failed(it.ID, t.err)
@@ -126,9 +132,13 @@ func (e *engine) finish(t *transfer) {
 
 func (e *engine) uploaded(it item, t *transfer) {
 	e.feed.ahead = true
+	echo := e.byDriveID(t.entry.ID)
+	_, lost := e.feed.lost[t.entry.ID]
+	if !lost && echo.Drive.Version < t.entry.Version {
+		e.feed.expect(t.entry, false)
+	}
 	if t.step.Kind == reconcile.Create {
-		echo, parent := e.byDriveID(t.entry.ID), e.byDriveID(t.entry.Parent)
-		_, lost := e.feed.lost[t.entry.ID]
+		parent := e.byDriveID(t.entry.Parent)
 		at := place{Parent: parent.ID, Name: t.entry.Name}
 		switch {
 		case echo.Has(local) || it.Has(remote): // two files have come of it, and both stay
@@ -149,6 +159,8 @@ func (e *engine) uploaded(it item, t *transfer) {
 	}
 	it.Synced.Content = t.item.On[local].Content
 	it.Synced.Hash, it.Sent = t.hash, reconcile.Hash{}
+	it.Dates = [2]int64{local: t.item.Disk.Modified, remote: modifiedOf(t.entry)}
+	it.Unverified = false
 	e.Put(it)
 }
 

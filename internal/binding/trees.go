@@ -2,8 +2,8 @@ package binding
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 
 	"github.com/valise-mail/valise/internal/ignore"
@@ -88,6 +88,27 @@ func (t *trees) below(side reconcile.Side, id itemID, fn func(*item)) {
 	t.checkpoint()
 }
 
+// all yields every item except the root. Items may be written meanwhile.
+func (t *trees) all() iter.Seq[item] {
+	return func(yield func(item) bool) {
+		for ids := t.list(itemBucket, reconcile.Root, planAtOnce); ids != nil; ids = t.list(itemBucket, ids[len(ids)-1], planAtOnce) {
+			for _, id := range ids {
+				if !yield(t.Get(id)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// each changes every item except the root.
+func (t *trees) each(fn func(*item)) {
+	for it := range t.all() {
+		t.change(it.ID, fn)
+		t.checkpoint()
+	}
+}
+
 // applyRules forgets what is ignored below a folder, and has the drive asked for what no longer is. Nothing is deleted by that.
 func (t *trees) applyRules(folder itemID) {
 	t.change(folder, func(it *item) { it.Drive.Unlisted = it.Drive.Unlisted || it.Drive.Hides })
@@ -97,7 +118,9 @@ func (t *trees) applyRules(folder itemID) {
 			switch it := t.Get(id); {
 			case side == remote && it.Has(local):
 			case t.rules.Match(dir, it.On[side].Name, it.Folder):
-				t.change(it.On[remote].Parent, func(it *item) { it.Drive.Hides = true })
+				if it.Has(remote) {
+					t.hide(it.Drive.ID, it.On[remote].Place)
+				}
 				for _, side := range []reconcile.Side{local, remote} {
 					t.below(side, id, func(it *item) { it.On[side], it.Synced = reconcile.State{}, reconcile.State{} })
 				}
@@ -116,18 +139,4 @@ func reason(err error) string {
 		err = e.Err
 	}
 	return err.Error()
-}
-
-// sharedNote names the empty file which says that a shared folder has been here. It outlasts the state.
-func sharedNote(id string) string { return fmt.Sprintf("%s/shared-%x", homeName, id) }
-
-func (t *trees) noteShared(d reconcile.Drive) {
-	if d.Shared {
-		_ = t.top.WriteFile(sharedNote(d.ID), nil, 0o600) // without it there are two folders after the state is lost
-	}
-}
-
-func (t *trees) hadShared(id string) bool {
-	_, err := t.top.Lstat(sharedNote(id))
-	return err == nil
 }

@@ -1,8 +1,10 @@
 package binding
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path"
 	"path/filepath"
@@ -25,6 +27,10 @@ type Virtual struct {
 	Resting  func()                // all that can be done now is done
 	Moved    func(from, to string) // because of a move in the drive
 	Uploaded func(size int64)      // a file with its own bytes has gone up
+
+	// CopyCached writes a version's content from the cache, and returns false if any of it is missing there.
+	// Transfers call it, concurrently.
+	CopyCached func(to io.Writer, v placeholder.Version) (bool, error)
 
 	rules   atomic.Pointer[ignore.Rules]
 	control atomic.Pointer[control]
@@ -88,10 +94,11 @@ func remoteVersion(it item) placeholder.Version {
 
 // bringsPlaceholder is true of a step that would be a download in a bound folder.
 func (f *folder) bringsPlaceholder(step reconcile.Step, it item) bool {
-	return f.Virtual != nil && step.Kind != reconcile.Read && step.Side == local && it.On[remote].Size > 0
+	return f.Virtual != nil && step.Kind >= reconcile.Create && step.Side == local && it.On[remote].Size > 0
 }
 
-var errNowhere = errors.New("its bytes never came here, and the drive does not give them any more: delete it")
+var errNowhere = errors.New("the drive no longer has its content, and the cache does not have all of it: " +
+	"upload it from another computer, or delete it")
 
 // sourceOf is what the node is to copy for a placeholder that goes up: it was linked, or got another file's name or mode.
 func (t *transfer) sourceOf(ctx context.Context, v placeholder.Version) (delta.Source, error) {
@@ -103,6 +110,52 @@ func (t *transfer) sourceOf(ctx context.Context, v placeholder.Version) (delta.S
 		err = errNowhere
 	}
 	return delta.Source{File: v.File, Version: v.Number}, err
+}
+
+// rescue writes a placeholder's content from the cache, which may hold the last copy. The result replaces the
+// placeholder before it is uploaded, so that it cannot be evicted while the upload waits.
+func (t *transfer) rescue(f *os.File) error {
+	v := *t.standsFor
+	cached, err := t.Virtual.CopyCached(io.Discard, v)
+	if !cached {
+		return cmp.Or(err, errNowhere)
+	}
+	info, err := localfs.Describe(f)
+	if err != nil {
+		return err
+	}
+	err = t.writePart([]*os.File{f}, info.Mode, info.Modified, func(out *sparseWriter) error {
+		cached, err := t.Virtual.CopyCached(out, v)
+		if !cached {
+			return cmp.Or(err, errNowhere)
+		}
+		return err
+	})
+	t.rescued = err == nil
+	return err
+}
+
+// installRescued replaces a placeholder by the result of rescue. To the planner that is a local edit.
+func (e *engine) installRescued(it item, t *transfer) error {
+	if !it.Has(local) || it.Disk.Stamp != t.item.Disk.Stamp {
+		return localfs.ErrChanged
+	}
+	at := it.On[local].Place
+	dir, err := e.openFor(at)
+	if err != nil {
+		return err
+	}
+	defer e.closeWritten(dir)
+	if err := untouched(dir, it); err != nil {
+		return err
+	}
+	if _, err := e.replace(dir, it, t); err != nil {
+		return err
+	}
+	it.Disk, it.On[local].Hash = reconcile.Disk{Stamp: t.stamp}, reconcile.Hash{}
+	restamp(dir, at.Name, &it)
+	e.Put(it)
+	return nil
 }
 
 // redirect has a placeholder that has gone up name its new version: the old one may go. One with two names cannot name both.

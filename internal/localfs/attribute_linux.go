@@ -7,8 +7,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const attributeName = "user.valise"
-
 // Attribute is this program's extended attribute of a file; nil if it has none.
 func Attribute(f *os.File) ([]byte, error) {
 	data := make([]byte, 256)

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// Attribute is for the virtual disk, which only Linux has.
+// Attribute is supported only on Linux.
 func Attribute(*os.File) ([]byte, error) { return nil, errors.ErrUnsupported }
 
 // ReplaceAttribute is, too.

@@ -27,6 +27,17 @@ type Stamp struct {
 	Size, Modified, Changed int64
 }
 
+// The first and last second of the years 1678 to 2261, which Unix nanoseconds and the drive can represent.
+const (
+	minSeconds = -9214560000
+	maxSeconds = 9214646399
+)
+
+// nanos converts a file time to Unix nanoseconds. A time out of range becomes the nearest one in range.
+func nanos(seconds, fraction int64) int64 {
+	return min(max(seconds, minSeconds), maxSeconds)*1e9 + fraction
+}
+
 // Moved is what is left of a Stamp after a rename.
 func (s Stamp) Moved() Stamp {
 	s.Changed = 0
@@ -141,6 +152,12 @@ func (d *Dir) Names() ([]string, error) {
 	return d.file.Readdirnames(-1)
 }
 
+// Attribute returns Valise's extended attribute of the folder; nil if it has none.
+func (d *Dir) Attribute() ([]byte, error) { return Attribute(d.file) }
+
+// SetAttribute sets it.
+func (d *Dir) SetAttribute(data []byte) error { return SetAttribute(d.file, data) }
+
 // Sync makes its names durable, where the system can.
 func (d *Dir) Sync() error {
 	if err := d.file.Sync(); errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
@@ -198,3 +215,6 @@ type Event struct {
 	Folder Identity
 	Name   string
 }
+
+// Renames lists, for a name that something was renamed to, the names that it came from, the latest first.
+type Renames map[Event][]Event

@@ -11,7 +11,7 @@ import (
 const clockTick = time.Millisecond
 
 func infoOf(s *unix.Stat_t, err error) (Info, error) {
-	stamp := Stamp{Identity{Inode: s.Ino, Born: 1}, s.Size, s.Mtim.Nano(), s.Ctim.Nano()} // inodes are not given twice, and times of birth can be set
+	stamp := Stamp{Identity{Inode: s.Ino, Born: 1}, s.Size, nanos(s.Mtim.Unix()), s.Ctim.Nano()} // inodes are not given twice, and times of birth can be set
 	return Info{Stamp: stamp, Device: uint64(s.Dev), Links: uint64(s.Nlink)}.withMode(uint32(s.Mode)), err
 }
 

@@ -30,7 +30,9 @@ func wide(path ...string) *uint16 {
 func describe(h windows.Handle) (Info, error) {
 	var s windows.ByHandleFileInformation
 	err := windows.GetFileInformationByHandle(h, &s)
-	mode, written := uint32(syscall.S_IFREG), s.LastWriteTime.Nanoseconds()
+	const unixEpoch = 11644473600 // in seconds since 1601, from which a FILETIME counts in steps of 100 ns
+	ticks := int64(s.LastWriteTime.HighDateTime)<<32 | int64(s.LastWriteTime.LowDateTime)
+	mode, written := uint32(syscall.S_IFREG), nanos(ticks/1e7-unixEpoch, ticks%1e7*100)
 	if s.FileAttributes&windows.FILE_ATTRIBUTE_REPARSE_POINT != 0 {
 		mode = syscall.S_IFLNK
 	} else if s.FileAttributes&windows.FILE_ATTRIBUTE_DIRECTORY != 0 {
@@ -92,6 +94,9 @@ func TryLock(f *os.File) bool {
 
 // SameDisk says whether two files lie in one file system.
 func SameDisk(a, b string) bool { return filepath.VolumeName(a) == filepath.VolumeName(b) }
+
+// CopyMetadata does nothing on this system.
+func CopyMetadata(_, _ *os.File) {}
 
 // BeginSync does nothing on this system.
 func BeginSync(*os.File, int64, int64) {}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	watched    = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVE | unix.IN_MOVE_SELF | unix.IN_CLOSE_WRITE | unix.IN_MODIFY | unix.IN_ATTRIB | unix.IN_EXCL_UNLINK
 	maxEvents  = 100_000     // beyond that everything is looked at
 	writePause = time.Second // a write without a close is told this late
+	maxRenames = 8           // earlier names that are kept for one name
+	maxHalves  = 1000        // renames whose second event is awaited; one out of the watched folders has none
 )
 
 // A Watcher hears what happens in folders, by inotify. It is not fsnotify, which tells neither of closed files nor by a folder's identity.
@@ -31,6 +34,8 @@ type Watcher struct {
 	folders  map[int32]Identity
 	watches  map[Identity]int32
 	events   map[Event]bool
+	renames  Renames
+	halves   map[uint32]Event // the old names of renames, by cookie
 	overflow bool
 	buffer   [64 << 10]byte
 }
@@ -38,6 +43,7 @@ type Watcher struct {
 // Watch returns one. Where the system has none left, Add says so.
 func Watch() *Watcher {
 	w := &Watcher{Ready: make(chan struct{}, 1), folders: map[int32]Identity{}, watches: map[Identity]int32{}, events: map[Event]bool{}}
+	w.renames, w.halves = Renames{}, map[uint32]Event{}
 	if w.fd, w.failed = unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC); w.failed != nil {
 		return w
 	}
@@ -90,14 +96,15 @@ func (w *Watcher) Remove(folder Identity) {
 
 // Take returns all that has happened until now. True stands for a name to which something was renamed, with no write since. After an overflow
 // all folders are to be added and read again.
-func (w *Watcher) Take() (events map[Event]bool, overflow bool) {
+func (w *Watcher) Take() (events map[Event]bool, renames Renames, overflow bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.drain(); w.overflow {
 		clear(w.watches)
 	}
 	events, overflow, w.events, w.overflow = w.events, w.overflow, map[Event]bool{}, false
-	return events, overflow
+	renames, w.renames = w.renames, Renames{}
+	return events, renames, overflow
 }
 
 // Quiet says that nothing has happened to a name since the last Take.
@@ -117,14 +124,14 @@ func (w *Watcher) drain() {
 		}
 		for rest, order := w.buffer[:n], binary.NativeEndian; len(rest) > 0; {
 			end := unix.SizeofInotifyEvent + order.Uint32(rest[12:])
-			w.note(int32(order.Uint32(rest)), order.Uint32(rest[4:]), unix.ByteSliceToString(rest[unix.SizeofInotifyEvent:end]))
+			w.note(int32(order.Uint32(rest)), order.Uint32(rest[4:]), order.Uint32(rest[8:]), unix.ByteSliceToString(rest[unix.SizeofInotifyEvent:end]))
 			rest = rest[end:]
 		}
 	}
 	w.wake()
 }
 
-func (w *Watcher) note(watch int32, mask uint32, name string) {
+func (w *Watcher) note(watch int32, mask, cookie uint32, name string) {
 	e := Event{w.folders[watch], name}
 	if mask != unix.IN_MODIFY {
 		w.wake()
@@ -140,7 +147,32 @@ func (w *Watcher) note(watch int32, mask uint32, name string) {
 		w.overflow = true
 	case name != "":
 		w.events[e] = mask == unix.IN_MOVED_TO || w.events[e] && mask&(unix.IN_ATTRIB|unix.IN_CLOSE_WRITE) != 0
+		w.noteRename(e, mask, cookie)
 	}
+}
+
+// noteRename pairs the two events of a file's rename by their cookie (inotify(7)).
+func (w *Watcher) noteRename(e Event, mask, cookie uint32) {
+	if mask == unix.IN_MOVED_FROM {
+		if len(w.halves) == maxHalves {
+			clear(w.halves)
+		}
+		w.halves[cookie] = e
+	}
+	from, paired := w.halves[cookie]
+	if mask != unix.IN_MOVED_TO || !paired {
+		return
+	}
+	delete(w.halves, cookie)
+	// The target's own earlier names stay: the file may have been renamed first, and then saved by a rename.
+	names := slices.Concat([]Event{from}, w.renames[from], w.renames[e])
+	unique := names[:0]
+	for _, name := range names {
+		if !slices.Contains(unique, name) && len(unique) < maxRenames {
+			unique = append(unique, name)
+		}
+	}
+	w.renames[e] = unique
 }
 
 func (w *Watcher) wake() {

@@ -20,7 +20,9 @@ func (*Watcher) Has(Identity) bool { return false }
 func (*Watcher) Remove(Identity) {}
 
 // Take returns nothing.
-func (*Watcher) Take() (events map[Event]bool, overflow bool) { return nil, false }
+func (*Watcher) Take() (events map[Event]bool, renames Renames, overflow bool) {
+	return nil, nil, false
+}
 
 // Close does nothing.
 func (*Watcher) Close() {}

@@ -67,6 +67,13 @@ type Item struct {
 	Sent   Hash     // of an upload that got no answer: if the drive has that, it is nobody else's change
 	Disk   Disk
 	Drive  Drive
+
+	// Dates are each side's modification time when the file was last in sync. File systems round times
+	// differently, so a side is only ever compared with its own earlier time.
+	Dates [2]int64
+	// Unverified means that Synced cannot be trusted, because the local state was lost or the server's history
+	// changed. The local file is neither replaced nor deleted until a Verify step has looked for it in the drive.
+	Unverified bool
 }
 
 // Disk is what else is known of the local side. It outlasts the local place, so that a move is recognised.
@@ -74,14 +81,17 @@ type Disk struct {
 	localfs.Stamp
 	Renamed bool   // into its place, and not written since: so it is whole, though a program may have it open
 	Problem string // why nothing is known of what lies here
+	Routine bool   // its deletion is a program's housekeeping, and needs no confirmation
 }
 
 // Drive is what else is known of the remote side.
 type Drive struct {
 	ID, CID    string
 	Version    uint32
-	Modified   int64 // Unix nanoseconds
-	Executable bool  // also where the disk has no such bit
+	Modified   int64  // Unix nanoseconds
+	Executable bool   // also where the disk has no such bit
+	Changed    int64  // when the server last changed the version, in Unix seconds by its own clock
+	Former     uint64 // digest of its place before the last move; 0 if unknown
 
 	Shared   bool // the top of a shared folder
 	Newcomer bool // a shared folder that has not been here: own files must not end up in it by a like name
@@ -89,6 +99,11 @@ type Drive struct {
 	Hides    bool // it has entries that are ignored here
 	Unlisted bool // its entries are still to be read
 	Unsure   bool // it was missing in a list, and nobody has said that it is deleted
+
+	Stale   bool // these fields may describe a history that the server has lost
+	Older   bool // the server's version precedes the one that was last synced
+	Purged  bool // the server reports that it was permanently deleted
+	Guessed bool // ID was matched by path or date, so the local file may be unrelated to it
 }
 
 // Has says whether the item exists on a side.
@@ -99,7 +114,24 @@ func (it *Item) WasSynced() bool { return it.Synced.Parent != 0 }
 
 // Settled says that there is nothing to do for it.
 func (it *Item) Settled() bool {
-	return it.On[Local] == it.Synced && it.On[Remote] == it.Synced && (it.Folder || it.Synced.Known()) && it.Disk.Problem == ""
+	if it.On[Local] != it.Synced || it.On[Remote] != it.Synced || it.Disk.Problem != "" {
+		return false
+	}
+	return it.Folder || it.Synced.Known() && !it.Unverified && it.Dates == it.CurrentDates()
+}
+
+// CurrentDates returns the modification time that each side has now.
+func (it *Item) CurrentDates() [2]int64 {
+	return [2]int64{Local: it.Disk.Modified, Remote: it.Drive.Modified}
+}
+
+// needsVerify reports whether the local file has a counterpart in the drive, live or in the trash, whose versions
+// must be searched before any other step.
+func (it *Item) needsVerify() bool {
+	if !it.Unverified || !it.Has(Local) {
+		return false
+	}
+	return it.Has(Remote) || it.WasSynced() && !it.Drive.Unsure && !it.Drive.Purged
 }
 
 // Missing says that it was deleted on this machine, and not yet in the drive.

@@ -13,8 +13,9 @@ const (
 	Wait Kind = iota // for another item, unless Why says more
 
 	// These find something out.
-	Read // the hash on Side
-	Ask  // whether the drive has deleted it
+	Read   // the hash on Side
+	Verify // whether the drive has or had the local content
+	Ask    // whether the drive has deleted it
 
 	// These change Side.
 	Create
@@ -22,6 +23,7 @@ const (
 	Move
 	MoveAside // to a free name, until its own step is possible
 	Conflict  // rename it for good: something from the drive takes its name
+	SetDate   // to the other side's modification time
 	Delete    // in the drive, with all that lies in it
 
 	// These change only the trees.
@@ -58,6 +60,8 @@ func (p planner) next(it Item) Step {
 	switch {
 	case it.Disk.Problem != "" || it.Settled():
 		return it.wait(it.Disk.Problem)
+	case it.needsVerify():
+		return it.step(Verify, Local)
 	case it.onBoth():
 		step := p.place(it)
 		if step.Kind == Wait && !it.Folder && !p.peeking && !p.crosses(it) {
@@ -81,7 +85,7 @@ func content(it Item) Step {
 	case !local.Known():
 		return it.step(Read, Local)
 	case local == remote && local == synced:
-		return it.wait("")
+		return date(it)
 	case local == remote:
 		return it.step(Agree, Local)
 	case remote == synced && remote.Known():
@@ -94,6 +98,17 @@ func content(it Item) Step {
 		return it.step(Split, Local)
 	}
 	return it.step(Read, Remote)
+}
+
+// date compares the modification times of a file whose content is in sync. If both changed, the drive wins.
+func date(it Item) Step {
+	switch now := it.CurrentDates(); {
+	case now[Remote] != it.Dates[Remote]:
+		return it.step(SetDate, Local)
+	case now[Local] != it.Dates[Local]:
+		return it.step(SetDate, Remote)
+	}
+	return it.wait("")
 }
 
 // alone plans for an item that only one side has.
@@ -121,8 +136,10 @@ func joinable(local, remote Item) bool {
 	switch {
 	case local.Has(Remote), remote.Has(Local), local.Folder != remote.Folder, local.Disk.Problem != "", local.Drive.Unsure:
 		return false
-	case local.Drive.Shared, remote.Drive.Newcomer && !remote.WasSynced():
+	case local.Drive.Shared, remote.Drive.Newcomer && !remote.WasSynced(), local.needsVerify():
 		return false
+	case local.Unverified: // it may be an older version of the other
+		return true
 	}
 	return local.WasSynced() || remote.WasSynced() || local.Sent != Hash{} || !local.On[Local].differs(remote.On[Remote].Content)
 }
@@ -134,6 +151,9 @@ func (p planner) deleted(it Item, s Side) Step {
 	}
 	if kind := objection(it, s); kind != Wait {
 		return it.step(kind, s)
+	}
+	if s == Local && it.Unverified {
+		return it.wait(whyPurged)
 	}
 	inside := p.In(s, it.ID, "")
 	for _, id := range inside {
@@ -156,6 +176,10 @@ func (p planner) deleted(it Item, s Side) Step {
 	}
 	return it.step(Delete, s)
 }
+
+// A permanently deleted file has no versions left to verify against. To upload it would undo the deletion, and to
+// remove it could destroy the only copy of newer content, so the user decides.
+const whyPurged = "it was permanently deleted in the drive, and this copy may be newer: delete it, or rename it to upload it"
 
 // Leftover says why a folder stays on the disk.
 func Leftover(name string) string {

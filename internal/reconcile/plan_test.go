@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// A world is three trees in memory, in which every step succeeds. A file's bytes are its Disk.Size here and its Drive.Modified there.
+// A world is three trees in memory, in which every step succeeds. A file's bytes are its Disk.Size here and its Drive.Changed there.
 type world struct {
 	*rand.Rand
 	items []Item
@@ -37,7 +37,8 @@ func (w *world) In(s Side, folder ID, name string) (ids []ID) {
 	return ids
 }
 
-func (it *Item) bytes(s Side) *int64 { return [...]*int64{&it.Disk.Size, &it.Drive.Modified}[s] }
+func (it *Item) bytes(s Side) *int64 { return [...]*int64{&it.Disk.Size, &it.Drive.Changed}[s] }
+func (it *Item) date(s Side) *int64  { return [...]*int64{&it.Disk.Modified, &it.Drive.Modified}[s] }
 
 // fits says whether a side can have an item at a place.
 func (w *world) fits(s Side, id ID, at Place) bool {
@@ -83,6 +84,7 @@ func (w *world) change(s Side) {
 	}
 	if w.saves += int64(w.IntN(3)); !it.Folder { // sometimes the same bytes again
 		*it.bytes(s), it.On[s].Content = w.saves, Content{Size: w.saves % 2, Executable: w.IntN(5) == 0}
+		*it.date(s) = w.Int64()
 	}
 	w.Put(it)
 }
@@ -98,9 +100,13 @@ func (w *world) take(step Step) error {
 		return fmt.Errorf("impossible: %+v", step)
 	case step.Kind == Read:
 		read(s)
+	case step.Kind == SetDate:
+		*it.date(s) = *it.date(s.Other())
 	case !it.Folder && (step.Kind == Create || step.Kind == Update):
 		read(s.Other())
 		*it.bytes(s), it.On[s].Content, it.Synced.Content = *it.bytes(s.Other()), it.On[s.Other()].Content, it.On[s.Other()].Content
+		*it.date(s) = *it.date(s.Other())
+		it.Dates = it.CurrentDates()
 	}
 	Record(w, step)
 	return nil

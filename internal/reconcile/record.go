@@ -28,6 +28,8 @@ func Record(t Store, step Step) {
 		}
 	case Keep:
 		it.Synced.Place = Place{} // the content is still the base, should the other side come back
+	case SetDate:
+		it.Dates = it.CurrentDates()
 	case GiveIn:
 		it.Synced.Place = it.On[Local].Place
 	case Agree:
@@ -35,6 +37,9 @@ func Record(t Store, step Step) {
 			it.Synced.Place = it.On[Local].Place
 		}
 		if it.On[Local].Content == it.On[Remote].Content && it.On[Local].Known() {
+			if it.Synced.Content != it.On[Local].Content { // otherwise a changed date is still to be synced
+				it.Dates = it.CurrentDates()
+			}
 			it.Synced.Content, it.Sent = it.On[Local].Content, Hash{}
 		}
 	case Join:
@@ -63,7 +68,7 @@ func join(t Store, local, remote Item) Item {
 	}
 	transfer(t, Local, &local, &remote)
 	t.Put(local)
-	remote.Sent = local.Sent
+	remote.Sent, remote.Unverified = local.Sent, local.Unverified
 	return remote
 }
 

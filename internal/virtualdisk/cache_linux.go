@@ -273,6 +273,20 @@ func (c *cache) load(name pieceName, length int64) []byte {
 	return data[:length]
 }
 
+// copyTo writes a version's content without asking the server. It returns false if a piece is missing.
+func (c *cache) copyTo(w io.Writer, v placeholder.Version) (bool, error) {
+	for index := int64(0); index*pieceSize < v.Size; index++ {
+		data := c.load(pieceName{v.CID, index}, lengthOf(v, index))
+		if data == nil {
+			return false, nil
+		}
+		if _, err := w.Write(data); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
 // complain tells why a program got an error, at most every ten seconds.
 func (c *cache) complain(format string, values ...any) {
 	if now, last := time.Now().Unix(), c.complained.Load(); now-last >= 10 && c.complained.CompareAndSwap(last, now) {

@@ -39,17 +39,22 @@ func Mount(ctx context.Context, c Config, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if last.Same {
+	if allUploaded(last) {
 		err = desktop.Forget(c.Dir)
 	}
 	tellEnd(out, last, c.Store)
 	return err
 }
 
+func allUploaded(s binding.Status) bool { return s.Same && !s.HasLocalOnly() }
+
 func tellEnd(out io.Writer, last binding.Status, store string) {
-	if last.Same {
+	switch {
+	case allUploaded(last):
 		fmt.Fprintln(out, "Unmounted. All that you saved is in the drive.")
-	} else {
+	case last.Same:
+		fmt.Fprintf(out, "%sUnmounted. The files that are not uploaded are only in %s.\n", last, filesOf(store))
+	default:
 		fmt.Fprintf(out, "%sUnmounted. What has not gone up is only in %s, until the next \"valise mount\" sends it.\n", last, store)
 	}
 }
@@ -73,7 +78,11 @@ func End(ctx context.Context, dir string, out io.Writer) error {
 	for try := 0; try < 10 && last.Running && desktop.StoreOf(dir) != ""; try++ { // its program is just ending
 		time.Sleep(50 * time.Millisecond)
 	}
-	last.Same = desktop.StoreOf(dir) == ""
+	if desktop.StoreOf(dir) == "" {
+		last = binding.Status{Same: true}
+	} else if !last.HasLocalOnly() {
+		last.Same = false
+	}
 	tellEnd(out, last, store)
 	return nil
 }
@@ -86,7 +95,7 @@ func StatusOf(ctx context.Context, dir string) binding.Status {
 	}
 	s := binding.StatusOf(ctx, filesOf(store))
 	if s.Dir = dir; !s.Running {
-		s.Problem = `it is not mounted, and something may not have gone up; "valise mount" sends that`
+		s.Problem = `it is not mounted, and some files may not be uploaded; "valise mount" resumes the sync`
 	}
 	return s
 }

@@ -153,7 +153,7 @@ func (d *disk) startBinding(ctx context.Context, stop context.CancelCauseFunc, w
 		_ = os.WriteFile(listed, nil, 0o600) // else the next start waits, too
 		close(ready)
 	})
-	d.virtual = &binding.Virtual{Shown: d.Dir, Resting: show, Moved: d.follow, Uploaded: d.cache.grown}
+	d.virtual = &binding.Virtual{Shown: d.Dir, Resting: show, Moved: d.follow, Uploaded: d.cache.grown, CopyCached: d.cache.copyTo}
 	work.Go(func() {
 		stop(binding.Run(ctx, binding.Config{
 			Dir: d.files.Name(), Client: d.Client, Host: d.Host, Umask: d.Umask, Say: d.Say, Hurry: d.Hurry, Virtual: d.virtual,

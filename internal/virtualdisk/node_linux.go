@@ -100,7 +100,7 @@ func (n *node) OnForget() {
 }
 
 func (n *node) pinByPath() (int, error) {
-	fd, err := unix.Openat(int(n.files.Fd()), n.path(), unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	fd, err := openPath(int(n.files.Fd()), n.path())
 	if err == unix.ENOENT || err == unix.ENOTDIR || err == unix.ELOOP {
 		return -1, unix.ESTALE
 	}
@@ -112,6 +112,21 @@ func (n *node) pinByPath() (int, error) {
 		return -1, unix.ESTALE
 	}
 	return fd, nil
+}
+
+// openPath returns an O_PATH descriptor for a path of any length. The kernel accepts less than PATH_MAX bytes at once.
+func openPath(dir int, path string) (int, error) {
+	const flags = unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC
+	if len(path) < unix.PathMax {
+		return unix.Openat(dir, path, flags, 0)
+	}
+	cut := strings.LastIndexByte(path[:unix.PathMax], '/')
+	above, err := unix.Openat(dir, path[:cut], flags, 0)
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(above)
+	return openPath(above, path[cut+1:])
 }
 
 // pinOpen is pin that also finds what has lost its name, and is still open.
@@ -194,7 +209,11 @@ func timeOf(in *fuse.SetAttrIn, given, now uint32, seconds uint64, nanos uint32)
 	case in.Valid&now != 0:
 		return unix.Timespec{Nsec: unix.UTIME_NOW}
 	}
-	return unix.NsecToTimespec(int64(seconds)*1e9 + int64(nanos))
+	spec, err := unix.TimeToTimespec(time.Unix(int64(seconds), int64(nanos)))
+	if err != nil { // out of range on a 32-bit system
+		return unix.Timespec{Nsec: unix.UTIME_OMIT}
+	}
+	return spec
 }
 
 // Readlink implements fs.NodeReadlinker.

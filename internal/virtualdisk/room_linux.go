@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -104,26 +103,40 @@ func (d *disk) makeRoom(ctx context.Context) {
 
 // occupants are the files below a folder that could go. Those that are open or have two names cannot.
 func (d *disk) occupants(ctx context.Context, dir string, pieces bool) (all []occupant) {
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(at string, e fs.DirEntry, err error) error {
-		if at == binding.HomeName {
-			return fs.SkipDir
+	var walk func(in int, name, at string)
+	walk = func(in int, name, at string) { // by descriptor, since a path may be longer than PATH_MAX
+		fd, err := unix.Openat(in, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+		if err != nil {
+			return
 		}
-		var s unix.Stat_t
-		name := filepath.Join(dir, at)
-		if err == nil && e.Type().IsRegular() && unix.Lstat(name, &s) == nil && s.Blocks > 0 && s.Nlink == 1 && (pieces || d.canGo(name, s.Blocks*512 > int64(s.Blksize))) {
-			all = append(all, occupant{at, pieces, s.Blocks * 512, time.Unix(0, max(s.Atim.Nano(), s.Ctim.Nano()))})
+		folder := os.NewFile(uintptr(fd), at)
+		defer folder.Close()
+		names, _ := folder.Readdirnames(-1)
+		for _, name := range names {
+			var s unix.Stat_t
+			entry := filepath.Join(at, name)
+			if ctx.Err() != nil || entry == binding.HomeName || unix.Fstatat(fd, name, &s, unix.AT_SYMLINK_NOFOLLOW) != nil {
+				continue
+			}
+			switch kind, size := s.Mode&unix.S_IFMT, s.Blocks*512; {
+			case kind == unix.S_IFDIR:
+				walk(fd, name, entry)
+			case kind == unix.S_IFREG && size > 0 && s.Nlink == 1 && (pieces || d.canGo(fd, name, size > int64(s.Blksize))):
+				all = append(all, occupant{entry, pieces, size, time.Unix(0, max(s.Atim.Nano(), s.Ctim.Nano()))})
+			}
 		}
-		return ctx.Err()
-	})
+	}
+	walk(unix.AT_FDCWD, dir, ".")
 	return all
 }
 
 // canGo is true of a placeholder, too, if that takes more than a block for its attribute: a crash has ended its filling.
-func (d *disk) canGo(name string, large bool) bool {
-	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0)
+func (d *disk) canGo(in int, name string, large bool) bool {
+	fd, err := unix.Openat(in, name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return false
 	}
+	f := os.NewFile(uintptr(fd), name)
 	defer f.Close()
 	v, err := placeholder.Read(f)
 	identity, unknown := describe(int(f.Fd()), "", new(fuse.Attr))

@@ -1,0 +1,127 @@
+package testnet
+
+import (
+	"net/http"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/binding"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// rebind unbinds the desk's folder, calls do, and binds the folder again.
+func (d *desk) rebind(do func()) {
+	d.t.Helper()
+	d.away(func() {
+		check0(d.t, binding.Unbind(d.t.Context(), d.dir))
+		do()
+		_, err := binding.Bind(d.t.Context(), d.drive, d.dir, d.folder.Path)
+		check0(d.t, err)
+	})
+}
+
+func TestSyncWithoutState(t *testing.T) {
+	t.Parallel()
+	atTwoDesks(t, map[string]func(t *testing.T, a, b *desk){
+		"an old version is updated": func(_ *testing.T, a, b *desk) {
+			a.rebind(func() { b.save("echo 3 >a; echo longer >d/b") })
+			a.syncsTo("a=3 d/ d/b=longer")
+		},
+		"unknown content is kept": func(_ *testing.T, a, b *desk) {
+			a.rebind(func() {
+				b.save("echo 3 >a; rm -r d")
+				a.sh("echo 4 >a; touch -r d/b ../date; echo 5 >d/b; touch -r ../date d/b")
+			})
+			a.syncsTo("a!=4 a=3 d/ d/b=5")
+		},
+		"deleted files stay deleted": func(_ *testing.T, a, b *desk) {
+			a.save("mkdir -p d/e/empty; echo 3 >d/e/c; echo 4 >reused")
+			agree(a, b)
+			a.rebind(func() {
+				b.save("echo 5 >a; rm d/e/c reused")
+				b.save("rm -r a d; echo 6 >reused")
+			})
+			a.syncsTo("reused=6")
+			a.says("valise trash")
+		},
+		"a copied folder is recognised without its dates": func(_ *testing.T, a, b *desk) {
+			a.away(func() {
+				b.save("rm -r d; echo 3 >a")
+				a.sh("cd ..; mv bound original; cp -r original bound")
+			})
+			a.syncsTo("a=3")
+		},
+		"the original of a deleted upload stays": func(_ *testing.T, a, _ *desk) {
+			a.rebind(func() {
+				a.sh("echo 3 >photo; touch -d 2020-01-01 photo")
+				a.put("photo", "3")
+				a.trash("photo")
+			})
+			a.syncsTo(startFiles + " photo=3")
+		},
+		"files that were moved in the drive follow": func(_ *testing.T, a, b *desk) {
+			a.rebind(func() {
+				second := time.Now().Unix() // the server's history counts whole seconds
+				a.until(func() string { return cmp.Diff(true, time.Now().Unix() > second) })
+				b.save("mv a renamed; mv d e")
+			})
+			a.syncsTo("e/ e/b=2 renamed=1")
+		},
+		"a local move is not undone": func(_ *testing.T, a, _ *desk) {
+			a.rebind(func() { a.sh("mv a renamed") })
+			a.syncsTo(startFiles + " renamed=1")
+		},
+	})
+}
+
+func TestSyncWithoutStateRecognisesSharedFolders(t *testing.T) {
+	t.Parallel()
+	v, ctx := village(t, Config{Sites: []string{"berlin"}})
+	owner := drives(t, ctx, v, person(t, ctx, v, "ann@example.org"))[0]
+	ann := newDesk(t, owner, "Team", t.TempDir())
+	bob := newDesk(t, drives(t, ctx, v, person(t, ctx, v, "bob@example.org"))[0], "", t.TempDir())
+	post := func(path string, body any) {
+		check0(t, owner.Ask(ctx, driveclient.Request{Method: http.MethodPost, Path: path}, body, &struct{}{}))
+	}
+	bobMay := func(may string) {
+		post("shared/"+ann.folder.ID+"/members", api.FolderMember{Address: "bob@example.org", May: may})
+	}
+	ann.put("a", "1")
+	ann.put("b", "2")
+	post("shared", api.ShareFolderRequest{Folder: ann.folder.ID})
+	bobMay("write")
+	bob.start().syncsTo("Attachments/ Team/ Team/a=1 Team/b=2")
+
+	t.Log("by its mark, although it has a new file and another name in the drive")
+	bob.rebind(func() { bob.sh("echo 3 >Team/c") })
+	bob.syncsTo("Attachments/ Team/ Team/a=1 Team/b=2 Team/c=3")
+	bob.rebind(func() { bob.arrange(api.DriveStep{Move: ann.folder.ID, Name: "Crew"}) })
+	bob.syncsTo("Attachments/ Crew/ Crew/a=1 Crew/b=2 Crew/c=3")
+
+	t.Log("without a mark, if all its files came from the shared folder")
+	const dropMark = "mkdir ../plain; mv Crew/* ../plain; rmdir Crew; mv ../plain Crew"
+	bob.rebind(func() {
+		bob.sh(dropMark)
+		ann.put("a", "4")
+		ann.put("c", "5")
+		ann.trash("b")
+	})
+	bob.syncsTo("Attachments/ Crew/ Crew/a=4 Crew/c=5")
+
+	t.Log("but not if it has a file that may be private")
+	bob.rebind(func() { bob.sh(dropMark + "; echo 0 >Crew/private") })
+	bob.syncsTo("Attachments/ Crew!/ Crew!/a=4 Crew!/c=5 Crew!/private=0 Crew/ Crew/a=4 Crew/c=5")
+	bob.save("rm -r Crew?*")
+
+	t.Log("a folder that is no longer shared is not copied to the private drive")
+	bob.rebind(func() { bobMay("none") })
+	bob.says("no longer shared with you")
+	bob.stop(os.Interrupt)
+	if got := bob.driveOutline(); got != "Attachments/" {
+		t.Errorf("the drive has %q", got)
+	}
+}
