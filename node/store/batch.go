@@ -54,7 +54,8 @@ func (s *Store) NewBatch(k Kind) *Batch {
 	return b
 }
 
-// Add writes the block, unless the store holds it already. It trusts that the block's CID is that
+// Add writes the block, unless the store holds it already. A kept block is compared with the stored
+// bytes first, so that adding it again repairs damage that nobody has noticed yet. It trusts that the block's CID is that
 // of its bytes: what comes from a peer is verified by the caller. The block's bytes are not kept
 // after Add returns. ErrNoSpace refuses a block for want of room, and Add waits while much is
 // unsynced; the batch stays usable after either.
@@ -83,20 +84,28 @@ func (b *Batch) Add(ctx context.Context, blk blocks.Block) error {
 
 func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	s := b.store
-	if hit, err := b.hit(d); hit || err != nil {
+	m, err := b.lookup(d)
+	if err != nil {
 		return err
+	}
+	if m.stored != nil && s.differs(*m.stored, blk.RawData()) {
+		if err := s.markDamaged(d, m.stored); err != nil {
+			return err
+		}
+	} else if m.hit {
+		return nil
 	}
 	if err := s.lockAppending(ctx, b.kind); err != nil {
 		return err
 	}
 	defer s.appending[b.kind].Unlock()
-	if hit, err := b.hit(d); hit || err != nil { // somebody wrote it while we waited
+	if m, err = b.lookup(d); m.hit || err != nil { // somebody wrote it while we waited
 		return err
 	}
 	if err := s.room(len(blk.RawData()) + 64); err != nil {
 		return err
 	}
-	p, end, err := s.appendBlock(b.kind, blk, d, nil)
+	p, end, err := s.appendBlock(b.kind, blk, d, nil, m.damaged)
 	if err != nil {
 		return err
 	}
@@ -119,41 +128,51 @@ func (b *Batch) Touch(c cid.Cid) (held bool, err error) {
 		return false, err
 	}
 	defer b.store.leave()
-	if held, err = b.hit(d); err != nil {
+	m, err := b.lookup(d)
+	if err != nil {
 		return false, fmt.Errorf("touch block %s: %w", c, err)
 	}
-	return held, nil
+	return m.hit, nil
 }
 
-// hit tells whether the store holds the block already, and makes the batch wait for its pack where
+// A match is what the store has of a block that is being added.
+type match struct {
+	hit     bool
+	stored  *place // of a hit of a kept batch that is already durable
+	damaged bool   // no hit, because the kept block is damaged or in a lost pack
+}
+
+// lookup tells whether the store holds the block already, and makes the batch wait for its pack where
 // it is not durable yet. Finding and noting happen under the lock with which the collector condemns:
 // a block that was added in an earlier epoch is noted with the present one, which is what keeps
 // it from being collected until whoever adds it has had the time to say so in the ledger. A cached
 // block is a hit for a cached one only.
-func (b *Batch) hit(d digest) (bool, error) {
+func (b *Batch) lookup(d digest) (match, error) {
 	s := b.store
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if blk, ok := s.pending[b.kind][d]; ok {
 		b.needs[blk.pack] = max(b.needs[blk.pack], blk.end)
-		return true, nil
+		return match{hit: true}, nil
 	}
-	for _, k := range []Kind{Kept, b.kind} {
-		p, ok, err := s.index.find(k, d)
-		if err != nil {
-			return false, err
-		}
-		if ok && p.flags&condemned == 0 && !(k == Kept && s.doomed[d]) {
-			if b.kind == Kept && p.epoch < s.epoch {
-				s.touched[d], b.turn = s.turn, s.turn
-			}
-			return true, nil
-		}
-		if b.kind == Kept {
-			break
-		}
+	p, ok, err := s.index.find(Kept, d)
+	if err != nil {
+		return match{}, err
 	}
-	return false, nil
+	kept := ok && s.usable(Kept, p) && !s.doomed[d]
+	switch {
+	case kept && b.kind == Kept:
+		if p.epoch < s.epoch {
+			s.touched[d], b.turn = s.turn, s.turn
+		}
+		return match{hit: true, stored: new(p)}, nil
+	case kept:
+		return match{hit: true}, nil
+	case b.kind == Kept:
+		return match{damaged: ok && s.isDamaged(p)}, nil
+	}
+	p, ok, err = s.index.find(Cached, d)
+	return match{hit: ok && s.usable(Cached, p)}, err
 }
 
 // Commit returns nil once everything added, blocks the store already held included, is durable.

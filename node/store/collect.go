@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
@@ -88,12 +89,18 @@ type collector struct {
 	Collection
 	memory int              // of a marker, in bytes; zero is markMemory
 	live   map[uint64]int64 // bytes that stay, by pack
+	pinned map[uint64]bool  // packs with a damaged block that is still needed
+	// faults are the faulty packs as of the start. All their blocks were in the index by then, so that the
+	// passes see every one of them.
+	faults map[uint64]PackFault
 	done   Collected
 }
 
 func (r *collector) run(ctx context.Context) error {
+	r.pinned = make(map[uint64]bool)
+	r.faults = r.store.settledFaults()
 	total, err := r.count(ctx)
-	if err != nil || total == 0 {
+	if err != nil || total == 0 && len(r.faults) == 0 {
 		return err
 	}
 	if r.memory == 0 {
@@ -175,8 +182,14 @@ func (r *collector) pass(ctx context.Context, part span, live marker) error {
 			switch {
 			case !part.has(e.digest):
 				page = nil // the span is over
+			case r.store.isDamaged(e.place):
+				if e.epoch >= r.Before || live.has(e.digest) {
+					r.pinned[e.pack] = true
+				} else {
+					dead = append(dead, e)
+				}
 			case e.flags&condemned != 0: // of an earlier collection
-				if r.Erase {
+				if r.Erase || r.bytesAreGone(e) {
 					dead = append(dead, e)
 				}
 			case e.epoch >= r.Before || live.has(e.digest):
@@ -195,9 +208,19 @@ func (r *collector) pass(ctx context.Context, part span, live marker) error {
 		}
 		if err == nil && r.Erase {
 			err = r.store.erase(dead)
+		} else if err == nil {
+			gone := slices.DeleteFunc(dead, func(e entry) bool { return !r.bytesAreGone(e) })
+			err = r.store.deleteEntries(Kept, gone, false)
 		}
 		return page != nil, err
 	})
+}
+
+// bytesAreGone reports whether a block lies in a missing pack or past the end of a truncated one. Rewriting
+// the pack would never reach its entry.
+func (r *collector) bytesAreGone(e entry) bool {
+	fault, ok := r.faults[e.pack]
+	return ok && fault.Problem != PackUnreadable && e.offset+int64(e.length) > fault.readable
 }
 
 // condemn marks blocks so that they are never hits again, but for those that were met since. It
@@ -221,7 +244,7 @@ func (s *Store) condemn(dead []entry, before uint32) ([]entry, error) {
 			return nil, err
 		}
 		if ok && (p.epoch < before || p.flags&condemned != 0) {
-			p.flags |= condemned
+			p.flags = p.flags&^damaged | condemned
 			done = append(done, entry{e.digest, p})
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // appendBlock writes a block to the active pack of its kind and makes it findable. Where it was moved
-// from elsewhere, it keeps its epoch. The caller holds appending of that kind.
-func (s *Store) appendBlock(k Kind, blk blocks.Block, d digest, from *place) (*pack, int64, error) {
+// from elsewhere, it keeps its epoch; a repair is counted. The caller holds appending of that kind.
+func (s *Store) appendBlock(k Kind, blk blocks.Block, d digest, from *place, repair bool) (*pack, int64, error) {
 	data := blk.RawData()
 	p, at, err := s.packFor(k, len(data))
 	if err != nil {
@@ -32,7 +32,7 @@ func (s *Store) appendBlock(k Kind, blk blocks.Block, d digest, from *place) (*p
 	if p.err != nil { // a sync failed meanwhile
 		return nil, 0, p.err
 	}
-	w := written{digest: d, place: place{pack: p.id, offset: offset, length: len(data), epoch: s.epoch}}
+	w := written{digest: d, place: place{pack: p.id, offset: offset, length: len(data), epoch: s.epoch}, repair: repair}
 	if from != nil {
 		w.place.epoch = from.epoch
 	}
@@ -54,8 +54,9 @@ func (s *Store) appendBlock(k Kind, blk blocks.Block, d digest, from *place) (*p
 // or broken.
 func (s *Store) packFor(k Kind, length int) (*pack, int64, error) {
 	if p := s.active[k]; p != nil {
+		lost := k == Kept && !s.stillAppendable(p, p.written) // only the holder of appending changes written
 		s.mu.Lock()
-		if p.written+int64(length) > s.packSize && p.written > int64(len(packHeader(k))) {
+		if lost || p.written+int64(length) > s.packSize && p.written > int64(len(packHeader(k))) {
 			p.over = true
 		}
 		at, over := p.written, p.over
@@ -204,22 +205,29 @@ func (s *Store) lockPlaces() error {
 func (s *Store) unlockPlaces() { <-s.placing }
 
 // writeRound notes in the index what was synced and what was met again. Its batch is synced when much
-// is behind, and when it says what the packs do not: that one failed, or that a block was met again.
+// is behind, and when it says what the packs do not: that one failed, or that a block was met again or repaired.
 func (s *Store) writeRound(took []taken, touched map[digest]uint64, epoch uint32) error {
 	if err := s.lockPlaces(); err != nil {
 		return err
 	}
 	defer s.unlockPlaces()
 	sync := len(touched) > 0
+	var repairs uint64
 	for _, t := range took {
 		sync = sync || t.err != nil
 		for _, w := range t.blocks {
 			s.lag += w.weight()
+			if w.repair && t.err == nil {
+				repairs++
+			}
 		}
 	}
-	sync = sync || s.lag >= indexEvery
+	sync = sync || repairs > 0 || s.lag >= indexEvery
 	err := s.index.write(sync, func(b *pebble.Batch) error {
 		if err := s.fillTouched(b, touched, epoch); err != nil {
+			return err
+		}
+		if err := s.fillRepairs(b, repairs); err != nil {
 			return err
 		}
 		return fillRound(b, took, touched, epoch)
@@ -231,6 +239,18 @@ func (s *Store) writeRound(took []taken, touched map[digest]uint64, epoch uint32
 		s.lag = 0
 	}
 	return nil
+}
+
+// fillRepairs adds to the count of repaired blocks.
+func (s *Store) fillRepairs(b *pebble.Batch, repairs uint64) error {
+	if repairs == 0 {
+		return nil
+	}
+	now := s.now().UnixNano()
+	return s.putHealth(b, func(r *healthRecord) {
+		r.repaired += repairs
+		r.repairedAt = now
+	})
 }
 
 // syncPack makes a pack's bytes durable, and its name where it is new.

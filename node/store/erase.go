@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -36,18 +35,26 @@ func (s *Store) erase(dead []entry) error {
 
 // overwrite puts a filler in the place of each block, durably.
 func (s *Store) overwrite(id uint64, entries []entry) error {
-	f, err := s.fs.OpenReadWrite(s.fs.PathJoin(s.dir, packDir(Kept), packName(id)), diskWrites)
+	// Opening would create a missing pack, and writing would extend a truncated one: both would hide the damage.
+	info, err := s.fs.Stat(s.packPath(id))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+	f, err := s.fs.OpenReadWrite(s.packPath(id), diskWrites)
+	if err != nil {
+		return err
+	}
 	for _, e := range entries {
+		if e.offset > info.Size() {
+			continue
+		}
 		zeros := pooled.Get(e.length)
 		clear(zeros)
 		name := cidOf(cid.Raw, sha256.Sum256(zeros)).Bytes() // as long as every other
-		_, err = f.WriteAt(zeros, e.offset)
+		_, err = f.WriteAt(zeros[:min(int64(e.length), info.Size()-e.offset)], e.offset)
 		pooled.Put(zeros)
 		if err == nil {
 			_, err = f.WriteAt(name, e.offset-int64(len(name)))
@@ -57,27 +64,4 @@ func (s *Store) overwrite(id uint64, entries []entry) error {
 		}
 	}
 	return errors.Join(f.SyncData(), f.Close())
-}
-
-// Damaged notes that a block's bytes here are not the right ones: it is no hit any more, and not held
-// (Has), so that adding it writes it anew.
-func (s *Store) Damaged(ctx context.Context, c cid.Cid) error {
-	d, err := digestOf(c)
-	if err != nil {
-		return fmt.Errorf("block %s: %w", c, err)
-	}
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.leave()
-	if err := s.lockPlaces(); err != nil {
-		return err
-	}
-	defer s.unlockPlaces()
-	p, ok, err := s.index.find(Kept, d)
-	if err != nil || !ok {
-		return err
-	}
-	p.flags |= condemned
-	return s.index.writeAlive(true, func(b *pebble.Batch) error { return putPlace(b, Kept, d, p) })
 }

@@ -57,6 +57,15 @@ func OpenFile(ctx context.Context, root cid.Cid, key [32]byte, src Source) (*Fil
 }
 
 func fetchManifest(ctx context.Context, root cid.Cid, key [32]byte, src Source) (*manifest, error) {
+	data, err := manifestBytes(ctx, root, src)
+	if err != nil {
+		return nil, err
+	}
+	return openManifest(data, key)
+}
+
+// manifestBytes fetches a manifest block and verifies it.
+func manifestBytes(ctx context.Context, root cid.Cid, src Source) ([]byte, error) {
 	if !root.Defined() || root.Type() != cid.DagCBOR {
 		return nil, fmt.Errorf("%w: %w", ErrManifest, ErrUnsupported)
 	}
@@ -66,11 +75,9 @@ func fetchManifest(ctx context.Context, root cid.Cid, key [32]byte, src Source) 
 		}
 		data := blk.RawData()
 		if !nameOf(cid.DagCBOR, data).Equals(root) {
-			if data, err = refetch(ctx, src, root); err != nil {
-				return nil, err
-			}
+			return refetch(ctx, src, root)
 		}
-		return openManifest(data, key)
+		return data, nil
 	}
 	return nil, ErrNotFound
 }

@@ -86,6 +86,18 @@ func (o *openPacks) drop(k Kind, id uint64) {
 	}
 }
 
+// opened lists the open packs of a kind.
+func (o *openPacks) opened(k Kind) (ids []uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for key := range o.files {
+		if key.kind == k {
+			ids = append(ids, key.id)
+		}
+	}
+	return ids
+}
+
 // evict closes the file nobody reads that was asked for longest ago; where all are in use, one more
 // than the limit is open. mu is held.
 func (o *openPacks) evict() {

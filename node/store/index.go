@@ -21,7 +21,10 @@ import (
 //
 //	"b" kind multihash   where a block lies: flags (1 byte), pack (8), offset of its bytes (8), length (4),
 //	                     epoch in which it was added last (4; version 1 had none, which reads as 0)
+//	"d"                  present while damage waits for its assessment (health.go); empty
 //	"e"                  the present epoch (4)
+//	"h"                  version (1), end of the last complete scrub (8), repaired blocks (8), time of the
+//	                     last repair (8); times are Unix nanoseconds, 0 for never
 //	"s"                  the digest at which a scrub goes on
 //	"p" kind pack (8)    a pack: flags (1), the offset up to which its blocks are indexed (8)
 //	"v"                  the format version (1)
@@ -33,6 +36,9 @@ const (
 	// condemned is set on a block by the collector before it goes; a condemned block is never a hit
 	// and never counted by Has.
 	condemned = 1 << 0
+	// damaged is set beside condemned on a block that failed verification. The collector leaves its pack
+	// alone while the block is live: it may be the only replica, and readable again later.
+	damaged = 1 << 1
 	// retired is set on a pack that is never appended to again.
 	retired = 1 << 0
 )

@@ -38,6 +38,7 @@ type pack struct {
 type written struct {
 	digest digest
 	place  place
+	repair bool // it replaces a damaged or missing block
 }
 
 // weight is what the block counts for in Store.unsynced.

@@ -16,22 +16,30 @@ import (
 // are found too. It returns ErrNotFound when there is none and ErrCorrupt when the disk gave other
 // bytes. Verifying costs a SHA-256 of the block, about 0.6 ms a MiB.
 func (s *Store) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
-	d, data, err := s.read(ctx, c, func(n int) []byte { return make([]byte, n) })
+	e, data, err := s.read(ctx, c, func(n int) []byte { return make([]byte, n) })
 	if err != nil {
 		return nil, err
 	}
-	if sha256.Sum256(data) != d {
-		s.log.ErrorContext(ctx, "block on disk is corrupt", "cid", c)
-		select {
-		case s.corrupt <- c:
-		default: // the next read or a scrub finds it again
-		}
+	if sha256.Sum256(data) != e.digest {
+		s.reportCorrupt(ctx, "block on disk is corrupt", c, e.place, ErrCorrupt)
 		return nil, fmt.Errorf("block %s: %w", c, ErrCorrupt)
 	}
 	return blocks.NewBlockWithCid(data, c)
 }
 
-// Corrupt yields blocks whose bytes Block has found wrong, for one receiver who mends them.
+// reportCorrupt logs a failed read and passes the block to the receiver of Corrupt, unless the damage is known.
+func (s *Store) reportCorrupt(ctx context.Context, message string, c cid.Cid, p place, err error) {
+	if s.isDamaged(p) {
+		return
+	}
+	s.log.ErrorContext(ctx, message, "cid", c, "pack", packName(p.pack), "error", err)
+	select {
+	case s.corrupt <- c:
+	default: // the next read or a scrub finds it again
+	}
+}
+
+// Corrupt yields blocks that a read found wrong or unreadable, for one receiver that repairs them.
 func (s *Store) Corrupt() <-chan cid.Cid { return s.corrupt }
 
 // Blocks yields the blocks of want in order, kept or cached, until one cannot be read. They are NOT
@@ -55,33 +63,33 @@ func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 var _ Source = (*Store)(nil)
 
 // read finds a block and reads its bytes into memory from buffer, without checking them.
-func (s *Store) read(ctx context.Context, c cid.Cid, buffer func(int) []byte) (digest, []byte, error) {
+func (s *Store) read(ctx context.Context, c cid.Cid, buffer func(int) []byte) (entry, []byte, error) {
 	d, err := digestOf(c)
 	if err != nil {
-		return d, nil, fmt.Errorf("block %s: %w", c, err)
+		return entry{}, nil, fmt.Errorf("block %s: %w", c, err)
 	}
 	if err := context.Cause(ctx); err != nil {
-		return d, nil, fmt.Errorf("block %s: %w", c, err)
+		return entry{}, nil, fmt.Errorf("block %s: %w", c, err)
 	}
 	if err := s.enter(); err != nil {
-		return d, nil, err
+		return entry{}, nil, err
 	}
 	defer s.leave()
 	p, f, err := s.openAt(d)
-	if err != nil && !errors.Is(err, errOpenPack) {
-		return d, nil, fmt.Errorf("block %s: %w", c, err)
+	if errors.Is(err, errOpenPack) && !outOfResources(err) {
+		s.reportCorrupt(ctx, "pack cannot be opened", c, p, err)
+		return entry{}, nil, fmt.Errorf("block %s: %w: %w", c, ErrCorrupt, err)
 	}
 	if err != nil {
-		s.log.ErrorContext(ctx, "pack cannot be opened", "cid", c, "pack", packName(p.pack), "error", err)
-		return d, nil, fmt.Errorf("block %s: %w: %w", c, ErrCorrupt, err)
+		return entry{}, nil, fmt.Errorf("block %s: %w", c, err)
 	}
 	defer s.files.release(f)
 	data := buffer(p.length)
 	if n, err := f.ReadAt(data, p.offset); n < len(data) {
-		s.log.ErrorContext(ctx, "block on disk cannot be read", "cid", c, "pack", packName(p.pack), "error", err)
-		return d, nil, fmt.Errorf("block %s: %w: %w", c, ErrCorrupt, err)
+		s.reportCorrupt(ctx, "block on disk cannot be read", c, p, err)
+		return entry{}, nil, fmt.Errorf("block %s: %w: %w", c, ErrCorrupt, err)
 	}
-	return d, data, nil
+	return entry{d, p}, data, nil
 }
 
 var errOpenPack = errors.New("open pack")
@@ -109,8 +117,9 @@ func (s *Store) openAt(d digest) (place, *packFile, error) {
 }
 
 // locate finds a block, kept before cached, durable or not. What waits is asked first: a round puts
-// blocks into the index before it takes them from there.
+// blocks into the index before it takes them from there. A damaged or condemned kept block is the last choice.
 func (s *Store) locate(d digest) (Kind, place, error) {
+	var unusable *place
 	for _, k := range []Kind{Kept, Cached} {
 		s.mu.Lock()
 		blk, ok := s.pending[k][d]
@@ -118,9 +127,16 @@ func (s *Store) locate(d digest) (Kind, place, error) {
 		if ok {
 			return k, blk.place, nil
 		}
-		if p, ok, err := s.index.find(k, d); ok || err != nil {
+		p, ok, err := s.index.find(k, d)
+		if err != nil || ok && (k == Cached || s.usable(k, p)) {
 			return k, p, err
 		}
+		if ok {
+			unusable = new(p)
+		}
+	}
+	if unusable != nil {
+		return Kept, *unusable, nil
 	}
 	return 0, place{}, ErrNotFound
 }

@@ -45,6 +45,9 @@ func (s *Store) recoverKind(ctx context.Context, k Kind) error {
 			return err
 		}
 		s.nextPack = max(s.nextPack, id+1)
+		if fault, _ := s.faultOf(id); k == Kept && fault.Problem == PackUnreadable {
+			continue
+		}
 		r := recovery{store: s, kind: k, id: id, path: s.fs.PathJoin(dir, name)}
 		end, usable, err := r.run()
 		if err != nil {
@@ -88,7 +91,7 @@ func (r *recovery) run() (end int64, usable bool, err error) {
 	switch {
 	case err != nil:
 		return 0, false, err
-	case known && record.flags&retired != 0 && record.indexed == 0: // failed before anything in it was durable
+	case known && record.flags&retired != 0 && record.indexed == 0: // no block in it is needed
 		return 0, false, errors.Join(s.fs.Remove(r.path), s.syncDir(s.fs.PathDir(r.path)))
 	case known && record.flags&retired != 0:
 		return record.indexed, false, nil
@@ -226,10 +229,11 @@ func (r *recovery) index(found []written, upto int64, flags byte) error {
 	x := r.store.index
 	return x.writeAlive(true, func(b *pebble.Batch) error {
 		for _, w := range found {
-			if _, ok, err := x.find(r.kind, w.digest); ok || err != nil {
-				if err != nil {
-					return err
-				}
+			old, ok, err := x.find(r.kind, w.digest)
+			if err != nil {
+				return err
+			}
+			if ok && r.store.usable(r.kind, old) {
 				continue
 			}
 			if err := putPlace(b, r.kind, w.digest, w.place); err != nil {

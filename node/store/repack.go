@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"math"
 	"os"
 	"slices"
 
@@ -17,15 +19,18 @@ import (
 // repackAll rewrites the packs of which less than half stays, and deletes those of which nothing does.
 func (r *collector) repackAll(ctx context.Context) error {
 	s := r.store
+	if err := r.forgetMissingPacks(); err != nil {
+		return err
+	}
 	packs, err := s.closedPacks(Kept)
 	if err != nil {
 		return err
 	}
 	for _, p := range packs {
-		if r.live[p.id] > p.size/2 {
+		if !r.shouldRewrite(p) {
 			continue
 		}
-		freed, err := s.dropPack(ctx, Kept, p.id)
+		freed, err := r.rewrite(ctx, p.id)
 		switch {
 		case errors.Is(err, ErrCorrupt): // left for a scrub to heal
 			s.log.WarnContext(ctx, "pack cannot be rewritten", "pack", packName(p.id), "error", err)
@@ -37,6 +42,67 @@ func (r *collector) repackAll(ctx context.Context) error {
 		r.done.Freed += freed
 	}
 	return nil
+}
+
+// shouldRewrite selects packs that are mostly garbage, and truncated ones whose lost blocks are not needed.
+func (r *collector) shouldRewrite(p packInfo) bool {
+	switch fault := r.currentFault(p.id); {
+	case r.pinned[p.id]:
+		return false
+	case fault.Problem != "":
+		return fault.Problem == PackTruncated && fault == r.faults[p.id]
+	}
+	return r.live[p.id] <= p.size/2
+}
+
+func (r *collector) rewrite(ctx context.Context, id uint64) (freed int64, err error) {
+	if fault := r.faults[id]; fault.Problem == PackTruncated && fault == r.currentFault(id) {
+		return r.store.dropPackUpTo(ctx, Kept, id, fault.readable)
+	}
+	return r.store.dropPack(ctx, Kept, id)
+}
+
+func (r *collector) currentFault(id uint64) PackFault {
+	fault, _ := r.store.faultOf(id)
+	return fault
+}
+
+// forgetMissingPacks deletes the records of missing packs whose blocks were all replaced or are not needed.
+func (r *collector) forgetMissingPacks() error {
+	s := r.store
+	for id, fault := range r.faults {
+		if fault.Problem != PackMissing || r.pinned[id] || r.live[id] > 0 {
+			continue
+		}
+		err := s.index.writeAlive(true, func(b *pebble.Batch) error { return b.Delete(packKey(Kept, id), nil) })
+		if err != nil {
+			return fmt.Errorf("forget pack %s: %w", packName(id), err)
+		}
+		s.files.drop(Kept, id)
+		s.clearFault(id)
+	}
+	return nil
+}
+
+// settledFaults returns the faulty packs that receive no more blocks and have none waiting for a round.
+func (s *Store) settledFaults() map[uint64]PackFault {
+	s.appending[Kept].Lock()
+	defer s.appending[Kept].Unlock()
+	s.health.mu.Lock()
+	faults := maps.Clone(s.health.faults)
+	s.health.mu.Unlock()
+	maps.DeleteFunc(faults, func(id uint64, _ PackFault) bool { return s.waits(Kept, id) })
+	if p := s.active[Kept]; p != nil {
+		if _, faulty := faults[p.id]; faulty {
+			s.mu.Lock()
+			p.over = true
+			p.closeSync()
+			s.mu.Unlock()
+			s.active[Kept] = nil
+			p.w.Close()
+		}
+	}
+	return faults
 }
 
 type packInfo struct {
@@ -73,6 +139,11 @@ func (s *Store) closedPacks(k Kind) (packs []packInfo, err error) {
 // order is: what is moved durable in its new pack; the index that points there synced; then the file
 // goes. Whenever that is cut short, the blocks are in one of the two, and the next collection goes on.
 func (s *Store) dropPack(ctx context.Context, k Kind, id uint64) (freed int64, err error) {
+	return s.dropPackUpTo(ctx, k, id, math.MaxInt64)
+}
+
+// dropPackUpTo is dropPack for a file that may be truncated at size. No entry may point past that.
+func (s *Store) dropPackUpTo(ctx context.Context, k Kind, id uint64, size int64) (freed int64, err error) {
 	if s.waits(k, id) {
 		return 0, nil // a round of it is still to come
 	}
@@ -82,7 +153,8 @@ func (s *Store) dropPack(ctx context.Context, k Kind, id uint64) (freed int64, e
 	}
 	m := mover{store: s, kind: k, id: id, batch: s.NewBatch(k)}
 	defer m.batch.Abort()
-	if err := m.walk(ctx, record.indexed); err != nil {
+	m.truncated = size < record.indexed
+	if err := m.walk(ctx, min(size, record.indexed)); err != nil {
 		return 0, err
 	}
 	if err := m.batch.commit(ctx); err != nil {
@@ -92,11 +164,13 @@ func (s *Store) dropPack(ctx context.Context, k Kind, id uint64) (freed int64, e
 		return 0, err
 	}
 	record.flags |= retired
+	record.indexed = 0 // from here on the file may be absent without being lost
 	err = s.index.writeAlive(true, func(b *pebble.Batch) error { return putPack(b, k, id, record) })
 	if err != nil {
 		return 0, err
 	}
 	s.files.drop(k, id)
+	s.clearFault(id)
 	return max(0, m.size-m.moved), s.deletePack(k, id)
 }
 
@@ -133,11 +207,13 @@ type mover struct {
 	gone  []entry // entries to be deleted, up to a page of them
 	size  int64
 	moved int64
+
+	truncated bool // the file may end in the middle of a section
 }
 
 func (m *mover) walk(ctx context.Context, end int64) error {
 	f, err := m.store.files.acquire(m.kind, m.id)
-	if errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) && m.kind == Cached {
 		return nil
 	}
 	if err != nil {
@@ -155,6 +231,9 @@ func (m *mover) walk(ctx context.Context, end int64) error {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		length, headLength, c := parseSection(head[:n])
+		if m.truncated && (headLength == 0 && n < len(head) || at+int64(headLength+length) > end) {
+			return nil
+		}
 		if headLength == 0 {
 			return fmt.Errorf("%w: no section at offset %d", ErrCorrupt, at)
 		}
@@ -190,6 +269,9 @@ func (m *mover) section(ctx context.Context, e entry, read func() (blocks.Block,
 	}
 	if !ok || p.pack != m.id || p.offset != e.offset {
 		return nil // another section has it
+	}
+	if p.flags&damaged != 0 { // found since the collection looked at it
+		return fmt.Errorf("block at offset %d: %w", e.offset, ErrCorrupt)
 	}
 	if m.kind == Kept && p.flags&condemned == 0 {
 		blk, err := read()
@@ -244,7 +326,7 @@ func (b *Batch) move(ctx context.Context, blk blocks.Block, d digest, from place
 		return err
 	}
 	defer s.appending[b.kind].Unlock()
-	p, end, err := s.appendBlock(b.kind, blk, d, &from)
+	p, end, err := s.appendBlock(b.kind, blk, d, &from, false)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -12,56 +13,154 @@ import (
 	"github.com/valise-mail/valise/internal/pooled"
 )
 
-// scrubPage is how many blocks are looked up, and noted as read, at a time.
-const scrubPage = 64
+const (
+	// scrubPage is how many blocks are looked up at a time.
+	scrubPage = 64
+	// scrubSaveEvery is how much of a scrub a crash can undo.
+	scrubSaveEvery = time.Second
+)
 
-// Scrub reads every kept block again, at most rate bytes a second (0: as fast as it can), and calls
-// bad for each whose bytes are not those its name says. The block is named as raw whatever it
-// was: the index knows digests. Scrub goes on where an earlier one was cut off, and returns nil after
-// the last block; an error of bad ends it.
+// Scrub checks the pack files and reads every kept block again, at most rate bytes a second (0: no limit). It
+// calls bad for each block whose bytes do not match its name. The block is named as raw whatever it was: the
+// index knows digests. Scrub resumes where an earlier one was interrupted, also across restarts; an error of
+// bad interrupts it. After the last block it records the time in Health and requests an assessment (see
+// Unassessed), which also finds blocks that the index has lost. Only one Scrub may run at a time.
 func (s *Store) Scrub(ctx context.Context, rate int64, bad func(context.Context, cid.Cid) error) error {
-	from, err := s.scrubbed()
-	for done := false; err == nil && !done; {
-		if from, done, err = s.scrubSome(ctx, from, rate, bad); err == nil {
-			err = s.noteScrubbed(from, done)
-		}
-	}
+	r := scrubRun{store: s, rate: rate, bad: bad}
+	err := r.run(ctx)
 	if err != nil {
-		return fmt.Errorf("scrub: %w", err)
+		return fmt.Errorf("scrub: %w", errors.Join(err, r.save()))
+	}
+	return s.finishScrub()
+}
+
+// A scrubRun is one call of Scrub.
+type scrubRun struct {
+	store *Store
+	rate  int64
+	bad   func(context.Context, cid.Cid) error
+	from  digest // all blocks before it have been read
+	saved time.Time
+}
+
+func (r *scrubRun) run(ctx context.Context) error {
+	s := r.store
+	s.health.mu.Lock()
+	r.from = s.health.scrubFrom
+	s.health.mu.Unlock()
+	if err := r.save(); err != nil {
+		return err
+	}
+	if err := s.CheckPacks(); err != nil {
+		return err
+	}
+	s.reopenPacks()
+	for done := false; !done; {
+		if err := s.enter(); err != nil {
+			return err
+		}
+		page, next, last, err := s.index.page(Kept, r.from, scrubPage)
+		s.leave()
+		if err != nil {
+			return err
+		}
+		for i, e := range page {
+			after := next
+			if i+1 < len(page) {
+				after = page[i+1].digest
+			} else if last {
+				after = e.digest
+			}
+			if err := r.block(ctx, e, after); err != nil {
+				return err
+			}
+		}
+		done = last
 	}
 	return nil
 }
 
-func (s *Store) scrubSome(ctx context.Context, from digest, rate int64, bad func(context.Context, cid.Cid) error) (digest, bool, error) {
-	if err := s.enter(); err != nil {
-		return from, false, err
+// block verifies one block and advances the position to after.
+func (r *scrubRun) block(ctx context.Context, e entry, after digest) error {
+	s := r.store
+	if err := context.Cause(ctx); err != nil {
+		return err
 	}
-	page, next, done, err := s.index.page(Kept, from, scrubPage)
-	s.leave()
+	if !s.usable(Kept, e.place) {
+		r.from = after
+		return nil
+	}
+	begun := time.Now()
+	ok, err := s.sound(ctx, e.digest)
 	if err != nil {
-		return from, false, err
+		return err
 	}
-	for _, e := range page {
-		if e.flags&condemned != 0 {
-			continue
-		}
-		begun := time.Now()
-		ok, err := s.sound(ctx, e.digest)
-		if err != nil {
-			return from, false, err
-		}
-		if !ok {
-			c := cidOf(cid.Raw, e.digest)
-			s.log.ErrorContext(ctx, "block on disk is corrupt", "cid", c, "pack", packName(e.pack))
-			if err := bad(ctx, c); err != nil {
-				return from, false, err
-			}
-		}
-		if rate > 0 {
-			rest(ctx, time.Duration(e.length)*time.Second/time.Duration(rate)-time.Since(begun))
+	if !ok {
+		c := cidOf(cid.Raw, e.digest)
+		s.log.ErrorContext(ctx, "block on disk is corrupt", "cid", c, "pack", packName(e.pack))
+		if err := r.bad(ctx, c); err != nil {
+			return err
 		}
 	}
-	return next, done, context.Cause(ctx)
+	r.from = after
+	if time.Since(r.saved) >= scrubSaveEvery {
+		if err := r.save(); err != nil {
+			return err
+		}
+	}
+	if r.rate > 0 {
+		rest(ctx, time.Duration(e.length)*time.Second/time.Duration(r.rate)-time.Since(begun))
+	}
+	return nil
+}
+
+// save makes the position durable.
+func (r *scrubRun) save() error {
+	s := r.store
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	r.saved = time.Now()
+	s.health.mu.Lock()
+	s.health.scrubbing = true
+	s.health.scrubFrom = r.from
+	s.health.mu.Unlock()
+	from := r.from
+	return s.index.writeAlive(true, func(b *pebble.Batch) error { return b.Set(scrubKey, from[:], nil) })
+}
+
+func (s *Store) finishScrub() error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	if err := s.lockPlaces(); err != nil {
+		return err
+	}
+	defer s.unlockPlaces()
+	now := s.now().UnixNano()
+	err := s.writeUnassessed(func(b *pebble.Batch) error {
+		return errors.Join(b.Delete(scrubKey, nil), s.putHealth(b, func(r *healthRecord) { r.scrubbed = now }))
+	})
+	if err != nil {
+		return fmt.Errorf("record the end of the scrub: %w", err)
+	}
+	s.health.mu.Lock()
+	defer s.health.mu.Unlock()
+	s.health.scrubbing = false
+	s.health.scrubFrom = digest{}
+	return nil
+}
+
+// reopenPacks closes the cached handles, so that a scrub reads the files that are in the folder now. The
+// handle of a faulty pack stays: it may be the only way left to read a removed file.
+func (s *Store) reopenPacks() {
+	for _, id := range s.files.opened(Kept) {
+		if _, faulty := s.faultOf(id); !faulty {
+			s.files.drop(Kept, id)
+		}
+	}
 }
 
 // sound tells whether a block reads back as its name says. One that went meanwhile is.
@@ -71,10 +170,13 @@ func (s *Store) sound(ctx context.Context, d digest) (bool, error) {
 	}
 	defer s.leave()
 	p, ok, err := s.index.find(Kept, d)
-	if err != nil || !ok || p.flags&condemned != 0 {
+	if err != nil || !ok || !s.usable(Kept, p) {
 		return true, err
 	}
 	f, err := s.files.acquire(Kept, p.pack)
+	if outOfResources(err) {
+		return false, err
+	}
 	if err != nil {
 		again, ok, findErr := s.index.find(Kept, d)
 		moved := findErr == nil && (!ok || again.pack != p.pack)
@@ -98,30 +200,4 @@ func rest(ctx context.Context, d time.Duration) {
 	case <-t.C:
 	case <-ctx.Done():
 	}
-}
-
-// scrubbed reads where the last scrub was cut off.
-func (s *Store) scrubbed() (from digest, err error) {
-	if err := s.enter(); err != nil {
-		return from, err
-	}
-	defer s.leave()
-	v, ok, err := s.index.get([]byte("s"))
-	if ok && len(v) == len(from) {
-		from = digest(v)
-	}
-	return from, err
-}
-
-func (s *Store) noteScrubbed(from digest, done bool) error {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.leave()
-	return s.index.writeAlive(false, func(b *pebble.Batch) error {
-		if done {
-			return b.Delete([]byte("s"), nil)
-		}
-		return b.Set([]byte("s"), from[:], nil)
-	})
 }

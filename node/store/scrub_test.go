@@ -108,7 +108,7 @@ func TestT7_ScrubGoesOnWhereItWasCutOff(t *testing.T) {
 	for _, n := range seen {
 		twice += n - 1
 	}
-	if len(seen) != len(blks) || twice != 10 {
+	if len(seen) != len(blks) || twice != 1 {
 		t.Errorf("%d of %d blocks seen, %d of them twice", len(seen), len(blks), twice)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -38,6 +39,8 @@ type Config struct {
 	PackSize int64
 	// Logger receives what an operator should know; nil discards it.
 	Logger *slog.Logger
+	// Now is the clock for the times in Health; nil means time.Now.
+	Now func() time.Time
 }
 
 // Validate names the first field that makes no sense.
@@ -80,6 +83,8 @@ type Store struct {
 	files    *openPacks
 	fatal    chan error
 	corrupt  chan cid.Cid
+	now      func() time.Time
+	health   healthState
 
 	kick chan struct{} // asks the committer for a round; closed by Close
 	done chan struct{} // closed when the committer has ended
@@ -141,6 +146,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		reserve:  c.Reserve,
 		free:     c.Free,
 		packSize: c.PackSize,
+		now:      c.Now,
 		fatal:    make(chan error, 1),
 		corrupt:  make(chan cid.Cid, 64),
 		placing:  make(chan struct{}, 1),
@@ -162,6 +168,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
+	}
+	if s.now == nil {
+		s.now = time.Now
 	}
 	if s.packSize == 0 {
 		s.packSize = defaultPackSize
@@ -199,6 +208,9 @@ func (s *Store) start(ctx context.Context, cache *pebble.Cache) (err error) {
 		return err
 	}
 	s.files = newOpenPacks(s.fs, s.dir)
+	if err := s.loadHealth(); err != nil {
+		return err
+	}
 	for _, k := range []Kind{Kept, Cached} {
 		if err := s.recoverKind(ctx, k); err != nil {
 			return fmt.Errorf("recover packs: %w", err)
@@ -319,8 +331,8 @@ func (s *Store) SetEpoch(epoch uint32) error {
 // Fatal yields an error once the index can no longer be written; the node must then stop.
 func (s *Store) Fatal() <-chan error { return s.fatal }
 
-// Has tells whether the block is durable here as a kept copy. Cached blocks and blocks that no
-// Commit has made durable do not count.
+// Has tells whether the block is durable here as a kept copy. Cached blocks, blocks that no
+// Commit has made durable, and blocks known to be damaged or in a lost pack do not count.
 func (s *Store) Has(c cid.Cid) bool {
 	d, err := digestOf(c)
 	if err != nil || s.enter() != nil {
@@ -331,7 +343,7 @@ func (s *Store) Has(c cid.Cid) bool {
 	if err != nil {
 		s.log.Error("block index cannot be read", "cid", c, "error", err)
 	}
-	return ok && err == nil && p.flags&condemned == 0
+	return ok && err == nil && s.usable(Kept, p)
 }
 
 // Size is the length of a block that is durable here, kept or cached. A kept block that is condemned is not
@@ -347,7 +359,7 @@ func (s *Store) Size(c cid.Cid) (n int, ok bool) {
 		if err != nil {
 			s.log.Error("block index cannot be read", "cid", c, "error", err)
 		}
-		if ok && err == nil && p.flags&condemned == 0 {
+		if ok && err == nil && s.usable(k, p) {
 			return p.length, true
 		}
 	}

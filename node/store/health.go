@@ -1,0 +1,276 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/pooled"
+)
+
+// Health is what a store knows about the state of its disk. It survives restarts.
+type Health struct {
+	Faults     []PackFault // oldest pack first
+	Repaired   uint64      // damaged or missing blocks that were written again, since the store was created
+	RepairedAt time.Time   // of the last of them; zero if there was none
+
+	Scrubbed      time.Time // when the last complete scrub ended; zero if there was none
+	Scrubbing     bool      // a scrub has started and not finished
+	ScrubProgress float64   // of that scrub, from 0 to 1
+}
+
+// healthState is the part of a Store that tracks damage.
+type healthState struct {
+	changed chan struct{} // capacity 1; see DamageFound
+
+	mu        sync.Mutex // guards the fields below; no other lock is taken while it is held
+	faults    map[uint64]PackFault
+	record    healthRecord
+	scrubbing bool
+	scrubFrom digest
+	// found increases with each new damage, and assessed is the value it had when the last finished
+	// assessment began. Both start at a random value, so a token from before a restart matches nothing.
+	found, assessed uint64
+}
+
+// A healthRecord is the value of the index key "h".
+type healthRecord struct {
+	scrubbed   int64 // Unix nanoseconds; 0: never
+	repaired   uint64
+	repairedAt int64  // Unix nanoseconds; 0: never
+	unknown    []byte // fields that a later release has appended
+}
+
+const (
+	healthVersion = 1
+	healthLength  = 1 + 3*8
+)
+
+var (
+	healthKey     = []byte("h")
+	unassessedKey = []byte("d")
+	scrubKey      = []byte("s")
+)
+
+func (r healthRecord) encode() []byte {
+	v := []byte{healthVersion}
+	v = binary.BigEndian.AppendUint64(v, uint64(r.scrubbed))
+	v = binary.BigEndian.AppendUint64(v, r.repaired)
+	v = binary.BigEndian.AppendUint64(v, uint64(r.repairedAt))
+	return append(v, r.unknown...)
+}
+
+// decodeHealth returns the zero record for a value that it cannot read, which costs one early scrub.
+func decodeHealth(v []byte) healthRecord {
+	if len(v) < healthLength || v[0] != healthVersion {
+		return healthRecord{}
+	}
+	return healthRecord{
+		scrubbed:   int64(binary.BigEndian.Uint64(v[1:])),
+		repaired:   binary.BigEndian.Uint64(v[9:]),
+		repairedAt: int64(binary.BigEndian.Uint64(v[17:])),
+		unknown:    v[healthLength:],
+	}
+}
+
+// loadHealth reads the persistent state and compares the index with the pack files.
+func (s *Store) loadHealth() error {
+	record, _, recordErr := s.index.get(healthKey)
+	position, _, positionErr := s.index.get(scrubKey)
+	_, unassessed, flagErr := s.index.get(unassessedKey)
+	if err := errors.Join(recordErr, positionErr, flagErr); err != nil {
+		return err
+	}
+	h := &s.health
+	h.changed = make(chan struct{}, 1)
+	h.faults = make(map[uint64]PackFault)
+	h.record = decodeHealth(record)
+	if len(position) == len(h.scrubFrom) {
+		h.scrubbing = true
+		h.scrubFrom = digest(position)
+	}
+	h.assessed = rand.Uint64()>>1 + 1
+	h.found = h.assessed
+	if unassessed {
+		h.found++
+	}
+	return s.checkPacks()
+}
+
+// Health returns the current state. It does no I/O.
+func (s *Store) Health() Health {
+	h := &s.health
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	out := Health{
+		Repaired:   h.record.repaired,
+		RepairedAt: timeOf(h.record.repairedAt),
+		Scrubbed:   timeOf(h.record.scrubbed),
+		Scrubbing:  h.scrubbing,
+	}
+	if h.scrubbing { // digests are uniformly distributed, and a scrub reads them in order
+		out.ScrubProgress = float64(binary.BigEndian.Uint32(h.scrubFrom[:])) / (1 << 32)
+	}
+	for _, id := range slices.Sorted(maps.Keys(h.faults)) {
+		out.Faults = append(out.Faults, h.faults[id])
+	}
+	return out
+}
+
+func timeOf(unixNano int64) time.Time {
+	if unixNano == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, unixNano).UTC()
+}
+
+// putHealth changes the health record and adds it to b. The caller holds placing, which orders the writes.
+func (s *Store) putHealth(b *pebble.Batch, change func(*healthRecord)) error {
+	s.health.mu.Lock()
+	defer s.health.mu.Unlock()
+	change(&s.health.record)
+	return b.Set(healthKey, s.health.record.encode(), nil)
+}
+
+// DamageFound notifies one receiver that Unassessed has a new token.
+func (s *Store) DamageFound() <-chan struct{} { return s.health.changed }
+
+func (h *healthState) notify() {
+	select {
+	case h.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Unassessed returns a non-zero token if blocks may have been lost since the last assessment. The store does
+// not know which contents a block belongs to: its owner must check them with Complete, report the incomplete
+// ones, and then pass the token to Assessed. Until then a token is returned, also after a restart.
+func (s *Store) Unassessed() (token uint64) {
+	s.health.mu.Lock()
+	defer s.health.mu.Unlock()
+	if s.health.found == s.health.assessed {
+		return 0
+	}
+	return s.health.found
+}
+
+// Assessed ends the assessment that began with token. It does nothing if more damage was found since.
+func (s *Store) Assessed(token uint64) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	if err := s.lockPlaces(); err != nil {
+		return err
+	}
+	defer s.unlockPlaces()
+	if token == 0 || token != s.Unassessed() {
+		return nil
+	}
+	err := s.index.writeAlive(false, func(b *pebble.Batch) error { return b.Delete(unassessedKey, nil) })
+	if err != nil {
+		return fmt.Errorf("end damage assessment: %w", err)
+	}
+	s.health.mu.Lock()
+	defer s.health.mu.Unlock()
+	s.health.assessed = token
+	return nil
+}
+
+// writeUnassessed durably writes what fill adds, together with the request for an assessment. The caller
+// holds placing.
+func (s *Store) writeUnassessed(fill func(*pebble.Batch) error) error {
+	err := s.index.writeAlive(true, func(b *pebble.Batch) error {
+		return errors.Join(fill(b), b.Set(unassessedKey, nil, nil))
+	})
+	if err != nil {
+		return err
+	}
+	s.health.mu.Lock()
+	s.health.found++
+	s.health.mu.Unlock()
+	s.health.notify()
+	return nil
+}
+
+// Complete reports whether every block under root is kept here. It reads and verifies manifests, and looks
+// chunks up in the index. An error means that it could not tell.
+func (s *Store) Complete(ctx context.Context, root cid.Cid) (bool, error) {
+	if !s.Has(root) {
+		return false, context.Cause(ctx)
+	}
+	if root.Type() == cid.Raw {
+		return true, nil
+	}
+	manifest, err := s.Block(ctx, root)
+	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	links, err := Links(manifest)
+	if err != nil {
+		return false, fmt.Errorf("manifest %s: %w", root, err)
+	}
+	for _, link := range links {
+		if ok, err := s.Complete(ctx, link); err != nil || !ok {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// Damaged records that a block's bytes here are wrong. The block no longer counts as held (Has), and adding
+// it writes it again.
+func (s *Store) Damaged(ctx context.Context, c cid.Cid) error {
+	d, err := digestOf(c)
+	if err != nil {
+		return fmt.Errorf("block %s: %w", c, err)
+	}
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	return s.markDamaged(d, nil)
+}
+
+// markDamaged flags a block. If seen is not nil, it does so only while the block is still in that place.
+func (s *Store) markDamaged(d digest, seen *place) error {
+	if err := s.lockPlaces(); err != nil {
+		return err
+	}
+	defer s.unlockPlaces()
+	p, ok, err := s.index.find(Kept, d)
+	if err != nil || !ok || !s.usable(Kept, p) {
+		return err
+	}
+	if seen != nil && (p.pack != seen.pack || p.offset != seen.offset) {
+		return nil
+	}
+	p.flags |= condemned | damaged
+	return s.writeUnassessed(func(b *pebble.Batch) error { return putPlace(b, Kept, d, p) })
+}
+
+// differs reports whether the disk fails to return data at p.
+func (s *Store) differs(p place, data []byte) bool {
+	f, err := s.files.acquire(Kept, p.pack)
+	if err != nil {
+		return !outOfResources(err)
+	}
+	defer s.files.release(f)
+	stored := pooled.Get(len(data))
+	defer pooled.Put(stored)
+	n, _ := f.ReadAt(stored, p.offset) // an error shows as a short read
+	return !bytes.Equal(stored[:n], data)
+}
