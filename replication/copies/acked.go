@@ -46,6 +46,12 @@ func (a *acked) has(root cid.Cid) bool {
 	return ok
 }
 
+func (a *acked) clear() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	clear(a.roots)
+}
+
 func (a *acked) remove(root cid.Cid) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

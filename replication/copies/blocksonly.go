@@ -151,6 +151,9 @@ func (w *BlocksOnly) done(root cid.Cid) {
 	w.k.mu.Unlock()
 }
 
+// ForgetPushes makes Hold verify every root again, after the disk has lost blocks.
+func (w *BlocksOnly) ForgetPushes() { w.c.acked.clear() }
+
 // Heal is Copies.Heal.
 func (w *BlocksOnly) Heal(ctx context.Context, id cid.Cid) error { return w.c.Heal(ctx, id) }
 

@@ -76,7 +76,7 @@ func (u *Upload) pick(tx Reader) (best []placement.Seat, err error) {
 		return down == 0, nil
 	}
 	if u.wish >= 0 {
-		if good, err := consider(u.wish, true); good || err != nil {
+		if good, err := consider(u.wish, true); good || u.insist || err != nil {
 			return best, err
 		}
 		best = nil // with a node away there might be too few

@@ -20,6 +20,11 @@ func (k *keeper) yieldExtras(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			k.c.log.DebugContext(ctx, "not all extra copies could be looked over", "error", err)
 		}
+		if k.own() && k.c.cfg.Leading() {
+			if err := k.dropStaleMarks(ctx); err != nil && ctx.Err() == nil {
+				k.c.log.DebugContext(ctx, "stale marks of lost roots could not be removed", "error", err)
+			}
+		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -243,6 +243,9 @@ func (k *keeper) heal(ctx context.Context, root cid.Cid, whole bool) error {
 		since, err = k.ask(ctx, root, was.epoch)
 	}
 	if err != nil {
+		if !errors.Is(err, ErrLater) && ctx.Err() == nil {
+			err = errors.Join(err, k.markLost(ctx, root))
+		}
 		return fmt.Errorf("copy root %s: %w", root, err)
 	}
 	if whole && !was.listed {
@@ -294,6 +297,7 @@ type standing struct {
 	wanted  bool   // it should be here
 	leaving bool   // it should not, but the seat has not ended
 	listed  bool   // as missing
+	lost    bool   // it is marked as lost
 	foreign bool   // the seat is another store's: a blocks-only node was wiped since it was asked
 	epoch   uint32 // the node's, of collection
 }
@@ -316,6 +320,7 @@ func (k *keeper) stands(tx Reader, root cid.Cid) (s standing, err error) {
 	seat, ok := placement.SeatOf(row, k.of.Node)
 	s.wanted, s.leaving = ok && seat.Wanted(), ok && !seat.Wanted()
 	s.listed = rec.misses(k.of.Node)
+	_, s.lost = tx.Get(lostKey(root))
 	s.foreign = ok && !k.own() && seat.Store != k.of.Store
 	return s, nil
 }
@@ -332,6 +337,7 @@ func found(tx ReadWriter, self peer.ID, root cid.Cid) error {
 	if !rec.found(self) {
 		return nil
 	}
+	clearLost(tx, root)
 	return putRecord(tx, root, rec)
 }
 
@@ -368,7 +374,7 @@ func (f *fetching) take(ctx context.Context, want []cid.Cid, depth int) error {
 	if depth > maxDepth {
 		return fmt.Errorf("more than %d manifests above a block", maxDepth)
 	}
-	for want = unique(want); len(want) > 0; {
+	for want = f.absentFirst(unique(want)); len(want) > 0; {
 		n := 1
 		for n < len(want) && isLeaf(want[n-1]) && isLeaf(want[n]) {
 			n++
@@ -392,6 +398,20 @@ func (f *fetching) take(ctx context.Context, want []cid.Cid, depth int) error {
 		want = want[n:]
 	}
 	return nil
+}
+
+// absentFirst moves the blocks that are not here to the front. An attempt on a large, lost root then fails
+// before it has read everything else again.
+func (f *fetching) absentFirst(ids []cid.Cid) []cid.Cid {
+	var absent, here []cid.Cid
+	for _, id := range ids {
+		if f.k.c.cfg.Disk.Has(id) {
+			here = append(here, id)
+		} else {
+			absent = append(absent, id)
+		}
+	}
+	return append(absent, here...)
 }
 
 // isLeaf says whether a block is known to have no links by its name alone.

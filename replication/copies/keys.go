@@ -14,6 +14,7 @@ import (
 //	cp ‖ partition ‖ root 1; which roots a partition has, for whoever has to fetch it whole
 //	cm ‖ peer ‖ root      1; what a node has to fetch: it is in the record's missing list and in the row
 //	cx ‖ peer ‖ root      1; where the node's copy is extra
+//	cl ‖ root             1; the root had no holder, and a keeper failed to fetch it (damage.go)
 //	co ‖ peer             uvarint; the node's epoch of collection (epochs.go)
 //
 // group is one byte from '0' to '9' and 'a' to 'f', partition two bytes big-endian, root the bytes
@@ -25,6 +26,7 @@ const (
 	missingPrefix   = "cm"
 	extraPrefix     = "cx"
 	epochPrefix     = "co"
+	lostPrefix      = "cl"
 )
 
 var present = []byte{1}
@@ -32,6 +34,8 @@ var present = []byte{1}
 func tableKey(g int) []byte { return append([]byte(tablePrefix), "0123456789abcdef"[g]) }
 
 func rootKey(root cid.Cid) []byte { return append([]byte(rootPrefix), root.Bytes()...) }
+
+func lostKey(root cid.Cid) []byte { return append([]byte(lostPrefix), root.Bytes()...) }
 
 func partitionKeys(partition uint16) []byte {
 	return binary.BigEndian.AppendUint16([]byte(partitionPrefix), partition)

@@ -21,7 +21,7 @@ func (c *Copies) Live(ctx context.Context, fn func(root cid.Cid) error) error {
 }
 
 // LiveOf is Live for a copy of another node, one without a ledger. held says whether that node is a
-// holder: then it has lost what it does not find.
+// holder, or has a damaged replica: then it has lost what it does not find.
 func (c *Copies) LiveOf(ctx context.Context, of placement.Copy, fn func(root cid.Cid, held bool) error) error {
 	prefix := []byte(rootPrefix)
 	for from := prefix; from != nil; {
@@ -35,7 +35,7 @@ func (c *Copies) LiveOf(ctx context.Context, of placement.Copy, fn func(root cid
 		})
 		for _, root := range roots {
 			if err == nil {
-				err = fn(root.id, root.held)
+				err = fn(root.id, root.held || root.damaged)
 			}
 		}
 		if err != nil {
@@ -49,6 +49,8 @@ func (c *Copies) LiveOf(ctx context.Context, of placement.Copy, fn func(root cid
 type liveRoot struct {
 	id   cid.Cid
 	held bool
+
+	damaged bool // the node has what is left of a replica
 }
 
 // livePage reads a page of records and returns the roots that are live on a node, and where the next page begins.
@@ -59,12 +61,29 @@ func (c *Copies) livePage(tx scanner, from []byte, of placement.Copy) (roots []l
 		if err != nil {
 			return err
 		}
-		if _, seated := placement.SeatOf(row, of.Node); seated || slices.Contains(rec.extra(), of) {
-			roots = append(roots, liveRoot{root, slices.Contains(holders(rec, row, stores), of.Node)})
+		_, seated := placement.SeatOf(row, of.Node)
+		wanted := seated || slices.Contains(rec.extra(), of)
+		damaged := rec.damagedAt(of.Node)
+		if !wanted && !damaged {
+			return nil
+		}
+		// The rest of a damaged extra replica stays for as long as there is no complete one.
+		if have := holders(rec, row, stores); wanted || len(have) == 0 {
+			roots = append(roots, liveRoot{id: root, held: slices.Contains(have, of.Node), damaged: damaged})
 		}
 		return nil
 	})
 	return roots, next, err
+}
+
+// MustKeep reports whether this node holds root or has a damaged replica of it. In both cases a collection
+// must not free the blocks below a manifest that it cannot read.
+func (c *Copies) MustKeep(tx Reader, root cid.Cid) (bool, error) {
+	rec, row, err := c.recordAndRow(tx, root)
+	if err != nil {
+		return false, err
+	}
+	return rec.damagedAt(c.cfg.Self) || slices.Contains(holders(rec, row, c.stores()), c.cfg.Self), nil
 }
 
 // Forget deletes a root's record and all that names it, inside the transaction that removes the last
@@ -87,6 +106,7 @@ func Forget(tx ReadWriter, root cid.Cid) error {
 	for _, copy := range rec.extra() {
 		tx.Delete(extraKey(copy.Node, root))
 	}
+	clearLost(tx, root)
 	tx.Delete(partitionKey(rec.Partition, root))
 	tx.Delete(rootKey(root))
 	return nil

@@ -40,7 +40,7 @@ func (c *Copies) Recheck(ctx context.Context, since uint64, whole func(context.C
 			if whole(ctx, root) {
 				continue
 			}
-			if err := c.confess(ctx, root); err != nil {
+			if err := c.reportDamaged(ctx, c.self(), root); err != nil {
 				return lost, fmt.Errorf("say that %s is lost here: %w", root, err)
 			}
 			lost++
@@ -71,23 +71,4 @@ func (c *Copies) newlyHeld(tx scanner, from []byte, since uint64) (roots []cid.C
 		return err
 	})
 	return roots, next, err
-}
-
-// confess says that this node, which counts as a holder of a root, is none.
-func (c *Copies) confess(ctx context.Context, root cid.Cid) error {
-	self, stores := c.cfg.Self, c.stores()
-	c.acked.remove(root)
-	return c.changeRecord(ctx, root, func(tx ledgerTx, rec *rootRecord, row []placement.Seat) (bool, error) {
-		if !slices.Contains(holders(rec, row, stores), self) {
-			return false, nil
-		}
-		if rec.dropExtra(self) {
-			tx.Delete(extraKey(self, root))
-		}
-		if _, seated := placement.SeatOf(row, self); seated {
-			rec.miss(self)
-			tx.Put(missingKey(self, root), present)
-		}
-		return true, nil
-	})
 }

@@ -34,6 +34,7 @@ type rootRecord struct {
 	Partition uint16   `cbor:"1,keyasint,omitempty"`
 	Missing   [][]byte `cbor:"2,keyasint,omitempty"` // peer ids
 	Extra     [][]byte `cbor:"3,keyasint,omitempty"` // 16 bytes store id, then the peer id
+	Damaged   [][]byte `cbor:"4,keyasint,omitempty"` // ids of peers that held the root and lost blocks of it
 }
 
 func (r *rootRecord) misses(id peer.ID) bool {
@@ -56,7 +57,9 @@ func (r *rootRecord) miss(id peer.ID) {
 // found ends the missing of a node; false if it was not.
 func (r *rootRecord) found(id peer.ID) bool {
 	n := len(r.Missing)
-	r.Missing = slices.DeleteFunc(r.Missing, func(b []byte) bool { return string(b) == string(id) })
+	isNode := func(b []byte) bool { return string(b) == string(id) }
+	r.Missing = slices.DeleteFunc(r.Missing, isNode)
+	r.Damaged = slices.DeleteFunc(r.Damaged, isNode)
 	return len(r.Missing) < n
 }
 

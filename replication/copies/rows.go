@@ -50,7 +50,13 @@ func (k *keeper) fill(ctx context.Context, rows []int) (done []int, err error) {
 	for range min(keeperParallel, len(rows)) {
 		wg.Go(func() {
 			for r := range work {
-				failed := k.each(ctx, partitionKeys(uint16(r)), 1, func(root cid.Cid) error { return k.tend(ctx, root, true) })
+				failed := k.each(ctx, partitionKeys(uint16(r)), 1, func(root cid.Cid) error {
+					err := k.tend(ctx, root, true)
+					if err != nil && k.listedAsLost(root) { // it must not hold up the other roots of the row
+						return nil
+					}
+					return err
+				})
 				mu.Lock()
 				if failed == nil {
 					done = append(done, r)

@@ -25,6 +25,7 @@ type Upload struct {
 	c         *Copies
 	partition uint16
 	wish      int              // the partition to take if it has a row; negative: any
+	insist    bool             // take that partition even if nodes of its row seem to be down
 	kept      bool             // this node is in the row
 	need      int              // copies that must be durable
 	nodes     []placement.Node // members at the start
@@ -56,17 +57,18 @@ type Upload struct {
 // Begin starts an upload: it picks a partition, at random among those whose row has this node if
 // there are any, and opens streams to the row's other nodes without waiting for them. It waits
 // for the ledger to have a table. If ctx ends before Commit has succeeded, so do the streams.
-func (c *Copies) Begin(ctx context.Context) (*Upload, error) { return c.begin(ctx, -1) }
+func (c *Copies) Begin(ctx context.Context) (*Upload, error) { return c.begin(ctx, -1, false) }
 
 // BeginIn is Begin in a partition, if all its nodes seem to be there: that of other roots, of which this one has blocks. They need not be added where all nodes have them that are to hold
 // this root. Where some do not, the upload fails with ErrNotDurable.
 func (c *Copies) BeginIn(ctx context.Context, partition uint16) (*Upload, error) {
-	return c.begin(ctx, int(partition))
+	return c.begin(ctx, int(partition), false)
 }
 
-func (c *Copies) begin(ctx context.Context, wish int) (*Upload, error) {
+func (c *Copies) begin(ctx context.Context, wish int, insist bool) (*Upload, error) {
 	u := &Upload{
 		wish:       wish,
+		insist:     insist,
 		c:          c,
 		nodes:      c.cfg.Nodes(),
 		site:       make(map[peer.ID]string),

@@ -1,0 +1,304 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/placement"
+	"github.com/valise-mail/valise/replication"
+)
+
+// damageBatch is how many roots one transaction reports as damaged.
+const damageBatch = 64
+
+// ReportDamage checks every root that a replica holds according to the ledger. incomplete receives a page of
+// roots and returns those that lack blocks there. They stop counting as replicas, and the replica's keeper
+// fetches them again. The replica is this node's or a blocks-only node's. It returns how many it reported.
+func (c *Copies) ReportDamage(
+	ctx context.Context, of placement.Copy, incomplete func(context.Context, []cid.Cid) ([]cid.Cid, error),
+) (reported int, err error) {
+	if of.Node == c.cfg.Self {
+		c.acked.clear()
+	}
+	for from := []byte(rootPrefix); from != nil; {
+		if err := context.Cause(ctx); err != nil {
+			return reported, err
+		}
+		var page []liveRoot
+		err := c.led.View(func(tx scanner) (err error) {
+			page, from, err = c.livePage(tx, from, of)
+			return err
+		})
+		if err != nil {
+			return reported, fmt.Errorf("list replicas: %w", err)
+		}
+		var roots []cid.Cid
+		for _, root := range page {
+			if root.held {
+				roots = append(roots, root.id)
+			}
+		}
+		if len(roots) == 0 {
+			continue
+		}
+		if roots, err = incomplete(ctx, roots); err != nil {
+			return reported, fmt.Errorf("check replicas: %w", err)
+		}
+		for batch := range slices.Chunk(roots, damageBatch) {
+			if err := c.reportDamaged(ctx, of, batch...); err != nil {
+				return reported, fmt.Errorf("report damaged replicas: %w", err)
+			}
+			reported += len(batch)
+		}
+	}
+	return reported, nil
+}
+
+// reportDamaged removes a replica from the holders of roots.
+func (c *Copies) reportDamaged(ctx context.Context, of placement.Copy, roots ...cid.Cid) error {
+	stores := c.stores()
+	if stores[of.Node] != of.Store {
+		return errors.New("the member list names another store for the node")
+	}
+	if of.Node == c.cfg.Self {
+		for _, root := range roots {
+			c.acked.remove(root)
+		}
+	}
+	return c.led.Update(ctx, func(tx ledgerTx) error {
+		for _, root := range roots {
+			rec, row, err := c.recordAndRow(tx, root)
+			if errors.Is(err, ErrNotRecorded) {
+				continue
+			}
+			if err != nil {
+				return err
+			}
+			if !slices.Contains(holders(rec, row, stores), of.Node) {
+				continue
+			}
+			if rec.dropExtra(of.Node) {
+				tx.Delete(extraKey(of.Node, root))
+			}
+			if _, seated := placement.SeatOf(row, of.Node); seated {
+				rec.miss(of.Node)
+				tx.Put(missingKey(of.Node, root), present)
+			}
+			if !rec.damagedAt(of.Node) {
+				rec.Damaged = append(rec.Damaged, []byte(of.Node))
+			}
+			if err := putRecord(tx, root, rec); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (r *rootRecord) damagedAt(id peer.ID) bool {
+	return slices.ContainsFunc(r.Damaged, func(b []byte) bool { return string(b) == string(id) })
+}
+
+func (c *Copies) recordAndRow(tx Reader, root cid.Cid) (*rootRecord, []placement.Seat, error) {
+	rec, err := getRecord(tx, root)
+	if err != nil {
+		return nil, nil, err
+	}
+	row, _, err := c.tables.row(tx, rec.Partition)
+	return rec, row, err
+}
+
+// unheld reports whether root is recorded and has no holder.
+func (c *Copies) unheld(tx Reader, root cid.Cid) (bool, error) {
+	held, err := c.Holders(tx, root)
+	if errors.Is(err, ErrNotRecorded) {
+		return false, nil
+	}
+	return err == nil && len(held) == 0, err
+}
+
+// markLost follows a failed fetch. If no node holds root, it records the root as lost and lists it as missing
+// on the keeper's node, so that the rest of an incoming row can settle.
+func (k *keeper) markLost(ctx context.Context, root cid.Cid) error {
+	needed := func(tx Reader) (bool, error) {
+		if k.c.stores()[k.of.Node] != k.of.Store { // the member list is not loaded yet, so nobody seems to hold anything
+			return false, nil
+		}
+		if k.own() && k.c.acked.has(root) { // a repair has arrived meanwhile
+			return false, nil
+		}
+		now, err := k.stands(tx, root)
+		if err != nil || !now.wanted || now.foreign || now.lost && now.listed {
+			return false, err
+		}
+		return k.c.unheld(tx, root)
+	}
+	var mark bool
+	err := k.c.led.View(func(tx scanner) (err error) {
+		mark, err = needed(tx)
+		return err
+	})
+	if err != nil || !mark {
+		return err
+	}
+	err = k.c.changeRecord(ctx, root, func(tx ledgerTx, rec *rootRecord, _ []placement.Seat) (_ bool, err error) {
+		if mark, err = needed(tx); err != nil || !mark {
+			return false, err
+		}
+		rec.miss(k.of.Node)
+		tx.Put(missingKey(k.of.Node, root), present)
+		tx.Put(lostKey(root), present)
+		return true, nil
+	})
+	if err == nil && mark {
+		k.c.log.ErrorContext(ctx, "content is lost: no node has a complete replica", "root", root,
+			"hint", `"valise scrub --list" names the affected files`)
+	}
+	return err
+}
+
+// clearLost removes the mark of a lost root, if there is one.
+func clearLost(tx ReadWriter, root cid.Cid) {
+	if _, marked := tx.Get(lostKey(root)); marked {
+		tx.Delete(lostKey(root))
+	}
+}
+
+// listedAsLost reports whether the ledger already says that root is lost and missing on the keeper's node.
+func (k *keeper) listedAsLost(root cid.Cid) bool {
+	var now standing
+	err := k.c.led.View(func(tx scanner) (err error) {
+		now, err = k.stands(tx, root)
+		return err
+	})
+	return err == nil && now.lost && now.listed
+}
+
+// IsLost reports whether no node holds root and an attempt to fetch it from all of them has failed.
+func (c *Copies) IsLost(tx Reader, root cid.Cid) (bool, error) {
+	if _, marked := tx.Get(lostKey(root)); !marked {
+		return false, nil
+	}
+	return c.unheld(tx, root) // a node of an earlier release does not remove the mark
+}
+
+// IsDamaged reports whether root has no holder, or a replica that was reported as damaged and not repaired.
+func (c *Copies) IsDamaged(tx Reader, root cid.Cid) (bool, error) {
+	rec, row, err := c.recordAndRow(tx, root)
+	if errors.Is(err, ErrNotRecorded) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	waits := func(s placement.Seat) bool { return s.Wanted() && rec.misses(s.Node) && rec.damagedAt(s.Node) }
+	return slices.ContainsFunc(row, waits) || len(holders(rec, row, c.stores())) == 0, nil
+}
+
+// LostNow is IsLost in this node's current copy of the ledger. It is false if that cannot be read.
+func (c *Copies) LostNow(root cid.Cid) bool {
+	var lost bool
+	err := c.led.View(func(tx scanner) (err error) {
+		lost, err = c.IsLost(tx, root)
+		return err
+	})
+	return err == nil && lost
+}
+
+// Unrepaired counts the damaged replicas that a node still has to fetch, without those marked as lost.
+func (c *Copies) Unrepaired(tx Scanner, id peer.ID) (int, error) {
+	prefix := missingKeys(id)
+	n := 0
+	for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		root, err := cid.Cast(slices.Clone(key[len(prefix):]))
+		if err != nil {
+			return 0, fmt.Errorf("missing replica %x: %w", key, err)
+		}
+		rec, err := getRecord(tx, root)
+		if err != nil && !errors.Is(err, ErrNotRecorded) {
+			return 0, err
+		}
+		if _, lost := tx.Get(lostKey(root)); err == nil && !lost && rec.damagedAt(id) {
+			n++
+		}
+	}
+	return n, nil
+}
+
+// CountLost counts the roots for which IsLost is true.
+func (c *Copies) CountLost(tx Scanner) (n int, err error) {
+	for _, err := range c.Lost(tx, cid.Undef) {
+		if err != nil {
+			return 0, err
+		}
+		n++
+	}
+	return n, nil
+}
+
+// Lost yields the roots for which IsLost is true in key order, starting behind after, which may be cid.Undef.
+func (c *Copies) Lost(tx Scanner, after cid.Cid) iter.Seq2[cid.Cid, error] {
+	return func(yield func(cid.Cid, error) bool) {
+		for key := range tx.Scan(append(lostKey(after), 0), replication.PrefixEnd(LostPrefix())) {
+			root, ok := LostRoot(key)
+			if !ok {
+				continue
+			}
+			lost, err := c.unheld(tx, root)
+			if (lost || err != nil) && !yield(root, err) {
+				return
+			}
+		}
+	}
+}
+
+// LostPrefix begins the ledger keys that mark lost roots, for watching them.
+func LostPrefix() []byte { return []byte(lostPrefix) }
+
+// LostRoot returns the root in a key under LostPrefix.
+func LostRoot(key []byte) (cid.Cid, bool) {
+	root, err := cid.Cast(slices.Clone(key[min(len(key), len(lostPrefix)):]))
+	return root, err == nil
+}
+
+// dropStaleMarks deletes the marks of roots that are no longer lost, which nodes of earlier releases leave.
+func (k *keeper) dropStaleMarks(ctx context.Context) error {
+	return k.each(ctx, LostPrefix(), 1, func(root cid.Cid) error {
+		var lost bool
+		err := k.c.led.View(func(tx scanner) (err error) {
+			lost, err = k.c.unheld(tx, root)
+			return err
+		})
+		if err != nil || lost {
+			return err
+		}
+		return k.c.led.Update(ctx, func(tx ledgerTx) error {
+			lost, err := k.c.unheld(tx, root)
+			if err == nil && !lost {
+				tx.Delete(lostKey(root))
+			}
+			return err
+		})
+	})
+}
+
+// BeginRepair starts an upload of a recorded root to the nodes of its row, whichever of them are reachable.
+// Each node replaces the blocks that it lacks or has damaged, and its keeper then makes it a holder again.
+// Nothing needs to be recorded. It returns ErrNotRecorded for an unknown root.
+func (c *Copies) BeginRepair(ctx context.Context, root cid.Cid) (*Upload, error) {
+	var rec *rootRecord
+	err := c.led.View(func(tx scanner) (err error) {
+		rec, err = getRecord(tx, root)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("begin repair of %s: %w", root, err)
+	}
+	return c.begin(ctx, int(rec.Partition), true)
+}
