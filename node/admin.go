@@ -52,6 +52,8 @@ var _ interface {
 	api.KeepingAdmin
 	api.DriveAdmin
 	api.SiteAdmin
+	api.DamageAdmin
+	api.RollbackAdmin
 } = admin{}
 
 func (n *Node) admin() admin {

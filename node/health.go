@@ -59,6 +59,9 @@ func (a admin) state(ctx context.Context) (s checks.State, err error) {
 		s.Oldest = waiting.Letters[0].Created
 	}
 	return s, errors.Join(err, c.Ledger.View(func(tx *replication.Tx) (err error) {
+		if err := a.addDamage(tx, &s); err != nil {
+			return err
+		}
 		if s.Rehearsed, err = backups.Rehearsed(tx); err == nil {
 			s.KeysAreOld, err = backups.KeysAreOld(tx)
 		}
@@ -75,6 +78,9 @@ func (a admin) health(ctx context.Context) (api.Health, error) {
 
 // Check implements api.SiteAdmin.
 func (a admin) Check(ctx context.Context) (api.Checked, error) {
+	if err := a.upkeep.status.Contents.Store.CheckPacks(); err != nil {
+		return api.Checked{}, err
+	}
 	if err := a.upkeep.watch.LookAround(ctx); err != nil {
 		return api.Checked{}, err
 	}

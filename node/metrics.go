@@ -39,6 +39,10 @@ func (n *Node) serveMetrics(l net.Listener) error {
 		}
 		return float64(free)
 	})
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Namespace: "valise", Name: "blocks_repaired_total",
+		Help: "Damaged or missing blocks that were written again on this node, since its store was created.",
+	}, func() float64 { return float64(n.contents.Store.Health().Repaired) }))
 	health := lately(n.admin().health)
 	for _, f := range figures {
 		gauge(f.name, f.help, func() float64 {
@@ -74,6 +78,12 @@ var figures = []struct {
 	}},
 	{"contents", "Contents that the cluster stores.", func(h api.Health) float64 { return float64(h.Copies.Files) }},
 	{"copies_missing", "Copies that are still to be made.", func(h api.Health) float64 { return float64(h.Copies.Missing) }},
+	{"contents_lost", "Contents of which no node has a complete replica.",
+		func(h api.Health) float64 { return float64(h.Copies.Lost) }},
+	{"store_faulty_packs", "Pack files on this node that are missing, truncated or unreadable.",
+		func(h api.Health) float64 { return float64(h.Store.FaultyPacks) }},
+	{"scrub_timestamp_seconds", "When the last complete scrub of this node ended; 0 if never.",
+		func(h api.Health) float64 { return seconds(h.Store.Scrubbed) }},
 	{"store_reserve_bytes", "Free space under which nothing more is stored.", func(h api.Health) float64 { return float64(h.Store.Reserve) }},
 	{"outbox_letters", "Messages of which copies wait, up to 1,000.", func(h api.Health) float64 { return float64(h.Waiting) }},
 	{"certificate_end_timestamp_seconds", "When the certificate ends; 0 without one.", func(h api.Health) float64 { return seconds(h.Certificate) }},

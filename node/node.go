@@ -119,6 +119,7 @@ func newNode(c Config) (*Node, error) {
 		Self: cluster.Self{
 			Dir: c.Dir, Name: c.name(), Program: Version, ConfiguredSite: c.Site, Files: c.Listen.Files, Advertise: c.Advertise, FoundAt: c.FoundAt, Fast: c.Seams.Fast,
 			StoreID: func() [16]byte { return n.contents.Store.ID() }, Free: c.free, LacksRoom: func() bool { return n.status.LacksRoom() },
+			Assessing: func() bool { return n.contents.Assessing() },
 		},
 	}
 	n.trail = trail.New(n.cluster, n.life)
@@ -303,7 +304,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	}
 	n.contents.Store, err = store.Open(ctx, store.Config{
 		Dir: n.cluster.FS.PathJoin(n.cfg.Dir, "store"), FS: n.cluster.FS, Cache: n.cluster.Cache, Reserve: int64(n.cfg.Store.Reserve), Free: n.cfg.free, Logger: n.cluster.Log,
-		PackSize: n.cfg.Seams.PackSize,
+		PackSize: n.cfg.Seams.PackSize, Now: n.cluster.MachineClock,
 	})
 	if err != nil {
 		return tornHint(err)

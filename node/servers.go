@@ -182,6 +182,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 		Library: links.Library{All: n.links}, Origin: n.filesOrigin(), Hosts: loopbackHosts(n.servers.files), Organisation: n.cfg.Organisation, Language: string(n.cfg.pageLanguage()),
 		Former:         func(host string) bool { files, _ := n.cluster.PublicNames(); return isAmong(files, host) },
 		TrustedProxies: proxies, Files: n.contents.Reading, Served: n.links.Served, Logger: n.cluster.Log,
+		Lost: n.contents.IsLost,
 	})
 	if err != nil {
 		return err

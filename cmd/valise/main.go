@@ -65,7 +65,7 @@ func commands() []command {
 func nodeCommands() []command {
 	return []command{
 		initCommand, serveCommand, joinCommand, inviteCommand, cancelCommand,
-		removeCommand, recoverCommand, drainCommand, undrainCommand, witnessCommand, leaveCommand, moveCommand, passphraseCommand, copiesCommand, keepCommand, foldersCommand, groupCommand, holdCommand,
+		removeCommand, recoverCommand, rolledBackCommand, drainCommand, undrainCommand, witnessCommand, leaveCommand, moveCommand, passphraseCommand, copiesCommand, keepCommand, foldersCommand, groupCommand, holdCommand,
 		accountAddCommand, accountListCommand, accountShowCommand, accountInviteCommand, accountPasswordCommand, accountPasswordsCommand, accountLoginsCommand,
 		accountOfficeCommand, accountQuotaCommand, accountLanguageCommand, accountDisableCommand, accountEnableCommand, accountDeleteCommand,
 		domainAddCommand, domainListCommand, domainRemoveCommand, providerAddCommand, providerListCommand, providerRemoveCommand,

@@ -81,9 +81,7 @@ func (n *Node) Settle(context.Context) error {
 	n.Cluster.Net.Bulk().Handle(contents.CareProtocol, dht.Member, n.serve)
 	n.Life.Start("removal", n.Cluster.StopWhenRemoved)
 	n.Life.Start("alive", n.watchMembers)
-	n.Life.Start("scrub", func(ctx context.Context) error {
-		return n.Contents.ScrubThen(ctx, func(context.Context) error { return nil }) // what it should have, the leader knows
-	})
+	n.Contents.WatchDisk()
 	n.Life.Start("lost blocks", n.mendLost)
 	return nil
 }
@@ -166,17 +164,24 @@ func (n *Node) mendLost(ctx context.Context) error {
 	for lifecycle.Sleep(ctx, n.Contents.Config.CarePause()) {
 		for _, c := range n.lost.list() {
 			if err := n.Heal(ctx, c); err == nil {
-				n.Cluster.Log.WarnContext(ctx, "a damaged block was mended from another node", "cid", c)
+				n.Cluster.Log.WarnContext(ctx, "a damaged block was repaired from another node", "cid", c)
 			}
 		}
 	}
 	return nil
 }
 
-// Handler is the operator's side: status, and why there is nothing else.
+// Handler is the operator's side: status, scrub, and why there is nothing else.
 func (n *Node) Handler() http.Handler {
 	refusal := hint.Add(errors.New("this is a blocks-only node: it has no accounts, files or ledger"), `run the command on the machine of a member of the cluster; to take this node out, "valise cluster remove NODE" there`)
-	return api.StatusHandler(n.Status, refusal, n.Explain, n.Cluster.Log)
+	return api.WithScrub(api.StatusHandler(n.Status, refusal, n.Explain, n.Cluster.Log), n, n.Explain, n.Cluster.Log)
+}
+
+// Scrub implements api.Scrubber. Without a ledger, this node counts unrepaired blocks instead of replicas.
+func (n *Node) Scrub(ctx context.Context, r api.ScrubRequest, progress func(percent int)) (api.Scrubbed, error) {
+	out, err := n.Contents.Scrubber.Scrub(ctx, r, progress)
+	out.Unrepaired = len(n.lost.list())
+	return out, err
 }
 
 // Status is the node's view of itself, and of who is in reach.
@@ -204,6 +209,7 @@ func (n *Node) Status(context.Context) (api.Status, error) {
 	if s.Store.Held, err = n.Contents.Store.Held(); err != nil {
 		return s, err
 	}
+	s.Store.DiskHealth = contents.DiskHealth(n.Contents.Store.Health())
 	s.Warnings = n.warnings(s)
 	return s, nil
 }
@@ -219,6 +225,9 @@ func (n *Node) warnings(s api.Status) []string {
 	}
 	if s.Store.Lost > 0 {
 		say("%d blocks were lost by this disk, and no node in reach has them: look at the disk's health", s.Store.Lost)
+	}
+	if trouble := s.Store.Trouble(n.Cluster.MachineClock()); trouble != "" {
+		say("%s: check the health of this node's disk", trouble)
 	}
 	if skew := n.Cluster.Skew.Get(); skew.Abs() > cluster.MaxSkew {
 		say("this node's clock is off by %s against the others: %s", skew.Round(time.Second), cluster.ClockHint)

@@ -123,6 +123,9 @@ func (n *Node) liveUnder(ctx context.Context, c cid.Cid, held bool, keep func(ci
 		return nil
 	}
 	blk, err := n.Contents.Store.Block(ctx, c)
+	if err != nil && !contents.Unreadable(err) {
+		return err
+	}
 	if err != nil && !held {
 		return context.Cause(ctx)
 	}

@@ -77,6 +77,12 @@ func (n *Node) do(ctx context.Context, in network.Stream, r contents.CareRequest
 	case contents.CareLook:
 		id := n.Contents.Store.ID()
 		a = contents.CareAnswer{Store: id[:], Epoch: n.Contents.Store.Epoch(), Program: n.Cluster.Program}
+		health := n.Contents.Store.Health()
+		a.Unassessed = n.Contents.Store.Unassessed()
+		a.FaultyPacks = len(health.Faults)
+		if health.Repaired > 0 {
+			a.Repaired, a.RepairedAt = health.Repaired, health.RepairedAt.Unix()
+		}
 		if a.Bulk, err = n.Cluster.Advertised(n.Cluster.Net.Bulk().Addrs()); err != nil {
 			return a, err
 		}
@@ -85,6 +91,10 @@ func (n *Node) do(ctx context.Context, in network.Stream, r contents.CareRequest
 	case contents.CareHold:
 		a.Epoch, err = n.hold(ctx, r)
 		return a, err
+	case contents.CareVerify:
+		return n.verify(ctx, r)
+	case contents.CareAssessed:
+		return a, n.Contents.Store.Assessed(r.Token)
 	case contents.CareEpoch:
 		return a, n.Contents.Store.SetEpoch(r.Epoch)
 	case contents.CareCollect:
@@ -92,6 +102,17 @@ func (n *Node) do(ctx context.Context, in network.Stream, r contents.CareRequest
 		return contents.CareAnswer{Epoch: done.Before, Freed: done.Freed, Dead: done.Condemned}, err
 	}
 	return a, fmt.Errorf("request %q is not known here", r.Op)
+}
+
+// verify names the requested roots of which this node lacks a block.
+func (n *Node) verify(ctx context.Context, r contents.CareRequest) (contents.CareAnswer, error) {
+	roots, err := contents.DecodeRoots(r.Roots)
+	if err != nil {
+		return contents.CareAnswer{}, err
+	}
+	n.copies.ForgetPushes()
+	incomplete, err := n.Contents.Incomplete(ctx, roots)
+	return contents.CareAnswer{Incomplete: contents.EncodeRoots(incomplete)}, err
 }
 
 func (n *Node) hold(ctx context.Context, r contents.CareRequest) (since uint32, err error) {

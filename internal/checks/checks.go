@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -74,7 +75,7 @@ func (s Surroundings) Look(ctx context.Context) []api.Finding {
 // Sorted has the worst first.
 func Sorted(all ...[]api.Finding) api.Checked {
 	levels, found := []string{api.Failure, api.Warning, api.Good}, slices.Concat(all...)
-	urgent := []string{"ready", "node", "disk"} // the last one most: it is the cause of those before
+	urgent := []string{"ready", "node", "disk", dataCheck} // the last one most; a full disk is the cause of those before it
 	slices.SortStableFunc(found, func(a, b api.Finding) int {
 		return cmp.Or(slices.Index(levels, a.Level)-slices.Index(levels, b.Level), slices.Index(urgent, b.Check)-slices.Index(urgent, a.Check),
 			cmp.Compare(a.Check, b.Check), cmp.Compare(a.About, b.About))
@@ -98,7 +99,7 @@ func (s subject) found(level, what, why, mend string) api.Finding {
 
 // Words is a finding for a terminal or a mail.
 func Words(f api.Finding) string {
-	text := fmt.Sprintf("%-8s %s: %s\n", f.Level, f.Check, f.What)
+	text := fmt.Sprintf("%-8s %s: %s\n", f.Level, f.Check, strings.ReplaceAll(f.What, "\n", "\n           "))
 	if f.Level != api.Good {
 		text += fmt.Sprintf("         Why it matters: %s\n         What mends it: %s\n", f.Why, f.Mend)
 	}

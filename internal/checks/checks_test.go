@@ -198,7 +198,7 @@ func TestTroubleWaitsForALeader(t *testing.T) {
 	found, one := []api.Finding{{Check: "node", About: "rome", Cluster: true, Level: api.Warning}}, teller{}
 	for i, role := range []string{"no leader", "no leader", "no leader", "no leader", "leader", "leader"} {
 		var news []api.Finding
-		if news, one.told = one.news(found, role); (len(news) == 1) != (i == 4) {
+		if news, one.told = one.news(found, role, 0); (len(news) == 1) != (i == 4) {
 			t.Errorf("look %d: %v", i, news)
 		}
 	}

@@ -30,6 +30,13 @@ type State struct {
 	BackupEvery   time.Duration // 0 without a plan
 	BackupFailure error
 	KeysAreOld    bool
+
+	BackupRefusal    error     // of a manual backup on this node
+	BackupIncomplete time.Time // of the last backup, if that is incomplete
+
+	LostFiles       []api.LostFile            // the first LostShown of them
+	FaultyPacks     []string                  // on this node, such as "0000000000000001.car is missing"
+	BlocksOnlyDisks map[string]api.DiskHealth // by node name; known to the leader only
 }
 
 const (
@@ -41,6 +48,7 @@ const (
 // Look judges it.
 func (s State) Look() []api.Finding {
 	all := []api.Finding{s.ready(), s.copies(), s.backup(), s.outbox(), Space(s.Store.Free, s.Store.Reserve), Memory(s.Memory)}
+	all = append(append(all, s.data()), s.disks()...)
 	either := func(of subject, trouble, level, why, mend, good string) {
 		if trouble == "" {
 			all = append(all, of.good("%s", good))
@@ -126,9 +134,15 @@ func (s State) backup() api.Finding {
 	if s.BackupEvery > 0 {
 		old = 2*s.BackupEvery + time.Hour
 	}
-	switch of := (subject{check: "backup", cluster: s.BackupFailure == nil}); {
+	switch of := (subject{check: "backup", cluster: s.BackupFailure == nil && s.BackupRefusal == nil}); {
 	case s.BackupFailure != nil:
 		return of.found(api.Failure, "the last planned one failed: "+s.BackupFailure.Error(), why, cmp.Or(hint.Of(s.BackupFailure), "see to that")+`. It is tried again within the hour, or a minute after "valise reload"`)
+	case s.BackupRefusal != nil:
+		return of.found(api.Failure, s.BackupRefusal.Error(), why, hint.Of(s.BackupRefusal))
+	case !s.BackupIncomplete.IsZero():
+		made := s.BackupIncomplete.UTC().Format("2006-01-02 15:04 MST")
+		return of.found(api.Failure, "the last one, of "+made+", is incomplete", why,
+			`run "valise backup" again: it names the files that cannot be read`)
 	case s.Backup.IsZero() && s.BackupEvery > 0:
 		return of.found(api.Warning, "the first planned one is not made yet", why, `it begins within a minute; "valise backup keys FILE" writes what opens it`)
 	case s.Backup.IsZero():

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -91,7 +92,7 @@ func (w *Watch) look(ctx context.Context, t *teller, around bool) error {
 	if err != nil {
 		return err
 	}
-	news, told := t.news(Sorted(s.Look(), w.Around()).Findings, s.Ledger.State)
+	news, told := t.news(Sorted(s.Look(), w.Around()).Findings, s.Ledger.State, s.Copies.Lost)
 	if len(news) > 0 {
 		var text strings.Builder
 		for _, f := range news {
@@ -123,23 +124,36 @@ type teller struct {
 	looks map[string]int // in a row that a subject differed from that
 }
 
+// lostKey is the entry of told that has the number of lost items that administrators know of.
+const lostKey = "lost items"
+
 // news is what is to be mailed, and what has been told after that. What every node sees, only the leader mails: it waits while there is none.
-func (t *teller) news(found []api.Finding, role string) (news []api.Finding, told map[string]string) {
+// Lost data is mailed again when more is lost, although its level stays the same.
+func (t *teller) news(found []api.Finding, role string, lost int) (news []api.Finding, told map[string]string) {
 	looks, told := map[string]int{}, map[string]string{}
+	knownLost, _ := strconv.Atoi(t.told[lostKey]) // 0 where there is no entry
+	knownLost = min(knownLost, lost)
 	for _, f := range found {
 		key := f.Check + " " + f.About
 		was, now := t.told[key], strings.TrimPrefix(f.Level, api.Good)
-		if was != now {
+		if was != now || f.Check == dataCheck && lost > knownLost {
 			looks[key] = t.looks[key] + 1
 		}
-		if looks[key] < badLooks || f.Cluster && role == "no leader" {
+		due := looks[key] >= badLooks && (!f.Cluster || role != "no leader")
+		if !due {
 			now = was
 		} else if role == "leader" || !f.Cluster {
 			news = append(news, f)
 		}
+		if due && f.Check == dataCheck {
+			knownLost = lost
+		}
 		if now != "" {
 			told[key] = now
 		}
+	}
+	if knownLost > 0 {
+		told[lostKey] = strconv.Itoa(knownLost)
 	}
 	t.looks = looks
 	return news, told

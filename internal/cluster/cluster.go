@@ -62,6 +62,8 @@ type Self struct {
 	StoreID   func() [16]byte
 	LacksRoom func() bool           // for copies
 	Free      func() (int64, error) // bytes on its disk
+	// Assessing reports that pack files are lost, and that the ledger does not say yet which replicas that affects.
+	Assessing func() bool
 	// EndTrails has members bring away what they alone have of their audit trails.
 	EndTrails func(ctx context.Context, who ...Member)
 }

@@ -165,7 +165,9 @@ func (c *Cluster) sharers(without peer.ID) (count int) {
 // It reads every content's record.
 func (c *Cluster) countsOn(tx *replication.Tx, id peer.ID) (left, sole int, err error) {
 	weight, here := map[peer.ID]int64{}, map[peer.ID]bool{}
+	doubtful := map[peer.ID]bool{}
 	for _, h := range c.Members.Holders() {
+		doubtful[h.ID] = c.isAssessing(h.ID)
 		weight[h.ID], here[h.ID] = h.Weight, h.ID == c.Identity.ID || c.Reaches(h.ID)
 	}
 	want := min(c.Members.Policy().Wanted, c.sharers(id))
@@ -179,6 +181,7 @@ func (c *Cluster) countsOn(tx *replication.Tx, id peer.ID) (left, sole int, err 
 			switch {
 			case h == id:
 				held = true
+			case doubtful[h]: // it has lost pack files, and this replica may be among them
 			case weight[h] != NoShare:
 				staying++
 				fallthrough

@@ -18,6 +18,8 @@ type Report struct {
 	Up   int64    `cbor:"4,keyasint,omitempty"` // milliseconds since it started
 	Sync int64    `cbor:"5,keyasint,omitempty"` // microseconds that its disk takes for an entry of the ledger; 0: not known
 	Free int64    `cbor:"6,keyasint,omitempty"` // bytes on that disk; 0: not known
+
+	Assessing bool `cbor:"7,keyasint,omitempty"` // see Self.Assessing
 }
 
 const (
@@ -31,6 +33,7 @@ func (c *Cluster) report() []byte {
 		return nil
 	}
 	r := Report{Age: -1, Full: c.LacksRoom(), Up: time.Since(c.Started).Milliseconds()}
+	r.Assessing = c.isAssessing(c.Identity.ID)
 	r.Free, _ = c.Free() // else it is not known
 	s := c.Ledger.Status()
 	if r.Sync = s.SyncTime.Microseconds(); s.Confirmed {
@@ -46,6 +49,15 @@ func (c *Cluster) report() []byte {
 		return nil
 	}
 	return data
+}
+
+// isAssessing reports whether a member may lack replicas that the ledger still credits it with.
+func (c *Cluster) isAssessing(id peer.ID) bool {
+	if id == c.Identity.ID {
+		return c.Assessing != nil && c.Assessing()
+	}
+	said, ok := c.Contacts.ReportOf(id)
+	return ok && said.Assessing
 }
 
 // confirmed says how old the copy of the ledger is that reported; false if it was not confirmed since its node started.

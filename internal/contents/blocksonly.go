@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/lifecycle"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication/copies"
 )
@@ -73,6 +74,7 @@ func newCare(n *Contents, id peer.ID) *blocksOnlyCollector {
 // run ends when another node leads, or the node has gone.
 func (s *blocksOnlyCollector) run(ctx context.Context) {
 	n := s.contents
+	defer n.blocksOnlyDisks.Delete(s.id)
 	for ctx.Err() == nil && n.caresFor(s.id) {
 		if err := s.look(ctx); err != nil && ctx.Err() == nil {
 			n.Cluster.Log.InfoContext(ctx, "a blocks-only node is not looked after; trying again", "peer", s.id, "err", err)
@@ -95,6 +97,16 @@ func (s *blocksOnlyCollector) look(ctx context.Context) error {
 		return err
 	}
 	store := [16]byte(a.Store)
+	disk := api.DiskHealth{FaultyPacks: a.FaultyPacks, Repaired: a.Repaired}
+	if a.RepairedAt != 0 {
+		disk.RepairedAt = time.Unix(a.RepairedAt, 0)
+	}
+	n.blocksOnlyDisks.Store(s.id, disk)
+	if a.Unassessed != 0 {
+		if err := s.assess(ctx, store, a.Unassessed); err != nil {
+			return fmt.Errorf("assess damage: %w", err)
+		}
+	}
 	if at := n.Deletions.Load(); at != s.at {
 		open, err := n.pendingErasuresOf(s.id, store)
 		if err != nil {
@@ -114,6 +126,38 @@ func (s *blocksOnlyCollector) look(ctx context.Context) error {
 		s.soon()
 	}
 	return err
+}
+
+// assess does for the node what Contents.assess does for a member.
+func (s *blocksOnlyCollector) assess(ctx context.Context, store [16]byte, token uint64) error {
+	n := s.contents
+	verify := func(ctx context.Context, roots []cid.Cid) ([]cid.Cid, error) {
+		a, err := n.Call(ctx, s.id, CareRequest{Op: CareVerify, Roots: EncodeRoots(roots)}, nil)
+		if err != nil {
+			return nil, err
+		}
+		return DecodeRoots(a.Incomplete)
+	}
+	reported, err := n.Copies.ReportDamage(ctx, copies.Copy{Node: s.id, Store: store}, verify)
+	if reported > 0 {
+		n.Cluster.Log.WarnContext(ctx, "replicas on a blocks-only node are damaged and will be fetched again",
+			"peer", s.id, "contents", reported)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = n.Call(ctx, s.id, CareRequest{Op: CareAssessed, Token: token}, nil)
+	return err
+}
+
+// BlocksOnlyDisks returns what the blocks-only nodes have reported of their disks, by name. Only the leader
+// receives these reports.
+func (c *Contents) BlocksOnlyDisks() map[string]api.DiskHealth {
+	all := make(map[string]api.DiskHealth)
+	for id, disk := range c.blocksOnlyDisks.Range {
+		all[c.Cluster.Members.Label(id.(peer.ID))] = disk.(api.DiskHealth)
+	}
+	return all
 }
 
 func (s *blocksOnlyCollector) soon() {

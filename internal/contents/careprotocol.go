@@ -33,6 +33,10 @@ const (
 	CareHold    = "hold"    // make everything under Root durable
 	CareEpoch   = "epoch"   // begin Epoch in the store
 	CareCollect = "collect" // free what is not under the live roots that follow, and older than Epoch
+
+	// The leader asks for these only after a look has returned Unassessed, which earlier releases never do.
+	CareVerify   = "verify"   // name those of Roots that are incomplete
+	CareAssessed = "assessed" // the damage up to Token is in the ledger
 )
 
 type CareRequest struct {
@@ -43,6 +47,8 @@ type CareRequest struct {
 	From    [][]byte `cbor:"5,keyasint,omitempty"` // peer ids of who is said to have Root
 	Erase   bool     `cbor:"6,keyasint,omitempty"` // for a deletion that is to be proven
 	Store   []byte   `cbor:"7,keyasint,omitempty"` // of collect: the store that is meant
+	Roots   [][]byte `cbor:"8,keyasint,omitempty"` // of verify
+	Token   uint64   `cbor:"9,keyasint,omitempty"` // of assessed
 }
 
 // LiveRoots are some of what must stay. The last frame is empty.
@@ -64,6 +70,12 @@ type CareAnswer struct {
 
 	Freed int64 `cbor:"9,keyasint,omitempty"`  // of collect: bytes
 	Dead  int   `cbor:"10,keyasint,omitempty"` // of collect: blocks
+
+	Unassessed  uint64   `cbor:"11,keyasint,omitempty"` // of look: see store.Store.Unassessed
+	FaultyPacks int      `cbor:"12,keyasint,omitempty"` // of look
+	Repaired    uint64   `cbor:"13,keyasint,omitempty"` // of look: blocks, in total
+	RepairedAt  int64    `cbor:"14,keyasint,omitempty"` // of look: the last of them, in Unix seconds
+	Incomplete  [][]byte `cbor:"15,keyasint,omitempty"` // of verify
 }
 
 // Call asks a blocks-only node for one thing, and waits as long as that says it is at work. send, if not
@@ -111,6 +123,26 @@ func (c *Contents) Call(ctx context.Context, id peer.ID, r CareRequest, send fun
 			return a, nil
 		}
 	}
+}
+
+// EncodeRoots converts roots for a request or an answer.
+func EncodeRoots(roots []cid.Cid) (encoded [][]byte) {
+	for _, root := range roots {
+		encoded = append(encoded, root.Bytes())
+	}
+	return encoded
+}
+
+// DecodeRoots is the inverse of EncodeRoots.
+func DecodeRoots(encoded [][]byte) (roots []cid.Cid, err error) {
+	for _, raw := range encoded {
+		root, err := cid.Cast(raw)
+		if err != nil {
+			return nil, fmt.Errorf("decode root: %w", err)
+		}
+		roots = append(roots, root)
+	}
+	return roots, nil
 }
 
 // A liveWriter sends live roots in frames.

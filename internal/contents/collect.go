@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -209,6 +208,9 @@ func (c *Contents) liveUnder(ctx context.Context, block cid.Cid, keep func(cid.C
 		return nil
 	}
 	blk, err := c.Store.Block(ctx, block)
+	if err != nil && !Unreadable(err) {
+		return err
+	}
 	if err != nil {
 		counts, holdsErr := c.mustHold(block)
 		if holdsErr != nil || !counts {
@@ -233,132 +235,17 @@ func (c *Contents) liveUnder(ctx context.Context, block cid.Cid, keep func(cid.C
 	return nil
 }
 
-// mustHold says whether the cluster counts on this node for a root, or might: a block that is no root is
-// some root's leaf.
+// mustHold says whether this node holds a root or has a damaged replica of it, or might: a block that is no
+// root is some root's leaf.
 func (c *Contents) mustHold(root cid.Cid) (yes bool, err error) {
-	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		holders, err := c.Copies.Holders(tx, root)
-		if errors.Is(err, copies.ErrNotRecorded) {
-			yes = true
-			return nil
-		}
-		for _, id := range holders {
-			yes = yes || id == c.Cluster.Identity.ID
-		}
+	err = c.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		yes, err = c.Copies.MustKeep(tx, root)
 		return err
 	})
+	if errors.Is(err, copies.ErrNotRecorded) {
+		return true, nil
+	}
 	return yes, err
-}
-
-// countedOn says whether this node is a holder of a recorded root, now.
-func (c *Contents) countedOn(root cid.Cid) (yes bool, err error) {
-	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		holders, err := c.Copies.Holders(tx, root)
-		if errors.Is(err, copies.ErrNotRecorded) {
-			return nil
-		}
-		yes = slices.Contains(holders, c.Cluster.Identity.ID)
-		return err
-	})
-	return yes, err
-}
-
-// A Mender makes a block durable here again, from another node.
-type Mender interface {
-	Heal(ctx context.Context, c cid.Cid) error
-}
-
-// Heal writes a block anew that is damaged or lost here.
-func (c *Contents) Heal(ctx context.Context, block cid.Cid) error {
-	if err := c.Store.Damaged(ctx, block); err != nil {
-		return err
-	}
-	return c.Mender.Heal(ctx, block)
-}
-
-// scrub reads all kept blocks again and again, slowly, mends what is damaged, and looks for what is lost.
-func (c *Contents) scrub(ctx context.Context) error { return c.ScrubThen(ctx, c.MendLost) }
-
-func (c *Contents) ScrubThen(ctx context.Context, then func(context.Context) error) error {
-	var found sync.WaitGroup
-	defer found.Wait()
-	found.Go(func() { c.mendWhatIsRead(ctx) })
-	every := c.Config.ScrubEvery
-	for every > 0 && lifecycle.Sleep(ctx, every) {
-		err := c.Store.Scrub(ctx, c.Config.ScrubRate, c.mend)
-		if err != nil && ctx.Err() == nil {
-			c.Cluster.Log.WarnContext(ctx, "scrub ended early; it goes on where it was", "err", err)
-		}
-		if err := then(ctx); err != nil && ctx.Err() == nil {
-			c.Cluster.Log.WarnContext(ctx, "not everything that is counted on here could be looked for", "err", err)
-		}
-	}
-	return nil
-}
-
-// mendWhatIsRead mends damage that a reader meets, so that it need not wait for a scrub.
-func (c *Contents) mendWhatIsRead(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case block := <-c.Store.Corrupt():
-			if !c.Store.Has(block) { // cached, being erased, or known to be damaged
-				continue
-			}
-			if _, err := c.Store.Block(ctx, block); errors.Is(err, store.ErrCorrupt) { // else it was named twice, and is mended
-				_ = c.mend(ctx, block)
-			}
-		}
-	}
-}
-
-// mend heals a block and logs how that went. Its error is that of ctx.
-func (c *Contents) mend(ctx context.Context, block cid.Cid) error {
-	switch err := c.Heal(ctx, block); {
-	case err == nil:
-		c.Cluster.Log.WarnContext(ctx, "a damaged block was mended from another node", "cid", block)
-	case ctx.Err() != nil:
-		return err
-	default:
-		c.Cluster.Log.ErrorContext(ctx, "a damaged block cannot be mended: no other node gave it", "cid", block, "err", err,
-			"hint", `"valise status" shows which nodes are away; the block is tried again at the next scrub`)
-	}
-	return nil
-}
-
-// MendLost looks whether every block is here that the cluster counts on this node for, and has what is not made
-// anew: what a scrub found damaged and nobody could give then, and what an index has lost.
-func (c *Contents) MendLost(ctx context.Context) error {
-	lost, mended := 0, 0
-	err := c.Copies.LiveOf(ctx, copies.Copy{Node: c.Cluster.Identity.ID, Store: c.Store.ID()}, func(root cid.Cid, held bool) error {
-		if !held {
-			return nil // its keeper fetches it
-		}
-		// The walk may take long, and the list is older still. While this is open no collection says that a deleted file's
-		// bytes are gone from here; what was deleted before is not walked.
-		anchor := c.Store.NewBatch(store.Kept)
-		defer anchor.Abort()
-		if counted, err := c.countedOn(root); err != nil || !counted {
-			return err
-		}
-		if err := c.liveUnder(ctx, root, func(block cid.Cid) {
-			if block.Type() != cid.Raw || c.Store.Has(block) || ctx.Err() != nil {
-				return
-			}
-			lost++
-			if err := c.Heal(ctx, block); err == nil {
-				mended++
-			}
-		}); err != nil && ctx.Err() == nil {
-			lost++
-		}
-		return context.Cause(ctx)
-	})
-	if lost > 0 {
-		c.Cluster.Log.WarnContext(ctx, "blocks that this node is counted on for were not here", "lost", lost, "mended", mended)
-	}
-	return err
 }
 
 // PendingErasures lists the deleted files for which this node, with the store it has, has not yet said that

@@ -4,6 +4,7 @@ package contents
 import (
 	"context"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,9 +29,15 @@ type Contents struct {
 	Copies     *copies.Copies
 	Mender     Mender // of damaged blocks: copies, or a blocks-only node's own
 	Collector  *Collector
+	Scrubber   *Scrubber
 	Scanner    *scanner
 	Unrecorded Unrecorded
 	Deletions  atomic.Int64 // changes of the list of deleted files that this node has seen
+
+	assessing sync.Mutex // held while damage is assessed
+	lostSizes lostSizes
+	// blocksOnlyDisks has the api.DiskHealth of each blocks-only node by peer.ID, while this node leads.
+	blocksOnlyDisks sync.Map
 
 	// Tell notes something in the audit trail, once that is open.
 	Tell func(audit.Event)
@@ -61,6 +68,14 @@ func (c *Config) CollectSoon() time.Duration {
 		return 2 * time.Second
 	}
 	return 2 * time.Minute
+}
+
+// packCheckInterval is how often the pack files are compared with the index.
+func (c *Config) packCheckInterval() time.Duration {
+	if c.Fast {
+		return 2 * time.Second
+	}
+	return time.Minute
 }
 
 // CarePause is how often the leader looks at a blocks-only node.

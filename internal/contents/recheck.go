@@ -14,7 +14,6 @@ import (
 	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/smallfile"
 	"github.com/valise-mail/valise/node/audit"
-	"github.com/valise-mail/valise/node/store"
 )
 
 // recheckName is a file that is there while recheck has not ended: the ledger's entry, as eight bytes, that it is to begin behind.
@@ -78,25 +77,7 @@ func (c *Contents) recheckOnce(ctx context.Context) error {
 }
 
 // hasWhole says whether all blocks under a root are kept here.
-func (c *Contents) hasWhole(ctx context.Context, block cid.Cid) bool {
-	if !c.Store.Has(block) {
-		return false
-	}
-	if block.Type() == cid.Raw {
-		return true
-	}
-	blk, err := c.Store.Block(ctx, block)
-	if err != nil {
-		return false
-	}
-	links, err := store.Links(blk)
-	if err != nil {
-		return false
-	}
-	for _, link := range links {
-		if !c.hasWhole(ctx, link) {
-			return false
-		}
-	}
-	return true
+func (c *Contents) hasWhole(ctx context.Context, root cid.Cid) bool {
+	complete, err := c.Store.Complete(ctx, root)
+	return err == nil && complete
 }

@@ -9,6 +9,7 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/pooled"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/store"
@@ -44,7 +45,7 @@ func (s Source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 			return
 		}
 		for b, err := range s.Copies.Blocks(ctx, s.Root, want) {
-			if !yield(pooled.Scratch(b), Unavailable(err)) || err != nil { // reads are not cached, so nobody else has it
+			if !yield(pooled.Scratch(b), s.explain(err)) || err != nil { // reads are not cached, so nobody else has it
 				return
 			}
 		}
@@ -54,9 +55,29 @@ func (s Source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 // Refetch implements store.Refetcher: a block that did not decrypt comes from another node.
 func (s Source) Refetch(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 	for b, err := range s.Copies.Blocks(ctx, s.Root, []cid.Cid{c}) {
-		return b, Unavailable(err)
+		return b, s.explain(err)
 	}
 	return nil, Unavailable(fmt.Errorf("block %s: %w", c, copies.ErrNotFound))
+}
+
+// explain is Unavailable, and says so if the content is known to be lost.
+func (s Source) explain(err error) error {
+	if errors.Is(err, copies.ErrNotFound) && s.Copies.LostNow(s.Root) {
+		return hint.Add(&hint.Said{Text: gateway.ErrDamaged.Error(), Err: errors.Join(gateway.ErrDamaged, Unavailable(err))},
+			"upload the same file again, or ask an administrator to restore it from a backup")
+	}
+	return Unavailable(err)
+}
+
+// replicaSource reads the blocks of one root from any node, verified.
+type replicaSource struct {
+	copies *copies.Copies
+	root   cid.Cid
+}
+
+// Blocks implements store.Source.
+func (s replicaSource) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
+	return s.copies.Blocks(ctx, s.root, want)
 }
 
 // Unavailable marks an error about missing blocks as worth another try.

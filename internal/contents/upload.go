@@ -52,14 +52,25 @@ func (c *Contents) OpenCopies(context.Context) (err error) {
 		return err
 	}
 	c.Collector = newCollector(c)
+	rechecked := make(chan struct{})
 	c.Life.Start("collect", func(ctx context.Context) error {
 		if err := c.recheck(ctx); err != nil { // first: an epoch that a collection begins would hide that the store was behind
 			return err
 		}
+		close(rechecked)
 		return c.Collector.run(ctx)
 	})
+	c.Life.Start("damage", func(ctx context.Context) error {
+		select {
+		case <-rechecked: // which must be the first to see what a rollback has lost, since it logs that
+			return c.assessDamage(ctx)
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	c.Life.Start("lost contents", c.followLost)
 	c.Life.Start("deletions", c.Collector.followDeletions)
-	c.Life.Start("scrub", c.scrub)
+	c.WatchDisk()
 	c.Life.Start("recount", c.recount)
 	c.Life.Start("copies", func(ctx context.Context) error {
 		if err := c.Copies.Run(ctx); ctx.Err() == nil {
@@ -159,7 +170,9 @@ func (c *Contents) storeBy(ctx context.Context, scope, mediaType string, scanner
 		return nil, nil, err
 	}
 	return out, func() (err error) {
-		out.Placed, err = up.Await(ctx)
+		if out.Placed, err = up.Await(ctx); err == nil {
+			c.repairFromUpload(ctx, scope, sealed)
+		}
 		return err
 	}, nil
 }
@@ -183,7 +196,11 @@ func (c *Contents) RecordContent(ctx context.Context, up *PlacedContent, fn func
 			})
 		})
 	}
-	return c.RetryIfLapsed(ctx, record, up)
+	if err := c.RetryIfLapsed(ctx, record, up); err != nil {
+		return err
+	}
+	c.repairReplaced(ctx, up)
+	return nil
 }
 
 // Rewrap puts an upload's root key under the newest content key this node has.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -64,11 +65,12 @@ func (f *Folders) KnownChunks(ctx context.Context, by session.Caller, id string,
 	}); err != nil {
 		return out, answers(err)
 	}
+	checker := f.Contents.NewChunkChecker()
 	for _, v := range versions {
 		if len(missing) == 0 || ctx.Err() != nil {
 			break
 		}
-		found, err := f.chunksIn(ctx, v, missing)
+		found, err := f.chunksIn(ctx, v, missing, checker)
 		if err != nil { // then the device sends them
 			f.Cluster.Log.InfoContext(ctx, "the chunks of a version cannot be listed", "file", string(v.file), "err", err)
 		}
@@ -110,17 +112,31 @@ func similarTo(tx authz.Reader, by session.Caller, id string, names map[store.Ch
 	return all, nil
 }
 
-func (f *Folders) chunksIn(ctx context.Context, v similar, names map[store.ChunkName]bool) (found []api.KnownChunk, err error) {
+// chunksIn finds the named chunks in a version. It leaves out damaged ones, so that the device sends them.
+func (f *Folders) chunksIn(
+	ctx context.Context, v similar, names map[store.ChunkName]bool, checker contents.ChunkChecker,
+) (found []api.KnownChunk, err error) {
+	if damaged, err := checker.Damaged(v.Root); err != nil || damaged {
+		return nil, err
+	}
 	file, err := f.openVersion(ctx, v.Version)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
+	number := -1
 	for c, err := range file.Chunks() {
 		if err != nil || len(found) == 4*api.MaxChunkNames { // a chunk may stand in many places
 			return found, err
 		}
-		if names[c.Name] {
+		if number++; !names[c.Name] {
+			continue
+		}
+		block, err := file.ChunkCID(number)
+		if err != nil {
+			return found, err
+		}
+		if checker.Sound(ctx, block) {
 			found = append(found, api.KnownChunk{Name: c.Name[:], File: string(v.file), Version: v.Number, Offset: c.Offset})
 		}
 	}

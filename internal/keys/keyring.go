@@ -194,8 +194,11 @@ func (k *Ring) SigningKey() (ed25519.PrivateKey, uint32, error) {
 }
 
 // ScopeKey returns the secret under which an account's content is sealed.
-func (k *Ring) ScopeKey(account string) (store.ScopeKey, error) {
-	s, epoch, err := k.Secret(Content, 0)
+func (k *Ring) ScopeKey(account string) (store.ScopeKey, error) { return k.ScopeKeyAt(account, 0) }
+
+// ScopeKeyAt is ScopeKey for a given epoch; 0 means the newest.
+func (k *Ring) ScopeKeyAt(account string, epoch uint32) (store.ScopeKey, error) {
+	s, epoch, err := k.Secret(Content, epoch)
 	if err != nil {
 		return store.ScopeKey{}, err
 	}

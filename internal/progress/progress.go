@@ -58,6 +58,9 @@ func (File) Close() error { return nil }
 // Count is Progress.Count.
 func (f File) Count(bytes int) { f.progress.Count(bytes) }
 
+// Visible reports whether the progress is shown, which it is only on a terminal.
+func (p *Progress) Visible() bool { return p.w != nil }
+
 // Say shows something else, a few times a second at most.
 func (p *Progress) Say(text string) {
 	if now := time.Now(); p.w != nil && now.Sub(p.last) > 200*time.Millisecond {

@@ -33,6 +33,7 @@ func Status(w io.Writer, s api.Status) error {
 		fmt.Fprintf(w, "\nKept:    %s of audit trail besides the latest (%s), %s of which %d have ended (%s); counted %s", progress.Size(k.Bytes), life(k.Trail), Plural(k.Granted, "link"), k.Ended, life(k.Links),
 			k.Counted.Local().Format("15:04:05"))
 	}
+	fmt.Fprintf(w, "\nScrub:   %s", scrub(s.Store.DiskHealth))
 	if s.Backup.IsZero() {
 		fmt.Fprint(w, "\nBackup:  none is known\n\n")
 	} else {
@@ -64,7 +65,8 @@ func Status(w io.Writer, s api.Status) error {
 func printBlocksOnlyStatus(w io.Writer, s api.Status) error {
 	fmt.Fprintf(w, "%s, blocks-only node %s at site %s, up %s\n", s.Organisation, s.Name, s.Site, time.Since(s.Started).Round(time.Second))
 	fmt.Fprintf(w, "Blocks:  %s held, encrypted; this node has no ledger, no keys, and no page or mail port\n", progress.Size(s.Store.Held))
-	fmt.Fprintf(w, "Disk:    %s free; below %s nothing more is stored\n\n", progress.Size(s.Store.Free), progress.Size(s.Store.Reserve))
+	fmt.Fprintf(w, "Disk:    %s free; below %s nothing more is stored\n", progress.Size(s.Store.Free), progress.Size(s.Store.Reserve))
+	fmt.Fprintf(w, "Scrub:   %s\n\n", scrub(s.Store.DiskHealth))
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NODE\tSITE\tCLASS\tREACHED")
 	for _, m := range s.Members {
@@ -97,8 +99,22 @@ func age(seconds float64) string {
 	return fmt.Sprintf("this copy is %.1f s old", seconds)
 }
 
+// scrub describes the last complete scrub, and the one that is running.
+func scrub(h api.DiskHealth) string {
+	text := "none has completed yet"
+	if !h.Scrubbed.IsZero() {
+		text = fmt.Sprintf("last completed %s, %s ago", h.Scrubbed.Local().Format("2006-01-02 15:04"), ago(time.Since(h.Scrubbed)))
+	}
+	if h.Scrubbing {
+		text += fmt.Sprintf("; the current one is at %d%%", h.ScrubPercent)
+	}
+	return text
+}
+
 func missing(c api.CopiesStatus) string {
 	switch {
+	case c.Lost > 0:
+		return fmt.Sprintf("%d LOST", c.Lost)
 	case c.Missing > 0:
 		return Plural(c.Missing, "copy", "copies") + " still to be made"
 	case c.Away > 0:

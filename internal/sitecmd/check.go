@@ -19,9 +19,9 @@ var checkCommand = Command{
 	Name: "check", Short: "look for what is wrong, or soon will be",
 	Long: `
 Looks at the config, the certificate, DNS, the clock, the disk, memory, the other
-nodes, mail servers, the virus scanner, backups, and the public names as a
-recipient opens them. Of a node that does not run it tries the ports, and what
-else needs no node. Each finding says why it matters, and what mends it.
+nodes, lost files, mail servers, the virus scanner, backups, and the public names
+as a recipient opens them. Of a node that does not run it tries the ports, and
+what else needs no node. Each finding says why it matters, and what mends it.
 
 The exit status is 0 where all is well, 1 with warnings, and 2 with a failure.
 A node runs the same checks by itself, and mails its administrators once when

@@ -45,7 +45,7 @@ func (e Exit) Error() string { return fmt.Sprint("exit status ", int(e)) }
 
 // All are the commands.
 func All() []Command {
-	return append([]Command{setupCommand, checkCommand, reloadCommand, turnCommand, traceCommand, exportCommand, rehearseCommand, manualCommand, exampleCommand}, snippetCommands()...)
+	return append([]Command{setupCommand, checkCommand, scrubCommand, reloadCommand, turnCommand, traceCommand, exportCommand, rehearseCommand, manualCommand, exampleCommand}, snippetCommands()...)
 }
 
 func (c *Call) client() *api.Client { return api.Dial(c.Dir) }

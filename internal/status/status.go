@@ -116,6 +116,7 @@ func (r *Reporter) Status(ctx context.Context) (api.Status, error) {
 		return s, err
 	}
 	s.Store.Reserve = r.Config.Reserve
+	s.Store.DiskHealth = contents.DiskHealth(r.Contents.Store.Health())
 	var err error
 	if s.Store.Free, err = r.Config.Free(); err != nil {
 		return s, err
@@ -144,12 +145,15 @@ func ledgerState(s replication.Status) string {
 	return "follower"
 }
 
-// countCopies counts contents and the copies that are still to be fetched.
+// countCopies counts contents and the copies that are still to be fetched, and the lost contents.
 func (r *Reporter) countCopies(c *api.CopiesStatus) (err error) {
 	c.Nodes, c.Holding = len(r.Cluster.Members.Holders()), r.Cluster.CopiesPolicy().Nodes
 	c.Away = max(0, c.Holding-r.holdersReached())
 	if c.Files, err = r.count("roots", func(tx *replication.Tx) (int, error) { return copies.Roots(tx), nil }); err == nil {
 		c.Missing, err = r.count("missing", func(tx *replication.Tx) (int, error) { return r.Contents.Copies.Missing(tx) })
+	}
+	if err == nil {
+		c.Lost, err = r.count("lost", func(tx *replication.Tx) (int, error) { return r.Contents.Copies.CountLost(tx) })
 	}
 	return err
 }
@@ -173,6 +177,13 @@ const lowSpool = 128 << 20
 func (r *Reporter) warnings(s api.Status, ls replication.Status) []string {
 	out := []string{}
 	say := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	if s.Copies.Lost > 0 {
+		say(`%s damaged or missing on every node: "valise scrub --list" names the files`,
+			hint.Plural(s.Copies.Lost, "stored item is", "stored items are"))
+	}
+	if trouble := s.Store.Trouble(r.Cluster.Clock()); trouble != "" {
+		say("%s: check the health of this node's disk", trouble)
+	}
 	if d := r.Cluster.Ledger.Stalled(); d > 0 {
 		say("this node's disk has not answered for %s: links are not served here, and the other nodes go on without it until it does", d.Round(time.Second))
 	}

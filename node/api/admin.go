@@ -373,6 +373,7 @@ type CopiesStatus struct {
 	Nodes    int     `json:"nodes"`            // nodes, drained ones and witnesses too
 	Holding  int     `json:"holding"`          // those of them that hold copies: there are no more copies than that, whatever is wanted
 	Away     int     `json:"away,omitempty"`   // those of them that are not in reach; their copies do not count as missing
+	Lost     int     `json:"lost,omitempty"`   // contents of which no node has a complete replica
 }
 
 // StoreStatus is this node's disk.
@@ -384,6 +385,8 @@ type StoreStatus struct {
 
 	Collected *time.Time `json:"collected_at,omitempty"` // when garbage was last collected; none since the start
 	Freed     int64      `json:"freed,omitempty"`        // bytes that gave back to the disk
+
+	DiskHealth
 }
 
 // FacesStatus says where this node listens, as bound.

@@ -43,6 +43,9 @@ func Handler(a Admin, explain func(error) (detail, hint string), log *slog.Logge
 	s.backupRoutes(mux)
 	s.auditRoutes(mux)
 	s.siteRoutes(mux)
+	if node, ok := s.admin.(Scrubber); ok {
+		s.scrubRoute(mux, node)
+	}
 	profiles(mux)
 	return mux
 }

@@ -77,7 +77,7 @@ func (g *Gateway) openPart(ctx context.Context, p *part, pressed bool) (all []Ar
 			return nil, err
 		}
 	}
-	if p.file, err = g.c.Library.Open(ctx, p.req); err != nil {
+	if p.file, err = g.open(ctx, p.req); err != nil {
 		return nil, err
 	}
 	if p.file.Folder == nil {

@@ -46,6 +46,10 @@ type Config struct {
 	Reading int              // files that are read at once, of some megabytes each; default 256
 	Files   *openfiles.Limit // in its place, where other servers share it
 
+	// Lost reports whether no node has a complete replica of a content (Opened.Root). Such a file is refused
+	// before its page is shown or a download is used up. nil: none is.
+	Lost func(root string) bool
+
 	// Served hears of each transfer at its end: how many bytes went out, and whether they were all of the file. nil
 	// hears nothing. It must not wait.
 	Served func(ctx context.Context, r Request, o *Opened, sent int64, whole bool, client netip.Addr)
@@ -178,10 +182,19 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request, l link) {
 	}
 }
 
+// open is Library.Open, and returns ErrDamaged for a file that is known to be lost.
+func (g *Gateway) open(ctx context.Context, req Request) (*Opened, error) {
+	o, err := g.c.Library.Open(ctx, req)
+	if err == nil && o.Folder == nil && g.c.Lost != nil && g.c.Lost(o.Root) {
+		return nil, ErrDamaged
+	}
+	return o, err
+}
+
 // serveFile answers /a/{cid}/{token}/{name}.
 func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 	req := g.request(r, l)
-	o, err := g.c.Library.Open(r.Context(), req)
+	o, err := g.open(r.Context(), req)
 	if clean := l.unglued(); clean != "" && errors.Is(err, authz.ErrInvalidAccess) {
 		if r.URL.RawQuery != "" {
 			clean += "?" + r.URL.RawQuery
@@ -215,7 +228,7 @@ func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 // serveMessage answers any link of a message with all of it, as it was sent.
 func (g *Gateway) serveMessage(w http.ResponseWriter, r *http.Request, l link) {
 	req := g.request(r, l)
-	o, err := g.c.Library.Open(r.Context(), req)
+	o, err := g.open(r.Context(), req)
 	if err != nil {
 		g.fail(w, r, err)
 		return

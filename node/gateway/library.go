@@ -18,7 +18,9 @@ var (
 	// ErrNotYet means that the token is genuine and its grant still unknown
 	// here after a wait: this copy of the ledger is behind.
 	ErrNotYet = errors.New("this copy of the ledger does not know the grant yet")
-	// ErrUnavailable means that the bytes exist and no holder of them can be reached now.
+	// ErrDamaged means that no node has a complete replica of the file. It lasts until the file is repaired.
+	ErrDamaged = errors.New("the file is damaged: no node has a complete replica of it")
+	// ErrUnavailable means that no node provides the bytes now, and that they are not known to be lost.
 	ErrUnavailable = errors.New("no holder of the file can be reached now")
 	// ErrBusy means that many are reading, and no place came free for the first bytes.
 	ErrBusy = openfiles.ErrBusy

@@ -70,18 +70,35 @@ var (
 	unavailableWords = map[web.Lang]refusalWords{
 		web.English: {
 			"The file cannot be fetched right now",
-			"The link is good and the file is not lost, but the places that keep it cannot be reached at the moment.",
-			"Try again in a few minutes.",
+			"The link is valid, but no server that stores the file can provide it at the moment.",
+			"Try again in a few minutes. If it still fails, tell the sender.",
 		},
 		web.Chinese: {
 			"暂时无法取得文件",
-			"链接有效，文件也没有丢失，只是目前无法连接到保存该文件的节点。",
-			"请几分钟后再试。",
+			"链接有效，但保存该文件的服务器目前都无法提供它。",
+			"请几分钟后再试。如果仍然不行，请告知发件人。",
 		},
 		web.German: {
 			"Die Datei ist gerade nicht abrufbar",
-			"Der Link ist gültig und die Datei ist nicht verloren, aber ihre Speicherorte sind im Moment nicht erreichbar.",
-			"Versuchen Sie es in ein paar Minuten noch einmal.",
+			"Der Link ist gültig, aber kein Server, der die Datei speichert, kann sie im Moment liefern.",
+			"Versuchen Sie es in ein paar Minuten noch einmal. Wenn es dann immer noch nicht geht, informieren Sie den Absender.",
+		},
+	}
+	damagedWords = map[web.Lang]refusalWords{
+		web.English: {
+			"This file is damaged",
+			"The link is valid, but the stored file is damaged and cannot be downloaded.",
+			"Tell the sender. This link will work again once the file has been uploaded again or restored from a backup.",
+		},
+		web.Chinese: {
+			"文件已损坏",
+			"链接有效，但存储的文件已损坏，无法下载。",
+			"请告知发件人。文件重新上传或从备份恢复后，此链接即可再次使用。",
+		},
+		web.German: {
+			"Diese Datei ist beschädigt",
+			"Der Link ist gültig, aber die gespeicherte Datei ist beschädigt und kann nicht heruntergeladen werden.",
+			"Informieren Sie den Absender. Der Link funktioniert wieder, sobald die Datei erneut hochgeladen oder aus einer Sicherung wiederhergestellt wurde.",
 		},
 	}
 	busyWords = map[web.Lang]refusalWords{

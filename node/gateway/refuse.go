@@ -29,6 +29,7 @@ var (
 	invalidAccess = &refusal{status: http.StatusNotFound, title: authz.ErrInvalidAccess.Error(), words: invalidWords}
 	notYet        = &refusal{status: http.StatusServiceUnavailable, title: "not known here yet", retry: 2, words: notYetWords}
 	unavailable   = &refusal{status: http.StatusServiceUnavailable, title: "file not reachable now", retry: 30, words: unavailableWords}
+	damaged       = &refusal{status: http.StatusServiceUnavailable, title: "file is damaged", retry: 3600, words: damagedWords}
 	busy          = &refusal{status: http.StatusServiceUnavailable, title: "too many downloads at once", retry: 10, words: busyWords}
 	stale         = &refusal{status: http.StatusServiceUnavailable, title: "cut off from the cluster", retry: 10, words: staleWords}
 	restoring     = &refusal{status: http.StatusServiceUnavailable, title: "the organisation is restoring", retry: 3600, words: restoringWords}
@@ -59,6 +60,8 @@ func refusalFor(err error) *refusal {
 		return invalidAccess
 	case errors.Is(err, ErrNotYet), errors.Is(err, authz.ErrUnknownGrant):
 		return notYet
+	case errors.Is(err, ErrDamaged):
+		return damaged
 	case errors.Is(err, ErrUnavailable):
 		return unavailable
 	case errors.Is(err, ErrBusy):
@@ -99,7 +102,7 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 	switch f {
 	case broken:
 		level = slog.LevelError
-	case unavailable, busy, stale, notYet, restoring, noMail:
+	case unavailable, damaged, busy, stale, notYet, restoring, noMail:
 		level = slog.LevelWarn
 	}
 	g.log.Log(r.Context(), level, "refused", "status", f.status, "client", g.proxies.client(r), "error", err)

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"sync"
 	"time"
@@ -47,6 +48,11 @@ func (g *Gateway) takenBefore(r *http.Request, req Request) string {
 
 // take is Library.Take, once for a browser.
 func (g *Gateway) take(w http.ResponseWriter, r *http.Request, req Request) (string, error) {
+	if g.c.Lost != nil {
+		if _, err := g.open(r.Context(), req); errors.Is(err, ErrDamaged) {
+			return "", err
+		}
+	}
 	key := tap{r.PostForm.Get("tap"), req.CID, req.Name, req.Token}
 	if key.mark == "" {
 		return g.c.Library.Take(r.Context(), req)

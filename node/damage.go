@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/internal/checks"
+	"github.com/valise-mail/valise/internal/contents"
+	"github.com/valise-mail/valise/internal/damage"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Scrub implements api.Scrubber.
+func (a admin) Scrub(ctx context.Context, r api.ScrubRequest, progress func(percent int)) (api.Scrubbed, error) {
+	return a.upkeep.status.Contents.Scrubber.Scrub(ctx, r, progress)
+}
+
+// LostFiles implements api.DamageAdmin.
+func (a admin) LostFiles(_ context.Context, r api.LostRequest) (out api.LostFiles, err error) {
+	stored := a.upkeep.status.Contents
+	err = stored.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		out, err = damage.List(tx, stored.Copies, r)
+		return err
+	})
+	return out, err
+}
+
+// addDamage adds the details of damaged disks and lost files to s.
+func (a admin) addDamage(tx *replication.Tx, s *checks.State) (err error) {
+	stored := a.upkeep.status.Contents
+	s.FaultyPacks = contents.DescribeFaults(stored.Store.Health())
+	s.BlocksOnlyDisks = stored.BlocksOnlyDisks()
+	s.LostFiles, err = damage.FirstFiles(tx, stored.Copies, checks.LostShown)
+	return err
+}

@@ -1,0 +1,43 @@
+package drive
+
+import (
+	"errors"
+	"iter"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A Use is a file with the latest of its versions that has a given root.
+type Use struct {
+	File    File
+	Version Version
+}
+
+// Uses yields every file that has root as one of its versions, including files in the trash. Unfinished
+// uploads and files that are being deleted permanently are left out.
+func Uses(tx authz.Reader, root cid.Cid) iter.Seq2[Use, error] {
+	return func(yield func(Use, error) bool) {
+		prefix := userPrefix(root)
+		for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+			id := authz.FileID(key[len(prefix):])
+			f, err := loadFile(tx, id)
+			if errors.Is(err, ErrNoFile) {
+				continue
+			}
+			var v Version
+			if err == nil {
+				number, _ := tx.Get(rootKey(id, root))
+				v, err = loadVersion(tx, id, numberOf(number))
+			}
+			if !yield(Use{File: f.file(id), Version: v}, err) {
+				return
+			}
+		}
+	}
+}
+
+// KeyEpoch is the epoch of the content key that wraps the version's root key.
+func (v Version) KeyEpoch() uint32 { return v.keyEpoch }
