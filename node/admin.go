@@ -54,6 +54,8 @@ var _ interface {
 	api.SiteAdmin
 	api.DamageAdmin
 	api.RollbackAdmin
+	api.OffboardingAdmin
+	api.DriveFilesAdmin
 } = admin{}
 
 func (n *Node) admin() admin {

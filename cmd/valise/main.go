@@ -67,7 +67,7 @@ func nodeCommands() []command {
 		initCommand, serveCommand, joinCommand, inviteCommand, cancelCommand,
 		removeCommand, recoverCommand, rolledBackCommand, drainCommand, undrainCommand, witnessCommand, leaveCommand, moveCommand, passphraseCommand, copiesCommand, keepCommand, foldersCommand, groupCommand, holdCommand,
 		accountAddCommand, accountListCommand, accountShowCommand, accountInviteCommand, accountPasswordCommand, accountPasswordsCommand, accountLoginsCommand,
-		accountOfficeCommand, accountQuotaCommand, accountLanguageCommand, accountDisableCommand, accountEnableCommand, accountDeleteCommand,
+		accountOfficeCommand, accountQuotaCommand, accountLanguageCommand, accountDisableCommand, accountEnableCommand, accountOffboardCommand, accountDeleteCommand,
 		domainAddCommand, domainListCommand, domainRemoveCommand, providerAddCommand, providerListCommand, providerRemoveCommand,
 		chatAddCommand, chatListCommand, chatRemoveCommand,
 		outboxRetryCommand, outboxDropCommand, outboxCommand,
@@ -190,7 +190,7 @@ func (cmd command) exec(ctx context.Context, args []string, stdin io.Reader, std
 // set, is an error and not the widest choice.
 var narrowing = map[string]bool{
 	"to": true, "expires": true, "recipient": true, "file": true, "mailbox": true, "account": true, "link": true, "message-id": true, "since": true,
-	"until": true, "tenant": true, "admit": true, "replace": true,
+	"until": true, "tenant": true, "admit": true, "replace": true, "folder": true,
 }
 
 type notEmpty struct{ flag.Value }
