@@ -7,6 +7,8 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -28,6 +30,7 @@ type authority struct {
 	dir   string
 	base  int // its ports: ACME, its management, DNS, its management; and where it comes to: HTTP, TLS
 	roots *x509.CertPool
+	log   string // file with Pebble's output
 }
 
 func (a *authority) at(port int) string { return "127.0.0.1:" + strconv.Itoa(a.base+port) }
@@ -45,12 +48,17 @@ func startAuthority(t *testing.T, seconds int) *authority {
 		exec.Command("sh", "-c", `printf '%s\n' "$1" >"$0"; chmod +x "$0"`, a.dir+"/hook", `#!/bin/sh
 			[ $1 = present ] && verb=set || verb=clear
 			exec curl -fsS -d "{\"host\": \"$2\", \"value\": \"$3\"}" http://`+a.at(3)+`/$verb-txt`).Run()))
+	a.log = a.dir + "/log"
+	log, err := os.Create(a.log)
+	check0(t, err)
+	defer log.Close()
 	for _, args := range [][]string{
 		{"pebble-challtestsrv", "-dnsserver", a.at(2), "-management", a.at(3), "-defaultIPv6", "", "-doh", "", "-http01", "", "-https01", "", "-tlsalpn01", ""},
 		{"pebble", "-config", "config", "-dnsserver", a.at(2)},
 	} {
 		cmd := exec.CommandContext(t.Context(), filepath.Join(fromScript(t, "VALISE_PEBBLE"), args[0]), args[1:]...)
 		cmd.Dir, cmd.Env = a.dir, []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"}
+		cmd.Stdout = log
 		check0(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() })
 	}
@@ -146,4 +154,36 @@ func TestSite_AChallengeFails(t *testing.T) {
 	if said, _ := io.ReadAll(plain); !strings.Contains(string(said), "Location: https://files.example.test/else.example/a?b\r\n") {
 		t.Errorf("port 80 says %s", said)
 	}
+}
+
+// The authority moves the renewal window of a certificate into the past. The order that follows names that certificate.
+func TestSite_RenewalInformation(t *testing.T) {
+	t.Parallel()
+	a := startAuthority(t, 90*24*3600)
+	v, ctx := village(t, Config{Sites: []string{"berlin"}, Adjust: a.adjust("dns-01", 0)})
+	first := a.agreed(t, ctx, v, "", 0)
+	c, err := tls.Dial("tcp", v.Houses[0].cfg.Listen.Files, &tls.Config{RootCAs: a.roots, ServerName: "app.example.test"})
+	check0(t, err)
+	defer c.Close()
+	override, err := json.Marshal(map[string]string{
+		"Certificate": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.ConnectionState().PeerCertificates[0].Raw})),
+		"ARIResponse": `{"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}}`,
+	})
+	check0(t, err)
+	check0(t, os.WriteFile(a.dir+"/override", override, 0o600))
+	script(t, a.dir, `
+		curl -fsS --cacert cert --data-binary @override https://`+a.at(1)+`/set-renewal-info/`)
+
+	// Pebble's Retry-After is six hours. The clock moves on until the node has fetched the window again.
+	check0(t, v.Wait(ctx, "an order that replaces the certificate", func() (bool, error) {
+		log, err := os.ReadFile(a.log)
+		if strings.Contains(string(log), "is a replacement of") {
+			return true, nil
+		}
+		if h := v.Houses[0]; h.skew.Load() < int64(30*24*time.Hour) {
+			h.skew.Add(int64(time.Hour))
+		}
+		return false, err
+	}))
+	a.agreed(t, ctx, v, first, 0)
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -44,29 +45,51 @@ type Keeper struct {
 const (
 	lookEvery = time.Minute
 	orderTime = 10 * time.Minute // of one attempt; so long no other node begins
-	// retryAfter keeps failures under the five an hour that Let's Encrypt allows for a name.
-	retryAfter = 20 * time.Minute
 )
 
 // Run keeps the certificate until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	for told := ""; ctx.Err() == nil; {
 		every := lookEvery
-		if k.Load() {
+		due, err := k.Check(ctx)
+		if due {
 			every = time.Second // another node may be about to get it
-			if err := k.renew(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNotNow) && err.Error() != told {
-				told = err.Error()
-				k.Cluster.Log.WarnContext(ctx, "no certificate was got", "err", err)
-			}
 		} else {
 			told = ""
+		}
+		if err != nil && ctx.Err() == nil && err.Error() != told {
+			told = err.Error()
+			k.Cluster.Log.WarnContext(ctx, "no certificate was got", "err", err)
 		}
 		lifecycle.Tick(ctx, cmp.Or(k.Config.Every, every))
 	}
 	return nil
 }
 
-// Load hands on what the ledger has, and says whether a new one is due: after two thirds of its life, with other names, or when a node that knew its key has gone.
+// Check is one round of Run. It fetches the renewal information and orders a certificate, each only if that is due
+// and no pause prevents it. It reports whether a certificate was due, and why an attempt to get one failed.
+func (k *Keeper) Check(ctx context.Context) (due bool, err error) {
+	k.Load() // another node's new certificate must not wait for the CA's response
+	if err := k.checkRenewalInfo(ctx); err != nil && ctx.Err() == nil {
+		k.Cluster.Log.InfoContext(ctx, "could not update the certificate's renewal window", "err", err)
+	}
+	if !k.Load() {
+		return false, nil
+	}
+	err = k.renew(ctx)
+	if errors.Is(err, errNotNow) {
+		return true, nil
+	}
+	return true, err
+}
+
+// isPending reports whether a scheduled time is still to come. A time further away than any pause was written by a
+// wrong clock, and is ignored.
+func isPending(scheduled, now time.Time) bool {
+	return now.Before(scheduled) && scheduled.Sub(now) <= maxRetryAfter+maxPause
+}
+
+// Load hands on what the ledger has, and says whether a new one is due: at its renewal time, with other names, or when a node that knew its key has gone.
 func (k *Keeper) Load() (due bool) {
 	var best certificateRecord
 	var own bool
@@ -103,10 +126,16 @@ func (k *Keeper) renew(ctx context.Context) error {
 		if _, err := records.Get(tx, k.key(attemptKeys), &before); err != nil {
 			return err
 		}
-		if cutShort := string(before.Node) == string(mine.Node); now.Before(before.Until) && !cutShort {
+		cutShort := string(before.Node) == string(mine.Node)
+		if isPending(before.Until, now) && !cutShort || isPending(before.Next, now) {
 			return errNotNow
 		}
 		mine.Trouble = before.Trouble
+		if before.Node != nil {
+			mine.Trouble = cmp.Or(before.Trouble, "it was interrupted")
+		}
+		mine.Failures = before.Failures + 1
+		mine.Next = now.Add(backoff(before.Failures)) // a first attempt that is interrupted is repeated at once
 		records.Put(tx, k.key(attemptKeys), mine)
 		return nil
 	}); err != nil {
@@ -124,7 +153,10 @@ func (k *Keeper) renew(ctx context.Context) error {
 			tx.Delete(challengeKey(name))
 		}
 		if failed != nil {
-			records.Put(tx, k.key(attemptKeys), attemptRecord{Until: k.Cluster.Now().Add(retryAfter), Trouble: failed.Error()})
+			ended := k.Cluster.Now()
+			next := ended.Add(pauseAfter(failed, mine.Failures, ended))
+			// Nodes of earlier releases only know Until.
+			records.Put(tx, k.key(attemptKeys), attemptRecord{Until: next, Next: next, Failures: mine.Failures, Trouble: failed.Error()})
 			return nil
 		}
 		if tx.Delete(k.key(attemptKeys)); got.Chain != nil {
@@ -135,7 +167,8 @@ func (k *Keeper) renew(ctx context.Context) error {
 	}))
 }
 
-// Trouble is why the last attempt failed, at whichever node; "" where it did not. A nil Keeper has none.
+// Trouble returns why the last attempt of any node failed, and when the next is due. It is "" if the attempt did not
+// fail, and for a nil Keeper.
 func (k *Keeper) Trouble() string {
 	var last attemptRecord
 	if k != nil {
@@ -144,20 +177,27 @@ func (k *Keeper) Trouble() string {
 			return err
 		})
 	}
-	return last.Trouble
+	if last.Trouble == "" || !isPending(last.Next, k.Cluster.Now()) {
+		return last.Trouble
+	}
+	return fmt.Sprintf("%s (next attempt at %s)", last.Trouble, last.Next.UTC().Format(time.RFC3339))
 }
 
-// TryNow ends the pause after a failure.
+// TryNow ends the pause after a failure. If that attempt fails too, the backoff continues where it was.
 func (k *Keeper) TryNow(ctx context.Context) error {
 	if k.Trouble() == "" {
 		return nil
 	}
 	return k.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		var last attemptRecord
-		if found, err := records.Get(tx, k.key(attemptKeys), &last); err != nil || !found || last.Node != nil {
+		if found, err := records.Get(tx, k.key(attemptKeys), &last); err != nil || !found {
 			return err
 		}
-		records.Put(tx, k.key(attemptKeys), attemptRecord{Trouble: last.Trouble})
+		last.Next = time.Time{}
+		if last.Node == nil { // otherwise Until is the lock of a running attempt
+			last.Until = time.Time{}
+		}
+		records.Put(tx, k.key(attemptKeys), last)
 		return nil
 	})
 }

@@ -16,13 +16,26 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
+const (
+	userAgent = "Valise"
+	// earlyRenewal is longer than maxPause, so that a loop of renewals stays at one a day.
+	earlyRenewal = 2 * maxPause
+)
+
 // order goes through RFC 8555, 7.4.
 func (k *Keeper) order(ctx context.Context) (c certificateRecord, err error) {
+	var replaced certificateRecord
+	if err := k.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		_, err := records.Get(tx, k.key(certificateKeys), &replaced)
+		return err
+	}); err != nil {
+		return c, err
+	}
 	client, err := k.account(ctx)
 	if err != nil {
 		return c, fmt.Errorf("account at %s: %w", k.Config.Directory, err)
 	}
-	order, err := client.AuthorizeOrder(ctx, acme.DomainIDs(k.Config.Names...))
+	order, err := k.newOrder(ctx, client, replaced)
 	if err != nil {
 		return c, fmt.Errorf("order: %w", err)
 	}
@@ -53,6 +66,10 @@ func (k *Keeper) order(ctx context.Context) (c certificateRecord, err error) {
 	if !c.Renew.After(k.Cluster.Clock()) { // it would be ordered again and again
 		return c, fmt.Errorf("the new certificate ends on %s: is this node's clock right?", leaf.NotAfter)
 	}
+	c.Issued = k.Cluster.Now()
+	if c.Issued.Sub(replaced.Issued) < earlyRenewal {
+		c.EarlyRenewals = replaced.EarlyRenewals + 1
+	}
 	k.Cluster.Log.InfoContext(ctx, "a new certificate was got", "names", k.Config.Names, "ends", c.Ends)
 	return c, nil
 }
@@ -77,7 +94,11 @@ func (k *Keeper) account(ctx context.Context) (*acme.Client, error) {
 	}); err != nil {
 		return nil, err
 	}
-	client, account := &acme.Client{Key: key, DirectoryURL: k.Config.Directory, HTTPClient: k.Config.Client, UserAgent: "Valise"}, &acme.Account{}
+	client := &acme.Client{
+		Key: key, DirectoryURL: k.Config.Directory, HTTPClient: k.Config.Client,
+		UserAgent: userAgent, RetryBackoff: requestBackoff,
+	}
+	account := &acme.Account{}
 	if k.Config.Email != "" {
 		account.Contact = []string{"mailto:" + k.Config.Email}
 	}

@@ -41,6 +41,15 @@ type certificateRecord struct {
 	Key   sealedKey `cbor:"2,keyasint"`
 	Renew time.Time `cbor:"3,keyasint"`
 	Ends  time.Time `cbor:"4,keyasint"`
+
+	Issued time.Time `cbor:"5,keyasint,omitzero"` // by the cluster's clock
+	// EarlyRenewals counts the consecutive predecessors that were replaced within earlyRenewal.
+	EarlyRenewals uint32 `cbor:"6,keyasint,omitempty"`
+
+	WindowStart  time.Time `cbor:"7,keyasint,omitzero"` // of the CA's renewal window
+	WindowEnd    time.Time `cbor:"8,keyasint,omitzero"`
+	NextCheck    time.Time `cbor:"9,keyasint,omitzero"`   // when to fetch the window again
+	CheckRetries uint32    `cbor:"10,keyasint,omitempty"` // consecutive temporary errors of that fetch
 }
 
 type attemptRecord struct {
@@ -48,6 +57,10 @@ type attemptRecord struct {
 	Node    []byte    `cbor:"1,keyasint,omitempty"` // that is at it; none in the pause after a failure
 	Until   time.Time `cbor:"2,keyasint,omitzero"`
 	Trouble string    `cbor:"3,keyasint,omitempty"`
+
+	// Both are written when an attempt starts, so that one which never ends counts as a failure.
+	Failures uint32    `cbor:"4,keyasint,omitempty"` // consecutive
+	Next     time.Time `cbor:"5,keyasint,omitzero"`  // no node starts another attempt before then
 }
 
 // A challengeRecord is what any node answers the authority with. Nothing in it is secret.

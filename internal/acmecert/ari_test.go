@@ -1,0 +1,82 @@
+package acmecert
+
+import (
+	"crypto/x509"
+	"encoding/hex"
+	"math/big"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/replication"
+)
+
+// The values are those of RFC 9773, section 4.1.
+func TestCertificateID(t *testing.T) {
+	keyID, err := hex.DecodeString("69885B6B87464041E1B37B847BA0AE2CDE01C8D4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := certificateID(&x509.Certificate{AuthorityKeyId: keyID, SerialNumber: big.NewInt(0x87654321)})
+	if want := "aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// No response of a CA schedules a renewal before issuance or in the last ten days, or causes an unbounded pause.
+func FuzzRenewalInfo(f *testing.F) {
+	for _, window := range [][2]string{
+		{"2030-03-01T00:00:00Z", "2030-03-03T00:00:00Z"},
+		{"2030-03-01T00:00:00.1Z", "2030-03-01T00:00:00.2Z"},
+		{"0001-01-02T00:00:00Z", "9999-01-01T00:00:00Z"},
+		{"2031-01-01T00:00:00Z", "2031-01-02T00:00:00Z"},
+		{"2030-03-03T00:00:00Z", "2030-03-01T00:00:00Z"},
+	} {
+		body := `{"suggestedWindow": {"start": "` + window[0] + `", "end": "` + window[1] + `"}}`
+		f.Add(body, "18446744073709551615")
+		f.Add(body, "Fri, 31 Dec 1999 23:59:59 GMT")
+	}
+	issued := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	leaf := &x509.Certificate{NotBefore: issued, NotAfter: issued.AddDate(0, 0, 90)}
+	f.Fuzz(func(t *testing.T, body, header string) {
+		if pause, _ := retryAfter(http.Header{"Retry-After": {header}}, issued); pause < 0 || pause > maxRetryAfter {
+			t.Errorf("Retry-After %q gives %s", header, pause)
+		}
+		info, err := parseRenewalInfo([]byte(body))
+		if err != nil {
+			return
+		}
+		c := certificateRecord{Issued: issued, Renew: issued.AddDate(0, 0, 60)}
+		c.follow(info, leaf)
+		if c.Renew.Before(issued) || c.Renew.After(issued.AddDate(0, 0, 80)) {
+			t.Errorf("%s gives a renewal at %s", body, c.Renew)
+		}
+		if first := c.Renew; c.follow(info, leaf) || !c.Renew.Equal(first) {
+			t.Errorf("the same window moved the renewal from %s to %s", first, c.Renew)
+		}
+	})
+}
+
+func TestL9_GoldenRecords(t *testing.T) {
+	at := time.Unix(1800000000, 0)
+	var lines []string
+	for _, record := range []any{
+		certificateRecord{
+			Chain: [][]byte{{1}}, Key: sealedKey{Epoch: 2, Box: []byte{3}}, Renew: at, Ends: at,
+			Issued: at, EarlyRenewals: 4, WindowStart: at, WindowEnd: at, NextCheck: at, CheckRetries: 5,
+		},
+		attemptRecord{Node: []byte{1}, Until: at, Trouble: "refused", Failures: 2, Next: at},
+	} {
+		data, err := replication.Marshal(record)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines = append(lines, hex.EncodeToString(data))
+	}
+	stored, err := os.ReadFile("testdata/records.hex")
+	if got := strings.Join(lines, "\n") + "\n"; err != nil || got != string(stored) {
+		t.Errorf("the records are written as\n%sand were\n%s%v", got, stored, err)
+	}
+}

@@ -1,0 +1,63 @@
+package acmecert
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"golang.org/x/crypto/acme"
+)
+
+const (
+	// firstPause keeps failures below the five per hour that Let's Encrypt allows for a name.
+	firstPause = 20 * time.Minute
+	// maxPause keeps a broken site from being paused, which Let's Encrypt does after 1,152 consecutive failures.
+	maxPause = 24 * time.Hour
+	// maxRetryAfter limits how long the CA can postpone the next attempt.
+	maxRetryAfter = 7 * 24 * time.Hour
+
+	maxRequestRetries = 5
+	maxRequestPause   = time.Minute
+)
+
+// backoff returns the pause after a number of consecutive failures. It doubles each time, up to maxPause.
+func backoff(failures uint32) time.Duration {
+	if failures == 0 {
+		return 0
+	}
+	return min(firstPause<<min(failures-1, 10), maxPause)
+}
+
+// pauseAfter returns the pause after a failed attempt: the backoff, or the CA's Retry-After if that is longer.
+func pauseAfter(err error, failures uint32, now time.Time) time.Duration {
+	pause := backoff(failures)
+	if problem, ok := errors.AsType[*acme.Error](err); ok {
+		requested, _ := retryAfter(problem.Header, now)
+		pause = max(pause, requested)
+	}
+	return pause
+}
+
+// retryAfter parses Retry-After (RFC 9110, section 10.2.3). The result is between 0 and maxRetryAfter.
+func retryAfter(header http.Header, now time.Time) (pause time.Duration, ok bool) {
+	value := header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(value, 10, 64); err == nil {
+		return time.Duration(min(seconds, uint64(maxRetryAfter/time.Second))) * time.Second, true
+	}
+	date, err := http.ParseTime(value)
+	if err != nil {
+		return 0, false
+	}
+	return min(max(date.Sub(now), 0), maxRetryAfter), true
+}
+
+// requestBackoff implements acme.Client.RetryBackoff; 0 gives up. The default would repeat a request every ten
+// seconds for as long as the attempt lasts.
+func requestBackoff(retry int, _ *http.Request, resp *http.Response) time.Duration {
+	requested, _ := retryAfter(resp.Header, time.Now())
+	if retry > maxRequestRetries || requested > maxRequestPause {
+		return 0
+	}
+	return max(requested, time.Second<<(retry-1))
+}

@@ -1,0 +1,349 @@
+package node
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"math/big"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/internal/acmecert"
+)
+
+const caDay = 24 * time.Hour
+
+// A testCA is a small ACME server that needs no challenges, with a node whose clock it shares.
+// Its certificates last 90 days and have the serial numbers 1, 2, 3 and so on.
+type testCA struct {
+	*httptest.Server
+	t      *testing.T
+	key    *ecdsa.PrivateKey
+	config Config
+	node   *Node
+	ahead  atomic.Int64 // of the real time
+
+	mu       sync.Mutex
+	onOrder  func(w http.ResponseWriter, replaces string) (handled bool)
+	onARI    http.HandlerFunc // nil: the directory does not offer ARI
+	replaces []string         // of each newOrder request
+	fetched  []string         // certificate IDs of ARI requests
+	issued   [][]byte
+}
+
+func newTestCA(t *testing.T) *testCA {
+	t.Helper()
+	ca := &testCA{t: t, key: must[*ecdsa.PrivateKey](t)(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), config: alone(t)}
+	ca.Server = httptest.NewTLSServer(ca)
+	t.Cleanup(ca.Close)
+	// The clock stands still, so that pauses can be checked to the second.
+	begin := time.Now().Truncate(time.Second)
+	ca.config.Seams.Clock = func() time.Time { return begin.Add(time.Duration(ca.ahead.Load())) }
+	if err := Init(t.Context(), ca.config); err != nil {
+		t.Fatal(err)
+	}
+	ca.node = start(t, ca.config)
+	return ca
+}
+
+func (ca *testCA) now() time.Time { return ca.config.Seams.Clock() }
+
+func (ca *testCA) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ca.mu.Lock()
+	defer ca.mu.Unlock()
+	var signed struct{ Payload string }
+	var request struct{ Replaces, CSR string }
+	_ = json.NewDecoder(r.Body).Decode(&signed) // GET has no body, and POST-as-GET no payload
+	payload, _ := base64.RawURLEncoding.DecodeString(signed.Payload)
+	_ = json.Unmarshal(payload, &request)
+	w.Header().Set("Replay-Nonce", rand.Text())
+	order := func(status string) {
+		fmt.Fprintf(w, `{"status": %q, "finalize": "%s/finalize", "certificate": "%[2]s/certificate"}`, status, ca.URL)
+	}
+	switch step, id, _ := strings.Cut(r.URL.Path[1:], "/"); step {
+	case "directory":
+		directory := map[string]string{"newNonce": ca.URL + "/nonce", "newAccount": ca.URL + "/account", "newOrder": ca.URL + "/new"}
+		if ca.onARI != nil {
+			directory["renewalInfo"] = ca.URL + "/ari"
+		}
+		_ = json.NewEncoder(w).Encode(directory)
+	case "account":
+		w.Header().Set("Location", ca.URL+"/account/1")
+		fmt.Fprint(w, `{"status": "valid"}`)
+	case "new":
+		ca.replaces = append(ca.replaces, request.Replaces)
+		if ca.onOrder == nil || !ca.onOrder(w, request.Replaces) {
+			w.Header().Set("Location", ca.URL+"/order")
+			w.WriteHeader(http.StatusCreated)
+			order("ready")
+		}
+	case "order":
+		order("ready")
+	case "finalize":
+		if err := ca.issue(request.CSR); err != nil {
+			ca.t.Error(err)
+		}
+		order("valid")
+	case "certificate":
+		_ = pem.Encode(w, &pem.Block{Type: "CERTIFICATE", Bytes: ca.issued[len(ca.issued)-1]})
+	case "ari":
+		ca.fetched = append(ca.fetched, id)
+		ca.onARI(w, r)
+	}
+}
+
+func (ca *testCA) issue(encoded string) error {
+	der, err := base64.RawURLEncoding.DecodeString(encoded)
+	if err != nil {
+		return err
+	}
+	csr, err := x509.ParseCertificateRequest(der)
+	if err != nil {
+		return err
+	}
+	leaf := &x509.Certificate{
+		SerialNumber: big.NewInt(int64(len(ca.issued) + 1)), AuthorityKeyId: []byte("key"), DNSNames: csr.DNSNames,
+		NotBefore: ca.now(), NotAfter: ca.now().Add(90 * caDay),
+	}
+	der, err = x509.CreateCertificate(rand.Reader, leaf, &x509.Certificate{}, csr.PublicKey, ca.key)
+	ca.issued = append(ca.issued, der)
+	return err
+}
+
+// The ARI identifiers of the first two certificates.
+const firstCertID, secondCertID = "a2V5.AQ", "a2V5.Ag"
+
+func (ca *testCA) set(change func()) {
+	ca.mu.Lock()
+	defer ca.mu.Unlock()
+	change()
+}
+
+// suggest makes the CA suggest a renewal window, relative to the current time, for all certificates.
+func (ca *testCA) suggest(from, to time.Duration, retryAfter string) {
+	window := map[string]time.Time{"start": ca.now().Add(from), "end": ca.now().Add(to)}
+	ca.set(func() {
+		ca.onARI = func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Retry-After", retryAfter)
+			_ = json.NewEncoder(w).Encode(map[string]any{"suggestedWindow": window})
+		}
+	})
+}
+
+// refuse makes the CA refuse all orders; status 0 accepts them again.
+func (ca *testCA) refuse(status int, retryAfter string) {
+	ca.set(func() {
+		ca.onOrder = func(w http.ResponseWriter, _ string) bool {
+			if status != 0 {
+				w.Header().Set("Retry-After", retryAfter)
+				http.Error(w, `{"detail": "refused by the test"}`, status)
+			}
+			return status != 0
+		}
+	})
+}
+
+// keeper returns a new Keeper each time, as after a restart or at another node: all its state is in the ledger.
+func (ca *testCA) keeper() *acmecert.Keeper {
+	return &acmecert.Keeper{Cluster: ca.node.cluster, Use: func(tls.Certificate) {}, Config: acmecert.Config{
+		Directory: ca.URL + "/directory", Names: []string{"files.example.test"}, Challenge: acmecert.ALPN, Client: ca.Client(),
+	}}
+}
+
+// after advances the clock, runs one round, and returns how many orders and ARI requests it made.
+func (ca *testCA) after(d time.Duration) (orders, fetches int) {
+	ca.ahead.Add(int64(d))
+	ca.set(func() { orders, fetches = -len(ca.replaces), -len(ca.fetched) })
+	_, _ = ca.keeper().Check(ca.t.Context()) // many rounds are meant to fail
+	ca.set(func() { orders, fetches = orders+len(ca.replaces), fetches+len(ca.fetched) })
+	return orders, fetches
+}
+
+// ordersAfter checks that the next order comes after exactly this pause.
+func (ca *testCA) ordersAfter(pause time.Duration) {
+	ca.t.Helper()
+	early, _ := ca.after(pause - time.Second)
+	if due, _ := ca.after(2 * time.Second); early != 0 || due != 1 {
+		ca.t.Fatalf("%d orders before a pause of %s and %d after it, want 0 and 1", early, pause, due)
+	}
+}
+
+// fetchesAfter checks that the next ARI request comes after exactly this pause, and that nothing is ordered.
+func (ca *testCA) fetchesAfter(pause time.Duration) {
+	ca.t.Helper()
+	_, early := ca.after(pause - time.Second)
+	if orders, due := ca.after(time.Second); early != 0 || due != 1 || orders != 0 {
+		ca.t.Fatalf("%d ARI requests before a pause of %s and %d after it, and %d orders; want 0, 1 and 0", early, pause, due, orders)
+	}
+}
+
+func TestACMEBacksOffToOnceADay(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t)
+	ca.refuse(http.StatusForbidden, "")
+	ca.after(0)
+	for _, minutes := range []time.Duration{20, 40, 80, 160, 320, 640, 1280, 1440, 1440} {
+		ca.ordersAfter(minutes * time.Minute)
+	}
+	next := ca.now().Add(caDay).UTC().Format(time.RFC3339)
+	if trouble := ca.keeper().Trouble(); !strings.Contains(trouble, "refused by the test") || !strings.Contains(trouble, next) {
+		t.Errorf("the status is %q, want the cause and %s", trouble, next)
+	}
+
+	ca.node.Close()
+	ca.node = start(t, ca.config)
+	ca.ordersAfter(caDay)
+
+	if err := ca.keeper().TryNow(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if orders, _ := ca.after(0); orders != 1 {
+		t.Fatalf("%d orders after a reload", orders)
+	}
+	ca.refuse(http.StatusTooManyRequests, "259200")
+	ca.ordersAfter(caDay)
+	ca.refuse(0, "")
+	ca.ordersAfter(3 * caDay)
+
+	// Without ARI the renewal comes after two thirds of the lifetime, and the success has reset the backoff.
+	ca.refuse(http.StatusForbidden, "")
+	ca.ordersAfter(60 * caDay)
+	ca.ordersAfter(20 * time.Minute)
+	if slices.Max(ca.replaces) != "" {
+		t.Errorf("a CA without ARI was sent replaces: %q", ca.replaces)
+	}
+}
+
+// A node that dies during every attempt never records a failure.
+func TestACMEBacksOffAfterInterruptedAttempts(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t)
+	orders := 0
+	for range 4 {
+		ctx, interrupt := context.WithCancel(t.Context())
+		n := ca.node
+		ca.set(func() {
+			ca.onOrder = func(http.ResponseWriter, string) bool {
+				orders++
+				n.Close()
+				interrupt()
+				return true
+			}
+		})
+		_, _ = ca.keeper().Check(ctx)
+		interrupt()
+		n.Close()
+		ca.node = start(t, ca.config)
+	}
+	if orders != 2 {
+		t.Errorf("%d orders in four starts, want the first and one repeat", orders)
+	}
+	ca.refuse(0, "")
+	ca.ordersAfter(20 * time.Minute)
+}
+
+func TestACMEFollowsRenewalInformation(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t)
+	ca.suggest(70*caDay, 71*caDay, "7200")
+	ca.after(0)
+	if _, fetches := ca.after(0); fetches != 1 || ca.fetched[0] != firstCertID {
+		t.Fatalf("ARI requests after issuance: %q", ca.fetched)
+	}
+	ca.fetchesAfter(2 * time.Hour)
+
+	// Retry-After is limited to between a minute and a day. An invalid window is ignored.
+	pause := 2 * time.Hour
+	for _, step := range []struct {
+		from, to   time.Duration
+		retryAfter string
+		pause      time.Duration
+	}{
+		{70 * caDay, 71 * caDay, "1", time.Minute},
+		{70 * caDay, 71 * caDay, "9999999", caDay},
+		{70 * caDay, 71 * caDay, "", 6 * time.Hour},
+		{-time.Hour, -time.Hour, "60", 6 * time.Hour},
+	} {
+		ca.suggest(step.from, step.to, step.retryAfter)
+		ca.fetchesAfter(pause)
+		pause = step.pause
+	}
+	ca.set(func() {
+		ca.onARI = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }
+	})
+	for _, minutes := range []time.Duration{360, 1, 2, 4, 8, 360} {
+		ca.fetchesAfter(minutes * time.Minute)
+	}
+	if orders, _ := ca.after(62 * caDay); orders != 0 {
+		t.Fatal("renewed after two thirds of the lifetime, before the CA's window")
+	}
+
+	// The CA moves the window into the past, as it does before it revokes a certificate.
+	ca.suggest(-2*time.Hour, -time.Hour, "3600")
+	if orders, _ := ca.after(time.Hour); orders != 1 || ca.replaces[1] != firstCertID {
+		t.Fatalf("orders replace %q", ca.replaces)
+	}
+	// It does the same for every successor. Only the first is replaced at once.
+	if orders, _ := ca.after(time.Second); orders != 1 || ca.replaces[2] != secondCertID {
+		t.Fatalf("orders replace %q", ca.replaces)
+	}
+	ca.ordersAfter(20 * time.Minute)
+	ca.ordersAfter(40 * time.Minute)
+}
+
+func TestACMERenewsWhenTheReplacementIsRefused(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t)
+	ca.suggest(caDay, 2*caDay, "3600")
+	problems := []string{"badNonce", "alreadyReplaced"}
+	ca.set(func() {
+		ca.onOrder = func(w http.ResponseWriter, replaces string) bool {
+			if replaces != "" {
+				http.Error(w, `{"type": "urn:ietf:params:acme:error:`+problems[0]+`"}`, http.StatusConflict)
+				problems = problems[1:]
+			}
+			return replaces != ""
+		}
+	})
+	ca.after(0)
+	ca.after(2*caDay + time.Second)
+	if want := []string{"", firstCertID, firstCertID, ""}; !slices.Equal(ca.replaces, want) || len(ca.issued) != 2 {
+		t.Errorf("%d certificates; orders replace %q, want %q", len(ca.issued), ca.replaces, want)
+	}
+}
+
+func TestACMEStartsWithFilterPeers(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t)
+	ca.node.Close()
+	clientCA := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(clientCA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := ca.config
+	c.Public.Files, c.Public.App = "https://files.example.test", "https://app.example.test"
+	c.TLS = TLS{ACME: true, ACMEDirectory: ca.URL + "/directory"}
+	c.Seams.Roots = x509.NewCertPool()
+	c.Seams.Roots.AddCert(ca.Certificate())
+	c.Mail.Filters = []Filter{{
+		Listen: "127.0.0.1:0", Protocol: "smtp", Direction: "out", Login: "xclient", NextHop: "127.0.0.1:1",
+		Peers: []string{"127.0.0.0/8"}, ClientCA: clientCA,
+	}}
+	n := start(t, c)
+	eventually(t, "the CA's certificate", func() bool { return n.servers.certificateTrouble() == "" })
+}
