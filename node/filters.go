@@ -85,8 +85,8 @@ func (f *Filter) check(which int, c *Config) error {
 	if !onThisMachine(f.Listen) && len(f.Peers) == 0 {
 		return wrong("set peers and client-ca, or listen on 127.0.0.1 or a unix socket", "listen %q is open to other machines, and none is trusted", f.Listen)
 	}
-	if len(f.Peers) > 0 && c.TLS.Cert == "" && !c.TLS.SelfSigned {
-		return wrong("set tls.cert and tls.key", "peers need TLS, and there is no certificate")
+	if len(f.Peers) > 0 && c.TLS.none() {
+		return wrong("set tls.acme = true, or tls.cert and tls.key", "peers need TLS, and there is no certificate")
 	}
 	return nil
 }
