@@ -20,10 +20,16 @@ type Identity struct {
 	Email    Address   `cbor:"6,keyasint,omitempty"`
 	Created  time.Time `cbor:"7,keyasint,omitzero"`
 
+	Origin   Origin `cbor:"8,keyasint,omitempty"`
+	Granted  Office `cbor:"9,keyasint,omitempty"`  // roles that the admission rules granted at the last login
+	Assigned Office `cbor:"10,keyasint,omitempty"` // roles that an operator assigned; the rules never revoke them
+
 	// What counts at the log-in alone, and is not kept.
 	Verified bool     `cbor:"-"` // the provider has seen that Email is theirs
 	Tenant   string   `cbor:"-"`
 	Groups   []string `cbor:"-"`
+	// GroupsUnknown means that the user has groups, but the provider did not list them.
+	GroupsUnknown bool `cbor:"-"`
 }
 
 // What a first log-in may be answered with.
@@ -43,9 +49,18 @@ func (i Identity) key() [32]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%d %s%s", len(i.Issuer), i.Issuer, i.Subject))
 }
 
-// KnownBy returns the account of somebody whom a provider has just identified, and makes one with the id fresh where there is none and
-// the provider's admissions say so. ErrDisabled, ErrNotAdmitted, ErrAddressHere.
+// KnownBy is Admit without an audit log.
 func KnownBy(rw ReadWriter, provider string, who Identity, fresh AccountID, now time.Time) (a Account, created bool, err error) {
+	return Admit(rw, provider, who, fresh, now, nil)
+}
+
+// Admit returns the account of a user whom a provider has just identified. If there is none and the provider's
+// admission rules admit the user, it creates one with the ID fresh. If the rules created the account earlier,
+// it applies them again, which can change the account's roles. audit may be nil.
+//
+// It fails with ErrDisabled, ErrNotAdmitted, ErrAddressHere or ErrLapsed. With ErrLapsed it has suspended the
+// account and revoked roles in rw, and the caller must commit that.
+func Admit(rw ReadWriter, provider string, who Identity, fresh AccountID, now time.Time, audit AuditLookup) (a Account, created bool, err error) {
 	p, err := LoadProvider(rw, provider)
 	if err != nil {
 		return a, false, err
@@ -55,6 +70,12 @@ func KnownBy(rw ReadWriter, provider string, who Identity, fresh AccountID, now 
 		a, err = LoadAccount(rw, known.Account)
 		if err == nil && a.Status != Active {
 			err = fmt.Errorf("account %s: %w", a.ID, ErrDisabled)
+		}
+		if err == nil {
+			a, err = reevaluate(rw, p, known, who, a, audit)
+		}
+		if err == nil && a.Lapsed {
+			err = fmt.Errorf("account %s: %w", a.ID, ErrLapsed)
 		}
 		return a, false, err
 	}
@@ -75,12 +96,27 @@ func KnownBy(rw ReadWriter, provider string, who Identity, fresh AccountID, now 
 		return a, false, err
 	}
 	who.Account, who.Provider, who.Created = fresh, provider, now
-	return a, true, AddIdentity(rw, who)
+	who.Origin, who.Granted = Admitted, office
+	return a, true, addIdentity(rw, who)
+}
+
+// AccountOfIdentity returns the account that an identity logs in to, or ErrNotFound.
+func AccountOfIdentity(r Reader, who Identity) (Account, error) {
+	known, err := loadIdentity(r, who.key())
+	if err != nil {
+		return Account{}, err
+	}
+	return LoadAccount(r, known.Account)
 }
 
 // AddIdentity lets somebody log in to an account by a provider. ErrExists where that identity is an account's, ErrTooMany where the account
 // has as many as it may.
 func AddIdentity(rw ReadWriter, i Identity) error {
+	i.Origin = Linked
+	return addIdentity(rw, i)
+}
+
+func addIdentity(rw ReadWriter, i Identity) error {
 	if i.Issuer == "" || i.Subject == "" || len(i.Issuer)+len(i.Subject) > 2048 {
 		return fmt.Errorf("identity with an issuer of %d octets and a subject of %d: %w", len(i.Issuer), len(i.Subject), ErrInvalid)
 	}
@@ -112,7 +148,7 @@ func RemoveIdentity(rw ReadWriter, account AccountID, hash [32]byte) error {
 	}
 	rw.Delete(identityByAccountKey(i))
 	rw.Delete(identityKey(hash))
-	return nil
+	return endAdmission(rw, i)
 }
 
 // Hash names an identity in a form.

@@ -63,7 +63,8 @@ func TestC5_FirstLogInRegisters(t *testing.T) {
 			if diff := cmp.Diff(a, Account{ID: "fresh", Name: "Eve", Status: Active, Created: t0, Office: tt.office}); diff != "" {
 				t.Error(diff)
 			}
-			tt.who.Email, tt.who.Verified, tt.who.Groups, tt.who.Tenant, tt.who.Name = "new@example.com", false, nil, "", "Eva" // all that may change
+			// Every claim may change, as long as some rule still admits the user.
+			tt.who.Email, tt.who.Verified, tt.who.Groups, tt.who.Tenant, tt.who.Name = "new@example.com", false, nil, "t1", "Eva"
 			again, created, err := KnownBy(w, tt.provider, tt.who, "other", t0)
 			if err != nil || created || again.ID != "fresh" {
 				t.Errorf("the second time: %+v, %v, %v", again, created, err)

@@ -74,7 +74,7 @@ func CheckInvitation(r Reader, id AccountID, s Secret, now time.Time) (Account, 
 		return Account{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrExpired)
 	}
 	a, err := LoadAccount(r, id)
-	if err == nil && a.Status != Active {
+	if err == nil && !a.CanLogIn() {
 		return Account{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrDisabled)
 	}
 	return a, err

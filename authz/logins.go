@@ -67,7 +67,7 @@ func PutLogIn(rw ReadWriter, l LogIn) error {
 	if err != nil {
 		return err
 	}
-	if a.Status != Active {
+	if !a.CanLogIn() {
 		return fmt.Errorf("account %s: %w", a.ID, ErrDisabled)
 	}
 	if _, taken := rw.Get(logInKey(l.Hash)); taken {
@@ -124,7 +124,7 @@ func CheckLogIn(r Reader, s Secret, kind LogInKind, now time.Time) (LogIn, Accou
 	if err != nil {
 		return LogIn{}, Account{}, err
 	}
-	if a.Status != Active {
+	if !a.CanLogIn() {
 		return LogIn{}, Account{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrDisabled)
 	}
 	return l, a, nil

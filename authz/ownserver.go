@@ -59,7 +59,7 @@ func OwnerOf(r Reader, a Address) (Mailbox, error) {
 		return Mailbox{}, err
 	}
 	owner, err := LoadAccount(r, m.Account)
-	if err == nil && owner.Status != Active {
+	if err == nil && !owner.CanLogIn() {
 		err = fmt.Errorf("account %s: %w", owner.ID, ErrDisabled)
 	}
 	return m, err

@@ -17,7 +17,7 @@ func PutAppPassword(rw ReadWriter, p AppPassword) error {
 	if err != nil {
 		return err
 	}
-	if a.Status != Active {
+	if !a.CanLogIn() {
 		return fmt.Errorf("account %s: %w", a.ID, ErrDisabled)
 	}
 	if _, taken := rw.Get(appPasswordKey(p.Hash)); taken {
@@ -88,7 +88,7 @@ func CheckAppPassword(r Reader, login Address, s Secret) (Account, Mailbox, erro
 	if err != nil {
 		return Account{}, Mailbox{}, err
 	}
-	if a.Status != Active {
+	if !a.CanLogIn() {
 		return Account{}, Mailbox{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrDisabled)
 	}
 	return a, m, nil

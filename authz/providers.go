@@ -19,7 +19,7 @@ type Provider struct {
 	Secret   Sealed      `cbor:"6,keyasint,omitzero"`
 	Scopes   []string    `cbor:"7,keyasint,omitempty"`
 	Tenant   string      `cbor:"8,keyasint,omitempty"` // the team or corporation that people must be of
-	Admits   []Admission `cbor:"9,keyasint,omitempty"` // who gets an account by a first log-in; none: nobody
+	Admits   []Admission `cbor:"9,keyasint,omitempty"` // who gets an account by logging in, and keeps it; none: nobody
 }
 
 // An Admission names people by one thing that a provider says of them, and what they become here. One of the first four is set.
@@ -113,7 +113,7 @@ func Providers(r Reader) iter.Seq2[Provider, error] {
 	}
 }
 
-// admits returns the offices of somebody who has no account yet, all that any admission gives. False where none lets them in.
+// admits returns the roles of all admission rules that match a user, and false if none matches.
 func (p Provider) admits(who Identity) (o Office, ok bool) {
 	for _, a := range p.Admits {
 		switch {

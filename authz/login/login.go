@@ -32,6 +32,9 @@ type Identity struct {
 	EmailVerified bool   // the provider has seen that Email is theirs
 	Tenant        string // the team, organisation, corporation or server they came as a member of
 	Groups        []string
+	// GroupsUnknown means that the provider left the groups out and referred to another source for them, as Entra
+	// does for a user with too many (OpenID Connect Core 1.0, section 5.6.2). Otherwise no Groups means none.
+	GroupsUnknown bool
 
 	// LoggedIn is when the person last logged in there, which may be days ago; zero where the provider does not say.
 	LoggedIn time.Time

@@ -85,6 +85,7 @@ func openID(ctx context.Context, p *Provider, a Attempt, code string) (Identity,
 		Subject: claims.at("sub").text(), Name: claims.first("name", "preferred_username", "nickname", "username"),
 		Email: claims.at("email").text(), EmailVerified: claims.at("email_verified").yes(), Groups: claims.at(p.kind.groups).texts(),
 	}
+	who.GroupsUnknown = claims.at(p.kind.groups).value == nil && claims.at("_claim_names").at(p.kind.groups).value != nil
 	if seconds, err := strconv.ParseInt(claims.at("auth_time").text(), 10, 64); err == nil && seconds > 0 {
 		who.LoggedIn = time.Unix(seconds, 0)
 	}

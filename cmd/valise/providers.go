@@ -35,7 +35,11 @@ by their first log-in only where --admit says so, once for each:
                                 WeChat say nothing else of their people
 
 They become members; behind a colon may stand an office, as in
---admit group=it:administrator.`,
+--admit group=it:administrator.
+
+The rules are applied again at every login through the provider. An account that
+they created is suspended once none admits it, and the offices they gave follow
+the rules. When you add a provider again, repeat all its --admit flags.`,
 	flags: func(c *call) {
 		dirAndJSON(c)
 		p := &c.opt.provider
@@ -49,7 +53,7 @@ They become members; behind a colon may stand an office, as in
 			p.Scopes = strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
 			return nil
 		})
-		c.flags.Func("admit", "who gets an account by a first log-in: `domain=...`, group=... or tenant=...", func(s string) error {
+		c.flags.Func("admit", "who gets and keeps an account: `domain=...`, group=... or tenant=...", func(s string) error {
 			a, err := parseAdmission(s)
 			p.Admits = append(p.Admits, a)
 			return err
@@ -83,6 +87,7 @@ They become members; behind a colon may stand an office, as in
 		fmt.Fprintf(c.stdout, "The log-in page has a button %q now.\nCallback address to register there: %s\n", p.Label, p.Callback)
 		if len(p.Admits) == 0 {
 			fmt.Fprintln(c.stdout, "Nobody gets an account by it: who has one adds it at \"My account\". --admit changes that.")
+			fmt.Fprintln(c.stdout, "Accounts that an earlier --admit of this provider created are suspended at their next login.")
 		}
 		return nil
 	},

@@ -161,7 +161,7 @@ func mailboxOf(tx *replication.Tx, s mailgw.Sender, text string) (authz.Mailbox,
 	if err != nil {
 		return authz.Mailbox{}, err
 	}
-	if account.Status != authz.Active {
+	if !account.CanLogIn() {
 		return authz.Mailbox{}, mailgw.ErrDenied
 	}
 	if !s.Own && s.LogIn != "" && !authz.HasAppPassword(tx, account.ID, [32]byte([]byte(s.LogIn))) {

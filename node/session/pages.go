@@ -254,6 +254,7 @@ func (s *Pages) say(lang web.Lang, err error) string {
 		{login.ErrDeclined, "You did not allow it there, so nothing was done.", "您未在对方页面授权，因此未执行任何操作。"},
 		{login.ErrProof, "What came back from there does not prove who you are. Try again; if it happens once more, tell your administrator.", "对方返回的信息无法证明您的身份。请重试；如再次出现，请联系管理员。"},
 		{login.ErrAway, "That service does not answer properly just now. Try again later, or log in another way.", "该服务暂时无法正常响应，请稍后再试，或使用其他方式登录。"},
+		{authz.ErrLapsed, "Your identity provider no longer grants you access to this account. Ask your administrator.", "您的身份提供方已不再授予您访问此账户的权限，请联系管理员。"},
 		{authz.ErrNotAdmitted, "That worked, but you have no account here, and it makes none for you. Your administrator can invite you.", "身份验证成功，但您在此没有账户，系统也不会自动为您创建。请联系管理员邀请您。"},
 		{authz.ErrAddressHere, "An account here has your mail address already. Log in to it as you did so far; under \"My account\" you can then add this way to log in.", "您的邮件地址已属于此处的一个账户。请先用原来的方式登录，然后在“我的账户”中添加此登录方式。"},
 		{errLastWay, "That is the only way in that you have. Set a password or add a passkey first.", "这是您唯一的登录方式，请先设置密码或添加通行密钥。"},

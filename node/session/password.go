@@ -81,7 +81,7 @@ func (p *Authenticator) check(r *http.Request, typed, password string) (proven, 
 		return proven{}, err
 	case !right:
 		return proven{}, fmt.Errorf("%w: %w", authz.ErrBadCredentials, authz.ErrWrongSecret)
-	case found.account.Status != authz.Active:
+	case !found.account.CanLogIn():
 		return proven{}, authz.ErrDisabled
 	}
 	return found, nil

@@ -2,6 +2,7 @@ package session
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 //  2. it leads to the provider's own page, where the password is typed (leave)
 //  3. the provider sends the browser to the callback page with its proof (comeBack)
 //  4. this server examines the proof (login.Provider.Identify)
-//  5. who is known is in, and who is not is registered in the same step, where the organisation's rules say so (authz.KnownBy)
+//  5. who is known is in, and who is not is registered in the same step, where the organisation's rules say so (authz.Admit)
 //  6. the log-in is recorded (begin)
 //  7. the browser gets its cookie, and the page it wanted
 
@@ -169,7 +170,7 @@ func (s *Pages) comeBack(w http.ResponseWriter, r *http.Request) {
 	err = s.p.beginFor(w, r, authz.ParseSecret(j.Secret), j.Provider, func(tx authz.ReadWriter, l *authz.LogIn) error {
 		var a authz.Account
 		var err error
-		a, created, err = authz.KnownBy(tx, j.Provider, who, fresh, now)
+		a, created, err = s.p.admit(tx, j.Provider, who, fresh, now)
 		if created && err == nil { // there is nothing yet that somebody at an open browser could get at
 			registered(tx)
 		} else {
@@ -178,6 +179,9 @@ func (s *Pages) comeBack(w http.ResponseWriter, r *http.Request) {
 		l.Account = a.ID
 		return err
 	})
+	if errors.Is(err, authz.ErrLapsed) {
+		err = s.p.suspend(r.Context(), j.Provider, who, now)
+	}
 	switch {
 	case err != nil:
 		s.notProven(w, r, j, err)
@@ -188,6 +192,36 @@ func (s *Pages) comeBack(w http.ResponseWriter, r *http.Request) {
 	default:
 		http.Redirect(w, r, here(j.Next), http.StatusSeeOther)
 	}
+}
+
+// admit is authz.Admit, and records what the admission rules changed in an existing account.
+func (p *Authenticator) admit(tx authz.ReadWriter, provider string, who authz.Identity, fresh authz.AccountID, now time.Time) (authz.Account, bool, error) {
+	before, err := authz.AccountOfIdentity(tx, who)
+	if err != nil && !errors.Is(err, authz.ErrNotFound) {
+		return before, false, err
+	}
+	a, created, err := authz.Admit(tx, provider, who, fresh, now, p.c.Audit)
+	changed := a.ID == before.ID && (a.Office != before.Office || a.Lapsed != before.Lapsed)
+	if changed && p.c.Reevaluated != nil {
+		p.c.Reevaluated(tx, a, provider)
+	}
+	return a, created, err
+}
+
+// suspend commits the suspension of an account whose admission has lapsed, which the refused login rolled back.
+// It returns the error for the user, and never nil.
+func (p *Authenticator) suspend(ctx context.Context, provider string, who authz.Identity, now time.Time) error {
+	ctx = context.WithoutCancel(ctx) // closing the connection must not keep the old sessions alive
+	refusal := authz.ErrLapsed
+	err := p.c.Ledger.Update(ctx, func(tx authz.ReadWriter) error {
+		_, _, err := p.admit(tx, provider, who, authz.AccountID(authz.NewID()), now)
+		if errors.Is(err, authz.ErrLapsed) {
+			refusal = err
+			return nil
+		}
+		return cmp.Or(err, refusal) // the rules changed in between: commit nothing
+	})
+	return cmp.Or(err, refusal)
 }
 
 // proven returns the journey that a browser comes back from, and whom the provider says it brings.
@@ -218,6 +252,7 @@ func identityOf(i login.Identity) authz.Identity {
 	email, err := authz.ParseAddress(i.Email)
 	return authz.Identity{
 		Issuer: i.Issuer, Subject: i.Subject, Name: web.Printable(i.Name), Email: email, Verified: i.EmailVerified && err == nil, Tenant: i.Tenant, Groups: i.Groups,
+		GroupsUnknown: i.GroupsUnknown,
 	}
 }
 

@@ -67,6 +67,11 @@ type Config struct {
 	Provider func(name string) (*login.Provider, error)
 	// Registered returns what is done in the transaction that makes an account for somebody whom a provider has named. nil: nothing.
 	Registered func(id authz.AccountID, provider string) func(authz.ReadWriter)
+	// Reevaluated records, in the same transaction, that a provider's admission rules changed an account's roles
+	// or suspended or readmitted it. nil: nothing is recorded.
+	Reevaluated func(tx authz.ReadWriter, a authz.Account, provider string)
+	// Audit helps to classify identities that an earlier release stored. It may be nil.
+	Audit authz.AuditLookup
 	// Mailboxes are what members add by themselves. nil: they cannot.
 	Mailboxes Mailboxes
 	// Confirmations are codes for those who have nothing here to log in with. nil: there are none.
@@ -166,7 +171,7 @@ func (c Caller) Check(tx authz.Reader) error {
 		has = authz.HasAppPassword
 	}
 	switch {
-	case a.Status != authz.Active:
+	case !a.CanLogIn():
 		return fmt.Errorf("%w: %v", ErrNobody, authz.ErrDisabled) // not to be taken for what is said of another's account
 	case a.Office&c.Office != c.Office || !has(tx, c.Account, c.LogIn):
 		return fmt.Errorf("%w: ended in this moment", ErrNobody)

@@ -1,0 +1,152 @@
+package authz
+
+import (
+	"fmt"
+	"slices"
+)
+
+// An Origin records how an identity came to belong to its account. Never renumber: it is stored in records.
+type Origin uint8
+
+// The origins of identities. Earlier releases recorded none; such an identity is classified at its next login.
+const (
+	Admitted Origin = 1 // an admission rule created the account for it; the rules apply at every login
+	Linked   Origin = 2 // it was added to an existing account; the rules never apply
+)
+
+// ErrLapsed means that the admission rules which created an account no longer admit its user.
+// It is an ErrNotAdmitted.
+var ErrLapsed = fmt.Errorf("the account's admission has lapsed: %w", ErrNotAdmitted)
+
+// CanLogIn reports whether the account accepts its credentials.
+func (a Account) CanLogIn() bool { return a.Status == Active && !a.Lapsed }
+
+// OperatorActions is what the audit log knows about an account.
+type OperatorActions struct {
+	Created  bool // an operator created the account
+	SetRoles bool // an operator has set its roles at least once
+}
+
+// AuditLookup returns the OperatorActions of an account. It is only used for identities without an Origin.
+type AuditLookup func(Account) (OperatorActions, error)
+
+// reevaluate applies the admission rules to the account of a known identity, and returns the updated account.
+// who holds the provider's current claims.
+func reevaluate(rw ReadWriter, p Provider, known, who Identity, a Account, audit AuditLookup) (Account, error) {
+	if known.Origin == Linked {
+		return a, nil
+	}
+	// Several providers can share an issuer. Logging in through another one must neither bypass the rules that
+	// admitted the user nor revoke what they grant.
+	if known.Provider != p.Name {
+		admitting, err := LoadProvider(rw, known.Provider)
+		if err != nil && !isNotFound(err) {
+			return a, err
+		}
+		p.Admits = slices.Concat(p.Admits, admitting.Admits)
+	}
+	granted, admitted := p.admits(who)
+	updated := known
+	if known.Origin == 0 {
+		var err error
+		updated, err = classify(p, known, who, a, audit)
+		if err != nil || updated.Origin != Admitted {
+			return a, err
+		}
+	}
+	if who.GroupsUnknown { // the group rules keep their last result
+		for _, rule := range p.Admits {
+			if rule.Group != "" {
+				granted |= updated.Granted & rule.Office
+				admitted = admitted || !a.Lapsed
+			}
+		}
+	}
+
+	updated.Assigned &= a.Office // an offboarding or a restore may have removed an assigned role
+
+	// Only differences are applied, so a role that an operator removed is not granted again at each login.
+	gained := granted &^ updated.Granted
+	lost := updated.Granted &^ granted &^ updated.Assigned
+	updated.Granted = granted
+	if updated.Origin != known.Origin || updated.Granted != known.Granted || updated.Assigned != known.Assigned {
+		if err := save(rw, identityKey(updated.key()), &updated); err != nil {
+			return a, err
+		}
+	}
+	office := a.Office&^lost | gained
+	if office == a.Office && a.Lapsed == !admitted {
+		return a, nil
+	}
+	a.Office = office
+	a.Lapsed = !admitted
+	return a, PutAccount(rw, a)
+}
+
+// classify reconstructs the admission of an identity that an earlier release stored. It returns the identity
+// unchanged if the rules do not apply to it.
+func classify(p Provider, known, who Identity, a Account, audit AuditLookup) (Identity, error) {
+	// A first login creates the account and the identity with the same timestamp. A provider without rules may
+	// have had them only during onboarding, and an upgrade must not lock all its users out.
+	if known.Created.IsZero() || !known.Created.Equal(a.Created) || len(p.Admits) == 0 {
+		return known, nil
+	}
+	var operator OperatorActions
+	if audit != nil {
+		var err error
+		operator, err = audit(a)
+		if err != nil || operator.Created {
+			return known, err
+		}
+	}
+	known.Origin = Admitted
+	if operator.SetRoles {
+		known.Assigned = a.Office
+		known.Granted, _ = p.admits(who)
+	}
+	for _, rule := range p.Admits {
+		if who.GroupsUnknown && operator.SetRoles {
+			known.Granted |= rule.Office // the operator may have removed any of them
+		}
+		known.Granted |= a.Office & rule.Office
+	}
+	return known, nil
+}
+
+// noteAssigned records the roles that an operator gave an account, so that the admission rules do not revoke them.
+func noteAssigned(rw ReadWriter, id AccountID, assigned Office) error {
+	all, err := collect(Identities(rw, id))
+	if err != nil {
+		return err
+	}
+	for _, i := range all {
+		if i.Origin == Linked || i.Assigned == assigned {
+			continue
+		}
+		i.Assigned = assigned
+		if err := save(rw, identityKey(i.key()), &i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endAdmission releases an account from the admission rules when its admitted identity is removed. The account
+// loses the roles that the rules granted: otherwise a user could keep them by unlinking the provider.
+func endAdmission(rw ReadWriter, i Identity) error {
+	if i.Origin == Linked {
+		return nil
+	}
+	a, err := LoadAccount(rw, i.Account)
+	if err != nil {
+		return err
+	}
+	lost := a.Office & i.Granted &^ i.Assigned
+	beingDeleted := a.Status != Active && a.Status != Disabled
+	if beingDeleted || lost == 0 && !a.Lapsed {
+		return nil
+	}
+	a.Office &^= lost
+	a.Lapsed = false
+	return PutAccount(rw, a)
+}

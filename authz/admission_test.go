@@ -1,0 +1,164 @@
+package authz
+
+import (
+	"encoding/hex"
+	"errors"
+	"testing"
+	"time"
+)
+
+// An admissionStep is a login of Eve through the provider "staff" of withProvider, or an operator setting her roles.
+type admissionStep struct {
+	assign  string // the operator sets these roles, and there is no login
+	who     Identity
+	want    Office
+	refused bool
+}
+
+func inGroups(groups ...string) Identity { return Identity{Groups: groups} }
+
+func asEve(who Identity) Identity {
+	who.Issuer, who.Subject = "https://id.example.net", "7"
+	return who
+}
+
+func runAdmission(t *testing.T, w *world, audit AuditLookup, steps []admissionStep) {
+	t.Helper()
+	for i, step := range steps {
+		if step.assign != "" {
+			check(t, SetOffice(w, "eve", must(ParseOffice(step.assign))))
+			check(t, noteAssigned(w, "eve", must(ParseOffice(step.assign))))
+			continue
+		}
+		_, _, err := Admit(w, "staff", asEve(step.who), "eve", t0, audit)
+		if step.refused != errors.Is(err, ErrLapsed) || !step.refused && err != nil {
+			t.Fatalf("step %d: %v, want refused: %v", i, err, step.refused)
+		}
+		if a := must(LoadAccount(w, "eve")); a.Office != step.want || a.CanLogIn() == step.refused {
+			t.Fatalf("step %d: %+v, want the roles %v", i, a, step.want)
+		}
+	}
+}
+
+func TestAdmissionIsReevaluatedAtEveryLogin(t *testing.T) {
+	t.Parallel()
+	member, overage := Identity{Tenant: "t1"}, Identity{GroupsUnknown: true}
+	for name, steps := range map[string][]admissionStep{
+		"removed from all groups, and added again": {
+			{who: inGroups("it"), want: Administrator}, {refused: true}, {who: inGroups("law"), want: Auditor},
+		},
+		"roles follow the groups": {
+			{who: member}, {who: inGroups("it", "law"), want: Administrator | Auditor}, {who: inGroups("law"), want: Auditor}, {who: member},
+		},
+		"the address leaves the domain": {
+			{who: Identity{Email: "eve@example.net", Verified: true}}, {who: Identity{Email: "eve@example.com", Verified: true}, refused: true},
+		},
+		"an assigned role stays": {
+			{who: member}, {assign: "auditor"}, {who: inGroups("it", "law"), want: Administrator | Auditor},
+			{who: member, want: Auditor}, {want: Auditor, refused: true},
+		},
+		"an operator confirms a granted role": {
+			{who: inGroups("it"), want: Administrator}, {assign: "administrator"}, {who: member, want: Administrator},
+		},
+		"a removed role stays removed until the user joins again": {
+			{who: inGroups("it"), want: Administrator}, {assign: "none"}, {who: inGroups("it")}, {who: member}, {who: inGroups("it"), want: Administrator},
+		},
+		"overage keeps the last result": {
+			{who: inGroups("it"), want: Administrator}, {who: overage, want: Administrator}, {refused: true}, {who: overage, refused: true},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runAdmission(t, withProvider(t), nil, steps)
+		})
+	}
+}
+
+func TestAdmissionForgetsAnAssignedRoleThatWasRemoved(t *testing.T) {
+	t.Parallel()
+	w := withProvider(t)
+	member := Identity{Tenant: "t1"}
+	runAdmission(t, w, nil, []admissionStep{{who: member}, {assign: "administrator"}})
+	check(t, Offboard(w, "eve", false))
+	check(t, SetStatus(w, "eve", Active))
+	runAdmission(t, w, nil, []admissionStep{{who: inGroups("it"), want: Administrator}, {who: member}})
+}
+
+func TestAdmissionLeavesLinkedAccountsAlone(t *testing.T) {
+	t.Parallel()
+	w := withProvider(t)
+	check(t, PutAccount(w, Account{ID: "eve", Status: Active, Created: t0, Office: Auditor}))
+	check(t, AddIdentity(w, asEve(Identity{Account: "eve", Provider: "staff", Created: t0})))
+	runAdmission(t, w, nil, []admissionStep{{who: inGroups("it", "law"), want: Auditor}, {want: Auditor}})
+}
+
+func TestAdmissionClassifiesAccountsOfEarlierReleases(t *testing.T) {
+	t.Parallel()
+	member := Identity{Tenant: "t1"}
+	for name, tt := range map[string]struct {
+		office   Office
+		linked   time.Duration // after the account was created
+		operator OperatorActions
+		rules    func(*Provider)
+		steps    []admissionStep
+	}{
+		"admitted":              {office: Administrator, steps: []admissionStep{{refused: true}}},
+		"still in the group":    {office: Administrator, steps: []admissionStep{{who: inGroups("it"), want: Administrator}, {who: member}}},
+		"linked later":          {office: Administrator, linked: time.Second, steps: []admissionStep{{want: Administrator}}},
+		"linked within seconds": {office: Administrator, operator: OperatorActions{Created: true}, steps: []admissionStep{{want: Administrator}}},
+		"promoted by an operator": {
+			office: Administrator, operator: OperatorActions{SetRoles: true},
+			steps: []admissionStep{{who: inGroups("it"), want: Administrator}, {who: member, want: Administrator}},
+		},
+		"demoted by an operator": {operator: OperatorActions{SetRoles: true}, steps: []admissionStep{{who: inGroups("it")}}},
+		"a role that no rule grants": {
+			office: Administrator, rules: func(p *Provider) { p.Admits = []Admission{{Tenant: "t1"}} },
+			steps: []admissionStep{{who: member, want: Administrator}},
+		},
+		"a provider without rules": {office: Auditor, rules: func(p *Provider) { p.Admits = nil }, steps: []admissionStep{{want: Auditor}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := withProvider(t)
+			if tt.rules != nil {
+				p := must(LoadProvider(w, "staff"))
+				tt.rules(&p)
+				check(t, PutProvider(w, p))
+			}
+			check(t, PutAccount(w, Account{ID: "eve", Status: Active, Created: t0, Office: tt.office}))
+			check(t, addIdentity(w, asEve(Identity{Account: "eve", Provider: "staff", Created: t0.Add(tt.linked)})))
+			runAdmission(t, w, func(Account) (OperatorActions, error) { return tt.operator, nil }, tt.steps)
+		})
+	}
+}
+
+func TestAdmissionCannotBeBypassed(t *testing.T) {
+	t.Parallel()
+	w := withProvider(t)
+	runAdmission(t, w, nil, []admissionStep{{who: inGroups("it"), want: Administrator}})
+	// "chat" has the same issuer and no rules.
+	if a, _, err := KnownBy(w, "chat", asEve(inGroups("it")), "other", t0); err != nil || a.Office != Administrator {
+		t.Errorf("still in the group, through another provider: %+v, %v", a, err)
+	}
+	if _, _, err := KnownBy(w, "chat", asEve(inGroups()), "other", t0); !errors.Is(err, ErrLapsed) {
+		t.Errorf("in no group, through another provider: %v", err)
+	}
+	runAdmission(t, w, nil, []admissionStep{{who: inGroups("it"), want: Administrator}})
+	check(t, RemoveIdentity(w, "eve", asEve(Identity{}).Hash()))
+	if a := must(LoadAccount(w, "eve")); a.Office != 0 {
+		t.Errorf("after unlinking the provider: %+v", a)
+	}
+}
+
+func TestL9_GoldenAdmission(t *testing.T) {
+	t.Parallel()
+	for name, r := range map[string]record{
+		"admitted.hex": &Identity{Issuer: "i", Subject: "s", Account: "eve", Provider: "p", Origin: Admitted, Granted: Administrator, Assigned: Auditor},
+		"lapsed.hex":   &Account{ID: "eve", Status: Active, Lapsed: true},
+	} {
+		got := hex.EncodeToString(must(marshal(r)))
+		if stored := string(golden(t, name, []byte(got))); got != stored {
+			t.Errorf("%s is written as %s, and was %s", name, got, stored)
+		}
+	}
+}
