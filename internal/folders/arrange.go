@@ -212,12 +212,12 @@ func (f *Folders) unchanged(tx *replication.Tx, v view, steps []api.DriveStep) e
 		if err = cmp.Or(malformed, err); err != nil {
 			return err
 		}
-		all, _, err := tree.Changes(tx, what.Drive, since.at, 0, left)
+		all, _, err := tree.Changes(tx, what.Drive, since.position(), 0, left)
 		touches := func(c tree.Change) bool {
 			inside, err := view{tx, v.account, what.ID}.inside(c.Entry)
 			return c.Kind == tree.Changed && (inside || err != nil)
 		}
-		if left -= len(all); err != nil || left == 0 || since.ledger != f.ledgerName(tx) || slices.ContainsFunc(all, touches) {
+		if left -= len(all); err != nil || left == 0 || f.checkCursor(tx, since) != cursorValid || slices.ContainsFunc(all, touches) {
 			return hint.As(fmt.Errorf("%q may have changed since that cursor", what.Name), api.ErrChanged)
 		}
 	}

@@ -144,6 +144,7 @@ func (f *Folders) Tidy(ctx context.Context) error {
 		return err
 	}
 	err = errors.Join(f.settleAll(ctx), f.dropUploads(ctx, now), f.dropShared(ctx, now, life), f.thin(ctx, now), f.expire(ctx, now), f.forgetLeftOpen(ctx, now))
+	err = errors.Join(err, f.pruneHistory(ctx, now.Add(-ChangesKept)))
 	if err := f.tell(ctx, nil, now); err != nil {
 		f.Cluster.Log.InfoContext(ctx, "people were not told yet of folders that are shared with them", "err", err)
 	}

@@ -196,9 +196,9 @@ func (tx *Tx) Tag(folder tree.Resource) string {
 		}
 	}
 	h := sha256.New()
-	fmt.Fprintln(h, tx.Lineage(), folder, tx.folders.stirs.Last(tx, tx.Index(), folder), tree.May(tx, tx.by.Account, folder.Drive))
+	fmt.Fprintln(h, tx.Lineage(), folder, tx.historyAt(tx.folders.stirs.Last(tx, tx.Index(), folder)), tree.May(tx, tx.by.Account, folder.Drive))
 	for _, drive := range tx.sharedBelow[folder] {
-		fmt.Fprintln(h, drive, tree.LastChange(tx, drive, tx.Index()), tree.May(tx, tx.by.Account, drive))
+		fmt.Fprintln(h, drive, tx.historyAt(tree.LastChange(tx, drive, tx.Index())), tree.May(tx, tx.by.Account, drive))
 	}
 	return fmt.Sprintf("%.12x", h.Sum(nil))
 }

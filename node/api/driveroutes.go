@@ -301,7 +301,7 @@ func (v driveHandler) version(w http.ResponseWriter, r *http.Request, c session.
 }
 
 func (v driveHandler) nameVersion(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	n, err := versionOf(r)
+	n, err := v.matchedVersion(r, c)
 	if err != nil {
 		return err
 	}
@@ -315,7 +315,7 @@ func (v driveHandler) nameVersion(w http.ResponseWriter, r *http.Request, c sess
 }
 
 func (v driveHandler) deleteVersion(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	n, err := versionOf(r)
+	n, err := v.matchedVersion(r, c)
 	if err != nil {
 		return err
 	}

@@ -60,6 +60,7 @@ var acts = map[string][2]string{
 	"keys.rotated":       {"The organisation's keys changed", "组织密钥已更换"},
 	"backup.made":        {"Backup made", "备份已完成"},
 	"backup.gone":        {"Backup deleted", "备份已删除"},
+	"cluster.rollback":   {"Rollback to a snapshot declared", "已声明回滚到快照"},
 	"cluster.restored":   {"All restored from a backup", "已从备份恢复全部数据"},
 	"trail.lost":         {"Events could not be recorded", "部分事件未能记录"},
 	"trail.damaged":      {"Recorded events lost by a disk", "磁盘丢失了已记录的事件"},
