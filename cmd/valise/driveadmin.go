@@ -53,9 +53,13 @@ any more, and that no folder is shared with, is gone.
 var holdCommand = command{
 	name: "hold", args: "[ADDRESS|FOLDER]", short: "keep what somebody deletes, or list whose files are kept",
 	long: `
-Has nothing of an account, or of a shared folder, be deleted for good until --end:
-neither by its owner, nor by any rule of "valise cluster keep". People go on as
-ever: what they delete is in the trash, and opens to nobody outside.`,
+Places a legal hold on an account or shared folder. Nothing in it can be permanently
+deleted until the hold is released with --end: not by its owner, and not by a rule
+of "valise cluster keep". Users work as usual; what they delete stays in the trash.
+
+A folder that the user shares in the meantime inherits the hold, and so does the
+folder that receives the files when the user is offboarded. Releasing the account's
+hold releases those too, but not a hold that was placed on the folder itself.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		c.flags.StringVar(&c.opt.hold.Why, "why", "", "the `REASON`, for the list and the audit trail")

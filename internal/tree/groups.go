@@ -100,6 +100,7 @@ func ShareWithGroup(tx authz.ReadWriter, drive authz.AccountID, name string, may
 	if may == 0 {
 		tx.Delete(folderGroupKey(drive, filename.Fold(name)))
 		tx.Delete(groupFolderKey(filename.Fold(name), drive))
+		DropUnusedGroup(tx, name)
 		return
 	}
 	tx.Put(folderGroupKey(drive, filename.Fold(name)), encode(memberRecord{Address: name, May: may}))

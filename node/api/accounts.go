@@ -50,6 +50,9 @@ type AccountStatus struct {
 
 	Unheard []string `json:"unheard,omitempty"` // of a disabled one: nodes that are out of reach, and may not know yet
 
+	Offboarded bool `json:"offboarded,omitempty"` // it is disabled because its user has left
+	LinksKept  bool `json:"links_kept,omitempty"` // the links of an offboarded account still open
+
 	NoServer bool `json:"no_server,omitempty"` // mail from one of its mailboxes can go nowhere
 
 	Space
