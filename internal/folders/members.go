@@ -58,6 +58,9 @@ func nameOf(tx authz.Reader, id authz.AccountID) string {
 	if a, err := authz.LoadAccount(tx, id); err == nil && len(a.Former) > 0 {
 		return string(a.Former[0]) + " (former)"
 	}
+	if _, err := tree.LoadShared(tx, id); err == nil { // a version that was restored from a backup
+		return "an operator"
+	}
 	return "somebody who has left"
 }
 

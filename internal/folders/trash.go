@@ -126,6 +126,7 @@ func (f *Folders) purge(ctx context.Context, who contents.Updater, act acts.Act,
 				if in, err := tree.Find(tx, e.Drive, id); err == nil && in.Shared != "" { // it lay in a folder that was deleted: the others keep it
 					return tree.Dismiss(tx, in.Shared, e.Drive, by)
 				}
+				drive.NoteFolderDeleted(tx, id, by.At)
 				return tree.Remove(tx, id, by)
 			}); err != nil {
 				return err
