@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -30,24 +32,38 @@ func (f *Folders) settle(ctx context.Context, folder authz.AccountID, by tree.By
 
 func (f *Folders) settleSome(ctx context.Context, folder authz.AccountID, accounts []authz.AccountID, by tree.By) error {
 	entries := newIDs(len(accounts))
+	act := f.Cluster.Act(acts.FolderShared).Saying("through a group")
+	act.By = string(by.Account)
 	err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		for i, account := range accounts {
-			address, err := ownAddress(tx, account)
-			if err != nil {
-				return err
+		return trail.RecordMembers(tx, act, func(tx authz.ReadWriter) error {
+			for i, account := range accounts {
+				if err := settleAccount(tx, folder, account, entries[i], by); err != nil {
+					return err
+				}
 			}
-			admitted, err := tree.Settle(tx, folder, account, address, entries[i], by)
-			if err != nil {
-				return err
-			}
-			if admitted && by.Account != "" {
-				tree.Tell(tx, tree.News{Drive: folder, To: address, By: by.Account, At: by.At})
-			}
-		}
-		return nil
+			return nil
+		})
 	})
 	if half := len(accounts) / 2; half > 0 && errors.Is(err, replication.ErrTooManyScanned) { // the folder has many groups
 		return errors.Join(f.settleSome(ctx, folder, accounts[:half], by), f.settleSome(ctx, folder, accounts[half:], by))
+	}
+	if err != nil {
+		return err
+	}
+	for _, account := range accounts {
+		f.cancelDeniedUploads(ctx, account)
+	}
+	return nil
+}
+
+func settleAccount(tx authz.ReadWriter, folder, account authz.AccountID, entry authz.FileID, by tree.By) error {
+	address, err := ownAddress(tx, account)
+	if err != nil {
+		return err
+	}
+	admitted, err := tree.Settle(tx, folder, account, address, entry, by)
+	if err == nil && admitted && by.Account != "" {
+		tree.Tell(tx, tree.News{Drive: folder, To: address, By: by.Account, At: by.At})
 	}
 	return err
 }

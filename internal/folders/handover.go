@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -18,42 +19,50 @@ import (
 const handoverStep = 30 // entries and versions in one transaction, which may scan 1,000 keys
 
 // shareOwn makes a shared folder of one of the caller's own. Its other members come when all is there.
-func (f *Folders) shareOwn(ctx context.Context, by session.Caller, r api.ShareFolderRequest) (api.DriveEntry, error) {
-	h := tree.Handover{From: by.Account, To: authz.AccountID(r.Folder)}
+func (f *Folders) shareOwn(ctx context.Context, by session.Caller, folder string, members []tree.Invited) (api.DriveEntry, error) {
+	h := tree.Handover{From: by.Account, To: authz.AccountID(folder)}
 	now, entry := f.Cluster.Now(), drive.NewFileID()
-	act := f.act(by, acts.FolderShared).Of(by.Account, authz.FileID(r.Folder))
+	act := f.act(by, acts.FolderShared).Of(by.Account)
 	var shared []authz.AccountID // an account may have more than an Update can scan
 	f.catchUp(ctx)
 	err := f.view(ctx, func(tx *replication.Tx) error {
 		shared = tree.SharedWith(tx, by.Account)
+		members = withoutAccount(tx, members, by.Account) // the caller manages the folder, whatever the list says
 		return nil
 	})
 	if err == nil && !slices.Contains(shared, h.To) { // else this is a second try
 		err = f.update(ctx, by, func(tx *replication.Tx) error {
-			p, err := viewOf(tx, by).toShare(authz.FileID(r.Folder), shared)
+			p, err := viewOf(tx, by).toShare(authz.FileID(folder), shared)
 			if err != nil {
 				return err
 			}
-			acts.Record(tx, act)
+			for _, m := range members { // the conversion cannot be undone, so check them first
+				if !isGroup(m) {
+					continue
+				}
+				if err := tree.CheckGroup(tx, string(m.Address)); err != nil {
+					return err
+				}
+			}
 			owner, err := found(tx, by.Account, tree.SharedFolder{Drive: h.To, Name: p.Name, Created: now}, entry)
 			if err != nil {
 				return err
 			}
-			return h.Begin(tx, owner, madeBy(tx, by, now))
+			return trail.RecordMembers(tx, act, func(tx authz.ReadWriter) error {
+				return h.Begin(tx, owner, madeBy(tx, by, now))
+			})
 		})
 	}
 	if err == nil {
 		err = f.finishHandovers(ctx, by.Account)
 	}
-	for _, m := range r.Members {
-		if err == nil {
-			_, err = f.ChangeFolderMember(ctx, by, r.Folder, m)
-		}
+	if err == nil {
+		err = f.changeMembers(ctx, by, h.To, members)
 	}
 	if err != nil {
 		return api.DriveEntry{}, answers(hint.Ledger(err))
 	}
-	looked, err := f.Look(ctx, api.LookRequest{By: by, In: r.Folder, Limit: 1})
+	looked, err := f.Look(ctx, api.LookRequest{By: by, In: folder, Limit: 1})
 	return looked.Entry, err
 }
 

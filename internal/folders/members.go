@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,76 +87,168 @@ func (f *Folders) ChangeFolderMember(ctx context.Context, by session.Caller, fol
 	if off {
 		who.May = 0
 	}
-	now, entry, id := f.Cluster.Now(), drive.NewFileID(), authz.AccountID(folder)
-	act := f.act(by, acts.FolderShared).Of(by.Account, authz.FileID(id))
-	var named []tree.Holder
-	mayChange := func(tx *replication.Tx) error {
-		p, err := shared(tx, by, folder)
-		own := accountAt(tx, who.Address) == by.Account && !slices.ContainsFunc(named, func(h tree.Holder) bool { return h.Account != by.Account })
-		if err != nil || off && own {
+	id := authz.AccountID(folder)
+	if err := f.changeMembers(ctx, by, id, []tree.Invited{who}); err != nil {
+		return out, answers(hint.Ledger(err))
+	}
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		out, err = listMembers(tx, id)
+		if err != nil {
 			return err
 		}
-		return p.needs(tree.Manage)
-	}
-	err = f.view(ctx, func(tx *replication.Tx) (err error) { // a folder may have more members than an Update can scan
-		if err = mayChange(tx); err == nil {
-			named, err = checkChange(tx, id, who)
-		}
+		out.Remaining, err = remainingAccess(tx, id, who, by.Account)
 		return err
 	})
-	if err == nil {
-		err = f.update(ctx, by, func(tx *replication.Tx) error {
-			if err := mayChange(tx); err != nil {
-				return err
-			}
-			acts.Record(tx, act)
-			if !off {
-				return invite(tx, id, who, entry, madeBy(tx, by, now))
-			}
-			for _, h := range named {
-				if err := tree.Lower(tx, id, h, 0, madeBy(tx, by, now)); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	if err == nil && isGroup(who) {
-		err = f.settle(ctx, id, tree.By{Account: by.Account, At: now})
-	}
-	if err == nil {
-		err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			out, err = listMembers(tx, id)
-			return err
-		})
-	}
-	return out, answers(hint.Ledger(err))
+	return out, answers(err)
 }
 
-// checkChange says whether somebody's right can be changed so, and returns the holders that the address stands for: the one who has it now, and
-// those who were named by it.
-func checkChange(tx authz.Reader, folder authz.AccountID, who tree.Invited) (named []tree.Holder, err error) {
+// A memberChange gives a user or a group a right in a shared folder; right 0 removes them.
+type memberChange struct {
+	tree.Invited
+	account authz.AccountID // that has the address; empty if none has
+	named   []tree.Holder   // the holders that the address or name stands for
+}
+
+// changeMembers checks all changes before it applies the first, so a refused request changes nothing.
+func (f *Folders) changeMembers(ctx context.Context, by session.Caller, folder authz.AccountID, members []tree.Invited) error {
+	var changes []memberChange
+	err := f.view(ctx, func(tx *replication.Tx) (err error) { // a folder may have more members than an Update can scan
+		changes, err = planChanges(tx, by, folder, members)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, c := range changes {
+		if err = f.changeMember(ctx, by, folder, c); err != nil {
+			break
+		}
+	}
+	// Groups are settled last, because the caller may manage the folder through one of them.
+	if slices.ContainsFunc(members, isGroup) {
+		err = cmp.Or(err, f.settle(ctx, folder, tree.By{Account: by.Account, At: f.Cluster.Now()}))
+	}
+	return err
+}
+
+func (f *Folders) changeMember(ctx context.Context, by session.Caller, folder authz.AccountID, c memberChange) error {
+	now, entry := f.Cluster.Now(), drive.NewFileID()
+	act := f.act(by, acts.FolderShared).Of(by.Account)
+	err := f.update(ctx, by, func(tx *replication.Tx) error {
+		if err := c.authorize(tx, by, folder); err != nil {
+			return err
+		}
+		return trail.RecordMembers(tx, act, func(tx authz.ReadWriter) error {
+			return c.apply(tx, folder, entry, madeBy(tx, by, now))
+		})
+	})
+	if err != nil {
+		return err
+	}
+	for _, h := range c.named {
+		if h.Account != "" {
+			f.cancelDeniedUploads(ctx, h.Account)
+		}
+	}
+	return nil
+}
+
+func isInvitation(h tree.Holder) bool { return h.Account == "" && !h.Group }
+
+// authorize permits managers any change, and other members only to leave.
+func (c memberChange) authorize(tx authz.Reader, by session.Caller, folder authz.AccountID) error {
+	p, err := shared(tx, by, string(folder))
+	if err != nil {
+		return err
+	}
+	isOther := func(h tree.Holder) bool { return h.Account != by.Account && !isInvitation(h) }
+	if c.May == 0 && accountAt(tx, c.Address) == by.Account && !slices.ContainsFunc(c.named, isOther) {
+		return nil
+	}
+	return p.needs(tree.Manage)
+}
+
+func (c memberChange) apply(tx authz.ReadWriter, folder authz.AccountID, entry authz.FileID, by tree.By) error {
+	if c.May != 0 {
+		if err := invite(tx, folder, c.Invited, entry, by); err != nil {
+			return err
+		}
+	}
+	for _, h := range c.named {
+		// A new right also replaces the invitations to the account's other addresses.
+		if c.May == 0 || c.account != "" && isInvitation(h) {
+			if err := tree.Lower(tx, folder, h, 0, by); err != nil {
+				return err
+			}
+		}
+	}
+	if c.May != 0 {
+		return nil
+	}
+	// The user may have accepted an invitation since the change was planned.
+	m, err := tree.MemberOf(tx, folder, accountAt(tx, c.Address))
+	if errors.Is(err, tree.ErrNone) || err == nil && m.Own == 0 {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return tree.Withdraw(tx, folder, m.Account, by)
+}
+
+// planChanges resolves the members of a request, and returns the first reason to refuse it.
+func planChanges(tx authz.Reader, by session.Caller, folder authz.AccountID, members []tree.Invited) ([]memberChange, error) {
 	holders, err := tree.Holders(tx, folder)
 	if err != nil {
 		return nil, err
 	}
-	account, othersManage := accountAt(tx, who.Address), false
+	invited := map[string]authz.AccountID{} // the accounts that have not accepted their invitations yet
 	for _, h := range holders {
-		if filename.Same(h.Name, string(who.Address)) || account != "" && h.Account == account {
-			named = append(named, h)
-		} else if h.May == tree.Manage && (h.Group || h.Account != "") {
-			othersManage = true
+		if isInvitation(h) {
+			invited[h.Name] = accountAt(tx, authz.Address(h.Name))
 		}
 	}
-	switch {
-	case len(named) == 0 && who.May == 0 && account != "" && tree.May(tx, account, folder) > 0:
-		return nil, tree.ErrByGroup
-	case len(named) == 0 && who.May == 0: // a typing mistake must not look like somebody who was shut out
-		return nil, hint.As(fmt.Errorf("%s does not have this folder", who.Address), api.ErrNoSuch)
-	case len(named) == 0 && len(holders) >= maxMembers:
-		return nil, fmt.Errorf("a folder has %d members at most; a group counts as one", maxMembers)
-	case len(named) > 0 && who.May != 0 && who.May < tree.Manage && !othersManage:
-		return nil, hint.Add(hint.As(errors.New("nobody would manage the folder"), api.ErrWhere), "have somebody else manage it first")
+	var changes []memberChange
+	added := map[string]bool{}
+	for _, who := range members {
+		c := memberChange{Invited: who, account: accountAt(tx, who.Address)}
+		othersManage := false
+		for _, h := range holders {
+			sameAccount := c.account != "" && cmp.Or(h.Account, invited[h.Name]) == c.account
+			if sameAccount || filename.Same(h.Name, string(who.Address)) {
+				c.named = append(c.named, h)
+			} else if h.May == tree.Manage && !isInvitation(h) {
+				othersManage = true
+			}
+		}
+		if err := c.authorize(tx, by, folder); err != nil {
+			return nil, err
+		}
+		if err := c.check(tx, folder, othersManage); err != nil {
+			return nil, err
+		}
+		if len(c.named) == 0 {
+			added[filename.Fold(string(who.Address))] = true
+		}
+		changes = append(changes, c)
 	}
-	return named, nil
+	if len(added) > 0 && len(holders)+len(added) > maxMembers {
+		return nil, fmt.Errorf("a folder has %d members at most; a group counts as one", maxMembers)
+	}
+	return changes, nil
+}
+
+func (c memberChange) check(tx authz.Reader, folder authz.AccountID, othersManage bool) error {
+	isNew := len(c.named) == 0
+	switch {
+	case isNew && c.May == 0 && c.account != "" && tree.May(tx, c.account, folder) > 0:
+		return onlyThroughGroups(tx, folder, c.account, c.Address)
+	case isNew && c.May == 0: // a typing mistake must not look like a successful removal
+		return hint.As(fmt.Errorf("%s does not have this folder", c.Address), api.ErrNoSuch)
+	case isNew && isGroup(c.Invited):
+		return tree.CheckGroup(tx, string(c.Address))
+	case !isNew && c.May != 0 && c.May < tree.Manage && !othersManage:
+		return hint.Add(hint.As(errors.New("nobody would manage the folder"), api.ErrWhere), "make another member a manager first")
+	}
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/filename"
 	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
@@ -107,17 +108,20 @@ func (f *Folders) Search(_ context.Context, r api.SearchRequest) (out api.Found,
 	return out, answers(err)
 }
 
-// sharedWith are the shared folders that the account and somebody else have; "" is anybody.
-func (v view) sharedWith(address string) (all []authz.AccountID, err error) {
+// sharedWith returns the account's shared folders whose member list has an address or group; "" is any other member.
+// It uses only what that list shows, so the result does not reveal whether an address has an account.
+func (v view) sharedWith(name string) (all []authz.AccountID, err error) {
+	wanted := trail.PersonAddress(name)
+	matches := func(h tree.Holder) bool {
+		return h.Account != v.account && (name == "" || filename.Same(h.Name, wanted))
+	}
 	for _, drive := range v.drives()[1:] {
-		for m, err := range tree.Members(v.tx, drive) {
-			if err != nil {
-				return nil, err
-			}
-			if m.Account != v.account && (address == "" || string(m.Address) == trail.PersonAddress(address)) {
-				all = append(all, drive)
-				break
-			}
+		holders, err := tree.Holders(v.tx, drive)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(holders, matches) {
+			all = append(all, drive)
 		}
 	}
 	return all, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/filename"
 	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -29,7 +30,7 @@ func (f *Folders) ShareFolder(ctx context.Context, by session.Caller, r api.Shar
 	now, id := f.Cluster.Now(), authz.AccountID(drive.NewFileID())
 	members, err := membersOf(r.Members)
 	if err == nil && r.Folder != "" {
-		return f.shareOwn(ctx, by, r)
+		return f.shareOwn(ctx, by, r.Folder, members)
 	}
 	if err == nil {
 		err = filename.Check(r.Name)
@@ -43,17 +44,22 @@ func (f *Folders) ShareFolder(ctx context.Context, by session.Caller, r api.Shar
 		if !tree.Known(tx) {
 			return tree.ErrNotYet
 		}
-		acts.Record(tx, act)
 		who := madeBy(tx, by, now)
 		maker, err := found(tx, by.Account, tree.SharedFolder{Drive: id, Name: r.Name, Created: now}, entries[0])
-		if err == nil {
-			err = tree.Admit(tx, id, maker, who)
+		if err != nil {
+			return err
 		}
-		for i, m := range members {
-			if err == nil && accountAt(tx, m.Address) != by.Account { // its maker manages it, whatever the list says
-				err = invite(tx, id, m, entries[i+1], who)
+		err = trail.RecordMembers(tx, act, func(tx authz.ReadWriter) error {
+			if err := tree.Admit(tx, id, maker, who); err != nil {
+				return err
 			}
-		}
+			for i, m := range withoutAccount(tx, members, by.Account) { // its creator manages it, whatever the list says
+				if err := invite(tx, id, m, entries[i+1], who); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
 		if err != nil {
 			return err
 		}
@@ -76,7 +82,7 @@ func found(tx *replication.Tx, account authz.AccountID, s tree.SharedFolder, ent
 	if err != nil {
 		return tree.Member{}, err
 	}
-	s.Quota = max(maker.Quota, 0)
+	s.Quota = maker.Quota
 	tree.PutShared(tx, s)
 	own, err := ownAddress(tx, account)
 	return tree.Member{Account: account, Address: own, May: tree.Manage, Since: s.Created, Entry: entry, Seen: true}, err
@@ -84,6 +90,11 @@ func found(tx *replication.Tx, account authz.AccountID, s tree.SharedFolder, ent
 
 // isGroup says whether somebody shares with a group: its name is no address.
 func isGroup(i tree.Invited) bool { return !strings.Contains(string(i.Address), "@") }
+
+// withoutAccount returns the members that are not one of an account's addresses.
+func withoutAccount(tx authz.Reader, members []tree.Invited, account authz.AccountID) []tree.Invited {
+	return slices.DeleteFunc(slices.Clone(members), func(m tree.Invited) bool { return accountAt(tx, m.Address) == account })
+}
 
 func (f *Folders) act(by session.Caller, what string) acts.Act {
 	act := f.Cluster.Act(what)
@@ -131,10 +142,10 @@ func ownAddress(tx authz.Reader, account authz.AccountID) (authz.Address, error)
 }
 
 // invite gives a shared folder to whoever has an address, now or later.
-func invite(tx *replication.Tx, folder authz.AccountID, i tree.Invited, entry authz.FileID, by tree.By) error {
+func invite(tx authz.ReadWriter, folder authz.AccountID, i tree.Invited, entry authz.FileID, by tree.By) error {
 	i.Since = by.At
 	if isGroup(i) {
-		_, err := tree.InGroup(tx, string(i.Address))
+		err := tree.CheckGroup(tx, string(i.Address))
 		if err == nil {
 			tree.ShareWithGroup(tx, folder, string(i.Address), i.May)
 		}
@@ -152,7 +163,7 @@ func invite(tx *replication.Tx, folder authz.AccountID, i tree.Invited, entry au
 	if err != nil {
 		return err
 	}
-	if tree.May(tx, box.Account, folder) == 0 {
+	if tree.May(tx, box.Account, folder) == 0 && !tree.IsInvited(tx, folder, i.Address) {
 		tree.Tell(tx, news)
 	}
 	return tree.Admit(tx, folder, tree.Member{Account: box.Account, Address: i.Address, May: i.May, Since: by.At, Entry: entry}, by)
@@ -172,27 +183,45 @@ func (f *Folders) welcome(ctx context.Context, account authz.AccountID) error {
 	}); err != nil || !waits {
 		return err
 	}
-	now, entries := f.Cluster.Now(), newIDs(maxWelcomed)
+	by, entries := tree.By{Account: account, At: f.Cluster.Now()}, newIDs(maxWelcomed)
+	act := f.Cluster.Act(acts.FolderShared).Of(account).Saying("invitation accepted")
 	return f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		ids := entries
-		by := tree.By{Account: account, At: now}
-		for m, err := range authz.Mailboxes(tx, account) {
-			if err != nil {
+		return trail.RecordMembers(tx, act, func(tx authz.ReadWriter) error { return acceptInvitations(tx, entries, by) })
+	})
+}
+
+// acceptInvitations accepts at most one invitation of by.Account for each of the new entry ids.
+func acceptInvitations(tx authz.ReadWriter, entries []authz.FileID, by tree.By) error {
+	for box, err := range authz.Mailboxes(tx, by.Account) {
+		if err != nil {
+			return err
+		}
+		for folder, may := range tree.Waiting(tx, box.Address) {
+			if len(entries) == 0 {
+				return nil // the next call accepts the rest
+			}
+			m := tree.Member{Account: by.Account, Address: box.Address, May: may, Since: by.At, Entry: entries[0]}
+			entries = entries[1:]
+			if err := acceptInvitation(tx, folder, m, by); err != nil && !errors.Is(err, tree.ErrNone) {
 				return err
 			}
-			for folder, may := range tree.Waiting(tx, m.Address) {
-				if len(ids) == 0 {
-					return nil // the rest the next time
-				}
-				tree.Invite(tx, folder, tree.Invited{Address: m.Address})
-				err := tree.Admit(tx, folder, tree.Member{Account: account, Address: m.Address, May: may, Since: now, Entry: ids[0]}, by)
-				if ids = ids[1:]; err != nil && !errors.Is(err, tree.ErrNone) {
-					return err
-				}
-			}
 		}
+	}
+	return nil
+}
+
+// acceptInvitation turns an invitation into a membership. It never lowers a right, and it does not override
+// a right that was set for the same address: earlier releases kept the older invitation in that case.
+func acceptInvitation(tx authz.ReadWriter, folder authz.AccountID, invited tree.Member, by tree.By) error {
+	tree.Invite(tx, folder, tree.Invited{Address: invited.Address})
+	current, err := tree.MemberOf(tx, folder, invited.Account)
+	if err != nil && !errors.Is(err, tree.ErrNone) {
+		return err
+	}
+	if current.Own >= invited.May || current.Own > 0 && current.Address == invited.Address {
 		return nil
-	})
+	}
+	return tree.Admit(tx, folder, invited, by)
 }
 
 const maxWelcomed = 50 // shared folders that one transaction gives to somebody

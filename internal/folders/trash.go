@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/internal/trail"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -124,7 +125,9 @@ func (f *Folders) purge(ctx context.Context, who contents.Updater, act acts.Act,
 					return err
 				}
 				if in, err := tree.Find(tx, e.Drive, id); err == nil && in.Shared != "" { // it lay in a folder that was deleted: the others keep it
-					return tree.Dismiss(tx, in.Shared, e.Drive, by)
+					return trail.RecordMembers(tx, act.Of(e.Drive), func(tx authz.ReadWriter) error {
+						return tree.Dismiss(tx, in.Shared, e.Drive, by)
+					})
 				}
 				drive.NoteFolderDeleted(tx, id, by.At)
 				return tree.Remove(tx, id, by)

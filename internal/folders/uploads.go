@@ -48,18 +48,29 @@ func (f *Folders) BeginUpload(ctx context.Context, by session.Caller, r api.Uplo
 		if r.Path == "" {
 			i.Folder, i.Path = t.there.ID, ""
 		}
-		switch quota, err := contents.QuotaOf(tx, t.owner); {
-		case err != nil:
+		if err := checkAnnouncedSize(tx, i); err != nil {
 			return err
-		case quota > 0 && r.Size > quota:
-			return contents.ErrBeyondQuota
-		case quota > 0 && r.Size > quota-drive.Space(tx, t.owner):
-			return contents.QuotaError(replication.ErrBound)
 		}
 		drive.PutIncoming(tx, i)
 		return nil
 	})
 	return uploadState(i), answers(hint.Ledger(err))
+}
+
+// checkAnnouncedSize refuses an upload whose size exceeds the maximum or the free quota.
+func checkAnnouncedSize(tx authz.Reader, i drive.Incoming) error {
+	if err := api.CheckFileSize(i.Size); err != nil {
+		return err
+	}
+	switch quota, err := contents.QuotaOf(tx, i.Owner); {
+	case err != nil:
+		return err
+	case quota > 0 && i.Size > quota:
+		return contents.ErrBeyondQuota
+	case quota > 0 && i.Size-i.Held > quota-drive.Space(tx, i.Owner):
+		return contents.QuotaError(replication.ErrBound)
+	}
+	return nil
 }
 
 func uploadState(i drive.Incoming) api.UploadState {
@@ -148,14 +159,19 @@ func (f *Folders) setSize(ctx context.Context, by session.Caller, i *drive.Incom
 	if i.Size >= 0 || size < i.Offset {
 		return fmt.Errorf("%w than %d bytes", api.ErrLength, size)
 	}
-	i.Size = size
-	return f.update(ctx, by, func(tx *replication.Tx) error {
-		err := stillAt(tx, i)
-		if err == nil {
-			drive.PutIncoming(tx, *i)
+	sized := *i
+	sized.Size = size
+	err := f.update(ctx, by, func(tx *replication.Tx) error {
+		if err := cmp.Or(stillAt(tx, i), checkAnnouncedSize(tx, sized)); err != nil {
+			return err
 		}
-		return err
+		drive.PutIncoming(tx, sized)
+		return nil
 	})
+	if err == nil {
+		*i = sized
+	}
+	return err
 }
 
 // stillAt is an error where an upload went on at another node since it was loaded, or its sender has lost the folder.
@@ -307,8 +323,36 @@ func (f *Folders) CancelUpload(ctx context.Context, by session.Caller, id string
 	return answers(hint.Ledger(contents.DropUpload(ctx, who, f.Cluster.Ledger, by.Account, authz.FileID(id))))
 }
 
-// dropUploads takes away what has rested too long, and what is left of uploads that are whole.
+// cancelDeniedUploads cancels an account's unfinished uploads into shared folders that it can no longer write to.
+// They count against the folder's quota, and only their sender could see or cancel them. An empty account means
+// all accounts. A failure is only logged, because Tidy tries again.
+func (f *Folders) cancelDeniedUploads(ctx context.Context, account authz.AccountID) {
+	ledger := f.Cluster.Ledger
+	var denied []drive.Incoming
+	err := ledger.View(func(tx *replication.Tx) error {
+		for i, err := range drive.AllIncoming(tx, account) {
+			if err != nil {
+				return err
+			}
+			if i.Done == "" && tree.May(tx, i.Account, i.Owner) < tree.Write {
+				denied = append(denied, i)
+			}
+		}
+		return nil
+	})
+	for _, i := range denied {
+		if failed := contents.DropUpload(ctx, ledger, ledger, i.Account, i.ID); !errors.Is(failed, drive.ErrNoFile) {
+			err = cmp.Or(err, failed)
+		}
+	}
+	if err != nil {
+		f.Cluster.Log.WarnContext(ctx, "could not cancel the uploads of a user who lost write access", "err", err)
+	}
+}
+
+// dropUploads removes uploads that have expired or can no longer be finished, and the state of finished ones.
 func (f *Folders) dropUploads(ctx context.Context, now time.Time) error {
+	f.cancelDeniedUploads(ctx, "")
 	return contents.DropUploads(ctx, f.Cluster.Ledger, "", func(i drive.Incoming) bool {
 		rests := now.Sub(i.Changed)
 		return rests > UploadsKept || i.Done != "" && rests > wholeKept

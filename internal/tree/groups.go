@@ -44,13 +44,20 @@ func Groups(tx authz.Reader) (names []string, err error) {
 	return names, nil
 }
 
+// CheckGroup returns ErrGroup if no group has the name.
+func CheckGroup(tx authz.Reader, name string) error {
+	if _, ok := tx.Get(append(slices.Clone(groupKeys), filename.Fold(name)...)); !ok {
+		return fmt.Errorf("%q: %w", name, ErrGroup)
+	}
+	return nil
+}
+
 // InGroup are the accounts of a group.
 func InGroup(tx authz.Reader, name string) ([]authz.AccountID, error) {
-	group := filename.Fold(name)
-	if _, ok := tx.Get(append(slices.Clone(groupKeys), group...)); !ok {
-		return nil, fmt.Errorf("%q: %w", name, ErrGroup)
+	if err := CheckGroup(tx, name); err != nil {
+		return nil, err
 	}
-	return accountsBehind(tx, drivePrefix(inGroupKeys, authz.AccountID(group))), nil
+	return accountsBehind(tx, drivePrefix(inGroupKeys, authz.AccountID(filename.Fold(name)))), nil
 }
 
 func accountsBehind(tx authz.Reader, prefix []byte) (all []authz.AccountID) {
@@ -126,13 +133,20 @@ func SharedWithGroups(tx authz.Reader, drive authz.AccountID) (all []GroupShare,
 	return all, nil
 }
 
+// GroupSharesOf returns the groups that give an account access to a shared folder.
+func GroupSharesOf(tx authz.Reader, drive, account authz.AccountID) ([]GroupShare, error) {
+	all, err := SharedWithGroups(tx, drive)
+	return slices.DeleteFunc(all, func(g GroupShare) bool {
+		_, in := tx.Get(inGroupKey(filename.Fold(g.Name), account))
+		return !in
+	}), err
+}
+
 // byGroups is what an account may do in a shared folder by the groups that it is in.
 func byGroups(tx authz.Reader, drive, account authz.AccountID) (may Right, err error) {
-	all, err := SharedWithGroups(tx, drive)
+	all, err := GroupSharesOf(tx, drive, account)
 	for _, g := range all {
-		if _, in := tx.Get(inGroupKey(filename.Fold(g.Name), account)); in {
-			may = max(may, g.May)
-		}
+		may = max(may, g.May)
 	}
 	return may, err
 }

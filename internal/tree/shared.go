@@ -191,7 +191,17 @@ func SharedWith(tx authz.Reader, account authz.AccountID) (drives []authz.Accoun
 }
 
 // Admit makes an account a member of a shared folder by name, with an entry at the top of the own drive; or gives a member another right, which groups may exceed. m.Entry is for a new entry.
+// The right replaces a pending invitation to m.Address, if the account has that address.
 func Admit(tx authz.ReadWriter, drive authz.AccountID, m Member, by By) error {
+	if IsInvited(tx, drive, m.Address) {
+		box, err := authz.FindMailbox(tx, m.Address)
+		if err != nil && !errors.Is(err, authz.ErrNotFound) {
+			return err
+		}
+		if box.Account == m.Account {
+			Invite(tx, drive, Invited{Address: m.Address})
+		}
+	}
 	m.Own = m.May
 	return admit(tx, drive, m, by)
 }

@@ -34,6 +34,11 @@ type GroupRequest struct {
 type GroupStatus struct {
 	Name    string   `json:"name"`
 	Members []string `json:"members"`
+
+	// Remaining, after a change, is the access that removed users still have to the group's folders.
+	Remaining []RemainingAccess `json:"remaining,omitempty"`
+	// Abandoned, after a change, are the ids of the group's folders that have no members and will be deleted.
+	Abandoned []string `json:"abandoned,omitempty"`
 }
 
 // GroupsAnswer are all groups.

@@ -83,6 +83,30 @@ type FolderMember struct {
 // FolderMembers are all of a shared folder, with addresses that perhaps nobody has yet.
 type FolderMembers struct {
 	Members []FolderMember `json:"members"`
+	// Remaining, in the response to a change, is the member's access that exceeds the right that was set.
+	Remaining []RemainingAccess `json:"remaining,omitempty"`
+}
+
+// RemainingAccess is one source of access to a shared folder that a change did not affect.
+type RemainingAccess struct {
+	Folder  string `json:"folder"`          // the shared folder's id
+	Name    string `json:"name"`            // the name it was created with
+	Address string `json:"address"`         // the user; or the name of a changed group, meaning some of its members
+	May     string `json:"may"`             // read, write or manage
+	Group   string `json:"group,omitempty"` // the group that gives the access; absent: it was given to the user directly
+}
+
+// ShareFolderResponse is a folder that was shared.
+type ShareFolderResponse struct {
+	DriveEntry
+	// Remaining is the access of the requested members that exceeds the rights that were set.
+	Remaining []RemainingAccess `json:"remaining,omitempty"`
+}
+
+// An AccessReporter is a SharedFolders that can fill in ShareFolderResponse.Remaining.
+type AccessReporter interface {
+	// AccessBeyond returns the access of members that exceeds their given rights. The caller must manage the folder.
+	AccessBeyond(ctx context.Context, by session.Caller, folder string, members []FolderMember) ([]RemainingAccess, error)
 }
 
 func (s *members) sharedRoutes(f SharedFolders) map[string]route {
@@ -113,8 +137,15 @@ func (v sharedHandler) share(w http.ResponseWriter, r *http.Request, c session.C
 	if err := decode(w, r, &q); err != nil {
 		return err
 	}
-	e, err := v.f.ShareFolder(r.Context(), c, q)
-	return v.say(w, e, err)
+	entry, err := v.f.ShareFolder(r.Context(), c, q)
+	if err != nil {
+		return err
+	}
+	response := ShareFolderResponse{DriveEntry: entry}
+	if reporter, ok := v.f.(AccessReporter); ok {
+		response.Remaining, err = reporter.AccessBeyond(r.Context(), c, entry.ID, q.Members)
+	}
+	return v.say(w, response, err)
 }
 
 func (v sharedHandler) list(w http.ResponseWriter, r *http.Request, c session.Caller) error {

@@ -1,0 +1,341 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/show"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/replication"
+)
+
+func addToGroup(t *testing.T, n *Node, group string, addresses ...string) {
+	t.Helper()
+	request := api.GroupRequest{Name: group, Add: addresses}
+	must[api.GroupStatus](t)(n.Admin().(api.DriveAdmin).ChangeGroup(t.Context(), request))
+}
+
+func removeFromGroup(t *testing.T, n *Node, group string, addresses ...string) api.GroupStatus {
+	t.Helper()
+	request := api.GroupRequest{Name: group, Remove: addresses}
+	return must[api.GroupStatus](t)(n.Admin().(api.DriveAdmin).ChangeGroup(t.Context(), request))
+}
+
+// onlyShared returns the user's only shared folder, or the zero value. It accepts pending invitations.
+func onlyShared(t *testing.T, d *driveclient.Client) api.MySharedFolder {
+	t.Helper()
+	for _, folder := range must[api.MyShared](t)(d.Shared(t.Context())).Folders {
+		return folder
+	}
+	return api.MySharedFolder{}
+}
+
+func requestShare(t *testing.T, d *driveclient.Client, r api.ShareFolderRequest) (api.ShareFolderResponse, error) {
+	var response api.ShareFolderResponse
+	err := d.Ask(t.Context(), driveclient.Request{Method: http.MethodPost, Path: "shared"}, r, &response)
+	return response, err
+}
+
+func TestAnInvitationDoesNotOverrideALaterRight(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := colleague(t, n, "ann")
+	folder := team(t, ann)
+
+	// Each change is made after the account was added and before its first login.
+	for i, c := range []struct{ invited, later, want string }{
+		{"manage", "read", "read"},
+		{"read", "write", "write"},
+		{"manage", "none", ""},
+	} {
+		for _, suffix := range []string{"", ".alias"} {
+			name := fmt.Sprintf("user%d-%d", i, len(suffix))
+			invited := name + suffix + "@example.org"
+			setMember(t, ann, folder.ID, invited, c.invited)
+			user, id := colleague(t, n, name)
+			if suffix != "" {
+				alias := api.MailboxRequest{Account: string(id), Address: invited, NextHop: "127.0.0.1:1", TLS: "none"}
+				if err := n.Admin().AddMailbox(ctx, alias); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, status := member(t, ann, folder.ID, name+"@example.org", c.later); status != 0 {
+				t.Errorf("%s, %+v: status %d", invited, c, status)
+			}
+			if got := onlyShared(t, user).May; got != c.want {
+				t.Errorf("%s, %+v: the right at first login is %q", invited, c, got)
+			}
+		}
+	}
+
+	// Earlier releases left the invitation next to the member record.
+	bob, _ := colleague(t, n, "bob")
+	setMember(t, ann, folder.ID, "bob@example.org", "read")
+	if err := n.folders.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		tree.Invite(tx, authz.AccountID(folder.ID), tree.Invited{Address: "bob@example.org", May: tree.Manage})
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if got := onlyShared(t, bob).May; got != "read" {
+		t.Errorf("with an invitation stored by an earlier release, the right is %q", got)
+	}
+}
+
+func TestAChangeReportsRemainingAccess(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	colleague(t, n, "carol")
+	addToGroup(t, n, "Sales", "ann@example.org", "bob@example.org", "carol@example.org")
+	addToGroup(t, n, "Board", "bob@example.org")
+	folder := team(t, ann, "bob@example.org", "manage", "carol@example.org", "write", "Sales", "read", "Board", "write")
+	check := func(what string, remaining []api.RemainingAccess, want ...string) {
+		t.Helper()
+		var got []string
+		for _, r := range remaining {
+			got = append(got, strings.TrimSpace(r.Address+" "+r.May+" "+r.Group))
+			if r.Folder != folder.ID || r.Name != "Team" {
+				t.Errorf("%s: %+v", what, r)
+			}
+		}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", what, diff)
+		}
+	}
+	change := func(d *driveclient.Client, address, may string, want ...string) {
+		t.Helper()
+		response, status := member(t, d, folder.ID, address, may)
+		if status != 0 {
+			t.Fatalf("%s %s: status %d", address, may, status)
+		}
+		check(address+" "+may, response.Remaining, want...)
+	}
+	change(ann, "bob@example.org", "write")
+	change(ann, "bob@example.org", "read", "bob@example.org write Board")
+	change(bob, "bob@example.org", "none", "bob@example.org write Board", "bob@example.org read Sales")
+
+	bobAsReader := []api.FolderMember{{Address: "bob@example.org", May: "read"}}
+	again := must[api.ShareFolderResponse](t)(requestShare(t, ann, api.ShareFolderRequest{Folder: folder.ID, Members: bobAsReader}))
+	check("share again", again.Remaining, "bob@example.org write Board")
+	change(ann, "bob@example.org", "none", "bob@example.org write Board", "bob@example.org read Sales")
+
+	remove := driveclient.Request{Method: http.MethodPost, Path: "shared/" + folder.ID + "/members"}
+	err := ann.Ask(t.Context(), remove, api.FolderMember{Address: "bob@example.org", May: "none"}, &struct{}{})
+	if driveclient.Status(err) != http.StatusConflict || !strings.Contains(err.Error(), `"Board" (write), "Sales" (read)`) {
+		t.Errorf("removing a user who has access only through groups: %v", err)
+	}
+
+	change(ann, "Sales", "none", "Sales write Board", "carol@example.org write")
+}
+
+func TestAuditEventsNameMemberAndRight(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, annID := colleague(t, n, "ann")
+	colleague(t, n, "bob")
+	// changes returns the sorted folder and group events of a query as the command prints their members.
+	changes := func(r api.AuditRequest) (lines []string) {
+		for _, e := range trailed(t, n, r) {
+			for _, m := range e.Members {
+				subject := e.About
+				if e.Act == acts.FolderShared {
+					subject = e.Files[0].Name
+				}
+				line := strings.Split(show.AuditLine(api.AuditEvent{Members: []api.AuditMember{m}}), "  ")
+				lines = append(lines, subject+" "+line[len(line)-1])
+			}
+		}
+		return lines
+	}
+	seen := 0
+	expect := func(want ...string) {
+		t.Helper()
+		all := changes(api.AuditRequest{})
+		if diff := cmp.Diff(want, all[seen:], cmpopts.SortSlices(strings.Compare), cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("(-want +got):\n%s", diff)
+		}
+		seen = len(all)
+	}
+
+	folder := team(t, ann, "bob@example.org", "write", "guest@example.net", "read", "carol@example.org", "write")
+	expect("Team ann@example.org: none -> manage", "Team bob@example.org: none -> write",
+		"Team guest@example.net: none -> read", "Team carol@example.org: none -> write")
+	carol, _ := colleague(t, n, "carol")
+	onlyShared(t, carol)
+	expect("Team carol@example.org: write -> write")
+	addToGroup(t, n, "Sales", "bob@example.org")
+	expect("Sales bob@example.org: none -> member")
+	setMember(t, ann, folder.ID, "sales", "read")
+	expect("Team group Sales: none -> read")
+	setMember(t, ann, folder.ID, "sales", "read")
+	expect()
+	setMember(t, ann, folder.ID, "bob@example.org", "none")
+	expect("Team bob@example.org: write -> none (read through a group)")
+	removeFromGroup(t, n, "Sales", "bob@example.org")
+	expect("Sales bob@example.org: member -> none", "Team bob@example.org: read -> none")
+	setMember(t, ann, folder.ID, "ann@example.org", "none")
+	expect("Team ann@example.org: manage -> none", "Team carol@example.org: write -> manage")
+	if err := n.Admin().(api.DriveAdmin).GiveShared(ctx, api.GiveRequest{Folder: folder.ID, Address: "ann@example.org"}); err != nil {
+		t.Fatal(err)
+	}
+	expect("Team ann@example.org: none -> manage")
+	share(t, carol, api.ShareFolderRequest{Folder: arrange(t, carol, api.DriveStep{Make: "Own"}).ID})
+	expect("Own carol@example.org: none -> manage")
+	addToGroup(t, n, "Board", "ann@example.org")
+	expect("Board ann@example.org: none -> member")
+	must[api.AccountDeletion](t)(n.Admin().DeleteAccount(ctx, api.DeleteAccountRequest{Account: string(annID)}))
+	expect("Board "+string(annID)+": member -> none", "Team "+string(annID)+": manage -> none")
+
+	if got := changes(api.AuditRequest{Account: "bob@example.org"}); !slices.Contains(got, "Team bob@example.org: read -> none") {
+		t.Errorf("events about bob: %q", got)
+	}
+	const invitation = "Team guest@example.net: none -> read"
+	if got := changes(api.AuditRequest{Recipient: "guest@example.net", File: "team"}); !slices.Contains(got, invitation) {
+		t.Errorf("events about the guest: %q", got)
+	}
+
+	// No event stores an address, so a person can still be erased.
+	if err := n.Admin().AuditErase(ctx, api.AuditEraseRequest{Address: "guest@example.net"}); err != nil {
+		t.Fatal(err)
+	}
+	if got := changes(api.AuditRequest{}); slices.Contains(got, invitation) || !slices.Contains(got, "Team (erased): none -> read") {
+		t.Errorf("after erasure: %q", got)
+	}
+	if err := n.folders.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for _, event := range tx.Scan(acts.Prefix, replication.PrefixEnd(acts.Prefix)) {
+			if bytes.Contains(event, []byte("@example.")) {
+				t.Errorf("an event stores an address: %q", event)
+			}
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestLosingWriteAccessFreesUnfinishedUploads(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := colleague(t, n, "ann")
+	bob, bobID := colleague(t, n, "bob")
+	folder := team(t, ann)
+	upload := func(d *driveclient.Client, in string) {
+		t.Helper()
+		header := map[string]string{"Tus-Resumable": "1.0.0", "Upload-Length": "1000", "Content-Type": "application/offset+octet-stream"}
+		path := "/api/v1/uploads?path=big&in=" + in
+		if r := answered(t, ctx, d, http.MethodPost, path, header, bytes.NewReader(noise(600, 1))); r.StatusCode != http.StatusCreated {
+			t.Fatalf("begin an upload: %s", r.Status)
+		}
+	}
+	upload(ann, folder.ID)
+	upload(bob, api.DriveTop)
+	for _, c := range []struct {
+		name, member string
+		change       func()
+		want         int64
+	}{
+		{"removed", "bob@example.org", func() { setMember(t, ann, folder.ID, "bob@example.org", "none") }, 600},
+		{"downgraded", "bob@example.org", func() { setMember(t, ann, folder.ID, "bob@example.org", "read") }, 600},
+		{"group removed", "Sales", func() { setMember(t, ann, folder.ID, "Sales", "none") }, 600},
+		{"group downgraded", "Sales", func() { setMember(t, ann, folder.ID, "Sales", "read") }, 600},
+		{"removed from the group", "Sales", func() { removeFromGroup(t, n, "Sales", "bob@example.org") }, 600},
+		{"removed by a node that then stopped", "bob@example.org", func() {
+			if err := n.folders.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+				return tree.Dismiss(tx, authz.AccountID(folder.ID), bobID, tree.By{At: n.folders.Cluster.Now()})
+			}); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.folders.Tidy(ctx); err != nil {
+				t.Fatal(err)
+			}
+		}, 600},
+		{"still an editor through the group", "Sales", func() {
+			setMember(t, ann, folder.ID, "bob@example.org", "write")
+			setMember(t, ann, folder.ID, "bob@example.org", "none")
+		}, 1200},
+	} {
+		if c.member == "Sales" {
+			addToGroup(t, n, "Sales", "bob@example.org")
+		}
+		setMember(t, ann, folder.ID, c.member, "write")
+		upload(bob, folder.ID)
+		c.change()
+		if got := onlyShared(t, ann).Stored; got != c.want {
+			t.Errorf("%s: the folder stores %d bytes, want %d", c.name, got, c.want)
+		}
+	}
+	if got := stored(t, n, bobID).Stored; got != 600 {
+		t.Errorf("the upload into bob's own drive has %d bytes, want 600", got)
+	}
+}
+
+func TestARefusedShareChangesNothing(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	folder := arrange(t, ann, api.DriveStep{Make: "Plans"})
+	request := api.ShareFolderRequest{Folder: folder.ID, Members: []api.FolderMember{
+		{Address: "bob@example.org", May: "read"}, {Address: "NoSuchGroup", May: "write"},
+	}}
+	_, err := requestShare(t, ann, request)
+	wantStatus(t, "share an own folder with an unknown group", err, http.StatusNotFound)
+	if got := onlyShared(t, ann); got.ID != "" {
+		t.Errorf("the folder was converted: %+v", got)
+	}
+
+	// The caller manages the folder, whatever the list says.
+	self := []api.FolderMember{{Address: "ann@example.org", May: "read"}}
+	if _, err := requestShare(t, ann, api.ShareFolderRequest{Folder: folder.ID, Members: self}); err != nil {
+		t.Errorf("share with oneself: %v", err)
+	}
+	_, err = requestShare(t, ann, request)
+	wantStatus(t, "share a shared folder with an unknown group", err, http.StatusNotFound)
+	if annMay, bobMay := onlyShared(t, ann).May, onlyShared(t, bob).May; annMay != "manage" || bobMay != "" {
+		t.Errorf("ann may %q and bob may %q", annMay, bobMay)
+	}
+}
+
+func TestSearchDoesNotRevealAccounts(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	colleague(t, n, "bob")
+	colleague(t, n, "carol")
+	addToGroup(t, n, "Sales", "carol@example.org")
+	for name, with := range map[string]string{"account": "bob@example.org", "invited": "nobody@example.org", "group": "Sales"} {
+		folder := share(t, ann, api.ShareFolderRequest{Name: name, Members: []api.FolderMember{{Address: with, May: "read"}}})
+		storeText(t, ann, folder.ID, "f", "", name)
+	}
+	for _, c := range []struct {
+		r    api.SearchRequest
+		want []string
+	}{
+		{api.SearchRequest{With: "bob@example.org"}, []string{"account/f"}},
+		{api.SearchRequest{With: "Nobody@example.org"}, []string{"invited/f"}},
+		{api.SearchRequest{With: "carol@example.org"}, nil},
+		{api.SearchRequest{With: "sales"}, []string{"group/f"}},
+		{api.SearchRequest{Shared: true}, []string{"account/f", "group/f", "invited/f"}},
+	} {
+		var got []string
+		for _, e := range must[api.Found](t)(ann.Search(t.Context(), c.r)).Entries {
+			got = append(got, e.Path)
+		}
+		if slices.Sort(got); !slices.Equal(got, c.want) {
+			t.Errorf("with %q: found %q, want %q", c.r.With, got, c.want)
+		}
+	}
+}
