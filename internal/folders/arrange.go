@@ -50,13 +50,20 @@ func (f *Folders) Arrange(ctx context.Context, by session.Caller, steps []api.Dr
 	return out, err
 }
 
-// step takes one, and notes what it has put into the trash.
+// step takes one, and notes the entries that it has deleted and the folders that it has placed.
 func (tx *Tx) step(s api.DriveStep, ids []authz.FileID) (tree.Entry, error) {
-	e, err := step(tx.Tx, tx.view, s, ids, madeBy(tx, tx.by, tx.Now))
+	by := madeBy(tx, tx.by, tx.Now)
+	e, err := step(tx.Tx, tx.view, s, ids, by)
+	if err == nil && e.Folder && s.Undelete != "" {
+		e, err = tx.fitRestored(e, by)
+	}
 	switch {
 	case err != nil:
 	case s.Delete != "":
 		tx.deleted = append(tx.deleted, e)
+	case e.Folder:
+		tx.placedFolders = append(tx.placedFolders, e)
+		tx.movedFolder = tx.movedFolder || s.Move != ""
 	case s.Move != "" && !e.Folder && string(e.ID) != s.Move: // to another drive: the file itself is in the trash
 		var old tree.Entry
 		old, err = tree.FindAny(tx, authz.FileID(s.Move))

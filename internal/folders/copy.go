@@ -32,6 +32,7 @@ var errCopyTooLarge = hint.Add(errors.New("one copy takes 200,000 files and fold
 // A copying copies one file or folder, some entries in each transaction.
 type copying struct {
 	api.CopyRequest
+	id  string // of the source, as requested
 	by  session.Caller
 	now time.Time
 
@@ -40,16 +41,78 @@ type copying struct {
 }
 
 // Copy implements api.Drive.
-func (f *Folders) Copy(ctx context.Context, by session.Caller, id string, r api.CopyRequest) (out api.Arranged, err error) {
-	if r.Move && (!r.At.IsZero() || r.Version > 0) {
-		return out, errors.New("only what is there now can be moved")
+func (f *Folders) Copy(ctx context.Context, by session.Caller, id string, r api.CopyRequest) (api.Arranged, error) {
+	c, err := f.planCopy(ctx, by, id, r, false)
+	if err != nil {
+		return api.Arranged{}, err
 	}
-	c := &copying{CopyRequest: r, by: by, now: f.Cluster.Now(), copyOf: map[authz.FileID]authz.FileID{}}
-	f.catchUp(ctx)
-	err = f.view(ctx, func(tx *replication.Tx) (err error) {
-		c.source, err = c.list(tx, folderOf(id))
+	return f.runCopy(ctx, c)
+}
+
+// CopyReplacing copies or moves a folder to r.Name in the folder r.In, which may have an entry of that name.
+//
+// It calls prepare once the copy is known to fit. prepare moves the existing entry to the trash and returns its id,
+// or "" if there is none. If a concurrent change then causes the copy to be refused, CopyReplacing moves the partial
+// copy to the trash and restores that entry.
+func (f *Folders) CopyReplacing(ctx context.Context, by session.Caller, id string, r api.CopyRequest, prepare func() (string, error)) error {
+	c, err := f.planCopy(ctx, by, id, r, true)
+	if err != nil {
+		return err
+	}
+	replaced, err := prepare()
+	if err != nil {
+		return err
+	}
+	_, err = f.runCopy(ctx, c)
+	if err == nil || errors.Is(err, api.ErrLater) { // the outcome is unknown: the original of a move may be in the trash
+		return err
+	}
+	if failed := f.undoCopy(ctx, c, replaced); failed != nil {
+		f.Cluster.Log.WarnContext(ctx, "could not undo a refused copy", "trashed", replaced, "err", failed)
+		return err
+	}
+	if errors.Is(err, api.ErrChanged) { // its text would claim that the copy stays
+		return hint.As(fmt.Errorf("%q changed during the move, so it was not moved", c.source[0].Name), api.ErrChanged)
+	}
+	return err
+}
+
+func (f *Folders) undoCopy(ctx context.Context, c *copying, replaced string) error {
+	return f.Update(ctx, c.by, func(tx *Tx) error {
+		partial, err := tx.view.lookup(folderOf(c.In), c.Name)
+		if err == nil && partial.Folder {
+			_, err = tx.Step(api.DriveStep{Delete: string(partial.ID)})
+		}
+		if err != nil && !errors.Is(err, tree.ErrNone) {
+			return err
+		}
+		if replaced == "" {
+			return nil
+		}
+		_, err = tx.Step(api.DriveStep{Undelete: replaced})
 		return err
 	})
+}
+
+// planCopy lists the source and checks that all of it can be copied. It changes nothing.
+func (f *Folders) planCopy(ctx context.Context, by session.Caller, id string, r api.CopyRequest, replacing bool) (*copying, error) {
+	if r.Move && (!r.At.IsZero() || r.Version > 0) {
+		return nil, errors.New("only what is there now can be moved")
+	}
+	c := &copying{CopyRequest: r, id: id, by: by, now: f.Cluster.Now(), copyOf: map[authz.FileID]authz.FileID{}}
+	f.catchUp(ctx)
+	err := f.view(ctx, func(tx *replication.Tx) (err error) {
+		c.source, err = c.list(tx, folderOf(id))
+		if err != nil {
+			return err
+		}
+		return c.check(tx, replacing)
+	})
+	return c, answers(hint.Ledger(err))
+}
+
+func (f *Folders) runCopy(ctx context.Context, c *copying) (out api.Arranged, err error) {
+	by := c.by
 	var made api.DriveEntry
 	for some := range slices.Chunk(c.source, careStep) {
 		if err != nil {
@@ -73,9 +136,9 @@ func (f *Folders) Copy(ctx context.Context, by session.Caller, id string, r api.
 		})
 	}
 	if made.ID != "" && err == nil {
-		f.Trail.Tell(audit.Event{Act: acts.FileStored, Outcome: "copied", Account: string(by.Account), Files: []string{id, made.ID}})
+		f.Trail.Tell(audit.Event{Act: acts.FileStored, Outcome: "copied", Account: string(by.Account), Files: []string{c.id, made.ID}})
 	}
-	if err == nil && r.Move {
+	if err == nil && c.Move {
 		out, err = f.deleteCopied(ctx, c)
 	}
 	out.Entries = []api.DriveEntry{made}

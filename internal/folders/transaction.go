@@ -35,6 +35,9 @@ type Tx struct {
 
 	deleted  []tree.Entry // for the audit trail
 	replaced []Item
+
+	placedFolders []tree.Entry // created, moved or restored; for checkMoves
+	movedFolder   bool
 }
 
 // begin takes time and id once, since a transaction may run twice.
@@ -74,8 +77,14 @@ func (f *Folders) Update(ctx context.Context, by session.Caller, fn func(*Tx) er
 	begun := f.begin(by)
 	err := f.update(ctx, by, func(ledger *replication.Tx) error {
 		tx = begun.on(ledger)
-		if err := fn(tx); err != nil || !slices.ContainsFunc(tx.deleted, func(e tree.Entry) bool { return e.Folder && e.Drive == by.Account }) {
+		if err := fn(tx); err != nil {
 			return err
+		}
+		if err := tx.checkMoves(); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(tx.deleted, func(e tree.Entry) bool { return e.Folder && e.Drive == by.Account }) {
+			return nil
 		}
 		return tx.view.noneDeleted(shared)
 	})

@@ -107,6 +107,15 @@ func Add(tx authz.ReadWriter, e Entry, by By) (Entry, error) {
 	if err := checkFolder(tx, e.Drive, e.Parent, e.ID); err != nil {
 		return Entry{}, err
 	}
+	if e.Folder && e.Parent != SharedTop(e.Drive) {
+		depth, err := Depth(tx, e.Parent)
+		if err != nil {
+			return Entry{}, err
+		}
+		if depth >= MaxDepth {
+			return Entry{}, ErrDeep
+		}
+	}
 	return put(tx, e.Drive, e.Parent, recordOf(e), by, was{})
 }
 
@@ -196,6 +205,7 @@ func own(tx authz.Reader, drive authz.AccountID, id authz.FileID) (p placeRecord
 }
 
 // Move gives a file or folder another place, another name, or both; empty is as it was. What lies in a folder comes along.
+// The caller checks the depth of a moved folder with CheckNesting.
 func Move(tx authz.ReadWriter, drive authz.AccountID, id, to authz.FileID, name string, by By) (Entry, error) {
 	if !Known(tx) {
 		return Entry{}, ErrNotYet

@@ -32,7 +32,7 @@ func SharedTop(drive authz.AccountID) authz.FileID { return authz.FileID(drive) 
 // AttachmentsName is what that folder is called.
 const AttachmentsName = "Attachments"
 
-// MaxDepth is how deep folders lie in each other where something is put into them.
+// MaxDepth is the maximum nesting level of a folder in a drive; see Depth.
 const MaxDepth = 200
 
 var (
@@ -42,8 +42,8 @@ var (
 	ErrTaken = errors.New("something there has that name")
 	// ErrInside says that a folder would lie in itself.
 	ErrInside = errors.New("a folder cannot lie in itself")
-	// ErrDeep says that folders lie in each other too deep.
-	ErrDeep = fmt.Errorf("folders would lie in each other more than %d deep", MaxDepth)
+	// ErrDeep reports that an operation would exceed MaxDepth.
+	ErrDeep = fmt.Errorf("folders cannot be nested more than %d levels deep", MaxDepth)
 	// ErrFixed says that a folder belongs to every drive.
 	ErrFixed = errors.New("this folder stays where it is")
 	// ErrFilesOnly says that a folder takes no folders.

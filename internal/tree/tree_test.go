@@ -204,7 +204,7 @@ func TestFoldersLieOnlySoDeep(t *testing.T) {
 			parent = id
 		}
 	}
-	if !errors.Is(err, ErrDeep) || parent != authz.FileID(fmt.Sprint(MaxDepth)) {
+	if !errors.Is(err, ErrDeep) || parent != authz.FileID(fmt.Sprint(MaxDepth-1)) {
 		t.Errorf("the deepest is %s: %v", parent, err)
 	}
 }

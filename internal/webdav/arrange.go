@@ -2,6 +2,7 @@ package webdav
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -68,10 +69,10 @@ type transfer struct {
 func (r *request) copyOrMove() error {
 	t, err := r.newTransfer()
 	if err == nil {
-		err = r.update(t.begin)
+		err = r.update(t.inOneTransaction)
 	}
-	if err == nil && t.rest != nil {
-		_, err = r.Folders.Copy(r.ctx, r.by, t.source, *t.rest)
+	if errors.Is(err, errManyTransactions) {
+		err = r.Folders.CopyReplacing(r.ctx, r.by, t.source, *t.rest, t.prepare)
 	}
 	if err != nil {
 		return err
@@ -80,6 +81,35 @@ func (r *request) copyOrMove() error {
 		r.w.Header().Set("Location", t.to.href(false))
 	}
 	return r.done(statusFor(t.before), nil)
+}
+
+// errManyTransactions aborts the first transaction of a folder's copy, so that nothing changes before all of the
+// copy has been checked.
+var errManyTransactions = errors.New("the transfer needs several transactions")
+
+func (t *transfer) inOneTransaction(tx *folders.Tx, from resource) error {
+	if err := t.begin(tx, from); err != nil || t.rest == nil {
+		return err
+	}
+	return errManyTransactions
+}
+
+// prepare commits the first transaction of a checked copy, and returns the id of the entry that it replaces.
+func (t *transfer) prepare() (replaced string, err error) {
+	source, checked := t.source, *t.rest
+	err = t.update(func(tx *folders.Tx, from resource) error {
+		if err := t.begin(tx, from); err != nil {
+			return err
+		}
+		if t.source != source || t.rest == nil || *t.rest != checked {
+			return refuse(http.StatusConflict, "the source or the destination changed during the request")
+		}
+		return nil
+	})
+	if t.before.exists {
+		replaced = t.before.ID
+	}
+	return replaced, err
 }
 
 func (r *request) destination() (location, error) {

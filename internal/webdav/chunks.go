@@ -28,7 +28,7 @@ func (r *request) upload(names int) (string, error) {
 
 func (r *request) beginChunks() error {
 	id, err := r.upload(1)
-	if err != nil {
+	if err = cmp.Or(err, r.checkFileSize()); err != nil {
 		return err
 	}
 	return r.done(http.StatusCreated, r.Folders.BeginUnplaced(r.ctx, r.by, id))
@@ -64,7 +64,7 @@ func (r *request) listChunks() error {
 
 func (r *request) putChunk() error {
 	id, err := r.upload(2)
-	if err != nil {
+	if err = cmp.Or(err, r.checkFileSize()); err != nil {
 		return err
 	}
 	first, _, isRange := strings.Cut(r.at.name(), "-") // rclone calls a chunk by its first and last byte

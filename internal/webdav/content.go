@@ -97,6 +97,9 @@ func (r *request) put() error {
 	if r.Header.Get("Content-Range") != "" || r.Header.Get("OC-Chunked") != "" { // RFC 9110, 14.5
 		return refuse(http.StatusBadRequest, "a part of a file cannot be stored this way")
 	}
+	if err := r.checkFileSize(); err != nil {
+		return err
+	}
 	p, err := r.newPutting(r.at, r.announcedSize())
 	sum, unread := checksum.OfBody(r.Header)
 	whole, unknown := ownCloudSum(r.Header.Get("OC-Checksum"))
@@ -117,6 +120,15 @@ func (r *request) announcedSize() int64 {
 		return size
 	}
 	return r.ContentLength
+}
+
+// checkFileSize refuses a request that announces more than the maximum file size, for its body or for the whole file.
+func (r *request) checkFileSize() error {
+	total, _ := strconv.ParseInt(r.Header.Get("OC-Total-Length"), 10, 64) // 0 if the header is missing
+	if err := api.CheckFileSize(max(total, r.announcedSize())); err != nil {
+		return refuse(http.StatusRequestEntityTooLarge, err.Error())
+	}
+	return nil
 }
 
 // Before implements folders.Guard.

@@ -82,7 +82,8 @@ func (f uploadHandler) options(w http.ResponseWriter, _ *http.Request, _ session
 	h.Set("Tus-Version", tusVersion)
 	h.Set("Tus-Extension", tusExtensions)
 	h.Set("Tus-Checksum-Algorithm", checksum.Algorithms)
-	h.Set("Upload-Limit", "min-size=0")
+	h.Set("Tus-Max-Size", strconv.FormatInt(MaxFileSize, 10))
+	h.Set("Upload-Limit", fmt.Sprintf("min-size=0, max-size=%d", MaxFileSize))
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
@@ -116,6 +117,9 @@ func (f uploadHandler) create(w http.ResponseWriter, r *http.Request, c session.
 			return fmt.Errorf("%w: Upload-Length is %d, and Content-Length %d", ErrLength, q.Size, r.ContentLength)
 		}
 		q.Size = r.ContentLength
+	}
+	if err := CheckFileSize(r.ContentLength); err != nil {
+		return err
 	}
 	if tus && r.ContentLength > 0 && mediaOf(r) != tusBody {
 		return fmt.Errorf("%w: want %s", errMedia, tusBody)

@@ -1,0 +1,61 @@
+package folders
+
+import (
+	"errors"
+
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
+)
+
+// checkMoves refuses a transaction whose moves nest folders deeper than tree.MaxDepth. It runs after the last
+// step, because a later step can move a folder that an earlier one filled.
+func (tx *Tx) checkMoves() error {
+	if !tx.movedFolder {
+		return nil
+	}
+	for _, folder := range tx.placedFolders {
+		if err := tx.checkNesting(folder); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNesting returns tree.ErrDeep if a folder does not fit where this transaction has put it. A folder that is
+// no deeper than before always fits. The folder's contents are read from the committed state, because an Update
+// cannot scan that many keys.
+func (tx *Tx) checkNesting(folder tree.Entry) error {
+	depth, err := tree.Depth(tx, folder.ID)
+	if err != nil {
+		return err
+	}
+	return tx.folders.Cluster.Ledger.View(func(committed *replication.Tx) error {
+		lives, err := tree.Lives(committed, folder.ID)
+		if err != nil && !errors.Is(err, tree.ErrNone) {
+			return err
+		}
+		if lives {
+			before, err := tree.Depth(committed, folder.ID)
+			if err != nil || depth <= before {
+				return err
+			}
+		}
+		return tree.CheckNesting(committed, folder.Drive, folder.ID, depth)
+	})
+}
+
+// fitRestored moves a folder that was restored from the trash to the top if its parent has become too deep for it.
+func (tx *Tx) fitRestored(folder tree.Entry, by tree.By) (tree.Entry, error) {
+	top := tree.Top
+	if folder.Drive != tx.by.Account {
+		top = tree.SharedTop(folder.Drive)
+	}
+	if folder.Parent == top {
+		return folder, nil
+	}
+	if err := tx.checkNesting(folder); !errors.Is(err, tree.ErrDeep) {
+		return folder, err
+	}
+	return drive.Move(tx.Tx, folder.Drive, folder.ID, top, tree.Free(tx, folder.Drive, top, folder.Name), by)
+}

@@ -1,0 +1,206 @@
+package node
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/session"
+)
+
+func setFolderQuota(t *testing.T, n *Node, folder, quota string) {
+	t.Helper()
+	request := api.SharedQuotaRequest{Folder: folder, Quota: quota}
+	if err := n.Admin().(api.DriveAdmin).SharedQuota(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// driveState lists a user's files, own trash, and the trash of a shared folder.
+func driveState(t *testing.T, d *driveclient.Client, shared string) []string {
+	t.Helper()
+	return slices.Concat(drawn(t, d, "", ""), trashOf(t, d, ""), trashOf(t, d, shared))
+}
+
+func TestARefusedFolderTransferChangesNothing(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := davUser(t, n, "ann")
+	folder := team(t, ann.Client)
+	setFolderQuota(t, n, folder.ID, "1KiB")
+	storeText(t, ann.Client, arrange(t, ann.Client, api.DriveStep{Make: "Team/target"}).ID, "old", "", "old")
+	storeText(t, ann.Client, folder.ID, "file", "", "file")
+
+	// The entry that fails comes after the first transaction of a copy.
+	source := arrange(t, ann.Client, api.DriveStep{Make: "source"})
+	var filler []api.DriveStep
+	for i := range 100 {
+		filler = append(filler, api.DriveStep{Make: fmt.Sprint("a", i), In: source.ID})
+	}
+	must[api.Arranged](t)(ann.Arrange(ctx, filler...))
+	storeText(t, ann.Client, source.ID, "old", "", strings.Repeat("x", 600))
+	storeText(t, ann.Client, source.ID, "same", "", strings.Repeat("x", 600))
+	last := storeText(t, ann.Client, source.ID, "z", "", strings.Repeat("z", 600))
+
+	before := driveState(t, ann.Client, folder.ID)
+	unchanged := func(what string) {
+		t.Helper()
+		after := driveState(t, ann.Client, folder.ID)
+		if diff := cmp.Diff(before, after); diff != "" {
+			t.Fatalf("%s changed the drive:\n%.600s", what, diff)
+		}
+	}
+	for _, method := range []string{"MOVE", "COPY"} {
+		for _, to := range []string{"target", "file", "new"} {
+			ann.ask(http.StatusInsufficientStorage, "%s source\nDestination: /dav/Team/%s", method, to)
+			unchanged(method + " to " + to)
+		}
+	}
+	_, err := ann.Copy(ctx, source.ID, api.CopyRequest{In: folder.ID, Move: true})
+	wantStatus(t, "a move beyond the quota", err, http.StatusInsufficientStorage)
+	unchanged("a move beyond the quota")
+
+	arrange(t, ann.Client, api.DriveStep{Delete: last.ID})
+	before = driveState(t, ann.Client, folder.ID)
+	_, err = ann.Copy(ctx, source.ID, api.CopyRequest{In: folder.ID, Name: "target"})
+	wantStatus(t, "a copy onto another file", err, http.StatusConflict)
+	unchanged("a copy onto another file")
+
+	// Equal files count once, so the rest fits.
+	ann.ask(http.StatusNoContent, "MOVE source\nDestination: /dav/Team/target")
+	ann.reads("Team/target/old", strings.Repeat("x", 600))
+	ann.ask(http.StatusNotFound, "GET source")
+}
+
+func TestACopyThatIsRefusedMidwayRestoresItsTarget(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := colleague(t, n, "ann")
+	folder := team(t, ann)
+	target := arrange(t, ann, api.DriveStep{Make: "Team/target"})
+	storeText(t, ann, target.ID, "old", "", "old")
+	source := arrange(t, ann, api.DriveStep{Make: "source"})
+	storeText(t, ann, source.ID, "big", "", strings.Repeat("x", 2000))
+	before := drawn(t, ann, "", "")
+
+	login := &http.Request{Header: http.Header{"Authorization": {"Bearer " + ann.Token}}}
+	caller := must[session.Caller](t)(n.accounts.Authenticator.Who(login))
+	request := api.CopyRequest{In: folder.ID, Name: "target", Move: true}
+	err := n.folders.CopyReplacing(ctx, caller, source.ID, request, func() (string, error) {
+		setFolderQuota(t, n, folder.ID, "1KiB") // after the copy was checked
+		_, err := ann.Arrange(ctx, api.DriveStep{Delete: target.ID}, api.DriveStep{Make: "Team/target/partial"})
+		return target.ID, err
+	})
+	if !errors.Is(err, api.ErrFull) {
+		t.Errorf("got %v, want a quota error", err)
+	}
+	if diff := cmp.Diff(before, drawn(t, ann, "", "")); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestASharedFolderGetsItsCreatorsQuota(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	must[api.QuotaAnswer](t)(n.Admin().Quota(t.Context(), api.QuotaRequest{Quota: "1KiB"}))
+	for quota, want := range map[string]int64{"none": 0, "default": 1024, "2KiB": 2048} {
+		d, id := colleague(t, n, strings.ToLower(quota))
+		setQuota(t, n, id, quota)
+		team(t, d)
+		share(t, d, api.ShareFolderRequest{Folder: arrange(t, d, api.DriveStep{Make: "Own"}).ID})
+		for _, folder := range must[api.MyShared](t)(d.Shared(t.Context())).Folders {
+			if folder.Quota != want {
+				t.Errorf("creator's quota %s: %s has %d, want %d", quota, folder.Name, folder.Quota, want)
+			}
+		}
+	}
+}
+
+func TestTheNestingLimitHoldsOnEveryPath(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := davUser(t, n, "ann")
+	path := func(depth int) string { return strings.Repeat("d/", depth) }
+	mkdir := func(path string) api.DriveEntry { return arrange(t, ann.Client, api.DriveStep{Make: path}) }
+	refused := func(what string, steps ...api.DriveStep) {
+		t.Helper()
+		_, err := ann.Arrange(ctx, steps...)
+		wantStatus(t, what, err, http.StatusConflict)
+	}
+	refused("create too many folders", api.DriveStep{Make: path(tree.MaxDepth + 1)})
+	deepest := mkdir(path(tree.MaxDepth))
+	file := storeText(t, ann.Client, deepest.ID, "f", "", "a file fits into the deepest folder")
+	arrange(t, ann.Client, api.DriveStep{Move: file.ID, Name: "g"})
+	ann.ask(http.StatusForbidden, "MKCOL %sx", path(tree.MaxDepth))
+
+	two, one := mkdir("two/inner").Parent, mkdir("one").ID
+	refused("move two levels where one fits", api.DriveStep{Move: two, In: deepest.Parent})
+	refused("deepen a folder, then move it", api.DriveStep{Make: "x", In: one}, api.DriveStep{Move: one, In: deepest.Parent})
+	for _, method := range []string{"MOVE", "COPY"} {
+		ann.ask(http.StatusForbidden, "%s two\nDestination: /dav/%s", method, path(tree.MaxDepth))
+	}
+	_, err := ann.Copy(ctx, two, api.CopyRequest{In: deepest.Parent})
+	wantStatus(t, "copy two levels where one fits", err, http.StatusConflict)
+	ann.lists(path(tree.MaxDepth-1), path(tree.MaxDepth))
+	ann.lists(path(tree.MaxDepth), path(tree.MaxDepth)+"g")
+	arrange(t, ann.Client, api.DriveStep{Move: one, In: deepest.Parent})
+
+	// A deleted folder that no longer fits into its parent is restored to the top.
+	parent := mkdir("parent").ID
+	arrange(t, ann.Client, api.DriveStep{Move: two, In: parent})
+	arrange(t, ann.Client, api.DriveStep{Delete: two})
+	arrange(t, ann.Client, api.DriveStep{Move: parent, In: mkdir(path(tree.MaxDepth - 2)).ID})
+	if got := arrange(t, ann.Client, api.DriveStep{Undelete: two}); got.Path != "two" {
+		t.Errorf("restored to depth %d", strings.Count(got.Path, "/")+1)
+	}
+}
+
+func TestTheFileSizeLimitHoldsOnEveryPath(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, _ := davUser(t, n, "ann")
+	const limit, tooLarge = "65970697666560", "65970697666561" // 60 TiB
+	// announce sends a request's header and no body.
+	announce := func(want int, request string, header ...string) *http.Response {
+		t.Helper()
+		conn := must[net.Conn](t)(new(net.Dialer).DialContext(ctx, "tcp", n.servers.app))
+		defer conn.Close()
+		header = append(header, "Host: "+n.servers.app, "Authorization: Bearer "+ann.Token, "Expect: 100-continue")
+		fmt.Fprintf(conn, "%s HTTP/1.1\r\n%s\r\n\r\n", request, strings.Join(header, "\r\n"))
+		response := must[*http.Response](t)(http.ReadResponse(bufio.NewReader(conn), nil))
+		if response.StatusCode != want {
+			t.Errorf("%s, %q: %s, want %d", request, header[:len(header)-3], response.Status, want)
+		}
+		return response
+	}
+	const refused, tus = http.StatusRequestEntityTooLarge, "Tus-Resumable: 1.0.0"
+	if got := announce(http.StatusNoContent, "OPTIONS /api/v1/uploads").Header.Get("Tus-Max-Size"); got != limit {
+		t.Errorf("Tus-Max-Size is %q", got)
+	}
+	announce(http.StatusCreated, "POST /api/v1/uploads?path=a", tus, "Upload-Length: "+limit)
+	announce(refused, "POST /api/v1/uploads?path=a", tus, "Upload-Length: "+tooLarge)
+	announce(refused, "POST /api/v1/uploads?path=a", "Upload-Complete: ?0", "Content-Length: "+tooLarge)
+	deferred := announce(http.StatusCreated, "POST /api/v1/uploads?path=a", tus, "Upload-Defer-Length: 1").Header.Get("Location")
+	announce(refused, "PATCH "+deferred, tus, "Content-Type: application/offset+octet-stream", "Upload-Offset: 0", "Upload-Length: "+tooLarge)
+	announce(refused, "PUT "+deferred, "Content-Range: bytes 0-0/"+tooLarge, "Content-Length: 1")
+	announce(refused, "PUT /api/v1/drive/top?path=a", "Content-Length: "+tooLarge)
+	announce(refused, "PUT /api/v1/files?name=a", "Content-Length: "+tooLarge)
+
+	const chunks = "/remote.php/dav/uploads/ann@example.org/u"
+	announce(refused, "PUT /dav/a", "Content-Length: "+tooLarge)
+	announce(refused, "PUT /dav/a", "X-Expected-Entity-Length: "+tooLarge, "Transfer-Encoding: chunked")
+	announce(refused, "MKCOL "+chunks, "OC-Total-Length: "+tooLarge)
+	announce(http.StatusCreated, "MKCOL "+chunks)
+	announce(refused, "PUT "+chunks+"/1", "OC-Chunk-Offset: 0", "Content-Length: 1", "OC-Total-Length: "+tooLarge)
+	announce(refused, "PUT "+chunks+"/1", "OC-Chunk-Offset: 0", "Content-Length: "+tooLarge)
+}
