@@ -15,7 +15,8 @@ var groupCommand = command{
 	long: `
 Folders can be shared with groups: whoever is in one has them, and whoever leaves
 it loses them at once. Without a name this lists the groups. One that nobody is in
-any more, and that no folder is shared with, is gone.
+any more, and that no folder is shared with, is gone. If a removed user still has
+access to one of the group's folders, the command prints where it comes from.
 
   valise group --add ann@example.org,bob@example.org Sales`,
 	flags: func(c *call) {
@@ -34,6 +35,10 @@ any more, and that no folder is shared with, is gone.
 			var g api.GroupStatus
 			g, err = c.client().ChangeGroup(ctx, r)
 			all.Groups = []api.GroupStatus{g}
+			c.warnOfRemainingAccess(g.Remaining)
+			for _, id := range g.Abandoned {
+				c.warnOfAbandonedFolder(id, "the shared folder "+id)
+			}
 		}
 		if err != nil {
 			return err

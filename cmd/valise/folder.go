@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -47,10 +49,11 @@ out stay, and pass on what members change.`,
 		} else if driveclient.Status(err) != http.StatusNotFound {
 			return err
 		}
-		var e api.DriveEntry
+		var e api.ShareFolderResponse
 		if err := d.Ask(ctx, driveclient.Request{Method: http.MethodPost, Path: "shared"}, r, &e); err != nil {
 			return err
 		}
+		c.warnOfRemainingAccess(e.Remaining)
 		if c.opt.json {
 			return c.printJSON(e)
 		}
@@ -64,8 +67,15 @@ var folderMembersCommand = command{
 	long: `
 Lists who has a shared folder, and what they may do there. With an address and a
 right it changes that: "read", "write", or "manage", which is to say who has it.
-"none" takes somebody off; everybody may take themselves off.`,
-	flags: jsonFlag,
+"none" removes a member; every member may leave. If the member keeps more access
+through a group, the command prints a warning that names the group.
+
+A folder without members is deleted after 30 days. On a terminal the command asks
+before it removes the last member. In a script it prints a warning and continues.`,
+	flags: func(c *call) {
+		jsonFlag(c)
+		c.flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before removing the last member")
+	},
 	run: func(ctx context.Context, c *call) error {
 		if n := c.flags.NArg(); n != 1 && n != 3 {
 			return misused("folder members", "a folder is needed, or with it an address and a right")
@@ -79,15 +89,25 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 		if c.flags.NArg() == 3 {
 			q.Method, change = http.MethodPost, api.FolderMember{Address: c.flags.Arg(1), May: c.flags.Arg(2)}
 		}
+		removing := c.flags.Arg(2) == "none"
+		if removing {
+			if err := c.confirmLastMember(ctx, d, e); err != nil {
+				return err
+			}
+		}
 		var all api.FolderMembers
 		if err := d.Ask(ctx, q, change, &all); err != nil {
 			return err
+		}
+		c.warnOfRemainingAccess(all.Remaining)
+		if removing {
+			c.warnOfDeletion(ctx, d, e, all)
 		}
 		if c.opt.json {
 			return c.printJSON(all)
 		}
 		t := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
-		if c.flags.Arg(2) == "none" {
+		if removing {
 			fmt.Fprintln(c.stderr, `Files that they have sent stay open, as they were then: "valise folder links" lists and ends those links.`)
 		}
 		for _, m := range all.Members {
@@ -98,6 +118,66 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 		}
 		return t.Flush()
 	},
+}
+
+func (c *call) warnOfRemainingAccess(remaining []api.RemainingAccess) {
+	for _, r := range remaining {
+		who := r.Address + " still has"
+		if !strings.Contains(r.Address, "@") {
+			who = fmt.Sprintf("some members of the group %q still have", r.Address)
+		}
+		source := "as a direct member"
+		if r.Group != "" {
+			source = fmt.Sprintf("through the group %q", r.Group)
+		}
+		fmt.Fprintf(c.stderr, "Warning: %s %s access to %q %s.\n", who, r.May, r.Name, source)
+	}
+}
+
+// confirmLastMember asks before a folder's only member is removed, if standard input is a terminal.
+func (c *call) confirmLastMember(ctx context.Context, d *driveclient.Client, folder api.DriveEntry) error {
+	if c.opt.yes || !isTerminal(c.stdin) {
+		return nil
+	}
+	var all api.FolderMembers
+	list := driveclient.Request{Method: http.MethodGet, Path: "shared/" + folder.ID + "/members"}
+	if err := d.Ask(ctx, list, nil, &all); err != nil || len(all.Members) != 1 {
+		return err
+	}
+	fmt.Fprintf(c.stderr, "%s is the last member of %q. Without members, the folder and all its files are deleted after 30 days.\n",
+		all.Members[0].Address, folder.Path)
+	fmt.Fprint(c.stderr, "Remove the last member? [y/N] ")
+	answer := make(chan string, 1)
+	go func() { // a terminal read cannot be cancelled; the process exits in that case
+		line, _ := c.lines().ReadString('\n')
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case a := <-answer:
+		if a == "y" || a == "yes" {
+			return nil
+		}
+	}
+	return hint.Add(errors.New("cancelled: the member was not removed"), `"valise cp -r" copies the files to your own drive first`)
+}
+
+// warnOfDeletion warns after a removal if the folder has, or may have, no members left. The server does not reveal
+// which of the listed members have accounts, so a user who leaves gets a conditional warning.
+func (c *call) warnOfDeletion(ctx context.Context, d *driveclient.Client, folder api.DriveEntry, left api.FolderMembers) {
+	if len(left.Members) == 0 {
+		c.warnOfAbandonedFolder(folder.ID, fmt.Sprintf("%q", folder.Path))
+		return
+	}
+	if _, err := d.Stat(ctx, folder.ID, ""); driveclient.IsGone(err) {
+		fmt.Fprintf(c.stderr, "You have left %q. If none of its other members has an account, it will be deleted after 30 days.\n", folder.Path)
+	}
+}
+
+func (c *call) warnOfAbandonedFolder(id, name string) {
+	fmt.Fprintf(c.stderr, "Warning: %s has no members left. It will be deleted with all its files after 30 days.\n", name)
+	fmt.Fprintf(c.stderr, "Until then an operator can assign it to a user: valise cluster folders %s ADDRESS\n", id)
 }
 
 var folderListCommand = command{
