@@ -88,11 +88,13 @@ export function termsFields(entries: () => Entry[]) {
 }
 
 /** Each recipient gets a link of their own: so one sees who has opened it, and can end it for one. */
-export async function sendLetter(letter: { to: string[]; terms: object; [field: string]: unknown }) {
+/** The remark is appended to the notice about the outcome. */
+export async function sendLetter(letter: { to: string[]; terms: object; [field: string]: unknown }, remark = '') {
+  const suffix = remark && ` ${remark}`
   const { refused } = await ask<Sent>('POST', 'letters', { ...letter, terms: { ...letter.terms, each: true } }).catch(error => {
     throw hasStatus(error, 0, 502, 504) ? new Error(t('No answer came, so it may have gone out. Look under “Sent” before you send it again.')) : error
   })
-  if (refused) insist(t('Sent, but not to {0}.', refused.map(r => `${r.address} (${r.why})`).join(', ')))
-  else tell(t('Sent to {0}.', listed(letter.to)))
+  if (refused) insist(t('Sent, but not to {0}.', refused.map(r => `${r.address} (${r.why})`).join(', ')) + suffix)
+  else tell(t('Sent to {0}.', listed(letter.to)) + suffix)
   emit('links')
 }

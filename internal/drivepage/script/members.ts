@@ -4,18 +4,29 @@ import { freeNames } from './arrange'
 import { question } from './dialogs'
 import { button, choice, item } from './dom'
 import { endLink } from './links'
-import { tell } from './notices'
+import { insist, tell } from './notices'
 import { section } from './section'
 import { start } from './start'
 import { emit, on, refreshShared, rightIn, state } from './state'
-import type { Arranged, Entry, Member, Right } from './types'
+import type { Arranged, Entry, Member, MembersChanged, RemainingAccess, Right } from './types'
 import { named, t, when } from './words'
 
 export const rightNames: Record<Right, string> = { read: t('may read'), write: t('may change'), manage: t('may manage') }
 
 export const isMine = (address: string) => start.senders.some(s => s.address === address)
 
-export const setRight = (folder: string, address: string, may: string) => ask('POST', `shared/${folder}/members`, { address, may })
+/** Returns the member's access that exceeds the new right. */
+export const setRight = async (folder: string, address: string, may: string) =>
+  (await ask<MembersChanged>('POST', `shared/${folder}/members`, { address, may })).remaining ?? []
+
+const roleNames: Record<Right, string> = { read: t('Viewer'), write: t('Editor'), manage: t('Manager') }
+
+export const describeAccess = (remaining: RemainingAccess[]) => remaining.map(({ address, may, group }) => {
+  if (!group) return t('{0} still has access as a direct member ({1}).', address, roleNames[may])
+  return address.includes('@')
+    ? t('{0} still has access through the group “{1}” ({2}).', address, group, roleNames[may])
+    : t('Some members of “{0}” still have access through the group “{1}” ({2}).', address, group, roleNames[may])
+}).join(' ')
 
 export const membersOf = async (folder: string) => (await get<{ members: Member[] }>(`shared/${folder}/members`)).members.filter(m => !m.former)
 
@@ -32,10 +43,14 @@ export async function leave(folder: Entry) {
     : question(title, t('Members who have an account here keep it. If there is none, it is deleted. Only who manages it can let you in again.'), keep, t('Leave')))
   if (!answer) return
   const copy = answer === keep && await ask<Arranged>('POST', `drive/${folder.id}/copy`, { in: folder.parent, name: (await freeNames({ id: folder.parent! }))(folder) })
-  await setRight(folder.id, start.senders[0]?.address ?? '', 'none').catch(async error => {
+  const remaining = await setRight(folder.id, start.senders[0]?.address ?? '', 'none').catch(async error => {
     if (copy && hasStatus(error, 403, 409)) await arrange([{ delete: copy.entries[0]!.id }]) // as for who has it by a group
     throw error
   })
+  if (remaining.length) {
+    if (copy) await arrange([{ delete: copy.entries[0]!.id }])
+    return insist(describeAccess(remaining))
+  }
   if (copy) await arrange([{ move: copy.entries[0]!.id, name: folder.name }])
   tell(t('You have left {0}.', named([folder])))
 }
@@ -49,25 +64,39 @@ export function membersLinksSection(folder: string) {
   }).node
 }
 
-function controls(folder: string, member: Member) {
+function controls(folder: string, member: Member, isLast: boolean) {
   const made = choice(Object.entries(rightNames), { 'aria-label': member.address })
-  const set = (may: string) => setRight(folder, member.address, may).then(refreshShared).finally(() => emit('links'))
+  const set = async (may: string) => {
+    try {
+      const remaining = await setRight(folder, member.address, may)
+      await refreshShared()
+      return describeAccess(remaining)
+    } finally {
+      emit('links')
+    }
+  }
   made.value = member.may
   made.onchange = async () => {
-    await set(made.value)
-    tell(t('Changed for {0}.', member.address), () => set(member.may))
+    const remaining = await set(made.value)
+    tell(`${t('Changed for {0}.', member.address)} ${remaining}`.trim(), () => set(member.may))
   }
   const remove = async () => {
-    await set('none')
-    tell(t('Removed {0}. Links that they gave out stay open until you end them.', member.address), () => set(member.may))
+    if (isLast) {
+      const warning = t('This is the last member. Without members, the folder is deleted with all its files.')
+      if (!await question(t('Remove {0}', member.address), warning, t('Delete'))) return
+    }
+    const remaining = await set('none')
+    const removed = t('Removed {0}. Links that they gave out stay open until you end them.', member.address)
+    tell(`${removed} ${remaining}`.trim(), () => set(member.may))
   }
   return [made, button(t('Remove {0}', member.address), remove, 'close', 'bare')]
 }
 
 export function membersSection(folder: string, signal: AbortSignal, editable = false) {
   const { node, reload } = section(t('Members'), async () => {
-    return (await membersOf(folder)).map(m => editable && rightIn(folder) === 'manage' && !isMine(m.address)
-      ? item(m.address, [], ...controls(folder, m))
+    const members = await membersOf(folder)
+    return members.map(m => editable && rightIn(folder) === 'manage' && !isMine(m.address)
+      ? item(m.address, [], ...controls(folder, m, members.length === 1))
       : item(m.address, [rightNames[m.may]]))
   })
   on(['links'], reload, signal)

@@ -5,12 +5,12 @@ import { button, choice, element, field, refill } from './dom'
 import { checkedName } from './files'
 import { addressInput, checkedAddresses, namesIn, senderFields, sendLetter, suggestions, termsFields } from './letter'
 import { linksSection } from './links'
-import { membersLinksSection, membersOf, membersSection, rightNames, setRight } from './members'
+import { describeAccess, membersLinksSection, membersOf, membersSection, rightNames } from './members'
 import { folderUrl, go } from './navigation'
 import { insist, tell } from './notices'
 import { start } from './start'
 import { emit, refreshShared } from './state'
-import type { Entry, Right } from './types'
+import type { Entry, MembersChanged, Right } from './types'
 import { isUploading } from './upload/queue'
 import { folded, listed, named, t } from './words'
 
@@ -90,14 +90,18 @@ export async function share(entry: Entry) {
   const submit = async () => {
     checkedAddresses(namesIn(people.value).filter(name => !isGroup(name)))
     const to = getting('link'), members = known().filter(name => !to.includes(name)), from = to.length > 0 && sender.value()
-    if (members.length && !entry.shared) {
-      if (isUploading()) throw new Error(t('Wait until your uploads are finished.'))
-      entry = await ask<Entry>('POST', 'shared', { folder: entry.id })
+    let remaining = ''
+    if (members.length) {
+      if (!entry.shared && isUploading()) throw new Error(t('Wait until your uploads are finished.'))
+      // One request, so that a refused member leaves the folder unchanged.
+      const request = { folder: entry.id, members: members.map(address => ({ address, may: wayOf(address) })) }
+      const shared = await ask<Entry & MembersChanged>('POST', 'shared', request)
+      entry = shared
+      remaining = describeAccess(shared.remaining ?? [])
       await refreshShared()
     }
-    for (const name of members) await setRight(entry.id, name, wayOf(name))
-    if (from) return sendLetter({ ...from, to, subject: entry.name, files: [entry.id], terms: terms.value() })
-    tell(t('Shared with {0}.', listed(members)))
+    if (from) return sendLetter({ ...from, to, subject: entry.name, files: [entry.id], terms: terms.value() }, remaining)
+    tell(`${t('Shared with {0}.', listed(members))} ${remaining}`.trim())
     emit('links')
   }
   people.required = people.autofocus = true

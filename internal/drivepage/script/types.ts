@@ -29,6 +29,8 @@ export interface Room { stored: number; quota?: number }
 export interface SharedFolder extends Entry, Room { may: Right; new?: boolean }
 export interface Shared extends Room { folders: SharedFolder[] }
 export interface Member { address: string; may: Right; former?: boolean }
+export interface RemainingAccess { address: string; may: Right; group?: string }
+export interface MembersChanged { remaining?: RemainingAccess[] }
 export interface Version { version: number; cid: string; size: number; created: string; by: string; name?: string }
 export interface Use { who: string; opened: number; opened_at: string; downloaded_at?: string; fetched_at?: string }
 export interface Link { link: string; to: string[]; created: string; expires?: string; files: { file: string; name: string; uses: Use[] }[] }
