@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -196,6 +197,106 @@ func TestOffboardingRefusesBadRequests(t *testing.T) {
 	must[api.MyShared](t)(ann.Shared(ctx))
 }
 
+// interruptedOffboarding leaves the ledger as a crash could: with the account disabled, its links kept, and a number
+// of handover steps done.
+func interruptedOffboarding(t *testing.T, leaver, colleague employee, steps int) tree.Offboarding {
+	t.Helper()
+	o := tree.Offboarding{
+		Account: leaver.id, To: colleague.id, Folder: authz.AccountID(drive.NewFileID()),
+		At: leaver.n.cluster.Now(), KeepLinks: true,
+	}
+	writeLedger(t, leaver.n, func(tx *replication.Tx) error {
+		tree.PutShared(tx, tree.SharedFolder{Drive: o.Folder, Name: "Files"})
+		h := tree.Handover{From: o.Account, To: o.Folder, Whole: true}
+		h.BeginWhole(tx)
+		_, err := drive.HandOver(tx, h, steps, tree.By{At: o.At})
+		return errors.Join(err, authz.Offboard(tx, o.Account, true), tree.PutOffboarding(tx, o))
+	})
+	return o
+}
+
+// resumeOffboardings does what the leader does over time.
+func resumeOffboardings(t *testing.T, n *Node) {
+	t.Helper()
+	r := accounts.Resumer{Accounts: n.accounts}
+	if err := errors.Join(r.Pass(t.Context()), r.Pass(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestALinkToAPartlyMovedFolderIsUnavailable(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	folder := ann.step(api.DriveStep{Make: "Client"})
+	for i := range 8 {
+		ann.save(folder.ID, fmt.Sprint(i), "text")
+	}
+	link := ann.link(folder.ID, api.Terms{})
+
+	interruptedOffboarding(t, ann, bob, 5)
+	wantServed(t, link, "503 Service Unavailable")
+	resumeOffboardings(t, n)
+	if _, archive, _ := got(t, link, "*/*"); len(unzipped(t, archive)) != 8 {
+		t.Errorf("archive: %q", unzipped(t, archive))
+	}
+}
+
+// Emptying the trash would remove a folder whose files have not arrived yet, and leave them without a parent.
+func TestThePartlyMovedTrashIsNotEmptied(t *testing.T) {
+	t.Parallel()
+	n, ctx := running(t), t.Context()
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	folder := ann.step(api.DriveStep{Make: "Old"})
+	for i := range 8 {
+		ann.save(folder.ID, fmt.Sprint(i), "text")
+	}
+	changeHold(t, n, api.HoldRequest{Of: ann.address}) // until the offboarding has begun
+	writeLedger(t, n, func(tx *replication.Tx) error {
+		_, err := drive.Trash(tx, ann.id, authz.FileID(folder.ID), tree.By{Account: ann.id, At: n.cluster.Now().AddDate(0, -2, 0)})
+		return err
+	})
+	o := interruptedOffboarding(t, ann, bob, 5)
+	changeHold(t, n, api.HoldRequest{Of: ann.address, End: true})
+	if err := n.folders.Tidy(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if !readLedger(t, n, func(tx *replication.Tx) (bool, error) { return tree.HasEntries(tx, o.Folder), nil }) {
+		t.Fatal("the folder was removed from the trash")
+	}
+
+	resumeOffboardings(t, n)
+	if err := n.folders.Tidy(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if left := append(drivePaths(t, n, string(o.Folder)), drivePaths(t, n, ann.address)...); len(left) > 0 {
+		t.Errorf("the expired trash still has %q", left)
+	}
+}
+
+func TestConcurrentRunsOfAnOffboarding(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, bob := hire(t, n, "ann"), hire(t, n, "bob")
+	for i := range 20 {
+		ann.save("", fmt.Sprint(i), fmt.Sprint(i))
+	}
+	o := interruptedOffboarding(t, ann, bob, 1)
+	var runs sync.WaitGroup
+	for range 4 {
+		runs.Go(func() {
+			if err := accounts.Offboard(t.Context(), n.cluster.Ledger, o); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	runs.Wait()
+	if files, right := drivePaths(t, n, string(o.Folder)), bob.rightIn(string(o.Folder)); len(files) != 20 || right != "manage" {
+		t.Errorf("the colleague may %s %d files", right, len(files))
+	}
+	wantNoMiscounts(t, n)
+}
+
 // The drive is larger than one transaction can scan. Its offboarding is interrupted several times, and the leader
 // completes it.
 func TestAnInterruptedOffboardingIsCompleted(t *testing.T) {
@@ -218,30 +319,23 @@ func TestAnInterruptedOffboardingIsCompleted(t *testing.T) {
 		}
 	}
 	before := drivePaths(t, n, ann.address)
-	o := tree.Offboarding{Account: ann.id, To: bob.id, Folder: authz.AccountID(drive.NewFileID()), At: n.cluster.Now()}
-
-	// Stop where a crash could: with the account disabled and a part of the files moved.
-	writeLedger(t, n, func(tx *replication.Tx) error {
-		tree.PutShared(tx, tree.SharedFolder{Drive: o.Folder, Name: "Files"})
-		h := tree.Handover{From: o.Account, To: o.Folder, Whole: true}
-		h.BeginWhole(tx)
-		_, err := drive.HandOver(tx, h, 10, tree.By{At: o.At})
-		return errors.Join(err, authz.Offboard(tx, o.Account, false), tree.PutOffboarding(tx, o))
-	})
+	o := interruptedOffboarding(t, ann, bob, 10)
 	if _, err := n.Admin().DeleteAccount(ctx, api.DeleteAccountRequest{Account: ann.address}); err == nil {
 		t.Fatal("the account was deleted with files that are still to be handed over")
 	}
 	if _, err := n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: ann.address, Status: "active"}); err == nil {
 		t.Fatal("the account was enabled with half a drive")
 	}
+	_, err := n.admin().Export(ctx, api.ExportRequest{Dir: t.TempDir()}, func(api.BackupProgress) {})
+	if !errors.Is(err, tree.ErrMoving) {
+		t.Errorf("an export that would have gaps: %v", err)
+	}
 	for i := range 5 {
 		short, cancel := context.WithTimeout(ctx, time.Duration(i+1)*5*time.Millisecond)
 		_ = accounts.Offboard(short, n.cluster.Ledger, o) // it may stop at any step
 		cancel()
 	}
-	if err := n.accounts.FinishDeletions(ctx); err != nil {
-		t.Fatal(err)
-	}
+	resumeOffboardings(t, n)
 
 	if diff := cmp.Diff(before, drivePaths(t, n, string(o.Folder))); diff != "" || len(before) != 1051 {
 		t.Errorf("of %d files: %s", len(before), diff)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/accounts"
 	"github.com/valise-mail/valise/internal/acts"
 	"github.com/valise-mail/valise/internal/backups"
 	"github.com/valise-mail/valise/internal/checks"
@@ -28,6 +29,7 @@ type upkeep struct {
 	status   *status.Reporter
 	watch    *checks.Watch
 	settings *settings
+	resumer  *accounts.Resumer
 
 	exporting *sync.Mutex
 }
@@ -39,6 +41,7 @@ const toldName = "told"
 func planUpkeep(n *Node) {
 	n.settings, n.exporting = &settings{now: n.cfg}, new(sync.Mutex)
 	n.schedule = &backups.Schedule{Backups: n.backups, Plan: func() backups.Plan { now, _ := n.settings.get(); return now.backupPlan() }}
+	n.resumer = &accounts.Resumer{Accounts: n.accounts}
 	told := n.cluster.FS.PathJoin(n.cfg.Dir, toldName)
 	n.watch = &checks.Watch{
 		State:        func(ctx context.Context) (checks.State, error) { return n.admin().state(ctx) },
@@ -60,6 +63,7 @@ func (u *upkeep) startUpkeep(context.Context) error {
 	c := u.backups.Cluster
 	c.Life.Start("turn", c.EndTurn)
 	c.Life.Start("planned backups", u.schedule.Run)
+	c.Life.Start("offboardings", u.resumer.Run)
 	if u.watch.Log = c.Log; u.watch.Every > 0 {
 		c.Life.Start("checks", u.watch.Run)
 	}
@@ -126,6 +130,9 @@ func (a admin) Export(ctx context.Context, r api.ExportRequest, progress func(ap
 			return out, err
 		}
 		did = did.Of(id)
+	}
+	if err := a.NotMoving(authz.AccountID(did.Account)); err != nil {
+		return out, err
 	}
 	if err := os.Mkdir(r.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return out, backups.Hint(err)

@@ -114,15 +114,12 @@ func (a Admin) AddAccountWith(ctx context.Context, added acts.Act, r api.Account
 
 // afterPassingOn removes an account that has lost its last address from its groups and shared folders.
 func (a Admin) afterPassingOn(ctx context.Context, id authz.AccountID) error {
-	var left, offboarding bool
+	var due bool
 	err := a.All.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		left, err = authz.HasLeft(tx, id)
-		if err == nil {
-			_, offboarding, err = unfinishedOffboarding(tx, id)
-		}
+		due, err = departureDue(tx, id)
 		return err
 	})
-	if err != nil || !left || offboarding { // an offboarding first hands the managed folders to the colleague
+	if err != nil || !due {
 		return err
 	}
 	return a.All.departure(id, a.Act(acts.FolderShared), reasonLeft).removeMemberships(ctx, tree.DismissLeaver)

@@ -51,8 +51,8 @@ func (d departure) deleteAccount(ctx context.Context, by string) error {
 	return err
 }
 
-// FinishDeletions resumes interrupted deletions and offboardings of accounts, and removes users who have left from
-// their groups and shared folders. It does nothing unless this node leads.
+// FinishDeletions resumes interrupted deletions of accounts, and removes users who have left from their groups and
+// shared folders. It does nothing unless this node leads.
 func (a *Accounts) FinishDeletions(ctx context.Context) error {
 	if a.Cluster.Ledger.Status().Leader != a.Cluster.Identity.ID {
 		return nil
@@ -96,8 +96,8 @@ func (a Admin) DeleteAccount(ctx context.Context, r api.DeleteAccountRequest) (a
 	}
 	now := a.All.Cluster.Now()
 	deleted := a.Act(acts.AccountDeleted).Of(id)
-	if err := a.All.Cluster.Ledger.View(func(tx *replication.Tx) error { return drive.MayDeleteAll(tx, id, now) }); err != nil {
-		return api.AccountDeletion{}, hint.Add(err, `"valise account disable" shuts the account and its links, and keeps its files`)
+	if err := a.All.Cluster.Ledger.View(func(tx *replication.Tx) error { return mayDelete(tx, id, now) }); err != nil {
+		return api.AccountDeletion{}, err
 	}
 	err = a.All.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		if account, err := authz.LoadAccount(tx, id); err != nil || account.Status == authz.Leaving {
@@ -119,6 +119,17 @@ func (a Admin) DeleteAccount(ctx context.Context, r api.DeleteAccountRequest) (a
 		return api.AccountDeletion{}, hint.Add(err, "nobody can log in to the account any more, and none of its links opens; run the command again to delete the rest, or leave that to the cluster, which goes on by itself within the hour")
 	}
 	return a.deletionOf(id)
+}
+
+// mayDelete returns an error with a hint if the account cannot be deleted now.
+func mayDelete(tx authz.Reader, id authz.AccountID, now time.Time) error {
+	if err := notOffboarding(tx, id); err != nil {
+		return err
+	}
+	if err := drive.MayDeleteAll(tx, id, now); err != nil {
+		return hint.Add(err, `"valise account disable" shuts the account and its links, and keeps its files`)
+	}
+	return nil
 }
 
 // deletionOf says what there is to delete.

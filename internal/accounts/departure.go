@@ -34,12 +34,14 @@ func (d departure) by() tree.By { return tree.By{Account: d.account, At: d.at} }
 
 // changeMembers runs one transaction that changes memberships, and audits what it changed.
 func (d departure) changeMembers(ctx context.Context, change func(tx authz.ReadWriter) error) error {
-	return d.ledger.Update(ctx, func(tx *replication.Tx) error {
-		if d.audit == nil {
-			return change(tx)
-		}
-		return trail.RecordMembers(tx, *d.audit, change)
-	})
+	return d.ledger.Update(ctx, func(tx *replication.Tx) error { return d.audited(tx, change) })
+}
+
+func (d departure) audited(tx *replication.Tx, change func(tx authz.ReadWriter) error) error {
+	if d.audit == nil {
+		return change(tx)
+	}
+	return trail.RecordMembers(tx, *d.audit, change)
 }
 
 // whileLeft is changeMembers, but does nothing if the account has been put back into use.
@@ -135,34 +137,38 @@ func (d departure) cancelInvitations(ctx context.Context, address authz.Address)
 	return nil
 }
 
-// finishDepartures completes offboardings that were interrupted, and removes the memberships that leavers still have:
-// after a crash, from an older release, or because a folder was shared with them later.
+// departureDue reports whether an account's memberships are to be removed now: its user has left, and no offboarding
+// still has to hand the managed folders to a colleague.
+func departureDue(tx authz.Reader, id authz.AccountID) (bool, error) {
+	left, err := authz.HasLeft(tx, id)
+	if err != nil || !left {
+		return false, err
+	}
+	unfinished, err := tree.UnfinishedOffboardings(tx, id)
+	return err == nil && len(unfinished) == 0, err
+}
+
+// finishDepartures removes the memberships that leavers still have: after a crash, from an older release, or because
+// a folder was shared with them later.
 func (a *Accounts) finishDepartures(ctx context.Context) error {
-	var unfinished []tree.Offboarding
 	var leavers []authz.AccountID
 	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for account, err := range authz.Accounts(tx) {
 			if err != nil {
 				return err
 			}
-			left, err := authz.HasLeft(tx, account.ID)
+			due, err := departureDue(tx, account.ID)
 			if err != nil {
 				return err
 			}
-			if !left || account.Status == authz.Leaving { // a deletion removes the memberships itself
+			if !due || account.Status == authz.Leaving { // a deletion removes the memberships itself
 				continue
 			}
-			o, found, err := unfinishedOffboarding(tx, account.ID)
+			groups, err := tree.GroupsOf(tx, account.ID)
 			if err != nil {
 				return err
 			}
-			groups, err := tree.GroupsOf(tx, account.ID)
-			switch {
-			case err != nil:
-				return err
-			case found:
-				unfinished = append(unfinished, o)
-			case len(groups) > 0 || len(tree.SharedWith(tx, account.ID)) > 0:
+			if len(groups) > 0 || len(tree.SharedWith(tx, account.ID)) > 0 {
 				leavers = append(leavers, account.ID)
 			}
 		}
@@ -170,10 +176,6 @@ func (a *Accounts) finishDepartures(ctx context.Context) error {
 	})
 	if err != nil {
 		return err
-	}
-	for _, o := range unfinished {
-		d := a.departure(o.Account, a.Cluster.Act(acts.FolderShared), reasonOffboarded)
-		err = errors.Join(err, d.finishOffboarding(ctx, o))
 	}
 	for _, id := range leavers {
 		d := a.departure(id, a.Cluster.Act(acts.FolderShared), reasonLeft)

@@ -58,20 +58,10 @@ func beginOffboarding(tx authz.ReadWriter, o tree.Offboarding) (tree.Offboarding
 	return stored, tree.PutOffboarding(tx, stored)
 }
 
-// unfinishedOffboarding returns the account's offboarding that is not complete yet, if there is one.
-func unfinishedOffboarding(tx authz.Reader, id authz.AccountID) (o tree.Offboarding, found bool, err error) {
-	all, err := tree.Offboardings(tx, id)
-	i := slices.IndexFunc(all, func(o tree.Offboarding) bool { return !o.Done })
-	if err != nil || i < 0 {
-		return o, false, err
-	}
-	return all[i], true, nil
-}
-
 // notOffboarding refuses to enable or delete an account while part of its files is still to be handed over.
 func notOffboarding(tx authz.Reader, id authz.AccountID) error {
-	_, found, err := unfinishedOffboarding(tx, id)
-	if found {
+	unfinished, err := tree.UnfinishedOffboardings(tx, id)
+	if len(unfinished) > 0 {
 		return hint.Add(fmt.Errorf("the offboarding of account %s is not complete", id),
 			`run the same "valise account offboard" command again to complete it`)
 	}
@@ -94,8 +84,8 @@ func (d departure) finishOffboarding(ctx context.Context, o tree.Offboarding) er
 		{"remove memberships", func(ctx context.Context, _ tree.Offboarding) error {
 			return d.removeMemberships(ctx, tree.DismissLeaver)
 		}},
+		{"prepare the shared folder", d.beginHandover},
 		{"hand over files", d.handOverFiles},
-		{"complete the record", d.complete},
 	}
 	for _, step := range steps {
 		err := step.run(ctx, o)
@@ -279,31 +269,38 @@ func folderName(tx authz.Reader, id authz.AccountID) (string, error) {
 	return authz.CleanName("Files of " + string(address)), err
 }
 
-// handOverFiles moves the whole drive into the offboarding's shared folder, which has no members until complete.
-func (d departure) handOverFiles(ctx context.Context, o tree.Offboarding) error {
+func wholeDrive(o tree.Offboarding) tree.Handover {
+	return tree.Handover{From: o.Account, To: o.Folder, Whole: true}
+}
+
+// beginHandover creates the offboarding's shared folder and queues the whole drive, unless the drive is empty.
+func (d departure) beginHandover(ctx context.Context, o tree.Offboarding) error {
 	if err := d.placeAttachments(ctx, o); err != nil {
 		return err
 	}
-	h := tree.Handover{From: o.Account, To: o.Folder, Whole: true}
-	hasFolder := false
-	err := d.repeat(ctx, o, func(tx *replication.Tx) (bool, error) {
+	return d.repeat(ctx, o, func(tx *replication.Tx) (bool, error) {
+		if !tree.HasEntries(tx, o.Account) {
+			return false, nil
+		}
+		wholeDrive(o).BeginWhole(tx)
 		_, err := tree.LoadShared(tx, o.Folder)
-		hasFolder = err == nil
 		if errors.Is(err, tree.ErrNone) {
-			hasFolder = tree.HasEntries(tx, o.Account)
-			if !hasFolder {
-				return false, nil
-			}
 			err = createFolder(tx, o)
 		}
-		h.BeginWhole(tx)
 		return false, err
 	})
-	if err != nil || !hasFolder {
-		return err
-	}
+}
+
+// handOverFiles moves the queued entries, and completes the offboarding in the transaction that finds the queue empty.
+// The shared folder has no members until then.
+func (d departure) handOverFiles(ctx context.Context, o tree.Offboarding) error {
+	entry := drive.NewFileID()
 	return d.repeat(ctx, o, func(tx *replication.Tx) (bool, error) {
-		return drive.HandOver(tx, h, handoverStep, d.by())
+		if tree.Receiving(tx, o.Folder) {
+			_, err := drive.HandOver(tx, wholeDrive(o), handoverStep, d.by())
+			return true, err
+		}
+		return false, d.audited(tx, func(tx authz.ReadWriter) error { return d.complete(tx, o, entry) })
 	})
 }
 
@@ -355,27 +352,24 @@ func createFolder(tx authz.ReadWriter, o tree.Offboarding) error {
 }
 
 // complete gives the colleague the folder with the files, and marks the offboarding as done.
-func (d departure) complete(ctx context.Context, o tree.Offboarding) error {
-	entry := drive.NewFileID()
-	return d.changeMembers(ctx, func(tx authz.ReadWriter) error {
-		stored, err := tree.LoadOffboarding(tx, o.Account, o.Folder)
-		if err != nil || stored.Done || stored.KeepLinks != o.KeepLinks { // a later run has links to revoke
-			return err
-		}
-		stored.Done = true
-		if err := tree.PutOffboarding(tx, stored); err != nil {
-			return err
-		}
-		_, err = tree.LoadShared(tx, o.Folder)
-		if errors.Is(err, tree.ErrNone) { // the account had no files
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		for _, err := range tree.Members(tx, o.Folder) {
-			return err // an earlier run or an operator has already given the folder to a user
-		}
-		return d.admitColleague(tx, o, o.Folder, entry)
-	})
+func (d departure) complete(tx authz.ReadWriter, o tree.Offboarding, entry authz.FileID) error {
+	stored, err := tree.LoadOffboarding(tx, o.Account, o.Folder)
+	if err != nil || stored.KeepLinks != o.KeepLinks { // a later run has links to revoke
+		return err
+	}
+	stored.Done = true
+	if err := tree.PutOffboarding(tx, stored); err != nil {
+		return err
+	}
+	_, err = tree.LoadShared(tx, o.Folder)
+	if errors.Is(err, tree.ErrNone) { // the account had no files
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, err := range tree.Members(tx, o.Folder) {
+		return err // an earlier run or an operator has already given the folder to a user
+	}
+	return d.admitColleague(tx, o, o.Folder, entry)
 }

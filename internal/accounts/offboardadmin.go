@@ -40,7 +40,7 @@ func (a Admin) Offboard(ctx context.Context, r api.OffboardRequest) (api.Offboar
 	err = a.All.departure(o.Account, a.Act(acts.FolderShared), reasonOffboarded).finishOffboarding(short, o)
 	if err != nil && (short.Err() == nil || ctx.Err() != nil) {
 		return api.Offboarding{}, hint.Add(err,
-			"the account is disabled; run the command again to do the rest, or the cluster does it within the hour")
+			"the account is disabled; run the command again to do the rest, or wait until the cluster has done it")
 	}
 	out, err := a.describeOffboarding(o)
 	if out.Done {

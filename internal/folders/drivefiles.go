@@ -22,6 +22,9 @@ func (a Admin) DriveFiles(ctx context.Context, r api.DriveFilesRequest) (api.Dri
 	if err != nil {
 		return api.DriveFiles{}, err
 	}
+	if err := a.NotMoving(id); err != nil {
+		return api.DriveFiles{}, err
+	}
 	after, err := hex.DecodeString(r.After)
 	if err != nil {
 		return api.DriveFiles{}, fmt.Errorf("after: %w", err)

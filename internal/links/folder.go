@@ -90,6 +90,9 @@ func below(tx authz.Reader, d *authz.Decision) (tree.Entry, access, error) {
 	if errors.Is(err, drive.ErrNoFile) {
 		return e, a, fmt.Errorf("%w: %w", authz.ErrAccessDenied, err) // deleted, or not its giver's to give any more
 	}
+	if err == nil && tree.Receiving(tx, e.Drive) { // a listing or an archive would silently lack files
+		return e, a, fmt.Errorf("%w: %w", gateway.ErrUnavailable, tree.ErrMoving)
+	}
 	e.Name = d.File.Name
 	for name := range strings.SplitSeq(d.Inside, "/") {
 		if err != nil || name == "" {

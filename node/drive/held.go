@@ -113,10 +113,15 @@ func InheritedHolds(tx authz.Reader, origin authz.AccountID) ([]Hold, error) {
 	return inherited, nil
 }
 
-// Held reports whether nothing of a drive may be deleted permanently: it is under a hold, or the cluster was restored
-// and has not yet recovered its holds from the revocation journal. LoadHold reports the hold alone.
+// Held reports whether nothing of a drive may be deleted permanently: it is under a hold, the cluster was restored and
+// has not yet recovered its holds from the revocation journal, or a handover has split its folders between two drives.
+// LoadHold reports the hold alone.
 func Held(tx authz.Reader, drive authz.AccountID) bool {
-	return has(tx, holdKey(drive)) || deletionPaused(tx)
+	if has(tx, holdKey(drive)) || deletionPaused(tx) {
+		return true
+	}
+	moving, err := tree.Moving(tx, drive)
+	return moving || err != nil
 }
 
 // KeepDeleted sets for how long what was deleted is kept before anybody can delete it for good; 0: as long as its owner likes.
