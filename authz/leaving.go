@@ -86,6 +86,9 @@ func SetOffice(rw ReadWriter, id AccountID, o Office) error {
 	if o&^allOffices != 0 {
 		return fmt.Errorf("office %d: %w", o, ErrInvalid)
 	}
+	if err := noteAssigned(rw, id, o); err != nil {
+		return err
+	}
 	a.Office = o
 	return PutAccount(rw, a)
 }

@@ -76,7 +76,7 @@ func (a Admin) AccountStatus(id authz.AccountID) (s api.AccountStatus, err error
 }
 
 func statusOf(tx *replication.Tx, a authz.Account) (api.AccountStatus, error) {
-	s := api.AccountStatus{Account: string(a.ID), Addresses: []string{}, Name: a.Name, Status: a.Status.String(), Office: a.Office.String(), Created: a.Created, Language: a.Language, Former: operator.Texts(a.Former)}
+	s := api.AccountStatus{Account: string(a.ID), Addresses: []string{}, Name: a.Name, Status: stateOf(a), Office: a.Office.String(), Created: a.Created, Language: a.Language, Former: operator.Texts(a.Former)}
 	for m, err := range authz.Mailboxes(tx, a.ID) {
 		if err != nil {
 			return s, err
@@ -194,6 +194,9 @@ func (a Admin) ChangeAccount(ctx context.Context, r api.ChangeAccountRequest) (a
 // found a laptop is not let in again. It is to be called until it is done. Cut short after disabling, enabling does the rest.
 func setStatus(tx *replication.Tx, id authz.AccountID, to authz.Status) (done bool, err error) {
 	account, err := authz.LoadAccount(tx, id)
+	if err == nil && to == authz.Active && isSuspended(account) {
+		return false, suspendedError(string(id))
+	}
 	if err != nil || to == 0 || to == authz.Active && account.Status == authz.Active {
 		return true, err
 	}
@@ -244,6 +247,9 @@ func mayLogIn(tx *replication.Tx, id authz.AccountID, name string) error {
 	account, err := authz.LoadAccount(tx, id)
 	if err == nil && account.Status == authz.Disabled {
 		return hint.Add(fmt.Errorf("account %s: %w", name, authz.ErrDisabled), `"valise account enable" ends that`)
+	}
+	if err == nil && isSuspended(account) {
+		return suspendedError(name)
 	}
 	return err
 }

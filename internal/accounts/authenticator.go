@@ -46,7 +46,7 @@ func (a *Accounts) OpenAuthenticator() error {
 			quota, err := contents.QuotaOf(tx, id)
 			return drive.Space(tx, id), quota, err
 		},
-		Provider: a.provider, Registered: a.registered,
+		Provider: a.provider, Registered: a.registered, Reevaluated: a.reevaluated, Audit: a.operatorActions,
 		Mailboxes: mailbox.Own{Mailboxes: a.Mailboxes}, Confirmations: mailbox.Own{Mailboxes: a.Mailboxes}, NoCodes: a.Mailboxes.Config.System == "",
 		Folders: a.Folders, Guesses: file, Hashes: a.Config.Hashes, Clock: a.Cluster.Clock, Logger: a.Cluster.Log,
 	})

@@ -106,7 +106,7 @@ func checkOffboarding(tx authz.Reader, wanted tree.Offboarding) (tree.Offboardin
 		return wanted, err
 	}
 	left, err := authz.HasLeft(tx, wanted.To)
-	if err == nil && (left || colleague.Status != authz.Active) {
+	if err == nil && (left || !colleague.CanLogIn()) {
 		err = hint.Add(fmt.Errorf("the colleague's account %s is disabled or no longer in use", colleague.ID),
 			`name an active account with --to; "valise account list" shows the state of each`)
 	}

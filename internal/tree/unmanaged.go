@@ -23,7 +23,7 @@ func ActiveManagers(tx authz.Reader, drive authz.AccountID) ([]authz.AccountID, 
 		if err != nil {
 			return nil, err
 		}
-		if account.Status == authz.Active && !left {
+		if account.CanLogIn() && !left {
 			managers = append(managers, m.Account)
 		}
 	}
