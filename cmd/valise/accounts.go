@@ -191,7 +191,10 @@ links again. Whoever was logged in stays out also then: log-ins of browsers,
 tokens of programs, app passwords and an open invitation end for good, since they
 may be on a machine that was lost. The password and passkeys stay: if they may be
 in wrong hands, end the passkeys with "valise account logins --end" now, and set
-another password with "valise account invite" as soon as the account is enabled.`,
+another password with "valise account invite" as soon as the account is enabled.
+
+The account stays in its groups and shared folders. For a user who has left, use
+"valise account offboard".`,
 	flags: dirAndJSON,
 	run: func(ctx context.Context, c *call) error {
 		return c.setStatus(ctx, "account disable", "disabled", `
@@ -308,7 +311,7 @@ it and none of its links opens; then its files go for good with all versions,
 as "valise delete" does it, and its addresses are free for others. Links already
 sent never open again, also when somebody else gets the address. If the command
 is cut short, the cluster goes on by itself, and so does the command when it is
-run again. To keep the files, "valise account disable" is the way.`,
+run again. To give the files to a colleague, run "valise account offboard" first.`,
 	flags: func(c *call) {
 		dirAndJSON(c)
 		c.flags.BoolVar(&c.opt.yes, "yes", false, "it cannot be undone, and I know that")

@@ -28,7 +28,7 @@ shared folders serve only the version that was sent, and links to those folders
 stop working. With --links revoke, all the user's links are revoked permanently.
 
 A legal hold stays on the account and also covers the new folder. If the command
-is interrupted, run it again; otherwise the cluster completes it within the hour.
+is interrupted, run it again; otherwise the cluster resumes it within a minute.
 Offboard first, and then give the address away with "valise account add
 --successor" or delete the account. Deleting it revokes the kept links, but
 leaves the files with the colleague.
@@ -85,6 +85,7 @@ func runOffboard(ctx context.Context, c *call) error {
 	for !state.Done {
 		state, err = c.client().Offboard(ctx, request)
 		if err != nil {
+			fmt.Fprintln(c.stderr, "The offboarding may be incomplete. It is safe to run the same command again.")
 			return err
 		}
 		if !state.Done && !c.opt.json {
