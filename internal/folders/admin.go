@@ -232,9 +232,36 @@ func (a Admin) ChangeGroup(ctx context.Context, r api.GroupRequest) (out api.Gro
 		if err == nil {
 			out = g
 		}
-		return nil // it is gone with its last member
+		// An error means that the group was deleted with its last member.
+		return describeGroupChange(tx, &out, folders, change)
 	})
 	return out, err
+}
+
+// describeGroupChange adds the consequences of a change for the group's folders to its status.
+// inGroup has the changed accounts, with false for those that were removed.
+func describeGroupChange(tx authz.Reader, status *api.GroupStatus, folders []authz.AccountID, inGroup map[authz.AccountID]bool) error {
+	for _, folder := range folders {
+		s, err := tree.LoadShared(tx, folder)
+		if err != nil {
+			return err
+		}
+		if !s.Left.IsZero() {
+			status.Abandoned = append(status.Abandoned, string(folder))
+		}
+		for account, in := range inGroup {
+			if in {
+				continue
+			}
+			remaining, err := accessOf(tx, folder, account, nameOf(tx, account), 0)
+			if err != nil {
+				return err
+			}
+			status.Remaining = append(status.Remaining, remaining...)
+		}
+	}
+	sortAccess(status.Remaining)
+	return nil
 }
 
 // groupChange resolves a request to accounts, each with whether it is in the group afterwards.
