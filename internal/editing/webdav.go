@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/valise-mail/valise/node/api"
@@ -120,7 +121,9 @@ func (e *edit) send(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", "attachment")
 	w.Header().Set("ETag", `"`+content.CID+`"`)
-	http.ServeContent(w, r, "", e.file.Changed, content)
+	w.Header().Set("Last-Modified", e.file.Changed.UTC().Format(http.TimeFormat))
+	// Only the ETag validates a client's copy: after a rollback or a restore, the file can be older than that copy.
+	http.ServeContent(w, web.ForServeContent(r, e.file.Changed), "", time.Time{}, content)
 	return nil
 }
 
