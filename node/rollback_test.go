@@ -1,0 +1,330 @@
+package node
+
+import (
+	"bytes"
+	"encoding/base32"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/internal/editing"
+	"github.com/valise-mail/valise/internal/folders"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// A vmSnapshot is the disk of a stopped single node on which Ann has a folder "d" with a file "doc".
+// Every node started from it goes through the same Raft terms and indexes.
+type vmSnapshot struct {
+	t      *testing.T
+	config Config
+	ann    authz.AccountID
+	token  string
+	folder string
+	cursor string // issued before the snapshot
+}
+
+func newVMSnapshot(t *testing.T) *vmSnapshot {
+	t.Helper()
+	s := &vmSnapshot{t: t, config: alone(t)}
+	s.config.Seams.FS = vfs.NewCrashableMem()
+	if err := Init(t.Context(), s.config); err != nil {
+		t.Fatal(err)
+	}
+	n := start(t, s.config)
+	d, ann := colleague(t, n, "ann")
+	s.ann, s.token = ann, d.Token
+	s.folder = arrange(t, d, api.DriveStep{Make: "d"}).ID
+	storeText(t, d, s.folder, "doc", "", "monday")
+	s.cursor = changesSince(t, d, "").Cursor
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// resume starts a node from a copy of the snapshot.
+func (s *vmSnapshot) resume() (*Node, davClient) {
+	s.t.Helper()
+	c := s.config
+	c.Seams.FS = c.Seams.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
+	n := start(s.t, c)
+	d := &driveclient.Client{Site: "http://" + n.servers.app, Token: s.token, HTTP: described(s.t)}
+	return n, davClient{d, s.t, "ann@example.org"}
+}
+
+func changesSince(t *testing.T, d *driveclient.Client, cursor string) api.DriveChanges {
+	t.Helper()
+	return must[api.DriveChanges](t)(d.Changes(t.Context(), cursor, 0))
+}
+
+// pageSince returns at most limit changes.
+func pageSince(t *testing.T, d *driveclient.Client, cursor string, limit int) (page api.DriveChanges) {
+	t.Helper()
+	query := map[string][]string{"since": {cursor}, "limit": {fmt.Sprint(limit)}}
+	if err := d.Ask(t.Context(), driveclient.Request{Method: http.MethodGet, Path: "changes", Query: query}, nil, &page); err != nil {
+		t.Fatal(err)
+	}
+	return page
+}
+
+// makeFolders creates folders in one transaction.
+func makeFolders(t *testing.T, d *driveclient.Client, names ...string) {
+	t.Helper()
+	var steps []api.DriveStep
+	for _, name := range names {
+		steps = append(steps, api.DriveStep{Make: name})
+	}
+	must[api.Arranged](t)(d.Arrange(t.Context(), steps...))
+}
+
+func TestRollbackInvalidatesCursorsOfTheLostHistory(t *testing.T) {
+	t.Parallel()
+	s := newVMSnapshot(t)
+	n, ann := s.resume()
+	if a := changesSince(t, ann.Client, s.cursor); a.Anew != "" {
+		t.Errorf("a restart invalidated a cursor: %+v", a)
+	}
+	makeFolders(t, ann.Client, "x", "y", "z")
+	insideEntry := pageSince(t, ann.Client, s.cursor, 1).Cursor
+	for i := range 10 {
+		storeText(t, ann.Client, "", fmt.Sprint("lost", i), "", "tuesday")
+	}
+	latest := changesSince(t, ann.Client, s.cursor).Cursor
+	lostIndex := n.cluster.Ledger.Status().Applied
+	n.Close()
+
+	n, ann = s.resume()
+	wantRefused := func(when string) {
+		t.Helper()
+		for _, cursor := range []string{insideEntry, latest} {
+			a := changesSince(t, ann.Client, cursor)
+			if a.Anew != "restored" || len(a.Changes) > 0 {
+				t.Fatalf("%s, a cursor of the lost history gives %+v", when, a)
+			}
+			if next := changesSince(t, ann.Client, a.Cursor); next.Anew != "" {
+				t.Errorf("%s, the replacement cursor gives %+v", when, next)
+			}
+			_, err := ann.Arrange(t.Context(), api.DriveStep{Delete: s.folder, Since: cursor})
+			wantStatus(t, when+", deleting a folder with a cursor of the lost history", err, http.StatusPreconditionFailed)
+		}
+	}
+	wantRefused("before the node reaches the old position")
+	made := 0
+	for ; n.cluster.Ledger.Status().Applied <= lostIndex; made++ {
+		makeFolders(t, ann.Client, fmt.Sprint("new", made))
+	}
+	wantRefused("after the node has passed the old position")
+	if a := changesSince(t, ann.Client, s.cursor); a.Anew != "" || len(a.Changes) != made {
+		t.Errorf("a cursor from before the snapshot gives %+v, want %d changes", a, made)
+	}
+}
+
+// Both histories change the folder at the same log index. Its ETag must differ, or clients skip the folder.
+func TestRollbackDoesNotRepeatETags(t *testing.T) {
+	t.Parallel()
+	s := newVMSnapshot(t)
+	etags := map[uint64]string{}
+	// Background writes shift the indexes, so each history changes the folder many times.
+	for _, history := range []string{"lost", "new"} {
+		n, ann := s.resume()
+		compared := 0
+		for i := 0; i < 30 || history == "new" && compared == 0 && i < 1000; i++ {
+			ann.ask(201, "MKCOL d/%s%d", history, i)
+			index := n.cluster.Ledger.Status().Applied
+			etag := ann.props("d", "<getetag/>").body + ann.props("", "<getetag/>").body
+			if lost, ok := etags[index]; ok && history == "new" {
+				compared++
+				if lost == etag {
+					t.Fatalf("the ETags at index %d are those of the lost history: %s", index, etag)
+				}
+			}
+			if history == "lost" {
+				etags[index] = etag
+			}
+		}
+		if history == "new" && compared == 0 {
+			t.Error("the histories have no index in common")
+		}
+		n.Close()
+	}
+}
+
+// Version numbers repeat after a rollback, so requests identify a version by its CID.
+func TestRollbackFailsPreconditionsOnLostVersions(t *testing.T) {
+	t.Parallel()
+	s := newVMSnapshot(t)
+	n, ann := s.resume()
+	lost := storeText(t, ann.Client, s.folder, "doc", "*", "tuesday")
+	lostETag := ann.ask(200, "GET d/doc").Get("ETag")
+	n.Close()
+
+	_, ann = s.resume()
+	reused := storeText(t, ann.Client, s.folder, "doc", "*", "holiday")
+	if reused.Version != lost.Version {
+		t.Fatalf("version %d was not reused: %d", lost.Version, reused.Version)
+	}
+	ann.ask(412, "PUT d/doc\nIf-Match: %s\n\nwednesday", lostETag)
+	if body := ann.ask(200, "GET d/doc\nRange: bytes=3-\nIf-Range: %s", lostETag).body; body != "holiday" {
+		t.Errorf("a resumed download gives %q", body)
+	}
+	_, err := ann.Open(t.Context(), lost.ID, lost.Version, 3, lost.CID)
+	wantStatus(t, "resuming the download of a lost version", err, http.StatusPreconditionFailed)
+	_, err = ann.Store(t.Context(), s.folder, "doc", lost.CID, strings.NewReader("wednesday"), 0)
+	wantStatus(t, "replacing a lost version", err, http.StatusPreconditionFailed)
+
+	storeText(t, ann.Client, s.folder, "doc", "*", "thursday")
+	change := func(status int, method, cid string) {
+		t.Helper()
+		tusClient{t, ann.Client}.ask(status, method, fmt.Sprintf("/api/v1/files/%s/versions/%d", lost.ID, lost.Version),
+			`{"name": "final"}`, "Content-Type", "application/json", "If-Match", `"`+cid+`"`)
+	}
+	change(412, http.MethodPatch, lost.CID)
+	change(412, http.MethodDelete, lost.CID)
+	change(200, http.MethodDelete, reused.CID)
+}
+
+// A rollback makes a file older than a client's copy, so a date must never validate that copy.
+func TestRollbackIgnoresIfModifiedSince(t *testing.T) {
+	t.Parallel()
+	s := newVMSnapshot(t)
+	n, ann := s.resume()
+	by := session.Caller{Account: s.ann, LogIn: authz.ParseSecret(s.token).Hash()}
+	doc := ann.entry("d/doc")
+	editPath := must[string](t)(editing.Editing{Cluster: n.cluster, Drive: n.folders}.Begin(t.Context(), by, doc.ID))
+	lost := time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)
+	ann.ask(200, "GET d/doc\nIf-Modified-Since: %s", lost)
+	for _, path := range []string{editPath, "/api/v1/files/" + doc.ID + "/versions/1"} {
+		tusClient{t, ann.Client}.ask(200, http.MethodGet, path, "", "If-Modified-Since", lost)
+	}
+}
+
+// rollingBack is a connection that breaks at the first upload. From then on it leads to the rolled-back node.
+type rollingBack struct {
+	host   string
+	broken bool
+}
+
+func (c *rollingBack) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodPut && !c.broken {
+		c.broken = true
+		return nil, errors.Join(io.ErrUnexpectedEOF, r.Body.Close())
+	}
+	if c.broken {
+		r = r.Clone(r.Context())
+		r.URL.Host, r.Host = c.host, c.host
+	}
+	return http.DefaultTransport.RoundTrip(r)
+}
+
+// An upload that copies chunks from version 2 is retried at a node whose version 2 has other content.
+func TestRollbackDuringADeltaUpload(t *testing.T) {
+	t.Parallel()
+	s := newVMSnapshot(t)
+	content := noise(1<<20, 1)
+	_, lost := s.resume()
+	storeText(t, lost.Client, s.folder, "doc", "*", string(content))
+	n, ann := s.resume()
+	storeText(t, ann.Client, s.folder, "doc", "*", string(noise(1<<20, 2)))
+
+	connection := &rollingBack{host: n.servers.app}
+	lost.HTTP = &http.Client{Transport: connection}
+	if err := new(line).copy(t.Context(), lost.Client, localFile(t, content), "copy"); err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(bytesOf(t, ann.Client, ann.entry("copy").ID), content) {
+		t.Error("the uploaded file has the content of another version")
+	}
+}
+
+func TestDeclaredRollbackResetsAllClients(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := davUser(t, n, "ann")
+	for range 2 {
+		cursor := changesSince(t, ann.Client, "").Cursor
+		fingerprint, etag := ann.props("", "<o:data-fingerprint/>").body, ann.props("", "<getetag/>").body
+		if err := n.Admin().(api.RollbackAdmin).DeclareRollback(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		ann.props("", "<o:data-fingerprint/>").has("!" + fingerprint)
+		ann.props("", "<getetag/>").has("!" + etag)
+		if a := changesSince(t, ann.Client, cursor); a.Anew != "restored" {
+			t.Errorf("an earlier cursor gives %+v", a)
+		}
+	}
+}
+
+// Earlier releases read a cursor as 8 bytes that name the ledger, an 8-byte log index, and the 4-byte number of the
+// last change that was read from that log entry. They issue ffffffff for "all of the entry".
+func TestCursorsAreCompatibleWithEarlierReleases(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := davUser(t, n, "ann")
+	encoding := base32.StdEncoding.WithPadding(base32.NoPadding)
+	makeFolders(t, ann.Client, "before")
+	begin := changesSince(t, ann.Client, "").Cursor
+	makeFolders(t, ann.Client, "a", "b")
+	makeFolders(t, ann.Client, "c", "d")
+
+	for _, cursor := range []string{begin, pageSince(t, ann.Client, begin, 3).Cursor} {
+		raw := must[[]byte](t)(encoding.DecodeString(strings.ToUpper(cursor)))
+		if len(raw) != 20 || raw[16] < 0x80 {
+			t.Fatalf("an earlier release would misread %x", raw)
+		}
+		ann.props("", "<o:data-fingerprint/>").has(fmt.Sprintf(">%x<", raw[:8])) // the ledger's name in every release
+		copy(raw[16:], "\xff\xff\xff\xff")
+		got, want := changesSince(t, ann.Client, encoding.EncodeToString(raw)), changesSince(t, ann.Client, cursor)
+		if got.Anew != "" || len(got.Changes) == 0 || len(got.Changes) != len(want.Changes) {
+			t.Errorf("a cursor of an earlier release gives %+v, want %+v", got, want)
+		}
+	}
+
+	for limit := 1; limit <= 4; limit++ {
+		var names string
+		for page := (api.DriveChanges{Cursor: begin, More: true}); page.More; {
+			page = pageSince(t, ann.Client, page.Cursor, limit)
+			for _, change := range page.Changes {
+				names += change.Name
+			}
+			if page.Anew != "" || len(page.Changes) > limit {
+				t.Fatalf("a page of %d: %+v", limit, page)
+			}
+		}
+		if names != "abcd" {
+			t.Errorf("pages of %d give %q", limit, names)
+		}
+	}
+}
+
+func TestHistoryMarksArePruned(t *testing.T) {
+	t.Parallel()
+	n, pass := laterNode(t)
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	makeFolders(t, bob, "a")
+	early := changesSince(t, ann, "").Cursor
+	makeFolders(t, bob, "b")
+	latest := changesSince(t, ann, "").Cursor
+	for range 2 { // in steps, because an unused device is logged out
+		pass(folders.ChangesKept/2 + time.Hour)
+		changesSince(t, ann, latest)
+	}
+	if err := n.folders.Tidy(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if a := changesSince(t, ann, early); a.Anew != "old" {
+		t.Errorf("a cursor whose mark was pruned gives %+v", a)
+	}
+	if a := changesSince(t, ann, latest); a.Anew != "" {
+		t.Errorf("the latest cursor of an idle cluster gives %+v", a)
+	}
+}
