@@ -27,7 +27,6 @@ func runAdmission(t *testing.T, w *world, audit AuditLookup, steps []admissionSt
 	for i, step := range steps {
 		if step.assign != "" {
 			check(t, SetOffice(w, "eve", must(ParseOffice(step.assign))))
-			check(t, noteAssigned(w, "eve", must(ParseOffice(step.assign))))
 			continue
 		}
 		_, _, err := Admit(w, "staff", asEve(step.who), "eve", t0, audit)

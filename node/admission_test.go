@@ -1,0 +1,211 @@
+package node
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A testIssuer is a small OpenID provider. It admits the group "staff", and "it" as administrators.
+type testIssuer struct {
+	*httptest.Server
+	t    *testing.T
+	node *Node
+
+	mu     sync.Mutex
+	claims map[string]any
+}
+
+func newTestIssuer(t *testing.T) *testIssuer {
+	t.Helper()
+	p := &testIssuer{t: t, node: running(t)}
+	key := must[*ecdsa.PrivateKey](t)(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	signer := must[jose.Signer](t)(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, nil))
+	p.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		var answer any
+		switch r.URL.Path {
+		case "/authorize":
+			back := url.Values{"code": {r.FormValue("nonce")}, "state": {r.FormValue("state")}}
+			http.Redirect(w, r, r.FormValue("redirect_uri")+"?"+back.Encode(), http.StatusSeeOther)
+			return
+		case "/token":
+			now := time.Now().Unix()
+			claims := map[string]any{"iss": p.URL, "aud": "valise", "iat": now, "exp": now + 3600, "nonce": r.FormValue("code")}
+			maps.Copy(claims, p.claims)
+			token, err := jwt.Signed(signer).Claims(claims).Serialize()
+			if err != nil {
+				t.Error(err)
+			}
+			answer = map[string]string{"access_token": "t", "token_type": "bearer", "id_token": token}
+		case "/keys":
+			answer = jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public()}}}
+		default:
+			answer = map[string]string{
+				"issuer": p.URL, "authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token", "jwks_uri": p.URL + "/keys",
+			}
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(answer)
+	}))
+	t.Cleanup(p.Close)
+	must[api.ProviderStatus](t)(p.node.Admin().AddProvider(t.Context(), api.ProviderRequest{
+		Name: "staff", Label: "Staff", Kind: "oidc", Issuer: p.URL, ClientID: "valise", ClientSecret: "secret",
+		Admits: []api.ProviderAdmission{{Group: "staff"}, {Group: "it", Office: "administrator"}},
+	}))
+	return p
+}
+
+// logIn logs a user in with a new browser. The ID token has one more claim, unless its name is "".
+func (p *testIssuer) logIn(user, claim string, value any) *tab {
+	p.t.Helper()
+	p.mu.Lock()
+	p.claims = map[string]any{"sub": user}
+	if claim == "_claim_names" {
+		p.claims["_claim_sources"] = map[string]any{"src1": map[string]string{"endpoint": p.URL + "/more"}}
+	}
+	if claim != "" {
+		p.claims[claim] = value
+	}
+	p.mu.Unlock()
+	return newTab(p.t, p.node).open("/login/with/staff?next=/account")
+}
+
+func (p *testIssuer) account(user string) (a authz.Account) {
+	p.t.Helper()
+	if err := p.node.cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		a, err = authz.AccountOfIdentity(tx, authz.Identity{Issuer: p.URL, Subject: user})
+		return err
+	}); err != nil {
+		p.t.Fatal(err)
+	}
+	return a
+}
+
+func administers(b *tab) bool {
+	page := b.open("/people")
+	return page.status == http.StatusOK && page.at.Path == "/people"
+}
+
+func TestAdmissionEndsWithTheGroup(t *testing.T) {
+	t.Parallel()
+	p := newTestIssuer(t)
+	session := p.logIn("eve", "groups", []string{"staff", "it"})
+	if !administers(session) {
+		t.Fatalf("the first login gives no administrator:\n%s", session.page)
+	}
+	id := p.account("eve").ID
+	device := driveOf(t, p.node, id)
+	if !administers(p.logIn("eve", "_claim_names", map[string]string{"groups": "src1"})) {
+		t.Error("group overage revoked the role")
+	}
+	if administers(p.logIn("eve", "groups", []string{"staff"})) || administers(session) {
+		t.Error("the role outlives the group")
+	}
+	p.logIn("eve", "groups", []string{"it"})
+
+	refused := p.logIn("eve", "", nil).says("no longer grants you access")
+	if a := p.account("eve"); refused.status != http.StatusForbidden || a.Office != 0 {
+		t.Errorf("without groups: status %d, %+v", refused.status, a)
+	}
+	if page := session.open("/account"); page.at.Path == "/account" && page.status == http.StatusOK {
+		t.Error("an earlier session still works")
+	}
+	if _, err := device.Look(t.Context(), "", "", ""); err == nil {
+		t.Error("a device token still works")
+	}
+	p.logIn("eve", "_claim_names", map[string]string{"address": "src1"}).says("no longer grants you access")
+
+	// Operators see the suspension, and are not told that they have ended it.
+	root := p.logIn("root", "groups", []string{"it"})
+	root.open("/people").says("suspended")
+	root.open("/people/" + string(id)).says("suspended: the identity provider")
+	enable := api.ChangeAccountRequest{Account: string(id), Status: "active"}
+	if _, err := p.node.Admin().ChangeAccount(t.Context(), enable); err == nil || !strings.Contains(err.Error(), "suspended") {
+		t.Errorf("enabling a suspended account: %v", err)
+	}
+
+	p.logIn("eve", "groups", []string{"staff"})
+	if _, err := device.Look(t.Context(), "", "", ""); err != nil {
+		t.Errorf("the device after readmission: %v", err)
+	}
+
+	var events []string
+	var err error
+	for _, data := range p.node.cluster.Paged(acts.Prefix, nil, &err) {
+		var event audit.Event
+		if err := replication.Unmarshal(data, &event); err != nil {
+			t.Fatal(err)
+		}
+		if event.Act == acts.AccountChanged && event.Account == string(id) {
+			events = append(events, strings.ReplaceAll(event.About, " by the rules of staff, roles:", ""))
+		}
+	}
+	if want := []string{"admitted none", "admitted administrator", "suspended none", "admitted none"}; err != nil || !slices.Equal(events, want) {
+		t.Errorf("audit events %q, want %q: %v", events, want, err)
+	}
+}
+
+// The audit log tells the roles that an operator assigned under an earlier release from those that the rules granted.
+func TestAdmissionOfAccountsFromAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	p := newTestIssuer(t)
+	for user, change := range map[string]api.ChangeAccountRequest{
+		"granted":  {Quota: "none"},
+		"assigned": {Status: "active", Office: "administrator"},
+	} {
+		p.logIn(user, "groups", []string{"it"})
+		change.Account = string(p.account(user).ID)
+		must[api.AccountStatus](t)(p.node.Admin().ChangeAccount(t.Context(), change))
+		if err := p.node.cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+			return forgetOrigin(tx, authz.Identity{Issuer: p.URL, Subject: user})
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if got := administers(p.logIn(user, "groups", []string{"staff"})); got != (user == "assigned") {
+			t.Errorf("%s: administrator after leaving the group: %v", user, got)
+		}
+		p.logIn(user, "", nil).says("no longer grants you access")
+	}
+}
+
+// forgetOrigin rewrites an identity's record as earlier releases stored it.
+func forgetOrigin(tx *replication.Tx, who authz.Identity) error {
+	hash := who.Hash()
+	for key, data := range tx.Scan([]byte("a"), []byte("b")) {
+		if len(data) == 0 || !strings.HasSuffix(string(key), string(hash[:])) {
+			continue
+		}
+		var fields map[int]cbor.RawMessage
+		if err := cbor.Unmarshal(data, &fields); err != nil {
+			return err
+		}
+		maps.DeleteFunc(fields, func(number int, _ cbor.RawMessage) bool { return number > 7 })
+		data, err := cbor.Marshal(fields)
+		tx.Put(key, data)
+		return err
+	}
+	return errors.New("no such identity")
+}
