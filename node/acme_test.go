@@ -12,8 +12,10 @@ import (
 	"encoding/pem"
 	"fmt"
 	"math/big"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/smtp"
 	"os"
 	"path/filepath"
 	"slices"
@@ -341,9 +343,28 @@ func TestACMEStartsWithFilterPeers(t *testing.T) {
 	c.Seams.Roots = x509.NewCertPool()
 	c.Seams.Roots.AddCert(ca.Certificate())
 	c.Mail.Filters = []Filter{{
-		Listen: "127.0.0.1:0", Protocol: "smtp", Direction: "out", Login: "xclient", NextHop: "127.0.0.1:1",
+		Listen: "localhost:0", Protocol: "smtp", Direction: "out", Login: "xclient", NextHop: newSink(t, nil).addr,
 		Peers: []string{"127.0.0.0/8"}, ClientCA: clientCA,
 	}}
-	n := start(t, c)
-	eventually(t, "the CA's certificate", func() bool { return n.servers.certificateTrouble() == "" })
+	var filter string
+	c.Seams.Listen = func(network, addr string) (net.Listener, error) {
+		if addr != c.Mail.Filters[0].Listen {
+			return net.Listen(network, addr)
+		}
+		l, err := net.Listen(network, "127.0.0.1:0")
+		if err == nil {
+			filter = l.Addr().String()
+		}
+		return l, err
+	}
+	start(t, c)
+	eventually(t, "the CA's certificate on the filter's port", func() bool {
+		client := must[*smtp.Client](t)(smtp.Dial(filter))
+		defer client.Close()
+		if err := client.StartTLS(&tls.Config{ServerName: "files.example.test", InsecureSkipVerify: true}); err != nil {
+			t.Fatal(err)
+		}
+		state, _ := client.TLSConnectionState()
+		return string(state.PeerCertificates[0].AuthorityKeyId) == "key"
+	})
 }
