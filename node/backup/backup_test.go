@@ -97,7 +97,7 @@ func TestDeletedMeanwhile(t *testing.T) {
 	}
 }
 
-// A block that is nowhere fails the run and leaves the state before.
+// An error of the source other than ErrUnavailable fails the run and leaves the state before.
 func TestLostBlock(t *testing.T) {
 	t.Parallel()
 	fs, c := vfs.NewMem(), newCluster()

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,105 +12,187 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// copyBlocks brings every block under the state's roots into the folder.
+// maxFailures is how many blocks of one root may be unavailable before a pass stops requesting its blocks.
+// Each failure can cost a timeout, and the root is incomplete anyway.
+const maxFailures = 16
+
+// copyBlocks brings every block under the state's roots into the folder, as far as the source can supply them.
 func (w *writer) copyBlocks(ctx context.Context) error {
-	return w.index.each([]byte{'r'}, []byte{'r' + 1}, func(key, _ []byte) error {
-		root, err := cid.Cast(key[1:])
+	err := w.index.eachCID('r', func(root cid.Cid) error {
+		complete, err := w.copyRoot(ctx, &walk{root: root, tries: maxFailures})
 		if err != nil {
 			return err
 		}
-		if err := w.under(ctx, root, []cid.Cid{root}); err != nil {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
+		if !complete {
+			if err := w.index.put(cidKey('f', root), nil); err != nil {
+				return err
 			}
-			if refers, rerr := w.src.Refers(ctx, root); rerr == nil && !refers {
-				return errGone
-			}
-			return fmt.Errorf("content %s: %w", root, err)
 		}
 		w.sum.Contents++
 		w.c.Progress(Progress{Contents: w.sum.Contents, Of: w.roots, Blocks: w.sum.New, Bytes: w.sum.NewBytes})
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return w.settleIncomplete(ctx)
 }
 
-// under brings blocks of a root in, and what is below them.
-func (w *writer) under(ctx context.Context, root cid.Cid, want []cid.Cid) error {
-	var missing, parents []cid.Cid
+// A walk is one pass over the blocks of one root.
+type walk struct {
+	root   cid.Cid
+	tries  int  // failures left; at 0 the source is not asked
+	record bool // list the missing blocks in the state
+}
+
+// copyRoot reports whether the folder now has every block of a root. It returns errGone if blocks are
+// missing because the root has been deleted.
+func (w *writer) copyRoot(ctx context.Context, k *walk) (complete bool, err error) {
+	complete, err = w.under(ctx, k, []cid.Cid{k.root})
+	if err == nil && (complete || k.record) {
+		return complete, nil
+	}
+	if ctx.Err() != nil {
+		return false, context.Cause(ctx)
+	}
+	refers, refersErr := w.src.Refers(ctx, k.root)
+	if refersErr == nil && !refers {
+		return false, errGone
+	}
+	if err := cmp.Or(err, refersErr); err != nil {
+		return false, fmt.Errorf("content %s: %w", k.root, err)
+	}
+	return false, nil
+}
+
+// under brings blocks of a root in, and what is below them. It reports whether none of them is missing.
+func (w *writer) under(ctx context.Context, k *walk, want []cid.Cid) (complete bool, err error) {
+	missing, parents, err := w.classify(want)
+	if err != nil {
+		return false, err
+	}
+	var damaged []cid.Cid // manifests that the folder lists, but that cannot be read from it
+	complete = true
+	descend := func(b blocks.Block) error {
+		ok, err := w.below(ctx, k, b)
+		complete = complete && ok
+		return err
+	}
+	fetched, err := w.fetch(ctx, k, missing, descend)
+	if err != nil {
+		return false, err
+	}
+	for _, c := range parents {
+		b, err := w.read(c)
+		if err != nil {
+			damaged = append(damaged, c)
+			continue
+		}
+		if err := descend(b); err != nil {
+			return false, err
+		}
+	}
+	for _, c := range damaged {
+		if err := w.index.put(cidKey('i', c), nil); err != nil { // until below has seen its children
+			return false, err
+		}
+	}
+	replaced, err := w.fetch(ctx, k, damaged, descend)
+	return complete && fetched && replaced, err
+}
+
+// classify counts the wanted blocks that the folder has. It returns those that the folder lacks, and the manifests
+// in the folder whose children are still to be visited.
+func (w *writer) classify(want []cid.Cid) (missing, parents []cid.Cid, err error) {
 	for _, c := range want {
 		gen, p, ok, err := w.index.block(c)
-		switch {
-		case err != nil:
-			return err
-		case !ok:
+		if err != nil {
+			return nil, nil, err
+		}
+		if !ok {
 			if !slices.Contains(missing, c) { // a file may repeat itself
 				missing = append(missing, c)
 			}
 			continue
-		case gen == w.gen:
-			continue
 		}
-		if err := w.count(c, p); err != nil {
-			return err
+		descend := gen != w.gen
+		if descend {
+			err = w.count(c, p)
+		} else if c.Type() != cid.Raw {
+			_, descend, err = w.index.get(cidKey('i', c))
 		}
-		if c.Type() != cid.Raw {
+		if err != nil {
+			return nil, nil, err
+		}
+		if descend && c.Type() != cid.Raw {
 			parents = append(parents, c)
 		}
 	}
-	for b, err := range w.src.Blocks(ctx, root, missing) {
-		if err != nil {
-			return err
-		}
-		if err := w.add(b); err != nil {
-			return err
-		}
-		if err := w.below(ctx, root, b); err != nil {
-			return err
-		}
-	}
-	for _, c := range parents {
-		b, err := w.parent(ctx, root, c)
-		if err != nil {
-			return err
-		}
-		if err := w.below(ctx, root, b); err != nil {
-			return err
-		}
-	}
-	return nil
+	return missing, parents, nil
 }
 
-func (w *writer) below(ctx context.Context, root cid.Cid, b blocks.Block) error {
+// fetch adds blocks from the source to the folder and calls then for each. It skips those that are
+// unavailable, and reports whether it got all of them.
+func (w *writer) fetch(ctx context.Context, k *walk, want []cid.Cid, then func(blocks.Block) error) (bool, error) {
+	var skipped []cid.Cid
+	for len(want) > 0 && k.tries > 0 {
+		got := 0
+		for b, err := range w.src.Blocks(ctx, k.root, want) {
+			if errors.Is(err, ErrUnavailable) {
+				break
+			}
+			if err != nil {
+				return false, err
+			}
+			if err := w.add(b); err != nil {
+				return false, err
+			}
+			if err := then(b); err != nil {
+				return false, err
+			}
+			got++
+		}
+		want = want[got:]
+		if len(want) > 0 {
+			skipped = append(skipped, want[0])
+			want = want[1:]
+			k.tries--
+		}
+	}
+	skipped = append(skipped, want...)
+	if k.record {
+		for _, c := range skipped {
+			if err := w.index.put(cidKey('m', c), nil); err != nil {
+				return false, err
+			}
+		}
+	}
+	return len(skipped) == 0, nil
+}
+
+// below brings in the children of a block, and reports whether none is missing. A manifest with missing
+// children is marked, so that every root that shares it is found to be incomplete.
+func (w *writer) below(ctx context.Context, k *walk, b blocks.Block) (complete bool, err error) {
 	if b.Cid().Type() == cid.Raw {
-		return nil
+		return true, nil
 	}
 	links, err := w.src.Links(b)
 	if err != nil {
-		return err
+		return false, err
 	}
 	const window = 64 // what the source is asked for at once
-	for len(links) > 0 {
-		n := min(window, len(links))
-		if err := w.under(ctx, root, links[:n]); err != nil {
-			return err
-		}
-		links = links[n:]
-	}
-	return nil
-}
-
-// parent reads a manifest that the folder has: it is small, and read here rather than fetched.
-func (w *writer) parent(ctx context.Context, root, c cid.Cid) (blocks.Block, error) {
-	if b, err := w.read(c); err == nil {
-		return b, nil
-	}
-	for b, err := range w.src.Blocks(ctx, root, []cid.Cid{c}) {
+	complete = true
+	for part := range slices.Chunk(links, window) {
+		ok, err := w.under(ctx, k, part)
 		if err != nil {
-			return nil, err
+			return false, err
 		}
-		return b, w.add(b) // what the folder has of it is damaged: once more
+		complete = complete && ok
 	}
-	return nil, fmt.Errorf("block %s: nothing came", c)
+	if complete {
+		return true, w.index.delete(cidKey('i', b.Cid()))
+	}
+	return false, w.index.put(cidKey('i', b.Cid()), nil)
 }
 
 // read reads a block that is in a finished file.
@@ -121,6 +204,10 @@ func (w *writer) read(c cid.Cid) (blocks.Block, error) {
 	if w.car != nil && p.car == w.car.number {
 		return nil, io.ErrUnexpectedEOF
 	}
+	return w.readAt(p, c)
+}
+
+func (w *writer) readAt(p place, c cid.Cid) (blocks.Block, error) {
 	f, err := w.cars.file(p.car)
 	if err != nil {
 		return nil, err
@@ -185,12 +272,12 @@ func (w *writer) finishCAR() error {
 	return nil
 }
 
-// repack writes the blocks of files anew of which less than half is referred to. What cannot be read
-// there stays where it is, for Verify to name.
+// repack writes the blocks of files anew of which less than half is referred to, or whose size has changed.
+// What cannot be read there stays where it is, for Verify to name.
 func (w *writer) repack() error {
 	old := make(map[uint64]bool)
 	for n, size := range w.sizes {
-		if live := w.live[n]; live > 0 && live < size/2 {
+		if live := w.live[n]; live > 0 && (live < size/2 || w.resized[n]) {
 			old[n] = true
 		}
 	}

@@ -42,6 +42,8 @@ type visitor struct {
 	ledger func(piece []byte, last bool) error
 	car    func(number uint64, size int64) error
 	block  func(p place, c cid.Cid) error
+
+	missing func() // called instead of block for each block that the state lacks
 }
 
 // visit reads a ledger file from its beginning to its end, checking it on the way. What the visitor hears
@@ -100,7 +102,7 @@ func (v visitor) placed(s *stateReader, kind byte, body []byte, car *uint64) err
 		return s.damaged("a record that says nothing")
 	case kind == recCAR:
 		*car = a
-		if v.car == nil {
+		if v.car == nil || a == missingCAR {
 			return nil
 		}
 		return v.car(a, int64(b))
@@ -108,6 +110,12 @@ func (v visitor) placed(s *stateReader, kind byte, body []byte, car *uint64) err
 	c, err := cid.Cast(rest)
 	if err != nil || b > maxBlock {
 		return s.damaged("a block without a name")
+	}
+	if *car == missingCAR {
+		if v.missing != nil {
+			v.missing()
+		}
+		return nil
 	}
 	if v.block == nil {
 		return nil
@@ -125,7 +133,10 @@ func newest(fs vfs.FS, dir string) (h Header, raw []byte, err error) {
 	if len(states) == 0 {
 		return h, nil, fmt.Errorf("%s: %w", dir, ErrNone)
 	}
-	err = visit(fs, dir, states[len(states)-1], visitor{header: func(got Header, r []byte) error { h, raw = got, r; return nil }})
+	err = visit(fs, dir, states[len(states)-1], visitor{
+		header:  func(got Header, r []byte) error { h, raw = got, r; return nil },
+		missing: func() { h.MissingBlocks++ },
+	})
 	return h, raw, err
 }
 

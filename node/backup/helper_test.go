@@ -24,6 +24,9 @@ type cluster struct {
 	asked   int
 	failAt  int // fails after so many blocks; 0: never
 	noted   []string
+	// unavailable blocks fail with ErrUnavailable; refusals counts how often.
+	unavailable map[cid.Cid]bool
+	refusals    int
 	// before is called before a block is handed out, if not nil.
 	before func(c cid.Cid)
 }
@@ -102,6 +105,11 @@ func (c *cluster) Blocks(_ context.Context, _ cid.Cid, want []cid.Cid) iter.Seq2
 		for _, id := range want {
 			if c.before != nil {
 				c.before(id)
+			}
+			if c.unavailable[id] {
+				c.refusals++
+				yield(nil, fmt.Errorf("block %s: %w", id, ErrUnavailable))
+				return
 			}
 			data, ok := c.blocks[id]
 			if !ok || c.failAt > 0 && c.asked == c.failAt {

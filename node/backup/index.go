@@ -20,6 +20,9 @@ import (
 //	b ‖ CID            generation (4) · car (8) · offset (8) · length (4)
 //	p ‖ car ‖ offset   the same blocks by place: length (4) · CID
 //	r ‖ CID            a root of the state
+//	f ‖ CID            a root that lacks blocks
+//	i ‖ CID            a manifest with missing blocks below it
+//	m ‖ CID            a missing block
 //	k ‖ key            an entry of the ledger
 type index struct {
 	fs   vfs.FS
@@ -126,6 +129,13 @@ func (i *index) get(key []byte) (value []byte, ok bool, err error) {
 	return bytes.Clone(v), true, closer.Close()
 }
 
+func (i *index) delete(key []byte) error {
+	if err := i.dead.err(); err != nil {
+		return err
+	}
+	return i.db.Delete(key, pebble.NoSync)
+}
+
 func (i *index) clear(prefix byte) error {
 	return i.db.DeleteRange([]byte{prefix}, []byte{prefix + 1}, pebble.NoSync)
 }
@@ -148,7 +158,20 @@ func (i *index) each(from, to []byte, fn func(key, value []byte) error) (err err
 	return it.Error()
 }
 
-func blockKey(c cid.Cid) []byte { return append([]byte{'b'}, c.Bytes()...) }
+// eachCID calls fn for the CID of every key with a prefix. Keys that fn adds are not visited.
+func (i *index) eachCID(prefix byte, fn func(cid.Cid) error) error {
+	return i.each([]byte{prefix}, []byte{prefix + 1}, func(key, _ []byte) error {
+		c, err := cid.Cast(key[1:])
+		if err != nil {
+			return err
+		}
+		return fn(c)
+	})
+}
+
+func cidKey(prefix byte, c cid.Cid) []byte { return append([]byte{prefix}, c.Bytes()...) }
+
+func blockKey(c cid.Cid) []byte { return cidKey('b', c) }
 
 func (i *index) putBlock(c cid.Cid, gen uint32, p place) error {
 	v := binary.BigEndian.AppendUint32(nil, gen)

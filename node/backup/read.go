@@ -61,8 +61,14 @@ func (b *Backup) Ledger(k Keys, fn func(key, value []byte) error) error {
 }
 
 // Blocks calls fn for each block of the state, and bad for each that is not what it was: it names the
-// file, the offset and the block, and goes on if bad returns nil.
+// file, the offset and the block, and goes on if bad returns nil. For an incomplete state it first calls bad
+// once with an error that matches both ErrIncomplete and ErrDamaged.
 func (b *Backup) Blocks(ctx context.Context, fn func(blocks.Block) error, bad func(error) error) error {
+	if b.Header.MissingBlocks > 0 {
+		if err := bad(incompleteError{b.Header.MissingBlocks}); err != nil {
+			return err
+		}
+	}
 	files := cars{fs: b.fs, dir: b.dir}
 	defer files.close()
 	return visit(b.fs, b.dir, b.Header.State, visitor{block: func(p place, c cid.Cid) error {

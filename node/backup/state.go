@@ -24,6 +24,13 @@ var (
 	ErrNone = errors.New("no backup")
 	// ErrDamaged says that what lies in the folder is not what was written.
 	ErrDamaged = errors.New("the backup is damaged")
+	// ErrUnavailable marks a Source's error for a block that the cluster cannot supply. Write continues
+	// without that block. Any other error of the Source fails the run.
+	ErrUnavailable = errors.New("the cluster cannot supply a block")
+	// ErrIncomplete means that a state lacks blocks that the cluster could not supply when it was written.
+	ErrIncomplete = errors.New("the backup is incomplete")
+	// ErrVanished means that a folder that must hold a state is empty or absent.
+	ErrVanished = errors.New("the folder held this cluster's backup, but no longer does")
 	// ErrNewer says that a file was written by a newer valise.
 	ErrNewer = errors.New("written by a newer valise")
 	// ErrForeign says that a folder holds the backup of another cluster.
@@ -53,6 +60,10 @@ const (
 	recEnd    = 'e'
 
 	maxRecord = 1 << 20
+
+	// missingCAR is the number of a CAR file that never exists. An incomplete state lists its missing blocks
+	// in it, so releases that predate incomplete states report them as damaged and fetch them again.
+	missingCAR = 1 << 62
 )
 
 // A Header says what a state is. It is in the clear, and holds nothing that opens anything.
@@ -73,6 +84,10 @@ type Header struct {
 	Salt         []byte        `json:"salt"`
 	KeyEpoch     uint32        `json:"key_epoch"` // of the content key that the ledger is sealed under
 	Secrets      []SecretCheck `json:"secrets"`   // which the organisation had: all are needed
+
+	// MissingBlocks is 0 for a complete state. It is counted from the block records, because the header is
+	// written before any block is read. The count omits blocks below a missing manifest.
+	MissingBlocks int `json:"-"`
 }
 
 // A SecretCheck tells whether a secret is the one meant, without telling it.

@@ -22,7 +22,7 @@ type Source interface {
 	// State reads one consistent state: it calls begin once, and then entry and root for all there are.
 	State(ctx context.Context, w StateSink) error
 	// Blocks yields blocks under a root in the order asked for, each verified, or an error when they
-	// cannot be had in reasonable time.
+	// cannot be had in reasonable time. That error wraps ErrUnavailable if the run can continue without the block.
 	Blocks(ctx context.Context, root cid.Cid, want []cid.Cid) iter.Seq2[blocks.Block, error]
 	// Links names a block's children; none for leaves.
 	Links(b blocks.Block) ([]cid.Cid, error)
@@ -52,6 +52,9 @@ type Config struct {
 	Restored time.Time // as in the Header
 	CARSize  int64     // a new CAR file is begun at this size; 0: 256 MiB
 	Progress func(Progress)
+
+	// RequireState refuses a folder without a state with ErrVanished, before anything is created in it.
+	RequireState bool
 }
 
 // Progress tells how far a backup is. It counts from the beginning of the present state.
@@ -72,6 +75,8 @@ type Summary struct {
 	NewBytes int64
 	Dropped  int64 // bytes of files removed
 	Views    int   // states begun: more than one where something was deleted meanwhile
+
+	Incomplete []cid.Cid // roots that lack blocks
 }
 
 // maxViews bounds how often a state is begun anew because what it refers to is no more.
@@ -82,12 +87,24 @@ var errGone = errors.New("it was deleted meanwhile")
 // Write makes the folder hold one whole, newest state of the source, and nothing else. What the folder has
 // of it already is not written again. Cut short at any moment, the folder has the state it had before, or
 // the new one, whole.
+//
+// If the source cannot supply some blocks, Write stores everything else, keeps every block that the folder
+// had, and returns the summary together with ErrIncomplete.
 func Write(ctx context.Context, c Config, src Source) (s Summary, err error) {
 	if c.CARSize <= 0 {
 		c.CARSize = 256 << 20
 	}
 	if c.Progress == nil {
 		c.Progress = func(Progress) {}
+	}
+	if c.RequireState {
+		states, err := list(c.FS, c.Dir, stateNumber)
+		if err != nil {
+			return s, err
+		}
+		if len(states) == 0 {
+			return s, ErrVanished
+		}
 	}
 	if err := makeDirs(c.FS, c.Dir); err != nil {
 		return s, err
@@ -148,6 +165,7 @@ type writer struct {
 	nextCAR uint64
 	sizes   map[uint64]int64 // of the CAR files that may be used
 	live    map[uint64]int64 // bytes of them that this state refers to
+	resized map[uint64]bool  // CAR files whose size differs from the last state's record
 	gen     uint32
 	car     *carWriter // nil between two
 	made    bool       // a CAR file was made: its folder is not synced
@@ -172,6 +190,7 @@ func (w *writer) close() {
 func (w *writer) open() error {
 	fs, dir := w.c.FS, w.c.Dir
 	w.sizes = make(map[uint64]int64)
+	w.resized = make(map[uint64]bool)
 	var err error
 	if w.last, _, err = newest(fs, dir); err != nil && !errors.Is(err, ErrNone) {
 		return err
@@ -211,22 +230,30 @@ func (w *writer) open() error {
 	return nil
 }
 
-// loadState takes the blocks of the newest state over. Those of a file that is not as it was are written anew.
+// loadState takes over the blocks of the newest state. Those of a missing CAR file are fetched again. Of a file
+// whose size has changed, the blocks that still verify are used: the cluster may have lost them since.
 func (w *writer) loadState() error {
-	usable := false
 	return visit(w.c.FS, w.c.Dir, w.last.State, visitor{
 		car: func(number uint64, size int64) error {
 			info, err := w.c.FS.Stat(w.c.FS.PathJoin(w.c.Dir, blocksDir, carName(number)))
-			if usable = err == nil && info.Size() == size; usable {
-				w.sizes[number] = size
-			} else if err != nil && !errors.Is(err, os.ErrNotExist) {
+			if errors.Is(err, os.ErrNotExist) {
+				return nil
+			}
+			if err != nil {
 				return err
 			}
+			w.sizes[number] = info.Size()
+			w.resized[number] = info.Size() != size
 			return nil
 		},
 		block: func(p place, c cid.Cid) error {
-			if !usable {
+			if _, exists := w.sizes[p.car]; !exists {
 				return nil
+			}
+			if w.resized[p.car] {
+				if _, err := w.readAt(p, c); err != nil {
+					return nil // fetched again
+				}
 			}
 			return w.index.putBlock(c, 0, p)
 		},
@@ -286,7 +313,13 @@ func (w *writer) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return w.commit(ctx)
+		if err := w.commit(ctx); err != nil {
+			return err
+		}
+		if missing := w.sum.Header.MissingBlocks; missing > 0 {
+			return incompleteError{missing}
+		}
+		return nil
 	}
 	return fmt.Errorf("files were deleted all the time; %d states were begun: %w", w.sum.Views, errGone)
 }
@@ -300,8 +333,10 @@ func (w *writer) readState(ctx context.Context) error {
 	w.seal = nil
 	w.live, w.roots = make(map[uint64]int64), 0
 	w.sum.Entries, w.sum.Contents, w.sum.Blocks, w.sum.Bytes = 0, 0, 0, 0
-	if err := w.index.clear('r'); err != nil {
-		return err
+	for _, prefix := range []byte("rfi") {
+		if err := w.index.clear(prefix); err != nil {
+			return err
+		}
 	}
 	var err error
 	if w.state, err = createState(w.c.FS, w.newName()); err != nil {
@@ -364,6 +399,9 @@ func (w *writer) commit(ctx context.Context) error {
 		}
 	}
 	if err := w.writePlaces(); err != nil {
+		return err
+	}
+	if err := w.writeMissing(); err != nil {
 		return err
 	}
 	if err := w.state.finish(); err != nil {
