@@ -36,8 +36,13 @@ func Rehearse(ctx context.Context, scratch string, o RestoreOptions) (at time.Ti
 	if o.Lost = o.Journal == nil; o.Progress == nil {
 		o.Progress = func(api.BackupProgress) {}
 	}
-	if _, err := Restore(ctx, c, o); err != nil {
+	o.Damaged = true // so that the error below can name the affected files
+	restored, err := Restore(ctx, c, o)
+	if err != nil {
 		return at, read, err
+	}
+	if len(restored.Damaged) > 0 || restored.Lacking > 0 {
+		return at, read, rehearsalDamage(restored)
 	}
 	n, err := Open(ctx, c)
 	if err != nil {
@@ -51,4 +56,13 @@ func Rehearse(ctx context.Context, scratch string, o RestoreOptions) (at time.Ti
 		err = fmt.Errorf("%d cannot be read, first %s", read.Failed, read.Problems[0])
 	}
 	return b.Header.At, read, err
+}
+
+// rehearsalDamage describes what a restore had to leave out.
+func rehearsalDamage(r Restored) error {
+	lost := hint.Plural(r.Lacking, "content", "contents") + " cannot be restored"
+	for _, file := range r.Unreadable {
+		lost += "\n  " + file
+	}
+	return backups.Hint(errors.Join(append(r.Damaged, errors.New(lost))...))
 }

@@ -8,11 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"text/tabwriter"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/backups"
 	"github.com/valise-mail/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/show"
 	"github.com/valise-mail/valise/internal/units"
@@ -23,7 +26,7 @@ import (
 // backupOptions are the flags of the commands in this file.
 type backupOptions struct {
 	keep, from, keys, passphrase, revocations, file string
-	lost, damaged, all                              bool
+	lost, damaged, all, startOver                   bool
 }
 
 var backupCommand = command{
@@ -35,12 +38,19 @@ one has none. Run again into the same folder it writes only what is new, and
 drops what is no longer referred to when the new state is durable. Cut short at
 any moment, the folder has the state before or the new one, whole.
 
+If a file cannot be read, everything else is backed up, the file is named, and
+the command fails. The backup counts as incomplete until a later run has it all.
+
+A folder that held this node's backup and is now empty or absent is refused,
+because its disk is probably not mounted. --start-over begins a new backup there.
+
 The folder has CAR files, which any CAR tool reads, and one ledger file. All of
 it is encrypted, and NO KEY THAT OPENS IT IS IN IT: without the file that
 "valise backup keys" writes, a backup opens nothing and restores nothing.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		c.flags.StringVar(&c.opt.backup.keep, "keep", "", "how long this backup is kept, such as 90d: receipts of deletions name it")
+		c.flags.BoolVar(&c.opt.backup.startOver, "start-over", false, "begin a new backup in a folder whose earlier backup is gone")
 		c.flags.BoolVar(&c.opt.json, "json", false, "print JSON")
 	},
 	run: func(ctx context.Context, c *call) error {
@@ -55,33 +65,49 @@ it is encrypted, and NO KEY THAT OPENS IT IS IN IT: without the file that
 		if err != nil {
 			return misused("backup", "%v", err)
 		}
-		c.warnOfNewFolders(dir)
+		warning := newFoldersWarning(dir)
+		warn := sync.OnceFunc(func() { fmt.Fprint(c.stderr, warning) }) // not before the node has accepted the folder
 		shown := progress.On(c.stderr.Writer, 0)
-		a, err := c.client().Backup(ctx, api.BackupRequest{Dir: dir, Keep: keep}, backupProgress(shown))
+		request := api.BackupRequest{Dir: dir, Keep: keep, StartOver: c.opt.backup.startOver}
+		a, err := c.client().Backup(ctx, request, func(p api.BackupProgress) {
+			warn()
+			backupProgress(shown)(p)
+		})
 		shown.End()
-		if err != nil {
+		if err != nil && !errors.Is(err, api.ErrPartial) {
 			return err
 		}
+		warn()
 		if c.opt.json {
-			return c.printJSON(a)
+			return errors.Join(err, c.printJSON(a))
 		}
-		fmt.Fprintf(c.stdout, "Place:    %s\nFolder:   %s\n", dir, a.Folder)
-		fmt.Fprintf(c.stdout, "Backup:   state %d, of %s\n", a.State, a.At.Local().Format("2006-01-02 15:04:05 MST"))
-		fmt.Fprintf(c.stdout, "Holds:    %s in %s (%s); the ledger with %s\n", show.Plural(a.Contents, "content"), show.Plural(a.Blocks, "block"), progress.Size(a.Bytes), show.Plural(a.Entries, "entry", "entries"))
-		fmt.Fprintf(c.stdout, "Written:  %s (%s); dropped %s\n", show.Plural(a.New, "new block"), progress.Size(a.NewBytes), progress.Size(a.Dropped))
-		if a.Until != nil {
-			fmt.Fprintf(c.stdout, "Keep:     until %s; then delete the folder\n", a.Until.Local().Format("2006-01-02"))
-		}
-		fmt.Fprintf(c.stdout, "Only the file of \"valise backup keys\" opens it.\n")
-		return nil
+		c.printBackup(dir, a)
+		return err
 	},
 }
 
+func (c *call) printBackup(dir string, a api.BackupDone) {
+	fmt.Fprintf(c.stdout, "Place:    %s\nFolder:   %s\n", dir, a.Folder)
+	fmt.Fprintf(c.stdout, "Backup:   state %d, of %s\n", a.State, a.At.Local().Format("2006-01-02 15:04:05 MST"))
+	fmt.Fprintf(c.stdout, "Holds:    %s in %s (%s); the ledger with %s\n", show.Plural(a.Contents, "content"), show.Plural(a.Blocks, "block"), progress.Size(a.Bytes), show.Plural(a.Entries, "entry", "entries"))
+	if a.Incomplete > 0 {
+		fmt.Fprintf(c.stdout, "Missing:  blocks of %s; the backup is INCOMPLETE\n", show.Plural(a.Incomplete, "content"))
+	}
+	fmt.Fprintf(c.stdout, "Written:  %s (%s); dropped %s\n", show.Plural(a.New, "new block"), progress.Size(a.NewBytes), progress.Size(a.Dropped))
+	if a.Until != nil {
+		fmt.Fprintf(c.stdout, "Keep:     until %s; then delete the folder\n", a.Until.Local().Format("2006-01-02"))
+	}
+	fmt.Fprintf(c.stdout, "Only the file of \"valise backup keys\" opens it.\n")
+}
+
 // warnOfNewFolders says that more than the folder itself is made: where a disk is not mounted, all would go to the one below.
-func (c *call) warnOfNewFolders(dir string) {
+func (c *call) warnOfNewFolders(dir string) { fmt.Fprint(c.stderr, newFoldersWarning(dir)) }
+
+// newFoldersWarning is empty if the parent of dir exists.
+func newFoldersWarning(dir string) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return // whoever makes it says why
+		return "" // whoever makes it says why
 	}
 	above := ""
 	for up := filepath.Dir(dir); ; up = filepath.Dir(up) {
@@ -90,9 +116,10 @@ func (c *call) warnOfNewFolders(dir string) {
 		}
 		above = up
 	}
-	if above != "" {
-		fmt.Fprintf(c.stderr, "%s was not there and is made. If a disk belongs there, it is not mounted.\n", above)
+	if above == "" {
+		return ""
 	}
+	return above + " was not there and is made. If a disk belongs there, it is not mounted.\n"
 }
 
 // parseSpan reads what a flag says of a time to come: days, weeks or years, or as other durations. Empty is 0.
@@ -196,7 +223,8 @@ var backupVerifyCommand = command{
 	long: `
 Reads every byte of a backup and holds it against its checksums. What is damaged
 is named with its file, offset and block. No node and no key is needed. A damaged
-.car file may be deleted: the next backup into that folder writes its blocks anew.`,
+.car file may be deleted: the next backup into that folder writes its blocks anew.
+An incomplete backup, written while some files were unreadable, also fails.`,
 	run: func(ctx context.Context, c *call) error {
 		if c.flags.NArg() != 1 {
 			return misused("backup verify", "one folder is needed")
@@ -205,8 +233,11 @@ is named with its file, offset and block. No node and no key is needed. A damage
 		if err != nil {
 			return err
 		}
+		if h.MissingBlocks > 0 && len(damaged) == 1 {
+			return backups.Hint(damaged[0])
+		}
 		if len(damaged) > 0 {
-			return &node.HintError{Err: errors.Join(damaged...), Hint: `delete the .car files named and run "valise backup" again; or, to restore all the same, "valise restore --damaged"`}
+			return &node.HintError{Err: errors.Join(damaged...), Hint: `if "valise check" reports no lost files, delete the .car files named and run "valise backup" again; or, to restore all the same, "valise restore --damaged"`}
 		}
 		fmt.Fprintf(c.stdout, "Whole: state %d of %s, %s, read with %s.\n", h.State, h.Organisation, h.At.Local().Format("2006-01-02 15:04:05 MST"), show.Plural(n, "block"))
 		return nil
@@ -237,7 +268,11 @@ when they are to be kept. Receipts of deletions name those that may hold the fil
 			if b.Until != nil {
 				until = b.Until.Local().Format("2006-01-02")
 			}
-			fmt.Fprintf(t, "%s\t%d\t%s\t%s\t%s\n", b.Backup, b.State, b.At.Local().Format("2006-01-02 15:04:05 MST"), b.Node, until)
+			state := fmt.Sprint(b.State)
+			if slices.Contains(a.Incomplete, b.Backup) {
+				state += " (incomplete)"
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", b.Backup, state, b.At.Local().Format("2006-01-02 15:04:05 MST"), b.Node, until)
 		}
 		return t.Flush()
 	},

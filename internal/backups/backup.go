@@ -60,6 +60,11 @@ type Options struct {
 	Keep     time.Duration // how long it is to be kept; 0: no end is named
 	CARSize  int64         // for tests; 0 is the usual
 	Progress func(api.BackupProgress)
+
+	// StartOver allows a new backup in a folder whose earlier backup is no longer there.
+	StartOver bool
+
+	scheduled bool
 }
 
 const ScratchDir = "scratch" // in the node's folder: what a backup looks things up in
@@ -67,6 +72,9 @@ const ScratchDir = "scratch" // in the node's folder: what a backup looks things
 // Write makes the folder hold the cluster's present state and nothing else. The state is one view of the
 // ledger, confirmed by a read index, with every block that it refers to; blocks that are not here come
 // from the other nodes. A folder that holds an earlier state gets only what is new.
+//
+// If some blocks cannot be read, Write backs up everything else and returns the result together with an error
+// that names the affected files and matches api.ErrPartial.
 func (b *Backups) Write(ctx context.Context, o Options) (api.BackupDone, error) {
 	if !b.busy.TryLock() {
 		return api.BackupDone{}, hint.Add(errors.New("this node is busy with a backup already"), "wait until that one has ended")
@@ -87,11 +95,24 @@ func (b *Backups) Write(ctx context.Context, o Options) (api.BackupDone, error) 
 	if o.Progress != nil {
 		c.Progress = func(p backup.Progress) { o.Progress(api.BackupProgress(p)) }
 	}
+	dir, err := filepath.Abs(o.Dir)
+	if err != nil {
+		return api.BackupDone{}, err
+	}
+	if !o.StartOver {
+		c.RequireState, err = b.heldBackup(dir)
+		if err != nil {
+			return api.BackupDone{}, err
+		}
+	}
 	ctx, cancel := b.Life.During(ctx)
 	defer cancel()
 	b.Trail.EndAll(ctx, b.Cluster.Members.All()...) // so that the backup has all that has happened
-	s, err := backup.Write(ctx, c, source{b, o.Keep})
-	if err != nil {
+	s, err := backup.Write(ctx, c, &source{n: b, keep: o.Keep, dir: dir})
+	if errors.Is(err, backup.ErrVanished) {
+		return api.BackupDone{}, b.refuse(ctx, dir, o.scheduled)
+	}
+	if err != nil && !errors.Is(err, backup.ErrIncomplete) {
 		return api.BackupDone{}, Hint(fmt.Errorf("backup to %s: %w", o.Dir, err))
 	}
 	h := s.Header
@@ -99,9 +120,16 @@ func (b *Backups) Write(ctx context.Context, o Options) (api.BackupDone, error) 
 	done := api.BackupDone{
 		Folder: h.Folder, State: h.State, At: h.At, Index: h.Index, Entries: s.Entries, Contents: s.Contents,
 		Blocks: s.Blocks, Bytes: s.Bytes, New: s.New, NewBytes: s.NewBytes, Dropped: s.Dropped, Views: s.Views,
+		Incomplete: len(s.Incomplete),
 	}
 	if !h.Until.IsZero() {
 		done.Until = &h.Until
+	}
+	if !o.scheduled {
+		b.clearRefusals(ctx)
+	}
+	if len(s.Incomplete) > 0 {
+		return done, b.incompleteError(ctx, o.Dir, s.Incomplete)
 	}
 	return done, nil
 }
@@ -116,6 +144,8 @@ func Hint(err error) error {
 		return hint.Add(err, "use a folder of its own for each organisation")
 	case errors.Is(err, backup.ErrTwo):
 		return hint.Add(err, "stop the cluster that is not meant to run. Then back up into a new folder: the backup in that one is of the other cluster")
+	case errors.Is(err, backup.ErrIncomplete):
+		return hint.Add(err, incompleteHint)
 	case errors.Is(err, backup.ErrDamaged):
 		return hint.Add(err, `"valise backup verify" names all that is damaged. A damaged ledger file cannot be mended: begin a new folder. Of a damaged .car file, delete it and run "valise backup" again: its blocks are written anew`)
 	case errors.Is(err, backup.ErrNone):
@@ -133,7 +163,7 @@ func Hint(err error) error {
 	case errors.Is(err, keys.ErrNoKey):
 		return hint.Add(err, "run it on a full node: this one does not hold the organisation's secrets")
 	case errors.Is(err, copies.ErrNotFound):
-		return hint.Add(err, `no node in reach has that block: "valise status" shows which are away. If none is, it is lost: "valise delete" the files that "restore --damaged" or the log has named. The folder has the state it had before`)
+		return hint.Add(err, `no reachable node has that block: "valise status" shows which nodes are offline, and "valise scrub --list" which files are lost`)
 	}
 	return hint.Ledger(err)
 }
@@ -156,7 +186,7 @@ func (a Admin) Backup(ctx context.Context, r api.BackupRequest, progress func(ap
 	if err == nil && (r.Dir == own || strings.HasPrefix(r.Dir, own+string(filepath.Separator))) {
 		return api.BackupDone{}, hint.Add(fmt.Errorf("backup folder %s lies in the node's own", r.Dir), "a backup belongs on another disk, at another place")
 	}
-	return a.All.Write(ctx, Options{Dir: r.Dir, Keep: r.Keep, Progress: progress})
+	return a.All.Write(ctx, Options{Dir: r.Dir, Keep: r.Keep, StartOver: r.StartOver, Progress: progress})
 }
 
 // BackupKeys implements api.Admin.

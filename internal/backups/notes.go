@@ -28,6 +28,9 @@ type State struct {
 	Until time.Time `cbor:"4,keyasint,omitzero"`
 	Node  string    `cbor:"5,keyasint"`
 	Done  bool      `cbor:"6,keyasint,omitempty"` // 0.1.0 did not say
+
+	// Incomplete is set instead of Done on a finished state that lacks blocks.
+	Incomplete bool `cbor:"7,keyasint,omitempty"`
 }
 
 // answer is the state as operators see it, of the folder whose record has that key.
@@ -52,22 +55,37 @@ func Note(tx *replication.Tx, h backup.Header, done bool) error {
 	if _, err := records.Get(tx, Key(h.Folder), &r); err != nil {
 		return err
 	}
-	this := State{State: h.State, At: h.At, Index: h.Index, Until: h.Until, Node: h.Node, Done: done}
+	this := State{State: h.State, At: h.At, Index: h.Index, Until: h.Until, Node: h.Node}
+	this.Done = done && h.MissingBlocks == 0
+	this.Incomplete = done && h.MissingBlocks > 0
 	r.States = slices.DeleteFunc(r.States, func(s State) bool { return done || s.State == h.State })
 	r.States = append(r.States, this)
 	records.Put(tx, Key(h.Folder), r)
 	return nil
 }
 
-// Newest is the time of the last backup that was finished; zero where there is none.
-func Newest(tx *replication.Tx) (at time.Time, err error) {
+// Newest is the time of the last complete backup; zero where there is none.
+func Newest(tx *replication.Tx) (time.Time, error) {
+	return newestWhere(tx, func(s State) bool { return s.Done })
+}
+
+// Incomplete returns the time of the last finished backup if that backup is incomplete, and zero otherwise.
+func Incomplete(tx *replication.Tx) (time.Time, error) {
+	complete, err := Newest(tx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return newestWhere(tx, func(s State) bool { return s.Incomplete && !s.At.Before(complete) })
+}
+
+func newestWhere(tx *replication.Tx, counts func(State) bool) (at time.Time, err error) {
 	for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
 		var r Record
 		if err := replication.Unmarshal(v, &r); err != nil {
 			return at, fmt.Errorf("backup %q: %w", k, err)
 		}
 		for _, s := range r.States {
-			if s.Done && s.At.After(at) {
+			if counts(s) && s.At.After(at) {
 				at = s.At
 			}
 		}
@@ -105,6 +123,7 @@ func (a Admin) Backups(ctx context.Context) (api.BackupsAnswer, error) {
 	out := api.BackupsAnswer{Backups: []api.ReceiptBackup{}}
 	err := a.All.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		out.Backups = out.Backups[:0]
+		out.Incomplete = nil
 		for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
 			var r Record
 			if err := replication.Unmarshal(v, &r); err != nil {
@@ -112,6 +131,9 @@ func (a Admin) Backups(ctx context.Context) (api.BackupsAnswer, error) {
 			}
 			for _, s := range r.States {
 				out.Backups = append(out.Backups, s.answer(k))
+				if s.Incomplete {
+					out.Incomplete = append(out.Incomplete, string(k[len(Prefix):]))
+				}
 			}
 		}
 		return nil

@@ -43,18 +43,14 @@ func (s *Schedule) Run(ctx context.Context) error {
 			s.failure.Store(nil)
 			continue
 		}
-		var last int64
-		var dir string
-		if text, err := smallfile.Read(c.FS, name); err == nil {
-			_, _ = fmt.Sscanf(string(text), "%d %q", &last, &dir) // else one is due
-		}
-		if since := now.Sub(time.Unix(last, 0)); dir == p.Dir && since >= 0 && since < p.Every || now.Unix() < s.again.Load() {
+		last, dir := s.Backups.lastScheduled()
+		if since := now.Sub(last); dir == p.Dir && since >= 0 && since < p.Every || now.Unix() < s.again.Load() {
 			continue
 		}
 		_, err := c.FS.Stat(p.Dir)
 		if err != nil { // it is not made: where a disk is not mounted, all would go to the one below
 			err = hint.Add(err, "mount its disk, or make the folder for the user that runs the node")
-		} else if _, err = s.Backups.Write(ctx, Options{FS: c.FS, Dir: p.Dir, Keep: p.Keep}); err == nil {
+		} else if _, err = s.Backups.Write(ctx, Options{FS: c.FS, Dir: p.Dir, Keep: p.Keep, scheduled: true}); err == nil {
 			err = smallfile.Write(c.FS, name, fmt.Appendf(nil, "%d %q\n", now.Unix(), p.Dir))
 		}
 		if s.failure.Store(&err); err != nil && ctx.Err() == nil {
@@ -63,6 +59,15 @@ func (s *Schedule) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// lastScheduled returns when the last successful scheduled backup began and where it went; zero values if unknown.
+func (b *Backups) lastScheduled() (at time.Time, dir string) {
+	var seconds int64
+	if text, err := smallfile.Read(b.Cluster.FS, b.Cluster.FS.PathJoin(b.Cluster.Dir, lastName)); err == nil {
+		_, _ = fmt.Sscanf(string(text), "%d %q", &seconds, &dir) // else one is due
+	}
+	return time.Unix(seconds, 0), dir
 }
 
 // TryNow ends the pause after a failure.

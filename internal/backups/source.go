@@ -3,6 +3,8 @@ package backups
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"time"
@@ -27,10 +29,17 @@ import (
 type source struct {
 	n    *Backups
 	keep time.Duration
+	dir  string // absolute path of the backup's folder
+
+	gaveUp time.Time // when waiting for a block last failed
 }
 
+// waitPause is how long a backup does not wait for blocks after it has waited for one in vain. Otherwise
+// every lost block would cost half a minute.
+const waitPause = 10 * time.Minute
+
 // State implements backup.Source.
-func (s source) State(ctx context.Context, w backup.StateSink) error {
+func (s *source) State(ctx context.Context, w backup.StateSink) error {
 	n := s.n
 	if err := n.Cluster.Ledger.ReadIndex(ctx); err != nil {
 		return err
@@ -63,14 +72,14 @@ func (s source) State(ctx context.Context, w backup.StateSink) error {
 	})
 }
 
-var _ backup.Source = source{}
+var _ backup.Source = (*source)(nil)
 
 // LeavesOut says what no backup holds: the secrets, even wrapped, tickets, and log-ins.
 func LeavesOut(key []byte) bool {
 	return bytes.HasPrefix(key, keys.WrappedPrefix) || bytes.HasPrefix(key, cluster.TicketPrefix) || authz.Passing(key)
 }
 
-func (s source) header(tx *replication.Tx) (h backup.Header, secret []byte, err error) {
+func (s *source) header(tx *replication.Tx) (h backup.Header, secret []byte, err error) {
 	n := s.n
 	if err := n.Cluster.Keys.Load(tx); err != nil {
 		return h, nil, err
@@ -104,7 +113,7 @@ func neededChecks(k backup.Keys) []backup.SecretCheck {
 }
 
 // Blocks implements backup.Source: from this disk where it has them, else from the other nodes; all are verified.
-func (s source) Blocks(ctx context.Context, root cid.Cid, want []cid.Cid) iter.Seq2[blocks.Block, error] {
+func (s *source) Blocks(ctx context.Context, root cid.Cid, want []cid.Cid) iter.Seq2[blocks.Block, error] {
 	return func(yield func(blocks.Block, error) bool) {
 		for len(want) > 0 {
 			if b, err := s.n.Contents.Store.Block(ctx, want[0]); err == nil {
@@ -122,6 +131,9 @@ func (s source) Blocks(ctx context.Context, root cid.Cid, want []cid.Cid) iter.S
 			if !more {
 				return
 			}
+			if errors.Is(err, copies.ErrNotFound) {
+				err = fmt.Errorf("%w: %w", backup.ErrUnavailable, err)
+			}
 			if err != nil {
 				yield(nil, err)
 				return
@@ -133,7 +145,7 @@ func (s source) Blocks(ctx context.Context, root cid.Cid, want []cid.Cid) iter.S
 
 // fetch yields blocks from the other nodes. A node that restarts is waited for: a backup may take hours,
 // and goes on. What is no longer referred to is not.
-func (s source) fetch(ctx context.Context, root cid.Cid, want []cid.Cid, yield func(blocks.Block, error) bool) (got int, more bool, err error) {
+func (s *source) fetch(ctx context.Context, root cid.Cid, want []cid.Cid, yield func(blocks.Block, error) bool) (got int, more bool, err error) {
 	for wait := time.Second; ; wait *= 2 {
 		err = nil
 		for b, e := range s.n.Contents.Copies.Blocks(ctx, root, want[got:]) {
@@ -145,7 +157,11 @@ func (s source) fetch(ctx context.Context, root cid.Cid, want []cid.Cid, yield f
 				return got, false, nil
 			}
 		}
-		if err == nil || wait > 16*time.Second {
+		if err == nil || len(s.n.Cluster.Members.All()) == 1 || time.Since(s.gaveUp) < waitPause {
+			return got, true, err
+		}
+		if wait > 16*time.Second {
+			s.gaveUp = time.Now()
 			return got, true, err
 		}
 		if refers, rerr := s.Refers(ctx, root); rerr != nil || !refers || !lifecycle.Sleep(ctx, wait) {
@@ -155,10 +171,10 @@ func (s source) fetch(ctx context.Context, root cid.Cid, want []cid.Cid, yield f
 }
 
 // Links implements backup.Source.
-func (source) Links(b blocks.Block) ([]cid.Cid, error) { return store.Links(b) }
+func (*source) Links(b blocks.Block) ([]cid.Cid, error) { return store.Links(b) }
 
 // Refers implements backup.Source.
-func (s source) Refers(ctx context.Context, root cid.Cid) (yes bool, err error) {
+func (s *source) Refers(ctx context.Context, root cid.Cid) (yes bool, err error) {
 	if err := s.n.Cluster.Ledger.ReadIndex(ctx); err != nil { // a deletion may not have come here yet
 		return false, err
 	}
@@ -167,8 +183,16 @@ func (s source) Refers(ctx context.Context, root cid.Cid) (yes bool, err error) 
 }
 
 // Noted implements backup.Source: the ledger knows of a state before it is there, and forgets one after it is gone.
-func (s source) Noted(ctx context.Context, h backup.Header, done bool) error {
+func (s *source) Noted(ctx context.Context, h backup.Header, done bool) error {
 	made := s.n.Cluster.Act(acts.BackupMade).Saying("%s, state %d", h.Folder, h.State)
+	if h.MissingBlocks > 0 {
+		made = s.n.Cluster.Act(acts.BackupMade).Saying("%s, state %d, incomplete", h.Folder, h.State)
+	}
+	if done {
+		if err := s.n.rememberDestination(s.dir, h.Folder); err != nil {
+			return err
+		}
+	}
 	return s.n.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		if done {
 			acts.Record(tx, made)

@@ -36,7 +36,14 @@ type BackupAdmin interface {
 type BackupRequest struct {
 	Dir  string        `json:"dir"`
 	Keep time.Duration `json:"keep,omitempty"` // 0: no end is named
+
+	// StartOver allows a new backup in a folder whose earlier backup is no longer there.
+	StartOver bool `json:"start_over,omitempty"`
 }
+
+// ErrPartial marks the error of a backup or a file restore that completed except for the files that the error
+// names. The result that is returned with it is valid.
+var ErrPartial = errors.New("some files were skipped")
 
 // BackupProgress says how far a backup or a restore is.
 type BackupProgress struct {
@@ -61,11 +68,15 @@ type BackupDone struct {
 	NewBytes int64      `json:"new_bytes"`
 	Dropped  int64      `json:"dropped_bytes"`
 	Views    int        `json:"ledger_reads"` // more than one where something was deleted meanwhile
+
+	// Incomplete is how many of the contents lack blocks that the cluster could not supply.
+	Incomplete int `json:"incomplete_contents,omitempty"`
 }
 
 // BackupsAnswer lists states of backups by folder.
 type BackupsAnswer struct {
-	Backups []ReceiptBackup `json:"backups"`
+	Backups    []ReceiptBackup `json:"backups"`
+	Incomplete []string        `json:"incomplete,omitempty"` // ids of the folders whose backup lacks blocks
 }
 
 // BackupGoneRequest names a backup's folder by its random id.
@@ -173,12 +184,19 @@ func (b *began) Write(p []byte) (int, error) {
 	return b.w.Write(p)
 }
 
-// A line is one line of a streamed answer: progress, and at the end one of the others.
+// A line is one line of a streamed answer: progress, and at the end one of the others. With ErrPartial
+// the last line has both.
 type line struct {
 	Progress *BackupProgress `json:"progress,omitempty"`
 	Done     json.RawMessage `json:"done,omitempty"`
 	Problem  *Problem        `json:"problem,omitempty"`
 }
+
+// A partialProblem is a problem that came with a result.
+type partialProblem struct{ problem *Problem }
+
+func (p partialProblem) Error() string   { return p.problem.Error() }
+func (p partialProblem) Unwrap() []error { return []error{p.problem, ErrPartial} }
 
 // stream answers with lines while fn works.
 func stream[Q, A any](s *server, w http.ResponseWriter, r *http.Request, most int64, fn func(context.Context, Q, func(BackupProgress)) (A, error)) {
@@ -202,7 +220,12 @@ func stream[Q, A any](s *server, w http.ResponseWriter, r *http.Request, most in
 	if err != nil {
 		s.log.InfoContext(r.Context(), "admin request refused", "request", r.Pattern, "err", err)
 		detail, hint := s.explain(err)
-		_ = enc.Encode(line{Problem: &Problem{Title: http.StatusText(http.StatusUnprocessableEntity), Status: http.StatusUnprocessableEntity, Detail: detail, Hint: hint}})
+		const status = http.StatusUnprocessableEntity
+		end := line{Problem: &Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}}
+		if errors.Is(err, ErrPartial) {
+			end.Done, _ = json.Marshal(a) // the problem is sent in any case
+		}
+		_ = enc.Encode(end)
 		return
 	}
 	s.log.InfoContext(r.Context(), "admin request done", "request", r.Pattern)
@@ -214,7 +237,8 @@ func stream[Q, A any](s *server, w http.ResponseWriter, r *http.Request, most in
 
 // Backup writes a backup, however long it takes.
 func (c *Client) Backup(ctx context.Context, r BackupRequest, progress func(BackupProgress)) (a BackupDone, err error) {
-	return a, c.streamed(ctx, "/v1/backups", r, progress, &a)
+	err = c.streamed(ctx, "/v1/backups", r, progress, &a)
+	return a, err
 }
 
 // Backups lists the backups that the cluster knows of.
@@ -235,7 +259,8 @@ func (c *Client) BackupKeys(ctx context.Context) (KeysAnswer, error) {
 
 // RestoreFile brings files back from a backup.
 func (c *Client) RestoreFile(ctx context.Context, r RestoreFileRequest, progress func(BackupProgress)) (a RestoreFileDone, err error) {
-	return a, c.streamed(ctx, "/v1/backups/files", r, progress, &a)
+	err = c.streamed(ctx, "/v1/backups/files", r, progress, &a)
+	return a, err
 }
 
 // OpenLinks ends a restore.
@@ -282,6 +307,11 @@ func (c *Client) streamed(ctx context.Context, path string, in any, progress fun
 			return errors.New("the node ended before it had done this")
 		case err != nil:
 			return fmt.Errorf("read answer: %w", err)
+		case l.Problem != nil && l.Done != nil:
+			if err := json.Unmarshal(l.Done, out); err != nil {
+				return errors.Join(l.Problem, err)
+			}
+			return partialProblem{l.Problem}
 		case l.Problem != nil:
 			return l.Problem
 		case l.Done != nil:
