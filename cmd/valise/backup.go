@@ -26,6 +26,7 @@ import (
 // backupOptions are the flags of the commands in this file.
 type backupOptions struct {
 	keep, from, keys, passphrase, revocations, file string
+	path, sharedFolder                              string
 	lost, damaged, all, startOver                   bool
 }
 

@@ -2,7 +2,9 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -262,57 +264,109 @@ has run, nothing can be permanently deleted.`,
 }
 
 var restoreFileCommand = command{
-	name: "restore-file", short: "bring files of one account back from a backup",
+	name: "restore-file", short: "restore or repair files and folders from a backup",
 	long: `
-Brings one file of an account, or all of them, back from a backup into the
-running cluster, each in the newest version that the backup has. Nothing is
-overwritten: with --file, a file that is still there gets a new version; with
---all, a file that has changed since comes back as another file beside it, with
-the time of the backup in its name. What was deleted for good stays deleted. No
-links are made.`,
+Restores files of an account or a shared folder from a backup into the running
+cluster, each in the newest version that the backup has:
+
+  valise restore-file --from DIR --keys FILE --account ann@example.org --path Projects/plan.pdf
+  valise restore-file --from DIR --keys FILE --shared-folder Team --all
+
+Files return to the paths that they had, and missing folders are created. Nothing
+is overwritten. A single file that has changed since gets a new version, and keeps
+the replaced one. With a folder or --all, the saved content becomes a separate
+file with the time of the backup in its name. Permanently deleted files and
+versions stay deleted. No links are created.
+
+A path may lead into a shared folder. Shared folders below the selected folder are
+skipped: their files do not belong to the account. The files of an offboarded user
+are restored to the shared folder that received them, and never to a successor.
+
+Damaged versions of the selected files are repaired in place, so that links
+already sent work again. --damaged repairs everything that "valise scrub --list"
+reports as lost, and restores nothing else.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		fromFlags(c)
 		c.flags.StringVar(&c.opt.account, "account", "", "one of the account's addresses, or its id")
+		c.flags.StringVar(&c.opt.backup.sharedFolder, "shared-folder", "", "name or id of a shared folder, instead of --account")
+		c.flags.StringVar(&c.opt.backup.path, "path", "", "path of a file or folder, as it was in the backup")
 		c.flags.StringVar(&c.opt.backup.file, "file", "", "id of the file, as it was in the backup")
-		c.flags.BoolVar(&c.opt.backup.all, "all", false, "all files of the account")
+		c.flags.BoolVar(&c.opt.backup.all, "all", false, "all files of the account or shared folder")
+		c.flags.BoolVar(&c.opt.backup.damaged, "damaged", false, "repair all lost content of the cluster")
 		c.flags.BoolVar(&c.opt.json, "json", false, "print JSON")
 	},
 	run: func(ctx context.Context, c *call) error {
 		o := c.opt.backup
-		if o.from == "" || o.keys == "" || c.opt.account == "" || o.all == (o.file != "") {
-			return misused("restore-file", "--from, --keys, --account and either --file or --all are needed")
+		if o.from == "" || o.keys == "" {
+			return misused("restore-file", "--from and --keys are needed")
 		}
-		dir, err := filepath.Abs(o.from)
+		r := api.RestoreFileRequest{
+			Account: c.opt.account, SharedFolder: o.sharedFolder,
+			File: o.file, Path: o.path, All: o.all, Damaged: o.damaged,
+		}
+		if err := r.Validate(); err != nil {
+			return misused("restore-file", "%v", err)
+		}
+		var err error
+		r.Dir, err = filepath.Abs(o.from)
 		if err != nil {
 			return err
 		}
-		keys, err := c.unsealedKeys(ctx)
+		r.Keys, err = c.unsealedKeys(ctx)
 		if err != nil {
 			return err
 		}
 		shown := progress.On(c.stderr.Writer, 0)
-		a, err := c.client().RestoreFile(ctx, api.RestoreFileRequest{Dir: dir, Keys: keys, Account: c.opt.account, File: o.file, All: o.all}, backupProgress(shown))
+		a, err := c.client().RestoreFile(ctx, r, backupProgress(shown))
 		shown.End()
-		if err != nil {
+		if err != nil && !errors.Is(err, api.ErrPartial) {
 			return err
 		}
 		if c.opt.json {
-			return c.printJSON(a)
+			return errors.Join(err, c.printJSON(a))
 		}
-		for _, f := range a.Files {
-			switch f.Did {
-			case "new":
-				fmt.Fprintf(c.stdout, "new file     %s  %s\n", f.Into, f.Name)
-			case "version":
-				fmt.Fprintf(c.stdout, "version %-4d %s  %s\n", f.Version, f.Into, f.Name)
-			case "same":
-				fmt.Fprintf(c.stdout, "is there     %s  %s\n", f.Into, f.Name)
-			default:
-				fmt.Fprintf(c.stdout, "stays deleted %s  %s\n", f.File, f.Name)
-			}
+		if o.damaged && err == nil && len(a.Repaired) == 0 {
+			fmt.Fprintln(c.stdout, `No content is known to be lost. "valise scrub" checks every block.`)
 		}
-		fmt.Fprintf(c.stdout, "From the backup of %s.\n", a.At.Local().Format("2006-01-02 15:04:05 MST"))
-		return nil
+		c.printRestoredFiles(a)
+		return err
 	},
+}
+
+func (c *call) printRestoredFiles(a api.RestoreFileDone) {
+	repaired := len(a.Repaired) > 0
+	for _, f := range a.Files {
+		name := cmp.Or(f.Path, f.Name) // older nodes send no path
+		if f.Repaired > 0 {
+			repaired = true
+			fmt.Fprintf(c.stdout, "repaired     %s  %s (%s)\n", f.File, name, show.Plural(f.Repaired, "version"))
+		}
+		switch f.Did {
+		case "new":
+			fmt.Fprintf(c.stdout, "new file     %s  %s\n", f.Into, name)
+		case "version":
+			fmt.Fprintf(c.stdout, "version %-4d %s  %s (the newer content is kept as version %d)\n",
+				f.Version, f.Into, name, f.Version-1)
+		case "same":
+			if f.Repaired == 0 || f.Into != f.File {
+				fmt.Fprintf(c.stdout, "is there     %s  %s\n", f.Into, name)
+			}
+		default:
+			fmt.Fprintf(c.stdout, "stays deleted %s  %s\n", f.File, name)
+		}
+	}
+	for _, folder := range a.Folders {
+		fmt.Fprintf(c.stdout, "new folder   %s\n", folder)
+	}
+	for _, content := range a.Repaired {
+		fmt.Fprintf(c.stdout, "repaired     %s\n", content)
+	}
+	if a.SharedFolder != "" {
+		fmt.Fprintf(c.stdout, "Paths are in the shared folder %q.\n", a.SharedFolder)
+	}
+	if repaired {
+		fmt.Fprintln(c.stdout, "Links to the repaired files work again.")
+	}
+	fmt.Fprintf(c.stdout, "From the backup of %s.\n", a.At.Local().Format("2006-01-02 15:04:05 MST"))
 }

@@ -4,21 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"path"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/keys"
 	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/internal/retention"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit"
@@ -26,6 +26,14 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
+)
+
+// The values of api.RestoredFile.Did.
+const (
+	didNew     = "new"
+	didVersion = "version"
+	didSame    = "same"
+	didDeleted = "deleted"
 )
 
 // RestoreFile implements api.Admin.
@@ -36,14 +44,14 @@ func (a Admin) RestoreFile(ctx context.Context, r api.RestoreFileRequest, progre
 	return a.All.RestoreFile(ctx, vfs.Default, r, progress)
 }
 
-// RestoreFile brings files of one account back from a backup in fs, each in its newest version there, as
-// a new file or as a new version; it overwrites and deletes nothing. No link is made.
+// RestoreFile restores files of an account or a shared folder from a backup in fs, each in its newest version
+// there, as a new file or as a new version. It also repairs the damaged versions of those files. It overwrites and
+// deletes nothing, and creates no links.
+//
+// If some files cannot be restored or repaired, it handles the others and returns the result together with an
+// error that matches api.ErrPartial.
 func (b *Backups) RestoreFile(ctx context.Context, fs vfs.FS, r api.RestoreFileRequest, progress func(api.BackupProgress)) (out api.RestoreFileDone, err error) {
-	if (r.File == "") != r.All {
-		return out, errors.New("either one file or all of them")
-	}
-	account, err := operator.Operator{Cluster: b.Cluster}.Account(ctx, r.Account)
-	if err != nil {
+	if err := r.Validate(); err != nil {
 		return out, err
 	}
 	if !b.busy.TryLock() {
@@ -54,6 +62,13 @@ func (b *Backups) RestoreFile(ctx context.Context, fs vfs.FS, r api.RestoreFileR
 	defer cancel()
 	if err := b.Cluster.Ledger.ReadIndex(ctx); err != nil { // what another node has just changed or deleted is there, or is not
 		return out, hint.Ledger(err)
+	}
+	var account authz.AccountID
+	if r.Account != "" {
+		account, err = operator.Operator{Cluster: b.Cluster}.Account(ctx, r.Account)
+		if err != nil {
+			return out, err
+		}
 	}
 	saved, err := backup.Open(fs, r.Dir)
 	if err != nil {
@@ -66,29 +81,26 @@ func (b *Backups) RestoreFile(ctx context.Context, fs vfs.FS, r api.RestoreFileR
 	if err != nil {
 		return out, Hint(err)
 	}
-	out = api.RestoreFileDone{At: saved.Header.At, Files: []api.RestoredFile{}}
+	if progress == nil {
+		progress = func(api.BackupProgress) {}
+	}
+	f := &fileRestorer{n: b, keys: ringOf(keys), header: saved.Header, progress: progress}
+	f.out = api.RestoreFileDone{At: saved.Header.At, Files: []api.RestoredFile{}}
 	err = saved.View(keys, b.Cluster.FS, b.Cluster.FS.PathJoin(b.Cluster.Dir, ScratchDir), func(v *backup.View) error {
-		f := fileRestorer{n: b, v: v, keys: ringOf(keys), account: account, at: saved.Header.At}
-		files, err := f.find(r)
-		if err != nil {
-			return err
+		f.saved = v
+		if r.Damaged {
+			return f.repairLost(ctx)
 		}
-		for i, file := range files {
-			done, err := f.restore(ctx, file, r.All)
-			if err != nil {
-				return fmt.Errorf("file %s, %q: %w", file.ID, file.Name, err)
-			}
-			out.Files = append(out.Files, done)
-			if done.Did == "new" { // a new version tells of itself
-				b.Trail.Tell(audit.Event{Act: acts.FileRestored, Account: string(account), Files: []string{done.Into}})
-			}
-			if progress != nil {
-				progress(api.BackupProgress{Contents: i + 1, Of: len(files)})
-			}
-		}
-		return nil
+		return f.restoreSelected(ctx, r, account)
 	})
-	return out, Hint(err)
+	if err != nil {
+		return f.out, Hint(err)
+	}
+	if len(f.failures) > 0 {
+		return f.out, partialError("not everything could be restored from this backup", f.failures,
+			`try another backup; "valise backup verify" shows whether this one is damaged or incomplete`)
+	}
+	return f.out, nil
 }
 
 // ringOf is a keyring that has the secrets of a keys file, and is of no node.
@@ -102,172 +114,312 @@ func ringOf(k backup.Keys) *keys.Ring {
 	return ring
 }
 
-// A fileRestorer brings files of one account back.
+// A fileRestorer is one call of RestoreFile.
 type fileRestorer struct {
-	n       *Backups
-	v       *backup.View
-	keys    *keys.Ring
-	account authz.AccountID // of the cluster
-	at      time.Time       // of the backup
+	n        *Backups
+	saved    *backup.View
+	header   backup.Header
+	keys     *keys.Ring
+	progress func(api.BackupProgress)
+
+	selection
+	out      api.RestoreFileDone
+	failures []string
 }
 
-// readOnly is a backup's ledger, for functions that only read.
-type readOnly struct{ *backup.View }
+// fail records a file that this backup cannot restore.
+func (f *fileRestorer) fail(ctx context.Context, what string) {
+	f.n.Cluster.Log.ErrorContext(ctx, "cannot restore a file from the backup", "file", what)
+	f.failures = append(f.failures, what)
+}
 
-var _ authz.Reader = readOnly{}
-
-// find lists the files asked for, as the backup has them.
-func (f *fileRestorer) find(r api.RestoreFileRequest) (files []drive.File, err error) {
-	from, err := f.accountThen(r.Account)
-	if err != nil {
-		return nil, err
-	}
-	if r.All {
-		for file, err := range drive.Files(readOnly{f.v}, from) {
-			if err != nil {
-				return nil, err
-			}
-			if _, _, err := drive.Newest(readOnly{f.v}, file.ID); err == nil { // it was not in the trash
-				files = append(files, file)
-			}
+func (f *fileRestorer) restoreSelected(ctx context.Context, r api.RestoreFileRequest, account authz.AccountID) error {
+	err := f.n.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		s := selector{saved: f.saved, live: tx, foreign: f.header.Cluster != f.n.Cluster.File.Cluster}
+		if err := s.selectFiles(r, account); err != nil {
+			return err
 		}
-		return files, nil
+		f.selection = s.selection
+		if folder, err := tree.LoadShared(tx, f.into); err == nil {
+			f.out.SharedFolder = folder.Name
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	file, _, err := drive.Stored(readOnly{f.v}, authz.FileID(r.File))
-	if err == nil && file.Account != from {
-		err = fmt.Errorf("file %s: %w", r.File, drive.ErrNoFile)
+	for i, file := range f.files {
+		if err := f.repairAndRestore(ctx, file); err != nil {
+			return fmt.Errorf("restore file %s, %q: %w", file.ID, file.path(), err)
+		}
+		f.progress(api.BackupProgress{Contents: i + 1, Of: len(f.files)})
 	}
+	for _, folder := range f.emptyFolders {
+		if err := f.restoreFolder(ctx, folder); err != nil {
+			return fmt.Errorf("restore folder %q: %w", folder.Path, err)
+		}
+	}
+	return nil
+}
+
+func (f *fileRestorer) repairAndRestore(ctx context.Context, file savedFile) error {
+	repaired, unrepaired, err := f.repairVersions(ctx, file)
+	if err != nil {
+		return err
+	}
+	done, err := f.restore(ctx, file)
+	if errors.Is(err, backup.ErrDamaged) {
+		f.fail(ctx, fmt.Sprintf("%q: the backup does not have all of its blocks", file.path()))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if done.Did == didSame && done.Into == string(file.ID) && slices.Contains(unrepaired, done.Version) {
+		return nil // it is reported as a failure, and must not be listed as present
+	}
+	done.Repaired = repaired
+	f.out.Files = append(f.out.Files, done)
+	return nil
+}
+
+// A plan says what restoring one file does to the present state of the cluster.
+type plan struct {
+	api.RestoredFile
+	folder   targetFolder  // for a new file
+	replaced drive.Version // for a new version
+}
+
+// decide plans how to restore a version. roots has its root in the backup and, once it has been stored again, the
+// new one: the two differ after a change of keys, or in another drive.
+//
+// A file that has changed since the backup gets a new version if it was requested by itself. Nobody has looked at each
+// file of a folder, so there the saved content becomes a separate file.
+func (f *fileRestorer) decide(tx *replication.Tx, file savedFile, then drive.Version, roots ...cid.Cid) (plan, error) {
+	p := plan{RestoredFile: api.RestoredFile{File: string(file.ID), Name: file.Name, Path: file.path()}}
+	deleted, err := f.permanentlyDeleted(tx, file.ID, then)
+	if err != nil || deleted {
+		p.Did = didDeleted
+		return p, err
+	}
+	there, now, err := drive.Newest(tx, file.ID)
+	if err != nil && !errors.Is(err, drive.ErrNoFile) {
+		return p, err
+	}
+	exists := err == nil
+	own := exists && there.Account == f.into
+	switch {
+	case exists && slices.Contains(roots, now.Root) && (own || tree.May(tx, f.user, there.Account) > 0):
+		p.Did = didSame
+		p.Version = now.Number
+	case own && f.single:
+		p.Did = didVersion
+		p.Version = now.Number + 1
+		p.replaced = now
+	default:
+		return f.planNewFile(tx, p, file, own, roots)
+	}
+	p.Into = string(file.ID)
+	if e, err := tree.Find(tx, f.into, file.ID); err == nil { // it may have been moved
+		p.Path, err = tree.Path(tx, e)
+		return p, err
+	}
+	return p, nil
+}
+
+func (f *fileRestorer) planNewFile(tx authz.Reader, p plan, file savedFile, beside bool, roots []cid.Cid) (plan, error) {
+	p.Did = didNew
+	p.Version = 1
+	dated := nameBeside(file.Name, f.header.At)
+	if beside {
+		p.Name = dated
+	}
+	if file.attachment {
+		p.Path = path.Join(file.folder, p.Name)
+		return p, nil
+	}
+	folder, err := findFolder(tx, f.into, file.folder)
+	if err != nil {
+		return p, err
+	}
+	name, same, err := findName(tx, f.into, folder.id, p.Name, dated, roots)
+	p.folder = folder
+	p.Name = name
+	p.Path = path.Join(folder.path, name)
+	if same.ID != "" {
+		p.Did = didSame
+		p.Into = string(same.ID)
+		p.Version = same.Version
+	}
+	return p, err
+}
+
+func (p plan) writes() bool { return p.Did == didNew || p.Did == didVersion }
+
+// permanentlyDeleted reports whether a file, or the saved version of it, has been permanently deleted.
+func (f *fileRestorer) permanentlyDeleted(tx *replication.Tx, id authz.FileID, saved drive.Version) (bool, error) {
+	if _, err := drive.LoadDeletion(tx, id); !errors.Is(err, drive.ErrNoFile) {
+		return err == nil, err
+	}
+	if drive.VersionDeleted(tx, id, saved) {
+		return true, nil
+	}
+	// Earlier releases left no record of a deleted version. One that is gone, and can neither have been thinned out
+	// nor have expired, was deleted.
+	kept, err := retention.VersionsKept(tx)
+	if err != nil || kept > 0 && f.n.Cluster.Now().Sub(f.header.At) >= kept {
+		return false, err
+	}
+	file, _, err := drive.Stored(tx, id)
 	if errors.Is(err, drive.ErrNoFile) {
-		err = hint.Add(fmt.Errorf("the backup has no such file of this account: %w", err), "it was made after the backup, or deleted before; --all shows what there is")
+		return false, nil
 	}
-	return []drive.File{file}, err
+	if err != nil || saved.Passing || saved.Number >= file.Newest {
+		return false, err
+	}
+	if _, err := drive.Numbered(tx, id, saved.Number); !errors.Is(err, drive.ErrNoVersion) {
+		return false, err
+	}
+	if _, _, err := drive.WithRoot(tx, id, saved.Root); !errors.Is(err, drive.ErrNoVersion) {
+		return false, err // another version has the same content
+	}
+	return true, nil
 }
 
-// accountThen finds the account in the backup: by its id, or, where a cluster was made anew, by its address.
-func (f *fileRestorer) accountThen(named string) (authz.AccountID, error) {
-	if _, err := authz.LoadAccount(readOnly{f.v}, f.account); err == nil {
-		return f.account, nil
-	}
-	address, err := authz.ParseTypedAddress(named)
-	if err == nil {
-		var box authz.Mailbox
-		if box, err = authz.FindMailbox(readOnly{f.v}, address); err == nil {
-			return box.Account, nil
-		}
-	}
-	return "", hint.Add(fmt.Errorf("the backup has no account %q", named), "name the account by an address that it had then")
-}
+// errNothingToWrite aborts a transaction, so that content that nothing refers to is not recorded.
+var errNothingToWrite = errors.New("nothing to write")
 
-// restore brings one file back. Where the cluster has the file in another state, that goes on: one file
-// asked for becomes its newest version, all at once become files beside those that there are.
-func (f *fileRestorer) restore(ctx context.Context, file drive.File, beside bool) (api.RestoredFile, error) {
-	n, out := f.n, api.RestoredFile{File: string(file.ID), Name: file.Name}
-	_, then, err := drive.Stored(readOnly{f.v}, file.ID)
+// restore brings back the newest version that the backup has of a file.
+func (f *fileRestorer) restore(ctx context.Context, file savedFile) (api.RestoredFile, error) {
+	_, then, err := drive.Stored(f.saved, file.ID)
 	if err != nil {
-		return out, err
+		return api.RestoredFile{}, err
 	}
-	var there drive.File
-	err = n.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		if _, err := drive.LoadDeletion(tx, file.ID); err == nil {
-			out.Did = "deleted"
-			return nil
-		}
-		var now drive.Version
-		there, now, err = drive.Newest(tx, file.ID)
-		sharedAsItWas := err == nil && now.Root.Equals(then.Root) && tree.May(tx, f.account, there.Account) > 0
-		if errors.Is(err, drive.ErrNoFile) || err == nil && there.Account != f.account && !sharedAsItWas {
-			there = drive.File{}
-			return nil
-		}
-		if err == nil && now.Root.Equals(then.Root) {
-			out.Did, out.Into, out.Version = "same", string(there.ID), now.Number
-		}
+	var p plan
+	err = f.n.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		p, err = f.decide(tx, file, then, then.Root)
 		return err
 	})
-	if err != nil || out.Did != "" {
-		return out, err
+	if err != nil || !p.writes() {
+		return p.RestoredFile, err
 	}
-	key, err := then.RootKey(f.keys)
+	up, err := f.store(ctx, then)
 	if err != nil {
-		return out, err
+		return api.RestoredFile{}, err
 	}
-	content, err := store.OpenFile(ctx, then.Root, key, savedBlocks{f.v})
-	if err != nil {
-		return out, err
-	}
-	defer content.Close()
-	if there.ID != "" && !beside {
-		up, err := n.Contents.Keep(ctx, f.account, then.MediaType, content)
+	fresh, folders, now := drive.NewFileID(), newFolderIDs(file.folder), f.n.Cluster.Now()
+	err = f.n.Contents.RecordContent(ctx, &up, func(tx *replication.Tx) (err error) {
+		p, err = f.decide(tx, file, then, then.Root, up.Content.Root) // storing may have taken long
 		if err != nil {
-			return out, n.putErrorOf(err)
+			return err
 		}
-		now, _, err := n.Links.Renew(ctx, f.account, there.ID, up)
-		out.Did, out.Into, out.Version = "version", string(now.ID), now.Newest
-		return out, n.putErrorOf(err)
-	}
-	if there.ID != "" {
-		out.Name = nameBeside(file.Name, f.at)
-	}
-	out.Did, out.Version = "new", 1
-	up, err := n.Contents.Keep(ctx, f.account, then.MediaType, content)
-	if err != nil {
-		return out, n.putErrorOf(err)
-	}
-	fresh, now := drive.NewFileID(), n.Cluster.Now()
-	var folders []authz.FileID
-	path := f.folderOf(file)
-	for range strings.Split(path, "/") {
-		folders = append(folders, drive.NewFileID())
-	}
-	err = n.Contents.RecordContent(ctx, &up, func(tx *replication.Tx) error {
-		if path != "" {
-			e, err := drive.Return(tx, f.account, fresh, path+out.Name, folders, up.Content, now)
-			if out.Into = string(e.ID); err == nil && e.ID != fresh {
-				out.Did = "same"
+		if !p.writes() {
+			return errNothingToWrite
+		}
+		if err := checkReceives(tx, f.into); err != nil {
+			return err
+		}
+		switch {
+		case p.Did == didVersion:
+			return f.addVersion(tx, file.ID, p.replaced, up.Content, now)
+		case file.attachment:
+			id, err := drive.Attach(tx, fresh, authz.Sending{Account: f.into, Created: now}, p.Name, up.Content)
+			p.Into = string(id)
+			if id != fresh {
+				p.Did = didSame // a file of that name has this very content
 			}
 			return err
 		}
-		id, err := drive.Attach(tx, fresh, authz.Sending{Account: f.account, Created: now}, out.Name, up.Content)
-		if out.Into = string(id); err == nil && id != fresh {
-			out.Did = "same" // a file of that name has this very content
+		folder, err := f.makeFolder(tx, p.folder, folders, now)
+		if err != nil {
+			return err
 		}
+		p.Into = string(fresh)
+		_, err = drive.Add(tx, f.into, fresh, folder, p.Name, up.Content, tree.By{Account: f.into, At: now})
 		return err
 	})
-	return out, err
+	if err != nil && !errors.Is(err, errNothingToWrite) {
+		return api.RestoredFile{}, f.n.Links.PutError(err)
+	}
+	switch p.Did {
+	case didNew:
+		f.n.Trail.Tell(audit.Event{Act: acts.FileRestored, Account: string(f.into), Files: []string{p.Into}})
+	case didVersion:
+		f.n.Trail.TellVersion(acts.FileReplaced, f.into, file.ID, up.Content)
+	}
+	return p.RestoredFile, nil
 }
 
-// folderOf is the folder that a file was in, with a slash behind it; empty for an attachment.
-func (f *fileRestorer) folderOf(file drive.File) string {
-	e, err := tree.Find(readOnly{f.v}, file.Account, file.ID)
-	if err != nil || e.Parent == tree.Attachments || e.Parent == tree.Trash {
-		return ""
-	}
-	path, err := tree.Path(readOnly{f.v}, e)
+// store decrypts a version from the backup and stores it like an upload.
+func (f *fileRestorer) store(ctx context.Context, v drive.Version) (contents.PlacedContent, error) {
+	key, err := v.RootKey(f.keys)
 	if err != nil {
-		return ""
+		return contents.PlacedContent{}, err
 	}
-	return strings.TrimSuffix(path, e.Name)
+	content, err := store.OpenFile(ctx, v.Root, key, f.saved)
+	if err != nil {
+		return contents.PlacedContent{}, err
+	}
+	defer content.Close()
+	up, err := f.n.Contents.Keep(ctx, f.into, v.MediaType, content)
+	if err != nil {
+		return up, f.n.Links.PutError(err)
+	}
+	up.Content.Attributes = v.Attributes
+	return up, nil
 }
 
-func (b *Backups) putErrorOf(err error) error {
-	if err == nil {
+// replacedName names a version that a restore has replaced. Versions with a name are not thinned out.
+const replacedName = "Before restore from backup"
+
+func (f *fileRestorer) addVersion(tx *replication.Tx, id authz.FileID, replaced drive.Version, c drive.Content, now time.Time) error {
+	if replaced.Passing && replaced.Name == "" {
+		if err := drive.Name(tx, id, replaced.Number, replacedName); err != nil {
+			return err
+		}
+	}
+	_, err := drive.Replace(tx, f.into, id, c, now)
+	return err
+}
+
+// makeFolder creates the missing folders of a path, and returns the id of the last one.
+func (f *fileRestorer) makeFolder(tx *replication.Tx, at targetFolder, ids []authz.FileID, now time.Time) (authz.FileID, error) {
+	e, err := tree.MakeFolders(tx, f.into, topOf(tx, f.into), at.path, ids, tree.By{Account: f.into, At: now})
+	return e.ID, err
+}
+
+// restoreFolder creates a folder that was empty in the backup, unless it still exists, at its path or elsewhere, or
+// has been permanently deleted.
+func (f *fileRestorer) restoreFolder(ctx context.Context, folder tree.Inner) error {
+	ids, now := newFolderIDs(folder.Path), f.n.Cluster.Now()
+	var at targetFolder
+	err := f.n.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		lives, err := tree.Lives(tx, folder.ID)
+		if err != nil && !errors.Is(err, tree.ErrNone) {
+			return err
+		}
+		_, deleted := tx.Get(append(drive.FolderTombstonePrefix(), folder.ID...))
+		if lives || deleted || isShared(tx, authz.AccountID(folder.ID)) {
+			return errNothingToWrite
+		}
+		at, err = findFolder(tx, f.into, folder.Path)
+		if err != nil {
+			return err
+		}
+		if at.id != "" {
+			return errNothingToWrite
+		}
+		if err := checkReceives(tx, f.into); err != nil {
+			return err
+		}
+		_, err = f.makeFolder(tx, at, ids, now)
+		return err
+	})
+	if errors.Is(err, errNothingToWrite) {
 		return nil
 	}
-	return b.Links.PutError(err)
-}
-
-// nameBeside is the name of a file that comes to stand beside one of the same name.
-func nameBeside(name string, at time.Time) string {
-	ext := path.Ext(name)
-	return authz.CleanName(strings.TrimSuffix(name, ext) + " (" + at.UTC().Format("2006-01-02 15.04") + ")" + ext)
-}
-
-// savedBlocks reads a file's blocks from a backup.
-type savedBlocks struct{ v *backup.View }
-
-var _ store.Source = savedBlocks{}
-
-// Blocks implements store.Source.
-func (b savedBlocks) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
-	return b.v.Blocks(ctx, want)
+	if err == nil {
+		f.out.Folders = append(f.out.Folders, at.path)
+	}
+	return err
 }

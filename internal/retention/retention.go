@@ -48,6 +48,13 @@ func FilesKept(tx *replication.Tx) (time.Duration, error) {
 	return r.Files, err
 }
 
+// VersionsKept returns how long a version is kept after it was replaced; 0 means that versions do not expire.
+func VersionsKept(tx *replication.Tx) (time.Duration, error) {
+	var r record
+	_, err := records.Get(tx, Key, &r)
+	return r.Versions, err
+}
+
 // leastLife is longer than a letter waits, a complaint takes, and a node is away.
 const leastLife = 30 * 24 * time.Hour
 

@@ -28,7 +28,7 @@ type BackupAdmin interface {
 	// or without a journal where Lost confirms that there is none.
 	// The journal, nil with Lost, is read once, as it is replayed.
 	OpenLinks(ctx context.Context, r OpenRequest, journal io.Reader) (Replayed, error)
-	// RestoreFile brings files of one account back from a backup.
+	// RestoreFile restores or repairs files of an account or a shared folder from a backup.
 	RestoreFile(ctx context.Context, r RestoreFileRequest, progress func(BackupProgress)) (RestoreFileDone, error)
 }
 
@@ -110,30 +110,62 @@ type Replayed struct {
 	Holds    int `json:"holds,omitempty"`    // legal holds that were placed again
 }
 
-// RestoreFileRequest names what is to come back: one file, or all of the account.
+// RestoreFileRequest selects what to restore. It sets either Damaged alone, or one of Account and SharedFolder
+// together with one of File, Path and All.
 type RestoreFileRequest struct {
 	Dir     string `json:"dir"`
 	Keys    []byte `json:"keys"` // as KeysAnswer has them
 	Account string `json:"account"`
 	File    string `json:"file,omitempty"`
 	All     bool   `json:"all,omitempty"`
+
+	SharedFolder string `json:"shared_folder,omitempty"` // its name or id
+	Path         string `json:"path,omitempty"`          // of a file or folder at the time of the backup
+	Damaged      bool   `json:"damaged,omitempty"`       // repair all content that the cluster has reported as lost
+}
+
+// Validate checks that the request has a valid combination of selectors.
+func (r RestoreFileRequest) Validate() error {
+	selectors := 0
+	for _, set := range []bool{r.File != "", r.Path != "", r.All, r.Damaged} {
+		if set {
+			selectors++
+		}
+	}
+	switch {
+	case selectors != 1:
+		return errors.New("exactly one of --path, --file, --all and --damaged is needed")
+	case r.Damaged && (r.Account != "" || r.SharedFolder != ""):
+		return errors.New("--damaged applies to the whole cluster: omit --account and --shared-folder")
+	case !r.Damaged && (r.Account == "") == (r.SharedFolder == ""):
+		return errors.New("either --account or --shared-folder is needed")
+	}
+	return nil
 }
 
 // RestoreFileDone says what came back.
 type RestoreFileDone struct {
 	At    time.Time      `json:"at"` // of the backup
 	Files []RestoredFile `json:"files"`
+
+	SharedFolder string `json:"shared_folder,omitempty"` // the name of the shared folder that the paths are in, if any
+
+	Folders  []string `json:"folders,omitempty"`  // paths of empty folders that were created again
+	Repaired []string `json:"repaired,omitempty"` // with Damaged: descriptions of the repaired content
 }
 
 // RestoredFile is what became of one file of the backup.
 type RestoredFile struct {
 	File string `json:"file"` // its id in the backup
 	Name string `json:"name"`
-	// Did is new: a new file; version: a new version of the file; same: the cluster has it; deleted: it
-	// was deleted for good since, and stays so.
+	// Did is new: a new file; version: a new version of the file; same: the cluster has it; deleted: the
+	// file or that version of it has been permanently deleted, and is not restored.
 	Did     string `json:"did"`
 	Into    string `json:"into,omitempty"` // the id of the file that has it now
 	Version uint32 `json:"version,omitempty"`
+
+	Path     string `json:"path,omitempty"`     // from the top of the drive or shared folder
+	Repaired int    `json:"repaired,omitempty"` // damaged versions of the file whose blocks were repaired
 }
 
 // backupRoutes serves what BackupAdmin has.

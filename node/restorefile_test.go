@@ -1,0 +1,271 @@
+package node
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/driveclient"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A fileRestoreFixture is a node with one user, and a folder for its backup.
+type fileRestoreFixture struct {
+	t     *testing.T
+	node  *Node
+	owner authz.AccountID
+	drive *driveclient.Client
+	disk  vfs.FS
+	keys  []byte
+}
+
+func newFileRestoreFixture(t *testing.T) *fileRestoreFixture {
+	t.Helper()
+	n := running(t)
+	id := account(t, n)
+	return &fileRestoreFixture{t: t, node: n, owner: id, drive: driveOf(t, n, id), disk: vfs.NewMem()}
+}
+
+func (f *fileRestoreFixture) backUp() {
+	f.t.Helper()
+	must[api.BackupDone](f.t)(f.node.Backup(f.t.Context(), BackupOptions{FS: f.disk, Dir: "/backup"}))
+	f.keys = must[api.KeysAnswer](f.t)(f.node.Admin().BackupKeys(f.t.Context())).Keys
+}
+
+func (f *fileRestoreFixture) arrange(step api.DriveStep) api.DriveEntry {
+	f.t.Helper()
+	return must[api.Arranged](f.t)(f.drive.Arrange(f.t.Context(), step)).Entries[0]
+}
+
+func (f *fileRestoreFixture) store(folder, name, text string) api.DriveEntry {
+	f.t.Helper()
+	return must[api.DriveEntry](f.t)(f.drive.Store(f.t.Context(), folder, name, "", strings.NewReader(text), 0))
+}
+
+func (f *fileRestoreFixture) replace(file api.DriveEntry, text string) api.DriveEntry {
+	f.t.Helper()
+	return must[api.DriveEntry](f.t)(f.drive.Store(f.t.Context(), file.ID, "", file.CID, strings.NewReader(text), 0))
+}
+
+func (f *fileRestoreFixture) try(r api.RestoreFileRequest) (api.RestoreFileDone, error) {
+	r.Dir = "/backup"
+	r.Keys = f.keys
+	if r.Account == "" && r.SharedFolder == "" {
+		r.Account = "sender@example.org"
+	}
+	return f.node.RestoreFile(f.t.Context(), f.disk, r, nil)
+}
+
+// restore checks what became of each file, by its path.
+func (f *fileRestoreFixture) restore(r api.RestoreFileRequest, want map[string]string) api.RestoreFileDone {
+	f.t.Helper()
+	done := must[api.RestoreFileDone](f.t)(f.try(r))
+	got := map[string]string{}
+	for _, file := range done.Files {
+		got[strings.ReplaceAll(file.Path, done.At.UTC().Format("2006-01-02 15.04"), "DATE")] = file.Did
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		f.t.Errorf("restore %+v (-want +got):\n%s", r, diff)
+	}
+	return done
+}
+
+func (f *fileRestoreFixture) refused(r api.RestoreFileRequest, hint string) {
+	f.t.Helper()
+	done, err := f.try(r)
+	if err == nil || !strings.Contains(Hint(err), hint) || len(done.Files) > 0 {
+		f.t.Errorf("restore %+v: %+v, %v, hint %q; want a hint with %q", r, done.Files, err, Hint(err), hint)
+	}
+}
+
+func (f *fileRestoreFixture) expect(d *driveclient.Client, path, want string) {
+	f.t.Helper()
+	e := must[api.DriveEntry](f.t)(d.Stat(f.t.Context(), "", path))
+	content := must[io.ReadCloser](f.t)(d.Open(f.t.Context(), e.ID, 0, 0, ""))
+	defer content.Close()
+	if got := must[[]byte](f.t)(io.ReadAll(content)); string(got) != want {
+		f.t.Errorf("%s has %q, want %q", path, got, want)
+	}
+}
+
+func TestRestoreFile_ByPathAndFolder(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	year := f.arrange(api.DriveStep{Make: "Projects/2026"})
+	f.arrange(api.DriveStep{Make: "Projects/Empty"})
+	top := f.store(api.DriveTop, "top.txt", "at the top")
+	modified := time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
+	f.arrange(api.DriveStep{Touch: top.ID, Modified: modified})
+	f.store(year.ID, "plan.txt", "the plan")
+	f.store(year.Parent, "notes.txt", "the notes")
+	put := api.PutRequest{Account: string(f.owner), Name: "sent.txt"}
+	sent := must[api.PutDone](t)(f.node.Admin().Put(ctx, put, strings.NewReader("was sent")))
+	f.backUp()
+	for _, id := range []string{top.ID, year.Parent, sent.File} {
+		f.arrange(api.DriveStep{Delete: id})
+	}
+
+	f.restore(api.RestoreFileRequest{File: top.ID}, map[string]string{"top.txt": "new"})
+	f.expect(f.drive, "top.txt", "at the top")
+	if e := must[api.DriveEntry](t)(f.drive.Stat(ctx, "", "top.txt")); !e.Modified.Equal(modified) {
+		t.Errorf("modified %v, want %v", e.Modified, modified)
+	}
+	f.restore(api.RestoreFileRequest{Path: "/projects/2026/PLAN.txt"}, map[string]string{"Projects/2026/plan.txt": "new"})
+	f.expect(f.drive, "Projects/2026/plan.txt", "the plan")
+	done := f.restore(api.RestoreFileRequest{Path: "Projects/"},
+		map[string]string{"Projects/2026/plan.txt": "same", "Projects/notes.txt": "new"})
+	if diff := cmp.Diff([]string{"Projects/Empty"}, done.Folders); diff != "" {
+		t.Error(diff)
+	}
+	must[api.DriveEntry](t)(f.drive.Stat(ctx, "", "Projects/Empty"))
+	f.restore(api.RestoreFileRequest{Path: "Attachments/sent.txt"}, map[string]string{"Attachments/sent.txt": "new"})
+	done = f.restore(api.RestoreFileRequest{All: true}, map[string]string{
+		"top.txt": "same", "Projects/2026/plan.txt": "same", "Projects/notes.txt": "same", "Attachments/sent.txt": "same",
+	})
+	if len(done.Folders) > 0 {
+		t.Errorf("a second restore created %q", done.Folders)
+	}
+	for _, path := range []string{"Projects/absent", "top.txt/below", "../Projects"} {
+		f.refused(api.RestoreFileRequest{Path: path}, "as it was at the time of the backup")
+	}
+}
+
+func TestRestoreFile_KeepsNewerContent(t *testing.T) {
+	t.Parallel()
+	f := newFileRestoreFixture(t)
+	work, blocked := f.arrange(api.DriveStep{Make: "Work"}), f.arrange(api.DriveStep{Make: "Blocked"})
+	changed := f.store(work.ID, "changed.txt", "old")
+	displaced := f.store(work.ID, "taken.txt", "first owner of the name")
+	moved := f.store(work.ID, "moved.txt", "moved")
+	f.store(blocked.ID, "inner.txt", "inner")
+	f.backUp()
+	f.replace(changed, "new")
+	f.arrange(api.DriveStep{Delete: displaced.ID})
+	f.store(work.ID, "taken.txt", "second owner of the name")
+	f.arrange(api.DriveStep{Move: moved.ID, In: api.DriveTop})
+	f.arrange(api.DriveStep{Delete: blocked.ID})
+	f.store(api.DriveTop, "Blocked", "a file now")
+
+	for _, did := range []string{"new", "same"} {
+		f.restore(api.RestoreFileRequest{All: true}, map[string]string{
+			"Work/changed (DATE).txt": did, "Work/taken (DATE).txt": did, "Blocked (restored)/inner.txt": did,
+			"moved.txt": "same",
+		})
+	}
+	f.expect(f.drive, "Work/changed.txt", "new")
+	f.expect(f.drive, "Work/taken.txt", "second owner of the name")
+
+	f.restore(api.RestoreFileRequest{Path: "Work/changed.txt"}, map[string]string{"Work/changed.txt": "version"})
+	f.expect(f.drive, "Work/changed.txt", "old")
+	versions := must[api.FileVersions](t)(f.drive.Versions(t.Context(), changed.ID)).Versions
+	if len(versions) != 3 || versions[1].Name == "" {
+		t.Errorf("the replaced version has no name, so it can be thinned out: %+v", versions)
+	}
+}
+
+func TestRestoreFile_SharedFolder(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	added := must[api.AccountAdded](t)(f.node.Admin().AddAccount(ctx, api.AccountRequest{Address: "bob@example.org"}))
+	bob := driveOf(t, f.node, authz.AccountID(added.Account))
+	inner, later := f.arrange(api.DriveStep{Make: "Team/Reports"}), f.arrange(api.DriveStep{Make: "Later"})
+	team := share(t, f.drive, api.ShareFolderRequest{
+		Folder: inner.Parent, Members: []api.FolderMember{{Address: "bob@example.org", May: "read"}},
+	})
+	f.store(inner.ID, "q1.txt", "first quarter")
+	readme, plan := f.store(team.ID, "readme.txt", "read me"), f.store(team.ID, "plan.txt", "old plan")
+	f.backUp()
+	f.arrange(api.DriveStep{Delete: inner.ID})
+	f.arrange(api.DriveStep{Delete: readme.ID})
+	f.replace(plan, "new plan")
+	share(t, f.drive, api.ShareFolderRequest{Folder: later.ID})
+
+	f.restore(api.RestoreFileRequest{All: true}, map[string]string{})
+	f.restore(api.RestoreFileRequest{SharedFolder: "team", Path: "Reports"}, map[string]string{"Reports/q1.txt": "new"})
+	f.expect(bob, "Team/Reports/q1.txt", "first quarter")
+	f.restore(api.RestoreFileRequest{Account: "bob@example.org", Path: "Team/readme.txt"}, map[string]string{"readme.txt": "new"})
+	f.expect(f.drive, "Team/readme.txt", "read me")
+	f.restore(api.RestoreFileRequest{SharedFolder: team.ID, File: plan.ID}, map[string]string{"plan.txt": "version"})
+	f.expect(bob, "Team/plan.txt", "old plan")
+	f.restore(api.RestoreFileRequest{SharedFolder: "Team", All: true},
+		map[string]string{"Reports/q1.txt": "same", "readme.txt": "same", "plan.txt": "same"})
+	f.refused(api.RestoreFileRequest{SharedFolder: "Absent", All: true}, "valise cluster folders")
+	f.refused(api.RestoreFileRequest{SharedFolder: "Later", All: true}, "--account "+string(f.owner))
+}
+
+func TestRestoreFile_SuccessorGetsNoFilesOfThePredecessor(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	private := f.store(api.DriveTop, "private.txt", "private")
+	f.backUp()
+	f.arrange(api.DriveStep{Delete: private.ID})
+	successor := api.AccountRequest{Address: "sender@example.org", Successor: true}
+	must[api.AccountAdded](t)(f.node.Admin().AddAccount(ctx, successor))
+
+	for _, r := range []api.RestoreFileRequest{{All: true}, {File: private.ID}, {Path: "private.txt"}} {
+		f.refused(r, "--account "+string(f.owner))
+	}
+	f.restore(api.RestoreFileRequest{Account: string(f.owner), All: true}, map[string]string{"private.txt": "new"})
+
+	// In a new cluster the account has another id, and its address identifies it until that is passed on.
+	f.node = running(t)
+	f.drive = driveOf(t, f.node, account(t, f.node))
+	f.restore(api.RestoreFileRequest{All: true}, map[string]string{"private.txt": "new"})
+	f.expect(f.drive, "private.txt", "private")
+	must[api.AccountAdded](t)(f.node.Admin().AddAccount(ctx, successor))
+	f.refused(api.RestoreFileRequest{All: true}, "only restored to the account that had them")
+}
+
+func TestRestoreFile_PermanentlyDeletedStaysDeleted(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	redacted := f.replace(f.store(api.DriveTop, "redacted.txt", "draft"), "secret")
+	purged := f.store(api.DriveTop, "purged.txt", "gone")
+	unrecorded := f.store(api.DriveTop, "unrecorded.txt", "deleted by an earlier release")
+	thinned := f.replace(f.store(api.DriveTop, "thinned.txt", "draft"), "thinned out")
+	empty := f.arrange(api.DriveStep{Make: "Empty"})
+	f.backUp()
+	f.replace(redacted, "harmless")
+	for _, file := range []api.DriveEntry{unrecorded, thinned} {
+		f.replace(file, "newer")
+		err := f.node.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+			_, err := drive.Drop(tx, authz.FileID(file.ID), drive.Dropping{Number: file.Version})
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.arrange(api.DriveStep{Delete: purged.ID})
+	f.arrange(api.DriveStep{Delete: empty.ID})
+	err := errors.Join(f.drive.DeleteVersion(ctx, redacted.ID, 2), f.drive.Purge(ctx, purged.ID), f.drive.Purge(ctx, empty.ID))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.restore(api.RestoreFileRequest{File: thinned.ID}, map[string]string{"thinned.txt": "version"})
+	all := map[string]string{
+		"redacted.txt": "deleted", "purged.txt": "deleted", "unrecorded.txt": "deleted", "thinned.txt": "same",
+	}
+	f.restore(api.RestoreFileRequest{File: redacted.ID}, map[string]string{"redacted.txt": "deleted"})
+	f.restore(api.RestoreFileRequest{All: true}, all)
+	f.expect(f.drive, "redacted.txt", "harmless")
+	f.arrange(api.DriveStep{Delete: redacted.ID})
+	done := f.restore(api.RestoreFileRequest{All: true}, all)
+	if len(done.Folders) > 0 {
+		t.Errorf("permanently deleted folders were restored: %q", done.Folders)
+	}
+
+	// Under a retention period, a version that is gone without a record has expired.
+	must[api.Kept](t)(f.node.admin().Keep(ctx, api.KeepRequest{Versions: time.Second}))
+	eventually(t, "the period to pass", func() bool { return f.node.cluster.Now().After(done.At) })
+	f.restore(api.RestoreFileRequest{File: unrecorded.ID}, map[string]string{"unrecorded.txt": "version"})
+	f.restore(api.RestoreFileRequest{File: redacted.ID}, map[string]string{"redacted.txt": "deleted"})
+}

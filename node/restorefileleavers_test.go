@@ -1,0 +1,122 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/replication"
+)
+
+func (f *fileRestoreFixture) employee() employee {
+	return employee{Client: f.drive, t: f.t, n: f.node, id: f.owner, address: "sender@example.org"}
+}
+
+func (f *fileRestoreFixture) setStatus(status string) {
+	f.t.Helper()
+	r := api.ChangeAccountRequest{Account: string(f.owner), Status: status}
+	must[api.AccountStatus](f.t)(f.node.Admin().ChangeAccount(f.t.Context(), r))
+}
+
+func TestRestoreFile_FollowsAnOffboarding(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	leaver, carol := f.employee(), hire(t, f.node, "carol")
+	const folder = "Files of sender@example.org"
+	projects, later := f.arrange(api.DriveStep{Make: "Projects"}), f.arrange(api.DriveStep{Make: "Later"})
+	f.store(api.DriveTop, "same.txt", "same")
+	f.store(later.ID, "shared.txt", "shared after the backup")
+	plan, offer := f.store(projects.ID, "plan.txt", "old plan"), f.store(projects.ID, "offer.txt", "offer")
+	put := api.PutRequest{Account: string(f.owner), Name: "sent.txt"}
+	sent := must[api.PutDone](t)(f.node.Admin().Put(ctx, put, strings.NewReader("was sent")))
+	f.backUp()
+	f.replace(plan, "overwritten on the last day")
+	f.arrange(api.DriveStep{Delete: offer.ID})
+	f.arrange(api.DriveStep{Delete: sent.File})
+	share(t, f.drive, api.ShareFolderRequest{Folder: later.ID})
+	offboard(t, leaver, carol, "revoke")
+
+	f.restore(api.RestoreFileRequest{Path: "Projects/plan.txt"}, map[string]string{"Projects/plan.txt": "version"})
+	want := map[string]string{
+		"same.txt": "same", "Later/shared.txt": "same", "Projects/plan.txt": "same",
+		"Projects/offer.txt": "new", "Attachments/sent.txt": "new",
+	}
+	if done := f.restore(api.RestoreFileRequest{All: true}, want); done.SharedFolder != folder {
+		t.Errorf("the result names the shared folder %q, want %q", done.SharedFolder, folder)
+	}
+	f.expect(carol.Client, folder+"/Projects/plan.txt", "old plan")
+	f.expect(carol.Client, folder+"/Projects/offer.txt", "offer")
+	f.expect(carol.Client, folder+"/Attachments/sent.txt", "was sent")
+	if left := drivePaths(t, f.node, string(f.owner)); len(left) > 0 {
+		t.Errorf("the offboarded account has %q", left)
+	}
+	wantNoMiscounts(t, f.node)
+
+	// The folder still selects these files after the account is deleted and its address is used again.
+	deletion := api.DeleteAccountRequest{Account: string(f.owner)}
+	for done := false; !done; {
+		done = must[api.AccountDeletion](t)(f.node.Admin().DeleteAccount(ctx, deletion)).Done
+	}
+	hire(t, f.node, "sender")
+	f.refused(api.RestoreFileRequest{All: true}, "use --shared-folder ")
+	want["Projects/offer.txt"] = "same"
+	want["Attachments/sent.txt"] = "same"
+	f.restore(api.RestoreFileRequest{SharedFolder: folder, All: true}, want)
+}
+
+func TestRestoreFile_EachOffboardingKeepsItsOwnFiles(t *testing.T) {
+	t.Parallel()
+	f := newFileRestoreFixture(t)
+	leaver, carol, dave := f.employee(), hire(t, f.node, "carol"), hire(t, f.node, "dave")
+	first := f.store(api.DriveTop, "first.txt", "for Carol")
+	f.backUp()
+	f.arrange(api.DriveStep{Delete: first.ID})
+	offboard(t, leaver, carol, "keep")
+	f.setStatus("active")
+	f.drive = driveOf(t, f.node, f.owner)
+	f.store(api.DriveTop, "second.txt", "for Dave")
+	offboard(t, leaver, dave, "keep")
+	all := readLedger(t, f.node, func(tx *replication.Tx) ([]tree.Offboarding, error) {
+		return tree.Offboardings(tx, f.owner)
+	})
+
+	f.refused(api.RestoreFileRequest{SharedFolder: string(all[1].Folder), All: true}, "created after the backup")
+	f.restore(api.RestoreFileRequest{All: true}, map[string]string{"first.txt": "new"})
+	f.expect(carol.Client, "Files of sender@example.org/first.txt", "for Carol")
+	if diff := cmp.Diff([]string{"second.txt"}, drivePaths(t, f.node, string(all[1].Folder))); diff != "" {
+		t.Errorf("the second folder (-want +got):\n%s", diff)
+	}
+
+	// In a later backup the account is empty, and it stands for the folder.
+	f.backUp()
+	f.restore(api.RestoreFileRequest{All: true}, map[string]string{"second.txt": "same"})
+
+	// An offboarding that was interrupted leaves files in both drives.
+	setDone := func(done bool) {
+		all[1].Done = done
+		writeLedger(t, f.node, func(tx *replication.Tx) error { return tree.PutOffboarding(tx, all[1]) })
+	}
+	setDone(false)
+	f.refused(api.RestoreFileRequest{All: true}, "valise account offboard")
+	f.backUp()
+	setDone(true)
+	f.refused(api.RestoreFileRequest{All: true}, "use another backup")
+	f.refused(api.RestoreFileRequest{SharedFolder: string(all[1].Folder), All: true}, "use another backup")
+}
+
+func TestRestoreFile_WritesNothingToAnOffboardedAccount(t *testing.T) {
+	t.Parallel()
+	f := newFileRestoreFixture(t)
+	f.store(api.DriveTop, "plan.txt", "the plan")
+	f.backUp()
+	f.node = running(t) // a new cluster, where the account has no files to hand over
+	f.owner = account(t, f.node)
+	offboard(t, f.employee(), hire(t, f.node, "carol"), "revoke")
+
+	f.refused(api.RestoreFileRequest{All: true}, "valise account enable")
+	f.setStatus("active")
+	f.restore(api.RestoreFileRequest{All: true}, map[string]string{"plan.txt": "new"})
+}
