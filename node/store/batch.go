@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 
 	blocks "github.com/ipfs/go-block-format"
@@ -55,8 +56,8 @@ func (s *Store) NewBatch(k Kind) *Batch {
 }
 
 // Add writes the block, unless the store holds it already. A kept block is compared with the stored
-// bytes first, so that adding it again repairs damage that nobody has noticed yet. It trusts that the block's CID is that
-// of its bytes: what comes from a peer is verified by the caller. The block's bytes are not kept
+// bytes first, so that adding it again repairs damage that nobody has noticed yet. Only such a repair
+// verifies the block: what comes from a peer is verified by the caller. The block's bytes are not kept
 // after Add returns. ErrNoSpace refuses a block for want of room, and Add waits while much is
 // unsynced; the batch stays usable after either.
 func (b *Batch) Add(ctx context.Context, blk blocks.Block) error {
@@ -88,7 +89,11 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	if err != nil {
 		return err
 	}
-	if m.stored != nil && s.differs(*m.stored, blk.RawData()) {
+	differs := m.stored != nil && s.differs(*m.stored, blk.RawData())
+	if (differs || m.damaged) && sha256.Sum256(blk.RawData()) != d {
+		return ErrCorrupt
+	}
+	if differs {
 		if err := s.markDamaged(d, m.stored); err != nil {
 			return err
 		}

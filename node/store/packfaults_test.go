@@ -1,0 +1,331 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	blocks "github.com/ipfs/go-block-format"
+	"github.com/ipfs/go-cid"
+)
+
+const firstPack = "/data/store/packs/0000000000000001.car"
+
+func noError(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func readWhole(t testing.TB, fs vfs.FS, path string) []byte {
+	t.Helper()
+	f, err := fs.Open(path)
+	noError(t, err)
+	defer f.Close()
+	data, err := io.ReadAll(f)
+	noError(t, err)
+	return data
+}
+
+func writeWhole(t testing.TB, fs vfs.FS, path string, data []byte) {
+	t.Helper()
+	f, err := fs.Create(path, diskWrites)
+	noError(t, err)
+	_, err = f.Write(bytes.Clone(data))
+	noError(t, errors.Join(err, f.Close()))
+}
+
+// refusingFS fails to open the first pack while err is set.
+type refusingFS struct {
+	vfs.FS
+	err atomic.Pointer[syscall.Errno]
+}
+
+func (fs *refusingFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if err := fs.err.Load(); err != nil && name == firstPack {
+		return nil, &os.PathError{Op: "open", Path: name, Err: *err}
+	}
+	return fs.FS.Open(name, opts...)
+}
+
+// packDamages spoil a first pack of four blocks. intact is how many of them remain.
+var packDamages = []struct {
+	problem PackProblem
+	intact  int
+	apply   func(t testing.TB, fs *refusingFS)
+}{
+	{PackMissing, 0, func(t testing.TB, fs *refusingFS) { noError(t, fs.Remove(firstPack)) }},
+	{PackTruncated, 2, func(t testing.TB, fs *refusingFS) { writeWhole(t, fs, firstPack, readWhole(t, fs, firstPack)[:2500]) }},
+	{PackUnreadable, 0, func(_ testing.TB, fs *refusingFS) { fs.err.Store(new(syscall.EACCES)) }},
+}
+
+func storeOfFour(t testing.TB) (*Store, *refusingFS, []blocks.Block) {
+	t.Helper()
+	fs := &refusingFS{FS: vfs.NewMem()}
+	s := open(t, smallPacks(t, fs))
+	blks := rawBlocks(4, 1000, 1)
+	noError(t, add(t.Context(), s, Kept, blks...))
+	return s, fs, blks
+}
+
+func countHeld(s *Store, blks []blocks.Block) (n int) {
+	for _, b := range blks {
+		if s.Has(b.Cid()) {
+			n++
+		}
+	}
+	return n
+}
+
+func collectTwice(t testing.TB, s *Store, erase bool, live ...blocks.Block) {
+	t.Helper()
+	for range 2 {
+		_, err := s.Collect(t.Context(), Collection{Before: nextEpoch(t, s), Live: keepOnly(live...), Erase: erase})
+		noError(t, err)
+	}
+}
+
+func TestDamagedPackIsFoundAtStartAndRefilled(t *testing.T) {
+	t.Parallel()
+	for _, damage := range packDamages {
+		t.Run(string(damage.problem), func(t *testing.T) {
+			s, fs, blks := storeOfFour(t)
+			noError(t, s.Close())
+			damage.apply(t, fs)
+			s = open(t, smallPacks(t, fs))
+			if faults := s.Health().Faults; len(faults) != 1 || faults[0].Problem != damage.problem {
+				t.Fatalf("faults: %+v", faults)
+			}
+			if n := countHeld(s, blks); n != damage.intact || s.Unassessed() == 0 {
+				t.Fatalf("%d blocks count as held, want %d; assessment token %d", n, damage.intact, s.Unassessed())
+			}
+			collectTwice(t, s, true, blks...)
+			if n := countHeld(s, blks); n != damage.intact || len(s.Health().Faults) != 1 {
+				t.Fatalf("a collection hid the damage: %d blocks held, %+v", n, s.Health())
+			}
+
+			noError(t, add(t.Context(), s, Kept, blks...))
+			collectTwice(t, s, false, blks...)
+			noError(t, s.Close())
+			s = open(t, smallPacks(t, fs))
+			checkHeld(t, s, true, "after the repair", blks...)
+			health := s.Health()
+			if want := uint64(len(blks) - damage.intact); health.Repaired != want || health.RepairedAt.IsZero() {
+				t.Errorf("%+v, want %d repaired blocks", health, want)
+			}
+			if stays := damage.problem == PackUnreadable; (len(health.Faults) > 0) != stays {
+				t.Errorf("faults after the repair and a collection: %+v", health.Faults)
+			}
+		})
+	}
+}
+
+func TestPackThatIsPutBackCountsAgain(t *testing.T) {
+	t.Parallel()
+	for _, damage := range packDamages {
+		t.Run(string(damage.problem), func(t *testing.T) {
+			s, fs, blks := storeOfFour(t)
+			original := readWhole(t, fs, firstPack)
+			damage.apply(t, fs)
+			noError(t, s.CheckPacks())
+			if n := countHeld(s, blks); n != damage.intact {
+				t.Fatalf("%d blocks count as held, want %d", n, damage.intact)
+			}
+			collectTwice(t, s, false, blks...)
+			fs.err.Store(nil)
+			writeWhole(t, fs, firstPack, original)
+			noError(t, s.CheckPacks())
+			checkHeld(t, s, true, "put back", blks...)
+		})
+	}
+}
+
+func TestNothingIsAppendedToARemovedOrTruncatedPack(t *testing.T) {
+	t.Parallel()
+	for _, damage := range packDamages[:2] {
+		t.Run(string(damage.problem), func(t *testing.T) {
+			s, fs, _ := storeOfFour(t)
+			damage.apply(t, fs)
+			later := rawBlocks(1, 1000, 50)
+			noError(t, add(t.Context(), s, Kept, later...))
+			noError(t, s.Close())
+			checkHeld(t, open(t, smallPacks(t, fs)), true, "acknowledged after the damage", later...)
+		})
+	}
+}
+
+func TestErasingDoesNotRecreateADamagedPack(t *testing.T) {
+	t.Parallel()
+	for _, damage := range packDamages[:2] {
+		t.Run(string(damage.problem), func(t *testing.T) {
+			s, fs, blks := storeOfFour(t)
+			damage.apply(t, fs)
+			noError(t, s.CheckPacks())
+			collectTwice(t, s, true, blks[:3]...) // erases the last block of the pack
+			noError(t, s.CheckPacks())
+			if n := countHeld(s, blks); n != damage.intact {
+				t.Errorf("%d blocks count as held, want %d", n, damage.intact)
+			}
+		})
+	}
+}
+
+func TestLackOfDescriptorsIsNotDamage(t *testing.T) {
+	t.Parallel()
+	s, fs, blks := storeOfFour(t)
+	fs.err.Store(new(syscall.EMFILE))
+	noError(t, s.CheckPacks())
+	noError(t, add(t.Context(), s, Kept, blks...))
+	if _, err := s.Block(t.Context(), blks[0].Cid()); err == nil || errors.Is(err, ErrCorrupt) {
+		t.Errorf("read: %v", err)
+	}
+	err := s.Scrub(t.Context(), 0, func(context.Context, cid.Cid) error { return errors.New("reported as corrupt") })
+	if !errors.Is(err, syscall.EMFILE) {
+		t.Errorf("scrub: %v", err)
+	}
+	if health := s.Health(); countHeld(s, blks) != len(blks) || health.Repaired > 0 || !health.Scrubbed.IsZero() {
+		t.Errorf("%+v", health)
+	}
+}
+
+func TestAddingABlockAgainRepairsUnnoticedDamage(t *testing.T) {
+	t.Parallel()
+	s, fs, blks := storeOfFour(t)
+	flip(t, fs, s, blks[1].Cid())
+	noError(t, add(t.Context(), s, Kept, blks...))
+	checkHeld(t, s, true, "added again", blks...)
+	if n := s.Health().Repaired; n != 1 {
+		t.Errorf("%d blocks repaired, want 1", n)
+	}
+}
+
+func TestWrongBytesReplaceNoBlock(t *testing.T) {
+	t.Parallel()
+	s, _, blks := storeOfFour(t)
+	noError(t, s.Damaged(t.Context(), blks[1].Cid()))
+	for _, b := range blks[:2] {
+		wrong, err := blocks.NewBlockWithCid(blks[2].RawData(), b.Cid())
+		noError(t, err)
+		if err := add(t.Context(), s, Kept, wrong); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("add: %v", err)
+		}
+	}
+	checkHeld(t, s, true, "intact before", blks[0])
+	if s.Has(blks[1].Cid()) {
+		t.Error("the damaged block counts as repaired")
+	}
+}
+
+// A block that could not be read once may be readable later, and may be the only replica.
+func TestCollectionKeepsADamagedBlockThatIsNeeded(t *testing.T) {
+	t.Parallel()
+	s, _, blks := storeOfFour(t)
+	noError(t, add(t.Context(), s, Kept, rawBlocks(2, 5000, 50)...)) // closes the first pack
+	noError(t, s.Damaged(t.Context(), blks[0].Cid()))
+	collectTwice(t, s, true, blks[0])
+	if _, err := s.Block(t.Context(), blks[0].Cid()); err != nil {
+		t.Fatal(err)
+	}
+	collectTwice(t, s, true)
+	if _, err := s.Block(t.Context(), blks[0].Cid()); !errors.Is(err, ErrNotFound) {
+		t.Errorf("after its file was deleted: %v", err)
+	}
+}
+
+func TestDamageStaysUnassessedAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	s, fs, blks := storeOfFour(t)
+	reopen := func() uint64 {
+		noError(t, s.Close())
+		s = open(t, smallPacks(t, fs))
+		return s.Unassessed()
+	}
+	noError(t, s.Damaged(t.Context(), blks[0].Cid()))
+	first := s.Unassessed()
+	noError(t, s.Damaged(t.Context(), blks[1].Cid()))
+	noError(t, s.Assessed(first))
+	token := reopen()
+	if token == 0 {
+		t.Fatal("damage that was found during an assessment is forgotten")
+	}
+	noError(t, s.Assessed(token))
+	if reopen() != 0 {
+		t.Error("the assessment is requested again")
+	}
+}
+
+// Each run is interrupted after one block, long before a page of the index is done.
+func TestScrubFinishesDespiteFrequentRestarts(t *testing.T) {
+	t.Parallel()
+	s, fs, blks := storeOfFour(t)
+	for _, b := range blks {
+		flip(t, fs, s, b.Cid())
+	}
+	var seen []cid.Cid
+	for s.Health().Scrubbed.IsZero() {
+		if len(seen) > len(blks) {
+			t.Fatalf("the scrub starts over: %v", seen)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		err := s.Scrub(ctx, 0, func(_ context.Context, c cid.Cid) error {
+			seen = append(seen, c)
+			cancel()
+			return nil
+		})
+		cancel()
+		noError(t, s.Close())
+		s = open(t, smallPacks(t, fs))
+		if s.Health().Scrubbing != (err != nil) {
+			t.Fatalf("after %v: %+v", err, s.Health())
+		}
+	}
+	for _, b := range blks {
+		if !slices.Contains(seen, b.Cid()) {
+			t.Errorf("block %s was skipped", b.Cid())
+		}
+	}
+}
+
+func TestHealthRecordFormat(t *testing.T) {
+	t.Parallel()
+	at := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
+	record := healthRecord{scrubbed: at.UnixNano(), repaired: 3, repairedAt: at.Add(time.Hour).UnixNano()}
+	golden(t, "health.v1", record.encode())
+	later := append(record.encode(), "a later field"...)
+	if got := decodeHealth(later); got.repaired != 3 || !bytes.Equal(got.encode(), later) {
+		t.Errorf("decoded %+v", got)
+	}
+}
+
+func TestResealRebuildsTheBlocksWithoutTheScopeKey(t *testing.T) {
+	t.Parallel()
+	data := random(3<<20, 1)
+	sealed, want := sealAll(t, scopeKey("a"), data)
+	manifestOnly := openMem(t)
+	noError(t, add(t.Context(), manifestOnly, Kept, want[len(want)-1]))
+	reseal := func(plain []byte) (got []blocks.Block, err error) {
+		err = Reseal(t.Context(), sealed.Root, sealed.Key, manifestOnly, bytes.NewReader(plain),
+			func(_ context.Context, b blocks.Block) error {
+				got = append(got, b)
+				return nil
+			})
+		return got, err
+	}
+	same := func(a, b blocks.Block) bool { return a.Cid() == b.Cid() && bytes.Equal(a.RawData(), b.RawData()) }
+	if got, err := reseal(data); err != nil || !slices.EqualFunc(got, want, same) {
+		t.Errorf("%d of %d blocks: %v", len(got), len(want), err)
+	}
+	data[len(data)-1] ^= 1
+	if got, err := reseal(data); !errors.Is(err, ErrOtherContent) || !slices.EqualFunc(got, want[:len(want)-2], same) {
+		t.Errorf("with another last byte, %d of %d blocks: %v", len(got), len(want), err)
+	}
+}
