@@ -50,6 +50,9 @@ func (c *Contents) recheck(ctx context.Context) error {
 }
 
 func (c *Contents) recheckOnce(ctx context.Context) error {
+	if _, listed := c.Cluster.Members.Find(c.Cluster.Identity.ID); !listed { // it would seem to hold nothing
+		return errors.New("the member list is not loaded yet")
+	}
 	name := c.Cluster.FS.PathJoin(c.Cluster.Dir, recheckName)
 	noted, err := smallfile.Read(c.Cluster.FS, name)
 	if err != nil {

@@ -69,6 +69,8 @@ func (c *Copies) sound(ctx context.Context, id cid.Cid) (blocks.Block, error) {
 		return b, nil
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
+	case len(errs) == 0:
+		return nil, ErrNotFound
 	}
 	return nil, fmt.Errorf("%w (%v)", ErrNotFound, errors.Join(errs...))
 }
