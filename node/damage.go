@@ -30,6 +30,6 @@ func (a admin) addDamage(tx *replication.Tx, s *checks.State) (err error) {
 	stored := a.upkeep.status.Contents
 	s.FaultyPacks = contents.DescribeFaults(stored.Store.Health())
 	s.BlocksOnlyDisks = stored.BlocksOnlyDisks()
-	s.LostFiles, err = damage.FirstFiles(tx, stored.Copies, checks.LostShown)
+	s.LostFiles, err = damage.FirstFiles(tx, stored.Copies, checks.MaxListed)
 	return err
 }

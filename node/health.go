@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/internal/checks"
 	"github.com/valise-mail/valise/internal/machine"
 	"github.com/valise-mail/valise/internal/mailbox"
+	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/internal/typed"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/web"
@@ -62,11 +63,22 @@ func (a admin) state(ctx context.Context) (s checks.State, err error) {
 		if err := a.addDamage(tx, &s); err != nil {
 			return err
 		}
+		if s.Unmanaged, err = unmanagedFolders(tx); err != nil {
+			return err
+		}
 		if s.Rehearsed, err = backups.Rehearsed(tx); err == nil {
 			s.KeysAreOld, err = backups.KeysAreOld(tx)
 		}
 		return err
 	}))
+}
+
+func unmanagedFolders(tx *replication.Tx) (all []checks.UnmanagedFolder, err error) {
+	folders, err := tree.Unmanaged(tx)
+	for _, f := range folders {
+		all = append(all, checks.UnmanagedFolder{ID: string(f.Drive), Name: f.Name, Abandoned: !f.Left.IsZero()})
+	}
+	return all, err
 }
 
 // health has the surroundings as they were last found.

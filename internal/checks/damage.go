@@ -10,8 +10,8 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// LostShown is how many lost files a finding names.
-const LostShown = 20
+// MaxListed is how many files or folders one finding names.
+const MaxListed = 20
 
 // dataCheck is the name of the check for lost data.
 const dataCheck = "data"
@@ -28,7 +28,7 @@ func (s State) data() api.Finding {
 		contents[f.CID] = true
 		lines = append(lines, f.String())
 	}
-	if len(contents) < s.Copies.Lost || len(s.LostFiles) >= LostShown {
+	if len(contents) < s.Copies.Lost || len(s.LostFiles) >= MaxListed {
 		lines = append(lines, `"valise scrub --list" lists all of them`)
 	}
 	return of.found(api.Failure, strings.Join(lines, "\n"), "these files cannot be downloaded, and their links do not work",
@@ -51,7 +51,7 @@ func (s State) diskHealth(node string, h api.DiskHealth, packs []string) api.Fin
 	if trouble == "" {
 		return of.good("no recent damage on %s", where)
 	}
-	lines := append([]string{"on " + where + ", " + trouble}, packs[:min(len(packs), LostShown)]...)
+	lines := append([]string{"on " + where + ", " + trouble}, packs[:min(len(packs), MaxListed)]...)
 	return of.found(api.Warning, strings.Join(lines, "\n"), "a disk that loses data is likely to lose more",
 		`check the disk (smartctl, dmesg) and replace it if needed; "valise scrub" there verifies all blocks. `+
 			"The warning ends 7 days after the last repair")

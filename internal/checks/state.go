@@ -34,9 +34,11 @@ type State struct {
 	BackupRefusal    error     // of a manual backup on this node
 	BackupIncomplete time.Time // of the last backup, if that is incomplete
 
-	LostFiles       []api.LostFile            // the first LostShown of them
+	LostFiles       []api.LostFile            // the first MaxListed of them
 	FaultyPacks     []string                  // on this node, such as "0000000000000001.car is missing"
 	BlocksOnlyDisks map[string]api.DiskHealth // by node name; known to the leader only
+
+	Unmanaged []UnmanagedFolder
 }
 
 const (
@@ -48,7 +50,7 @@ const (
 // Look judges it.
 func (s State) Look() []api.Finding {
 	all := []api.Finding{s.ready(), s.copies(), s.backup(), s.outbox(), Space(s.Store.Free, s.Store.Reserve), Memory(s.Memory)}
-	all = append(append(all, s.data()), s.disks()...)
+	all = append(append(all, s.data(), s.sharedFolders()), s.disks()...)
 	either := func(of subject, trouble, level, why, mend, good string) {
 		if trouble == "" {
 			all = append(all, of.good("%s", good))
