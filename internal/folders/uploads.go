@@ -100,7 +100,7 @@ func (f *Folders) incoming(ctx context.Context, by session.Caller, id string) (i
 			return nil
 		}
 		if i.Ended() {
-			return fmt.Errorf("upload %s was given up: %w", id, drive.ErrNoFile)
+			return cmp.Or(checkWriteAccess(tx, i), fmt.Errorf("upload %s was given up: %w", id, drive.ErrNoFile))
 		}
 		v := viewOf(tx, by)
 		e, err := v.find(i.Done)
@@ -180,7 +180,12 @@ func stillAt(tx authz.Reader, i *drive.Incoming) error {
 	if err == nil && (now.Offset != i.Offset || now.Done != "") {
 		err = fmt.Errorf("%w: it went on elsewhere", api.ErrOffset)
 	}
-	return cmp.Or(err, place{may: tree.May(tx, i.Account, i.Owner)}.needs(tree.Write))
+	return cmp.Or(checkWriteAccess(tx, *i), err)
+}
+
+// checkWriteAccess returns an error if the sender of an upload may not write to its drive.
+func checkWriteAccess(tx authz.Reader, i drive.Incoming) error {
+	return place{may: tree.May(tx, i.Account, i.Owner)}.needs(tree.Write)
 }
 
 // takePiece stores what comes until it is time to have it on disks, and notes that.
@@ -327,27 +332,45 @@ func (f *Folders) CancelUpload(ctx context.Context, by session.Caller, id string
 // They count against the folder's quota, and only their sender could see or cancel them. An empty account means
 // all accounts. A failure is only logged, because Tidy tries again.
 func (f *Folders) cancelDeniedUploads(ctx context.Context, account authz.AccountID) {
-	ledger := f.Cluster.Ledger
 	var denied []drive.Incoming
-	err := ledger.View(func(tx *replication.Tx) error {
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for i, err := range drive.AllIncoming(tx, account) {
 			if err != nil {
 				return err
 			}
-			if i.Done == "" && tree.May(tx, i.Account, i.Owner) < tree.Write {
+			if i.Done == "" && checkWriteAccess(tx, i) != nil {
 				denied = append(denied, i)
 			}
 		}
 		return nil
 	})
 	for _, i := range denied {
-		if failed := contents.DropUpload(ctx, ledger, ledger, i.Account, i.ID); !errors.Is(failed, drive.ErrNoFile) {
+		if failed := f.cancelIfDenied(ctx, i); !errors.Is(failed, drive.ErrNoFile) {
 			err = cmp.Or(err, failed)
 		}
 	}
 	if err != nil {
 		f.Cluster.Log.WarnContext(ctx, "could not cancel the uploads of a user who lost write access", "err", err)
 	}
+}
+
+// cancelIfDenied frees the space of an upload unless its sender has regained write access. The record stays until
+// dropUploads removes it, so that the sender's next request is told the reason.
+func (f *Folders) cancelIfDenied(ctx context.Context, upload drive.Incoming) error {
+	denied := false
+	err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		i, err := drive.LoadIncoming(tx, upload.Account, upload.ID)
+		denied = err == nil && i.Done == "" && checkWriteAccess(tx, i) != nil
+		if denied {
+			i.Changed = f.Cluster.Now()
+			drive.EndIncoming(tx, i)
+		}
+		return err
+	})
+	if err != nil || !denied {
+		return err
+	}
+	return contents.DropPieces(ctx, f.Cluster.Ledger, upload.ID)
 }
 
 // dropUploads removes uploads that have expired or can no longer be finished, and the state of finished ones.
