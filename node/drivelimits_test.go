@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -162,6 +163,23 @@ func TestTheNestingLimitHoldsOnEveryPath(t *testing.T) {
 	arrange(t, ann.Client, api.DriveStep{Move: parent, In: mkdir(path(tree.MaxDepth - 2)).ID})
 	if got := arrange(t, ann.Client, api.DriveStep{Undelete: two}); got.Path != "two" {
 		t.Errorf("restored to depth %d", strings.Count(got.Path, "/")+1)
+	}
+}
+
+func TestRewindKeepsTheNestingLimit(t *testing.T) {
+	t.Parallel()
+	n, pass := laterNode(t)
+	ann, _ := colleague(t, n, "ann")
+	inner := arrange(t, ann, api.DriveStep{Make: "outer/inner"})
+	pass(time.Minute)
+	before := pass(time.Minute)
+	arrange(t, ann, api.DriveStep{Move: inner.ID, In: api.DriveTop})
+	deepest := arrange(t, ann, api.DriveStep{Make: strings.Repeat("d/", tree.MaxDepth-1), In: inner.ID})
+	_, err := ann.Rewind(t.Context(), inner.Parent, before)
+	wantStatus(t, "rewind a folder that has become too deep", err, http.StatusConflict)
+	arrange(t, ann, api.DriveStep{Delete: deepest.ID})
+	if got := must[api.Rewound](t)(ann.Rewind(t.Context(), inner.Parent, before)); got.Back != 1 {
+		t.Errorf("rewind restored %d entries, want 1", got.Back)
 	}
 }
 

@@ -3,6 +3,7 @@ package folders
 import (
 	"errors"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
@@ -15,22 +16,22 @@ func (tx *Tx) checkMoves() error {
 		return nil
 	}
 	for _, folder := range tx.placedFolders {
-		if err := tx.checkNesting(folder); err != nil {
+		if err := tx.folders.checkNesting(tx, folder); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkNesting returns tree.ErrDeep if a folder does not fit where this transaction has put it. A folder that is
+// checkNesting returns tree.ErrDeep if a folder does not fit where a transaction has put it. A folder that is
 // no deeper than before always fits. The folder's contents are read from the committed state, because an Update
 // cannot scan that many keys.
-func (tx *Tx) checkNesting(folder tree.Entry) error {
+func (f *Folders) checkNesting(tx authz.Reader, folder tree.Entry) error {
 	depth, err := tree.Depth(tx, folder.ID)
 	if err != nil {
 		return err
 	}
-	return tx.folders.Cluster.Ledger.View(func(committed *replication.Tx) error {
+	return f.Cluster.Ledger.View(func(committed *replication.Tx) error {
 		lives, err := tree.Lives(committed, folder.ID)
 		if err != nil && !errors.Is(err, tree.ErrNone) {
 			return err
@@ -54,7 +55,7 @@ func (tx *Tx) fitRestored(folder tree.Entry, by tree.By) (tree.Entry, error) {
 	if folder.Parent == top {
 		return folder, nil
 	}
-	if err := tx.checkNesting(folder); !errors.Is(err, tree.ErrDeep) {
+	if err := tx.folders.checkNesting(tx, folder); !errors.Is(err, tree.ErrDeep) {
 		return folder, err
 	}
 	return drive.Move(tx.Tx, folder.Drive, folder.ID, top, tree.Free(tx, folder.Drive, top, folder.Name), by)

@@ -36,7 +36,7 @@ func (f *Folders) Rewind(ctx context.Context, by session.Caller, folder string, 
 	for round := range 2 {
 		for some := range slices.Chunk(back, careStep) {
 			if err == nil {
-				err = f.update(ctx, by, func(tx *replication.Tx) error { return putBack(tx, by, some, now, round == 0) })
+				err = f.update(ctx, by, func(tx *replication.Tx) error { return f.putBack(tx, by, some, now, round == 0) })
 			}
 			if err == nil && round == 0 {
 				out.Back += len(some)
@@ -106,7 +106,7 @@ func (t *pastView) takenByNew(e tree.Entry) bool {
 }
 
 // putBack has entries be where they were, with the versions that they had. One whose name is taken gets the next free one.
-func putBack(tx *replication.Tx, caller session.Caller, all []tree.Entry, now time.Time, first bool) error {
+func (f *Folders) putBack(tx *replication.Tx, caller session.Caller, all []tree.Entry, now time.Time, first bool) error {
 	v, by := viewOf(tx, caller), madeBy(tx, caller, now)
 	for _, e := range all {
 		if tree.May(tx, caller.Account, e.Drive) < tree.Write {
@@ -121,6 +121,9 @@ func putBack(tx *replication.Tx, caller session.Caller, all []tree.Entry, now ti
 		is, err := drive.PutBack(tx, e.Drive, e.ID, e.Parent, e.Name, by)
 		if errors.Is(err, tree.ErrNone) {
 			continue // it was deleted for good in this moment
+		}
+		if err == nil && first && is.Folder {
+			err = f.checkNesting(tx, is)
 		}
 		if err == nil && first && !bytes.Equal(is.Root, e.Root) {
 			err = drive.Renew(tx, e.Drive, e.ID, e.Version, by)
