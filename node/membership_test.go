@@ -139,6 +139,16 @@ func TestAChangeReportsRemainingAccess(t *testing.T) {
 	}
 
 	change(ann, "Sales", "none", "Sales write Board", "carol@example.org write")
+	change(ann, "Sales", "write")
+	removed := removeFromGroup(t, n, "Sales", "bob@example.org", "carol@example.org")
+	check("leave the group", removed.Remaining, "bob@example.org write Board", "carol@example.org write")
+	check("leave the last group", removeFromGroup(t, n, "Board", "bob@example.org").Remaining)
+
+	change(ann, "carol@example.org", "none")
+	change(ann, "ann@example.org", "none", "ann@example.org write Sales")
+	if got := removeFromGroup(t, n, "Sales", "ann@example.org").Abandoned; !slices.Equal(got, []string{folder.ID}) {
+		t.Errorf("folders without members: %q", got)
+	}
 }
 
 func TestAuditEventsNameMemberAndRight(t *testing.T) {
@@ -306,6 +316,46 @@ func TestARefusedShareChangesNothing(t *testing.T) {
 	wantStatus(t, "share a shared folder with an unknown group", err, http.StatusNotFound)
 	if annMay, bobMay := onlyShared(t, ann).May, onlyShared(t, bob).May; annMay != "manage" || bobMay != "" {
 		t.Errorf("ann may %q and bob may %q", annMay, bobMay)
+	}
+}
+
+func TestSeveralMemberChangesAreCheckedTogether(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	bob, _ := colleague(t, n, "bob")
+	folder := team(t, ann, "bob@example.org", "manage")
+	change := func(annMay, bobMay string) error {
+		_, err := requestShare(t, ann, api.ShareFolderRequest{Folder: folder.ID, Members: []api.FolderMember{
+			{Address: "ann@example.org", May: annMay}, {Address: "bob@example.org", May: bobMay},
+		}})
+		return err
+	}
+	expect := func(want string) {
+		t.Helper()
+		if got := onlyShared(t, ann).May + " " + onlyShared(t, bob).May; got != want {
+			t.Errorf("ann and bob may %q, want %q", got, want)
+		}
+	}
+	wantStatus(t, "demote both managers", change("read", "read"), http.StatusConflict)
+	expect("manage manage")
+	setMember(t, ann, folder.ID, "bob@example.org", "read")
+	if err := change("write", "manage"); err != nil {
+		t.Errorf("hand the folder to another manager: %v", err)
+	}
+	expect("write manage")
+}
+
+func TestSteppingDownDoesNotRevealAccounts(t *testing.T) {
+	t.Parallel()
+	n := running(t)
+	ann, _ := colleague(t, n, "ann")
+	colleague(t, n, "bob")
+	for _, address := range []string{"bob@example.org", "nobody@example.org"} {
+		folder := share(t, ann, api.ShareFolderRequest{Name: address, Members: []api.FolderMember{{Address: address, May: "manage"}}})
+		if _, status := member(t, ann, folder.ID, "ann@example.org", "write"); status != 0 {
+			t.Errorf("with %s as the other manager: status %d", address, status)
+		}
 	}
 }
 

@@ -28,13 +28,18 @@ func (f *Folders) AccessBeyond(ctx context.Context, by session.Caller, folder st
 	err = f.view(ctx, func(tx *replication.Tx) error {
 		all = nil
 		id := authz.AccountID(folder)
-		if tree.May(tx, by.Account, id) < tree.Manage { // the request may have ended the caller's own right
-			return nil
-		}
-		for _, who := range withoutAccount(tx, requested, by.Account) {
+		manages := tree.May(tx, by.Account, id) == tree.Manage // the request may have lowered the caller's right
+		for _, who := range requested {
+			isCaller := accountAt(tx, who.Address) == by.Account
+			if !manages && !isCaller {
+				continue
+			}
 			remaining, err := remainingAccess(tx, id, who, by.Account)
 			if err != nil {
 				return err
+			}
+			if isCaller { // it needs no warning that the creator manages a new folder
+				remaining = slices.DeleteFunc(remaining, func(r api.RemainingAccess) bool { return r.Group == "" })
 			}
 			all = append(all, remaining...)
 		}

@@ -27,7 +27,9 @@ func (f *Folders) shareOwn(ctx context.Context, by session.Caller, folder string
 	f.catchUp(ctx)
 	err := f.view(ctx, func(tx *replication.Tx) error {
 		shared = tree.SharedWith(tx, by.Account)
-		members = withoutAccount(tx, members, by.Account) // the caller manages the folder, whatever the list says
+		if !slices.Contains(shared, h.To) { // its creator manages a new shared folder, whatever the list says
+			members = withoutAccount(tx, members, by.Account)
+		}
 		return nil
 	})
 	if err == nil && !slices.Contains(shared, h.To) { // else this is a second try

@@ -119,6 +119,12 @@ func (f *Folders) changeMembers(ctx context.Context, by session.Caller, folder a
 	if err != nil {
 		return err
 	}
+	// The caller's own change comes last, because it may end their right to make the others.
+	isOwn := func(c memberChange) bool { return c.account == by.Account }
+	if i := slices.IndexFunc(changes, isOwn); i >= 0 {
+		own := changes[i]
+		changes = append(slices.DeleteFunc(changes, isOwn), own)
+	}
 	for _, c := range changes {
 		if err = f.changeMember(ctx, by, folder, c); err != nil {
 			break
@@ -212,19 +218,16 @@ func planChanges(tx authz.Reader, by session.Caller, folder authz.AccountID, mem
 	added := map[string]bool{}
 	for _, who := range members {
 		c := memberChange{Invited: who, account: accountAt(tx, who.Address)}
-		othersManage := false
 		for _, h := range holders {
 			sameAccount := c.account != "" && cmp.Or(h.Account, invited[h.Name]) == c.account
 			if sameAccount || filename.Same(h.Name, string(who.Address)) {
 				c.named = append(c.named, h)
-			} else if h.May == tree.Manage && !isInvitation(h) {
-				othersManage = true
 			}
 		}
 		if err := c.authorize(tx, by, folder); err != nil {
 			return nil, err
 		}
-		if err := c.check(tx, folder, othersManage); err != nil {
+		if err := c.check(tx, folder); err != nil {
 			return nil, err
 		}
 		if len(c.named) == 0 {
@@ -235,10 +238,30 @@ func planChanges(tx authz.Reader, by session.Caller, folder authz.AccountID, mem
 	if len(added) > 0 && len(holders)+len(added) > maxMembers {
 		return nil, fmt.Errorf("a folder has %d members at most; a group counts as one", maxMembers)
 	}
+	if demotesLastManager(holders, changes) {
+		return nil, hint.Add(hint.As(errors.New("nobody would manage the folder"), api.ErrWhere), "make another member a manager first")
+	}
 	return changes, nil
 }
 
-func (c memberChange) check(tx authz.Reader, folder authz.AccountID, othersManage bool) error {
+// demotesLastManager reports whether changes lower a right and leave no manager in the member list. An invitation
+// counts as a manager, because a refusal would reveal that its address has no account.
+func demotesLastManager(holders []tree.Holder, changes []memberChange) bool {
+	demotes := false
+	changed := map[tree.Holder]bool{}
+	for _, c := range changes {
+		if c.May == tree.Manage {
+			return false
+		}
+		for _, h := range c.named {
+			changed[h] = true
+			demotes = demotes || c.May != 0
+		}
+	}
+	return demotes && !slices.ContainsFunc(holders, func(h tree.Holder) bool { return h.May == tree.Manage && !changed[h] })
+}
+
+func (c memberChange) check(tx authz.Reader, folder authz.AccountID) error {
 	isNew := len(c.named) == 0
 	switch {
 	case isNew && c.May == 0 && c.account != "" && tree.May(tx, c.account, folder) > 0:
@@ -247,8 +270,6 @@ func (c memberChange) check(tx authz.Reader, folder authz.AccountID, othersManag
 		return hint.As(fmt.Errorf("%s does not have this folder", c.Address), api.ErrNoSuch)
 	case isNew && isGroup(c.Invited):
 		return tree.CheckGroup(tx, string(c.Address))
-	case !isNew && c.May != 0 && c.May < tree.Manage && !othersManage:
-		return hint.Add(hint.As(errors.New("nobody would manage the folder"), api.ErrWhere), "make another member a manager first")
 	}
 	return nil
 }

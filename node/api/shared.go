@@ -105,7 +105,8 @@ type ShareFolderResponse struct {
 
 // An AccessReporter is a SharedFolders that can fill in ShareFolderResponse.Remaining.
 type AccessReporter interface {
-	// AccessBeyond returns the access of members that exceeds their given rights. The caller must manage the folder.
+	// AccessBeyond returns the access of members that exceeds their given rights.
+	// A caller who does not manage the folder learns only about their own access.
 	AccessBeyond(ctx context.Context, by session.Caller, folder string, members []FolderMember) ([]RemainingAccess, error)
 }
 
