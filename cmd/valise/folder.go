@@ -70,8 +70,9 @@ right it changes that: "read", "write", or "manage", which is to say who has it.
 "none" removes a member; every member may leave. If the member keeps more access
 through a group, the command prints a warning that names the group.
 
-A folder without members is deleted after 30 days. On a terminal the command asks
-before it removes the last member. In a script it prints a warning and continues.`,
+A folder without members is deleted after 30 days, or later if your organisation
+keeps deleted files longer. On a terminal the command asks before it removes the
+last member. In a script it prints a warning and continues.`,
 	flags: func(c *call) {
 		jsonFlag(c)
 		c.flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before removing the last member")
@@ -134,6 +135,9 @@ func (c *call) warnOfRemainingAccess(remaining []api.RemainingAccess) {
 	}
 }
 
+// afterRetention is when a shared folder without members is deleted. "valise cluster keep" can extend the period.
+const afterRetention = "after the retention period (30 days by default)"
+
 // confirmLastMember asks before a folder's only member is removed, if standard input is a terminal.
 func (c *call) confirmLastMember(ctx context.Context, d *driveclient.Client, folder api.DriveEntry) error {
 	if c.opt.yes || !isTerminal(c.stdin) {
@@ -144,8 +148,8 @@ func (c *call) confirmLastMember(ctx context.Context, d *driveclient.Client, fol
 	if err := d.Ask(ctx, list, nil, &all); err != nil || len(all.Members) != 1 {
 		return err
 	}
-	fmt.Fprintf(c.stderr, "%s is the last member of %q. Without members, the folder and all its files are deleted after 30 days.\n",
-		all.Members[0].Address, folder.Path)
+	fmt.Fprintf(c.stderr, "%s is the last member of %q. Without members, it will be deleted with all its files %s.\n",
+		all.Members[0].Address, folder.Path, afterRetention)
 	fmt.Fprint(c.stderr, "Remove the last member? [y/N] ")
 	answer := make(chan string, 1)
 	go func() { // a terminal read cannot be cancelled; the process exits in that case
@@ -171,12 +175,13 @@ func (c *call) warnOfDeletion(ctx context.Context, d *driveclient.Client, folder
 		return
 	}
 	if _, err := d.Stat(ctx, folder.ID, ""); driveclient.IsGone(err) {
-		fmt.Fprintf(c.stderr, "You have left %q. If none of its other members has an account, it will be deleted after 30 days.\n", folder.Path)
+		fmt.Fprintf(c.stderr, "You have left %q. If none of its other members has an account, it will be deleted %s.\n",
+			folder.Path, afterRetention)
 	}
 }
 
 func (c *call) warnOfAbandonedFolder(id, name string) {
-	fmt.Fprintf(c.stderr, "Warning: %s has no members left. It will be deleted with all its files after 30 days.\n", name)
+	fmt.Fprintf(c.stderr, "Warning: %s has no members left. It will be deleted with all its files %s.\n", name, afterRetention)
 	fmt.Fprintf(c.stderr, "Until then an operator can assign it to a user: valise cluster folders %s ADDRESS\n", id)
 }
 
