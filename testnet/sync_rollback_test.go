@@ -232,6 +232,19 @@ func TestSyncAfterServerRollback(t *testing.T) {
 			},
 			check: syncingTo(""),
 		},
+		"the synced folder itself is lost": {
+			lost: func(d *desk) {
+				d.rebind(func() { d.folder.Path = "Later" })
+				d.waitInSync()
+			},
+			check: func(d *desk) {
+				d.says("restored to a state without its folder")
+				d.rebind(func() {})
+				d.waitInSync()
+				d.folder, _ = d.drive.Find(d.t.Context(), "Later")
+				d.syncsTo(startFiles)
+			},
+		},
 		"the cursor is older than a lost upload": {
 			lost: func(d *desk) {
 				uploaded := make(chan struct{})

@@ -66,7 +66,8 @@ func (f *feed) readChanges(ctx context.Context) error {
 	case err != nil:
 		return err
 	case a.Anew == "old":
-		f.each(func(it *item) { it.Drive.Stale = it.Drive.Stale || !it.Folder && it.Drive.ID != "" }) // the server cannot check so old a cursor
+		// The server cannot tell whether so old a cursor is from its own history.
+		f.each(func(it *item) { it.Drive.Stale = it.Drive.Stale || !it.Folder && it.Drive.ID != "" })
 		f.relist()
 	case a.Anew != "":
 		return f.rolledBack(a.Cursor)
@@ -87,6 +88,10 @@ func (f *feed) readChanges(ctx context.Context) error {
 
 func (f *feed) checkRoot(ctx context.Context, a *api.DriveChanges) error {
 	e, err := f.client.Stat(ctx, f.Get(reconcile.Root).Drive.ID, "")
+	if a.Anew == "restored" && driveclient.Status(err) == http.StatusNotFound {
+		return errors.New(`the server was restored to a state without its folder; all files stay here, ` +
+			`and "valise unbind" followed by "valise bind" uploads them again`)
+	}
 	if e.Deleted != nil || driveclient.Status(err) == http.StatusNotFound {
 		return errors.New("its folder in the drive is deleted, or no longer shared with you; all files stay here")
 	}

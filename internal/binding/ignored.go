@@ -15,6 +15,11 @@ import (
 
 // Ignored entries are in none of the trees. This file tracks them on both sides, so that the status can name them.
 
+const (
+	whyIgnored = "it is not uploaded, because its name is ignored on this computer"
+	whyHidden  = "it is only in the drive, because its name is ignored on this computer"
+)
+
 // hide records that the drive has an ignored entry at a place.
 func (t *trees) hide(driveID string, at place) {
 	t.change(at.Parent, func(it *item) { it.Drive.Hides = true })
@@ -33,7 +38,7 @@ func (t *trees) listHidden() (notes []Note) {
 			gone = append(gone, string(id))
 			continue
 		}
-		notes = append(notes, Note{path.Join(dir, name), "it is only in the drive, because its name is ignored on this computer"})
+		notes = append(notes, Note{path.Join(dir, name), whyHidden})
 		if len(notes) == maxListed {
 			break
 		}
@@ -76,13 +81,14 @@ func (s *scanner) ignoredIn(folder itemID, limit int) (notes []Note, err error) 
 	names, err := dir.Names()
 	at := s.path(local, folder)
 	for _, name := range names {
-		own := folder == reconcile.Root && (name == homeName || filename.Same(name, ignore.FileName) || filename.Same(name, ignore.NotepadName))
+		isRules := filename.Same(name, ignore.FileName) || filename.Same(name, ignore.NotepadName)
+		own := folder == reconcile.Root && (name == homeName || isRules)
 		if own || ignore.Litter(name) || !s.rules.Match(at, name, false) && !s.rules.Match(at, name, true) {
 			continue
 		}
 		info, err := dir.Look(name)
 		if err == nil && s.rules.Match(at, name, info.Mode.IsDir()) {
-			notes = append(notes, Note{path.Join(at, name), "it is not uploaded, because its name is ignored on this computer"})
+			notes = append(notes, Note{path.Join(at, name), whyIgnored})
 		}
 		if len(notes) == limit {
 			break

@@ -262,8 +262,10 @@ func (m matcher) isKnown(it, live item, deleted []api.DriveEntry) (bool, error) 
 		if err != nil && !driveclient.IsGone(err) {
 			return false, err
 		}
-		if slices.ContainsFunc(all.Versions, func(v api.FileVersion) bool { return v.Size == it.Disk.Size && hasDateOf(it, v) }) {
-			return true, nil
+		for _, v := range all.Versions {
+			if v.Size == it.Disk.Size && hasDateOf(it, v) {
+				return true, nil
+			}
 		}
 	}
 	return false, nil
@@ -377,9 +379,11 @@ func (m matcher) wasAt(live, it item) (bool, error) {
 func (m matcher) linkMoved(it, live item) {
 	m.record(reconcile.Step{Kind: reconcile.Join, Item: it.ID, Partner: live.ID})
 	m.change(live.ID, func(joined *item) { joined.Synced.Place, joined.Drive.Guessed = it.On[local].Place, true })
-	for above := m.Get(it.On[local].Parent); !above.Has(remote) && !above.Drive.Shared; above = m.Get(above.On[local].Parent) {
+	above := m.Get(it.On[local].Parent)
+	for !above.Has(remote) && !above.Drive.Shared {
 		above.Synced.Place = above.On[local].Place
 		m.Put(above)
+		above = m.Get(above.On[local].Parent)
 	}
 	m.checkpoint()
 }

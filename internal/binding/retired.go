@@ -35,7 +35,8 @@ func (e *engine) retire(dir *localfs.Dir, it item) error {
 	return dir.Move(it.On[local].Name, e.retired, e.willSweep(retiredName(it, localfs.Stamp{})))
 }
 
-// replace leaves no moment without a file, where the system can. It returns the old file's name in .valise/retired.
+// replace leaves no moment without a file, where the system can.
+// It returns the old file's name in .valise/retired.
 func (e *engine) replace(dir *localfs.Dir, it item, t *transfer) (string, error) {
 	name, aside := it.On[local].Name, e.willSweep(retiredName(it, t.stamp))
 	if err := e.incoming.Move(t.part(), e.retired, aside); err != nil {

@@ -13,7 +13,8 @@ import (
 // A server that is restored from a backup, or rolled back to a snapshot, loses part of its history. The state is kept,
 // because its ids still identify most files. But it no longer proves that the drive has what was synced.
 
-var errRolledBack = errors.New("the server was restored to an earlier state: both sides are compared, and newer files are uploaded again")
+var errRolledBack = errors.New("the server was restored to an earlier state: " +
+	"both sides are compared, and newer files are uploaded again")
 
 // rolledBack distrusts all that is known about the drive, and continues from a cursor of the new history. It returns
 // errRolledBack, which restarts the engine and so abandons the running transfers.

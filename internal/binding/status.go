@@ -31,8 +31,8 @@ type Status struct {
 	Deletions int      `json:"deletions,omitempty"` // files whose deletion somebody has to agree to
 	Conflicts []string `json:"conflicts,omitempty"`
 	LeftOut   []Note   `json:"left_out,omitempty"`
-	Ignored   []Note   `json:"ignored,omitempty"` // some local files and folders that are not uploaded because of their names
-	Hidden    []Note   `json:"hidden,omitempty"`  // some entries of the drive that are not downloaded for that reason
+	Ignored   []Note   `json:"ignored,omitempty"` // some local entries whose names are ignored
+	Hidden    []Note   `json:"hidden,omitempty"`  // some entries of the drive whose names are ignored
 	Polling   string   `json:"polling,omitempty"` // why changes here may be noticed late
 }
 

@@ -98,7 +98,7 @@ func (e *engine) next(id itemID, taken map[itemID]bool) reconcile.Step {
 		return reconcile.Step{}
 	}
 	step := reconcile.Next(e, id)
-	if incoming := e.Get(id); e.displaced(incoming, step) { // the local file keeps its name until the download is complete
+	if incoming := e.Get(id); e.displaced(incoming, step) { // download first, so that the name is never missing
 		step = reconcile.Step{Kind: reconcile.Create, Item: id, Side: local, To: incoming.On[remote].Place}
 	}
 	it := e.Get(step.Item)
@@ -141,6 +141,8 @@ func (e *engine) take(ctx context.Context, step reconcile.Step) bool {
 		}
 	case !it.Folder && step.Kind <= reconcile.Update:
 		e.start(ctx, step)
+	case step.Kind == reconcile.SetDate && sameDate(it.Disk.Stamp, it.Drive.Modified): // the file system has rounded it
+		e.record(step)
 	case step.Side == remote:
 		return false
 	default:

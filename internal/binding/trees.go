@@ -91,12 +91,14 @@ func (t *trees) below(side reconcile.Side, id itemID, fn func(*item)) {
 // all yields every item except the root. Items may be written meanwhile.
 func (t *trees) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
-		for ids := t.list(itemBucket, reconcile.Root, planAtOnce); ids != nil; ids = t.list(itemBucket, ids[len(ids)-1], planAtOnce) {
+		ids := t.list(itemBucket, reconcile.Root, planAtOnce)
+		for len(ids) > 0 {
 			for _, id := range ids {
 				if !yield(t.Get(id)) {
 					return
 				}
 			}
+			ids = t.list(itemBucket, ids[len(ids)-1], planAtOnce)
 		}
 	}
 }

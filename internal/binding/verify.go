@@ -2,6 +2,7 @@ package binding
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -87,7 +88,7 @@ func hasDateOf(it item, v api.FileVersion) bool {
 	if v.CID == it.Drive.CID && sameDate(it.Disk.Stamp, it.Drive.Modified) { // an older server omits v.Modified
 		return true
 	}
-	return sameDate(it.Disk.Stamp, modifiedOf(api.DriveEntry{Changed: v.Created, Attributes: api.Attributes{Modified: v.Modified}}))
+	return sameDate(it.Disk.Stamp, cmp.Or(v.Modified, v.Created).UnixNano())
 }
 
 // sameDate compares a file's modification time with one of the drive, as exactly as its file system stores times.

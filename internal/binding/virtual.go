@@ -29,7 +29,7 @@ type Virtual struct {
 	Uploaded func(size int64)      // a file with its own bytes has gone up
 
 	// CopyCached writes a version's content from the cache, and returns false if any of it is missing there.
-	// Transfers call it, concurrently.
+	// Transfers call it concurrently.
 	CopyCached func(to io.Writer, v placeholder.Version) (bool, error)
 
 	rules   atomic.Pointer[ignore.Rules]
