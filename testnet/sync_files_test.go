@@ -31,6 +31,25 @@ func (d *desk) frozen(script string) {
 	check0(d.t, d.cmd.Process.Signal(syscall.SIGCONT))
 }
 
+// keepsMetadata gives a file a mode, a group and an extended attribute, and requires them to outlast do.
+func (d *desk) keepsMetadata(at string, do func()) {
+	d.t.Helper()
+	name := filepath.Join(d.dir, at)
+	group := os.Getegid() + 1 // root may choose any
+	if groups, _ := os.Getgroups(); os.Geteuid() != 0 {
+		group = slices.Max(append(groups, os.Getegid()))
+	}
+	check0(d.t, os.Chown(name, -1, group))
+	check0(d.t, os.Chmod(name, 0o640))
+	check0(d.t, unix.Setxattr(name, "user.tag", []byte("red"), 0))
+	do()
+	tag := make([]byte, 3)
+	_, err := unix.Getxattr(name, "user.tag", tag)
+	if got := d.sh("stat -c '%a %g' " + at); got != fmt.Sprint("640 ", group) || string(tag) != "red" {
+		d.t.Errorf("mode and group %s, tag %q, %v", got, tag, err)
+	}
+}
+
 const gitCommit = "git -c user.name=n -c user.email=n@example.org commit -q --allow-empty -m "
 
 func TestSyncOfGitRepositories(t *testing.T) {
@@ -121,21 +140,20 @@ func TestSyncKeepsIdentityAndMetadata(t *testing.T) {
 			})))
 			a.save("touch -d 2001-01-01 a")
 		},
-		"a download keeps the group and extended attributes": func(t *testing.T, a, b *desk) {
-			name := filepath.Join(a.dir, "a")
-			group := os.Getegid() + 1 // root may choose any
-			if groups, _ := os.Getgroups(); os.Geteuid() != 0 {
-				group = slices.Max(append(groups, os.Getegid()))
-			}
-			check0(t, os.Chown(name, -1, group))
-			check0(t, unix.Setxattr(name, "user.tag", []byte("red"), 0))
-			b.save("echo 3 >a")
-			a.syncsTo("a=3 d/ d/b=2")
-			tag := make([]byte, 3)
-			_, err := unix.Getxattr(name, "user.tag", tag)
-			if got := a.sh("stat -c %g a"); got != fmt.Sprint(group) || string(tag) != "red" {
-				t.Errorf("group %s, tag %q, %v", got, tag, err)
-			}
+		"a download keeps the group and extended attributes": func(_ *testing.T, a, b *desk) {
+			a.keepsMetadata("a", func() {
+				b.save("echo 3 >a")
+				a.syncsTo("a=3 d/ d/b=2")
+			})
+		},
+		"so does the download of a conflict": func(_ *testing.T, a, b *desk) {
+			a.keepsMetadata("a", func() {
+				a.away(func() {
+					a.sh("echo mine >a")
+					b.save("echo 3 >a")
+				})
+				a.syncsTo("a!=mine a=3 d/ d/b=2")
+			})
 		},
 		"the status names ignored files on both sides": func(t *testing.T, a, _ *desk) {
 			a.put("d/budget~", "3")

@@ -245,6 +245,14 @@ func TestSyncAfterServerRollback(t *testing.T) {
 				d.syncsTo(startFiles)
 			},
 		},
+		"the sharing of a folder is lost": {
+			lost: func(d *desk) {
+				share := driveclient.Request{Method: http.MethodPost, Path: "shared"}
+				check0(d.t, d.drive.Ask(d.t.Context(), share, api.ShareFolderRequest{Folder: d.entry("d").ID}, &struct{}{}))
+				d.save("echo 3 >d/b; echo 4 >d/new")
+			},
+			check: syncingTo("a=1 d/ d/b=3 d/new=4"),
+		},
 		"the cursor is older than a lost upload": {
 			lost: func(d *desk) {
 				uploaded := make(chan struct{})

@@ -78,6 +78,42 @@ func TestSyncWithoutState(t *testing.T) {
 	})
 }
 
+// An older state that is copied over the current one keeps its inode, so the client takes it for its own.
+func TestSyncWithOutdatedState(t *testing.T) {
+	t.Parallel()
+	// outdate syncs the result of a script, and then calls do while a's client is stopped and has its earlier state.
+	outdate := func(a, b *desk, script string, do func()) {
+		a.away(func() { a.sh("cp .valise/state ..") })
+		b.save(script)
+		agree(a, b)
+		a.away(func() {
+			a.sh("cat ../state >.valise/state")
+			do()
+		})
+	}
+	atTwoDesks(t, map[string]func(t *testing.T, a, b *desk){
+		"old versions are updated": func(_ *testing.T, a, b *desk) {
+			outdate(a, b, "echo 3 >a; mkdir e; echo 4 >e/new", func() { b.save("echo five >a; echo six >e/new") })
+			a.syncsTo("a=five d/ d/b=2 e/ e/new=six")
+		},
+		"deleted files stay deleted": func(_ *testing.T, a, b *desk) {
+			outdate(a, b, "echo 3 >a; echo 4 >d/c; mkdir -p e/f; echo 5 >e/f/g", func() { b.save("rm -r a d/c e") })
+			a.syncsTo("d/ d/b=2")
+		},
+		"moved files follow": func(_ *testing.T, a, b *desk) {
+			outdate(a, b, "echo 3 >new; mkdir e; echo 4 >e/f", func() { b.save("mv new d; mv e g") })
+			a.syncsTo(startFiles + " d/new=3 g/ g/f=4")
+		},
+		"unknown content is kept": func(_ *testing.T, a, b *desk) {
+			outdate(a, b, "echo 3 >a; echo 4 >new", func() {
+				a.sh("for f in a new; do touch -r $f ../date; echo 0 >$f; touch -r ../date $f; done; echo 5 >d/b")
+				b.save("echo 6 >a; rm new")
+			})
+			a.syncsTo("a!=0 a=6 d/ d/b=5 new=0")
+		},
+	})
+}
+
 func TestSyncWithoutStateRecognisesSharedFolders(t *testing.T) {
 	t.Parallel()
 	v, ctx := village(t, Config{Sites: []string{"berlin"}})
@@ -93,8 +129,14 @@ func TestSyncWithoutStateRecognisesSharedFolders(t *testing.T) {
 	ann.put("a", "1")
 	ann.put("b", "2")
 	post("shared", api.ShareFolderRequest{Folder: ann.folder.ID})
+	bob.start().syncsTo("Attachments/")
+	bob.away(func() { bob.sh("cp .valise/state ..") })
 	bobMay("write")
-	bob.start().syncsTo("Attachments/ Team/ Team/a=1 Team/b=2")
+	bob.syncsTo("Attachments/ Team/ Team/a=1 Team/b=2")
+
+	t.Log("with a state from before the folder was shared")
+	bob.away(func() { bob.sh("cat ../state >.valise/state") })
+	bob.syncsTo("Attachments/ Team/ Team/a=1 Team/b=2")
 
 	t.Log("by its mark, although it has a new file and another name in the drive")
 	bob.rebind(func() { bob.sh("echo 3 >Team/c") })
@@ -112,9 +154,14 @@ func TestSyncWithoutStateRecognisesSharedFolders(t *testing.T) {
 	})
 	bob.syncsTo("Attachments/ Crew/ Crew/a=4 Crew/c=5")
 
-	t.Log("but not if it has a file that may be private")
-	bob.rebind(func() { bob.sh(dropMark + "; echo 0 >Crew/private") })
-	bob.syncsTo("Attachments/ Crew!/ Crew!/a=4 Crew!/c=5 Crew!/private=0 Crew/ Crew/a=4 Crew/c=5")
+	t.Log("a file that may be private stays out of the shared folder, and only that file is uploaded")
+	bob.save("mkdir Crew/d; echo 6 >Crew/d/e")
+	bob.rebind(func() {
+		bob.sh(dropMark + "; echo 0 >Crew/private")
+		ann.put("a", "7")
+		ann.trash("c")
+	})
+	bob.syncsTo("Attachments/ Crew!/ Crew!/private=0 Crew/ Crew/a=7 Crew/d/ Crew/d/e=6")
 	bob.save("rm -r Crew?*")
 
 	t.Log("a folder that is no longer shared is not copied to the private drive")

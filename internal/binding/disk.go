@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"os"
 	"path"
 	"regexp"
 	"strings"
@@ -247,6 +248,7 @@ func (e *engine) installOverConflict(t *transfer) error {
 	if err := untouched(dir, own); err != nil {
 		return err
 	}
+	t.inheritMetadata(dir, own)
 	// Without its stamp the retired file does not count as spare, so after a crash it still becomes a conflict copy.
 	retired, err := e.replace(dir, item{On: own.On}, t)
 	e.scanner.hint(at.Parent, at.Name, false)
@@ -263,6 +265,23 @@ func (e *engine) installOverConflict(t *transfer) error {
 	e.sayConflict(at.Name, aside)
 	e.installed(dir, at, t)
 	return nil
+}
+
+// inheritMetadata gives a finished download the permissions, owner and extended attributes of the local file whose
+// name it takes. As in writePart, a failure does not prevent the download.
+func (t *transfer) inheritMetadata(dir *localfs.Dir, own item) {
+	old, err := dir.File(own.On[local].Name, own.Disk.Stamp)
+	if err != nil {
+		return
+	}
+	defer old.Close()
+	part, err := t.incoming.Open(t.part())
+	if err != nil {
+		return
+	}
+	defer part.Close()
+	localfs.CopyMetadata(part, old)
+	_ = part.Chmod(t.mode([]*os.File{old}))
 }
 
 // installed records that a download is in its place.

@@ -72,6 +72,7 @@ func newEngine(f *folder, s *state, client *driveclient.Client) *engine {
 	e.scanner = &scanner{trees: t, watcher: localfs.Watch(), hints: map[itemID]map[string]bool{}, polled: map[localfs.Identity]bool{}, changed: e.changedHere}
 	e.scanner.ignoring = map[localfs.Identity]bool{}
 	e.feed.await = e.await
+	e.feed.copies = map[string]reconcile.Drive{}
 	return e
 }
 
@@ -245,15 +246,23 @@ func (e *engine) observeDisk(ctx context.Context, thorough bool) error {
 	return cmp.Or(e.checkHome(), err, e.checkRules()) // a scan may take long
 }
 
-// catchUp brings the remote tree up to date. With a new state it also matches that tree with the local one.
+// catchUp brings the remote tree up to date. The first time, it also matches that tree with the local one.
 func (e *engine) catchUp(ctx context.Context) error {
-	if err := e.feed.catchUp(ctx); err != nil || !e.Unmatched {
+	if err := e.feed.catchUp(ctx); err != nil || e.feed.copies == nil {
 		return err
 	}
 	if err := e.observeDisk(ctx, false); err != nil {
 		return err
 	}
-	return e.match(ctx)
+	match := e.matchOutdated
+	if e.Unmatched {
+		match = e.match
+	}
+	if err := match(ctx); err != nil {
+		return err
+	}
+	e.feed.copies = nil
+	return nil
 }
 
 // noteConnection records the result of catchUp. It returns only errors that a retry does not fix.

@@ -31,6 +31,8 @@ type feed struct {
 	behind bool                 // the drive may have changes that were not read
 	ahead  bool                 // the tree has something that came by another way than the changes
 	lost   map[string]time.Time // when ids were heard of as gone, for uploads whose answers come later
+
+	copies map[string]reconcile.Drive // by local path, see noteCopies; nil after the first catch-up
 }
 
 // catchUp reads until the tree is a state that the drive has had. In between it is none, and must not be planned by.
@@ -74,6 +76,9 @@ func (f *feed) readChanges(ctx context.Context) error {
 	}
 	for _, c := range a.Changes {
 		f.confirm(c.DriveEntry)
+		if f.copies != nil {
+			f.noteCopies(f.byDriveID(c.ID).ID)
+		}
 		if c.What == "gone" {
 			if parent := f.byDriveID(c.Parent); parent.Drive.Hides && f.byDriveID(c.ID).ID == 0 { // that may have been the last that it hid
 				f.change(parent.ID, func(it *item) { it.Drive.Unlisted = true })

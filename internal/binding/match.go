@@ -162,14 +162,14 @@ func (m matcher) matchFolder(folder itemID, trash trashView) error {
 
 func (m matcher) matchSubfolder(it, live item, trash trashView) error {
 	if live.Drive.Newcomer && live.ID != it.ID && m.sharedID(it.ID) != live.Drive.ID {
-		isCopy, err := m.isPlainCopy(it.ID, live.ID)
+		isCopy, err := m.matchUnmarked(it.ID, live.ID)
 		if !isCopy {
 			return err
 		}
 	}
 	if live.ID == 0 {
-		if len(trash.earlier) > 0 { // the planner keeps it if anything in it is kept
-			m.change(it.ID, func(it *item) { it.Synced.Place = it.On[local].Place })
+		if len(trash.earlier) > 0 {
+			m.markDeleted(it.ID)
 		}
 		return m.matchFolder(it.ID, trash)
 	}
@@ -214,21 +214,28 @@ func (m matcher) matchFile(it, live item, deleted []api.DriveEntry) {
 	m.Put(it)
 }
 
-// isPlainCopy reports whether all local files in a folder came from a shared folder, so that joining the two
-// discloses nothing.
-func (m matcher) isPlainCopy(folder, shared itemID) (bool, error) {
+// matchUnmarked handles a local folder that has a shared folder's name, but not its mark. It reports whether all its
+// files came from the shared folder, so that joining the two discloses nothing. If not, it links the files that did,
+// so that only the others are uploaded to the private drive.
+func (m matcher) matchUnmarked(folder, shared itemID) (bool, error) {
 	trash, err := m.trashOf(shared)
 	if err != nil {
 		return false, err
 	}
-	return m.allKnown(folder, shared, trash)
+	isCopy, err := m.allKnown(folder, shared, trash, false)
+	if isCopy || err != nil {
+		return isCopy, err
+	}
+	return m.allKnown(folder, shared, trash, true)
 }
 
-func (m matcher) allKnown(folder, counterpart itemID, trash trashView) (bool, error) {
+// allKnown reports whether isKnown holds for all files below a local folder. With link, it also links the known ones.
+func (m matcher) allKnown(folder, counterpart itemID, trash trashView, link bool) (bool, error) {
 	deleted, err := m.deletedFrom(trash)
 	if err != nil {
 		return false, err
 	}
+	all := true
 	for _, id := range m.In(local, folder, "") {
 		it := m.Get(id)
 		name := it.On[local].Name
@@ -238,15 +245,38 @@ func (m matcher) allKnown(folder, counterpart itemID, trash trashView) (bool, er
 		case it.Disk.Problem != "":
 			known = it.Disk.Problem == problemLink || it.Disk.Problem == problemSpecial // never uploaded
 		case it.Folder:
-			known, err = m.allKnown(id, live.ID, trash.sub(name, gone))
+			known, err = m.allKnown(id, live.ID, trash.sub(name, gone), link)
 		default:
 			known, err = m.isKnown(it, live, gone)
 		}
-		if !known {
+		if err != nil || !known && !link {
 			return false, err
 		}
+		if known && link {
+			m.linkKnown(it, live, gone)
+		}
+		all = all && known
 	}
-	return true, nil
+	return all, nil
+}
+
+// linkKnown records that a local entry belongs to a shared folder with which its parent is not joined.
+func (m matcher) linkKnown(it, live item, deleted []api.DriveEntry) {
+	switch {
+	case it.Disk.Problem != "" || it.Has(remote):
+	case it.Folder:
+		m.markDeleted(it.ID)
+	case live.ID != 0:
+		m.link(it, live)
+	default:
+		m.matchFile(it, live, deleted)
+	}
+}
+
+// markDeleted makes a folder that exists only locally count as deleted in the drive. The planner keeps it if anything
+// in it is kept.
+func (t *trees) markDeleted(folder itemID) {
+	t.change(folder, func(it *item) { it.Synced.Place = it.On[local].Place })
 }
 
 // isKnown reports whether a local file has the size and date of a version of its live or deleted namesake.
@@ -357,7 +387,8 @@ func (m matcher) linkFirst(live item, candidates []itemID) (bool, error) {
 			return false, err
 		}
 		if moved {
-			m.linkMoved(it, live)
+			m.link(it, live)
+			m.markDeletedFrom(it.On[local].Parent)
 			return true, nil
 		}
 	}
@@ -375,15 +406,20 @@ func (m matcher) wasAt(live, it item) (bool, error) {
 	return e.ID == live.Drive.ID, err
 }
 
-// linkMoved records that the drive has moved a file, and perhaps deleted the folders that it was in.
-func (m matcher) linkMoved(it, live item) {
-	m.record(reconcile.Step{Kind: reconcile.Join, Item: it.ID, Partner: live.ID})
-	m.change(live.ID, func(joined *item) { joined.Synced.Place, joined.Drive.Guessed = it.On[local].Place, true })
-	above := m.Get(it.On[local].Parent)
-	for !above.Has(remote) && !above.Drive.Shared {
-		above.Synced.Place = above.On[local].Place
-		m.Put(above)
-		above = m.Get(above.On[local].Parent)
+// link makes one item of a local file and a file of the drive, which counts as moved if it is in another place.
+func (t *trees) link(it, live item) {
+	t.record(reconcile.Step{Kind: reconcile.Join, Item: it.ID, Partner: live.ID})
+	t.change(live.ID, func(joined *item) {
+		joined.Synced.Place = it.On[local].Place
+		joined.Drive.Guessed = true
+		joined.Unverified = true
+	})
+	t.checkpoint()
+}
+
+// markDeletedFrom calls markDeleted for a folder and its ancestors, up to the first that the drive has.
+func (t *trees) markDeletedFrom(folder itemID) {
+	for it := t.Get(folder); !it.Has(remote) && !it.Drive.Shared; it = t.Get(it.On[local].Parent) {
+		t.markDeleted(it.ID)
 	}
-	m.checkpoint()
 }

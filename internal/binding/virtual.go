@@ -9,7 +9,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/valise-mail/valise/internal/delta"
@@ -69,10 +68,7 @@ func (v *Virtual) Evict(paths []string) {
 
 func (e *engine) evictSome(ctx context.Context) {
 	for ; len(e.toEvict) > 0 && e.small.room > smallQueued/2; e.toEvict = e.toEvict[1:] {
-		it := e.Get(reconcile.Root)
-		for name := range strings.SplitSeq(e.toEvict[0], "/") {
-			it = e.localAt(place{Parent: it.ID, Name: name})
-		}
+		it := e.localByPath(e.toEvict[0])
 		if it.Has(local) && !it.Folder && it.Settled() && e.busy[it.ID] == nil {
 			e.start(ctx, reconcile.Step{Kind: reconcile.Update, Item: it.ID, Side: local})
 		}
