@@ -25,7 +25,8 @@ var bindCommand = command{
 What you save in DIR goes up at once, and what others change comes down, until this
 is stopped. PATH is a folder of your drive; without it, it is the whole drive.
 Either folder is made if it is missing. At first each side gets what only the other
-has. Later "valise bind DIR" goes on where it was.
+has, but local copies of files that were deleted or replaced in the drive are removed
+or updated. Later "valise bind DIR" goes on where it was.
 
 Where both sides have changed a file, both stay. Deleted files are in the drive's
 trash. DIR/.valiseignore names what is not to travel, as .gitignore would.
