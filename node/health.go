@@ -35,6 +35,7 @@ func (a admin) Status(ctx context.Context) (api.Status, error) {
 	if failed := a.upkeep.schedule.Failure(); failed != nil {
 		s.Warnings = append(s.Warnings, "the last planned backup failed: "+failed.Error())
 	}
+	s.Warnings = append(s.Warnings, a.upkeep.backups.Warnings()...)
 	return s, err
 }
 
@@ -50,6 +51,7 @@ func (a admin) state(ctx context.Context) (s checks.State, err error) {
 	if s.Leaf, s.Names, s.CertificateTrouble = a.servers.certificate.Leaf(), config.Names(), a.servers.certificateTrouble(); s.Leaf != nil {
 		s.Certificate = s.Leaf.NotAfter
 	}
+	s.BackupRefusal = a.upkeep.backups.Refusal()
 	if config.Scan.Clamd != "" {
 		s.Scanner = new(r.Contents.Scanner.Trouble())
 	}
@@ -63,7 +65,12 @@ func (a admin) state(ctx context.Context) (s checks.State, err error) {
 		if err := a.addDamage(tx, &s); err != nil {
 			return err
 		}
-		if s.Unmanaged, err = unmanagedFolders(tx); err != nil {
+		s.Unmanaged, err = unmanagedFolders(tx)
+		if err != nil {
+			return err
+		}
+		s.BackupIncomplete, err = backups.Incomplete(tx)
+		if err != nil {
 			return err
 		}
 		if s.Rehearsed, err = backups.Rehearsed(tx); err == nil {

@@ -35,7 +35,7 @@ func Status(w io.Writer, s api.Status) error {
 	}
 	fmt.Fprintf(w, "\nScrub:   %s", scrub(s.Store.DiskHealth))
 	if s.Backup.IsZero() {
-		fmt.Fprint(w, "\nBackup:  none is known\n\n")
+		fmt.Fprint(w, "\nBackup:  no complete one is known\n\n")
 	} else {
 		fmt.Fprintf(w, "\nBackup:  the last is of %s, %s ago\n\n", s.Backup.Local().Format("2006-01-02 15:04"), ago(time.Since(s.Backup)))
 	}
