@@ -49,7 +49,7 @@ func (s State) diskHealth(node string, h api.DiskHealth, packs []string) api.Fin
 	where := cmp.Or(node, "this node")
 	trouble := h.Trouble(s.Now)
 	if trouble == "" {
-		return of.good("no recent damage on %s", where)
+		return of.good("no faulty pack file and no recent repair on %s", where)
 	}
 	lines := append([]string{"on " + where + ", " + trouble}, packs[:min(len(packs), MaxListed)]...)
 	return of.found(api.Warning, strings.Join(lines, "\n"), "a disk that loses data is likely to lose more",
