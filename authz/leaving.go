@@ -28,10 +28,12 @@ func Offboard(rw ReadWriter, id AccountID, keepLinks bool) error {
 		return err
 	}
 	a.Status = Disabled
-	a.Office = 0
 	a.Offboarded = true
 	a.KeepLinks = keepLinks
-	return PutAccount(rw, a)
+	if err := PutAccount(rw, a); err != nil {
+		return err
+	}
+	return SetOffice(rw, id, 0) // also withdraws the assignment, which a provider login would restore
 }
 
 // HasLeft reports whether the user of an account has left the organisation: the account is offboarded or deleted, or

@@ -76,6 +76,9 @@ func TestOffboardingHandsEverythingToTheColleague(t *testing.T) {
 	if plan.Files != 4 || plan.Links != 4 || len(plan.Managed) != 2 || len(plan.Other) != 1 || len(plan.Groups) != 1 || plan.Done {
 		t.Errorf("plan: %+v", plan)
 	}
+	if len(plan.Warnings) != 1 || !strings.HasPrefix(plan.Warnings[0], "1 link to shared folders cannot be kept") {
+		t.Errorf("warnings: %q", plan.Warnings)
+	}
 	stored := must[api.MyShared](t)(ann.Shared(ctx)).Stored // the dry run has left her logged in
 
 	done := offboard(t, ann, carol, api.KeepLinks)
@@ -330,6 +333,9 @@ func TestAnInterruptedOffboardingIsCompleted(t *testing.T) {
 	if !errors.Is(err, tree.ErrMoving) {
 		t.Errorf("an export that would have gaps: %v", err)
 	}
+	if err := n.admin().GiveShared(ctx, api.GiveRequest{Folder: string(o.Folder), Address: bob.address}); !errors.Is(err, tree.ErrMoving) {
+		t.Errorf("naming a manager of half a folder: %v", err)
+	}
 	for i := range 5 {
 		short, cancel := context.WithTimeout(ctx, time.Duration(i+1)*5*time.Millisecond)
 		_ = accounts.Offboard(short, n.cluster.Ledger, o) // it may stop at any step
@@ -342,6 +348,22 @@ func TestAnInterruptedOffboardingIsCompleted(t *testing.T) {
 	}
 	if versions := must[api.FileVersions](t)(bob.Versions(ctx, file.ID)).Versions; len(versions) != 35 {
 		t.Errorf("%d versions", len(versions))
+	}
+}
+
+// The operator has already given the address away, and hands the files over afterwards.
+func TestOffboardingAPredecessor(t *testing.T) {
+	t.Parallel()
+	w := newTeamWithLeaver(t)
+	added := must[api.AccountAdded](t)(w.n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: w.ann.address, Successor: true}))
+	done := offboard(t, w.ann, w.bob, api.KeepLinks)
+	if files := drivePaths(t, w.n, done.Folder); done.FolderName != "Files of ann@example.org" || !slices.Equal(files, []string{"own.txt"}) {
+		t.Errorf("%q has %q", done.FolderName, files)
+	}
+	w.wantNoNewWorkServed(t)
+	successor := driveOf(t, w.n, authz.AccountID(added.Account))
+	if diff := cmp.Diff([]string{"Attachments"}, paths(t, successor, "")); diff != "" {
+		t.Errorf("the successor's drive: %s", diff)
 	}
 }
 

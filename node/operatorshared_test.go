@@ -66,7 +66,7 @@ func TestTheOperatorDeletesFilesInSharedFolders(t *testing.T) {
 	}
 	wantServed(t, link, linkRefused)
 
-	if err := remove(eve.address, stays); !errors.Is(err, drive.ErrNoFile) {
+	if err := remove(eve.address, stays); !errors.Is(err, drive.ErrNoFile) || !strings.Contains(hint.Of(err), team.ID) {
 		t.Errorf("by naming an account that is no member: %v", err)
 	}
 	err = bob.Ask(ctx, driveclient.Request{Method: http.MethodDelete, Path: "files/" + stays}, nil, nil)

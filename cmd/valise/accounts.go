@@ -48,10 +48,21 @@ var accountListCommand = command{
 			if len(s.Addresses) > 0 {
 				first = s.Addresses[0]
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", first, s.Status, s.Office, yesNo(s.Password), s.Passkeys, s.LogIns, s.AppPasswords, progress.Size(s.Stored), strings.TrimSpace(s.Name+" "+before(s)))
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\t%s\n", first, accountState(s), s.Office, yesNo(s.Password), s.Passkeys, s.LogIns, s.AppPasswords, progress.Size(s.Stored), strings.TrimSpace(s.Name+" "+before(s)))
 		}
 		return t.Flush()
 	},
+}
+
+// accountState returns the state of an account for display.
+func accountState(s api.AccountStatus) string {
+	switch {
+	case s.LinksKept:
+		return "offboarded (links kept)"
+	case s.Offboarded:
+		return "offboarded"
+	}
+	return s.Status
 }
 
 // before says which addresses an account had that somebody else has now.
@@ -92,7 +103,7 @@ func (c *call) printAccount(s api.AccountStatus) error {
 	if c.opt.json {
 		return c.printJSON(s)
 	}
-	fmt.Fprintf(c.stdout, "Account:    %s, %s, made %s\n", s.Account, s.Status, s.Created.Local().Format(dayAndTime))
+	fmt.Fprintf(c.stdout, "Account:    %s, %s, made %s\n", s.Account, accountState(s), s.Created.Local().Format(dayAndTime))
 	if s.Name != "" {
 		fmt.Fprintf(c.stdout, "Name:       %s\n", s.Name)
 	}
@@ -207,11 +218,14 @@ var accountEnableCommand = command{
 	long: `
 The account works again, and its links open again. Browsers have to log in anew,
 and programs need new tokens and app passwords: the old ones ended when it was
-disabled. Its owner makes them at "my account", or "valise account password" here.`,
+disabled. Its owner makes them at "my account", or "valise account password" here.
+
+Enabling an offboarded account restores only its login: its files stay with the
+colleague, and its roles, memberships and revoked links are not restored.`,
 	flags: dirAndJSON,
 	run: func(ctx context.Context, c *call) error {
 		return c.setStatus(ctx, "account enable", "active", `
-Its links open again. What logged in before it was disabled does not any more:
+Its links open again, unless they were revoked. Earlier logins no longer work:
 "valise account password" makes an app password for a mail program.`)
 	},
 }

@@ -77,6 +77,10 @@ func (a Admin) AccountStatus(id authz.AccountID) (s api.AccountStatus, err error
 
 func statusOf(tx *replication.Tx, a authz.Account) (api.AccountStatus, error) {
 	s := api.AccountStatus{Account: string(a.ID), Addresses: []string{}, Name: a.Name, Status: stateOf(a), Office: a.Office.String(), Created: a.Created, Language: a.Language, Former: operator.Texts(a.Former)}
+	if a.Status == authz.Disabled {
+		s.Offboarded = a.Offboarded
+		s.LinksKept = a.KeepLinks
+	}
 	for m, err := range authz.Mailboxes(tx, a.ID) {
 		if err != nil {
 			return s, err

@@ -190,20 +190,12 @@ func (a Admin) describeOffboarding(wanted tree.Offboarding) (out api.Offboarding
 		if err := describeMemberships(tx, o.Account, &out); err != nil {
 			return err
 		}
-		verified := 0
-		for g, err := range authz.ListGrants(tx, o.Account) {
-			if err != nil {
-				return err
-			}
-			if !g.Ended(now).IsZero() {
-				continue
-			}
-			out.Links++
-			if o.KeepLinks && len(g.Recipients) > 0 {
-				verified++
-			}
+		links, err := countLinks(tx, o, now)
+		if err != nil {
+			return err
 		}
-		out.Warnings, err = a.offboardingWarnings(tx, o.Account, verified)
+		out.Links = links.open
+		out.Warnings, err = a.offboardingWarnings(tx, o.Account, links)
 		return err
 	})
 	return out, err
@@ -247,14 +239,53 @@ func describeMemberships(tx authz.Reader, id authz.AccountID, out *api.Offboardi
 	return err
 }
 
-// offboardingWarnings lists consequences that the operator may not expect. verified is the number of kept links that
-// require email verification.
-func (a Admin) offboardingWarnings(tx authz.Reader, id authz.AccountID, verified int) ([]string, error) {
+// linkCounts describes the links of a user who is being offboarded.
+type linkCounts struct {
+	open          int
+	verified      int // kept links that require email verification
+	sharedFolders int // kept links that stop working, because they lead to a folder of other users
+}
+
+func countLinks(tx authz.Reader, o tree.Offboarding, now time.Time) (n linkCounts, err error) {
+	isSharedFolder := func(f authz.GrantFile) bool {
+		if f.Mode != authz.Folder || !f.RevokedAt.IsZero() {
+			return false
+		}
+		owner := authz.AccountID(f.File) // the top of a shared folder has the id of its drive
+		if e, err := tree.FindAny(tx, f.File); err == nil {
+			owner = e.Drive
+		}
+		return owner != o.Account && tree.May(tx, o.Account, owner) == tree.Manage
+	}
+	for g, err := range authz.ListGrants(tx, o.Account) {
+		if err != nil {
+			return n, err
+		}
+		if !g.Ended(now).IsZero() {
+			continue
+		}
+		n.open++
+		if o.KeepLinks && len(g.Recipients) > 0 {
+			n.verified++
+		}
+		if o.KeepLinks && slices.ContainsFunc(g.Files, isSharedFolder) {
+			n.sharedFolders++
+		}
+	}
+	return n, nil
+}
+
+// offboardingWarnings lists consequences that the operator may not expect.
+func (a Admin) offboardingWarnings(tx authz.Reader, id authz.AccountID, links linkCounts) ([]string, error) {
 	var warnings []string
+	if links.sharedFolders > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s to shared folders cannot be kept, because the members' later "+
+			"work would be exposed. A manager of the folder can send a new one.", hint.Plural(links.sharedFolders, "link", "links")))
+	}
 	system := a.All.Mailboxes.Config.System
-	if verified > 0 && system == "" {
+	if links.verified > 0 && system == "" {
 		warnings = append(warnings, fmt.Sprintf("%d of the kept links require email verification, and their codes "+
-			"can no longer be sent from this user's mailbox. Set [mail] system in the config.", verified))
+			"can no longer be sent from this user's mailbox. Set [mail] system in the config.", links.verified))
 	}
 	for box, err := range authz.Mailboxes(tx, id) {
 		if err != nil {

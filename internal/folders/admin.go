@@ -96,6 +96,9 @@ func (a Admin) GiveShared(ctx context.Context, r api.GiveRequest) error {
 		return err
 	}
 	now, entry, id := a.Cluster.Now(), drive.NewFileID(), authz.AccountID(r.Folder)
+	if err := a.NotMoving(id); err != nil { // an offboarding gives its folder to the colleague only if it has no members
+		return err
+	}
 	given := a.Act(acts.FolderShared).Saying("given by an operator").Of(account, authz.FileID(id))
 	err = a.Update(ctx, func(tx *replication.Tx) error {
 		if err := stillHere(tx, account, r.Address); err != nil {

@@ -38,7 +38,11 @@ func (a Admin) Delete(ctx context.Context, r api.DeleteRequest) (api.ReceiptAnsw
 	if a, err = a.provided(ctx, id, r.If); err != nil {
 		return api.ReceiptAnswer{}, err
 	}
-	if _, err := a.DeleteFile(ctx, account, id, "administrator"); err != nil {
+	_, err = a.DeleteFile(ctx, account, id, "administrator")
+	if errors.Is(err, drive.ErrHeld) && a.By == "" {
+		err = hint.Add(err, `"valise hold" lists the legal holds, and "valise cluster keep" shows the retention period`)
+	}
+	if err != nil {
 		return api.ReceiptAnswer{}, hint.Ledger(a.noFile(err, r.Account, id))
 	}
 	for _, other := range what.also {

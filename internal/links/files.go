@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/internal/typed"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -214,6 +215,11 @@ func (a Admin) noFile(err error, account string, file authz.FileID) error {
 		f, _, err := drive.Newest(tx, file)
 		if err != nil || a.By != "" { // who has the address now learns nothing of who had it
 			return err
+		}
+		if folder, err := tree.LoadShared(tx, f.Account); err == nil {
+			way = fmt.Sprintf(`the file is in the shared folder %q, where its members can change it; "valise delete --folder %s" deletes it`,
+				folder.Name, folder.Drive)
+			return nil
 		}
 		owner, err := authz.LoadAccount(tx, f.Account)
 		if address, bad := authz.ParseTypedAddress(account); err == nil && bad == nil && slices.Contains(owner.Former, address) {

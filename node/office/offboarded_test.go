@@ -1,0 +1,27 @@
+package office
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/node/api"
+)
+
+func TestThePageOfAnOffboardedUserShowsKeptLinks(t *testing.T) {
+	t.Parallel()
+	leaver := eve
+	leaver.Status = "disabled"
+	leaver.Offboarded = true
+	leaver.LinksKept = true
+	page := open(t, &house{people: []api.AccountStatus{leaver}})("ada", "GET", "/people/eve", nil).Body.String()
+	for text, want := range map[string]bool{
+		"links already sent still work": true,
+		"does not restore its files":    true,
+		"nothing of it works":           false,
+		"All links that it sent open":   false,
+	} {
+		if strings.Contains(page, text) != want {
+			t.Errorf("the page contains %q: %t, want %t", text, !want, want)
+		}
+	}
+}
