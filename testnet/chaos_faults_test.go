@@ -42,7 +42,7 @@ func (c *chaos) struck(f fault) (houses []int) {
 			houses = append(houses, i)
 		}
 	}
-	if len(f.Houses) == 1 && len(houses) == 0 && f.Kind != "flip" && f.Kind != "wipe" {
+	if len(f.Houses) == 1 && len(houses) == 0 && f.Kind != "flip" && f.Kind != "wipe" && !slices.Contains(packFaults, f.Kind) {
 		houses = []int{members[f.Houses[0]%len(members)]}
 	}
 	return c.take(houses)
@@ -129,6 +129,8 @@ func (c *chaos) suffer(ctx, until context.Context, n int, f fault) {
 		return
 	case "flip":
 		c.flip(h, f.Arg)
+	case "lost pack", "truncated pack", "overwritten pack":
+		c.damagePack(f)
 	case "no answer": // of the next hop, to whoever sends
 		v.Mail.Drop(true)
 		end = func() { v.Mail.Drop(false) }

@@ -70,16 +70,20 @@ func faults(seed uint64) func() fault {
 	r, spoilt := rand.New(rand.NewPCG(seed, 1)), spoilt(seed)
 	kinds := weighted(map[string]int{
 		"kill": 18, "stop": 8, "cut": 14, "slow": 10, "silent": 8, "full": 6, "no space": 5, "failed": 14, "happened": 14, "flip": 10, "wipe": 5, "clock": 6, "no answer": 6, "hang": 8, "put back": 8,
-		"slow disk": 8, "no descriptors": 8,
+		"slow disk": 8, "no descriptors": 8, "lost pack": 6, "truncated pack": 5, "overwritten pack": 5,
 	})
+	drawn := 0
 	return func() fault {
 		f := fault{Kind: kinds[r.IntN(len(kinds))], Houses: []int{r.IntN(plots)}, Arg: r.Uint64()}
 		f.Gap = time.Duration(150+r.IntN(900)) * time.Millisecond
 		f.Lasts = time.Duration(200+r.IntN(2500)) * time.Millisecond
 		many := r.IntN(5) == 0
 		order := r.Perm(plots)
+		if drawn++; drawn%2 == 0 && drawn/2 <= len(packFaults) {
+			f.Kind = packFaults[drawn/2-1]
+		}
 		switch f.Kind {
-		case "flip", "wipe":
+		case "flip", "wipe", "lost pack", "truncated pack", "overwritten pack":
 			f.Houses = []int{spoilt}
 		case "put back": // the spoilt one, while nobody else is away
 			f.Houses = slices.Sorted(slices.Values(order))

@@ -1,0 +1,65 @@
+package testnet
+
+import (
+	"errors"
+	"path"
+	"slices"
+)
+
+// packFaults are the faults that destroy pack files, or parts of them. Each is among the first faults of a round.
+var packFaults = []string{"lost pack", "truncated pack", "overwritten pack"}
+
+// damagePack inflicts one of packFaults on a random pack file, half of the time while the node is stopped.
+func (c *chaos) damagePack(f fault) {
+	h := c.v.Houses[f.Houses[0]]
+	if f.Arg>>40%2 == 0 {
+		c.must(c.v.Stop(f.Houses[0]))
+	}
+	dir := path.Join(h.cfg.Dir, "store", "packs")
+	names, err := h.disk.List(dir)
+	if err != nil || len(names) == 0 {
+		return
+	}
+	slices.Sort(names)
+	name := path.Join(dir, names[f.Arg%uint64(len(names))])
+	info, err := h.disk.Stat(name)
+	if err != nil || info.Size() == 0 {
+		return // collected meanwhile
+	}
+	at := int64(f.Arg >> 8 % uint64(info.Size()))
+	switch f.Kind {
+	case "lost pack":
+		err = h.disk.Remove(name)
+	case "truncated pack":
+		err = truncatePack(h, name, at)
+	default:
+		err = overwritePack(h, name, at, min(info.Size()-at, 1<<20))
+	}
+	if err == nil {
+		c.counted("pack damaged")
+	}
+}
+
+// truncatePack replaces a pack file by its first bytes, since a file in memory cannot be shortened.
+func truncatePack(h *House, name string, size int64) error {
+	data, err := readAll(h.disk, name)
+	if err != nil {
+		return err
+	}
+	f, err := h.disk.Create(name, "damage")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data[:min(size, int64(len(data)))])
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// overwritePack zeroes a range of a pack file, section headers included.
+func overwritePack(h *House, name string, at, length int64) error {
+	f, err := h.disk.OpenReadWrite(name, "damage")
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, length), at)
+	return errors.Join(err, f.Sync(), f.Close())
+}
