@@ -434,6 +434,31 @@ func TestUploadRepairsADamagedFile(t *testing.T) {
 	}
 }
 
+func TestDownloadOfALostFileFailsAtOnce(t *testing.T) {
+	t.Parallel()
+	l := newDamageLab(t, []string{"berlin"}, noScrub)
+	d := drives(t, l.ctx, l.Village, l.user)[0]
+	l.cp(d, randomBytes(2_200_000), "a.bin")
+	entry, err := d.Find(l.ctx, "a.bin")
+	check0(t, err)
+	all := l.blocksOf(entry.CID)
+	l.corrupt(all[len(all)-1])
+	l.scrub(0)
+	l.awaitLost(1)
+
+	var failed error
+	copier := &driveclient.Copier{
+		Client: d, Moved: io.Discard,
+		Failed: func(_ string, err error) { failed = err },
+		Waits:  func(err error) { t.Errorf("cp retries after: %v", err) },
+	}
+	check0(t, copier.Download(l.ctx, []string{driveclient.InDrive + "a.bin"}, t.TempDir()))
+	copier.Wait()
+	if failed == nil || !strings.Contains(failed.Error(), "the file is damaged") {
+		t.Errorf("cp failed with: %v", failed)
+	}
+}
+
 // With more nodes than replicas, an upload need not go to the nodes that hold the damaged ones.
 func TestUploadRepairsReplicasOnOtherNodes(t *testing.T) {
 	t.Parallel()

@@ -12,6 +12,9 @@ import (
 	"github.com/valise-mail/valise/replication/copies"
 )
 
+// listingWait is how long an assessment waits for a new store to appear in the member list.
+const listingWait = 30 * time.Second
+
 // A Mender makes a block durable here again, from another node.
 type Mender interface {
 	Heal(ctx context.Context, c cid.Cid) error
@@ -118,6 +121,10 @@ func (c *Contents) assess(ctx context.Context) error {
 		return nil
 	}
 	reported, err := c.Copies.ReportDamage(ctx, c.replica(), c.Incomplete)
+	deadline := time.Now().Add(listingWait)
+	for errors.Is(err, copies.ErrUnlistedStore) && time.Now().Before(deadline) && lifecycle.Sleep(ctx, scrubPoll) {
+		reported, err = c.Copies.ReportDamage(ctx, c.replica(), c.Incomplete)
+	}
 	if reported > 0 {
 		c.Cluster.Log.WarnContext(ctx, "replicas on this node are damaged and will be fetched again", "contents", reported)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/pooled"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication/copies"
@@ -63,10 +64,16 @@ func (s Source) Refetch(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 // explain is Unavailable, and says so if the content is known to be lost.
 func (s Source) explain(err error) error {
 	if errors.Is(err, copies.ErrNotFound) && s.Copies.LostNow(s.Root) {
-		return hint.Add(&hint.Said{Text: gateway.ErrDamaged.Error(), Err: errors.Join(gateway.ErrDamaged, Unavailable(err))},
-			"upload the same file again, or ask an administrator to restore it from a backup")
+		return damagedError(err)
 	}
 	return Unavailable(err)
+}
+
+// damagedError is the error for reading a lost content. cause wraps copies.ErrNotFound.
+func damagedError(cause error) error {
+	kinds := errors.Join(api.ErrDamaged, gateway.ErrDamaged, Unavailable(cause))
+	return hint.Add(&hint.Said{Text: api.ErrDamaged.Error(), Err: kinds},
+		"upload the same file again, or ask an administrator to restore it from a backup")
 }
 
 // replicaSource reads the blocks of one root from any node, verified.

@@ -231,6 +231,9 @@ func (c *Contents) Open(ctx context.Context, root cid.Cid, key [32]byte) (io.Rea
 
 // Download is Open for a client that may be slow: it holds the file's memory only while it takes bytes.
 func (c *Contents) Download(ctx context.Context, v drive.Version, key [32]byte) (io.ReadSeekCloser, error) {
+	if c.Copies.LostNow(v.Root) { // once the response has begun, the client could not be told why it breaks off
+		return nil, damagedError(copies.ErrNotFound)
+	}
 	f := c.Reading.File(ctx, v.Size, func(ctx context.Context) (io.ReadSeekCloser, error) { return c.Open(ctx, v.Root, key) })
 	if err := f.Open(); err != nil {
 		return nil, err

@@ -142,6 +142,9 @@ func (p *Copier) again(ctx context.Context, do func() (reached int64, err error)
 
 // lasts says whether another try would fail as this one has.
 func lasts(err error) bool {
+	if p, ok := errors.AsType[*api.Problem](err); ok && p.Damaged {
+		return true
+	}
 	_, here := errors.AsType[*fs.PathError](err)
 	status := Status(err)
 	return here || status != 0 && status < 500 || status == http.StatusInsufficientStorage || errors.Is(err, ErrLoggedOut) || errors.Is(err, errWritten)

@@ -50,6 +50,8 @@ func (w words) NameOf(e api.DriveEntry) string {
 
 func (w words) explain(err error) (status int, text string) {
 	switch {
+	case errors.Is(err, api.ErrDamaged):
+		return http.StatusServiceUnavailable, w.T("That did not work: {0}", err.Error())
 	case errors.Is(err, api.ErrLater):
 		return http.StatusServiceUnavailable, w.T("That cannot be done just now. Try again in a minute.")
 	case errors.Is(err, api.ErrNoSuch), errors.Is(err, api.ErrGone):

@@ -3,8 +3,10 @@ package sitecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"slices"
 	"text/tabwriter"
 
@@ -57,6 +59,10 @@ func (c *Call) scrub(ctx context.Context, r api.ScrubRequest, asJSON bool) error
 	if ctx.Err() != nil {
 		return hint.Add(context.Cause(ctx), `the scrub continues on the node; "valise status" shows its progress`)
 	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return hint.Add(fmt.Errorf("the node stopped during the scrub: %w", err),
+			`start the node, then run "valise scrub" again: it resumes where it stopped`)
+	}
 	if err != nil {
 		return err
 	}
@@ -78,7 +84,7 @@ func (c *Call) printScrubbed(ctx context.Context, done api.Scrubbed) error {
 		c.say("Pack file %s.", fault)
 	}
 	if done.Unrepaired > 0 {
-		c.say(`%s not repaired yet. The node keeps trying; "valise status" shows which nodes are unreachable.`,
+		c.say(`%s not repaired yet. The node keeps trying; "valise check" shows unreachable nodes and full disks.`,
 			hint.Plural(done.Unrepaired, "damaged item is", "damaged items are"))
 	}
 	if done.Lost == 0 {

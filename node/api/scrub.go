@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -10,6 +11,9 @@ import (
 
 	"github.com/valise-mail/valise/internal/hint"
 )
+
+// ErrDamaged means that no node has a complete replica of a file. Its status is 503, since a repair ends it.
+var ErrDamaged = errors.New("the file is damaged: no node has a complete replica of it")
 
 // A Scrubber verifies the blocks on its disk. Members and blocks-only nodes implement it.
 type Scrubber interface {

@@ -23,6 +23,8 @@ type Problem struct {
 	Status int    `json:"status"`
 	Detail string `json:"detail"`
 	Hint   string `json:"hint,omitempty"`
+
+	Damaged bool `json:"damaged,omitempty"` // see ErrDamaged; retrying does not help
 }
 
 func (p *Problem) Error() string { return p.Detail }
@@ -118,7 +120,9 @@ func (s *server) problemAt(level slog.Level, w http.ResponseWriter, r *http.Requ
 		w.Header().Set("Retry-After", "10")
 	}
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint})
+	problem := Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}
+	problem.Damaged = errors.Is(err, ErrDamaged)
+	_ = json.NewEncoder(w).Encode(problem)
 }
 
 // put takes the file as the request's body and its facts as query parameters.

@@ -17,7 +17,8 @@ import (
 // damageBatch is how many roots one transaction reports as damaged.
 const damageBatch = 64
 
-var errUnlistedStore = errors.New("the member list does not name the node with this store")
+// ErrUnlistedStore is normal for a moment after a node has started with a new store.
+var ErrUnlistedStore = errors.New("the member list does not name the node with this store")
 
 // ReportDamage checks every root that a replica holds according to the ledger. incomplete receives a page of
 // roots and returns those that lack blocks there. They stop counting as replicas, and the replica's keeper
@@ -26,7 +27,7 @@ func (c *Copies) ReportDamage(
 	ctx context.Context, of placement.Copy, incomplete func(context.Context, []cid.Cid) ([]cid.Cid, error),
 ) (reported int, err error) {
 	if c.stores()[of.Node] != of.Store { // it would seem to hold nothing, and so to have no damage
-		return 0, errUnlistedStore
+		return 0, ErrUnlistedStore
 	}
 	if of.Node == c.cfg.Self {
 		c.acked.clear()
@@ -69,7 +70,7 @@ func (c *Copies) ReportDamage(
 func (c *Copies) reportDamaged(ctx context.Context, of placement.Copy, roots ...cid.Cid) error {
 	stores := c.stores()
 	if stores[of.Node] != of.Store {
-		return errUnlistedStore
+		return ErrUnlistedStore
 	}
 	if of.Node == c.cfg.Self {
 		for _, root := range roots {
