@@ -276,7 +276,8 @@ Files return to the paths that they had, and missing folders are created. Nothin
 is overwritten. A single file that has changed since gets a new version, and keeps
 the replaced one. With a folder or --all, the saved content becomes a separate
 file with the time of the backup in its name. Permanently deleted files and
-versions stay deleted. No links are created.
+versions stay deleted. No links are created: for a file that is still in the trash,
+"valise trash restore" brings back its links and versions, too.
 
 A path may lead into a shared folder. Shared folders below the selected folder are
 skipped: their files do not belong to the account. The files of an offboarded user
@@ -328,6 +329,9 @@ reports as lost, and restores nothing else.`,
 		}
 		if o.damaged && err == nil && len(a.Repaired) == 0 {
 			fmt.Fprintln(c.stdout, `No content is known to be lost. "valise scrub" checks every block.`)
+		}
+		if !o.damaged && err == nil && len(a.Files) == 0 {
+			fmt.Fprintln(c.stdout, "The backup has no files there. Select a shared folder with --shared-folder.")
 		}
 		c.printRestoredFiles(a)
 		return err

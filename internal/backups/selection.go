@@ -199,13 +199,15 @@ func (s *selector) byID(id authz.FileID) error {
 // byPath selects a file or a folder; the empty path is the whole drive. A path may lead into a shared folder.
 func (s *selector) byPath(wanted string) error {
 	at := tree.Entry{ID: topOf(s.saved, s.from), Folder: true}
+	var walked string
 	for name := range strings.SplitSeq(wanted, "/") {
 		if name == "" || name == "." {
 			continue
 		}
+		walked = strings.TrimPrefix(walked+"/"+name, "/")
 		next, err := s.child(at.ID, name)
 		if errors.Is(err, tree.ErrNone) {
-			return hint.Add(fmt.Errorf("the backup has no file or folder %q: %q was not found", wanted, name),
+			return hint.Add(fmt.Errorf("the backup has no file or folder %q", walked),
 				"give the path as it was at the time of the backup, from the top of the drive or shared folder")
 		}
 		if err != nil {

@@ -329,16 +329,14 @@ func (c *Client) Revocations(ctx context.Context, w io.Writer) error {
 func (c *Client) streamed(ctx context.Context, path string, in any, progress func(BackupProgress), out any) error {
 	resp, err := c.post(ctx, path, in)
 	if err != nil {
-		return err
+		return asEnded(ctx, err)
 	}
 	defer resp.Body.Close()
 	for lines := json.NewDecoder(bufio.NewReader(resp.Body)); ; {
 		var l line
 		switch err := lines.Decode(&l); {
-		case errors.Is(err, io.EOF):
-			return errors.New("the node ended before it had done this")
 		case err != nil:
-			return fmt.Errorf("read answer: %w", err)
+			return asEnded(ctx, fmt.Errorf("read answer: %w", err))
 		case l.Problem != nil && l.Done != nil:
 			if err := json.Unmarshal(l.Done, out); err != nil {
 				return errors.Join(l.Problem, err)

@@ -321,12 +321,7 @@ func (c *Client) send(req *http.Request, out any) error {
 		if errors.Is(err, ErrNotRunning) {
 			return ErrNotRunning
 		}
-		for _, cut := range []error{syscall.EPIPE, syscall.ECONNRESET, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed} {
-			if errors.Is(err, cut) && req.Context().Err() == nil {
-				return ErrEnded
-			}
-		}
-		return err
+		return asEnded(req.Context(), err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
@@ -339,4 +334,14 @@ func (c *Client) send(req *http.Request, out any) error {
 		return fmt.Errorf("read answer: %w", err)
 	}
 	return nil
+}
+
+// asEnded returns ErrEnded if err means that the node closed the connection, and err otherwise.
+func asEnded(ctx context.Context, err error) error {
+	for _, cut := range []error{syscall.EPIPE, syscall.ECONNRESET, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed} {
+		if errors.Is(err, cut) && ctx.Err() == nil {
+			return ErrEnded
+		}
+	}
+	return err
 }

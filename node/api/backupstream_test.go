@@ -1,0 +1,59 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+// clientOf returns a client whose requests reach handler.
+func clientOf(t *testing.T, handler http.HandlerFunc) *Client {
+	t.Helper()
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", server.Listener.Addr().String())
+	}
+	return &Client{http: &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}
+}
+
+func TestBackupReportsANodeThatEnds(t *testing.T) {
+	t.Parallel()
+	for name, sent := range map[string]string{
+		"before the first line": "",
+		"after a line":          `{"progress":{"contents":1}}` + "\n",
+		"within a line":         `{"progress":{"con`,
+	} {
+		c := clientOf(t, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			if sent != "" {
+				_, _ = io.WriteString(w, sent)
+				_ = http.NewResponseController(w).Flush()
+			}
+			panic(http.ErrAbortHandler)
+		})
+		if _, err := c.Backup(t.Context(), BackupRequest{}, func(BackupProgress) {}); !errors.Is(err, ErrEnded) {
+			t.Errorf("%s: got %v, want ErrEnded", name, err)
+		}
+	}
+}
+
+func TestPartialBackupReturnsResultAndError(t *testing.T) {
+	t.Parallel()
+	s := &server{log: slog.New(slog.DiscardHandler), explain: func(err error) (string, string) { return err.Error(), "a hint" }}
+	c := clientOf(t, func(w http.ResponseWriter, r *http.Request) {
+		stream(s, w, r, 1<<10, func(context.Context, BackupRequest, func(BackupProgress)) (BackupDone, error) {
+			return BackupDone{Contents: 5, Incomplete: 1}, ErrPartial
+		})
+	})
+	done, err := c.Backup(t.Context(), BackupRequest{}, func(BackupProgress) {})
+	var problem *Problem
+	if !errors.Is(err, ErrPartial) || !errors.As(err, &problem) || problem.Hint != "a hint" || done.Incomplete != 1 {
+		t.Errorf("got %+v, %v; want the result together with ErrPartial and the hint", done, err)
+	}
+}
