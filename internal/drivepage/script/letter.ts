@@ -87,8 +87,10 @@ export function termsFields(entries: () => Entry[]) {
   }
 }
 
-/** Each recipient gets a link of their own: so one sees who has opened it, and can end it for one. */
-/** The remark is appended to the notice about the outcome. */
+/**
+ * Each recipient gets a link of their own: so one sees who has opened it, and can end it for one.
+ * The remark is appended to the notice about the outcome.
+ */
 export async function sendLetter(letter: { to: string[]; terms: object; [field: string]: unknown }, remark = '') {
   const suffix = remark && ` ${remark}`
   const { refused } = await ask<Sent>('POST', 'letters', { ...letter, terms: { ...letter.terms, each: true } }).catch(error => {
