@@ -142,7 +142,7 @@ func (p *Copier) again(ctx context.Context, do func() (reached int64, err error)
 
 // lasts says whether another try would fail as this one has.
 func lasts(err error) bool {
-	if p, ok := errors.AsType[*api.Problem](err); ok && p.Damaged {
+	if p, ok := errors.AsType[*api.Problem](err); ok && p.Title == api.TitleDamaged {
 		return true
 	}
 	_, here := errors.AsType[*fs.PathError](err)

@@ -15,6 +15,9 @@ import (
 // ErrDamaged means that no node has a complete replica of a file. Its status is 503, since a repair ends it.
 var ErrDamaged = errors.New("the file is damaged: no node has a complete replica of it")
 
+// TitleDamaged is the title of the Problem for ErrDamaged. It tells a client that retrying does not help.
+const TitleDamaged = "file is damaged"
+
 // A Scrubber verifies the blocks on its disk. Members and blocks-only nodes implement it.
 type Scrubber interface {
 	// Scrub starts a scrub, or joins the running one, and returns after it and the repairs that follow from

@@ -23,8 +23,6 @@ type Problem struct {
 	Status int    `json:"status"`
 	Detail string `json:"detail"`
 	Hint   string `json:"hint,omitempty"`
-
-	Damaged bool `json:"damaged,omitempty"` // see ErrDamaged; retrying does not help
 }
 
 func (p *Problem) Error() string { return p.Detail }
@@ -121,7 +119,9 @@ func (s *server) problemAt(level slog.Level, w http.ResponseWriter, r *http.Requ
 	}
 	w.WriteHeader(status)
 	problem := Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}
-	problem.Damaged = errors.Is(err, ErrDamaged)
+	if errors.Is(err, ErrDamaged) {
+		problem.Title = TitleDamaged
+	}
 	_ = json.NewEncoder(w).Encode(problem)
 }
 
