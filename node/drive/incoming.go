@@ -155,7 +155,7 @@ func DropPieces(tx Tx, id authz.FileID, limit int) (orphans []cid.Cid, more bool
 		numbers = append(numbers, v.Number)
 	}
 	for _, n := range numbers {
-		root, err := removeVersion(tx, id, f, n)
+		root, err := removeVersion(tx, id, f, n, undone)
 		if err != nil {
 			return nil, false, err
 		}

@@ -26,7 +26,7 @@ func Remove(tx Tx, id authz.FileID) (orphans []cid.Cid, err error) {
 		return nil, err
 	}
 	for n := uint32(1); n <= f.Newest; n++ {
-		root, err := removeVersion(tx, id, f, n)
+		root, err := removeVersion(tx, id, f, n, undone)
 		if err != nil {
 			return nil, err
 		}
@@ -43,9 +43,17 @@ func removeFile(tx authz.ReadWriter, id authz.FileID, f fileRecord, by tree.By) 
 	return tree.Remove(tx, id, by)
 }
 
+// A removal is why a version is removed.
+type removal uint8
+
+const (
+	undone  removal = iota // it was never sent or completed, and leaves no trace
+	deleted                // a restore may repeat the deletion
+)
+
 // removeVersion takes one version away, its root's key with it, and returns the root if nothing refers
 // to it any more.
-func removeVersion(tx Tx, id authz.FileID, f fileRecord, n uint32) (orphan cid.Cid, err error) {
+func removeVersion(tx Tx, id authz.FileID, f fileRecord, n uint32, why removal) (orphan cid.Cid, err error) {
 	v, err := loadVersion(tx, id, n)
 	if errors.Is(err, ErrNoVersion) {
 		return cid.Undef, nil
@@ -65,7 +73,7 @@ func removeVersion(tx Tx, id authz.FileID, f fileRecord, n uint32) (orphan cid.C
 	if !own {
 		uncount(tx, authz.AccountID(f.Account), v.Root)
 	}
-	if f.Container != Uploads {
+	if why == deleted || !anybody {
 		markSurviving(tx, v.Root, anybody)
 	}
 	if anybody {
@@ -120,7 +128,7 @@ func Clear(tx Tx, id authz.FileID, limit int) (b Deletion, orphans []cid.Cid, er
 	}
 	f := fileRecord{Account: r.Account, Name: r.Name, Newest: r.Newest}
 	for ; limit > 0 && r.Next > 0; limit-- {
-		root, err := removeVersion(tx, id, f, r.Next)
+		root, err := removeVersion(tx, id, f, r.Next, deleted)
 		if err != nil {
 			return Deletion{}, nil, err
 		}

@@ -116,6 +116,9 @@ func NoteFolderDeleted(tx authz.Writer, id authz.FileID, at time.Time) {
 	save(tx, folderTombstoneKey(id), tombstoneRecord{At: at})
 }
 
+// FolderDeleted reports whether NoteFolderDeleted was called for a folder.
+func FolderDeleted(tx authz.Reader, id authz.FileID) bool { return has(tx, folderTombstoneKey(id)) }
+
 func folderTombstoneKey(id authz.FileID) []byte {
 	return append(slices.Clone(folderTombstoneKeys), id...)
 }

@@ -124,7 +124,7 @@ func Drop(tx Tx, id authz.FileID, d Dropping) (orphan cid.Cid, err error) {
 		}
 		tx.Put(rootKey(id, v.Root), numberValue(d.same))
 	} else if numberOf(latest) == d.Number {
-		return removeVersion(tx, id, f, d.Number)
+		return removeVersion(tx, id, f, d.Number, deleted)
 	}
 	deleteVersion(tx, f.Account, id, v)
 	return orphan, nil

@@ -1,0 +1,64 @@
+package drive
+
+import (
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/tree"
+)
+
+// Relocate does one step of moving a file or folder to a location in any drive, for a restore. A file that changes
+// drives takes one step for each of its versions. Pass 0 as next at first, then the returned value until it is 0.
+// Starting again from 0 is safe. See tree.Relocate for the duties of the caller.
+func Relocate(tx Tx, id authz.FileID, to tree.Location, next uint32, by tree.By) (uint32, error) {
+	e, err := tree.FindAny(tx, id)
+	if err != nil {
+		return 0, err
+	}
+	if !e.Folder && e.Drive != to.Drive {
+		if err := prepareTransfer(tx, id); err != nil {
+			return 0, err
+		}
+		version, err := handOverVersion(tx, tree.Handover{From: e.Drive, To: to.Drive}, id, next)
+		if err != nil || version < e.Version {
+			return version + 1, err
+		}
+	}
+	_, err = follow(tx, "", func() (tree.Entry, error) { return tree.Relocate(tx, id, to, by) })
+	return 0, err
+}
+
+// prepareTransfer removes what ties a file to its present drive: its listing among the attachments, and the version
+// that an offboarded user's links serve.
+func prepareTransfer(tx Tx, id authz.FileID) error {
+	f, err := loadFile(tx, id)
+	if err != nil {
+		return err
+	}
+	if err := inherit(tx, id, &f); err != nil {
+		return err
+	}
+	f.Inherited = 0
+	save(tx, fileKey(id), f)
+	return nil
+}
+
+// CopyAt creates a file from one version of another, for a restore. The destination is any folder or the trash, but
+// not the attachments. See tree.CreateAt.
+func CopyAt(tx Tx, from authz.FileID, version uint32, id authz.FileID, to tree.Location, by tree.By) error {
+	source, err := loadFile(tx, from)
+	if err != nil {
+		return err
+	}
+	v, err := loadVersion(tx, from, version)
+	if err != nil {
+		return err
+	}
+	c := v.content()
+	if source.Account != string(to.Drive) {
+		c.samples = nil // each drive names chunks with a key of its own
+	}
+	newest := tree.Newest{Version: 1, Size: c.Size, Root: c.Root.Bytes(), Attributes: c.Attributes}
+	e := tree.CreateAt(tx, tree.Entry{ID: id, Name: source.Name, Newest: newest, Created: by.At, Changed: by.At}, to, by)
+	f := fileRecord{Account: string(to.Drive), Container: Folders, Name: e.Name, Created: by.At}
+	addVersion(tx, id, &f, c, by.At)
+	return nil
+}

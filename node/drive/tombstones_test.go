@@ -1,0 +1,73 @@
+package drive
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/authz"
+)
+
+func TestL9_GoldenTombstones(t *testing.T) {
+	t.Parallel()
+	root := content(t, "one").Root
+	version := VersionTombstone{File: "f1", Content: DigestOf(root), At: noon}
+	move := LinkMove{Grant: authz.GrantID{1, 2, 3}, From: "f1", To: "f2"}
+	m := memory{}
+	version.Put(m)
+	NoteFolderDeleted(m, "folder", noon)
+	NoteLinkMoved(m, move.Grant, move.From, move.To)
+	PauseDeletion(m)
+	markSurviving(m, root, true)
+	var lines strings.Builder
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		fmt.Fprintf(&lines, "%x %x\n", k, m[k])
+	}
+	if diff := cmp.Diff(golden(t, "tombstones.hex", lines.String()), lines.String()); diff != "" {
+		t.Fatalf("records are written differently (-stored +now):\n%s", diff)
+	}
+
+	attach(t, m, "f2", "a.txt", content(t, "one"))
+	record := func(prefix []byte) (key, value []byte) {
+		for k, v := range m {
+			if strings.HasPrefix(k, string(prefix)) {
+				return []byte(k), []byte(v)
+			}
+		}
+		return nil, nil
+	}
+	if got, err := DecodeVersionTombstone(record(VersionTombstonePrefix())); err != nil || got != version {
+		t.Errorf("deleted version: %+v, %v", got, err)
+	}
+	if id, at, err := DecodeFolderTombstone(record(FolderTombstonePrefix())); err != nil || id != "folder" || !at.Equal(noon) {
+		t.Errorf("deleted folder: %s at %s, %v", id, at, err)
+	}
+	if got, err := DecodeLinkMove(record(LinkMovePrefix())); err != nil || got != move {
+		t.Errorf("moved link: %+v, %v", got, err)
+	}
+	key, value := record(SurvivorPrefix())
+	if digest, files, err := Survivors(m, key, value); err != nil || digest != version.Content || len(files) != 1 || files[0].ID != "f2" {
+		t.Errorf("survivors of %s: %+v, %v", digest, files, err)
+	}
+	if !Held(m, "account") {
+		t.Error("deletion is not paused")
+	}
+}
+
+func TestVersionTombstoneSparesALaterUpload(t *testing.T) {
+	t.Parallel()
+	root := content(t, "one").Root
+	m := memory{}
+	NoteVersionDeleted(m, "f1", root, noon)
+	if !VersionDeleted(m, "f1", Version{Root: root, Created: noon}) {
+		t.Error("the deleted version is not recognised")
+	}
+	if VersionDeleted(m, "f1", Version{Root: root, Created: noon.Add(time.Second)}) {
+		t.Error("the same content counts as deleted after it was uploaded again")
+	}
+}
