@@ -193,16 +193,17 @@ func TestM7_AfterARestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := n.cfg.now()
-	keep := func(m outbox.LetterID, until time.Time) {
+	var opened time.Time // of the links
+	keep := func(m outbox.LetterID, created, until time.Time) {
 		t.Helper()
 		up, err := n.outbox.Store(t.Context(), authz.AccountID(added.Account), func(w io.Writer) error { _, err := w.Write(m[:]); return err })
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := n.contents.RecordContent(t.Context(), &up, func(tx *replication.Tx) error {
-			records.Put(tx, links.RestoredKey, links.RestoredRecord{At: now.Add(-time.Minute), Opened: now})
+			records.Put(tx, links.RestoredKey, links.RestoredRecord{At: now.Add(-time.Minute), Opened: opened})
 			records.Put(tx, outbox.LetterKey(m), outbox.LetterRecord{
-				Account: added.Account, From: "ann@example.org", Created: now.Add(-24 * time.Hour), Until: until, Parcel: up.Content.Encode(now), Released: true,
+				Account: added.Account, From: "ann@example.org", Created: created, Until: until, Parcel: up.Content.Encode(now), Released: true,
 			})
 			records.Put(tx, outbox.WaiterKey(m, 0), outbox.WaiterRecord{To: "bob@example.net", Grant: make([]byte, 16)})
 			return nil
@@ -211,8 +212,8 @@ func TestM7_AfterARestore(t *testing.T) {
 		}
 	}
 	old, young := outbox.LetterID{1}, outbox.LetterID{2}
-	keep(old, now.Add(-time.Hour))
-	keep(young, now.Add(time.Hour))
+	keep(old, now.Add(-24*time.Hour), now.Add(-time.Hour))
+	keep(young, now.Add(-24*time.Hour), now.Add(time.Hour))
 	look := func(m outbox.LetterID) (l outbox.LetterRecord, ok bool) {
 		t.Helper()
 		if err := n.cluster.Ledger.View(func(tx *replication.Tx) (err error) { ok, err = records.Get(tx, outbox.LetterKey(m), &l); return err }); err != nil {
@@ -220,6 +221,19 @@ func TestM7_AfterARestore(t *testing.T) {
 		}
 		return l, ok
 	}
+
+	// Restored messages wait for the revocation journal. New ones do not.
+	keep(outbox.LetterID{3}, now, now.Add(time.Hour))
+	eventually(t, "a new message to be tried", func() bool {
+		l, _ := look(outbox.LetterID{3})
+		return l.Tries == 1
+	})
+	if l, _ := look(young); l.Beat > 0 {
+		t.Error("a restored message was tried before the journal was replayed")
+	}
+	opened = now
+	keep(outbox.LetterID{4}, now, now.Add(time.Hour))
+
 	eventually(t, "the old letter to be gone, and the young one to be tried", func() bool {
 		l, ok := look(young)
 		_, there := look(old)

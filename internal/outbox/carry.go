@@ -77,6 +77,10 @@ func (o *Outbox) due(most int) (todo []func(context.Context) error, err error) {
 			if err := replication.Unmarshal(v, &l); err != nil {
 				return fmt.Errorf("letter in the outbox: %w", err)
 			}
+			// Until the revocation journal is replayed, nothing shows that a restored message was cancelled.
+			if l.Created.Before(restored.At) && restored.Opened.IsZero() {
+				continue
+			}
 			m := LetterID(k[len(LetterPrefix):])
 			there[m] = true
 			do := o.Task(tx, m, l, now, restored.At)
