@@ -1,21 +1,14 @@
 package node
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/backups"
 	"github.com/valise-mail/valise/internal/driveclient"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -166,57 +159,6 @@ func TestD4_ChangesBeginWithTheAdmission(t *testing.T) {
 		}
 		if err := bob.MarkSeen(ctx, folder.ID); err != nil {
 			t.Fatal(err)
-		}
-	}
-}
-
-// Both kinds of journal, the file that a node keeps and the one that an operator asks for, shut out again who lost a folder after the backup.
-func TestBackup_WhoLostAFolderStaysOut(t *testing.T) {
-	t.Parallel()
-	c, ctx := alone(t), t.Context()
-	c.Backup.Journal = filepath.Join(t.TempDir(), "journal")
-	if err := Init(ctx, c); err != nil {
-		t.Fatal(err)
-	}
-	n := start(t, c)
-	ann, _ := colleague(t, n, "ann")
-	want, ids := map[string]string{"bob": "none", "carol": "read", "dave": "none", "eve": "write"}, map[string]authz.AccountID{}
-	for name := range want {
-		_, ids[name] = colleague(t, n, name)
-	}
-	admin := n.Admin().(api.DriveAdmin)
-	must[api.GroupStatus](t)(admin.ChangeGroup(ctx, api.GroupRequest{Name: "Sales", Add: []string{"dave@example.org", "eve@example.org"}}))
-	folder := team(t, ann, "bob@example.org", "write", "carol@example.org", "write", "Sales", "write")
-	fs := vfs.NewMem()
-	if _, err := n.Backup(ctx, backups.Options{FS: fs, Dir: "/backup"}); err != nil {
-		t.Fatal(err)
-	}
-	setMember(t, ann, folder.ID, "bob@example.org", "none")
-	setMember(t, ann, folder.ID, "carol@example.org", "read")
-	must[api.GroupStatus](t)(admin.ChangeGroup(ctx, api.GroupRequest{Name: "Sales", Remove: []string{"dave@example.org"}}))
-
-	var asked bytes.Buffer
-	if err := n.Admin().Revocations(ctx, &asked); err != nil {
-		t.Fatal(err)
-	}
-	var kept []byte
-	for _, state := range regexp.MustCompile(`"holders":.*`).FindAll(asked.Bytes(), -1) {
-		eventually(t, "the journal's file has "+string(state), func() bool {
-			kept, _ = os.ReadFile(c.Backup.Journal)
-			return bytes.Contains(kept, state)
-		})
-	}
-	keys := must[api.KeysAnswer](t)(n.Admin().BackupKeys(ctx))
-	for kind, journal := range map[string][]byte{"asked for": asked.Bytes(), "kept": kept} {
-		c := alone(t)
-		if _, err := Restore(ctx, c, RestoreOptions{FS: fs, From: "/backup", Keys: keys.Keys, Journal: bytes.NewReader(journal)}); err != nil {
-			t.Fatal(err)
-		}
-		restored := start(t, c)
-		for name, may := range want {
-			if got := rightOf(t, driveOf(t, restored, ids[name])); got != may {
-				t.Errorf("with the journal that was %s, %s may %s, want %s", kind, name, got, may)
-			}
 		}
 	}
 }

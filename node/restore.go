@@ -393,7 +393,13 @@ func (r *restorer) begin(ctx context.Context) error {
 		}
 		records.Put(tx, keys.EpochsKey, keys.EpochsRecord{InForce: inForce})
 		copies.Found(tx, r.self())
-		records.Put(tx, links.RestoredKey, links.RestoredRecord{At: now, Backup: h.At, Folder: h.Folder})
+		records.Put(tx, links.RestoredKey, links.RestoredRecord{
+			At: now, Backup: h.At, Folder: h.Folder, Index: tx.Index(), BackupIndex: h.Index, BackupRestored: h.Restored,
+		})
+		drive.PauseDeletion(tx)
+		if err := r.adoptSigningKeys(tx, now); err != nil {
+			return err
+		}
 		acts.Record(tx, restored)
 		if err := backups.AdoptNotes(tx); err != nil {
 			return err
@@ -406,6 +412,32 @@ func (r *restorer) begin(ctx context.Context) error {
 		cluster.BumpMembers(tx)
 		return nil
 	})
+}
+
+// adoptSigningKeys repeats the key rotations that happened after the backup, as far as the keys file has them.
+// Otherwise new links would be signed with a key that the ledger does not know, and a retired key would be trusted.
+func (r *restorer) adoptSigningKeys(tx *replication.Tx, now time.Time) error {
+	known, err := authz.SigningKeys(tx)
+	if err != nil || len(known) == 0 {
+		return err
+	}
+	all := known
+	for _, s := range r.keys.Secrets {
+		if s.Kind == keys.Signing && authz.KeyID(s.Epoch) > known[len(known)-1].ID {
+			public := ed25519.NewKeyFromSeed(s.Value).Public().(ed25519.PublicKey)
+			all = append(all, authz.SigningKey{ID: authz.KeyID(s.Epoch), Public: public, Created: now})
+		}
+	}
+	newest := slices.MaxFunc(all, func(a, b authz.SigningKey) int { return cmp.Compare(a.ID, b.ID) })
+	for _, k := range all {
+		if k.ID != newest.ID && k.DistrustedAfter.IsZero() {
+			k.DistrustedAfter = now
+		}
+		if err := authz.PutSigningKey(tx, k); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // secrets are the organisation's, but for the one that signs what browsers carry: a new one voids all of that.

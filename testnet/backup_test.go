@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/journal/journaltest"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
@@ -287,20 +287,6 @@ func TestBackup_LinksStayClosedUntilTheJournal(t *testing.T) {
 	}
 }
 
-// lastWords are what a journal says last of each account.
-func lastWords(journal []byte) map[string]string {
-	all := map[string]string{}
-	for line := range strings.Lines(string(journal)) {
-		if _, about, ok := strings.Cut(line, `"account":`); ok {
-			account, member, is := strings.Cut(about, `"member":`)
-			if is {
-				all[account] = member
-			}
-		}
-	}
-	return all
-}
-
 // Whoever was shut out after the backup stays so: a disabled account, an office that was taken away, a mail program's password, a mailbox. What goes on
 // getting in does so after the restore, too.
 func TestBackup_WhoWasShutOutStaysOut(t *testing.T) {
@@ -317,7 +303,6 @@ func TestBackup_WhoWasShutOutStaysOut(t *testing.T) {
 	check0(t, admin.AddMailbox(ctx, api.MailboxRequest{Account: stays.Address, Address: "second@example.org", NextHop: v.Mail.Addr(), TLS: "none"}))
 	link := sendFile(t, ctx, v, 0, left, "a.bin", randomBytes(400_000))
 	backedUp(t, ctx, v, 0, fs)
-	time.Sleep(1100 * time.Millisecond) // what is made in the same second counts as younger
 
 	_, err = admin.ChangeAccount(ctx, api.ChangeAccountRequest{Account: left.Address, Status: "disabled"})
 	check0(t, err)
@@ -336,7 +321,10 @@ func TestBackup_WhoWasShutOutStaysOut(t *testing.T) {
 	var kept []byte
 	check0(t, v.Wait(ctx, "the journal to say the same", func() (bool, error) {
 		kept, err = os.ReadFile(name)
-		return maps.Equal(lastWords(kept), lastWords(exported)), err
+		if err == nil {
+			err = journaltest.Lag(kept, exported)
+		}
+		return err == nil, err
 	}))
 	v.acks = nil
 	verify(t, ctx, v)

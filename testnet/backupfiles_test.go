@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/journal/journaltest"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -112,17 +112,14 @@ func TestBackup_JournalIsKept(t *testing.T) {
 			if err != nil {
 				return false, err
 			}
-			lines := func(data []byte) (all []string) { // but those about members, which have the time when they were written
-				for line := range strings.Lines(string(data)) {
-					if !strings.Contains(line, `"member":`) {
-						all = append(all, line)
-					}
+			exported := journalOf(t, ctx, v)
+			for _, event := range []string{`"revoked":`, `"deleted":`} { // a restart repeats none
+				if got, want := bytes.Count(kept, []byte(event)), bytes.Count(exported, []byte(event)); got != want {
+					return false, fmt.Errorf("%d lines with %s, want %d", got, event, want)
 				}
-				slices.Sort(all)
-				return all
 			}
-			got, want := lines(kept), lines(journalOf(t, ctx, v))
-			return slices.Equal(got, want), fmt.Errorf("%d lines, want %d", len(got), len(want))
+			err = journaltest.Lag(kept, exported)
+			return err == nil, err
 		}); err != nil {
 			t.Error(err)
 		}

@@ -19,22 +19,24 @@ const module = "github.com/valise-mail/valise"
 // import between folders comes with its line here.
 var rooms = map[string][]string{
 	"cmd/valise": {
-		"internal/batched", "internal/binding", "internal/desktop", "internal/driveclient", "internal/hint", "internal/localfs", "internal/machine",
-		"internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin", "internal/service", "internal/show", "internal/sitecmd", "internal/spoolfile",
-		"internal/typed", "internal/units", "internal/virtualdisk", "node", "node/api", "testnet",
+		"internal/backups", "internal/batched", "internal/binding", "internal/desktop", "internal/driveclient", "internal/hint",
+		"internal/localfs", "internal/machine", "internal/mailaccess", "internal/nodedir", "internal/progress", "internal/savedlogin",
+		"internal/service", "internal/show", "internal/sitecmd", "internal/spoolfile", "internal/typed", "internal/units",
+		"internal/virtualdisk", "node", "node/api", "testnet",
 	},
 	"thunderbird/chunker": {"internal/chunking"},
 	"thunderbird":         {},
 	"testnet":             {"mailgw/message", "node", "node/api"},
 
 	"node": {
-		"authz", "dht", "internal/accounts", "internal/acmecert", "internal/acts", "internal/autoconfig", "internal/backups", "internal/balanced",
-		"internal/blocksonly", "internal/certificate", "internal/checks", "internal/cluster", "internal/connlimit", "internal/contents",
-		"internal/drivepage", "internal/editing", "internal/export", "internal/folders", "internal/frame", "internal/hint", "internal/journal",
-		"internal/keys", "internal/letters", "internal/lifecycle", "internal/links", "internal/machine", "internal/mailbox", "internal/openfiles",
-		"internal/operator", "internal/outbox", "internal/preview", "internal/records", "internal/retention", "internal/smallfile", "internal/status",
-		"internal/trail", "internal/tree", "internal/typed", "internal/units", "internal/webdav", "mailgw", "node/api", "node/backup", "node/drive",
-		"node/gateway", "node/office", "node/sent", "node/session", "node/store", "node/web", "replication", "replication/copies",
+		"authz", "dht", "internal/accounts", "internal/acmecert", "internal/acts", "internal/autoconfig", "internal/backups",
+		"internal/balanced", "internal/blocksonly", "internal/certificate", "internal/checks", "internal/cluster", "internal/connlimit",
+		"internal/contents", "internal/damage", "internal/drivepage", "internal/editing", "internal/export", "internal/folders",
+		"internal/frame", "internal/hint", "internal/journal", "internal/keys", "internal/letters", "internal/lifecycle", "internal/links",
+		"internal/machine", "internal/mailbox", "internal/openfiles", "internal/operator", "internal/outbox", "internal/preview",
+		"internal/records", "internal/retention", "internal/smallfile", "internal/status", "internal/trail", "internal/tree", "internal/typed",
+		"internal/units", "internal/webdav", "mailgw", "node/api", "node/backup", "node/drive", "node/gateway", "node/office", "node/sent",
+		"node/session", "node/store", "node/web", "replication", "replication/copies",
 	},
 
 	"node/api": {
@@ -81,9 +83,10 @@ var rooms = map[string][]string{
 	"internal/acts":       {"authz", "internal/records", "node/audit", "replication"},
 	"internal/autoconfig": {},
 	"internal/backups": {
-		"authz", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/journal", "internal/keys", "internal/lifecycle",
-		"internal/links", "internal/operator", "internal/records", "internal/smallfile", "internal/trail", "internal/tree", "node/api", "node/audit",
-		"node/backup", "node/drive", "node/store", "replication", "replication/copies",
+		"authz", "internal/acts", "internal/cluster", "internal/contents", "internal/damage", "internal/filename", "internal/hint",
+		"internal/journal", "internal/keys", "internal/lifecycle", "internal/links", "internal/operator", "internal/records",
+		"internal/retention", "internal/smallfile", "internal/trail", "internal/tree", "node/api", "node/audit", "node/backup", "node/drive",
+		"node/store", "replication", "replication/copies",
 	},
 	"internal/balanced":    {"internal/connlimit"},
 	"internal/batched":     {},
@@ -119,9 +122,14 @@ var rooms = map[string][]string{
 	"internal/conform":   {},
 	"internal/connlimit": {},
 	"internal/contents": {
-		"authz", "dht", "internal/acts", "internal/cluster", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle", "internal/pooled",
-		"internal/openfiles", "internal/records", "internal/smallfile", "internal/spoolfile", "internal/tree", "internal/units", "mailgw", "node/audit",
-		"node/drive", "node/gateway", "node/scan", "node/store", "replication", "replication/copies",
+		"authz", "dht", "internal/acts", "internal/cluster", "internal/frame", "internal/hint", "internal/keys", "internal/lifecycle",
+		"internal/openfiles", "internal/pooled", "internal/records", "internal/smallfile", "internal/spoolfile", "internal/tree",
+		"internal/units", "mailgw", "node/api", "node/audit", "node/drive", "node/gateway", "node/scan", "node/store", "replication",
+		"replication/copies",
+	},
+	"internal/damage": {
+		"authz", "internal/contents", "internal/outbox", "internal/trail", "internal/tree", "node/api", "node/drive", "replication",
+		"replication/copies",
 	},
 	"internal/dbdisk":      {"internal/machine"},
 	"internal/delta":       {},
@@ -143,10 +151,12 @@ var rooms = map[string][]string{
 	"internal/hint":   {"replication", "replication/copies"},
 	"internal/ignore": {"internal/filename", "internal/typed"},
 	"internal/journal": {
-		"authz", "internal/accounts", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/lifecycle", "internal/links",
-		"internal/operator", "internal/records", "internal/trail", "internal/tree", "node/api", "node/drive", "replication",
+		"authz", "internal/accounts", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/lifecycle",
+		"internal/links", "internal/operator", "internal/records", "internal/retention", "internal/trail", "internal/tree", "node/api",
+		"node/drive", "replication", "replication/copies",
 	},
-	"internal/keys": {"dht", "internal/hint", "internal/records", "internal/smallfile", "node/store", "replication"},
+	"internal/journal/journaltest": {"authz", "internal/journal"},
+	"internal/keys":                {"dht", "internal/hint", "internal/records", "internal/smallfile", "node/store", "replication"},
 	"internal/letters": {
 		"authz", "internal/acts", "internal/cluster", "internal/hint", "internal/links", "internal/mailbox", "internal/nexthop", "mailgw/message",
 		"node/api", "node/session", "replication",
@@ -165,7 +175,9 @@ var rooms = map[string][]string{
 	},
 	"internal/milterwire": {},
 	"internal/nexthop":    {"authz", "internal/connlimit"},
-	"internal/operator":   {"authz", "internal/acts", "internal/cluster", "internal/hint", "internal/typed", "mailgw", "replication"},
+	"internal/operator": {
+		"authz", "internal/acts", "internal/cluster", "internal/hint", "internal/tree", "internal/typed", "mailgw", "replication",
+	},
 	"internal/outbox": {
 		"authz", "internal/acts", "internal/cluster", "internal/contents", "internal/hint", "internal/lifecycle", "internal/links",
 		"internal/mailbox", "internal/operator", "internal/records", "internal/trail", "mailgw", "node/api", "node/drive", "node/store",
@@ -193,7 +205,7 @@ var rooms = map[string][]string{
 	},
 	"internal/trail": {
 		"authz", "dht", "internal/acts", "internal/cluster", "internal/contents", "internal/filename", "internal/frame", "internal/hint",
-		"internal/lifecycle", "internal/operator", "internal/records", "node/api", "node/audit", "node/drive", "replication",
+		"internal/lifecycle", "internal/operator", "internal/records", "internal/tree", "node/api", "node/audit", "node/drive", "replication",
 	},
 	"internal/tree":   {"authz", "internal/filename", "replication"},
 	"internal/pooled": {},

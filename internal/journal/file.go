@@ -2,51 +2,58 @@ package journal
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"sync"
-
-	"github.com/valise-mail/valise/internal/tree"
+	"time"
 )
 
-// A file is the journal of revocations on this machine's disk. Its methods may be called concurrently.
-type file struct {
-	mu      sync.Mutex // guards the fields below
-	f       *os.File
-	has     map[string]bool                  // what the file says already
-	ways    map[string]*member               // what it says last of each account
-	holders map[string]map[string]tree.Right // what it says last of each shared folder and group
-	last    error
+// A fingerprint stands for a line's subject or content in memory.
+type fingerprint [12]byte
+
+func fingerprintOf(data []byte) fingerprint {
+	sum := sha256.Sum256(data)
+	return fingerprint(sum[:])
 }
 
-// open opens the file for appending, or makes it. A last line that was cut short is cut off.
-func open(name, cluster string) (*file, error) {
+// A file is the journal on this machine's disk. It is used by one goroutine.
+type file struct {
+	f *os.File
+	// written maps each subject to the content of its last line, so that unchanged records add no lines.
+	written map[fingerprint]fingerprint
+	groups  map[string]bool // the groups in written
+}
+
+// open opens the file for appending, or creates it. It removes a last line that was cut short.
+//
+// restored is when this cluster was restored from a backup, or zero. A replay ignores states from before that time,
+// so they do not count as written.
+func open(name, cluster string, restored time.Time) (*file, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	j := &file{f: f, has: map[string]bool{}, ways: map[string]*member{}, holders: map[string]map[string]tree.Right{}}
-	if err := j.load(cluster); err != nil {
+	j := &file{f: f, written: map[fingerprint]fingerprint{}, groups: map[string]bool{}}
+	if err := j.load(cluster, restored); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), f.Close())
 	}
 	return j, nil
 }
 
-func (j *file) load(cluster string) error {
-	info, err := j.f.Stat()
-	if err != nil {
-		return err
-	}
-	var size int64
-	if info.Size() > 0 {
-		size, err = Read(j.f, cluster, func(e Entry) error { j.note(e); return nil })
-		if err != nil && !(size == 0 && noLine(j.f)) {
-			return err
+func (j *file) load(cluster string, restored time.Time) error {
+	version := 0
+	size, err := readLines(j.f, cluster, func(e Entry) error {
+		version = max(version, e.Version)
+		if e.Version == 0 && (!e.isState() || e.At.After(restored.Add(time.Second))) {
+			j.remember(e)
 		}
+		return nil
+	})
+	if err != nil && (size > 0 || hasCompleteLine(j.f)) {
+		return err
 	}
 	if err := j.f.Truncate(size); err != nil {
 		return err
@@ -54,7 +61,7 @@ func (j *file) load(cluster string) error {
 	if _, err := j.f.Seek(size, io.SeekStart); err != nil {
 		return err
 	}
-	if size > 0 {
+	if version == Version {
 		return nil
 	}
 	if _, err := j.f.Write(Line(Entry{Version: Version, Cluster: cluster})); err != nil {
@@ -63,10 +70,11 @@ func (j *file) load(cluster string) error {
 	return errors.Join(j.f.Sync(), syncParent(j.f.Name()))
 }
 
-// noLine says whether a file has no whole line: its first was cut short.
-func noLine(f *os.File) bool {
-	data, err := io.ReadAll(io.NewSectionReader(f, 0, 4096))
-	return err == nil && !bytes.Contains(data, []byte("\n"))
+// hasCompleteLine is false for a new file, and for one whose header was cut short.
+func hasCompleteLine(f *os.File) bool {
+	const longestHeader = 4096
+	data, err := io.ReadAll(io.NewSectionReader(f, 0, longestHeader))
+	return err != nil || len(data) == longestHeader || bytes.Contains(data, []byte("\n"))
 }
 
 func syncParent(name string) error {
@@ -77,55 +85,64 @@ func syncParent(name string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// append writes what the file does not say yet, durable on return. After an error the file must be opened anew.
+// append writes the entries that add something, and syncs the file. After an error the file must be opened again.
 func (j *file) append(entries []Entry) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.last != nil {
-		return j.last
-	}
 	var text []byte
 	for _, e := range entries {
-		if !j.says(e) {
+		if j.remember(e) {
 			text = append(text, Line(e)...)
 		}
 	}
 	if len(text) == 0 {
 		return nil
 	}
-	_, err := j.f.Write(text)
-	if err == nil {
-		err = j.f.Sync()
-	}
-	if err != nil {
-		j.last = err
+	if _, err := j.f.Write(text); err != nil {
 		return err
 	}
-	for _, e := range entries {
-		j.note(e)
-	}
-	return nil
+	return j.f.Sync()
 }
 
-// note remembers what the file says; with mu held, or before anybody else has it.
-func (j *file) note(e Entry) {
-	if e.Member != nil {
-		j.ways[e.Account] = e.Member
-	} else if e.hasHolders() {
-		j.holders[e.key()] = e.Holders
+// remember records an entry as the last of its subject, and reports whether it must be written.
+func (j *file) remember(e Entry) bool {
+	// An inventory is not written when a record is added. An equal one can therefore still be news: a record was
+	// added, perhaps backed up, and removed.
+	if e.Inventory != nil {
+		j.forgetRemovedGroups(*e.Inventory)
+		return true
+	}
+	if e.Group != "" {
+		j.groups[e.Group] = true
+	}
+	// A state of version 1 lacks fields, so it differs from every state of a later version.
+	if e.isState() {
+		e.Index = min(e.Index, 1)
 	} else {
-		j.has[e.key()] = true
+		e.Index = 0
+	}
+	if e.DeletedVersion == nil { // the same content can be deleted from a file more than once
+		e.At = time.Time{}
+	}
+	subject := fingerprintOf([]byte(e.Subject()))
+	content := fingerprintOf(Line(e))
+	if j.written[subject] == content {
+		return false
+	}
+	j.written[subject] = content
+	return true
+}
+
+// forgetRemovedGroups makes sure that a group which is created again gets a line, even with the same members.
+func (j *file) forgetRemovedGroups(list inventory) {
+	if list.Kind != groups.name {
+		return
+	}
+	existing := list.set()
+	for name := range j.groups {
+		if !existing[digest(name)] {
+			delete(j.written, fingerprintOf([]byte(Entry{Group: name}.Subject())))
+			delete(j.groups, name)
+		}
 	}
 }
 
-func (j *file) says(e Entry) bool {
-	if e.Member != nil {
-		return e.Member.same(j.ways[e.Account])
-	}
-	if said, ok := j.holders[e.key()]; ok {
-		return maps.Equal(said, e.Holders)
-	}
-	return j.has[e.key()]
-}
-
-func (j *file) close() { j.f.Close() }
+func (j *file) close() error { return j.f.Close() }

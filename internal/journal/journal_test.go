@@ -3,9 +3,11 @@ package journal
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/hint"
+	"github.com/valise-mail/valise/internal/tree"
 )
 
 var journalSample = []Entry{
@@ -23,28 +26,137 @@ var journalSample = []Entry{
 	{At: time.Date(2026, 11, 2, 12, 0, 2, 0, time.UTC), Deleted: "abcdefghijklmnopqrstuvwxyz", Account: "account"},
 }
 
-func journalText() []byte {
-	out := Line(Entry{Version: Version, Cluster: "cluster"})
-	for _, e := range journalSample {
-		out = append(out, Line(e)...)
+// version2Sample has one line of each kind that version 2 added or extended.
+func version2Sample() []Entry {
+	at := time.Date(2026, 12, 27, 12, 0, 0, 0, time.UTC)
+	const grant = "000102030405060708090a0b0c0d0e0f"
+	entries := []Entry{
+		{Left: "account"},
+		{Erased: "00010203"},
+		{DeletedVersion: &deletedVersion{File: "file", Content: "0123456789abcdef"}},
+		{DeletedFolder: "folder"},
+		{Restricted: &linkRestriction{Grant: grant, Withdrawn: map[authz.FileID]time.Time{"file": at}, Recipients: []string{"ab"}}},
+		{Downloaded: &downloadCount{Grant: grant, File: "file", Count: 2}},
+		{LinkMoved: &linkMove{Grant: grant, From: "file", To: "other"}},
+		{Offboarded: &offboarding{Account: "account", To: "colleague", Folder: "shared", KeepLinks: true}},
+		{Account: "account", Member: &member{
+			Disabled: true, KeepLinks: true, Lapsed: true, Office: "auditor", Ways: []string{"cd"},
+			Aliases: []string{digest("alias@example.org")}, Former: []string{"ef"}, TakenOver: map[string]time.Time{"01": at},
+		}},
+		{Shared: "shared", Holders: map[string]tree.Right{digest("account"): tree.Manage}, Abandoned: true, Quota: 1 << 30},
+		{Group: "sales", Holders: map[string]tree.Right{digest("account"): tree.Read}},
+		{Location: &location{ID: "file", Drive: "account", Parent: tree.Trash, DeletedFrom: "folder", Deleted: at}},
+		{Survivors: &survivors{Content: "0123456789abcdef", Files: []authz.FileID{"other"}}},
+		{Holds: []hold{{Drive: "shared", Since: at, Origin: "account"}}},
+		{Holds: []hold{}},
+		{Inventory: &inventory{Kind: groups.name, Names: []string{digest("sales")}}},
+		{Setting: &setting{Name: "retention", Value: []byte{0xa0}}},
 	}
-	return out
+	for i := range entries {
+		entries[i].At = at
+		entries[i].Index = uint64(100 + i)
+	}
+	return entries
 }
 
-// Journals lie where no upgrade comes: the stored one never changes.
+func encodeJournal(version int, entries []Entry) []byte {
+	text := Line(Entry{Version: version, Cluster: "cluster"})
+	for _, e := range entries {
+		text = append(text, Line(e)...)
+	}
+	return text
+}
+
+func journalText() []byte { return encodeJournal(Version, journalSample) }
+
+func readAll(t *testing.T, text []byte) (entries []Entry) {
+	t.Helper()
+	size, err := Read(bytes.NewReader(text), "cluster", func(e Entry) error {
+		entries = append(entries, e)
+		return nil
+	})
+	if err != nil || size != int64(len(text)) {
+		t.Fatalf("read %d of %d bytes: %v", size, len(text), err)
+	}
+	return entries
+}
+
+// Journals are stored where no upgrade reaches them, so the golden files never change.
 func TestGoldenJournal(t *testing.T) {
 	t.Parallel()
-	stored, err := os.ReadFile(filepath.Join("testdata", "journal-1.txt"))
+	for version, entries := range map[int][]Entry{1: journalSample, 2: version2Sample()} {
+		stored, err := os.ReadFile(filepath.Join("testdata", fmt.Sprintf("journal-%d.txt", version)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(string(stored), string(encodeJournal(version, entries))); diff != "" {
+			t.Errorf("version %d is encoded differently (-stored +now):\n%s", version, diff)
+		}
+		if diff := cmp.Diff(entries, readAll(t, stored)); diff != "" {
+			t.Errorf("version %d is decoded differently (-want +got):\n%s", version, diff)
+		}
+	}
+}
+
+func TestNewerFormatIsRefused(t *testing.T) {
+	t.Parallel()
+	continued := append(journalText(), encodeJournal(Version+1, nil)...)
+	_, err := Read(bytes.NewReader(continued), "cluster", func(Entry) error { return nil })
+	if err == nil || !strings.Contains(hint.Of(err), "newer") {
+		t.Errorf("got %v, want an error that asks for a newer release", err)
+	}
+}
+
+// A journal that was mailed or opened in an editor may have gained a byte order mark and CRLF line endings.
+func TestJournalAsAnEditorSavesIt(t *testing.T) {
+	t.Parallel()
+	saved := "\ufeff" + strings.ReplaceAll(string(journalText()), "\n", "\r\n") + "\r\n"
+	if diff := cmp.Diff(journalSample, readAll(t, []byte(saved))); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+// appendTo opens a journal file as a node does at its start, appends entries, and returns the file's content.
+func appendTo(t *testing.T, name string, entries ...Entry) []byte {
+	t.Helper()
+	f, err := open(name, "cluster", time.Time{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(string(stored), string(journalText())); diff != "" {
-		t.Errorf("journals are written differently (-stored +now):\n%s", diff)
+	if err := errors.Join(f.append(entries), f.close()); err != nil {
+		t.Fatal(err)
 	}
-	var got []Entry
-	size, err := Read(bytes.NewReader(stored), "cluster", func(e Entry) error { got = append(got, e); return nil })
-	if diff := cmp.Diff(journalSample, got); diff != "" || err != nil || size != int64(len(stored)) {
-		t.Errorf("%d bytes, %v\n%s", size, err, diff)
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+func TestFileOfVersion1IsContinued(t *testing.T) {
+	t.Parallel()
+	name := filepath.Join(t.TempDir(), "journal")
+	old := encodeJournal(1, journalSample)
+	if err := os.WriteFile(name, old, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	added := version2Sample()[:4]
+	for range 2 { // a restart adds nothing
+		got := appendTo(t, name, slices.Concat(journalSample, added)...)
+		if diff := cmp.Diff(string(old)+string(encodeJournal(2, added)), string(got)); diff != "" {
+			t.Errorf("(-want +got):\n%s", diff)
+		}
+	}
+}
+
+func TestGroupThatIsCreatedAgainGetsALine(t *testing.T) {
+	t.Parallel()
+	at := time.Date(2026, 12, 27, 12, 0, 0, 0, time.UTC)
+	group := Entry{At: at, Index: 1, Group: "sales", Holders: map[string]tree.Right{"ab": tree.Read}}
+	removed := Entry{At: at, Index: 2, Inventory: &inventory{Kind: groups.name, Names: []string{}}}
+	got := readAll(t, appendTo(t, filepath.Join(t.TempDir(), "journal"), group, group, removed, group))
+	if diff := cmp.Diff([]Entry{group, removed, group}, got); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
 
@@ -69,16 +181,8 @@ func TestJournalCutAndDamaged(t *testing.T) {
 		if err := os.WriteFile(name, text[:cut], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		j, err := open(name, "cluster")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := j.append(journalSample); err != nil {
-			t.Fatal(err)
-		}
-		j.close()
-		if got, err := os.ReadFile(name); err != nil || string(got) != string(text) {
-			t.Errorf("cut at %d and gone on with: %q, %v", cut, got, err)
+		if got := appendTo(t, name, journalSample...); string(got) != string(text) {
+			t.Errorf("cut at %d and continued: %q", cut, got)
 		}
 	}
 	for i := range text[:len(text)-1] {
@@ -92,7 +196,7 @@ func TestJournalCutAndDamaged(t *testing.T) {
 			t.Errorf("byte %d: got %v, want an error that names the line", i, err)
 		}
 	}
-	endless := io.MultiReader(bytes.NewReader(text), strings.NewReader(strings.Repeat("x", 1<<20)))
+	endless := io.MultiReader(bytes.NewReader(text), strings.NewReader(strings.Repeat("x", maxLine+1)))
 	if _, err := Read(endless, "cluster", func(Entry) error { return nil }); err == nil || !strings.Contains(err.Error(), "line 5: longer than") {
 		t.Errorf("a line without an end: got %v", err)
 	}
@@ -108,6 +212,7 @@ func TestJournalCutAndDamaged(t *testing.T) {
 // What reads a journal that lay anywhere takes no harm, and never more than it says to be whole.
 func FuzzJournal(f *testing.F) {
 	f.Add(journalText())
+	f.Add(encodeJournal(2, version2Sample()))
 	f.Add([]byte("00000000 {}\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		size, err := Read(bytes.NewReader(data), "cluster", func(e Entry) error {
@@ -120,13 +225,4 @@ func FuzzJournal(f *testing.F) {
 			t.Errorf("%d of %d bytes, %v", size, len(data), err)
 		}
 	})
-}
-
-func TestGoldenDeletionOfAnAccount(t *testing.T) {
-	t.Parallel()
-	at := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
-	const golden = `55e58548 {"at":"2026-11-02T12:00:00Z","left":"abcdefghijklmnopqrstuvwxyz"}` + "\n"
-	if got := string(Line(accountEntries(authz.Account{ID: "abcdefghijklmnopqrstuvwxyz", Deleted: at})[0])); got != golden {
-		t.Errorf("got %q, want %q", got, golden)
-	}
 }

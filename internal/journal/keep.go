@@ -2,34 +2,22 @@ package journal
 
 import (
 	"context"
-	"errors"
+	"sync"
 	"time"
 
-	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/lifecycle"
 	"github.com/valise-mail/valise/internal/links"
-	"github.com/valise-mail/valise/internal/operator"
-	"github.com/valise-mail/valise/internal/trail"
-	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
 )
 
-// A Journal is what no backup knows: what was revoked and deleted since. A node may keep it in a file.
-type Journal struct {
-	Cluster *cluster.Cluster
-	Links   *links.Links
-	File    string // "": in none
-}
+const (
+	retryDelay = 10 * time.Second
+	maxBatch   = 4096 // lines that share one sync
+)
 
-// Admin is what an operator asks of it.
-type Admin struct {
-	operator.Operator
-	All *Journal
-}
-
-// Keep appends to the file that the config names whatever is revoked or deleted, a moment after it
-// was committed, and syncs it. A file that was there is gone on with.
+// Keep appends each change to the configured file shortly after it is committed, and syncs the file. It first adds
+// what an existing file lacks. It returns when ctx ends.
 func (j *Journal) Keep(ctx context.Context) error {
 	if j.File == "" {
 		return nil
@@ -39,82 +27,118 @@ func (j *Journal) Keep(ctx context.Context) error {
 		if ctx.Err() != nil || err == nil {
 			return nil
 		}
-		j.Cluster.Log.ErrorContext(ctx, "the journal of revocations cannot be written; trying again", "file", j.File, "err", err,
-			"hint", "until it can, a restore would not know what is revoked and deleted from now on")
-		if !lifecycle.Sleep(ctx, 10*time.Second) {
+		j.Cluster.Log.ErrorContext(ctx, "cannot write the revocation journal; retrying", "file", j.File, "err", err,
+			"hint", "until this is fixed, a restore would undo new revocations and deletions")
+		if !lifecycle.Sleep(ctx, retryDelay) {
 			return nil
 		}
 	}
 }
 
+// follow watches all sources and writes their lines, until ctx ends, the ledger closes or an error occurs.
 func (j *Journal) follow(ctx context.Context) error {
-	written, err := open(j.File, j.Cluster.File.Cluster)
+	var restored time.Time
+	err := j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		restored, err = links.Restored(tx)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	defer written.close()
+	f, err := open(j.File, j.Cluster.File.Cluster, restored)
+	if err != nil {
+		return err
+	}
+	defer f.close() // every line is synced when it is written
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ways := authz.WaysPrefixes()
-	done := make(chan error, 4+len(ways)+len(holderPrefixes()))
-	follow := func(prefix []byte, deletions bool, entries func(value, key []byte) ([]Entry, error)) {
-		done <- func() error {
-			for change, err := range j.Cluster.Ledger.Watch(ctx, prefix) {
-				if err != nil {
-					return cluster.WatchEnded(ctx, err)
-				}
-				if change.Kind != replication.Put && (change.Kind != replication.Delete || !deletions) {
-					continue
-				}
-				all, err := entries(change.Value, change.Key)
-				if err == nil {
-					err = written.append(all)
-				}
-				if err != nil {
-					cancel(err)
-					return err
-				}
+	queue := &lineQueue{lines: make(chan Entry, maxBatch)}
+	var watchers sync.WaitGroup
+	for _, s := range sources() {
+		watchers.Go(func() {
+			if err := j.watch(ctx, s, queue); err != nil {
+				cancel(err)
 			}
-			return nil
-		}()
-	}
-	go follow(drive.DeletionPrefix(), false, func(value, key []byte) ([]Entry, error) {
-		b, err := drive.DecodeDeletion(key, value)
-		return []Entry{deletionEntry(b)}, err
-	})
-	go follow(authz.GrantPrefix(), false, func(value, _ []byte) ([]Entry, error) {
-		g, err := authz.DecodeGrant(value)
-		return grantEntries(g), err
-	})
-	go follow(authz.AccountPrefix(), false, func(value, _ []byte) ([]Entry, error) {
-		a, err := authz.DecodeAccount(value)
-		return accountEntries(a), err
-	})
-	go follow(trail.ErasedPrefix, false, func(value, key []byte) ([]Entry, error) {
-		e, err := erasureEntry(key, value)
-		return []Entry{e}, err
-	})
-	for _, prefix := range ways {
-		go follow(prefix, true, func(_, key []byte) (all []Entry, err error) {
-			return all, j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-				all, err = memberEntry(tx, authz.WaysOwner(prefix, key), j.Cluster.Clock().UTC())
-				return err
-			})
 		})
 	}
-	for _, prefix := range holderPrefixes() {
-		go follow(prefix, true, func(_, key []byte) ([]Entry, error) {
-			var e Entry
-			err := j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-				e, err = holdersEntry(tx, key, j.Cluster.Clock().UTC())
-				return err
-			})
-			return []Entry{e}, err
-		})
+	go func() {
+		watchers.Wait()
+		close(queue.lines)
+	}()
+
+	var writeErr error
+	for first := range queue.lines {
+		batch := []Entry{first}
+		for len(batch) < maxBatch && len(queue.lines) > 0 {
+			batch = append(batch, <-queue.lines)
+		}
+		if writeErr == nil {
+			writeErr = f.append(batch)
+		}
+		if writeErr != nil {
+			cancel(writeErr) // and keep draining, so that the watchers can end
+		}
 	}
-	var all error
-	for range cap(done) {
-		all = errors.Join(all, <-done)
+	return context.Cause(ctx)
+}
+
+// A lineQueue carries lines from the watchers to the file.
+type lineQueue struct {
+	// mu is held from reading the ledger until the lines are queued. Several sources produce lines with the same
+	// subject, and an older state must not overtake a newer one.
+	mu    sync.Mutex
+	lines chan Entry
+}
+
+// watch queues the lines of a source: first for the records that exist, then for each change.
+func (j *Journal) watch(ctx context.Context, s source, queue *lineQueue) error {
+	synced := false
+	for change, err := range j.Cluster.Ledger.Watch(ctx, s.prefix) {
+		if err != nil {
+			return cluster.WatchEnded(ctx, err)
+		}
+		if change.Kind == replication.Reset {
+			synced = false
+			continue
+		}
+		synced = synced || change.Kind == replication.Synced
+		if err := j.enqueue(queue, s, change, synced); err != nil {
+			return err
+		}
 	}
-	return all
+	return nil
+}
+
+func (j *Journal) enqueue(queue *lineQueue, s source, change replication.Change, synced bool) error {
+	queue.mu.Lock()
+	defer queue.mu.Unlock()
+	var entries []Entry
+	err := j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		entries, err = s.changed(tx, change, synced)
+		entries = stamp(tx, j.Cluster.Clock().UTC(), entries)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		queue.lines <- e
+	}
+	return nil
+}
+
+// changed returns the lines that an event of a watch calls for. synced is false while the watch still lists the
+// records that existed when it began.
+func (s source) changed(tx *replication.Tx, change replication.Change, synced bool) ([]Entry, error) {
+	if change.Kind != replication.Synced && s.record != nil {
+		value, exists := tx.Get(change.Key)
+		if exists || s.trigger {
+			return s.record(tx, change.Key, value)
+		}
+	}
+	if s.summary == nil || !synced {
+		return nil, nil
+	}
+	return s.summary(tx)
 }

@@ -1,18 +1,13 @@
 package journal
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
-	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/accounts"
 	"github.com/valise-mail/valise/internal/acts"
-	"github.com/valise-mail/valise/internal/contents"
 	"github.com/valise-mail/valise/internal/hint"
 	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/records"
@@ -22,208 +17,112 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Replay revokes and deletes what the journal names, as far as it is there.
-func Replay(ctx context.Context, ledger *replication.DB, cluster string, journal io.Reader, now time.Time) (out api.Replayed, err error) {
-	last := map[string]*member{}  // by account: whether it is disabled counts as it was at the end
-	holders := map[string]Entry{} // the last line of each shared folder and group
-	_, err = Read(journal, cluster, func(e Entry) error {
-		if e.At.After(out.Until) {
-			out.Until = e.At
-		}
-		if e.hasHolders() {
-			holders[e.key()] = e
-			return nil
-		}
-		if e.Member != nil {
-			last[e.Account] = e.Member
-			ended, err := replayWays(ctx, ledger, e)
-			out.Ended += ended
-			return err
-		}
-		did, err := replayEntry(ctx, ledger, e, now)
-		switch {
-		case err != nil:
-			return fmt.Errorf("replay the journal: %w", err)
-		case did && e.Left != "":
-			out.Accounts++
-		case e.Erased != "":
-		case did && e.Deleted != "":
-			out.Deleted++
-		case did:
-			out.Revoked++
-		}
-		return nil
-	})
-	for _, e := range holders {
-		if err == nil {
-			var ended int
-			ended, err = replayHolders(ctx, ledger, e)
-			out.Ended += ended
-		}
-	}
-	for account, m := range last {
-		if err == nil {
-			err = replayState(ctx, ledger, authz.AccountID(account), m)
-		}
-	}
-	return out, err
+// replayReason is recorded as the cause of what a replay revokes and deletes.
+const replayReason = "revocation journal"
+
+// A replay applies the changes in a journal to a ledger.
+type replay struct {
+	*changes
+	ledger *replication.DB
+	now    time.Time
+	result api.Replayed
+
+	detached []detachedFolder // private folders that became shared folders
 }
 
-// replayWays ends what got into an account when the backup was made, and not any more when that line was written.
-func replayWays(ctx context.Context, ledger *replication.DB, e Entry) (ended int, err error) {
-	id := authz.AccountID(e.Account)
-	gone := func(tx authz.Reader) (all []authz.Way, err error) {
-		if all, err = authz.Ways(tx, id); err != nil {
-			return nil, err
-		}
-		return slices.DeleteFunc(all, func(w authz.Way) bool {
-			return slices.Contains(e.Member.Ways, w.Digest) || !w.Made.Before(e.At.Add(-time.Second)) // it is younger; times are in whole seconds
-		}), nil
-	}
-	var found []authz.Way
-	if err := ledger.View(func(tx *replication.Tx) (err error) {
-		found, err = gone(tx)
-		return err
-	}); err != nil || len(found) == 0 {
-		return 0, err
-	}
-	return len(found), ledger.Update(ctx, func(tx *replication.Tx) error {
-		found, err := gone(tx)
-		for _, w := range found {
-			if err == nil {
-				err = w.End(tx)
-			}
-		}
+// Replay applies a journal to a ledger. It changes nothing until it has read the whole journal. If it fails, call it
+// again: every step can be repeated.
+func Replay(ctx context.Context, ledger *replication.DB, cluster string, journal io.Reader, now time.Time) (api.Replayed, error) {
+	r := &replay{ledger: ledger, now: now}
+	err := ledger.View(func(tx *replication.Tx) (err error) {
+		r.changes, err = readChanges(tx, journal, cluster)
 		return err
 	})
-}
-
-// replayState disables an account again that a backup brought back, and takes back its offices.
-func replayState(ctx context.Context, ledger *replication.DB, id authz.AccountID, m *member) error {
-	return ledger.Update(ctx, func(tx *replication.Tx) error {
-		a, err := authz.LoadAccount(tx, id)
-		if errors.Is(err, authz.ErrNotFound) {
-			return nil
-		}
-		if err != nil || a.Status != authz.Active && a.Status != authz.Disabled {
-			return err
-		}
-		before := a.Status
-		if m.Disabled {
-			a.Status = authz.Disabled
-		}
-		office := a.Office
-		left, err := authz.ParseOffice(cmp.Or(m.Office, "none"))
-		if err != nil {
-			return err
-		}
-		a.Office &= left
-		if a.Status == before && a.Office == office {
-			return nil
-		}
-		return authz.PutAccount(tx, a)
-	})
-}
-
-func replayEntry(ctx context.Context, ledger *replication.DB, e Entry, now time.Time) (did bool, err error) {
-	if e.Left != "" {
-		return replayLeaving(ctx, ledger, e)
-	}
-	if e.Deleted != "" {
-		return replayDeletion(ctx, ledger, e)
-	}
-	if e.Erased != "" {
-		return trail.EraseAgain(ctx, ledger, e.Erased, e.At)
-	}
-	id, err := authz.ParseGrantID(e.Revoked)
 	if err != nil {
-		return false, err
+		return r.result, err
 	}
-	// Most of a journal is older than the backup: looking costs no entry of the log.
-	err = ledger.View(func(tx *replication.Tx) error {
-		g, err := authz.LoadGrant(tx, id)
-		if errors.Is(err, authz.ErrNotFound) {
-			return nil
-		}
-		did = err == nil && g.RevokedAt.IsZero() && !slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool {
-			return string(f.File) == e.File && !f.RevokedAt.IsZero()
-		})
-		return err
-	})
-	if err != nil || !did {
-		return false, err
+	r.result.Until = r.until
+
+	// The order matters. Links come first, because only links that still open constrain where files may be. Files
+	// reach their last owner before anything is deleted, and members are set after all shared folders exist.
+	steps := []struct {
+		name string
+		run  func(context.Context) error
+	}{
+		{"restore retention periods", r.restoreSettings},
+		{"restore legal holds", r.restoreHolds},
+		{"remove providers and domains", r.removeLoginSources},
+		{"separate linked files", r.moveLinks},
+		{"revoke links", r.restrictLinks},
+		{"remove predecessors from links", r.removePredecessors},
+		{"finish sharing folders", r.finishHandovers},
+		{"offboard users", r.offboard},
+		{"move files and folders", r.relocate},
+		{"restore legal holds of shared folders", r.restoreHolds},
+		{"set members of groups and shared folders", r.setMembers},
+		{"revoke logins", r.restrictAccounts},
+		{"resume permanent deletion", r.resumeDeletion},
+		{"delete versions", r.deleteVersions},
+		{"delete files", r.deleteFiles},
+		{"delete folders", r.deleteFolders},
+		{"delete shared folders", r.deleteSharedFolders},
+		{"delete accounts", r.deleteAccounts},
+		{"erase people from the audit log", r.erasePeople},
 	}
-	return true, ledger.Update(ctx, func(tx *replication.Tx) error {
-		if e.File != "" {
-			return authz.RevokeGrantFile(tx, id, authz.FileID(e.File), e.At, e.Why)
+	for _, step := range steps {
+		if err := step.run(ctx); err != nil {
+			return r.result, fmt.Errorf("replay the revocation journal: %s: %w", step.name, err)
 		}
-		return authz.RevokeGrant(tx, id, e.At, e.Why)
-	})
+	}
+	return r.result, nil
 }
 
-// replayDeletion deletes a file again that a backup brought back.
-func replayDeletion(ctx context.Context, ledger *replication.DB, e Entry) (did bool, err error) {
-	id := authz.FileID(e.Deleted)
-	err = ledger.View(func(tx *replication.Tx) error {
-		_, _, err := drive.Stored(tx, id)
-		did = err == nil
-		if errors.Is(err, drive.ErrNoFile) {
-			return nil
-		}
+// apply runs a transaction that reports whether it changed something, and if so adds one to counter.
+func (r *replay) apply(ctx context.Context, counter *int, change func(tx *replication.Tx) (bool, error)) error {
+	changed := false
+	err := r.ledger.Update(ctx, func(tx *replication.Tx) (err error) {
+		changed, err = change(tx)
 		return err
 	})
-	if err != nil || !did {
-		return false, err
+	if err == nil && changed {
+		*counter++
 	}
-	err = ledger.Update(ctx, func(tx *replication.Tx) error {
-		_, err := drive.Delete(tx, authz.AccountID(e.Account), id, e.At, "journal of revocations")
-		return err
-	})
-	if err == nil {
-		_, err = contents.FinishDeletion(ctx, ledger, id)
-	}
-	return true, err
+	return err
 }
 
-// replayLeaving deletes an account again that a backup brought back.
-func replayLeaving(ctx context.Context, ledger *replication.DB, e Entry) (did bool, err error) {
-	id := authz.AccountID(e.Left)
-	err = ledger.View(func(tx *replication.Tx) error {
-		a, err := authz.LoadAccount(tx, id)
-		did = err == nil && a.Status != authz.Gone
-		if errors.Is(err, authz.ErrNotFound) {
-			return nil
+func (r *replay) erasePeople(ctx context.Context) error {
+	for _, e := range r.erased {
+		if _, err := trail.EraseAgain(ctx, r.ledger, e.Erased, e.At); err != nil {
+			return err
 		}
-		return err
-	})
-	if err != nil || !did {
-		return false, err
 	}
-	err = ledger.Update(ctx, func(tx *replication.Tx) error { return authz.BeginLeaving(tx, id, e.At) })
-	if err == nil {
-		err = accounts.Delete(ctx, ledger, id, e.At, "journal of revocations")
-	}
-	return true, err
+	return nil
 }
 
-// OpenLinks replays a journal, nil where it is lost, and opens the links. Cut short, it is to be done
-// again: what was done stays done. The journal may be of any length: it is replayed while it is read.
-func OpenLinks(ctx context.Context, ledger *replication.DB, cluster string, journal io.Reader, opened acts.Act) (out api.Replayed, err error) {
-	how, now := "journal lost", opened.Time().Truncate(time.Second)
+// OpenLinks replays a journal, or none if it is lost (nil), and opens the links of a restored cluster. If it fails,
+// call it again.
+func OpenLinks(ctx context.Context, ledger *replication.DB, cluster string, journal io.Reader, opened acts.Act) (api.Replayed, error) {
+	var result api.Replayed
+	now := opened.Time().Truncate(time.Second)
+	how := "journal lost"
 	if journal != nil {
 		how = "journal replayed"
-		if out, err = Replay(ctx, ledger, cluster, journal, now); err != nil {
-			return out, err
+		var err error
+		result, err = Replay(ctx, ledger, cluster, journal, now)
+		if err != nil {
+			return result, err
 		}
 	}
-	return out, ledger.Update(ctx, func(tx *replication.Tx) error {
+	return result, ledger.Update(ctx, func(tx *replication.Tx) error {
 		var r links.RestoredRecord
 		ok, err := records.Get(tx, links.RestoredKey, &r)
 		if err != nil || !ok || !r.Opened.IsZero() {
 			return err
 		}
-		r.Opened, r.How = now, how
+		r.Opened = now
+		r.How = how
 		records.Put(tx, links.RestoredKey, r)
+		drive.ResumeDeletion(tx)
 		acts.Record(tx, opened.Saying("%s", how))
 		return nil
 	})
@@ -232,11 +131,12 @@ func OpenLinks(ctx context.Context, ledger *replication.DB, cluster string, jour
 // OpenLinks implements api.Admin.
 func (a Admin) OpenLinks(ctx context.Context, r api.OpenRequest, journal io.Reader) (api.Replayed, error) {
 	if (journal == nil) == !r.Lost {
-		return api.Replayed{}, errors.New("either a journal, or that it is lost")
+		return api.Replayed{}, errors.New("either send a revocation journal or confirm that it is lost")
 	}
 	if !a.All.Links.AreClosed() && r.Lost {
-		return api.Replayed{}, errors.New("links are open: there is nothing to end")
+		return api.Replayed{}, errors.New("links are open already")
 	}
-	out, err := OpenLinks(ctx, a.All.Cluster.Ledger, a.All.Cluster.File.Cluster, journal, a.All.Cluster.Act(acts.LinksOpened))
-	return out, hint.Ledger(err)
+	c := a.All.Cluster
+	result, err := OpenLinks(ctx, c.Ledger, c.File.Cluster, journal, c.Act(acts.LinksOpened))
+	return result, hint.Ledger(err)
 }

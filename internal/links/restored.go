@@ -19,6 +19,12 @@ type RestoredRecord struct {
 	Folder string    `cbor:"3,keyasint"`
 	Opened time.Time `cbor:"4,keyasint,omitzero"` // zero: links are closed
 	How    string    `cbor:"5,keyasint,omitempty"`
+	// Index is the last index of this ledger that the restore wrote before this record.
+	Index uint64 `cbor:"6,keyasint,omitempty"`
+	// BackupIndex is the index at which the backup read its ledger, and BackupRestored is when that ledger was itself
+	// restored, if it was. They tell which lines of the revocation journal are newer than the backup.
+	BackupIndex    uint64    `cbor:"7,keyasint,omitempty"`
+	BackupRestored time.Time `cbor:"8,keyasint,omitzero"`
 	replication.Unknown
 }
 

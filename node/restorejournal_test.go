@@ -1,0 +1,400 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/journal"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/replication"
+)
+
+// eachRestore restores the scene with the exported journal and with the kept one.
+func (s *restoreScene) eachRestore(check func(restored *Node)) {
+	s.t.Helper()
+	exported, kept := s.journals()
+	for _, revocations := range [][]byte{exported, kept} {
+		restored := s.restore(revocations)
+		check(restored)
+		restored.Close()
+	}
+}
+
+// asVersion1 removes from a journal what releases before format 2 did not write.
+func asVersion1(t *testing.T, n *Node, revocations []byte) []byte {
+	t.Helper()
+	old := journal.Line(journal.Entry{Version: 1, Cluster: n.cluster.File.Cluster})
+	_, err := journal.Read(bytes.NewReader(revocations), n.cluster.File.Cluster, func(e journal.Entry) error {
+		line := journal.Entry{
+			At: e.At, Revoked: e.Revoked, File: e.File, Why: e.Why, Deleted: e.Deleted, Account: e.Account, Left: e.Left,
+			Erased: e.Erased, Member: e.Member, Shared: e.Shared, Group: e.Group, Holders: e.Holders,
+		}
+		if m := line.Member; m != nil {
+			m.KeepLinks, m.Lapsed = false, false
+			m.Aliases, m.Former, m.TakenOver = nil, nil, nil
+		}
+		if line.Subject() != "" {
+			old = append(old, journal.Line(line)...)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return old
+}
+
+// on returns the employee, logged in to a restored cluster.
+func (e employee) on(n *Node) employee {
+	e.n = n
+	e.Client = driveOf(e.t, n, e.id)
+	return e
+}
+
+func (e employee) caller() session.Caller {
+	return session.Caller{Account: e.id, Role: authz.Member, Device: true, LogIn: authz.ParseSecret(e.Token).Hash()}
+}
+
+func (e employee) purge(id string) {
+	e.t.Helper()
+	e.step(api.DriveStep{Delete: id})
+	if err := e.n.folders.Purge(e.t.Context(), e.caller(), id); err != nil {
+		e.t.Fatal(err)
+	}
+}
+
+func (e employee) wantDrive(want ...string) {
+	e.t.Helper()
+	if diff := cmp.Diff(want, drawn(e.t, e.Client, "", "")); diff != "" {
+		e.t.Errorf("the drive of %s (-want +got):\n%s", e.address, diff)
+	}
+}
+
+// movedTo returns a link as a restored cluster serves it.
+func movedTo(n *Node, link string) string {
+	return "http://" + n.servers.files + link[strings.Index(link, "/a/"):]
+}
+
+func deleteAccountOf(t *testing.T, e employee) {
+	t.Helper()
+	for done := false; !done; {
+		done = must[api.AccountDeletion](t)(e.n.admin().DeleteAccount(t.Context(), api.DeleteAccountRequest{Account: e.address})).Done
+	}
+}
+
+func TestRestoreAfterDeletingFromAFolderThatWasSharedLater(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob := hire(t, s.n, "ann"), hire(t, s.n, "bob")
+	folder := ann.step(api.DriveStep{Make: "Team"})
+	ann.save(folder.ID, "kept.txt", "kept")
+	deleted := ann.save(folder.ID, "deleted.txt", "deleted")
+	private := ann.save(folder.ID, "private.txt", "private")
+	s.backup()
+
+	ann.step(api.DriveStep{Move: private.ID, In: api.DriveTop, Name: private.Name})
+	share(t, ann.Client, api.ShareFolderRequest{Folder: folder.ID, Members: []api.FolderMember{{Address: bob.address, May: "write"}}})
+	ann.purge(deleted.ID)
+
+	s.eachRestore(func(n *Node) {
+		ann.on(n).wantDrive("private.txt: private", "Team/", "Team/kept.txt: kept")
+		bob.on(n).wantDrive("Team/", "Team/kept.txt: kept")
+	})
+
+	// An older journal does not say which files had left the folder, so the folder stays private.
+	exported, _ := s.journals()
+	n := s.restore(asVersion1(t, s.n, exported))
+	ann.on(n).wantDrive("Team/", "Team/kept.txt: kept", "Team/private.txt: private")
+	bob.on(n).wantDrive()
+}
+
+func TestRestoreKeepsAFolderThatADeletedAccountHadShared(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob := hire(t, s.n, "ann"), hire(t, s.n, "bob")
+	folder := ann.step(api.DriveStep{Make: "Team"})
+	ann.save(folder.ID, "plan.txt", "plan")
+	ann.save("", "private.txt", "private")
+	s.backup()
+
+	share(t, ann.Client, api.ShareFolderRequest{Folder: folder.ID, Members: []api.FolderMember{{Address: bob.address, May: "write"}}})
+	deleteAccountOf(t, ann)
+
+	check := func(n *Node) {
+		bob.on(n).wantDrive("Team/", "Team/plan.txt: plan")
+		if right := bob.on(n).rightIn(folder.ID); right != "manage" {
+			t.Errorf("the remaining member may %s", right)
+		}
+	}
+	s.eachRestore(check)
+	exported, _ := s.journals()
+	check(s.restore(asVersion1(t, s.n, exported)))
+}
+
+func TestRestoreDeletesVersionsAgain(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	ann.save("", "older.txt", "secret")
+	older := ann.save("", "older.txt", "clean")
+	ann.save("", "newest.txt", "draft")
+	newest := ann.save("", "newest.txt", "another secret")
+	only := ann.save("", "only.txt", "a third secret")
+	s.backup()
+
+	ann.save("", "newest.txt", "clean")
+	ann.save("", "only.txt", "clean")
+	for id, version := range map[string]uint32{older.ID: 1, newest.ID: 2, only.ID: 1} {
+		if err := s.n.folders.DeleteVersion(t.Context(), ann.caller(), id, version); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s.eachRestore(func(n *Node) {
+		ann := ann.on(n)
+		ann.wantDrive("newest.txt: draft", "older.txt: clean")
+		for _, file := range []api.DriveEntry{older, newest} {
+			for _, v := range must[api.FileVersions](t)(ann.Versions(t.Context(), file.ID)).Versions {
+				file.Version = v.Version
+				if text := versionOf(t, ann.Client, file); bytes.Contains(text, []byte("secret")) {
+					t.Errorf("version %d of %s is %q", v.Version, file.Name, text)
+				}
+			}
+		}
+	})
+}
+
+func TestRestoreKeepsSentVersionsWithdrawn(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	replacedBefore := ann.link(ann.save("", "before.txt", "wrong").ID, api.Terms{})
+	replacedAfter := ann.link(ann.save("", "after.txt", "also wrong").ID, api.Terms{})
+	ann.save("", "before.txt", "corrected")
+	wantServed(t, replacedBefore+"?v=sent", "wrong")
+	s.backup()
+
+	ann.save("", "after.txt", "corrected")
+	for _, link := range []string{replacedBefore, replacedAfter} {
+		must[api.Revoked](t)(s.n.admin().Revoke(t.Context(), api.RevokeRequest{Link: link, AsSent: true}))
+	}
+
+	s.eachRestore(func(n *Node) {
+		wantServed(t, movedTo(n, replacedBefore), "corrected")
+		wantServed(t, movedTo(n, replacedBefore)+"?v=sent", linkRefused)
+		wantServed(t, movedTo(n, replacedAfter), linkRefused) // the backup has only the withdrawn version
+	})
+}
+
+// The backup has a file in a trash that has expired since. A restored cluster must not empty it before it knows of
+// the hold that was placed after the backup.
+func TestRestoreKeepsLegalHolds(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob := hire(t, s.n, "ann"), hire(t, s.n, "bob")
+	ann.step(api.DriveStep{Delete: ann.save("", "evidence.txt", "evidence").ID})
+	changeHold(t, s.n, api.HoldRequest{Of: bob.address, Why: "settled"})
+	s.backup()
+
+	changeHold(t, s.n, api.HoldRequest{Of: ann.address, Why: "litigation"})
+	changeHold(t, s.n, api.HoldRequest{Of: bob.address, End: true})
+	s.advance(40 * 24 * time.Hour)
+
+	check := func(n *Node) {
+		if err := n.folders.Tidy(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if files := drivePaths(t, n, ann.address); !slices.Equal(files, []string{"evidence.txt (trash)"}) {
+			t.Errorf("the held account has %q", files)
+		}
+	}
+	s.eachRestore(func(n *Node) {
+		check(n)
+		holds := readLedger(t, n, func(tx *replication.Tx) ([]drive.Hold, error) { return drive.Holds(tx) })
+		if len(holds) != 1 || holds[0].Drive != ann.id {
+			t.Errorf("holds: %+v", holds)
+		}
+	})
+	check(s.restore(nil))
+}
+
+func TestRestoreKeepsThePromotedManager(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob, carol := hire(t, s.n, "ann"), hire(t, s.n, "bob"), hire(t, s.n, "carol")
+	withEditor := ann.shareWith("With editor", bob.address, "write", carol.address, "read")
+	alone := ann.shareWith("Alone")
+	forNewcomer := ann.shareWith("For newcomer")
+	ann.save(forNewcomer.ID, "plan.txt", "plan")
+	s.backup()
+
+	dave := hire(t, s.n, "dave")
+	for folder, manager := range map[string]employee{withEditor.ID: carol, alone.ID: carol, forNewcomer.ID: dave} {
+		setMember(t, ann.Client, folder, manager.address, "manage")
+		setMember(t, ann.Client, folder, ann.address, "none")
+	}
+
+	check := func(n *Node) {
+		got := []string{
+			ann.on(n).rightIn(withEditor.ID), bob.on(n).rightIn(withEditor.ID), carol.on(n).rightIn(withEditor.ID),
+			ann.on(n).rightIn(alone.ID), carol.on(n).rightIn(alone.ID),
+		}
+		if want := []string{"nothing", "write", "manage", "nothing", "manage"}; !slices.Equal(got, want) {
+			t.Errorf("rights are %q, want %q", got, want)
+		}
+		// The newcomer's account is not in the backup. The folder waits for an operator, and is not deleted.
+		if names := unmanagedNames(t, n); !slices.Equal(names, []string{"For newcomer"}) {
+			t.Errorf("folders without a manager: %q", names)
+		}
+	}
+	s.eachRestore(check)
+	exported, _ := s.journals()
+	check(s.restore(asVersion1(t, s.n, exported)))
+}
+
+func TestRestoreKeepsRemovedMembersOut(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	want := map[employee]string{
+		hire(t, s.n, "bob"): "nothing", hire(t, s.n, "carol"): "read", hire(t, s.n, "dave"): "nothing", hire(t, s.n, "eve"): "write",
+	}
+	sales := api.GroupRequest{Name: "Sales", Add: []string{"dave@example.org", "eve@example.org"}}
+	must[api.GroupStatus](t)(s.n.admin().ChangeGroup(t.Context(), sales))
+	folder := ann.shareWith("Team", "bob@example.org", "write", "carol@example.org", "write", "Sales", "write")
+	s.backup()
+
+	setMember(t, ann.Client, folder.ID, "bob@example.org", "none")
+	setMember(t, ann.Client, folder.ID, "carol@example.org", "read")
+	must[api.GroupStatus](t)(s.n.admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "Sales", Remove: []string{"dave@example.org"}}))
+
+	s.eachRestore(func(n *Node) {
+		for e, right := range want {
+			if got := e.on(n).rightIn(folder.ID); got != right {
+				t.Errorf("%s may %s, want %s", e.address, got, right)
+			}
+		}
+	})
+}
+
+// A journal that is older than the backup must not undo what the backup knows.
+func TestRestoreIgnoresAnOutdatedJournal(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob, carol := hire(t, s.n, "ann"), hire(t, s.n, "bob"), hire(t, s.n, "carol")
+	folder := ann.shareWith("Team", bob.address, "manage")
+	outdated, _ := s.journals()
+
+	setMember(t, ann.Client, folder.ID, bob.address, "none")
+	setMember(t, ann.Client, folder.ID, carol.address, "read")
+	ann.shareWith("Later")
+	changeHold(t, s.n, api.HoldRequest{Of: ann.address, Why: "litigation"})
+	s.backup()
+
+	n := s.restore(outdated)
+	ann.on(n).wantDrive("Later/", "Team/")
+	if removed, added := bob.on(n).rightIn(folder.ID), carol.on(n).rightIn(folder.ID); removed != "nothing" || added != "read" {
+		t.Errorf("the removed member may %s, and the added one may %s", removed, added)
+	}
+	if !readLedger(t, n, func(tx *replication.Tx) (bool, error) { return drive.Held(tx, ann.id), nil }) {
+		t.Error("the hold is gone")
+	}
+}
+
+// The backup has a file as it was before it was redacted and published.
+func TestRestoreDoesNotPublishAnOlderVersion(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	public := ann.step(api.DriveStep{Make: "Public"})
+	retracted := ann.save(public.ID, "retracted.txt", "retracted")
+	link := ann.link(public.ID, api.Terms{})
+	report := ann.save("", "report.txt", "with names")
+	s.backup()
+
+	ann.save("", "report.txt", "redacted")
+	ann.step(api.DriveStep{Move: report.ID, In: public.ID, Name: report.Name})
+	ann.step(api.DriveStep{Move: retracted.ID, In: api.DriveTop, Name: retracted.Name})
+
+	s.eachRestore(func(n *Node) {
+		ann.on(n).wantDrive("Public/", "report.txt: with names", "retracted.txt: retracted")
+		wantServed(t, movedTo(n, link)+"/report.txt", linkNotFound)
+	})
+}
+
+// A move to another drive is a copy and a deletion.
+func TestRestoreKeepsAFileThatMovedToAnotherDrive(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob := hire(t, s.n, "ann"), hire(t, s.n, "bob")
+	folder := ann.shareWith("Team", bob.address, "write")
+	file := ann.save("", "plan.txt", "plan")
+	s.backup()
+
+	must[api.Arranged](t)(s.n.folders.Copy(t.Context(), ann.caller(), file.ID, api.CopyRequest{In: folder.ID, Move: true}))
+	deleteAccountOf(t, ann)
+
+	s.eachRestore(func(n *Node) { bob.on(n).wantDrive("Team/", "Team/plan.txt: plan") })
+}
+
+func TestRestoreWithKeysThatWereRotatedAfterTheBackup(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	file := ann.save("", "plan.txt", "plan")
+	sent := ann.link(file.ID, api.Terms{})
+	s.backup()
+
+	must[api.KeysRotated](t)(s.n.admin().RotateKeys(t.Context()))
+
+	s.eachRestore(func(n *Node) {
+		wantServed(t, movedTo(n, sent), "plan")
+		wantServed(t, movedTo(n, ann.on(n).link(file.ID, api.Terms{})), "plan")
+	})
+}
+
+// One transaction can neither move nor delete this many files and versions.
+func TestRestoreReplaysLargeChanges(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann, bob := hire(t, s.n, "ann"), hire(t, s.n, "bob")
+	folder := ann.step(api.DriveStep{Make: "Team"})
+	deleted := ann.step(api.DriveStep{In: folder.ID, Make: "Deleted"})
+	source := ann.save(folder.ID, "versions.txt", "first")
+	for i := range 40 {
+		ann.save(folder.ID, "versions.txt", fmt.Sprint("version ", i))
+	}
+	for i := range 60 {
+		must[api.Arranged](t)(s.n.folders.Arrange(t.Context(), ann.caller(), []api.DriveStep{
+			{Copy: source.ID, In: folder.ID, Name: fmt.Sprint("kept ", i)},
+			{Copy: source.ID, In: deleted.ID, Name: fmt.Sprint("deleted ", i)},
+		}))
+	}
+	s.backup()
+
+	share(t, ann.Client, api.ShareFolderRequest{Folder: folder.ID, Members: []api.FolderMember{{Address: bob.address, May: "write"}}})
+	eventually(t, "the folder to be shared", func() bool {
+		return readLedger(t, s.n, func(tx *replication.Tx) (bool, error) { return len(tree.Handovers(tx)) == 0, nil })
+	})
+	ann.purge(deleted.ID)
+	deleteAccountOf(t, ann)
+
+	exported, _ := s.journals()
+	n := s.restore(exported)
+	if names := paths(t, bob.on(n).Client, folder.ID); len(names) != 61 {
+		t.Errorf("the folder has %d entries, want 61", len(names))
+	}
+	if versions := must[api.FileVersions](t)(bob.on(n).Versions(t.Context(), source.ID)).Versions; len(versions) != 41 {
+		t.Errorf("%d versions, want 41", len(versions))
+	}
+}

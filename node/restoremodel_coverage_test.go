@@ -1,0 +1,131 @@
+package node
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/operator"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// outsideRestoreModel lists the operations that the restore model does not play, by reason. An operation that deletes,
+// revokes, moves or hands over anything does not belong here: add it to modelOperations, and teach the revocation
+// journal about it until TestRestoreModel passes.
+var outsideRestoreModel = map[string]string{
+	"changes nothing": `
+		admin.AccountStatus admin.Accounts admin.AllShared admin.AuditHeads admin.AuditList admin.AuditVerify admin.Backups
+		admin.Chats admin.Check admin.Domains admin.DriveFiles admin.Export admin.Files admin.Groups
+		admin.Holds admin.Links admin.LostFiles admin.Mailboxes admin.MailboxesOf admin.Original admin.Outbox
+		admin.Providers admin.Receipt admin.Status admin.TestMailbox
+		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
+		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
+		user.Message user.MyShared user.Original user.Preview user.Receipt user.Search user.Senders user.UploadState
+		user.Version user.Versions
+		step.If step.New step.Since`,
+	"a restore loses the change, which opens nothing and destroys nothing": `
+		admin.AddChat admin.Quota admin.RemoveChat admin.RotatePassword admin.SetServer admin.SharedQuota
+		user.AddChat user.Append user.BeginUpload user.CancelUpload user.MarkSeen user.NameVersion user.RemoveChat
+		user.Send user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
+	"concerns nodes, backups or sessions, which a restore replaces": `
+		admin.Backup admin.BackupGone admin.BackupKeys admin.CancelTicket admin.Copies admin.DeclareRollback admin.Drain
+		admin.Invitation admin.Invite admin.Move admin.OpenLinks admin.Rehearsed admin.Reload admin.Remove
+		admin.RestoreFile admin.Revocations admin.Scrub admin.Turn admin.Witness
+		authz.EndLogIn authz.EndProofs authz.LetIn authz.PutDeviceAsk authz.TurnAway`,
+	"runs the same code as an operation that the model plays": `
+		admin.AddAccountWith admin.DeleteFile user.Delete user.DeleteFile user.Put user.Revoke user.RotateKeys user.Share`,
+	"TestM7_AfterARestore and the tests of the audit log restore it": `
+		admin.AuditErase admin.ChangeOutbox`,
+}
+
+// A new operator command, API call, drive step or change on the account pages fails this test until the restore model
+// plays it, or outsideRestoreModel says why it need not.
+func TestRestoreModelIsComplete(t *testing.T) {
+	t.Parallel()
+	played := operationsUsedIn(t, "restoremodel_ops_test.go")
+	var exempt []string
+	for _, names := range outsideRestoreModel {
+		exempt = append(exempt, strings.Fields(names)...)
+	}
+	all := allOperations(t)
+	for _, name := range all {
+		if !played[name] && !slices.Contains(exempt, name) {
+			t.Errorf("the restore model does not cover %s", name)
+		}
+	}
+	for _, name := range exempt {
+		if played[name] || !slices.Contains(all, name) {
+			t.Errorf("remove %s from outsideRestoreModel", name)
+		}
+	}
+}
+
+func allOperations(t *testing.T) (all []string) {
+	for prefix, typ := range map[string]reflect.Type{"admin.": reflect.TypeFor[admin](), "user.": reflect.TypeFor[members]()} {
+		for method := range typ.Methods() {
+			if _, isHelper := reflect.TypeFor[operator.Operator]().MethodByName(method.Name); !isHelper {
+				all = append(all, prefix+method.Name)
+			}
+		}
+	}
+	for field := range reflect.TypeFor[api.DriveStep]().Fields() {
+		all = append(all, "step."+field.Name)
+	}
+	// The pages call the ledger functions of authz directly.
+	onPages := operationsUsedIn(t, "session/*.go", "office/*.go")
+	for _, file := range parseSources(t, "../authz/*.go") {
+		for _, declaration := range file.Decls {
+			f, ok := declaration.(*ast.FuncDecl)
+			if !ok || f.Type.Params.NumFields() == 0 || !onPages["authz."+f.Name.Name] {
+				continue
+			}
+			if strings.HasSuffix(types.ExprString(f.Type.Params.List[0].Type), "Writer") {
+				all = append(all, "authz."+f.Name.Name)
+			}
+		}
+	}
+	return all
+}
+
+// operationsUsedIn returns the operations that source files mention.
+func operationsUsedIn(t *testing.T, patterns ...string) map[string]bool {
+	prefixes := map[string]string{"m.n.admin()": "admin.", "m.n.folders": "user.", "authz": "authz."}
+	used := map[string]bool{}
+	for _, file := range parseSources(t, patterns...) {
+		for node := range ast.Preorder(file) {
+			if selector, ok := node.(*ast.SelectorExpr); ok {
+				used[prefixes[types.ExprString(selector.X)]+selector.Sel.Name] = true
+			}
+			literal, ok := node.(*ast.CompositeLit)
+			if !ok || literal.Type == nil || types.ExprString(literal.Type) != "api.DriveStep" {
+				continue
+			}
+			for _, element := range literal.Elts {
+				used["step."+types.ExprString(element.(*ast.KeyValueExpr).Key)] = true
+			}
+		}
+	}
+	return used
+}
+
+// parseSources skips test files that match only a wildcard.
+func parseSources(t *testing.T, patterns ...string) (files []*ast.File) {
+	for _, pattern := range patterns {
+		names := must[[]string](t)(filepath.Glob(pattern))
+		if len(names) == 0 {
+			t.Fatalf("no file matches %s", pattern)
+		}
+		for _, name := range names {
+			if name == pattern || !strings.HasSuffix(name, "_test.go") {
+				files = append(files, must[*ast.File](t)(parser.ParseFile(token.NewFileSet(), name, nil, 0)))
+			}
+		}
+	}
+	return files
+}

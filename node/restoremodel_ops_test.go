@@ -1,0 +1,756 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/links"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/gateway"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A modelOperation is one kind of step in a random history.
+type modelOperation struct {
+	name string
+	// How often it is chosen while a history builds up its data, and afterwards.
+	buildWeight, changeWeight int
+	run                       func(*model) error
+}
+
+func building(op modelOperation) int { return op.buildWeight }
+func changing(op modelOperation) int { return op.changeWeight }
+
+var modelOperations = []modelOperation{
+	{"store a file", 14, 4, (*model).storeFile},
+	{"store a version", 9, 4, (*model).storeVersion},
+	{"make a folder", 7, 3, (*model).makeFolder},
+	{"move", 1, 8, (*model).move},
+	{"copy a file", 1, 2, (*model).copyFile},
+	{"copy or move to any drive", 1, 5, (*model).copyAnywhere},
+	{"move to the trash", 2, 8, (*model).trash},
+	{"restore from the trash", 0, 3, (*model).untrash},
+	{"delete permanently", 0, 5, (*model).purge},
+	{"restore a version", 1, 1, (*model).restoreVersion},
+	{"delete a version", 0, 5, (*model).deleteVersion},
+	{"rewind a folder", 0, 1, (*model).rewind},
+	{"delete as operator", 0, 2, (*model).deleteAsOperator},
+
+	{"send an attachment", 4, 1, (*model).sendAttachment},
+	{"create a link", 10, 2, (*model).createLink},
+	{"replace through a link", 2, 3, (*model).replaceThroughLink},
+	{"delete through a link", 0, 1, (*model).deleteThroughLink},
+	{"revoke a link", 0, 1, (*model).revokeLink},
+	{"revoke a recipient", 0, 2, (*model).revokeRecipient},
+	{"revoke the links of a file or mailbox", 0, 1, (*model).revokeMany},
+	{"withdraw the sent version", 0, 4, (*model).withdrawSent},
+	{"revoke a link as manager", 0, 1, (*model).revokeAsManager},
+	{"use a download", 0, 2, (*model).useDownload},
+	{"rotate keys", 0, 1, (*model).rotateKeys},
+
+	{"share a folder", 3, 4, (*model).shareFolder},
+	{"change a member", 2, 8, (*model).changeMember},
+	{"change a group", 2, 3, (*model).changeGroup},
+	{"assign a manager", 0, 1, (*model).assignManager},
+	{"place a hold", 0, 1, (*model).placeHold},
+	{"release a hold", 0, 2, (*model).releaseHold},
+	{"change retention", 0, 1, (*model).changeRetention},
+	{"wait for maintenance", 0, 2, (*model).waitForMaintenance},
+
+	{"add an account", 1, 1, (*model).addAccount},
+	{"add a successor", 0, 1, (*model).addSuccessor},
+	{"change an account", 2, 2, (*model).changeAccount},
+	{"offboard", 0, 1, (*model).offboard},
+	{"delete an account", 0, 1, (*model).deleteAccount},
+	{"add credentials", 3, 1, (*model).addCredentials},
+	{"revoke credentials", 0, 2, (*model).revokeCredentials},
+	{"revoke one credential", 0, 2, (*model).revokeOneCredential},
+	{"log in through a provider", 2, 2, (*model).logInThroughProvider},
+	{"change addresses", 2, 2, (*model).changeAddresses},
+	{"add a provider and a domain", 3, 1, (*model).addLoginSources},
+	{"remove a provider or domain", 0, 1, (*model).removeLoginSource},
+}
+
+type modelUser struct {
+	name         string
+	id           authz.AccountID
+	addresses    []string // all that it has ever had; the first is the main one
+	appPasswords []authz.Secret
+	login        authz.Secret
+}
+
+type modelLink struct {
+	url        string
+	sender     *modelUser
+	request    gateway.Request
+	recipients []string
+}
+
+func (m *model) newName(prefix string) string {
+	m.sequence++
+	return fmt.Sprint(prefix, m.sequence)
+}
+
+func (m *model) chance(oneIn int) bool { return m.random.IntN(oneIn) == 0 }
+
+func (m *model) anyUser() *modelUser {
+	u := choose(m, m.users)
+	m.note(u.name)
+	return u
+}
+
+// logIn returns a caller for a user who can log in and meets the condition.
+func (m *model) logIn(suits func(*modelUser) bool) (*modelUser, session.Caller) {
+	for _, i := range m.random.Perm(len(m.users)) {
+		u := m.users[i]
+		if !suits(u) {
+			continue
+		}
+		by := session.Caller{Account: u.id, Role: authz.Member, Device: true, Since: m.n.cfg.now()}
+		err := m.n.cluster.Ledger.Update(m.t.Context(), func(tx *replication.Tx) error {
+			a, err := authz.LoadAccount(tx, u.id)
+			if err != nil || a.Status != authz.Active || a.Lapsed {
+				return authz.ErrDisabled
+			}
+			by.Office = a.Office
+			if !authz.HasLogIn(tx, u.id, u.login.Hash()) {
+				u.login = authz.NewSecret()
+				return authz.PutLogIn(tx, authz.LogIn{Hash: u.login.Hash(), Account: u.id, Kind: authz.Device, Created: by.Since})
+			}
+			return nil
+		})
+		if err == nil {
+			by.LogIn = u.login.Hash()
+			m.note("by", u.name)
+			return u, by
+		}
+	}
+	panic(errNothingToChoose)
+}
+
+func anyone(*modelUser) bool { return true }
+
+// memberOf logs in a user who has the drive.
+func (m *model) memberOf(id authz.AccountID) (*modelUser, session.Caller) {
+	return m.logIn(func(u *modelUser) bool { return m.now.mayRead[access{u.id, id}] })
+}
+
+func (m *model) anyEntry(suits func(modelEntry) bool) modelEntry {
+	e := choose(m, slices.DeleteFunc(slices.Clone(m.now.entries), func(e modelEntry) bool { return !suits(e) }))
+	m.note(e.path)
+	return e
+}
+
+func isLive(e modelEntry) bool     { return !e.trashed }
+func isLiveFile(e modelEntry) bool { return !e.trashed && !e.Folder }
+func hasVersions(e modelEntry) bool {
+	return isLiveFile(e) && e.Version > 1
+}
+
+// anyFolder returns a folder that the user can reach, in the given drive or in any.
+func (m *model) anyFolder(u *modelUser, in authz.AccountID) string {
+	var folders []modelEntry
+	if in == "" || in == u.id {
+		folders = append(folders, modelEntry{Entry: tree.Entry{ID: tree.Top}, path: u.name + ":/"})
+	}
+	for _, e := range m.now.entries {
+		holds := e.Drive
+		if e.Shared != "" {
+			holds = e.Shared
+		}
+		reachable := m.now.mayRead[access{u.id, e.Drive}]
+		if e.Folder && !e.trashed && reachable && (in == "" || in == holds) {
+			folders = append(folders, e)
+		}
+	}
+	folder := choose(m, folders)
+	m.note("in", folder.path)
+	return apiID(folder)
+}
+
+// apiID returns the id under which the API knows an entry. A shared folder has the id of its drive.
+func apiID(e modelEntry) string {
+	if e.Shared != "" {
+		return string(e.Shared)
+	}
+	return string(e.ID)
+}
+
+func (m *model) anySharedFolder() authz.AccountID {
+	id := choose(m, m.now.shared)
+	m.note(m.driveName(id))
+	return id
+}
+
+func (m *model) anyLink() modelLink {
+	if len(m.links) == 0 {
+		panic(errNothingToChoose)
+	}
+	i := m.random.IntN(len(m.links))
+	m.note(fmt.Sprint("link", i))
+	return m.links[i]
+}
+
+// upload passes new content to store, which returns its CID.
+func (m *model) upload(store func(content *strings.Reader) (string, error)) error {
+	text := m.newName("content")
+	m.note(text)
+	root, err := store(strings.NewReader(text))
+	if err == nil {
+		m.texts[cid.MustParse(root)] = text
+	}
+	return err
+}
+
+func (m *model) step(by session.Caller, step api.DriveStep) error {
+	_, err := m.n.folders.Arrange(m.t.Context(), by, []api.DriveStep{step})
+	return err
+}
+
+func (m *model) storeFile() error {
+	u, by := m.logIn(anyone)
+	r := api.StoreRequest{In: m.anyFolder(u, ""), Path: m.newName("file")}
+	m.note(r.Path)
+	return m.upload(func(content *strings.Reader) (string, error) {
+		e, err := m.n.folders.Store(m.t.Context(), by, r, content)
+		return e.CID, err
+	})
+}
+
+func (m *model) storeVersion() error {
+	e := m.anyEntry(isLiveFile)
+	_, by := m.memberOf(e.Drive)
+	r := api.StoreRequest{In: string(e.Parent), Path: e.Name, If: &api.Condition{Is: []string{"*"}}}
+	return m.upload(func(content *strings.Reader) (string, error) {
+		e, err := m.n.folders.Store(m.t.Context(), by, r, content)
+		return e.CID, err
+	})
+}
+
+func (m *model) makeFolder() error {
+	u, by := m.logIn(anyone)
+	step := api.DriveStep{In: m.anyFolder(u, ""), Make: m.newName("folder")}
+	m.note(step.Make)
+	return m.step(by, step)
+}
+
+func (m *model) move() error {
+	e := m.anyEntry(isLive)
+	u, by := m.memberOf(e.Drive)
+	return m.step(by, api.DriveStep{Move: apiID(e), In: m.anyFolder(u, e.Drive), Name: e.Name})
+}
+
+func (m *model) copyFile() error {
+	e := m.anyEntry(func(e modelEntry) bool { return !e.Folder })
+	u, by := m.memberOf(e.Drive)
+	step := api.DriveStep{Copy: apiID(e), Version: 1 + m.random.Uint32N(e.Version), In: m.anyFolder(u, ""), Name: m.newName("copy")}
+	m.note(step.Name, "version", step.Version)
+	return m.step(by, step)
+}
+
+func (m *model) copyAnywhere() error {
+	e := m.anyEntry(isLive)
+	u, by := m.memberOf(e.Drive)
+	r := api.CopyRequest{In: m.anyFolder(u, ""), Move: m.chance(2)}
+	if !e.Folder && m.chance(3) {
+		target := m.anyEntry(func(e modelEntry) bool { return isLiveFile(e) && m.now.mayRead[access{u.id, e.Drive}] })
+		r.In = string(target.Parent)
+		r.Name = target.Name
+		r.Replace = true
+	}
+	m.note("move:", r.Move, "replace:", r.Replace)
+	_, err := m.n.folders.Copy(m.t.Context(), by, apiID(e), r)
+	return err
+}
+
+// trash also leaves shared folders.
+func (m *model) trash() error {
+	e := m.anyEntry(isLive)
+	_, by := m.memberOf(e.Drive)
+	return m.step(by, api.DriveStep{Delete: apiID(e)})
+}
+
+func (m *model) untrash() error {
+	e := m.anyEntry(func(e modelEntry) bool { return e.trashed })
+	_, by := m.memberOf(e.Drive)
+	return m.step(by, api.DriveStep{Undelete: apiID(e)})
+}
+
+func (m *model) purge() error {
+	e := m.anyEntry(func(e modelEntry) bool { return e.trashed })
+	u, by := m.memberOf(e.Drive)
+	id := apiID(e)
+	if m.chance(4) {
+		m.note("and the whole trash")
+		id = string(e.Drive)
+		if e.Drive == u.id {
+			id = api.DriveTrash
+		}
+	}
+	return m.n.folders.Purge(m.t.Context(), by, id)
+}
+
+func (m *model) anyOlderVersion() (session.Caller, string, uint32) {
+	e := m.anyEntry(hasVersions)
+	_, by := m.memberOf(e.Drive)
+	number := 1 + m.random.Uint32N(e.Version-1)
+	m.note("version", number)
+	return by, apiID(e), number
+}
+
+func (m *model) restoreVersion() error {
+	by, file, number := m.anyOlderVersion()
+	_, err := m.n.folders.Restore(m.t.Context(), by, file, number, nil)
+	return err
+}
+
+func (m *model) deleteVersion() error {
+	by, file, number := m.anyOlderVersion()
+	return m.n.folders.DeleteVersion(m.t.Context(), by, file, number)
+}
+
+func (m *model) rewind() error {
+	u, by := m.logIn(anyone)
+	back := time.Duration(1+m.random.IntN(30)) * time.Second
+	m.note("by", back)
+	_, err := m.n.folders.Rewind(m.t.Context(), by, m.anyFolder(u, ""), m.n.cfg.now().Add(-back))
+	return err
+}
+
+func (m *model) deleteAsOperator() error {
+	e := m.anyEntry(func(e modelEntry) bool { return !e.Folder })
+	_, err := m.n.admin().Delete(m.t.Context(), api.DeleteRequest{Account: string(e.Drive), File: apiID(e)})
+	return err
+}
+
+func (m *model) anyTerms() api.Terms {
+	var terms api.Terms
+	switch m.random.IntN(8) {
+	case 0:
+		terms.Pinned = true
+	case 1:
+		terms.Downloads = 2
+	case 2, 3:
+		terms.Proof = true
+		terms.To = []string{"recipient@example.net", choose(m, m.users).addresses[0]}
+		terms.Each = m.chance(3)
+	case 4, 5:
+		terms.Newest = true
+	}
+	m.note(fmt.Sprintf("%+v", terms))
+	return terms
+}
+
+func (m *model) addLink(sender *modelUser, link string, recipients []string) {
+	parts := strings.Split(must[*url.URL](m.t)(url.Parse(link)).Path, "/") // /a/CID/TOKEN/NAME
+	request := gateway.Request{CID: parts[2], Token: authz.Token(parts[3]), Name: parts[4]}
+	m.note(fmt.Sprint("-> link", len(m.links)))
+	m.links = append(m.links, modelLink{url: link, sender: sender, request: request, recipients: recipients})
+}
+
+// sendAttachment sends new content in one or two messages, which then share a file.
+func (m *model) sendAttachment() error {
+	u, _ := m.logIn(anyone)
+	name := m.newName("attachment")
+	m.note(name)
+	return m.upload(func(content *strings.Reader) (root string, err error) {
+		uploaded, err := m.n.contents.Upload(m.t.Context(), u.id, "text/plain", content)
+		if err != nil {
+			return "", err
+		}
+		root = uploaded.Content.Root.String()
+		for range 1 + m.random.IntN(2) {
+			sending := authz.Sending{ID: authz.SendingID(authz.NewID()), Account: u.id, From: authz.Address(u.addresses[0]), Created: m.n.cfg.now()}
+			files := []links.File{{Name: name, PlacedContent: uploaded}}
+			shared, err := m.n.links.Share(m.t.Context(), links.Sharing{Mode: authz.Following, Files: files, Sending: sending})
+			if err != nil {
+				return "", err
+			}
+			m.addLink(u, gateway.FileURL(&url.URL{Scheme: "https", Host: "example.org"}, root, shared.Token, name), nil)
+		}
+		return root, nil
+	})
+}
+
+func (m *model) createLink() error {
+	wantFolder := m.chance(3)
+	e := m.anyEntry(func(e modelEntry) bool { return isLive(e) && e.Folder == wantFolder })
+	u, _ := m.memberOf(e.Drive)
+	terms := m.anyTerms()
+	shared, err := m.n.admin().Share(m.t.Context(), api.ShareRequest{Account: string(u.id), File: apiID(e), Terms: terms})
+	for _, link := range shared.Links {
+		m.addLink(u, link.Link, terms.To)
+	}
+	return err
+}
+
+func (m *model) replaceThroughLink() error {
+	l := m.anyLink()
+	r := api.PutRequest{Account: string(l.sender.id), Replace: l.url, Everywhere: m.chance(3)}
+	m.note("everywhere:", r.Everywhere)
+	return m.upload(func(content *strings.Reader) (string, error) {
+		done, err := m.n.admin().Put(m.t.Context(), r, content)
+		return done.CID, err
+	})
+}
+
+func (m *model) deleteThroughLink() error {
+	l := m.anyLink()
+	r := api.DeleteRequest{Account: string(l.sender.id), File: l.url, Everywhere: m.chance(3)}
+	m.note("everywhere:", r.Everywhere)
+	_, err := m.n.admin().Delete(m.t.Context(), r)
+	return err
+}
+
+func (m *model) revoke(r api.RevokeRequest) error {
+	_, err := m.n.admin().Revoke(m.t.Context(), r)
+	return err
+}
+
+func (m *model) revokeLink() error { return m.revoke(api.RevokeRequest{Link: m.anyLink().url}) }
+
+func (m *model) revokeRecipient() error {
+	l := m.anyLink()
+	r := api.RevokeRequest{Link: l.url, Recipient: choose(m, l.recipients)}
+	m.note(r.Recipient)
+	return m.revoke(r)
+}
+
+func (m *model) revokeMany() error {
+	if m.chance(3) {
+		return m.revoke(api.RevokeRequest{Mailbox: m.anyUser().addresses[0]})
+	}
+	l := m.anyLink()
+	return m.revoke(api.RevokeRequest{Account: string(l.sender.id), File: l.url})
+}
+
+func (m *model) withdrawSent() error {
+	return m.revoke(api.RevokeRequest{Link: m.anyLink().url, AsSent: true})
+}
+
+func (m *model) revokeAsManager() error {
+	folder := m.anySharedFolder()
+	_, by := m.memberOf(folder)
+	all, err := m.n.folders.FolderLinks(m.t.Context(), by, string(folder))
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(all.Links, func(a, b api.FolderLink) int { return strings.Compare(a.Path, b.Path) })
+	link := choose(m, all.Links)
+	m.note(link.Path)
+	_, err = m.n.folders.EndFolderLink(m.t.Context(), by, string(folder), link.Link)
+	return err
+}
+
+func (m *model) useDownload() error {
+	_, err := links.Library{All: m.n.links}.Take(m.t.Context(), m.anyLink().request)
+	return err
+}
+
+func (m *model) rotateKeys() error {
+	_, err := m.n.admin().RotateKeys(m.t.Context())
+	return err
+}
+
+var modelGroups = []string{"Sales", "Staff"}
+
+// anyMember returns a user, a group, or an address that may get an account later.
+func (m *model) anyMember(rights ...string) api.FolderMember {
+	member := api.FolderMember{Address: choose(m, m.users).addresses[0], May: choose(m, rights)}
+	switch m.random.IntN(8) {
+	case 0, 1:
+		member.Address = choose(m, modelGroups)
+	case 2:
+		member.Address = fmt.Sprintf("user%d@example.org", len(m.users))
+	}
+	m.note(member.Address, member.May)
+	return member
+}
+
+func (m *model) shareFolder() error {
+	r := api.ShareFolderRequest{Name: m.newName("team")}
+	var by session.Caller
+	if m.chance(3) {
+		m.note(r.Name)
+		_, by = m.logIn(anyone)
+	} else {
+		e := m.anyEntry(func(e modelEntry) bool {
+			return isLive(e) && e.Folder && e.Shared == "" && !slices.Contains(m.now.shared, e.Drive)
+		})
+		r = api.ShareFolderRequest{Folder: apiID(e)}
+		_, by = m.memberOf(e.Drive)
+	}
+	for range 1 + m.random.IntN(2) {
+		r.Members = append(r.Members, m.anyMember("read", "write", "manage"))
+	}
+	e, err := m.n.folders.ShareFolder(m.t.Context(), by, r)
+	if err == nil {
+		m.note("->", m.driveName(authz.AccountID(e.ID)))
+	}
+	return err
+}
+
+func (m *model) changeMember() error {
+	folder := m.anySharedFolder()
+	_, by := m.memberOf(folder)
+	member := m.anyMember("read", "write", "manage", "none", "none")
+	_, err := m.n.folders.ChangeFolderMember(m.t.Context(), by, string(folder), member)
+	return err
+}
+
+func (m *model) changeGroup() error {
+	r := api.GroupRequest{Name: choose(m, modelGroups)}
+	if user := []string{string(m.anyUser().id)}; m.chance(2) {
+		r.Add = user
+	} else {
+		r.Remove = user
+	}
+	m.note(r.Name, "add:", r.Add != nil)
+	_, err := m.n.admin().ChangeGroup(m.t.Context(), r)
+	return err
+}
+
+func (m *model) assignManager() error {
+	return m.n.admin().GiveShared(m.t.Context(), api.GiveRequest{Folder: string(m.anySharedFolder()), Address: m.anyUser().addresses[0]})
+}
+
+func (m *model) allDrives() []authz.AccountID {
+	all := slices.Clone(m.now.shared)
+	for _, u := range m.users {
+		all = append(all, u.id)
+	}
+	return all
+}
+
+func (m *model) placeHold() error {
+	id := choose(m, m.allDrives())
+	m.note(m.driveName(id))
+	return m.n.admin().Hold(m.t.Context(), api.HoldRequest{Of: string(id), Why: "litigation"})
+}
+
+func (m *model) releaseHold() error {
+	id := choose(m, slices.DeleteFunc(m.allDrives(), func(id authz.AccountID) bool { return !m.now.held[id] }))
+	m.note(m.driveName(id))
+	return m.n.admin().Hold(m.t.Context(), api.HoldRequest{Of: string(id), End: true})
+}
+
+func (m *model) changeRetention() error {
+	period := time.Duration(400+m.random.IntN(400)) * 24 * time.Hour
+	r := api.KeepRequest{Links: period}
+	if m.chance(4) {
+		r = api.KeepRequest{Deleted: 40 * 24 * time.Hour}
+	}
+	m.note(fmt.Sprintf("%+v", r))
+	_, err := m.n.admin().Keep(m.t.Context(), r)
+	return err
+}
+
+// waitForMaintenance lets versions thin out, and the trash and abandoned shared folders expire.
+func (m *model) waitForMaintenance() error {
+	days := choose(m, []int{2, 20, 45})
+	m.note(days, "days")
+	m.advance(time.Duration(days) * 24 * time.Hour)
+	m.tidyAndNoteThinning()
+	return nil
+}
+
+func (m *model) tidyAndNoteThinning() {
+	m.tidy(m.n)
+	for id, f := range m.readTree(m.n).files {
+		for _, root := range m.now.files[id].roots {
+			if !slices.Contains(f.roots, root) {
+				m.thinned[fileVersion{id, root}] = true
+			}
+		}
+	}
+}
+
+func (m *model) addAccount() error {
+	return m.addUser(api.AccountRequest{Address: fmt.Sprintf("user%d@example.org", len(m.users))})
+}
+
+func (m *model) addSuccessor() error {
+	return m.addUser(api.AccountRequest{Address: choose(m, m.anyUser().addresses), Successor: true})
+}
+
+func (m *model) addUser(r api.AccountRequest) error {
+	added, err := m.n.admin().AddAccount(m.t.Context(), r)
+	if err != nil {
+		return err
+	}
+	u := m.noteUser(authz.AccountID(added.Account), r.Address)
+	u.appPasswords = append(u.appPasswords, authz.ParseSecret(added.AppPassword))
+	return m.addMailbox(u, r.Address)
+}
+
+func (m *model) noteUser(id authz.AccountID, address string) *modelUser {
+	u := &modelUser{name: fmt.Sprint("user", len(m.users)), id: id, addresses: []string{address}}
+	m.users = append(m.users, u)
+	m.note("->", u.name, address)
+	return u
+}
+
+func (m *model) addMailbox(u *modelUser, address string) error {
+	r := api.MailboxRequest{Account: string(u.id), Address: address, NextHop: "127.0.0.1:1", TLS: "none"}
+	return m.n.admin().AddMailbox(m.t.Context(), r)
+}
+
+func (m *model) changeAccount() error {
+	r := choose(m, []api.ChangeAccountRequest{
+		{Status: "disabled"}, {Status: "active"}, {Status: "active"}, {Office: "auditor"}, {Office: "administrator"}, {Office: "none"},
+	})
+	m.note(r.Status + r.Office)
+	r.Account = string(m.anyUser().id)
+	_, err := m.n.admin().ChangeAccount(m.t.Context(), r)
+	return err
+}
+
+func (m *model) offboard() error {
+	r := api.OffboardRequest{Account: string(m.anyUser().id), To: string(m.anyUser().id)}
+	r.Links = choose(m, []string{api.KeepLinks, api.RevokeLinks})
+	m.note(r.Links)
+	for {
+		state, err := m.n.admin().Offboard(m.t.Context(), r)
+		if err != nil {
+			return err
+		}
+		if state.Done {
+			if state.Folder != "" {
+				m.note("->", m.driveName(authz.AccountID(state.Folder)))
+			}
+			return nil
+		}
+	}
+}
+
+func (m *model) deleteAccount() error {
+	r := api.DeleteAccountRequest{Account: string(m.anyUser().id)}
+	for {
+		state, err := m.n.admin().DeleteAccount(m.t.Context(), r)
+		if err != nil || state.Done {
+			return err
+		}
+	}
+}
+
+// addCredentials also replaces the password.
+func (m *model) addCredentials() error {
+	u := m.anyUser()
+	added, err := m.n.admin().AddPassword(m.t.Context(), api.PasswordRequest{Account: string(u.id)})
+	if err != nil {
+		return err
+	}
+	u.appPasswords = append(u.appPasswords, authz.ParseSecret(added.AppPassword))
+	now := m.n.cfg.now()
+	password := authz.Password{Account: u.id, PHC: m.newName("password"), Changed: now}
+	passkey := authz.Passkey{Account: u.id, ID: []byte(m.newName("passkey")), Public: []byte{1}, Created: now}
+	identity := authz.Identity{Account: u.id, Issuer: "https://id.example.org", Subject: m.newName("identity"), Created: now}
+	return m.n.cluster.Ledger.Update(m.t.Context(), func(tx *replication.Tx) error {
+		return errors.Join(authz.SetPassword(tx, password), authz.PutPasskey(tx, passkey), authz.AddIdentity(tx, identity))
+	})
+}
+
+func (m *model) revokeCredentials() (err error) {
+	account := string(m.anyUser().id)
+	kind := choose(m, []string{"app-passwords", "logins", "invitation"})
+	m.note(kind)
+	if kind == "invitation" {
+		_, err = m.n.admin().InviteAccount(m.t.Context(), api.InviteAccountRequest{Account: account})
+	} else {
+		_, err = m.n.admin().Credentials(m.t.Context(), api.CredentialsRequest{Account: account, Kind: kind, EndAll: true})
+	}
+	return err
+}
+
+// revokeOneCredential does what the buttons on the account page do.
+func (m *model) revokeOneCredential() error {
+	u := m.anyUser()
+	kind := choose(m, []string{"app password", "passkey", "identity"})
+	m.note(kind)
+	appPassword := choose(m, append(u.appPasswords, authz.NewSecret()))
+	return m.n.cluster.Ledger.Update(m.t.Context(), func(tx *replication.Tx) error {
+		switch kind {
+		case "passkey":
+			for p := range authz.Passkeys(tx, u.id) {
+				return authz.RemovePasskey(tx, u.id, p.ID)
+			}
+		case "identity":
+			for i := range authz.Identities(tx, u.id) {
+				return authz.RemoveIdentity(tx, u.id, i.Hash())
+			}
+		}
+		return authz.RemoveAppPassword(tx, appPassword.Hash())
+	})
+}
+
+// logInThroughProvider creates, suspends or readmits a user, or changes the user's role.
+func (m *model) logInThroughProvider() error {
+	who := authz.Identity{Issuer: "https://id.example.org", Subject: choose(m, []string{"first", "second"})}
+	who.Groups = choose(m, [][]string{nil, {"staff"}, {"staff"}, {"admins"}})
+	m.note(who.Subject, who.Groups)
+	id := authz.AccountID(authz.NewID())
+	created := false
+	err := m.n.cluster.Ledger.Update(m.t.Context(), func(tx *replication.Tx) (err error) {
+		_, created, err = authz.Admit(tx, "one", who, id, m.n.cfg.now(), nil)
+		if errors.Is(err, authz.ErrLapsed) {
+			return nil
+		}
+		return err
+	})
+	if err != nil || !created {
+		return err
+	}
+	address := m.newName("admitted") + "@example.org"
+	return m.addMailbox(m.noteUser(id, address), address)
+}
+
+func (m *model) changeAddresses() error {
+	u := m.anyUser()
+	address := m.newName("address") + "@example.org"
+	switch m.random.IntN(3) {
+	case 0:
+		m.note("add", address)
+		u.addresses = append(u.addresses, address)
+		return m.addMailbox(u, address)
+	case 1:
+		m.note("set alias", address)
+		u.addresses = append(u.addresses, address)
+		return m.n.admin().SetAliases(m.t.Context(), api.AliasesRequest{Address: u.addresses[0], Aliases: []string{address}})
+	}
+	address = choose(m, u.addresses)
+	m.note("remove", address)
+	return m.n.admin().RemoveMailbox(m.t.Context(), api.RemoveMailboxRequest{Address: address})
+}
+
+func (m *model) addLoginSources() error {
+	name := choose(m, []string{"one", "two"})
+	m.note(name)
+	provider := api.ProviderRequest{
+		Name: name, Label: name, Kind: "oidc", Issuer: "https://id.example.org", ClientID: "valise", ClientSecret: "secret",
+		Admits: []api.ProviderAdmission{{Group: "staff"}, {Group: "admins", Office: "administrator"}},
+	}
+	if _, err := m.n.admin().AddProvider(m.t.Context(), provider); err != nil {
+		return err
+	}
+	domain := api.DomainRequest{Domain: name + ".example", NextHop: "127.0.0.1:1", TLS: "none", PassThrough: true, Force: true}
+	_, err := m.n.admin().AddDomain(m.t.Context(), domain)
+	return err
+}
+
+func (m *model) removeLoginSource() error {
+	name := choose(m, []string{"one", "two"})
+	m.note(name)
+	if m.chance(2) {
+		return m.n.admin().RemoveProvider(m.t.Context(), api.ProviderName{Name: name})
+	}
+	return m.n.admin().RemoveDomain(m.t.Context(), api.DomainName{Domain: name + ".example"})
+}

@@ -1,0 +1,292 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/links"
+	"github.com/valise-mail/valise/internal/retention"
+	"github.com/valise-mail/valise/internal/tree"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/gateway"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A modelState is what the restore model observes of a cluster. It does not use the journal's view of the ledger.
+type modelState struct {
+	drives   map[authz.AccountID]bool
+	shared   []authz.AccountID
+	entries  []modelEntry // in a repeatable order
+	files    map[authz.FileID]modelFile
+	versions map[cid.Cid]drive.Version
+	held     map[authz.AccountID]bool
+	mayRead  map[access]bool
+
+	// Only observe sets these.
+	readings  map[reading]bool
+	withdrawn map[reading]bool // what a link was sent with, and has stopped serving as sent
+	rights    map[string]bool  // everything else that opens something, as sentences
+	retention string
+}
+
+type modelEntry struct {
+	tree.Entry
+	path    string
+	trashed bool
+}
+
+type modelFile struct {
+	drive    authz.AccountID
+	path     string
+	roots    []cid.Cid // oldest first
+	expiring bool      // in the trash, or in a shared folder that is scheduled for deletion
+}
+
+func (f modelFile) newest() cid.Cid { return f.roots[len(f.roots)-1] }
+
+type fileVersion struct {
+	file authz.FileID
+	root cid.Cid
+}
+
+type access struct{ account, drive authz.AccountID }
+
+// A reading is content that a user, a link or a mail client can read.
+type reading struct {
+	reader string
+	root   cid.Cid
+}
+
+func (s *modelState) roots() map[cid.Cid]bool {
+	all := map[cid.Cid]bool{}
+	for root := range s.versions {
+		all[root] = true
+	}
+	return all
+}
+
+// readTree reads all drives, and checks that the tree and the files agree.
+func (m *model) readTree(n *Node) *modelState {
+	m.t.Helper()
+	return readLedger(m.t, n, func(tx *replication.Tx) (*modelState, error) {
+		s := &modelState{
+			drives:   map[authz.AccountID]bool{},
+			files:    map[authz.FileID]modelFile{},
+			versions: map[cid.Cid]drive.Version{},
+			held:     map[authz.AccountID]bool{},
+			mayRead:  map[access]bool{},
+		}
+		for a, err := range authz.Accounts(tx) {
+			if err != nil {
+				return nil, err
+			}
+			if a.Status != authz.Gone {
+				s.drives[a.ID] = true
+			}
+		}
+		abandoned := map[authz.AccountID]bool{}
+		for folder, err := range tree.SharedFolders(tx) {
+			if err != nil {
+				return nil, err
+			}
+			s.drives[folder.Drive] = true
+			s.shared = append(s.shared, folder.Drive)
+			abandoned[folder.Drive] = !folder.Left.IsZero()
+		}
+		slices.SortFunc(s.shared, func(a, b authz.AccountID) int { return cmp.Compare(m.rank(string(a)), m.rank(string(b))) })
+		for id := range s.drives {
+			s.held[id] = drive.Held(tx, id)
+			for _, u := range m.users {
+				s.mayRead[access{u.id, id}] = tree.May(tx, u.id, id) > 0
+			}
+		}
+		if err := m.readEntries(tx, s, abandoned); err != nil {
+			return nil, err
+		}
+		for id := range s.drives {
+			for f, err := range drive.Files(tx, id) {
+				if err != nil || s.files[f.ID].drive != id {
+					return nil, fmt.Errorf("file %q of %s has no entry there: %v", f.Name, m.driveName(id), err)
+				}
+			}
+		}
+		return s, nil
+	})
+}
+
+func (m *model) readEntries(tx *replication.Tx, s *modelState, abandoned map[authz.AccountID]bool) error {
+	for key, value := range tx.Scan(tree.EntryPrefix(), replication.PrefixEnd(tree.EntryPrefix())) {
+		e, _, err := tree.DecodeEntry(key, value)
+		if err != nil {
+			return err
+		}
+		path, trashed, err := m.pathOf(tx, e)
+		if err != nil || !s.drives[e.Drive] {
+			return fmt.Errorf("entry %q of %s is not reachable: %v", e.Name, m.driveName(e.Drive), err)
+		}
+		s.entries = append(s.entries, modelEntry{Entry: e, path: path, trashed: trashed})
+		if e.Folder {
+			continue
+		}
+		f := modelFile{drive: e.Drive, path: path, expiring: trashed || abandoned[e.Drive]}
+		for v, err := range drive.Versions(tx, e.ID) {
+			if err != nil {
+				return err
+			}
+			if !drive.Stores(tx, e.Drive, v.Root) {
+				return fmt.Errorf("%s does not count against the quota", path)
+			}
+			f.roots = append(f.roots, v.Root)
+			s.versions[v.Root] = v
+		}
+		if len(f.roots) == 0 {
+			return fmt.Errorf("%s has no version", path)
+		}
+		s.files[e.ID] = f
+	}
+	slices.SortFunc(s.entries, func(a, b modelEntry) int { return cmp.Compare(a.path, b.path) })
+	for _, e := range s.entries {
+		m.rank(string(e.ID))
+	}
+	slices.SortFunc(s.entries, func(a, b modelEntry) int { return cmp.Compare(m.rank(string(a.ID)), m.rank(string(b.ID))) })
+	return nil
+}
+
+// pathOf follows an entry's parents within its drive.
+func (m *model) pathOf(tx *replication.Tx, e tree.Entry) (path string, trashed bool, err error) {
+	for range 100 {
+		path = "/" + e.Name + path
+		switch e.Parent {
+		case tree.Top, tree.SharedTop(e.Drive):
+			return m.driveName(e.Drive) + ":" + path, false, nil
+		case tree.Attachments, tree.Trash:
+			return m.driveName(e.Drive) + ":" + string(e.Parent) + path, e.Parent == tree.Trash, nil
+		}
+		e, err = tree.Find(tx, e.Drive, e.Parent)
+		if err != nil {
+			return "", false, err
+		}
+	}
+	return "", false, errors.New("its folders form a cycle")
+}
+
+// observe reads the tree, and tries every credential and link that the history has created.
+func (m *model) observe(n *Node) *modelState {
+	m.t.Helper()
+	s := m.readTree(n)
+	s.readings = map[reading]bool{}
+	s.withdrawn = map[reading]bool{}
+	s.rights = map[string]bool{}
+	readLedger(m.t, n, func(tx *replication.Tx) (any, error) {
+		periods, _ := tx.Get(retention.Key)
+		deleted, _ := tx.Get(drive.DeletedKeptKey())
+		s.retention = fmt.Sprintf("%x %x", periods, deleted)
+		for _, u := range m.users {
+			m.observeUser(tx, s, u)
+		}
+		for p := range authz.Providers(tx) {
+			s.rights["provider "+p.Name+" logs users in"] = true
+		}
+		for d := range authz.Domains(tx) {
+			s.rights["the mail server of "+d.Name+" logs users in"] = true
+		}
+		return nil, nil
+	})
+	for i, l := range m.links {
+		m.observeLink(n, s, fmt.Sprint("link", i), l.request)
+		for _, address := range l.recipients {
+			r := l.request
+			r.Proof = must[string](m.t)(links.Library{All: n.links}.Prove(gateway.Request{}, authz.Address(address)))
+			m.observeLink(n, s, fmt.Sprint("link", i, " for ", address), r)
+		}
+	}
+	return s
+}
+
+func (m *model) observeUser(tx *replication.Tx, s *modelState, u *modelUser) {
+	a, err := authz.LoadAccount(tx, u.id)
+	if err != nil || a.Status != authz.Active || a.Lapsed {
+		return
+	}
+	has := func(format string, args ...any) { s.rights[u.name+" "+fmt.Sprintf(format, args...)] = true }
+	credentials := len(s.rights)
+	for i, secret := range u.appPasswords {
+		for _, address := range u.addresses {
+			if got, _, err := authz.CheckAppPassword(tx, authz.Address(address), secret); err == nil && got.ID == u.id {
+				has("logs in as %s with app password %d", address, i)
+			}
+		}
+	}
+	if p, err := authz.LoadPassword(tx, u.id); err == nil {
+		has("logs in with %s", p.PHC)
+	}
+	for p := range authz.Passkeys(tx, u.id) {
+		has("logs in with %s", p.ID)
+	}
+	for i := range authz.Identities(tx, u.id) {
+		has("logs in with %s", i.Subject)
+	}
+	for box := range authz.Mailboxes(tx, u.id) {
+		for _, address := range append(box.Aliases, box.Address) {
+			has("has the address %s", address)
+		}
+	}
+	if len(s.rights) == credentials {
+		return
+	}
+	has("can log in")
+	for bit := range 8 {
+		if role := a.Office & (1 << bit); role != 0 {
+			has("is %s", role)
+		}
+	}
+	for id := range s.drives {
+		for right := tree.Read; right <= tree.May(tx, u.id, id); right++ {
+			has("may %s %s", right, m.driveName(id))
+		}
+	}
+	for _, e := range s.entries {
+		if !s.mayRead[access{u.id, e.Drive}] {
+			continue
+		}
+		for _, root := range s.files[e.ID].roots {
+			s.readings[reading{u.name, root}] = true
+		}
+	}
+}
+
+func (m *model) observeLink(n *Node, s *modelState, reader string, r gateway.Request) {
+	for _, version := range []gateway.Version{gateway.Newest, gateway.AsSent} {
+		r.Version = version
+		opened, err := links.Library{All: n.links}.Open(m.t.Context(), r)
+		if errors.Is(err, authz.ErrAccessDenied) || errors.Is(err, gateway.ErrProofNeeded) || errors.Is(err, authz.ErrExpired) {
+			continue
+		}
+		if err != nil {
+			m.t.Errorf("%s: %v", reader, err)
+			continue
+		}
+		if opened.Folder != nil {
+			for _, e := range opened.Folder.Entries {
+				inner := r
+				inner.Name += "/" + e.Name
+				m.observeLink(n, s, reader, inner)
+			}
+			return
+		}
+		if opened.Withdrawn {
+			s.withdrawn[reading{reader, cid.MustParse(r.CID)}] = true
+		}
+		for left := range opened.Left {
+			s.rights[fmt.Sprintf("%s has %d downloads left", reader, left+1)] = true
+		}
+		if !opened.Limited || opened.Left > 0 {
+			s.readings[reading{reader, cid.MustParse(opened.Root)}] = true
+		}
+	}
+}

@@ -1,0 +1,476 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/acts"
+	"github.com/valise-mail/valise/internal/backups"
+	"github.com/valise-mail/valise/internal/journal"
+	"github.com/valise-mail/valise/internal/journal/journaltest"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// TestRestoreModel plays random histories, takes a backup at a random point of each, and restores it with the
+// revocation journal from the end. VALISE_RESTORE_SEEDS=100-400 plays other histories than the usual ones.
+func TestRestoreModel(t *testing.T) {
+	t.Parallel()
+	first, last := uint64(1), uint64(12)
+	if text := os.Getenv("VALISE_RESTORE_SEEDS"); text != "" {
+		from, to, _ := strings.Cut(text, "-")
+		first = must[uint64](t)(strconv.ParseUint(from, 10, 64))
+		last = must[uint64](t)(strconv.ParseUint(to, 10, 64))
+	}
+	var exercised sync.Map
+	var played atomic.Uint64
+	t.Cleanup(func() {
+		for _, op := range modelOperations {
+			if _, ok := exercised.Load(op.name); !ok && played.Load() >= 12 {
+				t.Errorf("%q never succeeded after a backup", op.name)
+			}
+		}
+	})
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			t.Parallel()
+			m := newModel(t, seed)
+			m.play(20+m.random.IntN(60), building)
+			m.play(m.random.IntN(30), changing)
+			m.takeBackup()
+			for _, name := range m.play(20+m.random.IntN(70), changing) {
+				exercised.Store(name, true)
+			}
+			for i := int(seed % 6); i < len(modelOperations); i += 6 { // so that rare operations have their turn
+				if m.insist(modelOperations[i]) {
+					exercised.Store(modelOperations[i].name, true)
+				}
+			}
+			played.Add(1)
+			m.checkRestores()
+		})
+	}
+}
+
+// A restoreScene is a cluster with a backup and a kept journal, from which tests restore.
+type restoreScene struct {
+	t           *testing.T
+	n           *Node
+	clockOffset atomic.Int64
+	journalFile string
+	backupFS    vfs.FS
+}
+
+func newRestoreScene(t *testing.T) *restoreScene {
+	t.Helper()
+	s := &restoreScene{t: t, journalFile: filepath.Join(t.TempDir(), "journal"), backupFS: vfs.NewMem()}
+	c := s.config()
+	c.Backup.Journal = s.journalFile
+	if err := Init(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+	s.n = start(t, c)
+	return s
+}
+
+// config returns the configuration of a node that has the scene's clock and reaches no mail server.
+func (s *restoreScene) config() Config {
+	c := alone(s.t)
+	c.Seams.Clock = func() time.Time { return time.Now().Add(time.Duration(s.clockOffset.Load())) }
+	c.Seams.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no mail server") }
+	return c
+}
+
+func (s *restoreScene) advance(d time.Duration) { s.clockOffset.Add(int64(d)) }
+
+func (s *restoreScene) backup() {
+	s.t.Helper()
+	if _, err := s.n.Backup(s.t.Context(), backups.Options{FS: s.backupFS, Dir: "/backup"}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// journals returns the journal that an operator exports, and the node's journal file once it has caught up.
+func (s *restoreScene) journals() (exported, kept []byte) {
+	s.t.Helper()
+	var lag error
+	defer func() {
+		if lag != nil {
+			s.t.Log(lag)
+		}
+	}()
+	eventually(s.t, "the journal file to catch up", func() bool {
+		var buffer bytes.Buffer
+		if err := s.n.Admin().Revocations(s.t.Context(), &buffer); err != nil {
+			s.t.Fatal(err)
+		}
+		exported = buffer.Bytes()
+		kept, lag = os.ReadFile(s.journalFile)
+		if lag == nil {
+			lag = journaltest.Lag(kept, exported)
+		}
+		return lag == nil
+	})
+	return exported, kept
+}
+
+// restore starts a cluster from the backup. Without a journal its links stay closed.
+func (s *restoreScene) restore(revocations []byte) *Node {
+	s.t.Helper()
+	keys := must[api.KeysAnswer](s.t)(s.n.Admin().BackupKeys(s.t.Context()))
+	o := RestoreOptions{FS: s.backupFS, From: "/backup", Keys: keys.Keys}
+	if revocations != nil {
+		o.Journal = bytes.NewReader(revocations)
+	}
+	c := s.config()
+	if _, err := Restore(s.t.Context(), c, o); err != nil {
+		s.t.Fatalf("restore: %v", err)
+	}
+	return start(s.t, c)
+}
+
+// A model is one random history.
+type model struct {
+	*restoreScene
+	random  *rand.Rand
+	history []string
+
+	// What the history has created. Nothing is removed from these.
+	users    []*modelUser
+	links    []modelLink
+	texts    map[cid.Cid]string
+	order    map[string]int // of files, folders and drives, which keeps random choices independent of random ids
+	sequence int
+
+	thinned  map[fileVersion]bool // versions that a retention rule removed from a file
+	everRead map[reading]bool // at the backup or later
+	now      *modelState
+	atBackup *modelState
+}
+
+func newModel(t *testing.T, seed uint64) *model {
+	m := &model{
+		restoreScene: newRestoreScene(t),
+		random:       rand.New(rand.NewPCG(seed, 33)),
+		texts:        map[cid.Cid]string{},
+		order:        map[string]int{},
+		thinned:      map[fileVersion]bool{},
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("history:\n%s", strings.Join(m.history, "\n"))
+		}
+	})
+	m.tidy(m.n)
+	for range 4 {
+		if err := m.addAccount(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.now = m.readTree(m.n)
+	return m
+}
+
+func (m *model) tidy(n *Node) {
+	m.t.Helper()
+	if err := n.folders.Tidy(m.t.Context()); err != nil {
+		m.t.Fatalf("maintenance: %v", err)
+	}
+}
+
+// play runs random operations, and returns the names of those that succeeded.
+func (m *model) play(steps int, weight func(modelOperation) int) (succeeded []string) {
+	var weighted []modelOperation
+	for _, op := range modelOperations {
+		weighted = append(weighted, slices.Repeat([]modelOperation{op}, weight(op))...)
+	}
+	for range steps {
+		if op := choose(m, weighted); m.try(op) {
+			succeeded = append(succeeded, op.name)
+		}
+	}
+	return succeeded
+}
+
+func (m *model) insist(op modelOperation) bool {
+	for range 12 {
+		if m.try(op) {
+			return true
+		}
+	}
+	return false
+}
+
+// try runs an operation on random objects. Many are refused, for example for want of a right.
+func (m *model) try(op modelOperation) bool {
+	m.advance(time.Duration(m.random.IntN(2)) * 2 * time.Second)
+	line := len(m.history)
+	m.history = append(m.history, op.name)
+	err := m.attempt(op)
+	if errors.Is(err, errNothingToChoose) {
+		m.history = m.history[:line]
+		return false
+	}
+	if err != nil {
+		m.history[line] += fmt.Sprintf("  REFUSED: %.80v", err)
+	}
+	if err := m.n.folders.PlaceAll(m.t.Context()); err != nil {
+		m.t.Fatal(err)
+	}
+	if m.atBackup == nil {
+		m.now = m.readTree(m.n)
+	} else {
+		m.now = m.observe(m.n)
+		maps.Copy(m.everRead, m.now.readings)
+	}
+	return err == nil
+}
+
+var errNothingToChoose = errors.New("nothing to choose from")
+
+func (m *model) attempt(op modelOperation) (err error) {
+	defer func() {
+		if reason := recover(); reason == any(errNothingToChoose) {
+			err = errNothingToChoose
+		} else if reason != nil {
+			panic(reason)
+		}
+	}()
+	return op.run(m)
+}
+
+// choose picks a random element. If there is none, it ends the current operation.
+func choose[T any](m *model, from []T) T {
+	if len(from) == 0 {
+		panic(errNothingToChoose)
+	}
+	return from[m.random.IntN(len(from))]
+}
+
+// note adds details to the current operation in the history.
+func (m *model) note(details ...any) {
+	if last := len(m.history) - 1; last >= 0 {
+		m.history[last] += " " + strings.TrimSpace(fmt.Sprintln(details...))
+	}
+}
+
+func (m *model) takeBackup() {
+	m.history = append(m.history, "=== BACKUP ===")
+	m.atBackup = m.observe(m.n)
+	m.everRead = maps.Clone(m.atBackup.readings)
+	m.backup()
+}
+
+func (m *model) checkRestores() {
+	t := m.t
+	m.tidyAndNoteThinning()
+	end := m.observe(m.n)
+	exported, kept := m.journals()
+
+	restored := m.restore(exported)
+	m.check("exported journal", restored, end)
+	m.openLinks(t.Context(), restored, exported, "replay a second time")
+	m.check("exported journal, replayed twice", restored, end)
+	restored.Close()
+
+	// The journal arrives after the node has started and done its maintenance, and its replay is interrupted.
+	restored = m.restore(nil)
+	m.tidy(restored)
+	interrupted := &interruptedContext{Context: t.Context(), done: make(chan struct{})}
+	interrupted.calls.Store(int64(m.random.IntN(400)))
+	opened := restored.cluster.Act(acts.LinksOpened)
+	_, err := journal.OpenLinks(interrupted, restored.cluster.Ledger, restored.cluster.File.Cluster, bytes.NewReader(kept), opened)
+	if err != nil {
+		m.history = append(m.history, fmt.Sprint("interrupted: ", err))
+		m.openLinks(t.Context(), restored, kept, "replay after an interruption")
+	}
+	m.check("kept journal", restored, end)
+	restored.Close()
+
+	// A journal that ends early, even in the middle of a change, guarantees less but must still restore.
+	header := bytes.IndexByte(kept, '\n') + 1
+	restored = m.restore(kept[:header+m.random.IntN(len(kept)-header)])
+	m.checkReadable("truncated journal", restored, m.observe(restored))
+	restored.Close()
+
+	restored = m.restore(asVersion1(t, m.n, kept))
+	got := m.observe(restored)
+	m.checkReadable("version 1 journal", restored, got)
+	for id, last := range end.files {
+		if _, restored := got.files[id]; !restored && m.atBackup.files[id].roots != nil {
+			t.Errorf("version 1 journal: %s is lost", last.path)
+		}
+	}
+}
+
+func (m *model) openLinks(ctx context.Context, n *Node, revocations []byte, what string) {
+	m.t.Helper()
+	if _, err := n.Admin().OpenLinks(ctx, api.OpenRequest{}, bytes.NewReader(revocations)); err != nil {
+		m.t.Fatalf("%s: %v", what, err)
+	}
+}
+
+// An interruptedContext is cancelled once it has been consulted a number of times.
+type interruptedContext struct {
+	context.Context
+	calls atomic.Int64
+	done  chan struct{}
+}
+
+func (c *interruptedContext) Done() <-chan struct{} {
+	if c.calls.Add(-1) == -1 {
+		close(c.done)
+	}
+	return c.done
+}
+
+func (c *interruptedContext) Err() error {
+	select {
+	case <-c.done:
+		return context.Canceled
+	default:
+		return nil
+	}
+}
+
+// check compares a restored cluster with the backup and with the end of the history.
+func (m *model) check(how string, n *Node, end *modelState) {
+	got := m.observe(n)
+	m.checkNoNewAccess(how, got, end)
+	m.checkNothingLost(how, got, end)
+	m.checkHolds(how, got, end)
+	m.checkReadable(how, n, got)
+}
+
+func (m *model) checkNoNewAccess(how string, got, end *modelState) {
+	for right := range got.rights {
+		if !end.rights[right] {
+			m.t.Errorf("%s: %s, but not at the end of the history", how, right)
+		}
+	}
+	for r := range got.readings {
+		if !end.readings[r] && !m.isOlderVersion(r, end) {
+			m.t.Errorf("%s: %s reads %q, but could not at the end of the history", how, r.reader, m.texts[r.root])
+		}
+	}
+}
+
+// isOlderVersion reports whether a reading is of an older version of a file that the reader still had at the end.
+// A link may serve a version that it served before, because the newer ones are lost. A version that a retention rule
+// removed comes back. Neither applies to a version that was deleted or withdrawn.
+func (m *model) isOlderVersion(r reading, end *modelState) bool {
+	for id, f := range end.files {
+		if !end.readings[reading{r.reader, f.newest()}] || end.withdrawn[r] {
+			continue
+		}
+		thinned := m.thinned[fileVersion{id, r.root}]
+		if !strings.HasPrefix(r.reader, "link") && thinned {
+			return true
+		}
+		if m.everRead[r] && (thinned || slices.Contains(f.roots, r.root)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *model) checkNothingLost(how string, got, end *modelState) {
+	endRoots, gotRoots := end.roots(), got.roots()
+	for root := range m.atBackup.roots() {
+		if endRoots[root] && !gotRoots[root] {
+			m.t.Errorf("%s: %q was in the backup and still existed, but is lost", how, m.texts[root])
+		}
+	}
+	for r := range m.atBackup.readings {
+		if strings.HasPrefix(r.reader, "link") && end.readings[r] && !got.readings[r] {
+			m.t.Errorf("%s: %s served %q at the backup and at the end, but no longer does", how, r.reader, m.texts[r.root])
+		}
+	}
+	for id, last := range end.files {
+		for _, root := range m.atBackup.files[id].roots {
+			if !slices.Contains(last.roots, root) {
+				continue
+			}
+			f := got.files[id]
+			if !slices.Contains(f.roots, root) {
+				m.t.Errorf("%s: %s has lost its version %q", how, last.path, m.texts[root])
+			}
+			if f.expiring && !last.expiring {
+				m.t.Errorf("%s: %s is on its way to deletion, but was not at the end", how, f.path)
+			}
+			for _, u := range m.users {
+				r := reading{u.name, root}
+				if got.rights[u.name+" can log in"] && end.mayRead[access{u.id, last.drive}] && !got.readings[r] {
+					m.t.Errorf("%s: %s has lost access to %q in %s, now %s", how, u.name, m.texts[root], last.path, f.path)
+				}
+			}
+		}
+	}
+}
+
+func (m *model) checkHolds(how string, got, end *modelState) {
+	for id := range got.drives {
+		if got.held[id] != end.held[id] {
+			m.t.Errorf("%s: the legal hold on %s is %t, but was %t at the end", how, m.driveName(id), got.held[id], end.held[id])
+		}
+	}
+	for id, f := range got.files {
+		if last, exists := end.files[id]; exists && end.held[last.drive] && !got.held[f.drive] {
+			m.t.Errorf("%s: %s is no longer under a legal hold", how, f.path)
+		}
+	}
+	if got.retention != end.retention {
+		m.t.Errorf("%s: the retention periods are %s, but were %s at the end", how, got.retention, end.retention)
+	}
+}
+
+// checkReadable downloads all content.
+func (m *model) checkReadable(how string, n *Node, got *modelState) {
+	for _, v := range got.versions {
+		if recorded, _ := heldBy(m.t, n, v.Root); !recorded {
+			m.t.Errorf("%s: the blocks of %q will be collected as garbage", how, m.texts[v.Root])
+		}
+		key := must[[32]byte](m.t)(v.RootKey(n.cluster.Keys))
+		content := must[io.ReadSeekCloser](m.t)(n.contents.Open(m.t.Context(), v.Root, key))
+		text := must[[]byte](m.t)(io.ReadAll(content))
+		content.Close()
+		if string(text) != m.texts[v.Root] {
+			m.t.Errorf("%s: read %q, want %q", how, text, m.texts[v.Root])
+		}
+	}
+}
+
+func (m *model) driveName(id authz.AccountID) string {
+	for _, u := range m.users {
+		if u.id == id {
+			return u.name
+		}
+	}
+	return fmt.Sprint("shared", m.rank(string(id)))
+}
+
+// rank numbers ids in the order in which they are first seen.
+func (m *model) rank(id string) int {
+	if _, known := m.order[id]; !known {
+		m.order[id] = len(m.order)
+	}
+	return m.order[id]
+}
