@@ -134,5 +134,5 @@ func onlyThroughGroups(tx authz.Reader, folder, account authz.AccountID, address
 	}
 	err = fmt.Errorf("%s has access only through groups: %s", address, strings.Join(groups, ", "))
 	return hint.Add(hint.As(err, tree.ErrByGroup),
-		`remove the group from the folder, or ask an operator to run "valise group --remove ADDRESS GROUP"`)
+		"a manager can remove the group from the folder, or an operator can remove the user from the group")
 }

@@ -42,7 +42,7 @@ func (f *Folders) shareOwn(ctx context.Context, by session.Caller, folder string
 				if !isGroup(m) {
 					continue
 				}
-				if err := tree.CheckGroup(tx, string(m.Address)); err != nil {
+				if err := checkGroup(tx, string(m.Address)); err != nil {
 					return err
 				}
 			}

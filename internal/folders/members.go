@@ -269,7 +269,7 @@ func (c memberChange) check(tx authz.Reader, folder authz.AccountID) error {
 	case isNew && c.May == 0: // a typing mistake must not look like a successful removal
 		return hint.As(fmt.Errorf("%s does not have this folder", c.Address), api.ErrNoSuch)
 	case isNew && isGroup(c.Invited):
-		return tree.CheckGroup(tx, string(c.Address))
+		return checkGroup(tx, string(c.Address))
 	}
 	return nil
 }

@@ -91,6 +91,14 @@ func found(tx *replication.Tx, account authz.AccountID, s tree.SharedFolder, ent
 // isGroup says whether somebody shares with a group: its name is no address.
 func isGroup(i tree.Invited) bool { return !strings.Contains(string(i.Address), "@") }
 
+// checkGroup returns an error that matches tree.ErrGroup if no group has the name.
+func checkGroup(tx authz.Reader, name string) error {
+	if err := tree.CheckGroup(tx, name); err != nil {
+		return hint.Add(err, "give a full mail address, or the name of a group that an operator has created")
+	}
+	return nil
+}
+
 // withoutAccount returns the members that are not one of an account's addresses.
 func withoutAccount(tx authz.Reader, members []tree.Invited, account authz.AccountID) []tree.Invited {
 	return slices.DeleteFunc(slices.Clone(members), func(m tree.Invited) bool { return accountAt(tx, m.Address) == account })
@@ -145,7 +153,7 @@ func ownAddress(tx authz.Reader, account authz.AccountID) (authz.Address, error)
 func invite(tx authz.ReadWriter, folder authz.AccountID, i tree.Invited, entry authz.FileID, by tree.By) error {
 	i.Since = by.At
 	if isGroup(i) {
-		err := tree.CheckGroup(tx, string(i.Address))
+		err := checkGroup(tx, string(i.Address))
 		if err == nil {
 			tree.ShareWithGroup(tx, folder, string(i.Address), i.May)
 		}
