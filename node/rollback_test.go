@@ -263,6 +263,15 @@ func TestDeclaredRollbackResetsAllClients(t *testing.T) {
 	}
 }
 
+// Nextcloud's client stores the data fingerprint only after a sync without errors, and the Unix epoch is an error.
+func TestBuiltInFoldersHaveAValidDate(t *testing.T) {
+	t.Parallel()
+	ann, _ := davUser(t, running(t), "ann")
+	for _, folder := range []string{"", "Attachments"} {
+		ann.props(folder, "<getlastmodified/>").has("GMT", "!1970")
+	}
+}
+
 // Earlier releases read a cursor as 8 bytes that name the ledger, an 8-byte log index, and the 4-byte number of the
 // last change that was read from that log entry. They issue ffffffff for "all of the entry".
 func TestCursorsAreCompatibleWithEarlierReleases(t *testing.T) {

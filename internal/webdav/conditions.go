@@ -152,7 +152,9 @@ func modified(it folders.Item) time.Time {
 	case !it.Modified.IsZero():
 		return it.Modified
 	case it.Changed.IsZero(): // a folder that every drive has
-		return time.Unix(0, 0).UTC()
+		// Nextcloud's client rejects the Unix epoch. A sync with any error does not store oc:data-fingerprint,
+		// so the client would then miss a restore and overwrite its newer files.
+		return time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
 	return it.Changed
 }
