@@ -71,14 +71,21 @@ func trust(t testing.TB, ctx context.Context, v *Village, p api.ProviderRequest)
 
 func runDex(t *testing.T, callbacks []string, people ...string) *dex {
 	t.Helper()
+	return runDexAt(t, quietAddr(t), callbacks, nil, people...)
+}
+
+// runDexAt runs a Dex at addr whose users are all in the same groups.
+func runDexAt(t *testing.T, addr string, callbacks, groups []string, people ...string) *dex {
+	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(dexPassword), 10) // Dex takes none that is cheaper
 	check0(t, err)
-	var passwords []map[string]string
+	var passwords []map[string]any
 	for _, address := range people {
 		name, _, _ := strings.Cut(address, "@")
-		passwords = append(passwords, map[string]string{"email": address, "hash": string(hash), "username": name, "userID": "id of " + address})
+		passwords = append(passwords, map[string]any{
+			"email": address, "hash": string(hash), "username": name, "userID": "id of " + address, "groups": groups,
+		})
 	}
-	addr := quietAddr(t)
 	d := &dex{issuer: "http://" + addr + "/dex"}
 	config, err := json.Marshal(map[string]any{ // which is YAML, too
 		"issuer": d.issuer, "storage": map[string]string{"type": "memory"}, "web": map[string]string{"http": addr}, "logger": map[string]string{"level": "warn"},
