@@ -63,7 +63,7 @@ func reevaluate(rw ReadWriter, p Provider, known, who Identity, a Account, audit
 		}
 	}
 
-	updated.Assigned &= a.Office // an offboarding or a restore may have removed an assigned role
+	updated.Assigned &= a.Office // a restore or an earlier release may have removed an assigned role
 
 	// Only differences are applied, so a role that an operator removed is not granted again at each login.
 	gained := granted &^ updated.Granted

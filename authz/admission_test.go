@@ -78,8 +78,9 @@ func TestAdmissionForgetsAnAssignedRoleThatWasRemoved(t *testing.T) {
 	w := withProvider(t)
 	member := Identity{Tenant: "t1"}
 	runAdmission(t, w, nil, []admissionStep{{who: member}, {assign: "administrator"}})
-	check(t, Offboard(w, "eve", false))
-	check(t, SetStatus(w, "eve", Active))
+	a := must(LoadAccount(w, "eve"))
+	a.Office = 0 // as the replay of the revocation journal does
+	check(t, PutAccount(w, a))
 	runAdmission(t, w, nil, []admissionStep{{who: inGroups("it"), want: Administrator}, {who: member}})
 }
 
