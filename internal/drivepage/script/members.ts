@@ -49,6 +49,7 @@ export async function leave(folder: Entry) {
   })
   if (remaining.length) {
     if (copy) await arrange([{ delete: copy.entries[0]!.id }])
+    emit('links') // reloads the member list
     return insist(describeAccess(remaining))
   }
   if (copy) await arrange([{ move: copy.entries[0]!.id, name: folder.name }])
