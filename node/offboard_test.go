@@ -356,6 +356,11 @@ func TestOffboardingAPredecessor(t *testing.T) {
 	t.Parallel()
 	w := newTeamWithLeaver(t)
 	added := must[api.AccountAdded](t)(w.n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: w.ann.address, Successor: true}))
+	r := api.OffboardRequest{Account: string(w.ann.id), To: w.bob.address, Links: api.KeepLinks, DryRun: true}
+	warnings := strings.Join(must[api.Offboarding](t)(w.n.admin().Offboard(t.Context(), r)).Warnings, "\n")
+	if !strings.Contains(warnings, "lost all memberships") || !strings.Contains(warnings, "1 link to shared folders") {
+		t.Errorf("warnings: %s", warnings)
+	}
 	done := offboard(t, w.ann, w.bob, api.KeepLinks)
 	if files := drivePaths(t, w.n, done.Folder); done.FolderName != "Files of ann@example.org" || !slices.Equal(files, []string{"own.txt"}) {
 		t.Errorf("%q has %q", done.FolderName, files)

@@ -112,7 +112,11 @@ func printOffboardingPlan(w io.Writer, r api.OffboardRequest, plan api.Offboardi
 		line("addresses", "%s: stay with the account", strings.Join(plan.Addresses, ", "))
 	}
 	line("login", "disabled")
-	line("files", "%s: moved to %q, managed by %s", show.Plural(plan.Files, "file"), plan.FolderName, r.To)
+	if plan.Files == 0 {
+		line("files", "none to move")
+	} else {
+		line("files", "%s: moved to %q, managed by %s", show.Plural(plan.Files, "file"), plan.FolderName, r.To)
+	}
 	for _, folder := range plan.Managed {
 		line("folder", "%s: %s becomes a manager", folder.Name, r.To)
 	}

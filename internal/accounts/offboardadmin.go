@@ -195,7 +195,7 @@ func (a Admin) describeOffboarding(wanted tree.Offboarding) (out api.Offboarding
 			return err
 		}
 		out.Links = links.open
-		out.Warnings, err = a.offboardingWarnings(tx, o.Account, links)
+		out.Warnings, err = a.offboardingWarnings(tx, account, links)
 		return err
 	})
 	return out, err
@@ -255,7 +255,8 @@ func countLinks(tx authz.Reader, o tree.Offboarding, now time.Time) (n linkCount
 		if e, err := tree.FindAny(tx, f.File); err == nil {
 			owner = e.Drive
 		}
-		return owner != o.Account && tree.May(tx, o.Account, owner) == tree.Manage
+		_, err := tree.LoadOffboarding(tx, o.Account, owner)
+		return owner != o.Account && errors.Is(err, tree.ErrNone)
 	}
 	for g, err := range authz.ListGrants(tx, o.Account) {
 		if err != nil {
@@ -276,8 +277,17 @@ func countLinks(tx authz.Reader, o tree.Offboarding, now time.Time) (n linkCount
 }
 
 // offboardingWarnings lists consequences that the operator may not expect.
-func (a Admin) offboardingWarnings(tx authz.Reader, id authz.AccountID, links linkCounts) ([]string, error) {
+func (a Admin) offboardingWarnings(tx authz.Reader, account authz.Account, links linkCounts) ([]string, error) {
 	var warnings []string
+	id := account.ID
+	left, err := authz.HasLeft(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	if left && !account.Offboarded {
+		warnings = append(warnings, "This user lost all memberships when a successor got the address, so the colleague "+
+			`may not receive the folders that the user managed. "valise check" lists those without a manager.`)
+	}
 	if links.sharedFolders > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s to shared folders cannot be kept, because the members' later "+
 			"work would be exposed. A manager of the folder can send a new one.", hint.Plural(links.sharedFolders, "link", "links")))
