@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/journal"
+	"github.com/valise-mail/valise/internal/links"
 	"github.com/valise-mail/valise/internal/tree"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
@@ -397,4 +398,61 @@ func TestRestoreReplaysLargeChanges(t *testing.T) {
 	if versions := must[api.FileVersions](t)(bob.on(n).Versions(t.Context(), source.ID)).Versions; len(versions) != 41 {
 		t.Errorf("%d versions, want 41", len(versions))
 	}
+}
+
+// Two messages with the same attachment share a file until it is changed through one of their links.
+func TestRestoreDeletesAnAttachmentForOneMessageOnly(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	send := func() string {
+		sharing := aSharing(t, s.n, ann.id, "offer.txt", "offer")
+		sharing.Sending.From = authz.Address(ann.address)
+		sharing.Sending.MessageID = authz.NewID()
+		shared := must[links.Shared](t)(s.n.links.Share(t.Context(), sharing))
+		return movedTo(s.n, fmt.Sprintf("/a/%s/%s/offer.txt", sharing.Files[0].Content.Root, string(shared.Token)))
+	}
+	first, second := send(), send()
+	s.backup()
+
+	must[api.ReceiptAnswer](t)(s.n.admin().Delete(t.Context(), api.DeleteRequest{Account: ann.address, File: first}))
+
+	s.eachRestore(func(n *Node) {
+		wantServed(t, movedTo(n, first), linkRefused)
+		wantServed(t, movedTo(n, second), "offer")
+	})
+}
+
+func TestRestoreDeletesAnAbandonedFolderAgain(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	folder := ann.shareWith("Team")
+	ann.save(folder.ID, "plan.txt", "plan")
+	s.backup()
+
+	setMember(t, ann.Client, folder.ID, ann.address, "none")
+	s.advance(40 * 24 * time.Hour)
+	if err := s.n.folders.Tidy(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	s.eachRestore(func(n *Node) { ann.on(n).wantDrive() })
+}
+
+func TestRestoreKeepsTheHoldOnAFolderThatWasSharedLater(t *testing.T) {
+	t.Parallel()
+	s := newRestoreScene(t)
+	ann := hire(t, s.n, "ann")
+	folder := ann.step(api.DriveStep{Make: "Team"})
+	s.backup()
+
+	share(t, ann.Client, api.ShareFolderRequest{Folder: folder.ID})
+	changeHold(t, s.n, api.HoldRequest{Of: folder.ID, Why: "litigation"})
+
+	s.eachRestore(func(n *Node) {
+		if !readLedger(t, n, func(tx *replication.Tx) (bool, error) { return drive.Held(tx, authz.AccountID(folder.ID)), nil }) {
+			t.Error("the hold is gone")
+		}
+	})
 }

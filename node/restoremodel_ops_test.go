@@ -33,11 +33,11 @@ func changing(op modelOperation) int { return op.changeWeight }
 var modelOperations = []modelOperation{
 	{"store a file", 14, 4, (*model).storeFile},
 	{"store a version", 9, 4, (*model).storeVersion},
-	{"make a folder", 7, 3, (*model).makeFolder},
+	{"make a folder", 9, 3, (*model).makeFolder},
 	{"move", 1, 8, (*model).move},
 	{"copy a file", 1, 2, (*model).copyFile},
 	{"copy or move to any drive", 1, 5, (*model).copyAnywhere},
-	{"move to the trash", 2, 8, (*model).trash},
+	{"move to the trash", 4, 8, (*model).trash},
 	{"restore from the trash", 0, 3, (*model).untrash},
 	{"delete permanently", 0, 5, (*model).purge},
 	{"restore a version", 1, 1, (*model).restoreVersion},
@@ -48,7 +48,7 @@ var modelOperations = []modelOperation{
 	{"send an attachment", 4, 1, (*model).sendAttachment},
 	{"create a link", 10, 2, (*model).createLink},
 	{"replace through a link", 2, 3, (*model).replaceThroughLink},
-	{"delete through a link", 0, 1, (*model).deleteThroughLink},
+	{"delete through a link", 0, 2, (*model).deleteThroughLink},
 	{"revoke a link", 0, 1, (*model).revokeLink},
 	{"revoke a recipient", 0, 2, (*model).revokeRecipient},
 	{"revoke the links of a file or mailbox", 0, 1, (*model).revokeMany},
@@ -89,10 +89,11 @@ type modelUser struct {
 }
 
 type modelLink struct {
-	url        string
-	sender     *modelUser
-	request    gateway.Request
-	recipients []string
+	name, url string
+	sender    *modelUser
+	request   gateway.Request
+	terms     api.Terms
+	target    string // the file or folder, unless it is an attachment
 }
 
 func (m *model) newName(prefix string) string {
@@ -144,8 +145,13 @@ func (m *model) memberOf(id authz.AccountID) (*modelUser, session.Caller) {
 	return m.logIn(func(u *modelUser) bool { return m.now.mayRead[access{u.id, id}] })
 }
 
+// anyEntry prefers entries that are in the backup, because only those can be restored wrongly.
 func (m *model) anyEntry(suits func(modelEntry) bool) modelEntry {
-	e := choose(m, slices.DeleteFunc(slices.Clone(m.now.entries), func(e modelEntry) bool { return !suits(e) }))
+	entries := slices.DeleteFunc(slices.Clone(m.now.entries), func(e modelEntry) bool { return !suits(e) })
+	if m.atBackup != nil && !m.chance(3) {
+		entries = slices.DeleteFunc(entries, func(e modelEntry) bool { return !m.atBackup.has(e.ID) })
+	}
+	e := choose(m, entries)
 	m.note(e.path)
 	return e
 }
@@ -191,13 +197,18 @@ func (m *model) anySharedFolder() authz.AccountID {
 	return id
 }
 
-func (m *model) anyLink() modelLink {
-	if len(m.links) == 0 {
-		panic(errNothingToChoose)
-	}
-	i := m.random.IntN(len(m.links))
-	m.note(fmt.Sprint("link", i))
-	return m.links[i]
+func (m *model) anyLink() modelLink { return m.linkWhere(func(modelLink) bool { return true }) }
+
+func (m *model) linkWhere(suits func(modelLink) bool) modelLink {
+	l := choose(m, slices.DeleteFunc(slices.Clone(m.links), func(l modelLink) bool { return !suits(l) }))
+	m.note(l.name)
+	return l
+}
+
+// anyFileLink often returns a link to an attachment, which may share its file with another message.
+func (m *model) anyFileLink() modelLink {
+	attachment := m.chance(2)
+	return m.linkWhere(func(l modelLink) bool { return strings.HasPrefix(l.request.Name, "attachment") == attachment })
 }
 
 // upload passes new content to store, which returns its CID.
@@ -217,8 +228,12 @@ func (m *model) step(by session.Caller, step api.DriveStep) error {
 }
 
 func (m *model) storeFile() error {
-	u, by := m.logIn(anyone)
-	r := api.StoreRequest{In: m.anyFolder(u, ""), Path: m.newName("file")}
+	folder := m.anyEntry(func(e modelEntry) bool { return isLive(e) && e.Folder })
+	u, by := m.memberOf(folder.Drive)
+	r := api.StoreRequest{In: apiID(folder), Path: m.newName("file")}
+	if m.chance(3) {
+		r.In = m.anyFolder(u, "")
+	}
 	m.note(r.Path)
 	return m.upload(func(content *strings.Reader) (string, error) {
 		e, err := m.n.folders.Store(m.t.Context(), by, r, content)
@@ -244,7 +259,8 @@ func (m *model) makeFolder() error {
 }
 
 func (m *model) move() error {
-	e := m.anyEntry(isLive)
+	nested := m.chance(2)
+	e := m.anyEntry(func(e modelEntry) bool { return isLive(e) && (!nested || e.Parent != tree.Top) })
 	u, by := m.memberOf(e.Drive)
 	return m.step(by, api.DriveStep{Move: apiID(e), In: m.anyFolder(u, e.Drive), Name: e.Name})
 }
@@ -332,6 +348,8 @@ func (m *model) deleteAsOperator() error {
 	return err
 }
 
+const outsideRecipient = "recipient@example.net"
+
 func (m *model) anyTerms() api.Terms {
 	var terms api.Terms
 	switch m.random.IntN(8) {
@@ -341,7 +359,7 @@ func (m *model) anyTerms() api.Terms {
 		terms.Downloads = 2
 	case 2, 3:
 		terms.Proof = true
-		terms.To = []string{"recipient@example.net", choose(m, m.users).addresses[0]}
+		terms.To = []string{outsideRecipient, choose(m, m.users).addresses[0]}
 		terms.Each = m.chance(3)
 	case 4, 5:
 		terms.Newest = true
@@ -350,11 +368,12 @@ func (m *model) anyTerms() api.Terms {
 	return terms
 }
 
-func (m *model) addLink(sender *modelUser, link string, recipients []string) {
+func (m *model) addLink(sender *modelUser, link, target string, terms api.Terms) {
 	parts := strings.Split(must[*url.URL](m.t)(url.Parse(link)).Path, "/") // /a/CID/TOKEN/NAME
 	request := gateway.Request{CID: parts[2], Token: authz.Token(parts[3]), Name: parts[4]}
-	m.note(fmt.Sprint("-> link", len(m.links)))
-	m.links = append(m.links, modelLink{url: link, sender: sender, request: request, recipients: recipients})
+	name := fmt.Sprint("link", len(m.links))
+	m.note("->", name)
+	m.links = append(m.links, modelLink{name: name, url: link, sender: sender, request: request, terms: terms, target: target})
 }
 
 // sendAttachment sends new content in one or two messages, which then share a file.
@@ -369,13 +388,16 @@ func (m *model) sendAttachment() error {
 		}
 		root = uploaded.Content.Root.String()
 		for range 1 + m.random.IntN(2) {
-			sending := authz.Sending{ID: authz.SendingID(authz.NewID()), Account: u.id, From: authz.Address(u.addresses[0]), Created: m.n.cfg.now()}
+			sending := authz.Sending{
+				ID: authz.SendingID(authz.NewID()), MessageID: m.newName("message"), Account: u.id,
+				From: authz.Address(u.addresses[0]), Created: m.n.cfg.now(),
+			}
 			files := []links.File{{Name: name, PlacedContent: uploaded}}
 			shared, err := m.n.links.Share(m.t.Context(), links.Sharing{Mode: authz.Following, Files: files, Sending: sending})
 			if err != nil {
 				return "", err
 			}
-			m.addLink(u, gateway.FileURL(&url.URL{Scheme: "https", Host: "example.org"}, root, shared.Token, name), nil)
+			m.addLink(u, gateway.FileURL(&url.URL{Scheme: "https", Host: "example.org"}, root, shared.Token, name), "", api.Terms{})
 		}
 		return root, nil
 	})
@@ -388,14 +410,17 @@ func (m *model) createLink() error {
 	terms := m.anyTerms()
 	shared, err := m.n.admin().Share(m.t.Context(), api.ShareRequest{Account: string(u.id), File: apiID(e), Terms: terms})
 	for _, link := range shared.Links {
-		m.addLink(u, link.Link, terms.To)
+		m.addLink(u, link.Link, apiID(e), terms)
 	}
 	return err
 }
 
 func (m *model) replaceThroughLink() error {
-	l := m.anyLink()
-	r := api.PutRequest{Account: string(l.sender.id), Replace: l.url, Everywhere: m.chance(3)}
+	return m.replace(m.anyFileLink(), m.chance(3))
+}
+
+func (m *model) replace(l modelLink, everywhere bool) error {
+	r := api.PutRequest{Account: string(l.sender.id), Replace: l.url, Everywhere: everywhere}
 	m.note("everywhere:", r.Everywhere)
 	return m.upload(func(content *strings.Reader) (string, error) {
 		done, err := m.n.admin().Put(m.t.Context(), r, content)
@@ -404,7 +429,7 @@ func (m *model) replaceThroughLink() error {
 }
 
 func (m *model) deleteThroughLink() error {
-	l := m.anyLink()
+	l := m.anyFileLink()
 	r := api.DeleteRequest{Account: string(l.sender.id), File: l.url, Everywhere: m.chance(3)}
 	m.note("everywhere:", r.Everywhere)
 	_, err := m.n.admin().Delete(m.t.Context(), r)
@@ -419,8 +444,8 @@ func (m *model) revoke(r api.RevokeRequest) error {
 func (m *model) revokeLink() error { return m.revoke(api.RevokeRequest{Link: m.anyLink().url}) }
 
 func (m *model) revokeRecipient() error {
-	l := m.anyLink()
-	r := api.RevokeRequest{Link: l.url, Recipient: choose(m, l.recipients)}
+	l := m.linkWhere(func(l modelLink) bool { return l.terms.Proof })
+	r := api.RevokeRequest{Link: l.url, Recipient: choose(m, l.terms.To)}
 	m.note(r.Recipient)
 	return m.revoke(r)
 }
@@ -434,7 +459,13 @@ func (m *model) revokeMany() error {
 }
 
 func (m *model) withdrawSent() error {
-	return m.revoke(api.RevokeRequest{Link: m.anyLink().url, AsSent: true})
+	l := m.anyFileLink()
+	if m.chance(2) { // it needs a newer version
+		if err := m.replace(l, false); err != nil {
+			return err
+		}
+	}
+	return m.revoke(api.RevokeRequest{Link: l.url, AsSent: true})
 }
 
 func (m *model) revokeAsManager() error {
@@ -452,7 +483,8 @@ func (m *model) revokeAsManager() error {
 }
 
 func (m *model) useDownload() error {
-	_, err := links.Library{All: m.n.links}.Take(m.t.Context(), m.anyLink().request)
+	l := m.linkWhere(func(l modelLink) bool { return l.terms.Downloads > 0 })
+	_, err := links.Library{All: m.n.links}.Take(m.t.Context(), l.request)
 	return err
 }
 

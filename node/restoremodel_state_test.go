@@ -62,6 +62,11 @@ type reading struct {
 	root   cid.Cid
 }
 
+// has reports whether a file, a folder or a shared folder exists.
+func (s *modelState) has(id authz.FileID) bool {
+	return s.drives[authz.AccountID(id)] || slices.ContainsFunc(s.entries, func(e modelEntry) bool { return e.ID == id })
+}
+
 func (s *modelState) roots() map[cid.Cid]bool {
 	all := map[cid.Cid]bool{}
 	for root := range s.versions {
@@ -197,12 +202,12 @@ func (m *model) observe(n *Node) *modelState {
 		}
 		return nil, nil
 	})
-	for i, l := range m.links {
-		m.observeLink(n, s, fmt.Sprint("link", i), l.request)
-		for _, address := range l.recipients {
+	for _, l := range m.links {
+		m.observeLink(n, s, l.name, l.request)
+		for _, address := range l.terms.To {
 			r := l.request
 			r.Proof = must[string](m.t)(links.Library{All: n.links}.Prove(gateway.Request{}, authz.Address(address)))
-			m.observeLink(n, s, fmt.Sprint("link", i, " for ", address), r)
+			m.observeLink(n, s, l.name+" for "+address, r)
 		}
 	}
 	return s

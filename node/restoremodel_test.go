@@ -161,7 +161,7 @@ type model struct {
 	sequence int
 
 	thinned  map[fileVersion]bool // versions that a retention rule removed from a file
-	everRead map[reading]bool // at the backup or later
+	everRead map[reading]bool     // at the backup or later
 	now      *modelState
 	atBackup *modelState
 }
@@ -311,6 +311,9 @@ func (m *model) checkRestores() {
 	m.checkReadable("truncated journal", restored, m.observe(restored))
 	restored.Close()
 
+	if bytes.Contains(kept, []byte(`"offboarded"`)) { // releases that wrote version 1 could not offboard
+		return
+	}
 	restored = m.restore(asVersion1(t, m.n, kept))
 	got := m.observe(restored)
 	m.checkReadable("version 1 journal", restored, got)
@@ -356,6 +359,7 @@ func (m *model) check(how string, n *Node, end *modelState) {
 	got := m.observe(n)
 	m.checkNoNewAccess(how, got, end)
 	m.checkNothingLost(how, got, end)
+	m.checkLinksStillWork(how, got, end)
 	m.checkHolds(how, got, end)
 	m.checkReadable(how, n, got)
 }
@@ -364,6 +368,23 @@ func (m *model) checkNoNewAccess(how string, got, end *modelState) {
 	for right := range got.rights {
 		if !end.rights[right] {
 			m.t.Errorf("%s: %s, but not at the end of the history", how, right)
+		}
+	}
+	for _, e := range got.entries {
+		if e.Folder && e.Shared == "" && m.atBackup.has(e.ID) && !end.has(e.ID) {
+			m.t.Errorf("%s: the deleted folder %s is back", how, e.path)
+		}
+	}
+	for id, f := range got.files {
+		for _, root := range f.roots {
+			if m.atBackup.has(id) && !slices.Contains(end.files[id].roots, root) && !m.thinned[fileVersion{id, root}] {
+				m.t.Errorf("%s: the deleted version %q of %s is back", how, m.texts[root], f.path)
+			}
+		}
+	}
+	for id := range got.drives {
+		if !end.drives[id] {
+			m.t.Errorf("%s: the deleted drive %s is back", how, m.driveName(id))
 		}
 	}
 	for r := range got.readings {
@@ -385,7 +406,9 @@ func (m *model) isOlderVersion(r reading, end *modelState) bool {
 		if !strings.HasPrefix(r.reader, "link") && thinned {
 			return true
 		}
-		if m.everRead[r] && (thinned || slices.Contains(f.roots, r.root)) {
+		// An attachment that was separated from another message's file does not have that file's older versions.
+		_, elsewhere := end.versions[r.root]
+		if m.everRead[r] && (thinned || slices.Contains(f.roots, r.root) || elsewhere && !m.atBackup.has(id)) {
 			return true
 		}
 	}
@@ -397,11 +420,6 @@ func (m *model) checkNothingLost(how string, got, end *modelState) {
 	for root := range m.atBackup.roots() {
 		if endRoots[root] && !gotRoots[root] {
 			m.t.Errorf("%s: %q was in the backup and still existed, but is lost", how, m.texts[root])
-		}
-	}
-	for r := range m.atBackup.readings {
-		if strings.HasPrefix(r.reader, "link") && end.readings[r] && !got.readings[r] {
-			m.t.Errorf("%s: %s served %q at the backup and at the end, but no longer does", how, r.reader, m.texts[r.root])
 		}
 	}
 	for id, last := range end.files {
@@ -421,6 +439,22 @@ func (m *model) checkNothingLost(how string, got, end *modelState) {
 				if got.rights[u.name+" can log in"] && end.mayRead[access{u.id, last.drive}] && !got.readings[r] {
 					m.t.Errorf("%s: %s has lost access to %q in %s, now %s", how, u.name, m.texts[root], last.path, f.path)
 				}
+			}
+		}
+	}
+}
+
+// checkLinksStillWork allows for the links that a replay revokes to be safe: one with a withdrawn version, and one to
+// a whole shared folder, which a file cannot be kept out of.
+func (m *model) checkLinksStillWork(how string, got, end *modelState) {
+	for _, l := range m.links {
+		if got.drives[authz.AccountID(l.target)] {
+			continue
+		}
+		for r := range m.atBackup.readings {
+			own := r.reader == l.name || r.reader == l.name+" for "+outsideRecipient
+			if own && end.readings[r] && !end.withdrawn[r] && !got.readings[r] {
+				m.t.Errorf("%s: %s served %q at the backup and at the end, but no longer does", how, r.reader, m.texts[r.root])
 			}
 		}
 	}

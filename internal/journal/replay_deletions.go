@@ -275,18 +275,25 @@ func (r *replay) deleteSharedFolders(ctx context.Context) error {
 	return nil
 }
 
-// removedSharedFolders returns the shared folders from before the restore that the journal's inventory lacks. Every
-// deleted file has a line of its own, so a folder that still has a file is kept, whatever the inventory suggests.
+// removedSharedFolders returns the shared folders from before the restore that did not exist at the end. Every deleted
+// file has a line of its own, so a folder that still has a file is kept, whatever the other lines suggest.
 func (r *replay) removedSharedFolders(tx *replication.Tx) (removed []authz.AccountID, err error) {
-	existing := r.inventories[sharedFolders.name]
-	if existing == nil || !r.closed {
+	if !r.closed {
 		return nil, nil
 	}
+	// An offboarding creates its folder only for a drive that is not empty, which the drive may be only in the backup.
+	neverCreated := map[authz.AccountID]bool{}
+	for _, o := range r.offboardings {
+		_, hasLine := r.shared[o.Folder]
+		neverCreated[o.Folder] = !hasLine && !o.At.Before(r.restored.Backup)
+	}
+	existing := r.inventories[sharedFolders.name]
 	for folder, err := range tree.SharedFolders(tx) {
 		if err != nil {
 			return nil, err
 		}
-		if !existing[digest(string(folder.Drive))] && !folder.Created.After(r.restored.At) && !hasFiles(tx, folder.Drive) {
+		missing := neverCreated[folder.Drive] || existing != nil && !existing[digest(string(folder.Drive))]
+		if missing && !folder.Created.After(r.restored.At) && !hasFiles(tx, folder.Drive) {
 			removed = append(removed, folder.Drive)
 		}
 	}

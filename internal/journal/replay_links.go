@@ -40,8 +40,8 @@ func (r *replay) moveLinks(ctx context.Context) error {
 	return nil
 }
 
-// separate moves those of the grants that name the file from. It creates the file to if necessary, with only the
-// versions that the grants sent: any other version of from may have been deleted before the two were separated.
+// separate moves those of the grants that name the file from. It creates the file to if necessary, with the versions
+// that the grants sent and the newest one.
 func (r *replay) separate(ctx context.Context, from, to authz.FileID, grants []string) (moved bool, err error) {
 	var moving []authz.Grant
 	sent := map[uint32]cid.Cid{} // by version number
@@ -67,7 +67,14 @@ func (r *replay) separate(ctx context.Context, from, to authz.FileID, grants []s
 				return err
 			}
 		}
-		return nil
+		if len(sent) == 0 {
+			return nil
+		}
+		newest, keep, err := r.newestToKeep(tx, from, to)
+		if keep {
+			sent[newest.Number] = newest.Root
+		}
+		return err
 	})
 	if err != nil {
 		return false, err
@@ -83,6 +90,20 @@ func (r *replay) separate(ctx context.Context, from, to authz.FileID, grants []s
 		}
 	}
 	return len(moving) > 0, nil
+}
+
+// newestToKeep returns the newest version of from, and whether the separate file gets it. If that version was
+// deleted, it may have been before the two files were separated.
+func (r *replay) newestToKeep(tx *replication.Tx, from, to authz.FileID) (newest drive.Version, keep bool, err error) {
+	_, newest, err = drive.Stored(tx, from)
+	if err != nil {
+		return newest, false, err
+	}
+	if slices.Contains(r.survivors[drive.DigestOf(newest.Root)], to) {
+		return newest, true, nil
+	}
+	deleted, _, err := r.partitionVersions(tx, from)
+	return newest, len(deleted) == 0 || deleted[len(deleted)-1].Number != newest.Number, err
 }
 
 func (r *replay) moveLink(tx *replication.Tx, g authz.Grant, from, to authz.FileID, roots []cid.Cid) error {
