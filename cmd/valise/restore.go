@@ -216,10 +216,11 @@ func (c *call) unsealedKeys(ctx context.Context) ([]byte, error) {
 var revocationsCommand = command{
 	name: "revocations", args: "FILE", short: "write the journal of what was revoked and deleted",
 	long: `
-Writes the journal of all links that were revoked and all files that were deleted
-for good, with times. A restore needs it, and no backup has what came after it:
-write it often, and keep it elsewhere. [backup] journal in the config names a
-file to which a node appends by itself, a moment after each revocation.`,
+Exports the revocation journal: what was revoked, permanently deleted, moved and
+handed over, the members of shared folders, and legal holds. A restore replays it
+to apply what happened after the backup. Export it often, and keep it apart from
+the backup. Or set [backup] journal in the config, and a node appends each change
+to that file a moment after it is committed.`,
 	flags: dirFlag,
 	run: func(ctx context.Context, c *call) error {
 		if c.flags.NArg() != 1 {
