@@ -171,6 +171,36 @@ func TestRestoreFile_KeepsNewerContent(t *testing.T) {
 	}
 }
 
+func TestRestoreFile_WithdrawnVersionStaysOffItsLink(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	file := f.store(api.DriveTop, "offer.txt", "wrong")
+	link := must[api.Shared](t)(f.node.Admin().Share(ctx, api.ShareRequest{Account: string(f.owner), File: file.ID})).Links[0].Link
+	f.backUp()
+	f.replace(file, "corrected")
+	must[api.Revoked](t)(f.node.Admin().Revoke(ctx, api.RevokeRequest{Link: link, AsSent: true}))
+
+	f.restore(api.RestoreFileRequest{Path: "offer.txt"}, map[string]string{"offer (DATE).txt": "new"})
+	wantServed(t, link, "corrected")
+}
+
+func TestRestoreFile_FolderThatWasSharedLater(t *testing.T) {
+	t.Parallel()
+	f := newFileRestoreFixture(t)
+	folder := f.arrange(api.DriveStep{Make: "Work/Team"})
+	plan := f.store(folder.ID, "plan.txt", "old plan")
+	private := f.store(folder.ID, "private.txt", "private")
+	f.backUp()
+	f.arrange(api.DriveStep{Move: private.ID, In: api.DriveTop})
+	share(t, f.drive, api.ShareFolderRequest{Folder: folder.ID})
+	f.replace(plan, "new plan")
+
+	f.restore(api.RestoreFileRequest{SharedFolder: "Team", Path: "plan.txt"}, map[string]string{"plan.txt": "version"})
+	f.expect(f.drive, "Work/Team/plan.txt", "old plan")
+	f.refused(api.RestoreFileRequest{SharedFolder: "Team", Path: "private.txt"}, `--path "Work/Team/private.txt"`)
+	f.refused(api.RestoreFileRequest{SharedFolder: "Team", All: true}, `--path "Work/Team"`)
+}
+
 func TestRestoreFile_SharedFolder(t *testing.T) {
 	t.Parallel()
 	f, ctx := newFileRestoreFixture(t), t.Context()

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -194,7 +195,8 @@ type plan struct {
 // new one: the two differ after a change of keys, or in another drive.
 //
 // A file that has changed since the backup gets a new version if it was requested by itself. Nobody has looked at each
-// file of a folder, so there the saved content becomes a separate file.
+// file of a folder, so there the saved content becomes a separate file. So does a version that was withdrawn from a
+// link, which would serve it again as the newest one.
 func (f *fileRestorer) decide(tx *replication.Tx, file savedFile, then drive.Version, roots ...cid.Cid) (plan, error) {
 	p := plan{RestoredFile: api.RestoredFile{File: string(file.ID), Name: file.Name, Path: file.path()}}
 	deleted, err := f.permanentlyDeleted(tx, file.ID, then)
@@ -212,7 +214,7 @@ func (f *fileRestorer) decide(tx *replication.Tx, file savedFile, then drive.Ver
 	case exists && slices.Contains(roots, now.Root) && (own || tree.May(tx, f.user, there.Account) > 0):
 		p.Did = didSame
 		p.Version = now.Number
-	case own && f.single:
+	case own && f.single && !file.withdrawn:
 		p.Did = didVersion
 		p.Version = now.Number + 1
 		p.replaced = now
@@ -286,6 +288,23 @@ func (f *fileRestorer) permanentlyDeleted(tx *replication.Tx, id authz.FileID, s
 	return true, nil
 }
 
+// wasWithdrawn reports whether a version was withdrawn from a link that has not been revoked. A file can have any
+// number of links, so it needs a read-only transaction.
+func wasWithdrawn(tx authz.Reader, id authz.FileID, root cid.Cid) (bool, error) {
+	for g, err := range authz.GrantsOfFile(tx, id) {
+		if err != nil {
+			return false, err
+		}
+		for _, f := range g.Files {
+			open := g.RevokedAt.IsZero() && f.RevokedAt.IsZero()
+			if open && f.File == id && !f.Withdrawn.IsZero() && bytes.Equal(f.Root, root.Bytes()) {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
+
 // errNothingToWrite aborts a transaction, so that content that nothing refers to is not recorded.
 var errNothingToWrite = errors.New("nothing to write")
 
@@ -297,6 +316,10 @@ func (f *fileRestorer) restore(ctx context.Context, file savedFile) (api.Restore
 	}
 	var p plan
 	err = f.n.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		file.withdrawn, err = wasWithdrawn(tx, file.ID, then.Root)
+		if err != nil {
+			return err
+		}
 		p, err = f.decide(tx, file, then, then.Root)
 		return err
 	})

@@ -32,6 +32,7 @@ type savedFile struct {
 	drive.File
 	folder     string // path from the top of the drive; empty at the top
 	attachment bool
+	withdrawn  bool // its saved version was withdrawn from a link that follows the file
 }
 
 func (f savedFile) path() string { return path.Join(f.folder, f.Name) }
@@ -55,7 +56,10 @@ func (s *selector) selectFiles(r api.RestoreFileRequest, account authz.AccountID
 	} else {
 		err = s.useSharedNamed(r.SharedFolder)
 	}
+	private, wasPrivate := errors.AsType[privateFolderError](err)
 	switch {
+	case wasPrivate && account == "":
+		return s.fromPrivateFolder(private, r)
 	case err != nil:
 		return err
 	case r.File != "":
@@ -173,8 +177,54 @@ func (s *selector) useShared(id authz.AccountID) error {
 	if err != nil {
 		return err
 	}
-	return hint.Add(fmt.Errorf("folder %q was private at the time of the backup", private.Name),
-		fmt.Sprintf("restore it to the account that had it: use --account %s --path %q", private.Drive, at))
+	return privateFolderError{folder: private, path: at}
+}
+
+// A privateFolderError says that a shared folder was a private folder at the time of the backup.
+type privateFolderError struct {
+	folder tree.Entry
+	path   string
+}
+
+func (e privateFolderError) Error() string {
+	return fmt.Sprintf("folder %q was private at the time of the backup", e.folder.Name)
+}
+
+// fromPrivateFolder selects a single file that the shared folder still has. Any other file in the backup may have
+// been moved out before the folder was shared, so its members must not get it.
+func (s *selector) fromPrivateFolder(private privateFolderError, r api.RestoreFileRequest) error {
+	shared := s.into
+	s.use(private.folder.Drive)
+	wanted := path.Join(private.path, r.Path)
+	var err error
+	if r.File != "" {
+		err = s.byID(authz.FileID(r.File))
+	} else {
+		err = s.byPath(wanted)
+	}
+	if err != nil {
+		return err
+	}
+	if s.single {
+		file := &s.files[0]
+		live, _, err := drive.Stored(s.live, file.ID)
+		if err != nil && !errors.Is(err, drive.ErrNoFile) {
+			return err
+		}
+		if live.Account == shared {
+			inner, inside := strings.CutPrefix(file.folder+"/", private.path+"/")
+			file.folder = ""
+			if inside {
+				file.folder = strings.TrimSuffix(inner, "/")
+			}
+			file.attachment = false
+			s.into = shared
+			s.user = shared
+			return nil
+		}
+	}
+	return hint.Add(private,
+		fmt.Sprintf("restore it to the account that had it: use --account %s --path %q", private.folder.Drive, wanted))
 }
 
 // byID selects one file of the drive, or of a shared folder that the account was a member of.
