@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -37,13 +38,13 @@ out stay, and pass on what members change.`,
 			return err
 		}
 		r := api.ShareFolderRequest{Name: strings.TrimPrefix(c.flags.Arg(0), driveclient.InDrive)}
-		for may, list := range map[string]string{"write": c.opt.writers, "read": c.opt.readers} {
-			for address := range strings.SplitSeq(list, ",") {
-				if address = strings.TrimSpace(address); address != "" {
-					r.Members = append(r.Members, api.FolderMember{Address: address, May: may})
-				}
+		writers, readers := membersIn(c.opt.writers, "write"), membersIn(c.opt.readers, "read")
+		for _, reader := range readers {
+			if slices.ContainsFunc(writers, func(m api.FolderMember) bool { return strings.EqualFold(m.Address, reader.Address) }) {
+				return misused("folder share", "%s is in both --with and --read", reader.Address)
 			}
 		}
+		r.Members = append(writers, readers...)
 		if there, err := d.Find(ctx, r.Name); err == nil {
 			r.Name, r.Folder = "", there.ID
 		} else if driveclient.Status(err) != http.StatusNotFound {
@@ -255,4 +256,15 @@ folder: the link's id, when and by whom it was made, and what it gives.`,
 		}
 		return nil
 	},
+}
+
+// membersIn returns the members in a comma-separated list, with one right.
+func membersIn(list, right string) (members []api.FolderMember) {
+	for address := range strings.SplitSeq(list, ",") {
+		address = strings.TrimSpace(address)
+		if address != "" {
+			members = append(members, api.FolderMember{Address: address, May: right})
+		}
+	}
+	return members
 }
