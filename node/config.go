@@ -147,7 +147,7 @@ type BackupConfig struct {
 	Journal string `toml:"journal" comment:"File to which this node appends what is revoked and deleted; a relative name starts at the node's folder. Ship it to where no backup lies: a restore needs it to know which links stay closed. Empty: none is written."`
 
 	Dir   string   `toml:"dir" comment:"Folder into which this node backs up by itself. It has to be there. Set it on one node only. Empty: none."`
-	Every Duration `toml:"every" comment:"How often; 10m at the most."`
+	Every Duration `toml:"every" comment:"The interval between backups; at least 10m."`
 	Keep  Duration `toml:"keep" comment:"How long you keep copies of that folder: receipts of deletions say it. 0s: no end is named."`
 }
 

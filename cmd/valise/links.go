@@ -114,7 +114,7 @@ file, --mailbox all that were given out from an address. The files stay.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		c.flags.StringVar(&c.opt.revoke.Recipient, "recipient", "", "the address that loses the link")
-		c.flags.BoolVar(&c.opt.revoke.AsSent, "as-sent", false, "only the version that was sent")
+		c.flags.BoolVar(&c.opt.revoke.AsSent, "as-sent", false, "withdraw only the version that was sent, from all links of that message or shared file")
 		c.flags.StringVar(&c.opt.revoke.File, "file", "", "id of a file, or a link to it")
 		c.flags.StringVar(&c.opt.revoke.Mailbox, "mailbox", "", "an address that links were given out from")
 	},

@@ -109,7 +109,7 @@ func printOffboardingPlan(w io.Writer, r api.OffboardRequest, plan api.Offboardi
 	}
 	fmt.Fprintf(w, "Offboarding account %s:\n", plan.Account)
 	if len(plan.Addresses) > 0 {
-		line("addresses", "%s: stay with the account", strings.Join(plan.Addresses, ", "))
+		line("addresses", "%s (not transferred)", strings.Join(plan.Addresses, ", "))
 	}
 	line("login", "disabled")
 	if plan.Files == 0 {

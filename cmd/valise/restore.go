@@ -32,21 +32,19 @@ MTA before it had changed, as with a filter, was so when it came. The
 audit trail tells that it was read. "restore" in [mail] of the config says whether
 messages are kept for that.
 
-With --from, founds a new cluster of one node from a backup. It makes a folder
-for that node with everything that a backup has: accounts, mailboxes, files,
-versions and grants. The organisation's keys are the same, so links already sent
-work again. Other nodes join as usual. Tickets, and whatever browsers carry, are
-void. NODES OF THE CLUSTER THAT WAS MUST NOT BE STARTED AGAIN: their ledger is
-another one.
+With --from, creates a new cluster of one node from a backup, with its accounts,
+mailboxes, files, versions and links. The organisation's keys are the same, so
+links already sent work again. Other nodes join as usual. All users must log in
+again, and join tickets are invalid. The node gets a default valise.toml.
+DO NOT START THE NODES OF THE OLD CLUSTER AGAIN: they have a different ledger.
 
-A backup does not know what was revoked and deleted after it. The journal that
-"valise revocations" or the config's [backup] journal wrote does: with
---revocations FILE it is replayed, and deleted files stay deleted. If there is
-none, --revocations-lost confirms it. With neither, every link answers that the
-organisation is restoring, until "valise links open". Until then nothing can be
-permanently deleted, because legal holds placed after the backup are not known.
+--revocations FILE replays the revocation journal, which records what was revoked,
+deleted, moved and handed over after the backup. "valise revocations" and the
+setting [backup] journal write it. If it is lost, --revocations-lost confirms
+that. With neither flag, links stay closed until "valise links open". Until then
+nothing can be permanently deleted, because later legal holds are not known.
 
-If it is cut short, run it again.`,
+If the restore is interrupted, run it again.`,
 	flags: func(c *call) {
 		dirFlag(c)
 		fromFlags(c)
@@ -159,7 +157,10 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	default:
 		c.printReplayed(r.Replayed)
 	}
-	fmt.Fprintf(c.stdout, "Nodes of the cluster that was must not be started again.\n\nStart it:  valise serve --dir %s\n", cfg.Dir)
+	fmt.Fprintln(c.stdout, "All users must log in again. The nodes of the old cluster must not be started again.")
+	fmt.Fprintln(c.stdout, "The node has a default valise.toml, so scheduled backups and the revocation journal are off.")
+	fmt.Fprintln(c.stdout, "Set dir and journal under [backup], and your other settings, before you start it.")
+	fmt.Fprintf(c.stdout, "\nStart it:  valise serve --dir %s\n", cfg.Dir)
 }
 
 func (c *call) printReplayed(r api.Replayed) {
@@ -168,10 +169,10 @@ func (c *call) printReplayed(r api.Replayed) {
 		fmt.Fprintf(c.stdout, ", with %s", show.Plural(r.Accounts, "account"))
 	}
 	if r.Ended > 0 {
-		fmt.Fprintf(c.stdout, ", %s ended again", show.Plural(r.Ended, "way into an account or a shared folder", "ways into accounts and shared folders"))
+		fmt.Fprintf(c.stdout, ", %s removed", show.Plural(r.Ended, "credential or membership", "credentials or memberships"))
 	}
 	if !r.Until.IsZero() {
-		fmt.Fprintf(c.stdout, "; the journal's last word is of %s", r.Until.Local().Format("2006-01-02 15:04:05 MST"))
+		fmt.Fprintf(c.stdout, "; the journal ends at %s", r.Until.Local().Format("2006-01-02 15:04:05 MST"))
 	}
 	fmt.Fprintln(c.stdout, ".")
 	if r.Versions > 0 {
@@ -197,8 +198,8 @@ func fromFlags(c *call) {
 }
 
 func revocationFlags(c *call) {
-	c.flags.StringVar(&c.opt.backup.revocations, "revocations", "", "the journal of what was revoked and deleted since the backup")
-	c.flags.BoolVar(&c.opt.backup.lost, "revocations-lost", false, "there is no journal: open again what was revoked since, I know that")
+	c.flags.StringVar(&c.opt.backup.revocations, "revocations", "", "the revocation journal, which records what happened after the backup")
+	c.flags.BoolVar(&c.opt.backup.lost, "revocations-lost", false, "restore without a journal: links revoked after the backup work again")
 }
 
 func (c *call) unsealedKeys(ctx context.Context) ([]byte, error) {
@@ -329,7 +330,7 @@ reports as lost, and restores nothing else.`,
 			return errors.Join(err, c.printJSON(a))
 		}
 		if o.damaged && err == nil && len(a.Repaired) == 0 {
-			fmt.Fprintln(c.stdout, `No content is known to be lost. "valise scrub" checks every block.`)
+			fmt.Fprintln(c.stdout, `No file is known to be lost. "valise scrub" checks every block.`)
 		}
 		if !o.damaged && err == nil && len(a.Files) == 0 {
 			fmt.Fprintln(c.stdout, "The backup has no files there. Select a shared folder with --shared-folder.")

@@ -38,7 +38,7 @@ type AccountStatus struct {
 	Addresses []string  `json:"addresses"`        // mailboxes, with their aliases behind them
 	Former    []string  `json:"former,omitempty"` // addresses that somebody else has by now
 	Name      string    `json:"name,omitempty"`
-	Status    string    `json:"status"` // active, disabled, leaving
+	Status    string    `json:"status"` // active, suspended, disabled, leaving
 	Office    string    `json:"office"` // administrator, auditor, both with a comma between them, or none
 	Created   time.Time `json:"created"`
 	Language  string    `json:"language,omitempty"` // of the lines around links in its messages; empty: each message's own
