@@ -37,7 +37,7 @@ func TestSite_Snippets(t *testing.T) {
 
 		$VALISE config alerts --dir n >alerts.yml; $VALISE config dashboard --dir n >dashboard.json
 		{ echo 'groups: [{name: panels, rules: ['; sed -n 's/^ *"expr": \(.*\),$/{record: panel, expr: \1},/p' dashboard.json; echo ']}]'; } >panels.yml
-		says '12 rules found' promtool check rules alerts.yml
+		says '14 rules found' promtool check rules alerts.yml
 		says '12 rules found' promtool check rules --lint none panels.yml
 		curl -fs 127.0.0.1:$((BASE + 3))/metrics >metrics
 		for figure in $(grep -oh 'valise_[a-z_]*' alerts.yml dashboard.json); do grep "^$figure -\?[0-9]" metrics; done
