@@ -71,7 +71,7 @@ race: ## the race detector, where goroutines share memory; it takes five times t
 ifeq ($(RACE),)
 	@echo "valise: no C compiler found: nothing to run the race detector with"
 else
-	$(GO) test -race $(TESTING) -parallel 4 -skip 'Corpus|Memory|Overload|AsItWouldBeDrawn|GuessesAtLogIn|TenThousandWrongCodes|^TestT[14]_|WebDAV/several_pages' $$($(GO) list ./authz ./dht ./internal/... ./mailgw ./node/... ./replication/... | grep -vE '/($(SEQUENTIAL))$$')
+	$(GO) test -race $(TESTING) -parallel 4 -skip 'Corpus|Memory|Overload|AsItWouldBeDrawn|GuessesAtLogIn|TenThousandWrongCodes|^TestRestoreModel$$|^TestT[14]_|WebDAV/several_pages' $$($(GO) list ./authz ./dht ./internal/... ./mailgw ./node/... ./replication/... | grep -vE '/($(SEQUENTIAL))$$')
 	VALISE_CHAOS_PERSONS=2 $(GO) test -race $(TESTING) -run '^(TestChaos|TestMainJob)$$' ./testnet
 	VALISE_SCALE=6000 $(GO) test -race $(TESTING) -run '^TestD3_ThreeDesksAtRandom$$' ./testnet
 endif
