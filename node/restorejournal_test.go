@@ -3,6 +3,8 @@ package node
 import (
 	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -454,5 +456,25 @@ func TestRestoreKeepsTheHoldOnAFolderThatWasSharedLater(t *testing.T) {
 		if !readLedger(t, n, func(tx *replication.Tx) (bool, error) { return drive.Held(tx, authz.AccountID(folder.ID)), nil }) {
 			t.Error("the hold is gone")
 		}
+	})
+}
+
+func TestCheckFailsWhileTheJournalCannotBeWritten(t *testing.T) {
+	t.Parallel()
+	disk := filepath.Join(t.TempDir(), "unmounted")
+	c := alone(t)
+	c.Backup.Journal = filepath.Join(disk, "journal")
+	n := initAndStart(t, c)
+	fails := func() bool {
+		findings := must[api.Health](t)(n.admin().health(t.Context())).Findings
+		return slices.ContainsFunc(findings, func(f api.Finding) bool { return f.Check == "revocation journal" && f.Level == api.Failure })
+	}
+	eventually(t, "the check to fail", fails)
+	if err := os.Mkdir(disk, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the journal to catch up and the check to pass", func() bool {
+		text, _ := os.ReadFile(c.Backup.Journal)
+		return bytes.Contains(text, []byte(`"holds"`)) && !fails()
 	})
 }

@@ -32,6 +32,7 @@ type State struct {
 	KeysAreOld    bool
 
 	BackupRefusal    error     // of a manual backup on this node
+	JournalFailure   error     // why this node cannot append to the revocation journal
 	BackupIncomplete time.Time // of the last backup, if that is incomplete
 
 	LostFiles       []api.LostFile            // the first MaxListed of them
@@ -51,6 +52,10 @@ const (
 func (s State) Look() []api.Finding {
 	all := []api.Finding{s.ready(), s.copies(), s.backup(), s.outbox(), Space(s.Store.Free, s.Store.Reserve), Memory(s.Memory)}
 	all = append(append(all, s.data(), s.sharedFolders()), s.disks()...)
+	if s.JournalFailure != nil {
+		all = append(all, subject{check: "revocation journal"}.found(api.Failure, "it cannot be written: "+s.JournalFailure.Error(),
+			"a restore would undo new revocations and deletions", "make the file in [backup] journal writable; the node then catches up"))
+	}
 	either := func(of subject, trouble, level, why, mend, good string) {
 		if trouble == "" {
 			all = append(all, of.good("%s", good))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync/atomic"
 
 	"github.com/valise-mail/valise/internal/cluster"
 	"github.com/valise-mail/valise/internal/hint"
@@ -20,6 +21,8 @@ type Journal struct {
 	Cluster *cluster.Cluster
 	Links   *links.Links
 	File    string // the file that Keep appends to; empty for none
+
+	failure atomic.Pointer[error] // of Keep
 }
 
 // Admin serves the operator's commands for the journal.

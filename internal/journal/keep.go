@@ -23,16 +23,28 @@ func (j *Journal) Keep(ctx context.Context) error {
 		return nil
 	}
 	for {
+		// On a full disk an attempt begins well, so a failure is over only when one has lasted.
+		recovered := time.AfterFunc(retryDelay/2, func() { j.failure.Store(nil) })
 		err := j.follow(ctx)
+		recovered.Stop()
 		if ctx.Err() != nil || err == nil {
 			return nil
 		}
+		j.failure.Store(&err)
 		j.Cluster.Log.ErrorContext(ctx, "cannot write the revocation journal; retrying", "file", j.File, "err", err,
 			"hint", "until this is fixed, a restore would undo new revocations and deletions")
 		if !lifecycle.Sleep(ctx, retryDelay) {
 			return nil
 		}
 	}
+}
+
+// Failure returns the error that keeps the file from being written, or nil.
+func (j *Journal) Failure() error {
+	if err := j.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // follow watches all sources and writes their lines, until ctx ends, the ledger closes or an error occurs.
