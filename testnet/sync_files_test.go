@@ -20,7 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// frozen runs a script while the desk's client gets no processor time.
+// frozen runs a script while the sync client gets no processor time.
 func (d *desk) frozen(script string) {
 	d.t.Helper()
 	check0(d.t, d.cmd.Process.Signal(syscall.SIGSTOP))

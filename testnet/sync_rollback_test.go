@@ -19,7 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// put writes a file of the desk's folder through the API, as another client would.
+// put writes a file of the synced folder through the API, as another client would.
 func (d *desk) put(at, text string) {
 	d.t.Helper()
 	old, _ := d.drive.Stat(d.t.Context(), d.folder.ID, at)
@@ -38,7 +38,7 @@ func (d *desk) trash(at string) {
 	d.arrange(api.DriveStep{Delete: d.entry(at).ID})
 }
 
-// driveOutline returns the outline of the desk's folder on the server.
+// driveOutline returns the outline of the synced folder on the server.
 func (d *desk) driveOutline() string {
 	d.t.Helper()
 	files := map[string]string{}

@@ -13,7 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// rebind unbinds the desk's folder, calls do, and binds the folder again.
+// rebind unbinds the synced folder, calls do, and binds the folder again.
 func (d *desk) rebind(do func()) {
 	d.t.Helper()
 	d.away(func() {

@@ -108,7 +108,7 @@ func (c *call) warnOfNewFolders(dir string) { fmt.Fprint(c.stderr, newFoldersWar
 func newFoldersWarning(dir string) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return "" // whoever makes it says why
+		return "" // the code that creates it reports the error
 	}
 	above := ""
 	for up := filepath.Dir(dir); ; up = filepath.Dir(up) {

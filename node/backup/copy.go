@@ -272,7 +272,7 @@ func (w *writer) finishCAR() error {
 	return nil
 }
 
-// repack writes the blocks of files anew of which less than half is referred to, or whose size has changed.
+// repack rewrites the CAR files that are less than half in use, or whose size has changed.
 // What cannot be read there stays where it is, for Verify to name.
 func (w *writer) repack() error {
 	old := make(map[uint64]bool)

@@ -104,7 +104,7 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 		return err
 	}
 	defer s.appending[b.kind].Unlock()
-	if m, err = b.lookup(d); m.hit || err != nil { // somebody wrote it while we waited
+	if m, err = b.lookup(d); m.hit || err != nil { // another batch wrote it during the wait
 		return err
 	}
 	if err := s.room(len(blk.RawData()) + 64); err != nil {
