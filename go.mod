@@ -17,6 +17,7 @@ require (
 	github.com/go-webauthn/webauthn v0.18.2 // passkeys
 	github.com/google/go-cmp v0.7.0 // tests
 	github.com/hanwen/go-fuse/v2 v2.12.1 // the mount; tests use its posixtest package
+	github.com/hashicorp/golang-lru/v2 v2.0.7 // the caches of partners' blocks and scan verdicts
 	github.com/hashicorp/raft v1.8.0 // the ledger
 	github.com/ipfs/boxo v0.41.0 // Bitswap, the fallback when fetching from one node at a time fails
 	github.com/ipfs/go-cid v0.6.2 // content addresses
@@ -32,6 +33,7 @@ require (
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: validating responses against the OpenAPI document
 	github.com/segmentio/asm v1.2.1 // SIMD base64
 	github.com/veraison/go-cose v1.3.0 // tokens
+	github.com/yaronf/httpsign v0.5.2 // RFC 9421 signatures on requests between partners; v0.6.2 needs Go 1.27
 	github.com/yuin/goldmark v1.8.7 // previews of Markdown
 	github.com/zalando/go-keyring v0.2.8 // storing a client's token in the system keyring
 	github.com/zeebo/blake3 v0.2.4 // deriving chunk keys
@@ -43,6 +45,7 @@ require (
 	golang.org/x/sys v0.49.0 // peer credentials of the admin socket
 	golang.org/x/term v0.47.0 // passwords from the terminal
 	golang.org/x/text v0.43.0 // mail character sets and Unicode normalisation
+	golang.org/x/time v0.15.0 // rate limits for partners
 )
 
 require (
@@ -55,18 +58,30 @@ require (
 	github.com/gammazero/deque v1.2.1 // indirect
 	github.com/go-viper/mapstructure/v2 v2.5.0 // indirect
 	github.com/go-webauthn/x v0.3.1 // indirect
+	github.com/goccy/go-json v0.10.3 // indirect
 	github.com/godbus/dbus/v5 v5.2.2 // indirect
 	github.com/golang-jwt/jwt/v5 v5.3.1 // indirect
 	github.com/google/go-tpm v0.9.8 // indirect
-	github.com/hashicorp/golang-lru/v2 v2.0.7 // indirect
 	github.com/ipfs/bbloom v0.1.0 // indirect
 	github.com/ipfs/go-cidutil v0.1.1 // indirect
 	github.com/ipfs/go-dsqueue v0.2.0 // indirect
 	github.com/ipfs/go-ipfs-pq v0.0.4 // indirect
 	github.com/ipfs/go-metrics-interface v0.3.0 // indirect
 	github.com/ipfs/go-peertaskqueue v0.8.3 // indirect
+	github.com/lestrrat-go/blackmagic v1.0.4 // indirect
+	github.com/lestrrat-go/dsig v1.0.0 // indirect
+	github.com/lestrrat-go/dsig-secp256k1 v1.0.0 // indirect
+	github.com/lestrrat-go/httpcc v1.0.1 // indirect
+	github.com/lestrrat-go/httprc v1.0.6 // indirect
+	github.com/lestrrat-go/httprc/v3 v3.0.1 // indirect
+	github.com/lestrrat-go/iter v1.0.2 // indirect
+	github.com/lestrrat-go/jwx/v2 v2.1.2 // indirect
+	github.com/lestrrat-go/jwx/v3 v3.0.12 // indirect
+	github.com/lestrrat-go/option v1.0.1 // indirect
+	github.com/lestrrat-go/option/v2 v2.0.0 // indirect
 	github.com/philhofer/fwd v1.2.0 // indirect
 	github.com/tinylib/msgp v1.6.4 // indirect
+	github.com/valyala/fastjson v1.6.4 // indirect
 	golang.org/x/sync v0.24.0 // indirect
 )
 
@@ -193,7 +208,6 @@ require (
 	golang.org/x/exp/typeparams v0.0.0-20231108232855-2478ac86f678 // indirect
 	golang.org/x/mod v0.41.0 // indirect
 	golang.org/x/telemetry v0.0.0-20260924152758-ed294f943157 // indirect
-	golang.org/x/time v0.15.0 // indirect
 	golang.org/x/tools v0.51.0 // indirect
 	golang.org/x/xerrors v0.0.0-20240903120638-7835f813f4da // indirect
 	gonum.org/v1/gonum v0.17.0 // indirect

@@ -22,6 +22,7 @@ type Use struct {
 	DownloadLast time.Time `cbor:"6,keyasint,omitzero"`
 	Fetched      uint32    `cbor:"7,keyasint,omitempty"` // completed direct fetches
 	FetchedLast  time.Time `cbor:"8,keyasint,omitzero"`
+	Through      string    `cbor:"9,keyasint,omitempty"` // the partner organisation that served the file, if any
 }
 
 // maxTrackedRecipients is the maximum number of recipients tracked per file. Further ones share the anonymous entry.
@@ -30,7 +31,7 @@ const maxTrackedRecipients = 200
 // Uses holds the access statistics for one file of a grant.
 type Uses struct {
 	Unknown
-	By []Use `cbor:"1,keyasint,omitempty"` // one entry per recipient
+	By []Use `cbor:"1,keyasint,omitempty"` // one entry per recipient and partner
 }
 
 // MarshalCBOR preserves unknown fields. Its counterpart is Uses.decodeNested.
@@ -94,21 +95,21 @@ func AddUses(rw ReadWriter, id GrantID, f FileID, more ...Use) error {
 }
 
 // Add merges v into the entry for its recipient.
-func (u *Uses) Add(v Use) { u.entry(v.Recipient).merge(v) }
+func (u *Uses) Add(v Use) { u.entry(v.Recipient, v.Through).merge(v) }
 
 // entry finds or creates a recipient's entry. If the list is full, it returns the anonymous entry.
-func (u *Uses) entry(recipient [32]byte) *Use {
+func (u *Uses) entry(recipient [32]byte, through string) *Use {
 	for i := range u.By {
-		if u.By[i].Recipient == recipient {
+		if u.By[i].Recipient == recipient && u.By[i].Through == through {
 			return &u.By[i]
 		}
 	}
 
 	var anonymous [32]byte
 	if len(u.By) >= maxTrackedRecipients && recipient != anonymous {
-		return u.entry(anonymous)
+		return u.entry(anonymous, through)
 	}
-	u.By = append(u.By, Use{Recipient: recipient})
+	u.By = append(u.By, Use{Recipient: recipient, Through: through})
 	return &u.By[len(u.By)-1]
 }
 

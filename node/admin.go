@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
@@ -33,6 +34,7 @@ type admin struct {
 	backupsAdmin
 	journalAdmin
 	foldersAdmin
+	partnersAdmin
 }
 
 // These aliases give the embedded types distinct field names.
@@ -46,6 +48,7 @@ type (
 	backupsAdmin   = backups.Admin
 	journalAdmin   = journal.Admin
 	foldersAdmin   = folders.Admin
+	partnersAdmin  = trust.Admin
 )
 
 var _ interface {
@@ -57,6 +60,7 @@ var _ interface {
 	api.RollbackAdmin
 	api.OffboardingAdmin
 	api.DriveFilesAdmin
+	api.PartnerAdmin
 } = admin{}
 
 // admin returns the admin API for the operator. It points each embedded admin type at the component that it manages.
@@ -71,6 +75,7 @@ func (n *Node) admin() admin {
 	a.backupsAdmin.Service = n.backups
 	a.journalAdmin.Service = n.backups.Journal
 	a.foldersAdmin.Folders = n.folders
+	a.partnersAdmin.Registry = n.federation.registry
 	return a.onBehalfOf(operator.Operator{Cluster: n.cluster})
 }
 
@@ -86,6 +91,7 @@ func (a admin) onBehalfOf(actor operator.Operator) admin {
 	a.backupsAdmin.Operator = actor
 	a.journalAdmin.Operator = actor
 	a.foldersAdmin.Operator = actor
+	a.partnersAdmin.Operator = actor
 	return a
 }
 

@@ -14,8 +14,10 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/netio/connlimit"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/federation/partnerweb"
 	"github.com/valise-mail/valise/node/internal/mail/autoconfig"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -128,7 +130,7 @@ func (a *appServer) parseTemplates() (err error) {
 
 // mountAppRoutes registers the routes for the drive, login, sent links, administration and the API.
 func (n *Node) mountAppRoutes(a *appServer) error {
-	if err := a.mountDrive(n.userAPI(), n.servers.previews); err != nil {
+	if err := a.mountDrive(n.userAPI(), n.servers.previews, n.federation.registry.HasActive); err != nil {
 		return err
 	}
 	a.loginPages.Mount(a.mux)
@@ -150,6 +152,7 @@ func (n *Node) mountAppRoutes(a *appServer) error {
 	adminPages, err := office.New(office.Config{
 		Offices:  n.roleAPI(),
 		Site:     n.roleAPI(),
+		Partners: n.roleAPI(),
 		Who:      a.authenticator.Who,
 		AskLogIn: a.loginPages.AskToLogIn,
 		Look:     a.theme,
@@ -163,7 +166,16 @@ func (n *Node) mountAppRoutes(a *appServer) error {
 
 	a.mux.HandleFunc("GET /prove", a.verifyByLogin)
 	a.mux.Handle("/api/", api.UserHandler(n.userAPI(), n.roleAPI(), a.authenticate, n.cluster.Explain, n.cluster.Log))
-	return nil
+	return partnerweb.MountPages(a.mux, partnerweb.PagesConfig{
+		Registry:     n.federation.registry,
+		Relay:        n.federation.relay,
+		Drive:        n.folders,
+		Authenticate: a.authenticator.Who,
+		AskToLogIn:   a.loginPages.AskToLogIn,
+		Theme:        a.theme,
+		Language:     a.lang,
+		Logger:       n.cluster.Log,
+	})
 }
 
 // sharePort returns a handler that serves the app's host names and passes all other requests to files. If a is nil, it
@@ -376,10 +388,11 @@ func (a *appServer) verifyByLogin(w http.ResponseWriter, r *http.Request) {
 	web.Send(w, r, http.StatusOK, body)
 }
 
-// isLinkPath reports whether u is the bare path of an attachment link (/a/) or a message link (/m/).
+// isLinkPath reports whether u is the bare path of one of our links, or of a partner's.
 func isLinkPath(u *url.URL) bool {
 	if u.Host != "" || u.Scheme != "" {
 		return false
 	}
-	return strings.HasPrefix(u.Path, "/a/") || strings.HasPrefix(u.Path, "/m/")
+	_, linkPath := linktypes.CutPartner(u.Path)
+	return linktypes.IsLinkPath(linkPath)
 }

@@ -135,6 +135,8 @@ type StoreConfig struct {
 	CollectEvery Duration `toml:"collect-every" comment:"The interval between garbage collections, which free unreferenced blocks. They run more often while a deletion is pending."`
 	ScrubEvery   Duration `toml:"scrub-every" comment:"The interval between the end of one scrub and the start of the next. A scrub reads all blocks to find and repair disk damage. \"0s\" disables automatic scrubs."`
 	ScrubRate    Size     `toml:"scrub-rate" comment:"The maximum amount of data that a scrub reads per second."`
+
+	PartnerCacheSize Size `toml:"partner-cache-size" comment:"The amount of disk space for caching the encrypted files of each partner organisation. \"0B\" disables these caches."`
 }
 
 // LedgerConfig configures this node's copy of the ledger.
@@ -214,12 +216,13 @@ func DefaultConfig(base int) Config {
 		Scan:   ScanConfig{Away: failClosed, Unfinished: failOpen},
 		Copies: defaultReplication(),
 		Store: StoreConfig{
-			Reserve:      1 << 30,
-			Cache:        32 << 20,
-			CacheSize:    4 << 30,
-			CollectEvery: Duration(time.Hour),
-			ScrubEvery:   Duration(7 * 24 * time.Hour),
-			ScrubRate:    16 << 20,
+			Reserve:          1 << 30,
+			Cache:            32 << 20,
+			CacheSize:        4 << 30,
+			PartnerCacheSize: 4 << 30,
+			CollectEvery:     Duration(time.Hour),
+			ScrubEvery:       Duration(7 * 24 * time.Hour),
+			ScrubRate:        16 << 20,
 		},
 	}
 }

@@ -41,7 +41,7 @@ func newPreviews(c *cluster.Cluster, f *folders.Folders, origin *url.URL, b budg
 }
 
 // mountDrive registers the drive's web UI, WebDAV and document editing, and makes the drive the page shown after login.
-func (a *appServer) mountDrive(backend userAPI, previews *preview.Previews) error {
+func (a *appServer) mountDrive(backend userAPI, previews *preview.Previews, hasPartners func() bool) error {
 	edits := officeedit.Handler{Cluster: a.cluster, Drive: backend.Drive}
 	a.mux.Handle("/edit/", edits)
 
@@ -54,6 +54,7 @@ func (a *appServer) mountDrive(backend userAPI, previews *preview.Previews) erro
 	davServer.Mount(a.mux)
 
 	page, err := webui.New(webui.Config{
+		HasPartners:  hasPartners,
 		Drive:        backend.Drive,
 		Shared:       backend.SharedFolders,
 		Senders:      backend.Senders,

@@ -88,8 +88,11 @@ func (a admin) healthState(ctx context.Context) (state checks.State, err error) 
 		state.Oldest = queued.Letters[0].Created
 	}
 
+	partnerList, partnersErr := a.Partners(ctx)
+	state.Partners = partnerList.Partners
+
 	ledgerErr := c.Ledger.View(func(tx *replication.Tx) error { return a.addLedgerState(tx, &state) })
-	return state, errors.Join(outboxErr, ledgerErr)
+	return state, errors.Join(outboxErr, partnersErr, ledgerErr)
 }
 
 // addLedgerState fills in the fields of state that come from the ledger (the replicated metadata database) and from the
@@ -169,6 +172,9 @@ func (a admin) Check(ctx context.Context) (api.Checked, error) {
 		return api.Checked{}, err
 	}
 	if err := a.maintenance.monitor.RunExternal(ctx); err != nil {
+		return api.Checked{}, err
+	}
+	if err := a.partnersAdmin.Registry.SyncAll(ctx); err != nil {
 		return api.Checked{}, err
 	}
 

@@ -58,6 +58,10 @@ func budgetFor(limit int64) budget {
 	}
 }
 
+// partnerTransfers returns how many files can be in transfer to one partner organisation, and how many from it. They are
+// in addition to openFiles, so that a partner that stalls does not hold up local users.
+func (b budget) partnerTransfers() int { return min(max(b.openFiles/4, 4), 32) }
+
 // lowDescriptorLimit is the file descriptor limit below which the operator is warned.
 const lowDescriptorLimit = 2048
 

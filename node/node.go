@@ -60,8 +60,9 @@ type Node struct {
 	accounts  *accounts.Accounts
 	auditLog  *auditlog.Log
 
-	outbox    *outbox.Outbox
-	retention *retention.Retention
+	outbox     *outbox.Outbox
+	retention  *retention.Retention
+	federation federation
 
 	maintenance
 
@@ -93,6 +94,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		{"open the virus scanner", n.blobs.OpenScanner},
 		{"open the drives", n.folders.Open},
 		{"open the outbox", n.startOutbox},
+		{"start federation", n.startFederation},
 		{"open the servers", n.openServers}, // clients are served only once everything else is open
 		{"start maintenance tasks", n.startMaintenance},
 	})
@@ -131,6 +133,7 @@ func newNode(c Config) (*Node, error) {
 	// The components' callbacks may refer to components that are created later. They run only after newNode returns.
 	n.wireStorage(c)
 	n.wireUserServices(c)
+	n.wireFederation(c)
 	n.wireOperations(c)
 	initMaintenance(n)
 

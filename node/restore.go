@@ -32,6 +32,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/store"
@@ -411,7 +412,7 @@ func (r *restorer) putRecords(tx *replication.Tx, batch []ledgerRecord) error {
 var restoredPrefixes = [][]byte{
 	cluster.OrganisationKey, cluster.FormerPrefix, cluster.PolicyKey, retention.Key, blobs.QuotaKey, links.UndonePrefix,
 	backups.Prefix, auditlog.SegmentPrefix, auditlog.ExpiredPrefix, blobs.MessagePrefix, auditlog.PersonPrefix,
-	auditlog.AddressPrefix, auditlog.ErasedPrefix, outbox.EntryPrefix, outbox.RecipientPrefix,
+	auditlog.AddressPrefix, auditlog.ErasedPrefix, outbox.EntryPrefix, outbox.RecipientPrefix, partners.Prefix,
 }
 
 // survivesRestore reports whether a restore keeps a ledger record. It drops:

@@ -160,3 +160,11 @@ func (ra roleAPI) Steer(ctx context.Context, c session.Caller) (context.Context,
 	a, err := ra.adminFor(c)
 	return cluster.WithRequester(ctx, c.Account, c.Check), a, err
 }
+
+// Partners lists the partner organisations.
+func (ra roleAPI) Partners(ctx context.Context) (api.PartnerList, error) {
+	return ra.admin.Partners(ctx)
+}
+
+// ManagePartners returns the commands for partner organisations, attributed to the caller.
+func (ra roleAPI) ManagePartners(c session.Caller) (api.PartnerAdmin, error) { return ra.adminFor(c) }

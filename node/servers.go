@@ -225,7 +225,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 		filesOrigins, _ := n.cluster.PublicNames()
 		return matchesOrigin(filesOrigins, host)
 	}
-	files, err := gateway.New(gateway.Config{
+	config := gateway.Config{
 		LogIn:          loginURL,
 		LoggedIn:       links.Library{Core: n.links}.LoggedIn,
 		Library:        links.Library{Core: n.links},
@@ -239,10 +239,12 @@ func (n *Node) serveFiles(l net.Listener) error {
 		Served:         n.links.Served,
 		Logger:         n.cluster.Log,
 		Lost:           n.blobs.IsLost,
-	})
+	}
+	files, err := gateway.New(config)
 	if err != nil {
 		return err
 	}
+	n.federation.mount(files, config)
 
 	// Start the tasks that record the use of links and that email verification codes to recipients.
 	n.lifecycle.Start("uses", n.links.RunUsageFlusher)

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -206,7 +207,7 @@ func (c *Cluster) FileLinks(ctx context.Context, i int, link string) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	if strings.HasPrefix(u.Path, "/a/") {
+	if _, linkPath := linktypes.CutPartner(u.Path); strings.HasPrefix(linkPath, "/a/") {
 		return []string{link}, nil
 	}
 

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -47,6 +48,8 @@ type DemoResult struct {
 	Attachments []DemoAttachment `json:"attachments"`
 	FetchedFrom string           `json:"fetched_from"`
 	OK          bool             `json:"ok"`
+
+	Partner *DemoPartnerResult `json:"partner,omitempty"` // set by RunWithPartner
 }
 
 // A DemoAttachment describes one attachment that was replaced with a link.
@@ -148,25 +151,16 @@ func (d *Demo) addMailbox(ctx context.Context, address string) error {
 // Run sends the message through the first node, waits for the recipient's server to receive it, and downloads each file
 // through a node that has no replica of it.
 func (d *Demo) Run(ctx context.Context) (DemoResult, error) {
-	original := d.cfg.Message
-	if original == nil {
-		original = SampleMessage(demoSender, demoRecipient, time.Now())
-	}
-
-	earlierMessages := len(d.Mail.Messages())
-	if err := d.Send(ctx, 0, d.Person, []string{demoRecipient}, original); err != nil {
-		return DemoResult{}, fmt.Errorf("send through %s: %w", d.Host(0).Name, err)
-	}
-	delivered, err := d.Mail.Next(ctx, earlierMessages)
+	original, delivered, err := d.sendMessage(ctx)
 	if err != nil {
-		return DemoResult{}, fmt.Errorf("wait for the message: %w", err)
+		return DemoResult{}, err
 	}
 
 	d.printf("\nWhat happened:\n\n")
 	d.printf("  %s sent an email of %s through node %s.\n", demoSender, sizeOf(original), d.Host(0).Name)
-	d.printf("  The recipient's mail server received a message of %s.\n", sizeOf(delivered.Data))
+	d.printf("  The recipient's mail server received a message of %s.\n", sizeOf(delivered))
 	result := DemoResult{Attachments: []DemoAttachment{}}
-	if err := d.saveMessages(&result, original, delivered.Data); err != nil {
+	if err := d.saveMessages(&result, original, delivered); err != nil {
 		return result, err
 	}
 
@@ -174,15 +168,33 @@ func (d *Demo) Run(ctx context.Context) (DemoResult, error) {
 	if err != nil {
 		return result, fmt.Errorf("read the message as sent: %w", err)
 	}
-	if err := d.fetchAll(ctx, &result, sentNamesByHash, delivered.Data); err != nil {
+	if err := d.fetchAll(ctx, &result, sentNamesByHash, delivered); err != nil {
 		return result, err
 	}
 
 	if len(result.Attachments) > 0 {
-		d.links = Links(delivered.Data)
+		d.links = Links(delivered)
 	}
 	result.OK = true
 	return result, nil
+}
+
+// sendMessage sends the demo's message through the first node, and waits for the recipient's server to receive it.
+func (d *Demo) sendMessage(ctx context.Context) (original, delivered []byte, err error) {
+	original = d.cfg.Message
+	if original == nil {
+		original = SampleMessage(demoSender, demoRecipient, time.Now())
+	}
+
+	earlierMessages := len(d.Mail.Messages())
+	if err := d.Send(ctx, 0, d.Person, []string{demoRecipient}, original); err != nil {
+		return nil, nil, fmt.Errorf("send through %s: %w", d.Host(0).Name, err)
+	}
+	received, err := d.Mail.Next(ctx, earlierMessages)
+	if err != nil {
+		return nil, nil, fmt.Errorf("wait for the message: %w", err)
+	}
+	return original, received.Data, nil
 }
 
 func (d *Demo) printf(format string, args ...any) { fmt.Fprintf(d.cfg.Out, format, args...) }
@@ -233,12 +245,34 @@ func (d *Demo) fetchAll(ctx context.Context, result *DemoResult, sentNamesByHash
 func (d *Demo) fetchOne(
 	ctx context.Context, result *DemoResult, sentNamesByHash map[[32]byte]string, link string,
 ) (DemoAttachment, error) {
+	attachment, err := d.describeAttachment(link)
+	if err != nil {
+		return attachment, err
+	}
+	nodeWithoutReplica := slices.IndexFunc(d.Hosts(), func(h *Host) bool { return !slices.Contains(attachment.Nodes, h.Name) })
+	if nodeWithoutReplica < 0 {
+		return attachment, fmt.Errorf("every node has a replica of %s, so none has to fetch it", attachment.CID)
+	}
+	result.FetchedFrom = d.Host(nodeWithoutReplica).Name
+	if err := d.downloadAndCompare(ctx, nodeWithoutReplica, &attachment, sentNamesByHash); err != nil {
+		return attachment, err
+	}
+
+	d.printf("  %q (%s) was replaced with a link and stored on %s.\n",
+		attachment.Name, units.FormatBinary(attachment.Size), strings.Join(attachment.Nodes, " and "))
+	d.printf("    A download through %s, which has no replica, matched the original.\n", result.FetchedFrom)
+	return attachment, nil
+}
+
+// describeAttachment returns the name, the CID and the replicas of a linked file.
+func (d *Demo) describeAttachment(link string) (DemoAttachment, error) {
 	u, err := url.Parse(link)
 	if err != nil {
 		return DemoAttachment{}, err
 	}
 	// The path has the form /a/CID/TOKEN/NAME.
-	parts := strings.SplitN(strings.TrimPrefix(u.Path, "/a/"), "/", 3)
+	_, linkPath := linktypes.CutPartner(u.Path)
+	parts := strings.SplitN(strings.TrimPrefix(linkPath, "/a/"), "/", 3)
 	if len(parts) != 3 {
 		return DemoAttachment{}, fmt.Errorf("link %s has an unexpected format", u.Path)
 	}
@@ -248,32 +282,27 @@ func (d *Demo) fetchOne(
 	if err != nil {
 		return attachment, fmt.Errorf("find the replicas of %s: %w", attachment.CID, err)
 	}
+	return attachment, nil
+}
 
-	nodeWithoutReplica := slices.IndexFunc(d.Hosts(), func(h *Host) bool { return !slices.Contains(attachment.Nodes, h.Name) })
-	if nodeWithoutReplica < 0 {
-		return attachment, fmt.Errorf("every node has a replica of %s, so none has to fetch it", attachment.CID)
-	}
-	result.FetchedFrom = d.Host(nodeWithoutReplica).Name
-	resp, data, err := d.Fetch(ctx, nodeWithoutReplica, link, nil)
+// downloadAndCompare downloads an attachment through node i, fills in its size and hash, and checks that it was sent.
+func (d *Demo) downloadAndCompare(ctx context.Context, i int, attachment *DemoAttachment, sentNamesByHash map[[32]byte]string) error {
+	resp, data, err := d.Fetch(ctx, i, attachment.URL, nil)
 	if err != nil {
-		return attachment, fmt.Errorf("fetch through %s: %w", result.FetchedFrom, err)
+		return fmt.Errorf("fetch through %s: %w", d.Host(i).Name, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return attachment, fmt.Errorf("fetch through %s: %s", result.FetchedFrom, resp.Status)
+		return fmt.Errorf("fetch through %s: %s", d.Host(i).Name, resp.Status)
 	}
 
 	sum := sha256.Sum256(data)
 	attachment.Size = int64(len(data))
 	attachment.SHA256 = hex.EncodeToString(sum[:])
 	if _, ok := sentNamesByHash[sum]; !ok {
-		return attachment, fmt.Errorf("fetch through %s: %s differs from the attachment: SHA-256 %s",
-			result.FetchedFrom, attachment.Name, attachment.SHA256)
+		return fmt.Errorf("fetch through %s: %s differs from the attachment: SHA-256 %s",
+			d.Host(i).Name, attachment.Name, attachment.SHA256)
 	}
-
-	d.printf("  %q (%s) was replaced with a link and stored on %s.\n",
-		attachment.Name, sizeOf(data), strings.Join(attachment.Nodes, " and "))
-	d.printf("    A download through %s, which has no replica, matched the original.\n", result.FetchedFrom)
-	return attachment, nil
+	return nil
 }
 
 // Watch reports each further message that the recipient's server receives, until ctx ends.

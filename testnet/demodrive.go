@@ -36,21 +36,27 @@ The folder Attachments has the files that you sent by email.
 // AddSampleFiles gives the demo's user a random password, and uploads sample files to their drive. It
 // replaces the app password in d.Person.
 func (d *Demo) AddSampleFiles(ctx context.Context) (DemoLogin, error) {
+	login, browser, err := d.setPassword(ctx)
+	if err != nil {
+		return DemoLogin{}, err
+	}
+	return login, uploadSamples(ctx, browser, d.Host(0).Node().AppOrigin()+"/api/v1/drive")
+}
+
+// setPassword gives the demo's user a random password, and returns a browser that is logged in.
+func (d *Demo) setPassword(ctx context.Context) (DemoLogin, *http.Client, error) {
 	origin := d.Host(0).Node().AppOrigin()
 	login := DemoLogin{URL: origin + "/drive", Email: d.Person.Address, Password: strings.ToLower(rand.Text()[:16])}
 
 	jar, err := cookiejar.New(nil)
 	if err != nil {
-		return DemoLogin{}, err
+		return DemoLogin{}, nil, err
 	}
 	browser := &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}
 	if err := d.acceptInvitation(ctx, browser, login.Password); err != nil {
-		return DemoLogin{}, fmt.Errorf("set the password of %s: %w", login.Email, err)
+		return DemoLogin{}, nil, fmt.Errorf("set the password of %s: %w", login.Email, err)
 	}
-	if err := uploadSamples(ctx, browser, origin+"/api/v1/drive"); err != nil {
-		return DemoLogin{}, err
-	}
-	return login, nil
+	return login, browser, nil
 }
 
 // uploadSamples creates the sample folders and files through the API at driveURL. browser must be logged in.

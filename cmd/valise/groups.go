@@ -67,6 +67,10 @@ var groups = []cli.Group{
 		},
 	},
 	{
+		Name: "partners", Title: "Manage partner organisations", Operator: true,
+		Commands: []string{"partner add", "partner list", "partner test", "partner remove"},
+	},
+	{
 		Name: "content", Title: "Manage the files and links of any account", Operator: true,
 		Commands: []string{"files", "put", "share", "links", "revoke", "delete", "receipt", "cluster folders"},
 	},

@@ -249,3 +249,21 @@ var (
 func CheckFileSize(size int64) error {
 	return apitypes.CheckFileSize(size)
 }
+
+// Types for partner organisations that are declared and documented in [apitypes].
+type (
+	AddPartnerRequest    = apitypes.AddPartnerRequest
+	Partner              = apitypes.Partner
+	PartnerList          = apitypes.PartnerList
+	PartnerName          = apitypes.PartnerName
+	PartnerRemoved       = apitypes.PartnerRemoved
+	PartnerState         = apitypes.PartnerState
+	RemovePartnerRequest = apitypes.RemovePartnerRequest
+)
+
+// The stages of a partnership.
+const (
+	PartnerActive  = apitypes.PartnerActive
+	PartnerEnded   = apitypes.PartnerEnded
+	PartnerPending = apitypes.PartnerPending
+)

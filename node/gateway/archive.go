@@ -52,6 +52,7 @@ func (g *Gateway) serveMessageArchive(w http.ResponseWriter, r *http.Request, re
 	usedNames := map[string]bool{}
 	for _, f := range sortedByName(landing.Files) {
 		p := &transferPart{req: Request{Token: req.Token, CID: f.CID, Name: f.Name, Proof: req.Proof}}
+		p.req.ForDownload = g.config.Partner != nil && r.Method != http.MethodHead
 		entries, err := g.openPart(r.Context(), p, recordDownloads)
 		if err != nil {
 			g.fail(w, r, err)
@@ -100,7 +101,7 @@ func (g *Gateway) openPart(ctx context.Context, p *transferPart, recordDownloads
 		return nil, err
 	}
 	if p.file.Folder == nil {
-		return []ArchiveFile{{Size: p.file.Size, Changed: p.file.Modified, Content: p.file.Content}}, nil
+		return []ArchiveFile{{Size: p.file.Size, Changed: p.file.Modified, Content: p.file.Content, Scan: p.file.Scan}}, nil
 	}
 
 	files, err = p.file.Folder.All()
@@ -114,6 +115,9 @@ func (g *Gateway) openPart(ctx context.Context, p *transferPart, recordDownloads
 // files belong to several requests, parts[i] is the part of files[i]; otherwise parts is nil.
 func (t *transfer) sendArchive(files []ArchiveFile, parts []*transferPart) {
 	defer t.close()
+	if !t.g.awaitScans(t.ResponseWriter, t.r, files...) {
+		return
+	}
 
 	entries := make([]zipstream.Entry, len(files))
 	for i, f := range files {

@@ -84,7 +84,7 @@ func (g *Gateway) claimDownload(w http.ResponseWriter, r *http.Request, req Requ
 	http.SetCookie(w, &http.Cookie{
 		Name:     claimCookie,
 		Value:    claim,
-		Path:     "/a/" + linktypes.Escape(req.CID) + "/",
+		Path:     g.prefix + "/a/" + linktypes.Escape(req.CID) + "/",
 		MaxAge:   int(claimTTL / time.Second),
 		Secure:   g.config.Origin.Scheme == "https",
 		HttpOnly: true,

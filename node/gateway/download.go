@@ -15,6 +15,10 @@ const maxRanges = 16
 // serveBytes serves the content of an authorised file. http.ServeContent handles Range, If-Range, If-None-Match and
 // HEAD.
 func (g *Gateway) serveBytes(w http.ResponseWriter, r *http.Request, req Request, opened *Opened) {
+	if !g.awaitScans(w, r, ArchiveFile{Path: opened.Name, Scan: opened.Scan}) {
+		return
+	}
+
 	h := w.Header()
 	h.Set("Cache-Control", "private, no-store") // keep it out of the browser cache; resuming by ETag still works
 	h.Set("Content-Disposition", dispositionFor(r, opened.Name))

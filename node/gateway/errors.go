@@ -6,8 +6,10 @@ import (
 	"net/http"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -117,6 +119,30 @@ var (
 		status: http.StatusBadRequest, title: "form not understood",
 		text: i18n.Key("recipient.error.bad_form"),
 	}
+	unknownPartner = &errorResponse{
+		status: http.StatusNotFound, title: "unknown partner",
+		text: i18n.Key("recipient.error.unknown_partner"),
+	}
+	partnerUnreachable = &errorResponse{
+		status: http.StatusServiceUnavailable, title: "partner unreachable", retry: 10,
+		text: i18n.Key("recipient.error.partner_unreachable"),
+	}
+	partnerInvalid = &errorResponse{
+		status: http.StatusBadGateway, title: "invalid response from partner",
+		text: i18n.Key("recipient.error.partner_invalid"),
+	}
+	scanPending = &errorResponse{
+		status: http.StatusServiceUnavailable, title: "virus scan in progress", retry: 2,
+		text: i18n.Key("recipient.error.scanning"),
+	}
+	scanUnavailable = &errorResponse{
+		status: http.StatusServiceUnavailable, title: "virus scanner unavailable", retry: 30,
+		text: i18n.Key("recipient.error.scanner_unavailable"),
+	}
+	scanRejected = &errorResponse{
+		status: http.StatusForbidden, title: "blocked by virus scanner",
+		text: i18n.Key("recipient.error.scan_rejected"),
+	}
 	misdirected = &errorResponse{
 		status: http.StatusMisdirectedRequest, title: "misdirected request",
 		text: i18n.Key("recipient.error.wrong_host"),
@@ -125,7 +151,20 @@ var (
 
 // responseFor returns the response for a Library error.
 func responseFor(err error) *errorResponse {
+	_, rejectedByScan := errors.AsType[*errkind.FileError](err)
 	switch {
+	case rejectedByScan:
+		return scanRejected
+	case errors.Is(err, errScanPending):
+		return scanPending
+	case errors.Is(err, errkind.ErrNotScanned):
+		return scanUnavailable
+	case errors.Is(err, linktypes.ErrUnknownPartner):
+		return unknownPartner
+	case errors.Is(err, linktypes.ErrPartnerInvalid):
+		return partnerInvalid
+	case errors.Is(err, linktypes.ErrPartnerUnreachable):
+		return partnerUnreachable
 	case errors.Is(err, ErrVerificationRequired):
 		return verificationRequired
 	case errors.Is(err, authz.ErrAccessDenied):
@@ -154,6 +193,31 @@ func responseFor(err error) *errorResponse {
 	return internalError
 }
 
+// pageResponseFor is like responseFor, but tells a browser whether a denied link has expired or is incomplete.
+func pageResponseFor(err error) *errorResponse {
+	response := responseFor(err)
+	switch {
+	case response == accessDenied && errors.Is(err, ErrLinkInactive):
+		return linkInactive
+	case response == accessDenied && errors.Is(err, authz.ErrBadToken):
+		return linkIncomplete
+	}
+	return response
+}
+
+func (e *errorResponse) refusal(lang web.Lang) web.Refusal {
+	return web.Refusal{Lang: lang, Status: e.status, Title: e.title, Retry: e.retry}.WithText(e.text)
+}
+
+// RefusalFor returns the error page for a Library error.
+func RefusalFor(err error, lang web.Lang) web.Refusal { return pageResponseFor(err).refusal(lang) }
+
+// ServeError sends the response for a Library error. It is for handlers that were added with Mount.
+func (g *Gateway) ServeError(w http.ResponseWriter, r *http.Request, err error) {
+	web.NoBody(w, r, g.config.Stall)
+	g.fail(w, r, err)
+}
+
 // fail logs err and sends the matching error response.
 func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 	response := responseFor(err)
@@ -166,21 +230,16 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 		return
 	}
 
-	// A browser is told whether a denied link has expired or is incomplete.
-	if response == accessDenied && web.WantsPage(r) {
-		switch {
-		case errors.Is(err, ErrLinkInactive):
-			response = linkInactive
-		case errors.Is(err, authz.ErrBadToken):
-			response = linkIncomplete
-		}
+	if web.WantsPage(r) {
+		response = pageResponseFor(err)
 	}
 
 	level := slog.LevelDebug // unauthenticated clients must not be able to fill the log
 	switch response {
 	case internalError:
 		level = slog.LevelError
-	case unavailable, damaged, busy, disconnected, grantNotReplicated, restoring, noMail:
+	case unavailable, damaged, busy, disconnected, grantNotReplicated, restoring, noMail,
+		partnerUnreachable, partnerInvalid, scanUnavailable:
 		level = slog.LevelWarn
 	}
 	g.log.Log(r.Context(), level, "refused", "status", response.status, "client", g.proxies.client(r), "error", err)
@@ -189,13 +248,7 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 
 // reject sends an error response.
 func (g *Gateway) reject(w http.ResponseWriter, r *http.Request, response *errorResponse) {
-	reply := web.Refusal{
-		Lang:   g.language(r),
-		Status: response.status,
-		Title:  response.title,
-		Retry:  response.retry,
-	}.WithText(response.text)
-	if err := g.theme.Refuse(w, r, reply); err != nil {
+	if err := g.theme.Refuse(w, r, response.refusal(g.language(r))); err != nil {
 		g.log.ErrorContext(r.Context(), "render page", "error", err)
 	}
 }

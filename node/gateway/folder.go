@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/format/filename"
-	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -31,6 +30,7 @@ type folderView struct {
 	Files        []folderRow
 	Reshare      []expiryChoice // empty if the folder cannot be reshared
 	Verified     bool           // the browser has an email verification cookie
+	Partner      *partnerView
 }
 
 // serveFolder serves a folder as a page for browsers, as a listing for clients that accept JSON, and otherwise as an
@@ -61,10 +61,11 @@ func (g *Gateway) folderPage(w http.ResponseWriter, r *http.Request, l link, req
 		Sender:   web.Printable(opened.Sender),
 		Until:    newTimeView(opened.Expires, lang),
 		Verified: req.Proof != "",
+		Partner:  g.partnerView(opened.Sender),
 	}
 	// Inside is set for a subfolder of the linked folder. PassOn means that the link may be reshared.
 	if opened.Inside {
-		view.Up = innerPath(l.cid, l.token, path.Dir(strings.TrimRight(l.name, "/")))
+		view.Up = g.prefix + innerPath(l.cid, l.token, path.Dir(strings.TrimRight(l.name, "/")))
 	}
 	if opened.PassOn && !opened.Inside {
 		view.Reshare = expiryChoices(lang, opened.Expires)
@@ -80,7 +81,7 @@ func (g *Gateway) folderPage(w http.ResponseWriter, r *http.Request, l link, req
 			Name:   web.Printable(e.Name),
 			Kind:   extensionLabel(e.Name),
 			Size:   lang.Size(e.Size),
-			Page:   l.childPath(e.Name),
+			Page:   g.prefix + l.childPath(e.Name),
 			Folder: e.Folder,
 		}
 		if e.Folder {
@@ -113,7 +114,7 @@ func (g *Gateway) folderJSON(w http.ResponseWriter, r *http.Request, l link, ope
 			Folder:  e.Folder,
 			Size:    e.Size,
 			Changed: e.Changed,
-			URL:     linktypes.BaseURL(g.config.Origin) + l.childPath(e.Name),
+			URL:     g.linkURL(l.childPath(e.Name)),
 		})
 	}
 

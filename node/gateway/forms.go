@@ -33,6 +33,8 @@ const (
 	actionMessage = "message" // download the original message
 
 	actionForget = "forget" // clear this browser's verified addresses
+
+	actionSave = "save" // save a partner's file or folder to the user's drive
 )
 
 const (
@@ -52,6 +54,9 @@ const (
 // cookieName adds the __Host- prefix, which stops other hosts and unencrypted responses from setting the cookie (RFC
 // 6265bis, section 4.1.3.2). It is omitted for plain HTTP on loopback, where some browsers would reject the cookie.
 func (g *Gateway) cookieName(name string) string {
+	if g.config.Partner != nil { // each issuer has its own cookies
+		name += "-" + g.config.Partner.Name
+	}
 	if g.config.Origin.Scheme == "https" {
 		return "__Host-" + name
 	}
@@ -101,6 +106,8 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 	switch {
 	case action == actionGet && l.kind == fileLink:
 		g.handleDownload(w, r, req)
+	case action == actionSave && l.kind == fileLink && g.canSave():
+		g.handleSave(w, r, req)
 	case action == actionAll && l.kind == landingLink:
 		const recordDownloads = true
 		g.serveMessageArchive(w, r, req, recordDownloads)
@@ -122,14 +129,25 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 
 // libraryRequest builds a Library request from the link, the query and the proof cookie.
 func (g *Gateway) libraryRequest(r *http.Request, l link) Request {
-	q := r.URL.Query()
+	req := l.request(r.URL.Query())
+	req.Proof = g.cookie(r, proofCookie)
+	return req
+}
+
+// ParseRequest builds a Library request from the escaped path and the query of a link. It returns false if the path is
+// not that of a link.
+func ParseRequest(escapedPath string, query url.Values) (Request, bool) {
+	l := parseLink(escapedPath)
+	return l.request(query), l.kind != noLink
+}
+
+func (l link) request(q url.Values) Request {
 	req := Request{
 		Token: l.token,
 		CID:   l.cid,
 		Name:  l.name,
 		Claim: q.Get("c"),
 		After: q.Get("after"),
-		Proof: g.cookie(r, proofCookie),
 	}
 	switch q.Get("v") {
 	case "sent":
@@ -161,11 +179,14 @@ func claimedPath(req Request) string {
 	return innerPath(req.CID, req.Token, req.Name) + "?" + q.Encode()
 }
 
-// redirect responds with 303 See Other (RFC 9110, section 15.4.4). To prevent open redirects, path must never come from
-// a form field.
-func (g *Gateway) redirect(w http.ResponseWriter, path string) {
+// redirect redirects to the path of a link on this server.
+func (g *Gateway) redirect(w http.ResponseWriter, path string) { redirectToURL(w, g.prefix+path) }
+
+// redirectToURL responds with 303 See Other (RFC 9110, section 15.4.4). To prevent open redirects, target must never come
+// from a form field.
+func redirectToURL(w http.ResponseWriter, target string) {
 	h := w.Header()
-	h.Set("Location", path)
+	h.Set("Location", target)
 	h.Set("Cache-Control", "no-store")
 	h.Set("Referrer-Policy", "no-referrer")
 	w.WriteHeader(http.StatusSeeOther)
@@ -256,6 +277,7 @@ type verifyView struct {
 	Other         string // label of the link that starts over
 	Action        string // form target
 	LogIn         string // login URL for the organisation's users
+	LogInButton   string // if set, logging in is offered first, with this label
 }
 
 // finishLogin handles the redirect back from Config.LogIn.
@@ -315,6 +337,10 @@ func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request) {
 	view.Action = cmp.Or(messageQuery(r), "?")
 	if g.config.LogIn != nil {
 		view.LogIn = pageQuery(r, "login=1") // relative, so the page reveals nothing about the file
+		if p := g.config.Partner; p != nil && view.AskAddress {
+			view.LogInButton = lang.T("recipient.partner.log_in", "organisation", p.OwnOrganisation)
+			view.Text = lang.T("recipient.partner.verify_intro", "partner", p.Name)
+		}
 	}
 	g.renderPage(w, r, g.pages.verify, web.View{Lang: lang, Title: view.Heading, Data: view})
 }

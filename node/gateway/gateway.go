@@ -55,6 +55,9 @@ type Config struct {
 	// It must not block.
 	Served func(ctx context.Context, r Request, opened *Opened, sent int64, whole bool, client netip.Addr)
 
+	// Partner is set if Library opens the links of another organisation.
+	Partner *Partner
+
 	Logger *slog.Logger // nil discards
 }
 
@@ -62,6 +65,8 @@ type Config struct {
 type Gateway struct {
 	config          Config
 	log             *slog.Logger
+	prefix          string // precedes the path of every link; empty except for a partner's links
+	mounts          []mount
 	hosts           map[string]bool
 	lang            web.Lang // fallback language
 	proxies         proxies
@@ -115,6 +120,9 @@ func New(c Config) (*Gateway, error) {
 		files:    cmp.Or(c.Files, fdpool.NewLimit(c.Reading)),
 		sameSite: http.NewCrossOriginProtection(),
 	}
+	if c.Partner != nil {
+		g.prefix = linktypes.PartnerPath(c.Partner.Name)
+	}
 	for _, h := range append([]string{c.Origin.Host}, c.Hosts...) {
 		g.hosts[web.CanonicalHost(c.Origin.Scheme, h)] = true
 	}
@@ -151,11 +159,35 @@ func checkOrigin(origin *url.URL) error {
 	return nil
 }
 
+// A mount is another handler on the files server.
+type mount struct {
+	prefix  string
+	handler http.Handler
+}
+
+// Mount passes the requests whose path starts with prefix to another handler, after checking their host name. It must be
+// called before the gateway serves requests.
+func (g *Gateway) Mount(prefix string, handler http.Handler) {
+	g.mounts = append(g.mounts, mount{prefix, handler})
+}
+
+// linkURL returns the URL on this server of a link's path.
+func (g *Gateway) linkURL(path string) string {
+	return linktypes.BaseURL(g.config.Origin) + g.prefix + path
+}
+
 // ServeHTTP serves the page, download or form behind a link. GET and HEAD requests are counted, but never use up a
 // download or invalidate a link.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.extendWriteDeadline(http.NewResponseController(w))
-	l := parseLink(r.URL.EscapedPath())
+	for _, m := range g.mounts {
+		if strings.HasPrefix(r.URL.Path, m.prefix) && g.servesHost(r) {
+			m.handler.ServeHTTP(w, r)
+			return
+		}
+	}
+
+	l := parseLink(strings.TrimPrefix(r.URL.EscapedPath(), g.prefix))
 	if r.Method == http.MethodPost && l.kind != noLink && g.servesHost(r) {
 		g.handlePost(w, r, l)
 		return
@@ -190,8 +222,8 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request, l link) {
 		g.finishLogin(w, r, l)
 	case canLogIn && query.Get("login") != "":
 		page := *g.config.LogIn
-		page.RawQuery = url.Values{"back": {l.path() + messageQuery(r)}}.Encode()
-		g.redirect(w, page.String())
+		page.RawQuery = url.Values{"back": {g.prefix + l.path() + messageQuery(r)}}.Encode()
+		redirectToURL(w, page.String())
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		g.reject(w, r, wrongMethod)
@@ -226,8 +258,11 @@ func (g *Gateway) open(ctx context.Context, req Request) (*Opened, error) {
 
 // serveFile handles /a/{cid}/{token}/{name}.
 func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
+	wantsDownload := r.URL.Query().Get("dl") == "1" || !web.WantsPage(r)
 	req := g.libraryRequest(r, l)
+	req.ForDownload = g.config.Partner != nil && wantsDownload && r.Method == http.MethodGet
 	opened, err := g.open(r.Context(), req)
+
 	// Punctuation may have been copied along with the link. Retry without it.
 	if trimmedPath := l.trimmedPath(); trimmedPath != "" && errors.Is(err, authz.ErrInvalidAccess) {
 		if r.URL.RawQuery != "" {
@@ -249,7 +284,6 @@ func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 	// If downloads are limited, the content needs a claim, which the button on the file's page obtains. Left is the
 	// number of downloads that remain.
 	needsClaim := opened.Limited && !opened.Claimed
-	wantsDownload := r.URL.Query().Get("dl") == "1"
 	switch {
 	case web.WantsPage(r) && (needsClaim || !wantsDownload):
 		g.filePage(w, r, req, opened)

@@ -30,11 +30,11 @@ import (
 //   - opened.AsSent means that the opened version is the one that was sent, whichever the URL asked for.
 //   - opened.Newest means that the opened version is the latest. Both fields are true for an unedited file.
 
-//go:embed file.html folder.html landing.html proof.html passon.html
+//go:embed file.html folder.html landing.html proof.html passon.html scanning.html
 var templates embed.FS
 
 // pages holds the parsed templates.
-type pages struct{ file, folder, landing, verify, reshare *web.Page }
+type pages struct{ file, folder, landing, verify, reshare, scanning *web.Page }
 
 func parsePages(theme *web.Theme) (p pages, err error) {
 	sources := []struct {
@@ -48,6 +48,7 @@ func parsePages(theme *web.Theme) (p pages, err error) {
 		{&p.verify, "proof.html"},
 		// The page for resharing, which gives someone else a restricted link.
 		{&p.reshare, "passon.html"},
+		{&p.scanning, "scanning.html"},
 	}
 	for _, source := range sources {
 		*source.into, err = theme.Page(templates, source.name)
@@ -86,6 +87,7 @@ type fileView struct {
 	Message          bool // whether to offer the original email message for download
 	Incoming         bool // the file came with received rather than sent mail
 	Verified         bool // whether this browser has verified an email address
+	Partner          *partnerView
 }
 
 // A landingView is the data of the page that lists all files of a message.
@@ -101,6 +103,7 @@ type landingView struct {
 	Message bool
 
 	Incoming, Verified bool // as in fileView
+	Partner            *partnerView
 }
 
 // A landingRow is one file on the landing page. Kind labels its extension. Page and Download are URL paths.
@@ -122,6 +125,7 @@ func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, req Request, 
 		Message:  opened.Message,
 		Incoming: opened.Incoming,
 		Verified: req.Proof != "",
+		Partner:  g.partnerView(opened.Sender),
 	}
 	if req.Version == AsSent {
 		view.Download = "?v=sent"
@@ -153,7 +157,7 @@ func (g *Gateway) describeDownloadLimit(view *fileView, r *http.Request, req Req
 	switch {
 	case req.Claim != "":
 		view.Left = strconv.Itoa(opened.Left)
-		view.Resume = "curl -fLO -C - '" + linktypes.BaseURL(g.config.Origin) + claimedPath(req) + "'"
+		view.Resume = "curl -fLO -C - '" + g.linkURL(claimedPath(req)) + "'"
 	case opened.Left == 0:
 		// Reuse the two sentences of the error page: what went wrong (Reason) and what to do about it (Next).
 		explanation := web.Refusal{Lang: lang}.WithText(limitReached.text)
@@ -235,6 +239,7 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 		ClickID:  newClickID(landing.Limited),
 		Incoming: landing.Incoming,
 		Verified: g.cookie(r, proofCookie) != "",
+		Partner:  g.partnerView(landing.Sender),
 	}
 	view.Heading = lang.T("recipient.files.title", "count", len(landing.Files))
 	if len(landing.Files) == 0 {
@@ -243,7 +248,7 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 
 	var total int64
 	for _, f := range sortedByName(landing.Files) {
-		page := linktypes.FilePath(f.CID, l.token, f.Name)
+		page := g.prefix + linktypes.FilePath(f.CID, l.token, f.Name)
 		row := landingRow{
 			Name:     web.Printable(f.Name),
 			Kind:     extensionLabel(f.Name),
@@ -275,7 +280,7 @@ func (g *Gateway) landingList(l link, landing *Landing) []byte {
 	var b bytes.Buffer
 	for _, f := range landing.Files {
 		fmt.Fprintf(&b, "# %s, %s\r\n", web.Printable(f.Name), web.English.Bytes(f.Size))
-		fmt.Fprintf(&b, "%s\r\n", FileURL(g.config.Origin, f.CID, l.token, f.Name))
+		fmt.Fprintf(&b, "%s\r\n", g.linkURL(linktypes.FilePath(f.CID, l.token, f.Name)))
 	}
 	return b.Bytes()
 }
@@ -289,7 +294,7 @@ func (g *Gateway) landingJSON(l link, landing *Landing) []byte {
 	}
 	files := make([]file, 0, len(landing.Files))
 	for _, f := range landing.Files {
-		files = append(files, file{Name: f.Name, Size: f.Size, URL: FileURL(g.config.Origin, f.CID, l.token, f.Name)})
+		files = append(files, file{Name: f.Name, Size: f.Size, URL: g.linkURL(linktypes.FilePath(f.CID, l.token, f.Name))})
 	}
 	b, _ := json.Marshal(struct {
 		Sender string `json:"sender"`
@@ -308,7 +313,7 @@ func (g *Gateway) renderPage(w http.ResponseWriter, r *http.Request, p *web.Page
 	}
 
 	web.Headers(w.Header(), v.Lang)
-	web.AllowForms(w.Header(), "")
+	web.AllowForms(w.Header(), "", g.formTargets()...)
 	sum := sha256.Sum256(body)
 	w.Header().Set("ETag", `"page-`+hex.EncodeToString(sum[:8])+`"`)
 	w.Header().Set("Vary", web.Vary)

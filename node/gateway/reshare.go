@@ -96,6 +96,6 @@ func (g *Gateway) handleReshare(w http.ResponseWriter, r *http.Request, l link, 
 		return
 	}
 
-	view.Link = FileURL(g.config.Origin, l.cid, token, l.name)
+	view.Link = FileURL(g.issuerOrigin(), l.cid, token, l.name)
 	g.renderPage(w, r, g.pages.reshare, web.View{Lang: lang, Title: web.Printable(opened.Name), Data: view})
 }

@@ -1,5 +1,5 @@
-// Package office serves the pages for administrators and auditors: /audit, /people and /health. The API calls each of
-// these two roles an "office" (authz.Office).
+// Package office serves the pages for administrators and auditors: /audit, /people, /health and /partners. The API
+// calls each of these two roles an "office" (authz.Office).
 //
 // The package makes no access decisions. Package session identifies the caller, authz checks the role, and the backends
 // in Config perform all actions, as they do for the HTTP API. Users without the role get status 404, and app passwords
@@ -36,7 +36,7 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
-//go:embed audit.html people.html person.html invited.html health.html
+//go:embed audit.html people.html person.html invited.html health.html partners.html
 var templates embed.FS
 
 // Config holds the dependencies of the pages.
@@ -44,6 +44,8 @@ type Config struct {
 	// Offices performs the operations of administrators and auditors.
 	Offices api.RoleService
 	Site    Site // the backend of the health page; nil disables that page
+	// Partners is the backend of the page for partner organisations; nil disables that page.
+	Partners PartnerService
 	// Who authenticates a request.
 	Who      func(*http.Request) (session.Caller, error)
 	AskLogIn func(w http.ResponseWriter, r *http.Request, err error) // responds to unauthenticated requests
@@ -55,19 +57,20 @@ type Config struct {
 
 // Pages are mounted on the app server.
 type Pages struct {
-	config                                 Config
-	audit, people, person, invited, health *web.Page
+	config                                           Config
+	audit, people, person, invited, health, partners *web.Page
 }
 
 // New parses the templates and returns the pages.
 func New(c Config) (*Pages, error) {
 	p := &Pages{config: c}
 	pages := map[string]**web.Page{
-		"audit.html":   &p.audit,
-		"people.html":  &p.people,
-		"person.html":  &p.person,
-		"invited.html": &p.invited,
-		"health.html":  &p.health,
+		"audit.html":    &p.audit,
+		"people.html":   &p.people,
+		"person.html":   &p.person,
+		"invited.html":  &p.invited,
+		"health.html":   &p.health,
+		"partners.html": &p.partners,
 	}
 	for name, page := range pages {
 		var err error
@@ -100,6 +103,10 @@ func (p *Pages) Mount(mux *http.ServeMux) {
 		page("GET /health", authz.List, authz.Nodes, p.showHealth)
 		form("POST /health/{what}", authz.Change, authz.Nodes, p.handleClusterAction)
 	}
+	if p.config.Partners != nil {
+		page("GET "+partnersPath, authz.List, authz.Nodes, p.showPartners)
+		form("POST "+partnersPath, authz.Change, authz.Nodes, p.handlePartnerAction)
+	}
 }
 
 // isHealthForm reports whether r submits a form of the health page. Only those have the path parameter "what".
@@ -129,7 +136,7 @@ func (p *Pages) requirePermission(op authz.Op, object authz.Object, next handler
 	})
 }
 
-const maxForm = 4 << 10
+const maxForm = 16 << 10
 
 // withForm parses and checks the form before calling next. A form that has already been processed is redirected
 // instead.
@@ -202,6 +209,8 @@ func pageOfForm(r *http.Request) string {
 	switch {
 	case r.URL.Path == "/audit/message":
 		return "/audit?message-id=" + url.QueryEscape(r.PostForm.Get("message-id"))
+	case r.URL.Path == partnersPath:
+		return partnersPath
 	case isHealthForm(r):
 		return "/health"
 	case r.PathValue("id") != "":

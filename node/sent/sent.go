@@ -224,6 +224,9 @@ func fileRows(lang web.Lang, zone *time.Location, file api.LinkFile) []linkRow {
 		if recipient == "" {
 			recipient = lang.T("sent.activity.anonymous")
 		}
+		if use.Through != "" {
+			recipient = lang.T("sent.activity.through", "recipient", recipient, "partner", use.Through)
+		}
 		if use.FetchedAt != nil {
 			activity := lang.T("sent.activity.fetched", "date", lang.TimeIn(*use.FetchedAt, zone))
 			rows = append(rows, linkRow{Name: name, Recipient: recipient, Activity: activity})

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"node/internal/storage"},
 	{"node/internal/compliance"},
 	{"node/internal/mail"},
-	{"node/internal/accounts", "node/internal/drive"},
+	{"node/internal/accounts", "node/internal/drive", "node/internal/federation"},
 	{"node/internal/backups"},
 	{"node/internal/health"},
 	httpServers,
@@ -43,6 +43,7 @@ var httpServers = []string{
 	"node/api", "node/gateway", "node/office", "node/sent", "node/session", "node/web",
 	"node/internal/drive/officeedit", "node/internal/drive/preview", "node/internal/drive/webdav",
 	"node/internal/drive/webui", "node/internal/mail/autoconfig",
+	"node/internal/federation/issuer", "node/internal/federation/partnerweb",
 }
 
 // forbidden lists imports that the order of the layers would allow.

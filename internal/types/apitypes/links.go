@@ -104,6 +104,8 @@ type LinkUse struct {
 
 	Fetched   int        `json:"fetched,omitempty"`    // number of completed direct fetches
 	FetchedAt *time.Time `json:"fetched_at,omitempty"` // when the last fetch completed
+
+	Through string `json:"through,omitempty"` // the partner organisation that served the file, if any
 }
 
 // RevokeRequest revokes one link, all links to a file, or all links sent from a mailbox.

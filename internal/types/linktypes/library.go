@@ -48,6 +48,13 @@ var (
 	ErrWrongCode = errors.New("incorrect verification code")
 )
 
+// Errors of opening the link of a partner organisation.
+var (
+	ErrUnknownPartner     = errors.New("the link does not name a partner")
+	ErrPartnerUnreachable = errors.New("the partner is unreachable")
+	ErrPartnerInvalid     = errors.New("the partner's response is invalid")
+)
+
 // A Version selects the newest version of a file or the one that was sent.
 type Version uint8
 
@@ -71,6 +78,18 @@ type Request struct {
 	Remember bool // asks TryCode for a long-lived proof
 
 	After string // for a folder: Folder.Next of the previous page
+
+	// ForDownload indicates that the content is about to be read. It saves a round trip for a partner's link.
+	ForDownload bool
+	// Through is set if a partner organisation has forwarded the request.
+	Through *Through
+}
+
+// Through identifies the partner organisation that has forwarded a request.
+type Through struct {
+	Partner       string
+	PartnershipID string
+	Vouched       []authz.Address // the reader's addresses, which count as verified
 }
 
 // Opened describes a file version or a folder that the recipient may read.
@@ -100,6 +119,11 @@ type Opened struct {
 	// Under load, the gateway may close the reader of a slow client and call Content again. Read must return when ctx
 	// is done, and Seek must be cheap. The gateway closes the reader.
 	Content func(ctx context.Context) (io.ReadSeekCloser, error)
+	// Scan is set if the content must first pass a virus scan, and waits for its result. Content also waits, but cannot
+	// show a page meanwhile. The scan continues if ctx is cancelled.
+	Scan func(ctx context.Context) error
+	// RootKey returns the key that decrypts the blocks under Root. It is nil if those blocks are not exactly the content.
+	RootKey func() ([32]byte, error)
 }
 
 // A Folder is one page of a folder's current contents.
@@ -123,7 +147,12 @@ type ArchiveFile struct {
 	Path    string
 	Size    int64
 	Changed time.Time
-	Content func(ctx context.Context) (io.ReadSeekCloser, error) // of a file, as Opened.Content
+
+	// These fields are for a file, and are the same as in Opened.
+	Content func(ctx context.Context) (io.ReadSeekCloser, error)
+	Scan    func(ctx context.Context) error
+	Root    string
+	RootKey func() ([32]byte, error)
 }
 
 // A Landing holds the data for a landing page, which lists the files of one message.

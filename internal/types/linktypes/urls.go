@@ -49,3 +49,24 @@ func FileURL(origin *url.URL, cid string, token authz.Token, name string) string
 func LandingURL(origin *url.URL, token authz.Token) string {
 	return BaseURL(origin) + "/m/" + Escape(string(token))
 }
+
+// IsLinkPath reports whether path starts like that of a link to a file or to a message's files.
+func IsLinkPath(path string) bool {
+	return strings.HasPrefix(path, "/a/") || strings.HasPrefix(path, "/m/")
+}
+
+// PartnerPrefix starts the paths of partner organisations' links.
+const PartnerPrefix = "/p/"
+
+// PartnerPath returns the prefix of a partner's links: /p/{name}. The path that the link has at the partner follows it.
+func PartnerPath(name string) string { return PartnerPrefix + name }
+
+// CutPartner splits a path into a partner's name and the path of the link. The name is empty if there is no such prefix.
+func CutPartner(path string) (name, linkPath string) {
+	rest, ok := strings.CutPrefix(path, PartnerPrefix)
+	if !ok {
+		return "", path
+	}
+	name, rest, _ = strings.Cut(rest, "/")
+	return name, "/" + rest
+}

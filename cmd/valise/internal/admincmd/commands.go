@@ -46,6 +46,10 @@ func Commands() []cli.Command {
 		providerAddCommand,
 		providerListCommand,
 		providerRemoveCommand,
+		partnerAddCommand,
+		partnerListCommand,
+		partnerTestCommand,
+		partnerRemoveCommand,
 		chatAddCommand,
 		chatListCommand,
 		chatRemoveCommand,
@@ -109,6 +113,8 @@ type options struct {
 	oauth          mailoauth.Request
 	provider       api.ProviderRequest
 	chat           api.ChatRequest
+	partner        api.AddPartnerRequest
+	forgetPartner  bool
 	chatURLFile    string
 	chatSecretFile string
 	audit          auditOptions

@@ -55,6 +55,7 @@ type options struct {
 	remove      bool
 	newFile     string
 	account     string
+	demoPartner bool
 	demoOnce    bool
 	message     string
 	keep        string

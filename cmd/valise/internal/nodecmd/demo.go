@@ -19,7 +19,10 @@ received, and downloads each attachment through a node that has no replica of it
 
 It then prints a link to a drive with sample files, and the settings for a mail
 client, and keeps running until you press Ctrl-C. The nodes listen only on this
-machine, no mail leaves it, and all data is deleted on exit.`,
+machine, no mail leaves it, and all data is deleted on exit.
+
+With --partner, it also starts the recipient's organisation, and makes the two
+partners. It downloads the attachments there, and then revokes the link.`,
 	Examples: `
 valise demo
 
@@ -28,6 +31,7 @@ valise demo --once --message test.eml --keep ./out`,
 	Flags: func(c *call) {
 		c.Flags.BoolVar(&c.opt.demoOnce, "once", false,
 			"exit after the test message, with status 0 on success and 1 on failure")
+		c.Flags.BoolVar(&c.opt.demoPartner, "partner", false, "open the link at a second organisation")
 		c.Flags.StringVar(&c.opt.message, "message", "", "send the message in this .eml `FILE` instead of the sample")
 		c.Flags.StringVar(&c.opt.keep, "keep", "", "save the message, as sent and as delivered, in this `DIRECTORY`")
 		c.Flags.BoolVar(&c.JSON, "json", false, "print only the result, as one JSON object; implies --once")
@@ -64,7 +68,16 @@ func runDemo(ctx context.Context, c *call) error {
 	}
 	defer demo.Close()
 
-	result, err := demo.Run(ctx)
+	var result testnet.DemoResult
+	var partner *testnet.Demo
+	if c.opt.demoPartner {
+		result, partner, err = demo.RunWithPartner(ctx, dir)
+	} else {
+		result, err = demo.Run(ctx)
+	}
+	if partner != nil {
+		defer partner.Close()
+	}
 	if c.JSON {
 		if jsonErr := c.PrintJSON(result); err == nil {
 			err = jsonErr
@@ -73,13 +86,24 @@ func runDemo(ctx context.Context, c *call) error {
 	if err != nil || c.JSON || c.opt.demoOnce {
 		return err
 	}
+	return exploreDemo(ctx, c, demo, partner)
+}
 
+// exploreDemo prints what to try, and shows incoming mail until ctx ends. partner may be nil.
+func exploreDemo(ctx context.Context, c *call, demo, partner *testnet.Demo) error {
 	login, err := demo.AddSampleFiles(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Fprint(c.Stdout, "\nWhat to try:\n\n  Open the drive, which has some sample files:\n")
 	fmt.Fprintf(c.Stdout, "    %s\n    Email:    %s\n    Password: %s\n", login.URL, login.Email, login.Password)
+	if partner != nil {
+		instructions, err := demo.InviteToPartner(ctx, partner)
+		if err != nil {
+			return err
+		}
+		fmt.Fprint(c.Stdout, instructions)
+	}
 	fmt.Fprint(c.Stdout, demo.Addresses(os.Args[0]))
 	fmt.Fprint(c.Stdout, "\nPress Ctrl-C to stop the demo and delete its data.\n")
 	demo.Watch(ctx)

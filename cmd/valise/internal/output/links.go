@@ -65,6 +65,9 @@ func formatLinkState(link api.LinkStatus) string {
 // printLinkUse prints how often one recipient has accessed a file.
 func printLinkUse(w io.Writer, use api.LinkUse) {
 	recipient := cmp.Or(use.Who, "anonymous")
+	if use.Through != "" {
+		recipient += " through " + use.Through
+	}
 	if use.Fetched > 0 {
 		fmt.Fprintf(w, "    %s\tfetched by a program %s, last %s\n", recipient, Times(use.Fetched),
 			formatTime(*use.FetchedAt))

@@ -169,19 +169,8 @@ func (c *call) confirmLastMember(ctx context.Context, client *driveapi.Client, f
 
 	fmt.Fprintf(c.Stderr, "%s is the last member of %q. Without members, it will be deleted with all its files %s.\n",
 		resp.Members[0].Address, folder.Path, cli.AfterRetention)
-	fmt.Fprint(c.Stderr, "Remove the last member? [y/N] ")
-	answer := make(chan string, 1)
-	go func() { // a terminal read cannot be cancelled; the process exits in that case
-		line, _ := c.Lines().ReadString('\n')
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case a := <-answer:
-		if a == "y" || a == "yes" {
-			return nil
-		}
+	if confirmed, err := c.Confirm(ctx, "Remove the last member?"); confirmed || err != nil {
+		return err
 	}
 	return errhint.Add(errors.New("cancelled: the member was not removed"),
 		`to keep the files, first copy them to your own drive with "valise cp -r"`)

@@ -148,7 +148,7 @@ func (i inventory) set() map[string]bool {
 	return names
 }
 
-// A setting is a copy of a ledger record that holds retention periods.
+// A setting is a copy of a ledger record that holds retention periods or describes a partner organisation.
 type setting struct {
 	Name  string `json:"name"`
 	Value []byte `json:"value"`

@@ -57,6 +57,7 @@ func Replay(
 		{"restore retention periods", r.restoreSettings},
 		{"restore legal holds", r.restoreHolds},
 		{"remove providers and domains", r.removeLoginSources},
+		{"restore partners", r.restorePartners},
 		{"separate linked files", r.moveLinks},
 		{"revoke links", r.restrictLinks},
 		{"remove predecessors from links", r.removeReassignedRecipients},

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -49,6 +50,7 @@ func sources() []source {
 		{prefix: authz.ProviderPrefix(), summaryLines: inventoryOf(providers)},
 		{prefix: authz.DomainPrefix(), summaryLines: inventoryOf(domains)},
 		{prefix: auditlog.ErasedPrefix, recordLines: erasureLines},
+		{prefix: partners.RecordPrefix, recordLines: partnerLines},
 	}
 
 	for _, s := range settings() {

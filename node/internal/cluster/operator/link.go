@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 )
 
 // GrantNamed returns the ID of a grant, the record behind a download link. text is either the link, which may have
@@ -34,11 +35,13 @@ func (o Operator) GrantNamed(text string) (authz.GrantID, error) {
 	return claims.Grant, nil
 }
 
-// TokenOf extracts the token from a link of the form /a/{cid}/{token}/{name} or /m/{token}.
+// TokenOf extracts the token from a link of the form /a/{cid}/{token}/{name} or /m/{token}, with or without the
+// prefix that it has at a partner.
 func TokenOf(link string) (authz.Token, error) {
 	u, err := url.Parse(textinput.Link(link))
 	if err == nil {
-		parts := strings.Split(strings.TrimPrefix(u.EscapedPath(), "/"), "/")
+		_, linkPath := linktypes.CutPartner(u.EscapedPath())
+		parts := strings.Split(strings.TrimPrefix(linkPath, "/"), "/")
 		switch {
 		case parts[0] == "m" && len(parts) == 2:
 			return authz.Token(parts[1]), nil

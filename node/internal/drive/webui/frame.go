@@ -54,11 +54,15 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 		link("/drive/trash", "trash", v.T("drive.place.trash")),
 	}
 
+	if p.config.HasPartners != nil && p.config.HasPartners() {
+		v.Settings = append(v.Settings, link("/open", "link", v.T("nav.open_link")))
+	}
 	if caller.May(authz.List, authz.AllAccounts) {
 		v.Settings = append(v.Settings, link("/people", "people", v.T("nav.users")))
 	}
 	if caller.May(authz.List, authz.Nodes) {
 		v.Settings = append(v.Settings, link("/health", "check", v.T("nav.health")))
+		v.Settings = append(v.Settings, link("/partners", "people", v.T("partners.title")))
 	}
 	if caller.May(authz.Get, authz.AuditLog) {
 		v.Settings = append(v.Settings, link("/audit", "list", v.T("nav.audit")))

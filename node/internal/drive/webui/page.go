@@ -34,6 +34,8 @@ type Config struct {
 	Shared   api.SharedFolders
 	Senders  func(context.Context, authtypes.Caller) (apitypes.Senders, error)
 	Previews *preview.Previews
+	// HasPartners, if set, reports whether to offer the page that opens a partner organisation's link.
+	HasPartners func() bool
 	// Edit starts an office editing session.
 	Edit func(ctx context.Context, caller authtypes.Caller, file string) (path string, err error)
 	// Authenticate authenticates a request.

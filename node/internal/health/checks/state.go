@@ -54,6 +54,7 @@ type State struct {
 
 	Unmanaged []UnmanagedFolder
 	Mixed     MixedCluster
+	Partners  []apitypes.Partner
 }
 
 const (
@@ -70,6 +71,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	findings = append(findings, s.lostData(), s.sharedFolders())
 	findings = append(findings, s.disks()...)
 	findings = append(findings, s.Mixed.findings()...)
+	findings = append(findings, s.partners()...)
 
 	if s.JournalFailure != nil {
 		findings = append(findings, subject{check: "revocation journal"}.finding(apitypes.Failure,

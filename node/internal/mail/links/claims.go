@@ -58,12 +58,18 @@ type LoginPayload struct {
 	replication.Unknown
 }
 
-// verifiedAddresses returns the addresses in the request's proof, and the proof's expiry. Package authz decides whether
-// they give access.
+// verifiedAddresses returns the addresses in the request's proof and those that a partner vouches for, and when their
+// verification expires. Package authz decides whether they give access.
 func (l Library) verifiedAddresses(r linktypes.Request) (addresses []authz.Address, until time.Time) {
 	p, until := l.readProof(r)
 	for _, a := range p.Addresses {
 		addresses = append(addresses, authz.Address(a))
+	}
+	if r.Through != nil {
+		if len(addresses) == 0 {
+			until = l.Core.Cluster.Clock().Add(SessionProofTTL)
+		}
+		addresses = append(addresses, r.Through.Vouched...)
 	}
 	return addresses, until
 }
@@ -74,7 +80,7 @@ func (l Library) readProof(r linktypes.Request) (valid ProofPayload, until time.
 	if r.Proof == "" {
 		return valid, until
 	}
-	until, err := l.Core.Cluster.Sealer().ReadUntil(ProofPurpose, r.Proof, &p)
+	until, err := l.Core.Cluster.Sealer().ReadUntil(purposeFor(ProofPurpose, r), r.Proof, &p)
 	if err != nil {
 		return valid, until
 	}
@@ -100,7 +106,7 @@ func (l Library) readClaim(r linktypes.Request) (c ClaimPayload, until time.Time
 	if r.Claim == "" {
 		return c, until, false
 	}
-	until, err := l.Core.Cluster.Sealer().ReadUntil(ClaimPurpose, r.Claim, &c)
+	until, err := l.Core.Cluster.Sealer().ReadUntil(purposeFor(ClaimPurpose, r), r.Claim, &c)
 	return c, until, err == nil
 }
 
@@ -157,13 +163,13 @@ func (l Library) Take(ctx context.Context, r linktypes.Request) (string, error) 
 		until = verifiedUntil // otherwise a claim could be renewed forever
 	}
 
-	use := newUse(&decision.Grant, recipient)
+	use := newUse(r, &decision.Grant, recipient)
 	use.Opened = 1
 	use.OpenedFirst = l.Core.Cluster.Now()
 	use.OpenedLast = use.OpenedFirst
 	l.Core.uses.record(decision.Grant.ID, decision.File.File, use)
 
-	return l.Core.Cluster.Sealer().Write(ClaimPurpose, until, ClaimPayload{
+	return l.Core.Cluster.Sealer().Write(purposeFor(ClaimPurpose, r), until, ClaimPayload{
 		Grant:   decision.Grant.ID[:],
 		File:    string(decision.File.File),
 		Address: string(recipient),
@@ -201,7 +207,7 @@ func (l Library) Delivered(r linktypes.Request, o *linktypes.Opened) {
 	}
 
 	recipient, _ := l.verifiedRecipient(r, &decision)
-	use := newUse(&decision.Grant, recipient)
+	use := newUse(r, &decision.Grant, recipient)
 	if o.Claimed {
 		use.Downloads = 1
 		use.DownloadLast = l.Core.Cluster.Now()
@@ -225,7 +231,7 @@ func (l Library) deliveredMessage(r linktypes.Request) {
 	}
 
 	for _, f := range decision.Files {
-		use := newUse(&decision.Grant, recipient)
+		use := newUse(r, &decision.Grant, recipient)
 		use.Downloads = 1
 		use.DownloadLast = l.Core.Cluster.Now()
 		l.Core.uses.record(decision.Grant.ID, f.File, use)
@@ -233,7 +239,10 @@ func (l Library) deliveredMessage(r linktypes.Request) {
 }
 
 // newUse returns an empty usage record for a recipient of g, or for an anonymous user if recipient is empty.
-func newUse(g *authz.Grant, recipient authz.Address) (u authz.Use) {
+func newUse(r linktypes.Request, g *authz.Grant, recipient authz.Address) (u authz.Use) {
+	if r.Through != nil {
+		u.Through = r.Through.Partner
+	}
 	if recipient != "" {
 		u.Recipient = authz.RecipientHash(g.ID, recipient)
 	}

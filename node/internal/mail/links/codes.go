@@ -70,7 +70,7 @@ func (l Library) AskCode(ctx context.Context, r linktypes.Request, input string,
 	case l.Core.Codes <- req:
 	default: // drop silently: only real recipients fill the queue, so an error would reveal one
 	}
-	return l.Core.Cluster.Sealer().Write(CodeRequestPurpose, req.At.Add(mailbox.CodeRequestLifetime),
+	return l.Core.Cluster.Sealer().Write(purposeFor(CodeRequestPurpose, r), req.At.Add(mailbox.CodeRequestLifetime),
 		mailbox.CodeRequest{ID: req.ID[:], Address: string(req.To), At: req.At})
 }
 
@@ -220,7 +220,7 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 // reveal whether the attempt was counted.
 func (l Library) TryCode(ctx context.Context, r linktypes.Request, cookie, input string) (string, error) {
 	var request mailbox.CodeRequest
-	err := l.Core.Cluster.Sealer().Read(CodeRequestPurpose, cookie, &request)
+	err := l.Core.Cluster.Sealer().Read(purposeFor(CodeRequestPurpose, r), cookie, &request)
 	if err != nil || len(request.ID) != codeRequestIDLength || len(input) > maxCodeInput {
 		return "", authz.ErrNoSuchCode
 	}
@@ -323,7 +323,7 @@ func (l Library) IssueProof(r linktypes.Request, newAddresses ...authz.Address) 
 		p.Addresses = append(p.Addresses, string(a))
 		p.At = append(p.At, now.UnixMilli())
 	}
-	return l.Core.Cluster.Sealer().Write(ProofPurpose, until, p)
+	return l.Core.Cluster.Sealer().Write(purposeFor(ProofPurpose, r), until, p)
 }
 
 // isLongCode reports whether input is the address's long code for today or yesterday.

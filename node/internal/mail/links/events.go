@@ -113,6 +113,9 @@ func (l *Links) auditDenied(r linktypes.Request, err error) {
 
 // describeLink adds a link's grant, file and verified recipient to an audit event, as far as the ledger still has them.
 func (l *Links) describeLink(e *audit.Event, r linktypes.Request) {
+	if r.Through != nil {
+		e.About = "through " + r.Through.Partner
+	}
 	claims, err := authz.VerifySignature(r.Token, l.Cluster.SigningKeys)
 	if err != nil {
 		return

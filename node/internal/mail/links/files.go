@@ -412,13 +412,13 @@ func SpaceOf(tx *replication.Tx, id authz.AccountID) (s apitypes.Space, err erro
 	return s, err
 }
 
-// IsOwnLink reports whether a URL points to this cluster's files server and has a token that the cluster signed. The
-// link need not still be active.
+// IsOwnLink reports whether a URL points to this cluster's files server, or to a partner's, and has a token that the
+// cluster signed. The link need not still be active.
 func (l *Links) IsOwnLink(link string) bool {
 	u, err := url.Parse(link)
 	origins, _ := l.Cluster.PublicNames()
 	sameHost := func(origin *url.URL) bool { return strings.EqualFold(u.Host, origin.Host) }
-	if err != nil || !slices.ContainsFunc(append(origins, l.Origin()), sameHost) {
+	if err != nil || !slices.ContainsFunc(append(origins, l.Origin()), sameHost) && !l.isAtPartner(link) {
 		return false
 	}
 

@@ -182,6 +182,7 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 		opened.MediaType = v.MediaType
 		opened.Root = v.Root.String()
 		opened.Content = l.contentOf(v)
+		opened.RootKey = l.keyOf(v)
 		return opened, nil
 	}
 
@@ -212,12 +213,23 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 	return opened, nil
 }
 
+// keyOf returns a function that decrypts a version's root key on demand.
+func (l Library) keyOf(v drive.Version) func() ([32]byte, error) {
+	return func() ([32]byte, error) {
+		key, err := v.RootKey(l.Core.Cluster.Keys)
+		if err != nil {
+			return key, fmt.Errorf("%w: %w", errkind.ErrUnavailable, err) // nodes that hold the key can serve it
+		}
+		return key, nil
+	}
+}
+
 // contentOf returns a function that opens a version's content on demand.
 func (l Library) contentOf(v drive.Version) func(context.Context) (io.ReadSeekCloser, error) {
 	return func(ctx context.Context) (io.ReadSeekCloser, error) {
-		key, err := v.RootKey(l.Core.Cluster.Keys)
+		key, err := l.keyOf(v)()
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", errkind.ErrUnavailable, err) // nodes that hold the key can serve it
+			return nil, err
 		}
 		return l.Core.Blobs.Open(ctx, v.Root, key)
 	}
@@ -263,6 +275,8 @@ func (l Library) archive(r linktypes.Request) (files []linktypes.ArchiveFile, er
 					return err
 				}
 				f.Content = l.contentOf(v)
+				f.Root = v.Root.String()
+				f.RootKey = l.keyOf(v)
 			}
 			files = append(files, f)
 		}

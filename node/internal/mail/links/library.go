@@ -380,6 +380,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 		Sent:      decision.Sent,
 		Expires:   linkExpiry(decision.Claims, decision.Grant),
 		Modified:  version.Created,
+		RootKey:   func() ([32]byte, error) { return key, nil },
 		Content: func(ctx context.Context) (io.ReadSeekCloser, error) {
 			return l.Core.Blobs.Open(ctx, version.Root, key)
 		},

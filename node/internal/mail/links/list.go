@@ -333,6 +333,7 @@ func describeFile(
 	for _, u := range uses.By {
 		use := apitypes.LinkUse{
 			Who:        addressOf[u.Recipient],
+			Through:    u.Through,
 			Opened:     int(u.Opened),
 			OpenedAt:   u.OpenedLast,
 			Downloaded: int(u.Downloads),

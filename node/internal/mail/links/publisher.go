@@ -94,12 +94,18 @@ func (p Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.S
 		return mailgw.Links{}, GrantError(err)
 	}
 
+	if !s.Incoming {
+		if err := p.Core.routeThroughPartners(links.allLinks, s.Recipients); err != nil {
+			return mailgw.Links{}, mailbox.MailError(err)
+		}
+	}
+
 	language := p.Core.Mailboxes.LanguageOf(sharing.Sending.Account)
 	toMailLinks := func(l Issued) mailgw.Links {
 		return mailgw.Links{Landing: l.Landing, Files: l.Files, Grant: l.Grant, Lang: language}
 	}
 	if !s.Each {
-		return toMailLinks(links.Issued), nil
+		return toMailLinks(links.allLinks[0]), nil
 	}
 	var perRecipient mailgw.Links
 	for _, link := range links.allLinks {

@@ -57,6 +57,12 @@ const (
 	LinksOpened        = "links.opened" // links were enabled again after a restore
 
 	AccountOffboarded = "account.offboarded" // disabled, and its files and managed folders given to a colleague
+
+	PartnerAdded       = "partner.added"
+	PartnerChanged     = "partner.changed"
+	PartnerConfirmed   = "partner.confirmed" // both sides have added each other
+	PartnerKeysRotated = "partner.keys_rotated"
+	PartnerRemoved     = "partner.removed" // by either side
 )
 
 // Prefix is the prefix of the events' ledger keys: w x <microseconds, 8 bytes> <random, 8 bytes>.

@@ -24,4 +24,8 @@ const (
 	LoginSucceeded     = "login.begun"     // a browser logged in
 	LoginChanged       = "login.changed"   // a user changed their own credentials
 	LoginRefused       = "login.refused"   // a login failed; only counted
+
+	PartnerApproved   = "partner.approved"   // a partner was allowed to read one of our files
+	PartnerDownloaded = "partner.downloaded" // a partner's file was downloaded through this node
+	PartnerRefused    = "partner.refused"    // a partner's request broke the rules of the protocol
 )

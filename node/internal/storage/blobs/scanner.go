@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -226,23 +227,38 @@ func (svc *Service) AwaitScan(ctx context.Context, sent authz.Sending, number in
 	case <-svc.Lifecycle.Context().Done():
 		return fmt.Errorf("%w: this node is shutting down", errkind.ErrNotScanned)
 	}
-	return svc.applyScanPolicy(ctx, sent, job, &errkind.FileError{Number: number, File: name})
+	event := audit.Event{
+		Account: string(sent.Account),
+		Sending: string(sent.ID),
+		Message: audit.MessageDigest(sent.MessageID),
+		Content: job.root.Bytes(),
+	}
+	return svc.applyScanPolicy(ctx, event, job, &errkind.FileError{Number: number, File: name})
+}
+
+// ScanStream scans content that is not in the store, and returns an error if it must not be served. event describes the
+// content for the audit log. hasVerdict is false if clamd gave none. A scanner must be configured.
+func (svc *Service) ScanStream(ctx context.Context, r io.Reader, name string, event audit.Event) (hasVerdict bool, err error) {
+	verdict, err := svc.Scanner.clamd.Scan(ctx, r)
+	if ctx.Err() != nil {
+		return false, context.Cause(ctx)
+	}
+	if err != nil && !errors.Is(err, scan.ErrUnavailable) { // reading r failed
+		return false, err
+	}
+	job := &scanJob{verdict: verdict, err: err}
+	return job.err == nil, svc.applyScanPolicy(ctx, event, job, &errkind.FileError{Number: 1, File: name})
 }
 
 // applyScanPolicy decides whether a file may be shared, given its finished scan. It records an audit event for a file
 // that is infected, was not scanned completely, or is let through unscanned. If the verdict rules the file out, it
 // returns fileErr with the reason filled in.
 func (svc *Service) applyScanPolicy(
-	ctx context.Context, sent authz.Sending, job *scanJob, fileErr *errkind.FileError,
+	ctx context.Context, event audit.Event, job *scanJob, fileErr *errkind.FileError,
 ) error {
-	event := audit.Event{
-		Act:     adminlog.FileUnscanned,
-		Account: string(sent.Account),
-		Sending: string(sent.ID),
-		Message: audit.MessageDigest(sent.MessageID),
-		Content: job.root.Bytes(),
-		Outcome: "let through",
-	}
+	origin := event.About
+	event.Act = adminlog.FileUnscanned
+	event.Outcome = "let through"
 	var allow bool
 	switch {
 	case job.err != nil:
@@ -265,10 +281,13 @@ func (svc *Service) applyScanPolicy(
 		return nil
 	}
 
+	if origin != "" {
+		event.About = origin + ": " + event.About
+	}
 	event.About = textinput.Truncate(event.About, adminlog.MaxDetailLength)
 	if !allow {
 		event.Outcome = "refused"
-		svc.Cluster.Log.WarnContext(ctx, "file rejected by the virus scan", "account", sent.Account, "sending", sent.ID,
+		svc.Cluster.Log.WarnContext(ctx, "file rejected by the virus scan", "account", event.Account, "sending", event.Sending,
 			"file", fileErr.File, "why", fileErr.Why)
 		svc.RecordEvent(event)
 		return fileErr

@@ -11,6 +11,11 @@ import { formatList, formatRelativeDate, t } from './format'
 const recipientsText = (link: Link) => formatList(link.to) || t('drive.links.anyone')
 
 function usageText(usage: LinkUsage) {
+  const activity = activityText(usage)
+  return usage.through ? t('drive.links.through', { activity, partner: usage.through }) : activity
+}
+
+function activityText(usage: LinkUsage) {
   if (usage.downloaded_at) return t('drive.links.downloaded', { date: formatRelativeDate(usage.downloaded_at) })
   return usage.opened
     ? t('drive.links.opened', { date: formatRelativeDate(usage.opened_at) })

@@ -110,6 +110,8 @@ export interface Version {
 /** One recipient's use of a link. A download starts from the link's page; a fetch requests the file directly. */
 export interface LinkUsage {
   who: string
+  /** The partner organisation that served the file, if any. */
+  through?: string
   opened: number
   opened_at: string
   downloaded_at?: string

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/gateway"
+	"github.com/valise-mail/valise/node/internal/federation/issuer"
+	"github.com/valise-mail/valise/node/internal/federation/partnerweb"
+	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/federation/relay"
+	"github.com/valise-mail/valise/node/internal/federation/trust"
+)
+
+// partnerCacheDir is the subdirectory of the data directory that holds the cached blocks of partners' files.
+const partnerCacheDir = "partners"
+
+// federation holds the components for partner organisations.
+type federation struct {
+	registry *trust.Registry
+	relay    *relay.Relay
+	issuer   *issuer.Server
+}
+
+// wireFederation creates the components for partner organisations.
+func (n *Node) wireFederation(c Config) {
+	registry := &trust.Registry{
+		Cluster:    n.cluster,
+		Network:    protocol.Network{Dial: c.dial, Roots: c.Seams.Roots},
+		Origin:     n.filesOrigin,
+		OwnDomains: append([]string{c.Organisation}, c.Mail.Internal...),
+		Restoring:  n.links.AreClosed,
+	}
+	transfers := n.servers.budget.partnerTransfers()
+	n.federation = federation{
+		registry: registry,
+		issuer:   issuer.New(issuer.Config{Registry: registry, Links: n.links, MaxStreams: transfers}),
+		relay: relay.New(relay.Config{
+			Registry:   registry,
+			Blobs:      n.blobs,
+			AuditLog:   n.auditLog,
+			CacheDir:   c.fs().PathJoin(c.Dir, partnerCacheDir),
+			CacheSize:  int64(c.Store.PartnerCacheSize),
+			LowOnSpace: c.tooFullForPartnerCache,
+			OpenFiles:  transfers,
+		}),
+	}
+}
+
+// tooFullForPartnerCache keeps the caches well away from the reserve, so that they never cause an upload to fail.
+func (c *Config) tooFullForPartnerCache() bool {
+	const minMargin = 64 << 20
+	free, err := c.freeSpace()
+	return err == nil && free < int64(c.Store.Reserve+max(c.Store.Reserve, minMargin))
+}
+
+func (n *Node) startFederation(context.Context) error {
+	n.lifecycle.AddCloser("partners", n.federation.registry)
+	n.lifecycle.AddCloser("partners' links", n.federation.relay)
+	n.lifecycle.Start("partners", n.federation.registry.Run)
+	n.lifecycle.Start("partners' caches", n.federation.relay.Run)
+	return nil
+}
+
+// mount adds the routes for partners to the files server. config is that server's configuration.
+func (f federation) mount(files *gateway.Gateway, config gateway.Config) {
+	partnerLinks := &partnerweb.Links{Registry: f.registry, Relay: f.relay, Base: config, Own: files}
+	if config.LogIn != nil {
+		partnerLinks.AppURL = &url.URL{Scheme: config.LogIn.Scheme, Host: config.LogIn.Host}
+	}
+	files.Mount(linktypes.PartnerPrefix, partnerLinks)
+	files.Mount(protocol.PathPrefix, f.issuer)
+	files.Mount(protocol.KeyDocumentPath, http.HandlerFunc(f.issuer.ServeKeyDocument))
+}

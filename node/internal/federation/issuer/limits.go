@@ -1,0 +1,133 @@
+package issuer
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/federation/protocol"
+)
+
+// Limits for one partner at one node.
+const (
+	requestsPerSecond = 500
+	checksPerSecond   = 100
+	maxCalls          = 16 // concurrent requests, apart from the kinds below
+	maxBatches        = 4  // concurrent checks and reports
+	maxArchives       = 1  // concurrent recursive listings
+
+	maxWaiting  = 64 // requests that wait for one kind of slot
+	slotTimeout = 5 * time.Second
+)
+
+var errRateLimited = fmt.Errorf("%w: too many requests", linktypes.ErrBusy)
+
+// partnerLimits bounds the resources that one partner can use. Partners share none of them. Checks and reports have
+// their own limits, so that new downloads cannot interrupt running ones.
+type partnerLimits struct {
+	requestRate, batchRate            *rate.Limiter
+	afterEnd                          *rate.Limiter // for requests after the partnership has ended
+	calls, batches, archives, streams *slots
+	nonces                            nonceSet
+}
+
+func newPartnerLimits(maxStreams int) *partnerLimits {
+	return &partnerLimits{
+		requestRate: rate.NewLimiter(requestsPerSecond, 2*requestsPerSecond),
+		batchRate:   rate.NewLimiter(checksPerSecond, 2*checksPerSecond),
+		afterEnd:    rate.NewLimiter(5, 50),
+		calls:       newSlots(maxCalls),
+		batches:     newSlots(maxBatches),
+		archives:    newSlots(maxArchives),
+		streams:     newSlots(maxStreams),
+	}
+}
+
+// admit checks an authenticated request against the limits, and returns the pool in which it now holds a slot.
+func (l *partnerLimits) admit(ctx context.Context, op protocol.Operation, nonce string) (*slots, error) {
+	limiter, pool := l.requestRate, l.calls
+	switch op {
+	case protocol.OpCheck, protocol.OpReport:
+		limiter, pool = l.batchRate, l.batches
+	case protocol.OpArchive:
+		pool = l.archives
+	case protocol.OpBlocks, protocol.OpMessage:
+		pool = l.streams
+	}
+	if err := l.nonces.add(nonce, limiter); err != nil {
+		return nil, err
+	}
+	return pool, pool.acquire(ctx)
+}
+
+// slots is a semaphore with a bounded queue.
+type slots struct {
+	held    chan struct{}
+	waiting atomic.Int32
+}
+
+func newSlots(n int) *slots { return &slots{held: make(chan struct{}, n)} }
+
+func (s *slots) acquire(ctx context.Context) error {
+	defer s.waiting.Add(-1)
+	if s.waiting.Add(1) > maxWaiting {
+		return errRateLimited
+	}
+	select {
+	case s.held <- struct{}{}:
+		return nil
+	case <-time.After(slotTimeout):
+		return linktypes.ErrBusy
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *slots) release() { <-s.held }
+
+// contended reports whether a request is waiting for a slot.
+func (s *slots) contended() bool { return s.waiting.Load() > 0 && len(s.held) == cap(s.held) }
+
+// nonceLifetime is the length of the period in which one signature is valid.
+const nonceLifetime = 2*protocol.MaxClockSkew + time.Second
+
+// A nonceSet remembers each nonce for at least nonceLifetime.
+type nonceSet struct {
+	mu                sync.Mutex // guards the fields below
+	current, previous map[nonceDigest]struct{}
+	rotated           time.Time
+}
+
+type nonceDigest [12]byte
+
+// add records a nonce if it is new and limiter allows it. The limiter thus bounds the size of the set, and replays do
+// not use up the partner's rate.
+func (n *nonceSet) add(nonce string, limiter *rate.Limiter) error {
+	sum := sha256.Sum256([]byte(nonce))
+	digest := nonceDigest(sum[:])
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if time.Since(n.rotated) > nonceLifetime {
+		n.previous = n.current
+		n.current = map[nonceDigest]struct{}{}
+		n.rotated = time.Now()
+	}
+
+	_, inCurrent := n.current[digest]
+	_, inPrevious := n.previous[digest]
+	if inCurrent || inPrevious {
+		return protocol.ErrReplayed
+	}
+	if !limiter.Allow() {
+		return errRateLimited
+	}
+	n.current[digest] = struct{}{}
+	return nil
+}

@@ -1,0 +1,130 @@
+package relay
+
+import (
+	"crypto/sha256"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/mail/links"
+)
+
+// This file validates a partner's responses. Their values end up in headers, cookies, pages and archives.
+
+const maxTextLength = 320 // of a sender or a media type, in bytes
+
+var opaquePattern = regexp.MustCompile(`^[A-Za-z0-9_-]*$`)
+
+// opaqueOrEmpty returns value if it has the form of a claim, proof, challenge or ticket.
+func opaqueOrEmpty(value string) string {
+	if len(value) > protocol.MaxOpaque || !opaquePattern.MatchString(value) {
+		return ""
+	}
+	return value
+}
+
+// parseRoot returns cid.Undef unless text is a canonical CID with a SHA-256 hash.
+func parseRoot(text string) cid.Cid {
+	root, err := cid.Cast(links.RootOf(text))
+	if err != nil || root.Prefix().MhType != multihash.SHA2_256 || root.Prefix().MhLength != sha256.Size {
+		return cid.Undef
+	}
+	return root
+}
+
+func validSize(size int64) bool { return size >= 0 && size <= protocol.MaxFileSize }
+
+// validName reports whether a name stays inside its folder, even if it is extracted from an archive on Windows.
+func validName(name string) bool {
+	escapesOnWindows := strings.HasPrefix(name, `\`) || slices.Contains(strings.Split(name, `\`), "..")
+	return filename.Check(name) == nil && !escapesOnWindows
+}
+
+func validEntry(e protocol.Entry) bool { return validSize(e.Size) && validName(e.Name) }
+
+// validArchiveEntry is like validEntry, for an entry whose name is a path.
+func validArchiveEntry(e protocol.Entry) bool {
+	if !validSize(e.Size) || len(e.Name) > protocol.MaxPath {
+		return false
+	}
+	for name := range strings.SplitSeq(e.Name, "/") {
+		if !validName(name) {
+			return false
+		}
+	}
+	return e.Folder || e.Access != nil && parseRoot(e.Root).Defined()
+}
+
+// plausibleTime returns t, or zero if it cannot be written as an RFC 3339 timestamp.
+func plausibleTime(t time.Time) time.Time {
+	if t = t.UTC(); t.Year() < 1 || t.Year() > 9999 {
+		return time.Time{}
+	}
+	return t
+}
+
+// convertFile returns an Opened without the functions that read content.
+func convertFile(file protocol.File) (*linktypes.Opened, error) {
+	if !validSize(file.Size) || !parseRoot(file.Root).Defined() {
+		return nil, protocol.Invalidf("the file has an invalid size or CID")
+	}
+	opened := &linktypes.Opened{
+		Name:      authz.CleanName(file.Name),
+		MediaType: textinput.Truncate(file.MediaType, maxTextLength),
+		Size:      file.Size,
+		Root:      file.Root,
+		AsSent:    file.AsSent,
+		Newest:    file.Newest,
+		Pinned:    file.Pinned,
+		Withdrawn: file.Withdrawn,
+		Limited:   file.Limited,
+		Left:      max(file.DownloadsLeft, 0),
+		Claimed:   file.Claimed,
+		PassOn:    file.Reshareable,
+		Inside:    file.InFolder,
+		Message:   file.HasMessage,
+		Sender:    textinput.Truncate(file.Sender, maxTextLength),
+		Sent:      plausibleTime(file.Sent),
+		Expires:   plausibleTime(file.Expires),
+		Modified:  plausibleTime(file.Modified),
+	}
+	if !file.Folder {
+		return opened, nil
+	}
+
+	opened.Folder = &linktypes.Folder{Next: textinput.Truncate(file.Next, protocol.MaxPath)}
+	for _, e := range file.Entries {
+		if !validEntry(e) {
+			return nil, protocol.Invalidf("the folder has an invalid entry")
+		}
+		entry := linktypes.FolderEntry{Name: e.Name, Folder: e.Folder, Size: e.Size, Changed: plausibleTime(e.Modified)}
+		opened.Folder.Entries = append(opened.Folder.Entries, entry)
+	}
+	return opened, nil
+}
+
+func convertLanding(response protocol.Landing) (*linktypes.Landing, error) {
+	landing := &linktypes.Landing{
+		Sender:  textinput.Truncate(response.Sender, maxTextLength),
+		Sent:    plausibleTime(response.Sent),
+		Expires: plausibleTime(response.Expires),
+		Limited: response.Limited,
+		Message: response.HasMessage,
+	}
+	for _, e := range response.Entries {
+		if !validEntry(e) || !parseRoot(e.Root).Defined() {
+			return nil, protocol.Invalidf("the message has an invalid file")
+		}
+		landing.Files = append(landing.Files, linktypes.LandingFile{CID: e.Root, Name: e.Name, Size: e.Size, Folder: e.Folder})
+	}
+	return landing, nil
+}

@@ -1,0 +1,278 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/fdpool"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/federation/blockcache"
+	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/federation/trust"
+)
+
+const (
+	maxCalls        = 16 // concurrent calls to one partner, apart from checks, reports and streams
+	maxWaitingCalls = 64
+)
+
+// A Library implements gateway.Library for the links of one partner. All its limits apply to that partner alone, so a
+// partner that stalls holds up only its own links.
+type Library struct {
+	// Files limits the files that are open for reading.
+	Files *fdpool.Limit
+
+	relay    *Relay
+	peer     *trust.Peer
+	tasks    *tasks
+	cache    *blockcache.Cache
+	leases   *leases
+	scans    *scans
+	messages *lru.Cache[string, *messagePins]
+	reports  chan protocol.Report
+
+	callSlots, archiveSlots, prefetchSlots chan struct{}
+	pendingCalls                           atomic.Int32
+}
+
+func newLibrary(r *Relay, peer *trust.Peer) *Library {
+	l := &Library{
+		Files: fdpool.NewLimit(r.config.OpenFiles),
+		relay: r,
+		peer:  peer,
+		tasks: newTasks(),
+		cache: blockcache.New(blockcache.Config{
+			FS:         r.cluster.FS,
+			Dir:        r.cacheDir(peer.ID),
+			MaxSize:    r.config.CacheSize,
+			LowOnSpace: r.config.LowOnSpace,
+		}),
+		reports:       make(chan protocol.Report, maxPendingReports),
+		callSlots:     make(chan struct{}, maxCalls),
+		archiveSlots:  make(chan struct{}, 1),
+		prefetchSlots: make(chan struct{}, prefetchFiles),
+	}
+	l.messages, _ = lru.New[string, *messagePins](maxPinnedMessages) // it fails only if the size is not positive
+	l.leases = newLeases(l.checkLinks)
+	l.scans = newScans(l)
+	l.tasks.start(l.leases.run)
+	l.tasks.start(l.sendReports)
+	return l
+}
+
+// Open implements gateway.Library.
+func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Opened, error) {
+	link, err := l.verifiedLink(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	var file protocol.File
+	request := protocol.OpenRequest{Link: link, After: strings.ToValidUTF8(r.After, ""), WantKey: r.ForDownload}
+	approved := approval{requested: time.Now()}
+	if err := l.call(ctx, protocol.OpOpen, request, &file); err != nil {
+		return nil, err
+	}
+	approved.received = time.Now()
+
+	opened, err := convertFile(file)
+	if err != nil {
+		return nil, err
+	}
+	isMessage := r.Version == linktypes.Message
+	switch {
+	case isMessage && (file.Folder || file.Size > maxMessageSize):
+		return nil, protocol.Invalidf("the original message is a folder or too large")
+	case file.Folder:
+		opened.Folder.All = func() ([]linktypes.ArchiveFile, error) { return l.archive(ctx, r) }
+		return opened, nil
+	}
+
+	d := &download{library: l, request: r, approved: approved, name: opened.Name}
+	if isMessage {
+		d.content = l.newMessage(r, file)
+	} else {
+		d.content = &blob{library: l, request: r, root: parseRoot(file.Root), size: file.Size, access: file.Access}
+	}
+	opened.Content = d.open
+	opened.Scan = d.scan
+	return opened, nil
+}
+
+// Landing implements gateway.Library.
+func (l *Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.Landing, error) {
+	link, err := l.verifiedLink(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	var landing protocol.Landing
+	if err := l.call(ctx, protocol.OpLanding, link, &landing); err != nil {
+		return nil, err
+	}
+	return convertLanding(landing)
+}
+
+// Still implements gateway.Library. It answers from memory.
+func (l *Library) Still(_ context.Context, r linktypes.Request) error { return l.leases.check(r) }
+
+// Take implements gateway.Library.
+func (l *Library) Take(ctx context.Context, r linktypes.Request) (claim string, err error) {
+	link, err := l.verifiedLink(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	return l.callForOpaque(ctx, protocol.OpClaim, link)
+}
+
+// AskCode implements gateway.Library. The partner sends the email.
+func (l *Library) AskCode(ctx context.Context, r linktypes.Request, address string, lang i18n.Lang) (string, error) {
+	link, err := l.verifiedLink(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	request := protocol.AskCodeRequest{Link: link, Address: strings.ToValidUTF8(address, ""), Language: string(lang)}
+	return l.callForOpaque(ctx, protocol.OpAskCode, request)
+}
+
+// TryCode implements gateway.Library.
+func (l *Library) TryCode(ctx context.Context, r linktypes.Request, challenge, code string) (string, error) {
+	link, err := l.verifiedLink(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	proof := parseProof(r.Proof)
+	proof.fromIssuer, err = l.callForOpaque(ctx, protocol.OpTryCode, protocol.TryCodeRequest{
+		Link:      link,
+		Challenge: opaqueOrEmpty(challenge),
+		Code:      strings.ToValidUTF8(code, ""),
+		Remember:  r.Remember,
+	})
+	return proof.String(), err
+}
+
+// verifiedLink is like link, but first checks the token's signature and expiry. Forged and expired tokens, and those of
+// other organisations, are therefore never sent to the partner.
+func (l *Library) verifiedLink(ctx context.Context, r linktypes.Request) (protocol.Link, error) {
+	link, err := l.link(r)
+	if err != nil {
+		return link, err
+	}
+	_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.cluster.LinkTime())
+	if errors.Is(err, authz.ErrUnknownKey) {
+		if err := l.withSlot(ctx, l.callSlots, l.peer.RefreshKeys); err != nil {
+			return link, err
+		}
+		_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.cluster.LinkTime())
+	}
+	if errors.Is(err, authz.ErrExpired) {
+		err = fmt.Errorf("%w: %w", linktypes.ErrLinkInactive, err)
+	}
+	return link, err
+}
+
+// link converts a reader's request for the partner. It fails if the partnership has ended.
+func (l *Library) link(r linktypes.Request) (protocol.Link, error) {
+	if l.relay.config.Registry.Restoring() {
+		return protocol.Link{}, linktypes.ErrRestoring
+	}
+	record, err := l.peer.Record()
+	if err != nil {
+		return protocol.Link{}, err
+	}
+	if len(r.CID)+len(r.Name) > protocol.MaxPath || !utf8.ValidString(r.CID) || !utf8.ValidString(r.Name) {
+		return protocol.Link{}, authz.ErrInvalidAccess
+	}
+
+	proof := parseProof(r.Proof)
+	return protocol.Link{
+		Token:   r.Token,
+		CID:     r.CID,
+		Name:    r.Name,
+		Version: r.Version,
+		Claim:   opaqueOrEmpty(r.Claim),
+		Proof:   opaqueOrEmpty(proof.fromIssuer),
+		Vouched: l.vouchedAddresses(record, proof),
+	}, nil
+}
+
+// call performs an operation for a reader.
+func (l *Library) call(ctx context.Context, op protocol.Operation, request, response any) error {
+	slots := l.callSlots
+	if op == protocol.OpArchive { // its response can take a lot of memory
+		slots = l.archiveSlots
+	}
+	return l.withSlot(ctx, slots, func(ctx context.Context) error {
+		err := l.peer.Client.Call(ctx, op, request, response)
+		switch {
+		case errors.Is(err, authz.ErrAccessDenied): // the token is genuine, so the reader may know more
+			return fmt.Errorf("%w: %w", linktypes.ErrLinkInactive, err)
+		case errors.Is(err, protocol.ErrEnded), errors.Is(err, protocol.ErrBadVouch):
+			_ = l.peer.Sync(ctx) // we have missed a notification; the reader's next attempt uses the updated record
+		}
+		return err
+	})
+}
+
+// withSlot runs fn while it holds one of the slots. It returns ErrBusy if too many callers are waiting.
+func (l *Library) withSlot(ctx context.Context, slots chan struct{}, fn func(context.Context) error) error {
+	defer l.pendingCalls.Add(-1)
+	if l.pendingCalls.Add(1) > maxCalls+maxWaitingCalls {
+		return linktypes.ErrBusy
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+		return fn(ctx)
+	case <-time.After(protocol.CallTimeout):
+		return linktypes.ErrBusy
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (l *Library) callForOpaque(ctx context.Context, op protocol.Operation, request any) (string, error) {
+	var response protocol.Opaque
+	if err := l.call(ctx, op, request, &response); err != nil {
+		return "", err
+	}
+	if opaqueOrEmpty(response.Value) == "" {
+		return "", protocol.Invalidf("the value for the browser is malformed")
+	}
+	return response.Value, nil
+}
+
+// checkLinks requests the partner's decisions on up to protocol.MaxBatch running downloads. It returns one result for
+// each.
+func (l *Library) checkLinks(ctx context.Context, requests []linktypes.Request) []error {
+	failAll := func(err error) []error { return slices.Repeat([]error{err}, len(requests)) }
+	var request protocol.CheckRequest
+	for _, r := range requests {
+		link, err := l.link(r)
+		if err != nil {
+			return failAll(err)
+		}
+		request.Links = append(request.Links, link)
+	}
+
+	var response protocol.CheckResponse
+	if err := l.peer.Client.Call(ctx, protocol.OpCheck, request, &response); err != nil {
+		return failAll(err)
+	}
+	if len(response.Codes) != len(requests) {
+		return failAll(protocol.Invalidf("it answered %d of %d checks", len(response.Codes), len(requests)))
+	}
+	var results []error
+	for _, code := range response.Codes {
+		results = append(results, protocol.ErrorOf(code))
+	}
+	return results
+}

@@ -1,0 +1,103 @@
+package relay
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+)
+
+const (
+	maxPendingReports = 1024
+	reportInterval    = 100 * time.Millisecond // between two batches
+	// finalReportTimeout is how long a node that shuts down keeps sending reports.
+	finalReportTimeout = time.Second
+)
+
+// Served records a download in our audit log, and reports it to the partner. It is used as gateway.Config.Served.
+func (l *Library) Served(
+	_ context.Context, r linktypes.Request, opened *linktypes.Opened, sent int64, whole bool, client netip.Addr,
+) {
+	log := l.relay.config.AuditLog
+	event := l.auditEvent(r)
+	event.Act = adminlog.PartnerDownloaded
+	event.Content = links.RootOf(opened.Root)
+	event.Bytes = sent
+	event.Client = log.ClientTag(client, l.relay.cluster.Clock())
+	event.Outcome = "part"
+	if whole {
+		event.Outcome = "whole"
+	}
+	log.RecordAggregated(event)
+	l.queueReport(r, protocol.Report{Bytes: sent, Whole: whole})
+}
+
+// Delivered implements gateway.Library.
+func (l *Library) Delivered(r linktypes.Request, _ *linktypes.Opened) {
+	l.queueReport(r, protocol.Report{Delivered: true})
+}
+
+// auditEvent returns an event that names the partner and its link, and the reader's account if they are logged in. The
+// link's ID is only part of the detail text, because the partner chooses it and could reuse one of ours.
+func (l *Library) auditEvent(r linktypes.Request) audit.Event {
+	event := audit.Event{Account: string(l.readLogin(parseProof(r.Proof)).Account), About: "from " + l.peer.Name}
+	if claims, err := authz.VerifySignature(r.Token, l.peer.LinkKeys); err == nil {
+		event.About += ", link " + claims.Grant.String()
+	}
+	return event
+}
+
+// queueReport drops the report if too many are waiting. The partner has already audited the release of the key.
+func (l *Library) queueReport(r linktypes.Request, report protocol.Report) {
+	link, err := l.link(r)
+	if err != nil {
+		return
+	}
+	report.Link = link
+	select {
+	case l.reports <- report:
+	default:
+	}
+}
+
+// sendReports sends the queued reports in batches, until shortly after ctx is done.
+func (l *Library) sendReports(ctx context.Context) {
+	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	context.AfterFunc(ctx, func() { time.AfterFunc(finalReportTimeout, cancel) })
+
+	for ctx.Err() == nil || len(l.reports) > 0 && sendCtx.Err() == nil {
+		select {
+		case report := <-l.reports:
+			batch := []protocol.Report{report}
+			for len(batch) < protocol.MaxBatch && len(l.reports) > 0 {
+				batch = append(batch, <-l.reports)
+			}
+			l.sendBatch(sendCtx, batch)
+			lifecycle.Sleep(ctx, reportInterval)
+		case <-ctx.Done():
+		}
+	}
+}
+
+// sendBatch retries for a while. If a response is lost, the partner counts the downloads twice, which is less harmful
+// than not at all.
+func (l *Library) sendBatch(ctx context.Context, batch []protocol.Report) {
+	_, err := retry(ctx, func() ([]byte, error) {
+		if _, err := l.peer.Record(); err != nil {
+			return nil, err
+		}
+		return nil, l.peer.Client.Call(ctx, protocol.OpReport, protocol.ReportRequest{Reports: batch}, &protocol.Empty{})
+	})
+	if err != nil {
+		l.relay.cluster.Log.WarnContext(ctx, "reporting downloads to a partner failed",
+			"partner", l.peer.Name, "reports", len(batch), "err", err)
+	}
+}

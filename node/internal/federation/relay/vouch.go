@@ -1,0 +1,105 @@
+package relay
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/state/partners"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A proof is the value of a browser's verification cookie for one partner. Either part may be empty.
+type proof struct {
+	fromIssuer string // sealed by the partner after the reader entered an emailed code
+	login      string // a loginProof, sealed by us; it is never sent to the partner
+}
+
+func parseProof(cookie string) proof {
+	fromIssuer, login, _ := strings.Cut(cookie, ".")
+	return proof{fromIssuer: fromIssuer, login: login}
+}
+
+func (p proof) String() string { return p.fromIssuer + "." + p.login }
+
+// A loginProof records that a reader chose to identify themselves to a partner with their account.
+type loginProof struct {
+	Account authz.AccountID `cbor:"1,keyasint"`
+	Millis  int64           `cbor:"2,keyasint"` // when, as Unix time
+	replication.Unknown
+}
+
+func (l *Library) loginPurpose() string { return "partner login " + l.peer.ID }
+
+// LoggedIn exchanges a login token from the app server for a verification cookie. It returns ErrVerificationRequired if
+// the link is not for that account. It is used as gateway.Config.LoggedIn.
+func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, err error) {
+	var login links.LoginPayload
+	if err := l.relay.cluster.Sealer().Read(links.LogInPurpose, token, &login); err != nil {
+		return "", fmt.Errorf("%w: %w", linktypes.ErrVerificationRequired, err)
+	}
+	r, err = l.WithAccount(r, authz.AccountID(login.Account))
+	if err != nil {
+		return "", err
+	}
+
+	if r.Version == linktypes.Message {
+		_, err = l.Open(l.tasks.ctx, r)
+	} else {
+		_, err = l.Landing(l.tasks.ctx, r)
+	}
+	return r.Proof, err
+}
+
+// WithAccount returns a request in which we vouch for the addresses of an account. The caller must have authenticated
+// its user.
+func (l *Library) WithAccount(r linktypes.Request, account authz.AccountID) (linktypes.Request, error) {
+	now := l.relay.cluster.Clock()
+	login := loginProof{Account: account, Millis: now.UnixMilli()}
+	sealed, err := l.relay.cluster.Sealer().Write(l.loginPurpose(), now.Add(links.SessionProofTTL), login)
+	r.Proof = proof{fromIssuer: parseProof(r.Proof).fromIssuer, login: sealed}.String()
+	return r, err
+}
+
+// readLogin returns the login in a proof. Its account is empty if there is no valid one.
+func (l *Library) readLogin(p proof) (login loginProof) {
+	if p.login == "" || l.relay.cluster.Sealer().Read(l.loginPurpose(), p.login, &login) != nil {
+		return loginProof{}
+	}
+	return login
+}
+
+// vouchedAddresses returns the reader's addresses in the domains that the partner has pinned for us. It reads the ledger
+// each time, so vouching stops as soon as an account is disabled or loses an address.
+func (l *Library) vouchedAddresses(partner partners.Partner, p proof) (addresses []string) {
+	login := l.readLogin(p)
+	if login.Account == "" {
+		return nil
+	}
+
+	// After an error, fewer addresses are vouched for, which is safe.
+	_ = l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
+		account, err := authz.LoadAccount(tx, login.Account)
+		if err != nil || !account.CanLogIn() {
+			return err
+		}
+		for mailbox, err := range authz.Mailboxes(tx, login.Account) {
+			if err != nil {
+				return err
+			}
+			for _, address := range append([]authz.Address{mailbox.Address}, mailbox.Aliases...) {
+				isPinned := slices.Contains(partner.RemoteDomains, address.Domain())
+				if isPinned && authz.VerificationValid(tx, address, time.UnixMilli(login.Millis)) {
+					addresses = append(addresses, string(address))
+				}
+			}
+		}
+		return nil
+	})
+	return addresses[:min(len(addresses), protocol.MaxVouched)]
+}

@@ -1,0 +1,23 @@
+package checks
+
+import (
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// partners reports this node's last contact with each current partner. A problem is only a warning, because the cause
+// is often outside the organisation and its own links are not affected.
+func (s State) partners() (findings []apitypes.Finding) {
+	const why = "its links cannot be opened here, and yours may not open there"
+	for _, p := range s.Partners {
+		subj := subject{check: "partner", target: p.Name}
+		switch {
+		case p.State == apitypes.PartnerEnded, p.Checked.IsZero():
+			continue
+		case p.Problem != "":
+			findings = append(findings, subj.finding(apitypes.Warning, p.Name+": "+p.Problem, why, p.Hint))
+		default:
+			findings = append(findings, subj.good("%s is reachable and accepts this organisation's key", p.Name))
+		}
+	}
+	return findings
+}

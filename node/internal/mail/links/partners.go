@@ -1,0 +1,100 @@
+package links
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/partners"
+	"github.com/valise-mail/valise/replication"
+)
+
+// This file has what links need to know about partner organisations, which can serve our links to their own users.
+
+// purposeFor ties a claim or a proof to the partnership through which it was obtained. The partner sees the value, and
+// must not be able to use it directly or after the partnership has ended.
+func purposeFor(purpose string, r linktypes.Request) string {
+	if r.Through == nil {
+		return purpose
+	}
+	return purpose + " through " + r.Through.PartnershipID
+}
+
+// AuditRelease records that a partner was given the means to read a file, folder or message. Unlike the partner's report
+// of the download, this event does not depend on its honesty.
+func (l *Links) AuditRelease(r linktypes.Request, opened *linktypes.Opened) {
+	e := audit.Event{Act: adminlog.PartnerApproved, Content: RootOf(opened.Root)}
+	l.describeLink(&e, r)
+	l.AuditLog.RecordAggregated(e)
+}
+
+// routeThroughPartners moves each link to the files server of the partner that has all of its recipients, if there is
+// one. recipients are those of the whole message.
+func (l *Links) routeThroughPartners(issued []Issued, recipients []string) error {
+	ownBase := linktypes.BaseURL(l.Origin())
+	return l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		list, err := partners.List(tx)
+		if err != nil {
+			return err
+		}
+		for i := range issued {
+			link := &issued[i]
+			audience := recipients
+			if link.to != "" {
+				audience = []string{string(link.to)}
+			}
+			partner, ok := solePartnerOf(tx, list, audience)
+			if !ok || !partner.RewritesLinks() {
+				continue
+			}
+
+			base := partnerBase(partner)
+			link.Landing = base + strings.TrimPrefix(link.Landing, ownBase)
+			for j, file := range link.Files {
+				link.Files[j] = base + strings.TrimPrefix(file, ownBase)
+			}
+		}
+		return nil
+	})
+}
+
+// partnerBase returns the URL under which a partner serves our links.
+func partnerBase(p partners.Partner) string { return p.Origin + linktypes.PartnerPath(p.RemoteName) }
+
+// solePartnerOf returns the partner that all recipients belong to. If two partners share a recipient's domain, it cannot
+// tell, and returns false.
+func solePartnerOf(tx authz.Reader, list []partners.Partner, recipients []string) (sole partners.Partner, ok bool) {
+	for _, text := range recipients {
+		address, err := authz.ParseAddress(text)
+		if err != nil {
+			return sole, false
+		}
+		var owners []partners.Partner
+		for _, p := range list {
+			if !p.HasEnded() && p.Owns(tx, address) {
+				owners = append(owners, p)
+			}
+		}
+		if len(owners) != 1 || ok && owners[0].Name != sole.Name {
+			return sole, false
+		}
+		sole, ok = owners[0], true
+	}
+	return sole, ok
+}
+
+// isAtPartner reports whether a URL is under the address at which a current or former partner serves our links.
+func (l *Links) isAtPartner(link string) (found bool) {
+	if !strings.Contains(link, linktypes.PartnerPrefix) {
+		return false
+	}
+	_ = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		list, err := partners.List(tx)
+		found = slices.ContainsFunc(list, func(p partners.Partner) bool { return strings.HasPrefix(link, partnerBase(p)+"/") })
+		return err
+	})
+	return found
+}
