@@ -28,7 +28,7 @@ type federation struct {
 func (n *Node) wireFederation(c Config) {
 	registry := &trust.Registry{
 		Cluster:    n.cluster,
-		Network:    protocol.Network{Dial: c.dial, Roots: c.Seams.Roots},
+		Network:    protocol.Network{Dial: c.Seams.Dial, Roots: c.Seams.Roots},
 		Origin:     n.filesOrigin,
 		OwnDomains: append([]string{c.Organisation}, c.Mail.Internal...),
 		Restoring:  n.links.AreClosed,

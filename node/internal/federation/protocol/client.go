@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"time"
 
@@ -31,12 +30,15 @@ var errTimeout = errors.New("it did not respond in time")
 
 // A Network describes how to reach other organisations. The zero value uses the system's settings.
 type Network struct {
-	Dial  func(ctx context.Context, network, addr string) (net.Conn, error)
+	Dial  DialFunc
 	Roots *x509.CertPool
 }
 
 // Transport returns a new connection pool that honours the proxy environment variables.
 func (n Network) Transport() *http.Transport {
+	if n.Dial == nil {
+		n.Dial = dialAnyAddress
+	}
 	// The transport uses HTTP/1.1. With HTTP/2, access checks would queue behind blocks on a shared connection.
 	return &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
