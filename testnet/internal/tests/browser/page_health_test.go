@@ -33,31 +33,19 @@ func TestHealthPageRemovesFailedNode(t *testing.T) {
 	u.logIn(pageAddress)
 	must.OK(t, u.cluster.Kill(2))
 
-	// checkPage checks the current view with the accessibility checker axe-core, and for horizontal overflow.
-	checkPage := func(name string) {
-		t.Helper()
-		u.Screenshot("health-" + name)
-		for _, problem := range u.AccessibilityProblems(axe) {
-			t.Errorf("%s: %.600s", name, problem)
-		}
-		if u.Run(`return [...document.querySelectorAll('html, main')].some(e => e.scrollWidth > e.clientWidth)`) != false {
-			t.Errorf("%s is too wide", name)
-		}
-	}
-
 	// Reload the page until it reports the killed node.
 	u.eventually("true", func() string {
 		u.Open(u.site + "/health")
 		return fmt.Sprint(u.Run(`return document.body.textContent.includes('paris-3 at site paris is unreachable')`))
 	})
-	checkPage("away")
+	u.checkLayout(axe, "health-away")
 
 	// Expand the node's site, review the removal plan, and confirm it.
 	u.Click(`[aria-labelledby="site-1"] summary`)
-	checkPage("nodes")
+	u.checkLayout(axe, "health-nodes")
 	u.Click(`[aria-labelledby="site-1"] [action="/health/plan"] button`)
 	u.WaitForText("Remove paris-3?")
-	checkPage("remove")
+	u.checkLayout(axe, "health-remove")
 	u.Click(`[action="/health/remove"] button`)
 	must.OK(t, u.cluster.Wait(u.ctx, "paris-3 to be removed", func() (bool, error) {
 		s, err := u.cluster.Node(0).Admin().Status(u.ctx)

@@ -329,3 +329,15 @@ func (u *pageUser) createLargeFolder(n int) api.DriveEntry {
 	}
 	return folder
 }
+
+// checkLayout checks the current view with the accessibility checker axe-core, and for horizontal overflow.
+func (u *pageUser) checkLayout(axe []byte, name string) {
+	u.T.Helper()
+	u.Screenshot(name)
+	for _, problem := range u.AccessibilityProblems(axe) {
+		u.T.Errorf("%s: %.600s", name, problem)
+	}
+	if u.Run(`return [...document.querySelectorAll('html, main')].some(e => e.scrollWidth > e.clientWidth)`) != false {
+		u.T.Errorf("%s is too wide", name)
+	}
+}

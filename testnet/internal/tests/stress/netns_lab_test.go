@@ -162,12 +162,17 @@ func (l *lab) AddNode(t testing.TB, site string, base int) {
 		l.serve(t, "", localAddr, func(from net.Conn) { l.forwardDirectly(from, l.Namespace(site), localAddr) })
 	}
 
+	l.exposeToOtherSites(t, site, strconv.Itoa(base+4))
+	l.exposeToOtherSites(t, site, strconv.Itoa(base+5))
+}
+
+// exposeToOtherSites forwards a port of a site's address over the simulated links.
+func (l *lab) exposeToOtherSites(t testing.TB, site, port string) {
+	t.Helper()
 	siteIndex := l.index(site)
-	for _, port := range []int{base + 4, base + 5} {
-		advertised := net.JoinHostPort(l.Address(site), strconv.Itoa(port))
-		actual := net.JoinHostPort(fmt.Sprintf("10.78.%d.2", siteIndex+1), strconv.Itoa(port))
-		l.serve(t, l.Namespace("hub"), advertised, func(from net.Conn) { l.forwardOverWAN(from, siteIndex, actual) })
-	}
+	advertised := net.JoinHostPort(l.Address(site), port)
+	actual := net.JoinHostPort(fmt.Sprintf("10.78.%d.2", siteIndex+1), port)
+	l.serve(t, l.Namespace("hub"), advertised, func(from net.Conn) { l.forwardOverWAN(from, siteIndex, actual) })
 }
 
 // ExposeMail forwards addr on each site's loopback interface to the mail sink.

@@ -33,6 +33,14 @@ func (l *wanLink) set(rate int64, delay, maxQueueTime time.Duration) {
 	l.maxQueueTime = maxQueueTime
 }
 
+// packetSize returns the constant packetSize, or more for a link that is too fast to be filled with such packets.
+func (l *wanLink) packetSize() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	const packetsPerSecond = 2000
+	return max(packetSize, l.rate/packetsPerSecond)
+}
+
 // enqueue queues n bytes. It returns when they will arrive, and when the queue has space for more.
 func (l *wanLink) enqueue(n int) (arrive, nextSend time.Time) {
 	l.mu.Lock()
@@ -98,7 +106,7 @@ func pump(ctx context.Context, to, from net.Conn, link *wanLink) {
 	reader.Go(func() {
 		defer close(inFlight)
 		for {
-			buf := make([]byte, packetSize)
+			buf := make([]byte, link.packetSize())
 			n, err := from.Read(buf)
 			if n > 0 {
 				arrive, nextSend := link.enqueue(n)
