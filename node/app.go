@@ -363,7 +363,7 @@ func (a *appServer) verifyByLogin(w http.ResponseWriter, r *http.Request) {
 	}
 
 	token, err := a.cluster.Sealer().Write(links.LogInPurpose, a.cluster.Clock().Add(links.LoginTokenTTL),
-		links.LoginPayload{Account: string(caller.Account)})
+		links.LoginPayload{Account: string(caller.Account), Session: caller.LogIn})
 	if err != nil {
 		a.cluster.Log.WarnContext(r.Context(), "failed to issue a login verification token", "err", err)
 		http.Error(w, http.StatusText(http.StatusServiceUnavailable), http.StatusServiceUnavailable)

@@ -66,7 +66,7 @@ func (n *Node) startFederation(context.Context) error {
 
 // mount adds the routes for partners to the files server. config is that server's configuration.
 func (f federation) mount(files *gateway.Gateway, config gateway.Config) {
-	partnerLinks := &partnerweb.Links{Registry: f.registry, Relay: f.relay, Base: config, Own: files}
+	partnerLinks := &partnerweb.Links{Registry: f.registry, Relay: f.relay, OwnConfig: config, OwnGateway: files}
 	if config.LogIn != nil {
 		partnerLinks.AppURL = &url.URL{Scheme: config.LogIn.Scheme, Host: config.LogIn.Host}
 	}

@@ -286,7 +286,9 @@ func (d *Demo) describeAttachment(link string) (DemoAttachment, error) {
 }
 
 // downloadAndCompare downloads an attachment through node i, fills in its size and hash, and checks that it was sent.
-func (d *Demo) downloadAndCompare(ctx context.Context, i int, attachment *DemoAttachment, sentNamesByHash map[[32]byte]string) error {
+func (d *Demo) downloadAndCompare(
+	ctx context.Context, i int, attachment *DemoAttachment, sentNamesByHash map[[32]byte]string,
+) error {
 	resp, data, err := d.Fetch(ctx, i, attachment.URL, nil)
 	if err != nil {
 		return fmt.Errorf("fetch through %s: %w", d.Host(i).Name, err)

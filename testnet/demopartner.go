@@ -147,7 +147,8 @@ func (d *Demo) revokeAndRetry(ctx context.Context, partner *Demo, result *DemoPa
 		}
 	}
 	d.printf("  The sender then revoked the links at example.org.\n")
-	d.printf("    %s now refuses them with status %d, although it has the files in its cache.\n", demoPartner, result.RevokedStatus)
+	d.printf("    %s now refuses them with status %d, although it has the files in its cache.\n",
+		demoPartner, result.RevokedStatus)
 	return nil
 }
 

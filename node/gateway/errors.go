@@ -210,7 +210,14 @@ func (e *errorResponse) refusal(lang web.Lang) web.Refusal {
 }
 
 // RefusalFor returns the error page for a Library error.
-func RefusalFor(err error, lang web.Lang) web.Refusal { return pageResponseFor(err).refusal(lang) }
+func RefusalFor(err error, lang web.Lang) web.Refusal {
+	refusal := pageResponseFor(err).refusal(lang)
+	// Only an authorised reader gets as far as the scan, so the page may name the file.
+	if fileErr, ok := errors.AsType[*errkind.FileError](err); ok {
+		refusal.Reason = lang.T("recipient.scanning.blocked_file", "name", web.Printable(fileErr.File))
+	}
+	return refusal
+}
 
 // ServeError sends the response for a Library error. It is for handlers that were added with Mount.
 func (g *Gateway) ServeError(w http.ResponseWriter, r *http.Request, err error) {
@@ -243,12 +250,20 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 		level = slog.LevelWarn
 	}
 	g.log.Log(r.Context(), level, "refused", "status", response.status, "client", g.proxies.client(r), "error", err)
+	if response == scanRejected {
+		g.refuse(w, r, RefusalFor(err, g.language(r)))
+		return
+	}
 	g.reject(w, r, response)
 }
 
 // reject sends an error response.
 func (g *Gateway) reject(w http.ResponseWriter, r *http.Request, response *errorResponse) {
-	if err := g.theme.Refuse(w, r, response.refusal(g.language(r))); err != nil {
+	g.refuse(w, r, response.refusal(g.language(r)))
+}
+
+func (g *Gateway) refuse(w http.ResponseWriter, r *http.Request, refusal web.Refusal) {
+	if err := g.theme.Refuse(w, r, refusal); err != nil {
 		g.log.ErrorContext(r.Context(), "render page", "error", err)
 	}
 }

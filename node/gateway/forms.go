@@ -34,7 +34,8 @@ const (
 
 	actionForget = "forget" // clear this browser's verified addresses
 
-	actionSave = "save" // save a partner's file or folder to the user's drive
+	actionSave  = "save"  // save a partner's file or folder to the user's drive
+	actionLogIn = "login" // verify an address for a partner by logging in
 )
 
 const (
@@ -108,6 +109,9 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 		g.handleDownload(w, r, req)
 	case action == actionSave && l.kind == fileLink && g.canSave():
 		g.handleSave(w, r, req)
+	case action == actionLogIn && g.config.Partner != nil && g.config.LogIn != nil:
+		g.setCookie(w, consentCookie, "1", consentCookieTTL)
+		g.startLogin(w, r, l)
 	case action == actionAll && l.kind == landingLink:
 		const recordDownloads = true
 		g.serveMessageArchive(w, r, req, recordDownloads)
@@ -280,8 +284,19 @@ type verifyView struct {
 	LogInButton   string // if set, logging in is offered first, with this label
 }
 
+// startLogin redirects to Config.LogIn.
+func (g *Gateway) startLogin(w http.ResponseWriter, r *http.Request, l link) {
+	page := *g.config.LogIn
+	page.RawQuery = url.Values{"back": {g.prefix + l.path() + messageQuery(r)}}.Encode()
+	redirectToURL(w, page.String())
+}
+
 // finishLogin handles the redirect back from Config.LogIn.
 func (g *Gateway) finishLogin(w http.ResponseWriter, r *http.Request, l link) {
+	if g.config.Partner != nil && !g.takeConsent(w, r) {
+		g.redirect(w, l.path()+messageQuery(r))
+		return
+	}
 	proof, err := g.config.LoggedIn(g.libraryRequest(r, l), r.URL.Query().Get("proof"))
 	switch {
 	case err == nil:

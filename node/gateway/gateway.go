@@ -220,10 +220,8 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request, l link) {
 		g.reject(w, r, misdirected)
 	case canLogIn && query.Get("proof") != "":
 		g.finishLogin(w, r, l)
-	case canLogIn && query.Get("login") != "":
-		page := *g.config.LogIn
-		page.RawQuery = url.Values{"back": {g.prefix + l.path() + messageQuery(r)}}.Encode()
-		redirectToURL(w, page.String())
+	case canLogIn && query.Get("login") != "" && g.config.Partner == nil:
+		g.startLogin(w, r, l)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		g.reject(w, r, wrongMethod)

@@ -3,6 +3,7 @@ package gateway
 import (
 	"net/http"
 	"net/url"
+	"time"
 )
 
 // A Partner is another organisation whose links a Gateway serves, under the path /p/NAME.
@@ -10,7 +11,7 @@ type Partner struct {
 	Name            string
 	Origin          *url.URL // of its files server; reshared links use it, because they may go to outsiders
 	OwnOrganisation string   // the organisation that runs this gateway
-	// HasAddress reports whether an email address is in the partner's domains. Pages warn of any other sender.
+	// HasAddress reports whether an email address belongs to the partner. Pages warn of any other sender.
 	HasAddress func(address string) bool
 	// SavePage is an optional page that saves the link in its parameter "link" to the user's drive.
 	SavePage *url.URL
@@ -44,6 +45,19 @@ func (g *Gateway) formTargets() (targets []string) {
 		targets = append(targets, g.config.Partner.SavePage.String())
 	}
 	return targets
+}
+
+// consentCookie records that the reader has pressed the button that reveals their account to the partner. A URL alone
+// must not do that, because the partner can put any URL into a message.
+const (
+	consentCookie    = "valise-consent"
+	consentCookieTTL = 15 * time.Minute
+)
+
+// takeConsent reports whether the browser has the consent cookie, and deletes it.
+func (g *Gateway) takeConsent(w http.ResponseWriter, r *http.Request) bool {
+	g.deleteCookie(w, consentCookie)
+	return g.cookie(r, consentCookie) != ""
 }
 
 // issuerOrigin returns the origin of the organisation that issued the links.

@@ -27,11 +27,12 @@ const partnersPath = "/partners"
 // A partnersView is the data of the page for partner organisations.
 type partnersView struct {
 	api.PartnerList
-	Form     url.Values   // the submitted form, to show it again after an error
-	Adding   *api.Partner // awaits the confirmation of its fingerprint
-	Removing string       // the name of a partner whose removal awaits confirmation
-	Notice   string
-	Problem  string
+	Form       url.Values   // the submitted form, to show it again after an error
+	Adding     *api.Partner // awaits the confirmation of its fingerprint
+	Removing   string       // the name of a partner whose removal awaits confirmation
+	Forgetting string       // likewise, for a former partner
+	Notice     string
+	Problem    string
 }
 
 func (p *Pages) showPartners(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
@@ -110,6 +111,9 @@ func (v *partnersView) apply(ctx context.Context, admin api.PartnerAdmin, form u
 		return false, nil
 	case "confirm-removal":
 		v.Removing = name
+		return false, nil
+	case "confirm-forget":
+		v.Forgetting = name
 		return false, nil
 	case "remove":
 		_, err := admin.RemovePartner(ctx, api.RemovePartnerRequest{Name: name, Forget: form.Get("forget") != ""})

@@ -1,9 +1,12 @@
 package federation
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -144,6 +147,16 @@ func TestCorruptReplicaAtTheIssuerIsBypassed(t *testing.T) {
 	federate(a, b)
 	content := randomBytes(3 << 20)
 	link := b.relayed(a, a.share(content, api.Terms{}))
+	var retried atomic.Bool
+	a.intercept(protocol.OpBlocks, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		retried.CompareAndSwap(false, bytes.Contains(body, []byte("verify")))
+		next.ServeHTTP(w, r)
+	})
 	a.SetDiskFaults(0, func(op, _ string) testnet.DiskOutcome { return testnet.DiskOutcome{Lost: op == "read"} })
 	b.newReader().get(link).wantContent(content)
+	if !retried.Load() {
+		t.Error("the relay never received a corrupt block")
+	}
 }

@@ -311,7 +311,7 @@ func (o *org) relayed(issuer *org, link string) string {
 
 func (o *org) waitFor(description string, condition func() bool) {
 	o.t.Helper()
-	ctx, cancel := context.WithTimeout(o.ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(o.ctx, 40*time.Second) // shorter than the timeout for a client that does not read
 	defer cancel()
 	must.OK(o.t, o.Wait(ctx, description, func() (bool, error) { return condition(), nil }))
 }

@@ -21,7 +21,7 @@ func TestClientResumesAfterAnyNodeIsKilled(t *testing.T) {
 	content := randomBytes(largeSize)
 	link := b.relayed(a, a.share(content, api.Terms{To: []string{b.user.Address}, Proof: true, Downloads: 1}))
 	recipient := b.logIn(b.user)
-	recipient.page(link + "?login=1")
+	recipient.identify(link)
 	claimed := recipient.submit(link, "do", "get").want(http.StatusOK).Request.URL.String()
 
 	for _, o := range []*org{a, b} {

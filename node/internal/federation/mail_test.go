@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"io"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -70,5 +72,26 @@ func TestEachRecipientsCopyIsRewrittenSeparately(t *testing.T) {
 			t.Errorf("restoring the copy for %s: %v, or it differs from the original", delivered.To, err)
 		}
 		restored.Close()
+	}
+}
+
+func TestMailFromTheDriveIsRewrittenToo(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	drive := a.logIn(a.user).drive()
+	file, err := drive.Store(a.ctx, api.DriveTop, "plan.txt", "", strings.NewReader("plan"), 4)
+	must.OK(t, err)
+
+	for server, bcc := range map[*org][]string{b: nil, a: {"guest@example.com"}} {
+		index := len(a.Mail.Messages())
+		message := api.Message{To: []string{"Alice <alice@example.net>"}, Bcc: bcc, Files: []string{file.ID}}
+		must.OK(t, drive.Call(a.ctx, driveapi.Request{Method: http.MethodPost, Path: "letters"}, message, &api.SendResult{}))
+		delivered, err := a.Mail.Next(a.ctx, index)
+		must.OK(t, err)
+		link := testnet.Links(delivered.Data)[0]
+		if !strings.HasPrefix(link, server.front.URL+"/") {
+			t.Errorf("mail to %v has the link %s, want one at %s", delivered.To, link, server.name)
+		}
+		server.newReader().get(link).wantContent([]byte("plan"))
 	}
 }

@@ -188,7 +188,7 @@ func TestRelaysDiskHoldsNoPlaintextAndNoKey(t *testing.T) {
 	link := a.send(a.mail(content), b.user.Address)[0]
 	recipient := b.logIn(b.user)
 	recipient.get(link).wantContent(content)
-	recipient.page(link + "?v=message&login=1")
+	recipient.identify(link + "?v=message")
 	recipient.get(link+"?v=message").want(http.StatusOK, "Subject: Plans")
 
 	file, request := openWithKey(t, b.clientFor(a), parseLink(t, link))

@@ -3,15 +3,18 @@ package federation
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"net/url"
+	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
@@ -46,9 +49,17 @@ func TestRelayRejectsInvalidResponses(t *testing.T) {
 	}
 
 	folder := b.relayed(a, a.shareFolder(map[string]string{"notes": "notes"}))
-	for _, name := range []string{"../outside", "/absolute", `..\outside`, ""} {
+	for _, name := range []string{"../outside", "/absolute", ""} {
 		a.intercept(protocol.OpArchive, alterMessage(func(m *protocol.Archive) { m.Entries[0].Name = name }))
 		b.newReader().get(folder).want(http.StatusBadGateway)
+	}
+	a.intercept(protocol.OpArchive, alterMessage(func(m *protocol.Archive) {
+		for i := range m.Entries {
+			m.Entries[i].Name = `..\` + m.Entries[i].Name
+		}
+	}))
+	if files := b.newReader().get(folder).unzip(); files[".._notes"] != "notes" {
+		t.Errorf("the archive has %v, want a name without a backslash", files)
 	}
 	a.intercept(protocol.OpClaim, alterMessage(func(m *protocol.Opaque) { m.Value = "x; Domain=example.net" }))
 	b.newReader().submit(folder, "do", "get").want(http.StatusBadGateway)
@@ -58,11 +69,13 @@ func TestPageWarnsOfASenderOutsideThePartnersDomains(t *testing.T) {
 	t.Parallel()
 	a, b := startPartners(t)
 	link := b.relayed(a, a.share([]byte("content"), api.Terms{}))
-	const warning = "is not in one of this partner"
+	const warning = "is not known to belong to this partner"
 	if page := b.newReader().page(link).want(http.StatusOK); bytes.Contains(page.body, []byte(warning)) {
 		t.Error("the page warns of a genuine sender")
 	}
 	a.intercept(protocol.OpOpen, alterMessage(func(f *protocol.File) { f.Sender = b.user.Address }))
+	b.newReader().page(link).want(http.StatusOK, warning)
+	b.add(a, api.AddPartnerRequest{Domains: []string{b.name}})
 	b.newReader().page(link).want(http.StatusOK, warning)
 }
 
@@ -167,7 +180,7 @@ func TestFloodingPartnerAffectsOnlyItself(t *testing.T) {
 		t.Errorf("the first response has status %d, want 429", status)
 	}
 	a.wantUnaffected(other)
-	a.waitForEvent("partner.refused", b.name)
+	a.waitForEvent("partner.refused", b.name+": too many")
 }
 
 func TestStallingPartnerAffectsOnlyItself(t *testing.T) {
@@ -176,20 +189,74 @@ func TestStallingPartnerAffectsOnlyItself(t *testing.T) {
 	other := startOrg(t, "example.com")
 	federate(b, other)
 	link := b.relayed(a, a.share([]byte("content"), api.Terms{}))
-	a.intercept(protocol.OpOpen, func(_ http.ResponseWriter, r *http.Request, _ http.Handler) { <-r.Context().Done() })
+	a.intercept(protocol.OpOpen, stall)
+	b.overload(link)
+	b.wantUnaffected(other)
+}
 
-	ctx, cancel := context.WithCancel(b.ctx)
+func stall(_ http.ResponseWriter, r *http.Request, _ http.Handler) { <-r.Context().Done() }
+
+// overload sends many requests for a link that hangs, and returns once one of them has been rejected.
+func (o *org) overload(link string) {
 	var readers sync.WaitGroup
-	defer readers.Wait()
-	defer cancel()
-	var rejected atomic.Int32
+	o.t.Cleanup(readers.Wait)
+	var rejected atomic.Bool
 	for range 120 {
 		readers.Go(func() {
-			if resp, _, err := b.Fetch(ctx, 0, b.atNode(0, link), nil); err == nil && resp.StatusCode == http.StatusServiceUnavailable {
-				rejected.Add(1)
+			if _, body, _ := o.Fetch(o.ctx, 0, o.atNode(0, link), nil); bytes.Contains(body, []byte("too many downloads")) {
+				rejected.Store(true)
 			}
 		})
 	}
-	b.waitFor("the queue to overflow", func() bool { return rejected.Load() > 0 })
-	b.wantUnaffected(other)
+	o.waitFor("a request to be rejected", rejected.Load)
+}
+
+func TestURLAloneDoesNotIdentifyAReader(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	link := b.relayed(a, a.share([]byte("content"), api.Terms{To: []string{b.user.Address}, Proof: true}))
+	linkPath := url.QueryEscape(strings.TrimPrefix(link, b.front.URL))
+	recipient := b.logIn(b.user)
+
+	recipient.page(link+"?login=1").want(http.StatusOK, "Verify your email address")
+	recipient.page(b.appURL("/prove?back="+linkPath)).want(http.StatusOK, "Verify your email address")
+	recipient.page(b.appURL("/save?link=" + linkPath)).want(http.StatusForbidden)
+	recipient.identify(link).want(http.StatusOK, "plan.pdf")
+}
+
+// The archive of a message keeps the description of each of its files in memory.
+func TestLargeResponsesCannotExhaustMemory(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	link := b.relayed(a, a.share([]byte("content"), api.Terms{}))
+	manyFiles := alterMessage(func(m *protocol.Landing) { m.Entries = slices.Repeat(m.Entries, 100) })
+	largeFile := alterMessage(func(f *protocol.File) { f.Sender = strings.Repeat("x", 900<<10) })
+	a.intercept("", func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		switch protocol.Operation(path.Base(r.URL.Path)) {
+		case protocol.OpLanding:
+			manyFiles(w, r, next)
+		case protocol.OpOpen:
+			largeFile(w, r, next)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+
+	archive := b.relayed(a, "/m/"+string(parseLink(t, link).Token)+"?dl=1")
+	b.newReader().get(archive).want(http.StatusServiceUnavailable, "too many downloads")
+	b.waitFor("the memory to be released", func() bool { return b.newReader().get(link).StatusCode == http.StatusOK })
+}
+
+// Each token with an unknown key makes the relay wait for the issuer's key document.
+func TestForgedTokensDoNotHoldUpReaders(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	link := b.relayed(a, a.share([]byte("content"), api.Terms{}))
+	signer := authz.Signer{ID: 99, Key: b.identity().FederationKey}
+	forged, err := authz.Issue(signer, authz.Claims{Grant: authz.NewGrantID(), Role: authz.Receiver})
+	must.OK(t, err)
+
+	a.intercept(protocol.KeyDocumentPath, stall)
+	b.overload(b.relayed(a, "/m/"+string(forged)))
+	b.newReader().get(link).wantContent([]byte("content"))
 }

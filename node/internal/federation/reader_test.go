@@ -93,7 +93,16 @@ func (r *reader) get(link string, headers ...string) response {
 // page requests a link like a browser.
 func (r *reader) page(link string) response {
 	r.org.t.Helper()
-	resp := r.get(link, "Accept", "text/html")
+	return r.followRefresh(r.get(link, "Accept", "text/html"))
+}
+
+// identify presses the button that verifies the reader's address with their account.
+func (r *reader) identify(link string) response {
+	r.org.t.Helper()
+	return r.followRefresh(r.submit(link, "do", "login"))
+}
+
+func (r *reader) followRefresh(resp response) response {
 	if target, ok := strings.CutPrefix(resp.Header.Get("Refresh"), "0; url=https:"); ok {
 		return r.page("https:" + target)
 	}

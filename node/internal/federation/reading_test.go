@@ -49,7 +49,7 @@ func TestBothSidesRecordADownload(t *testing.T) {
 
 	recipient := b.logIn(b.user)
 	recipient.page(link).want(http.StatusOK, "Continue with your example.net account")
-	recipient.page(link+"?login=1").want(http.StatusOK, "plan.pdf", a.user.Address)
+	recipient.identify(link).want(http.StatusOK, "plan.pdf", a.user.Address)
 	recipient.submit(link, "do", "get").wantContent(content)
 
 	a.waitForEvent("partner.approved", "through example.net")
@@ -65,7 +65,7 @@ func TestBothSidesRecordADownload(t *testing.T) {
 		uses := sent.Links[0].Files[0].Uses
 		return len(uses) == 1 && uses[0].Downloaded == 1 && uses[0].Through == b.name
 	})
-	a.logIn(a.user).page(a.appURL("/links")).want(http.StatusOK, "alice@example.net through example.net")
+	a.logIn(a.user).page(a.appURL("/links")).want(http.StatusOK, "alice@example.net (through example.net)")
 	if n := len(a.Mail.Messages()); n != 0 {
 		t.Errorf("%d verification codes were sent, want none", n)
 	}
@@ -142,17 +142,23 @@ func TestVouchingCoversOnlyTheRecipientsActiveAccount(t *testing.T) {
 	colleague := b.addUser("bob")
 
 	recipient := b.logIn(b.user)
-	recipient.page(link + "?login=1")
+	recipient.identify(link)
 	recipient.get(link).wantContent(content)
 
 	other := b.logIn(colleague)
-	other.page(link+"?login=1").want(http.StatusOK, `role="alert"`)
+	other.identify(link).want(http.StatusOK, `role="alert"`)
 	other.get(link).want(http.StatusForbidden) // although the file is in the cache
 	other.submit(b.appURL("/save"), "link", link).want(http.StatusForbidden)
 
 	a.add(b, api.AddPartnerRequest{Domains: []string{}})
 	recipient.get(link).want(http.StatusForbidden)
 	a.add(b, api.AddPartnerRequest{Domains: []string{b.name}})
+	recipient.get(link).wantContent(content)
+
+	recipient.submit(b.appURL("/logout")).want(http.StatusOK)
+	recipient.get(link).want(http.StatusForbidden)
+	recipient = b.logIn(b.user)
+	recipient.identify(link)
 	recipient.get(link).wantContent(content)
 
 	_, err := b.admin().ChangeAccount(b.ctx, api.ChangeAccountRequest{Account: b.user.Address, Status: "disabled"})
@@ -202,7 +208,7 @@ func TestMessageOpensAtPartner(t *testing.T) {
 
 	original := landing + "?v=message"
 	recipient.get(original).want(http.StatusForbidden)
-	recipient.page(original + "&login=1")
+	recipient.identify(original)
 	recipient.get(original).wantContent(message)
 	recipient.get(original, "Range", "bytes=1048570-").wantContent(message[1048570:])
 
@@ -287,6 +293,7 @@ func TestPastedLinkOpensAtPartner(t *testing.T) {
 
 	for _, text := range []string{
 		direct, link, " <" + direct + ">\r\n", direct + ".", "https://filter.example.com/?url=" + url.QueryEscape(direct),
+		strings.TrimPrefix(direct, "https://"), direct[:76] + " " + direct[76:],
 	} {
 		if got := recipient.submit(b.appURL("/open"), "link", text).want(http.StatusOK).Request.URL.String(); got != link {
 			t.Errorf("%q led to %s, want %s", text, got, link)

@@ -189,6 +189,7 @@ func TestOrganisationCannotClaimAnothersIdentity(t *testing.T) {
 	wantRefusal(a, api.AddPartnerRequest{Name: "other"}, "a domain of the partner example.net")
 	wantRefusal(a, api.AddPartnerRequest{Name: "../other"}, "cannot be the name")
 	wantRefusal(a, api.AddPartnerRequest{URL: a.front.URL}, "your own cluster")
+	wantRefusal(a, api.AddPartnerRequest{URL: b.appURL("")}, "not a Valise files server")
 	wantRefusal(b, api.AddPartnerRequest{}, "belongs to your own organisation")
 	wantRefusal(b, api.AddPartnerRequest{Name: "other"}, "your own domain")
 
@@ -207,7 +208,7 @@ func TestClustersOfOneOrganisationShareADomain(t *testing.T) {
 	message := europe.mail(randomBytes(300 << 10))
 	original := europe.send(message, bob.Address)[0] + "?v=message"
 	recipient := asia.logIn(bob)
-	recipient.page(original + "&login=1")
+	recipient.identify(original)
 	recipient.get(original).wantContent(message)
 
 	// Both clusters have a user alice, but only the issuer's counts.
@@ -240,6 +241,8 @@ func TestAdminPageManagesPartners(t *testing.T) {
 	admin.submit(page, "do", "confirm-removal", "name", a.name).want(http.StatusOK, "Remove example.org?")
 	b.wantState(a, api.PartnerActive)
 	admin.submit(page, "do", "remove", "name", a.name).want(http.StatusOK, "Ended")
+	admin.submit(page, "do", "confirm-forget", "name", a.name).want(http.StatusOK, "stop working")
+	admin.submit(page, "do", "remove", "name", a.name, "forget", "1").want(http.StatusOK, "no partners")
 	for _, action := range []string{"partner.added", "partner.removed"} {
 		if e := b.waitForEvent(action, a.name); e.ByAddress != b.user.Address {
 			t.Errorf("%s is attributed to %q, want the administrator", action, e.ByAddress)

@@ -28,8 +28,8 @@ with the one that "valise partner list" shows at the partner. The partnership
 starts when the partner's administrator has added your organisation too.
 
 The partner may vouch for addresses in --domains, so that its logged-in users need
-no verification code. It could therefore open any link for such an address that it
-obtains.
+no verification code. If the partner obtains a link that was sent to one of these
+addresses, it can therefore open it.
 
 With --rewrite-links on both sides, mail that goes only to the partner's domains
 gets links to the partner's files server.
@@ -42,7 +42,8 @@ valise partner add --rewrite-links files.example.net`,
 	Flags: func(c *call) {
 		r := &c.opt.partner
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&r.Fingerprint, "fingerprint", "", "do not ask, but require the partner's key to have this `FINGERPRINT`")
+		c.Flags.StringVar(&r.Fingerprint, "fingerprint", "",
+			"do not ask, but require the partner's key to have this `FINGERPRINT`")
 		c.Flags.StringVar(&r.Name, "name", "", "the partner's `NAME` in links and on pages (default: its organisation's name)")
 		c.Flags.Func("domains",
 			"the partner's mail `DOMAINS`, separated by commas, or \"\" for none (default: its organisation's name)",
@@ -50,7 +51,8 @@ valise partner add --rewrite-links files.example.net`,
 				r.Domains = append(r.Domains, list)
 				return nil
 			})
-		c.Flags.BoolFunc("rewrite-links", "use the recipient's files server for links in mail; --rewrite-links=false turns this off",
+		c.Flags.BoolFunc("rewrite-links",
+			"use the recipient's files server for links in mail; --rewrite-links=false turns this off",
 			func(text string) error {
 				enabled, err := strconv.ParseBool(text)
 				r.RewriteLinks = &enabled
@@ -121,7 +123,9 @@ func printAddedPartner(c *call, p api.Partner, own api.PartnerList) {
 	if p.RewriteLinks {
 		command += " --rewrite-links"
 	}
-	fmt.Fprintf(c.Stdout, "Added %s. The partnership starts when its administrator has run:\n\n  %s %s\n\n", p.Name, command, own.URL)
+	fmt.Fprintf(c.Stdout, "The partnership with %s is pending.\n\n", p.Name)
+	printPartnerSettings(c.Stdout, p)
+	fmt.Fprintf(c.Stdout, "\nIt starts when the partner's administrator has run:\n\n  %s %s\n\n", command, own.URL)
 	fmt.Fprintf(c.Stdout, "To check the connection afterwards, run: valise partner test %s\n", p.Name)
 }
 
@@ -220,13 +224,15 @@ to the former partner. Use --forget if you no longer trust the server at its URL
 valise partner remove example.net`,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
-		c.Flags.BoolVar(&c.opt.forgetPartner, "forget", false, "do not redirect readers to the former partner, and free its name")
+		c.Flags.BoolVar(&c.opt.forgetPartner, "forget", false,
+			"do not redirect readers to the former partner, and free its name")
 	},
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the name of a partner")
 		}
-		removed, err := c.Client().RemovePartner(ctx, api.RemovePartnerRequest{Name: c.Flags.Arg(0), Forget: c.opt.forgetPartner})
+		request := api.RemovePartnerRequest{Name: c.Flags.Arg(0), Forget: c.opt.forgetPartner}
+		removed, err := c.Client().RemovePartner(ctx, request)
 		if err != nil || c.JSON {
 			return c.PrintResult(removed, err)
 		}
@@ -235,7 +241,7 @@ valise partner remove example.net`,
 		if c.opt.forgetPartner {
 			fmt.Fprintln(c.Stdout, "Its links no longer open on your files server.")
 		} else {
-			fmt.Fprintf(c.Stdout, "Readers of its links are redirected to %s.\n", removed.URL)
+			fmt.Fprintf(c.Stdout, "Its links now redirect to %s, and are no longer scanned for viruses here.\n", removed.URL)
 		}
 		if removed.NotifyFailed {
 			fmt.Fprintln(c.Stdout, "The partner could not be notified. It finds out when its next request is rejected.")

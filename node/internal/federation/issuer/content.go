@@ -19,7 +19,7 @@ import (
 
 const (
 	// ticketLifetime is how long a partner can keep fetching a version that its link no longer opens, because the file
-	// was replaced during the download. The link itself is checked for every block.
+	// was replaced or moved during the download. The link itself is checked for every block.
 	ticketLifetime = time.Hour
 	// timeSlice is how long a transfer keeps its slot while others wait.
 	timeSlice = time.Second
@@ -174,7 +174,7 @@ func (s *Server) message(ctx context.Context, c *call, request protocol.MessageR
 // sendFrame sends part of a transfer, unless the link was revoked, the partnership has ended, or it is another
 // transfer's turn.
 func (s *Server) sendFrame(ctx context.Context, c *call, req linktypes.Request, data []byte) error {
-	if c.framesSent > 0 && c.slots.contended() && time.Since(c.started) > timeSlice {
+	if c.framesSent > 0 && c.pool.Contended() && time.Since(c.started) > timeSlice {
 		return linktypes.ErrBusy
 	}
 	if _, err := c.peer.Record(); err != nil {

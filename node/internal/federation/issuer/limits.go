@@ -5,24 +5,25 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/federation/slots"
+	"github.com/valise-mail/valise/node/internal/mail/links"
 )
 
 // Limits for one partner at one node.
 const (
 	requestsPerSecond = 500
 	checksPerSecond   = 100
+	codesPerSecond    = 1  // verification codes, which share a queue with those for direct visitors
 	maxCalls          = 16 // concurrent requests, apart from the kinds below
 	maxBatches        = 4  // concurrent checks and reports
 	maxArchives       = 1  // concurrent recursive listings
 
-	maxWaiting  = 64 // requests that wait for one kind of slot
 	slotTimeout = 5 * time.Second
 )
 
@@ -31,30 +32,33 @@ var errRateLimited = fmt.Errorf("%w: too many requests", linktypes.ErrBusy)
 // partnerLimits bounds the resources that one partner can use. Partners share none of them. Checks and reports have
 // their own limits, so that new downloads cannot interrupt running ones.
 type partnerLimits struct {
-	requestRate, batchRate            *rate.Limiter
-	afterEnd                          *rate.Limiter // for requests after the partnership has ended
-	calls, batches, archives, streams *slots
+	requestRate, batchRate, codeRate  *rate.Limiter
+	formerPartnerRate                 *rate.Limiter // for requests after the partnership has ended
+	calls, batches, archives, streams *slots.Pool
 	nonces                            nonceSet
 }
 
 func newPartnerLimits(maxStreams int) *partnerLimits {
 	return &partnerLimits{
-		requestRate: rate.NewLimiter(requestsPerSecond, 2*requestsPerSecond),
-		batchRate:   rate.NewLimiter(checksPerSecond, 2*checksPerSecond),
-		afterEnd:    rate.NewLimiter(5, 50),
-		calls:       newSlots(maxCalls),
-		batches:     newSlots(maxBatches),
-		archives:    newSlots(maxArchives),
-		streams:     newSlots(maxStreams),
+		requestRate:       rate.NewLimiter(requestsPerSecond, 2*requestsPerSecond),
+		batchRate:         rate.NewLimiter(checksPerSecond, 2*checksPerSecond),
+		formerPartnerRate: rate.NewLimiter(5, 50),
+		codeRate:          rate.NewLimiter(codesPerSecond, links.CodeQueueSize/2),
+		calls:             slots.NewPool(maxCalls, slotTimeout),
+		batches:           slots.NewPool(maxBatches, slotTimeout),
+		archives:          slots.NewPool(maxArchives, slotTimeout),
+		streams:           slots.NewPool(maxStreams, slotTimeout),
 	}
 }
 
 // admit checks an authenticated request against the limits, and returns the pool in which it now holds a slot.
-func (l *partnerLimits) admit(ctx context.Context, op protocol.Operation, nonce string) (*slots, error) {
+func (l *partnerLimits) admit(ctx context.Context, op protocol.Operation, nonce string) (*slots.Pool, error) {
 	limiter, pool := l.requestRate, l.calls
 	switch op {
 	case protocol.OpCheck, protocol.OpReport:
 		limiter, pool = l.batchRate, l.batches
+	case protocol.OpAskCode:
+		limiter = l.codeRate
 	case protocol.OpArchive:
 		pool = l.archives
 	case protocol.OpBlocks, protocol.OpMessage:
@@ -63,36 +67,8 @@ func (l *partnerLimits) admit(ctx context.Context, op protocol.Operation, nonce 
 	if err := l.nonces.add(nonce, limiter); err != nil {
 		return nil, err
 	}
-	return pool, pool.acquire(ctx)
+	return pool, pool.Acquire(ctx)
 }
-
-// slots is a semaphore with a bounded queue.
-type slots struct {
-	held    chan struct{}
-	waiting atomic.Int32
-}
-
-func newSlots(n int) *slots { return &slots{held: make(chan struct{}, n)} }
-
-func (s *slots) acquire(ctx context.Context) error {
-	defer s.waiting.Add(-1)
-	if s.waiting.Add(1) > maxWaiting {
-		return errRateLimited
-	}
-	select {
-	case s.held <- struct{}{}:
-		return nil
-	case <-time.After(slotTimeout):
-		return linktypes.ErrBusy
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (s *slots) release() { <-s.held }
-
-// contended reports whether a request is waiting for a slot.
-func (s *slots) contended() bool { return s.waiting.Load() > 0 && len(s.held) == cap(s.held) }
 
 // nonceLifetime is the length of the period in which one signature is valid.
 const nonceLifetime = 2*protocol.MaxClockSkew + time.Second

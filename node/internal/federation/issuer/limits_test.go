@@ -16,7 +16,7 @@ import (
 func admitAndRelease(ctx context.Context, l *partnerLimits, op protocol.Operation, nonce string) error {
 	pool, err := l.admit(ctx, op, nonce)
 	if err == nil {
-		pool.release()
+		pool.Release()
 	}
 	return err
 }

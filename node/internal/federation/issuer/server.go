@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/federation/slots"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -50,7 +51,7 @@ type call struct {
 	peer      *trust.Peer
 	partner   partners.Partner
 	signature protocol.Signature
-	slots     *slots // the pool in which the call holds a slot
+	pool      *slots.Pool // the pool in which the call holds a slot
 
 	bodyRead   bool
 	framesSent int
@@ -158,11 +159,11 @@ func (s *Server) handle(ctx context.Context, c *call) error {
 	}
 
 	var err error
-	c.slots, err = s.limitsOf(c.partner.Name).admit(ctx, op, c.signature.Nonce)
+	c.pool, err = s.limitsOf(c.partner.Name).admit(ctx, op, c.signature.Nonce)
 	if err != nil {
 		return err
 	}
-	defer c.slots.release()
+	defer c.pool.Release()
 
 	if op != protocol.OpStatus && op != protocol.OpNotify {
 		c.partner, err = c.peer.ActiveRecord(ctx)
@@ -215,7 +216,7 @@ func (s *Server) currentPartner(ctx context.Context, key ed25519.PublicKey) (par
 	}
 
 	// ErrEnded makes the partner end its side too, so first make sure that the partnership has not been renewed.
-	if !s.limitsOf(record.Name).afterEnd.Allow() || s.cluster.CatchUp(ctx) != nil {
+	if !s.limitsOf(record.Name).formerPartnerRate.Allow() || s.cluster.CatchUp(ctx) != nil {
 		return record, protocol.ErrNotPartner
 	}
 	record, err = s.config.Registry.LoadByKey(key)
@@ -244,7 +245,7 @@ func (s *Server) logFailure(ctx context.Context, c *call, err error) {
 	s.cluster.Log.Log(ctx, level, "partner request failed", "partner", c.partner.Name, "code", code, "err", err)
 
 	isViolation := errors.Is(err, protocol.ErrBadVouch) || errors.Is(err, protocol.ErrReplayed) ||
-		errors.Is(err, protocol.ErrBadRequest) || errors.Is(err, errRateLimited)
+		errors.Is(err, protocol.ErrBadRequest) || errors.Is(err, errRateLimited) || errors.Is(err, slots.ErrQueueFull)
 	if isViolation && c.peer != nil {
 		s.config.Links.AuditLog.RecordAggregated(audit.Event{
 			Act:   adminlog.PartnerRefused,

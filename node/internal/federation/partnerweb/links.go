@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/web"
+	"github.com/valise-mail/valise/replication"
 )
 
 // accessCheckInterval is how often a transfer looks at its lease, which is in memory.
@@ -25,11 +26,11 @@ const accessCheckInterval = 100 * time.Millisecond
 
 // Links is the files server's handler for the paths under linktypes.PartnerPrefix.
 type Links struct {
-	Registry *trust.Registry
-	Relay    *relay.Relay
-	Base     gateway.Config   // the settings of the gateway for our own links
-	Own      *gateway.Gateway // that gateway; it renders the errors that belong to no partner
-	AppURL   *url.URL         // nil if this node has no app server
+	Registry   *trust.Registry
+	Relay      *relay.Relay
+	OwnConfig  gateway.Config   // the settings of the gateway for our own links
+	OwnGateway *gateway.Gateway // that gateway; it renders the errors that belong to no partner
+	AppURL     *url.URL         // nil if this node has no app server
 
 	mu       sync.Mutex
 	gateways map[string]partnerGateway // by name; guarded by mu
@@ -51,7 +52,7 @@ func (h *Links) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = linktypes.ErrRestoring
 	}
 	if err != nil {
-		h.Own.ServeError(w, r, err)
+		h.OwnGateway.ServeError(w, r, err)
 		return
 	}
 
@@ -61,7 +62,7 @@ func (h *Links) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	g, err := h.gatewayFor(record)
 	if err != nil {
-		h.Own.ServeError(w, r, err)
+		h.OwnGateway.ServeError(w, r, err)
 		return
 	}
 	g.ServeHTTP(w, r)
@@ -96,7 +97,7 @@ func (h *Links) gatewayFor(record partners.Partner) (*gateway.Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	config := h.Base
+	config := h.OwnConfig
 	config.Organisation = record.Name
 	config.Library = library
 	config.LoggedIn = library.LoggedIn
@@ -104,11 +105,11 @@ func (h *Links) gatewayFor(record partners.Partner) (*gateway.Gateway, error) {
 	config.Files = library.Files
 	config.Lost = nil
 	config.Still = accessCheckInterval
-	config.Logger = h.Base.Logger.With("partner", record.Name)
+	config.Logger = h.OwnConfig.Logger.With("partner", record.Name)
 	config.Partner = &gateway.Partner{
 		Name:            record.Name,
 		Origin:          issuer,
-		OwnOrganisation: h.Base.Organisation,
+		OwnOrganisation: h.OwnConfig.Organisation,
 		HasAddress:      func(address string) bool { return h.hasAddress(record.Name, address) },
 	}
 	if h.AppURL != nil {
@@ -126,12 +127,16 @@ func (h *Links) gatewayFor(record partners.Partner) (*gateway.Gateway, error) {
 	return g, nil
 }
 
-// hasAddress reports whether an address is in one of a partner's pinned domains.
-func (h *Links) hasAddress(partner, text string) bool {
+// hasAddress reports whether an address is in one of a partner's pinned domains, and not that of a local user.
+func (h *Links) hasAddress(partner, text string) (owns bool) {
 	address, err := authz.ParseAddress(text)
 	if err != nil {
 		return false
 	}
-	record, err := h.Registry.Load(partner)
-	return err == nil && record.HasDomainOf(address)
+	_ = h.Registry.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		record, err := partners.Load(tx, partner)
+		owns = err == nil && record.Owns(tx, address)
+		return err
+	})
+	return owns
 }

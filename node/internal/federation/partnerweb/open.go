@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/textinput"
@@ -73,7 +74,11 @@ type pastedLink struct {
 
 // parsePastedLink also unwraps links that a mail filter has moved into a query parameter of its own URL.
 func parsePastedLink(text string) (link pastedLink, ok bool) {
-	u, err := url.Parse(textinput.Link(text))
+	if !strings.Contains(text, "://") {
+		text = "https://" + strings.TrimSpace(text)
+	}
+	// When a wrapped link is pasted into a text field, its line breaks become spaces.
+	u, err := url.Parse(textinput.Link(strings.Join(strings.Fields(text), "")))
 	if err != nil {
 		return link, false
 	}

@@ -84,7 +84,9 @@ func (p *pages) requireLogin(next func(visit)) http.Handler {
 		v := visit{w: w, r: r, caller: caller, lang: web.ChooseLang(r.Header.Get("Accept-Language"), p.Language)}
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormSize)
 		if r.ParseForm() != nil {
-			p.reject(v, web.Refusal{Lang: v.lang, Status: http.StatusBadRequest, Title: "bad request"}.WithText("error.bad_form"))
+			p.reject(v, web.Refusal{
+				Lang: v.lang, Status: http.StatusBadRequest, Title: "bad request",
+			}.WithText("error.bad_form"))
 			return
 		}
 		if r.Method == http.MethodPost {

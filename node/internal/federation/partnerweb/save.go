@@ -28,8 +28,8 @@ type saveView struct {
 	Problem       string
 }
 
-// A saving is a linked file or folder that a user wants to keep.
-type saving struct {
+// A saveJob is a linked file or folder that a user wants to keep.
+type saveJob struct {
 	library *relay.Library
 	request linktypes.Request
 	opened  *linktypes.Opened
@@ -51,7 +51,7 @@ func (p *pages) showSaveForm(v visit) {
 
 // openForSaving opens the link in the parameter "link". That is a path on our files server, with the claim that the
 // button on the link's page has obtained.
-func (p *pages) openForSaving(v visit) (*saving, error) {
+func (p *pages) openForSaving(v visit) (*saveJob, error) {
 	link := v.r.Form.Get("link")
 	u, err := url.Parse(link)
 	if err != nil {
@@ -71,7 +71,7 @@ func (p *pages) openForSaving(v visit) (*saving, error) {
 	// Another site can trigger a GET request, so only the form may reveal the user's identity to the partner.
 	if v.r.Method == http.MethodPost {
 		request.ForDownload = true
-		request, err = library.WithAccount(request, v.caller.Account)
+		request, err = library.WithAccount(request, v.caller.Account, v.caller.LogIn)
 		if err != nil {
 			return nil, err
 		}
@@ -83,9 +83,9 @@ func (p *pages) openForSaving(v visit) (*saving, error) {
 
 	view := saveView{Link: link, Partner: name, Name: web.Printable(opened.Name), Size: v.lang.Size(opened.Size)}
 	if opened.Folder != nil {
-		view.Size = v.lang.T("recipient.folder.label")
+		view.Size = ""
 	}
-	return &saving{library: library, request: request, opened: opened, view: view, drive: p.Drive, caller: v.caller}, nil
+	return &saveJob{library: library, request: request, opened: opened, view: view, drive: p.Drive, caller: v.caller}, nil
 }
 
 // saveToDrive copies a linked file or folder to the top of the user's drive. It never replaces anything.
@@ -122,7 +122,7 @@ func (p *pages) saveToDrive(v visit) {
 }
 
 // run makes the copy, records it as a download, and returns its name in the drive.
-func (s *saving) run(ctx context.Context) (name string, err error) {
+func (s *saveJob) run(ctx context.Context) (name string, err error) {
 	if s.opened.Folder != nil {
 		name, err = s.copyFolder(ctx)
 	} else {
@@ -145,7 +145,7 @@ func (s *saving) run(ctx context.Context) (name string, err error) {
 }
 
 // copyFile stores a file like an upload, so it is encrypted with our own keys and counts towards the user's quota.
-func (s *saving) copyFile(ctx context.Context, folderID string, f linktypes.ArchiveFile) (name string, err error) {
+func (s *saveJob) copyFile(ctx context.Context, folderID string, f linktypes.ArchiveFile) (name string, err error) {
 	if err := f.Scan(ctx); err != nil {
 		return "", err
 	}
@@ -163,10 +163,18 @@ func (s *saving) copyFile(ctx context.Context, folderID string, f linktypes.Arch
 
 // copyFolder copies a linked folder recursively. If that fails, it moves the partial copy to the trash, so that the user
 // does not mistake it for a complete one.
-func (s *saving) copyFolder(ctx context.Context) (name string, err error) {
+func (s *saveJob) copyFolder(ctx context.Context) (name string, err error) {
 	files, err := s.opened.Folder.All()
 	if err != nil {
 		return "", err
+	}
+	for _, f := range files {
+		if f.Scan == nil { // a folder
+			continue
+		}
+		if err := f.Scan(ctx); err != nil {
+			return "", err
+		}
 	}
 	folder, err := s.createFolder(ctx)
 	if err != nil {
@@ -188,7 +196,7 @@ func (s *saving) copyFolder(ctx context.Context) (name string, err error) {
 }
 
 // createFolder creates a folder with the linked folder's name, numbered if that is taken.
-func (s *saving) createFolder(ctx context.Context) (api.DriveEntry, error) {
+func (s *saveJob) createFolder(ctx context.Context) (api.DriveEntry, error) {
 	const maxNumber = 1000
 	for n := 1; ; n++ {
 		step := api.DriveStep{Make: filename.Numbered(s.opened.Name, n), New: true}

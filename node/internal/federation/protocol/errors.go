@@ -17,6 +17,7 @@ import (
 var (
 	ErrUnreachable     = linktypes.ErrPartnerUnreachable
 	ErrInvalidResponse = linktypes.ErrPartnerInvalid
+	ErrNotFederated    = rejection("the server is not a Valise files server that supports partners")
 )
 
 // Errors with which a server rejects a request, regardless of the link.
@@ -146,6 +147,9 @@ func readError(resp *http.Response) (answered bool, err error) {
 	body, _ := readAtMost(resp.Body, maxProblemSize)
 	if json.Unmarshal(body, &p) == nil && p.Code != "" {
 		return true, ErrorOf(p.Code)
+	}
+	if resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMisdirectedRequest {
+		return false, ErrNotFederated
 	}
 	if resp.Header.Get("Location") != "" {
 		return false, fmt.Errorf("%w: it responded with a redirect, and redirects are not followed", ErrUnreachable)

@@ -302,7 +302,8 @@ func TestTricklingServerTimesOut(t *testing.T) {
 				defer stream.Close()
 				_, streamErr = stream.Next(t.Context())
 			}
-			if took := time.Since(began); !errors.Is(callErr, ErrUnreachable) || !errors.Is(streamErr, ErrUnreachable) || took > 25*time.Second {
+			took := time.Since(began)
+			if !errors.Is(callErr, ErrUnreachable) || !errors.Is(streamErr, ErrUnreachable) || took > 25*time.Second {
 				t.Errorf("%s: got %v and %v after %v, want two timeouts of about ten seconds", name, callErr, streamErr, took)
 			}
 		})

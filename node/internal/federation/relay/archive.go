@@ -3,10 +3,10 @@ package relay
 import (
 	"context"
 	"io"
-	"path"
 	"sync"
 	"sync/atomic"
 
+	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 )
@@ -16,12 +16,19 @@ const prefetchFiles = 8
 
 // archive lists a linked folder recursively.
 func (l *Library) archive(ctx context.Context, r linktypes.Request) ([]linktypes.ArchiveFile, error) {
-	link, err := l.link(r)
+	link, err := l.wireLink(r)
 	if err != nil {
 		return nil, err
 	}
 	var archive protocol.Archive
 	if err := l.call(ctx, protocol.OpArchive, link, &archive); err != nil {
+		return nil, err
+	}
+	cost := entriesCost(archive.Entries, downloadCost)
+	if cost > l.archiveMemory.limit {
+		return nil, zipstream.ErrTooManyEntries
+	}
+	if err := l.archiveMemory.reserve(ctx, cost); err != nil {
 		return nil, err
 	}
 
@@ -32,7 +39,7 @@ func (l *Library) archive(ctx context.Context, r linktypes.Request) ([]linktypes
 			return nil, protocol.Invalidf("the folder has an invalid entry")
 		}
 		if e.Folder {
-			files[i] = linktypes.ArchiveFile{Path: e.Name + "/", Changed: plausibleTime(e.Modified)}
+			files[i] = linktypes.ArchiveFile{Path: archivePath(e.Name) + "/", Changed: plausibleTime(e.Modified)}
 			continue
 		}
 
@@ -45,9 +52,9 @@ func (l *Library) archive(ctx context.Context, r linktypes.Request) ([]linktypes
 		previous = member
 
 		// The download starts without a lease, because the listing may have taken long to arrive.
-		d := &download{library: l, request: r, name: path.Base(e.Name), content: member}
+		d := &download{library: l, request: r, name: e.Name, content: member}
 		files[i] = linktypes.ArchiveFile{
-			Path:    e.Name,
+			Path:    archivePath(e.Name),
 			Size:    e.Size,
 			Changed: plausibleTime(e.Modified),
 			Content: d.open,

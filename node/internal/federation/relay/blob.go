@@ -41,7 +41,7 @@ func (b *blob) currentAccess(ctx context.Context, renew bool) (*protocol.Access,
 
 	request := b.request
 	request.Name += b.subpath
-	link, err := b.library.link(request)
+	link, err := b.library.wireLink(request)
 	if err != nil {
 		return nil, request, err
 	}
@@ -54,6 +54,8 @@ func (b *blob) currentAccess(ctx context.Context, renew bool) (*protocol.Access,
 		return nil, request, errReplaced
 	case file.Access == nil:
 		return nil, request, linktypes.ErrDownloadLimit
+	case opaqueOrEmpty(file.Access.Ticket) == "":
+		return nil, request, protocol.Invalidf("the ticket is malformed")
 	case b.access != nil && file.Access.Key != b.access.Key: // the scan applies only to the first key
 		return nil, request, protocol.Invalidf("the file's key has changed")
 	}
@@ -112,7 +114,7 @@ func (b *blob) requestBlocks(ctx context.Context, request protocol.BlocksRequest
 		}
 		request.Root = b.root.String()
 		request.Ticket = opaqueOrEmpty(access.Ticket)
-		request.Link, err = b.library.link(r)
+		request.Link, err = b.library.wireLink(r)
 		if err != nil {
 			return nil, err
 		}

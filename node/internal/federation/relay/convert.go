@@ -3,7 +3,6 @@ package relay
 import (
 	"crypto/sha256"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -43,13 +42,11 @@ func parseRoot(text string) cid.Cid {
 
 func validSize(size int64) bool { return size >= 0 && size <= protocol.MaxFileSize }
 
-// validName reports whether a name stays inside its folder, even if it is extracted from an archive on Windows.
-func validName(name string) bool {
-	escapesOnWindows := strings.HasPrefix(name, `\`) || slices.Contains(strings.Split(name, `\`), "..")
-	return filename.Check(name) == nil && !escapesOnWindows
-}
+// archivePath replaces backslashes. They are allowed in names, but could lead out of an archive that is extracted on
+// Windows.
+func archivePath(name string) string { return strings.ReplaceAll(name, `\`, "_") }
 
-func validEntry(e protocol.Entry) bool { return validSize(e.Size) && validName(e.Name) }
+func validEntry(e protocol.Entry) bool { return validSize(e.Size) && filename.Check(e.Name) == nil }
 
 // validArchiveEntry is like validEntry, for an entry whose name is a path.
 func validArchiveEntry(e protocol.Entry) bool {
@@ -57,7 +54,7 @@ func validArchiveEntry(e protocol.Entry) bool {
 		return false
 	}
 	for name := range strings.SplitSeq(e.Name, "/") {
-		if !validName(name) {
+		if filename.Check(name) != nil {
 			return false
 		}
 	}
@@ -121,7 +118,7 @@ func convertLanding(response protocol.Landing) (*linktypes.Landing, error) {
 		Message: response.HasMessage,
 	}
 	for _, e := range response.Entries {
-		if !validEntry(e) || !parseRoot(e.Root).Defined() {
+		if !validEntry(e) || archivePath(e.Name) != e.Name || !parseRoot(e.Root).Defined() {
 			return nil, protocol.Invalidf("the message has an invalid file")
 		}
 		landing.Files = append(landing.Files, linktypes.LandingFile{CID: e.Root, Name: e.Name, Size: e.Size, Folder: e.Folder})

@@ -31,7 +31,7 @@ func FuzzConvertFile(f *testing.F) {
 			return
 		}
 		for _, e := range file.Entries {
-			if validArchiveEntry(e) && !filepath.IsLocal(strings.ReplaceAll(e.Name, `\`, "/")) {
+			if validArchiveEntry(e) && !filepath.IsLocal(strings.ReplaceAll(archivePath(e.Name), `\`, "/")) {
 				t.Errorf("the path %q leaves the archive", e.Name)
 			}
 		}

@@ -38,6 +38,10 @@ func (d *download) scan(ctx context.Context) error {
 		return nil
 	}
 	err := d.library.scans.await(ctx, d)
+	if rejected, ok := errors.AsType[*rejection](err); ok {
+		d.library.audit(d.request, rejected.event)
+		return &errkind.FileError{File: d.name, Why: rejected.reason}
+	}
 	d.scanned.Store(err == nil)
 	return err
 }
@@ -87,7 +91,11 @@ func blamePartner(err error) error {
 	return err
 }
 
-const retryDelay = 250 * time.Millisecond
+const (
+	retryDelay = 250 * time.Millisecond
+	// maxBusyWait replaces maxPause while the partner responds, but has no free slot for the transfer.
+	maxBusyWait = 2 * time.Minute
+)
 
 // retry calls fetch until it succeeds or fails permanently. It gives up after maxPause, but only after a second attempt,
 // since the first may have spent that long on a connection to a node that has failed.
@@ -100,8 +108,12 @@ func retry(ctx context.Context, fetch func() ([]byte, error)) ([]byte, error) {
 		if err == nil || isPermanent || ctx.Err() != nil {
 			return data, err
 		}
+		limit := maxPause
+		if errors.Is(err, linktypes.ErrBusy) {
+			limit = maxBusyWait
+		}
 		// The first retry is immediate, because a busy partner ends its streams early to take turns.
-		if attempt > 1 && (time.Since(start) > maxPause || !lifecycle.Sleep(ctx, retryDelay)) {
+		if attempt > 1 && (time.Since(start) > limit || !lifecycle.Sleep(ctx, retryDelay)) {
 			return nil, err
 		}
 	}

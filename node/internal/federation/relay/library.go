@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/fdpool"
@@ -18,13 +18,12 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/blockcache"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/federation/slots"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 )
 
-const (
-	maxCalls        = 16 // concurrent calls to one partner, apart from checks, reports and streams
-	maxWaitingCalls = 64
-)
+// maxCalls limits the concurrent calls to one partner, apart from checks, reports and streams.
+const maxCalls = 16
 
 // A Library implements gateway.Library for the links of one partner. All its limits apply to that partner alone, so a
 // partner that stalls holds up only its own links.
@@ -41,8 +40,11 @@ type Library struct {
 	messages *lru.Cache[string, *messagePins]
 	reports  chan protocol.Report
 
-	callSlots, archiveSlots, prefetchSlots chan struct{}
-	pendingCalls                           atomic.Int32
+	// Anyone can prompt a key refresh, and an archive's listing is slow and large, so neither may hold up other calls.
+	calls, keyRefreshes, archiveCalls *slots.Pool
+	responseMemory, archiveMemory     memoryBudget
+	prefetchSlots                     chan struct{}
+	auditDetails                      *rate.Limiter
 }
 
 func newLibrary(r *Relay, peer *trust.Peer) *Library {
@@ -57,10 +59,14 @@ func newLibrary(r *Relay, peer *trust.Peer) *Library {
 			MaxSize:    r.config.CacheSize,
 			LowOnSpace: r.config.LowOnSpace,
 		}),
-		reports:       make(chan protocol.Report, maxPendingReports),
-		callSlots:     make(chan struct{}, maxCalls),
-		archiveSlots:  make(chan struct{}, 1),
-		prefetchSlots: make(chan struct{}, prefetchFiles),
+		reports:        make(chan protocol.Report, maxPendingReports),
+		calls:          slots.NewPool(maxCalls, protocol.CallTimeout),
+		keyRefreshes:   slots.NewPool(maxCalls, protocol.CallTimeout),
+		archiveCalls:   slots.NewPool(1, protocol.CallTimeout),
+		responseMemory: memoryBudget{limit: responseBudget},
+		archiveMemory:  memoryBudget{limit: int64(r.config.OpenFiles) * archiveBudgetPerOpenFile},
+		auditDetails:   rate.NewLimiter(detailedEventsPerSecond, detailedEventBurst),
+		prefetchSlots:  make(chan struct{}, prefetchFiles),
 	}
 	l.messages, _ = lru.New[string, *messagePins](maxPinnedMessages) // it fails only if the size is not positive
 	l.leases = newLeases(l.checkLinks)
@@ -70,9 +76,9 @@ func newLibrary(r *Relay, peer *trust.Peer) *Library {
 	return l
 }
 
-// Open implements gateway.Library.
+// Open implements gateway.Library. The caller must cancel ctx when it no longer needs the result.
 func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Opened, error) {
-	link, err := l.verifiedLink(ctx, r)
+	link, err := l.linkIfTokenValid(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -83,6 +89,9 @@ func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Ope
 		return nil, err
 	}
 	approved.received = time.Now()
+	if err := l.responseMemory.reserve(ctx, fileCost(file)); err != nil {
+		return nil, err
+	}
 
 	opened, err := convertFile(file)
 	if err != nil {
@@ -108,14 +117,18 @@ func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Ope
 	return opened, nil
 }
 
-// Landing implements gateway.Library.
+// Landing implements gateway.Library. The caller must cancel ctx when it no longer needs the result.
 func (l *Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.Landing, error) {
-	link, err := l.verifiedLink(ctx, r)
+	link, err := l.linkIfTokenValid(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	var landing protocol.Landing
 	if err := l.call(ctx, protocol.OpLanding, link, &landing); err != nil {
+		return nil, err
+	}
+	cost := int64(len(landing.Sender)) + entriesCost(landing.Entries, listEntryCost)
+	if err := l.responseMemory.reserve(ctx, cost); err != nil {
 		return nil, err
 	}
 	return convertLanding(landing)
@@ -126,7 +139,7 @@ func (l *Library) Still(_ context.Context, r linktypes.Request) error { return l
 
 // Take implements gateway.Library.
 func (l *Library) Take(ctx context.Context, r linktypes.Request) (claim string, err error) {
-	link, err := l.verifiedLink(ctx, r)
+	link, err := l.linkIfTokenValid(ctx, r)
 	if err != nil {
 		return "", err
 	}
@@ -135,7 +148,7 @@ func (l *Library) Take(ctx context.Context, r linktypes.Request) (claim string, 
 
 // AskCode implements gateway.Library. The partner sends the email.
 func (l *Library) AskCode(ctx context.Context, r linktypes.Request, address string, lang i18n.Lang) (string, error) {
-	link, err := l.verifiedLink(ctx, r)
+	link, err := l.linkIfTokenValid(ctx, r)
 	if err != nil {
 		return "", err
 	}
@@ -145,7 +158,7 @@ func (l *Library) AskCode(ctx context.Context, r linktypes.Request, address stri
 
 // TryCode implements gateway.Library.
 func (l *Library) TryCode(ctx context.Context, r linktypes.Request, challenge, code string) (string, error) {
-	link, err := l.verifiedLink(ctx, r)
+	link, err := l.linkIfTokenValid(ctx, r)
 	if err != nil {
 		return "", err
 	}
@@ -159,16 +172,16 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, challenge, c
 	return proof.String(), err
 }
 
-// verifiedLink is like link, but first checks the token's signature and expiry. Forged and expired tokens, and those of
-// other organisations, are therefore never sent to the partner.
-func (l *Library) verifiedLink(ctx context.Context, r linktypes.Request) (protocol.Link, error) {
-	link, err := l.link(r)
+// linkIfTokenValid is like wireLink, but first checks the token's signature and expiry. Forged and expired tokens, and
+// those of other organisations, are therefore never sent to the partner.
+func (l *Library) linkIfTokenValid(ctx context.Context, r linktypes.Request) (protocol.Link, error) {
+	link, err := l.wireLink(r)
 	if err != nil {
 		return link, err
 	}
 	_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.cluster.LinkTime())
 	if errors.Is(err, authz.ErrUnknownKey) {
-		if err := l.withSlot(ctx, l.callSlots, l.peer.RefreshKeys); err != nil {
+		if err := l.keyRefreshes.Do(ctx, l.peer.RefreshKeys); err != nil {
 			return link, err
 		}
 		_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.cluster.LinkTime())
@@ -179,8 +192,8 @@ func (l *Library) verifiedLink(ctx context.Context, r linktypes.Request) (protoc
 	return link, err
 }
 
-// link converts a reader's request for the partner. It fails if the partnership has ended.
-func (l *Library) link(r linktypes.Request) (protocol.Link, error) {
+// wireLink converts a reader's request for the partner. It fails if the partnership has ended.
+func (l *Library) wireLink(r linktypes.Request) (protocol.Link, error) {
 	if l.relay.config.Registry.Restoring() {
 		return protocol.Link{}, linktypes.ErrRestoring
 	}
@@ -206,11 +219,11 @@ func (l *Library) link(r linktypes.Request) (protocol.Link, error) {
 
 // call performs an operation for a reader.
 func (l *Library) call(ctx context.Context, op protocol.Operation, request, response any) error {
-	slots := l.callSlots
-	if op == protocol.OpArchive { // its response can take a lot of memory
-		slots = l.archiveSlots
+	pool := l.calls
+	if op == protocol.OpArchive {
+		pool = l.archiveCalls
 	}
-	return l.withSlot(ctx, slots, func(ctx context.Context) error {
+	return pool.Do(ctx, func(ctx context.Context) error {
 		err := l.peer.Client.Call(ctx, op, request, response)
 		switch {
 		case errors.Is(err, authz.ErrAccessDenied): // the token is genuine, so the reader may know more
@@ -220,23 +233,6 @@ func (l *Library) call(ctx context.Context, op protocol.Operation, request, resp
 		}
 		return err
 	})
-}
-
-// withSlot runs fn while it holds one of the slots. It returns ErrBusy if too many callers are waiting.
-func (l *Library) withSlot(ctx context.Context, slots chan struct{}, fn func(context.Context) error) error {
-	defer l.pendingCalls.Add(-1)
-	if l.pendingCalls.Add(1) > maxCalls+maxWaitingCalls {
-		return linktypes.ErrBusy
-	}
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-		return fn(ctx)
-	case <-time.After(protocol.CallTimeout):
-		return linktypes.ErrBusy
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 func (l *Library) callForOpaque(ctx context.Context, op protocol.Operation, request any) (string, error) {
@@ -256,7 +252,7 @@ func (l *Library) checkLinks(ctx context.Context, requests []linktypes.Request) 
 	failAll := func(err error) []error { return slices.Repeat([]error{err}, len(requests)) }
 	var request protocol.CheckRequest
 	for _, r := range requests {
-		link, err := l.link(r)
+		link, err := l.wireLink(r)
 		if err != nil {
 			return failAll(err)
 		}

@@ -99,7 +99,7 @@ func (r *segmentReader) receive(index uint32) (data []byte, err error) {
 	}()
 	if r.stream == nil || index != r.index+1 {
 		r.Close()
-		link, err := r.library.link(r.request)
+		link, err := r.library.wireLink(r.request)
 		if err != nil {
 			return nil, err
 		}

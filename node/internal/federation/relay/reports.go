@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -19,23 +20,28 @@ const (
 	reportInterval    = 100 * time.Millisecond // between two batches
 	// finalReportTimeout is how long a node that shuts down keeps sending reports.
 	finalReportTimeout = time.Second
+
+	// A partner can create and open any number of links. Beyond this rate, the events of anonymous readers omit the
+	// link, so that the audit log merges them.
+	detailedEventsPerSecond = 1
+	detailedEventBurst      = 500
 )
 
 // Served records a download in our audit log, and reports it to the partner. It is used as gateway.Config.Served.
 func (l *Library) Served(
 	_ context.Context, r linktypes.Request, opened *linktypes.Opened, sent int64, whole bool, client netip.Addr,
 ) {
-	log := l.relay.config.AuditLog
-	event := l.auditEvent(r)
-	event.Act = adminlog.PartnerDownloaded
-	event.Content = links.RootOf(opened.Root)
-	event.Bytes = sent
-	event.Client = log.ClientTag(client, l.relay.cluster.Clock())
-	event.Outcome = "part"
+	event := audit.Event{
+		Act:     adminlog.PartnerDownloaded,
+		Outcome: "part",
+		Content: links.RootOf(opened.Root),
+		Bytes:   sent,
+		Client:  l.relay.config.AuditLog.ClientTag(client, l.relay.cluster.Clock()),
+	}
 	if whole {
 		event.Outcome = "whole"
 	}
-	log.RecordAggregated(event)
+	l.audit(r, event)
 	l.queueReport(r, protocol.Report{Bytes: sent, Whole: whole})
 }
 
@@ -44,19 +50,25 @@ func (l *Library) Delivered(r linktypes.Request, _ *linktypes.Opened) {
 	l.queueReport(r, protocol.Report{Delivered: true})
 }
 
-// auditEvent returns an event that names the partner and its link, and the reader's account if they are logged in. The
-// link's ID is only part of the detail text, because the partner chooses it and could reuse one of ours.
-func (l *Library) auditEvent(r linktypes.Request) audit.Event {
-	event := audit.Event{Account: string(l.readLogin(parseProof(r.Proof)).Account), About: "from " + l.peer.Name}
-	if claims, err := authz.VerifySignature(r.Token, l.peer.LinkKeys); err == nil {
-		event.About += ", link " + claims.Grant.String()
+// audit records an event with the partner and its link, and with the reader's account if they are logged in. The link's
+// ID is only part of the detail text, because the partner chooses it and could reuse one of ours.
+func (l *Library) audit(r linktypes.Request, event audit.Event) {
+	event.Account = string(l.readLogin(parseProof(r.Proof)).Account)
+	subject := "from " + l.peer.Name
+	claims, err := authz.VerifySignature(r.Token, l.peer.LinkKeys)
+	if err == nil && (event.Account != "" || l.auditDetails.Allow()) {
+		subject += ", link " + claims.Grant.String()
+	} else {
+		event.Content = nil
+		event.Client = nil
 	}
-	return event
+	event.About = strings.TrimSuffix(subject+": "+event.About, ": ")
+	l.relay.config.AuditLog.RecordAggregated(event)
 }
 
 // queueReport drops the report if too many are waiting. The partner has already audited the release of the key.
 func (l *Library) queueReport(r linktypes.Request, report protocol.Report) {
-	link, err := l.link(r)
+	link, err := l.wireLink(r)
 	if err != nil {
 		return
 	}

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 )
 
@@ -19,10 +21,11 @@ const (
 	maxScansPerPartner = 2
 	maxPendingScans    = 64
 
-	scanTimeout = 30 * time.Minute // includes the transfer
-	verdictTTL  = time.Hour        // virus signatures are updated several times a day
-	failureTTL  = 3 * time.Second  // long enough for a waiting page to see the failure when it reloads
-	maxVerdicts = zipstream.MaxEntries + 10_000
+	scanTimeout  = 30 * time.Minute // includes the transfer
+	verdictTTL   = time.Hour        // virus signatures are updated several times a day
+	unscannedTTL = 10 * time.Minute // for a file that was let through because clamd is unavailable
+	failureTTL   = 3 * time.Second  // long enough for a waiting page to see the failure when it reloads
+	maxVerdicts  = zipstream.MaxEntries + 10_000
 )
 
 // scans runs the virus scans for one partner's files, and remembers their verdicts. A scan continues after its reader has
@@ -46,6 +49,15 @@ type verdict struct {
 	err     error // nil if the content may be served
 	expires time.Time
 }
+
+// A rejection is the verdict on content that must not be served. It is audited for each reader, and does not name the
+// file, because the same content can have other names in other links.
+type rejection struct {
+	reason string
+	event  audit.Event
+}
+
+func (r *rejection) Error() string { return "the file " + r.reason }
 
 func newScans(l *Library) *scans {
 	s := &scans{library: l, slots: make(chan struct{}, maxScansPerPartner), running: map[string]*scanJob{}}
@@ -80,7 +92,7 @@ func (s *scans) await(ctx context.Context, d *download) error {
 	}
 }
 
-// jobOrVerdict returns the job to wait for, or nil and the verdict.
+// jobOrVerdict returns the job to wait for, or else the verdict, which is nil if the content may be served.
 func (s *scans) jobOrVerdict(id string, d *download) (*scanJob, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,9 +119,12 @@ func (s *scans) run(ctx context.Context, id string, job *scanJob) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if hasVerdict {
+	switch {
+	case hasVerdict:
 		s.verdicts.Add(id, verdict{err: err, expires: time.Now().Add(verdictTTL)})
-	} else if !protocol.IsDenial(err) {
+	case err == nil:
+		s.verdicts.Add(id, verdict{expires: time.Now().Add(unscannedTTL)})
+	case !protocol.IsDenial(err):
 		s.verdicts.Add(id, verdict{err: err, expires: time.Now().Add(failureTTL)})
 	}
 	delete(s.running, id)
@@ -134,5 +149,13 @@ func (s *scans) scan(ctx context.Context, d *download) (hasVerdict bool, err err
 		return false, err
 	}
 	defer reader.Close()
-	return s.library.relay.config.Blobs.ScanStream(ctx, reader, d.name, s.library.auditEvent(d.request))
+	var event *audit.Event
+	hasVerdict, err = s.library.relay.config.Blobs.ScanStream(ctx, reader, func(e audit.Event) { event = &e })
+	if fileErr, ok := errors.AsType[*errkind.FileError](err); ok {
+		return hasVerdict, &rejection{reason: fileErr.Why, event: *event}
+	}
+	if event != nil { // the file is served although it was not fully scanned
+		s.library.audit(d.request, *event)
+	}
+	return hasVerdict, err
 }

@@ -28,6 +28,15 @@ const (
 	maxLeaves = 4
 )
 
+// A fetchMode determines what a new stream requests.
+type fetchMode int
+
+const (
+	fetchWanted   fetchMode = iota // only the blocks that the reader has asked for
+	fetchRest                      // the rest of the manifest too
+	fetchVerified                  // one block, which the partner hashes first
+)
+
 var errWrongBlock = protocol.Invalidf("a block does not match its CID")
 
 // A source is the store.Source for one open blob. It takes blocks from the cache, and streams the others from the
@@ -52,9 +61,12 @@ type manifest struct {
 // Blocks implements store.Source.
 func (s *source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
 	return func(yield func(blocks.Block, error) bool) {
-		sequential := len(want) >= sequentialWindow
+		mode := fetchWanted
+		if len(want) >= sequentialWindow {
+			mode = fetchRest
+		}
 		for i := range want {
-			block, err := s.next(ctx, want[i:], sequential)
+			block, err := s.next(ctx, want[i:], mode)
 			if !yield(block, err) || err != nil {
 				return
 			}
@@ -65,11 +77,11 @@ func (s *source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Bl
 // Refetch implements store.Refetcher. It is called for a block that was corrupted in the cache.
 func (s *source) Refetch(ctx context.Context, id cid.Cid) (blocks.Block, error) {
 	s.cache.Remove(id)
-	return s.next(ctx, []cid.Cid{id}, false)
+	return s.next(ctx, []cid.Cid{id}, fetchWanted)
 }
 
 // next returns the block want[0]. The rest of want is needed after it.
-func (s *source) next(ctx context.Context, want []cid.Cid, sequential bool) (blocks.Block, error) {
+func (s *source) next(ctx context.Context, want []cid.Cid, mode fetchMode) (blocks.Block, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := want[0]
@@ -77,7 +89,7 @@ func (s *source) next(ctx context.Context, want []cid.Cid, sequential bool) (blo
 	data, cached := s.fromCache(id)
 	if !cached {
 		var err error
-		data, err = s.fromPartner(ctx, want, sequential)
+		data, err = s.fromPartner(ctx, want, mode)
 		if err != nil {
 			return nil, err
 		}
@@ -113,24 +125,24 @@ func matchesCID(id cid.Cid, data []byte) bool {
 }
 
 // fromPartner fetches and verifies the block want[0].
-func (s *source) fromPartner(ctx context.Context, want []cid.Cid, sequential bool) ([]byte, error) {
-	data, err := retry(ctx, func() ([]byte, error) { return s.receive(ctx, want, sequential, false) })
+func (s *source) fromPartner(ctx context.Context, want []cid.Cid, mode fetchMode) ([]byte, error) {
+	data, err := retry(ctx, func() ([]byte, error) { return s.receive(ctx, want, mode) })
 	if !errors.Is(err, errWrongBlock) {
 		return data, err
 	}
 	// A node does not hash the blocks that it sends, so an honest partner may have a corrupt replica.
-	return retry(ctx, func() ([]byte, error) { return s.receive(ctx, want[:1], false, true) })
+	return retry(ctx, func() ([]byte, error) { return s.receive(ctx, want[:1], fetchVerified) })
 }
 
 // receive reads want[0] from the open stream, or from a new one.
-func (s *source) receive(ctx context.Context, want []cid.Cid, sequential, verify bool) ([]byte, error) {
+func (s *source) receive(ctx context.Context, want []cid.Cid, mode fetchMode) ([]byte, error) {
 	if !s.isNextInStream(want[0]) {
 		s.closeStream()
-		request, expected, err := s.plan(want, sequential)
+		request, expected, err := s.plan(want, mode)
 		if err != nil {
 			return nil, err
 		}
-		request.Verify = verify
+		request.Verify = mode == fetchVerified
 		s.stream, err = s.blob.requestBlocks(ctx, request)
 		if err != nil {
 			return nil, err
@@ -156,7 +168,7 @@ func (s *source) receive(ctx context.Context, want []cid.Cid, sequential, verify
 }
 
 // plan returns a request for want[0] and for the uncached blocks that will be needed next, and lists those blocks.
-func (s *source) plan(want []cid.Cid, sequential bool) (request protocol.BlocksRequest, expected []cid.Cid, err error) {
+func (s *source) plan(want []cid.Cid, mode fetchMode) (request protocol.BlocksRequest, expected []cid.Cid, err error) {
 	if want[0] == s.blob.root {
 		if size := s.blob.size; size > 0 && size <= smallFileSize {
 			return protocol.BlocksRequest{WithRoot: true, Children: []int{0}}, []cid.Cid{want[0], cid.Undef}, nil
@@ -169,7 +181,7 @@ func (s *source) plan(want []cid.Cid, sequential bool) (request protocol.BlocksR
 		return request, nil, protocol.Invalidf("block %s is in no manifest", want[0])
 	}
 	end := start + len(want)
-	if sequential {
+	if mode == fetchRest {
 		end = len(m.children)
 	}
 	request.Leaf = m.leaf

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,6 +32,7 @@ func (p proof) String() string { return p.fromIssuer + "." + p.login }
 type loginProof struct {
 	Account authz.AccountID `cbor:"1,keyasint"`
 	Millis  int64           `cbor:"2,keyasint"` // when, as Unix time
+	Session [32]byte        `cbor:"3,keyasint"` // the ID of the login at the app server
 	replication.Unknown
 }
 
@@ -43,24 +45,27 @@ func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, er
 	if err := l.relay.cluster.Sealer().Read(links.LogInPurpose, token, &login); err != nil {
 		return "", fmt.Errorf("%w: %w", linktypes.ErrVerificationRequired, err)
 	}
-	r, err = l.WithAccount(r, authz.AccountID(login.Account))
+	_ = l.relay.cluster.CatchUp(l.tasks.ctx) // another node may just have created the session
+	r, err = l.WithAccount(r, authz.AccountID(login.Account), login.Session)
 	if err != nil {
 		return "", err
 	}
 
+	ctx, cancel := context.WithCancel(l.tasks.ctx)
+	defer cancel()
 	if r.Version == linktypes.Message {
-		_, err = l.Open(l.tasks.ctx, r)
+		_, err = l.Open(ctx, r)
 	} else {
-		_, err = l.Landing(l.tasks.ctx, r)
+		_, err = l.Landing(ctx, r)
 	}
 	return r.Proof, err
 }
 
 // WithAccount returns a request in which we vouch for the addresses of an account. The caller must have authenticated
 // its user.
-func (l *Library) WithAccount(r linktypes.Request, account authz.AccountID) (linktypes.Request, error) {
+func (l *Library) WithAccount(r linktypes.Request, account authz.AccountID, session [32]byte) (linktypes.Request, error) {
 	now := l.relay.cluster.Clock()
-	login := loginProof{Account: account, Millis: now.UnixMilli()}
+	login := loginProof{Account: account, Millis: now.UnixMilli(), Session: session}
 	sealed, err := l.relay.cluster.Sealer().Write(l.loginPurpose(), now.Add(links.SessionProofTTL), login)
 	r.Proof = proof{fromIssuer: parseProof(r.Proof).fromIssuer, login: sealed}.String()
 	return r, err
@@ -75,7 +80,7 @@ func (l *Library) readLogin(p proof) (login loginProof) {
 }
 
 // vouchedAddresses returns the reader's addresses in the domains that the partner has pinned for us. It reads the ledger
-// each time, so vouching stops as soon as an account is disabled or loses an address.
+// each time, so vouching stops as soon as the user logs out, is disabled or loses an address.
 func (l *Library) vouchedAddresses(partner partners.Partner, p proof) (addresses []string) {
 	login := l.readLogin(p)
 	if login.Account == "" {
@@ -85,7 +90,7 @@ func (l *Library) vouchedAddresses(partner partners.Partner, p proof) (addresses
 	// After an error, fewer addresses are vouched for, which is safe.
 	_ = l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
 		account, err := authz.LoadAccount(tx, login.Account)
-		if err != nil || !account.CanLogIn() {
+		if err != nil || !account.CanLogIn() || !authz.HasLogIn(tx, login.Account, login.Session) {
 			return err
 		}
 		for mailbox, err := range authz.Mailboxes(tx, login.Account) {

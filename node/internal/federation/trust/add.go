@@ -90,6 +90,10 @@ func (r *Registry) fetchCandidate(ctx context.Context, request apitypes.AddPartn
 	client := protocol.Client{Transport: r.Network.Transport(), Origin: origin}
 	defer client.Transport.CloseIdleConnections()
 	document, published, err := client.KeyDocument(ctx)
+	if errors.Is(err, protocol.ErrNotFederated) {
+		return nil, errhint.Add(fmt.Errorf("%s: %w", origin, err),
+			"use the host name from the partner's links, not the address at which its users log in")
+	}
 	if err != nil {
 		return nil, errhint.Add(fmt.Errorf("fetch the key document from %s: %w", origin, err),
 			`use the URL that "valise partner list" shows at the partner; `+networkHint)

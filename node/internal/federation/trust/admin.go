@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
@@ -102,10 +104,17 @@ func (a Admin) RemovePartner(ctx context.Context, r apitypes.RemovePartnerReques
 	return result, nil
 }
 
-// find returns the partner that an administrator has named.
+// find returns the partner that an administrator has identified by its name or its URL.
 func (a Admin) find(ctx context.Context, name string) (record partners.Partner, err error) {
 	_ = a.Cluster.CatchUp(ctx) // without a quorum, the local record will do
 	record, err = a.Registry.Load(normaliseName(name))
+	if errors.Is(err, partners.ErrNotFound) {
+		origin, _ := ParseOrigin(name)
+		list, _ := a.Registry.List()
+		if i := slices.IndexFunc(list, func(p partners.Partner) bool { return p.Origin == origin && !p.HasEnded() }); i >= 0 {
+			return list[i], nil
+		}
+	}
 	if errors.Is(err, partners.ErrNotFound) || record.State == partners.Forgotten {
 		return record, errhint.Add(errkind.Errorf(partners.ErrNotFound, "the partner %q does not exist", name),
 			`"valise partner list" shows the names of all partners`)
@@ -157,7 +166,8 @@ func (a Admin) setProblem(p *apitypes.Partner, err error) {
 	case errhint.Of(err) != "":
 		p.Hint = errhint.Of(err)
 	case errors.Is(err, protocol.ErrNotPartner):
-		p.Hint = "ask its administrator to run: valise partner add " + linktypes.BaseURL(a.Registry.Origin())
+		p.Hint = fmt.Sprintf("ask its administrator to add %s, which has the fingerprint %s",
+			linktypes.BaseURL(a.Registry.Origin()), protocol.Fingerprint(a.Cluster.File.OrgKey))
 	case errors.Is(err, protocol.ErrEnded):
 		p.Hint = `to renew it, both administrators run "valise partner add"`
 	case errors.Is(err, protocol.ErrKeyChanged):

@@ -78,18 +78,22 @@ func (p *Peer) storeKeys(ctx context.Context, document protocol.KeyDocument, pub
 		return err != nil || stored.Epoch < document.Epoch
 	}
 	record, err := p.Record()
-	if err != nil || !isOutdated(record) || !p.keyWrites.Allow() {
+	if err != nil || !isOutdated(record) || p.keyWrites.Tokens() < 1 {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, storeKeysTimeout)
 	defer cancel()
 	event := p.registry.Cluster.NewEvent(adminlog.PartnerKeysRotated).WithDetail("%s, epoch %d", p.Name, document.Epoch)
-	return p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
+	err = p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
 		if isOutdated(*record) { // another node may have been faster
 			record.KeyDocument = published
 			adminlog.Record(tx, event)
 		}
 		return nil
 	})
+	if err == nil {
+		p.keyWrites.Reserve()
+	}
+	return err
 }

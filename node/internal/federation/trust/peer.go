@@ -28,7 +28,7 @@ type Peer struct {
 	registry     *Registry
 	keyRefreshes *coalescer
 	syncs        *coalescer
-	// These limit how fast a partner can make the ledger and the revocation journal grow.
+	// These limit how fast a partner can make the ledger and the revocation journal grow. Failed writes do not count.
 	keyWrites, statusWrites *rate.Limiter
 
 	mu          sync.Mutex           // guards the fields below
@@ -161,12 +161,12 @@ func (p *Peer) applyStatus(ctx context.Context, before partners.Partner, status 
 	if unchanged && before.State == partners.Active {
 		return nil
 	}
-	if before.State == partners.Active && !p.statusWrites.Allow() {
+	if before.State == partners.Active && p.statusWrites.Tokens() < 1 {
 		return errhint.Add(errors.New("the partner has changed its settings too often"), "try again in an hour")
 	}
 
 	event := p.registry.Cluster.NewEvent(adminlog.PartnerConfirmed).WithDetail("%s", p.Name)
-	return p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
+	err := p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
 		record.RemoteName = status.Name
 		record.RemoteDomains = status.Domains
 		record.RemoteRewriteLinks = status.RewriteLinks
@@ -177,6 +177,10 @@ func (p *Peer) applyStatus(ctx context.Context, before partners.Partner, status 
 		}
 		return nil
 	})
+	if err == nil {
+		p.statusWrites.Reserve()
+	}
+	return err
 }
 
 // markEnded records that the partner has ended the partnership.

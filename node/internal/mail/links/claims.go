@@ -54,7 +54,8 @@ type ProofPayload struct {
 
 // LoginPayload tells the files server which account the user is logged in to on the app server.
 type LoginPayload struct {
-	Account string `cbor:"1,keyasint"`
+	Account string   `cbor:"1,keyasint"`
+	Session [32]byte `cbor:"2,keyasint,omitzero"` // the ID of the login
 	replication.Unknown
 }
 

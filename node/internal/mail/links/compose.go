@@ -35,6 +35,9 @@ func (l *Links) ForMessage(
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := l.routeThroughPartners(shared.allLinks, t.To); err != nil {
+		return nil, nil, err
+	}
 	files, err = l.FileSummaries(s.Account, ids)
 	return shared.allLinks, files, err
 }

@@ -227,18 +227,26 @@ func (svc *Service) AwaitScan(ctx context.Context, sent authz.Sending, number in
 	case <-svc.Lifecycle.Context().Done():
 		return fmt.Errorf("%w: this node is shutting down", errkind.ErrNotScanned)
 	}
-	event := audit.Event{
-		Account: string(sent.Account),
-		Sending: string(sent.ID),
-		Message: audit.MessageDigest(sent.MessageID),
-		Content: job.root.Bytes(),
+	record := func(event audit.Event) {
+		event.Account = string(sent.Account)
+		event.Sending = string(sent.ID)
+		event.Message = audit.MessageDigest(sent.MessageID)
+		event.Content = job.root.Bytes()
+		svc.RecordEvent(event)
 	}
-	return svc.applyScanPolicy(ctx, event, job, &errkind.FileError{Number: number, File: name})
+	err := svc.applyScanPolicy(job, &errkind.FileError{Number: number, File: name}, record)
+	if rejection, ok := errors.AsType[*errkind.FileError](err); ok {
+		svc.Cluster.Log.WarnContext(ctx, "file rejected by the virus scan", "account", sent.Account, "sending", sent.ID,
+			"file", name, "why", rejection.Why)
+	}
+	return err
 }
 
-// ScanStream scans content that is not in the store, and returns an error if it must not be served. event describes the
-// content for the audit log. hasVerdict is false if clamd gave none. A scanner must be configured.
-func (svc *Service) ScanStream(ctx context.Context, r io.Reader, name string, event audit.Event) (hasVerdict bool, err error) {
+// ScanStream scans content that is not in the store, and returns an error if it must not be served. It passes any audit
+// event to record. hasVerdict is false if clamd gave none. A scanner must be configured.
+func (svc *Service) ScanStream(
+	ctx context.Context, r io.Reader, record func(audit.Event),
+) (hasVerdict bool, err error) {
 	verdict, err := svc.Scanner.clamd.Scan(ctx, r)
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)
@@ -246,19 +254,20 @@ func (svc *Service) ScanStream(ctx context.Context, r io.Reader, name string, ev
 	if err != nil && !errors.Is(err, scan.ErrUnavailable) { // reading r failed
 		return false, err
 	}
+	// clamd disconnects if r is too slow. The source of r must not be able to fake an outage that way.
+	if err != nil && svc.Scanner.clamd.Ping(ctx) == nil {
+		return false, fmt.Errorf("%w: %w", errkind.ErrNotScanned, err)
+	}
+	svc.Scanner.setAvailability(err)
 	job := &scanJob{verdict: verdict, err: err}
-	return job.err == nil, svc.applyScanPolicy(ctx, event, job, &errkind.FileError{Number: 1, File: name})
+	return job.err == nil, svc.applyScanPolicy(job, &errkind.FileError{}, record)
 }
 
 // applyScanPolicy decides whether a file may be shared, given its finished scan. It records an audit event for a file
 // that is infected, was not scanned completely, or is let through unscanned. If the verdict rules the file out, it
 // returns fileErr with the reason filled in.
-func (svc *Service) applyScanPolicy(
-	ctx context.Context, event audit.Event, job *scanJob, fileErr *errkind.FileError,
-) error {
-	origin := event.About
-	event.Act = adminlog.FileUnscanned
-	event.Outcome = "let through"
+func (svc *Service) applyScanPolicy(job *scanJob, fileErr *errkind.FileError, record func(audit.Event)) error {
+	event := audit.Event{Act: adminlog.FileUnscanned, Outcome: "let through"}
 	var allow bool
 	switch {
 	case job.err != nil:
@@ -281,17 +290,12 @@ func (svc *Service) applyScanPolicy(
 		return nil
 	}
 
-	if origin != "" {
-		event.About = origin + ": " + event.About
-	}
 	event.About = textinput.Truncate(event.About, adminlog.MaxDetailLength)
 	if !allow {
 		event.Outcome = "refused"
-		svc.Cluster.Log.WarnContext(ctx, "file rejected by the virus scan", "account", event.Account, "sending", event.Sending,
-			"file", fileErr.File, "why", fileErr.Why)
-		svc.RecordEvent(event)
+		record(event)
 		return fileErr
 	}
-	svc.RecordEvent(event)
+	record(event)
 	return nil
 }

@@ -58,7 +58,7 @@ func TestPartnerPages(t *testing.T) {
 	u.Type("#link", sent.Link)
 	u.click("Open")
 	checkPage("verify", "will be shared with example.net")
-	u.Click("a.button")
+	u.click("Continue with your example.org account")
 	checkPage("file", "plan.txt")
 	u.click("Save to my drive")
 	checkPage("save", "Your copy is kept")

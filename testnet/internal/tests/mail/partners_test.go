@@ -24,7 +24,9 @@ func TestOnlyOutgoingMailIsRewrittenForPartners(t *testing.T) {
 	in, out := filepath.Join(dir, "in"), filepath.Join(dir, "out")
 
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}, Adjust: func(_ int, c *node.Config) {
-		c.Mail.Filters = []node.Filter{{Listen: "unix:" + out, Protocol: "smtp", Direction: "out", Login: "received", NextHop: next.Addr()}}
+		c.Mail.Filters = []node.Filter{
+			{Listen: "unix:" + out, Protocol: "smtp", Direction: "out", Login: "received", NextHop: next.Addr()},
+		}
 	}})
 	partner := clustertest.StartPartner(t, cluster, func(c *node.Config) {
 		c.Mail.Filters = []node.Filter{{Listen: "unix:" + in, Protocol: "lmtp", Direction: "in", NextHop: next.Addr()}}
@@ -32,8 +34,10 @@ func TestOnlyOutgoingMailIsRewrittenForPartners(t *testing.T) {
 	sender := clustertest.AddUser(t, ctx, cluster, "ann@example.org")
 	recipient := clustertest.AddUser(t, ctx, partner, "bob@example.net")
 
-	login := "Received: from laptop (laptop [192.0.2.7])\r\n\t(Authenticated sender: ann@example.org)\r\n\tby mail.example.org (Postfix) with ESMTPSA id 1\r\n"
-	sent := clustertest.ThroughFilter(t, out, false, next, sender.Address, recipient.Address, login, clustertest.RandomBytes(300<<10))
+	login := "Received: from laptop (laptop [192.0.2.7])\r\n\t(Authenticated sender: ann@example.org)\r\n" +
+		"\tby mail.example.org (Postfix) with ESMTPSA id 1\r\n"
+	sent := clustertest.ThroughFilter(t, out, false, next, sender.Address, recipient.Address, login,
+		clustertest.RandomBytes(300<<10))
 	if links := testnet.Links(sent); len(links) != 1 || links[0] != clustertest.AtPartner(partner, links[0]) {
 		t.Errorf("outgoing mail has the links %q, want one at the partner", links)
 	}

@@ -54,9 +54,10 @@ func TestClamdScansPartnersFiles(t *testing.T) {
 	}
 
 	const blocked = "blocked by virus scanner"
-	infected := share(append(random(3<<20), virus...))
+	malware := append(random(3<<20), virus...)
+	infected := share(malware)
 	want(infected, http.Header{"Range": {"bytes=0-9"}}, http.StatusForbidden, blocked)
-	want(infected, nil, http.StatusForbidden, blocked)
+	want(share(malware), nil, http.StatusForbidden, "plan.pdf")
 	archive := regexp.MustCompile(`/a/[^/]+/([^/]+)/.*`).ReplaceAllString(infected, "/m/$1?dl=1")
 	want(archive, nil, http.StatusForbidden, blocked)
 	want(share(random(9<<20)), nil, http.StatusForbidden, blocked) // too large for this clamd
@@ -75,15 +76,15 @@ func TestClamdScansPartnersFiles(t *testing.T) {
 	want(link, nil, http.StatusOK, string(clean)) // its verdict is remembered
 	want(share(random(10)), nil, http.StatusServiceUnavailable, "virus scanner unavailable")
 
-	var infections []string
+	infections := map[string]bool{}
 	_, err := partner.Node(0).Admin().AuditList(ctx, api.AuditRequest{}, func(e api.AuditEvent) error {
-		if e.Act == "file.infected" {
-			infections = append(infections, e.About)
+		if e.Act == "file.infected" && strings.HasPrefix(e.About, "from example.org") && strings.HasSuffix(e.About, virusName) {
+			infections[e.About] = true
 		}
 		return nil
 	})
 	check(t, err)
-	if len(infections) != 1 || !strings.HasPrefix(infections[0], "from example.org") || !strings.HasSuffix(infections[0], virusName) {
-		t.Errorf("the audit log has the infections %q, want one that names the partner and the virus", infections)
+	if len(infections) != 2 {
+		t.Errorf("the audit log has the infections %v, want one for each of the two links", infections)
 	}
 }
