@@ -49,11 +49,12 @@ func (n *Node) wireFederation(c Config) {
 	}
 }
 
-// tooFullForPartnerCache keeps the caches well away from the reserve, so that they never cause an upload to fail.
+// tooFullForPartnerCache keeps the caches away from the reserve. They shrink only every two seconds, so the margin must
+// hold the uploads of that time.
 func (c *Config) tooFullForPartnerCache() bool {
-	const minMargin = 64 << 20
+	const margin = 2 << 30
 	free, err := c.freeSpace()
-	return err == nil && free < int64(c.Store.Reserve+max(c.Store.Reserve, minMargin))
+	return err == nil && free < int64(c.Store.Reserve)+margin
 }
 
 func (n *Node) startFederation(context.Context) error {
