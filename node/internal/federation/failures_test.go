@@ -20,7 +20,7 @@ import (
 
 // largeSize exceeds what the buffers between a node and a reader can hold, so a download of that size is still running
 // while the reader waits.
-const largeSize = 48 << 20
+const largeSize = 32 << 20
 
 // atNode returns a link's URL at one node, bypassing the reverse proxy and its buffers.
 func (o *org) atNode(i int, link string) string {

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -66,7 +67,7 @@ func startOrg(t *testing.T, name string, options ...func(*testnet.Config)) *org 
 	quiet := slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 	proxy := &httputil.ReverseProxy{
 		Rewrite:       func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: *o.backend.Load()}) },
-		Transport:     &http.Transport{DisableKeepAlives: true},
+		Transport:     &http.Transport{DisableKeepAlives: true, DialContext: dialWithFixedBuffer},
 		FlushInterval: -1,
 		ErrorLog:      quiet,
 	}
@@ -84,6 +85,7 @@ func startOrg(t *testing.T, name string, options ...func(*testnet.Config)) *org 
 	}))
 	o.front.Config.ErrorLog = quiet
 	o.front.StartTLS()
+	o.front.Client().Transport.(*http.Transport).DialContext = dialWithFixedBuffer
 	t.Cleanup(func() {
 		o.front.CloseClientConnections()
 		o.front.Close()
@@ -114,6 +116,15 @@ func (o *org) startCluster(options ...func(*testnet.Config)) {
 	o.t.Cleanup(func() { cluster.Close() })
 	o.Cluster = cluster
 	o.routeTo(0)
+}
+
+// dialWithFixedBuffer stops the kernel from growing the receive buffer until it holds a whole download.
+func dialWithFixedBuffer(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.(*net.TCPConn).SetReadBuffer(1 << 20)
 }
 
 func threeNodes(c *testnet.Config) { c.Sites = []string{"north", "south", "west"} }
