@@ -3,9 +3,12 @@
 package preview
 
 import (
+	"bytes"
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // The document converter's sandbox hides the host's files and environment, has a read-only /usr, and has its own
@@ -20,5 +23,19 @@ func TestConverterSandboxIsIsolated(t *testing.T) {
 	hostNamespace, _ := os.Readlink("/proc/self/ns/net")
 	if got := strings.TrimSpace(string(out)); err != nil || !strings.HasPrefix(got, "net:") || got == hostNamespace {
 		t.Errorf("sandbox printed %q, %v; want only a network namespace that differs from the host's", got, err)
+	}
+}
+
+func TestSpreadsheetKeepsItsNumberFormats(t *testing.T) {
+	// LibreOffice imports these cells as numbers with a format.
+	workbook, err := convert(t.Context(), strings.NewReader(`"$1,234.50",12.5%`),
+		`cat >in.csv && soffice -env:UserInstallation=file:///tmp/profile --headless `+
+			`--infilter=CSV:44,34,76,1,,1033,false,true --convert-to xlsx in.csv >/dev/null && cat in.xlsx`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := sheetsPage(t.Context(), bytes.NewReader(workbook), "xlsx", i18n.English)
+	if err != nil || !bytes.Contains(page, []byte("$1,234.50")) || !bytes.Contains(page, []byte("12.50%")) {
+		t.Errorf("got %s, %v; want $1,234.50 and 12.50%%", page, err)
 	}
 }

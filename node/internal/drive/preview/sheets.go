@@ -10,9 +10,9 @@ import (
 	"github.com/valise-mail/valise/internal/i18n"
 )
 
-// csvFilter makes LibreOffice export the cells as they are displayed, with commas (44), double quotes (34) and in
-// UTF-8 (76). The last option requests one CSV file per sheet.
-const csvFilter = `csv:Text - txt - csv (StarCalc):44,34,76,1,,0,false,true,false,false,false,-1`
+// csvFilter makes LibreOffice export with commas (44), double quotes (34) and in UTF-8 (76). The ninth option writes
+// the cells as they are displayed, and the last one requests one CSV file per sheet.
+const csvFilter = `csv:Text - txt - csv (StarCalc):44,34,76,1,,0,false,true,true,false,false,-1`
 
 // sheetsScript converts the spreadsheet on its standard input, whose extension is $1. It takes the names of the
 // sheets from LibreOffice's messages, and prints each sheet as NUL, its name, NUL, and its cells. The output is cut
