@@ -74,6 +74,10 @@ func (a admin) healthState(ctx context.Context) (state checks.State, err error) 
 	}
 
 	state.BackupRefusal = a.maintenance.backups.Refusal()
+	if a.servers.files != "" {
+		pdf, documents := a.servers.previews.Converters()
+		state.Previews = &checks.Previews{PDF: pdf, Office: documents}
+	}
 	if config.Scan.Clamd != "" {
 		state.ScannerProblem = new(reporter.Blobs.Scanner.Warning())
 	}

@@ -83,6 +83,9 @@ func (p *Previews) Kinds() Kinds {
 	return k
 }
 
+// Converters reports whether PDF files and office documents can be previewed on this node.
+func (p *Previews) Converters() (pdf, office bool) { return p.hasPages("pdf"), p.hasPages("docx") }
+
 // hasPages reports whether the converters are available that render a file type as images of its pages.
 func (p *Previews) hasPages(extension string) bool {
 	has := func(program string) bool { return slices.Contains(p.converters(), program) }

@@ -54,6 +54,7 @@ type State struct {
 
 	Unmanaged []UnmanagedFolder
 	Mixed     MixedCluster
+	Previews  *Previews // nil if this node has no files server
 	Partners  []apitypes.Partner
 }
 
@@ -83,6 +84,9 @@ func (s State) Evaluate() []apitypes.Finding {
 	}
 
 	findings = append(findings, s.descriptorLimit(), s.clockSkew(), s.pendingConfig())
+	if s.Previews != nil {
+		findings = append(findings, s.Previews.finding())
+	}
 	if s.ScannerProblem != nil {
 		findings = append(findings, virusScanner(*s.ScannerProblem))
 	}
