@@ -216,3 +216,32 @@ func TestOldVersionsAreThinnedOut(t *testing.T) {
 		t.Error("version 3 is still there")
 	}
 }
+
+// Sharing a folder moves it to a drive without history. Its parent's history still lists it, and opening it says why its
+// contents are not available.
+func TestHistoryListsAFolderThatWasSharedLater(t *testing.T) {
+	t.Parallel()
+	n, advance := newNodeWithClock(t)
+	client := driveOf(t, n, addSender(t, n))
+	plans := applyStep(t, client, api.DriveStep{Make: "Work/plans"})
+	drafts := applyStep(t, client, api.DriveStep{Make: "Work/drafts"})
+	past := *client
+	past.At = advance(time.Hour)
+
+	applyStep(t, client, api.DriveStep{Move: drafts.ID, Name: "final"})
+	newer := applyStep(t, client, api.DriveStep{Make: "Work/newer"})
+	for _, folder := range []api.DriveEntry{plans, drafts, newer} {
+		shareFolder(t, client, api.ShareFolderRequest{Folder: folder.ID})
+	}
+
+	if got, want := listNames(t, &past, plans.Parent), []string{"drafts", "plans"}; !slices.Equal(got, want) {
+		t.Errorf("the history lists %q, want %q", got, want)
+	}
+	if _, err := past.Lookup(t.Context(), "", "Work/plans", ""); err == nil || !strings.Contains(err.Error(), "was shared on") {
+		t.Errorf("opening the folder in the past: got %v, want an error that says when it was shared", err)
+	}
+	must[api.RewindResult](t)(client.Rewind(t.Context(), plans.Parent, past.At))
+	if got, want := listNames(t, client, plans.Parent), []string{"drafts", "newer", "plans"}; !slices.Equal(got, want) {
+		t.Errorf("after a rewind, the folder has %q, want %q", got, want)
+	}
+}

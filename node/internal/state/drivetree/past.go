@@ -51,6 +51,11 @@ func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (P
 		}
 
 		e := stateBeforeChange(&r, drive, at)
+		// A folder gets a new entry when it is shared. It may have been moved or renamed under its old one.
+		if private, changed := p.previous[SharedTop(e.Shared)]; e.Shared != "" && changed {
+			e.Parent = private.Parent
+			e.Name = private.Name
+		}
 		p.previous[id] = e
 		if e.Parent != "" {
 			p.byParent[e.Parent] = append(p.byParent[e.Parent], id)
@@ -71,6 +76,9 @@ func stateBeforeChange(change *record, drive authz.AccountID, at time.Time) Entr
 	isNew := previous.Parent == ""
 	if isNew && entry.Parent == Attachments && !entry.Created.After(at) {
 		return entry // the attachment existed before it got its entry
+	}
+	if isNew && entry.Shared != "" && !entry.Created.After(at) {
+		return entry // the folder existed, and its owner got this entry for it when they shared it
 	}
 	if isNew || previous.Parent == string(Trash) {
 		entry.Parent = ""
