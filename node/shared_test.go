@@ -210,6 +210,9 @@ func TestSharedFolderNotification(t *testing.T) {
 		if !strings.Contains(mailServer.mails[i], `sender@example.org has shared the folder "Team" with you. `+want) {
 			t.Errorf("to %s:\n%s", to, mailServer.mails[i])
 		}
+		if !strings.Contains(strings.NewReplacer("=\r\n", "", "=\n", "").Replace(mailServer.mails[i]), "/drive/"+team.ID) {
+			t.Errorf("the mail to %s does not link to the folder:\n%s", to, mailServer.mails[i])
+		}
 	}
 
 	storeText(t, d, team.ID, "a.txt", "", "a")

@@ -106,7 +106,7 @@ func (f *Folders) sendNotice(ctx context.Context, n drivetree.Notice) error {
 
 	appLink := ""
 	if f.App != nil && f.App() != nil {
-		appLink = "\n\n    " + f.App().String()
+		appLink = "\n\n    " + f.App().JoinPath("drive", string(n.Drive)).String()
 	}
 	return f.Links.Mailboxes.Notify(ctx, mailbox.Notice{
 		Account: n.By, Sender: sender, To: n.To, Lang: f.Links.Config.Language,
