@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 )
@@ -100,5 +101,25 @@ func TestUploadFailsIfFileChanges(t *testing.T) {
 
 	if got := listNames(t, d, ""); len(got) != 1 || usageOf(t, n, id).Stored != 0 {
 		t.Errorf("the drive has %q and %d bytes, want only the empty Attachments folder", got, usageOf(t, n, id).Stored)
+	}
+}
+
+func TestCopyKeepsTheModificationTime(t *testing.T) {
+	t.Parallel()
+	n := initAndStart(t, testConfig(t))
+	client := driveOf(t, n, addSender(t, n))
+	modified := time.Date(2019, 6, 15, 12, 0, 0, 999_000_000, time.UTC)
+	source, target := localFile(t, []byte("plan")), filepath.Join(t.TempDir(), "copy")
+	if err := os.Chtimes(source, modified, modified); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, step := range [][2]string{{source, "drive:plan"}, {"drive:plan", target}} {
+		if err := new(faultTransport).copy(t.Context(), client, step[0], step[1]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := must[os.FileInfo](t)(os.Stat(target)).ModTime(); got.Unix() != modified.Unix() {
+		t.Errorf("the copy was modified at %v, want %v", got, modified)
 	}
 }

@@ -1,6 +1,7 @@
 package driveapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -164,14 +165,14 @@ func (c *Copier) listByName(ctx context.Context, folder string) (entries map[str
 	return entries, err
 }
 
-// downloadModTime returns the modification time for a downloaded file. The drive stores whole seconds, and the fraction
+// downloadModTime returns the modification time for a downloaded file. It keeps the whole seconds, and the fraction
 // is derived from the content hash (CID). A local file with exactly this time and size is therefore an unmodified copy
 // of the version, and is not downloaded again.
 func downloadModTime(e apitypes.DriveEntry) time.Time {
 	const tick = 100 * time.Nanosecond
 	const maxTicks = uint32(time.Second/tick) - 1
 	ticks := 1 + crc32.ChecksumIEEE([]byte(e.CID))%maxTicks // never 0, and less than a second
-	return e.Changed.Add(time.Duration(ticks) * tick)
+	return cmp.Or(e.Modified, e.Changed).Truncate(time.Second).Add(time.Duration(ticks) * tick)
 }
 
 // downloadFile downloads to a partial file next to the target, and renames it when it is complete.

@@ -185,6 +185,7 @@ func (c *Copier) uploadFile(ctx context.Context, source string, t target) (apity
 	}
 	defer f.Close()
 
+	t.attributes = apitypes.Attributes{Modified: time.Unix(0, f.stamp.Modified), Executable: t.existing.Executable}
 	e, err := c.planAndStore(ctx, f, t)
 	// An earlier attempt may have succeeded, and its response been lost.
 	if Status(err) == http.StatusPreconditionFailed {

@@ -27,9 +27,8 @@ part of another file, is not uploaded again.
 If the connection is lost, the command retries for one minute. After that, or after
 Ctrl-C, run the same command again to resume.
 
-Only names and contents are copied. Permissions and owners are not preserved, and a
-file's modification time is the time of its upload. A symbolic link to a file is
-copied as that file.
+Names, contents and modification times are copied, but permissions and owners are
+not. A symbolic link to a file is copied as that file.
 
 Operators can upload a file to any account with "valise put".`,
 	Examples: `

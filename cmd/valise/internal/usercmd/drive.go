@@ -1,6 +1,7 @@
 package usercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -147,7 +148,7 @@ func printEntries(w io.Writer, entries []api.DriveEntry, name func(api.DriveEntr
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for _, e := range entries {
 		size := units.FormatBinary(e.Size)
-		changed := e.Changed.Local().Format("2006-01-02 15:04")
+		changed := cmp.Or(e.Modified, e.Changed).Local().Format("2006-01-02 15:04")
 		slash := ""
 		if e.Folder {
 			size, slash = "-", "/"
