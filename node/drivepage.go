@@ -54,6 +54,7 @@ func (a *appServer) mountDrive(backend userAPI, previews *preview.Previews, hasP
 	davServer.Mount(a.mux)
 
 	page, err := webui.New(webui.Config{
+		TrashDays:    backend.folders.TrashDays,
 		HasPartners:  hasPartners,
 		Drive:        backend.Drive,
 		Shared:       backend.SharedFolders,

@@ -190,6 +190,16 @@ func trashRetention(tx authz.Reader) (time.Duration, error) {
 	return max(retention, TrashRetention), err
 }
 
+// TrashDays returns for how many whole days entries stay in the trash.
+func (f *Folders) TrashDays() (days int, err error) {
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		retention, err := trashRetention(tx)
+		days = int(retention / (24 * time.Hour))
+		return err
+	})
+	return days, err
+}
+
 // checkSharedNotTrashed rejects a transaction that has moved an ancestor of one of the account's shared folders to the
 // trash.
 func (v view) checkSharedNotTrashed(shared []authz.AccountID) error {

@@ -32,11 +32,12 @@ type listView struct {
 
 // initialState corresponds to the type InitialState in script/initialstate.ts.
 type initialState struct {
-	Account  authz.AccountID   `json:"account"`
-	Cursor   string            `json:"cursor"`
-	Now      time.Time         `json:"now"`
-	Previews preview.Kinds     `json:"previews"`
-	Shared   apitypes.MyShared `json:"shared"`
+	Account   authz.AccountID   `json:"account"`
+	Cursor    string            `json:"cursor"`
+	Now       time.Time         `json:"now"`
+	Previews  preview.Kinds     `json:"previews"`
+	Shared    apitypes.MyShared `json:"shared"`
+	TrashDays int               `json:"trashDays"`
 	apitypes.Senders
 }
 
@@ -95,6 +96,12 @@ func (p *Page) loadInitialState(ctx context.Context, caller authtypes.Caller) (i
 	s.Shared, err = p.config.Shared.MyShared(ctx, caller)
 	if err != nil {
 		return s, err
+	}
+	if p.config.TrashDays != nil {
+		s.TrashDays, err = p.config.TrashDays()
+		if err != nil {
+			return s, err
+		}
 	}
 	s.Senders, err = p.config.Senders(ctx, caller)
 	return s, err

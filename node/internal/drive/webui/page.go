@@ -34,6 +34,8 @@ type Config struct {
 	Shared   api.SharedFolders
 	Senders  func(context.Context, authtypes.Caller) (apitypes.Senders, error)
 	Previews *preview.Previews
+	// TrashDays, if set, returns the retention period of the trash.
+	TrashDays func() (int, error)
 	// HasPartners, if set, reports whether to offer the page that opens a partner organisation's link.
 	HasPartners func() bool
 	// Edit starts an office editing session.

@@ -308,3 +308,50 @@ func TestDriveWorksWithoutJavaScript(t *testing.T) {
 	u.click("Upload")
 	u.waitForContent(u.drive, "Many/from a form.txt", "sent")
 }
+
+func TestReturningToAFolderRestoresItsScrollPosition(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{})
+	var steps []api.DriveStep
+	for i := range 100 {
+		steps = append(steps, api.DriveStep{Make: fmt.Sprintf("Projects/Site %d", i)})
+	}
+	created, err := u.drive.BatchUpdate(u.ctx, steps...)
+	must.OK(t, err)
+	u.put(u.drive, "Projects/Site 60/plan.txt", "plan")
+	u.logIn(pageAddress)
+	u.visit(created.Entries[0].Parent)
+	u.waitUntil(`$('#list').scrollTop = 2000, $('#list').scrollTop === 2000`)
+
+	for _, goBack := range []func(){func() { u.Run("history.back()") }, func() { u.click("Projects") }} {
+		u.locate("Site 60")
+		position := u.waitUntil(`$('#list').scrollTop`)
+		u.click("Site 60")
+		u.waitForRows("plan.txt")
+		goBack()
+		u.waitUntil(fmt.Sprintf(`Math.abs($('#list').scrollTop - %v) < 5`, position))
+	}
+}
+
+func TestTrashStatesItsRetentionAndUndoOmitsConsequences(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{})
+	folder := u.applyStep(u.drive, api.DriveStep{Make: "Work"})
+	file := u.put(u.drive, "Work/plan.pdf", "plan")
+	_, err := u.cluster.Node(0).Admin().Share(u.ctx, api.ShareRequest{Account: pageAddress, File: file.ID})
+	must.OK(t, err)
+	u.logIn(pageAddress)
+	u.visit(folder.ID)
+	u.waitForRows("plan.pdf")
+
+	u.pressKeys("Ctrl+a Del")
+	u.waitUntil(`$('#toast').textContent.includes('link')`)
+	u.click("Undo")
+	u.waitUntil(`$('#toast span').textContent === 'Undone: Moved “plan.pdf” to the trash.'`)
+	u.waitForRows("plan.pdf")
+	u.Screenshot("undone")
+	u.resize(390)
+	u.Open(u.site + "/drive/trash")
+	u.WaitForText("Kept for 30 days")
+	u.Screenshot("trash-retention")
+}

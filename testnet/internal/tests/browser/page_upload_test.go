@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
@@ -228,4 +229,22 @@ func TestCameraUploadAndShareTarget(t *testing.T) {
 		return fetch(to.action, {method: to.method, body}).then(r => r.ok)
 	})`)
 	u.waitForContent(u.drive, "image (2).jpg", "shared")
+}
+
+func TestUploadKeepsTheModificationTime(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{})
+	u.logIn(pageAddress)
+	modified := time.Date(2019, 6, 15, 12, 0, 0, 0, time.UTC)
+	for name, size := range map[string]int{"small.bin": 10, "resumable.bin": 3 << 20} {
+		content := clustertest.RandomBytes(size)
+		local := u.localFile(name, content)
+		must.OK(t, os.Chtimes(local, modified, modified))
+		u.upload(local)
+		u.waitForContent(u.drive, name, string(content))
+		if entry, err := u.drive.Find(u.ctx, name); err != nil || !entry.Modified.Equal(modified) {
+			t.Errorf("%s was modified at %v (%v), want %v", name, entry.Modified, err, modified)
+		}
+	}
+	u.WaitForText("2019")
 }

@@ -25,7 +25,7 @@ function sections(entry: Entry, signal: AbortSignal): Child[] {
 
 function summary(entry: Entry) {
   const size = entry.folder ? t('drive.common.folder') : formatSize(entry.size)
-  return mutedText(entry.changed ? `${size} · ${formatDateTime(entry.changed)}` : size)
+  return mutedText(entry.changed ? `${size} · ${formatDateTime(entry.modified ?? entry.changed)}` : size)
 }
 
 export function detailsDialog(entry: Entry) {

@@ -8,6 +8,7 @@ interface InitialState {
   now: string
   previews: { viewers: Record<string, string>; thumbnails: string[]; textBytes: number }
   shared: SharedOverview
+  trashDays: number
   /** The user's mailboxes. `password` is true if the user must enter the mailbox's password to send. */
   senders: { address: string; password?: boolean }[]
 }

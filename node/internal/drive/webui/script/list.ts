@@ -129,6 +129,26 @@ function scrollToTop() {
 
 let renderedOrder = ''
 
+/** The scroll positions of the views that the user has left, by viewKey. */
+const scrollPositions = new Map<string, number>()
+let renderedView = ''
+/** The position to restore once the current view has loaded completely. */
+let pendingScrollTop = 0
+
+function viewKey() {
+  const place = state.folder?.id ?? location.search
+  return [state.mode, place, state.at, state.sort, state.descending, state.filter, state.gridView].join()
+}
+
+function restoreScrollPosition() {
+  renderedView = viewKey()
+  if (!pendingScrollTop || state.loading) return
+  fillDeferredGroups()
+  // Leave the list alone if the user has scrolled it while it was loading.
+  if (!scroller.scrollTop) scroller.scrollTop = pendingScrollTop
+  pendingScrollTop = 0
+}
+
 function renderEntries() {
   if (frozen) return
   const hadFocus = !!current?.node.contains(document.activeElement)
@@ -158,6 +178,7 @@ function renderEntries() {
   }
   renderHeader()
   renderEmpty()
+  restoreScrollPosition()
   renderRows()
   for (const { entry, node } of rowsInView()) {
     if (state.changedByOthers.has(entry.id)) node.animate({ background: ['var(--fresh)', 'transparent'] }, 4000)
@@ -247,6 +268,8 @@ export function mountList() {
   selectAll.onchange = () => select(selectAll.checked ? state.shown : [])
   table.addEventListener('focusin', event => setCurrent(rowAt(event.target) ?? current))
   on(['place'], () => {
+    scrollPositions.set(renderedView, scroller.scrollTop)
+    pendingScrollTop = scrollPositions.get(viewKey()) ?? 0
     if (!table.isConnected) scroller.replaceChildren(table, empty)
     rows.clear()
     currentIndex = 0

@@ -116,9 +116,7 @@ function memberControls(folder: string, member: Member, isLastMember: boolean) {
   accessDropdown.value = member.may
   accessDropdown.onchange = async () => {
     const remaining = await changeAccess(accessDropdown.value)
-    notifyDone(`${t('drive.members.changed', { member: member.address })} ${remaining}`.trim(), () =>
-      changeAccess(member.may),
-    )
+    notifyDone(t('drive.members.changed', { member: member.address }), () => changeAccess(member.may), remaining)
   }
   const remove = async () => {
     if (isLastMember) {

@@ -42,15 +42,15 @@ export const clearUndo = () => {
 
 /**
  * Reports a completed action. With revert, the toast offers Undo; without it, the undo stack is cleared. revert may
- * return a sentence that describes anything it could not undo.
+ * return a sentence that describes anything it could not undo. consequences are shown now, but not after Undo.
  */
-export function notifyDone(text: string, revert?: () => Promise<unknown>) {
+export function notifyDone(text: string, revert?: () => Promise<unknown>, consequences = '') {
   if (revert) {
     undoStack.push({ text, at: Date.now(), revert })
   } else {
     clearUndo()
   }
-  showToast(text, 15, revert && button(t('drive.action.undo'), undo))
+  showToast(`${text} ${consequences}`.trim(), 15, revert && button(t('drive.action.undo'), undo))
 }
 
 /** Shows a toast without affecting the undo stack. */

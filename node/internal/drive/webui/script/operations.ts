@@ -20,16 +20,18 @@ export async function newFolder(parent: Entry) {
 
 /**
  * Runs action and shows the message that it returns, with an Undo button. The action adds to undoSteps as it goes, so
- * the completed part can be undone even if the rest fails.
+ * the completed part can be undone even if the rest fails. It adds a sentence to consequences for each side effect.
  *
  * intoShared means that the action copies files into a shared folder. Undo leaves those copies in the folder's trash,
  * because other members may have edited them, and tells the user so.
  */
-async function withUndo(action: (undoSteps: Step[]) => Promise<string>, intoShared = false) {
+async function withUndo(action: (undoSteps: Step[], consequences: string[]) => Promise<string>, intoShared = false) {
   const undoSteps: Step[] = []
   const revert = () => batchUpdate(undoSteps).then(() => intoShared && t('drive.trash.shared_note'))
   try {
-    notifyDone(await action(undoSteps), revert)
+    const consequences: string[] = []
+    const message = await action(undoSteps, consequences)
+    notifyDone(message, revert, consequences.join(' '))
   } catch (error) {
     if (!undoSteps.length) throw error
     notifyDone(t('drive.notice.partly_done', { error: (error as Error).message }), revert)
@@ -37,7 +39,7 @@ async function withUndo(action: (undoSteps: Step[]) => Promise<string>, intoShar
 }
 
 export const moveToTrash = (entries: Entry[]) =>
-  withUndo(async undoSteps => {
+  withUndo(async (undoSteps, consequences) => {
     const affectedUsers = new Set<string>()
     let links = 0
     const steps = entries.map(e => ({ delete: e.id, if: e.cid }))
@@ -48,13 +50,11 @@ export const moveToTrash = (entries: Entry[]) =>
         affectedUsers.add(address)
       }
     })
-    return [
-      t('drive.trash.moved', { name: describeEntries(entries) }),
-      links && t('drive.trash.links_disabled', { count: links }),
-      affectedUsers.size && t('drive.trash.affects_members', { members: formatList([...affectedUsers]) }),
-    ]
-      .filter(Boolean)
-      .join(' ')
+    if (links) consequences.push(t('drive.trash.links_disabled', { count: links }))
+    if (affectedUsers.size) {
+      consequences.push(t('drive.trash.affects_members', { members: formatList([...affectedUsers]) }))
+    }
+    return t('drive.trash.moved', { name: describeEntries(entries) })
   })
 
 export const restoreFromTrash = (entries: Entry[]) =>

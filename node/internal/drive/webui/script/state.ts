@@ -59,7 +59,8 @@ export function entriesChanged() {
   orderChanged()
 }
 
-export const timeOf = (entry: Entry) => entry.deleted ?? entry.changed ?? ''
+export const timeOf = (entry: Entry) =>
+  entry.deleted ?? (state.mode === 'recent' ? entry.changed : (entry.modified ?? entry.changed)) ?? ''
 
 function compareTimes(a: Entry, b: Entry) {
   if (timeOf(a) === timeOf(b)) return 0

@@ -5,6 +5,7 @@ import { newFolder, purge, rewind } from './operations'
 import { chooseTime, commandsFor, folderCommands, uploadCommands } from './commands'
 import { menu } from './dialogs'
 import { button, byId, changeDetector, dropdown, element, setChildren, smallScreen, type Child } from './dom'
+import { initialState } from './initialstate'
 import { showShortcuts } from './keyboard'
 import { columnNames, focusRow } from './list'
 import { folderUrl, navigate, urlParam } from './navigation'
@@ -192,6 +193,7 @@ function countText() {
   if (state.truncated) return t('drive.search.truncated')
   if (folder?.deleted) return t('drive.trash.folder_note')
   const items = t('drive.common.items', { count: state.shown.length })
+  if (state.mode === 'trash') return `${items} · ${t('drive.trash.retention', { count: initialState.trashDays })}`
   const readOnly = folder && accessTo(sharedFolderIdOf(folder)) === 'read'
   return readOnly ? `${items} · ${t('drive.list.read_only')}` : items
 }

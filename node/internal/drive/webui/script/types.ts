@@ -13,6 +13,9 @@ export interface Entry {
   version?: number
   cid?: string
   changed?: string
+  /** The modification time on the device that stored the file. */
+  modified?: string
+  executable?: boolean
   deleted?: string
 }
 

@@ -47,6 +47,13 @@ async function send(
 
 const destinationOf = (job: Job) => (job.base ? { in: job.base.id, path: '' } : { in: job.folder, path: job.name })
 
+/** Returns the parameters that preserve the file's modification time, if the drive can represent it. */
+function attributesOf(job: Job) {
+  const modified = new Date(job.file!.lastModified)
+  const inRange = modified.getUTCFullYear() >= 1678 && modified.getUTCFullYear() <= 2261
+  return { modified: inRange ? modified.toISOString() : '', executable: inRange && job.base?.executable ? 1 : 0 }
+}
+
 function ignoreNotFound(error: unknown) {
   if (!hasStatus(error, 404)) throw error
 }
@@ -72,7 +79,7 @@ async function findIdenticalFile(job: Job) {
 async function sendWhole(job: Job, signal: AbortSignal) {
   job.sent = 0
   const destination = destinationOf(job)
-  const path = `drive/${destination.in}${queryString({ path: destination.path })}`
+  const path = `drive/${destination.in}${queryString({ path: destination.path, ...attributesOf(job) })}`
   const headers: Record<string, string> = job.base ? { 'If-Match': `"${job.base.cid}"` } : { 'If-None-Match': '*' }
   try {
     return await send(job, 'PUT', path, headers, job.size, signal)
@@ -89,7 +96,8 @@ async function sendResumably(job: Job, signal: AbortSignal) {
   const createUpload = () => {
     const headers: Record<string, string> = { 'Upload-Length': String(job.size), 'Upload-Complete': '?0' }
     if (job.base) headers['If-Match'] = `"${job.base.cid}"`
-    return request<UploadState>('POST', `uploads${queryString(destinationOf(job))}`, undefined, { ...options, headers })
+    const query = queryString({ ...destinationOf(job), ...attributesOf(job) })
+    return request<UploadState>('POST', `uploads${query}`, undefined, { ...options, headers })
   }
   const existing = job.upload && (await getUpload())
   const upload = existing || (await createUpload())
