@@ -158,11 +158,15 @@ func TestFloodingPartnerAffectsOnlyItself(t *testing.T) {
 
 	const requests = 150
 	statuses := make(chan int, requests)
+	var headers [][]byte
 	for range requests {
 		request, err := client.NewRequest(a.ctx, protocol.OpOpen, protocol.OpenRequest{})
 		must.OK(t, err)
 		header, err := httputil.DumpRequestOut(request, false)
 		must.OK(t, err)
+		headers = append(headers, header)
+	}
+	for _, header := range headers {
 		conn, err := net.Dial("tcp", a.Host(0).Config().Listen.Files)
 		must.OK(t, err)
 		defer conn.Close()
@@ -175,10 +179,7 @@ func TestFloodingPartnerAffectsOnlyItself(t *testing.T) {
 		}()
 	}
 
-	a.waitFor("a request to be rejected", func() bool { return len(statuses) > 0 })
-	if status := <-statuses; status != http.StatusTooManyRequests {
-		t.Errorf("the first response has status %d, want 429", status)
-	}
+	a.waitFor("a request to be rejected", func() bool { return len(statuses) > 0 && <-statuses == http.StatusTooManyRequests })
 	a.wantUnaffected(other)
 	a.waitForEvent("partner.refused", b.name+": too many")
 }

@@ -235,7 +235,7 @@ func (s *Server) limitsOf(name string) *partnerLimits {
 	return s.limits[name]
 }
 
-// logFailure logs a failed request, and audits it if an authenticated partner has broken the protocol's rules.
+// logFailure logs a failed request, and audits it if an authenticated partner has broken a rule or a limit.
 func (s *Server) logFailure(ctx context.Context, c *call, err error) {
 	code, status := protocol.CodeOf(err)
 	level := slog.LevelDebug // other organisations must not be able to fill the log
@@ -245,7 +245,7 @@ func (s *Server) logFailure(ctx context.Context, c *call, err error) {
 	s.cluster.Log.Log(ctx, level, "partner request failed", "partner", c.partner.Name, "code", code, "err", err)
 
 	isViolation := errors.Is(err, protocol.ErrBadVouch) || errors.Is(err, protocol.ErrReplayed) ||
-		errors.Is(err, protocol.ErrBadRequest) || errors.Is(err, errRateLimited) || errors.Is(err, slots.ErrQueueFull)
+		errors.Is(err, protocol.ErrBadRequest) || errors.Is(err, linktypes.ErrBusy)
 	if isViolation && c.peer != nil {
 		s.config.Links.AuditLog.RecordAggregated(audit.Event{
 			Act:   adminlog.PartnerRefused,
