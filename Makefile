@@ -101,13 +101,13 @@ test-page: ## the scripts' types, the committed bundle, all pages in Chromium, a
 	$(EXTERNAL) $(SUITES)/browser -- $(TESTFLAGS) -parallel 3
 
 # The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only
-# compute or that measure memory.
+# compute, that measure memory, or that move hundreds of megabytes.
 SEQUENTIAL := apicheck|chunking|codec|delta|desktop|drive|dsn|httpdigest|i18n|ignore|layers|office|placeholder|placement
 SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|sent|status|tiers|voters|webdav|zipstream
 RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
 RACE_SKIP := Memory|Overload|ManySeeds|^TestRestoreModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
-RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
+RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
 race: ## the race detector
 	$(GO_TEST_RACE) -tags long $(TESTFLAGS) -parallel 4 -skip '$(RACE_SKIP)' \
 		$$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')

@@ -60,7 +60,7 @@ type interceptor func(w http.ResponseWriter, r *http.Request, next http.Handler)
 // startOrg starts an organisation with one user, alice. It has one node, unless an option sets Sites.
 func startOrg(t *testing.T, name string, options ...func(*testnet.Config)) *org {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // allows for the race detector on a busy machine
 	t.Cleanup(cancel)
 	o := &org{t: t, ctx: ctx, name: name, requests: map[string]int{}}
 
