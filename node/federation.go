@@ -58,6 +58,7 @@ func (c *Config) tooFullForPartnerCache() bool {
 }
 
 func (n *Node) startFederation(context.Context) error {
+	n.federation.issuer.Start()
 	n.lifecycle.AddCloser("partners", n.federation.registry)
 	n.lifecycle.AddCloser("partners' links", n.federation.relay)
 	n.lifecycle.Start("partners", n.federation.registry.Run)

@@ -117,24 +117,59 @@ func TestIssuerRejectsReplays(t *testing.T) {
 	link := parseLink(t, a.share([]byte("content"), api.Terms{Downloads: 5}))
 	must.OK(t, a.VerifyLedgers(a.ctx))
 	client := b.clientFor(a)
-	request, err := client.NewRequest(a.ctx, protocol.OpClaim, link)
-	must.OK(t, err)
-	send := func() response {
-		replay := request.Clone(a.ctx)
-		replay.Body, _ = request.GetBody()
-		resp, err := client.Transport.RoundTrip(replay)
+	prepare := func(op protocol.Operation, message any) func() response {
+		a.routeTo(0)
+		must.OK(t, client.Call(a.ctx, protocol.OpLanding, link, &protocol.Landing{})) // obtains that node's nonce prefix
+		request, err := client.NewRequest(a.ctx, op, message)
 		must.OK(t, err)
-		return a.newReader().finish(resp)
+		return func() response {
+			replay := request.Clone(a.ctx)
+			replay.Body, _ = request.GetBody()
+			resp, err := client.Transport.RoundTrip(replay)
+			must.OK(t, err)
+			return a.newReader().finish(resp)
+		}
+	}
+	requests := []func() response{prepare(protocol.OpClaim, link), prepare(protocol.OpOpen, protocol.OpenRequest{Link: link})}
+	wantRejected := func(nodes ...int) {
+		for _, i := range nodes {
+			a.routeTo(i)
+			for _, send := range requests {
+				send().want(http.StatusUnauthorized)
+			}
+		}
 	}
 
-	send().want(http.StatusOK)
-	for i := range a.Hosts() {
-		a.routeTo(i)
+	for _, send := range requests {
+		send().want(http.StatusOK)
 		send().want(http.StatusUnauthorized, "replayed")
 	}
-	a.routeTo(0)
+	wantRejected(1, 2)
+	must.OK(t, a.Kill(0))
+	wantRejected(1, 2)
+	must.OK(t, a.Restart(a.ctx, 0))
+	must.OK(t, a.WaitSettled(a.ctx))
+	wantRejected(2, 1, 0)
 	if file, _ := openWithKey(t, client, link); file.DownloadsLeft != 4 {
 		t.Errorf("%d downloads are left, want 4", file.DownloadsLeft)
+	}
+}
+
+func TestIssuerWorksBehindARoundRobinLoadBalancer(t *testing.T) {
+	t.Parallel()
+	a, b := startOrg(t, "example.org", threeNodes), startOrg(t, "example.net")
+	federate(a, b)
+	content := randomBytes(3 << 20)
+	link := b.relayed(a, a.share(content, api.Terms{Downloads: 5}))
+	must.OK(t, a.VerifyLedgers(a.ctx))
+	var requests atomic.Int32
+	a.intercept("", func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		a.routeTo(int(requests.Add(1)) % len(a.Hosts()))
+		next.ServeHTTP(w, r)
+	})
+
+	for range 5 {
+		b.newReader().submit(link, "do", "get").wantContent(content)
 	}
 }
 
@@ -155,6 +190,8 @@ func TestFloodingPartnerAffectsOnlyItself(t *testing.T) {
 	other := startOrg(t, "example.com")
 	federate(a, other)
 	client := b.clientFor(a)
+
+	must.OK(t, client.Call(a.ctx, protocol.OpStatus, protocol.Empty{}, &protocol.Status{})) // obtains a nonce prefix
 
 	const requests = 150
 	statuses := make(chan int, requests)

@@ -1,7 +1,6 @@
 package issuer
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"sync"
@@ -23,6 +22,7 @@ const (
 	maxCalls          = 16 // concurrent requests, apart from the kinds below
 	maxBatches        = 4  // concurrent checks and reports
 	maxArchives       = 1  // concurrent recursive listings
+	maxForwards       = 32 // concurrent nonces that are forwarded to other nodes
 
 	slotTimeout = 5 * time.Second
 )
@@ -36,6 +36,10 @@ type partnerLimits struct {
 	formerPartnerRate                 *rate.Limiter // for requests after the partnership has ended
 	calls, batches, archives, streams *slots.Pool
 	nonces                            nonceSet
+
+	// These limit the requests whose nonce belongs to another node.
+	forwardRate *rate.Limiter
+	forwards    *slots.Pool
 }
 
 func newPartnerLimits(maxStreams int) *partnerLimits {
@@ -48,26 +52,30 @@ func newPartnerLimits(maxStreams int) *partnerLimits {
 		batches:           slots.NewPool(maxBatches, slotTimeout),
 		archives:          slots.NewPool(maxArchives, slotTimeout),
 		streams:           slots.NewPool(maxStreams, slotTimeout),
+		forwardRate:       rate.NewLimiter(2*requestsPerSecond, 2*requestsPerSecond),
+		forwards:          slots.NewPool(maxForwards, forwardTimeout),
 	}
 }
 
-// admit checks an authenticated request against the limits, and returns the pool in which it now holds a slot.
-func (l *partnerLimits) admit(ctx context.Context, op protocol.Operation, nonce string) (*slots.Pool, error) {
-	limiter, pool := l.requestRate, l.calls
+// forOperation returns the limits on the rate and the concurrency of an operation.
+func (l *partnerLimits) forOperation(op protocol.Operation) (*rate.Limiter, *slots.Pool) {
 	switch op {
 	case protocol.OpCheck, protocol.OpReport:
-		limiter, pool = l.batchRate, l.batches
+		return l.batchRate, l.batches
 	case protocol.OpAskCode:
-		limiter = l.codeRate
+		return l.codeRate, l.calls
 	case protocol.OpArchive:
-		pool = l.archives
+		return l.requestRate, l.archives
 	case protocol.OpBlocks, protocol.OpMessage:
-		pool = l.streams
+		return l.requestRate, l.streams
 	}
-	if err := l.nonces.add(nonce, limiter); err != nil {
-		return nil, err
-	}
-	return pool, pool.Acquire(ctx)
+	return l.requestRate, l.calls
+}
+
+// redeem records the nonce of a request, unless it is known or the partner has exceeded its rate.
+func (l *partnerLimits) redeem(op protocol.Operation, nonce string) error {
+	limiter, _ := l.forOperation(op)
+	return l.nonces.add(nonce, limiter)
 }
 
 // nonceLifetime is the length of the period in which one signature is valid.

@@ -1,7 +1,6 @@
 package issuer
 
 import (
-	"context"
 	"errors"
 	"strconv"
 	"testing"
@@ -13,24 +12,16 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 )
 
-func admitAndRelease(ctx context.Context, l *partnerLimits, op protocol.Operation, nonce string) error {
-	pool, err := l.admit(ctx, op, nonce)
-	if err == nil {
-		pool.Release()
-	}
-	return err
-}
-
 func TestNonceIsRememberedWhileItsSignatureIsValid(t *testing.T) {
 	for offset := time.Duration(0); offset < 2*nonceLifetime; offset += 37 * time.Second {
 		synctest.Test(t, func(t *testing.T) {
 			l := newPartnerLimits(1)
-			must.OK(t, admitAndRelease(t.Context(), l, protocol.OpOpen, "earlier"))
+			must.OK(t, l.redeem(protocol.OpOpen, "earlier"))
 			lifecycle.Sleep(t.Context(), offset)
-			must.OK(t, admitAndRelease(t.Context(), l, protocol.OpOpen, "nonce"))
+			must.OK(t, l.redeem(protocol.OpOpen, "nonce"))
 
 			for start := time.Now(); time.Since(start) <= 2*protocol.MaxClockSkew; lifecycle.Sleep(t.Context(), time.Second) {
-				if err := admitAndRelease(t.Context(), l, protocol.OpOpen, "nonce"); !errors.Is(err, protocol.ErrReplayed) {
+				if err := l.redeem(protocol.OpOpen, "nonce"); !errors.Is(err, protocol.ErrReplayed) {
 					t.Fatalf("a replay after %v got %v", time.Since(start), err)
 				}
 			}
@@ -43,13 +34,13 @@ func TestFloodIsLimitedAndLeavesChecksWorking(t *testing.T) {
 		l := newPartnerLimits(1)
 		admitted := 0
 		for i := range 10_000 {
-			if admitAndRelease(t.Context(), l, protocol.OpOpen, strconv.Itoa(i)) == nil {
+			if l.redeem(protocol.OpOpen, strconv.Itoa(i)) == nil {
 				admitted++
 			}
 		}
 		if admitted != 2*requestsPerSecond || len(l.nonces.current) != admitted {
 			t.Errorf("admitted %d requests and kept %d nonces, want %d", admitted, len(l.nonces.current), 2*requestsPerSecond)
 		}
-		must.OK(t, admitAndRelease(t.Context(), l, protocol.OpCheck, "check"))
+		must.OK(t, l.redeem(protocol.OpCheck, "check"))
 	})
 }

@@ -181,13 +181,8 @@ func (s *Server) claim(ctx context.Context, c *call, link protocol.Link) (protoc
 	if err != nil {
 		return protocol.Opaque{}, err
 	}
-	if opened.Limited {
-		if opened.Left == 0 {
-			return protocol.Opaque{}, linktypes.ErrDownloadLimit
-		}
-		if err := s.rejectReplayAtAnyNode(ctx, c); err != nil {
-			return protocol.Opaque{}, err
-		}
+	if opened.Limited && opened.Left == 0 {
+		return protocol.Opaque{}, linktypes.ErrDownloadLimit
 	}
 	claim, err := s.library.Take(ctx, req)
 	return protocol.Opaque{Value: claim}, err

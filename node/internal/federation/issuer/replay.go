@@ -2,54 +2,106 @@ package issuer
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
-	"encoding/binary"
-	"errors"
-	"fmt"
+	"encoding/hex"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/libp2p/go-libp2p/core/network"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/frame"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
-	"github.com/valise-mail/valise/node/internal/state/partners"
-	"github.com/valise-mail/valise/replication"
 )
 
+// A cluster accepts each request once, without needing a quorum. A nonce has the form NODE.RUN.RANDOM, and only that
+// run of that node can redeem it. A node that receives another node's nonce forwards it there. If that fails, or the
+// node has restarted, the partner gets ErrStaleNonce and signs a new request with the prefix from the response.
 const (
-	// storedNonceLifetime exceeds nonceLifetime to allow for clock differences between our own nodes.
-	storedNonceLifetime = time.Hour
-	nonceCleanupBatch   = 20
+	nonceProtocol  = "partner-nonce/1"
+	forwardTimeout = time.Second
 )
 
-// rejectReplayAtAnyNode records a request's nonce in the ledger, and fails if it is already there. Other nonces are
-// only remembered by the node that received them, because downloads must work without a quorum.
-func (s *Server) rejectReplayAtAnyNode(ctx context.Context, c *call) error {
-	keyAt := func(t time.Time) []byte {
-		return binary.BigEndian.AppendUint64(slices.Clone(partners.NoncePrefix), uint64(t.Unix()))
-	}
-	digest := sha256.Sum256([]byte(c.partner.ID + c.signature.Nonce))
-	key := append(keyAt(c.signature.Created), digest[:]...)
-	expiredBefore := keyAt(time.Now().Add(-storedNonceLifetime))
+// A redemption is a request to record a nonce. The response is an error code.
+type redemption struct {
+	Partner   string             `cbor:"1,keyasint"`
+	Operation protocol.Operation `cbor:"2,keyasint"`
+	Nonce     string             `cbor:"3,keyasint"`
+}
 
-	err := s.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		if _, seen := tx.Get(key); seen {
-			return protocol.ErrReplayed
-		}
-		var expired [][]byte
-		for old := range tx.Scan(partners.NoncePrefix, expiredBefore) {
-			expired = append(expired, slices.Clone(old))
-			if len(expired) == nonceCleanupBatch {
-				break
-			}
-		}
-		for _, old := range expired {
-			tx.Delete(old)
-		}
-		tx.Put(key, []byte{})
-		return nil
-	})
-	if err != nil && !errors.Is(err, protocol.ErrReplayed) {
-		return fmt.Errorf("%w: %w", linktypes.ErrStale, err)
+// nodePrefix starts all of a node's nonces. It does not reveal the node's peer ID.
+func nodePrefix(id peer.ID) string {
+	sum := sha256.Sum256([]byte(id))
+	return hex.EncodeToString(sum[:8]) + "."
+}
+
+// Start makes the server redeem nonces for the other nodes. It must be called before the server handles requests.
+func (s *Server) Start() {
+	s.noncePrefix = nodePrefix(s.cluster.Net.Self()) + rand.Text() + "."
+	s.cluster.Net.Ledger().Handle(nonceProtocol, dht.Member, s.serveRedemption)
+}
+
+// redeem fails unless a nonce is used for the first time, and the partner is within its rate limit.
+func (s *Server) redeem(ctx context.Context, r redemption) error {
+	if strings.HasPrefix(r.Nonce, s.noncePrefix) {
+		return s.redeemLocally(r)
 	}
-	return err
+	limits := s.limitsOf(r.Partner)
+	if !limits.forwardRate.Allow() {
+		return errRateLimited
+	}
+
+	members := s.cluster.Members.All()
+	owner := slices.IndexFunc(members, func(m cluster.Member) bool { return strings.HasPrefix(r.Nonce, nodePrefix(m.ID)) })
+	if owner < 0 || !s.cluster.Net.Bulk().Connected(members[owner].ID) {
+		return protocol.ErrStaleNonce
+	}
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	var code string
+	err := limits.forwards.Do(ctx, func(ctx context.Context) (err error) {
+		code, err = s.forward(ctx, members[owner].ID, r)
+		return err
+	})
+	if err != nil {
+		return errkind.Errorf(protocol.ErrStaleNonce, "forward the nonce: %v", err)
+	}
+	return protocol.ErrorOf(code)
+}
+
+func (s *Server) redeemLocally(r redemption) error {
+	if !strings.HasPrefix(r.Nonce, s.noncePrefix) {
+		return protocol.ErrStaleNonce
+	}
+	return s.limitsOf(r.Partner).redeem(r.Operation, r.Nonce)
+}
+
+func (s *Server) forward(ctx context.Context, owner peer.ID, r redemption) (code string, err error) {
+	stream, err := s.cluster.Net.Ledger().Dial(ctx, owner, nonceProtocol)
+	if err != nil {
+		return "", err
+	}
+	defer stream.Close()
+	deadline, _ := ctx.Deadline()
+	_ = stream.SetDeadline(deadline)
+	if err := frame.Write(stream, r); err != nil {
+		return "", err
+	}
+	err = frame.Read(stream, &code)
+	return code, err
+}
+
+func (s *Server) serveRedemption(stream network.Stream) {
+	defer stream.Close()
+	_ = stream.SetDeadline(time.Now().Add(forwardTimeout))
+	var r redemption
+	if frame.Read(stream, &r) == nil {
+		code, _ := protocol.CodeOf(s.redeemLocally(r))
+		_ = frame.Write(stream, code)
+	}
 }

@@ -35,10 +35,11 @@ type Config struct {
 
 // A Server is the HTTP handler for the paths under protocol.PathPrefix.
 type Server struct {
-	config     Config
-	cluster    *cluster.Cluster
-	library    links.Library
-	operations map[protocol.Operation]handler
+	config      Config
+	cluster     *cluster.Cluster
+	library     links.Library
+	operations  map[protocol.Operation]handler
+	noncePrefix string // set by Start
 
 	mu     sync.Mutex
 	limits map[string]*partnerLimits // by name; guarded by mu
@@ -158,9 +159,13 @@ func (s *Server) handle(ctx context.Context, c *call) error {
 		return err
 	}
 
-	var err error
-	c.pool, err = s.limitsOf(c.partner.Name).admit(ctx, op, c.signature.Nonce)
+	c.w.Header().Set(protocol.NoncePrefixHeader, s.noncePrefix)
+	err := s.redeem(ctx, redemption{Partner: c.partner.Name, Operation: op, Nonce: c.signature.Nonce})
 	if err != nil {
+		return err
+	}
+	_, c.pool = s.limitsOf(c.partner.Name).forOperation(op)
+	if err := c.pool.Acquire(ctx); err != nil {
 		return err
 	}
 	defer c.pool.Release()

@@ -9,6 +9,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"regexp"
+	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -22,8 +24,9 @@ const (
 	// archiveTimeout replaces CallTimeout for OpArchive, whose response can be large.
 	archiveTimeout = time.Minute
 
-	maxAttempts = 3
-	retryDelay  = 50 * time.Millisecond
+	maxAttempts    = 3
+	maxNonceRounds = 6
+	retryDelay     = 50 * time.Millisecond
 )
 
 var errTimeout = errors.New("it did not respond in time")
@@ -58,7 +61,11 @@ type Client struct {
 	Origin    string
 	Audience  ed25519.PublicKey        // the partner's organisation key
 	Identity  func() (Identity, error) // returns our current keys
+
+	noncePrefix atomic.Value // a string, from the last response that had one
 }
+
+var noncePrefixPattern = regexp.MustCompile(`^[A-Za-z0-9.]{1,64}$`)
 
 // KeyDocument fetches the partner's key document, and also returns it in its published form. It uses neither Audience
 // nor Identity.
@@ -122,10 +129,16 @@ func (c *Client) post(ctx context.Context, op Operation, message any) (io.ReadCl
 	case OpClaim, OpAskCode, OpTryCode, OpReport:
 		attempts = 1 // a request that got no response may have taken effect
 	}
-	return c.send(ctx, attempts, func() (*http.Request, error) { return c.NewRequest(ctx, op, message) })
+	for round := 1; ; round++ {
+		body, err := c.send(ctx, attempts, func() (*http.Request, error) { return c.NewRequest(ctx, op, message) })
+		// A request with a stale nonce has had no effect, and its response has provided a new prefix.
+		if !errors.Is(err, ErrStaleNonce) || round == maxNonceRounds {
+			return body, err
+		}
+	}
 }
 
-// NewRequest returns a signed request, which a node accepts only once.
+// NewRequest returns a signed request, which the partner accepts only once.
 func (c *Client) NewRequest(ctx context.Context, op Operation, message any) (*http.Request, error) {
 	identity, err := c.Identity()
 	if err != nil {
@@ -140,7 +153,8 @@ func (c *Client) NewRequest(ctx context.Context, op Operation, message any) (*ht
 		return nil, err
 	}
 	r.Header.Set("Content-Type", MediaType)
-	return r, identity.Sign(r, body, c.Audience)
+	noncePrefix, _ := c.noncePrefix.Load().(string)
+	return r, identity.Sign(r, body, c.Audience, noncePrefix)
 }
 
 // send repeats a request until one of the partner's nodes answers it, up to the given number of attempts.
@@ -167,6 +181,9 @@ func (c *Client) roundTrip(r *http.Request) (body io.ReadCloser, answered bool, 
 	resp, err := c.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, false, transportError(err)
+	}
+	if prefix := resp.Header.Get(NoncePrefixHeader); noncePrefixPattern.MatchString(prefix) {
+		c.noncePrefix.Store(prefix)
 	}
 	if resp.StatusCode == http.StatusOK {
 		return resp.Body, true, nil

@@ -27,6 +27,7 @@ var (
 	ErrBadSignature = rejection("the request's signature was rejected")
 	ErrClockSkew    = rejection("the clocks of the two organisations differ by more than two minutes")
 	ErrReplayed     = rejection("the request was already received")
+	ErrStaleNonce   = rejection("the request is for a node that has restarted or is unreachable")
 	ErrBadRequest   = rejection("the request is malformed")
 	ErrBadVouch     = rejection("the request vouches for an address outside the partner's domains")
 	ErrBadTicket    = rejection("the ticket has expired or is for another file")
@@ -66,6 +67,7 @@ var errorCodes = []errorCode{
 	{"bad_signature", http.StatusUnauthorized, ErrBadSignature},
 	{"clock_skew", http.StatusUnauthorized, ErrClockSkew},
 	{"replayed", http.StatusUnauthorized, ErrReplayed},
+	{"stale_nonce", http.StatusUnauthorized, ErrStaleNonce},
 	{"bad_request", http.StatusBadRequest, ErrBadRequest},
 	{"bad_vouch", http.StatusForbidden, ErrBadVouch},
 	{"bad_ticket", http.StatusForbidden, ErrBadTicket},

@@ -20,6 +20,10 @@ const (
 	// MaxClockSkew is how far the creation time of a signature may be from the verifier's clock.
 	MaxClockSkew = 2 * time.Minute
 
+	// NoncePrefixHeader is the response field with the text that the next request's nonce must start with.
+	NoncePrefixHeader = "Valise-Nonce-Prefix"
+	maxNonceLength    = 128
+
 	signatureLabel = "valise"
 	// audienceHeader holds the organisation key of the receiver, so that one partner cannot forward a request to
 	// another. The component @authority is unsuitable for that, because reverse proxies rewrite it.
@@ -47,12 +51,12 @@ type Identity struct {
 }
 
 // Sign adds a signature to r, which has the given body and is meant for the organisation with the key audience.
-func (id Identity) Sign(r *http.Request, body []byte, audience ed25519.PublicKey) error {
+func (id Identity) Sign(r *http.Request, body []byte, audience ed25519.PublicKey, noncePrefix string) error {
 	r.Header.Set(audienceHeader, encodeKey(audience))
 	r.Header.Set(digestHeader, contentDigest(body))
 
 	keyID := fmt.Sprintf("%s:%d", encodeKey(id.OrganisationKey), id.Epoch)
-	config := httpsign.NewSignConfig().SetKeyID(keyID).SetNonce(rand.Text())
+	config := httpsign.NewSignConfig().SetKeyID(keyID).SetNonce(noncePrefix + rand.Text())
 	signer, err := httpsign.NewEd25519Signer(id.FederationKey, config, coveredComponents())
 	if err != nil {
 		return fmt.Errorf("sign request: %w", err)
@@ -83,7 +87,7 @@ func ParseSignature(r *http.Request) (Signature, error) {
 	header.Body = http.NoBody
 
 	details, err := httpsign.RequestDetails(signatureLabel, header)
-	if err != nil || details.KeyID == nil || details.Nonce == nil || details.Created == nil {
+	if err != nil || details.KeyID == nil || details.Nonce == nil || details.Created == nil || len(*details.Nonce) > maxNonceLength {
 		return Signature{}, ErrBadSignature
 	}
 	encodedKey, encodedEpoch, _ := strings.Cut(*details.KeyID, ":")
