@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -28,6 +29,9 @@ func (g *Gateway) serveArchive(w http.ResponseWriter, r *http.Request, req Reque
 		return
 	}
 
+	if !g.awaitScans(w, r, files...) {
+		return
+	}
 	archive := *opened
 	archive.Name += ".zip"
 	g.newTransfer(w, r, req, &archive).sendArchive(files, nil)
@@ -53,7 +57,7 @@ func (g *Gateway) serveMessageArchive(w http.ResponseWriter, r *http.Request, re
 	for _, f := range sortedByName(landing.Files) {
 		p := &transferPart{req: Request{Token: req.Token, CID: f.CID, Name: f.Name, Proof: req.Proof}}
 		p.req.ForDownload = g.config.Partner != nil && r.Method != http.MethodHead
-		entries, err := g.openPart(r.Context(), p, recordDownloads)
+		entries, err := g.openPart(r.Context(), p)
 		if err != nil {
 			g.fail(w, r, err)
 			return
@@ -71,8 +75,29 @@ func (g *Gateway) serveMessageArchive(w http.ResponseWriter, r *http.Request, re
 		}
 	}
 
+	if !g.awaitScans(w, r, files...) {
+		return
+	}
+	if recordDownloads {
+		if err := g.claimParts(r.Context(), parts); err != nil {
+			g.fail(w, r, err)
+			return
+		}
+	}
 	archive := &Opened{Name: "attachments-" + landing.Sent.UTC().Format(time.DateOnly) + ".zip"}
 	g.newTransfer(w, r, parts[0].req, archive).sendArchive(files, parts)
+}
+
+// claimParts records that a person has requested each part.
+func (g *Gateway) claimParts(ctx context.Context, parts []*transferPart) (err error) {
+	for _, p := range slices.Compact(slices.Clone(parts)) {
+		p.req.Claim, err = g.config.Library.Take(ctx, p.req)
+		if err != nil {
+			return err
+		}
+		p.file.Claimed = true
+	}
+	return nil
 }
 
 // reserveUniqueName adds a name to used and returns it. It first numbers the name if it would collide with another
@@ -87,14 +112,7 @@ func reserveUniqueName(used map[string]bool, original string) string {
 }
 
 // openPart authorises a part and returns its archive entries. The caller must prepend the part's name to their paths.
-func (g *Gateway) openPart(ctx context.Context, p *transferPart, recordDownloads bool) (files []ArchiveFile, err error) {
-	if recordDownloads {
-		// Take records the download and returns the claim that allows it.
-		p.req.Claim, err = g.config.Library.Take(ctx, p.req)
-		if err != nil {
-			return nil, err
-		}
-	}
+func (g *Gateway) openPart(ctx context.Context, p *transferPart) (files []ArchiveFile, err error) {
 
 	p.file, err = g.open(ctx, p.req)
 	if err != nil {
@@ -115,9 +133,6 @@ func (g *Gateway) openPart(ctx context.Context, p *transferPart, recordDownloads
 // files belong to several requests, parts[i] is the part of files[i]; otherwise parts is nil.
 func (t *transfer) sendArchive(files []ArchiveFile, parts []*transferPart) {
 	defer t.close()
-	if !t.g.awaitScans(t.ResponseWriter, t.r, files...) {
-		return
-	}
 
 	entries := make([]zipstream.Entry, len(files))
 	for i, f := range files {

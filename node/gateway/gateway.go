@@ -230,7 +230,7 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request, l link) {
 	case l.kind == fileLink:
 		g.serveFile(w, r, l)
 	case l.kind == landingLink && query.Get("dl") == "1":
-		const recordDownloads = false // the client may be a link scanner
+		recordDownloads := query.Get("do") == actionAll // otherwise the client may be a link scanner
 		g.serveMessageArchive(w, r, g.libraryRequest(r, l), recordDownloads)
 	case l.kind == landingLink: // the list of a message's files
 		g.serveLanding(w, r, l)

@@ -57,6 +57,9 @@ type scanningView struct{ Name, Retry string }
 func (g *Gateway) scanningPage(w http.ResponseWriter, r *http.Request, name string) {
 	query := r.URL.Query()
 	query.Set("dl", "1")
+	if r.PostForm.Get("do") == actionAll { // the reload still counts as a press of the button
+		query.Set("do", actionAll)
+	}
 	view := scanningView{Name: web.Printable(name), Retry: "?" + query.Encode()}
 
 	lang := g.language(r)

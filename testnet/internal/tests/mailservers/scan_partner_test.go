@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -66,7 +67,17 @@ func TestClamdScansPartnersFiles(t *testing.T) {
 	link := share(clean)
 	scannerPaused.Lock()
 	waiting := want(link+"?dl=1", clustertest.BrowserHeader, http.StatusServiceUnavailable, "Scanning for viruses")
+	landing := regexp.MustCompile(`/a/[^/]+/([^/]+)/.*`).ReplaceAllString(link, "/m/$1?dl=1&do=all")
+	want(landing, clustertest.BrowserHeader, http.StatusServiceUnavailable, "Scanning for viruses")
 	scannerPaused.Unlock()
+	want(landing, nil, http.StatusOK, "plan.pdf")
+	check(t, issuer.Wait(ctx, "the archive to count as one download", func() (bool, error) {
+		sent, err := issuer.Node(0).Admin().Links(ctx, api.LinksRequest{Account: sender.Address})
+		return slices.ContainsFunc(sent.Links, func(l api.LinkStatus) bool {
+			uses := l.Files[0].Uses
+			return len(uses) == 1 && uses[0].Opened == 1 && uses[0].Downloaded == 1
+		}), err
+	}))
 	if got := waiting.Header.Get("Refresh"); got != "1; url=?dl=1" {
 		t.Errorf("the waiting page has Refresh: %q", got)
 	}
