@@ -21,6 +21,8 @@ type Partner struct {
 	Fingerprint string       `json:"fingerprint"`
 	State       PartnerState `json:"state"`
 	Since       time.Time    `json:"since"` // when State last changed
+	// EndedByPartner is set if the partner has ended the partnership, and our administrator has not removed it yet.
+	EndedByPartner bool `json:"ended_by_partner,omitempty"`
 
 	Domains       []string `json:"domains"`        // the mail domains whose users it may vouch for
 	RemoteDomains []string `json:"remote_domains"` // the mail domains whose users we may vouch for

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -98,6 +99,25 @@ func TestEitherSideEndsThePartnership(t *testing.T) {
 	_, err := b.partnerAdmin().RemovePartner(b.ctx, api.RemovePartnerRequest{Name: a.name, Forget: true})
 	must.OK(t, err)
 	b.newReader().get(link).want(http.StatusNotFound)
+}
+
+func TestCheckWarnsUntilTheEndIsAcknowledged(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	warns := func(o *org) bool {
+		checked, err := o.admin().(api.SiteAdmin).Check(o.ctx)
+		must.OK(t, err)
+		return strings.Contains(fmt.Sprint(checked), "has ended the partnership")
+	}
+
+	a.remove(b)
+	if warns(a) || !warns(b) {
+		t.Errorf("warning at the side that ended it: %t, at the other: %t", warns(a), warns(b))
+	}
+	b.remove(a)
+	if warns(b) {
+		t.Error("the warning remains after the administrator has removed the partner")
+	}
 }
 
 func TestPartnerThatMissedTheEndFindsOut(t *testing.T) {

@@ -176,6 +176,9 @@ valise partner list`,
 			if p.State == api.PartnerActive && p.Problem != "" {
 				state += " (last contact failed)"
 			}
+			if p.EndedByPartner {
+				state += " by the partner"
+			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", p.Name, state, p.URL, formatDomains(p.Domains), formatRewriting(p))
 		}
 		return t.Flush()

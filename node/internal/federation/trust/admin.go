@@ -83,10 +83,11 @@ func (a Admin) RemovePartner(ctx context.Context, r apitypes.RemovePartnerReques
 	event := a.NewEvent(adminlog.PartnerRemoved).WithDetail("%s, %s", before.Name, newState)
 	err = a.Update(ctx, func(tx *replication.Tx) error {
 		record, err := partners.Load(tx, before.Name)
-		if err != nil || record.State == newState {
+		if err != nil || record.State == newState && !record.EndedByPartner {
 			return err
 		}
 		record.State = newState
+		record.EndedByPartner = false
 		record.Since = a.Cluster.Now()
 		partners.Put(tx, record)
 		adminlog.Record(tx, event)
@@ -130,6 +131,7 @@ func describe(record partners.Partner) apitypes.Partner {
 		Domains:            append([]string{}, record.Domains...),
 		State:              apitypes.PartnerState(record.State),
 		Since:              record.Since.UTC(),
+		EndedByPartner:     record.EndedByPartner,
 		RewriteLinks:       record.RewriteLinks,
 		RemoteRewriteLinks: record.RemoteRewriteLinks,
 		RemoteDomains:      append([]string{}, record.RemoteDomains...),

@@ -188,6 +188,7 @@ func (p *Peer) markEnded(ctx context.Context) error {
 	event := p.registry.Cluster.NewEvent(adminlog.PartnerRemoved).WithDetail("%s, ended by the partner", p.Name)
 	return p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
 		record.State = partners.Ended
+		record.EndedByPartner = true
 		record.Since = p.registry.Cluster.Now()
 		adminlog.Record(tx, event)
 		return nil

@@ -11,6 +11,10 @@ func (s State) partners() (findings []apitypes.Finding) {
 	for _, p := range s.Partners {
 		subj := subject{check: "partner", target: p.Name}
 		switch {
+		case p.EndedByPartner:
+			findings = append(findings, subj.finding(apitypes.Warning, p.Name+" has ended the partnership",
+				"its links now redirect to its own server, and do not pass through your virus scanner",
+				`run "valise partner remove `+p.Name+`" to accept that, or add --forget to stop the redirect`))
 		case p.State == apitypes.PartnerEnded, p.Checked.IsZero():
 			continue
 		case p.Problem != "":

@@ -22,8 +22,6 @@ var (
 	RecordPrefix = []byte("npn")
 	// indexPrefix, followed by a partner's organisation key, is the key of its name.
 	indexPrefix = []byte("npk")
-	// NoncePrefix, followed by a Unix time (8 bytes) and a hash, marks a recent request that must not be replayed.
-	NoncePrefix = []byte("npo")
 )
 
 // ErrNotFound means that an organisation is not a current or former partner.
@@ -52,6 +50,8 @@ type Partner struct {
 
 	State State     `cbor:"7,keyasint"`
 	Since time.Time `cbor:"8,keyasint"` // when State last changed
+	// EndedByPartner is set from when the partner ends the partnership until our administrator removes it too.
+	EndedByPartner bool `cbor:"13,keyasint,omitempty"`
 
 	// These fields are fetched from Origin.
 	KeyDocument        []byte   `cbor:"9,keyasint"`            // the newest one that was accepted
