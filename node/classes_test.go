@@ -49,8 +49,9 @@ var fullNodeProtocols = map[string]map[string]dht.Class{
 		"audit/1":            dht.Member,
 	},
 	"ledger": {
-		"raft/1":   dht.Member,
-		"ledger/1": dht.Member,
+		"raft/1":          dht.Member,
+		"ledger/1":        dht.Member,
+		"partner-nonce/1": dht.Member,
 	},
 }
 
