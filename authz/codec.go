@@ -15,9 +15,16 @@ import (
 // release preserves the fields that it does not know. If ignoring a new field would be unsafe, the newer release raises
 // the record's "must-understand" version, and the older one rejects the record.
 
-// recordVersion is the highest must-understand version that this release supports. Records with a higher version are
-// rejected with ErrNewer.
+// recordVersion is the must-understand version of most records.
 const recordVersion = 1
+
+// maxVersion returns the highest version of a record that this release supports. Higher ones are rejected with ErrNewer.
+func maxVersion(r record) uint64 {
+	if _, isGrant := r.(*Grant); isGrant {
+		return restrictedGrantVersion
+	}
+	return recordVersion
+}
 
 // Unknown is embedded in every record. It preserves fields that a newer release wrote, so that a read-modify-write
 // cycle does not drop them.
@@ -76,12 +83,12 @@ func unmarshal(data []byte, r record) error {
 		var head struct {
 			Version uint64 `cbor:"0,keyasint"`
 		}
-		if modes().lax.Unmarshal(data, &head) == nil && head.Version > recordVersion {
+		if modes().lax.Unmarshal(data, &head) == nil && head.Version > maxVersion(r) {
 			return fmt.Errorf("record version %d: %w", head.Version, ErrNewer)
 		}
 		return err
 	}
-	return checkVersion(r.unknown())
+	return checkVersion(r)
 }
 
 // unmarshalPartial decodes only the fields that r declares. The result must not be written back.
@@ -89,13 +96,14 @@ func unmarshalPartial(data []byte, r record) error {
 	if err := modes().partial.Unmarshal(data, r); err != nil {
 		return err
 	}
-	return checkVersion(r.unknown())
+	return checkVersion(r)
 }
 
 // checkVersion rejects a missing or unsupported version, and converts the current one to its in-memory form, 0.
-func checkVersion(u *Unknown) error {
+func checkVersion(r record) error {
+	u := r.unknown()
 	switch {
-	case u.Version > recordVersion:
+	case u.Version > maxVersion(r):
 		return fmt.Errorf("record version %d: %w", u.Version, ErrNewer)
 	case u.Version == 0:
 		return errors.New("record without a version")

@@ -20,6 +20,9 @@ type Request struct {
 	Root   []byte    // the CID in the link, binary
 	Name   string    // the name in the link, unescaped once
 	Proven []Address // addresses that the recipient has verified; usually none
+
+	// KnowsPassword reports whether the recipient has entered the password of a grant that has one. Nil means no.
+	KnowsPassword func(*Grant) bool
 }
 
 // A Decision describes the access that Decide has allowed.
@@ -39,15 +42,18 @@ type Decision struct {
 //
 //   - S301: the grant records a sender address.
 //   - S302: that address belongs to the granting account, which is in good standing.
-//   - S303: the token is a recipient's, the grant is valid, and the recipient is verified if that is required.
+//   - S303: the token is a recipient's, the grant is valid, and any required password or verification was given.
 //   - S304: the CID and the name match a file of the grant.
 //
 // A denial is a *Refusal that matches ErrInvalidAccess for S304, and ErrAccessDenied otherwise. ErrUnknownGrant is not
 // a denial. Any other error means that a record could not be read.
 func Decide(r Reader, keys *Keyring, req Request, now time.Time) (Decision, error) {
-	claims, g, err := decideGrant(r, keys, req.Token, req.Proven, now)
+	claims, g, err := decideGrant(r, keys, req, now)
 	if err != nil {
 		return Decision{}, err
+	}
+	if g.UploadOnly {
+		return Decision{}, denied("S303", ErrUploadOnly)
 	}
 	f, inside, err := chooseFile(&g, req)
 	if err != nil {
@@ -80,7 +86,21 @@ type Landing struct {
 // DecideLanding decides whether a recipient may list a grant's files. It is like Decide without the last step, so it
 // never returns ErrInvalidAccess.
 func DecideLanding(r Reader, keys *Keyring, t Token, verifiedAddrs []Address, now time.Time) (Landing, error) {
-	claims, g, err := decideGrant(r, keys, t, verifiedAddrs, now)
+	return DecideListing(r, keys, Request{Token: t, Proven: verifiedAddrs}, now)
+}
+
+// DecideListing is like DecideLanding, for a link that may have a password. It ignores req.Root and req.Name.
+func DecideListing(r Reader, keys *Keyring, req Request, now time.Time) (Landing, error) {
+	landing, err := DecideHolder(r, keys, req, now)
+	if err == nil && landing.Grant.UploadOnly {
+		return Landing{}, denied("S303", ErrUploadOnly)
+	}
+	return landing, err
+}
+
+// DecideHolder is like DecideListing, but also accepts a link that is only for uploads. It does not authorise reading.
+func DecideHolder(r Reader, keys *Keyring, req Request, now time.Time) (Landing, error) {
+	claims, g, err := decideGrant(r, keys, req, now)
 	if err != nil {
 		return Landing{}, err
 	}
@@ -91,8 +111,9 @@ func DecideLanding(r Reader, keys *Keyring, t Token, verifiedAddrs []Address, no
 // MayVerify reports whether verifying address a would open the link: the grant or a narrowing lists recipients, every
 // such list includes a, and the token is otherwise valid. Call it before sending a code. It returns false and no error
 // if verification is not required or a is not listed. Its errors are those of DecideLanding, except for ErrNotVerified.
+// It ignores the link's password.
 func MayVerify(r Reader, keys *Keyring, t Token, a Address, now time.Time) (bool, error) {
-	claims, g, err := decideGrant(r, keys, t, []Address{a}, now)
+	claims, g, err := decideGrant(r, keys, Request{Token: t, Proven: []Address{a}, KnowsPassword: IgnorePassword}, now)
 	if errors.Is(err, ErrNotVerified) {
 		return false, nil
 	}
@@ -102,9 +123,12 @@ func MayVerify(r Reader, keys *Keyring, t Token, a Address, now time.Time) (bool
 	return needsVerification(&g, claims), nil
 }
 
+// IgnorePassword is a Request.KnowsPassword for decisions that give no access.
+func IgnorePassword(*Grant) bool { return true }
+
 // decideGrant runs the checks of Decide that do not depend on the requested file.
-func decideGrant(r Reader, keys *Keyring, t Token, verifiedAddrs []Address, now time.Time) (Claims, Grant, error) {
-	token, err := verify(t, keys, now)
+func decideGrant(r Reader, keys *Keyring, req Request, now time.Time) (Claims, Grant, error) {
+	token, err := verify(req.Token, keys, now)
 	if err != nil {
 		return Claims{}, Grant{}, err
 	}
@@ -122,8 +146,8 @@ func decideGrant(r Reader, keys *Keyring, t Token, verifiedAddrs []Address, now 
 
 	// Ignore verified addresses that changed owner after the link was sent.
 	changedOwner := func(a Address) bool { return !SentToCurrentOwner(r, a, g.Created) }
-	verifiedAddrs = slices.DeleteFunc(slices.Clone(verifiedAddrs), changedOwner)
-	if err := checkRecipient(&g, token.claims, verifiedAddrs, now); err != nil { // S303
+	req.Proven = slices.DeleteFunc(slices.Clone(req.Proven), changedOwner)
+	if err := checkRecipient(&g, token.claims, req, now); err != nil { // S303
 		return Claims{}, Grant{}, err
 	}
 	return token.claims, g, nil
@@ -220,7 +244,7 @@ func loadPartial(r Reader, key []byte, rec record) error {
 }
 
 // checkRecipient checks that the token's holder is currently a valid recipient of the grant.
-func checkRecipient(g *Grant, c Claims, verifiedAddrs []Address, now time.Time) error {
+func checkRecipient(g *Grant, c Claims, req Request, now time.Time) error {
 	isAllowed := func(a Address) bool { return allowsRecipient(g, c, a) }
 	switch {
 	// The token's role must allow reading granted files.
@@ -230,7 +254,9 @@ func checkRecipient(g *Grant, c Claims, verifiedAddrs []Address, now time.Time) 
 		return denied("S303", ErrRevoked)
 	case expired(g.Expires, now):
 		return denied("S303", ErrExpired)
-	case needsVerification(g, c) && !slices.ContainsFunc(verifiedAddrs, isAllowed):
+	case g.Password != "" && (req.KnowsPassword == nil || !req.KnowsPassword(g)):
+		return denied("S303", ErrPasswordRequired)
+	case needsVerification(g, c) && !slices.ContainsFunc(req.Proven, isAllowed):
 		return denied("S303", ErrNotVerified)
 	}
 	return nil

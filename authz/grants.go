@@ -46,6 +46,7 @@ func DecodeGrant(data []byte) (Grant, error) {
 
 	g.Created = utc(g.Created)
 	g.Expires = utc(g.Expires)
+	g.SignedExpiry = utc(g.SignedExpiry)
 	g.RevokedAt = utc(g.RevokedAt)
 	for i := range g.Files {
 		f := &g.Files[i]
@@ -102,6 +103,7 @@ func IssueGrants(rw ReadWriter, s Sending, grants ...Grant) error {
 func issueGrant(rw ReadWriter, s Sending, g Grant) error {
 	g.Account = s.Account
 	g.Sending = s.ID
+	g.raiseVersion()
 	if g.Sender == "" {
 		g.Sender = s.From
 	}
@@ -316,6 +318,7 @@ func removeGrant(rw ReadWriter, g *Grant) {
 		rw.Delete(grantByFileKey(f.File, g.ID))
 		removeUses(rw, g.ID, f.File)
 	}
+	removeUploadCounters(rw, g)
 	rw.Delete(grantBySendingKey(g.Sending, g.ID))
 	rw.Delete(grantByAccountKey(g))
 	rw.Delete(GrantKey(g.ID))

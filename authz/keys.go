@@ -41,6 +41,7 @@ import (
 //	a z c provider                       Provider
 //	a z d code                           DeviceRequest
 //	a z e account 0 name                 Chat; account is empty for the organisation's
+//	a z f grant(16) kind                 counters: uploads through a link
 //
 // Index entries have empty values. Numbers are big-endian, and ^ is the bitwise complement. A recipient is a
 // RecipientHash, or all zeros if no address was verified.
@@ -75,6 +76,7 @@ const (
 	providerPrefix          = "azc"
 	deviceRequestPrefix     = "azd"
 	chatPrefix              = "aze"
+	uploadCounterPrefix     = "azf"
 )
 
 // IsEphemeral reports whether a key's record is temporary and only valid in the cluster that created it. This applies

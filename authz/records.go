@@ -293,6 +293,21 @@ type Grant struct {
 	// Given is the RecipientHash of the person for whom a per-recipient link was made. Unlike Recipients, it does not
 	// require the holder to verify an address.
 	Given [32]byte `cbor:"14,keyasint,omitzero"`
+
+	Password string `cbor:"15,keyasint,omitempty"` // an argon2id hash in PHC format, or LockedPassword
+
+	// Revision is 0 for a new grant whose token has the same expiry, and 1 if the token has none. Each edit raises it, to
+	// at least 2.
+	Revision     uint32    `cbor:"16,keyasint,omitempty"`
+	SignedExpiry time.Time `cbor:"17,keyasint,omitzero"` // see TokenExpiry
+
+	Notify   bool `cbor:"18,keyasint,omitempty"` // the owner is waiting for an email about the next download
+	Reusable bool `cbor:"19,keyasint,omitempty"` // "Copy link" returns this link again
+
+	// MaxUploadBytes is the total that the link's holders may upload to its owner. If UploadOnly is set, the files go to
+	// the grant's only folder, and nothing can be read.
+	MaxUploadBytes int64 `cbor:"20,keyasint,omitempty"`
+	UploadOnly     bool  `cbor:"21,keyasint,omitempty"`
 }
 
 // decodeNested keeps the unknown fields of the files.

@@ -22,7 +22,9 @@ type Use struct {
 	DownloadLast time.Time `cbor:"6,keyasint,omitzero"`
 	Fetched      uint32    `cbor:"7,keyasint,omitempty"` // completed direct fetches
 	FetchedLast  time.Time `cbor:"8,keyasint,omitzero"`
-	Through      string    `cbor:"9,keyasint,omitempty"` // the partner organisation that served the file, if any
+	Through      string    `cbor:"9,keyasint,omitempty"`  // the partner organisation that served the file, if any
+	Viewed       uint32    `cbor:"10,keyasint,omitempty"` // views of the link's page
+	ViewedLast   time.Time `cbor:"11,keyasint,omitzero"`
 }
 
 // maxTrackedRecipients is the maximum number of recipients tracked per file. Further ones share the anonymous entry.
@@ -62,6 +64,8 @@ func (u *Use) merge(v Use) {
 	u.Opened += v.Opened
 	u.Downloads += v.Downloads
 	u.Fetched += v.Fetched
+	u.Viewed += v.Viewed
+	u.ViewedLast = later(u.ViewedLast, v.ViewedLast)
 	u.FetchedLast = later(u.FetchedLast, v.FetchedLast)
 	openedEarlier := !v.OpenedFirst.IsZero() && v.OpenedFirst.Before(u.OpenedFirst)
 	if u.OpenedFirst.IsZero() || openedEarlier {
@@ -125,6 +129,7 @@ func LoadUses(r Reader, id GrantID, f FileID) (Uses, error) {
 		use.OpenedLast = utc(use.OpenedLast)
 		use.DownloadLast = utc(use.DownloadLast)
 		use.FetchedLast = utc(use.FetchedLast)
+		use.ViewedLast = utc(use.ViewedLast)
 	}
 	return u, nil
 }

@@ -16,6 +16,9 @@ import (
 // NewestFormat is the highest log format that this release can read.
 const NewestFormat = codec.FormatLatest
 
+// FormatLinkSettings is the first format in which all servers enforce link passwords and the sharing policy.
+const FormatLinkSettings = codec.FormatLinkSettings
+
 // firstReleaseWith returns the first release that can read a format.
 func firstReleaseWith(format uint64) string {
 	switch format {

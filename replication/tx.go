@@ -221,6 +221,9 @@ func (tx *Tx) HasAppended(prefix []byte) bool {
 // MayAppend reports whether all servers support Append.
 func (tx *Tx) MayAppend() bool { return tx.format >= codec.FormatAppend }
 
+// Format returns the active format. Every current and future server of the cluster supports it.
+func (tx *Tx) Format() uint64 { return tx.format }
+
 // AppendedKey returns the key of the nth record (from 0) appended by the entry at index: the prefix, the index (8
 // bytes) and n (4 bytes), both big-endian.
 func AppendedKey(prefix []byte, index uint64, n uint32) []byte {

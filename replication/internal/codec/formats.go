@@ -9,7 +9,10 @@ const (
 	FormatBounded = 2 // operation 4: Add with bounds
 	FormatAppend  = 3 // operation 5: Append
 
-	FormatLatest = FormatAppend
+	// FormatLinkSettings adds no operation. It shows that all servers enforce link passwords and the sharing policy.
+	FormatLinkSettings = 4
+
+	FormatLatest = FormatLinkSettings
 )
 
 // ErrNewerVersion means that a record, entry or snapshot requires a newer release.

@@ -1,0 +1,94 @@
+package authz
+
+import (
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"time"
+)
+
+// This file has the settings of a grant that its owner can change without changing the link.
+
+// restrictedGrantVersion is the must-understand version of a grant that has a password or is only for uploads. A release
+// that ignored those fields would give access to the files.
+const restrictedGrantVersion = 2
+
+// LockedPassword is a value of Grant.Password that no password matches.
+const LockedPassword = "!"
+
+// LinkSettings are the fields of a Grant that can be changed.
+type LinkSettings struct {
+	Expires        time.Time
+	MaxDownloads   uint32
+	Password       string
+	Notify         bool
+	MaxUploadBytes int64
+}
+
+// Settings returns the grant's current settings.
+func (g *Grant) Settings() LinkSettings {
+	return LinkSettings{
+		Expires:        g.Expires,
+		MaxDownloads:   g.MaxDownloads,
+		Password:       g.Password,
+		Notify:         g.Notify,
+		MaxUploadBytes: g.MaxUploadBytes,
+	}
+}
+
+// TokenExpiry returns the expiry that is signed into the grant's token, or zero if it has none.
+func (g *Grant) TokenExpiry() time.Time {
+	if g.Revision == 0 {
+		return g.Expires
+	}
+	return g.SignedExpiry
+}
+
+// WasEdited reports whether the grant's settings have changed since it was issued.
+func (g *Grant) WasEdited() bool { return g.Revision > 1 }
+
+// NextRevision returns the revision that the grant gets when its owner edits it.
+func (g *Grant) NextRevision() uint32 { return max(g.Revision, 1) + 1 }
+
+// A PasswordID identifies one password of one grant. It reveals nothing about the password, whose hash is salted.
+type PasswordID [12]byte
+
+// PasswordID returns zero if the grant has no password.
+func (g *Grant) PasswordID() PasswordID {
+	if g.Password == "" {
+		return PasswordID{}
+	}
+	sum := sha256.Sum256(slices.Concat(g.ID[:], []byte(g.Password)))
+	return PasswordID(sum[:])
+}
+
+// ErrNotExtendable means that a grant would outlast the expiry that is signed into its token.
+var ErrNotExtendable = errors.New("this link cannot be extended beyond its original expiry")
+
+// EditGrant replaces a grant's settings and sets its revision.
+func EditGrant(rw ReadWriter, id GrantID, s LinkSettings, revision uint32) error {
+	g, err := LoadGrant(rw, id)
+	if err != nil {
+		return err
+	}
+	g.SignedExpiry = g.TokenExpiry()
+	g.Expires = wholeSeconds(s.Expires)
+	if !g.SignedExpiry.IsZero() && (g.Expires.IsZero() || g.Expires.After(g.SignedExpiry)) {
+		return ErrNotExtendable
+	}
+
+	g.Revision = revision
+	g.MaxDownloads = s.MaxDownloads
+	g.Password = s.Password
+	g.Notify = s.Notify
+	g.MaxUploadBytes = s.MaxUploadBytes
+	g.raiseVersion()
+	return save(rw, GrantKey(id), &g)
+}
+
+// raiseVersion makes older releases reject a grant whose restrictions they do not know.
+func (g *Grant) raiseVersion() {
+	if g.Password != "" || g.UploadOnly {
+		g.Version = restrictedGrantVersion
+	}
+}
