@@ -334,7 +334,8 @@ func (d *delivery) linkBlock(m *message.Message, files []StoredAttachment, links
 	b := message.Block{
 		Lang:     cmp.Or(links.Lang, m.Language(), d.cfg.Language),
 		Intro:    d.cfg.Intro,
-		Until:    d.sending.Expires,
+		Until:    cmp.Or(links.Expires, d.sending.Expires),
+		Accent:   links.Accent,
 		Landing:  links.Landing,
 		Incoming: d.sending.Incoming,
 	}

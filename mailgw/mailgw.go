@@ -124,6 +124,9 @@ type Links struct {
 	Grant   any      // opaque value that identifies the grant to an Outbox
 	Each    []Links  // with Sending.Each: the links of each recipient, in order, instead of the fields above
 	Lang    string   // the account's language for the link block; empty to follow the message
+
+	Expires time.Time // if set, the links expire then instead of at Sending.Expires
+	Accent  string    // the colour of the link block in HTML, as #rrggbb; empty for the default
 }
 
 // A Login holds the credentials that a mail client presents with AUTH.

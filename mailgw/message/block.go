@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
 )
 
@@ -120,36 +121,44 @@ func escapeUnencodable(s string, encodable func(string) bool) string {
 	return b.String()
 }
 
-// html returns the block as lines of HTML. They are pure ASCII, and therefore valid in every supported charset.
+// HTML returns the block as it is inserted into an HTML part.
+func (b *Block) HTML() string { return strings.Join(b.html(), "\r\n") }
+
+// Text returns the block as it is inserted into a UTF-8 text part.
+func (b *Block) Text() string {
+	return strings.Join(b.plain(func(string) bool { return true }), "\r\n")
+}
+
+// html returns the block as lines of HTML: a card with the files, one button and the expiry date. The lines are pure ASCII,
+// and therefore valid in every supported charset. The card is a table with inline styles, because mail clients drop style
+// sheets. It loads nothing, and inherits the message's text and background colours.
 func (b *Block) html() []string {
 	lang := b.language()
-	intro := escapeHTML(b.intro(lang))
-	expiry := escapeHTML(b.expiryLine(lang))
-	if expiry != "" {
-		expiry = `<br>` + expiry
+	lines := []string{
+		`<div dir="auto" lang="` + string(lang) + `" style="margin:1em 0">`,
+		`<table role="presentation" cellpadding="6" style="max-width:480px;`,
+		`padding:8px;border:1px solid #bbb;border-radius:8px;`,
+		`border-collapse:separate;font:14px/1.4 Arial,sans-serif">`,
+		`<tr><td colspan="2">` + escapeHTML(b.intro(lang)) + `</td></tr>`,
 	}
-
-	lines := []string{`<div dir="auto" lang="` + string(lang) + `" style="margin:1em 0">`}
-	link := `<a href="` + escapeHTML(b.link()) + `">`
-	if len(b.Files) == 1 {
-		f := b.Files[0]
-		name := escapeHTML(f.displayName())
-		size := escapeHTML(lang.Size(f.Size))
-		return append(lines,
-			`<p>`+intro+`<br>`,
-			link,
-			`<bdi>`+name+`</bdi></a> (`+size+`)`+expiry+`</p>`,
-			`</div>`,
+	for _, f := range b.Files {
+		lines = append(lines,
+			`<tr><td style="word-break:break-word"><b><bdi>`+escapeHTML(f.displayName())+`</bdi></b></td>`,
+			`<td align="right" nowrap>`+escapeHTML(lang.Size(f.Size))+`</td></tr>`,
 		)
 	}
 
-	lines = append(lines, `<p>`+intro+`<br>`, link, escapeHTML(lang.T("mail.links.download"))+`</a>`+expiry+`</p>`, `<ul>`)
-	for _, f := range b.Files {
-		name := escapeHTML(f.displayName())
-		size := escapeHTML(lang.Size(f.Size))
-		lines = append(lines, `<li><bdi>`+name+`</bdi> (`+size+`)</li>`)
+	accent := brand.Brand{Accent: b.Accent}.Light().Accent.String()
+	lines = append(lines,
+		`<tr><td colspan="2"><a href="`+escapeHTML(b.link())+`"`,
+		`style="display:inline-block;background:`+accent+`;color:#fff;`,
+		`border:solid `+accent+`;border-width:10px 20px;border-radius:6px;`,
+		`font-weight:bold;text-decoration:none">`+escapeHTML(lang.T("mail.links.download"))+`</a></td></tr>`,
+	)
+	if expiry := b.expiryLine(lang); expiry != "" {
+		lines = append(lines, `<tr><td colspan="2"><small>`+escapeHTML(expiry)+`</small></td></tr>`)
 	}
-	return append(lines, `</ul>`, `</div>`)
+	return append(lines, `</table>`, `</div>`)
 }
 
 // escapeHTML escapes markup, and writes non-ASCII characters as numeric references.
