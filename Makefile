@@ -93,7 +93,7 @@ test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters and
 
 WEB_ASSETS := node/internal/drive/webui/assets/*
 test-page: ## the scripts' types, the committed bundle, all pages in Chromium, and the add-on in Thunderbird
-	for project in node/internal/drive/webui thunderbird node/session; do \
+	for project in node/internal/drive/webui thunderbird node/session node/gateway; do \
 		$(WITH_TOOLS) sh -c '"$$VALISE_TSC" -p "$$0"' $$project || exit; \
 	done
 	@before=$$(cksum $(WEB_ASSETS)); $(MAKE) -s page && test "$$before" = "$$(cksum $(WEB_ASSETS))" || \

@@ -61,6 +61,7 @@ var _ interface {
 	api.OffboardingAdmin
 	api.DriveFilesAdmin
 	api.PartnerAdmin
+	api.SettingsAdmin
 } = admin{}
 
 // admin returns the admin API for the operator. It points each embedded admin type at the component that it manages.

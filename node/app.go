@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/autoconfig"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/office"
 	"github.com/valise-mail/valise/node/sent"
 	"github.com/valise-mail/valise/node/session"
@@ -116,6 +117,7 @@ func (a *appServer) parseTemplates() (err error) {
 	if err != nil {
 		return err
 	}
+	a.theme.SetBranding(orgsettings.Source{Ledger: a.cluster.Ledger})
 	a.homePage, err = a.theme.Page(appTemplates, "home.html")
 	if err != nil {
 		return err

@@ -77,6 +77,7 @@ func (n *Node) openAuthenticator() error {
 
 	n.authenticator = authenticator
 	n.accounts.LoginURLs = authenticator
+	n.links.Passwords = authenticator
 	return nil
 }
 

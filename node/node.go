@@ -209,6 +209,7 @@ func (n *Node) wireUserServices(c Config) {
 	}
 
 	n.links = &links.Links{
+		App:       n.appOrigin,
 		Cluster:   n.cluster,
 		Blobs:     n.blobs,
 		AuditLog:  n.auditLog,

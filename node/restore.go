@@ -32,6 +32,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -413,6 +414,7 @@ var restoredPrefixes = [][]byte{
 	cluster.OrganisationKey, cluster.FormerPrefix, cluster.PolicyKey, retention.Key, blobs.QuotaKey, links.UndonePrefix,
 	backups.Prefix, auditlog.SegmentPrefix, auditlog.ExpiredPrefix, blobs.MessagePrefix, auditlog.PersonPrefix,
 	auditlog.AddressPrefix, auditlog.ErasedPrefix, outbox.EntryPrefix, outbox.RecipientPrefix, partners.Prefix,
+	orgsettings.Prefix,
 }
 
 // survivesRestore reports whether a restore keeps a ledger record. It drops:

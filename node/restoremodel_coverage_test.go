@@ -28,11 +28,11 @@ var outsideRestoreModel = map[string]string{
 		admin.AccountStatus admin.Accounts admin.AllShared admin.AuditHeads admin.AuditList admin.AuditVerify admin.Backups
 		admin.Chats admin.Check admin.Domains admin.DriveFiles admin.Export admin.Files admin.Groups
 		admin.Holds admin.Links admin.LostFiles admin.Mailboxes admin.MailboxesOf admin.Original admin.Outbox
-		admin.Partners admin.Providers admin.Receipt admin.Status admin.TestMailbox
+		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		user.Message user.MyShared user.Original user.Preview user.Receipt user.Search user.Senders user.UploadState
-		user.Version user.Versions
+		user.Link user.LinkPolicy user.Version user.Versions
 		step.If step.New step.Since`,
 	"a restore loses the change, which opens nothing and destroys nothing": `
 		admin.AddChat admin.Quota admin.RemoveChat admin.RotatePassword admin.SetServer admin.SharedQuota
@@ -49,6 +49,8 @@ var outsideRestoreModel = map[string]string{
 		admin.AuditErase`,
 	"TestRestoreDoesNotSendAMessageThatWasDroppedFromTheOutbox restores it": `
 		admin.ChangeOutbox`,
+	"TestRestoreKeepsLinkEditsAndThePolicy restores it": `
+		admin.ChangeSettings user.EditLink`,
 	"needs other organisations, so TestRestoreKeepsPartnersUpToDate restores it": `
 		admin.AddPartner admin.RemovePartner admin.TestPartner`,
 }

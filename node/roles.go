@@ -168,3 +168,15 @@ func (ra roleAPI) Partners(ctx context.Context) (api.PartnerList, error) {
 
 // ManagePartners returns the commands for partner organisations, attributed to the caller.
 func (ra roleAPI) ManagePartners(c session.Caller) (api.PartnerAdmin, error) { return ra.adminFor(c) }
+
+// Settings returns the organisation's sharing policy and branding.
+func (ra roleAPI) Settings(ctx context.Context) (api.Settings, error) { return ra.admin.Settings(ctx) }
+
+// ChangeSettings changes them on behalf of the caller.
+func (ra roleAPI) ChangeSettings(ctx context.Context, c session.Caller, change api.SettingsChange) (api.Settings, error) {
+	a, err := ra.adminFor(c)
+	if err != nil {
+		return api.Settings{}, err
+	}
+	return links.WithAPIError(a.ChangeSettings(ctx, change))
+}

@@ -25,9 +25,11 @@ import (
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/cluster/acmecert"
 	"github.com/valise-mail/valise/node/internal/cluster/tlscert"
+	"github.com/valise-mail/valise/node/internal/drive/filerequest"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
 	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -104,6 +106,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		listeners = append(listeners, f.listener)
 	}
 
+	n.lifecycle.Start("link notifications", n.links.RunNotices)
 	authErr := n.openAuthenticator()
 	mailErr := n.openMail()
 	if err := errors.Join(authErr, mailErr); err != nil {
@@ -239,6 +242,9 @@ func (n *Node) serveFiles(l net.Listener) error {
 		Served:         n.links.Served,
 		Logger:         n.cluster.Log,
 		Lost:           n.blobs.IsLost,
+		Previews:       n.servers.previews,
+		Uploads:        filerequest.New(n.folders),
+		Branding:       orgsettings.Source{Ledger: n.cluster.Ledger},
 	}
 	files, err := gateway.New(config)
 	if err != nil {

@@ -99,6 +99,12 @@ type (
 	KnownChunks           = apitypes.KnownChunks
 	LedgerStatus          = apitypes.LedgerStatus
 	LinkFile              = apitypes.LinkFile
+	LinkChange            = apitypes.LinkChange
+	LinkDetails           = apitypes.LinkDetails
+	LinkPolicy            = apitypes.LinkPolicy
+	Protection            = apitypes.Protection
+	Settings              = apitypes.Settings
+	SettingsChange        = apitypes.SettingsChange
 	LinksRequest          = apitypes.LinksRequest
 	LinksResponse         = apitypes.LinksResponse
 	LinkStatus            = apitypes.LinkStatus
@@ -239,6 +245,8 @@ var (
 	ErrNoAddress       = apitypes.ErrNoAddress
 	ErrNotFound        = apitypes.ErrNotFound
 	ErrOffset          = apitypes.ErrOffset
+	ErrPolicy          = apitypes.ErrPolicy
+	ErrUpgradePending  = apitypes.ErrUpgradePending
 	ErrOwnAccount      = apitypes.ErrOwnAccount
 	ErrPartial         = apitypes.ErrPartial
 	ErrTooLarge        = apitypes.ErrTooLarge

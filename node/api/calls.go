@@ -62,6 +62,8 @@ var (
 	callPartners       = newCall("/v1/partners/list", noRequest(PartnerAdmin.Partners))
 	callRemovePartner  = newCall("/v1/partners/remove", PartnerAdmin.RemovePartner)
 	callTestPartner    = newCall("/v1/partners/test", PartnerAdmin.TestPartner)
+	callSettings       = newCall("/v1/settings", noRequest(SettingsAdmin.Settings))
+	callChangeSettings = newCall("/v1/settings/change", SettingsAdmin.ChangeSettings)
 	callAddPassword    = newCall("/v1/passwords", Admin.AddPassword)
 	callAddProvider    = newCall("/v1/providers", Admin.AddProvider)
 	callProviders      = newCall("/v1/providers/list", noRequest(Admin.Providers))

@@ -150,6 +150,28 @@ var operations = map[string]operation{
 		query:    "all: include expired and revoked links; before: next of the previous page",
 		response: LinksResponse{},
 	},
+	"GET /api/v1/links/{id}": {
+		summary:  "Describes a link, with its URL if that can be shown again.",
+		response: LinkDetails{},
+	},
+	"PATCH /api/v1/links/{id}": {
+		summary:  "Changes a link's settings without changing its URL.",
+		request:  LinkChange{},
+		response: LinkDetails{},
+	},
+	"GET /api/v1/link-policy": {
+		summary:  "Returns the organisation's sharing policy as it applies to the caller.",
+		response: LinkPolicy{},
+	},
+	"GET /api/v1/settings": {
+		summary:  "Returns the organisation's sharing policy and branding. Requires a role.",
+		response: Settings{},
+	},
+	"PATCH /api/v1/settings": {
+		summary:  "Changes the organisation's sharing policy or branding. Requires the administrator role.",
+		request:  SettingsChange{},
+		response: Settings{},
+	},
 	"DELETE /api/v1/links/{id}": {
 		summary:  "Revokes a link.",
 		query:    "recipient: revoke it only for this address",
@@ -414,6 +436,8 @@ func TestOpenAPI(t *testing.T) {
 	maps.Copy(routes, s.composeRoutes(nil))
 	maps.Copy(routes, s.activityRoutes(nil))
 	maps.Copy(routes, s.uploadRoutes(nil))
+	maps.Copy(routes, s.linkEditorRoutes(nil))
+	maps.Copy(routes, s.settingsRoutes(nil))
 	if diff := cmp.Diff(slices.Sorted(maps.Keys(routes)), slices.Sorted(maps.Keys(operations))); diff != "" {
 		t.Fatalf("routes and operations differ (-routes +operations)\n%s", diff)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -61,7 +62,29 @@ type uploadHandler struct {
 	uploads Uploads
 }
 
-func uploadURL(id string) string { return "/api/v1/uploads/" + url.PathEscape(id) }
+// LinkUploadHandler serves the routes of /api/v1/uploads under the path pattern base, for outsiders who upload through a
+// link. It sends the texts of errors to them unchanged, and logs nothing.
+func LinkUploadHandler(base string, uploads Uploads, authenticate func(*http.Request) (session.Caller, error)) http.Handler {
+	explain := func(err error) (detail, hint string) { return err.Error(), "" }
+	s := &userServer{server: server{explain: explain, log: slog.New(slog.DiscardHandler)}, authenticate: authenticate}
+	mux := http.NewServeMux()
+	for pattern, route := range s.uploadRoutes(uploads) {
+		pattern = strings.Replace(pattern, uploadsPath, base, 1)
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { s.serveRoute(w, r, route) })
+	}
+	return mux
+}
+
+const uploadsPath = "/api/v1/uploads"
+
+// uploadURL returns the path of the upload that r has started.
+func uploadURL(r *http.Request, c session.Caller, id string) string {
+	base := uploadsPath
+	if c.IsOutsider() {
+		base = r.URL.EscapedPath()
+	}
+	return base + "/" + url.PathEscape(id)
+}
 
 // negotiateTus reports whether the client uses tus, and if so sets the tus response headers.
 func negotiateTus(w http.ResponseWriter, r *http.Request) (bool, error) {
@@ -151,7 +174,7 @@ func (h uploadHandler) create(
 	}
 
 	header := w.Header()
-	header.Set("Location", uploadURL(state.ID))
+	header.Set("Location", uploadURL(r, c, state.ID))
 	if completeHeader != "" && r.ContentLength != 0 {
 		h.sendResumptionSupported(w, r, state)
 	}

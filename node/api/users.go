@@ -130,6 +130,12 @@ func (s *userServer) supportedRoutes() map[string]route {
 	if activity, ok := s.service.(Activity); ok {
 		maps.Copy(routes, s.activityRoutes(activity))
 	}
+	if editor, ok := s.service.(LinkEditor); ok {
+		maps.Copy(routes, s.linkEditorRoutes(editor))
+	}
+	if settings, ok := s.roles.(SettingsService); ok {
+		maps.Copy(routes, s.settingsRoutes(settings))
+	}
 	if composer, ok := s.service.(Composer); ok {
 		maps.Copy(routes, s.composeRoutes(composer))
 	}
@@ -388,7 +394,8 @@ func (s *userServer) share(w http.ResponseWriter, r *http.Request, c session.Cal
 	if err := decode(w, r, &req); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if req.ShareTo != "" && !c.May(authz.Share, authz.Attachments) { // an app password may create links only for mail
+	onlyForMail := req.ShareTo == "" && !req.Reuse && !req.AllowReply
+	if !onlyForMail && !c.May(authz.Share, authz.Attachments) { // an app password may create links only for mail
 		return ErrForbidden
 	}
 

@@ -25,6 +25,8 @@ type Incoming struct {
 	Account authz.AccountID // the uploader
 	Owner   authz.AccountID // the destination drive: the account or a shared folder
 
+	Link authz.GrantID // set if an outsider uploads through a link of Account
+
 	Folder    authz.FileID // the destination folder
 	Path      string       // relative to Folder
 	Is, IsNot []string     // If-Match and If-None-Match preconditions on the file to replace
@@ -43,19 +45,20 @@ type Incoming struct {
 
 // An incomingRecord is the stored form of an Incoming. Its key holds the account and the id.
 type incomingRecord struct {
-	Folder    string    `cbor:"1,keyasint"`
-	Path      string    `cbor:"2,keyasint"`
-	Is        []string  `cbor:"3,keyasint,omitempty"`
-	IsNot     []string  `cbor:"4,keyasint,omitempty"`
-	Note      string    `cbor:"5,keyasint,omitempty"`
-	Size      int64     `cbor:"6,keyasint"`
-	Offset    int64     `cbor:"7,keyasint"`
-	Held      int64     `cbor:"8,keyasint"`
-	Partition int       `cbor:"9,keyasint"`
-	Changed   time.Time `cbor:"10,keyasint"`
-	Done      string    `cbor:"11,keyasint,omitempty"`
-	Owner     string    `cbor:"12,keyasint"`
-	Checksum  string    `cbor:"13,keyasint,omitempty"`
+	Folder    string        `cbor:"1,keyasint"`
+	Path      string        `cbor:"2,keyasint"`
+	Is        []string      `cbor:"3,keyasint,omitempty"`
+	IsNot     []string      `cbor:"4,keyasint,omitempty"`
+	Note      string        `cbor:"5,keyasint,omitempty"`
+	Size      int64         `cbor:"6,keyasint"`
+	Offset    int64         `cbor:"7,keyasint"`
+	Held      int64         `cbor:"8,keyasint"`
+	Partition int           `cbor:"9,keyasint"`
+	Changed   time.Time     `cbor:"10,keyasint"`
+	Done      string        `cbor:"11,keyasint,omitempty"`
+	Owner     string        `cbor:"12,keyasint"`
+	Checksum  string        `cbor:"13,keyasint,omitempty"`
+	Link      authz.GrantID `cbor:"14,keyasint,omitzero"`
 	drivetree.Attributes
 	replication.Unknown
 }
@@ -80,6 +83,7 @@ func PutIncoming(tx authz.Writer, upload Incoming) {
 		Done:       string(upload.Done),
 		Owner:      string(upload.Owner),
 		Checksum:   upload.Checksum,
+		Link:       upload.Link,
 		Attributes: upload.Attributes,
 	})
 }
@@ -115,6 +119,7 @@ func decodeIncoming(key, data []byte) (Incoming, error) {
 		Done:       authz.FileID(r.Done),
 		Owner:      authz.AccountID(r.Owner),
 		Checksum:   r.Checksum,
+		Link:       r.Link,
 		Attributes: r.Attributes,
 	}, nil
 }
@@ -203,6 +208,9 @@ func DropPieces(tx Tx, id authz.FileID, limit int) (orphans []cid.Cid, more bool
 // afterwards. To clean up, call DropPieces and then DropIncoming.
 func EndIncoming(tx Tx, upload Incoming) {
 	tx.Add(SpaceKey(upload.Owner), -upload.Held)
+	if upload.Link != (authz.GrantID{}) {
+		authz.CountUploadedBytes(tx, upload.Link, -upload.Held)
+	}
 	upload.Held = 0
 	// An upload that ends without a resulting file is marked as cancelled.
 	if upload.Done == "" {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -26,6 +27,9 @@ func (g *Gateway) serveBytes(w http.ResponseWriter, r *http.Request, req Request
 	h.Set("Content-Type", mediaType(opened.MediaType, opened.Name))
 	if req.Version == Message { // the original email rather than an attachment
 		h.Set("Content-Type", "message/rfc822")
+	}
+	if req.ForPreview { // elements on a page ignore Content-Disposition
+		h.Set("Content-Type", preview.RawType(opened.Name))
 	}
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("ETag", `"`+opened.Root+`"`) // the CID of the content

@@ -143,52 +143,87 @@ var (
 		status: http.StatusForbidden, title: "blocked by virus scanner",
 		text: i18n.Key("recipient.error.scan_rejected"),
 	}
+	passwordRequired = &errorResponse{
+		status: http.StatusUnauthorized, title: "password required",
+		text: i18n.Key("recipient.error.password"),
+	}
+	wrongPassword = &errorResponse{
+		status: http.StatusUnauthorized, title: "incorrect password",
+		text: i18n.Key("recipient.error.wrong_password"),
+	}
+	tooManyAttempts = &errorResponse{
+		status: http.StatusTooManyRequests, title: "too many attempts", retry: 60,
+		text: i18n.Key("recipient.error.too_many_attempts"),
+	}
+	noPreview = &errorResponse{
+		status: http.StatusNotFound, title: "no preview",
+		text: i18n.Key("recipient.error.no_preview"),
+	}
+	noUploads = &errorResponse{
+		status: http.StatusNotFound, title: "uploads not supported",
+		text: i18n.Key("recipient.error.no_uploads"),
+	}
+	badUploadForm = &errorResponse{
+		status: http.StatusBadRequest, title: "form not understood",
+		text: i18n.Key("recipient.error.bad_upload"),
+	}
+	uploadTooLarge = &errorResponse{
+		status: http.StatusRequestEntityTooLarge, title: "not enough space",
+		text: i18n.Key("recipient.error.upload_too_large"),
+	}
+	uploadRejected = &errorResponse{
+		status: http.StatusUnprocessableEntity, title: "blocked by virus scanner",
+		text: i18n.Key("recipient.error.upload_rejected"),
+	}
+	uploadFailed = &errorResponse{
+		status: http.StatusServiceUnavailable, title: "upload failed", retry: 10,
+		text: i18n.Key("recipient.error.upload_failed"),
+	}
 	misdirected = &errorResponse{
 		status: http.StatusMisdirectedRequest, title: "misdirected request",
 		text: i18n.Key("recipient.error.wrong_host"),
 	}
 )
 
+// responses lists specific errors before the general ones that they also match.
+var responses = []struct {
+	err      error
+	response *errorResponse
+}{
+	{errScanPending, scanPending},
+	{errkind.ErrNotScanned, scanUnavailable},
+	{linktypes.ErrUnknownPartner, unknownPartner},
+	{linktypes.ErrPartnerInvalid, partnerInvalid},
+	{linktypes.ErrPartnerUnreachable, partnerUnreachable},
+	{linktypes.ErrPasswordRequired, passwordRequired},
+	{linktypes.ErrWrongPassword, wrongPassword},
+	{linktypes.ErrTooManyAttempts, tooManyAttempts},
+	{ErrVerificationRequired, verificationRequired},
+	{authz.ErrAccessDenied, accessDenied},
+	{authz.ErrInvalidAccess, invalidAccess},
+	{ErrGrantNotReplicated, grantNotReplicated},
+	{authz.ErrUnknownGrant, grantNotReplicated},
+	{ErrDamaged, damaged},
+	{ErrUnavailable, unavailable},
+	{ErrBusy, busy},
+	{ErrStale, disconnected},
+	{ErrRestoring, restoring},
+	{ErrDownloadLimit, limitReached},
+	{zipstream.ErrTooManyEntries, archiveTooLarge},
+	{ErrNoMail, noMail},
+	{linktypes.ErrNoPreview, noPreview},
+	{errNoUploads, noUploads},
+}
+
 // responseFor returns the response for a Library error.
 func responseFor(err error) *errorResponse {
-	_, rejectedByScan := errors.AsType[*errkind.FileError](err)
-	switch {
-	case rejectedByScan:
+	if _, rejectedByScan := errors.AsType[*errkind.FileError](err); rejectedByScan {
 		return scanRejected
-	case errors.Is(err, errScanPending):
-		return scanPending
-	case errors.Is(err, errkind.ErrNotScanned):
-		return scanUnavailable
-	case errors.Is(err, linktypes.ErrUnknownPartner):
-		return unknownPartner
-	case errors.Is(err, linktypes.ErrPartnerInvalid):
-		return partnerInvalid
-	case errors.Is(err, linktypes.ErrPartnerUnreachable):
-		return partnerUnreachable
-	case errors.Is(err, ErrVerificationRequired):
-		return verificationRequired
-	case errors.Is(err, authz.ErrAccessDenied):
-		return accessDenied
-	case errors.Is(err, authz.ErrInvalidAccess):
-		return invalidAccess
-	case errors.Is(err, ErrGrantNotReplicated), errors.Is(err, authz.ErrUnknownGrant):
-		return grantNotReplicated
-	case errors.Is(err, ErrDamaged):
-		return damaged
-	case errors.Is(err, ErrUnavailable):
-		return unavailable
-	case errors.Is(err, ErrBusy):
-		return busy
-	case errors.Is(err, ErrStale):
-		return disconnected
-	case errors.Is(err, ErrRestoring):
-		return restoring
-	case errors.Is(err, ErrDownloadLimit):
-		return limitReached
-	case errors.Is(err, zipstream.ErrTooManyEntries):
-		return archiveTooLarge
-	case errors.Is(err, ErrNoMail):
-		return noMail
+	}
+	for _, known := range responses {
+		if errors.Is(err, known.err) {
+			return known.response
+		}
 	}
 	return internalError
 }
@@ -230,6 +265,10 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 	response := responseFor(err)
 	if response == verificationRequired && r.Context().Err() == nil {
 		g.verifyPage(w, r)
+		return
+	}
+	if response == passwordRequired || response == wrongPassword || response == tooManyAttempts {
+		g.askForPassword(w, r, response)
 		return
 	}
 	if r.Context().Err() != nil {

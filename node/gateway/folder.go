@@ -5,29 +5,20 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/node/web"
 )
-
-// folderRow is one line of a folder's page.
-type folderRow struct {
-	Name   string
-	Kind   string // label for the file's extension
-	Size   string
-	Page   string // path of the entry's own page
-	Folder bool
-}
 
 // folderView is the template data of a folder's page.
 type folderView struct {
 	Name, Sender string
 	Until        timeView // when the link expires
 	Up, Next     string   // links to the parent folder and the next page, if any
-	Files        []folderRow
+	List         *fileList
+	SenderName   string
+	Reply        string         // the upload page, if the link allows replies
 	Reshare      []expiryChoice // empty if the folder cannot be reshared
 	Verified     bool           // the browser has an email verification cookie
 	Partner      *partnerView
@@ -62,6 +53,10 @@ func (g *Gateway) folderPage(w http.ResponseWriter, r *http.Request, l link, req
 		Until:    newTimeView(opened.Expires, lang),
 		Verified: req.Proof != "",
 		Partner:  g.partnerView(opened.Sender),
+
+		SenderName: web.Printable(opened.SenderName),
+		Reply:      g.replyURL(opened.AllowsReply, req.Token),
+		List:       g.newFileList(lang, opened.Limited),
 	}
 	// Inside is set for a subfolder of the linked folder. PassOn means that the link may be reshared.
 	if opened.Inside {
@@ -74,21 +69,8 @@ func (g *Gateway) folderPage(w http.ResponseWriter, r *http.Request, l link, req
 		view.Next = "?" + url.Values{"after": {opened.Folder.Next}}.Encode()
 	}
 
-	entries := slices.Clone(opened.Folder.Entries)
-	slices.SortStableFunc(entries, func(a, b FolderEntry) int { return filename.Compare(a.Name, b.Name) })
-	for _, e := range entries {
-		row := folderRow{
-			Name:   web.Printable(e.Name),
-			Kind:   extensionLabel(e.Name),
-			Size:   lang.Size(e.Size),
-			Page:   g.prefix + l.childPath(e.Name),
-			Folder: e.Folder,
-		}
-		if e.Folder {
-			row.Kind = ""
-			row.Size = lang.T("recipient.folder.label")
-		}
-		view.Files = append(view.Files, row)
+	for _, e := range sortedEntries(opened.Folder.Entries) {
+		view.List.add(e, g.prefix+l.childPath(e.Name))
 	}
 
 	g.renderPage(w, r, g.pages.folder, web.View{Lang: lang, Title: view.Name, Data: view})

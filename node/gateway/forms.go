@@ -28,6 +28,7 @@ const (
 	actionRequestCode = "ask"  // email a verification code
 	actionSubmitCode  = "code" // check a verification code
 
+	actionUnlock  = "unlock" // check the link's password
 	actionReshare = "narrow" // create a restricted link for someone else
 
 	actionMessage = "message" // download the original message
@@ -115,6 +116,8 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 	case action == actionAll && l.kind == landingLink:
 		const recordDownloads = true
 		g.serveMessageArchive(w, r, req, recordDownloads)
+	case action == actionUnlock:
+		g.handlePassword(w, r, l)
 	case action == actionRequestCode:
 		g.handleRequestCode(w, r, l, req)
 	case action == actionSubmitCode:
@@ -125,6 +128,9 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 		g.redirect(w, l.path()+"?v=message")
 	case action == actionForget:
 		g.deleteCookie(w, proofCookie)
+		if req.Unlock != "" {
+			g.deleteCookie(w, unlockCookie)
+		}
 		g.redirect(w, l.path())
 	default:
 		g.reject(w, r, badForm)
@@ -135,6 +141,7 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 func (g *Gateway) libraryRequest(r *http.Request, l link) Request {
 	req := l.request(r.URL.Query())
 	req.Proof = g.cookie(r, proofCookie)
+	req.Unlock = g.unlockOf(r)
 	return req
 }
 
@@ -197,6 +204,9 @@ func redirectToURL(w http.ResponseWriter, target string) {
 }
 
 func (l link) path() string {
+	if l.kind == uploadLink {
+		return linktypes.UploadPath(l.token)
+	}
 	if l.kind == landingLink {
 		return "/m/" + linktypes.Escape(string(l.token))
 	}

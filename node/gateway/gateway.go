@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,7 +22,9 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/fdpool"
+	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -54,6 +57,11 @@ type Config struct {
 	// Served, if set, is called after each transfer with the number of bytes sent and whether that was the whole file.
 	// It must not block.
 	Served func(ctx context.Context, r Request, opened *Opened, sent int64, whole bool, client netip.Addr)
+
+	// These are optional.
+	Previews *preview.Previews
+	Uploads  Uploads
+	Branding brand.Source
 
 	// Partner is set if Library opens the links of another organisation.
 	Partner *Partner
@@ -140,6 +148,7 @@ func New(c Config) (*Gateway, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
+	g.theme.SetBranding(c.Branding)
 	g.pages, err = parsePages(g.theme)
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -188,6 +197,15 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	l := parseLink(strings.TrimPrefix(r.URL.EscapedPath(), g.prefix))
+	r, err := g.withBasicPassword(r, l)
+	if err != nil {
+		g.ServeError(w, r, err)
+		return
+	}
+	if isUpload(r, l) && g.servesHost(r) {
+		g.handleUpload(w, r, l)
+		return
+	}
 	if r.Method == http.MethodPost && l.kind != noLink && g.servesHost(r) {
 		g.handlePost(w, r, l)
 		return
@@ -225,6 +243,9 @@ func (g *Gateway) route(w http.ResponseWriter, r *http.Request, l link) {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		g.reject(w, r, wrongMethod)
+	case l.kind == uploadLink:
+		received, _ := strconv.ParseUint(query.Get("received"), 10, 16)
+		g.serveUploadPage(w, r, l, uploadView{Received: int(received)})
 	case l.kind != noLink && query.Get("v") == "message":
 		g.serveMessage(w, r, l)
 	case l.kind == fileLink:
@@ -258,6 +279,9 @@ func (g *Gateway) open(ctx context.Context, req Request) (*Opened, error) {
 func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 	wantsDownload := r.URL.Query().Get("dl") == "1" || !web.WantsPage(r)
 	req := g.libraryRequest(r, l)
+	previewForm := r.URL.Query().Get("preview")
+	req.ForPreview = previewForm != ""
+	req.ForPage = !wantsDownload && !req.ForPreview
 	req.ForDownload = g.config.Partner != nil && wantsDownload && r.Method == http.MethodGet
 	opened, err := g.open(r.Context(), req)
 
@@ -274,6 +298,10 @@ func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 		return
 	}
 
+	if req.ForPreview {
+		g.servePreview(w, r, req, opened, previewForm)
+		return
+	}
 	if opened.Folder != nil {
 		g.serveFolder(w, r, l, req, opened)
 		return
@@ -284,7 +312,8 @@ func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 	needsClaim := opened.Limited && !opened.Claimed
 	switch {
 	case web.WantsPage(r) && (needsClaim || !wantsDownload):
-		g.filePage(w, r, req, opened)
+		req.ForPage = false // the view has been counted
+		g.filePage(w, r, l, req, opened)
 	case needsClaim && opened.Left == 0:
 		g.reject(w, r, limitReached)
 	case needsClaim:

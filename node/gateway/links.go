@@ -31,6 +31,7 @@ const (
 	noLink      linkKind = iota
 	fileLink             // /a/{cid}/{token}/{name}
 	landingLink          // /m/{token}, which lists all files of a message
+	uploadLink           // /u/{token}, and /u/{token}/{name} for resumable uploads
 )
 
 // parseLink parses an escaped URL path. Everything after the token is the name, which may contain slashes in a folder
@@ -41,6 +42,12 @@ func parseLink(escaped string) link {
 	}
 	if rest, ok := strings.CutPrefix(escaped, "/m/"); ok {
 		return parseLandingLink(rest)
+	}
+	if rest, ok := strings.CutPrefix(escaped, "/u/"); ok {
+		token, name, _ := strings.Cut(rest, "/")
+		if l := parseLandingLink(token); l.kind != noLink {
+			return link{kind: uploadLink, token: l.token, name: name}
+		}
 	}
 	return link{}
 }

@@ -7,16 +7,15 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"html/template"
 	"net/http"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -30,11 +29,19 @@ import (
 //   - opened.AsSent means that the opened version is the one that was sent, whichever the URL asked for.
 //   - opened.Newest means that the opened version is the latest. Both fields are true for an unedited file.
 
-//go:embed file.html folder.html landing.html proof.html passon.html scanning.html
+//go:embed *.html
 var templates embed.FS
 
+// The scripts only add convenience. Every page works without them.
+var (
+	//go:embed gallery.js
+	galleryScript string
+	//go:embed upload.js
+	uploadScript string
+)
+
 // pages holds the parsed templates.
-type pages struct{ file, folder, landing, verify, reshare, scanning *web.Page }
+type pages struct{ file, folder, landing, verify, reshare, scanning, password, document, upload *web.Page }
 
 func parsePages(theme *web.Theme) (p pages, err error) {
 	sources := []struct {
@@ -49,9 +56,12 @@ func parsePages(theme *web.Theme) (p pages, err error) {
 		// The page for resharing, which gives someone else a restricted link.
 		{&p.reshare, "passon.html"},
 		{&p.scanning, "scanning.html"},
+		{&p.password, "password.html"},
+		{&p.document, "document.html"},
+		{&p.upload, "upload.html"},
 	}
 	for _, source := range sources {
-		*source.into, err = theme.Page(templates, source.name)
+		*source.into, err = theme.PageWithParts(templates, source.name, "parts.html")
 		if err != nil {
 			return pages{}, err
 		}
@@ -88,6 +98,11 @@ type fileView struct {
 	Incoming         bool // the file came with received rather than sent mail
 	Verified         bool // whether this browser has verified an email address
 	Partner          *partnerView
+	SenderName       string
+	Reply            string // the upload page, if the link allows replies
+	Preview          previewView
+	Gallery          *galleryView
+	Script           template.HTML
 }
 
 // A landingView is the data of the page that lists all files of a message.
@@ -97,21 +112,18 @@ type landingView struct {
 	Sent    timeView
 	Until   timeView
 	Size    string
-	Files   []landingRow
-	ClickID string // random; lets repeated clicks on this page count as one download
+	List    *fileList
 	// Message is whether to offer the original email message for download.
 	Message bool
 
 	Incoming, Verified bool // as in fileView
 	Partner            *partnerView
+	SenderName, Reply  string // as in fileView
 }
-
-// A landingRow is one file on the landing page. Kind labels its extension. Page and Download are URL paths.
-type landingRow struct{ Name, Kind, Size, Page, Download string }
 
 // filePage renders the page for a single file. req.Proof is the cookie that a browser gets by verifying an email
 // address.
-func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, req Request, opened *Opened) {
+func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, l link, req Request, opened *Opened) {
 	lang := g.language(r)
 	view := fileView{
 		Name:     web.Printable(opened.Name),
@@ -126,6 +138,11 @@ func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, req Request, 
 		Incoming: opened.Incoming,
 		Verified: req.Proof != "",
 		Partner:  g.partnerView(opened.Sender),
+
+		SenderName: web.Printable(opened.SenderName),
+		Reply:      g.replyURL(opened.AllowsReply, req.Token),
+		Preview:    g.previewOf(req, opened),
+		Gallery:    g.galleryOf(r, l, req, opened),
 	}
 	if req.Version == AsSent {
 		view.Download = "?v=sent"
@@ -146,7 +163,12 @@ func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, req Request, 
 	view.describeVersion(req, opened, lang)
 
 	startMessageDownloadIfRequested(w, r)
-	g.renderPage(w, r, g.pages.file, web.View{Lang: lang, Title: view.Name, Data: view})
+	policy := pagePolicy{previews: view.Preview.Viewer != ""}
+	if view.Gallery != nil {
+		policy.script = galleryScript
+		view.Script = web.InlineScript(galleryScript)
+	}
+	g.renderPageWith(w, r, g.pages.file, web.View{Lang: lang, Title: view.Name, Data: view}, policy)
 }
 
 // describeDownloadLimit shows how many downloads are left. If this browser has a claim, that is, it has already
@@ -205,7 +227,9 @@ func (view *fileView) describeVersion(req Request, opened *Opened, lang web.Lang
 // serveLanding handles /m/{token}. It serves a page to browsers, JSON to clients that request it, and otherwise one
 // link per line (text/uri-list, RFC 2483).
 func (g *Gateway) serveLanding(w http.ResponseWriter, r *http.Request, l link) {
-	landing, err := g.config.Library.Landing(r.Context(), g.libraryRequest(r, l))
+	req := g.libraryRequest(r, l)
+	req.ForPage = web.WantsPage(r)
+	landing, err := g.config.Library.Landing(r.Context(), req)
 	if err != nil {
 		g.fail(w, r, err)
 		return
@@ -236,10 +260,13 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 		Sent:     newTimeView(landing.Sent, lang),
 		Until:    newTimeView(landing.Expires, lang),
 		Message:  landing.Message,
-		ClickID:  newClickID(landing.Limited),
+		List:     g.newFileList(lang, landing.Limited),
 		Incoming: landing.Incoming,
 		Verified: g.cookie(r, proofCookie) != "",
 		Partner:  g.partnerView(landing.Sender),
+
+		SenderName: web.Printable(landing.SenderName),
+		Reply:      g.replyURL(landing.AllowsReply, l.token),
 	}
 	view.Heading = lang.T("recipient.files.title", "count", len(landing.Files))
 	if len(landing.Files) == 0 {
@@ -248,31 +275,13 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 
 	var total int64
 	for _, f := range sortedByName(landing.Files) {
-		page := g.prefix + linktypes.FilePath(f.CID, l.token, f.Name)
-		row := landingRow{
-			Name:     web.Printable(f.Name),
-			Kind:     extensionLabel(f.Name),
-			Size:     lang.Size(f.Size),
-			Page:     page,
-			Download: page,
-		}
-		if f.Folder {
-			row.Kind = ""
-			row.Size = lang.T("recipient.folder.label")
-		}
-		view.Files = append(view.Files, row)
+		view.List.add(entryOf(f), g.prefix+linktypes.FilePath(f.CID, l.token, f.Name))
 		total += f.Size
 	}
 	view.Size = lang.Size(total)
 
 	startMessageDownloadIfRequested(w, r)
 	g.renderPage(w, r, g.pages.landing, web.View{Lang: lang, Title: view.Heading, Data: view})
-}
-
-func sortedByName(files []LandingFile) []LandingFile {
-	return slices.SortedStableFunc(slices.Values(files), func(a, b LandingFile) int {
-		return filename.Compare(a.Name, b.Name)
-	})
 }
 
 // landingList returns the URLs of a message's files in the format text/uri-list.
@@ -306,6 +315,16 @@ func (g *Gateway) landingJSON(l link, landing *Landing) []byte {
 
 // renderPage renders and sends a page. Its ETag has a prefix, so it never equals that of file content.
 func (g *Gateway) renderPage(w http.ResponseWriter, r *http.Request, p *web.Page, v web.View) {
+	g.renderPageWith(w, r, p, v, pagePolicy{})
+}
+
+// A pagePolicy lists what a page may use besides forms and images.
+type pagePolicy struct {
+	script   string
+	previews bool
+}
+
+func (g *Gateway) renderPageWith(w http.ResponseWriter, r *http.Request, p *web.Page, v web.View, policy pagePolicy) {
 	body, err := p.Render(v)
 	if err != nil {
 		g.fail(w, r, err)
@@ -313,7 +332,10 @@ func (g *Gateway) renderPage(w http.ResponseWriter, r *http.Request, p *web.Page
 	}
 
 	web.Headers(w.Header(), v.Lang)
-	web.AllowForms(w.Header(), "", g.formTargets()...)
+	web.AllowForms(w.Header(), policy.script, g.formTargets()...)
+	if policy.previews {
+		web.AllowPreviews(w.Header())
+	}
 	sum := sha256.Sum256(body)
 	w.Header().Set("ETag", `"page-`+hex.EncodeToString(sum[:8])+`"`)
 	w.Header().Set("Vary", web.Vary)

@@ -257,7 +257,7 @@ func (t *transfer) reportParts() {
 		if onServed := t.g.config.Served; onServed != nil {
 			onServed(t.r.Context(), p.req, p.file, p.bytesSent, complete, t.g.proxies.client(t.r))
 		}
-		if t.err == nil && t.sentLastByte() {
+		if t.err == nil && t.sentLastByte() && !p.req.ForPreview {
 			t.g.config.Library.Delivered(p.req, p.file)
 		}
 	}

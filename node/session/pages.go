@@ -61,7 +61,7 @@ func NewPages(auth *Authenticator, theme *web.Theme, organisation string, lang w
 	}
 
 	script, err := files.ReadFile("passkey.js")
-	pages.script = template.HTML("<script>" + string(script) + "</script>")
+	pages.script = web.InlineScript(string(script))
 	return pages, err
 }
 

@@ -238,13 +238,18 @@ func countersFor(address authz.Address, source netip.Addr, browser []byte) []cou
 		return []counter{{browserRule, string(browser) + string(address)}}
 	}
 
+	return sourceCounters(string(address), source)
+}
+
+// sourceCounters returns the counters for an attempt on an account or a link from an IP address.
+func sourceCounters(target string, source netip.Addr) []counter {
 	sourceBits, networkBits := 32, 24
 	if source.Is6() {
 		sourceBits, networkBits = 64, 48
 	}
 	sourceNet := network(source, sourceBits)
 	wideNet := network(source, networkBits)
-	counters := []counter{{accountRule, sourceNet + "\x00" + string(address)}}
+	counters := []counter{{accountRule, sourceNet + "\x00" + target}}
 	if source.IsValid() && !source.IsLoopback() { // otherwise all clients would share these counters
 		counters = append(counters, counter{sourceRule, sourceNet}, counter{networkRule, wideNet})
 	}

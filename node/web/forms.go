@@ -3,6 +3,7 @@ package web
 import (
 	"crypto/sha256"
 	"encoding/base64"
+	"html/template"
 	"net/http"
 	"net/url"
 	"strings"
@@ -30,5 +31,21 @@ func AllowForms(h http.Header, script string, targets ...string) {
 		sum := sha256.Sum256([]byte(script))
 		policy += "; connect-src 'self'; script-src 'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 	}
+	h.Set("Content-Security-Policy", policy)
+}
+
+// InlineScript returns the element for a script that AllowForms permits. The script must be a constant.
+func InlineScript(script string) template.HTML {
+	return template.HTML("<script>" + script + "</script>")
+}
+
+// AllowPreviews lets a page embed media and frames from its own origin. Call it after AllowForms.
+func AllowPreviews(h http.Header) {
+	h.Set("Content-Security-Policy", h.Get("Content-Security-Policy")+"; media-src 'self'; frame-src 'self'")
+}
+
+// AllowOwnFrame lets pages of the same origin show this page in a frame. Call it after Headers.
+func AllowOwnFrame(h http.Header) {
+	policy := strings.Replace(h.Get("Content-Security-Policy"), "frame-ancestors 'none'", "frame-ancestors 'self'", 1)
 	h.Set("Content-Security-Policy", policy)
 }

@@ -7,11 +7,12 @@ import (
 
 // A Framed is a page's rendered content with the data that a Frame needs.
 type Framed struct {
-	Lang         Lang
-	Title        string
-	Main         template.HTML
-	Organisation string
-	Style, Icon  string // URL paths of the style sheet and the icon
+	Lang          Lang
+	Title         string
+	Main          template.HTML
+	Organisation  string
+	Style, Icon   string // URL paths of the style sheet and the icon
+	Colours, Logo string // as in Appearance
 }
 
 // A Frame wraps content in the navigation for logged-in users. It returns nil if the request has no session.
@@ -32,13 +33,16 @@ func (p *Page) RenderFramed(r *http.Request, v View) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	a := theme.appearance()
 	body, err := theme.frame(r, Framed{
 		Lang:         v.Lang,
 		Title:        Printable(v.Title),
 		Main:         template.HTML(main),
-		Organisation: theme.organisation,
-		Style:        theme.assets[styleAsset].path(),
-		Icon:         theme.assets[iconAsset].path(),
+		Organisation: a.Organisation,
+		Style:        a.Style,
+		Icon:         a.Icon,
+		Colours:      a.Colours,
+		Logo:         a.Logo,
 	})
 	if body == nil && err == nil { // the user is not logged in
 		return p.Render(v)

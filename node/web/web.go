@@ -8,7 +8,7 @@
 // # Rules for pages
 //
 //   - Pages use no scripts, style attributes or resources from other hosts. Headers forbids them, so even an escaping
-//     bug runs no code. AllowForms permits the passkey script by its hash, and the web app has its own policy.
+//     bug runs no code. AllowForms permits one optional script by its hash, and the web app has its own policy.
 //   - Untrusted names pass through Printable, which removes control and bidi characters, and are wrapped in <bdi
 //     dir="auto">. For a sentence that contains such names, pass Lang.Parts to the template "isolated".
 //   - Texts come from the catalogue in internal/i18n, as in {{$l.T "key"}}. They are plain text and are escaped like
@@ -39,18 +39,21 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/format/brand"
 )
 
 //go:embed layout.html refusal.html style.css icon.svg
 var files embed.FS
 
-// Theme is the layout and the assets of one server. Apart from SetFrame, it is immutable and safe for concurrent use.
+// Theme is the layout and the assets of one server. Apart from its setters, it is immutable and safe for concurrent use.
 type Theme struct {
 	organisation string
 	layout       *template.Template
-	assets       []asset // indexed by styleAsset and iconAsset
-	errorPage    *Page   // the error page
-	frame        Frame   // adds the web app's navigation; may be nil
+	assets       []asset      // indexed by styleAsset and iconAsset
+	errorPage    *Page        // the error page
+	frame        Frame        // adds the web app's navigation; may be nil
+	branding     brand.Source // may be nil
 }
 
 // Indexes into Theme.assets.
@@ -112,11 +115,16 @@ type Page struct {
 
 // Page parses a file that defines the template "main", which is executed with a View.
 func (theme *Theme) Page(fsys fs.FS, name string) (*Page, error) {
+	return theme.PageWithParts(fsys, name)
+}
+
+// PageWithParts is like Page, and also parses files with templates that the page uses.
+func (theme *Theme) PageWithParts(fsys fs.FS, name string, parts ...string) (*Page, error) {
 	t, err := theme.layout.Clone()
 	if err != nil {
 		return nil, fmt.Errorf("page %s: %w", name, err)
 	}
-	t, err = t.ParseFS(fsys, name)
+	t, err = t.ParseFS(fsys, append([]string{name}, parts...)...)
 	if err != nil {
 		return nil, fmt.Errorf("page %s: %w", name, err)
 	}
@@ -141,13 +149,8 @@ func (p *Page) execute(name string, v View) ([]byte, error) {
 	v.Title = Printable(v.Title)
 	err := p.template.ExecuteTemplate(&b, name, struct {
 		View
-		Organisation, Style, Icon string
-	}{
-		View:         v,
-		Organisation: p.theme.organisation,
-		Style:        p.theme.assets[styleAsset].path(),
-		Icon:         p.theme.assets[iconAsset].path(),
-	})
+		Appearance
+	}{v, p.theme.appearance()})
 	if err != nil {
 		return nil, fmt.Errorf("render page: %w", err)
 	}
@@ -191,7 +194,7 @@ func (theme *Theme) Asset(w http.ResponseWriter, r *http.Request) bool {
 		path = theme.assets[iconAsset].path()
 	}
 
-	for _, a := range theme.assets {
+	for _, a := range theme.assetsFor(path) {
 		if !strings.HasPrefix(path, a.prefix) || !strings.HasSuffix(path, a.suffix) {
 			continue
 		}

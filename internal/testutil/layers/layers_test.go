@@ -42,7 +42,7 @@ var layers = [][]string{
 var httpServers = []string{
 	"node/api", "node/gateway", "node/office", "node/sent", "node/session", "node/web",
 	"node/internal/drive/officeedit", "node/internal/drive/preview", "node/internal/drive/webdav",
-	"node/internal/drive/webui", "node/internal/mail/autoconfig",
+	"node/internal/drive/webui", "node/internal/mail/autoconfig", "node/internal/drive/filerequest",
 	"node/internal/federation/issuer", "node/internal/federation/partnerweb",
 }
 

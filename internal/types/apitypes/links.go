@@ -5,18 +5,30 @@ import (
 )
 
 // Terms are the options for sharing a file. The zero value creates one link that anyone can use, that serves the newest
-// version and that never expires.
+// version and that never expires, unless the organisation's sharing policy says otherwise.
 type Terms struct {
 	To    []string `json:"to,omitempty"`    // the recipients' email addresses
 	Each  bool     `json:"each,omitempty"`  // create a separate link for each recipient
 	Proof bool     `json:"proof,omitempty"` // require email verification
-	// lifetime; 0: unlimited. The HTTP API also accepts "30d" or an RFC 3339 time
+	// lifetime; 0: the default. The HTTP API also accepts "30d" or an RFC 3339 time
 	Expires   time.Duration `json:"expires,omitempty"`
 	Downloads int           `json:"downloads,omitempty"` // download limit per file; 0: unlimited
 	Pinned    bool          `json:"pinned,omitempty"`    // always serve the current version, never a later one
 	// serve later versions even in a shared folder, where links are pinned by default
 	Newest bool `json:"newest,omitempty"`
 	PassOn bool `json:"pass_on,omitempty"` // holders of the link may derive more restricted links
+
+	NoExpiry bool   `json:"no_expiry,omitempty"` // ignore the organisation's default expiry
+	Password string `json:"password,omitempty"`  // at least 8 characters
+	Notify   bool   `json:"notify,omitempty"`    // email the owner about the first download
+	// Return the link that an earlier request with this option created, with its own settings, unless it has stopped working
+	// or is pinned to an older version. It cannot be combined with other options.
+	Reuse bool `json:"reuse,omitempty"`
+
+	AllowReply  bool   `json:"allow_reply,omitempty"`  // holders of the link may send files back
+	FileRequest bool   `json:"file_request,omitempty"` // for a folder: holders may upload to it, and see nothing
+	Title       string `json:"title,omitempty"`        // of a file request; default: the folder's name
+	UploadLimit int64  `json:"upload_limit,omitempty"` // total bytes that may be uploaded; 0: 10 GB
 }
 
 // ShareRequest creates links to an existing file.
@@ -37,8 +49,11 @@ type ShareResponse struct {
 
 // SharedLink is a newly created link.
 type SharedLink struct {
-	Link string `json:"link"`
-	To   string `json:"to,omitempty"` // the recipient, if the link is for only one
+	Link    string    `json:"link"`
+	To      string    `json:"to,omitempty"` // the recipient, if the link is for only one
+	ID      string    `json:"id,omitempty"`
+	Expires time.Time `json:"expires,omitzero"`
+	Reused  bool      `json:"reused,omitempty"` // the link existed already
 }
 
 // LinksRequest lists the links that an account has created.
@@ -76,6 +91,40 @@ type LinkStatus struct {
 	Proof    bool       `json:"proof,omitempty"` // email verification is required
 	Files    []LinkFile `json:"files"`
 	Original bool       `json:"original,omitempty"` // the original message is available
+
+	Password bool `json:"password,omitempty"` // a password is required
+	// The password was lost in a restore from a backup. Nobody can open the link until its owner sets one.
+	Locked    bool      `json:"locked,omitempty"`
+	Notify    bool      `json:"notify,omitempty"`    // the owner will be emailed about the next download
+	MaxExpiry time.Time `json:"max_expiry,omitzero"` // the link cannot be extended beyond this time
+
+	FileRequest   bool  `json:"file_request,omitempty"`
+	UploadLimit   int64 `json:"upload_limit,omitempty"` // bytes; 0 if the link accepts no uploads
+	UploadedFiles int64 `json:"uploaded_files,omitempty"`
+	UploadedBytes int64 `json:"uploaded_bytes,omitempty"` // includes unfinished uploads
+}
+
+// DefaultUploadLimit is the total size in bytes of the files that a link accepts, unless its owner sets another limit.
+const DefaultUploadLimit = 10_000_000_000
+
+// LinkDetails describes one link for its owner.
+type LinkDetails struct {
+	LinkStatus
+	Editable bool   `json:"editable"`      // false if it is revoked, or its owner can no longer share its files
+	URL      string `json:"url,omitempty"` // absent unless the link is editable, and for a reshareable link
+	// after a change: unreachable nodes, which may apply the old settings until they reconnect
+	Unheard []string `json:"unheard,omitempty"`
+}
+
+// A LinkChange changes the settings of a link whose fields are present.
+type LinkChange struct {
+	Expires     time.Time `json:"expires,omitzero"`
+	NoExpiry    bool      `json:"no_expiry,omitempty"`
+	Password    *string   `json:"password,omitempty"`  // empty: remove it
+	Downloads   *uint32   `json:"downloads,omitempty"` // download limit per file; 0: unlimited
+	Notify      *bool     `json:"notify,omitempty"`    // email the owner about the next download
+	AllowReply  *bool     `json:"allow_reply,omitempty"`
+	UploadLimit int64     `json:"upload_limit,omitempty"` // bytes, for a link that accepts uploads
 }
 
 // LinkFile is one file of a link.
@@ -106,6 +155,9 @@ type LinkUse struct {
 	FetchedAt *time.Time `json:"fetched_at,omitempty"` // when the last fetch completed
 
 	Through string `json:"through,omitempty"` // the partner organisation that served the file, if any
+
+	Viewed   int       `json:"viewed,omitempty"` // views of the link's page, which may include those by link scanners
+	ViewedAt time.Time `json:"viewed_at,omitzero"`
 }
 
 // RevokeRequest revokes one link, all links to a file, or all links sent from a mailbox.

@@ -34,7 +34,13 @@ type Caller struct {
 	Since   time.Time    // when the user last authenticated
 	Scope   authz.Scope  // restricts what a token may do with files
 	Folder  authz.FileID // the folder that a token is restricted to, if any
+
+	// Link is set instead of LogIn for an outsider who uploads through one of the account's links.
+	Link authz.GrantID
 }
+
+// IsOutsider reports whether the caller uploads through a link.
+func (c Caller) IsOutsider() bool { return c.Link != authz.GrantID{} }
 
 // May reports whether the caller may perform op on an object of its own account or, with an administrative role, of the
 // organisation.
@@ -56,6 +62,9 @@ func (c Caller) Check(tx authz.Reader) error {
 	hasCredential := authz.HasLogIn
 	if c.Role == authz.Sender {
 		hasCredential = authz.HasAppPassword
+	}
+	if c.IsOutsider() {
+		hasCredential = func(tx authz.Reader, _ authz.AccountID, _ [32]byte) bool { return authz.AcceptsUploads(tx, c.Link) }
 	}
 	rolesUnchanged := account.Office&c.Office == c.Office // Office is a bit set
 	switch {

@@ -46,6 +46,16 @@ var (
 	ErrLinkInactive = errors.New("the link has expired or was revoked")
 	// ErrWrongCode means that the verification code is incorrect, or that there were too many attempts.
 	ErrWrongCode = errors.New("incorrect verification code")
+
+	// ErrPasswordRequired means that the client has not entered the link's current password.
+	ErrPasswordRequired = authz.ErrPasswordRequired
+	ErrWrongPassword    = errors.New("incorrect password")
+	ErrTooManyAttempts  = errors.New("too many incorrect passwords")
+
+	ErrUploadRejected = errors.New("the virus scanner has rejected the file")
+
+	// ErrNoPreview means that a file cannot be shown in the requested form.
+	ErrNoPreview = errors.New("no preview available")
 )
 
 // Errors of opening the link of a partner organisation.
@@ -79,6 +89,12 @@ type Request struct {
 
 	After string // for a folder: Folder.Next of the previous page
 
+	Unlock string // shows that the password was entered, as returned by Unlocker.Unlock, or ""
+
+	// ForPage indicates that the result is for the link's page. That counts as a view, and lists subfolders first.
+	ForPage bool
+	// ForPreview indicates that the content is shown on a page, which does not count as a download.
+	ForPreview bool
 	// ForDownload indicates that the content is about to be read. It saves a round trip for a partner's link.
 	ForDownload bool
 	// Through is set if a partner organisation has forwarded the request.
@@ -94,26 +110,29 @@ type Through struct {
 
 // Opened describes a file version or a folder that the recipient may read.
 type Opened struct {
-	Name      string  // the sender's file name, sanitised
-	MediaType string  // as declared in the message, or ""; trusted only if harmless
-	Size      int64   // bytes
-	Root      string  // CID of the served version, used as the ETag
-	AsSent    bool    // the served version is the one that was sent
-	Newest    bool    // the served version is the newest; AsSent may be true as well
-	Pinned    bool    // the grant covers only the version that was sent
-	Withdrawn bool    // the version that was sent is no longer available
-	Incoming  bool    // an attachment of incoming mail, stored by the recipient's organisation
-	Limited   bool    // there is a download limit, so reading the content requires a claim
-	Left      int     // remaining downloads, if Limited
-	Claimed   bool    // Request.Claim is valid for this file
-	PassOn    bool    // the holder may derive more restricted links
-	Inside    bool    // the entry is inside a linked folder
-	Folder    *Folder // set for a folder, which has no Root, MediaType or Content
-	Message   bool    // the original message is available too
-	Sender    string  // mail address
-	Sent      time.Time
-	Expires   time.Time // zero: never
-	Modified  time.Time // when the version served was made; zero if not known
+	Name        string  // the sender's file name, sanitised
+	MediaType   string  // as declared in the message, or ""; trusted only if harmless
+	Size        int64   // bytes
+	Root        string  // CID of the served version, used as the ETag
+	AsSent      bool    // the served version is the one that was sent
+	Newest      bool    // the served version is the newest; AsSent may be true as well
+	Pinned      bool    // the grant covers only the version that was sent
+	Withdrawn   bool    // the version that was sent is no longer available
+	Incoming    bool    // an attachment of incoming mail, stored by the recipient's organisation
+	Limited     bool    // there is a download limit, so reading the content requires a claim
+	Left        int     // remaining downloads, if Limited
+	Claimed     bool    // Request.Claim is valid for this file
+	PassOn      bool    // the holder may derive more restricted links
+	Inside      bool    // the entry is inside a linked folder
+	AllowsReply bool    // the holder may send files back
+	Siblings    bool    // the link has other files too, which its landing page lists
+	Folder      *Folder // set for a folder, which has no Root, MediaType or Content
+	Message     bool    // the original message is available too
+	Sender      string  // mail address
+	SenderName  string
+	Sent        time.Time
+	Expires     time.Time // zero: never
+	Modified    time.Time // when the version served was made; zero if not known
 
 	// Content opens the content. The gateway calls it only to send content, not for HEAD, a 304 response or a page.
 	// Under load, the gateway may close the reader of a slow client and call Content again. Read must return when ctx
@@ -157,14 +176,16 @@ type ArchiveFile struct {
 
 // A Landing holds the data for a landing page, which lists the files of one message.
 type Landing struct {
-	Sender  string // mail address
-	Sent    time.Time
-	Expires time.Time     // zero: never
-	Files   []LandingFile // in message order, without revoked files
-	Message bool          // the original message is available too
+	Sender     string // mail address
+	SenderName string
+	Sent       time.Time
+	Expires    time.Time     // zero: never
+	Files      []LandingFile // in message order, without revoked files
+	Message    bool          // the original message is available too
 
-	Limited  bool // the files have a download limit
-	Incoming bool // attachments of incoming mail, stored by the recipient's organisation
+	AllowsReply bool // the holder may send files back
+	Limited     bool // the files have a download limit
+	Incoming    bool // attachments of incoming mail, stored by the recipient's organisation
 }
 
 // A LandingFile is one line of a landing page. The same token opens it.
@@ -174,4 +195,15 @@ type LandingFile struct {
 	Size int64 // bytes, of the version a plain link opens
 
 	Folder bool // a folder has no size
+}
+
+// An UploadLink describes a link to someone who may upload files through it.
+type UploadLink struct {
+	Title     string // of a file request; empty for a reply
+	Owner     string // mail address
+	OwnerName string
+	Expires   time.Time // zero: never
+	MaxBytes  int64     // for all uploaders together
+	Full      bool      // a limit has been reached
+	Uploader  string    // the client's verified address, if any
 }

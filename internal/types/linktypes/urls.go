@@ -50,9 +50,15 @@ func LandingURL(origin *url.URL, token authz.Token) string {
 	return BaseURL(origin) + "/m/" + Escape(string(token))
 }
 
-// IsLinkPath reports whether path starts like that of a link to a file or to a message's files.
+// UploadPath returns the path of the page for uploading files through a link: /u/{token}.
+func UploadPath(token authz.Token) string { return "/u/" + Escape(string(token)) }
+
+// UploadURL is UploadPath at an origin.
+func UploadURL(origin *url.URL, token authz.Token) string { return BaseURL(origin) + UploadPath(token) }
+
+// IsLinkPath reports whether path starts like that of a link.
 func IsLinkPath(path string) bool {
-	return strings.HasPrefix(path, "/a/") || strings.HasPrefix(path, "/m/")
+	return strings.HasPrefix(path, "/a/") || strings.HasPrefix(path, "/m/") || strings.HasPrefix(path, "/u/")
 }
 
 // PartnerPrefix starts the paths of partner organisations' links.

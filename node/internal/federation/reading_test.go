@@ -77,6 +77,7 @@ func TestIssuerDecidesAsForItsOwnVisitors(t *testing.T) {
 	a, b := startPartners(t)
 	newLink := func(terms api.Terms) string { return a.share(randomBytes(10), terms) }
 	valid, revoked, expired := newLink(api.Terms{}), newLink(api.Terms{}), newLink(api.Terms{Expires: time.Hour})
+	expiredToken := newLink(api.Terms{Expires: time.Hour, PassOn: true})
 	token := string(parseLink(t, valid).Token)
 	a.revoke(revoked)
 	tests := []struct {
@@ -92,7 +93,8 @@ func TestIssuerDecidesAsForItsOwnVisitors(t *testing.T) {
 		{"unclaimed", newLink(api.Terms{Downloads: 1}), http.StatusForbidden, false},
 		{"name is not UTF-8", valid + "%FF", http.StatusNotFound, true},
 		{"truncated token", strings.Replace(valid, token, token[:100], 1), http.StatusForbidden, true},
-		{"expired", expired, http.StatusForbidden, true},
+		{"expired token", expiredToken, http.StatusForbidden, true},
+		{"expired grant", expired, http.StatusForbidden, false},
 	}
 	a.Host(0).AdvanceClock(2 * time.Hour)
 	b.Host(0).AdvanceClock(2 * time.Hour)

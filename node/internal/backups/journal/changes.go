@@ -171,6 +171,8 @@ func (c *changes) addEvent(tx *replication.Tx, e Entry) error {
 		return c.addLinkEvent(tx, e.RevokedGrant, e)
 	case e.Restricted != nil:
 		return c.addLinkEvent(tx, e.Restricted.Grant, e)
+	case e.Edited != nil:
+		return c.addLinkEvent(tx, e.Edited.Grant, e)
 	case e.Downloaded != nil:
 		return c.addLinkEvent(tx, e.Downloaded.Grant, e)
 	case e.LinkMoved != nil:

@@ -40,6 +40,7 @@ type Entry struct {
 	DeletedVersion *deletedVersion  `json:"deleted_version,omitempty"`
 	DeletedFolder  authz.FileID     `json:"deleted_folder,omitempty"`
 	Restricted     *linkRestriction `json:"restricted,omitempty"`
+	Edited         *linkSettings    `json:"edited,omitempty"`
 	Downloaded     *downloadCount   `json:"downloaded,omitempty"`
 	LinkMoved      *linkMove        `json:"link_moved,omitempty"`
 	Offboarded     *offboarding     `json:"offboarded,omitempty"`
@@ -148,7 +149,7 @@ func (i inventory) set() map[string]bool {
 	return names
 }
 
-// A setting is a copy of a ledger record that holds retention periods or describes a partner organisation.
+// A setting is a copy of a ledger record that holds retention periods, the sharing policy or a partner organisation.
 type setting struct {
 	Name  string `json:"name"`
 	Value []byte `json:"value"`
@@ -172,6 +173,8 @@ func (e Entry) Subject() string {
 		return join("folder", string(e.DeletedFolder))
 	case e.Restricted != nil:
 		return join("restricted", e.Restricted.Grant)
+	case e.Edited != nil:
+		return join("edited", e.Edited.Grant)
 	case e.Downloaded != nil:
 		return join("downloaded", e.Downloaded.Grant, string(e.Downloaded.File))
 	case e.LinkMoved != nil:

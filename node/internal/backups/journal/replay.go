@@ -54,10 +54,11 @@ func Replay(
 		name string
 		run  func(context.Context) error
 	}{
-		{"restore retention periods", r.restoreSettings},
+		{"restore retention periods and the sharing policy", r.restoreSettings},
 		{"restore legal holds", r.restoreHolds},
 		{"remove providers and domains", r.removeLoginSources},
 		{"restore partners", r.restorePartners},
+		{"restore the settings of links", r.restoreLinkSettings},
 		{"separate linked files", r.moveLinks},
 		{"revoke links", r.restrictLinks},
 		{"remove predecessors from links", r.removeReassignedRecipients},

@@ -179,6 +179,8 @@ func (r *replay) restrictLinks(ctx context.Context) error {
 			switch {
 			case e.Restricted != nil:
 				return r.restrict(tx, *e.Restricted, e.At)
+			case e.Edited != nil: // restoreLinkSettings has applied it
+				return false, nil
 			case e.Downloaded != nil:
 				return false, e.Downloaded.restore(tx)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/replication"
 )
@@ -111,6 +112,9 @@ func grantLines(_ *replication.Tx, _, value []byte) ([]Entry, error) {
 	}
 
 	var lines []Entry
+	if g.WasEdited() {
+		lines = append(lines, Entry{Edited: settingsOf(&g)})
+	}
 	restriction := linkRestriction{Grant: id, Withdrawn: map[authz.FileID]time.Time{}}
 	for _, f := range g.Files {
 		if !f.RevokedAt.IsZero() {
@@ -342,15 +346,19 @@ func inventoryOf(kind recordKind) func(*replication.Tx) ([]Entry, error) {
 	}
 }
 
-// A settingKind is a ledger record that decides when data is deleted. With an outdated one, a restored cluster
-// would delete data that the organisation has since decided to keep.
+// A settingKind is a ledger record that decides when data is deleted or how it may be shared. With an outdated one, a
+// restored cluster would act against a later decision of the organisation.
 type settingKind struct {
 	name string
 	key  []byte
 }
 
 func settings() []settingKind {
-	return []settingKind{{"retention", retention.Key}, {"keep deleted", drive.DeletedRetentionKey()}}
+	return []settingKind{
+		{"retention", retention.Key},
+		{"keep deleted", drive.DeletedRetentionKey()},
+		{"sharing policy", orgsettings.PolicyKey},
+	}
 }
 
 func (s settingKind) lines(_ *replication.Tx, _, value []byte) ([]Entry, error) {

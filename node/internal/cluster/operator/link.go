@@ -43,7 +43,7 @@ func TokenOf(link string) (authz.Token, error) {
 		_, linkPath := linktypes.CutPartner(u.EscapedPath())
 		parts := strings.Split(strings.TrimPrefix(linkPath, "/"), "/")
 		switch {
-		case parts[0] == "m" && len(parts) == 2:
+		case (parts[0] == "m" || parts[0] == "u") && len(parts) == 2:
 			return authz.Token(parts[1]), nil
 		case parts[0] == "a" && len(parts) == 4:
 			return authz.Token(parts[2]), nil

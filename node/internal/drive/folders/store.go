@@ -91,7 +91,7 @@ func resolveTarget(tx authz.Reader, caller authtypes.Caller, r apitypes.StoreReq
 		return t, filename.Check(name)
 	case err != nil:
 		return t, err
-	case existing.Folder:
+	case existing.Folder && caller.Scope != authz.Adding: // the error would reveal the folder
 		return t, fmt.Errorf("%q: %w (a folder)", name, drivetree.ErrNameTaken)
 	case r.If == nil && r.Beside:
 		t.name = drivetree.FreeName(tx, t.driveID, t.folder, name)

@@ -47,6 +47,7 @@ func (f *Folders) BeginUpload(
 	upload := drive.Incoming{
 		ID:        drive.NewFileID(),
 		Account:   caller.Account,
+		Link:      caller.Link,
 		Note:      r.Note,
 		Checksum:  r.Checksum,
 		Size:      r.Size,
@@ -79,6 +80,9 @@ func (f *Folders) BeginUpload(
 		if err := checkDeclaredSize(tx, upload); err != nil {
 			return err
 		}
+		if caller.IsOutsider() {
+			authz.CountStartedUpload(tx, caller.Link)
+		}
 		drive.PutIncoming(tx, upload)
 		return nil
 	})
@@ -88,6 +92,9 @@ func (f *Folders) BeginUpload(
 // checkDeclaredSize refuses an upload whose size exceeds the maximum or the free quota.
 func checkDeclaredSize(tx authz.Reader, upload drive.Incoming) error {
 	if err := apitypes.CheckFileSize(upload.Size); err != nil {
+		return err
+	}
+	if err := checkLinkLimit(tx, upload); err != nil {
 		return err
 	}
 	quota, err := blobs.QuotaOf(tx, upload.Owner)
@@ -136,6 +143,9 @@ func (f *Folders) loadUpload(
 		upload, err = drive.LoadIncoming(tx, caller.Account, authz.FileID(id))
 		if err != nil {
 			return err
+		}
+		if upload.Link != caller.Link {
+			return fmt.Errorf("upload %s: %w", id, drive.ErrNoFile)
 		}
 		state = uploadState(upload)
 		if upload.Done == "" {
@@ -277,6 +287,9 @@ func checkUploadUnchanged(tx authz.Reader, upload *drive.Incoming) error {
 
 // checkWriteAccess returns an error if the uploader may not write to the upload's drive.
 func checkWriteAccess(tx authz.Reader, upload drive.Incoming) error {
+	if upload.Link != (authz.GrantID{}) && !authz.AcceptsUploads(tx, upload.Link) {
+		return errReadOnly
+	}
 	return viewEntry{right: drivetree.RightOf(tx, upload.Account, upload.Owner)}.require(drivetree.Write)
 }
 
@@ -309,6 +322,9 @@ func (f *Folders) storePiece(ctx context.Context, caller authtypes.Caller, uploa
 
 		advanced.Partition = int(uploaded.Placed.Partition)
 		tx.Add(drive.SpaceKey(upload.Owner), body.pieceBytes) // charge the quota
+		if caller.IsOutsider() {
+			authz.CountUploadedBytes(tx, caller.Link, body.pieceBytes)
+		}
 		drive.PutIncoming(tx, advanced)
 		if err := drive.AddPiece(tx, upload.Owner, upload.ID, uploaded.Content, advanced.Changed); err != nil {
 			return err
@@ -435,13 +451,16 @@ func (f *Folders) finishAs(
 		finished.Done = authz.FileID(version.entry.ID)
 		finished.Changed = version.Now
 		drive.PutIncoming(tx, finished)
+		if caller.IsOutsider() {
+			return f.Links.RecordUpload(tx, caller.Link, finished.Done, version.Now)
+		}
 		return nil
 	})
 	if err != nil {
 		return state, f.quotaError(upload.Owner, err)
 	}
 
-	f.AuditLog.RecordVersion(version.action, caller.Account, authz.FileID(version.entry.ID), uploaded.Content)
+	f.auditUpload(version)
 	if err := blobs.DropPieces(ctx, f.Cluster.Ledger, upload.ID); err != nil {
 		f.Cluster.Log.InfoContext(ctx, "deleting the pieces of a finished upload failed", "err", err)
 	}
@@ -454,6 +473,11 @@ func (f *Folders) CancelUpload(ctx context.Context, caller authtypes.Caller, id 
 	release := f.writers.acquire(caller.Account, id, func() {})
 	defer release()
 
+	if caller.IsOutsider() {
+		if _, _, err := f.loadUpload(ctx, caller, id); err != nil { // it may belong to another link
+			return apiError(err)
+		}
+	}
 	updater := operator.Operator{Cluster: f.Cluster, By: caller.Account, Session: caller.Check}
 	return apiError(records.WithHint(blobs.DropUpload(ctx, updater, f.Cluster.Ledger, caller.Account, authz.FileID(id))))
 }

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -100,35 +102,49 @@ func (p *Previews) hasPages(extension string) bool {
 func (p *Previews) render(
 	ctx context.Context, t *Ticket, file apitypes.Content, form string,
 ) (body io.ReadSeeker, mediaType string, err error) {
-	var produce func() ([]byte, error)
-	cacheKey := file.CID + " " + t.Extension + " " + form
-	semaphore := p.decoding
-	switch {
-	case form == "raw" && rawTypes[t.Extension] != "":
+	if form == "raw" && rawTypes[t.Extension] != "" {
 		return file, rawTypes[t.Extension], nil
-	case form == "text" && slices.Contains(textExts, t.Extension):
-		cacheKey += string(t.Lang)
-		mediaType = "text/html; charset=utf-8"
-		produce = func() ([]byte, error) { return textPage(file, t.Extension, t.Lang) }
-	case form == "thumbnail" && slices.Contains(thumbnailExts, t.Extension):
-		mediaType = "image/jpeg"
-		produce = func() ([]byte, error) { return thumbnail(file, p.config.Memory) }
-	case form == "sheets" && slices.Contains(spreadsheetExts, t.Extension) && p.hasPages(t.Extension):
-		cacheKey += string(t.Lang)
-		semaphore = p.converting
-		mediaType = "text/html; charset=utf-8"
-		produce = func() ([]byte, error) { return sheetsPage(ctx, file, t.Extension, t.Lang) }
-	case p.hasPages(t.Extension):
-		mediaType = "image/jpeg"
-		produce = func() ([]byte, error) { return p.renderDocument(ctx, file, t.Extension, form) }
-		semaphore = p.converting
+	}
+	j, err := p.newJob(ctx, file, t.Extension, form, t.Lang)
+	if err != nil {
+		return nil, "", err
+	}
+	data, err := p.cache.getOrProduce(ctx, j.key, j.semaphore, j.produce)
+	return bytes.NewReader(data), j.mediaType, err
+}
+
+// A job renders one form of a file.
+type job struct {
+	key       string // in the cache
+	mediaType string
+	semaphore chan struct{}
+	produce   func() ([]byte, error)
+}
+
+func (p *Previews) newJob(ctx context.Context, file apitypes.Content, extension, form string, lang i18n.Lang) (job, error) {
+	j := job{key: file.CID + " " + extension + " " + form, mediaType: "image/jpeg", semaphore: p.decoding}
+	switch {
+	case form == "text" && slices.Contains(textExts, extension):
+		j.key += " " + string(lang)
+		j.mediaType = "text/html; charset=utf-8"
+		j.produce = func() ([]byte, error) { return textPage(file, extension, lang) }
+	case form == "thumbnail" && slices.Contains(thumbnailExts, extension):
+		j.produce = func() ([]byte, error) { return thumbnail(file, p.config.Memory) }
+	case form == "sheets" && slices.Contains(spreadsheetExts, extension) && p.hasPages(extension):
+		j.key += " " + string(lang)
+		j.semaphore = p.converting
+		j.mediaType = "text/html; charset=utf-8"
+		j.produce = func() ([]byte, error) { return sheetsPage(ctx, file, extension, lang) }
+	case documentForm.MatchString(form) && p.hasPages(extension):
+		j.produce = func() ([]byte, error) { return p.renderDocument(ctx, file, extension, form) }
+		j.semaphore = p.converting
 		if form == "pages" {
-			mediaType = "text/plain"
+			j.mediaType = "text/plain"
 		}
 	default:
-		return nil, "", errNoPreview
+		return j, errNoPreview
 	}
-
-	data, err := p.cache.getOrProduce(ctx, cacheKey, semaphore, produce)
-	return bytes.NewReader(data), mediaType, err
+	return j, nil
 }
+
+var documentForm = regexp.MustCompile(`^(pages|thumbnail|[1-9][0-9]{0,5})$`)

@@ -5,6 +5,8 @@
 // four hours. Every request checks again that the login is valid and that the account may read the file. A copied URL
 // therefore reveals only that version, and only while its owner has access.
 //
+// The pages of links show the same forms (links.go), which package gateway authorises.
+//
 // The forms are:
 //
 //   - raw: images, audio, video and PDF, unchanged and with range support. The media type comes from a short list of
@@ -43,6 +45,7 @@ import (
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -67,6 +70,9 @@ type Previews struct {
 	converting   chan struct{} // held while a converter runs; guards the field below
 	lastDocument convertedDocument
 	converters   func() []string // the converters that are installed and work in the sandbox
+
+	linkLimits                   *linkLimits
+	linkDecoding, linkConverting chan struct{} // held by the one request for a link that may wait for its namesake
 }
 
 // New returns a Previews. It starts no goroutines.
@@ -77,6 +83,10 @@ func New(c Config) *Previews {
 		decoding:   make(chan struct{}, 1),
 		converting: make(chan struct{}, 1),
 		converters: sync.OnceValue(func() []string { return findConverters(c.Log) }),
+
+		linkLimits:     newLinkLimits(),
+		linkDecoding:   make(chan struct{}, 1),
+		linkConverting: make(chan struct{}, 1),
 	}
 }
 
@@ -117,7 +127,7 @@ func (p *Previews) URL(t Ticket, form string) (string, error) {
 	return p.Origin() + "/p/" + sealedTicket + "/" + url.PathEscape(form), err
 }
 
-var errNoPreview = errors.New("no preview available")
+var errNoPreview = linktypes.ErrNoPreview
 
 // Middleware serves /p/TICKET/FORM. It passes all other requests to next, including those with an invalid ticket.
 func (p *Previews) Middleware(next http.Handler) http.Handler {
@@ -136,15 +146,8 @@ func (p *Previews) Middleware(next http.Handler) http.Handler {
 		}
 
 		web.NoBody(w, r, stallTimeout)
-		h := w.Header()
-		h.Set("Content-Security-Policy",
-			"sandbox allow-popups allow-popups-to-escape-sandbox; default-src 'none'; style-src 'unsafe-inline'; "+
-				"img-src data:; frame-ancestors "+t.Embedder)
-		h.Set("Access-Control-Allow-Origin", t.Embedder)
-		h.Set("Cache-Control", "no-store")
-		h.Set("Referrer-Policy", "no-referrer")
-		h.Set("X-Content-Type-Options", "nosniff")
-		h.Set("X-Robots-Tag", "noindex, nofollow")
+		SetHeaders(w.Header(), t.Embedder)
+		w.Header().Set("Access-Control-Allow-Origin", t.Embedder)
 
 		if err := p.serve(w, r, &t, form); err != nil {
 			p.config.Log.DebugContext(r.Context(), "no preview", "file", t.File, "err", err)
@@ -156,6 +159,17 @@ func (p *Previews) Middleware(next http.Handler) http.Handler {
 			http.Error(w, http.StatusText(status), status)
 		}
 	})
+}
+
+// SetHeaders puts a preview into a sandbox without scripts, which only pages from embedder may frame.
+func SetHeaders(h http.Header, embedder string) {
+	h.Set("Content-Security-Policy",
+		"sandbox allow-popups allow-popups-to-escape-sandbox; default-src 'none'; style-src 'unsafe-inline'; "+
+			"img-src data:; frame-ancestors "+embedder)
+	h.Set("Cache-Control", "no-store")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("X-Robots-Tag", "noindex, nofollow")
 }
 
 // serve checks the ticket's login and access, and sends one form of the file.

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -124,7 +123,7 @@ func (p *Page) redirectToPreview(w http.ResponseWriter, r *http.Request, caller 
 		LogIn:     caller.LogIn,
 		File:      result.Entry.ID,
 		Version:   uint32(version),
-		Extension: strings.ToLower(strings.TrimPrefix(path.Ext(result.Entry.Name), ".")),
+		Extension: preview.Extension(result.Entry.Name),
 		Embedder:  p.config.Scheme + "://" + r.Host,
 		Lang:      p.translatorFor(r).Lang,
 	}, r.PathValue("form"))

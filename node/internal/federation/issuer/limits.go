@@ -35,6 +35,7 @@ type partnerLimits struct {
 	requestRate, batchRate, codeRate  *rate.Limiter
 	formerPartnerRate                 *rate.Limiter // for requests after the partnership has ended
 	calls, batches, archives, streams *slots.Pool
+	unlocks                           *slots.Pool
 	nonces                            nonceSet
 
 	// These limit the requests whose nonce belongs to another node.
@@ -52,6 +53,7 @@ func newPartnerLimits(maxStreams int) *partnerLimits {
 		batches:           slots.NewPool(maxBatches, slotTimeout),
 		archives:          slots.NewPool(maxArchives, slotTimeout),
 		streams:           slots.NewPool(maxStreams, slotTimeout),
+		unlocks:           slots.NewPool(1, slotTimeout),
 		forwardRate:       rate.NewLimiter(2*requestsPerSecond, 2*requestsPerSecond),
 		forwards:          slots.NewPool(maxForwards, forwardTimeout),
 	}
@@ -64,6 +66,8 @@ func (l *partnerLimits) forOperation(op protocol.Operation) (*rate.Limiter, *slo
 		return l.batchRate, l.batches
 	case protocol.OpAskCode:
 		return l.codeRate, l.calls
+	case protocol.OpUnlock: // hashing is slow, and must not hold up other calls
+		return l.requestRate, l.unlocks
 	case protocol.OpArchive:
 		return l.requestRate, l.archives
 	case protocol.OpBlocks, protocol.OpMessage:

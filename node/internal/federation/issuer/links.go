@@ -35,13 +35,16 @@ func (s *Server) libraryRequest(c *call, link protocol.Link) (linktypes.Request,
 		return nil
 	})
 	return linktypes.Request{
-		Token:   link.Token,
-		CID:     link.CID,
-		Name:    link.Name,
-		Version: link.Version,
-		Claim:   link.Claim,
-		Proof:   link.Proof,
-		Through: through,
+		Token:      link.Token,
+		CID:        link.CID,
+		Name:       link.Name,
+		Version:    link.Version,
+		Claim:      link.Claim,
+		Proof:      link.Proof,
+		Unlock:     link.Unlock,
+		ForPage:    link.ForPage,
+		ForPreview: link.ForPreview,
+		Through:    through,
 	}, err
 }
 
@@ -94,6 +97,8 @@ func describeFile(opened *linktypes.Opened) protocol.File {
 		Reshareable:   opened.PassOn,
 		InFolder:      opened.Inside,
 		HasMessage:    opened.Message,
+		HasSiblings:   opened.Siblings,
+		AllowsReply:   opened.AllowsReply,
 		Sender:        opened.Sender,
 		Sent:          opened.Sent,
 		Expires:       opened.Expires,
@@ -123,11 +128,12 @@ func (s *Server) landing(ctx context.Context, c *call, link protocol.Link) (prot
 	}
 
 	response := protocol.Landing{
-		Sender:     landing.Sender,
-		Sent:       landing.Sent,
-		Expires:    landing.Expires,
-		Limited:    landing.Limited,
-		HasMessage: landing.Message,
+		Sender:      landing.Sender,
+		Sent:        landing.Sent,
+		Expires:     landing.Expires,
+		Limited:     landing.Limited,
+		HasMessage:  landing.Message,
+		AllowsReply: landing.AllowsReply,
 	}
 	for _, f := range landing.Files {
 		response.Entries = append(response.Entries, protocol.Entry{Name: f.Name, Folder: f.Folder, Size: f.Size, Root: f.CID})
@@ -206,6 +212,15 @@ func (s *Server) tryCode(ctx context.Context, c *call, request protocol.TryCodeR
 	req.Remember = request.Remember
 	proof, err := s.library.TryCode(ctx, req, request.Challenge, request.Code)
 	return protocol.Opaque{Value: proof}, err
+}
+
+func (s *Server) unlock(ctx context.Context, c *call, request protocol.UnlockRequest) (protocol.Opaque, error) {
+	req, err := s.libraryRequest(c, request.Link)
+	if err != nil {
+		return protocol.Opaque{}, err
+	}
+	unlock, err := s.library.Unlock(ctx, req, request.Password, netip.Addr{})
+	return protocol.Opaque{Value: unlock}, err
 }
 
 // check decides whether running downloads may continue.

@@ -78,6 +78,7 @@ func New(config Config) *Server {
 		protocol.OpClaim:   unary(s.claim),
 		protocol.OpAskCode: unary(s.askCode),
 		protocol.OpTryCode: unary(s.tryCode),
+		protocol.OpUnlock:  unary(s.unlock),
 		protocol.OpCheck:   unary(s.check),
 		protocol.OpReport:  unary(s.report),
 		protocol.OpBlocks:  withRequest(s.blocks),

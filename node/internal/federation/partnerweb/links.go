@@ -104,6 +104,8 @@ func (h *Links) gatewayFor(record partners.Partner) (*gateway.Gateway, error) {
 	config.Served = library.Served
 	config.Files = library.Files
 	config.Lost = nil
+	config.Uploads = nil
+	config.Branding = nil // a partner's files must not look like ours
 	config.Still = accessCheckInterval
 	config.Logger = h.OwnConfig.Logger.With("partner", record.Name)
 	config.Partner = &gateway.Partner{

@@ -73,6 +73,9 @@ var errorCodes = []errorCode{
 	{"bad_ticket", http.StatusForbidden, ErrBadTicket},
 
 	{"verification_required", http.StatusForbidden, linktypes.ErrVerificationRequired},
+	{"password_required", http.StatusForbidden, linktypes.ErrPasswordRequired},
+	{"wrong_password", http.StatusForbidden, linktypes.ErrWrongPassword},
+	{"too_many_attempts", http.StatusTooManyRequests, linktypes.ErrTooManyAttempts},
 	{"access_denied", http.StatusForbidden, authz.ErrAccessDenied},
 	{"invalid_access", http.StatusNotFound, authz.ErrInvalidAccess},
 	{"download_limit", http.StatusForbidden, linktypes.ErrDownloadLimit},

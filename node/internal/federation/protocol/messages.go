@@ -29,6 +29,7 @@ const (
 	OpClaim   Operation = "claim"    // Link; Opaque
 	OpAskCode Operation = "ask-code" // AskCodeRequest; Opaque
 	OpTryCode Operation = "try-code" // TryCodeRequest; Opaque
+	OpUnlock  Operation = "unlock"   // UnlockRequest; Opaque
 	OpCheck   Operation = "check"    // CheckRequest; CheckResponse
 	OpReport  Operation = "report"   // ReportRequest; Empty
 	OpBlocks  Operation = "blocks"   // BlocksRequest; one frame for each block
@@ -61,12 +62,15 @@ type Status struct {
 
 // A Link is a reader's request for a link. linktypes.Request documents the fields.
 type Link struct {
-	Token   authz.Token       `cbor:"token"`
-	CID     string            `cbor:"cid,omitempty"`
-	Name    string            `cbor:"name,omitempty"`
-	Version linktypes.Version `cbor:"version,omitempty"`
-	Claim   string            `cbor:"claim,omitempty"`
-	Proof   string            `cbor:"proof,omitempty"`
+	Token      authz.Token       `cbor:"token"`
+	CID        string            `cbor:"cid,omitempty"`
+	Name       string            `cbor:"name,omitempty"`
+	Version    linktypes.Version `cbor:"version,omitempty"`
+	Claim      string            `cbor:"claim,omitempty"`
+	Proof      string            `cbor:"proof,omitempty"`
+	Unlock     string            `cbor:"unlock,omitempty"`
+	ForPage    bool              `cbor:"for_page,omitempty"`
+	ForPreview bool              `cbor:"for_preview,omitempty"`
 	// Vouched lists the addresses of the account that the reader is logged in to at the relay.
 	Vouched []string `cbor:"vouched,omitempty"`
 }
@@ -93,7 +97,9 @@ type File struct {
 	Claimed       bool      `cbor:"claimed,omitempty"`
 	Reshareable   bool      `cbor:"reshareable,omitempty"`
 	InFolder      bool      `cbor:"in_folder,omitempty"`
+	HasSiblings   bool      `cbor:"has_siblings,omitempty"`
 	HasMessage    bool      `cbor:"has_message,omitempty"`
+	AllowsReply   bool      `cbor:"allows_reply,omitempty"`
 	Sender        string    `cbor:"sender,omitempty"`
 	Sent          time.Time `cbor:"sent,omitzero"`
 	Expires       time.Time `cbor:"expires,omitzero"`
@@ -125,12 +131,13 @@ type Entry struct {
 
 // A Landing lists the files of a message.
 type Landing struct {
-	Sender     string    `cbor:"sender,omitempty"`
-	Sent       time.Time `cbor:"sent,omitzero"`
-	Expires    time.Time `cbor:"expires,omitzero"`
-	Limited    bool      `cbor:"limited,omitempty"`
-	HasMessage bool      `cbor:"has_message,omitempty"`
-	Entries    []Entry   `cbor:"entries,omitempty"`
+	Sender      string    `cbor:"sender,omitempty"`
+	Sent        time.Time `cbor:"sent,omitzero"`
+	Expires     time.Time `cbor:"expires,omitzero"`
+	Limited     bool      `cbor:"limited,omitempty"`
+	HasMessage  bool      `cbor:"has_message,omitempty"`
+	AllowsReply bool      `cbor:"allows_reply,omitempty"`
+	Entries     []Entry   `cbor:"entries,omitempty"`
 }
 
 // An Archive lists a folder recursively.
@@ -156,6 +163,12 @@ type TryCodeRequest struct {
 	Challenge string `cbor:"challenge"`
 	Code      string `cbor:"code"`
 	Remember  bool   `cbor:"remember,omitempty"`
+}
+
+// An UnlockRequest submits a link's password. The response is the value for Link.Unlock.
+type UnlockRequest struct {
+	Link     Link   `cbor:"link"`
+	Password string `cbor:"password"`
 }
 
 // A CheckRequest lists the links of running downloads.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -172,6 +173,15 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, challenge, c
 	return proof.String(), err
 }
 
+// Unlock implements gateway.Unlocker. The partner checks the password.
+func (l *Library) Unlock(ctx context.Context, r linktypes.Request, password string, _ netip.Addr) (string, error) {
+	link, err := l.linkIfTokenValid(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	return l.callForOpaque(ctx, protocol.OpUnlock, protocol.UnlockRequest{Link: link, Password: strings.ToValidUTF8(password, "")})
+}
+
 // linkIfTokenValid is like wireLink, but first checks the token's signature and expiry. Forged and expired tokens, and
 // those of other organisations, are therefore never sent to the partner.
 func (l *Library) linkIfTokenValid(ctx context.Context, r linktypes.Request) (protocol.Link, error) {
@@ -207,13 +217,16 @@ func (l *Library) wireLink(r linktypes.Request) (protocol.Link, error) {
 
 	proof := parseProof(r.Proof)
 	return protocol.Link{
-		Token:   r.Token,
-		CID:     r.CID,
-		Name:    r.Name,
-		Version: r.Version,
-		Claim:   opaqueOrEmpty(r.Claim),
-		Proof:   opaqueOrEmpty(proof.fromIssuer),
-		Vouched: l.vouchedAddresses(record, proof),
+		Token:      r.Token,
+		CID:        r.CID,
+		Name:       r.Name,
+		Version:    r.Version,
+		Claim:      opaqueOrEmpty(r.Claim),
+		Proof:      opaqueOrEmpty(proof.fromIssuer),
+		Unlock:     opaqueOrEmpty(r.Unlock),
+		ForPage:    r.ForPage,
+		ForPreview: r.ForPreview,
+		Vouched:    l.vouchedAddresses(record, proof),
 	}, nil
 }
 

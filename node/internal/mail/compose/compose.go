@@ -1,8 +1,7 @@
 // Package compose sends mail that users write in the web app or with "valise send". The files are already in the drive,
 // so no content is copied: recipients get links to the existing files.
 //
-// A message is drafted with a one-byte placeholder for each file, and mailgw/message replaces the placeholders with
-// links. It therefore looks like any other rewritten message. It is then submitted to the gateway over an in-process
+// A message lists its files like one that the mail gateway has rewritten. It is submitted to the gateway over an in-process
 // connection, so that sending limits, the copy in the Sent folder and the choice of next hop work as for a mail client.
 // The user is already logged in, and authenticates to the gateway with a single-use password. If the mailbox's password
 // is not stored, the request supplies it, and the mailbox's own server verifies it.
@@ -12,6 +11,7 @@
 package compose
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -24,13 +24,16 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -81,7 +84,7 @@ func (c *Composer) Senders(_ context.Context, caller authtypes.Caller) (result a
 func (c *Composer) Send(
 	ctx context.Context, caller authtypes.Caller, r apitypes.Message,
 ) (result apitypes.SendResult, err error) {
-	msg, recipients, err := c.prepare(caller, r)
+	msg, recipients, err := c.prepare(ctx, caller, r)
 	if err != nil {
 		return result, err
 	}
@@ -109,18 +112,13 @@ func (c *Composer) Send(
 		}
 	}
 
-	linkExpiry := time.Time{}
-	if r.Terms.Expires > 0 {
-		linkExpiry = sentRecord.Created.Add(r.Terms.Expires)
-	}
-	language := c.Mailboxes.LanguageOf(caller.Account)
 	ctx = context.WithoutCancel(ctx) // closing the browser must not stop halfway through the recipients
 	sent, err := c.sendEach(ctx, linkSets, &result, func(linkSet links.Issued) error {
 		to := recipients
 		if linkSet.To() != "" {
 			to = []authz.Address{linkSet.To()}
 		}
-		text, err := msg.render(ctx, linkSet, language, linkExpiry)
+		text, err := msg.render(linkSet)
 		if err != nil {
 			return err
 		}
@@ -184,9 +182,42 @@ func isOutcomeUnknown(err error) bool {
 	return ok
 }
 
+// newMessage returns a message without addresses or files. Its language is the account's, or else that of its text.
+func (c *Composer) newMessage(ctx context.Context, account authz.AccountID, r apitypes.Message) *outgoingMessage {
+	branding := orgsettings.Source{Ledger: c.Cluster.Ledger}
+	msg := &outgoingMessage{
+		subject: strings.Join(strings.Fields(r.Subject), " "),
+		text:    strings.TrimRight(r.Text, "\r\n"),
+		terms:   r.Terms,
+		at:      c.Cluster.Now(),
+		brand:   branding.Brand(),
+		logo:    branding.Logo(),
+	}
+	msg.brand.Name = cmp.Or(msg.brand.Name, c.Links.Config.Organisation)
+	msg.lang = cmp.Or(i18n.Lang(c.Mailboxes.LanguageOf(account)), detectLanguage(ctx, msg), c.Links.Config.Language)
+	return msg
+}
+
+// detectLanguage returns the language that the mail gateway would find in a message without files, or "".
+func detectLanguage(ctx context.Context, msg *outgoingMessage) i18n.Lang {
+	text, err := msg.render(links.Issued{})
+	if err != nil {
+		return ""
+	}
+	noAttachments := func(context.Context, message.Attachment, io.Reader) error { return nil }
+	m, err := message.Read(ctx, bytes.NewReader(text), message.Options{}, noAttachments)
+	if err != nil {
+		return ""
+	}
+	defer m.Close()
+	return i18n.Lang(m.Language())
+}
+
 // prepare validates a request, and returns the message and its envelope recipients.
-func (c *Composer) prepare(caller authtypes.Caller, r apitypes.Message) (*outgoingMessage, []authz.Address, error) {
-	msg := &outgoingMessage{subject: strings.Join(strings.Fields(r.Subject), " "), text: r.Text, at: c.Cluster.Now()}
+func (c *Composer) prepare(
+	ctx context.Context, caller authtypes.Caller, r apitypes.Message,
+) (*outgoingMessage, []authz.Address, error) {
+	msg := c.newMessage(ctx, caller.Account, r)
 	var recipients []authz.Address
 	addRecipients := func(addresses []string, header *[]string) error {
 		for _, text := range addresses {

@@ -3,20 +3,33 @@ package compose
 import (
 	"bytes"
 	"cmp"
-	"context"
+	_ "embed"
+	"encoding/base64"
 	"fmt"
+	"html/template"
+	"image/png"
 	"io"
+	"maps"
 	"mime"
 	"mime/multipart"
 	"mime/quotedprintable"
 	"net/mail"
 	"net/textproto"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/format/brand"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 )
+
+//go:embed message.html
+var htmlSource string
+
+var htmlTemplate = template.Must(template.New("message").Parse(htmlSource))
 
 // outgoingMessage is a composed message without its links.
 type outgoingMessage struct {
@@ -26,41 +39,100 @@ type outgoingMessage struct {
 	id            string // Message-ID, without brackets
 	at            time.Time
 	files         []links.FileSummary
+	terms         apitypes.Terms
+
+	lang  i18n.Lang
+	brand brand.Brand
+	logo  []byte
 }
 
-// render returns the message with the given links, which expire at until. It passes a draft through the mail gateway's
-// rewriter, which replaces the placeholder attachments with a block of links.
-func (msg *outgoingMessage) render(ctx context.Context, linkSet links.Issued, language string, until time.Time) ([]byte, error) {
-	if len(msg.files) == 0 {
-		return msg.draft()
+// heading says who has shared what. It is also the default subject.
+func (msg *outgoingMessage) heading() string {
+	sender := i18n.Printable(cmp.Or(msg.from.Name, msg.from.Address))
+	if len(msg.files) > 1 {
+		return msg.lang.T("mail.share.heading_several", "sender", sender, "count", len(msg.files))
 	}
+	return msg.lang.T("mail.share.heading", "sender", sender, "name", i18n.Printable(msg.files[0].Name))
+}
 
-	draft, err := msg.draft()
-	if err != nil {
-		return nil, err
+// notes describes what the recipient needs for the link, and what else they can do with it.
+func (msg *outgoingMessage) notes() (notes []string) {
+	if msg.terms.Password != "" {
+		notes = append(notes, msg.lang.T("mail.share.password"))
 	}
-	discardAttachment := func(_ context.Context, _ message.Attachment, content io.Reader) error {
-		_, err := io.Copy(io.Discard, content)
-		return err
+	if msg.terms.AllowReply {
+		notes = append(notes, msg.lang.T("mail.share.reply"))
 	}
-	m, err := message.Read(ctx, bytes.NewReader(draft), message.Options{}, discardAttachment)
-	if err != nil {
-		return nil, err
-	}
-	defer m.Close()
+	return notes
+}
 
-	block := message.Block{Lang: cmp.Or(language, m.Language()), Until: until, Landing: linkSet.Landing}
+// block returns the same list of files that the mail gateway inserts.
+func (msg *outgoingMessage) block(link links.Issued) *message.Block {
+	block := &message.Block{Lang: string(msg.lang), Until: link.Expires, Landing: link.Landing, Accent: msg.brand.Accent}
 	for i, f := range msg.files {
-		block.Files = append(block.Files, message.File{Name: f.Name, Size: f.Size, URL: linkSet.Files[i]})
+		block.Files = append(block.Files, message.File{Name: f.Name, Size: f.Size, URL: link.Files[i]})
 	}
-	var out bytes.Buffer
-	err = m.WriteRewritten(&out, nil, block)
-	return out.Bytes(), err
+	return block
 }
 
-// draft returns the message with a one-byte placeholder for each file. Placeholders do not carry the real names,
-// because the rewriter leaves attachments with some extensions, such as .ics, in the message.
-func (msg *outgoingMessage) draft() ([]byte, error) {
+// plainText returns the text part, with Unix line endings.
+func (msg *outgoingMessage) plainText(link links.Issued) string {
+	paragraphs := []string{msg.text}
+	if len(msg.files) > 0 {
+		paragraphs = append([]string{msg.heading(), msg.text, msg.block(link).Text()}, msg.notes()...)
+	}
+	paragraphs = slices.DeleteFunc(paragraphs, func(p string) bool { return p == "" })
+	return strings.ReplaceAll(strings.Join(paragraphs, "\n\n"), "\r\n", "\n") + "\n"
+}
+
+// htmlPart returns the HTML part. The logo is embedded, so that opening the message makes no request.
+func (msg *outgoingMessage) htmlPart(link links.Issued) (part, error) {
+	data := struct {
+		Lang                           i18n.Lang
+		Heading, Address, Organisation string
+		Lines, Notes                   []string
+		Card                           template.HTML
+		Logo                           template.URL
+		LogoHeight                     int
+	}{
+		Lang:         msg.lang,
+		Heading:      msg.heading(),
+		Address:      msg.from.Address,
+		Organisation: msg.brand.Name,
+		Lines:        slices.Collect(strings.Lines(msg.text)),
+		Notes:        msg.notes(),
+		Card:         template.HTML(msg.block(link).HTML()),
+	}
+	logoID := "logo." + msg.id
+	if size, err := png.DecodeConfig(bytes.NewReader(msg.logo)); err == nil {
+		data.Logo = template.URL("cid:" + logoID)
+		data.LogoHeight = (size.Height + 1) / 2
+	}
+
+	var page strings.Builder
+	if err := htmlTemplate.Execute(&page, data); err != nil {
+		return part{}, err
+	}
+	html := textPart("text/html", page.String())
+	if data.Logo == "" {
+		return html, nil
+	}
+	return multipartOf(`multipart/related; type="text/html"`, html, imagePart(logoID, msg.logo)), nil
+}
+
+// render returns the whole message with the given link. A message without files is plain text.
+func (msg *outgoingMessage) render(link links.Issued) ([]byte, error) {
+	subject := msg.subject
+	body := textPart("text/plain", msg.plainText(link))
+	if len(msg.files) > 0 {
+		html, err := msg.htmlPart(link)
+		if err != nil {
+			return nil, err
+		}
+		subject = cmp.Or(subject, msg.heading())
+		body = multipartOf("multipart/alternative", body, html)
+	}
+
 	var b bytes.Buffer
 	field := func(name, value string) {
 		if value != "" {
@@ -71,65 +143,57 @@ func (msg *outgoingMessage) draft() ([]byte, error) {
 	field("From", msg.from.String())
 	field("To", strings.Join(msg.to, ",\r\n "))
 	field("Cc", strings.Join(msg.cc, ",\r\n "))
-	encodedSubject := mime.QEncoding.Encode("utf-8", msg.subject)
-	field("Subject", strings.ReplaceAll(encodedSubject, "?= =?", "?=\r\n =?")) // one encoded word per line
+	field("Subject", strings.ReplaceAll(mime.QEncoding.Encode("utf-8", subject), "?= =?", "?=\r\n =?")) // one encoded word per line
 	field("Message-ID", "<"+msg.id+">")
 	field("MIME-Version", "1.0")
-
-	if len(msg.files) == 0 {
-		for name, values := range textHeader {
-			field(name, values[0])
-		}
-		b.WriteString("\r\n")
-		err := msg.writeText(&b)
-		return b.Bytes(), err
+	for _, name := range slices.Sorted(maps.Keys(body.header)) {
+		field(name, body.header.Get(name))
 	}
-
-	parts := multipart.NewWriter(&b)
-	field("Content-Type", `multipart/mixed; boundary="`+parts.Boundary()+`"`)
 	b.WriteString("\r\n")
-	err := msg.writeParts(parts)
-	return b.Bytes(), err
+	b.Write(body.encoded)
+	return b.Bytes(), nil
 }
 
-// writeParts writes the text and the placeholders, and closes parts.
-func (msg *outgoingMessage) writeParts(parts *multipart.Writer) error {
-	text, err := parts.CreatePart(textHeader)
-	if err != nil {
-		return err
-	}
-	if err := msg.writeText(text); err != nil {
-		return err
-	}
-
-	for range msg.files {
-		placeholder, err := parts.CreatePart(textproto.MIMEHeader{
-			"Content-Type":        {"application/octet-stream"},
-			"Content-Disposition": {"attachment; filename=placeholder"},
-		})
-		if err != nil {
-			return err
-		}
-		if _, err := io.WriteString(placeholder, "x"); err != nil {
-			return err
-		}
-	}
-	return parts.Close()
+// A part is a MIME entity. The functions that build one ignore errors, because writing to a buffer cannot fail.
+type part struct {
+	header  textproto.MIMEHeader
+	encoded []byte
 }
 
-var textHeader = textproto.MIMEHeader{
-	"Content-Type":              {"text/plain; charset=utf-8"},
-	"Content-Transfer-Encoding": {"quoted-printable"},
+func textPart(mediaType, text string) part {
+	var b bytes.Buffer
+	w := quotedprintable.NewWriter(&b) // it also converts the line endings
+	_, _ = io.WriteString(w, text)
+	_ = w.Close()
+	header := textproto.MIMEHeader{
+		"Content-Type":              {mediaType + "; charset=utf-8"},
+		"Content-Transfer-Encoding": {"quoted-printable"},
+	}
+	return part{header: header, encoded: b.Bytes()}
 }
 
-func (msg *outgoingMessage) writeText(w io.Writer) error {
-	text := strings.ReplaceAll(strings.ReplaceAll(msg.text, "\r\n", "\n"), "\n", "\r\n")
-	if text != "" && !strings.HasSuffix(text, "\n") {
-		text += "\r\n"
+func imagePart(id string, image []byte) part {
+	const bytesPerLine = 57 // 76 characters (RFC 2045, section 6.8)
+	p := part{header: textproto.MIMEHeader{
+		"Content-Type":              {"image/png"},
+		"Content-Transfer-Encoding": {"base64"},
+		"Content-Disposition":       {"inline"},
+		"Content-ID":                {"<" + id + ">"},
+	}}
+	for line := range slices.Chunk(image, bytesPerLine) {
+		p.encoded = append(base64.StdEncoding.AppendEncode(p.encoded, line), "\r\n"...)
 	}
-	q := quotedprintable.NewWriter(w)
-	if _, err := io.WriteString(q, text); err != nil {
-		return err
+	return p
+}
+
+func multipartOf(mediaType string, parts ...part) part {
+	var b bytes.Buffer
+	w := multipart.NewWriter(&b)
+	for _, p := range parts {
+		content, _ := w.CreatePart(p.header)
+		_, _ = content.Write(p.encoded)
 	}
-	return q.Close()
+	_ = w.Close()
+	header := textproto.MIMEHeader{"Content-Type": {mediaType + ";\r\n boundary=" + w.Boundary()}}
+	return part{header: header, encoded: b.Bytes()}
 }

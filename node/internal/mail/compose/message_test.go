@@ -2,7 +2,10 @@ package compose
 
 import (
 	"bytes"
+	"io"
 	"mime"
+	"mime/multipart"
+	"mime/quotedprintable"
 	"net/mail"
 	"strings"
 	"testing"
@@ -25,7 +28,7 @@ func TestMessageKeepsItsSubjectAndTextAndLinksItsFiles(t *testing.T) {
 			files:   files,
 		}
 		linkSet := links.Issued{Landing: "https://files.example.org/m/token", Files: []string{link}}
-		data, err := msg.render(t.Context(), linkSet, "en", time.Time{})
+		data, err := msg.render(linkSet)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +69,7 @@ func TestMessageLinksFilesOfEveryType(t *testing.T) {
 			text:  "Hello",
 			files: []links.FileSummary{{Name: name, Size: 100}},
 		}
-		data, err := msg.render(t.Context(), links.Issued{Files: []string{link}}, "en", time.Time{})
+		data, err := msg.render(links.Issued{Files: []string{link}})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -75,4 +78,21 @@ func TestMessageLinksFilesOfEveryType(t *testing.T) {
 			t.Errorf("%s: got text %q, %v, want the link and the name", name, text, err)
 		}
 	}
+}
+
+// firstText decodes the text of a rendered message, which is its body or its first part.
+func firstText(data []byte) (string, error) {
+	m, err := mail.ReadMessage(bytes.NewReader(data))
+	if err != nil {
+		return "", err
+	}
+	body := m.Body
+	if _, params, _ := mime.ParseMediaType(m.Header.Get("Content-Type")); params["boundary"] != "" {
+		body, err = multipart.NewReader(body, params["boundary"]).NextRawPart()
+		if err != nil {
+			return "", err
+		}
+	}
+	text, err := io.ReadAll(quotedprintable.NewReader(body))
+	return string(text), err
 }

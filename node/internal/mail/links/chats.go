@@ -139,6 +139,7 @@ func (a Admin) shareToChat(ctx context.Context, r apitypes.ShareRequest) (apityp
 	destination.Name = r.ShareTo
 	r.ShareTo = ""
 	r.Terms.Each = false
+	r.Terms.Reuse = false
 	result, err := a.Share(ctx, r)
 	if err != nil {
 		return result, err

@@ -39,9 +39,10 @@ const (
 // the claim, the file can be fetched as often as needed to complete the download, even by a download manager that has
 // the URL but not the cookies. Anyone who sees the URL has the claim, so it is valid for that one file only.
 type ClaimPayload struct {
-	Grant   []byte `cbor:"1,keyasint"`
-	File    string `cbor:"2,keyasint"`
-	Address string `cbor:"3,keyasint,omitempty"` // the verified address, if any
+	Grant    []byte           `cbor:"1,keyasint"`
+	File     string           `cbor:"2,keyasint"`
+	Address  string           `cbor:"3,keyasint,omitempty"` // the verified address, if any
+	Password authz.PasswordID `cbor:"4,keyasint,omitzero"`  // the password that was entered, if any
 	replication.Unknown
 }
 
@@ -164,6 +165,10 @@ func (l Library) Take(ctx context.Context, r linktypes.Request) (string, error) 
 		until = verifiedUntil // otherwise a claim could be renewed forever
 	}
 
+	if decision.Grant.Password != "" && !l.isUnlocked(r, &decision.Grant) {
+		_, until, _ = l.readClaim(r)
+	}
+
 	use := newUse(r, &decision.Grant, recipient)
 	use.Opened = 1
 	use.OpenedFirst = l.Core.Cluster.Now()
@@ -171,9 +176,10 @@ func (l Library) Take(ctx context.Context, r linktypes.Request) (string, error) 
 	l.Core.uses.record(decision.Grant.ID, decision.File.File, use)
 
 	return l.Core.Cluster.Sealer().Write(purposeFor(ClaimPurpose, r), until, ClaimPayload{
-		Grant:   decision.Grant.ID[:],
-		File:    string(decision.File.File),
-		Address: string(recipient),
+		Grant:    decision.Grant.ID[:],
+		File:     string(decision.File.File),
+		Address:  string(recipient),
+		Password: decision.Grant.PasswordID(),
 	})
 }
 
@@ -188,6 +194,18 @@ func mapLedgerError(err error) error {
 		return fmt.Errorf("%w: %w", linktypes.ErrStale, err)
 	}
 	return err
+}
+
+// recordView counts a request for a link's page.
+func (l Library) recordView(r linktypes.Request, d *authz.Decision) {
+	if !r.ForPage {
+		return
+	}
+	recipient, _ := l.verifiedRecipient(r, d)
+	use := newUse(r, &d.Grant, recipient)
+	use.Viewed = 1
+	use.ViewedLast = l.Core.Cluster.Now()
+	l.Core.uses.record(d.Grant.ID, d.File.File, use)
 }
 
 // Delivered records a completed download in the link's usage statistics.

@@ -49,7 +49,7 @@ var errPanic = errors.New("panic")
 // result nor its timing depends on the address.
 func (l Library) AskCode(ctx context.Context, r linktypes.Request, input string, lang i18n.Lang) (string, error) {
 	err := l.viewFresh(ctx, func(tx *replication.Tx) error {
-		_, err := l.decideLanding(tx, r)
+		_, err := l.decideHolder(tx, r)
 		if errors.Is(err, linktypes.ErrVerificationRequired) {
 			return nil
 		}
@@ -105,9 +105,10 @@ var errNotRecipient = errors.New("verifying this address does not give access")
 // decideIfVerified returns the access that verifying address a would give, or errNotRecipient.
 func (l Library) decideIfVerified(tx *replication.Tx, t authz.Token, forOriginal bool, a authz.Address) (authz.Landing, error) {
 	now := l.Core.Cluster.Clock()
+	req := authz.Request{Token: t, Proven: []authz.Address{a}, KnowsPassword: authz.IgnorePassword}
 	if forOriginal {
 		// A link's files may be open to anyone, but the original is only for the message's recipients.
-		d, err := authz.DecideLanding(tx, l.Core.Cluster.SigningKeys, t, []authz.Address{a}, now)
+		d, err := authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, req, now)
 		if errors.Is(err, authz.ErrNotVerified) || err == nil && !wasRecipient(tx, &d.Grant, a) {
 			err = errNotRecipient
 		}
@@ -121,7 +122,7 @@ func (l Library) decideIfVerified(tx *replication.Tx, t authz.Token, forOriginal
 	if !mayVerify {
 		return authz.Landing{}, errNotRecipient
 	}
-	return authz.DecideLanding(tx, l.Core.Cluster.SigningKeys, t, []authz.Address{a}, now)
+	return authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, req, now)
 }
 
 // recoverPanic turns a panic into an error, so that an unauthenticated request cannot crash the node.

@@ -2,8 +2,10 @@ package links
 
 import (
 	"context"
+	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -22,6 +24,9 @@ type FileSummary struct {
 func (l *Links) ForMessage(
 	ctx context.Context, s authz.Sending, ids []string, t apitypes.Terms, check operator.SessionCheck,
 ) (issued []Issued, files []FileSummary, err error) {
+	if t.FileRequest {
+		return nil, nil, errhint.Add(errors.New("a message cannot create a file request"), "create it first, and send its link")
+	}
 	terms, mode, err := l.parseTerms(t)
 	if err != nil {
 		return nil, nil, err

@@ -35,6 +35,9 @@ func (l *Links) auditShared(s Sharing, shared Shared) {
 		if i := slices.Index(s.Terms.To, link.to); i >= 0 { // the link is for a single recipient
 			e.Persons = e.Persons[i : i+1]
 		}
+		if s.Terms.fileRequest {
+			e.About = "file request"
+		}
 		for _, id := range shared.IDs {
 			e.Files = append(e.Files, string(id))
 		}
@@ -86,6 +89,10 @@ func (l *Links) Served(
 	if r.Version == linktypes.Message {
 		e.Act = adminlog.MailDownloaded
 	}
+	if r.ForPreview {
+		e.Act = adminlog.FilePreviewed
+		e.Outcome = ""
+	}
 	l.describeLink(&e, r)
 	l.AuditLog.RecordAggregated(e)
 }
@@ -95,8 +102,8 @@ func (l *Links) auditDenied(r linktypes.Request, err error) {
 	if !errors.Is(err, authz.ErrAccessDenied) && !errors.Is(err, authz.ErrInvalidAccess) {
 		return // not a denial
 	}
-	if errors.Is(err, linktypes.ErrVerificationRequired) {
-		return // the client is only being asked to verify an address
+	if errors.Is(err, linktypes.ErrVerificationRequired) || errors.Is(err, linktypes.ErrPasswordRequired) {
+		return // the client is only being asked for a code or a password
 	}
 
 	e := audit.Event{Act: adminlog.LinkRefused, Outcome: "gone"}

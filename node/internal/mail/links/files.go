@@ -252,7 +252,7 @@ func (a Admin) putNewFile(
 		return apitypes.PutDone{}, err
 	}
 	// Reject unusable options before reading the content.
-	err = terms.check(ctx, a.Core, authz.Sending{Account: account, From: from, Created: a.Core.Cluster.Now()})
+	err = terms.prepare(ctx, a.Core, authz.Sending{Account: account, From: from, Created: a.Core.Cluster.Now()})
 	if err != nil {
 		return apitypes.PutDone{}, err
 	}

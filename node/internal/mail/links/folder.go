@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"strings"
 
 	"github.com/ipfs/go-cid"
@@ -102,7 +103,7 @@ func (s *Sharing) grantFolder(tx authz.Reader, id authz.FileID) (authz.GrantFile
 
 	return authz.GrantFile{
 		File:   id,
-		Name:   authz.CleanName(e.Name),
+		Name:   authz.CleanName(cmp.Or(s.Terms.title, e.Name)),
 		Root:   folderRoot(id).Bytes(),
 		Mode:   authz.Folder,
 		Chosen: true,
@@ -160,15 +161,17 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 	}
 
 	opened := &linktypes.Opened{
-		Name:     e.Name,
-		Size:     e.Size,
-		Newest:   true,
-		Inside:   d.Inside != "",
-		PassOn:   d.Claims.PassOn, // the link may be reshared
-		Sender:   string(d.Sender),
-		Sent:     d.Sent,
-		Expires:  linkExpiry(d.Claims, d.Grant),
-		Modified: e.Changed,
+		Name:        e.Name,
+		Size:        e.Size,
+		Newest:      true,
+		Inside:      d.Inside != "",
+		PassOn:      d.Claims.PassOn, // the link may be reshared
+		Sender:      string(d.Sender),
+		SenderName:  senderName(tx, &d.Grant),
+		AllowsReply: acceptsUploads(tx, &d.Grant),
+		Sent:        d.Sent,
+		Expires:     linkExpiry(d.Claims, d.Grant),
+		Modified:    e.Changed,
 	}
 	if claim, _, ok := l.readClaim(r); ok {
 		opened.Claimed = claim.covers(d) // the recipient has pressed the download button
@@ -188,7 +191,7 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 
 	opened.Root = folderRoot(d.File.File).String()
 	opened.Folder = &linktypes.Folder{All: func() ([]linktypes.ArchiveFile, error) { return l.archive(r) }}
-	for child, err := range drivetree.List(tx, e.Drive, e.ID, r.After) {
+	for child, err := range children(tx, e, r) {
 		if err == nil {
 			child, err = allowed.visibleEntry(tx, child)
 		}
@@ -200,7 +203,11 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 		}
 
 		if n := len(opened.Folder.Entries); n == folderPageSize {
-			opened.Folder.Next = opened.Folder.Entries[n-1].Name
+			last := opened.Folder.Entries[n-1]
+			opened.Folder.Next = last.Name
+			if r.ForPage && last.Folder {
+				opened.Folder.Next += "/"
+			}
 			break
 		}
 		opened.Folder.Entries = append(opened.Folder.Entries, linktypes.FolderEntry{
@@ -211,6 +218,30 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 		})
 	}
 	return opened, nil
+}
+
+// children yields the entries of a folder after r.After, sorted by name. For a page, all subfolders come first, and a
+// cursor that ends in a slash is among those.
+func children(tx authz.Reader, folder drivetree.Entry, r linktypes.Request) iter.Seq2[drivetree.Entry, error] {
+	if !r.ForPage {
+		return drivetree.List(tx, folder.Drive, folder.ID, r.After)
+	}
+	return func(yield func(drivetree.Entry, error) bool) {
+		after, amongFolders := strings.CutSuffix(r.After, "/")
+		if amongFolders || after == "" {
+			for e, err := range drivetree.List(tx, folder.Drive, folder.ID, after) {
+				if (e.Folder || err != nil) && !yield(e, err) {
+					return
+				}
+			}
+			after = ""
+		}
+		for e, err := range drivetree.List(tx, folder.Drive, folder.ID, after) {
+			if (!e.Folder || err != nil) && !yield(e, err) {
+				return
+			}
+		}
+	}
 }
 
 // keyOf returns a function that decrypts a version's root key on demand.

@@ -65,11 +65,13 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 			return err
 		}
 		landing = &linktypes.Landing{
-			Incoming: isIncoming(tx, &decision.Grant),
-			Sender:   sender,
-			Sent:     decision.Sent,
-			Expires:  linkExpiry(decision.Claims, decision.Grant),
-			Limited:  decision.Grant.MaxDownloads > 0,
+			Incoming:    isIncoming(tx, &decision.Grant),
+			Sender:      sender,
+			SenderName:  senderName(tx, &decision.Grant),
+			AllowsReply: acceptsUploads(tx, &decision.Grant),
+			Sent:        decision.Sent,
+			Expires:     linkExpiry(decision.Claims, decision.Grant),
+			Limited:     decision.Grant.MaxDownloads > 0,
 		}
 
 		for _, f := range decision.Files {
@@ -79,6 +81,7 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 			}
 			if served {
 				landing.Files = append(landing.Files, file)
+				l.recordView(r, &authz.Decision{Grant: decision.Grant, File: f})
 			}
 		}
 
@@ -213,27 +216,46 @@ func (l Library) checkFresh() error {
 	return nil
 }
 
-// decide authorises a request for a file. The recipient's address may be verified by a proof, or by a claim for that
-// file.
+// credentials returns a request with the addresses and the passwords that the client's cookies show.
+func (l Library) credentials(r linktypes.Request) authz.Request {
+	verified, _ := l.verifiedAddresses(r)
+	return authz.Request{
+		Token:         r.Token,
+		Root:          RootOf(r.CID),
+		Name:          r.Name,
+		Proven:        verified,
+		KnowsPassword: func(g *authz.Grant) bool { return l.isUnlocked(r, g) },
+	}
+}
+
+// decide authorises a request for a file. A claim for that file stands in for the client's cookies.
 func (l Library) decide(tx *replication.Tx, r linktypes.Request) (authz.Decision, error) {
 	if err := checkLinksOpen(tx); err != nil {
 		return authz.Decision{}, err
 	}
-
-	req := authz.Request{Token: r.Token, Root: RootOf(r.CID), Name: r.Name}
+	req := l.credentials(r)
 	now := l.Core.Cluster.LinkTime()
-	req.Proven, _ = l.verifiedAddresses(r)
 	d, err := authz.Decide(tx, l.Core.Cluster.SigningKeys, req, now)
-	if !errors.Is(err, authz.ErrNotVerified) {
+	if !errors.Is(err, authz.ErrNotVerified) && !errors.Is(err, authz.ErrPasswordRequired) {
 		return d, err
 	}
 
 	if c, _, ok := l.readClaim(r); ok {
 		req.Proven = []authz.Address{authz.Address(c.Address)}
+		req.KnowsPassword = func(g *authz.Grant) bool { return g.PasswordID() == c.Password }
 		if claimed, err := authz.Decide(tx, l.Core.Cluster.SigningKeys, req, now); err == nil && c.covers(&claimed) {
 			return claimed, nil
 		}
 	}
+	return d, markVerificationRequired(err)
+}
+
+// decideHolder checks a link, its password and its recipient. It does not authorise reading.
+func (l Library) decideHolder(tx *replication.Tx, r linktypes.Request) (authz.Landing, error) {
+	if err := checkLinksOpen(tx); err != nil {
+		return authz.Landing{}, err
+	}
+	d, err := authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, l.credentials(r), l.Core.Cluster.LinkTime())
 	return d, markVerificationRequired(err)
 }
 
@@ -242,8 +264,7 @@ func (l Library) decideLanding(tx *replication.Tx, r linktypes.Request) (authz.L
 	if err := checkLinksOpen(tx); err != nil {
 		return authz.Landing{}, err
 	}
-	verified, _ := l.verifiedAddresses(r)
-	d, err := authz.DecideLanding(tx, l.Core.Cluster.SigningKeys, r.Token, verified, l.Core.Cluster.LinkTime())
+	d, err := authz.DecideListing(tx, l.Core.Cluster.SigningKeys, l.credentials(r), l.Core.Cluster.LinkTime())
 	return d, markVerificationRequired(err)
 }
 
@@ -306,6 +327,11 @@ func chooseVersion(tx *replication.Tx, r linktypes.Request, decision *authz.Deci
 		return versionChoice{}, err
 	}
 
+	// A reused link may have been handed out after the file was redacted, so it does not offer its first version.
+	if decision.Grant.Reusable && decision.MayNewest && !newest.Root.Equals(sentRoot) {
+		decision.MaySent = false
+	}
+
 	// MayNewest and MaySent say which versions the link permits. follows is false if the sender has lost access to
 	// newer ones.
 	version := newest
@@ -333,6 +359,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 	if err != nil {
 		return nil, err
 	}
+	l.recordView(r, &decision)
 	if decision.File.Mode == authz.Folder {
 		return l.resolveFolder(tx, r, &decision)
 	}
@@ -362,25 +389,28 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 	limit := int(decision.Grant.MaxDownloads)
 	downloadClaim, _, hasDownloadClaim := l.readClaim(r)
 	return &linktypes.Opened{
-		Limited:   limit > 0,
-		Left:      max(0, limit-int(authz.DownloadsUsed(tx, decision.Grant.ID, decision.File.File))),
-		Claimed:   hasDownloadClaim && downloadClaim.covers(&decision),
-		PassOn:    decision.Claims.PassOn, // the link may be reshared
-		Message:   offersOriginal,
-		Name:      decision.File.Name,
-		MediaType: version.MediaType,
-		Size:      version.Size,
-		Root:      version.Root.String(),
-		AsSent:    choice.isAsSent,
-		Newest:    choice.isNewest,
-		Pinned:    choice.pinned,
-		Withdrawn: !decision.MaySent,
-		Incoming:  isIncoming(tx, &decision.Grant),
-		Sender:    sender,
-		Sent:      decision.Sent,
-		Expires:   linkExpiry(decision.Claims, decision.Grant),
-		Modified:  version.Created,
-		RootKey:   func() ([32]byte, error) { return key, nil },
+		Limited:     limit > 0,
+		Left:        max(0, limit-int(authz.DownloadsUsed(tx, decision.Grant.ID, decision.File.File))),
+		Claimed:     hasDownloadClaim && downloadClaim.covers(&decision),
+		PassOn:      decision.Claims.PassOn, // the link may be reshared
+		Message:     offersOriginal,
+		Siblings:    len(decision.Grant.Files) > 1,
+		Name:        decision.File.Name,
+		MediaType:   version.MediaType,
+		Size:        version.Size,
+		Root:        version.Root.String(),
+		AsSent:      choice.isAsSent,
+		Newest:      choice.isNewest,
+		Pinned:      choice.pinned,
+		Withdrawn:   !decision.MaySent,
+		Incoming:    isIncoming(tx, &decision.Grant),
+		Sender:      sender,
+		SenderName:  senderName(tx, &decision.Grant),
+		AllowsReply: acceptsUploads(tx, &decision.Grant),
+		Sent:        decision.Sent,
+		Expires:     linkExpiry(decision.Claims, decision.Grant),
+		Modified:    version.Created,
+		RootKey:     func() ([32]byte, error) { return key, nil },
 		Content: func(ctx context.Context) (io.ReadSeekCloser, error) {
 			return l.Core.Blobs.Open(ctx, version.Root, key)
 		},

@@ -30,6 +30,9 @@ type Links struct {
 
 	// Origin returns the base URL of links.
 	Origin func() *url.URL
+	// App returns the base URL of the web app.
+	App       func() *url.URL
+	Passwords Passwords
 	// Backups returns the backups that may still contain a deleted file.
 	Backups func(tx *replication.Tx, b drive.Deletion, now time.Time) ([]apitypes.ReceiptBackup, error)
 

@@ -1,9 +1,11 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,6 +46,18 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		PassOn:       t.PassOn, // recipients may reshare the link
 		maxDownloads: uint32(max(t.Downloads, 0)),
 		followNewest: t.Newest,
+		noExpiry:     t.NoExpiry,
+		password:     t.Password,
+		notify:       t.Notify,
+		reusable:     t.Reuse,
+		fileRequest:  t.FileRequest,
+		title:        strings.TrimSpace(t.Title),
+	}
+	if t.AllowReply || t.FileRequest {
+		terms.uploadLimit = cmp.Or(t.UploadLimit, apitypes.DefaultUploadLimit)
+	}
+	if err := checkCombination(t); err != nil {
+		return terms, 0, err
 	}
 	if t.Downloads < 0 {
 		return terms, 0, errhint.Add(fmt.Errorf("invalid download limit %d", t.Downloads),
@@ -65,6 +79,21 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		mode = authz.Pinned
 	}
 	return terms, mode, nil
+}
+
+// checkCombination rejects options that would be ignored.
+func checkCombination(t apitypes.Terms) error {
+	switch {
+	case t.Reuse && !reflect.DeepEqual(t, apitypes.Terms{Reuse: true}):
+		return errors.New("a reused link keeps its own settings, so no other options can be given")
+	case t.NoExpiry && t.Expires != 0:
+		return errors.New("a link cannot both have an expiry and never expire")
+	case t.UploadLimit < 0 || t.UploadLimit > 0 && !t.AllowReply && !t.FileRequest:
+		return errors.New("an upload limit must be positive, and needs a file request or a link that allows replies")
+	case t.Title != "" && !t.FileRequest:
+		return errors.New("only a file request has a title")
+	}
+	return nil
 }
 
 // Share creates links to an existing file or folder, or posts one to a chat if r.ShareTo is set.
@@ -94,6 +123,12 @@ func (a Admin) Share(ctx context.Context, r apitypes.ShareRequest) (apitypes.Sha
 		return apitypes.ShareResponse{}, err
 	}
 
+	if r.Terms.Reuse {
+		existing, err := a.Core.reusableLink(ctx, account, id)
+		if err != nil || existing.Link != "" {
+			return apitypes.ShareResponse{File: string(id), Links: []apitypes.SharedLink{existing}}, err
+		}
+	}
 	links, err := a.Core.Share(ctx, Sharing{
 		Mode: mode, Terms: terms, sessionCheck: a.Session, Files: []File{{existingID: id}},
 		Sending: authz.Sending{
@@ -111,7 +146,12 @@ func (a Admin) Share(ctx context.Context, r apitypes.ShareRequest) (apitypes.Sha
 
 func (s Shared) apiLinks() (links []apitypes.SharedLink) {
 	for _, link := range s.allLinks {
-		links = append(links, apitypes.SharedLink{Link: link.Files[0], To: string(link.to)})
+		links = append(links, apitypes.SharedLink{
+			Link:    link.Files[0],
+			To:      string(link.to),
+			ID:      link.Grant.String(),
+			Expires: link.Expires,
+		})
 	}
 	return links
 }
@@ -227,6 +267,18 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		State:   "open",
 		To:      []string{},
 		Proof:   len(g.Recipients) > 0,
+
+		Password:    g.Password != "",
+		Locked:      g.Password == authz.LockedPassword,
+		Notify:      g.Notify,
+		MaxExpiry:   g.TokenExpiry(),
+		FileRequest: g.UploadOnly,
+		UploadLimit: g.MaxUploadBytes,
+	}
+	if g.MaxUploadBytes > 0 {
+		usage := authz.LoadUploadUsage(tx, g.ID)
+		status.UploadedFiles = usage.Finished
+		status.UploadedBytes = usage.Bytes
 	}
 
 	// The sent-message record (authz.Sending) has the Message-ID and the recipients.
@@ -338,6 +390,8 @@ func describeFile(
 			OpenedAt:   u.OpenedLast,
 			Downloaded: int(u.Downloads),
 			Fetched:    int(u.Fetched),
+			Viewed:     int(u.Viewed),
+			ViewedAt:   u.ViewedLast,
 		}
 		if !u.DownloadLast.IsZero() {
 			use.At = &u.DownloadLast

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -101,8 +102,16 @@ func (p Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.S
 	}
 
 	language := p.Core.Mailboxes.LanguageOf(sharing.Sending.Account)
+	accent := orgsettings.Source{Ledger: p.Core.Cluster.Ledger}.Brand().Accent
 	toMailLinks := func(l Issued) mailgw.Links {
-		return mailgw.Links{Landing: l.Landing, Files: l.Files, Grant: l.Grant, Lang: language}
+		return mailgw.Links{
+			Landing: l.Landing,
+			Files:   l.Files,
+			Grant:   l.Grant,
+			Lang:    language,
+			Expires: l.Expires,
+			Accent:  accent,
+		}
 	}
 	if !s.Each {
 		return toMailLinks(links.allLinks[0]), nil
@@ -133,7 +142,7 @@ func (p Publisher) newSharing(ctx context.Context, s mailgw.Sending) (Sharing, e
 	}
 
 	account := authz.AccountID(s.Sender.Account)
-	sharing := Sharing{Mode: authz.Following, To: to}
+	sharing := Sharing{Mode: authz.Following, To: to, Terms: Terms{origin: outgoingMail}}
 	if s.Pinned { // the links serve the version that was sent, not the newest
 		sharing.Mode = authz.Pinned
 	}
@@ -144,6 +153,7 @@ func (p Publisher) newSharing(ctx context.Context, s mailgw.Sending) (Sharing, e
 		}
 		// Restrict the links, because a reply would quote them to outsiders.
 		sharing.Terms = p.Core.incomingTerms(ctx, account, sender)
+		sharing.Terms.origin = incomingMail
 	}
 
 	sharing.Sending = authz.Sending{
@@ -155,8 +165,8 @@ func (p Publisher) newSharing(ctx context.Context, s mailgw.Sending) (Sharing, e
 		Created:   p.Core.Cluster.Now(),
 	}
 	sharing.Terms.Expires = s.Expires
-	if s.Each { // each recipient gets their own link
-		sharing.Terms.Each = true
+	sharing.Terms.Each = s.Each // each recipient gets their own link
+	if s.Each || !s.Incoming {
 		for _, text := range s.Recipients {
 			sharing.Terms.To = append(sharing.Terms.To, authz.Address(auditlog.PersonAddress(text)))
 		}

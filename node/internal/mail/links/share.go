@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -56,7 +58,7 @@ type Shared struct {
 // Share commits the files, versions, replica records, sent-message record and grants in one transaction. The links are
 // valid from that commit on, but nobody has them until Share returns.
 func (l *Links) Share(ctx context.Context, s Sharing) (result Shared, err error) {
-	if err := s.Terms.check(ctx, l, s.Sending); err != nil {
+	if err := s.Terms.prepare(ctx, l, s.Sending); err != nil {
 		return result, err
 	}
 	if s.To == nil && len(s.Terms.To) > 0 {
@@ -187,6 +189,9 @@ func (l *Links) shareOnce(ctx context.Context, s Sharing) (Shared, error) {
 
 	for i := range links {
 		links[i].setURLs(l, roots, names)
+		if s.Terms.fileRequest {
+			links[i].Files[0] = linktypes.UploadURL(l.Origin(), links[i].Token)
+		}
 	}
 	result.Issued = links[0]
 	return result, nil
@@ -233,6 +238,9 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 		return grantedEntry{}, err
 	}
 
+	if s.Terms.fileRequest {
+		return grantedEntry{}, errors.New("a file request needs a folder, not a file")
+	}
 	mode := s.Mode
 	if file.Account != s.Sending.Account { // it must be in one of the sender's shared folders
 		if drivetree.RightOf(tx, s.Sending.Account, file.Account) == 0 {

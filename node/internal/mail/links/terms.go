@@ -9,6 +9,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
 )
 
 // Terms are the options of new links. The zero value creates one link that anyone can use and that never expires.
@@ -21,6 +23,50 @@ type Terms struct {
 	Expires      time.Time
 	maxDownloads uint32 // download limit per file; 0: unlimited
 	followNewest bool   // serve later versions even of a file in a shared folder
+
+	origin   origin
+	noExpiry bool   // the default expiry does not apply
+	password string // as it was entered
+	notify   bool
+	reusable bool
+
+	uploadLimit int64 // bytes; 0: the link accepts no uploads
+	fileRequest bool
+	title       string // of a file request
+
+	passwordHash string // set by prepare
+}
+
+// An origin is the way in which a link is created.
+type origin int
+
+const (
+	userRequest  origin = iota
+	outgoingMail        // by the mail gateway
+	incomingMail        // for the organisation's own user, so the sharing policy does not apply
+)
+
+var errAlreadyExpired = errhint.Add(errors.New("the link would already have expired"), "choose an expiry in the future")
+
+// newGrant returns a grant without files, recipients or a token.
+func (t Terms) newGrant(created time.Time) authz.Grant {
+	g := authz.Grant{
+		ID:             authz.NewGrantID(),
+		Created:        created,
+		Expires:        t.Expires,
+		MaxDownloads:   t.maxDownloads,
+		Password:       t.passwordHash,
+		Notify:         t.notify,
+		Reusable:       t.reusable,
+		MaxUploadBytes: t.uploadLimit,
+		UploadOnly:     t.fileRequest,
+	}
+	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
+	// derived from it offline, and the expiry of mail is the operator's decision.
+	if !t.Expires.IsZero() && !t.PassOn && t.origin == userRequest {
+		g.Revision = 1
+	}
+	return g
 }
 
 // Issued is a new link: its grant (the record that authorises it), its token, and the URLs of its landing page and
@@ -31,6 +77,7 @@ type Issued struct {
 	Token   authz.Token
 	Landing string
 	Files   []string
+	Expires time.Time // zero: never
 }
 
 // grants creates the grants and tokens that the terms call for. The caller adds the files.
@@ -43,7 +90,7 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer) ([]authz.Grant, []Is
 	var grants []authz.Grant
 	var links []Issued
 	for _, to := range audiences {
-		g := authz.Grant{ID: authz.NewGrantID(), Created: s.Created, Expires: t.Expires, MaxDownloads: t.maxDownloads}
+		g := t.newGrant(s.Created)
 		recipients := t.To
 		if to != "" {
 			g.Given = authz.RecipientHash(g.ID, to) // whose personal link this is
@@ -58,7 +105,7 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer) ([]authz.Grant, []Is
 		token, err := authz.Issue(signer, authz.Claims{
 			Grant:   g.ID,
 			Role:    authz.Receiver,
-			Expires: t.Expires,
+			Expires: g.TokenExpiry(),
 			PassOn:  t.PassOn,
 		})
 		if err != nil {
@@ -66,9 +113,35 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer) ([]authz.Grant, []Is
 		}
 		g.TokenHash = token.Hash()
 		grants = append(grants, g)
-		links = append(links, Issued{Grant: g.ID, to: to, Token: token})
+		links = append(links, Issued{Grant: g.ID, to: to, Token: token, Expires: g.Expires})
 	}
 	return grants, links, nil
+}
+
+// prepare applies the sharing policy, checks the result, and hashes the password. It is idempotent.
+func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
+	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		if t.password != "" || t.notify || t.uploadLimit > 0 {
+			if err := records.RequireLinkSettings(tx); err != nil {
+				return err
+			}
+		}
+		policy, err := policyFor(tx, s.Account)
+		if err != nil || t.origin == incomingMail {
+			return err
+		}
+		return t.applyPolicy(policy, s.Created)
+	})
+	if err != nil {
+		return err
+	}
+	if err := t.check(ctx, l, s); err != nil {
+		return err
+	}
+	if t.password != "" && t.passwordHash == "" {
+		t.passwordHash, err = l.Passwords.HashLinkPassword(ctx, t.password)
+	}
+	return err
 }
 
 // check rejects terms under which nobody could open the link.
@@ -82,7 +155,12 @@ func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 			"omit either --verify-email or --allow-reshare")
 	}
 	if !t.Expires.IsZero() && !t.Expires.After(s.Created) {
-		return errhint.Add(errors.New("the link would already have expired"), "choose an expiry in the future, such as 30d")
+		return errAlreadyExpired
+	}
+	if t.notify {
+		if _, _, err := l.Mailboxes.MailboxForCodes(ctx, s.Account, s.From); err != nil {
+			return &errhint.Summary{Text: "you cannot be notified, because no mail server is set up for your address", Err: err}
+		}
 	}
 	if t.Proof && !t.viaLogin {
 		_, _, err := l.Mailboxes.MailboxForCodes(ctx, s.Account, s.From)

@@ -82,9 +82,13 @@ func (l *Links) flushUsage(ctx context.Context) {
 		if len(batch) == 0 {
 			return
 		}
+		now := l.Cluster.Now()
 		err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			for k, uses := range batch {
 				if err := authz.AddUses(tx, k.grant, k.file, uses...); err != nil {
+					return err
+				}
+				if err := queueDownloadNotice(tx, k, uses, now); err != nil {
 					return err
 				}
 			}

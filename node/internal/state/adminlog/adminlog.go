@@ -34,6 +34,9 @@ const (
 	ProviderChanged    = "provider.changed"
 	ChatChanged        = "chat.changed" // a chat service that links are posted to
 	LinkRevoked        = "link.revoked"
+	LinkChanged        = "link.changed"
+	PolicyChanged      = "policy.changed" // the sharing policy
+	BrandingChanged    = "branding.changed"
 	FileDeleted        = "file.deleted"
 	GroupChanged       = "group.changed"
 	HoldChanged        = "hold.changed"  // a legal hold was placed or released

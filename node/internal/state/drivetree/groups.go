@@ -257,3 +257,9 @@ func RemoveDirectRight(tx authz.ReadWriter, drive, account authz.AccountID, acto
 	member.Own = 0
 	return addOrUpdateMember(tx, drive, member, actor)
 }
+
+// IsInGroup reports whether an account is a member of a group.
+func IsInGroup(tx authz.Reader, name string, account authz.AccountID) bool {
+	_, ok := tx.Get(groupAccountKey(name, account))
+	return ok
+}

@@ -1,0 +1,66 @@
+package apitypes
+
+import (
+	"errors"
+)
+
+// ErrPolicy means that a link's options violate the organisation's sharing policy (status 422).
+var ErrPolicy = errors.New("the organisation's sharing policy does not allow this link")
+
+// ErrUpgradePending means that a feature cannot be used until all nodes run a release that has it (status 422).
+var ErrUpgradePending = errors.New("this feature is not available until all nodes have been upgraded")
+
+// A Protection is what a sharing policy requires of every link.
+type Protection string
+
+// The values of a Protection. They are stored in the ledger.
+const (
+	ProtectionNone         Protection = "none"
+	ProtectionVerification Protection = "verification"
+	ProtectionPassword     Protection = "password"
+	ProtectionEither       Protection = "either"
+)
+
+// The values of Settings.PublicLinks. PublicLinksGroup is followed by the name of a group.
+const (
+	PublicLinksEveryone = "everyone"
+	PublicLinksNobody   = "nobody"
+	PublicLinksGroup    = "group:"
+)
+
+// Settings are the organisation's sharing policy and branding.
+type Settings struct {
+	DefaultExpiryDays int        `json:"default_expiry_days"` // 0: links do not expire by default
+	MaxExpiryDays     int        `json:"max_expiry_days"`     // 0: no limit
+	Require           Protection `json:"require"`             // none, verification, password or either
+	// who may create links without email verification: everyone, nobody or group:NAME
+	PublicLinks       string `json:"public_links"`
+	SuggestColleagues bool   `json:"suggest_colleagues"` // users can search for colleagues by name
+
+	DisplayName  string `json:"display_name"`  // empty: the name from the configuration
+	AccentColour string `json:"accent_colour"` // #rrggbb; empty: the default
+	HasLogo      bool   `json:"has_logo"`
+}
+
+// A SettingsChange changes the Settings whose fields are present.
+type SettingsChange struct {
+	DefaultExpiryDays *int        `json:"default_expiry_days,omitempty"`
+	MaxExpiryDays     *int        `json:"max_expiry_days,omitempty"`
+	Require           *Protection `json:"require,omitempty"`
+	PublicLinks       *string     `json:"public_links,omitempty"`
+	SuggestColleagues *bool       `json:"suggest_colleagues,omitempty"`
+
+	DisplayName  *string `json:"display_name,omitempty"`
+	AccentColour *string `json:"accent_colour,omitempty"`
+	Logo         []byte  `json:"logo,omitempty"` // a PNG, JPEG, GIF or WebP image
+	RemoveLogo   bool    `json:"remove_logo,omitempty"`
+}
+
+// LinkPolicy is the sharing policy as it applies to one user.
+type LinkPolicy struct {
+	DefaultExpiryDays   int  `json:"default_expiry_days"` // 0: links do not expire by default
+	MaxExpiryDays       int  `json:"max_expiry_days"`     // 0: no limit
+	RequireVerification bool `json:"require_verification"`
+	RequirePassword     bool `json:"require_password"`
+	RequireEither       bool `json:"require_either"` // email verification or a password
+}

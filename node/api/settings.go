@@ -1,0 +1,55 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// SettingsAdmin manages the organisation's sharing policy and branding. A node implements it in addition to Admin.
+type SettingsAdmin interface {
+	Settings(ctx context.Context) (Settings, error)
+	ChangeSettings(ctx context.Context, change SettingsChange) (Settings, error)
+}
+
+// SettingsService is like SettingsAdmin, for a user with the administrator role. If a RoleService also implements it,
+// /api/v1/settings is served.
+type SettingsService interface {
+	Settings(ctx context.Context) (Settings, error)
+	ChangeSettings(ctx context.Context, caller session.Caller, change SettingsChange) (Settings, error)
+}
+
+// Settings returns the organisation's sharing policy and branding.
+func (c *Client) Settings(ctx context.Context) (Settings, error) {
+	return callSettings.invoke(ctx, c, struct{}{})
+}
+
+// ChangeSettings changes the organisation's sharing policy or branding.
+func (c *Client) ChangeSettings(ctx context.Context, change SettingsChange) (Settings, error) {
+	return callChangeSettings.invoke(ctx, c, change)
+}
+
+func (s *userServer) settingsRoutes(service SettingsService) map[string]route {
+	return map[string]route{
+		"GET /api/v1/settings": {
+			right: right{authz.List, authz.Nodes},
+			handle: func(w http.ResponseWriter, r *http.Request, _ session.Caller) error {
+				result, err := service.Settings(r.Context())
+				return s.writeJSON(w, result, err)
+			},
+		},
+		"PATCH /api/v1/settings": {
+			right: right{authz.Change, authz.Nodes},
+			handle: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+				var change SettingsChange
+				if err := decode(w, r, &change); err != nil {
+					return err
+				}
+				result, err := service.ChangeSettings(r.Context(), c, change)
+				return s.writeJSON(w, result, err)
+			},
+		},
+	}
+}

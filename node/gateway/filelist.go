@@ -1,0 +1,73 @@
+package gateway
+
+import (
+	"slices"
+
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/node/internal/drive/preview"
+	"github.com/valise-mail/valise/node/web"
+)
+
+// A fileList is the list on the page of a folder or a message.
+type fileList struct {
+	Rows    []fileRow
+	ClickID string // random; lets repeated clicks on this page count as one download
+
+	lang   web.Lang
+	kinds  preview.Kinds
+	images int
+}
+
+// A fileRow is a file or folder in a fileList.
+type fileRow struct {
+	Name, Size string
+	Kind       string // label for the file's extension
+	Page       string // path of the entry's own page
+	Thumbnail  string
+	Folder     bool
+}
+
+func (g *Gateway) newFileList(lang web.Lang, limited bool) *fileList {
+	return &fileList{ClickID: newClickID(limited), lang: lang, kinds: g.previewKinds(limited)}
+}
+
+func (list *fileList) add(e FolderEntry, page string) {
+	row := fileRow{Name: web.Printable(e.Name), Size: list.lang.T("recipient.folder.label"), Page: page, Folder: e.Folder}
+	if !e.Folder {
+		row.Kind = extensionLabel(e.Name)
+		row.Size = list.lang.Size(e.Size)
+		row.Thumbnail = thumbnailURL(list.kinds, e.Name, page)
+	}
+	if row.Thumbnail != "" && row.Kind != "PDF" {
+		list.images++
+	}
+	list.Rows = append(list.Rows, row)
+}
+
+// IsGallery reports whether the list has mostly images, and is shown as a grid.
+func (list *fileList) IsGallery() bool { return list.images > 1 && 2*list.images >= len(list.Rows) }
+
+// compareEntries sorts folders first, and then by name.
+func compareEntries(a, b FolderEntry) int {
+	switch {
+	case a.Folder == b.Folder:
+		return filename.Compare(a.Name, b.Name)
+	case a.Folder:
+		return -1
+	}
+	return 1
+}
+
+func sortedEntries(entries []FolderEntry) []FolderEntry {
+	return slices.SortedStableFunc(slices.Values(entries), compareEntries)
+}
+
+func entryOf(f LandingFile) FolderEntry {
+	return FolderEntry{Name: f.Name, Folder: f.Folder, Size: f.Size}
+}
+
+func sortedByName(files []LandingFile) []LandingFile {
+	return slices.SortedStableFunc(slices.Values(files), func(a, b LandingFile) int {
+		return compareEntries(entryOf(a), entryOf(b))
+	})
+}

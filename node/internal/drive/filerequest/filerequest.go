@@ -1,0 +1,199 @@
+// Package filerequest receives the files that outsiders upload through a link, for a file request or as a reply.
+//
+// An outsider uses the drive's resumable uploads on behalf of the link's owner, so files are scanned and count against the
+// quota like any other. This package makes sure that the outsider learns nothing about the drive. It chooses the
+// destination, hides the name that a file ends up with, and replaces the text of every error.
+package filerequest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"path"
+	"strings"
+	"time"
+
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/mail/links"
+)
+
+// Limits of the uploader's name and the file's name in bytes, which leave space for a number.
+const maxLabel, maxName = 64, 170
+
+// A Receiver implements gateway.Uploads. It is safe for concurrent use.
+type Receiver struct {
+	folders   *folders.Folders
+	library   links.Library
+	limits    *limits
+	resumable http.Handler
+}
+
+// New returns a Receiver that stores files with f.
+func New(f *folders.Folders) *Receiver {
+	r := &Receiver{folders: f, library: links.Library{Core: f.Links}, limits: newLimits()}
+	r.resumable = api.LinkUploadHandler("/u/{token}/files", r, r.authenticate)
+	return r
+}
+
+// A visitor is what an outsider has presented. It travels in the context, since api.Uploads has no place for it.
+type visitor struct {
+	request linktypes.Request
+	name    string
+}
+
+type visitorKey struct{}
+
+func (r *Receiver) authorise(ctx context.Context) (links.UploadAccess, error) {
+	v, _ := ctx.Value(visitorKey{}).(visitor)
+	access, err := r.library.AuthoriseUpload(ctx, v.request)
+	// Only a verified address appears with an "@", so that an uploader cannot pose as a recipient.
+	access.Uploader = cmp.Or(access.Uploader, strings.ReplaceAll(strings.TrimSpace(norm.NFKC.String(v.name)), "@", " at "))
+	return access, err
+}
+
+func (r *Receiver) authenticate(req *http.Request) (authtypes.Caller, error) {
+	access, err := r.authorise(req.Context())
+	return access.Caller, r.publicError(req.Context(), err)
+}
+
+// Describe authorises a request for the upload page.
+func (r *Receiver) Describe(ctx context.Context, request linktypes.Request) (linktypes.UploadLink, error) {
+	access, err := r.library.AuthoriseUpload(ctx, request)
+	return access.UploadLink, err
+}
+
+// ServeResumable handles a request of a resumable upload. The query parameter "from" is the uploader's name.
+func (r *Receiver) ServeResumable(w http.ResponseWriter, req *http.Request, request linktypes.Request) {
+	ctx := context.WithValue(req.Context(), visitorKey{}, visitor{request: request, name: req.URL.Query().Get("from")})
+	r.resumable.ServeHTTP(w, req.WithContext(ctx))
+}
+
+// Store receives a file of unknown size in one request.
+func (r *Receiver) Store(ctx context.Context, request linktypes.Request, from, name string, content io.Reader) error {
+	ctx = context.WithValue(ctx, visitorKey{}, visitor{request: request, name: from})
+	access, err := r.authorise(ctx)
+	if err != nil {
+		return r.publicError(ctx, err)
+	}
+	state, err := r.BeginUpload(ctx, access.Caller, apitypes.UploadRequest{StoreRequest: apitypes.StoreRequest{Path: name}, Size: -1})
+	if err != nil {
+		return err
+	}
+
+	recheck := checkAtEnd(func() error {
+		_, err := r.authorise(ctx)
+		return err
+	})
+	body := apitypes.UploadBody{Reader: io.MultiReader(content, recheck), Stop: func() {}}
+	_, err = r.Append(ctx, access.Caller, apitypes.UploadPart{ID: state.ID, Size: -1, Last: true}, body)
+	if err != nil {
+		r.discard(ctx, access.Caller, state.ID) // nobody can resume it
+	}
+	return err
+}
+
+// checkAtEnd is an empty reader that fails if the function does.
+type checkAtEnd func() error
+
+func (check checkAtEnd) Read([]byte) (int, error) { return 0, cmp.Or(check(), io.EOF) }
+
+// BeginUpload implements api.Uploads. It ignores the request's folder, preconditions and attributes.
+func (r *Receiver) BeginUpload(
+	ctx context.Context, caller authtypes.Caller, request apitypes.UploadRequest,
+) (state apitypes.UploadState, err error) {
+	defer func() { err = r.publicError(ctx, err) }()
+	access, err := r.authorise(ctx)
+	if err != nil {
+		return state, err
+	}
+	if access.Full {
+		return state, errNoSpace
+	}
+	if err := r.limits.start(ctx, caller.Link); err != nil {
+		return state, err
+	}
+	if access.Folder == "" {
+		access.Folder, err = r.folders.RepliesFolder(ctx, caller)
+		if err != nil {
+			return state, err
+		}
+	}
+	request.StoreRequest = apitypes.StoreRequest{In: string(access.Folder), Path: storedName(access.Uploader, request.Path)}
+	request.Note = ""
+	return r.folders.BeginUpload(ctx, caller, request)
+}
+
+// storedName returns a valid file name that starts with the uploader's name, if there is one. The file is never hidden,
+// because such files configure programs on the computers that sync the folder.
+func storedName(uploader, name string) string {
+	name = authz.CleanName(name)
+	if extension := textinput.Truncate(path.Ext(name), 16); len(name) > maxName {
+		name = textinput.Truncate(name, maxName-len(extension)) + extension
+	}
+	if uploader != "" {
+		uploader = authz.CleanName(strings.NewReplacer("/", "_", `\`, "_").Replace(uploader))
+		name = textinput.Truncate(uploader, maxLabel) + " - " + name
+	}
+	if strings.HasPrefix(name, ".") {
+		name = "_" + name
+	}
+	return name
+}
+
+// UploadState implements api.Uploads. It needs a slot, because it finishes an upload that has all its bytes.
+func (r *Receiver) UploadState(ctx context.Context, caller authtypes.Caller, id string) (apitypes.UploadState, error) {
+	return r.transfer(ctx, caller, id, func() (apitypes.UploadState, error) { return r.folders.UploadState(ctx, caller, id) })
+}
+
+// Append implements api.Uploads.
+func (r *Receiver) Append(
+	ctx context.Context, caller authtypes.Caller, part apitypes.UploadPart, content apitypes.UploadBody,
+) (apitypes.UploadState, error) {
+	return r.transfer(ctx, caller, part.ID, func() (apitypes.UploadState, error) {
+		return r.folders.Append(ctx, caller, part, content)
+	})
+}
+
+// transfer runs one step of an upload within the limits, and removes what the outsider must not see from its result.
+func (r *Receiver) transfer(
+	ctx context.Context, caller authtypes.Caller, id string, step func() (apitypes.UploadState, error),
+) (apitypes.UploadState, error) {
+	if !r.limits.acquire(caller.Link) {
+		return apitypes.UploadState{}, errBusy
+	}
+	defer r.limits.release(caller.Link)
+
+	state, err := step()
+	if err == nil && state.Offset == state.Size {
+		state.Entry = &apitypes.DriveEntry{Size: state.Size}
+	} else {
+		state.Entry = nil
+	}
+	err = r.publicError(ctx, err)
+	if errors.Is(err, linktypes.ErrUploadRejected) || errors.Is(err, errNoSpace) {
+		r.discard(ctx, caller, id)
+	}
+	return state, err
+}
+
+// CancelUpload implements api.Uploads.
+func (r *Receiver) CancelUpload(ctx context.Context, caller authtypes.Caller, id string) error {
+	return r.publicError(ctx, r.folders.CancelUpload(ctx, caller, id))
+}
+
+// discard frees the space of a failed upload. If that fails, the upload expires later.
+func (r *Receiver) discard(ctx context.Context, caller authtypes.Caller, id string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	_ = r.folders.CancelUpload(ctx, caller, id)
+}

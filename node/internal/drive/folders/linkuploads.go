@@ -1,0 +1,78 @@
+package folders
+
+import (
+	"context"
+	"errors"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+)
+
+// This file has what is specific to files that outsiders upload through a link.
+
+// checkLinkLimit refuses an upload whose declared size exceeds what is left of its link's limit, if it has a link.
+func checkLinkLimit(tx authz.Reader, upload drive.Incoming) error {
+	if upload.Link == (authz.GrantID{}) {
+		return nil
+	}
+	g, err := authz.LoadGrant(tx, upload.Link)
+	if err == nil && upload.Size-upload.Held > g.MaxUploadBytes-authz.LoadUploadUsage(tx, g.ID).Bytes {
+		err = apitypes.ErrTooLarge
+	}
+	return err
+}
+
+// auditUpload logs a finished upload.
+func (f *Folders) auditUpload(v *newVersion) {
+	content := v.uploaded.Content
+	if !v.caller.IsOutsider() {
+		f.AuditLog.RecordVersion(v.action, v.caller.Account, authz.FileID(v.entry.ID), content)
+		return
+	}
+	f.AuditLog.Record(audit.Event{
+		Act:     adminlog.FileReceived,
+		Account: string(v.caller.Account),
+		Grant:   v.caller.Link[:],
+		Files:   []string{v.entry.ID},
+		Content: content.Root.Bytes(),
+		Bytes:   content.Size,
+	})
+}
+
+const (
+	repliesName       = "Replies"
+	maxRepliesFolders = 100
+)
+
+// RepliesFolder returns the folder for the files that recipients send back to the caller, and creates it if necessary. It
+// skips a folder of that name that is shared or has a link, because replies are only meant for the caller.
+func (f *Folders) RepliesFolder(ctx context.Context, caller authtypes.Caller) (id authz.FileID, err error) {
+	caller.Scope = authz.Editing
+	err = f.Update(ctx, caller, func(tx *Tx) error {
+		for n := 1; n <= maxRepliesFolders; n++ {
+			name := filename.Numbered(repliesName, n)
+			e, err := drivetree.Child(tx, caller.Account, drivetree.Top, name)
+			if errors.Is(err, drivetree.ErrNotFound) {
+				created, err := tx.Step(apitypes.DriveStep{Make: name})
+				id = authz.FileID(created.ID)
+				return err
+			}
+			if err != nil {
+				return err
+			}
+			grants, err := activeGrants(tx, caller.Account, e.ID, tx.Now)
+			if err != nil || e.Folder && e.Shared == "" && len(grants) == 0 {
+				id = e.ID
+				return err
+			}
+		}
+		return drivetree.ErrNameTaken
+	})
+	return id, err
+}

@@ -1,0 +1,287 @@
+package links
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// This file lets the owner of a link copy it again and change its settings.
+
+// Link describes one of the caller's links, with its URL if that can be shown again.
+func (s UserService) Link(ctx context.Context, caller authtypes.Caller, link string) (details apitypes.LinkDetails, err error) {
+	id, err := s.GrantNamed(link)
+	if err != nil {
+		return details, errhint.As(err, apitypes.ErrNotFound)
+	}
+	err = s.Core.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) error {
+		g, err := ownGrant(tx, caller.Account, id)
+		if err != nil {
+			return err
+		}
+		details.LinkStatus, err = StatusOf(tx, &g, s.Core.Cluster.Now())
+		details.Editable = checkEditable(tx, &g) == nil
+		if details.Editable {
+			details.URL = s.Core.urlOf(&g)
+		}
+		return err
+	})
+	return details, APIError(err)
+}
+
+func ownGrant(tx authz.Reader, account authz.AccountID, id authz.GrantID) (authz.Grant, error) {
+	g, err := authz.LoadGrant(tx, id)
+	if errors.Is(err, authz.ErrNotFound) || err == nil && g.Account != account {
+		return authz.Grant{}, fmt.Errorf("link %s: %w", id, authz.ErrNotFound)
+	}
+	return g, err
+}
+
+// checkEditable fails unless the owner could still share all of a link's files. Otherwise, a former member of a shared
+// folder could read its files through their old links, or extend those.
+func checkEditable(tx authz.Reader, g *authz.Grant) error {
+	if !g.RevokedAt.IsZero() {
+		return errhint.Add(errors.New("the link has been revoked"), "create a new link")
+	}
+	for _, f := range g.Files {
+		if f.RevokedAt.IsZero() && !mayShare(tx, g.Account, f) {
+			return errkind.Errorf(apitypes.ErrForbidden, "you can no longer share %q, so you can only revoke this link", f.Name)
+		}
+	}
+	return nil
+}
+
+func mayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
+	if f.Mode == authz.Folder {
+		_, err := shareableFolder(tx, account, f.File)
+		return err == nil
+	}
+	file, _, err := drive.NewestIncludingTrash(tx, f.File)
+	return err == nil && drivetree.RightOf(tx, account, file.Account) > 0
+}
+
+// urlOf returns the URL of a link, or "" if its token cannot be reproduced.
+func (l *Links) urlOf(g *authz.Grant) string {
+	token, ok := l.tokenOf(g)
+	root, err := cid.Cast(g.Files[0].Root)
+	switch {
+	case !ok || err != nil:
+		return ""
+	case g.UploadOnly:
+		return linktypes.UploadURL(l.Origin(), token)
+	case len(g.Files) > 1:
+		return linktypes.LandingURL(l.Origin(), token)
+	}
+	return linktypes.FileURL(l.Origin(), root.String(), token, g.Files[0].Name)
+}
+
+// tokenOf signs a grant's token again, since only its hash is stored. Signatures are deterministic, so that gives the same
+// text. It fails for a reshareable token, which contains a random key.
+func (l *Links) tokenOf(g *authz.Grant) (authz.Token, bool) {
+	claims := authz.Claims{Grant: g.ID, Role: authz.Receiver, Expires: g.TokenExpiry()}
+	_, newest, _ := l.Cluster.Keys.SigningKey()
+	for epoch := newest; epoch > 0; epoch-- {
+		seed, _, err := l.Cluster.Keys.Secret(keyring.Signing, epoch)
+		if err != nil {
+			continue
+		}
+		token, err := authz.Issue(authz.Signer{ID: authz.KeyID(epoch), Key: ed25519.NewKeyFromSeed(seed)}, claims)
+		if err == nil && token.Hash() == g.TokenHash {
+			return token, true
+		}
+	}
+	return "", false
+}
+
+// EditLink changes the settings of one of the caller's links. Its URL stays the same.
+func (s UserService) EditLink(
+	ctx context.Context, caller authtypes.Caller, link string, change apitypes.LinkChange,
+) (apitypes.LinkDetails, error) {
+	if err := s.adminFor(caller).editLink(ctx, caller.Account, link, change); err != nil {
+		return apitypes.LinkDetails{}, APIError(records.WithHint(err))
+	}
+	details, err := s.Link(ctx, caller, link)
+	details.Unheard = s.Core.Cluster.Unresponsive(ctx)
+	return details, err
+}
+
+func (a Admin) editLink(ctx context.Context, account authz.AccountID, link string, change apitypes.LinkChange) error {
+	id, err := a.GrantNamed(link)
+	if err != nil {
+		return errhint.As(err, apitypes.ErrNotFound)
+	}
+	edit := linkEdit{LinkChange: change, now: a.Cluster.Now()}
+	if change.Password != nil && *change.Password != "" {
+		edit.passwordHash, err = a.Core.Passwords.HashLinkPassword(ctx, *change.Password)
+		if err != nil {
+			return err
+		}
+	}
+
+	event := a.NewEvent(adminlog.LinkChanged)
+	err = a.Update(ctx, func(tx *replication.Tx) error {
+		g, err := ownGrant(tx, account, id)
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(records.RequireLinkSettings(tx), checkEditable(tx, &g)); err != nil {
+			return err
+		}
+		settings := edit.apply(g.Settings())
+		if settings == g.Settings() {
+			return nil
+		}
+		if err := edit.check(tx, &g, settings); err != nil {
+			return err
+		}
+		adminlog.Record(tx, event.OfGrant(g).WithDetail("%s", describeEdit(g.Settings(), settings)))
+		return authz.EditGrant(tx, id, settings, g.NextRevision())
+	})
+	if errors.Is(err, authz.ErrNotExtendable) {
+		err = errhint.Add(err, "create a new link instead")
+	}
+	return err
+}
+
+type linkEdit struct {
+	apitypes.LinkChange
+	passwordHash string
+	now          time.Time
+}
+
+func (e linkEdit) apply(s authz.LinkSettings) authz.LinkSettings {
+	if e.NoExpiry || !e.Expires.IsZero() {
+		s.Expires = e.Expires.UTC().Truncate(time.Second)
+	}
+	if e.Password != nil {
+		s.Password = e.passwordHash
+	}
+	if e.Downloads != nil {
+		s.MaxDownloads = *e.Downloads
+	}
+	if e.Notify != nil {
+		s.Notify = *e.Notify
+	}
+	if e.AllowReply != nil {
+		s.MaxUploadBytes = cmp.Or(s.MaxUploadBytes, apitypes.DefaultUploadLimit)
+		if !*e.AllowReply {
+			s.MaxUploadBytes = 0
+		}
+	}
+	if e.UploadLimit > 0 && s.MaxUploadBytes > 0 {
+		s.MaxUploadBytes = e.UploadLimit
+	}
+	return s
+}
+
+// check validates the new settings of a grant. A link that predates the sharing policy can always be restricted further.
+func (e linkEdit) check(tx authz.Reader, g *authz.Grant, s authz.LinkSettings) error {
+	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
+	switch {
+	case !e.Expires.IsZero() && !s.Expires.After(e.now):
+		return errAlreadyExpired
+	case hasFolder && s.MaxDownloads > 0:
+		return errFolderTerms
+	case g.UploadOnly && s.MaxUploadBytes == 0:
+		return errhint.Add(errors.New("a file request must accept uploads"), "revoke it instead")
+	}
+
+	policy, err := policyFor(tx, g.Account)
+	if err != nil {
+		return err
+	}
+	isExtended := !g.Expires.IsZero() && (s.Expires.IsZero() || s.Expires.After(g.Expires))
+	allowsMoreDownloads := g.MaxDownloads > 0 && (s.MaxDownloads == 0 || s.MaxDownloads > g.MaxDownloads)
+	losesPassword := g.Password != "" && s.Password == ""
+	if !isExtended && !allowsMoreDownloads && !losesPassword && s.MaxUploadBytes <= g.MaxUploadBytes {
+		return nil
+	}
+	return checkGrantPolicy(policy, g, s, e.now)
+}
+
+func checkGrantPolicy(p apitypes.LinkPolicy, g *authz.Grant, s authz.LinkSettings, now time.Time) error {
+	return cmp.Or(checkExpiryPolicy(p, s.Expires, now), checkProtectionPolicy(p, len(g.Recipients) > 0, s.Password != ""))
+}
+
+// describeEdit lists the changed settings for the audit log.
+func describeEdit(before, after authz.LinkSettings) string {
+	var changes []string
+	add := func(changed, removed bool, name string, value any) {
+		if changed && removed {
+			changes = append(changes, name+" removed")
+		} else if changed {
+			changes = append(changes, fmt.Sprint(name, " ", value))
+		}
+	}
+	add(!before.Expires.Equal(after.Expires), after.Expires.IsZero(), "expiry", after.Expires.Format(time.RFC3339))
+	add(before.Password != after.Password, after.Password == "", "password", "set")
+	add(before.MaxDownloads != after.MaxDownloads, after.MaxDownloads == 0, "download limit", after.MaxDownloads)
+	add(before.Notify != after.Notify, !after.Notify, "notification", "set")
+	add(before.MaxUploadBytes != after.MaxUploadBytes, after.MaxUploadBytes == 0, "uploads",
+		"up to "+i18n.English.Size(after.MaxUploadBytes))
+	return strings.Join(changes, ", ")
+}
+
+// reusableLink returns a link to a file or folder that the account has created with Terms.Reuse, if it still works, serves
+// the newest version and complies with the sharing policy.
+func (l *Links) reusableLink(ctx context.Context, account authz.AccountID, id authz.FileID) (link apitypes.SharedLink, err error) {
+	if err := l.Cluster.CatchUp(ctx); err != nil { // the link may just have been created or revoked at another node
+		return link, err
+	}
+	now := l.Cluster.Now()
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		policy, err := policyFor(tx, account)
+		if err != nil {
+			return err
+		}
+		for g, err := range authz.GrantsOfFile(tx, id) {
+			if err != nil {
+				return err
+			}
+			if g.Reusable && g.Account == account && isCurrent(tx, &g, now) && checkGrantPolicy(policy, &g, g.Settings(), now) == nil {
+				link = apitypes.SharedLink{Link: l.urlOf(&g), ID: g.ID.String(), Expires: g.Expires, Reused: true}
+				break
+			}
+		}
+		return nil
+	})
+	return link, err
+}
+
+// isCurrent reports whether a new recipient could use a link to download the newest version of its only file.
+func isCurrent(tx authz.Reader, g *authz.Grant, now time.Time) bool {
+	f := g.Files[0]
+	isExpired := !g.Expires.IsZero() && !g.Expires.After(now)
+	isUsedUp := g.MaxDownloads > 0 && authz.DownloadsUsed(tx, g.ID, f.File) >= g.MaxDownloads
+	if isExpired || isUsedUp || checkEditable(tx, g) != nil {
+		return false
+	}
+	if f.Mode == authz.Folder {
+		return true
+	}
+
+	_, newest, err := drive.Newest(tx, f.File)
+	return err == nil && (f.Mode == authz.Following || f.Withdrawn.IsZero() && bytes.Equal(newest.Root.Bytes(), f.Root))
+}

@@ -1,0 +1,78 @@
+package links
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Two kinds of link accept uploads. A file request is a grant for a folder that allows no reading. A link with "reply with
+// files" is an ordinary one, whose uploads go to the sender's Replies folder.
+
+// An UploadAccess is the permission to upload files through a link.
+type UploadAccess struct {
+	linktypes.UploadLink
+	// Caller acts for the link's owner, but can only add files, and only until the link is revoked.
+	Caller authtypes.Caller
+	Folder authz.FileID // empty for a reply
+}
+
+// AuthoriseUpload decides whether a link's holder may upload files.
+func (l Library) AuthoriseUpload(ctx context.Context, r linktypes.Request) (access UploadAccess, err error) {
+	err = l.viewFresh(ctx, func(tx *replication.Tx) error {
+		d, err := l.decideHolder(tx, r)
+		if err != nil {
+			return err
+		}
+		g := &d.Grant
+		if !acceptsUploads(tx, g) {
+			return fmt.Errorf("%w: the link does not accept uploads", authz.ErrAccessDenied)
+		}
+
+		usage := authz.LoadUploadUsage(tx, g.ID)
+		access.Caller = authtypes.Caller{Account: g.Account, Role: authz.Member, Scope: authz.Adding, Link: g.ID}
+		access.UploadLink = linktypes.UploadLink{
+			Owner:     string(g.Sender),
+			OwnerName: senderName(tx, g),
+			Expires:   linkExpiry(d.Claims, *g),
+			MaxBytes:  g.MaxUploadBytes,
+			Full:      usage.Started >= authz.MaxUploadsPerLink || usage.Bytes >= g.MaxUploadBytes,
+		}
+		if g.UploadOnly {
+			access.Folder = g.Files[0].File
+			access.Title = g.Files[0].Name
+		}
+		r.Claim = "" // a download URL does not identify an uploader
+		uploader, _ := l.verifiedRecipient(r, &authz.Decision{Grant: *g})
+		access.Uploader = string(uploader)
+		return nil
+	})
+	l.Core.auditDenied(r, err)
+	return access, markInactive(err)
+}
+
+// acceptsUploads is false once the owner has left, even if their links were kept, because nobody would get the files.
+func acceptsUploads(tx authz.Reader, g *authz.Grant) bool {
+	if g.MaxUploadBytes == 0 || g.UploadOnly && !mayShare(tx, g.Account, g.Files[0]) {
+		return false
+	}
+	owner, err := authz.LoadAccount(tx, g.Account)
+	if err != nil || !owner.CanLogIn() {
+		return false
+	}
+	left, err := authz.HasLeft(tx, g.Account)
+	return err == nil && !left
+}
+
+// senderName returns the display name of a link's owner, or "" for the attachments of incoming mail.
+func senderName(tx *replication.Tx, g *authz.Grant) string {
+	owner, err := authz.LoadAccount(tx, g.Account)
+	if err != nil || isIncoming(tx, g) {
+		return ""
+	}
+	return owner.Name
+}

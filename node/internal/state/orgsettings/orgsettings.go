@@ -1,0 +1,82 @@
+// Package orgsettings stores the organisation's sharing policy and branding in the ledger.
+package orgsettings
+
+import (
+	"bytes"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/brand"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Ledger keys.
+var (
+	// Prefix covers all keys of this package.
+	Prefix      = []byte("ni")
+	PolicyKey   = []byte("nip")
+	BrandingKey = []byte("nib")
+	// LogoKey holds a PNG image. It is separate, so that rendering a page does not read it.
+	LogoKey = []byte("nil")
+)
+
+// A Policy restricts the links that users create. The zero value allows everything.
+type Policy struct {
+	DefaultExpiryDays int                 `cbor:"1,keyasint,omitempty"`
+	MaxExpiryDays     int                 `cbor:"2,keyasint,omitempty"`
+	Require           apitypes.Protection `cbor:"3,keyasint,omitempty"`
+
+	// If RestrictPublicLinks is set, only members of PublicLinksGroup may create links without email verification.
+	RestrictPublicLinks bool   `cbor:"4,keyasint,omitempty"`
+	PublicLinksGroup    string `cbor:"5,keyasint,omitempty"`
+
+	// HideDirectory stops the web app from suggesting colleagues.
+	HideDirectory bool `cbor:"6,keyasint,omitempty"`
+
+	replication.Unknown
+}
+
+// LoadPolicy returns the current policy.
+func LoadPolicy(tx authz.Reader) (p Policy, err error) {
+	_, err = records.Get(tx, PolicyKey, &p)
+	return p, err
+}
+
+// Branding is the organisation's appearance on pages and in mail. Empty fields mean the default.
+type Branding struct {
+	Name     string `cbor:"1,keyasint,omitempty"`
+	Accent   string `cbor:"2,keyasint,omitempty"` // #rrggbb
+	LogoHash string `cbor:"3,keyasint,omitempty"`
+
+	replication.Unknown
+}
+
+// LoadBranding returns the current branding.
+func LoadBranding(tx authz.Reader) (b Branding, err error) {
+	_, err = records.Get(tx, BrandingKey, &b)
+	return b, err
+}
+
+// A Source reads the branding for pages and mail, which use the default if the ledger cannot be read.
+type Source struct{ Ledger *replication.DB }
+
+// Brand returns the current branding.
+func (s Source) Brand() (b brand.Brand) {
+	_ = s.Ledger.View(func(tx *replication.Tx) error {
+		stored, err := LoadBranding(tx)
+		b = brand.Brand{Name: stored.Name, Accent: stored.Accent, LogoHash: stored.LogoHash}
+		return err
+	})
+	return b
+}
+
+// Logo returns the logo as a PNG image, or nil.
+func (s Source) Logo() (logo []byte) {
+	_ = s.Ledger.View(func(tx *replication.Tx) error {
+		value, _ := tx.Get(LogoKey)
+		logo = bytes.Clone(value)
+		return nil
+	})
+	return logo
+}
