@@ -234,6 +234,9 @@ func EraseFile(rw ReadWriter, id FileID, limit int, at time.Time) (int, error) {
 	}
 
 	for _, g := range grants {
+		if err := eraseSubject(rw, g.Sending); err != nil {
+			return 0, err
+		}
 		otherFiles := slices.DeleteFunc(slices.Clone(g.Files), func(f GrantFile) bool { return f.File == id })
 		if len(otherFiles) == 0 {
 			removeGrant(rw, &g)
@@ -249,6 +252,15 @@ func EraseFile(rw ReadWriter, id FileID, limit int, at time.Time) (int, error) {
 		}
 	}
 	return len(grants), nil
+}
+
+func eraseSubject(rw ReadWriter, id SendingID) error {
+	var s Sending
+	if err := loadIfPresent(rw, idKey(sendingPrefix, id), &s, "sent message"); err != nil || s.Subject == nil {
+		return err
+	}
+	s.Subject = nil
+	return save(rw, idKey(sendingPrefix, id), &s)
 }
 
 // Undo deletes a Sending and its grants. It returns those of their files that no other grant refers to; the caller

@@ -42,6 +42,8 @@ import (
 //	a z d code                           DeviceRequest
 //	a z e account 0 name                 Chat; account is empty for the organisation's
 //	a z f grant(16) kind                 counters: uploads through a link
+//	a z g account                        favourites
+//	a z h account                        Unix time of the last login (8)
 //
 // Index entries have empty values. Numbers are big-endian, and ^ is the bitwise complement. A recipient is a
 // RecipientHash, or all zeros if no address was verified.
@@ -77,6 +79,8 @@ const (
 	deviceRequestPrefix     = "azd"
 	chatPrefix              = "aze"
 	uploadCounterPrefix     = "azf"
+	favouritesPrefix        = "azg"
+	lastLogInPrefix         = "azh"
 )
 
 // IsEphemeral reports whether a key's record is temporary and only valid in the cluster that created it. This applies

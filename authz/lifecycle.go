@@ -187,6 +187,8 @@ func FinishDeletion(rw ReadWriter, id AccountID) error {
 	if err != nil {
 		return err
 	}
+	rw.Delete(idKey(favouritesPrefix, id))
+	rw.Delete(idKey(lastLogInPrefix, id))
 	return save(rw, AccountKey(id), &Account{ID: a.ID, Status: Gone, Created: a.Created, Deleted: a.Deleted})
 }
 

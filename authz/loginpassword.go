@@ -24,6 +24,8 @@ type Invitation struct {
 	Hash    [32]byte  `cbor:"2,keyasint"` // of the secret: Secret.Hash
 	Created time.Time `cbor:"3,keyasint,omitzero"`
 	Expires time.Time `cbor:"4,keyasint"`
+	// ResetAddress is set if the link was requested with "Forgot password", and was sent to this address.
+	ResetAddress Address `cbor:"5,keyasint,omitempty"`
 }
 
 // SetPassword sets an account's password and revokes any pending invitation.
@@ -73,6 +75,8 @@ func CheckInvitation(r Reader, id AccountID, s Secret, now time.Time) (Account, 
 	switch {
 	case err != nil || !s.Matches(i.Hash):
 		return Account{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrWrongSecret)
+	case i.ResetAddress != "" && checkResettable(r, id, i.ResetAddress) != nil:
+		return Account{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrNoReset)
 	case !now.Before(i.Expires):
 		return Account{}, fmt.Errorf("%w: %w", ErrBadCredentials, ErrExpired)
 	}

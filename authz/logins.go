@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"encoding/binary"
 	"fmt"
 	"iter"
 	"slices"
@@ -79,6 +80,9 @@ func PutLogIn(rw ReadWriter, l LogIn) error {
 	}
 	if _, taken := rw.Get(logInKey(l.Hash)); taken {
 		return fmt.Errorf("login: %w", ErrExists)
+	}
+	if l.Kind == Browser {
+		rw.Put(idKey(lastLogInPrefix, l.Account), binary.BigEndian.AppendUint64(nil, uint64(l.Created.Unix())))
 	}
 
 	if err := pruneLogIns(rw, l.Account, l.Created); err != nil {
@@ -206,4 +210,12 @@ func logInKey(hash [32]byte) []byte { return append([]byte(logInPrefix), hash[:]
 
 func logInByAccountKey(id AccountID, hash [32]byte) []byte {
 	return append(ownedPrefix(logInByAccountPrefix, id), hash[:]...)
+}
+
+// LastLogIn returns when a user last logged in with a browser, or zero if that is not known.
+func LastLogIn(r Reader, id AccountID) time.Time {
+	if value, _ := r.Get(idKey(lastLogInPrefix, id)); len(value) == 8 {
+		return time.Unix(int64(binary.BigEndian.Uint64(value)), 0).UTC()
+	}
+	return time.Time{}
 }

@@ -92,6 +92,7 @@ func TestLoginLifecycle(t *testing.T) {
 	check(t, RevokeLogIn(fx, "alice", phone.Hash()))
 	check(t, RevokeLogIn(fx, "alice", laptop.Hash()))
 	wantRejected("revoked", phone, Browser, t0, ErrWrongSecret)
+	fx.Delete(idKey(lastLogInPrefix, "alice")) // it outlasts the logins
 	if diff := cmp.Diff(fx.values, before); diff != "" {
 		t.Error(diff)
 	}

@@ -196,7 +196,7 @@ func (m Mailbox) Has(a Address) bool {
 // Key returns the mailbox's key.
 func (m Mailbox) Key() MailboxKey { return MailboxKey(m.Address) }
 
-// A Sending is the record of one sent message, or of sharing files without a message. The subject is not stored.
+// A Sending is the record of one sent message, or of sharing files without a message.
 type Sending struct {
 	Unknown
 	ID        SendingID `cbor:"1,keyasint"`
@@ -213,6 +213,8 @@ type Sending struct {
 	// Message is a fingerprint that distinguishes messages with the same MessageID. It is empty if no mail was sent,
 	// and in old records.
 	Message []byte `cbor:"8,keyasint,omitempty"`
+	// Subject is erased with the first of the files that is permanently deleted, because it often names them.
+	Subject *Sealed `cbor:"9,keyasint,omitempty"`
 }
 
 // A Mode selects which versions of a file a grant gives access to. The values are stored, so never renumber them.

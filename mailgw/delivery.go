@@ -280,6 +280,7 @@ func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Write
 // createGrant waits until the extracted attachments are durable, calls Publisher.Grant and validates the returned
 // links.
 func (d *delivery) createGrant(ctx context.Context, m *message.Message) (files []StoredAttachment, links Links, err error) {
+	d.sending.Subject = m.Subject()
 	// Taken lists the extracted attachments.
 	for _, p := range m.Taken() {
 		stored, ok := d.stored[p.Index]

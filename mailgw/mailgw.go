@@ -98,6 +98,7 @@ type Sending struct {
 	Recipients []string // accepted by the next hop, without angle brackets
 	Incoming   bool     // Sender is the recipient and will own the files; From is their address and HeaderFrom the author's
 	MessageID  string   // the Message-ID field, without angle brackets; may be empty
+	Subject    string   // decoded
 	Message    []byte   // a digest that, with MessageID, identifies the message across repeated deliveries
 	Date       time.Time
 	Pinned     bool      // links open the versions that were sent, not the newest

@@ -111,6 +111,7 @@ func (n *Node) userAPI() userAPI {
 		Uploads:       n.folders,
 		SharedFolders: n.folders,
 		Activity:      n.folders,
+		Workspace:     n.folders,
 		Composer:      n.servers.composer,
 		folders:       n.folders,
 	}
@@ -123,6 +124,7 @@ type userAPI struct {
 	api.Uploads
 	api.SharedFolders
 	api.Activity
+	api.Workspace
 	api.Composer
 	folders *folders.Folders
 }

@@ -40,8 +40,7 @@ const (
 	responseTimeout = idleTimeout
 )
 
-// An appServer is the web server where users log in and manage their accounts and files. Its home page shows the
-// settings for mail clients. Requests for unknown host names get status 421.
+// An appServer is the web server where users log in and manage their accounts and files. Requests for unknown host names get status 421.
 //
 // A node's other public web server is the files server, from which recipients download the files that links point to.
 // The two have different origins, but may share a port.
@@ -155,6 +154,7 @@ func (n *Node) mountAppRoutes(a *appServer) error {
 		Offices:  n.roleAPI(),
 		Site:     n.roleAPI(),
 		Partners: n.roleAPI(),
+		Settings: n.roleAPI(),
 		Who:      a.authenticator.Who,
 		AskLogIn: a.loginPages.AskToLogIn,
 		Look:     a.theme,
@@ -287,7 +287,9 @@ func (a *appServer) serveUnrouted(w http.ResponseWriter, r *http.Request, knownH
 			page = path.Dir(page)
 		}
 		http.Redirect(w, r, (&url.URL{Path: page}).EscapedPath(), http.StatusSeeOther)
-	case r.URL.Path != "/":
+	case r.URL.Path == "/" && web.WantsPage(r):
+		http.Redirect(w, r, a.loginPages.Home, http.StatusSeeOther)
+	case r.URL.Path != "/" && r.URL.Path != "/mail-settings": // monitors may expect status 200 from the root
 		a.reject(w, r, web.Refusal{
 			Lang: lang, Status: http.StatusNotFound, Title: "not found",
 		}.WithText("error.not_found"))
@@ -314,7 +316,7 @@ type homeView struct {
 	After                            string // a note below the settings
 }
 
-// serveHome serves the home page, which shows the settings for mail clients.
+// serveHome serves the page with the settings for mail clients.
 func (a *appServer) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang) {
 	host, port, err := net.SplitHostPort(a.submissionAddr)
 	if err != nil {

@@ -10,9 +10,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/gateway"
+	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -56,18 +58,19 @@ func (n *Node) openAuthenticator() error {
 			quota, err := blobs.QuotaOf(tx, id)
 			return drive.Space(tx, id), quota, err
 		},
-		Provider:      n.accounts.Provider,
-		Registered:    n.accounts.Registered,
-		Reevaluated:   n.accounts.RecordAdmissionChange,
-		Audit:         n.accounts.OperatorActions,
-		Mailboxes:     selfService,
-		Confirmations: selfService,
-		NoCodes:       n.mailboxes.Config.System == "", // verification codes are sent from the system mailbox
-		Folders:       n.folders,
-		Guesses:       failedLogins,
-		Hashes:        n.servers.budget.hashes, // the limit on concurrent password hashes
-		Clock:         c.Clock,
-		Logger:        c.Log,
+		Provider:             n.accounts.Provider,
+		Registered:           n.accounts.Registered,
+		Reevaluated:          n.accounts.RecordAdmissionChange,
+		Audit:                n.accounts.OperatorActions,
+		Mailboxes:            selfService,
+		Confirmations:        selfService,
+		RequestPasswordReset: n.startPasswordResets(),
+		NoCodes:              n.mailboxes.Config.System == "", // verification codes are sent from the system mailbox
+		Folders:              n.folders,
+		Guesses:              failedLogins,
+		Hashes:               n.servers.budget.hashes, // the limit on concurrent password hashes
+		Clock:                c.Clock,
+		Logger:               c.Log,
 
 		InsecureHashes: n.cfg.Seams.InsecureHashes, // a test hook
 	})
@@ -114,4 +117,14 @@ func (l loginLedger) Fresh(ctx context.Context, fn func(authz.Reader) error) err
 // Update runs fn in a replicated write transaction.
 func (l loginLedger) Update(ctx context.Context, fn func(authz.ReadWriter) error) error {
 	return l.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return fn(tx) })
+}
+
+// startPasswordResets returns the function that queues a reset link, or nil if there is no system mailbox to send it.
+func (n *Node) startPasswordResets() func(authz.Address, i18n.Lang) {
+	if n.mailboxes.Config.System == "" {
+		return nil
+	}
+	resets := accounts.NewPasswordResets(n.accounts)
+	n.lifecycle.Start("password resets", resets.Run)
+	return resets.Request
 }

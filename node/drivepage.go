@@ -60,6 +60,8 @@ func (a *appServer) mountDrive(backend userAPI, previews *preview.Previews, hasP
 		Shared:       backend.SharedFolders,
 		Senders:      backend.Senders,
 		Previews:     previews,
+		Workspace:    backend,
+		Links:        backend,
 		Edit:         edits.Begin,
 		Authenticate: a.authenticate,
 		RequireLogin: a.loginPages.AskToLogIn,

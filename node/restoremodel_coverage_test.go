@@ -32,12 +32,13 @@ var outsideRestoreModel = map[string]string{
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		user.Message user.MyShared user.Original user.Preview user.Receipt user.Search user.Senders user.UploadState
+		admin.SendInvitation user.Colleagues user.Favourites user.FolderActivity
 		user.Link user.LinkPolicy user.Version user.Versions
 		step.If step.New step.Since`,
 	"a restore loses the change, which opens nothing and destroys nothing": `
 		admin.AddChat admin.Quota admin.RemoveChat admin.RotatePassword admin.SetServer admin.SharedQuota
 		user.AddChat user.Append user.BeginUpload user.CancelUpload user.MarkSeen user.NameVersion user.RemoveChat
-		user.Send user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
+		user.Send user.SetFavourite user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
 	"concerns nodes, backups or sessions, which a restore replaces": `
 		admin.Backup admin.BackupGone admin.BackupKeys admin.CancelTicket admin.Copies admin.DeclareRollback admin.Drain
 		admin.Invitation admin.Invite admin.Move admin.OpenLinks admin.Rehearsed admin.Reload admin.Remove

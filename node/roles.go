@@ -94,6 +94,9 @@ func (ra roleAPI) AddAccount(ctx context.Context, c session.Caller, r api.Accoun
 	if err != nil {
 		return api.AccountInvited{}, err
 	}
+	if r.Send {
+		resp = a.SendInvitation(ctx, resp, a.linksAdmin.Core.Config.Language)
+	}
 	return resp, nil
 }
 
@@ -116,7 +119,11 @@ func (ra roleAPI) InviteAccount(
 	if err != nil {
 		return api.AccountInvited{}, err
 	}
-	return a.InviteAccount(ctx, r)
+	resp, err := a.InviteAccount(ctx, r)
+	if err == nil && r.Send {
+		resp = a.SendInvitation(ctx, resp, a.linksAdmin.Core.Config.Language)
+	}
+	return resp, err
 }
 
 // ReadMessage opens the original of a sent message, after recording the access in the audit log.

@@ -30,7 +30,8 @@ var groups = []cli.Group{
 	{
 		Name: "sharing", Title: "Share files and folders",
 		Commands: []string{
-			"link", "send", "sent", "restrict", "folder share", "folder list", "folder members", "folder links",
+			"link", "edit-link", "request", "send", "sent", "restrict",
+			"folder share", "folder list", "folder members", "folder links",
 		},
 	},
 	{
@@ -72,7 +73,9 @@ var groups = []cli.Group{
 	},
 	{
 		Name: "content", Title: "Manage the files and links of any account", Operator: true,
-		Commands: []string{"files", "put", "share", "links", "revoke", "delete", "receipt", "cluster folders"},
+		Commands: []string{
+			"files", "put", "share", "links", "revoke", "delete", "receipt", "cluster folders", "sharing policy", "branding",
+		},
 	},
 	{
 		Name: "backups", Title: "Back up and restore", Operator: true,

@@ -207,3 +207,12 @@ func anyCharset(name string, r io.Reader) (io.Reader, error) {
 	}
 	return strings.NewReader("\ufffd"), nil
 }
+
+// Subject returns the decoded Subject field, or "" if there is none.
+func (m *Message) Subject() string {
+	field, ok := m.header.First("Subject")
+	if !ok {
+		return ""
+	}
+	return decodeWords(decodeUnlabelled(field.Value(), charset{}))
+}

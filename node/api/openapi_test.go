@@ -159,6 +159,31 @@ var operations = map[string]operation{
 		request:  LinkChange{},
 		response: LinkDetails{},
 	},
+	"GET /api/v1/favourites": {
+		summary:  "Lists the caller's favourite files and folders.",
+		response: Favourites{},
+	},
+	"PUT /api/v1/favourites/{id}": {
+		summary:  "Adds a file or folder to the caller's favourites.",
+		response: struct{}{},
+	},
+	"DELETE /api/v1/favourites/{id}": {
+		summary:  "Removes a file or folder from the caller's favourites.",
+		response: struct{}{},
+	},
+	"GET /api/v1/colleagues": {
+		summary:  "Searches for other users.",
+		query:    "q: part of a name or an address",
+		response: Colleagues{},
+	},
+	"GET /api/v1/drive/{id}/activity": {
+		summary:  "Lists the latest changes in a folder and its subfolders.",
+		response: FolderEvents{},
+	},
+	"GET /api/v1/audit.csv": {
+		summary:  "Exports the audit log as CSV. It takes the same filters as /api/v1/audit.",
+		response: rawBody("text/csv"),
+	},
 	"GET /api/v1/link-policy": {
 		summary:  "Returns the organisation's sharing policy as it applies to the caller.",
 		response: LinkPolicy{},
@@ -312,7 +337,7 @@ var operations = map[string]operation{
 		response: emptyResponse{},
 	},
 	"GET /api/v1/shared/{id}/links": {
-		summary:  "Lists all members' links into a shared folder. For managers only.",
+		summary:  "Lists all members' links into a shared folder, without their recipients.",
 		response: FolderLinks{},
 	},
 	"DELETE /api/v1/shared/{id}/links/{link}": {
@@ -420,6 +445,7 @@ var operations = map[string]operation{
 		response: AccountStatus{},
 	},
 	"POST /api/v1/accounts/{id}/invitation": {
+		query:    "send: 1 also emails the invitation",
 		summary:  "Creates a new invitation for an account.",
 		response: AccountInvited{},
 	},
@@ -436,6 +462,7 @@ func TestOpenAPI(t *testing.T) {
 	maps.Copy(routes, s.composeRoutes(nil))
 	maps.Copy(routes, s.activityRoutes(nil))
 	maps.Copy(routes, s.uploadRoutes(nil))
+	maps.Copy(routes, s.workspaceRoutes(nil))
 	maps.Copy(routes, s.linkEditorRoutes(nil))
 	maps.Copy(routes, s.settingsRoutes(nil))
 	if diff := cmp.Diff(slices.Sorted(maps.Keys(routes)), slices.Sorted(maps.Keys(operations))); diff != "" {

@@ -69,7 +69,8 @@ func parseTimeOrDate(text string, dayOffset time.Duration) (time.Time, error) {
 
 func (s *userServer) roleRoutes() map[string]route {
 	return map[string]route{
-		"GET /api/v1/audit": {right: right{authz.Get, authz.AuditLog}, handle: s.audit},
+		"GET /api/v1/audit":     {right: right{authz.Get, authz.AuditLog}, handle: s.audit},
+		"GET /api/v1/audit.csv": {right: right{authz.Get, authz.AuditLog}, handle: s.audit},
 		// This route uses POST because it writes an audit event.
 		"POST /api/v1/audit/messages/{id}":      {right: right{authz.Get, authz.Messages}, handle: s.readMessage},
 		"GET /api/v1/accounts":                  {right: right{authz.List, authz.AllAccounts}, handle: s.accounts},
@@ -90,6 +91,9 @@ func (s *userServer) audit(w http.ResponseWriter, r *http.Request, _ session.Cal
 	req, err := ParseAuditRequest(query)
 	if err != nil {
 		return err
+	}
+	if r.URL.Path == "/api/v1/audit.csv" {
+		return s.sendAuditCSV(w, r, req)
 	}
 	s.sendAudit(w, r, req, s.roles.AuditList)
 	return nil
@@ -120,6 +124,7 @@ func (s *userServer) changeAccount(w http.ResponseWriter, r *http.Request, c ses
 }
 
 func (s *userServer) inviteAccount(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	result, err := s.roles.InviteAccount(r.Context(), c, InviteAccountRequest{Account: r.PathValue("id")})
+	req := InviteAccountRequest{Account: r.PathValue("id"), Send: r.URL.Query().Get("send") == "1"}
+	result, err := s.roles.InviteAccount(r.Context(), c, req)
 	return s.writeJSON(w, result, err)
 }

@@ -292,6 +292,12 @@ func (c *Client) Revoke(ctx context.Context, r RevokeRequest) (RevokeResponse, e
 
 // Put stores a file. size is used only as the Content-Length, and is -1 if unknown.
 func (c *Client) Put(ctx context.Context, r PutRequest, content io.Reader, size int64) (result PutDone, err error) {
+	// A node that has not been restarted since an upgrade would ignore the password, and does not know this call either.
+	if r.Terms.Password != "" {
+		if _, err := c.Settings(ctx); err != nil {
+			return PutDone{}, fmt.Errorf("check that the node supports link passwords: %w", err)
+		}
+	}
 	terms, err := json.Marshal(r.Terms)
 	if err != nil {
 		return result, err

@@ -130,6 +130,9 @@ func (s *userServer) supportedRoutes() map[string]route {
 	if activity, ok := s.service.(Activity); ok {
 		maps.Copy(routes, s.activityRoutes(activity))
 	}
+	if workspace, ok := s.service.(Workspace); ok {
+		maps.Copy(routes, s.workspaceRoutes(workspace))
+	}
 	if editor, ok := s.service.(LinkEditor); ok {
 		maps.Copy(routes, s.linkEditorRoutes(editor))
 	}

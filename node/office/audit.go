@@ -28,6 +28,8 @@ type auditView struct {
 	Entries                []entry
 	Missing                []string
 	NextPageURL, ExportURL string // URLs of the next page and of the JSON export
+	CSVURL                 string
+	Headings               []web.Heading
 }
 
 // An entry is an audit event formatted for display.
@@ -35,6 +37,8 @@ type entry struct {
 	When, Where, What    string
 	Details              []detail
 	SendingID, MessageID string // sent-message ID and Message-ID, if the original is available
+	Account              detail
+	at                   time.Time
 }
 
 // A detail is one value of an entry. FilterURL, if set, filters the log by that value.
@@ -82,6 +86,7 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 		status = http.StatusUnprocessableEntity
 		view.Problem = lang.T("audit.search.failed", "error", web.Printable(err.Error()))
 	}
+	view.CSVURL = "/api/v1/audit.csv?" + query.Encode()
 	view.ExportURL = "/api/v1/audit?" + query.Encode()
 
 	slices.Reverse(events)
@@ -93,6 +98,11 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 	for _, e := range events {
 		view.Entries = append(view.Entries, entryOf(lang, zone, &e))
 	}
+	view.Headings = web.SortTable(r, view.Entries, "-time",
+		web.NumberColumn("time", lang.T("audit.field.time"), func(e entry) int64 { return e.at.UnixMicro() }),
+		web.TextColumn("event", lang.T("audit.field.event"), func(e entry) string { return e.What }),
+		web.TextColumn("account", lang.T("audit.field.account"), func(e entry) string { return e.Account.Text }),
+	)
 	p.send(w, r, status, caller, p.audit, lang, lang.T("audit.title"), view)
 }
 
@@ -133,6 +143,7 @@ func localizeDates(filters url.Values, zone *time.Location) url.Values {
 // entryOf formats an audit event for display.
 func entryOf(lang web.Lang, zone *time.Location, event *api.AuditEvent) entry {
 	row := entry{
+		at:    event.At,
 		When:  lang.ExactTimeIn(event.At, zone),
 		Where: web.Printable(firstNonEmpty(event.NodeName, event.Node)),
 		What:  eventTitle(lang, event.Act, event.Outcome),
@@ -143,11 +154,13 @@ func entryOf(lang web.Lang, zone *time.Location, event *api.AuditEvent) entry {
 	}
 
 	for _, f := range event.Files {
-		row.addLink(lang.T("audit.field.file"), firstNonEmpty(f.Name, f.File), "file", f.File)
+		row.addLink(lang.T("audit.field.file"), firstNonEmpty(f.Name, lang.T("audit.deleted_file")), "file", f.File)
 	}
 	row.addPeople(lang, event)
 	row.addLink(lang.T("audit.field.message"), event.MessageID, "message-id", event.MessageID)
-	row.addLink(lang.T("audit.field.link"), event.Grant, "link", event.Grant) // a grant ID identifies a link
+	if event.Grant != "" { // a grant ID identifies a link
+		row.addLink(lang.T("audit.field.link"), lang.T("audit.link_events"), "link", event.Grant)
+	}
 	if len(event.Grants) > 0 {
 		row.addText(lang.T("audit.field.link_count"), strconv.Itoa(len(event.Grants)))
 	}
@@ -166,8 +179,11 @@ func entryOf(lang web.Lang, zone *time.Location, event *api.AuditEvent) entry {
 
 // addPeople adds the event's account, actor and recipients, and the members whose rights changed.
 func (e *entry) addPeople(lang web.Lang, event *api.AuditEvent) {
-	e.addLink(lang.T("audit.field.account"), firstNonEmpty(event.Address, event.Account), "account", event.Account)
-	e.addLink(lang.T("audit.field.actor"), firstNonEmpty(event.ByAddress, event.By), "account", event.By)
+	if event.Account != "" {
+		e.Account.Text = web.Printable(userLabel(event.AccountName, event.Address, event.Account))
+		e.Account.FilterURL = "/audit?account=" + url.QueryEscape(event.Account)
+	}
+	e.addLink(lang.T("audit.field.actor"), userLabel(event.ByName, event.ByAddress, event.By), "account", event.By)
 	for _, recipient := range event.Persons {
 		name := firstNonEmpty(recipient.Address, lang.T("audit.erased_person"))
 		e.addLink(lang.T("audit.field.recipient"), name, "to", recipient.Address)
@@ -186,6 +202,14 @@ func (e *entry) addPeople(lang web.Lang, event *api.AuditEvent) {
 			e.addLink(lang.T("audit.field.member"), name+change, "to", member.Address)
 		}
 	}
+}
+
+// userLabel uses the ID only for an account that has been deleted.
+func userLabel(name, address, id string) string {
+	if name != "" && address != "" {
+		return name + " (" + address + ")"
+	}
+	return firstNonEmpty(name, address, id)
 }
 
 // addLink adds a detail, unless text is empty. If value is set, the detail links to the log filtered by filter=value.

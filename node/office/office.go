@@ -1,5 +1,5 @@
-// Package office serves the pages for administrators and auditors: /audit, /people, /health and /partners. The API
-// calls each of these two roles an "office" (authz.Office).
+// Package office serves the pages for administrators and auditors: /audit, /people, /health, /partners and /settings.
+// The API calls each of these two roles an "office" (authz.Office).
 //
 // The package makes no access decisions. Package session identifies the caller, authz checks the role, and the backends
 // in Config perform all actions, as they do for the HTTP API. Users without the role get status 404, and app passwords
@@ -29,6 +29,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/api"
@@ -36,7 +37,7 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
-//go:embed audit.html people.html person.html invited.html health.html partners.html
+//go:embed audit.html people.html person.html invited.html health.html partners.html settings.html
 var templates embed.FS
 
 // Config holds the dependencies of the pages.
@@ -46,6 +47,8 @@ type Config struct {
 	Site    Site // the backend of the health page; nil disables that page
 	// Partners is the backend of the page for partner organisations; nil disables that page.
 	Partners PartnerService
+	// Settings is the backend of the page for the sharing policy and the branding; nil disables that page.
+	Settings api.SettingsService
 	// Who authenticates a request.
 	Who      func(*http.Request) (session.Caller, error)
 	AskLogIn func(w http.ResponseWriter, r *http.Request, err error) // responds to unauthenticated requests
@@ -57,8 +60,8 @@ type Config struct {
 
 // Pages are mounted on the app server.
 type Pages struct {
-	config                                           Config
-	audit, people, person, invited, health, partners *web.Page
+	config                                                     Config
+	audit, people, person, invited, health, partners, settings *web.Page
 }
 
 // New parses the templates and returns the pages.
@@ -71,6 +74,7 @@ func New(c Config) (*Pages, error) {
 		"invited.html":  &p.invited,
 		"health.html":   &p.health,
 		"partners.html": &p.partners,
+		"settings.html": &p.settings,
 	}
 	for name, page := range pages {
 		var err error
@@ -102,6 +106,11 @@ func (p *Pages) Mount(mux *http.ServeMux) {
 	if p.config.Site != nil {
 		page("GET /health", authz.List, authz.Nodes, p.showHealth)
 		form("POST /health/{what}", authz.Change, authz.Nodes, p.handleClusterAction)
+	}
+	if p.config.Settings != nil {
+		page("GET "+settingsPath, authz.List, authz.Nodes, p.showSettings)
+		form("POST "+settingsPath+"/policy", authz.Change, authz.Nodes, p.handlePolicy)
+		mux.Handle("POST "+settingsPath+"/branding", csrf.Handler(p.requirePermission(authz.Change, authz.Nodes, p.handleBranding)))
 	}
 	if p.config.Partners != nil {
 		page("GET "+partnersPath, authz.List, authz.Nodes, p.showPartners)
@@ -209,6 +218,8 @@ func pageOfForm(r *http.Request) string {
 	switch {
 	case r.URL.Path == "/audit/message":
 		return "/audit?message-id=" + url.QueryEscape(r.PostForm.Get("message-id"))
+	case strings.HasPrefix(r.URL.Path, settingsPath):
+		return settingsPath
 	case r.URL.Path == partnersPath:
 		return partnersPath
 	case isHealthForm(r):

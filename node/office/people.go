@@ -1,14 +1,19 @@
 package office
 
 import (
+	"cmp"
 	"errors"
+	"math"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -29,6 +34,8 @@ type peopleView struct {
 	Problem       string
 	Address, Name string // form values to show again after an error
 	Taken         bool   // the address belongs to another account
+	Filter        string // "role" or "inactive", or empty for all users
+	Headings      []web.Heading
 }
 
 // A person is an account formatted for display.
@@ -66,6 +73,7 @@ func personOf(lang web.Lang, s api.AccountStatus) person {
 func (p *Pages) showPeople(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
 	p.sendPeople(w, r, http.StatusOK, caller, lang, peopleView{
 		Find:        strings.TrimSpace(r.URL.Query().Get("find")),
+		Filter:      r.URL.Query().Get("filter"),
 		Resubmitted: r.URL.Query().Get("done") == "before",
 	})
 }
@@ -85,12 +93,20 @@ func (p *Pages) sendPeople(
 		if !strings.Contains(strings.ToLower(account.Name+" "+strings.Join(account.Addresses, " ")), searchText) {
 			continue
 		}
-		view.More = len(view.People) == maxUsersListed
-		if view.More {
-			break
+		if view.Filter == "role" && account.Office == "none" || view.Filter == "inactive" && account.Status == "active" {
+			continue
 		}
 		view.People = append(view.People, personOf(lang, account))
 	}
+	view.Headings = web.SortTable(r, view.People, "name",
+		web.TextColumn("name", lang.T("drive.list.column.name"), func(p person) string { return cmp.Or(p.Name, p.Address) }),
+		web.TextColumn("role", lang.T("user.role.title"), func(p person) string { return p.Office }),
+		web.NumberColumn("stored", lang.T("users.storage"), func(p person) int64 { return p.Stored }),
+		web.NumberColumn("quota", lang.T("users.quota"), func(p person) int64 { return cmp.Or(p.Quota, math.MaxInt64) }),
+		web.NumberColumn("login", lang.T("users.last_login"), func(p person) int64 { return p.LastLogIn.Unix() }),
+	)
+	view.More = len(view.People) > maxUsersListed
+	view.People = view.People[:min(len(view.People), maxUsersListed)]
 
 	view.MayAdd = caller.May(authz.Put, authz.AllAccounts)
 	p.send(w, r, status, caller, p.people, lang, lang.T("users.title"), view)
@@ -142,7 +158,7 @@ func (p *Pages) sendPerson(
 	p.send(w, r, status, caller, p.person, lang, firstNonEmpty(view.Name, view.Address, lang.T("user.unnamed")), view)
 }
 
-type invitedView struct{ ID, Address, Link, Until string }
+type invitedView struct{ ID, Address, Link, Until, SentTo, SendError string }
 
 // handleAddUser creates an account and shows its invitation link.
 func (p *Pages) handleAddUser(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
@@ -151,6 +167,7 @@ func (p *Pages) handleAddUser(w http.ResponseWriter, r *http.Request, caller ses
 		Name:    strings.TrimSpace(web.Printable(r.PostForm.Get("name"))),
 		// A successor takes the address over from the account that had it before.
 		Successor: r.PostForm.Get("successor") != "",
+		Send:      r.PostForm.Has("send"),
 	}
 	invitation, err := p.config.Offices.AddAccount(r.Context(), caller, request)
 	if problem := userMessage(lang, err); problem != "" {
@@ -166,8 +183,8 @@ func (p *Pages) handleAddUser(w http.ResponseWriter, r *http.Request, caller ses
 }
 
 func (p *Pages) handleInvite(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	invitation, err := p.config.Offices.InviteAccount(r.Context(), caller,
-		api.InviteAccountRequest{Account: r.PathValue("id")})
+	request := api.InviteAccountRequest{Account: r.PathValue("id"), Send: r.PostForm.Has("send")}
+	invitation, err := p.config.Offices.InviteAccount(r.Context(), caller, request)
 	if problem := userMessage(lang, err); problem != "" {
 		p.sendPerson(w, r, http.StatusUnprocessableEntity, caller, lang, personView{Problem: problem})
 		return
@@ -193,10 +210,12 @@ func (p *Pages) sendInvited(
 	web.MarkDone(w, r)
 	p.send(w, r, http.StatusOK, caller, p.invited, lang, lang.T("secret.title"),
 		invitedView{
-			ID:      invitation.Account,
-			Address: address,
-			Link:    invitation.Link,
-			Until:   lang.TimeIn(invitation.Expires, web.TimeZone(r)),
+			ID:        invitation.Account,
+			Address:   address,
+			Link:      invitation.Link,
+			SentTo:    invitation.SentTo,
+			SendError: invitation.SendError,
+			Until:     lang.TimeIn(invitation.Expires, web.TimeZone(r)),
 		})
 }
 
@@ -235,6 +254,11 @@ func userMessage(lang web.Lang, err error) string {
 		err error
 		key i18n.Key
 	}{
+		{brand.ErrLogo, "settings.error.logo"},
+		{brand.ErrColour, "settings.error.colour"},
+		{accounts.ErrExpiryDays, "settings.error.expiry"},
+		{drivetree.ErrNoGroup, "settings.error.group"},
+		{api.ErrUpgradePending, "settings.error.upgrade"},
 		{api.ErrOwnAccount, "users.error.own_account"},
 		{api.ErrInvalidServer, "users.error.invalid_server"},
 		{api.ErrNoAddress, "users.error.no_email"},

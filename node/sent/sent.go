@@ -16,7 +16,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -103,11 +102,13 @@ func (p *Pages) authorize(r *http.Request, op authz.Op) (session.Caller, error) 
 // linksView is the data of the links page. All means that revoked and expired links are included, and Done confirms the
 // previous action.
 type linksView struct {
-	Links []link
-	Chats []api.ChatStatus // where files can be posted
-	Older string           // URL of the next page
-	All   bool
-	Done  string
+	Links    []link
+	Chats    []api.ChatStatus // where files can be posted
+	Older    string           // URL of the next page
+	All      bool
+	Done     string
+	Find     string // the filter
+	Headings []web.Heading
 }
 
 // A link is formatted for display.
@@ -115,13 +116,13 @@ type link struct {
 	api.LinkStatus
 	CreatedText, ExpiresText, RevokedText string
 	// Open means that the link is neither revoked nor expired.
-	Open bool
-	Rows []linkRow
+	Open               bool
+	Rows               []linkRow
+	Recipients, Status string
 }
 
 // linkRow is a file or, if Recipient is set, one recipient's activity on the preceding file.
 type linkRow struct {
-	Unopened                  bool
 	Downloads                 string // downloads used, if they are limited
 	Name, Recipient, Activity string
 	File                      string
@@ -132,7 +133,13 @@ type linkRow struct {
 func (p *Pages) showLinks(w http.ResponseWriter, r *http.Request, caller session.Caller) {
 	lang := web.ChooseLang(r.Header.Get("Accept-Language"), p.config.Language)
 	includeInactive := r.URL.Query().Get("all") != ""
+	find := strings.TrimSpace(r.URL.Query().Get("find"))
+	limit := 0
+	if find != "" || r.URL.Query().Has("sort") {
+		limit = maxSearched
+	}
 	response, err := p.config.Links.Links(r.Context(), api.LinksRequest{
+		Limit:   limit,
 		Account: string(caller.Account),
 		All:     includeInactive,
 		Before:  r.URL.Query().Get("before"),
@@ -142,12 +149,11 @@ func (p *Pages) showLinks(w http.ResponseWriter, r *http.Request, caller session
 		return
 	}
 
-	view := linksView{All: includeInactive}
+	view := linksView{All: includeInactive, Find: find}
 	if response.More {
-		next := url.Values{"before": {response.Next}}
-		if includeInactive {
-			next.Set("all", "1")
-		}
+		next := r.URL.Query()
+		next.Del("done")
+		next.Set("before", response.Next)
 		view.Older = "/links?" + next.Encode()
 	}
 
@@ -160,8 +166,11 @@ func (p *Pages) showLinks(w http.ResponseWriter, r *http.Request, caller session
 	}
 	zone := web.TimeZone(r)
 	for _, status := range response.Links {
-		view.Links = append(view.Links, linkOf(lang, zone, status))
+		if l := linkOf(lang, zone, status); l.matches(find) {
+			view.Links = append(view.Links, l)
+		}
 	}
+	view.Headings = sortLinks(r, lang, view.Links)
 
 	title := lang.T("sent.title")
 	body, err := p.links.RenderFramed(r, web.View{Lang: lang, Title: title, Data: view, Account: string(caller.Account)})
@@ -205,6 +214,7 @@ func linkOf(lang web.Lang, zone *time.Location, status api.LinkStatus) link {
 	for _, file := range status.Files {
 		result.Rows = append(result.Rows, fileRows(lang, zone, file)...)
 	}
+	result.summarise(lang)
 	return result
 }
 
@@ -213,7 +223,7 @@ func linkOf(lang web.Lang, zone *time.Location, status api.LinkStatus) link {
 // was fetched directly.
 func fileRows(lang web.Lang, zone *time.Location, file api.LinkFile) []linkRow {
 	name := web.Printable(file.Name)
-	fileRow := linkRow{Name: name, File: file.File, OtherSenders: file.Also, Unopened: len(file.Uses) == 0}
+	fileRow := linkRow{Name: name, File: file.File, OtherSenders: file.Also}
 	if file.Limit > 0 {
 		fileRow.Downloads = lang.T("sent.downloads", "count", file.Taken, "limit", file.Limit)
 	}
@@ -231,10 +241,13 @@ func fileRows(lang web.Lang, zone *time.Location, file api.LinkFile) []linkRow {
 			activity := lang.T("sent.activity.fetched", "date", lang.TimeIn(*use.FetchedAt, zone))
 			rows = append(rows, linkRow{Name: name, Recipient: recipient, Activity: activity})
 		}
-		if use.Opened == 0 && use.Downloaded == 0 {
+		if use.Opened == 0 && use.Downloaded == 0 && use.Viewed == 0 {
 			continue
 		}
 		activity := lang.T("sent.activity.opened", "date", lang.TimeIn(use.OpenedAt, zone))
+		if use.Opened == 0 {
+			activity = lang.T("drive.links.viewed", "date", lang.TimeIn(use.ViewedAt, zone))
+		}
 		if use.At != nil {
 			activity = lang.T("sent.activity.downloaded", "date", lang.TimeIn(*use.At, zone))
 		}

@@ -98,7 +98,7 @@ func (pages *Pages) invitationError(w http.ResponseWriter, r *http.Request, err 
 	pages.reject(w, r, http.StatusForbidden, "not invited", i18n.Key("invitation.error.expired"))
 }
 
-// acceptInvitation handles the submitted form. It redirects to the account page, or shows the form again if the user
+// acceptInvitation handles the submitted form. It redirects to Pages.Home, or shows the form again if the user
 // can correct the error.
 func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 	id, address, err := pages.invitedAccount(r)
@@ -113,7 +113,7 @@ func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 	case err == nil && revoked > 0:
 		http.Redirect(w, r, "/account?done=anew", http.StatusSeeOther) // confirms a password reset
 	case err == nil:
-		http.Redirect(w, r, "/account?done=welcome", http.StatusSeeOther)
+		http.Redirect(w, r, pages.Home+"?done=welcome", http.StatusSeeOther)
 	case errors.Is(err, authz.ErrBadCredentials) || problem == "":
 		pages.invitationError(w, r, err)
 	default:

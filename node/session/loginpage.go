@@ -21,6 +21,7 @@ type loginView struct {
 
 	Providers []providerButton
 	MailTo    string // the address to which a reauthentication code can be sent, if any
+	CanReset  bool   // "Forgot password" is available
 }
 
 // showLogin shows the login form, or redirects a user who is already logged in. Its query parameters are:
@@ -48,6 +49,7 @@ func (pages *Pages) showLogin(w http.ResponseWriter, r *http.Request) {
 // sendLogin adds the available login methods to v and renders the login page.
 func (pages *Pages) sendLogin(w http.ResponseWriter, r *http.Request, status int, v loginView) {
 	v.Next = safeRedirectPath(cmp.Or(v.Next, pages.Home))
+	v.CanReset = pages.auth.config.RequestPasswordReset != nil
 	if c, err := pages.auth.callerFromCookie(r); err == nil && v.Again {
 		v.MailTo = pages.auth.confirmationAddress(c.Account)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
-//go:embed login.html account.html invitation.html once.html claim.html link.html welcome.html program.html passkey.js
+//go:embed *.html passkey.js
 var files embed.FS
 
 // Pages serves the login and account pages on the app server. Only passkeys need JavaScript.
@@ -29,7 +29,7 @@ type Pages struct {
 	script       template.HTML
 	csrf         *http.CrossOriginProtection
 
-	login, account, invitation, newSecret, claim, link, welcome, consent *web.Page
+	login, account, invitation, newSecret, claim, link, welcome, consent, forgot *web.Page
 }
 
 // NewPages parses the templates and returns the pages. The organisation's name counts as a weak word in passwords.
@@ -51,6 +51,7 @@ func NewPages(auth *Authenticator, theme *web.Theme, organisation string, lang w
 		"link.html":       &pages.link,
 		"welcome.html":    &pages.welcome,
 		"program.html":    &pages.consent,
+		"forgot.html":     &pages.forgot,
 	}
 	for name, page := range templates {
 		var err error
@@ -94,6 +95,10 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 
 	mux.HandleFunc("GET /welcome", pages.showWelcome)
 	pages.mountOAuth(mux)
+	if pages.auth.config.RequestPasswordReset != nil {
+		mux.HandleFunc("GET /login/forgot", pages.showForgotPassword)
+		mux.HandleFunc("POST /login/forgot", pages.form(pages.requestPasswordReset))
+	}
 	if pages.auth.config.Provider != nil {
 		mux.HandleFunc("GET /login/with/{provider}", pages.startProviderLogin)
 		mux.HandleFunc("GET /login/from/{provider}", pages.providerCallback)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // A Ledger is the replicated database that stores accounts and their logins. It must be safe for concurrent use.
@@ -86,6 +87,9 @@ type Config struct {
 	// InsecureHashes makes new password hashes cost almost nothing. It is for tests. Without it, such a hash is replaced
 	// at the next login.
 	InsecureHashes bool
+
+	// RequestPasswordReset, if set, enables "Forgot password". It must not block, or depend on whether the account exists.
+	RequestPasswordReset func(authz.Address, i18n.Lang)
 }
 
 // An Authenticator identifies the caller of a request. It is safe for concurrent use.

@@ -40,6 +40,8 @@ type AccountStatus struct {
 	Space
 
 	Mailboxes []MailboxStatus `json:"mailboxes,omitempty"` // set only if a single account was requested
+
+	LastLogIn time.Time `json:"last_login,omitzero"` // with a browser
 }
 
 // Space is an account's storage usage. It covers all file versions and stored original messages. Identical content is
@@ -105,7 +107,8 @@ type AccountDeletion struct {
 
 // InviteAccountRequest names the account to invite.
 type InviteAccountRequest struct {
-	Account string `json:"account"` // an address or id
+	Account string `json:"account"`        // an address or id
+	Send    bool   `json:"send,omitempty"` // HTTP API only: also email the invitation
 }
 
 // AccountInvited is an invitation. Keep it secret: anyone who opens the link can set the account's password.
@@ -113,6 +116,10 @@ type AccountInvited struct {
 	Account string    `json:"account"`
 	Link    string    `json:"link"`
 	Expires time.Time `json:"expires"`
+
+	// If the invitation was to be emailed, one of these is set.
+	SentTo    string `json:"sent_to,omitempty"`
+	SendError string `json:"send_error,omitempty"`
 }
 
 // CredentialsRequest lists an account's credentials, after revoking those that End or EndAll select. End holds ids or

@@ -128,6 +128,8 @@ type AccountRequest struct {
 	// Successor reassigns the address from the account that currently has it. The old account keeps its files and
 	// links. If this was its last address, nobody can log in to it any more.
 	Successor bool `json:"successor,omitempty"`
+
+	Send bool `json:"send,omitempty"` // HTTP API only: also email the invitation
 }
 
 // AccountAdded holds the new app password in plaintext. It cannot be retrieved later.

@@ -42,6 +42,9 @@ type AuditEvent struct {
 	Bytes     int64         `json:"bytes,omitempty"`
 	Times     int64         `json:"times,omitempty"`  // number of occurrences, if more than one
 	Client    string        `json:"client,omitempty"` // distinguishes clients within one node and day
+
+	AccountName string `json:"account_name,omitempty"` // the current name of the user or shared folder
+	ByName      string `json:"by_name,omitempty"`
 }
 
 // AuditFile is a file that an audit event refers to.

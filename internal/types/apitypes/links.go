@@ -102,6 +102,8 @@ type LinkStatus struct {
 	UploadLimit   int64 `json:"upload_limit,omitempty"` // bytes; 0 if the link accepts no uploads
 	UploadedFiles int64 `json:"uploaded_files,omitempty"`
 	UploadedBytes int64 `json:"uploaded_bytes,omitempty"` // includes unfinished uploads
+
+	Subject string `json:"subject,omitempty"` // of the message; only in the owner's list of links
 }
 
 // DefaultUploadLimit is the total size in bytes of the files that a link accepts, unless its owner sets another limit.

@@ -28,10 +28,11 @@ type FolderLinks struct {
 
 // A FolderLink describes a link into a shared folder. It omits the recipients, which only the sender may see.
 type FolderLink struct {
-	Link    string    `json:"link"` // its id
-	Sender  string    `json:"sender"`
-	Created time.Time `json:"created"`
-	Path    string    `json:"path"` // relative to the shared folder; empty for the folder itself
+	Link        string    `json:"link"` // its id
+	Sender      string    `json:"sender"`
+	Created     time.Time `json:"created"`
+	Path        string    `json:"path"`                   // relative to the shared folder; empty for the folder itself
+	FileRequest bool      `json:"file_request,omitempty"` // its holders can only upload
 }
 
 // GroupNames are names of groups.
@@ -55,7 +56,8 @@ type FolderMember struct {
 	May string `json:"may"`
 	// Former marks, in a response, a member whose address has since been reassigned. The address's current owner gets
 	// no access from this entry.
-	Former bool `json:"former,omitempty"`
+	Former bool   `json:"former,omitempty"`
+	Name   string `json:"name,omitempty"` // in a response: the user's display name
 }
 
 // FolderMembers lists a shared folder's members, including invited addresses that may not have an account yet.

@@ -97,6 +97,7 @@ func statusOf(tx *replication.Tx, account authz.Account) (apitypes.AccountStatus
 		Office:    account.Office.String(), // the account's roles
 		Created:   account.Created,
 		Language:  account.Language,
+		LastLogIn: authz.LastLogIn(tx, account.ID),
 		Former:    operator.AddressStrings(account.Former), // addresses that it no longer has
 	}
 	if account.Status == authz.Disabled {

@@ -50,6 +50,8 @@ func Commands() []cli.Command {
 		partnerListCommand,
 		partnerTestCommand,
 		partnerRemoveCommand,
+		policyCommand,
+		brandingCommand,
 		chatAddCommand,
 		chatListCommand,
 		chatRemoveCommand,
@@ -115,6 +117,8 @@ type options struct {
 	chat           api.ChatRequest
 	partner        api.AddPartnerRequest
 	forgetPartner  bool
+	settings       api.SettingsChange
+	logoFile       *string
 	chatURLFile    string
 	chatSecretFile string
 	audit          auditOptions

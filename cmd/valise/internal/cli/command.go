@@ -75,6 +75,10 @@ type Call struct {
 	PassphraseFile string // --key-passphrase-file
 
 	in *bufio.Reader // reads Stdin, once Lines was called
+
+	beforeRun func(context.Context) error // reads a secret that a flag has asked for; may be nil
+	// AllowZeroExpiry makes --expires 0 mean the default, as "valise link" has always accepted.
+	AllowZeroExpiry bool
 }
 
 // A Spec declares a command whose Flags and Run share a value of type C, which embeds the Call and holds the values

@@ -152,17 +152,9 @@ func parseInterspersed(flags *flag.FlagSet, args []string) error {
 // TermsFlags declares the flags that set the terms of a new link: its recipients, expiry and other restrictions. The
 // fields Proof and PassOn are named after their flags' older spellings.
 func (c *Call) TermsFlags(terms *api.Terms) {
-	c.Flags.Func("to", "the recipients' email `ADDRESSES`, separated by commas", ListFlag(&terms.To))
+	c.AccessFlags(terms)
 	c.Flags.BoolVar(&terms.Each, "each", false, "with --to, create a separate link for each recipient")
-	c.Flags.BoolVar(&terms.Proof, "verify-email", false,
-		"with --to, require recipients to verify their email address with a code")
 	c.FlagAlias("proof", "verify-email")
-	c.Flags.Func("expires",
-		"make the link expire after this `DURATION`, such as 12h or 30d (default: never)",
-		func(s string) (err error) {
-			terms.Expires, err = ParseSpan("--expires", s)
-			return errors.Unwrap(err) // package flag adds the flag's name and value
-		})
 	c.Flags.IntVar(&terms.Downloads, "downloads", 0,
 		"maximum `NUMBER` of downloads of each file (default: unlimited)")
 	c.Flags.BoolVar(&terms.PassOn, "allow-reshare", false,
@@ -171,6 +163,8 @@ func (c *Call) TermsFlags(terms *api.Terms) {
 	c.Flags.BoolVar(&terms.Pinned, "pinned", false,
 		"keep serving this version, even if the file changes later")
 	c.NewestFlag(terms)
+	c.Flags.BoolVar(&terms.Notify, "notify", false, "email the sender about the first download")
+	c.Flags.BoolVar(&terms.AllowReply, "allow-reply", false, "let recipients send files back through the link")
 }
 
 // NewestFlag declares --newest.

@@ -120,6 +120,11 @@ var longFlagInError = regexp.MustCompile(`(flag |argument: )-([a-z][a-z-]+)`)
 
 // resolveArguments checks the arguments, chooses the data directory, and makes drive paths absolute.
 func (c *Call) resolveArguments(ctx context.Context, cmd Command) error {
+	if c.beforeRun != nil {
+		if err := c.beforeRun(ctx); err != nil {
+			return err
+		}
+	}
 	args := c.Flags.Args()
 	if slices.ContainsFunc(args, func(a string) bool { return strings.TrimSpace(a) == "" }) {
 		return c.UsageError("an argument is empty; check for an unset shell variable")

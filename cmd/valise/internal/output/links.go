@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -59,6 +60,18 @@ func formatLinkState(link api.LinkStatus) string {
 	if link.Proof {
 		state += ", requires email verification"
 	}
+	if link.Locked {
+		state += ", locked until its owner sets a password again"
+	} else if link.Password {
+		state += ", requires a password"
+	}
+	if link.FileRequest {
+		state += ", file request"
+	}
+	if link.UploadLimit > 0 {
+		state += fmt.Sprintf(", %s received (%s of %s)", Plural(int(link.UploadedFiles), "file"),
+			i18n.English.Size(link.UploadedBytes), i18n.English.Quota(link.UploadLimit))
+	}
 	return state
 }
 
@@ -73,6 +86,9 @@ func printLinkUse(w io.Writer, use api.LinkUse) {
 			formatTime(*use.FetchedAt))
 	}
 	if use.Opened == 0 && use.Downloaded == 0 {
+		if use.Viewed > 0 {
+			fmt.Fprintf(w, "    %s\tviewed %s, last %s\n", recipient, Times(use.Viewed), formatTime(use.ViewedAt))
+		}
 		return
 	}
 

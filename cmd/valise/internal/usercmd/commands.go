@@ -20,6 +20,8 @@ func Commands() []cli.Command {
 		unmountCommand,
 		statusCommand,
 		linkCommand,
+		editLinkCommand,
+		requestCommand,
 		lsCommand,
 		cpCommand,
 		mvCommand,
@@ -65,6 +67,8 @@ type options struct {
 	restrict      restrictOptions
 	mount         mountOptions
 	terms         api.Terms
+	linkChange    api.LinkChange
+	noPassword    bool
 	limit         int
 	version       uint   // of a file
 	since         string // a cursor

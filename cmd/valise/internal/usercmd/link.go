@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
-	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -42,11 +41,8 @@ valise link --share-to team --note "Final draft" drive:Projects/plan.pdf`,
 	Flags: func(c *call) {
 		c.Flags.StringVar(&c.opt.shareTo, "share-to", "", "post the link to the chat with this `NAME`")
 		c.Flags.StringVar(&c.opt.note, "note", "", "`TEXT` to post with the link")
-		c.Flags.TextVar((*units.Duration)(&c.opt.terms.Expires), "expires", units.Duration(0),
-			"make the link expire after this `DURATION`, such as 12h or 30d (default: never)")
-		c.NewestFlag(&c.opt.terms)
-		c.Flags.BoolVar(&c.opt.terms.Pinned, "pinned", false,
-			"keep serving this version, even if the file changes later")
+		c.AllowZeroExpiry = true
+		c.TermsFlags(&c.opt.terms)
 	},
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 1 {
@@ -70,7 +66,7 @@ valise link --share-to team --note "Final draft" drive:Projects/plan.pdf`,
 		}
 
 		for _, l := range resp.Links {
-			fmt.Fprintln(c.Stdout, l.Link)
+			fmt.Fprintln(c.Stdout, strings.TrimSpace(l.Link+"  "+l.To))
 		}
 		if c.opt.shareTo != "" {
 			fmt.Fprintf(c.Stderr, "Posted to %s.\n", c.opt.shareTo)

@@ -169,6 +169,8 @@ func (l *Log) Describe(e *audit.Event) apitypes.AuditEvent {
 	_ = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		out.Address = AddressOf(tx, e.Account)
 		out.ByAddress = AddressOf(tx, e.By)
+		out.AccountName = nameOf(tx, e.Account)
+		out.ByName = nameOf(tx, e.By)
 		if s, err := authz.LoadSending(tx, authz.SendingID(e.Sending)); err == nil {
 			out.MessageID = s.MessageID
 			out.Original, _ = blobs.HasOriginal(tx, s.Account, s.ID)
@@ -197,6 +199,9 @@ func fileName(tx authz.Reader, id string) string {
 	if s, err := drivetree.LoadShared(tx, authz.AccountID(id)); err == nil {
 		return s.Name
 	}
+	if folder, err := drivetree.FindAny(tx, authz.FileID(id)); err == nil && folder.Folder {
+		return folder.Name
+	}
 	return ""
 }
 
@@ -212,4 +217,16 @@ func AddressOf(tx authz.Reader, account string) string {
 		return string(mailbox.Address)
 	}
 	return ""
+}
+
+// nameOf returns the name of a user or a shared folder, or "".
+func nameOf(tx authz.Reader, id string) string {
+	if id == "" {
+		return ""
+	}
+	if a, err := authz.LoadAccount(tx, authz.AccountID(id)); err == nil {
+		return a.Name
+	}
+	folder, _ := drivetree.LoadShared(tx, authz.AccountID(id))
+	return folder.Name
 }

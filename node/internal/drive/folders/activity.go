@@ -23,9 +23,14 @@ func (f *Folders) ActivityOf(
 	now := f.Cluster.Now()
 	err = f.view(ctx, func(tx *replication.Tx) error {
 		result.Entries = []apitypes.EntryActivity{}
+		favourites, err := authz.Favourites(tx, caller.Account)
+		if err != nil {
+			return err
+		}
 		for _, id := range ids {
 			a, err := activityOf(tx, caller, authz.FileID(id), now)
 			if err == nil {
+				a.Favourite = slices.Contains(favourites, authz.FileID(id))
 				result.Entries = append(result.Entries, a)
 			} else if !errors.Is(err, drivetree.ErrNotFound) {
 				return err
@@ -50,6 +55,13 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 			return activity, err
 		}
 		activity.Links = min(len(grants), links.PageSize)
+		if entry.Drive != caller.Account || entry.Shared != "" {
+			grants, err = matchingGrants(tx, id, now, func(g *authz.Grant) bool { return g.Account != caller.Account })
+			if err != nil {
+				return activity, err
+			}
+			activity.OthersLinks = min(len(grants), links.PageSize)
+		}
 	}
 
 	// Only files in shared folders have other users.
@@ -76,12 +88,16 @@ func grantServes(g *authz.Grant, id authz.FileID, now time.Time) bool {
 
 // activeGrants returns an account's active grants for an entry. It stops at one more than a page, so that callers can
 // tell whether there are more.
-func activeGrants(tx authz.Reader, account authz.AccountID, id authz.FileID, now time.Time) (grants []authz.Grant, err error) {
+func activeGrants(tx authz.Reader, account authz.AccountID, id authz.FileID, now time.Time) ([]authz.Grant, error) {
+	return matchingGrants(tx, id, now, func(g *authz.Grant) bool { return g.Account == account })
+}
+
+func matchingGrants(tx authz.Reader, id authz.FileID, now time.Time, match func(*authz.Grant) bool) (grants []authz.Grant, err error) {
 	for g, err := range authz.GrantsOfFile(tx, id) {
 		if err != nil || len(grants) > links.PageSize {
 			return grants, err
 		}
-		if g.Account == account && grantServes(&g, id, now) {
+		if match(&g) && grantServes(&g, id, now) {
 			grants = append(grants, g)
 		}
 	}

@@ -53,13 +53,15 @@ func findShared(tx authz.Reader, caller authtypes.Caller, folder string) (viewEn
 	return entry, err
 }
 
-// listMembers returns a folder's member list, which does not reveal which addresses have accounts.
+// listMembers returns a folder's member list. Unless users can search for colleagues anyway, it does not reveal which
+// addresses have accounts.
 func listMembers(tx authz.Reader, folder authz.AccountID) (apitypes.FolderMembers, error) {
 	result := apitypes.FolderMembers{Members: []apitypes.FolderMember{}}
 	grantees, err := drivetree.Grantees(tx, folder)
 	for _, grantee := range grantees {
 		result.Members = append(result.Members, apitypes.FolderMember{
 			Address: grantee.Name,
+			Name:    memberName(tx, grantee.Account),
 			May:     grantee.Right.String(),
 			// Former marks a member whose account no longer has the listed address.
 			Former: grantee.Account != "" && accountAt(tx, authz.Address(grantee.Name)) != grantee.Account,

@@ -16,7 +16,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// The manager of a shared folder can list and revoke the links that any member has created to its files. Each link is
+// Every member of a shared folder can list the links to its files, and managers can revoke them. Each link is
 // backed by a grant, the record that says which files the link may serve.
 
 // requireManager fails unless the caller manages the shared folder.
@@ -28,14 +28,14 @@ func requireManager(tx authz.Reader, caller authtypes.Caller, folder string) err
 	return entry.require(drivetree.Manage)
 }
 
-// FolderLinks lists all members' active links into a shared folder, newest first. Only a manager may call it.
+// FolderLinks lists all members' active links into a shared folder, newest first, without their recipients.
 func (f *Folders) FolderLinks(
 	ctx context.Context, caller authtypes.Caller, folder string,
 ) (result apitypes.FolderLinks, err error) {
 	now, id := f.Cluster.Now(), authz.AccountID(folder)
 	err = f.view(ctx, func(tx *replication.Tx) error {
 		result.Links = []apitypes.FolderLink{}
-		if err := requireManager(tx, caller, folder); err != nil {
+		if _, err := findShared(tx, caller, folder); err != nil {
 			return err
 		}
 		for e, err := range drivetree.AllEntries(tx, id) {
@@ -71,10 +71,11 @@ func addActiveLinks(tx authz.Reader, result *apitypes.FolderLinks, e drivetree.E
 			return err
 		}
 		result.Links = append(result.Links, apitypes.FolderLink{
-			Link:    g.ID.String(),
-			Sender:  string(g.Sender),
-			Created: g.Created.UTC(),
-			Path:    path,
+			Link:        g.ID.String(),
+			Sender:      string(g.Sender),
+			Created:     g.Created.UTC(),
+			Path:        path,
+			FileRequest: g.UploadOnly,
 		})
 	}
 	return nil

@@ -49,6 +49,7 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 	v.Places = []navLink{
 		link("/drive", "folder", v.T("drive.place.my_files")),
 		link("/drive/recent", "clock", v.T("drive.place.recent")),
+		link("/drive/favourites", "star", v.T("drive.place.favourites")),
 		link("/drive/shared", "people", v.T("drive.place.shared")),
 		link("/links", "mail", v.T("nav.sent")),
 		link("/drive/trash", "trash", v.T("drive.place.trash")),
@@ -63,13 +64,12 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 	if caller.May(authz.List, authz.Nodes) {
 		v.Settings = append(v.Settings, link("/health", "check", v.T("nav.health")))
 		v.Settings = append(v.Settings, link("/partners", "people", v.T("partners.title")))
+		v.Settings = append(v.Settings, link("/settings", "pen", v.T("settings.title")))
 	}
 	if caller.May(authz.Get, authz.AuditLog) {
 		v.Settings = append(v.Settings, link("/audit", "list", v.T("nav.audit")))
 	}
-	settings := link("/", "info", v.T("nav.mail_settings"))
-	settings.IsCurrent = r.URL.Path == "/" // every path has this prefix
-	v.Settings = append(v.Settings, settings)
+	v.Settings = append(v.Settings, link("/mail-settings", "info", v.T("nav.mail_settings")))
 
 	v.Shared, err = p.config.Shared.MyShared(r.Context(), caller)
 	if err != nil {

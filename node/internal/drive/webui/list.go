@@ -32,12 +32,13 @@ type listView struct {
 
 // initialState corresponds to the type InitialState in script/initialstate.ts.
 type initialState struct {
-	Account   authz.AccountID   `json:"account"`
-	Cursor    string            `json:"cursor"`
-	Now       time.Time         `json:"now"`
-	Previews  preview.Kinds     `json:"previews"`
-	Shared    apitypes.MyShared `json:"shared"`
-	TrashDays int               `json:"trashDays"`
+	Account    authz.AccountID     `json:"account"`
+	Cursor     string              `json:"cursor"`
+	Now        time.Time           `json:"now"`
+	Previews   preview.Kinds       `json:"previews"`
+	Shared     apitypes.MyShared   `json:"shared"`
+	TrashDays  int                 `json:"trashDays"`
+	LinkPolicy apitypes.LinkPolicy `json:"linkPolicy"`
 	apitypes.Senders
 }
 
@@ -103,6 +104,10 @@ func (p *Page) loadInitialState(ctx context.Context, caller authtypes.Caller) (i
 			return s, err
 		}
 	}
+	s.LinkPolicy, err = p.config.Links.LinkPolicy(ctx, caller)
+	if err != nil {
+		return s, err
+	}
 	s.Senders, err = p.config.Senders(ctx, caller)
 	return s, err
 }
@@ -118,6 +123,11 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 			v.Entries = append(v.Entries, f.DriveEntry)
 		}
 		return nil
+	case "favourites":
+		v.Title = v.T("drive.place.favourites")
+		favourites, err := p.config.Workspace.Favourites(r.Context(), caller)
+		v.Entries = favourites.Entries
+		return err
 	case "recent":
 		v.Title = v.T("drive.place.recent")
 		search.Since = p.config.Now().AddDate(0, 0, -30)

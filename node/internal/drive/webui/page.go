@@ -33,6 +33,9 @@ type Config struct {
 	Shared   api.SharedFolders
 	Senders  func(context.Context, authtypes.Caller) (apitypes.Senders, error)
 	Previews *preview.Previews
+
+	Workspace api.Workspace
+	Links     api.LinkEditor
 	// TrashDays, if set, returns the retention period of the trash.
 	TrashDays func() (int, error)
 	// HasPartners, if set, reports whether to offer the page that opens a partner organisation's link.

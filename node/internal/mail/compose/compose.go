@@ -101,6 +101,7 @@ func (c *Composer) Send(
 		Created:   c.Cluster.Now(),
 	}
 	if len(r.Files) > 0 {
+		sentRecord.Subject = c.Links.SealSubject(sentRecord.ID, msg.subject)
 		// Terms are the conditions of the links. Their recipients are always those of the message.
 		r.Terms.To = nil
 		for _, a := range recipients {
@@ -193,7 +194,7 @@ func (c *Composer) newMessage(ctx context.Context, account authz.AccountID, r ap
 		brand:   branding.Brand(),
 		logo:    branding.Logo(),
 	}
-	msg.brand.Name = cmp.Or(msg.brand.Name, c.Links.Config.Organisation)
+	msg.brand.Name = c.Mailboxes.OrganisationName()
 	msg.lang = cmp.Or(i18n.Lang(c.Mailboxes.LanguageOf(account)), detectLanguage(ctx, msg), c.Links.Config.Language)
 	return msg
 }

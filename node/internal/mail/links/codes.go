@@ -191,7 +191,7 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 		From:         from,
 		To:           req.To,
 		Sender:       landing.Sender,
-		Organisation: l.Core.Config.Organisation,
+		Organisation: l.Core.Mailboxes.OrganisationName(),
 		Code:         code,
 		Lang:         req.lang,
 		At:           req.At,

@@ -56,5 +56,6 @@ type Admin struct {
 	operator.Operator
 	Core *Links
 
-	mailOnly bool // the caller is a mail client, which may see only attachments
+	mailOnly     bool // the caller is a mail client, which may see only attachments
+	withSubjects bool
 }

@@ -212,6 +212,9 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 				resp.Next = cursorAfter(last)
 				return nil
 			}
+			if a.withSubjects {
+				status.Subject = a.Core.subjectOf(tx, g.Sending)
+			}
 			resp.Links = append(resp.Links, status)
 			last = g
 		}

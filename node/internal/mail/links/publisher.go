@@ -161,6 +161,7 @@ func (p Publisher) newSharing(ctx context.Context, s mailgw.Sending) (Sharing, e
 		Account:   account,
 		MessageID: s.MessageID,
 		Message:   s.Message,
+		Subject:   p.Core.SealSubject(s.ID, s.Subject),
 		From:      sender,
 		Created:   p.Core.Cluster.Now(),
 	}

@@ -81,7 +81,7 @@ func (m *Mailboxes) MailboxForCodes(
 		return sender, hop, nil
 	}
 	if m.Config.System == "" {
-		return sender, hop, errhint.Add(fmt.Errorf("no mailbox is available to send verification codes: %w", err),
+		return sender, hop, errhint.Add(fmt.Errorf("no mailbox is available to send verification codes and notifications: %w", err),
 			`set a server for the sender's mailbox with "valise mailbox add", `+
 				`or set [mail] system in the config to one of the organisation's mailboxes`)
 	}

@@ -1,12 +1,14 @@
 package mailbox
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -47,4 +49,9 @@ func (m *Mailboxes) Notify(ctx context.Context, n Notice) error {
 	submission := mailgw.Submission{Hostname: m.Config.Hostname, Dial: m.Config.Dial}
 	subject, text := n.Compose(n.Lang)
 	return mailgw.Submit(ctx, submission, hop, string(from), string(n.To), mail.render(subject, text))
+}
+
+// OrganisationName returns the name that mail uses for the organisation.
+func (m *Mailboxes) OrganisationName() string {
+	return cmp.Or(orgsettings.Source{Ledger: m.Cluster.Ledger}.Brand().Name, m.Config.Organisation)
 }

@@ -28,6 +28,7 @@ const (
 	AccountInvited     = "account.invited"
 	AccountDeleted     = "account.deleted"
 	PasswordAdded      = "password.added"
+	ResetRequested     = "password.reset_requested"
 	CredentialRevoked  = "credential.ended" // app passwords or logins
 	MailboxChanged     = "mailbox.changed"
 	DomainChanged      = "domain.changed" // its next hop

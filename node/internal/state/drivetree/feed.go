@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -143,6 +145,32 @@ func Changes(
 	return changes, since, nil // this node is behind the one that issued the position
 }
 
+// LatestChanges yields the retained changes of a drive after a position, newest first. index is the last log entry that tx
+// includes.
+func LatestChanges(tx authz.Reader, drive authz.AccountID, since Position, index uint64) iter.Seq2[Change, error] {
+	const window = 64 // log entries; scans only go forwards
+	prefix := drivePrefix(changeKeys, drive)
+	keyAfter := func(p Position) []byte { return slices.Concat(prefix, p[:], []byte{0}) }
+	return func(yield func(Change, error) bool) {
+		for high := LastChange(tx, drive, index); high > 0; high = LastChange(tx, drive, high-min(high, window)) {
+			var changes []Change
+			for k, data := range tx.Scan(keyAfter(PositionAfter(high-min(high, window))), keyAfter(PositionAfter(high))) {
+				var rec record
+				if err := replication.Unmarshal(data, &rec); err != nil {
+					yield(Change{}, fmt.Errorf("change %x: %w", k, err))
+					return
+				}
+				changes = append(changes, rec.change(drive, Position(k[len(prefix):])))
+			}
+			for _, c := range slices.Backward(changes) {
+				if bytes.Compare(c.Position[:], since[:]) <= 0 || !yield(c, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // change converts the stored form of a change.
 func (r *record) change(drive authz.AccountID, position Position) Change {
 	c := Change{
@@ -185,16 +213,16 @@ func PositionBefore(tx authz.Reader, drive authz.AccountID, at time.Time, index 
 	return p, nil
 }
 
-// LastChange returns the log index of a drive's latest change, or 0 if none is stored. index is the last log entry that
-// tx includes.
+// LastChange returns the log index of a drive's latest change up to index, or 0 if none is stored.
 func LastChange(tx authz.Reader, drive authz.AccountID, index uint64) (last uint64) {
 	prefix := drivePrefix(changeKeys, drive)
 	// Binary search between last and high, because scans only go forwards.
+	end := binary.BigEndian.AppendUint64(slices.Clone(prefix), min(index, math.MaxUint64-1)+1)
 	high := index
 	for last < high {
 		middle := last + (high-last+1)/2
 		from := binary.BigEndian.AppendUint64(slices.Clone(prefix), middle)
-		if key, _, found := firstInRange(tx, from, replication.PrefixEnd(prefix)); found {
+		if key, _, found := firstInRange(tx, from, end); found {
 			last = binary.BigEndian.Uint64(key[len(prefix):])
 		} else {
 			high = middle - 1

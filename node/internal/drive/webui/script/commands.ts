@@ -4,6 +4,9 @@ import { clipboard, copy, move, moveToTrash, newFolder, paste, purge, restoreFro
 import { detailsDialog } from './details'
 import { formDialog, type Command, type Commands } from './dialogs'
 import { element, field, smallScreen } from './dom'
+import { isFavourite, setFavourite } from './favourites'
+import { requestFiles } from './filerequest'
+import { showFolderActivity } from './folderevents'
 import { download } from './files'
 import { leaveSharedFolder } from './members'
 import { folderUrl, navigate } from './navigation'
@@ -102,6 +105,16 @@ export function commandsFor(entries: Entry[]): Command[] {
       withDestination(t('drive.copy.title', { name: describeEntries(entries) }), t('drive.copy.submit'), entries, copy),
     )
   }
+  if (single?.folder && live) {
+    add(t('drive.action.activity'), 'list', () => showFolderActivity(single))
+  }
+  if (single?.folder && canLink(single)) {
+    add(t('drive.action.request_files'), 'upload', () => requestFiles(single))
+  }
+  if (single && live) {
+    const label = isFavourite(single) ? t('drive.action.remove_favourite') : t('drive.action.add_favourite')
+    add(label, 'star', () => setFavourite(single, !isFavourite(single)))
+  }
   if (single && smallScreen.matches && !state.selected.has(single.id)) {
     add(t('drive.action.select'), 'check', () => select([single]))
   }
@@ -168,7 +181,9 @@ export function folderCommands(folder: Entry): Commands {
     showNewFolder && { label: t('drive.action.new_folder'), icon: 'plus', run: () => newFolder(folder) },
     clipboard && writableFolder() && { label: t('drive.action.paste'), icon: 'copy', run: () => paste(folder) },
     canLink(folder) && { label: t('drive.action.share'), icon: 'link', run: () => share(folder) },
+    canLink(folder) && { label: t('drive.action.request_files'), icon: 'upload', run: () => requestFiles(folder) },
     { label: t('drive.action.download'), icon: 'download', run: () => download([folder]) },
+    { label: t('drive.action.activity'), icon: 'list', run: () => showFolderActivity(folder) },
     { label: t('drive.action.folder_history'), icon: 'clock', run: () => chooseTime(folder) },
     {
       label: t('drive.action.deleted_files'),

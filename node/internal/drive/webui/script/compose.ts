@@ -2,9 +2,9 @@
 import { request } from './api'
 import { askChoice, dialog, formDialog } from './dialogs'
 import { button, element, field, listItem, setChildren } from './dom'
+import { linkOptionFields } from './linkoptions'
 import {
   addressInput,
-  linkOptionFields,
   parseRecipients,
   senderFields,
   sendMessage,
@@ -133,12 +133,13 @@ export function compose(initialEntries: Entry[], fields: Record<string, string> 
     name: 'subject',
     autocomplete: 'off',
     maxlength: 300,
-    value: initialEntries.length === 1 && initialEntries[0]!.name,
+    placeholder: initialEntries.length > 0 && t('drive.compose.default_subject'),
   })
   const text = element('textarea', { name: 'text', rows: 4 })
   const summary = element('span')
   const onChange = () => {
-    summary.textContent = files.entries().length ? `${linkOptions.refresh()} ` : ''
+    const description = linkOptions.refresh()
+    summary.textContent = files.entries().length ? `${description} ` : ''
     sessionStorage.setItem(
       draftKey,
       JSON.stringify({

@@ -1,5 +1,5 @@
 // Details of the selection: versions, links and members. They appear in a dialog and, on wide screens, in a side pane.
-import { sharedFolderIdOf } from './api'
+import { get, sharedFolderIdOf } from './api'
 import { dialog } from './dialogs'
 import { byId, element, icon, setChildren, type Child } from './dom'
 import { iconOf, thumbnail } from './files'
@@ -7,11 +7,21 @@ import { linksSection } from './links'
 import { membersLinksSection, membersSection } from './members'
 import { isLive, on, selection, state } from './state'
 import { coalesce } from './timing'
-import type { Entry } from './types'
+import { section } from './section'
+import type { Activity, Entry } from './types'
 import { versionsSection } from './versions'
 import { describeEntries, displayName, formatDateTime, formatSize, t } from './format'
 
 const mutedText = (text: string) => element('p', { class: 'soft' }, text)
+
+/** Tells a member that others have created links to the entry, or to the whole shared folder. */
+const othersLinksNote = (entry: Entry, drive: string) =>
+  section(t('drive.members.outside_access'), async () => {
+    const query = new URLSearchParams([...new Set([entry.id, drive])].map(id => ['id', id]))
+    const { entries } = await get<{ entries: Activity[] }>(`activity?${query}`)
+    const count = entries.reduce((sum, e) => sum + (e.others_links ?? 0), 0)
+    return [count > 0 && element('li', {}, t('drive.members.others_links', { count }))]
+  }).node
 
 function sections(entry: Entry, signal: AbortSignal): Child[] {
   const drive = sharedFolderIdOf(entry)
@@ -19,6 +29,7 @@ function sections(entry: Entry, signal: AbortSignal): Child[] {
   return [
     !entry.folder && versionsSection(entry),
     !!entry.parent && linksSection(entry, signal),
+    drive && othersLinksNote(entry, drive),
     drive && membersSection(drive, signal),
   ]
 }
@@ -45,25 +56,23 @@ export function mountDetails() {
   let renderedEntry: Entry | undefined
   const render = coalesce(60, () => {
     const selected = selection()
-    const entry = selected.length > 1 ? undefined : (selected[0] ?? state.folder)
+    const entry = selected.length > 1 ? undefined : selected[0]
     if (!wideScreen.matches || (entry && entry === renderedEntry)) return
     renderedEntry = entry
     controller.abort()
     controller = new AbortController()
-    const hint = !selected.length && isLive() && mutedText(t('drive.details.empty'))
     if (pane.contains(document.activeElement)) pane.focus()
     if (entry) {
       setChildren(
         pane,
         element('div', { class: 'picture' }, icon(iconOf(entry)), thumbnail(entry)),
         element('h2', { dir: 'auto' }, displayName(entry)),
-        hint || summary(entry),
+        summary(entry),
         ...sections(entry, controller.signal),
       )
     } else {
       setChildren(
         pane,
-        hint,
         selected.length > 1 && element('h2', {}, describeEntries(selected)),
         selected.length > 1 &&
           !selected.some(e => e.folder) &&

@@ -9,6 +9,13 @@ interface InitialState {
   previews: { viewers: Record<string, string>; thumbnails: string[]; textBytes: number }
   shared: SharedOverview
   trashDays: number
+  linkPolicy: {
+    default_expiry_days: number
+    max_expiry_days: number
+    require_verification: boolean
+    require_password: boolean
+    require_either: boolean
+  }
   /** The user's mailboxes. `password` is true if the user must enter the mailbox's password to send. */
   senders: { address: string; password?: boolean }[]
 }

@@ -2,6 +2,7 @@
 import { get, request } from './api'
 import { askChoice } from './dialogs'
 import { button, element, listItem } from './dom'
+import { linkSettings } from './linksettings'
 import { notifyDone, notifySticky } from './notices'
 import { section } from './section'
 import { emit, on } from './state'
@@ -17,14 +18,22 @@ function usageText(usage: LinkUsage) {
 
 function activityText(usage: LinkUsage) {
   if (usage.downloaded_at) return t('drive.links.downloaded', { date: formatRelativeDate(usage.downloaded_at) })
+  if (usage.viewed_at && !usage.opened) return t('drive.links.viewed', { date: formatRelativeDate(usage.viewed_at) })
   return usage.opened
     ? t('drive.links.opened', { date: formatRelativeDate(usage.opened_at) })
     : t('drive.links.fetched', { date: formatRelativeDate(usage.fetched_at) })
 }
 
+const settingsText = (link: Link) => [
+  link.password && (link.locked ? t('drive.links.locked') : t('drive.links.has_password')),
+  !!link.upload_limit && t('drive.links.received', { count: link.uploaded_files ?? 0 }),
+]
+
 function revokeOwnLink(link: Link) {
   const files = formatList(link.files.map(f => t('drive.common.quoted', { name: f.name })))
-  const warning = t('drive.links.revoke.warning', { recipients: recipientsText(link), files })
+  const warning = link.file_request
+    ? t('drive.request.revoke_warning')
+    : t('drive.links.revoke.warning', { recipients: recipientsText(link), files })
   return revokeLink(`links/${link.link}`, warning)
 }
 
@@ -50,8 +59,9 @@ export function linksSection(entry: Entry, signal: AbortSignal) {
         .map(usage => (usage.who && link.to.length > 1 ? `${usage.who}: ` : '') + usageText(usage))
       const validity = formatRelativeDate(link.created) + (link.expires ? ` – ${formatRelativeDate(link.expires)}` : '')
       return listItem(
-        recipientsText(link),
-        [validity, ...(uses.length ? uses : [t('drive.links.not_opened')])],
+        link.file_request ? t('drive.links.file_request') : recipientsText(link),
+        [validity, ...settingsText(link), ...(uses.length || link.file_request ? uses : [t('drive.links.not_opened')])],
+        button(t('drive.link_settings.open'), () => linkSettings(link.link), 'pen', 'bare'),
         button(t('drive.links.revoke.button'), () => revokeOwnLink(link)),
       )
     })

@@ -1,11 +1,12 @@
-// Parts common to the share and compose dialogs: recipients, the sender, link options, and sending the message.
+// Parts common to the share and compose dialogs: recipients, the sender, and sending the message.
 import { get, hasStatus, request } from './api'
 import { dropdown, element, field, setChildren } from './dom'
 import { colleagues } from './members'
 import { notifyDone, notifySticky } from './notices'
-import { dayMs, initialState } from './initialstate'
+import { initialState } from './initialstate'
 import { emit } from './state'
-import type { Entry, Link, SendResult } from './types'
+import { coalesce, requestSequence } from './timing'
+import type { Link, SendResult } from './types'
 import { formatList, t } from './format'
 
 /** Splits typed or pasted text into distinct email addresses and group names. It accepts "Name <address>". */
@@ -34,26 +35,39 @@ export function validateAddresses(names: string[]) {
 export const addressInput = (name: string) =>
   element('input', { name, inputmode: 'email', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
 
-/** Returns a datalist that completes the last recipient in input with extraNames, recent recipients and colleagues. */
-export function suggestions(input: HTMLInputElement, extraNames: string[] = []) {
+/** The addresses that a search has shown to belong to colleagues. */
+export const knownColleagues = new Set<string>()
+
+interface Colleagues {
+  enabled: boolean
+  users: { name?: string; address: string }[]
+}
+
+/** Returns a datalist that completes the last recipient in input with colleagues, groups and recent recipients. */
+export function suggestions(input: HTMLInputElement, groups: string[] = []) {
   const list = element('datalist', { id: `known-${input.name}` })
   input.setAttribute('list', list.id)
-  Promise.all([get<{ links: Link[] }>('links', { all: 1 }), colleagues()]).then(
-    ([{ links }, members]) => {
-      const recent = links.flatMap(link => link.to).slice(0, 200)
-      const known = [...new Set([...extraNames, ...recent, ...members])].slice(0, 300)
-      const updateOptions = () => {
-        // An option replaces the whole input, so it must repeat the recipients before the last separator.
-        const prefix = /.*[,;]\s*/.exec(input.value)?.[0] ?? ''
-        setChildren(list, ...known.map(name => element('option', { value: prefix + name })))
-      }
-      input.addEventListener('input', updateOptions)
-      updateOptions()
-    },
-    () => {
-      // The input works without suggestions.
-    },
+  // The input also works without suggestions, so errors are ignored.
+  const recent = Promise.all([get<{ links: Link[] }>('links', { all: 1 }), colleagues()]).then(
+    ([{ links }, members]) => [...new Set([...links.flatMap(link => link.to).slice(0, 200), ...members])].slice(0, 300),
+    () => [],
   )
+  const startSearch = requestSequence()
+  const update = async () => {
+    const isLatest = startSearch()
+    // An option replaces the whole input, so it must repeat the recipients before the last separator.
+    const prefix = /.*[,;]\s*/.exec(input.value)?.[0] ?? ''
+    const found = await get<Colleagues>('colleagues', { q: input.value.slice(prefix.length) }).catch(() => undefined)
+    const names = new Map((await recent).map(address => [address, address]))
+    for (const { name, address } of found?.users ?? []) {
+      knownColleagues.add(address)
+      names.set(address, name ? `${name.normalize('NFKC').replace(/[",;、<>]/g, '')} <${address}>` : address)
+    }
+    const options = [...(found?.enabled ? groups : []), ...names.values()]
+    if (isLatest()) setChildren(list, ...options.map(name => element('option', { value: prefix + name })))
+  }
+  input.addEventListener('input', coalesce(150, update))
+  void update()
   return list
 }
 
@@ -80,57 +94,6 @@ export function senderFields() {
       if (!passwordField.hidden && !password.value) throw new Error(t('drive.compose.mailbox_password.hint'))
       return { from: from.value, password: password.value }
     },
-  }
-}
-
-/** Creates the fields for a link's expiry, file version and email verification. The API calls these "terms". */
-export function linkOptionFields(entries: () => Entry[]) {
-  const expiry = dropdown(
-    [
-      ['0', t('drive.link.expiry.never')],
-      ...[1, 7, 30, 365].map((n): [string, string] => [String(n), t('drive.link.expiry.days', { count: n })]),
-    ],
-    { name: 'until' },
-  )
-  const version = dropdown(
-    [
-      ['newest', t('drive.link.version.latest')],
-      ['pinned', t('drive.link.version.pinned')],
-    ],
-    { id: 'version' },
-  )
-  const versionField = field(t('drive.common.version'), version)
-  const verification = element('input', { type: 'checkbox', name: 'proof' })
-  // Drafts save only named fields. Naming this one on first input keeps its default value out of the draft.
-  version.addEventListener('input', () => {
-    version.name = 'version'
-  })
-  const hasFolder = () => entries().some(e => e.folder)
-  return {
-    node: element(
-      'div',
-      {},
-      element('div', { class: 'pair' }, field(t('drive.link.expiry.label'), expiry), versionField),
-      element('label', {}, verification, t('drive.link.require_verification')),
-    ),
-    /** Adapts the fields to the current entries, and returns a description of the resulting link. */
-    refresh() {
-      versionField.hidden = hasFolder()
-      // Pin files in shared folders by default, so that a colleague's later edits do not reach outside recipients.
-      if (!version.name) version.value = entries().some(e => e.drive) ? 'pinned' : 'newest'
-      const versionNote = version.value === 'pinned' ? t('drive.link.pinned_note') : t('drive.link.latest_note')
-      const notes = [verification.checked ? t('drive.link.recipients_only_note') : t('drive.link.anyone_note')]
-      notes.push(hasFolder() ? t('drive.link.folder_note') : versionNote)
-      if (hasFolder() && entries().some(e => !e.folder && !e.drive)) notes.push(t('drive.link.folder_version_note'))
-      const days = Number(expiry.value)
-      notes.push(days ? t('drive.link.expires_note', { count: days }) : t('drive.link.no_expiry_note'))
-      return notes.join(' ')
-    },
-    value: () => ({
-      expires: Number(expiry.value) * dayMs * 1e6, // nanoseconds
-      proof: verification.checked,
-      ...(hasFolder() ? {} : { [version.value]: true }),
-    }),
   }
 }
 

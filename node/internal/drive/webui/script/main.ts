@@ -1,5 +1,6 @@
 // Entry point of the web app.
 import { mountToolbar } from './toolbar'
+import { openRequestedDialog } from './deeplinks'
 import { mountDetails } from './details'
 import { mountDragging } from './dragdrop'
 import { mountFrame } from './frame'
@@ -36,5 +37,5 @@ watchActivity()
 void showCurrentUrl().then(() => {
   if (serverError && !state.error) notifySticky(serverError)
   resumeDraft()
-  return Promise.all([watchChanges(), resumeUploads()])
+  return Promise.all([watchChanges(), resumeUploads(), openRequestedDialog()])
 })

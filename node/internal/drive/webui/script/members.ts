@@ -8,7 +8,7 @@ import { notifyDone, notifySticky } from './notices'
 import { section } from './section'
 import { initialState } from './initialstate'
 import { accessTo, emit, on, refreshShared, state } from './state'
-import type { Access, BatchResult, Entry, Member, MembersChanged, RemainingAccess } from './types'
+import type { Access, BatchResult, Entry, FolderLink, Member, MembersChanged, RemainingAccess } from './types'
 import { describeEntries, formatRelativeDate, t } from './format'
 
 export const accessLabels: Record<Access, string> = {
@@ -83,20 +83,17 @@ export async function leaveSharedFolder(folder: Entry) {
   notifyDone(t('drive.members.leave.done', { name: describeEntries([folder]) }))
 }
 
-/** Lists the links that other members created; only managers see it. Links stay valid after their sender leaves. */
+/** Lists the links that other members created. Links stay valid after their sender leaves. */
 export function membersLinksSection(folder: string) {
-  if (accessTo(folder) !== 'manage') return false
   return section(t('drive.members.links'), async reload => {
-    const { links } = await get<{ links: { link: string; sender: string; created: string; path: string }[] }>(
-      `shared/${folder}/links`,
-    )
+    const { links } = await get<{ links: FolderLink[] }>(`shared/${folder}/links`)
     const othersLinks = links.filter(link => !isOwnAddress(link.sender))
-    return othersLinks.map(({ link, sender, created, path }) => {
+    return othersLinks.map(({ link, sender, created, path, file_request }) => {
       const revoke = () => revokeLink(`shared/${folder}/links/${link}`, t('drive.common.irreversible')).then(reload)
       return listItem(
         path || t('drive.common.folder'),
-        [`${sender} · ${formatRelativeDate(created)}`],
-        button(t('drive.links.revoke.button'), revoke),
+        [`${sender} · ${formatRelativeDate(created)}`, file_request && t('drive.links.file_request')],
+        accessTo(folder) === 'manage' && button(t('drive.links.revoke.button'), revoke),
       )
     })
   }).node
@@ -137,8 +134,8 @@ export function membersSection(folder: string, signal: AbortSignal, editable = f
     const members = await membersOf(folder)
     return members.map(m =>
       editable && accessTo(folder) === 'manage' && !isOwnAddress(m.address)
-        ? listItem(m.address, [], ...memberControls(folder, m, members.length === 1))
-        : listItem(m.address, [accessLabels[m.may]]),
+        ? listItem(m.name || m.address, [m.name && m.address], ...memberControls(folder, m, members.length === 1))
+        : listItem(m.name || m.address, [m.name && m.address, accessLabels[m.may]]),
     )
   })
   on(['links'], reload, signal)

@@ -19,7 +19,7 @@ export function navigate(url: string, replace = false) {
 }
 
 function modeOf(id: string): Mode {
-  if (id === 'search' || id === 'recent' || id === 'shared' || id === 'trash') return id
+  if (id === 'search' || id === 'recent' || id === 'shared' || id === 'favourites' || id === 'trash') return id
   if (urlParam('trash')) return 'trash'
   return Date.parse(urlParam('at')) ? 'past' : 'folder'
 }
@@ -102,6 +102,8 @@ async function* fetchPages(mode: Mode): AsyncGenerator<SearchResult & { entry?: 
     yield search()
   } else if (mode === 'recent') {
     yield recent()
+  } else if (mode === 'favourites') {
+    yield get<SearchResult>('favourites')
   } else if (viewId() === 'trash') {
     yield allTrash()
   } else if (mode === 'shared') {

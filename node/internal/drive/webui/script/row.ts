@@ -18,14 +18,15 @@ function accessText(entry: Entry) {
   if (entry.shared || (entry.drive && !smallScreen.matches)) {
     labels.push(sharedFolder(entry.id)?.new ? t('drive.list.access.newly_shared') : t('drive.list.access.members'))
   }
-  if (activity?.links) labels.push(t('drive.list.access.links', { count: activity.links }))
+  const links = (activity?.links ?? 0) + (activity?.others_links ?? 0)
+  if (links) labels.push(t('drive.list.access.links', { count: links }))
   return labels.join(', ')
 }
 
 const withoutDomain = (address: string) => address.replace(/@\S+/, '')
 
 /** Reports whether the view mixes entries from several folders. The Access column then shows the folder instead. */
-export const showsLocation = () => ['search', 'recent', 'trash'].includes(state.mode)
+export const showsLocation = () => ['search', 'recent', 'favourites', 'trash'].includes(state.mode)
 
 function locationText(entry: Entry) {
   if (entry.parent === 'attachments') return t('drive.place.attachments')

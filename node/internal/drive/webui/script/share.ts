@@ -3,9 +3,11 @@ import { get, request } from './api'
 import { formDialog, menu, promptName } from './dialogs'
 import { button, dropdown, element, field, setChildren } from './dom'
 import { validateName } from './files'
+import { linkOptionFields } from './linkoptions'
+import { copyFrom } from './linksettings'
 import {
   addressInput,
-  linkOptionFields,
+  knownColleagues,
   parseRecipients,
   senderFields,
   sendMessage,
@@ -17,8 +19,8 @@ import { accessLabels, describeAccess, membersLinksSection, membersOf, membersSe
 import { folderUrl, navigate } from './navigation'
 import { notifyDone, notifySticky } from './notices'
 import { initialState } from './initialstate'
-import { emit, refreshShared } from './state'
-import type { Access, Entry, MembersChanged } from './types'
+import { emit, on, refreshShared } from './state'
+import type { Access, Entry, MembersChanged, NewLinks } from './types'
 import { isUploading } from './upload/queue'
 import { describeEntries, foldName, formatList, t } from './format'
 
@@ -36,10 +38,11 @@ export async function newSharedFolder() {
 const domainOf = (address: string) => address.split('@')[1]?.toLowerCase()
 
 /**
- * Guesses from the domain whether an address has an account, which the server does not reveal. The guess only sets a
+ * Guesses whether an address has an account, which the server may not reveal. The guess only sets a
  * default that the user can change.
  */
-const isLikelyColleague = (name: string) => initialState.senders.some(s => domainOf(s.address) === domainOf(name))
+const isLikelyColleague = (name: string) =>
+  knownColleagues.has(name) || initialState.senders.some(s => domainOf(s.address) === domainOf(name))
 
 /** Creates the buttons for links without a named recipient (copy, post to a chat) and the field that shows the link. */
 function publicLinkControls(
@@ -48,29 +51,27 @@ function publicLinkControls(
   chats: { name: string }[],
 ) {
   const linkInput = element('input', { readonly: true, hidden: true, 'aria-label': t('drive.share.link') })
+  // Until the user changes an option, "Copy link" returns the same link every time.
+  let hasOwnOptions = false
   const createLink = async (chat?: string) => {
     if (linkOptions.value().proof) throw new Error(t('drive.share.email_required'))
-    const { links } = await request<{ links: { link: string }[] }>('POST', `files/${entry().id}/links`, {
-      ...linkOptions.value(),
-      share_to: chat,
-    })
+    if (!linkOptions.reportValidity()) throw new Error(t('drive.share.invalid_options'))
+    const body = chat || hasOwnOptions ? { ...linkOptions.value(), share_to: chat } : { reuse: true }
+    const { links } = await request<NewLinks>('POST', `files/${entry().id}/links`, body)
     emit('links')
-    return links[0]?.link ?? ''
+    return links[0]
   }
   const copy = async () => {
-    linkInput.value = await createLink()
+    if (!linkInput.hidden) return copyFrom(linkInput)
+    const { link, reused } = await createLink()
+    linkInput.value = link
     linkInput.hidden = false
-    linkInput.focus()
-    linkInput.select()
-    // If the clipboard is unavailable, the user can copy the selected text.
-    await navigator.clipboard?.writeText(linkInput.value).then(
-      () => notifyDone(t('drive.share.link_copied')),
-      () => {},
-    )
+    return copyFrom(linkInput, reused ? t('drive.share.existing_link_copied') : t('drive.share.link_copied'))
   }
   linkOptions.node.addEventListener('input', () => {
     if (!linkInput.hidden) notifySticky(t('drive.share.copied_link_unchanged'))
     linkInput.hidden = true
+    hasOwnOptions = true
   })
   const chatCommands = chats.map(({ name }) => ({
     label: name,
@@ -78,6 +79,10 @@ function publicLinkControls(
   }))
   return {
     linkInput,
+    /** Hides the copied link, which may have been revoked. */
+    forget() {
+      linkInput.hidden = true
+    },
     buttons: [
       button(t('drive.share.copy_link'), copy, 'link'),
       chatCommands.length > 0 &&
@@ -100,6 +105,8 @@ export async function share(entry: Entry) {
   // Each recipient either becomes a member with an access level, or is emailed a link ("link").
   const accessByName = new Map<string, string>(members.map(m => [foldName(m.address), m.may]))
   const recipientsInput = addressInput('people')
+  const message = element('textarea', { name: 'message', rows: 2, placeholder: t('drive.link.optional') })
+  const messageField = field(t('drive.compose.body'), message)
   const accessList = element('div')
   const summary = element('div', { class: 'outcome', role: 'status' })
   const existingShares = element('div')
@@ -127,6 +134,8 @@ export async function share(entry: Entry) {
       if (control) control.hidden = linkOptions.node.hidden
     }
     sender.node.hidden = !linkRecipients.length || !sender.needsInput
+    messageField.hidden = !linkRecipients.length
+    const linkNote = linkOptions.refresh()
     const notes: string[] = []
     for (const [access, sentence] of Object.entries(sentences)) {
       const names = recipientsWith(access)
@@ -135,7 +144,7 @@ export async function share(entry: Entry) {
     if (hasMembers && !entry.shared) notes.push(t('drive.share.convert_note'))
     if (canHaveMembers && !recipients().length) notes.push(t('drive.share.intro'))
     if (linkRecipients.length) notes.push(t('drive.share.outcome.link', { recipients: formatList(linkRecipients) }))
-    if (!linkOptions.node.hidden) notes.push(linkOptions.refresh())
+    if (!linkOptions.node.hidden) notes.push(linkNote)
     if (!entry.folder && !entry.drive && linkRecipients.some(isLikelyColleague)) notes.push(t('drive.share.move_hint'))
     setChildren(summary, ...notes.map(note => element('p', {}, note)))
   }
@@ -169,7 +178,7 @@ export async function share(entry: Entry) {
     }
     if (credentials) {
       return sendMessage(
-        { ...credentials, to, subject: entry.name, files: [entry.id], terms: linkOptions.value() },
+        { ...credentials, to, text: message.value, files: [entry.id], terms: linkOptions.value() },
         remaining,
       )
     }
@@ -190,12 +199,14 @@ export async function share(entry: Entry) {
       field(t('drive.share.with'), recipientsInput),
       suggestions(recipientsInput, canHaveMembers ? groups : []),
       accessList,
+      messageField,
       linkOptions.node,
       sender.node,
       summary,
       links.linkInput,
     ],
   })
+  on(['links'], links.forget, signal)
   form.oninput = updateSummary
   updateSummary()
   setChildren(

@@ -4,7 +4,7 @@ import { initialState } from './initialstate'
 import type { Access, Activity, Entry, SharedOverview } from './types'
 import { compareNames, displayName } from './format'
 
-export type Mode = 'folder' | 'past' | 'trash' | 'search' | 'recent' | 'shared'
+export type Mode = 'folder' | 'past' | 'trash' | 'search' | 'recent' | 'shared' | 'favourites'
 export type Column = 'name' | 'changed' | 'size'
 
 export const state = {

@@ -45,6 +45,8 @@ function title() {
   switch (state.mode) {
     case 'search':
       return t('drive.place.search')
+    case 'favourites':
+      return t('drive.place.favourites')
     case 'recent':
       return t('drive.place.recent')
     case 'shared':

@@ -67,6 +67,8 @@ export interface Activity {
   by?: string
   links?: number
   open?: string[]
+  others_links?: number
+  favourite?: boolean
 }
 
 export interface StorageUsage {
@@ -85,6 +87,7 @@ export interface SharedOverview extends StorageUsage {
 }
 
 export interface Member {
+  name?: string
   address: string
   may: Access
   /** Set if the address has since been reassigned to another account. */
@@ -119,6 +122,7 @@ export interface LinkUsage {
   opened_at: string
   downloaded_at?: string
   fetched_at?: string
+  viewed_at?: string
 }
 
 export interface Link {
@@ -126,7 +130,24 @@ export interface Link {
   to: string[]
   created: string
   expires?: string
-  files: { file: string; name: string; uses: LinkUsage[] }[]
+  files: { file: string; name: string; folder?: boolean; limit?: number; taken?: number; uses: LinkUsage[] }[]
+  password?: boolean
+  locked?: boolean
+  notify?: boolean
+  max_expiry?: string
+  file_request?: boolean
+  upload_limit?: number
+  uploaded_files?: number
+}
+
+export interface LinkDetails extends Link {
+  editable: boolean
+  url?: string
+  unheard?: string[]
+}
+
+export interface NewLinks {
+  links: [{ link: string; reused?: boolean }]
 }
 
 export interface SendResult {
@@ -137,4 +158,13 @@ export interface UploadState {
   id: string
   offset: number
   entry?: Entry
+}
+
+/** A link into a shared folder, as its members see it. */
+export interface FolderLink {
+  link: string
+  sender: string
+  created: string
+  path: string
+  file_request?: boolean
 }

@@ -1,0 +1,54 @@
+package authz
+
+import (
+	"errors"
+	"time"
+)
+
+// resetInterval is the least time between two password reset links for one account.
+const resetInterval = 15 * time.Minute
+
+// ErrNoReset means that no password reset link is to be sent.
+var ErrNoReset = errors.New("the password cannot be reset by email")
+
+// checkResettable fails unless a password is the account's only login method, and to is its first address. Otherwise,
+// access to a mailbox would bypass a passkey or an identity provider.
+func checkResettable(r Reader, id AccountID, to Address) error {
+	for range Passkeys(r, id) {
+		return ErrNoReset
+	}
+	for range Identities(r, id) {
+		return ErrNoReset
+	}
+	if _, err := LoadPassword(r, id); err != nil || resetAddress(r, id) != to {
+		return ErrNoReset
+	}
+	return nil
+}
+
+// resetAddress returns the account's first address. Those that were added later may be mailboxes that a team shares.
+func resetAddress(r Reader, id AccountID) Address {
+	for m := range Mailboxes(r, id) {
+		return m.Address
+	}
+	return ""
+}
+
+// PutPasswordReset stores an invitation that anyone may have requested, and returns the address to send it to. It returns
+// ErrNoReset if the account is not eligible, was sent such a link a moment ago, or has an administrator's invitation.
+func PutPasswordReset(rw ReadWriter, i Invitation) (Address, error) {
+	a, err := LoadAccount(rw, i.Account)
+	if err != nil {
+		return "", err
+	}
+	var pending Invitation
+	if err := loadIfPresent(rw, idKey(invitationPrefix, a.ID), &pending, "invitation"); err != nil {
+		return "", err
+	}
+	mustKeep := pending.Expires.After(i.Created) && (pending.ResetAddress == "" || i.Created.Sub(pending.Created) < resetInterval)
+	i.ResetAddress = resetAddress(rw, a.ID)
+	if mustKeep || !a.CanLogIn() || i.ResetAddress == "" || checkResettable(rw, a.ID, i.ResetAddress) != nil {
+		return "", ErrNoReset
+	}
+	return i.ResetAddress, PutInvitation(rw, i)
+}

@@ -1,0 +1,44 @@
+package authz
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+func TestPasswordResetBypassesNoOtherLoginMethod(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(ReadWriter) error{
+		"passkey": func(rw ReadWriter) error {
+			return PutPasskey(rw, Passkey{ID: []byte{1}, Account: "alice", Public: []byte("k")})
+		},
+		"identity": func(rw ReadWriter) error {
+			return AddIdentity(rw, Identity{Issuer: "x", Subject: "y", Account: "alice"})
+		},
+		"disabled": func(rw ReadWriter) error { return SetStatus(rw, "alice", Disabled) },
+		"invited": func(rw ReadWriter) error {
+			return PutInvitation(rw, Invitation{Account: "alice", Hash: NewSecret().Hash(), Expires: t0.Add(24 * time.Hour)})
+		},
+	} {
+		fx, secret := newFixture(t), NewSecret()
+		request := func(at time.Time) error {
+			_, err := PutPasswordReset(fx, Invitation{Account: "alice", Hash: secret.Hash(), Created: at, Expires: at.Add(time.Hour)})
+			return err
+		}
+		if err := request(t0); !errors.Is(err, ErrNoReset) {
+			t.Fatalf("without a password: got %v", err)
+		}
+		check(t, SetPassword(fx, Password{Account: "alice", PHC: "hash"}))
+		check(t, request(t0))
+		_, err := CheckInvitation(fx, "alice", secret, t0)
+		check(t, err)
+
+		check(t, change(fx))
+		if _, err := CheckInvitation(fx, "alice", secret, t0); !errors.Is(err, ErrBadCredentials) {
+			t.Errorf("%s: the earlier link got %v", name, err)
+		}
+		if err := request(t0.Add(2 * time.Hour)); !errors.Is(err, ErrNoReset) {
+			t.Errorf("%s: a new request got %v", name, err)
+		}
+	}
+}

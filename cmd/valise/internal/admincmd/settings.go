@@ -1,0 +1,141 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/format/brand"
+	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/node/api"
+)
+
+var policyCommand = command{
+	Name: "sharing policy", Short: "show or set the rules for new links",
+	Long: `
+Shows the organisation's sharing policy, after applying any changes. It applies to
+every new link, however it is created. Existing links are not changed.
+
+A public link is one without email verification. A mail client cannot choose link
+options, so the mail gateway applies the expiry itself, and uses email verification
+wherever the policy requires any protection.`,
+	Examples: `
+valise sharing policy --default-expiry 30d --max-expiry 90d
+valise sharing policy --require either --public-links group:Marketing`,
+	Flags: func(c *call) {
+		change := &c.opt.settings
+		c.DirAndJSONFlags()
+		c.Flags.Func("default-expiry", "the `DAYS` after which a link expires by default, such as 30d, or \"never\"",
+			cli.Optional(&change.DefaultExpiryDays, parseDays))
+		c.Flags.Func("max-expiry", "the most `DAYS` that a user can choose, or \"never\" for no limit",
+			cli.Optional(&change.MaxExpiryDays, parseDays))
+		c.Flags.Func("require", "the `PROTECTION` of every link: none, verification, password or either",
+			cli.Optional(&change.Require, asText[api.Protection]))
+		c.Flags.Func("public-links", "`WHO` may create public links: everyone, nobody or group:NAME",
+			cli.Optional(&change.PublicLinks, asText[string]))
+		c.Flags.BoolFunc("suggest-colleagues", "let users find colleagues by name; add =false to turn that off",
+			cli.Optional(&change.SuggestColleagues, strconv.ParseBool))
+	},
+	Run: func(ctx context.Context, c *call) error {
+		s, err := c.applySettings(ctx)
+		if err != nil || c.JSON {
+			return c.PrintResult(s, err)
+		}
+		fmt.Fprintf(c.Stdout, "Default expiry:      %s\n", formatDays(cmp.Or(s.DefaultExpiryDays, s.MaxExpiryDays)))
+		fmt.Fprintf(c.Stdout, "Maximum expiry:      %s\n", formatDays(s.MaxExpiryDays))
+		fmt.Fprintf(c.Stdout, "Required protection: %s\n", s.Require)
+		fmt.Fprintf(c.Stdout, "Public links:        %s\n", s.PublicLinks)
+		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %t\n", s.SuggestColleagues)
+		return nil
+	},
+}
+
+var brandingCommand = command{
+	Name: "branding", Short: "show or set the organisation's name, logo and colour",
+	Long: `
+Shows the branding of the recipients' pages, the web app and mail, after applying
+any changes. An empty value restores the default. The colour is darkened or
+lightened where text would be hard to read.`,
+	Examples: `
+valise branding --name "Example Ltd" --logo logo.png --colour 0057b8
+valise branding --logo ""`,
+	Flags: func(c *call) {
+		change := &c.opt.settings
+		c.DirAndJSONFlags()
+		c.Flags.Func("name", "the display `NAME`", cli.Optional(&change.DisplayName, asText[string]))
+		c.Flags.Func("colour", "the accent `COLOUR`, in hexadecimal", cli.Optional(&change.AccentColour, asText[string]))
+		c.FlagAlias("color", "colour")
+		c.Flags.Func("logo", "a PNG, JPEG, GIF or WebP `FILE` of up to 10 MB", cli.Optional(&c.opt.logoFile, asText[string]))
+	},
+	Run: func(ctx context.Context, c *call) (err error) {
+		if file := c.opt.logoFile; file != nil && *file == "" {
+			c.opt.settings.RemoveLogo = true
+		} else if file != nil {
+			c.opt.settings.Logo, err = readLogo(*file)
+			if err != nil {
+				return err
+			}
+		}
+		s, err := c.applySettings(ctx)
+		if err != nil || c.JSON {
+			return c.PrintResult(s, err)
+		}
+		fmt.Fprintf(c.Stdout, "Display name:  %s\nAccent colour: %s\nHas a logo:    %t\n",
+			cmp.Or(s.DisplayName, "default"), cmp.Or(s.AccentColour, "default"), s.HasLogo)
+		return nil
+	},
+}
+
+// applySettings only reads the settings if no flag changes them, which works without a quorum.
+func (c *call) applySettings(ctx context.Context) (api.Settings, error) {
+	if reflect.ValueOf(c.opt.settings).IsZero() {
+		return c.Client().Settings(ctx)
+	}
+	return c.Client().ChangeSettings(ctx, c.opt.settings)
+}
+
+// readLogo scales the image down, so that it fits into a request.
+func readLogo(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, brand.MaxLogoSize+1))
+	if err != nil {
+		return nil, err
+	}
+	return brand.PrepareLogo(data)
+}
+
+func asText[T ~string](text string) (T, error) { return T(text), nil }
+
+func parseDays(text string) (int, error) {
+	const day = 24 * time.Hour
+	if text == "never" {
+		return 0, nil
+	}
+	if days, err := strconv.Atoi(text); err == nil && days > 0 {
+		return days, nil
+	}
+	span, err := units.ParseSpan(text)
+	if err != nil || span <= 0 || span%day != 0 {
+		return 0, errors.New(`expected whole days, such as 30d, or "never"`)
+	}
+	return int(span / day), nil
+}
+
+func formatDays(days int) string {
+	if days == 0 {
+		return "never"
+	}
+	return output.Plural(days, "day")
+}

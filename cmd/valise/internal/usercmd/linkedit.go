@@ -1,0 +1,108 @@
+package usercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/node/api"
+)
+
+var editLinkCommand = command{
+	Name: "edit-link", Args: "LINK", Short: "show one of your links again, or change its settings",
+	Long: `
+Shows a link's URL, settings and downloads, after applying any changes. LINK is
+its URL, or its ID from "valise sent". The URL stays the same.
+
+A link from the mail gateway, or one that may be reshared, cannot be extended
+beyond its original expiry. A link that may be reshared cannot be shown again.`,
+	Examples: `
+valise edit-link --expires 2027-03-31 "$LINK"
+valise edit-link --password-file password.txt --downloads 3 "$LINK"`,
+	Flags: func(c *call) {
+		change := &c.opt.linkChange
+		c.JSONFlag()
+		c.Flags.Func("expires", cli.ExpiresUsage, func(text string) error {
+			span, err := cli.ParseExpiry(text)
+			change.NoExpiry = text == "never"
+			if !change.NoExpiry {
+				change.Expires = time.Now().Add(span)
+			}
+			return err
+		})
+		c.LinkPasswordFlag(&c.opt.terms.Password)
+		c.Flags.BoolVar(&c.opt.noPassword, "no-password", false, "remove the password")
+		c.Flags.Func("downloads", "maximum `NUMBER` of downloads of each file, or 0 for no limit",
+			cli.Optional(&change.Downloads, parseDownloadLimit))
+		c.Flags.BoolFunc("notify", "get an email about the next download; add =false to turn that off",
+			cli.Optional(&change.Notify, strconv.ParseBool))
+		c.Flags.BoolFunc("allow-reply", "let recipients send files back; add =false to turn that off",
+			cli.Optional(&change.AllowReply, strconv.ParseBool))
+		c.UploadLimitFlag(&change.UploadLimit, "the total `SIZE` that can be uploaded through the link, such as 50GB")
+	},
+	Run: func(ctx context.Context, c *call) error {
+		change, password := c.opt.linkChange, c.opt.terms.Password
+		if c.Flags.NArg() != 1 || c.opt.noPassword && password != "" {
+			return c.UsageError("expected one link, and at most one of --password-file and --no-password")
+		}
+		if c.opt.noPassword || password != "" {
+			change.Password = &password
+		}
+		method, body := http.MethodPatch, any(change)
+		if change == (api.LinkChange{}) {
+			method, body = http.MethodGet, nil
+		}
+		var link api.LinkDetails
+		if err := callAPI(ctx, method, "links/"+url.PathEscape(c.Flags.Arg(0)), body, &link); err != nil || c.JSON {
+			return c.PrintResult(link, err)
+		}
+
+		output.Link(c.Stdout, link.LinkStatus)
+		fmt.Fprintln(c.Stdout, cmp.Or(link.URL, `The URL cannot be shown again. To create a new link, run "valise link FILE".`))
+		if len(link.Unheard) > 0 {
+			fmt.Fprintf(c.Stderr, "These unreachable nodes may apply the old settings until they reconnect: %s.\n",
+				strings.Join(link.Unheard, ", "))
+		}
+		return nil
+	},
+}
+
+func parseDownloadLimit(text string) (uint32, error) {
+	n, err := strconv.ParseUint(text, 10, 31)
+	if err != nil {
+		return 0, errors.New("expected a whole number")
+	}
+	return uint32(n), nil
+}
+
+var requestCommand = command{
+	Name: "request", Args: "FOLDER", Short: "create a link through which others upload files to a folder",
+	Long: `
+Creates a file request and prints its link. Anyone with the link can upload files
+to FOLDER without an account, and sees nothing that is in it. Uploads count against
+the folder's quota, never replace a file, and are reported to you by email.
+
+"valise sent" lists and revokes your file requests.`,
+	Examples: `
+valise request --title "Tender documents" --expires 14d drive:Tenders`,
+	Flags: func(c *call) {
+		c.AccessFlags(&c.opt.terms)
+		c.Flags.StringVar(&c.opt.terms.Title, "title", "", "the `TEXT` that uploaders see (default: the folder's name)")
+		c.UploadLimitFlag(&c.opt.terms.UploadLimit, "the total `SIZE` of all uploads (default: 10GB)")
+	},
+	Run: func(ctx context.Context, c *call) error {
+		if c.Flags.NArg() != 1 {
+			return c.UsageError("expected one folder")
+		}
+		c.opt.terms.FileRequest = true
+		return linkCommand.Run(ctx, c)
+	},
+}

@@ -1,0 +1,37 @@
+package apitypes
+
+import (
+	"time"
+)
+
+// Favourites lists the files and folders that a user has marked.
+type Favourites struct {
+	Entries []DriveEntry `json:"entries"`
+}
+
+// Colleagues is the result of a search for users.
+type Colleagues struct {
+	Enabled bool        `json:"enabled"` // false if an administrator has turned suggestions off
+	Users   []Colleague `json:"users"`   // up to 20
+}
+
+// A Colleague is another user of the organisation.
+type Colleague struct {
+	Name    string `json:"name,omitempty"`
+	Address string `json:"address"`
+}
+
+// FolderEvents lists up to 100 changes in a folder, newest first.
+type FolderEvents struct {
+	Events []FolderEvent `json:"events"`
+}
+
+// A FolderEvent is a change to a file or folder.
+type FolderEvent struct {
+	ID      string    `json:"id"`
+	Action  string    `json:"action"` // added, updated, renamed, moved, deleted or restored
+	Name    string    `json:"name"`
+	OldName string    `json:"old_name,omitempty"`
+	By      string    `json:"by"` // the user's name or address; empty for an automatic change
+	At      time.Time `json:"at"`
+}

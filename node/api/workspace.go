@@ -1,0 +1,47 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// Workspace helps users to find their files and colleagues. A UserService may also implement it.
+type Workspace interface {
+	Favourites(ctx context.Context, caller session.Caller) (Favourites, error)
+	SetFavourite(ctx context.Context, caller session.Caller, id string, favourite bool) error
+	// Colleagues searches the names and addresses of other users.
+	Colleagues(ctx context.Context, caller session.Caller, text string) (Colleagues, error)
+	FolderActivity(ctx context.Context, caller session.Caller, id string) (FolderEvents, error)
+}
+
+// jsonRoute returns a route that responds with the result of fn.
+func jsonRoute[T any](s *userServer, required right, fn func(*http.Request, session.Caller) (T, error)) route {
+	return route{right: required, handle: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+		result, err := fn(r, c)
+		return s.writeJSON(w, result, err)
+	}}
+}
+
+func (s *userServer) workspaceRoutes(w Workspace) map[string]route {
+	mayList, mayShare := right{authz.List, authz.Drive}, right{authz.Share, authz.Drive}
+	setFavourite := jsonRoute(s, right{authz.Change, authz.Drive}, func(r *http.Request, c session.Caller) (struct{}, error) {
+		return struct{}{}, w.SetFavourite(r.Context(), c, r.PathValue("id"), r.Method == http.MethodPut)
+	})
+	return map[string]route{
+		"PUT /api/v1/favourites/{id}":    setFavourite,
+		"DELETE /api/v1/favourites/{id}": setFavourite,
+		"GET /api/v1/favourites": jsonRoute(s, mayList, func(r *http.Request, c session.Caller) (Favourites, error) {
+			return w.Favourites(r.Context(), c)
+		}),
+		"GET /api/v1/colleagues": jsonRoute(s, mayShare, func(r *http.Request, c session.Caller) (Colleagues, error) {
+			return w.Colleagues(r.Context(), c, r.URL.Query().Get("q"))
+		}),
+		// A token that is restricted to a folder must not see what happened in a subfolder before it was moved there.
+		"GET /api/v1/drive/{id}/activity": jsonRoute(s, mayShare, func(r *http.Request, c session.Caller) (FolderEvents, error) {
+			return w.FolderActivity(r.Context(), c, r.PathValue("id"))
+		}),
+	}
+}

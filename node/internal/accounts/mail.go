@@ -1,0 +1,117 @@
+package accounts
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/replication"
+)
+
+// This file emails the links at which users set their password.
+
+const (
+	resetTTL       = time.Hour
+	resetQueueSize = 32
+	mailTimeout    = time.Minute
+)
+
+// SendInvitation emails an invitation to its account's first address, in the name of the acting administrator. A failure
+// is reported in the result, since the link can still be passed on in another way.
+func (a Admin) SendInvitation(ctx context.Context, invited apitypes.AccountInvited, lang i18n.Lang) apitypes.AccountInvited {
+	ctx, cancel := context.WithTimeout(ctx, mailTimeout)
+	defer cancel()
+	sender, _ := a.FirstAddress(a.By, "") // without one, the system mailbox sends it
+	to, err := a.FirstAddress(authz.AccountID(invited.Account), invited.Account)
+	if err == nil {
+		notice := mailbox.Notice{Account: a.By, Sender: sender, To: to, Lang: lang}
+		notice.Compose = func(lang i18n.Lang) (subject, text string) {
+			name := a.Service.Mailboxes.OrganisationName()
+			return lang.T("mail.invitation.subject", "organisation", name),
+				lang.T("mail.invitation.body", "organisation", name, "link", invited.Link, "date", lang.Time(invited.Expires))
+		}
+		err = a.Service.Mailboxes.Notify(ctx, notice)
+	}
+	if err != nil {
+		invited.SendError = err.Error()
+	} else {
+		invited.SentTo = string(to)
+	}
+	return invited
+}
+
+// PasswordResets sends the links that users request with "Forgot password".
+type PasswordResets struct {
+	accounts *Accounts
+	queue    chan resetRequest
+}
+
+type resetRequest struct {
+	address authz.Address
+	lang    i18n.Lang
+}
+
+// NewPasswordResets returns a PasswordResets, whose Run method must be started.
+func NewPasswordResets(a *Accounts) *PasswordResets {
+	return &PasswordResets{accounts: a, queue: make(chan resetRequest, resetQueueSize)}
+}
+
+// Request queues a link, or drops the request if the queue is full. Its timing does not reveal whether an account exists.
+func (p *PasswordResets) Request(address authz.Address, lang i18n.Lang) {
+	select {
+	case p.queue <- resetRequest{address, lang}:
+	default:
+	}
+}
+
+// Run handles the requests until ctx is done.
+func (p *PasswordResets) Run(ctx context.Context) error {
+	for {
+		select {
+		case r := <-p.queue:
+			if err := p.send(ctx, r); err != nil && !errors.Is(err, authz.ErrNoReset) {
+				p.accounts.Cluster.Log.WarnContext(ctx, "sending a password reset link failed", "err", err)
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, mailTimeout)
+	defer cancel()
+	c := p.accounts.Cluster
+	secret := authz.NewSecret()
+	invitation := authz.Invitation{Hash: secret.Hash(), Created: c.Now(), Expires: c.Now().Add(resetTTL)}
+	event := c.NewEvent(adminlog.ResetRequested)
+	notice := mailbox.Notice{Lang: r.lang} // it has no sender, so the system mailbox sends it
+	err := c.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		box, err := authz.FindMailbox(tx, r.address)
+		if errors.Is(err, authz.ErrNotFound) {
+			return authz.ErrNoReset
+		}
+		if err != nil {
+			return err
+		}
+		invitation.Account = box.Account
+		notice.To, err = authz.PutPasswordReset(tx, invitation)
+		adminlog.Record(tx, event.Of(box.Account))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	name := p.accounts.Mailboxes.OrganisationName()
+	link := p.accounts.LoginURLs.InvitationURL(invitation.Account, secret)
+	notice.Compose = func(lang i18n.Lang) (subject, text string) {
+		return lang.T("mail.reset.subject", "organisation", name), lang.T("mail.reset.body", "organisation", name, "link", link)
+	}
+	return p.accounts.Mailboxes.Notify(ctx, notice)
+}

@@ -1,0 +1,53 @@
+package folders
+
+import (
+	"context"
+	"strings"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/replication"
+)
+
+const maxColleagues = 20
+
+// Colleagues returns active users whose name or first address contains text, unless an administrator has turned that off.
+func (f *Folders) Colleagues(ctx context.Context, caller authtypes.Caller, text string) (result apitypes.Colleagues, err error) {
+	text = filename.Fold(strings.TrimSpace(text))
+	err = f.view(ctx, func(tx *replication.Tx) error {
+		policy, err := orgsettings.LoadPolicy(tx)
+		result = apitypes.Colleagues{Enabled: !policy.HideDirectory, Users: []apitypes.Colleague{}}
+		if err != nil || policy.HideDirectory || text == "" {
+			return err
+		}
+		for a, err := range authz.Accounts(tx) {
+			if err != nil || len(result.Users) == maxColleagues {
+				return err
+			}
+			if a.ID == caller.Account || !a.CanLogIn() {
+				continue
+			}
+			for box, err := range authz.Mailboxes(tx, a.ID) {
+				if err == nil && strings.Contains(filename.Fold(a.Name+" "+string(box.Address)), text) {
+					result.Users = append(result.Users, apitypes.Colleague{Name: a.Name, Address: string(box.Address)})
+				}
+				break
+			}
+		}
+		return nil
+	})
+	return result, apiError(err)
+}
+
+// memberName returns an account's display name. It returns "" if suggestions are turned off, because a user could
+// otherwise look up any address by adding it to a folder.
+func memberName(tx authz.Reader, id authz.AccountID) string {
+	if policy, err := orgsettings.LoadPolicy(tx); err != nil || policy.HideDirectory || id == "" {
+		return ""
+	}
+	a, _ := authz.LoadAccount(tx, id)
+	return a.Name
+}

@@ -1,0 +1,16 @@
+// Opens the dialog that the URL names. The pages without a script link to these.
+import { getEntry } from './api'
+import { compose } from './compose'
+import { linkSettings } from './linksettings'
+import { navigate } from './navigation'
+import { share } from './share'
+
+export async function openRequestedDialog() {
+  const params = new URLSearchParams(location.search)
+  const link = params.get('link')
+  if (!link && !params.has('share')) return
+  await navigate('/drive', true)
+  if (link) return linkSettings(link)
+  const entries = await Promise.all(params.getAll('share').map(id => getEntry(encodeURIComponent(id))))
+  return entries.length === 1 ? share(entries[0]!) : compose(entries)
+}

@@ -1,0 +1,53 @@
+// The dialog that creates a link through which outsiders upload files to a folder.
+import { request } from './api'
+import { dialog, formDialog } from './dialogs'
+import { element, field } from './dom'
+import { initialState } from './initialstate'
+import { bytesOf, expiryFields, passwordInput, uploadLimitInput } from './linkoptions'
+import { urlRow } from './linksettings'
+import { addressInput, parseRecipients, validateAddresses } from './mail'
+import { emit } from './state'
+import type { Entry, NewLinks } from './types'
+import { describeEntries, t } from './format'
+
+export async function requestFiles(folder: Entry) {
+  const policy = initialState.linkPolicy
+  const title = element('input', { name: 'title', value: folder.name, maxlength: 80, required: true, autofocus: true })
+  const expiry = expiryFields()
+  const password = passwordInput()
+  const limit = uploadLimitInput()
+  const uploaders = addressInput('uploaders')
+  password.required = policy.require_password
+  uploaders.required = policy.require_verification
+  for (const input of [password, uploaders]) {
+    input.placeholder = input.required ? t('drive.link.required') : t('drive.link.optional')
+  }
+
+  let url = ''
+  await formDialog({
+    title: t('drive.action.request_files'),
+    submitLabel: t('drive.request.create'),
+    content: [
+      field(t('drive.request.title'), title),
+      element('div', { class: 'pair' }, ...expiry.nodes),
+      element('div', { class: 'pair' }, field(t('drive.link.password'), password), field(t('drive.request.limit'), limit)),
+      field(t('drive.request.uploaders'), uploaders),
+      element('p', { class: 'outcome' }, t('drive.request.note', { name: describeEntries([folder]) })),
+    ],
+    async submit() {
+      const to = validateAddresses(parseRecipients(uploaders.value))
+      const { links } = await request<NewLinks>('POST', `files/${folder.id}/links`, {
+        ...expiry.value(),
+        file_request: true,
+        title: title.value,
+        password: password.value,
+        upload_limit: bytesOf(limit),
+        to,
+        proof: to.length > 0,
+      })
+      url = links[0].link
+      emit('links')
+    },
+  }).closed
+  if (url) dialog(t('drive.request.created'), '', element('p', {}, t('drive.request.next')), urlRow(url))
+}

@@ -1,0 +1,145 @@
+// The form fields for the options of a link. The API calls these "terms".
+import { dropdown, element, field } from './dom'
+import { dayMs, initialState, now } from './initialstate'
+import type { Entry } from './types'
+import { formatRelativeDate, t } from './format'
+
+const policy = initialState.linkPolicy
+
+export const checkbox = (name: string, checked = false) => element('input', { type: 'checkbox', name, checked })
+
+export const checkboxField = (label: string, control: HTMLInputElement) => element('label', {}, control, label)
+
+/** Returns the local date of a time, as a date input has it. */
+export const dateValue = (time: number) =>
+  new Date(time - new Date(time).getTimezoneOffset() * 60_000).toISOString().slice(0, 10)
+
+/** A link works until the end of the chosen day. */
+export const endOfDay = (date: string) => new Date(`${date}T23:59:59`).toISOString()
+
+/** The password is visible, because its owner has to pass it on. It has no name, so that drafts do not store it. */
+export const passwordInput = () =>
+  element('input', { id: 'link-password', minlength: 8, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' })
+
+export const downloadLimitInput = (value?: number) =>
+  element('input', { type: 'number', name: 'downloads', min: 1, max: 1e9, value, placeholder: t('drive.link.unlimited') })
+
+export const uploadLimitInput = (bytes = 10e9) =>
+  element('input', { type: 'number', name: 'limit', min: 1e-9, max: 1e6, step: 'any', required: true, value: bytes / 1e9 })
+
+export const bytesOf = (gigabytes: HTMLInputElement) => Math.round(gigabytes.valueAsNumber * 1e9)
+
+/** Creates a choice of the lifetimes that the sharing policy allows, or of a date. */
+export function expiryFields() {
+  const maxDays = policy.max_expiry_days
+  const lifetimes = [...new Set([0, 1, 7, 30, 365, policy.default_expiry_days, maxDays])]
+    .filter(days => !maxDays || (days > 0 && days <= maxDays))
+    .sort((a, b) => a - b)
+    .map((count): [string, string] => [
+      String(count),
+      count ? t('drive.link.expiry.days', { count }) : t('drive.link.expiry.never'),
+    ])
+  const choice = dropdown([...lifetimes, ['date', t('drive.link.expiry.on_date')]], { name: 'until' })
+  const date = element('input', {
+    type: 'date',
+    name: 'date',
+    required: true,
+    min: dateValue(now()),
+    max: maxDays ? dateValue(now() + maxDays * dayMs) : '2200-01-01',
+  })
+  const dateField = field(t('drive.link.expiry.date'), date)
+  const update = () => {
+    date.disabled = choice.value !== 'date'
+    dateField.hidden = date.disabled
+  }
+  choice.value = String(policy.default_expiry_days)
+  choice.addEventListener('input', update)
+  update()
+  return {
+    nodes: [field(t('drive.link.expiry.label'), choice), dateField],
+    note() {
+      if (!date.disabled) {
+        return date.value && t('drive.link.expires_on_note', { date: formatRelativeDate(endOfDay(date.value)) })
+      }
+      const count = Number(choice.value)
+      return count ? t('drive.link.expires_note', { count }) : t('drive.link.no_expiry_note')
+    },
+    value() {
+      if (!date.disabled) return { expires: date.value && endOfDay(date.value) }
+      return choice.value === '0' ? { no_expiry: !!policy.default_expiry_days || undefined } : { expires: `${choice.value}d` }
+    },
+  }
+}
+
+/** Creates the fields for a new link to the entries. */
+export function linkOptionFields(entries: () => Entry[]) {
+  const expiry = expiryFields()
+  const version = dropdown(
+    [
+      ['newest', t('drive.link.version.latest')],
+      ['pinned', t('drive.link.version.pinned')],
+    ],
+    { id: 'version' },
+  )
+  const versionField = field(t('drive.common.version'), version)
+  const verification = checkbox('proof', policy.require_verification)
+  const password = passwordInput()
+  const downloads = downloadLimitInput()
+  const downloadsField = field(t('drive.link.download_limit'), downloads)
+  const notify = checkbox('notify')
+  const reply = checkbox('reply')
+  const hasFolder = () => entries().some(e => e.folder)
+  const node = element(
+    'div',
+    {},
+    element('div', { class: 'pair' }, ...expiry.nodes, versionField),
+    element('div', { class: 'pair' }, field(t('drive.link.password'), password), downloadsField),
+    checkboxField(t('drive.link.require_verification'), verification),
+    checkboxField(t('drive.link.notify'), notify),
+    checkboxField(t('drive.link.allow_reply'), reply),
+  )
+  // A draft remembers that there was a password, so that it is not sent without one after a reload.
+  const hadPassword = node.appendChild(element('input', { type: 'hidden', name: 'protected' }))
+  password.addEventListener('input', () => {
+    hadPassword.value = password.value && '1'
+  })
+  verification.disabled = policy.require_verification
+  // Drafts save only named fields. Naming this one on first input keeps its default value out of the draft.
+  version.addEventListener('input', () => {
+    version.name = 'version'
+  })
+  node.addEventListener('invalid', () => node.closest('details')?.setAttribute('open', ''), true)
+
+  const accessNote = () => {
+    if (verification.checked) return t('drive.link.recipients_only_note')
+    if (password.value) return ''
+    return policy.require_either ? t('drive.link.policy_note') : t('drive.link.anyone_note')
+  }
+  return {
+    node,
+    reportValidity: () => [...node.querySelectorAll('input')].every(input => input.reportValidity()),
+    /** Adapts the fields to the current entries, and returns a description of the resulting link. */
+    refresh() {
+      password.required = !node.hidden && entries().length > 0 && (policy.require_password || !!hadPassword.value)
+      password.placeholder = password.required ? t('drive.link.required') : t('drive.link.optional')
+      versionField.hidden = hasFolder()
+      downloadsField.hidden = hasFolder()
+      // Pin files in shared folders by default, so that a colleague's later edits do not reach outside recipients.
+      if (!version.name) version.value = entries().some(e => e.drive) ? 'pinned' : 'newest'
+      const versionNote = version.value === 'pinned' ? t('drive.link.pinned_note') : t('drive.link.latest_note')
+      const notes = [accessNote(), password.value && t('drive.link.password_note')]
+      notes.push(hasFolder() ? t('drive.link.folder_note') : versionNote)
+      if (hasFolder() && entries().some(e => !e.folder && !e.drive)) notes.push(t('drive.link.folder_version_note'))
+      return [...notes, expiry.note()].filter(Boolean).join(' ')
+    },
+    // Unused options are left out, because a node of an older release would reject them.
+    value: () => ({
+      ...expiry.value(),
+      proof: verification.checked,
+      password: password.value || undefined,
+      notify: notify.checked || undefined,
+      allow_reply: reply.checked || undefined,
+      ...(hasFolder() ? {} : { [version.value]: true, downloads: Number(downloads.value) }),
+    }),
+  }
+}

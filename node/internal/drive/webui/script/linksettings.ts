@@ -1,0 +1,132 @@
+// The dialog in which the owner of a link copies it and changes its settings.
+import { get, request } from './api'
+import { formDialog } from './dialogs'
+import { button, element, field } from './dom'
+import { now } from './initialstate'
+import {
+  bytesOf,
+  checkbox,
+  checkboxField,
+  dateValue,
+  downloadLimitInput,
+  endOfDay,
+  passwordInput,
+  uploadLimitInput,
+} from './linkoptions'
+import { notifyDone, notifySticky } from './notices'
+import { emit } from './state'
+import type { LinkDetails } from './types'
+import { formatDateTime, formatList, t } from './format'
+
+/** Copies the link in a field. If the clipboard is unavailable, the user can copy the selected text. */
+export async function copyFrom(input: HTMLInputElement, confirmation = t('drive.share.link_copied')) {
+  input.focus()
+  input.select()
+  await navigator.clipboard?.writeText(input.value).then(
+    () => notifyDone(confirmation),
+    () => {},
+  )
+}
+
+export function urlRow(url: string) {
+  const input = element('input', { readonly: true, value: url, 'aria-label': t('drive.share.link') })
+  const copy = button(t('drive.share.copy_link'), () => copyFrom(input), 'link')
+  return element('div', { class: 'url' }, input, copy)
+}
+
+const note = (text: string) => element('p', { class: 'outcome' }, text)
+
+/** Leads to the share dialog for one file, and to a new message for several. */
+function newLinkOffer(link: LinkDetails, reason: string) {
+  const query = new URLSearchParams(link.files.slice(0, 200).map(f => ['share', f.file]))
+  const offer = element('a', { href: `/drive?${query}`, target: '_self' }, t('drive.link_settings.new_link'))
+  return element('p', { class: 'outcome' }, `${reason} `, offer)
+}
+
+function expiryField(link: LinkDetails) {
+  const dateOf = (time?: string) => (time ? dateValue(Date.parse(time)) : '')
+  const input = element('input', {
+    type: 'date',
+    name: 'expires',
+    value: dateOf(link.expires),
+    max: dateOf(link.max_expiry) || '2200-01-01',
+    required: !!link.max_expiry,
+  })
+  input.oninput = () => input.setAttribute('min', dateValue(now()))
+  return {
+    node: field(link.max_expiry ? t('drive.link.expiry.date') : t('drive.link_settings.expiry'), input),
+    change() {
+      if (input.value === input.defaultValue) return {}
+      if (!input.value) return { no_expiry: true }
+      return { expires: input.value === dateOf(link.max_expiry) ? link.max_expiry : endOfDay(input.value) }
+    },
+  }
+}
+
+function passwordFields(link: LinkDetails) {
+  const input = passwordInput()
+  const remove = checkbox('remove-password')
+  input.placeholder = link.password ? t('drive.link_settings.password_unchanged') : t('drive.link.optional')
+  remove.onchange = () => {
+    input.disabled = remove.checked
+  }
+  return {
+    nodes: [
+      field(link.password ? t('drive.link_settings.new_password') : t('drive.link.password'), input),
+      link.password && checkboxField(t('drive.link_settings.remove_password'), remove),
+    ],
+    change: () => ({ password: remove.checked ? '' : input.value || undefined }),
+  }
+}
+
+export async function linkSettings(id: string) {
+  const route = `links/${encodeURIComponent(id)}`
+  const link = await get<LinkDetails>(route)
+  if (!link.editable) throw new Error(t('drive.link_settings.not_editable'))
+  const expiry = expiryField(link)
+  const password = passwordFields(link)
+  const downloads = downloadLimitInput(link.files[0]?.limit)
+  const uploadLimit = uploadLimitInput(link.upload_limit)
+  const notify = checkbox('notify', link.notify)
+  const reply = checkbox('reply', !!link.upload_limit)
+
+  // Only changed fields are sent, so that a dialog that stayed open does not undo a later change.
+  const ifChanged = <T>(input: HTMLInputElement, value: T) =>
+    (input.type === 'checkbox' ? input.checked !== input.defaultChecked : input.value !== input.defaultValue)
+      ? value
+      : undefined
+  const submit = async () => {
+    const { unheard: pendingNodes } = await request<LinkDetails>('PATCH', route, {
+      ...expiry.change(),
+      ...password.change(),
+      downloads: ifChanged(downloads, Number(downloads.value)),
+      upload_limit: ifChanged(uploadLimit, bytesOf(uploadLimit)),
+      notify: ifChanged(notify, notify.checked),
+      allow_reply: ifChanged(reply, reply.checked),
+    })
+    if (pendingNodes) {
+      notifySticky(t('drive.link_settings.pending', { nodes: formatList(pendingNodes) }))
+    } else {
+      notifyDone(t('drive.link_settings.saved'))
+    }
+    emit('links')
+  }
+
+  await formDialog({
+    title: t('drive.link_settings.title'),
+    submitLabel: t('drive.link_settings.save'),
+    submit,
+    content: [
+      element('p', { class: 'soft', dir: 'auto' }, formatList(link.files.map(f => f.name))),
+      link.url ? urlRow(link.url) : newLinkOffer(link, t('drive.link_settings.no_url')),
+      link.locked && note(t('drive.link_settings.locked')),
+      expiry.node,
+      link.max_expiry && newLinkOffer(link, t('drive.link_settings.max_expiry', { date: formatDateTime(link.max_expiry) })),
+      ...password.nodes,
+      !link.files.some(f => f.folder) && field(t('drive.link.download_limit'), downloads),
+      !link.file_request && checkboxField(t('drive.link_settings.notify'), notify),
+      !link.file_request && checkboxField(t('drive.link.allow_reply'), reply),
+      !!link.upload_limit && field(t('drive.request.limit'), uploadLimit),
+    ],
+  }).closed
+}

@@ -1,0 +1,46 @@
+package links
+
+import (
+	"context"
+	"strings"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+)
+
+// The subject of a sent message is stored encrypted, and only shown to the account that owns its links.
+
+const maxSubjectLength = 300 // bytes
+
+func subjectContext(id authz.SendingID) []byte { return []byte("valise subject 1\x00" + id) }
+
+// SealSubject returns the value for authz.Sending.Subject. A message is sent even if its subject cannot be stored.
+func (l *Links) SealSubject(id authz.SendingID, subject string) *authz.Sealed {
+	if subject == "" {
+		return nil
+	}
+	text := textinput.Truncate(strings.ToValidUTF8(subject, "\ufffd"), maxSubjectLength)
+	epoch, box, err := l.Cluster.Keys.SealUnder(keyring.Content, subjectContext(id), []byte(text))
+	if err != nil {
+		return nil
+	}
+	return &authz.Sealed{Epoch: epoch, Box: box}
+}
+
+// subjectOf returns "" if the message has no stored subject.
+func (l *Links) subjectOf(tx authz.Reader, id authz.SendingID) string {
+	s, err := authz.LoadSending(tx, id)
+	if err != nil || s.Subject == nil {
+		return ""
+	}
+	subject, _ := l.Cluster.Keys.OpenUnder(keyring.Content, s.Subject.Epoch, subjectContext(id), s.Subject.Box)
+	return string(subject)
+}
+
+// Links is like Admin.Links, and includes the subjects.
+func (s UserService) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.LinksResponse, error) {
+	s.withSubjects = true
+	return s.Admin.Links(ctx, r)
+}

@@ -1,0 +1,44 @@
+package session
+
+import (
+	"net/http"
+
+	"github.com/valise-mail/valise/authz"
+)
+
+// A forgotView is the data of the page that requests a password reset link.
+type forgotView struct {
+	Address, Problem string
+	Sent             bool
+}
+
+func (pages *Pages) showForgotPassword(w http.ResponseWriter, r *http.Request) {
+	pages.sendForgotPassword(w, r, http.StatusOK, forgotView{Sent: r.FormValue("sent") != ""})
+}
+
+func (pages *Pages) sendForgotPassword(w http.ResponseWriter, r *http.Request, status int, v forgotView) {
+	pages.send(w, r, status, pages.forgot, pages.langOf(r).T("login.forgot.title"), v)
+}
+
+// requestPasswordReset responds in the same way whether or not the address has an account.
+func (pages *Pages) requestPasswordReset(w http.ResponseWriter, r *http.Request) {
+	auth, lang := pages.auth, pages.langOf(r)
+	v := forgotView{Address: r.PostFormValue("address")}
+	address, err := authz.ParseTypedAddress(v.Address)
+	if err != nil {
+		v.Problem = lang.T("users.error.invalid_email")
+		pages.sendForgotPassword(w, r, http.StatusUnprocessableEntity, v)
+		return
+	}
+
+	wait, err := auth.throttle.try(auth.config.Clock(), sourceCounters("reset "+string(address), auth.config.Source(r)))
+	auth.logThrottleError(r.Context(), err)
+	if wait > 0 {
+		throttled := &waitError{wait, errThrottled}
+		v.Problem = pages.userMessage(lang, throttled)
+		pages.sendForgotPassword(w, r, rejectionStatus(w, throttled), v)
+		return
+	}
+	auth.config.RequestPasswordReset(address, lang)
+	http.Redirect(w, r, "/login/forgot?sent=1", http.StatusSeeOther)
+}

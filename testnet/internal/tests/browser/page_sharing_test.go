@@ -1,0 +1,188 @@
+//go:build external
+
+package browser
+
+import (
+	"bytes"
+	"fmt"
+	"image"
+	"image/color"
+	"image/png"
+	"net/http"
+	"os"
+	"path"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/proctest"
+)
+
+// A sharingUser is an administrator whose organisation has its own branding.
+type sharingUser struct {
+	*pageUser
+	axe []byte
+}
+
+func gradient(width, height int, blue uint8) []byte {
+	img := image.NewRGBA(image.Rect(0, 0, width, height))
+	for i := range width * height {
+		img.Set(i%width, i/width, color.RGBA{uint8(i % width * 255 / width), uint8(i / width * 255 / height), blue, 255})
+	}
+	var b bytes.Buffer
+	_ = png.Encode(&b, img)
+	return b.Bytes()
+}
+
+// atBothWidths runs a flow on a wide screen and on a phone.
+func atBothWidths(t *testing.T, flow func(u sharingUser)) {
+	t.Parallel()
+	axe, err := os.ReadFile(proctest.InstalledPath(t, "VALISE_AXE"))
+	must.OK(t, err)
+	for _, width := range []int{1280, 390} {
+		t.Run(strconv.Itoa(width), func(t *testing.T) {
+			u := newPageUser(t, testnet.Config{Adjust: func(_ int, c *node.Config) { c.Mail.System = pageAddress }})
+			admin := u.cluster.Node(0).Admin()
+			_, err := admin.ChangeAccount(u.ctx, api.ChangeAccountRequest{Account: pageAddress, Office: "administrator,auditor"})
+			must.OK(t, err)
+			branding := api.SettingsChange{DisplayName: new("Example Ltd"), AccentColour: new("#0057b8"), Logo: gradient(160, 80, 200)}
+			_, err = admin.(api.SettingsAdmin).ChangeSettings(u.ctx, branding)
+			must.OK(t, err)
+			u.resize(width)
+			u.logIn(pageAddress)
+			flow(sharingUser{u, axe})
+		})
+	}
+}
+
+// check waits for a text, and checks the page in both colour schemes.
+func (u sharingUser) check(name, text string) {
+	u.T.Helper()
+	u.WaitForText(text)
+	for _, scheme := range []string{"dark", "light"} {
+		u.cdp("Emulation.setEmulatedMedia", `{"features": [{"name": "prefers-color-scheme", "value": %q}]}`, scheme)
+		u.checkLayout(u.axe, "sharing-"+name+"-"+path.Base(u.T.Name())+"-"+scheme)
+	}
+}
+
+// command runs a command from the menu of an entry in the list.
+func (u sharingUser) command(name, label string) {
+	u.T.Helper()
+	u.click(`css:#files button[aria-label*="`+name+`"]`, label)
+}
+
+func (u sharingUser) shownLink() string {
+	u.T.Helper()
+	return u.waitUntil(`[...document.querySelectorAll('dialog[open] input[readonly]')].at(-1)?.value`).(string)
+}
+
+func TestProtectedGallery(t *testing.T) {
+	atBothWidths(t, func(u sharingUser) {
+		u.applyStep(u.drive, api.DriveStep{Make: "Trip/Videos"})
+		for i := range 5 {
+			u.put(u.drive, fmt.Sprintf("Trip/photo %d.png", i), string(gradient(900, 600, uint8(60*i))))
+		}
+		u.put(u.drive, "Trip/route.md", "# Route\n\nFrom Oslo to Bergen.")
+		u.visit("top")
+		u.command("Trip", "Share")
+		u.click("Copy link")
+		link := u.shownLink()
+		u.check("dialog", "not opened yet")
+		u.click("Copy or edit")
+		u.WaitForText("Link settings")
+		u.Type("dialog:last-of-type #link-password", "open sesame")
+		u.click("Let recipients reply with files")
+		u.check("settings", "Link settings")
+		u.click("Save")
+		u.WaitForText("Password-protected")
+
+		u.Open(link)
+		u.check("password", "Password required")
+		u.Type("#password", "open sesame")
+		u.click("Continue")
+		u.waitUntil(`document.querySelector('.gallery img')?.naturalWidth === 400`)
+		u.check("gallery", "Reply with files")
+		u.click("photo 4.png")
+		u.waitUntil(`document.querySelector('.preview img')?.naturalWidth === 900`)
+		u.check("photo", "5 of 6")
+		u.Keys("\ue014") // the right arrow key
+		u.WaitForText("6 of 6")
+		u.Screenshot("sharing-text-" + path.Base(u.T.Name()))
+		u.Do(http.MethodPost, "/frame", map[string]any{"id": 0}, nil)
+		u.WaitForText("From Oslo to Bergen")
+	})
+}
+
+func TestFileRequestInTheBrowser(t *testing.T) {
+	atBothWidths(t, func(u sharingUser) {
+		u.applyStep(u.drive, api.DriveStep{Make: "Tenders"})
+		u.visit("top")
+		u.command("Tenders", "Request files")
+		u.check("request", "cannot see or replace")
+		u.click("Create link")
+		link := u.shownLink()
+
+		// The connection is down when the upload starts.
+		u.Open(link)
+		u.Type("#from", "Bob")
+		u.drop("css:.dropzone", u.localFile("bid.txt", []byte("our bid")))
+		u.WaitForText("bid.txt")
+		u.cdp("Network.enable", `{}`)
+		u.cdp("Network.setBlockedURLs", `{"urls": ["*/files/*"]}`)
+		u.click("Upload")
+		u.WaitForText("resume automatically")
+		u.cdp("Network.setBlockedURLs", `{"urls": []}`)
+		u.check("upload", "All files were uploaded")
+		u.waitForContent(u.drive, "Tenders/Bob - bid.txt", "our bid")
+
+		u.visit("top")
+		u.command("Tenders", "Add to favourites")
+		u.WaitForText("to your favourites")
+		u.click("Favourites")
+		u.waitForRows("Tenders")
+		u.command("Tenders", "Activity")
+		u.check("activity", "Bob - bid.txt")
+	})
+}
+
+func TestTablePagesAndSettings(t *testing.T) {
+	atBothWidths(t, func(u sharingUser) {
+		files := []string{u.put(u.drive, "Offer.pdf", "offer").ID, u.put(u.drive, "Prices 2027.xlsx", "prices").ID}
+		terms := api.Terms{Each: true, Expires: 72 * time.Hour}
+		u.post(u.drive, "letters", api.Message{To: []string{"bob@example.net", "cy@example.com"}, Subject: "Our offer", Files: files, Terms: terms})
+		u.Open(u.site + "/links")
+		u.check("sent", "Our offer")
+		u.click("Copy or edit")
+		u.Open(u.shownLink())
+		u.check("landing", "Prices 2027.xlsx")
+
+		u.Open(u.site + "/account")
+		u.check("account", "App passwords")
+		for _, page := range [][2]string{{"Users", "Last login"}, {"Audit log", "Export all as CSV"}, {"Organisation", "Sharing policy"}} {
+			if u.Run(`return innerWidth < 768`) == true {
+				u.click("More pages")
+			}
+			u.click(page[0])
+			u.check(strings.Fields(page[0])[0], page[1])
+		}
+		u.Type("#max", "30")
+		u.click("Save policy")
+		u.WaitForText("have been saved")
+		u.Type("#logo", u.localFile("logo.png", []byte("<svg/>")))
+		u.click("Save branding")
+		u.WaitForText("The logo must be")
+		u.click("Remove the logo", "Save branding")
+		u.WaitForText("have been saved")
+		u.Open(u.site + "/drive?share=" + files[0])
+		u.waitUntil(`!document.querySelector('.logo') && document.querySelector('select[name=until]')?.value === '30'`)
+
+		u.Open(u.site + "/login?again=1")
+		u.click("Forgot password?")
+		u.check("forgot", "Reset your password")
+	})
+}
