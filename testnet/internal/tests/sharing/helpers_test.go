@@ -201,6 +201,13 @@ func (u *user) edit(link api.SharedLink, change api.LinkChange) response {
 	return u.call("PATCH links/"+link.ID, change)
 }
 
+// sendAttachment sends a large file through the mail gateway.
+func (u *user) sendAttachment(to []string, subject, name string) {
+	u.t.Helper()
+	rest := regexp.MustCompile(`(?m)^(From|Subject): .*\n`).ReplaceAll(clustertest.Message(name, make([]byte, 1<<20)), nil)
+	must.OK(u.t, u.Send(u.ctx, 0, u.User, to, fmt.Appendf(nil, "From: %s\r\nSubject: %s\r\n%s", u.Address, subject, rest)))
+}
+
 // A visitor keeps cookies and follows redirects.
 type visitor struct {
 	*site

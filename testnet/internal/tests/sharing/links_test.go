@@ -166,7 +166,7 @@ func TestPolicyAppliesToEveryWayOfCreatingALink(t *testing.T) {
 	s.curl(old.Link).want(http.StatusOK)
 
 	to := []string{"bob@example.net"}
-	must.OK(t, s.Send(s.ctx, 0, s.ann.User, to, clustertest.Message("large.bin", make([]byte, 1<<20))))
+	s.ann.sendAttachment(to, "Plans", "large.bin")
 	s.ann.call("POST letters", api.Message{To: to, Files: []string{file}}).want(http.StatusOK)
 	for i := range 2 {
 		link := clustertest.OnlyLink(t, s.ctx, s.Cluster, i)
@@ -212,11 +212,9 @@ func TestRestoreKeepsLinkEditsAndThePolicy(t *testing.T) {
 	}
 
 	s.Cluster, s.ctx, _ = clustertest.StartRestored(t, disk, clustertest.BackupKeys(t, s.ctx, s.Cluster), node.RestoreOptions{}, "oslo")
-	replay := func() {
-		_, err := s.admin().OpenLinks(s.ctx, api.OpenRequest{}, bytes.NewReader(journal))
-		must.OK(t, err)
-	}
-	replay()
+
+	_, err := s.admin().OpenLinks(s.ctx, api.OpenRequest{}, bytes.NewReader(journal))
+	must.OK(t, err)
 	ann := s.logIn(s.ann.User)
 	clustertest.AdvanceClocks(s.Cluster, 2*day)
 	open := func(link api.SharedLink) response { return s.curl(withPassword(s.at(0, link.Link), password)) }

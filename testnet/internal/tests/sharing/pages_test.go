@@ -92,9 +92,7 @@ func TestSubjectIsOnlyShownToItsOwnerAndErasedWithAFile(t *testing.T) {
 	to := []string{"bob@example.net"}
 	files := []string{s.ann.put("a.txt", "a"), s.ann.put("b.txt", "b")}
 	s.ann.call("POST letters", api.Message{To: to, Subject: "Merger", Files: files}).want(http.StatusOK)
-	attached := regexp.MustCompile(`Subject: .*`).ReplaceAll(clustertest.Message("c.bin", make([]byte, 1<<20)),
-		[]byte("Subject: =?iso-8859-1?q?Gr=FC=DFe?=\r"))
-	must.OK(t, s.Send(s.ctx, 0, s.ann.User, to, attached))
+	s.ann.sendAttachment(to, "=?iso-8859-1?q?Gr=FC=DFe?=", "c.bin")
 
 	s.ann.browser.page(s.app("/links?sort=subject")).find(`(?s)Grüße.*(Merger)`)
 	s.ann.browser.page(s.app("/links?sort=-subject")).find(`(?s)Merger.*(Grüße)`)
