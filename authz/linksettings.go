@@ -92,3 +92,8 @@ func (g *Grant) raiseVersion() {
 		g.Version = restrictedGrantVersion
 	}
 }
+
+// MayServeAgain reports whether a grant allows downloads, or would if its owner extended it.
+func (g *Grant) MayServeAgain(now time.Time) bool {
+	return !g.UploadOnly && g.RevokedAt.IsZero() && !expired(g.TokenExpiry(), now)
+}

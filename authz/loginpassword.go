@@ -14,6 +14,7 @@ type Password struct {
 	Account AccountID `cbor:"1,keyasint"`
 	PHC     string    `cbor:"2,keyasint"` // hash with its parameters, in the PHC string format
 	Changed time.Time `cbor:"3,keyasint,omitzero"`
+	NoReset bool      `cbor:"4,keyasint,omitempty"` // see BlockPasswordReset
 }
 
 // An Invitation is a single-use secret for setting or resetting an account's password. An account has at most one. Only

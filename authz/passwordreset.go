@@ -20,16 +20,23 @@ func checkResettable(r Reader, id AccountID, to Address) error {
 	for range Identities(r, id) {
 		return ErrNoReset
 	}
-	if _, err := LoadPassword(r, id); err != nil || resetAddress(r, id) != to {
+	if p, err := LoadPassword(r, id); err != nil || p.NoReset || resetAddress(r, id) != to {
 		return ErrNoReset
 	}
 	return nil
 }
 
-// resetAddress returns the account's first address. Those that were added later may be mailboxes that a team shares.
+// resetAddress returns the address that the account was created with, if it still has it. Later ones may be mailboxes
+// that a team shares.
 func resetAddress(r Reader, id AccountID) Address {
+	a, err := LoadAccount(r, id)
+	if err != nil {
+		return ""
+	}
 	for m := range Mailboxes(r, id) {
-		return m.Address
+		if m.ProvenAt.Sub(a.Created) <= time.Minute {
+			return m.Address
+		}
 	}
 	return ""
 }
@@ -51,4 +58,17 @@ func PutPasswordReset(rw ReadWriter, i Invitation) (Address, error) {
 		return "", ErrNoReset
 	}
 	return i.ResetAddress, PutInvitation(rw, i)
+}
+
+// BlockPasswordReset prevents resets by email until the account's password is next set.
+func BlockPasswordReset(rw ReadWriter, id AccountID) error {
+	p, err := LoadPassword(rw, id)
+	if isNotFound(err) || p.NoReset {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p.NoReset = true
+	return save(rw, idKey(passwordPrefix, id), &p)
 }

@@ -15,6 +15,14 @@ func TestPasswordResetBypassesNoOtherLoginMethod(t *testing.T) {
 		"identity": func(rw ReadWriter) error {
 			return AddIdentity(rw, Identity{Issuer: "x", Subject: "y", Account: "alice"})
 		},
+		"restored": func(rw ReadWriter) error { return BlockPasswordReset(rw, "alice") },
+		"only a later mailbox": func(rw ReadWriter) error {
+			credentials, err := Credentials(rw, "alice")
+			for _, c := range credentials[1:] { // all but the password
+				check(t, c.End(rw))
+			}
+			return errors.Join(err, AddMailbox(rw, Mailbox{Address: "team@example.org", Account: "alice", ProvenAt: t0.Add(time.Hour)}))
+		},
 		"disabled": func(rw ReadWriter) error { return SetStatus(rw, "alice", Disabled) },
 		"invited": func(rw ReadWriter) error {
 			return PutInvitation(rw, Invitation{Account: "alice", Hash: NewSecret().Hash(), Expires: t0.Add(24 * time.Hour)})

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"encoding/binary"
+	"math"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -162,4 +163,9 @@ func useKey(id GrantID, f FileID) []byte { return append(append([]byte(usePrefix
 
 func downloadsKey(id GrantID, f FileID) []byte {
 	return append(append([]byte(downloadsPrefix), id[:]...), f...)
+}
+
+// AddDownloads counts downloads that have already happened, whatever the grant's limit.
+func AddDownloads(w Writer, id GrantID, f FileID, count int64) {
+	w.AddWithin(downloadsKey(id, f), count, 0, math.MaxUint32)
 }

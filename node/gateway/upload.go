@@ -141,7 +141,7 @@ func (g *Gateway) storeForm(r *http.Request, req Request) (received int, err err
 		return 0, errBadUploadForm
 	}
 	var from []byte
-	for first := true; ; first = false {
+	for fields := 0; ; {
 		part, err := parts.NextPart()
 		switch {
 		case err == io.EOF && received > 0: // not errors.Is: the error for a truncated form wraps io.EOF
@@ -155,7 +155,8 @@ func (g *Gateway) storeForm(r *http.Request, req Request) (received int, err err
 			received++
 		default:
 			from, err = io.ReadAll(io.LimitReader(part, maxUploaderName+1))
-			if err != nil || !first || len(from) > maxUploaderName {
+			fields++
+			if err != nil || fields > 1 || len(from) > maxUploaderName {
 				return received, errBadUploadForm
 			}
 		}

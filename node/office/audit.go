@@ -101,7 +101,7 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 	view.Headings = web.SortTable(r, view.Entries, "-time",
 		web.NumberColumn("time", lang.T("audit.field.time"), func(e entry) int64 { return e.at.UnixMicro() }),
 		web.TextColumn("event", lang.T("audit.field.event"), func(e entry) string { return e.What }),
-		web.TextColumn("account", lang.T("audit.field.account"), func(e entry) string { return e.Account.Text }),
+		web.TextColumn("account", lang.T("audit.column.account"), func(e entry) string { return e.Account.Text }),
 	)
 	p.send(w, r, status, caller, p.audit, lang, lang.T("audit.title"), view)
 }

@@ -39,9 +39,10 @@ func main() {
 	}
 
 	changes := incompatibleChanges(old, current)
-	// The version number is the one constant whose value is meant to change.
+	// These constants describe the current release, so their values are meant to change.
 	changes = slices.DeleteFunc(changes, func(change string) bool {
-		return strings.HasPrefix(change, "node.Version: value changed")
+		return strings.HasPrefix(change, "node.Version: value changed") ||
+			strings.HasPrefix(change, "replication.NewestFormat: value changed")
 	})
 	if len(changes) > 0 {
 		log.Fatalf("incompatible with %s:\n%s", os.Args[1], strings.Join(changes, "\n"))

@@ -344,3 +344,8 @@ axe.run({iframes: false}).then(
 	c.Do(http.MethodPost, "/execute/async", map[string]any{"args": []any{}, "script": script}, &found)
 	return found
 }
+
+// OpenAccount opens "My account" on the current server.
+func (c *Chromium) OpenAccount() {
+	c.Open(fmt.Sprint(c.Run("return location.origin"), "/account"))
+}

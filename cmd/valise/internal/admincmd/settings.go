@@ -35,9 +35,9 @@ valise sharing policy --require either --public-links group:Marketing`,
 		c.DirAndJSONFlags()
 		c.Flags.Func("default-expiry", "the `DAYS` after which a link expires by default, such as 30d, or \"never\"",
 			cli.Optional(&change.DefaultExpiryDays, parseDays))
-		c.Flags.Func("max-expiry", "the most `DAYS` that a user can choose, or \"never\" for no limit",
+		c.Flags.Func("max-expiry", "the maximum lifetime of a link in `DAYS`, or \"never\" for no limit",
 			cli.Optional(&change.MaxExpiryDays, parseDays))
-		c.Flags.Func("require", "the `PROTECTION` of every link: none, verification, password or either",
+		c.Flags.Func("require", "the `PROTECTION` that links require: none, verification, password or either",
 			cli.Optional(&change.Require, asText[api.Protection]))
 		c.Flags.Func("public-links", "`WHO` may create public links: everyone, nobody or group:NAME",
 			cli.Optional(&change.PublicLinks, asText[string]))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"time"
+	"unicode/utf8"
 
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
@@ -38,7 +39,7 @@ func (c *Call) AccessFlags(terms *api.Terms) {
 	c.Flags.Func("to", "the recipients' email `ADDRESSES`, separated by commas", ListFlag(&terms.To))
 	c.Flags.BoolVar(&terms.Proof, "verify-email", false,
 		"with --to, require recipients to verify their email address with a code")
-	c.Flags.Func("expires", ExpiresUsage+" (default: as the sharing policy says, or never)", func(text string) (err error) {
+	c.Flags.Func("expires", ExpiresUsage+" (default: the organisation's default expiry, if any)", func(text string) (err error) {
 		if span, err := units.ParseSpan(text); err == nil && span == 0 && c.AllowZeroExpiry {
 			return nil
 		}
@@ -63,6 +64,9 @@ func (c *Call) LinkPasswordFlag(password *string) {
 			*password, err = c.ReadSecret(ctx, file, "Password for the link: ")
 			if err == nil && *password == "" {
 				err = errors.New("the link's password is empty")
+			}
+			if err == nil && !utf8.ValidString(*password) {
+				err = errors.New("the link's password is not valid UTF-8; save the file with that encoding")
 			}
 			return err
 		}

@@ -87,7 +87,7 @@ var requestCommand = command{
 	Name: "request", Args: "FOLDER", Short: "create a link through which others upload files to a folder",
 	Long: `
 Creates a file request and prints its link. Anyone with the link can upload files
-to FOLDER without an account, and sees nothing that is in it. Uploads count against
+to FOLDER without an account, but cannot see its contents. Uploads count against
 the folder's quota, never replace a file, and are reported to you by email.
 
 "valise sent" lists and revokes your file requests.`,

@@ -209,12 +209,12 @@ func topOf(tx authz.Reader, id authz.AccountID) authz.FileID {
 	return drivetree.SharedTop(id)
 }
 
-// hasLink reports whether a file or folder has an active link.
+// hasLink reports whether a file or folder has a link that is active or can be extended.
 func (p *planner) hasLink(id authz.FileID) bool {
 	for g, err := range authz.GrantsOfFile(p.tx, id) {
 		p.recordError(err)
 		f, _ := grantFile(g, id)
-		if g.Ended(p.now).IsZero() && f.RevokedAt.IsZero() {
+		if g.MayServeAgain(p.now) && f.RevokedAt.IsZero() {
 			return true
 		}
 	}

@@ -238,6 +238,11 @@ func (r *replay) revokeCredentials(tx *replication.Tx, id authz.AccountID, line 
 		}
 		revoked++
 	}
+
+	// A credential that the backup lacks may have been a passkey, which access to the mailbox must not bypass.
+	if r.mayGrantAccess(line) && len(line.AccountState.Credentials) > len(credentials)-revoked {
+		return revoked, authz.BlockPasswordReset(tx, id)
+	}
 	return revoked, nil
 }
 

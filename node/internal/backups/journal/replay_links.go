@@ -268,10 +268,10 @@ func (d downloadCount) restore(tx *replication.Tx) error {
 	if _, ok := grantFile(g, d.File); !ok {
 		return nil
 	}
-	want := int64(min(d.Count, g.MaxDownloads))
+	want := int64(d.Count) // it may exceed a limit that has been lowered since, and can be raised again
 	used := int64(authz.DownloadsUsed(tx, g.ID, d.File))
-	for range want - used {
-		authz.ConsumeDownload(tx, &g, d.File)
+	if want > used {
+		authz.AddDownloads(tx, g.ID, d.File, want-used)
 	}
 	return nil
 }

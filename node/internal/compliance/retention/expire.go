@@ -331,19 +331,20 @@ func (r *Retention) deleteExpired(ctx context.Context, periods policy, now time.
 		return err
 	}
 	for _, message := range found.messages {
-		if err := deleteMessage(update, message); err != nil {
+		if err := deleteMessage(update, message, now); err != nil {
 			return err
 		}
 	}
 	return dropBlobs(found, now, update)
 }
 
-// deleteMessage deletes a message's original and, in batches, its links. It stops if a legal hold is placed.
-func deleteMessage(update updateFunc, message expiredMessage) error {
+// deleteMessage deletes a message's original and, in batches, its links. It stops if a legal hold is placed, or if a
+// link has been extended since the scan.
+func deleteMessage(update updateFunc, message expiredMessage, now time.Time) error {
 	done := false
 	for !done {
 		err := update(func(tx *replication.Tx) (err error) {
-			if drive.Held(tx, message.account) {
+			if drive.Held(tx, message.account) || nextBatchIsActive(tx, message.id, now) {
 				done = true
 				return nil
 			}
@@ -385,4 +386,19 @@ func deleteSegment(tx *replication.Tx, name []byte, now time.Time) error {
 	expired.At = now
 	records.Put(tx, auditlog.ExpiredKey(owner), expired)
 	return nil
+}
+
+// nextBatchIsActive reports whether any of a message's links that would be deleted next still works.
+func nextBatchIsActive(tx authz.Reader, id authz.SendingID, now time.Time) bool {
+	checked := 0
+	for g, err := range authz.GrantsOfSending(tx, id) {
+		if err != nil || checked == deleteBatchSize { // authz.Forget reports the error
+			break
+		}
+		if g.Ended(now).IsZero() {
+			return true
+		}
+		checked++
+	}
+	return false
 }

@@ -90,22 +90,13 @@ func (r *Receiver) Store(ctx context.Context, request linktypes.Request, from, n
 		return err
 	}
 
-	recheck := checkAtEnd(func() error {
-		_, err := r.authorise(ctx)
-		return err
-	})
-	body := apitypes.UploadBody{Reader: io.MultiReader(content, recheck), Stop: func() {}}
+	body := apitypes.UploadBody{Reader: content, Stop: func() {}}
 	_, err = r.Append(ctx, access.Caller, apitypes.UploadPart{ID: state.ID, Size: -1, Last: true}, body)
 	if err != nil {
 		r.discard(ctx, access.Caller, state.ID) // nobody can resume it
 	}
 	return err
 }
-
-// checkAtEnd is an empty reader that fails if the function does.
-type checkAtEnd func() error
-
-func (check checkAtEnd) Read([]byte) (int, error) { return 0, cmp.Or(check(), io.EOF) }
 
 // BeginUpload implements api.Uploads. It ignores the request's folder, preconditions and attributes.
 func (r *Receiver) BeginUpload(
@@ -160,6 +151,19 @@ func (r *Receiver) Append(
 	ctx context.Context, caller authtypes.Caller, part apitypes.UploadPart, content apitypes.UploadBody,
 ) (apitypes.UploadState, error) {
 	return r.transfer(ctx, caller, part.ID, func() (apitypes.UploadState, error) {
+		access, err := r.authorise(ctx)
+		if err != nil {
+			return apitypes.UploadState{}, err
+		}
+		content.Reader = &guardedBody{
+			body:      content.Reader,
+			remaining: access.MaxBytes,
+			charge:    func(bytes int) error { return r.limits.charge(caller.Link, access.MaxBytes, bytes) },
+			authorise: func() error {
+				_, err := r.authorise(context.WithoutCancel(ctx))
+				return err
+			},
+		}
 		return r.folders.Append(ctx, caller, part, content)
 	})
 }

@@ -19,29 +19,60 @@ const (
 	maxTransfersPerLink = 4
 	maxTransfers        = 16
 	maxTrackedLinks     = 10_000
+
+	// Cancelled uploads do not count against a link's limit, but they use disk space until it is garbage-collected.
+	dailyTrafficFactor = 3 // times the link's limit
+	minTrafficBase     = 10_000_000
 )
 
 // limits keeps outsiders from using up a node's capacity for uploads. It is safe for concurrent use.
 type limits struct {
 	mu        sync.Mutex // guards the fields below
-	starts    *simplelru.LRU[authz.GrantID, *rate.Limiter]
+	links     *simplelru.LRU[authz.GrantID, *linkUsage]
 	transfers map[authz.GrantID]int
 	total     int
 }
 
 func newLimits() *limits {
-	starts, _ := simplelru.NewLRU[authz.GrantID, *rate.Limiter](maxTrackedLinks, nil) // it fails only if the size is not positive
-	return &limits{starts: starts, transfers: map[authz.GrantID]int{}}
+	links, _ := simplelru.NewLRU[authz.GrantID, *linkUsage](maxTrackedLinks, nil) // it fails only if the size is not positive
+	return &limits{links: links, transfers: map[authz.GrantID]int{}}
+}
+
+type linkUsage struct {
+	starts   *rate.Limiter
+	since    time.Time
+	received int64 // bytes
+}
+
+// usageOf must be called with l.mu held.
+func (l *limits) usageOf(link authz.GrantID) *linkUsage {
+	usage, ok := l.links.Get(link)
+	if !ok {
+		usage = &linkUsage{starts: rate.NewLimiter(startsPerSecond, startBurst)}
+		l.links.Add(link, usage)
+	}
+	return usage
+}
+
+// charge counts received bytes, and returns errBusy if a link with the given size limit has used up its daily traffic.
+func (l *limits) charge(link authz.GrantID, sizeLimit int64, bytes int) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	usage := l.usageOf(link)
+	if time.Since(usage.since) >= 24*time.Hour {
+		usage.since, usage.received = time.Now(), 0
+	}
+	usage.received += int64(bytes)
+	if usage.received/dailyTrafficFactor > max(sizeLimit, minTrafficBase) {
+		return errBusy
+	}
+	return nil
 }
 
 // start waits until a link may start another upload, or returns errBusy.
 func (l *limits) start(ctx context.Context, link authz.GrantID) error {
 	l.mu.Lock()
-	limiter, ok := l.starts.Get(link)
-	if !ok {
-		limiter = rate.NewLimiter(startsPerSecond, startBurst)
-		l.starts.Add(link, limiter)
-	}
+	limiter := l.usageOf(link).starts
 	l.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, maxStartWait)

@@ -66,8 +66,8 @@ func (f *Folders) RepliesFolder(ctx context.Context, caller authtypes.Caller) (i
 			if err != nil {
 				return err
 			}
-			grants, err := activeGrants(tx, caller.Account, e.ID, tx.Now)
-			if err != nil || e.Folder && e.Shared == "" && len(grants) == 0 {
+			linked, err := mayBeServed(tx, e.ID)
+			if err != nil || e.Folder && e.Shared == "" && !linked {
 				id = e.ID
 				return err
 			}
@@ -75,4 +75,14 @@ func (f *Folders) RepliesFolder(ctx context.Context, caller authtypes.Caller) (i
 		return drivetree.ErrNameTaken
 	})
 	return id, err
+}
+
+// mayBeServed reports whether a folder has a download link that is active or can be extended.
+func mayBeServed(tx *Tx, id authz.FileID) (bool, error) {
+	for g, err := range authz.GrantsOfFile(tx, id) {
+		if err != nil || g.MayServeAgain(tx.Now) {
+			return true, err
+		}
+	}
+	return false, nil
 }

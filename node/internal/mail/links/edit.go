@@ -1,7 +1,6 @@
 package links
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/ed25519"
@@ -197,11 +196,13 @@ func (e linkEdit) apply(s authz.LinkSettings) authz.LinkSettings {
 }
 
 // check validates the new settings of a grant. A link that predates the sharing policy can always be restricted further.
-func (e linkEdit) check(tx authz.Reader, g *authz.Grant, s authz.LinkSettings) error {
+func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings) error {
 	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
 	switch {
 	case !e.Expires.IsZero() && !s.Expires.After(e.now):
 		return errAlreadyExpired
+	case !g.Ended(e.now).IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return lostSentVersion(tx, f) }):
+		return errhint.Add(errors.New("the link has expired, and the version that it shared has been deleted"), "create a new link")
 	case hasFolder && s.MaxDownloads > 0:
 		return errFolderTerms
 	case g.UploadOnly && s.MaxUploadBytes == 0:
@@ -244,44 +245,12 @@ func describeEdit(before, after authz.LinkSettings) string {
 	return strings.Join(changes, ", ")
 }
 
-// reusableLink returns a link to a file or folder that the account has created with Terms.Reuse, if it still works, serves
-// the newest version and complies with the sharing policy.
-func (l *Links) reusableLink(ctx context.Context, account authz.AccountID, id authz.FileID) (link apitypes.SharedLink, err error) {
-	if err := l.Cluster.CatchUp(ctx); err != nil { // the link may just have been created or revoked at another node
-		return link, err
-	}
-	now := l.Cluster.Now()
-	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		policy, err := policyFor(tx, account)
-		if err != nil {
-			return err
-		}
-		for g, err := range authz.GrantsOfFile(tx, id) {
-			if err != nil {
-				return err
-			}
-			if g.Reusable && g.Account == account && isCurrent(tx, &g, now) && checkGrantPolicy(policy, &g, g.Settings(), now) == nil {
-				link = apitypes.SharedLink{Link: l.urlOf(&g), ID: g.ID.String(), Expires: g.Expires, Reused: true}
-				break
-			}
-		}
-		return nil
-	})
-	return link, err
-}
-
-// isCurrent reports whether a new recipient could use a link to download the newest version of its only file.
-func isCurrent(tx authz.Reader, g *authz.Grant, now time.Time) bool {
-	f := g.Files[0]
-	isExpired := !g.Expires.IsZero() && !g.Expires.After(now)
-	isUsedUp := g.MaxDownloads > 0 && authz.DownloadsUsed(tx, g.ID, f.File) >= g.MaxDownloads
-	if isExpired || isUsedUp || checkEditable(tx, g) != nil {
+// lostSentVersion reports whether a link would offer a version that no longer exists. Expired links do not protect theirs.
+func lostSentVersion(tx *replication.Tx, f authz.GrantFile) bool {
+	root, err := cid.Cast(f.Root)
+	if err != nil || f.Mode == authz.Folder || !f.RevokedAt.IsZero() || !f.Withdrawn.IsZero() {
 		return false
 	}
-	if f.Mode == authz.Folder {
-		return true
-	}
-
-	_, newest, err := drive.Newest(tx, f.File)
-	return err == nil && (f.Mode == authz.Following || f.Withdrawn.IsZero() && bytes.Equal(newest.Root.Bytes(), f.Root))
+	_, _, err = drive.WithRoot(tx, f.File, root)
+	return errors.Is(err, drive.ErrNoVersion)
 }

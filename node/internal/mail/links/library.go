@@ -327,11 +327,6 @@ func chooseVersion(tx *replication.Tx, r linktypes.Request, decision *authz.Deci
 		return versionChoice{}, err
 	}
 
-	// A reused link may have been handed out after the file was redacted, so it does not offer its first version.
-	if decision.Grant.Reusable && decision.MayNewest && !newest.Root.Equals(sentRoot) {
-		decision.MaySent = false
-	}
-
 	// MayNewest and MaySent say which versions the link permits. follows is false if the sender has lost access to
 	// newer ones.
 	version := newest

@@ -88,7 +88,8 @@ func checkProtectionPolicy(p apitypes.LinkPolicy, hasVerification, hasPassword b
 	case p.RequirePassword && !hasPassword:
 		return policyError("a password for links")
 	case p.RequireEither && !hasVerification && !hasPassword:
-		return errhint.Add(policyError("a password or email verification for links"), "set a password, or name the recipients")
+		return errhint.Add(policyError("a password or email verification for links"),
+			"set a password, or create a link for named recipients")
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -120,6 +121,7 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer) ([]authz.Grant, []Is
 
 // prepare applies the sharing policy, checks the result, and hashes the password. It is idempotent.
 func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
+	wantedVerification := t.Proof
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		if t.password != "" || t.notify || t.uploadLimit > 0 {
 			if err := records.RequireLinkSettings(tx); err != nil {
@@ -136,6 +138,10 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 		return err
 	}
 	if err := t.check(ctx, l, s); err != nil {
+		if t.origin == outgoingMail && !wantedVerification && t.Proof {
+			// The cause is not wrapped, so that the message is deferred until an operator fixes it, instead of bounced.
+			return fmt.Errorf("%w: the sharing policy requires email verification: %s", mailgw.ErrNotGranted, err.Error())
+		}
 		return err
 	}
 	if t.password != "" && t.passwordHash == "" {

@@ -108,6 +108,7 @@ func TestIncomingAttachmentOpensOnlyForOwner(t *testing.T) {
 	phone.Open(invited.Link)
 	phone.Type("#password", "four words of mine\n")
 	phone.WaitForText("Your password has been set")
+	phone.OpenAccount()
 	phone.LogOut()
 	phone.WaitForText("Forgotten your password")
 

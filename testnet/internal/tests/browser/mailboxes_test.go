@@ -39,6 +39,7 @@ func TestAddMailbox(t *testing.T) {
 	phone.Screenshot("invitation-keep")
 	phone.Type("#password", "four words of mine\n")
 	phone.WaitForText("Your password has been set")
+	phone.OpenAccount()
 
 	// Add the second address, first with a wrong code and then with the emailed one.
 	phone.Type("#mailbox", "user@school.example\n")

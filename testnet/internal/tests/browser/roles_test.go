@@ -41,6 +41,7 @@ func TestAdministratorAndAuditorPages(t *testing.T) {
 	ada.Open(viaLocalhost(invited.Link))
 	ada.Type("#password", "four words of mine\n")
 	ada.WaitForText("Your password has been set")
+	ada.OpenAccount()
 
 	// Ada creates an account. The HTML in its name must be shown as text.
 	ada.Click(`main a[href="/people"]`)
@@ -56,6 +57,7 @@ func TestAdministratorAndAuditorPages(t *testing.T) {
 	eve.Open(viaLocalhost(link))
 	eve.Type("#password", "four words of hers\n")
 	eve.WaitForText("密码已设置")
+	eve.OpenAccount()
 	if text := eve.Text(); strings.Contains(text, "审计") || strings.Contains(text, "用户及") {
 		t.Errorf("a user without a role sees administrative links:\n%s", text)
 	}

@@ -185,6 +185,7 @@ func (s *scenario) setUp() {
 	s.phone.Open(regexp.MustCompile(`https://\S+`).FindString(invitation))
 	s.phone.Type("#password", "four words of mine\n")
 	s.phone.WaitForText("Your password has been set")
+	s.phone.OpenAccount()
 }
 
 // checkAutoconfig checks that Thunderbird discovers its server settings from an email address.

@@ -80,6 +80,7 @@ func TestLinkProviderToExistingAccount(t *testing.T) {
 	phone.Open(invited.Link)
 	phone.Type("#password", "four words of mine\n")
 	phone.WaitForText("Your password has been set")
+	phone.OpenAccount()
 	phone.Click(`a[href^="/login/with/staff"]`)
 	provider.enterCredentials(phone, "bob@example.org")
 	phone.WaitForText("Add this login method?")

@@ -55,7 +55,7 @@ func TestRollingUpgrade(t *testing.T) {
 		if i == 1 {
 			cluster.AddNode(t, ctx, clustertest.ThreeNodesTwoSites[1], current) // a new node joins the mixed cluster
 			protected := api.PutRequest{Account: user.Address, Name: "a.txt", Terms: api.Terms{Password: "open sesame"}}
-			_, err := api.Dial(cluster.Daemons[0].Dir).Put(ctx, protected, strings.NewReader("a"))
+			_, err := api.Dial(cluster.Daemons[0].Dir).Put(ctx, protected, strings.NewReader("a"), -1)
 			if !strings.Contains(fmt.Sprint(err), "until all nodes have been upgraded") {
 				t.Errorf("a link with a password that an old node would ignore: got %v", err)
 			}

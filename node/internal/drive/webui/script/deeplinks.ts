@@ -1,12 +1,15 @@
 // Opens the dialog that the URL names. The pages without a script link to these.
 import { getEntry } from './api'
 import { compose } from './compose'
+import { t } from './format'
 import { linkSettings } from './linksettings'
 import { navigate } from './navigation'
+import { notify } from './notices'
 import { share } from './share'
 
 export async function openRequestedDialog() {
   const params = new URLSearchParams(location.search)
+  if (params.get('done') === 'welcome') notify(t('drive.password_set'))
   const link = params.get('link')
   if (!link && !params.has('share')) return
   await navigate('/drive', true)

@@ -83,3 +83,12 @@ export function mountDetails() {
   on(['entries', 'selection', 'folder'], render)
   wideScreen.onchange = render
 }
+
+// The pane must not open while a mouse button is down, or the control under the pointer would move and miss its click.
+document.addEventListener('pointerdown', () => {
+  const pane = document.getElementById('details')
+  if (pane?.offsetWidth === 0) pane.style.display = 'none'
+}, true)
+for (const type of ['pointerup', 'pointercancel', 'contextmenu']) {
+  document.addEventListener(type, () => setTimeout(() => document.getElementById('details')?.style.removeProperty('display')), true)
+}

@@ -18,7 +18,7 @@ function usageText(usage: LinkUsage) {
 
 function activityText(usage: LinkUsage) {
   if (usage.downloaded_at) return t('drive.links.downloaded', { date: formatRelativeDate(usage.downloaded_at) })
-  if (usage.viewed_at && !usage.opened) return t('drive.links.viewed', { date: formatRelativeDate(usage.viewed_at) })
+  if (usage.viewed_at && !usage.opened && !usage.fetched_at) return t('drive.links.viewed', { date: formatRelativeDate(usage.viewed_at) })
   return usage.opened
     ? t('drive.links.opened', { date: formatRelativeDate(usage.opened_at) })
     : t('drive.links.fetched', { date: formatRelativeDate(usage.fetched_at) })
