@@ -60,7 +60,7 @@ func TestActivityIsVisibleOnlyWithAccessToTheFile(t *testing.T) {
 	}
 
 	wantActivity(ann, api.EntryActivity{ID: file.ID, Links: 1, Open: []string{"bob@example.org"}})
-	wantActivity(bob, api.EntryActivity{ID: file.ID, By: "ann@example.org"})
+	wantActivity(bob, api.EntryActivity{ID: file.ID, By: "ann@example.org", OthersLinks: 1})
 	wantActivity(eve)
 
 	wantStatus(t, "an outsider marks the file as open", call(eve, http.MethodPut, filePath+"/open", nil, &struct{}{}),

@@ -95,7 +95,9 @@ func TestFormerMembersLinksServeNoNewVersions(t *testing.T) {
 	}
 	carol, _ := addUser(t, n, "carol")
 	setMember(t, ann, folder.ID, "carol@example.org", "write")
-	wantStatus(t, "a writer lists links", carol.Call(t.Context(), list, nil, &listed), http.StatusForbidden)
+	if err := carol.Call(t.Context(), list, nil, &listed); err != nil || len(listed.Links) != 1 {
+		t.Fatalf("a writer lists %+v, %v; want Bob's link", listed, err)
+	}
 	wantStatus(t, "a writer revokes the link", revoke(carol, folder.ID), http.StatusForbidden)
 	wantStatus(t, "the manager of another folder revokes the link", revoke(carol, newTeamFolder(t, carol).ID),
 		http.StatusNotFound)

@@ -163,7 +163,7 @@ func TestNavigationHasNoDeadEnds(t *testing.T) {
 	ann := newTab(t, newTestNode(t)).logInAsAdmin("ann@example.org")
 	ann.open("/nowhere").wantText(`<a class="button" href="/">`)
 	// Opening a URL that accepts only POST leads to the nearest page.
-	for from, to := range map[string]string{"/account/passkeys/end": "/account", "/links/pass": "/links", "/logout": "/"} {
+	for from, to := range map[string]string{"/account/passkeys/end": "/account", "/links/pass": "/links", "/logout": "/drive"} {
 		if got := ann.open(from); got.location.Path != to || got.status != http.StatusOK {
 			t.Errorf("%s leads to %s, %d", from, got.location, got.status)
 		}
@@ -190,7 +190,7 @@ func TestIrreversibleActionsNeedConfirmation(t *testing.T) {
 	confirmation := regexp.MustCompile(`(?s)<details class="sure">.*?<p class="small">.*?</details>`)
 	// For each page, these fragments of HTML identify its irreversible actions.
 	tests := map[string][]string{
-		"/links":                             {`action="/links"`},
+		"/links":                             {`method="post" action="/links"`},
 		"/account":                           {"app-passwords/end", "Revoke token"},
 		"/people/" + string(addSender(t, n)): {`value="disabled"`},
 	}
@@ -210,9 +210,9 @@ func TestLinksPageShowsUsedDownloads(t *testing.T) {
 	newTab(t, newTestNode(t)).logInAsAdmin("ann@example.org").open("/links").wantText("0 of 1 used")
 }
 
-func TestHomePageBehindProxyShowsLocalSMTPAddress(t *testing.T) {
+func TestMailSettingsBehindProxyShowsLocalSMTPAddress(t *testing.T) {
 	t.Parallel()
-	newTab(t, newTestNode(t)).open("/").wantText("Your incoming mail settings do not change")
+	newTab(t, newTestNode(t)).open("/mail-settings").wantText("Your incoming mail settings do not change")
 
 	c := testConfig(t)
 	c.Public.App = "https://valise.example.org"
@@ -220,7 +220,7 @@ func TestHomePageBehindProxyShowsLocalSMTPAddress(t *testing.T) {
 	if err := Init(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
-	newTab(t, startNode(t, c)).open("/").wantText("<dd>127.0.0.1</dd>").wantText(
+	newTab(t, startNode(t, c)).open("/mail-settings").wantText("<dd>127.0.0.1</dd>").wantText(
 		"only accepts mail from the machine it runs on")
 }
 

@@ -113,7 +113,7 @@ func TestOneStoreForAllMailboxes(t *testing.T) {
 	page, err := io.ReadAll(resp.Body)
 	wantParts := []string{
 		"Stored once and also sent from <bdi>sender@example.org</bdi>",
-		"<dt>From</dt><dd><bdi>private@example.com</bdi></dd>",
+		"From <bdi>private@example.com</bdi>",
 	}
 	for _, want := range wantParts {
 		if err != nil || !strings.Contains(string(page), want) {
