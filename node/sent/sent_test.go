@@ -87,18 +87,16 @@ func TestRevokedRecipientsAreListedSeparately(t *testing.T) {
 	p.Mount(mux)
 
 	tests := map[string]string{
-		"en": "<dt>To</dt><dd><bdi>dave@example.net</bdi></dd>\n" +
-			"<dt>Access revoked for</dt><dd><bdi>carol@example.net</bdi></dd>",
-		"de": "<dt>An</dt><dd><bdi>dave@example.net</bdi></dd>\n<dt>Zugriff widerrufen " +
-			"für</dt><dd><bdi>carol@example.net</bdi></dd>",
-		"zh": "<dt>接收人</dt><dd><bdi>dave@example.net</bdi></dd>\n<dt>已撤销访问权限</dt><dd><bdi>carol@example.net</bdi></dd>",
+		"en": "Access revoked for <bdi>carol@example.net</bdi></p>",
+		"de": "Zugriff widerrufen für <bdi>carol@example.net</bdi></p>",
+		"zh": "已撤销访问权限 <bdi>carol@example.net</bdi></p>",
 	}
 	for lang, want := range tests {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/links", nil)
 		r.Header.Set("Accept-Language", lang)
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
-		if !strings.Contains(w.Body.String(), want) {
+		if page := w.Body.String(); !strings.Contains(page, want) || !strings.Contains(page, "><bdi>dave@example.net</bdi>\n") {
 			t.Errorf("%s: %d, want %q in\n%s", lang, w.Code, want, w.Body)
 		}
 	}
