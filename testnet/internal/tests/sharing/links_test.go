@@ -193,6 +193,7 @@ func TestRestoreKeepsLinkEditsAndThePolicy(t *testing.T) {
 	unchanged, protected := s.ann.link(file, api.Terms{Password: password}), s.ann.link(file, api.Terms{})
 	shortened, extended := s.ann.link(file, api.Terms{}), s.ann.link(file, api.Terms{Expires: day, Password: password})
 	limited, reply := s.ann.link(file, api.Terms{}), s.ann.link(file, api.Terms{AllowReply: true})
+	lowered := s.ann.link(file, api.Terms{Downloads: 2})
 	request := s.ann.link(s.ann.mkdir("Inbox"), api.Terms{FileRequest: true})
 	s.configure(api.SettingsChange{DisplayName: new("Example Ltd")})
 	s.ann.call("PUT favourites/"+file, nil).want(http.StatusOK)
@@ -205,6 +206,10 @@ func TestRestoreKeepsLinkEditsAndThePolicy(t *testing.T) {
 	s.ann.edit(limited, api.LinkChange{Downloads: new(uint32(1))}).want(http.StatusOK)
 	s.ann.edit(reply, api.LinkChange{AllowReply: new(false)}).want(http.StatusOK)
 	s.visitor().submit(limited.Link, "do", "get").want(http.StatusOK)
+	for range 2 {
+		s.visitor().submit(lowered.Link, "do", "get").want(http.StatusOK)
+	}
+	s.ann.edit(lowered, api.LinkChange{Downloads: new(uint32(1))}).want(http.StatusOK)
 	s.configure(api.SettingsChange{PublicLinks: new("nobody")})
 	journal := clustertest.Journal(t, s.ctx, s.Cluster)
 	if bytes.Contains(journal, []byte("argon2")) {
@@ -232,6 +237,10 @@ func TestRestoreKeepsLinkEditsAndThePolicy(t *testing.T) {
 	ann.call("GET links/"+protected.ID, nil).want(http.StatusOK, `"locked":true`)
 	ann.edit(protected, api.LinkChange{Password: new(password)}).want(http.StatusOK)
 	open(protected).want(http.StatusOK)
+
+	s.configure(api.SettingsChange{PublicLinks: new("everyone")})
+	ann.edit(lowered, api.LinkChange{Downloads: new(uint32(2))}).want(http.StatusOK)
+	open(lowered).want(http.StatusForbidden, "no download left")
 }
 
 func TestLinksThroughAPartner(t *testing.T) {
@@ -253,4 +262,14 @@ func TestLinksThroughAPartner(t *testing.T) {
 	v.page(link + "/b.txt?preview=text").want(http.StatusNotFound)
 	v.page(uploadPageOf(link)).want(http.StatusNotFound, "does not pass uploads on")
 	v.page(direct.Link).want(http.StatusOK, "Password required")
+}
+
+func TestExpiredLinkToADeletedVersionCannotBeExtended(t *testing.T) {
+	s := start(t)
+	file := s.ann.put("plan.txt", "first")
+	link := s.ann.link(file, api.Terms{Expires: day, Pinned: true})
+	s.ann.put("plan.txt", "second")
+	clustertest.AdvanceClocks(s.Cluster, 2*day)
+	s.ann.call("DELETE files/"+file+"/versions/1", nil).want(http.StatusOK)
+	s.ann.edit(link, api.LinkChange{NoExpiry: true}).want(http.StatusUnprocessableEntity, "has been deleted")
 }

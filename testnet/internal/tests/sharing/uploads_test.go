@@ -144,3 +144,22 @@ func TestSharingStory(t *testing.T) {
 	s.ann.call("GET colleagues?q=lee", nil).want(http.StatusOK).without("lee@")
 	s.ann.wantFiles("Team", map[string]string{"offer.txt": "offer", "photo.txt": "photo"})
 }
+
+func TestExtendingAFolderLinkRevealsNoReplies(t *testing.T) {
+	s := start(t)
+	expired := s.ann.link(s.ann.mkdir("Replies"), api.Terms{Expires: day})
+	link := s.ann.link(s.ann.put("offer.txt", "offer"), api.Terms{AllowReply: true})
+	clustertest.AdvanceClocks(s.Cluster, 2*day)
+	s.visitor().upload(uploadPageOf(link.Link), "", "signed.txt", "signed").want(http.StatusOK)
+	s.ann.edit(expired, api.LinkChange{NoExpiry: true}).want(http.StatusOK)
+	s.visitor().page(expired.Link).want(http.StatusOK).without("signed.txt")
+}
+
+func TestUploadFormMayEndWithTheName(t *testing.T) {
+	s := start(t)
+	link := s.ann.link(s.ann.mkdir("Inbox"), api.Terms{FileRequest: true})
+	const part = "--b\r\nContent-Disposition: form-data; name="
+	const form = part + "file; filename=a.txt\r\n\r\na\r\n" + part + "from\r\n\r\nBob\r\n--b--\r\n"
+	s.visitor().send(http.MethodPost, link.Link, form, "Content-Type", "multipart/form-data; boundary=b").want(http.StatusOK)
+	s.ann.wantFiles("Inbox", map[string]string{"a.txt": "a"})
+}
