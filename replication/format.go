@@ -26,6 +26,8 @@ func firstReleaseWith(format uint64) string {
 		return "valise 0.1.0"
 	case codec.FormatAppend:
 		return "valise 0.2.0"
+	case codec.FormatLinkSettings:
+		return "valise 0.2.0 with link passwords"
 	}
 	return ""
 }

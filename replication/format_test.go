@@ -461,3 +461,11 @@ func TestReadFrameBounds(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryFormatNamesItsFirstRelease(t *testing.T) {
+	for format := uint64(codec.FormatFirst); format <= codec.FormatLatest; format++ {
+		if firstReleaseWith(format) == "" {
+			t.Errorf("format %d has no release", format)
+		}
+	}
+}

@@ -123,18 +123,20 @@ func TestPythonRendersRewrittenText(t *testing.T) {
 		}
 
 		hasLink := strings.Contains(text, link)
+		name := "\n" + c.fileName                           // in HTML, it has its own table cell
 		if strings.HasPrefix(c.contentType, "text/plain") { // the link needs a line of its own
 			hasLink = slices.Contains(strings.Split(text, "\r\n"), link)
+			name = c.fileName + " ("
 		}
 		if !hasLink {
 			t.Errorf("%+v: the link is missing or broken:\n%s", c, text)
 		}
 
 		// The name may be percent-encoded, except in ASCII text, which is converted to UTF-8 instead.
-		if shown, err := url.PathUnescape(text); err != nil || !strings.Contains(shown, c.fileName+" (") {
+		if shown, err := url.PathUnescape(text); err != nil || !strings.Contains(shown, name) {
 			t.Errorf("%+v: the file name is missing (%v)\n%s", c, err, text)
 		}
-		if c.charset == "us-ascii" && !strings.Contains(text, c.fileName+" (") {
+		if c.charset == "us-ascii" && !strings.Contains(text, name) {
 			t.Errorf("%+v: the file name is not readable\n%s", c, text)
 		}
 	}

@@ -282,6 +282,7 @@ func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 	previewForm := r.URL.Query().Get("preview")
 	req.ForPreview = previewForm != ""
 	req.ForPage = !wantsDownload && !req.ForPreview
+	req.ByUser = isUserNavigation(r)
 	req.ForDownload = g.config.Partner != nil && wantsDownload && r.Method == http.MethodGet
 	opened, err := g.open(r.Context(), req)
 

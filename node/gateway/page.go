@@ -229,6 +229,7 @@ func (view *fileView) describeVersion(req Request, opened *Opened, lang web.Lang
 func (g *Gateway) serveLanding(w http.ResponseWriter, r *http.Request, l link) {
 	req := g.libraryRequest(r, l)
 	req.ForPage = web.WantsPage(r)
+	req.ByUser = isUserNavigation(r)
 	landing, err := g.config.Library.Landing(r.Context(), req)
 	if err != nil {
 		g.fail(w, r, err)
@@ -353,4 +354,9 @@ func extensionLabel(name string) string {
 		return ""
 	}
 	return ext
+}
+
+// isUserNavigation reports whether a person opened a page. Browsers only say so to HTTPS and loopback addresses.
+func isUserNavigation(r *http.Request) bool {
+	return r.Header.Get("Sec-Fetch-User") == "?1" && r.Header.Get("Sec-Purpose") == ""
 }

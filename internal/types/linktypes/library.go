@@ -91,8 +91,10 @@ type Request struct {
 
 	Unlock string // shows that the password was entered, as returned by Unlocker.Unlock, or ""
 
-	// ForPage indicates that the result is for the link's page. That counts as a view, and lists subfolders first.
+	// ForPage indicates that the result is for the link's page, which lists subfolders first.
 	ForPage bool
+	// ByUser indicates that the browser attributes the request to a click or key press.
+	ByUser bool
 	// ForPreview indicates that the content is shown on a page, which does not count as a download.
 	ForPreview bool
 	// ForDownload indicates that the content is about to be read. It saves a round trip for a partner's link.

@@ -43,6 +43,7 @@ func (s *Server) libraryRequest(c *call, link protocol.Link) (linktypes.Request,
 		Proof:      link.Proof,
 		Unlock:     link.Unlock,
 		ForPage:    link.ForPage,
+		ByUser:     link.ByUser,
 		ForPreview: link.ForPreview,
 		Through:    through,
 	}, err

@@ -70,6 +70,7 @@ type Link struct {
 	Proof      string            `cbor:"proof,omitempty"`
 	Unlock     string            `cbor:"unlock,omitempty"`
 	ForPage    bool              `cbor:"for_page,omitempty"`
+	ByUser     bool              `cbor:"by_user,omitempty"`
 	ForPreview bool              `cbor:"for_preview,omitempty"`
 	// Vouched lists the addresses of the account that the reader is logged in to at the relay.
 	Vouched []string `cbor:"vouched,omitempty"`

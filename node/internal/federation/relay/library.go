@@ -225,6 +225,7 @@ func (l *Library) wireLink(r linktypes.Request) (protocol.Link, error) {
 		Proof:      opaqueOrEmpty(proof.fromIssuer),
 		Unlock:     opaqueOrEmpty(r.Unlock),
 		ForPage:    r.ForPage,
+		ByUser:     r.ByUser,
 		ForPreview: r.ForPreview,
 		Vouched:    l.vouchedAddresses(record, proof),
 	}, nil

@@ -196,9 +196,10 @@ func mapLedgerError(err error) error {
 	return err
 }
 
-// recordView counts a request for a link's page.
+// recordView counts a request for a link's page, unless it may come from a link scanner.
 func (l Library) recordView(r linktypes.Request, d *authz.Decision) {
-	if !r.ForPage {
+	isPerson := r.ByUser || len(d.Grant.Recipients) > 0 || d.Grant.Password != ""
+	if !r.ForPage || !isPerson {
 		return
 	}
 	recipient, _ := l.verifiedRecipient(r, d)
