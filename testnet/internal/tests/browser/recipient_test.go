@@ -74,7 +74,7 @@ func TestRecipientDownloadsAndSenderRevokes(t *testing.T) {
 	// A second link allows resharing. Its holder restricts it to a colleague, who must verify their address.
 	holder := driver.Phone(t, "en") // the first window may still be busy with its download
 	holder.Open(reshareable.Links[0].Link)
-	holder.Click("summary")
+	holder.Click("main summary")
 	holder.Type("#address", "colleague@example.net")
 	holder.Click(`button[value="narrow"]`)
 	holder.WaitForText("Your new link")

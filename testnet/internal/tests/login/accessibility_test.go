@@ -124,7 +124,7 @@ func TestLoginPagesAreAccessible(t *testing.T) {
 		window.Element(`[role="alert"]`)
 		checkPage("chat-elsewhere", "")
 		window.Open(site + "/links")
-		window.Click("summary")
+		window.Click("main summary")
 		checkPage("links", "")
 	}
 	clustertest.Verify(t, ctx, cluster)
