@@ -1,9 +1,11 @@
 package mailgw
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
@@ -48,6 +50,9 @@ func Submit(ctx context.Context, s Submission, nh smtpclient.NextHop, from, to s
 		return err
 	}
 
+	if !bytes.HasSuffix(message, []byte("\r\n")) { // the server would wait for the final dot
+		message = append(slices.Clip(message), "\r\n"...)
+	}
 	write := func(w io.Writer) error {
 		_, err := w.Write(message)
 		return err

@@ -32,7 +32,7 @@ var outsideRestoreModel = map[string]string{
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		user.Message user.MyShared user.Original user.Preview user.Receipt user.Search user.Senders user.UploadState
-		admin.SendInvitation user.Colleagues user.Favourites user.FolderActivity
+		admin.SendInvitation user.Colleagues user.Favourites user.FileMembers user.FolderActivity
 		user.Link user.LinkPolicy user.Version user.Versions
 		step.If step.New step.Since`,
 	"a restore loses the change, which opens nothing and destroys nothing": `

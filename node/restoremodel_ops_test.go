@@ -67,6 +67,8 @@ var modelOperations = []modelOperation{
 
 	{name: "share a folder", buildWeight: 3, changeWeight: 4, run: (*model).shareFolder},
 	{name: "change a member", buildWeight: 2, changeWeight: 8, run: (*model).changeMember},
+	{name: "share a file", buildWeight: 5, changeWeight: 5, run: (*model).shareFile},
+	{name: "stop sharing a file", buildWeight: 0, changeWeight: 3, run: (*model).unshareFile},
 	{name: "change a group", buildWeight: 2, changeWeight: 3, run: (*model).changeGroup},
 	{name: "assign a manager", buildWeight: 0, changeWeight: 1, run: (*model).assignManager},
 	{name: "place a hold", buildWeight: 0, changeWeight: 1, run: (*model).placeHold},
@@ -584,6 +586,21 @@ func (m *model) changeMember() error {
 	// "none" removes the member. It is listed twice to make it more likely.
 	member := m.anyMember("read", "write", "manage", "none", "none")
 	_, err := m.n.folders.ChangeFolderMember(m.t.Context(), caller, string(folder), member)
+	return err
+}
+
+func (m *model) shareFile() error {
+	return m.changeFileMember(m.anyEntry(isLiveFile), m.anyMember("read", "write"))
+}
+
+func (m *model) unshareFile() error {
+	file := m.anyEntry(func(e modelEntry) bool { return len(e.members) > 0 })
+	return m.changeFileMember(file, api.FolderMember{Address: choose(m, file.members).Name, May: "none"})
+}
+
+func (m *model) changeFileMember(file modelEntry, member api.FolderMember) error {
+	_, caller := m.logInMemberOf(file.Drive)
+	_, err := m.n.folders.ChangeFileMembers(m.t.Context(), caller, string(file.ID), []api.FolderMember{member})
 	return err
 }
 

@@ -43,6 +43,7 @@ type modelEntry struct {
 	drivetree.Entry
 	path    string
 	trashed bool
+	members []drivetree.Grantee
 }
 
 type modelFile struct {
@@ -156,7 +157,11 @@ func (m *model) readEntries(tx *replication.Tx, s *modelState, abandoned map[aut
 		if err != nil || !s.drives[e.Drive] {
 			return fmt.Errorf("entry %q of %s is not reachable: %v", e.Name, m.driveName(e.Drive), err)
 		}
-		s.entries = append(s.entries, modelEntry{Entry: e, path: path, trashed: trashed})
+		members, err := drivetree.FileGrantees(tx, e.ID)
+		if err != nil {
+			return err
+		}
+		s.entries = append(s.entries, modelEntry{Entry: e, path: path, trashed: trashed, members: members})
 		if e.Folder {
 			continue
 		}
@@ -292,7 +297,11 @@ func (m *model) observeUser(tx *replication.Tx, s *modelState, u *modelUser) {
 	}
 
 	for _, e := range s.entries {
-		if !s.mayRead[driveAccess{u.id, e.Drive}] {
+		right, _ := drivetree.SharedFileRight(tx, u.id, e.ID)
+		if right == drivetree.Write {
+			addRight("may edit file %d", m.ordinal(string(e.ID)))
+		}
+		if right == 0 && !s.mayRead[driveAccess{u.id, e.Drive}] {
 			continue
 		}
 		for _, root := range s.files[e.ID].roots {

@@ -31,7 +31,7 @@ var groups = []cli.Group{
 		Name: "sharing", Title: "Share files and folders",
 		Commands: []string{
 			"link", "edit-link", "request", "send", "sent", "restrict",
-			"folder share", "folder list", "folder members", "folder links",
+			"members", "folder share", "folder list", "folder members", "folder links",
 		},
 	},
 	{

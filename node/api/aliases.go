@@ -73,6 +73,7 @@ type (
 	ExportRequest         = apitypes.ExportRequest
 	Exported              = apitypes.Exported
 	Favourites            = apitypes.Favourites
+	FileMembersChange     = apitypes.FileMembersChange
 	FileStatus            = apitypes.FileStatus
 	FileVersion           = apitypes.FileVersion
 	FileVersions          = apitypes.FileVersions

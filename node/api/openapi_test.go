@@ -159,6 +159,15 @@ var operations = map[string]operation{
 		request:  LinkChange{},
 		response: LinkDetails{},
 	},
+	"GET /api/v1/files/{id}/members": {
+		summary:  "Lists the users and groups that a file is shared with.",
+		response: FolderMembers{},
+	},
+	"POST /api/v1/files/{id}/members": {
+		summary:  "Shares a file with users and groups, changes their rights, or removes them. They find it in the folder with the id shared.",
+		request:  FileMembersChange{},
+		response: FolderMembers{},
+	},
 	"GET /api/v1/favourites": {
 		summary:  "Lists the caller's favourite files and folders.",
 		response: Favourites{},

@@ -20,7 +20,7 @@ type SharedFolders interface {
 	FolderMembers(ctx context.Context, caller session.Caller, folder string) (FolderMembers, error)
 	// ChangeFolderMember adds a member, changes their right, or removes them.
 	ChangeFolderMember(ctx context.Context, caller session.Caller, folder string, m FolderMember) (FolderMembers, error)
-	// FolderLinks lists all active links to a shared folder's contents, by any sender. Only managers may call it.
+	// FolderLinks lists all active links to a shared folder's contents, by any sender.
 	FolderLinks(ctx context.Context, caller session.Caller, folder string) (FolderLinks, error)
 	// EndFolderLink revokes one of those links. Other files of the same message remain available.
 	EndFolderLink(ctx context.Context, caller session.Caller, folder, link string) (RevokeResponse, error)

@@ -8,13 +8,17 @@ import (
 	"github.com/valise-mail/valise/node/session"
 )
 
-// Workspace helps users to find their files and colleagues. A UserService may also implement it.
+// Workspace helps users to find their files and to share them with colleagues. A UserService may also implement it.
 type Workspace interface {
 	Favourites(ctx context.Context, caller session.Caller) (Favourites, error)
 	SetFavourite(ctx context.Context, caller session.Caller, id string, favourite bool) error
 	// Colleagues searches the names and addresses of other users.
 	Colleagues(ctx context.Context, caller session.Caller, text string) (Colleagues, error)
 	FolderActivity(ctx context.Context, caller session.Caller, id string) (FolderEvents, error)
+	// FileMembers lists the users and groups that a single file is shared with.
+	FileMembers(ctx context.Context, caller session.Caller, file string) (FolderMembers, error)
+	// ChangeFileMembers atomically adds, changes or removes some of them.
+	ChangeFileMembers(ctx context.Context, caller session.Caller, file string, members []FolderMember) (FolderMembers, error)
 }
 
 // jsonRoute returns a route that responds with the result of fn.
@@ -30,7 +34,19 @@ func (s *userServer) workspaceRoutes(w Workspace) map[string]route {
 	setFavourite := jsonRoute(s, right{authz.Change, authz.Drive}, func(r *http.Request, c session.Caller) (struct{}, error) {
 		return struct{}{}, w.SetFavourite(r.Context(), c, r.PathValue("id"), r.Method == http.MethodPut)
 	})
+	changeMembers := func(response http.ResponseWriter, r *http.Request, c session.Caller) error {
+		var change FileMembersChange
+		if err := decode(response, r, &change); err != nil {
+			return err
+		}
+		result, err := w.ChangeFileMembers(r.Context(), c, r.PathValue("id"), change.Members)
+		return s.writeJSON(response, result, err)
+	}
 	return map[string]route{
+		"POST /api/v1/files/{id}/members": {right: mayShare, handle: changeMembers},
+		"GET /api/v1/files/{id}/members": jsonRoute(s, mayShare, func(r *http.Request, c session.Caller) (FolderMembers, error) {
+			return w.FileMembers(r.Context(), c, r.PathValue("id"))
+		}),
 		"PUT /api/v1/favourites/{id}":    setFavourite,
 		"DELETE /api/v1/favourites/{id}": setFavourite,
 		"GET /api/v1/favourites": jsonRoute(s, mayList, func(r *http.Request, c session.Caller) (Favourites, error) {

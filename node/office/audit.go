@@ -1,6 +1,7 @@
 package office
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -18,7 +19,11 @@ import (
 // This file serves the audit log page. Its backend, Config.Offices, performs the operations that need the role
 // ("office") of an administrator or auditor.
 
-const eventsPerPage = 100
+const (
+	eventsPerPage    = 100
+	maxSortedEvents  = 5000 // any order but newest first applies to this many of the newest matches
+	defaultAuditSort = "-time"
+)
 
 // An auditView is the data of the audit page. Missing lists the nodes whose events could not be fetched.
 type auditView struct {
@@ -30,6 +35,7 @@ type auditView struct {
 	NextPageURL, ExportURL string // URLs of the next page and of the JSON export
 	CSVURL                 string
 	Headings               []web.Heading
+	SortNote               string // set if older matches were left out of a sorted list
 }
 
 // An entry is an audit event formatted for display.
@@ -74,7 +80,12 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 
 	zone := web.TimeZone(r)
 	query := localizeDates(filters, zone)
-	events, missingNodes, err := p.searchAudit(r.Context(), query)
+	sort := cmp.Or(r.URL.Query().Get("sort"), defaultAuditSort)
+	limit := eventsPerPage
+	if sort != defaultAuditSort {
+		limit = maxSortedEvents
+	}
+	events, missingNodes, err := p.searchAudit(r.Context(), query, limit)
 	view.Missing = missingNodes
 	if r.Context().Err() != nil {
 		return // the client has disconnected
@@ -90,32 +101,51 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 	view.ExportURL = "/api/v1/audit?" + query.Encode()
 
 	slices.Reverse(events)
-	if len(events) > eventsPerPage {
-		filters.Set("until", events[eventsPerPage].At.Format(time.RFC3339Nano))
+	if len(events) > limit {
+		filters.Set("until", events[limit].At.Format(time.RFC3339Nano))
 		view.NextPageURL = "/audit?" + filters.Encode()
-		events = events[:eventsPerPage]
+		events = events[:limit]
 	}
 	for _, e := range events {
 		view.Entries = append(view.Entries, entryOf(lang, zone, &e))
 	}
-	view.Headings = web.SortTable(r, view.Entries, "-time",
+	view.Headings = web.SortTable(r, view.Entries, defaultAuditSort,
 		web.NumberColumn("time", lang.T("audit.field.time"), func(e entry) int64 { return e.at.UnixMicro() }),
 		web.TextColumn("event", lang.T("audit.field.event"), func(e entry) string { return e.What }),
 		web.TextColumn("account", lang.T("audit.column.account"), func(e entry) string { return e.Account.Text }),
 	)
+	if sort != defaultAuditSort {
+		view.keepRequestedPage(r.URL.Query(), lang)
+	}
 	p.send(w, r, status, caller, p.audit, lang, lang.T("audit.title"), view)
 }
 
+// keepRequestedPage reduces the sorted entries to the page that starts at the query's offset.
+func (view *auditView) keepRequestedPage(query url.Values, lang web.Lang) {
+	if view.NextPageURL != "" {
+		view.SortNote = lang.T("audit.sort_limit", "limit", maxSortedEvents)
+		view.NextPageURL = ""
+	}
+	offset, _ := strconv.Atoi(query.Get("offset"))
+	offset = min(max(offset, 0), len(view.Entries))
+	view.Entries = view.Entries[offset:]
+	if len(view.Entries) > eventsPerPage {
+		view.Entries = view.Entries[:eventsPerPage]
+		query.Set("offset", strconv.Itoa(offset+eventsPerPage))
+		view.NextPageURL = "/audit?" + query.Encode()
+	}
+}
+
 // searchAudit returns the latest matching events, oldest first, and the nodes whose events could not be fetched.
-// It requests one event more than fits on a page, which shows whether there is another page.
+// It requests one event more than limit, which shows whether there are older ones.
 func (p *Pages) searchAudit(
-	ctx context.Context, query url.Values,
+	ctx context.Context, query url.Values, limit int,
 ) (events []api.AuditEvent, missingNodes []string, err error) {
 	request, err := api.ParseAuditRequest(query)
 	if err != nil {
 		return nil, nil, err
 	}
-	request.Last = eventsPerPage + 1
+	request.Last = limit + 1
 	summary, err := p.config.Offices.AuditList(ctx, request, func(event api.AuditEvent) error {
 		events = append(events, event)
 		return nil
@@ -222,7 +252,9 @@ func (e *entry) addLink(label, text, filter, value string) {
 	if value != "" {
 		d.FilterURL = "/audit?" + url.Values{filter: {value}}.Encode()
 	}
-	e.Details = append(e.Details, d)
+	if d.FilterURL == "" || !slices.Contains(e.Details, d) { // a message names a file once for each of its links
+		e.Details = append(e.Details, d)
+	}
 }
 
 // addText adds a detail without a link, unless text is empty.

@@ -16,6 +16,7 @@ var eventMessages = map[string]i18n.Key{
 	"group.changed":            "audit.event.group.changed",
 	"hold.changed":             "audit.event.hold.changed",
 	"folder.rewound":           "audit.event.folder.rewound",
+	"file.members":             "audit.event.file.members",
 	"folder.shared":            "audit.event.folder.shared",
 	"file.restored":            "audit.event.file.restored",
 	"file.downloaded":          "audit.event.file.downloaded",

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -40,6 +42,10 @@ type accountView struct {
 	Problem   string
 
 	Browsers, Devices, AppPasswords, Passkeys, Identities []credentialItem
+
+	Headings  []web.Heading // of every table
+	Filter    string
+	HasFilter bool // there are enough rows to offer a filter
 
 	Providers        []providerButton
 	HasPassword      bool
@@ -113,6 +119,7 @@ func (pages *Pages) sendAccount(w http.ResponseWriter, r *http.Request, status i
 		return
 	}
 
+	v.arrangeTables(r, lang)
 	v.FolderTokens = config.Folders != nil
 	v.NeedsReauth = !pages.auth.AuthenticatedRecently(caller)
 	v.Adding = config.Mailboxes != nil
@@ -130,6 +137,28 @@ func (pages *Pages) sendAccount(w http.ResponseWriter, r *http.Request, status i
 		v.Ceremony.Script = pages.script
 	}
 	pages.send(w, r, status, pages.account, lang.T("account.title"), v)
+}
+
+// arrangeTables filters and sorts the credentials as the request's query says.
+func (v *accountView) arrangeTables(r *http.Request, lang web.Lang) {
+	const minRowsForFilter = 6
+	v.Filter = strings.TrimSpace(r.URL.Query().Get("filter"))
+	isHidden := func(c credentialItem) bool {
+		return !strings.Contains(filename.Fold(c.Label+" "+c.How+" "+c.Scope), filename.Fold(v.Filter))
+	}
+	rows := 0
+	for _, table := range []*[]credentialItem{&v.Browsers, &v.Devices, &v.AppPasswords, &v.Passkeys} {
+		rows += len(*table)
+		*table = slices.DeleteFunc(*table, isHidden)
+		v.Headings = web.SortTable(r, *table, "-created",
+			web.TextColumn("name", lang.T("drive.list.column.name"), func(c credentialItem) string { return c.Label }),
+			web.NumberColumn("created", lang.T("account.created"), func(c credentialItem) int64 { return c.createdAt.Unix() }),
+		)
+	}
+	for i := range v.Headings { // after an error, the page has the URL of a form
+		v.Headings[i].URL = "/account" + v.Headings[i].URL
+	}
+	v.HasFilter = rows >= minRowsForFilter || v.Filter != ""
 }
 
 // load fills in the account's name, mailboxes and credentials. epoch is the generation number of the current cookie
@@ -175,9 +204,10 @@ func (v *accountView) load(
 			return err
 		}
 		v.AppPasswords = append(v.AppPasswords, credentialItem{
-			ID:      hex.EncodeToString(p.Hash[:]),
-			Label:   web.Printable(p.Label),
-			Created: lang.TimeIn(p.Created, zone),
+			ID:        hex.EncodeToString(p.Hash[:]),
+			Label:     web.Printable(p.Label),
+			Created:   lang.TimeIn(p.Created, zone),
+			createdAt: p.Created,
 		})
 	}
 
@@ -186,9 +216,10 @@ func (v *accountView) load(
 			return err
 		}
 		v.Passkeys = append(v.Passkeys, credentialItem{
-			ID:      hex.EncodeToString(p.ID),
-			Label:   web.Printable(p.Label),
-			Created: lang.TimeIn(p.Created, zone),
+			ID:        hex.EncodeToString(p.ID),
+			Label:     web.Printable(p.Label),
+			Created:   lang.TimeIn(p.Created, zone),
+			createdAt: p.Created,
 		})
 	}
 
@@ -196,7 +227,6 @@ func (v *accountView) load(
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(v.Browsers, func(account, b credentialItem) int { return b.createdAt.Compare(account.createdAt) })
 
 	_, err = authz.LoadPassword(tx, account.ID)
 	v.HasPassword = err == nil

@@ -26,7 +26,8 @@ type Heading struct {
 // SortTable sorts rows as the request's query says, or else by defaultSort, and returns the headings.
 func SortTable[T any](r *http.Request, rows []T, defaultSort string, columns ...Column[T]) (headings []Heading) {
 	query := r.URL.Query()
-	query.Del("done") // a confirmation is shown only once
+	query.Del("done")   // a confirmation is shown only once
+	query.Del("offset") // a new order starts on the first page
 	key, descending := strings.CutPrefix(cmp.Or(query.Get("sort"), defaultSort), "-")
 	for _, column := range columns {
 		heading := Heading{Label: column.Label}

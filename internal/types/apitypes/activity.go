@@ -15,4 +15,6 @@ type EntryActivity struct {
 
 	OthersLinks int  `json:"others_links,omitempty"` // number of active links that other members have created
 	Favourite   bool `json:"favourite,omitempty"`
+	Members     int  `json:"members,omitempty"` // number of users and groups that a file is shared with
+	Editor      bool `json:"editor,omitempty"`  // the file is shared with the caller for writing
 }

@@ -13,7 +13,7 @@ type AuditRequest struct {
 	Recipient string    `json:"recipient,omitempty"`  // a mail address
 	Since     time.Time `json:"since,omitzero"`
 	Until     time.Time `json:"until,omitzero"` // inclusive
-	Last      int       `json:"last,omitempty"` // only this many of the newest events, up to 1,000; 0: all
+	Last      int       `json:"last,omitempty"` // only this many of the newest events, up to 10,000; 0: all
 }
 
 // AuditEvent is an entry of the audit log. Ids are returned as recorded. Names and addresses are resolved when the

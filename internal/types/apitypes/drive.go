@@ -14,6 +14,13 @@ const (
 	DriveTrash       = "trash"
 )
 
+// The id and the name of the read-only folder that has the single files that colleagues have shared with the caller. It
+// can be looked up by id or path, but is neither in the root folder's listing nor in the change feed.
+const (
+	DriveSharedWithMe = "shared"
+	SharedWithMeName  = "Shared with me"
+)
+
 // Errors of drive operations, with their HTTP status codes.
 var (
 	ErrNameTaken       = errors.New("another item already has that name") // 409
@@ -38,6 +45,9 @@ type DriveEntry struct {
 	Changed time.Time  `json:"changed,omitzero"`
 	Deleted *time.Time `json:"deleted,omitempty"` // when it or an ancestor was moved to the trash
 	Attributes
+
+	May   string `json:"may,omitempty"`   // in "Shared with me": the caller's right, read or write
+	Owner string `json:"owner,omitempty"` // in "Shared with me": the owner's name or address, unless a shared folder owns it
 }
 
 // Attributes are the file attributes that the uploading client reported for a version.
@@ -113,7 +123,7 @@ type BatchResult struct {
 	Links     int      `json:"links,omitempty"`
 	To        []string `json:"to,omitempty"`         // the recipients to whom the caller had sent those links
 	MoreLinks bool     `json:"more_links,omitempty"` // there may be more, because only 10,000 files were checked
-	Members   []string `json:"members,omitempty"`    // users and groups who had access through a shared folder
+	Members   []string `json:"members,omitempty"`    // users and groups who had access as members
 }
 
 // StoreRequest describes the destination of an upload.

@@ -56,20 +56,23 @@ type FolderMember struct {
 	May string `json:"may"`
 	// Former marks, in a response, a member whose address has since been reassigned. The address's current owner gets
 	// no access from this entry.
-	Former bool   `json:"former,omitempty"`
-	Name   string `json:"name,omitempty"` // in a response: the user's display name
+	Former  bool   `json:"former,omitempty"`
+	Name    string `json:"name,omitempty"`    // in a response: the user's display name
+	Pending bool   `json:"pending,omitempty"` // in a response: the address has no account; never set if suggestions are off
 }
 
-// FolderMembers lists a shared folder's members, including invited addresses that may not have an account yet.
+// FolderMembers lists the members of a shared folder or file, including addresses that have no account yet.
 type FolderMembers struct {
 	Members []FolderMember `json:"members"`
 	// Remaining, in the response to a change, is the member's access that exceeds the right that was set.
 	Remaining []RemainingAccess `json:"remaining,omitempty"`
+	// RemainingFiles, after a user was removed from a folder, has the paths of its files that are still shared with them.
+	RemainingFiles []string `json:"remaining_files,omitempty"`
 }
 
 // RemainingAccess is one source of access to a shared folder that a change did not affect.
 type RemainingAccess struct {
-	Folder  string `json:"folder"`          // the shared folder's id
+	Folder  string `json:"folder"`          // the id of the shared folder or file
 	Name    string `json:"name"`            // the name it was created with
 	Address string `json:"address"`         // the user; or the name of a changed group, meaning some of its members
 	May     string `json:"may"`             // read, write or manage
@@ -81,4 +84,9 @@ type ShareFolderResponse struct {
 	DriveEntry
 	// Remaining is the access of the requested members that exceeds the rights that were set.
 	Remaining []RemainingAccess `json:"remaining,omitempty"`
+}
+
+// A FileMembersChange sets the rights of some members of a file to read, write or none.
+type FileMembersChange struct {
+	Members []FolderMember `json:"members"`
 }

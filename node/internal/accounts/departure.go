@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -94,7 +95,37 @@ func (d departure) removeMemberships(ctx context.Context, remove removeFunc) err
 	if err := d.leaveGroups(ctx, groups); err != nil {
 		return err
 	}
+	if err := d.leaveSharedFiles(ctx, drivetree.Grantee{Account: d.account}, d.changeMembersIfLeft); err != nil {
+		return err
+	}
 	return d.leaveSharedFolders(ctx, remove)
+}
+
+// leaveSharedFiles removes a grantee from all single files, in transactions that update runs.
+func (d departure) leaveSharedFiles(
+	ctx context.Context, g drivetree.Grantee, update func(context.Context, func(authz.ReadWriter) error) error,
+) error {
+	const batchSize = 25
+	var files []authz.FileID
+	err := d.ledger.View(func(tx *replication.Tx) error {
+		files = slices.Collect(drivetree.FilesOfGrantee(tx, g))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(files, batchSize) {
+		err := update(ctx, func(tx authz.ReadWriter) (err error) {
+			for _, file := range batch {
+				err = errors.Join(err, drivetree.SetFileGrantee(tx, file, g))
+			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("remove account %s from shared files: %w", d.account, err)
+		}
+	}
+	return nil
 }
 
 func (d departure) leaveGroups(ctx context.Context, groups []string) error {
@@ -135,7 +166,7 @@ func (d departure) leaveSharedFolders(ctx context.Context, remove removeFunc) er
 	return nil
 }
 
-// cancelInvitations cancels the pending shared-folder invitations for one of the account's addresses. They were meant
+// cancelInvitations cancels the invitations to folders and files for one of the account's addresses. They were meant
 // for this user, and would otherwise go to the next owner of the address.
 func (d departure) cancelInvitations(ctx context.Context, address authz.Address) error {
 	var invitations map[authz.AccountID]drivetree.Right
@@ -157,7 +188,7 @@ func (d departure) cancelInvitations(ctx context.Context, address authz.Address)
 			return fmt.Errorf("cancel the invitation to shared folder %s: %w", folder, err)
 		}
 	}
-	return nil
+	return d.leaveSharedFiles(ctx, drivetree.Grantee{Name: string(address)}, d.changeMembers)
 }
 
 // departureDue reports whether an account's memberships are to be removed now: its user has left, and no offboarding
@@ -196,7 +227,8 @@ func (a *Accounts) finishDepartures(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if len(groups) > 0 || len(drivetree.SharedWith(tx, account.ID)) > 0 {
+			hasFiles := drivetree.HasSharedFiles(tx, drivetree.Grantee{Account: account.ID})
+			if hasFiles || len(groups) > 0 || len(drivetree.SharedWith(tx, account.ID)) > 0 {
 				leavers = append(leavers, account.ID)
 			}
 		}

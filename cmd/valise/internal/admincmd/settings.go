@@ -51,9 +51,13 @@ valise sharing policy --require either --public-links group:Marketing`,
 		}
 		fmt.Fprintf(c.Stdout, "Default expiry:      %s\n", formatDays(cmp.Or(s.DefaultExpiryDays, s.MaxExpiryDays)))
 		fmt.Fprintf(c.Stdout, "Maximum expiry:      %s\n", formatDays(s.MaxExpiryDays))
-		fmt.Fprintf(c.Stdout, "Required protection: %s\n", s.Require)
+		protection := string(s.Require)
+		if protection == "either" {
+			protection = "either a password or email verification"
+		}
+		fmt.Fprintf(c.Stdout, "Required protection: %s\n", protection)
 		fmt.Fprintf(c.Stdout, "Public links:        %s\n", s.PublicLinks)
-		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %t\n", s.SuggestColleagues)
+		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", yesOrNo(s.SuggestColleagues))
 		return nil
 	},
 }
@@ -88,8 +92,8 @@ valise branding --logo ""`,
 		if err != nil || c.JSON {
 			return c.PrintResult(s, err)
 		}
-		fmt.Fprintf(c.Stdout, "Display name:  %s\nAccent colour: %s\nHas a logo:    %t\n",
-			cmp.Or(s.DisplayName, "default"), cmp.Or(s.AccentColour, "default"), s.HasLogo)
+		fmt.Fprintf(c.Stdout, "Display name:  %s\nAccent colour: %s\nCustom logo:   %s\n",
+			cmp.Or(s.DisplayName, "default"), cmp.Or(s.AccentColour, "default"), yesOrNo(s.HasLogo))
 		return nil
 	},
 }
@@ -138,4 +142,11 @@ func formatDays(days int) string {
 		return "never"
 	}
 	return output.Plural(days, "day")
+}
+
+func yesOrNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
 }

@@ -40,6 +40,7 @@ func Commands() []cli.Command {
 		folderShareCommand,
 		folderListCommand,
 		folderMembersCommand,
+		fileMembersCommand,
 		folderLinksCommand,
 		versionCommand,
 	)
@@ -58,6 +59,7 @@ type call struct {
 type options struct {
 	name          string
 	yes           bool
+	details       bool
 	force         bool
 	revokeID      string
 	noBrowser     bool

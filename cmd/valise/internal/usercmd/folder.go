@@ -140,20 +140,30 @@ valise folder members Projects carl@example.org none`,
 			return c.PrintJSON(resp)
 		}
 
-		t := c.Table("MEMBER", "PERMISSION")
+		for _, path := range resp.RemainingFiles {
+			fmt.Fprintf(c.Stderr, "warning: %q is still shared with this user; see \"valise members\"\n", folder.Path+"/"+path)
+		}
 		if removing {
 			fmt.Fprintln(c.Stderr,
 				"Links that this member sent keep serving the versions that were sent. "+
 					`Use "valise folder links" to list or revoke them.`)
 		}
-		for _, m := range resp.Members {
-			if m.Former {
-				m.Address += " (former)"
-			}
-			fmt.Fprintf(t, "%s\t%s\n", m.Address, m.May)
-		}
-		return t.Flush()
+		return c.printMembers(resp.Members)
 	},
+}
+
+func (c *call) printMembers(members []api.FolderMember) error {
+	t := c.Table("MEMBER", "PERMISSION")
+	for _, m := range members {
+		if m.Former {
+			m.Address += " (former)"
+		}
+		if m.Pending {
+			fmt.Fprintf(c.Stderr, "%s has no account yet, and gets access once it has one.\n", m.Address)
+		}
+		fmt.Fprintf(t, "%s\t%s\n", m.Address, m.May)
+	}
+	return t.Flush()
 }
 
 // confirmLastMember asks before a folder's only member is removed, if standard input is a terminal.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -32,6 +33,7 @@ valise sent anna@example.net
 valise sent --revoke LINK-ID`,
 	Flags: func(c *call) {
 		c.JSONFlag()
+		c.Flags.BoolVar(&c.opt.details, "details", false, "also show each link's expiry, protection, views and downloads")
 		c.Flags.IntVar(&c.opt.limit, "limit", 100, "maximum `NUMBER` of entries (default: 100)")
 		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the link with this `ID` for all its recipients")
 		c.FlagAlias("end", "revoke")
@@ -59,6 +61,10 @@ valise sent --revoke LINK-ID`,
 		}
 
 		for _, l := range links {
+			if c.opt.details {
+				output.Link(c.Stdout, l)
+				continue
+			}
 			fmt.Fprintf(c.Stdout, "%s  %s  %s  %s\n", l.Created.Local().Format("2006-01-02 15:04"),
 				cmp.Or(strings.Join(l.To, ", "), "anyone with the link"), l.Link, l.State)
 			for _, f := range l.Files {

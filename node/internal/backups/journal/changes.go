@@ -50,6 +50,7 @@ type changes struct {
 	// These fields come from states.
 	accountStates      map[authz.AccountID]Entry
 	sharedFolderStates map[authz.AccountID]Entry
+	sharedFileStates   map[authz.FileID]Entry
 	groupStates        map[string]Entry
 	locations          map[authz.FileID]drivetree.Location
 	survivors          map[drive.RootDigest][]authz.FileID // files that still have content that another file lost
@@ -69,6 +70,7 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 		deletedAccounts:    map[authz.AccountID]time.Time{},
 		accountStates:      map[authz.AccountID]Entry{},
 		sharedFolderStates: map[authz.AccountID]Entry{},
+		sharedFileStates:   map[authz.FileID]Entry{},
 		groupStates:        map[string]Entry{},
 		locations:          map[authz.FileID]drivetree.Location{},
 		survivors:          map[drive.RootDigest][]authz.FileID{},
@@ -125,6 +127,8 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 	case e.SharedFolder != "":
 		c.sharedFolderStates[authz.AccountID(e.SharedFolder)] = e
 		c.noteExisting(sharedFolders, e.SharedFolder)
+	case e.SharedFile != "":
+		c.sharedFileStates[e.SharedFile] = e
 	case e.Group != "":
 		c.groupStates[e.Group] = e
 		c.noteExisting(groups, e.Group)

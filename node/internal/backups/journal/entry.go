@@ -48,8 +48,9 @@ type Entry struct {
 	// States.
 	AccountState *accountState              `json:"member,omitempty"`
 	SharedFolder string                     `json:"shared,omitempty"`
+	SharedFile   authz.FileID               `json:"shared_file,omitempty"`
 	Group        string                     `json:"group,omitempty"`     // the folded name of a group
-	Members      map[string]drivetree.Right `json:"holders,omitempty"`   // of SharedFolder or Group, by memberDigest
+	Members      map[string]drivetree.Right `json:"holders,omitempty"`   // of one of the three above, by memberDigest
 	Abandoned    bool                       `json:"abandoned,omitempty"` // SharedFolder is scheduled for deletion
 	Quota        int64                      `json:"quota,omitempty"`     // of SharedFolder
 	Location     *location                  `json:"location,omitempty"`
@@ -185,6 +186,8 @@ func (e Entry) Subject() string {
 		return join("member", e.Account)
 	case e.SharedFolder != "":
 		return join("shared", e.SharedFolder)
+	case e.SharedFile != "":
+		return join("shared_file", string(e.SharedFile))
 	case e.Group != "":
 		return join("group", e.Group)
 	case e.Location != nil:
@@ -204,7 +207,7 @@ func (e Entry) Subject() string {
 // isState reports whether the line is a state rather than an event.
 func (e Entry) isState() bool {
 	return e.AccountState != nil || e.SharedFolder != "" || e.Group != "" || e.Location != nil || e.Survivors != nil ||
-		e.Holds != nil || e.Inventory != nil || e.Setting != nil
+		e.Holds != nil || e.Inventory != nil || e.Setting != nil || e.SharedFile != ""
 }
 
 // digest hashes a name or an address, so that the journal does not contain it.

@@ -422,7 +422,7 @@ func (p *planner) mayStay(e drivetree.Entry, zoneIfUnmoved, final zone) bool {
 	case zoneIfUnmoved.inTrash(): // it must not be emptied from the trash earlier than it would have been
 		return final.inTrash() && !final.trashedAt.After(zoneIfUnmoved.trashedAt)
 	case final.inTrash():
-		return len(zoneIfUnmoved.linkedFolders) == 0 && !p.hasLink(e.ID)
+		return len(zoneIfUnmoved.linkedFolders) == 0 && !p.hasLink(e.ID) && !p.hasMembers(e.ID)
 	}
 	return isSubset(zoneIfUnmoved.linkedFolders, final.linkedFolders)
 }

@@ -76,9 +76,14 @@ func (r *replay) setMembers(ctx context.Context) error {
 		}
 	}
 
+	for _, line := range r.sharedFileStates {
+		if err := r.setFileMembers(ctx, grantees, line); err != nil {
+			return err
+		}
+	}
 	for _, name := range removedGroups {
 		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
-			if len(drivetree.FoldersOfGroup(tx, name)) == 0 {
+			if !drivetree.GroupHasShares(tx, name) {
 				drivetree.DropGroup(tx, name)
 			}
 			return nil

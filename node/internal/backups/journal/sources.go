@@ -41,6 +41,7 @@ func sources() []source {
 		{prefix: drivetree.EntryPrefix(), recordLines: locationLines},
 		{prefix: drive.SurvivorPrefix(), recordLines: survivorLines},
 		{prefix: drivetree.SharedPrefix(), recordLines: sharedFolderLines, summaryLines: inventoryOf(sharedFolders)},
+		{prefix: drivetree.FileSharePrefix(), recordLines: sharedFileLines},
 		{prefix: drivetree.GroupPrefix(), recordLines: groupLines, summaryLines: inventoryOf(groups)},
 		{prefix: drivetree.OffboardingPrefix(), recordLines: offboardingLines},
 		{prefix: drive.HoldPrefix(), summaryLines: holdLines},

@@ -101,7 +101,7 @@ func (l *Log) Events(
 }
 
 // maxNewest limits the number of events that Newest returns.
-const maxNewest = 1000
+const maxNewest = 10_000
 
 // Newest returns the last r.Last events that match q, oldest first. It searches the last day, then the last month, and
 // only then the whole log, so that recent events are found without reading years of history.

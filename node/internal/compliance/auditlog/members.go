@@ -16,7 +16,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// RecordMembers runs change and records one audit event for each shared folder and each group whose members or rights
+// RecordMembers runs change and records one audit event for each shared folder, file and group whose members or rights
 // it changed. Each event is a copy of base with its action (Act) and members filled in. For a group, the detail text is
 // the group's name. If nothing changed, nothing is recorded.
 func RecordMembers(tx *replication.Tx, base adminlog.Event, change func(tx authz.ReadWriter) error) error {
@@ -27,11 +27,12 @@ func RecordMembers(tx *replication.Tx, base adminlog.Event, change func(tx authz
 
 	type subject struct {
 		folder authz.AccountID
+		isFile bool
 		group  string
 	}
 	members := map[subject][]audit.Member{}
 	for _, c := range changes {
-		s := subject{folder: c.Folder}
+		s := subject{folder: c.Folder, isFile: c.IsFile}
 		if c.Folder == "" {
 			s.group = c.Group
 		}
@@ -47,6 +48,9 @@ func RecordMembers(tx *replication.Tx, base adminlog.Event, change func(tx authz
 		event.Members = changed
 		if s.folder != "" {
 			event.Act = adminlog.FolderShared
+			if s.isFile {
+				event.Act = adminlog.FileMembersChanged
+			}
 			event.Files = []string{string(s.folder)}
 		} else {
 			event = event.WithDetail("%s", s.group)

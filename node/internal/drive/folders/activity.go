@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -55,7 +56,7 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 			return activity, err
 		}
 		activity.Links = min(len(grants), links.PageSize)
-		if entry.Drive != caller.Account || entry.Shared != "" {
+		if entry.Drive != caller.Account && entry.Parent != sharedWithMeID || entry.Shared != "" {
 			grants, err = matchingGrants(tx, id, now, func(g *authz.Grant) bool { return g.Account != caller.Account })
 			if err != nil {
 				return activity, err
@@ -64,18 +65,21 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 		}
 	}
 
-	// Only files in shared folders have other users.
-	if entry.Folder || entry.Drive == caller.Account {
-		return activity, nil
+	members, err := drivetree.FileGrantees(tx, id)
+	if err != nil || entry.Folder || entry.Drive == caller.Account && len(members) == 0 {
+		return activity, err
 	}
+	right, _ := drivetree.SharedFileRight(tx, caller.Account, id)
+	activity.Editor = right == drivetree.Write
+	activity.Members = len(members)
 	for _, account := range drivetree.OpenBy(tx, id, now) {
-		if account != caller.Account && drivetree.RightOf(tx, account, entry.Drive) > 0 {
+		if account != caller.Account && drivetree.ContentRight(tx, account, entry.Resource()) > 0 {
 			activity.Open = append(activity.Open, displayName(tx, account))
 		}
 	}
 	v, err := drive.VersionByNumber(tx, id, entry.Version)
-	if v.By != caller.Account {
-		activity.By = displayName(tx, v.By)
+	if author := cmp.Or(v.By, entry.Drive); author != caller.Account {
+		activity.By = displayName(tx, author)
 	}
 	return activity, err
 }
@@ -130,7 +134,7 @@ func (f *Folders) LinksTo(ctx context.Context, caller authtypes.Caller, id strin
 	return result, apiError(err)
 }
 
-// SetOpen records whether the caller has a file open, so that other members of its shared folder can see that.
+// SetOpen records whether the caller has a file open, so that its other users can see that.
 func (f *Folders) SetOpen(ctx context.Context, caller authtypes.Caller, file string, open bool) error {
 	var until time.Time
 	if open {
@@ -138,7 +142,11 @@ func (f *Folders) SetOpen(ctx context.Context, caller authtypes.Caller, file str
 	}
 	return apiError(f.update(ctx, caller, func(tx *replication.Tx) error {
 		owner, err := checkReadable(tx, caller, file)
-		if err == nil && owner != caller.Account { // only shared folders have other users to inform
+		if err != nil {
+			return err
+		}
+		members, err := drivetree.FileGrantees(tx, authz.FileID(file))
+		if owner != caller.Account || len(members) > 0 {
 			drivetree.SetOpen(tx, authz.FileID(file), caller.Account, until)
 		}
 		return err

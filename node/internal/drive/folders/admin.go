@@ -258,7 +258,7 @@ func (a Admin) ChangeGroup(ctx context.Context, r apitypes.GroupRequest) (result
 }
 
 // applyGroupChange adds the accounts that are true in inGroup to a group, and removes those that are false. It returns
-// the folders that are shared with the group, and deletes the group if it has neither members nor folders.
+// the folders that are shared with the group, and deletes the group if it has neither members nor shares.
 func applyGroupChange(
 	tx *replication.Tx, group string, inGroup map[authz.AccountID]bool, event adminlog.Event,
 ) ([]authz.AccountID, error) {
@@ -288,7 +288,7 @@ func applyGroupChange(
 		return nil, fmt.Errorf("the group would have %d accounts, but the limit is %d", len(members), maxGroupSize)
 	}
 	folders := drivetree.FoldersOfGroup(tx, group)
-	if len(members) == 0 && len(folders) == 0 {
+	if len(members) == 0 && !drivetree.GroupHasShares(tx, group) {
 		drivetree.DropGroup(tx, group)
 	}
 	return folders, nil

@@ -88,7 +88,7 @@ func (f *Folders) addToArchive(
 			return err
 		}
 	}
-	for child, err := range drivetree.List(v.tx, drive, folder, "") {
+	for child, err := range v.children(viewEntry{Entry: e}, "") {
 		if err != nil {
 			return err
 		}

@@ -167,6 +167,9 @@ func checkStep(v view, s apitypes.DriveStep, target viewEntry) error {
 	if v.scope != "" && (target.ID == v.scope || authz.FileID(target.Shared) == v.scope) {
 		return errReadOnly // a token cannot move or delete the folder that it is restricted to
 	}
+	if s.Touch != "" {
+		return v.requireEditor(target)
+	}
 	if target.Shared != "" {
 		return nil // every member may move their own entry for a shared folder
 	}
@@ -219,6 +222,9 @@ func makeFolders(
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
+	if parent.ID == sharedWithMeID {
+		return drivetree.Entry{}, errReadOnly
+	}
 	live, err := drivetree.IsLive(tx, parent.ID)
 	if err != nil {
 		return drivetree.Entry{}, err
@@ -230,7 +236,8 @@ func makeFolders(
 	names := strings.FieldsFunc(s.Make, func(r rune) bool { return r == '/' })
 	for ; len(names) > 0; names = names[1:] {
 		next, err := v.child(parent, names[0])
-		if err != nil || !next.Folder {
+		// A sync client does not know "Shared with me", and must be able to create a folder of that name.
+		if err != nil || !next.Folder || next.ID == sharedWithMeID && s.New {
 			break
 		}
 		parent = next
@@ -296,6 +303,10 @@ func (f *Folders) checkUnchanged(tx *replication.Tx, v view, steps []apitypes.Dr
 		target, err := v.find(authz.FileID(s.Delete))
 		if err != nil {
 			return err
+		}
+
+		if target.Parent == sharedWithMeID {
+			return errNotOwner
 		}
 
 		changes, _, err := drivetree.Changes(tx, target.Drive, since.position(), 0, budget)

@@ -2,10 +2,12 @@ package folders
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -198,6 +200,9 @@ func (f *Folders) ChunksOf(
 		owner, err := checkReadable(tx, caller, id)
 		if err != nil {
 			return err
+		}
+		if drivetree.RightOf(tx, caller.Account, owner) == noRight {
+			return errhint.As(errors.New("chunk keys are available only with access to the whole drive"), apitypes.ErrForbidden)
 		}
 		v, err = drive.VersionByNumber(tx, authz.FileID(id), number)
 		if err != nil {

@@ -45,9 +45,14 @@ func (f *Folders) Colleagues(ctx context.Context, caller authtypes.Caller, text 
 // memberName returns an account's display name. It returns "" if suggestions are turned off, because a user could
 // otherwise look up any address by adding it to a folder.
 func memberName(tx authz.Reader, id authz.AccountID) string {
-	if policy, err := orgsettings.LoadPolicy(tx); err != nil || policy.HideDirectory || id == "" {
+	if id == "" || !showsDirectory(tx) {
 		return ""
 	}
 	a, _ := authz.LoadAccount(tx, id)
 	return a.Name
+}
+
+func showsDirectory(tx authz.Reader) bool {
+	policy, err := orgsettings.LoadPolicy(tx)
+	return err == nil && !policy.HideDirectory
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"reflect"
 	"slices"
 	"time"
@@ -181,10 +180,7 @@ func (f *Folders) copyInBatches(ctx context.Context, job *copyJob) (apitypes.Dri
 func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree.Entry, err error) {
 	v := viewOf(tx, c.caller)
 	find := v.find
-	children := func(p viewEntry, after string) iter.Seq2[drivetree.Entry, error] {
-		drive, folder := p.childLocation()
-		return drivetree.List(tx, drive, folder, after)
-	}
+	children := v.children
 	if !c.At.IsZero() {
 		past, err := v.at(tx, c.At, c.now)
 		if err != nil {
@@ -262,7 +258,7 @@ func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID
 	if err != nil {
 		return e, err
 	}
-	source := viewEntry{right: drivetree.RightOf(tx, c.caller.Account, e.Drive)}
+	source := viewEntry{right: drivetree.ContentRight(tx, c.caller.Account, drivetree.Resource{Drive: e.Drive, ID: e.ID})}
 	if err := source.require(drivetree.Read); err != nil {
 		return e, err
 	}

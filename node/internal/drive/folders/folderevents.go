@@ -23,7 +23,7 @@ func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, i
 	err = f.view(ctx, func(tx *replication.Tx) error {
 		result.Events = []apitypes.FolderEvent{}
 		folder, err := viewOf(tx, caller).findLive(authz.FileID(id))
-		if err != nil {
+		if err != nil || !folder.Folder {
 			return err
 		}
 		driveID, root := folder.childLocation()

@@ -156,6 +156,8 @@ func apiError(err error) error {
 		{drivetree.ErrNoGroup, apitypes.ErrNotFound},
 		{errVersionLinked, apitypes.ErrInvalidLocation},
 		{errReadOnly, apitypes.ErrForbidden},
+		{errFileReadOnly, apitypes.ErrForbidden},
+		{errNotOwner, apitypes.ErrForbidden},
 		{errNotManager, apitypes.ErrForbidden},
 		{drivetree.ErrNotEnabled, apitypes.ErrUnavailable},
 		{drivetree.ErrHandover, apitypes.ErrUnavailable},

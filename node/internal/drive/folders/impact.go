@@ -60,16 +60,23 @@ func reportDeletionImpact(
 		}
 	}
 
-	// List the other members of the affected shared folders, unless the caller's token is restricted to one folder.
-	for drive := range drives {
-		grantees, err := drivetree.Grantees(tx, drive)
-		if err != nil {
-			return err
-		}
+	// List the other members of the affected folders and files, unless the caller's token is restricted to one folder.
+	addMembers := func(grantees []drivetree.Grantee, err error) error {
 		for _, grantee := range grantees {
 			if grantee.Account != caller.Account && caller.Folder == "" {
 				result.Members = append(result.Members, grantee.Name)
 			}
+		}
+		return err
+	}
+	for drive := range drives {
+		if err := addMembers(drivetree.Grantees(tx, drive)); err != nil {
+			return err
+		}
+	}
+	for _, id := range ids {
+		if err := addMembers(drivetree.FileGrantees(tx, id)); err != nil {
+			return err
 		}
 	}
 

@@ -31,7 +31,7 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 	if !r.At.IsZero() {
 		return f.lookupPast(ctx, r)
 	}
-	if folderID(r.In) == drivetree.Top {
+	if in := folderID(r.In); in == drivetree.Top || in == sharedWithMeID {
 		f.tryAcceptInvitations(ctx, r.By.Account)
 	}
 
@@ -44,6 +44,12 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 		}
 		if err != nil {
 			return err
+		}
+
+		if entry.ID == sharedWithMeID {
+			result.Entry = apiEntry(entry.Entry)
+			result.Entry.Path = entry.Name
+			return fillPage(&result, r, v.sharedFiles(r.After), v.entryWithPath)
 		}
 
 		entry.Deleted, err = drivetree.DeletedAt(tx, entry.ID) // also set if an ancestor is in the trash

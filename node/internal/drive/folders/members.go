@@ -53,22 +53,27 @@ func findShared(tx authz.Reader, caller authtypes.Caller, folder string) (viewEn
 	return entry, err
 }
 
-// listMembers returns a folder's member list. Unless users can search for colleagues anyway, it does not reveal which
-// addresses have accounts.
 func listMembers(tx authz.Reader, folder authz.AccountID) (apitypes.FolderMembers, error) {
-	result := apitypes.FolderMembers{Members: []apitypes.FolderMember{}}
 	grantees, err := drivetree.Grantees(tx, folder)
+	return describeMembers(tx, grantees), err
+}
+
+// describeMembers converts a member list for the API. Unless users can search for colleagues anyway, it does not reveal
+// which addresses have accounts.
+func describeMembers(tx authz.Reader, grantees []drivetree.Grantee) apitypes.FolderMembers {
+	result := apitypes.FolderMembers{Members: []apitypes.FolderMember{}}
 	for _, grantee := range grantees {
+		addressOwner := accountAt(tx, authz.Address(grantee.Name))
 		result.Members = append(result.Members, apitypes.FolderMember{
 			Address: grantee.Name,
 			Name:    memberName(tx, grantee.Account),
 			May:     grantee.Right.String(),
-			// Former marks a member whose account no longer has the listed address.
-			Former: grantee.Account != "" && accountAt(tx, authz.Address(grantee.Name)) != grantee.Account,
+			Former:  grantee.Account != "" && addressOwner != grantee.Account,
+			Pending: isInvitation(grantee) && addressOwner == "" && showsDirectory(tx),
 		})
 	}
 	slices.SortFunc(result.Members, func(a, b apitypes.FolderMember) int { return strings.Compare(a.Address, b.Address) })
-	return result, err
+	return result
 }
 
 // displayName returns the name that users see for an account. If its address was reassigned, the name is marked, to
@@ -101,16 +106,9 @@ func accountAt(tx authz.Reader, address authz.Address) authz.AccountID {
 func (f *Folders) ChangeFolderMember(
 	ctx context.Context, caller authtypes.Caller, folder string, m apitypes.FolderMember,
 ) (result apitypes.FolderMembers, err error) {
-	remove := m.May == "none"
-	if remove {
-		m.May = drivetree.Read.String() // a placeholder that parseMember accepts
-	}
-	member, err := parseMember(m)
+	member, err := parseMemberOrRemoval(m)
 	if err != nil {
 		return result, apiError(err)
-	}
-	if remove {
-		member.Right = noRight
 	}
 
 	id := authz.AccountID(folder)
@@ -124,9 +122,23 @@ func (f *Folders) ChangeFolderMember(
 			return err
 		}
 		result.Remaining, err = remainingAccess(tx, id, member, caller.Account)
+		if err == nil && member.Right == noRight && drivetree.RightOf(tx, caller.Account, id) != noRight {
+			result.RemainingFiles, err = filesStillShared(tx, id, accountAt(tx, member.Address))
+		}
 		return err
 	})
 	return result, apiError(err)
+}
+
+// parseMemberOrRemoval is like parseMember, but also accepts the right "none".
+func parseMemberOrRemoval(m apitypes.FolderMember) (drivetree.Invitation, error) {
+	if m.May != "none" {
+		return parseMember(m)
+	}
+	m.May = drivetree.Read.String()
+	member, err := parseMember(m)
+	member.Right = noRight
+	return member, err
 }
 
 // A memberChange gives a user or a group a right in a shared folder, or removes them.

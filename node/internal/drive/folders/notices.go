@@ -2,6 +2,7 @@ package folders
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -71,37 +72,23 @@ func (f *Folders) sendNotices(ctx context.Context, key []byte, now time.Time) er
 	return lastErr
 }
 
-// sendNotice emails a user that a folder was shared with them, unless they no longer have access to it.
+// sendNotice emails a user that a folder or file was shared with them, unless they no longer have access to it.
 func (f *Folders) sendNotice(ctx context.Context, n drivetree.Notice) error {
 	var sender authz.Address
-	var name string
-	right := noRight
-	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		s, err := drivetree.LoadShared(tx, n.Drive)
+	var item sharedItem
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		item, err = itemOfNotice(tx, n)
 		if err != nil {
 			return err
-		}
-		name = i18n.Printable(s.Name)
-		if box, err := authz.FindMailbox(tx, n.To); err == nil {
-			right = drivetree.RightOf(tx, box.Account, n.Drive)
-		}
-		invited, err := drivetree.FolderInvitations(tx, n.Drive)
-		if err != nil {
-			return err
-		}
-		for _, invitation := range invited {
-			if invitation.Address == n.To {
-				right = invitation.Right
-			}
 		}
 		sender, err = primaryAddress(tx, n.By)
 		return err
 	})
-	if err != nil {
-		return err
+	if errors.Is(err, drivetree.ErrNotFound) {
+		return nil
 	}
-	if right == noRight || sender == "" {
-		return nil // the user was removed again, or the sender is gone
+	if err != nil || item.right == noRight || sender == "" {
+		return err
 	}
 
 	appLink := ""
@@ -110,14 +97,54 @@ func (f *Folders) sendNotice(ctx context.Context, n drivetree.Notice) error {
 	}
 	return f.Links.Mailboxes.Notify(ctx, mailbox.Notice{
 		Account: n.By, Sender: sender, To: n.To, Lang: f.Links.Config.Language,
-		Compose: func(lang i18n.Lang) (subject, text string) {
-			access := lang.T("mail.shared_folder.access.editor")
-			if right == drivetree.Read {
-				access = lang.T("mail.shared_folder.access.viewer")
-			}
-			subject = lang.T("mail.shared_folder.subject", "folder", name)
-			text = lang.T("mail.shared_folder.body", "sender", sender, "folder", name, "access", access, "link", appLink)
-			return subject, text
-		},
+		Compose: func(lang i18n.Lang) (subject, text string) { return item.compose(lang, sender, appLink) },
 	})
+}
+
+// A sharedItem is the folder or file of a notification, with the recipient's current right to it.
+type sharedItem struct {
+	name   string
+	isFile bool
+	right  drivetree.Right
+}
+
+func itemOfNotice(tx authz.Reader, n drivetree.Notice) (item sharedItem, err error) {
+	var grantees []drivetree.Grantee
+	if file, findErr := drivetree.FindAny(tx, authz.FileID(n.Drive)); findErr == nil {
+		item = sharedItem{name: file.Name, isFile: true}
+		grantees, err = drivetree.FileGrantees(tx, file.ID)
+	} else {
+		folder, loadErr := drivetree.LoadShared(tx, n.Drive)
+		if loadErr != nil {
+			return item, loadErr
+		}
+		item.name = folder.Name
+		grantees, err = drivetree.Grantees(tx, n.Drive)
+	}
+
+	account := accountAt(tx, n.To)
+	for _, g := range grantees {
+		if g.Includes(tx, account) || isInvitation(g) && g.Name == string(n.To) {
+			item.right = max(item.right, g.Right)
+		}
+	}
+	return item, err
+}
+
+func (item sharedItem) compose(lang i18n.Lang, sender authz.Address, link string) (subject, text string) {
+	name := i18n.Printable(item.name)
+	if item.isFile {
+		subject = lang.T("mail.shared_file.subject", "file", name)
+		if item.right == drivetree.Read {
+			return subject, lang.T("mail.shared_file.body.viewer", "sender", sender, "file", name, "link", link)
+		}
+		return subject, lang.T("mail.shared_file.body.editor", "sender", sender, "file", name, "link", link)
+	}
+
+	access := lang.T("mail.shared_folder.access.editor")
+	if item.right == drivetree.Read {
+		access = lang.T("mail.shared_folder.access.viewer")
+	}
+	subject = lang.T("mail.shared_folder.subject", "folder", name)
+	return subject, lang.T("mail.shared_folder.body", "sender", sender, "folder", name, "access", access, "link", link)
 }

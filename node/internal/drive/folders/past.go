@@ -117,6 +117,9 @@ func (pv *pastView) find(id authz.FileID) (viewEntry, error) {
 	if err != nil || entry.Shared != "" || entry.ID == drivetree.Top {
 		return entry, err
 	}
+	if entry.ID == sharedWithMeID || entry.Parent == sharedWithMeID {
+		return entry, fmt.Errorf("%w: use the version history of the files that are shared with you", errPastUnavailable)
+	}
 	past, err := pv.driveState(entry.Drive)
 	if err != nil {
 		return entry, err

@@ -75,24 +75,18 @@ func (f *Folders) Search(_ context.Context, r apitypes.SearchRequest) (result ap
 		v := viewOf(tx, r.By)
 		collector := searchCollector{view: v, limit: limit, result: &result}
 
-		// A search for shared entries covers only the matching shared folders and the entries that were sent by link.
-		drives := v.drives()
-		if r.With != "" || r.Shared {
-			drives, err = v.sharedWith(r.With)
-			if err != nil {
-				return err
+		drives, singles, err := v.searchSpace(r, now)
+		if err != nil {
+			return err
+		}
+		seen := map[authz.FileID]bool{}
+		for _, e := range singles {
+			if seen[e.ID] || !q.Matches(e) || slices.Contains(drives, e.Drive) { // the loop below searches those drives
+				continue
 			}
-			linked, err := v.linkedEntries(r.With, now)
-			if err != nil {
+			seen[e.ID] = true
+			if more, err := collector.add(e); err != nil || !more {
 				return err
-			}
-			for _, e := range linked {
-				if !q.Matches(e) || slices.Contains(drives, e.Drive) { // the loop below searches those drives
-					continue
-				}
-				if more, err := collector.add(e); err != nil || !more {
-					return err
-				}
 			}
 		}
 
@@ -109,6 +103,56 @@ func (f *Folders) Search(_ context.Context, r apitypes.SearchRequest) (result ap
 		return nil
 	})
 	return result, apiError(err)
+}
+
+// searchSpace returns the whole drives and the single entries that a request covers.
+func (v view) searchSpace(r apitypes.SearchRequest, now time.Time) (drives []authz.AccountID, singles []drivetree.Entry, err error) {
+	if r.With == "" && !r.Shared {
+		for e, err := range v.sharedFiles("") {
+			if err != nil {
+				return nil, nil, err
+			}
+			singles = append(singles, e)
+		}
+		return v.drives(), singles, nil
+	}
+
+	drives, err = v.sharedWith(r.With)
+	if err != nil {
+		return nil, nil, err
+	}
+	linked, err := v.linkedEntries(r.With, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	files, err := v.filesSharedWith(r.With)
+	return drives, append(linked, files...), err
+}
+
+// filesSharedWith is like sharedWith for single files. It reads the member list of every shared file of the organisation.
+func (v view) filesSharedWith(addressOrGroup string) (files []drivetree.Entry, err error) {
+	prefix, matches := drivetree.FileSharePrefix(), v.memberFilter(addressOrGroup)
+	for key := range v.tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		id := authz.FileID(key[len(prefix):])
+		grantees, err := drivetree.FileGrantees(v.tx, id)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(grantees, matches) {
+			continue
+		}
+		if file, err := v.findLive(id); err == nil {
+			files = append(files, file.Entry)
+		}
+	}
+	return files, nil
+}
+
+func (v view) memberFilter(addressOrGroup string) func(drivetree.Grantee) bool {
+	name := auditlog.PersonAddress(addressOrGroup)
+	return func(grantee drivetree.Grantee) bool {
+		return grantee.Account != v.account && (addressOrGroup == "" || filename.Same(grantee.Name, name))
+	}
 }
 
 // A searchCollector adds up to limit matches to a search result.
@@ -139,10 +183,7 @@ func (c searchCollector) add(e drivetree.Entry) (more bool, err error) {
 // besides the account itself matches. It uses only what the list shows, so the result does not reveal whether an
 // address has an account.
 func (v view) sharedWith(addressOrGroup string) (drives []authz.AccountID, err error) {
-	wanted := auditlog.PersonAddress(addressOrGroup)
-	matches := func(grantee drivetree.Grantee) bool {
-		return grantee.Account != v.account && (addressOrGroup == "" || filename.Same(grantee.Name, wanted))
-	}
+	matches := v.memberFilter(addressOrGroup)
 	for _, drive := range v.drives()[1:] { // the first drive is the account's own
 		grantees, err := drivetree.Grantees(v.tx, drive)
 		if err != nil {

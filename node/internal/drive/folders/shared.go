@@ -217,7 +217,7 @@ func invite(
 	}, actor)
 }
 
-// acceptPendingInvitations makes an account a member of the folders that its addresses were invited to.
+// acceptPendingInvitations makes an account a member of the folders and files that its addresses were invited to.
 func (f *Folders) acceptPendingInvitations(ctx context.Context, account authz.AccountID) error {
 	pending := false
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
@@ -225,7 +225,8 @@ func (f *Folders) acceptPendingInvitations(ctx context.Context, account authz.Ac
 			if err != nil {
 				return err
 			}
-			pending = pending || len(drivetree.AddressInvitations(tx, m.Address)) > 0
+			pending = pending || len(drivetree.AddressInvitations(tx, m.Address)) > 0 ||
+				drivetree.HasSharedFiles(tx, drivetree.Grantee{Name: string(m.Address)})
 		}
 		return nil
 	})
@@ -247,6 +248,9 @@ func (f *Folders) acceptPendingInvitations(ctx context.Context, account authz.Ac
 func acceptInvitations(tx authz.ReadWriter, entryIDs []authz.FileID, actor drivetree.Actor) error {
 	for box, err := range authz.Mailboxes(tx, actor.Account) {
 		if err != nil {
+			return err
+		}
+		if err := acceptFileInvitations(tx, actor.Account, box.Address); err != nil {
 			return err
 		}
 		for folder, right := range drivetree.AddressInvitations(tx, box.Address) {

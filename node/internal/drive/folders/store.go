@@ -55,7 +55,7 @@ func resolveTarget(tx authz.Reader, caller authtypes.Caller, r apitypes.StoreReq
 			if caller.Scope == authz.Adding {
 				return t, errReadOnly
 			}
-			return fileTarget(tx, entry, r)
+			return v.fileTarget(entry, r)
 		}
 	}
 
@@ -69,6 +69,11 @@ func resolveTarget(tx authz.Reader, caller authtypes.Caller, r apitypes.StoreReq
 		return t, err
 	}
 	if err := folder.require(drivetree.Write); err != nil {
+		// The caller may still be an editor of that one file.
+		file, findErr := v.child(folder, name)
+		if findErr == nil && !file.Folder && (r.If != nil || !r.Beside) {
+			return v.fileTarget(file, r)
+		}
 		return t, err
 	}
 	live, err := drivetree.IsLive(tx, folder.ID)
@@ -97,16 +102,16 @@ func resolveTarget(tx authz.Reader, caller authtypes.Caller, r apitypes.StoreReq
 		t.name = drivetree.FreeName(tx, t.driveID, t.folder, name)
 		return t, nil
 	}
-	return fileTarget(tx, existing, r)
+	return v.fileTarget(existing, r)
 }
 
 // fileTarget returns the target for a new version of an existing file, if the request's precondition allows one.
-func fileTarget(tx authz.Reader, file viewEntry, r apitypes.StoreRequest) (target, error) {
+func (v view) fileTarget(file viewEntry, r apitypes.StoreRequest) (target, error) {
 	t := target{driveID: file.Drive, folder: file.Parent, name: file.Name, existing: &file.Entry}
-	if err := file.require(drivetree.Write); err != nil {
+	if err := v.requireEditor(file); err != nil {
 		return t, err
 	}
-	if _, _, err := drive.Newest(tx, file.ID); err != nil { // fails if the file is in the trash
+	if _, _, err := drive.Newest(v.tx, file.ID); err != nil { // fails if the file is in the trash
 		return t, err
 	}
 
@@ -251,7 +256,7 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 	if err != nil {
 		return err
 	}
-	return nv.guard.After(guarded, itemOf(viewEntry{e, drivetree.Write}))
+	return nv.guard.After(guarded, guarded.itemOf(viewEntry{e, drivetree.Write}))
 }
 
 // addOrReplace creates the target file, or adds a version to it if it exists.

@@ -138,17 +138,24 @@ type Item struct {
 	apitypes.DriveEntry
 	// Resource identifies the item by its drive and ID.
 	Resource drivetree.Resource
-	Writable bool // according to the caller's right in the drive; ignores a token's scope
+	Writable bool // the caller may change its content, unless their token forbids it
+	Movable  bool // the caller may also rename, move and delete it
 	entry    viewEntry
 }
 
-func itemOf(entry viewEntry) Item {
+func (tx *Tx) itemOf(entry viewEntry) Item {
 	return Item{
 		DriveEntry: apiEntry(entry.Entry),
 		Resource:   entry.Resource(),
-		Writable:   entry.right >= drivetree.Write,
+		Writable:   tx.view.requireEditor(entry) == nil,
+		Movable:    entry.right >= drivetree.Write,
 		entry:      entry,
 	}
+}
+
+// Builtin reports whether the item is "Attachments" or "Shared with me". List yields these first, regardless of name order.
+func (i Item) Builtin() bool {
+	return i.entry.ID == drivetree.Attachments || i.entry.ID == sharedWithMeID
 }
 
 // Lookup resolves a path. It returns the entries along it, starting with the root folder and ending with the last one
@@ -158,7 +165,7 @@ func (tx *Tx) Lookup(names []string) (chain []Item, err error) {
 	if err != nil {
 		return nil, err
 	}
-	chain = append(chain, itemOf(current))
+	chain = append(chain, tx.itemOf(current))
 
 	for _, name := range names {
 		if !current.Folder {
@@ -171,7 +178,7 @@ func (tx *Tx) Lookup(names []string) (chain []Item, err error) {
 		if err != nil {
 			return chain, err
 		}
-		chain = append(chain, itemOf(current))
+		chain = append(chain, tx.itemOf(current))
 	}
 	return chain, nil
 }
@@ -179,20 +186,22 @@ func (tx *Tx) Lookup(names []string) (chain []Item, err error) {
 // List yields a folder's children that sort after the given name, or all of them if after is empty.
 func (tx *Tx) List(folder Item, after string) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		drive, id := folder.entry.childLocation()
-		if id == drivetree.Top && after == "" {
+		if folder.entry.ID == drivetree.Top && after == "" {
 			attachments, err := tx.view.find(drivetree.Attachments)
-			if !yield(itemOf(attachments), err) {
+			if !yield(tx.itemOf(attachments), err) {
+				return
+			}
+			if tx.view.hasSharedWithMe() && !yield(tx.itemOf(tx.view.sharedWithMe()), nil) {
 				return
 			}
 		}
 
-		for e, err := range drivetree.List(tx, drive, id, after) {
+		for e, err := range tx.view.children(folder.entry, after) {
 			entry := viewEntry{e, folder.entry.right}
 			if e.Shared != "" {
 				entry = tx.view.withRight(e)
 			}
-			if !yield(itemOf(entry), err) {
+			if !yield(tx.itemOf(entry), err) {
 				return
 			}
 		}
@@ -203,12 +212,12 @@ func (tx *Tx) List(folder Item, after string) iter.Seq2[Item, error] {
 // folder in total.
 func (tx *Tx) Step(s apitypes.DriveStep) (Item, error) {
 	e, err := tx.step(s, []authz.FileID{tx.newID})
-	return itemOf(tx.view.withRight(e)), err
+	return tx.itemOf(tx.view.withRight(e)), err
 }
 
 // CopyOver adds the newest version of from as a new version of to, which keeps its id, older versions and links.
 func (tx *Tx) CopyOver(from, to Item) error {
-	if err := to.entry.require(drivetree.Write); err != nil {
+	if err := tx.view.requireEditor(to.entry); err != nil {
 		return err
 	}
 	_, v, err := drive.Newest(tx, from.Resource.ID)
@@ -230,7 +239,7 @@ func (tx *Tx) CopyOver(from, to Item) error {
 
 // SetAttributes changes the attributes of a file's newest version.
 func (tx *Tx) SetAttributes(file Item, a apitypes.Attributes) error {
-	if err := file.entry.require(drivetree.Write); err != nil {
+	if err := tx.view.requireEditor(file.entry); err != nil {
 		return err
 	}
 	return drive.SetAttributes(tx.Tx, file.Resource.ID, attributesOf(a), actorOf(tx, tx.caller, tx.Now))
@@ -255,6 +264,14 @@ func (tx *Tx) Tag(folder drivetree.Resource) string {
 	for _, drive := range tx.sharedBelow[folder] {
 		lastChange := drivetree.LastChange(tx, drive, tx.Index())
 		fmt.Fprintln(h, drive, tx.historyAt(lastChange), drivetree.RightOf(tx, tx.caller.Account, drive))
+	}
+	if folder.ID == drivetree.Top || folder.ID == sharedWithMeID {
+		if tx.view.hasSharedWithMe() {
+			fmt.Fprintln(h, sharedWithMeID)
+		}
+		for e := range tx.view.sharedFiles("") {
+			fmt.Fprintln(h, e.ID, e.Name, e.Newest, drivetree.ContentRight(tx, tx.caller.Account, e.Resource()))
+		}
 	}
 	return fmt.Sprintf("%.12x", h.Sum(nil))
 }

@@ -73,7 +73,8 @@ func (f *Folders) BeginUpload(
 		upload.Owner = t.driveID
 		upload.Folder = t.folder
 		upload.Path = path.Base(r.Path)
-		if r.Path == "" { // the request names the file to replace
+		isFileEditor := drivetree.RightOf(tx, caller.Account, t.driveID) < drivetree.Write
+		if r.Path == "" || isFileEditor { // the destination is the file to replace
 			upload.Folder = t.existing.ID
 			upload.Path = ""
 		}
@@ -285,12 +286,13 @@ func checkUploadUnchanged(tx authz.Reader, upload *drive.Incoming) error {
 	return nil
 }
 
-// checkWriteAccess returns an error if the uploader may not write to the upload's drive.
+// checkWriteAccess returns an error if the uploader may not write to the upload's destination.
 func checkWriteAccess(tx authz.Reader, upload drive.Incoming) error {
 	if upload.Link != (authz.GrantID{}) && !authz.AcceptsUploads(tx, upload.Link) {
 		return errReadOnly
 	}
-	return viewEntry{right: drivetree.RightOf(tx, upload.Account, upload.Owner)}.require(drivetree.Write)
+	destination := drivetree.Resource{Drive: upload.Owner, ID: upload.Folder}
+	return viewEntry{right: drivetree.ContentRight(tx, upload.Account, destination)}.require(drivetree.Write)
 }
 
 // storePiece reads one piece, stores it durably and advances the upload's offset.

@@ -67,7 +67,7 @@ func checkReadable(tx authz.Reader, caller authtypes.Caller, file string) (owner
 	if err != nil {
 		return record.Account, err
 	}
-	if drivetree.RightOf(tx, caller.Account, record.Account) == noRight {
+	if drivetree.ContentRight(tx, caller.Account, drivetree.Resource{Drive: record.Account, ID: id}) == noRight {
 		return record.Account, fmt.Errorf("file %s: %w", file, drive.ErrNoFile)
 	}
 	if caller.Folder != "" { // the caller's token is restricted to a folder, which must contain the file
@@ -150,11 +150,12 @@ func findWritableFile(tx *replication.Tx, caller authtypes.Caller, file string) 
 	if _, _, err := drive.Newest(tx, authz.FileID(file)); err != nil {
 		return viewEntry{}, err
 	}
-	e, err := viewOf(tx, caller).find(authz.FileID(file))
+	v := viewOf(tx, caller)
+	e, err := v.find(authz.FileID(file))
 	if err != nil {
 		return e, err
 	}
-	return e, e.require(drivetree.Write)
+	return e, v.requireEditor(e)
 }
 
 // Restore adds a copy of an older version as the file's newest, if the file meets the precondition c.

@@ -3,6 +3,7 @@ package folders
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"path"
 	"strings"
 	"time"
@@ -53,6 +54,8 @@ func (e viewEntry) require(r drivetree.Right) error {
 		return nil
 	case e.right == noRight:
 		return drivetree.ErrNotFound
+	case e.Parent == sharedWithMeID:
+		return errNotOwner
 	case r == drivetree.Manage:
 		return errNotManager
 	}
@@ -140,8 +143,12 @@ func (v view) findUnscoped(id authz.FileID) (viewEntry, error) {
 	return entry, drivetree.CheckNotInHandover(v.tx, v.account, entry.Entry)
 }
 
-// byID looks up id in the account's own drive, then as a shared folder, and then inside its shared folders.
+// byID looks up id in the account's own drive, then as a shared folder, inside its shared folders, and finally among
+// the files that are shared with it.
 func (v view) byID(id authz.FileID) (viewEntry, error) {
+	if id == sharedWithMeID {
+		return v.sharedWithMe(), nil
+	}
 	e, err := drivetree.Find(v.tx, v.account, id)
 	if err == nil {
 		return v.withRight(e), nil
@@ -161,7 +168,7 @@ func (v view) byID(id authz.FileID) (viewEntry, error) {
 	}
 	entry := viewEntry{e, drivetree.RightOf(v.tx, v.account, e.Drive)}
 	if entry.right == noRight {
-		return viewEntry{}, fmt.Errorf("%s: %w", id, drivetree.ErrNotFound)
+		return v.sharedFileByID(id)
 	}
 	return entry, nil
 }
@@ -199,12 +206,27 @@ func (v view) lookup(startFolder authz.FileID, path string) (viewEntry, error) {
 
 // child returns a folder's child with the given name.
 func (v view) child(parent viewEntry, name string) (viewEntry, error) {
+	if parent.ID == sharedWithMeID {
+		return v.sharedFileByName(name)
+	}
 	drive, folder := parent.childLocation()
 	e, err := drivetree.Child(v.tx, drive, folder, name)
+	if errors.Is(err, drivetree.ErrNotFound) && folder == drivetree.Top && v.namesSharedWithMe(name) {
+		return v.sharedWithMe(), nil
+	}
 	if err != nil {
 		return viewEntry{}, err
 	}
 	return v.withRight(e), drivetree.CheckNotInHandover(v.tx, v.account, e)
+}
+
+// children yields a folder's children that sort after a name, except for the built-in folders.
+func (v view) children(parent viewEntry, after string) iter.Seq2[drivetree.Entry, error] {
+	if parent.ID == sharedWithMeID {
+		return v.sharedFiles(after)
+	}
+	drive, folder := parent.childLocation()
+	return drivetree.List(v.tx, drive, folder, after)
 }
 
 // apiEntry converts an entry to its API form, without a path.
@@ -244,6 +266,17 @@ func apiAttributes(a drivetree.Attributes) (result apitypes.Attributes) {
 // entryWithPath is like apiEntry, but includes the path from the root of the view. It fails for an entry outside the
 // token's scope.
 func (v view) entryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
+	if drivetree.RightOf(v.tx, v.account, e.Drive) == noRight && e.Parent != sharedWithMeID {
+		file, err := v.sharedFileByID(e.ID)
+		if err != nil {
+			return apitypes.DriveEntry{}, err
+		}
+		e = file.Entry
+	}
+	if e.Parent == sharedWithMeID {
+		return v.describeSharedFile(e), nil
+	}
+
 	result := apiEntry(e)
 	var err error
 	result.Path, err = drivetree.Path(v.tx, e)
@@ -291,7 +324,7 @@ func (f *Folders) FolderAt(tx authz.Reader, id authz.AccountID, path string) (au
 		return "", nil
 	}
 	entry, err := view{tx: tx, account: id}.lookup(drivetree.Top, path)
-	if errors.Is(err, drivetree.ErrNotFound) || err == nil && !entry.Folder {
+	if errors.Is(err, drivetree.ErrNotFound) || err == nil && (!entry.Folder || entry.ID == sharedWithMeID) {
 		return "", fmt.Errorf("%q: %w", path, authtypes.ErrNoFolder)
 	}
 	if entry.Shared != "" {

@@ -79,6 +79,8 @@ type edit struct {
 	caller authtypes.Caller
 	file   apitypes.DriveEntry
 	now    time.Time
+
+	conflictFolder string // set by lock: where the user may create a conflict copy
 }
 
 // find loads the editing session that a URL's secret identifies, and the current state of its file.
@@ -112,8 +114,13 @@ func (e *edit) lock(ctx context.Context) error {
 	return e.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		entry, err := drivetree.FindAny(tx, e.record.File)
 		record, valid := drivetree.LoadEditSession(tx, e.record.Key, e.now)
-		if err != nil || !valid || drivetree.RightOf(tx, e.caller.Account, entry.Drive) < drivetree.Write {
+		if err != nil || !valid || drivetree.ContentRight(tx, e.caller.Account, entry.Resource()) < drivetree.Write {
 			return apitypes.ErrForbidden
+		}
+
+		e.conflictFolder = e.file.Parent
+		if drivetree.RightOf(tx, e.caller.Account, entry.Drive) < drivetree.Write { // only the file is shared with the user
+			e.conflictFolder = apitypes.DriveTop
 		}
 
 		newestCID, _ := cid.Cast(entry.Root)
@@ -172,7 +179,7 @@ func (e *edit) save(ctx context.Context, content io.Reader) (err error) {
 	dest := apitypes.StoreRequest{In: e.file.ID, If: &apitypes.Condition{Is: []string{e.record.CID}}}
 	if conflict {
 		dest = apitypes.StoreRequest{
-			In:     e.file.Parent,
+			In:     e.conflictFolder,
 			Path:   filename.Marked(e.file.Name, "conflict "+e.now.Format(time.DateOnly)+" office"),
 			Beside: true, // use the next free name if this one is taken
 		}

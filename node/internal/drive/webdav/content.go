@@ -192,7 +192,7 @@ func (p *putGuard) Before(tx *folders.Tx) (storeReq apitypes.StoreRequest, err e
 
 func (p *putGuard) checkQuota(tx *folders.Tx) error {
 	folder, _ := p.previous.parent()
-	stored, quota, err := tx.Space(folder.Resource.Drive)
+	stored, quota, err := tx.Space(cmp.Or(p.previous.Resource.Drive, folder.Resource.Drive))
 	if err == nil && quota > 0 && p.size > max(quota-stored, 0) {
 		err = httpError(http.StatusInsufficientStorage,
 			"the file exceeds the remaining quota; files in the trash count too")

@@ -123,7 +123,11 @@ func (r *request) keepConflictCopy(tx *folders.Tx, previous resource, newCID str
 
 	l := locks[i]
 	unseenVersionReplaced := l.CID != previous.CID && newCID != previous.CID
-	if folder, err := previous.parent(); err == nil && unseenVersionReplaced {
+	folder, _ := previous.parent()
+	if !folder.Writable { // only the file is shared with the caller
+		folder = previous.ancestors[0]
+	}
+	if folder.Writable && unseenVersionReplaced {
 		name := filename.Marked(previous.Name, "conflict "+tx.Now.Format(time.DateOnly)+" elsewhere")
 		step := apitypes.DriveStep{
 			Copy:    previous.ID,

@@ -222,7 +222,7 @@ func (t *transfer) check(source, dest resource) error {
 		return httpError(http.StatusForbidden, "source and destination are the same, or one contains the other")
 	case t.move && source.Folder && !t.deep:
 		return httpError(http.StatusBadRequest, "moving a folder requires Depth: infinity")
-	case t.move && !source.Writable && !source.Shared:
+	case t.move && !source.Movable && !source.Shared:
 		return errReadOnly
 	case dest.exists && !t.mayOverwrite:
 		return httpError(http.StatusPreconditionFailed, "the destination exists, and Overwrite is F")

@@ -127,7 +127,7 @@ func (pr *propReader) davProperty(local string) (content string, has bool) {
 func (pr *propReader) locks() (content string) {
 	folder, err := pr.parent()
 	var locks []drivetree.Lock
-	if err != nil || pr.Shared { // the root and shared folders inherit no locks from a parent
+	if err != nil || pr.Resource.Drive != folder.Resource.Drive { // locks are inherited only within a drive
 		locks = drivetree.LocksOver(pr.tx, pr.Resource, pr.tx.Now)
 	} else {
 		inherited, known := pr.inherited[folder.Resource]
@@ -187,6 +187,8 @@ func (pr *propReader) permissions() string {
 		return "SGNV"
 	case !pr.Writable:
 		return "G"
+	case !pr.Movable:
+		return "GW"
 	case pr.Folder:
 		return "GDNVCK"
 	}

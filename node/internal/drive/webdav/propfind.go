@@ -157,8 +157,8 @@ func (l *listing) addChildren(tx *folders.Tx, folder resource) error {
 		if err := l.addResource(props, child); err != nil {
 			return err
 		}
-		// The built-in Attachments folder is listed first, out of name order, so a page cannot end with it.
-		if l.page.Len() >= pageSize && item.Resource.ID != drivetree.Attachments {
+		// Built-in folders are listed out of name order, so a page cannot end with one.
+		if l.page.Len() >= pageSize && !item.Builtin() {
 			l.after = item.Name
 			return nil
 		}

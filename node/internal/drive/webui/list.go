@@ -117,12 +117,18 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 	id, q := r.PathValue("id"), r.URL.Query()
 	search := apitypes.SearchRequest{By: caller, Words: strings.TrimSpace(q.Get("q")), Limit: rowsPerPage}
 	switch id {
-	case "shared":
+	case apitypes.DriveSharedWithMe:
+		err := p.loadFolder(r, caller, v)
 		v.Title = v.T("drive.place.shared")
+		v.AcceptsUploads = false
+		var folders []apitypes.DriveEntry
 		for _, f := range v.InitialState.Shared.Folders {
-			v.Entries = append(v.Entries, f.DriveEntry)
+			folders = append(folders, f.DriveEntry)
 		}
-		return nil
+		if !q.Has("after") {
+			v.Entries = append(folders, v.Entries...)
+		}
+		return err
 	case "favourites":
 		v.Title = v.T("drive.place.favourites")
 		favourites, err := p.config.Workspace.Favourites(r.Context(), caller)

@@ -56,7 +56,10 @@ func (msg *outgoingMessage) heading() string {
 }
 
 // notes describes what the recipient needs for the link, and what else they can do with it.
-func (msg *outgoingMessage) notes() (notes []string) {
+func (msg *outgoingMessage) notes(link links.Issued) (notes []string) {
+	if link.RequiresVerification || msg.terms.Proof {
+		notes = append(notes, msg.lang.T("mail.share.verification"))
+	}
 	if msg.terms.Password != "" {
 		notes = append(notes, msg.lang.T("mail.share.password"))
 	}
@@ -79,7 +82,7 @@ func (msg *outgoingMessage) block(link links.Issued) *message.Block {
 func (msg *outgoingMessage) plainText(link links.Issued) string {
 	paragraphs := []string{msg.text}
 	if len(msg.files) > 0 {
-		paragraphs = append([]string{msg.heading(), msg.text, msg.block(link).Text()}, msg.notes()...)
+		paragraphs = append([]string{msg.heading(), msg.text, msg.block(link).Text()}, msg.notes(link)...)
 	}
 	paragraphs = slices.DeleteFunc(paragraphs, func(p string) bool { return p == "" })
 	return strings.ReplaceAll(strings.Join(paragraphs, "\n\n"), "\r\n", "\n") + "\n"
@@ -100,7 +103,7 @@ func (msg *outgoingMessage) htmlPart(link links.Issued) (part, error) {
 		Address:      msg.from.Address,
 		Organisation: msg.brand.Name,
 		Lines:        slices.Collect(strings.Lines(msg.text)),
-		Notes:        msg.notes(),
+		Notes:        msg.notes(link),
 		Card:         template.HTML(msg.block(link).HTML()),
 	}
 	logoID := "logo." + msg.id

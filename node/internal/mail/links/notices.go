@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -229,9 +230,10 @@ func (l *Links) uploadNoticeText(tx authz.Reader, g *authz.Grant, n notice) noti
 		list.WriteString("\n    …")
 	}
 	name := i18n.Printable(g.Files[0].Name)
+	repliedTo := cmp.Or(i18n.Printable(l.subjectOf(tx, g.Sending)), name)
 
 	return func(lang i18n.Lang) (subject, text string) {
-		subject = lang.T("mail.received.subject_reply", "name", name)
+		subject = lang.T("mail.received.subject_reply", "name", repliedTo)
 		if g.UploadOnly {
 			subject = lang.T("mail.received.subject", "name", name)
 		}

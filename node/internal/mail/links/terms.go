@@ -79,6 +79,8 @@ type Issued struct {
 	Landing string
 	Files   []string
 	Expires time.Time // zero: never
+
+	RequiresVerification bool
 }
 
 // grants creates the grants and tokens that the terms call for. The caller adds the files.
@@ -114,7 +116,7 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer) ([]authz.Grant, []Is
 		}
 		g.TokenHash = token.Hash()
 		grants = append(grants, g)
-		links = append(links, Issued{Grant: g.ID, to: to, Token: token, Expires: g.Expires})
+		links = append(links, Issued{Grant: g.ID, to: to, Token: token, Expires: g.Expires, RequiresVerification: t.Proof})
 	}
 	return grants, links, nil
 }

@@ -40,7 +40,8 @@ const (
 	BrandingChanged    = "branding.changed"
 	FileDeleted        = "file.deleted"
 	GroupChanged       = "group.changed"
-	HoldChanged        = "hold.changed"  // a legal hold was placed or released
+	HoldChanged        = "hold.changed" // a legal hold was placed or released
+	FileMembersChanged = "file.members"
 	FolderShared       = "folder.shared" // its members or their rights changed
 	PersonErased       = "person.erased"
 	TicketCreated      = "ticket.made" // a ticket lets a new node join the cluster

@@ -277,6 +277,11 @@ func Move(tx authz.ReadWriter, drive authz.AccountID, id, to authz.FileID, name 
 	if rec.Folder && rec.Name != name {
 		rec.Changed = actor.At
 	}
+	if !rec.Folder && rec.Name != name {
+		if err := renameFileShare(tx, id, name); err != nil {
+			return Entry{}, err
+		}
+	}
 	rec.Name = name
 	return putEntry(tx, drive, to, rec, actor, before)
 }
@@ -388,6 +393,7 @@ func Remove(tx authz.ReadWriter, id authz.FileID, actor Actor) error {
 	tx.Delete(loc.key())
 	tx.Delete(locationKey(id))
 	tx.Delete(Resource{ID: id}.key(propertyKeys))
+	dropFileShare(tx, id)
 	return nil
 }
 
@@ -405,6 +411,7 @@ func Erase(tx authz.ReadWriter, drive authz.AccountID, limit int) (more bool) {
 			if bytes.HasPrefix(k, entryKeys) && replication.Unmarshal(data, &rec) == nil {
 				tx.Delete(locationKey(authz.FileID(rec.ID)))
 				tx.Delete(Resource{ID: authz.FileID(rec.ID)}.key(propertyKeys))
+				dropFileShare(tx, authz.FileID(rec.ID))
 			}
 			tx.Delete(k)
 		}

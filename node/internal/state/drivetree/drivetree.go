@@ -111,6 +111,8 @@ type Attributes struct {
 //	t k <account> 0 <group>                    group membership, indexed by account
 //	t r <drive> 0 <group>                      a group's right in a shared folder
 //	t b <group> 0 <drive>                      the same, indexed by group
+//	t f <id>                                   the grantees of a single file (fileshares.go)
+//	t u <grantee> 0 <start of name> 0 <id>     the same, indexed by grantee
 //	t v <id> 0 <account>                       until when a user has a file open (open.go)
 //	t d <hash>                                 office editing session (edit.go)
 //	t l <resource> 0 <token>                   lock (locks.go)

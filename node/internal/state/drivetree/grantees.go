@@ -7,7 +7,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 )
 
-// Grantee is an item of a shared folder's member list: an account, a group, or an invited address.
+// Grantee is an item in the member list of a shared folder or file: an account, a group, or an invited address.
 type Grantee struct {
 	Account authz.AccountID // empty for a group or an invitation
 	Name    string          // address, or name of the group

@@ -260,6 +260,13 @@ func RemoveDirectRight(tx authz.ReadWriter, drive, account authz.AccountID, acto
 
 // IsInGroup reports whether an account is a member of a group.
 func IsInGroup(tx authz.Reader, name string, account authz.AccountID) bool {
-	_, ok := tx.Get(groupAccountKey(name, account))
+	_, ok := tx.Get(groupAccountKey(filename.Fold(name), account))
 	return ok
+}
+
+// GroupHasShares reports whether any folder or file is shared with a group. Such a group is kept even without members,
+// so that a new group cannot inherit its access by taking its name.
+func GroupHasShares(tx authz.Reader, name string) bool {
+	return hasKeyWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, filename.Fold(name))) ||
+		HasSharedFiles(tx, Grantee{Name: name, Group: true})
 }

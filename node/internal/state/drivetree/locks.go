@@ -113,7 +113,7 @@ func decodeLock(tx authz.Reader, on Resource, value []byte, now time.Time) (l Lo
 	}
 	l.On = on
 	l.Until = time.Unix(int64(binary.BigEndian.Uint64(value)), 0)
-	return l, authz.HasLogIn(tx, l.Account, l.LogIn) && RightOf(tx, l.Account, on.Drive) >= Write
+	return l, authz.HasLogIn(tx, l.Account, l.LogIn) && ContentRight(tx, l.Account, on) >= Write
 }
 
 // LocksOn returns the valid locks on a resource itself.

@@ -10,9 +10,9 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Notice is a pending email that tells a user that a folder was shared with them.
+// Notice is a pending email that tells a user that a folder or file was shared with them.
 type Notice struct {
-	Drive authz.AccountID
+	Drive authz.AccountID // the id of the shared folder or file
 	To    authz.Address
 	By    authz.AccountID
 	At    time.Time

@@ -142,14 +142,11 @@ func GroupsOf(tx authz.Reader, account authz.AccountID) ([]string, error) {
 	return names, nil
 }
 
-// DropUnusedGroup deletes a group if it has no members and no folder is shared with it.
+// DropUnusedGroup deletes a group if it has no members and nothing is shared with it.
 func DropUnusedGroup(tx authz.ReadWriter, name string) {
-	group := filename.Fold(name)
-	if hasKeyWithPrefix(tx, groupIndexPrefix(groupAccountKeys, group)) ||
-		hasKeyWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, group)) {
-		return
+	if !hasKeyWithPrefix(tx, groupIndexPrefix(groupAccountKeys, filename.Fold(name))) && !GroupHasShares(tx, name) {
+		DropGroup(tx, name)
 	}
-	DropGroup(tx, name)
 }
 
 // UnmovedSinceOffboarding reports whether an entry is in the folder that it was in when its owner was offboarded.

@@ -5,14 +5,16 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/replication"
 )
 
-// A MemberChange is a difference in the members of one shared folder or of one group.
+// A MemberChange is a difference in the members of one shared folder, file or group.
 type MemberChange struct {
 	Folder authz.AccountID // the shared folder; empty if the members of Group changed
+	IsFile bool            // Folder is the id of a file
 
 	Account authz.AccountID // the member, if it is an account
 	Address authz.Address   // the member, if it is a pending invitation
@@ -34,6 +36,14 @@ func TrackMembers(tx *replication.Tx, change func(tx authz.ReadWriter) error) ([
 
 	var changes []MemberChange
 	for _, key := range slices.Sorted(maps.Keys(t.before)) {
+		if file, ok := strings.CutPrefix(key, string(fileShareKeys)); ok {
+			fileChanges, err := t.fileDifferences(authz.FileID(file))
+			if err != nil {
+				return nil, err
+			}
+			changes = append(changes, fileChanges...)
+			continue
+		}
 		c, err := t.difference([]byte(key))
 		if err != nil {
 			return nil, err
@@ -65,7 +75,7 @@ func (t *tracker) remember(key []byte) {
 	if _, seen := t.before[string(key)]; seen {
 		return
 	}
-	for _, prefix := range [][]byte{memberKeys, invitationByFolderKeys, folderGroupKeys, groupAccountKeys, groupKeys} {
+	for _, prefix := range [][]byte{memberKeys, invitationByFolderKeys, folderGroupKeys, groupAccountKeys, groupKeys, fileShareKeys} {
 		if bytes.HasPrefix(key, prefix) {
 			t.before[string(key)], _ = t.Get(key)
 		}
@@ -114,6 +124,25 @@ func (t *tracker) difference(key []byte) (MemberChange, error) {
 		}
 	}
 	return c, errors.Join(oldErr, currentErr)
+}
+
+// fileDifferences compares the previous and the current grantees of a file.
+func (t *tracker) fileDifferences(file authz.FileID) (changes []MemberChange, err error) {
+	before, beforeErr := decodeFileShare(file, t.before[string(fileShareKey(file))])
+	after, afterErr := loadFileShare(t, file)
+	for _, record := range slices.Concat(before.Grantees, after.Grantees) {
+		g := record.grantee()
+		c := MemberChange{Folder: authz.AccountID(file), IsFile: true, Account: g.Account, Before: before.rightOf(g), After: after.rightOf(g)}
+		if g.Group {
+			c.Group = g.Name
+		} else if g.Account == "" {
+			c.Address = authz.Address(g.Name)
+		}
+		if c.Before != c.After && !slices.Contains(changes, c) {
+			changes = append(changes, c)
+		}
+	}
+	return changes, errors.Join(beforeErr, afterErr)
 }
 
 func memberOrNone(data []byte) (Member, error) {

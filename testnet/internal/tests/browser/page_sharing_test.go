@@ -105,7 +105,7 @@ func TestProtectedGallery(t *testing.T) {
 		u.check("password", "Password required")
 		u.Type("#password", "open sesame")
 		u.click("Continue")
-		u.waitUntil(`document.querySelector('.gallery img')?.naturalWidth === 400`)
+		u.waitUntil(`[...document.querySelectorAll('.gallery img')].filter(img => img.naturalWidth === 400).length === 5`)
 		u.check("gallery", "Reply with files")
 		u.click("photo 4.png")
 		u.waitUntil(`document.querySelector('.preview img')?.naturalWidth === 900`)
@@ -185,4 +185,59 @@ func TestTablePagesAndSettings(t *testing.T) {
 		u.click("Forgot password?")
 		u.check("forgot", "Reset your password")
 	})
+}
+
+func TestSharingAFileWithAColleague(t *testing.T) {
+	atBothWidths(t, func(u sharingUser) {
+		const colleague = "bob@example.org"
+		bob := u.addUser(colleague)
+		u.put(u.drive, "plan.txt", "plan")
+		u.visit("top")
+		u.command("plan.txt", "Share")
+		u.WaitForText("Add colleagues")
+		u.Type("dialog[open] input[name=people]", colleague)
+		u.check("file-dialog", "and can view it")
+		u.click("Share")
+		u.waitForContent(bob, "Shared with me/plan.txt", "plan")
+		u.command("plan.txt", "Share")
+		u.check("file-members", colleague)
+
+		// The list picks up a new file without a reload.
+		u.visit("shared")
+		budget := u.put(bob, "budget.txt", "first")
+		u.post(bob, "files/"+budget.ID+"/members", api.FileMembersChange{Members: []api.FolderMember{{Address: pageAddress, May: "write"}}})
+		u.check("with-me", "budget.txt")
+		u.command("budget.txt", "Upload new version")
+		u.Type("body > input[type=file]", u.localFile("budget.txt", []byte("second")))
+		u.waitForContent(bob, "budget.txt", "second")
+		u.command("budget.txt", "Remove my access")
+		u.WaitForText("The owner keeps the file")
+		u.click("Remove my access")
+		u.WaitForText("no longer shared with you")
+	})
+}
+
+// WebDriver cannot operate the directory picker, so a folder in the browser's private file system stands in for its result.
+func TestFolderButtonAddsEmptySubfolders(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{})
+	u.logIn(pageAddress)
+	u.visit("top")
+	folder := path.Join(t.TempDir(), "Trip")
+	must.OK(t, os.MkdirAll(path.Join(folder, "Empty"), 0o700))
+	must.OK(t, os.WriteFile(path.Join(folder, "map.lnk"), []byte("shortcut"), 0o600))
+	u.waitUntil(`!!(window.showDirectoryPicker = async () => {
+		const trip = await (await navigator.storage.getDirectory()).getDirectoryHandle('Trip', {create: true})
+		await trip.getDirectoryHandle('Empty', {create: true})
+		return trip
+	})`)
+
+	u.click("Upload", "Upload folder")
+	u.Type("input[webkitdirectory]", folder)
+	u.click("Add empty subfolders")
+
+	u.WaitForText("All subfolders were added")
+	u.waitForContent(u.drive, "Trip/map.lnk", "shortcut")
+	_, err := u.drive.Find(u.ctx, "Trip/Empty")
+	must.OK(t, err)
 }

@@ -178,14 +178,15 @@ func TestPolicyAppliesToEveryWayOfCreatingALink(t *testing.T) {
 		}
 	}
 
-	_, err := s.admin().(api.DriveAdmin).ChangeGroup(s.ctx, api.GroupRequest{Name: "Press", Add: []string{s.ann.Address}})
-	must.OK(t, err)
-	s.configure(api.SettingsChange{PublicLinks: new("group:press")})
+	s.waitForMail("you will need a code")
+
+	s.changeGroup(api.GroupRequest{Name: "Press", Add: []string{s.ann.Address}})
+	s.configure(api.SettingsChange{PublicLinks: new("group:Press")})
 	eve := s.addUser("eve@example.org")
 	eve.tryLink(eve.put("a.txt", "a"), api.Terms{Password: password}).want(http.StatusUnprocessableEntity, refused)
 	eve.call("PATCH settings", api.SettingsChange{PublicLinks: new("everyone")}).want(http.StatusNotFound)
 	s.ann.link(file, api.Terms{Password: password})
-	s.waitForEvent("policy.changed", "group:press")
+	s.waitForEvent("policy.changed", "group:Press")
 }
 
 func TestRestoreKeepsLinkEditsAndThePolicy(t *testing.T) {

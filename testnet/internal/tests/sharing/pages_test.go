@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -182,4 +183,26 @@ func TestForgotPassword(t *testing.T) {
 	s.visitor().page(link).want(http.StatusForbidden)
 	lee.browser.page(s.app("/drive")).want(http.StatusOK, "Forgot password?")
 	s.visitor().submit(s.app("/login"), "address", lee.Address, "password", "five other words of mine").want(http.StatusOK, `id="list"`)
+}
+
+func TestTablesAreSortedBeyondOnePage(t *testing.T) {
+	s := start(t)
+	auditor := clustertest.AddUser(t, s.ctx, s.Cluster, "auditor@example.org")
+	_, err := s.admin().ChangeAccount(s.ctx, api.ChangeAccountRequest{Account: auditor.Address, Office: "auditor"})
+	must.OK(t, err)
+	s.ann.put("oldest.txt", "x")
+	for i := range 110 {
+		s.ann.put("other.txt", strconv.Itoa(i))
+	}
+	s.ann.step(api.DriveStep{Delete: s.ann.put("newest.txt", "x")})
+	s.waitForEvent("file.trashed", "")
+	browser := s.logIn(auditor).browser
+
+	first := browser.page(s.app("/audit?sort=time")).want(http.StatusOK, "oldest.txt").without("newest.txt")
+	browser.page(s.app(first.find(`href="([^"]*offset[^"]*)"`))).want(http.StatusOK, "newest.txt").without("oldest.txt")
+
+	for _, label := range []string{"Laptop 10", "Scanner", "Laptop 9"} {
+		browser.submit(s.app("/account/devices"), "label", label)
+	}
+	browser.page(s.app("/account?sort=name&filter=laptop")).without("Scanner").find(`(?s)Laptop 9.*(Laptop 10)`)
 }

@@ -5,6 +5,7 @@ import { detailsDialog } from './details'
 import { formDialog, type Command, type Commands } from './dialogs'
 import { element, field, smallScreen } from './dom'
 import { isFavourite, setFavourite } from './favourites'
+import { leaveSharedFile } from './filemembers'
 import { requestFiles } from './filerequest'
 import { showFolderActivity } from './folderevents'
 import { download } from './files'
@@ -17,8 +18,9 @@ import { showsLocation } from './row'
 import { compose } from './compose'
 import { share } from './share'
 import { dayMs, now } from './initialstate'
-import { accessTo, canEdit, isLive, select, state, writableFolder } from './state'
+import { accessTo, canEdit, canReplace, isLive, select, state, writableFolder } from './state'
 import type { Entry } from './types'
+import { offerEmptyFolders } from './upload/emptyfolders'
 import { chooseFiles, uploadInto } from './upload/intake'
 import { enqueue } from './upload/queue'
 import { openViewer } from './viewer'
@@ -37,7 +39,11 @@ export function openEntry(entry: Entry) {
 export const canTrash = (entries: Entry[]) => entries.length > 0 && entries.every(e => canEdit(e) && !e.shared)
 
 const canLink = (e: Entry) =>
-  isLive() && !!e.parent && e.id !== 'attachments' && (!e.folder || accessTo(sharedFolderIdOf(e)) === 'manage')
+  isLive() &&
+  !!e.parent &&
+  !e.may &&
+  e.id !== 'attachments' &&
+  (!e.folder || accessTo(sharedFolderIdOf(e)) === 'manage')
 
 async function withDestination(title: string, submitLabel: string, entries: Entry[], action: typeof move) {
   const [folder] = await pick('folder', title, submitLabel, entries)
@@ -46,7 +52,9 @@ async function withDestination(title: string, submitLabel: string, entries: Entr
 
 async function uploadNewVersion(entry: Entry) {
   const [file] = await chooseFiles({ multiple: false })
-  if (file) enqueue(file, { folder: entry.parent!, name: entry.name, base: entry })
+  // After a conflict, the upload becomes a new file in this folder.
+  const folder = canEdit(entry) ? entry.parent! : 'top'
+  if (file) enqueue(file, { folder, name: entry.name, base: entry })
 }
 
 /**
@@ -89,10 +97,10 @@ export function commandsFor(entries: Entry[]): Command[] {
       )
     }
   }
+  if (single && !single.folder && canReplace(single)) {
+    add(t('drive.action.upload_version'), 'upload', () => uploadNewVersion(single))
+  }
   if (single && editable) {
-    if (!single.folder) {
-      add(t('drive.action.upload_version'), 'upload', () => uploadNewVersion(single))
-    }
     add(t('drive.action.rename'), 'pen', () => rename(single))
   }
   if (editable) {
@@ -121,6 +129,9 @@ export function commandsFor(entries: Entry[]): Command[] {
   if (canTrash(entries)) {
     add(t('drive.action.delete'), 'trash', () => moveToTrash(entries))
   }
+  if (single?.may) {
+    add(t('drive.action.remove_access'), 'close', () => leaveSharedFile(single))
+  }
   if (live && single?.shared) {
     add(t('drive.action.leave'), 'close', () => leaveSharedFolder(single))
   }
@@ -136,6 +147,8 @@ export function uploadCommands(folder: Entry): Commands {
         folders: [],
         files: files.map(file => ({ file, path: file.webkitRelativePath.replace(/\/[^/]*$/, '') })),
       })
+      const uploadedFolder = files[0]?.webkitRelativePath.split('/')[0]
+      if (uploadedFolder) offerEmptyFolders(folder, uploadedFolder)
     }
   const allowsSubfolders = folder.id !== 'attachments'
   return [

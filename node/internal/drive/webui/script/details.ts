@@ -3,6 +3,7 @@ import { get, sharedFolderIdOf } from './api'
 import { dialog } from './dialogs'
 import { byId, element, icon, setChildren, type Child } from './dom'
 import { iconOf, thumbnail } from './files'
+import { fileMembersSection } from './filemembers'
 import { linksSection } from './links'
 import { membersLinksSection, membersSection } from './members'
 import { isLive, on, selection, state } from './state'
@@ -27,7 +28,9 @@ function sections(entry: Entry, signal: AbortSignal): Child[] {
   const drive = sharedFolderIdOf(entry)
   if (!isLive()) return []
   return [
+    entry.owner && mutedText(t('drive.list.access.owner', { name: entry.owner })),
     !entry.folder && versionsSection(entry),
+    !entry.folder && fileMembersSection(entry, signal),
     !!entry.parent && linksSection(entry, signal),
     drive && othersLinksNote(entry, drive),
     drive && membersSection(drive, signal),

@@ -2,12 +2,12 @@
 import { get, hasStatus, queryString, request } from './api'
 import { element } from './dom'
 import { entriesInView } from './list'
-import { applyChanges, load } from './navigation'
+import { applyChanges, load, refreshSharedFiles } from './navigation'
 import { setBanner } from './notices'
 import { initialState } from './initialstate'
 import { emit, isLive, on, refreshShared, state } from './state'
 import { coalesce, sleep } from './timing'
-import type { Activity, Changes } from './types'
+import type { Activity, Changes, Entry } from './types'
 import { t } from './format'
 
 const longPollSeconds = 25
@@ -86,6 +86,9 @@ const refreshActivity = coalesce(
 
 export function watchActivity() {
   on(['entries', 'viewport', 'links'], refreshActivity)
-  // Opening a file does not appear in the change feed, so poll while entries of a shared folder are visible.
-  setInterval(() => entriesInView().some(e => e.drive) && refreshActivity(), 4000)
+  // Opening a file does not appear in the change feed, so poll while shared entries are visible.
+  const hasOtherUsers = (e: Entry) => e.drive || state.activity.get(e.id)?.members
+  setInterval(() => entriesInView().some(hasOtherUsers) && refreshActivity(), 4000)
+  const refreshFiles = coalesce(100, ignoringErrors(refreshSharedFiles))
+  setInterval(() => document.hidden || refreshFiles(), 5000)
 }

@@ -9,7 +9,7 @@ import { section } from './section'
 import { initialState } from './initialstate'
 import { accessTo, emit, on, refreshShared, state } from './state'
 import type { Access, BatchResult, Entry, FolderLink, Member, MembersChanged, RemainingAccess } from './types'
-import { describeEntries, formatRelativeDate, t } from './format'
+import { describeEntries, formatList, formatRelativeDate, t } from './format'
 
 export const accessLabels: Record<Access, string> = {
   read: t('drive.share.access.viewer'),
@@ -23,8 +23,8 @@ export const isOwnAddress = (address: string) => initialState.senders.some(s => 
  * Sets a member's access level; "none" removes the member. Returns any higher access that the member retains, for
  * example through a group.
  */
-export const setAccess = async (folder: string, address: string, access: string) =>
-  (await request<MembersChanged>('POST', `shared/${folder}/members`, { address, may: access })).remaining ?? []
+const setAccess = (folder: string, address: string, access: string) =>
+  request<MembersChanged>('POST', `shared/${folder}/members`, { address, may: access })
 
 const roleNames: Record<Access, string> = {
   read: t('drive.members.role.viewer'),
@@ -69,7 +69,8 @@ export async function leaveSharedFolder(folder: Entry) {
     const body = { in: folder.parent, name: uniqueName(folder) }
     copy = await request<BatchResult>('POST', `drive/${folder.id}/copy`, body)
   }
-  const remaining = await setAccess(folder.id, initialState.senders[0]?.address ?? '', 'none').catch(async error => {
+  const address = initialState.senders[0]?.address ?? ''
+  const { remaining = [] } = await setAccess(folder.id, address, 'none').catch(async error => {
     // The user cannot leave, for example because their access comes from a group.
     if (copy && hasStatus(error, 403, 409)) await batchUpdate([{ delete: copy.entries[0]!.id }])
     throw error
@@ -99,13 +100,26 @@ export function membersLinksSection(folder: string) {
   }).node
 }
 
-function memberControls(folder: string, member: Member, isLastMember: boolean) {
-  const accessDropdown = dropdown(Object.entries(accessLabels), { 'aria-label': member.address })
+/** The members of a shared folder or of a single file. */
+interface MemberSource {
+  title: string
+  labels: Record<string, string>
+  load: () => Promise<Member[]>
+  isEditable: () => boolean
+  setAccess: (address: string, access: string) => Promise<MembersChanged>
+  /** Called before the only member is removed. */
+  confirmLastRemoval?: (title: string) => Promise<unknown>
+}
+
+function memberControls(source: MemberSource, member: Member, isLastMember: boolean) {
+  const accessDropdown = dropdown(Object.entries(source.labels), { 'aria-label': member.address })
+  const removeLabel = t('drive.common.remove', { name: member.address })
   const changeAccess = async (access: string) => {
     try {
-      const remaining = await setAccess(folder, member.address, access)
+      const { remaining = [], remaining_files } = await source.setAccess(member.address, access)
       await refreshShared()
-      return describeAccess(remaining)
+      const files = remaining_files ? t('drive.members.remaining.files', { files: formatList(remaining_files) }) : ''
+      return `${describeAccess(remaining)} ${files}`.trim()
     } finally {
       emit('links')
     }
@@ -116,28 +130,35 @@ function memberControls(folder: string, member: Member, isLastMember: boolean) {
     notifyDone(t('drive.members.changed', { member: member.address }), () => changeAccess(member.may), remaining)
   }
   const remove = async () => {
-    if (isLastMember) {
-      const warning = t('drive.members.last_member_warning')
-      const title = t('drive.common.remove', { name: member.address })
-      const confirmed = await askChoice(title, warning, t('drive.members.delete_folder'))
-      if (!confirmed) return
-    }
+    if (isLastMember && source.confirmLastRemoval && !(await source.confirmLastRemoval(removeLabel))) return
     const remaining = await changeAccess('none')
     const removed = t('drive.members.removed', { member: member.address })
     notifyDone(`${removed} ${remaining}`.trim(), () => changeAccess(member.may))
   }
-  return [accessDropdown, button(t('drive.common.remove', { name: member.address }), remove, 'close', 'bare')]
+  return [accessDropdown, button(removeLabel, remove, 'close', 'bare')]
 }
 
-export function membersSection(folder: string, signal: AbortSignal, editable = false) {
-  const { node, reload } = section(t('drive.members.title'), async () => {
-    const members = await membersOf(folder)
-    return members.map(m =>
-      editable && accessTo(folder) === 'manage' && !isOwnAddress(m.address)
-        ? listItem(m.name || m.address, [m.name && m.address], ...memberControls(folder, m, members.length === 1))
-        : listItem(m.name || m.address, [m.name && m.address, accessLabels[m.may]]),
-    )
+export function memberList(signal: AbortSignal, source: MemberSource) {
+  const { node, reload } = section(source.title, async () => {
+    const members = await source.load()
+    return members.map(m => {
+      const notes = [m.name && m.address, m.pending && t('drive.members.pending')]
+      return source.isEditable() && !isOwnAddress(m.address)
+        ? listItem(m.name || m.address, notes, ...memberControls(source, m, members.length === 1))
+        : listItem(m.name || m.address, [...notes, accessLabels[m.may]])
+    })
   })
   on(['links'], reload, signal)
   return node
 }
+
+export const membersSection = (folder: string, signal: AbortSignal, editable = false) =>
+  memberList(signal, {
+    title: t('drive.members.title'),
+    labels: accessLabels,
+    load: () => membersOf(folder),
+    isEditable: () => editable && accessTo(folder) === 'manage',
+    setAccess: (address, access) => setAccess(folder, address, access),
+    confirmLastRemoval: title =>
+      askChoice(title, t('drive.members.last_member_warning'), t('drive.members.delete_folder')),
+  })

@@ -1,5 +1,5 @@
 // Routing: loads the view that the URL names, and applies live changes to it.
-import { ApiError, get, getEntry, hasStatus, listPages, queryString } from './api'
+import { ApiError, get, getEntry, hasStatus, listFolder, listPages, queryString } from './api'
 import { setUrl } from './history'
 import { dayMs, now } from './initialstate'
 import { emit, entriesChanged, refreshShared, select, state, type Mode } from './state'
@@ -107,7 +107,8 @@ async function* fetchPages(mode: Mode): AsyncGenerator<SearchResult & { entry?: 
   } else if (viewId() === 'trash') {
     yield allTrash()
   } else if (mode === 'shared') {
-    yield refreshShared().then(() => ({ entries: state.shared.folders }))
+    const [files] = await Promise.all([listFolder('shared'), refreshShared()])
+    yield { entries: [...state.shared.folders, ...files] }
   } else {
     yield* listPages(viewId(), { path: urlParam('path'), at: urlParam('at'), trash: urlParam('trash') })
   }
@@ -149,6 +150,15 @@ export async function load() {
       show({ entries: new Map(), folder: undefined, loading: false, error: (error as Error).message })
     }
   }
+}
+
+/** Files that are shared singly have no change feed, so a view that can show them is reloaded if they have changed. */
+export async function refreshSharedFiles() {
+  const shown = () => [...state.entries.values()].filter(e => e.may)
+  if (state.loading || (state.mode !== 'shared' && !shown().length)) return
+  const current = new Set((await listFolder('shared')).map(e => JSON.stringify(e)))
+  const hasNew = state.mode === 'shared' && current.size > shown().length
+  if (hasNew || shown().some(e => !current.has(JSON.stringify(e)))) await load()
 }
 
 const loadSoon = coalesce(200, load)

@@ -54,7 +54,7 @@ export function notifyDone(text: string, revert?: () => Promise<unknown>, conseq
 }
 
 /** Shows a toast without affecting the undo stack. */
-export const notify = (text: string) => showToast(text, 15)
+export const notify = (text: string, action?: Child) => showToast(text, 15, action)
 
 /** Shows a toast that stays until it is closed or replaced. */
 export const notifySticky = (text: string) => showToast(text, 0)

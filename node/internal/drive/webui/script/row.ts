@@ -14,10 +14,15 @@ const rowTemplate = element('tr', { role: 'row' }, element('td', { class: 'name'
 function accessText(entry: Entry) {
   const activity = state.activity.get(entry.id)
   if (activity?.open) return t('drive.list.opened_by', { users: formatList(activity.open.map(withoutDomain)) })
+  if (entry.may) {
+    const role = entry.may === 'write' ? t('drive.share.access.editor') : t('drive.share.access.viewer')
+    return entry.owner ? `${role} · ${t('drive.list.access.owner', { name: withoutDomain(entry.owner) })}` : role
+  }
   const labels: string[] = []
   if (entry.shared || (entry.drive && !smallScreen.matches)) {
     labels.push(sharedFolder(entry.id)?.new ? t('drive.list.access.newly_shared') : t('drive.list.access.members'))
   }
+  if (activity?.members) labels.push(t('drive.list.access.file_members', { count: activity.members }))
   const links = (activity?.links ?? 0) + (activity?.others_links ?? 0)
   if (links) labels.push(t('drive.list.access.links', { count: links }))
   return labels.join(', ')
@@ -29,6 +34,7 @@ const withoutDomain = (address: string) => address.replace(/@\S+/, '')
 export const showsLocation = () => ['search', 'recent', 'favourites', 'trash'].includes(state.mode)
 
 function locationText(entry: Entry) {
+  if (entry.may) return t('drive.place.shared')
   if (entry.parent === 'attachments') return t('drive.place.attachments')
   return entry.path?.split('/').slice(0, -1).join(' / ') || t('drive.place.my_files')
 }

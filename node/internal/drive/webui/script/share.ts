@@ -1,7 +1,8 @@
-// The share dialog. It adds members to a folder, emails links, copies a link, or posts one to a chat.
+// The share dialog. It adds members to a folder or file, emails links, copies a link, or posts one to a chat.
 import { get, request } from './api'
 import { formDialog, menu, promptName } from './dialogs'
 import { button, dropdown, element, field, setChildren } from './dom'
+import { fileAccessLabels, fileMembersOf, fileMembersSection, setFileMembers } from './filemembers'
 import { validateName } from './files'
 import { linkOptionFields } from './linkoptions'
 import { copyFrom } from './linksettings'
@@ -15,11 +16,11 @@ import {
   validateAddresses,
 } from './mail'
 import { linksSection } from './links'
-import { accessLabels, describeAccess, membersLinksSection, membersOf, membersSection } from './members'
+import { accessLabels, describeAccess, isOwnAddress, membersLinksSection, membersOf, membersSection } from './members'
 import { folderUrl, navigate } from './navigation'
 import { notifyDone, notifySticky } from './notices'
 import { initialState } from './initialstate'
-import { emit, on, refreshShared } from './state'
+import { accessToEntry, emit, on, refreshShared } from './state'
 import type { Access, Entry, MembersChanged, NewLinks } from './types'
 import { isUploading } from './upload/queue'
 import { describeEntries, foldName, formatList, t } from './format'
@@ -43,6 +44,11 @@ const domainOf = (address: string) => address.split('@')[1]?.toLowerCase()
  */
 const isLikelyColleague = (name: string) =>
   knownColleagues.has(name) || initialState.senders.some(s => domainOf(s.address) === domainOf(name))
+
+async function currentMembers(entry: Entry) {
+  if (!entry.folder) return fileMembersOf(entry)
+  return entry.shared ? membersOf(entry.id) : []
+}
 
 /** Creates the buttons for links without a named recipient (copy, post to a chat) and the field that shows the link. */
 function publicLinkControls(
@@ -92,7 +98,7 @@ function publicLinkControls(
 }
 
 /**
- * Opens the share dialog. Each recipient is either emailed a link or, for a folder, made a member with an access level
+ * Opens the share dialog. Each recipient is either emailed a link or made a member with an access level
  * (the API's `may`). Adding the first member turns a private folder into a shared one.
  */
 export async function share(entry: Entry) {
@@ -100,8 +106,9 @@ export async function share(entry: Entry) {
     get<{ groups: string[] }>('groups'),
     get<{ chats: { name: string }[] | null }>('chats'),
   ])
-  const canHaveMembers = !!entry.folder && !entry.drive
-  const members = entry.shared ? await membersOf(entry.id) : []
+  const canHaveMembers = entry.folder ? !entry.drive : accessToEntry(entry) === 'manage'
+  const labels = entry.folder ? accessLabels : fileAccessLabels()
+  const members = canHaveMembers ? await currentMembers(entry) : []
   // Each recipient either becomes a member with an access level, or is emailed a link ("link").
   const accessByName = new Map<string, string>(members.map(m => [foldName(m.address), m.may]))
   const recipientsInput = addressInput('people')
@@ -115,7 +122,9 @@ export async function share(entry: Entry) {
   const links = publicLinkControls(() => entry, linkOptions, chats ?? [])
   const isGroup = (name: string) => canHaveMembers && groups.some(group => foldName(group) === foldName(name))
   const defaultAccess = (name: string) =>
-    canHaveMembers && (isGroup(name) || isLikelyColleague(name)) ? 'read' : 'link'
+    canHaveMembers && (isGroup(name) || (isLikelyColleague(name) && (entry.folder || !isOwnAddress(name))))
+      ? 'read'
+      : 'link'
   const accessOf = (name: string) => accessByName.get(foldName(name)) ?? defaultAccess(name)
   const recipients = () => parseRecipients(recipientsInput.value).filter(name => name.includes('@') || isGroup(name))
   const recipientsWith = (access: string) => recipients().filter(name => accessOf(name) === access)
@@ -126,7 +135,10 @@ export async function share(entry: Entry) {
     const hasMembers = linkRecipients.length < recipients().length
     const sentences: Record<Access, (names: string) => string> = {
       read: names => t('drive.share.outcome.viewer', { members: names }),
-      write: names => t('drive.share.outcome.editor', { members: names }),
+      write: names =>
+        entry.folder
+          ? t('drive.share.outcome.editor', { members: names })
+          : t('drive.share.outcome.file_editor', { members: names }),
       manage: names => t('drive.share.outcome.manager', { members: names }),
     }
     linkOptions.node.hidden = hasMembers && !linkRecipients.length
@@ -141,16 +153,15 @@ export async function share(entry: Entry) {
       const names = recipientsWith(access)
       if (names.length) notes.push(sentence(formatList(names)))
     }
-    if (hasMembers && !entry.shared) notes.push(t('drive.share.convert_note'))
+    if (hasMembers && !entry.shared) notes.push(entry.folder ? t('drive.share.convert_note') : t('drive.share.file_note'))
     if (canHaveMembers && !recipients().length) notes.push(t('drive.share.intro'))
     if (linkRecipients.length) notes.push(t('drive.share.outcome.link', { recipients: formatList(linkRecipients) }))
     if (!linkOptions.node.hidden) notes.push(linkNote)
-    if (!entry.folder && !entry.drive && linkRecipients.some(isLikelyColleague)) notes.push(t('drive.share.move_hint'))
     setChildren(summary, ...notes.map(note => element('p', {}, note)))
   }
   const accessRow = (name: string) => {
     const control = dropdown(
-      Object.entries(isGroup(name) ? accessLabels : { link: t('drive.share.access.link'), ...accessLabels }),
+      Object.entries(isGroup(name) ? labels : { link: t('drive.share.access.link'), ...labels }),
     )
     control.value = accessOf(name)
     control.onchange = () => {
@@ -167,10 +178,13 @@ export async function share(entry: Entry) {
     const newMembers = recipients().filter(name => !to.includes(name))
     const credentials = to.length > 0 && sender.value()
     let remaining = '' // describes any wider access that the new members still have, such as through a group
-    if (newMembers.length) {
+    const requested = newMembers.map(address => ({ address, may: accessOf(address) }))
+    if (newMembers.length && !entry.folder) {
+      remaining = describeAccess((await setFileMembers(entry, requested)).remaining ?? [])
+    } else if (newMembers.length) {
       if (!entry.shared && isUploading()) throw new Error(t('drive.share.uploads_pending'))
       // Add all members in one request, so that the folder is unchanged if any of them is rejected.
-      const body = { folder: entry.id, members: newMembers.map(address => ({ address, may: accessOf(address) })) }
+      const body = { folder: entry.id, members: requested }
       const shared = await request<Entry & MembersChanged>('POST', 'shared', body)
       entry = shared
       remaining = describeAccess(shared.remaining ?? [])
@@ -212,6 +226,7 @@ export async function share(entry: Entry) {
   setChildren(
     existingShares,
     entry.shared && membersSection(entry.id, signal, true),
+    !entry.folder && fileMembersSection(entry, signal, true),
     linksSection(entry, signal),
     entry.shared && membersLinksSection(entry.id),
   )

@@ -114,7 +114,14 @@ export const writableFolder = () =>
 /** Reports whether the view shows current entries, as opposed to the trash or the folder's history. */
 export const isLive = () => state.mode !== 'past' && state.mode !== 'trash' && !state.folder?.deleted
 
-export const canEdit = (entry: Entry) => isLive() && entry.id !== 'attachments' && accessTo(entry.drive) !== 'read'
+/** Returns the user's access to the place where an entry is stored. */
+export const accessToEntry = (entry: Entry): Access => (entry.may ? 'read' : accessTo(entry.drive))
+
+export const canEdit = (entry: Entry) => isLive() && entry.id !== 'attachments' && accessToEntry(entry) !== 'read'
+
+/** Reports whether the user can add versions to a file, which the editors of a single file can too. */
+export const canReplace = (file: Entry) =>
+  canEdit(file) || (isLive() && (file.may === 'write' || !!state.activity.get(file.id)?.editor))
 
 export async function refreshShared() {
   const shared = await get<SharedOverview>('shared')

@@ -83,7 +83,7 @@ async function emptyTrash(drive?: string) {
 function viewActions(): Child[] {
   const { folder, mode, at } = state
   const writable = writableFolder()
-  if (mode === 'shared') return [button(t('drive.action.new_shared_folder'), newSharedFolder, 'plus', 'main')]
+  if (mode === 'shared') return [button(t('drive.action.new_shared_folder'), newSharedFolder, 'plus', 'main floating')]
   const drive = folder && sharedFolderIdOf(folder)
   const access = accessTo(drive)
   if (mode === 'trash') {

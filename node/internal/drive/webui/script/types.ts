@@ -17,6 +17,9 @@ export interface Entry {
   modified?: string
   executable?: boolean
   deleted?: string
+  /** Set only for a file that is shared singly with the user. */
+  may?: Access
+  owner?: string
 }
 
 export type Access = 'read' | 'write' | 'manage'
@@ -69,6 +72,8 @@ export interface Activity {
   open?: string[]
   others_links?: number
   favourite?: boolean
+  members?: number
+  editor?: boolean
 }
 
 export interface StorageUsage {
@@ -92,6 +97,8 @@ export interface Member {
   may: Access
   /** Set if the address has since been reassigned to another account. */
   former?: boolean
+  /** Set if the address has no account yet. */
+  pending?: boolean
 }
 
 export interface RemainingAccess {
@@ -102,6 +109,7 @@ export interface RemainingAccess {
 
 export interface MembersChanged {
   remaining?: RemainingAccess[]
+  remaining_files?: string[]
 }
 
 export interface Version {

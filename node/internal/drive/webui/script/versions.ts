@@ -6,7 +6,7 @@ import { download } from './files'
 import { isOwnAddress } from './members'
 import { notifyDone } from './notices'
 import { section } from './section'
-import { accessTo, canEdit } from './state'
+import { accessToEntry, canReplace } from './state'
 import type { Entry, Version } from './types'
 import { openViewer } from './viewer'
 import { formatDateTime, formatSize, t } from './format'
@@ -15,7 +15,7 @@ const initialLimit = 5
 
 export function versionsSection(entry: Entry) {
   const path = `files/${entry.id}/versions`
-  const editable = canEdit(entry)
+  const editable = canReplace(entry)
   let limit = initialLimit
   return section(t('drive.versions.title'), async reload => {
     const { versions } = await get<{ versions: Version[] }>(path)
@@ -72,7 +72,7 @@ export function versionsSection(entry: Entry) {
             run: () => promptName(t('drive.versions.set_name'), t('drive.versions.save_name'), setName, v.name),
           },
           v !== newest &&
-            accessTo(entry.drive) === 'manage' && {
+            accessToEntry(entry) === 'manage' && {
               label: t('drive.action.delete_permanently'),
               icon: 'trash',
               run: () => remove(v),
