@@ -106,3 +106,9 @@ func TestRestoreReplaysLargeChanges(t *testing.T) {
 		t.Errorf("%d versions, want 41", len(versions))
 	}
 }
+
+// In this history, a hold is placed on an account after its offboarding, and released on the folder that has its files.
+func TestRestoreDoesNotRepeatAReleasedHold(t *testing.T) {
+	t.Parallel()
+	runRestoreModel(t, 115, 115)
+}

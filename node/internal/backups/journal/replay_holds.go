@@ -54,7 +54,10 @@ func (r *replay) releaseEndedHolds(ctx context.Context, inForce map[authz.Accoun
 		holds, err := drive.Holds(tx)
 		for _, h := range holds {
 			key := append(drive.HoldPrefix(), h.Drive...)
-			if r.awaitingJournal && !inForce[h.Drive] && r.isUnchangedSinceRestore(tx, key) {
+			// Repeating an offboarding or a move passes a hold on, although it may have been placed only afterwards.
+			_, offboardErr := drivetree.LoadOffboarding(tx, h.Origin, h.Drive)
+			inheritedInReplay := h.Origin != "" && inForce[h.Origin] && (offboardErr == nil || tx.ChangeIndex(key) > r.startIndex)
+			if r.awaitingJournal && !inForce[h.Drive] && (inheritedInReplay || r.isUnchangedSinceRestore(tx, key)) {
 				released = append(released, h.Drive)
 			}
 		}

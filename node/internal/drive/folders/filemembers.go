@@ -179,6 +179,9 @@ func (c *fileMemberChange) set(tx authz.ReadWriter, g drivetree.Grantee) error {
 		c.added = append(c.added, g)
 	}
 	for _, old := range existing {
+		if old.Account != "" && old.Account != g.Account {
+			return fmt.Errorf("the file is shared with the former owner of %s: remove that member first", g.Name)
+		}
 		if old.Right > g.Right {
 			c.lowered = append(c.lowered, old)
 		}

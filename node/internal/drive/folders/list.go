@@ -49,7 +49,9 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 		if entry.ID == sharedWithMeID {
 			result.Entry = apiEntry(entry.Entry)
 			result.Entry.Path = entry.Name
-			return fillPage(&result, r, v.sharedFiles(r.After), v.entryWithPath)
+			return fillPage(&result, r, v.sharedFiles(r.After), func(e drivetree.Entry) (apitypes.DriveEntry, error) {
+				return v.describeSharedFile(e), nil
+			})
 		}
 
 		entry.Deleted, err = drivetree.DeletedAt(tx, entry.ID) // also set if an ancestor is in the trash

@@ -77,13 +77,13 @@ func markDuplicates(names map[authz.FileID]string) {
 	}
 }
 
-// sharedFileByID returns a file as it appears in the folder.
+// sharedFileByID returns a file of the folder. Its name is not marked, because finding duplicates needs a scan.
 func (v view) sharedFileByID(id authz.FileID) (viewEntry, error) {
 	right, name := drivetree.SharedFileRight(v.tx, v.account, id)
 	if right == noRight || v.scope != "" {
 		return viewEntry{}, fmt.Errorf("%s: %w", id, drivetree.ErrNotFound)
 	}
-	return v.sharedFile(id, v.sharedFileNames(name)[id])
+	return v.sharedFile(id, name)
 }
 
 // sharedFileByName returns the file that the folder lists under a name.
@@ -136,7 +136,7 @@ func (v view) sharedFiles(after string) iter.Seq2[drivetree.Entry, error] {
 // describeSharedFile converts an entry of the folder for the API.
 func (v view) describeSharedFile(e drivetree.Entry) apitypes.DriveEntry {
 	result := apiEntry(e)
-	result.Path = v.sharedWithMe().Name + "/" + e.Name
+	result.Path = v.sharedWithMe().Name + "/" + result.Name
 	result.May = drivetree.ContentRight(v.tx, v.account, e.Resource()).String()
 	if _, err := authz.LoadAccount(v.tx, e.Drive); err == nil {
 		result.Owner = cmp.Or(memberName(v.tx, e.Drive), displayName(v.tx, e.Drive))

@@ -199,7 +199,12 @@ func (f *Folders) NameVersion(ctx context.Context, caller authtypes.Caller, file
 		return fmt.Errorf("%q: the name contains non-printable characters", name)
 	}
 	err := f.update(ctx, caller, func(tx *replication.Tx) error {
-		if _, err := findWritableFile(tx, caller, file); err != nil {
+		e, err := findWritableFile(tx, caller, file)
+		if err != nil {
+			return err
+		}
+		// The editor of a single file must not expose the owner's versions to pruning.
+		if err := e.require(drivetree.Write); err != nil {
 			return err
 		}
 		return drive.NameVersion(tx, authz.FileID(file), number, name)

@@ -274,6 +274,7 @@ func (v view) entryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
 		e = file.Entry
 	}
 	if e.Parent == sharedWithMeID {
+		e.Name = v.sharedFileNames(e.Name)[e.ID]
 		return v.describeSharedFile(e), nil
 	}
 

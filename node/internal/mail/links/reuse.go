@@ -18,8 +18,8 @@ func (l *Links) reusableLink(ctx context.Context, account authz.AccountID, id au
 		return link, err
 	}
 	now := l.Cluster.Now()
-	err = l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		link = apitypes.SharedLink{}
+	var found *authz.Grant
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error { // a file may have more links than an update can scan
 		policy, err := policyFor(tx, account)
 		if err != nil {
 			return err
@@ -29,13 +29,18 @@ func (l *Links) reusableLink(ctx context.Context, account authz.AccountID, id au
 				return err
 			}
 			if g.Reusable && g.Account == account && isCurrent(tx, &g, now) && checkGrantPolicy(policy, &g, g.Settings(), now) == nil {
-				link = apitypes.SharedLink{Link: l.urlOf(&g), ID: g.ID.String(), Expires: g.Expires, Reused: true}
-				return withdrawIfChanged(tx, &g, now)
+				found = &g
+				break
 			}
 		}
 		return nil
 	})
-	return link, err
+	if err != nil || found == nil {
+		return link, err
+	}
+
+	err = l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return withdrawIfChanged(tx, found, now) })
+	return apitypes.SharedLink{Link: l.urlOf(found), ID: found.ID.String(), Expires: found.Expires, Reused: true}, err
 }
 
 // isCurrent reports whether a new recipient could use a link to download the newest version of its only file.

@@ -89,7 +89,7 @@ func (g Grantee) indexPrefix() []byte {
 // stemPrefix returns the prefix of the grantee's index keys for a name. It has only the start of the name, which
 // filename.Marked does not change, so one scan finds all files that may be listed under that name.
 func (g Grantee) stemPrefix(name string) []byte {
-	const maxStemRunes = 16
+	const maxStemRunes = 40
 	stem := filename.Fold(name)
 	if end := strings.IndexAny(stem, ".("); end >= 0 {
 		stem = stem[:end]
@@ -162,7 +162,7 @@ func SetFileGrantee(tx authz.ReadWriter, file authz.FileID, g Grantee) error {
 // renameFileShare updates the index after a user has renamed a file.
 func renameFileShare(tx authz.ReadWriter, file authz.FileID, name string) error {
 	r, err := loadFileShare(tx, file)
-	if err != nil || r.Name == "" {
+	if err != nil || r.Name == "" || r.Name == name {
 		return err
 	}
 	for _, g := range r.Grantees {

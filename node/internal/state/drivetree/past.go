@@ -231,5 +231,8 @@ func PutBack(tx authz.ReadWriter, drive authz.AccountID, id, folder authz.FileID
 	rec.Deleted = time.Time{}
 	rec.From = ""
 	rec.Name = FreeName(tx, drive, folder, name)
+	if err := renameFileShare(tx, id, rec.Name); err != nil {
+		return Entry{}, err
+	}
 	return putEntry(tx, drive, folder, rec, actor, before)
 }

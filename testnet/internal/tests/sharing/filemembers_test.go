@@ -98,6 +98,7 @@ func TestFileMembersGetNothingButTheFile(t *testing.T) {
 	bob.call("GET files/"+sibling+"/members", nil).want(http.StatusNotFound)
 	bob.call("GET drive/"+file+"/chunks", nil).want(http.StatusForbidden)
 	bob.call("DELETE files/"+file+"/versions/1", nil).want(http.StatusForbidden)
+	bob.call("PATCH files/"+file+"/versions/1", map[string]string{"name": ""}).want(http.StatusForbidden)
 	bob.tryLink(file, api.Terms{}).want(http.StatusNotFound)
 	bob.setMembers(file, "carl@example.org", "read").want(http.StatusForbidden)
 	own := bob.put("own.txt", "own")
@@ -231,4 +232,18 @@ func TestFileMembersAfterOffboardingAndRestore(t *testing.T) {
 	_, err = s.admin().OpenLinks(s.ctx, api.OpenRequest{}, bytes.NewReader(journal))
 	must.OK(t, err)
 	check(s.logIn(s.ann.User), s.logIn(bob.User))
+}
+
+func TestRewindRestoresTheNameThatMembersSee(t *testing.T) {
+	s := start(t)
+	bob := s.addUser("bob@example.org")
+	file := s.ann.put("plan.txt", "plan")
+	s.ann.setMembers(file, bob.Address, "read").want(http.StatusOK)
+	before := time.Now().Add(time.Minute)
+	clustertest.AdvanceClocks(s.Cluster, time.Hour)
+	s.ann.step(api.DriveStep{Move: file, Name: "plan.locked"})
+
+	s.ann.call("POST drive/top/rewind", map[string]any{"at": before}).want(http.StatusOK)
+
+	bob.wantFiles(sharedWithMe, map[string]string{"plan.txt": "plan"})
 }

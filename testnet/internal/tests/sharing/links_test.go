@@ -3,6 +3,7 @@ package sharing
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"testing"
@@ -274,4 +275,22 @@ func TestExpiredLinkToADeletedVersionCannotBeExtended(t *testing.T) {
 	clustertest.AdvanceClocks(s.Cluster, 2*day)
 	s.ann.call("DELETE files/"+file+"/versions/1", nil).want(http.StatusOK)
 	s.ann.edit(link, api.LinkChange{NoExpiry: true}).want(http.StatusUnprocessableEntity, "has been deleted")
+}
+
+func TestCopyLinkForAFileWithManyLinks(t *testing.T) {
+	s := start(t)
+	file := s.ann.put("brochure.txt", "x")
+	var to []string
+	for i := range 50 {
+		to = append(to, fmt.Sprintf("customer%d@example.net", i))
+	}
+	for range 21 {
+		s.ann.link(file, api.Terms{To: to, Each: true})
+	}
+
+	first, second := s.ann.link(file, api.Terms{Reuse: true}), s.ann.link(file, api.Terms{Reuse: true})
+
+	if first.Link != second.Link {
+		t.Error("the link was not reused")
+	}
 }

@@ -125,6 +125,7 @@ function memberControls(source: MemberSource, member: Member, isLastMember: bool
     }
   }
   accessDropdown.value = member.may
+  accessDropdown.disabled = !!member.former
   accessDropdown.onchange = async () => {
     const remaining = await changeAccess(accessDropdown.value)
     notifyDone(t('drive.members.changed', { member: member.address }), () => changeAccess(member.may), remaining)
@@ -133,7 +134,7 @@ function memberControls(source: MemberSource, member: Member, isLastMember: bool
     if (isLastMember && source.confirmLastRemoval && !(await source.confirmLastRemoval(removeLabel))) return
     const remaining = await changeAccess('none')
     const removed = t('drive.members.removed', { member: member.address })
-    notifyDone(`${removed} ${remaining}`.trim(), () => changeAccess(member.may))
+    notifyDone(`${removed} ${remaining}`.trim(), member.former ? undefined : () => changeAccess(member.may))
   }
   return [accessDropdown, button(removeLabel, remove, 'close', 'bare')]
 }
@@ -142,7 +143,7 @@ export function memberList(signal: AbortSignal, source: MemberSource) {
   const { node, reload } = section(source.title, async () => {
     const members = await source.load()
     return members.map(m => {
-      const notes = [m.name && m.address, m.pending && t('drive.members.pending')]
+      const notes = [m.name && m.address, m.pending && t('drive.members.pending'), m.former && t('drive.members.former')]
       return source.isEditable() && !isOwnAddress(m.address)
         ? listItem(m.name || m.address, notes, ...memberControls(source, m, members.length === 1))
         : listItem(m.name || m.address, [...notes, accessLabels[m.may]])

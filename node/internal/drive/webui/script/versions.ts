@@ -6,7 +6,7 @@ import { download } from './files'
 import { isOwnAddress } from './members'
 import { notifyDone } from './notices'
 import { section } from './section'
-import { accessToEntry, canReplace } from './state'
+import { accessToEntry, canEdit, canReplace } from './state'
 import type { Entry, Version } from './types'
 import { openViewer } from './viewer'
 import { formatDateTime, formatSize, t } from './format'
@@ -66,7 +66,7 @@ export function versionsSection(entry: Entry) {
       const openMenu = (anchor: HTMLElement) =>
         menu(anchor, title, [
           downloadCommand,
-          editable && {
+          canEdit(entry) && {
             label: t('drive.versions.set_name'),
             icon: 'pen',
             run: () => promptName(t('drive.versions.set_name'), t('drive.versions.save_name'), setName, v.name),
