@@ -7,6 +7,7 @@ import (
 	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/nextcloud"
 	"github.com/valise-mail/valise/node/internal/drive/officeedit"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/drive/webdav"
@@ -51,6 +52,15 @@ func (a *appServer) mountDrive(backend userAPI, previews *preview.Previews, hasP
 		IsOwnHost:    a.isCurrentHost,
 		Log:          a.cluster.Log,
 	}
+	apps := &nextcloud.Server{
+		Folders:  backend.folders,
+		DAV:      davServer,
+		Links:    backend,
+		Previews: previews,
+		Origin:   a.origin,
+		LogOut:   a.authenticator.RevokeToken,
+	}
+	apps.Mount(a.mux)
 	davServer.Mount(a.mux)
 
 	page, err := webui.New(webui.Config{

@@ -1,6 +1,7 @@
 #!/bin/sh
 # install-test-tools.sh [COMMAND...] installs the third-party programs that the tests use: Debian packages, Dex and
-# Pebble from their Go modules, axe-core, tus-js-client and TypeScript from npm, and a minimal Debian root file system.
+# Pebble from their Go modules, axe-core, tus-js-client and TypeScript from npm, and minimal root file systems of Debian
+# stable and unstable.
 # Without root on Debian, it only lists the missing packages.
 #
 # It then runs COMMAND. VALISE_* variables give the paths of the programs that are not Debian packages.
@@ -96,6 +97,13 @@ build_pebble() {
 fetch_debian() {
 	debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,curl,ca-certificates bookworm result >log 2>&1 || { tail log; false; }
 }
+fetch_unstable() {
+	{
+		debootstrap --variant=minbase sid result &&
+			DEBIAN_FRONTEND=noninteractive chroot result apt-get install -y -q --no-install-recommends \
+				nextcloud-desktop-cmd owncloud-client-cmd owncloud-client rclone litmus # owncloudcmd needs a plugin of the full client
+	} >log 2>&1 || { tail log; false; }
+}
 fetch_axe() {
 	npm pack --silent "axe-core@$axe" && tar -xzf "axe-core-$axe.tgz" && mv package/axe.min.js result
 }
@@ -113,6 +121,8 @@ export VALISE_PEBBLE="$cache/valise-pebble-$pebble"
 once "$VALISE_PEBBLE" build_pebble
 export VALISE_DEBIAN="$cache/valise-debian-bookworm"
 once "$VALISE_DEBIAN" fetch_debian
+export VALISE_UNSTABLE="$cache/valise-debian-unstable"
+once "$VALISE_UNSTABLE" fetch_unstable
 once "$VALISE_AXE" fetch_axe
 once "$cache/valise-tus-$tus" fetch_tus
 export VALISE_TUS="$cache/valise-tus-$tus/node_modules/tus-js-client"

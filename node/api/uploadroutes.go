@@ -72,7 +72,7 @@ func LinkUploadHandler(base string, uploads Uploads, authenticate func(*http.Req
 		pattern = strings.Replace(pattern, uploadsPath, base, 1)
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { s.serveRoute(w, r, route) })
 	}
-	return mux
+	return normaliseTus(mux)
 }
 
 const uploadsPath = "/api/v1/uploads"
@@ -84,6 +84,20 @@ func uploadURL(r *http.Request, c session.Caller, id string) string {
 		base = r.URL.EscapedPath()
 	}
 	return base + "/" + url.PathEscape(id)
+}
+
+// normaliseTus adapts a tus request before it is routed. X-HTTP-Method-Override replaces any method, and the endpoint may
+// have a trailing slash, as in most tus clients' examples.
+func normaliseTus(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isOtherRoute := strings.HasPrefix(r.URL.Path, "/api/") && !strings.HasPrefix(r.URL.Path, uploadsPath)
+		if !isOtherRoute && (r.Header.Get("Tus-Resumable") != "" || r.Method == http.MethodOptions) {
+			r = r.Clone(r.Context())
+			r.Method = cmp.Or(r.Header.Get("X-HTTP-Method-Override"), r.Method)
+			r.URL.Path = strings.TrimSuffix(r.URL.Path, "/")
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // negotiateTus reports whether the client uses tus, and if so sets the tus response headers.
@@ -196,7 +210,11 @@ func (h uploadHandler) create(
 
 // announcedSize returns the file size that the first request of an upload states or implies, or -1 if it is unknown.
 func announcedSize(r *http.Request, isTus bool) (int64, error) {
-	required := isTus && r.Header.Get("Upload-Defer-Length") == ""
+	deferred := r.Header.Get("Upload-Defer-Length")
+	if isTus && deferred != "" && (deferred != "1" || r.Header.Get("Upload-Length") != "") {
+		return 0, fmt.Errorf("%w: Upload-Defer-Length must be 1, and cannot be combined with Upload-Length", errHeader)
+	}
+	required := isTus && deferred == ""
 	size, err := sizeHeader(r, "Upload-Length", required)
 	if err != nil {
 		return 0, err
@@ -247,6 +265,9 @@ func sizeHeader(r *http.Request, name string, required bool) (int64, error) {
 		return -1, nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
+	if errors.Is(err, strconv.ErrRange) && n > 0 {
+		return 0, CheckFileSize(n)
+	}
 	if err != nil || n < 0 {
 		return 0, fmt.Errorf("%w: %s: %q is not a byte count", errHeader, name, text)
 	}
@@ -374,7 +395,7 @@ func (h uploadHandler) appendAndRespond(w http.ResponseWriter, r *http.Request, 
 	return h.writeJSON(w, state.Entry, nil)
 }
 
-// methodOverride implements the tus fallback for clients that cannot send PATCH or DELETE.
+// methodOverride offers tus's replacement for PATCH and DELETE to clients of the other protocols.
 func (h uploadHandler) methodOverride(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	switch r.Header.Get("X-HTTP-Method-Override") {
 	case http.MethodPatch:

@@ -114,7 +114,7 @@ func UserHandler(
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		s.problemAt(slog.LevelDebug, w, r, http.StatusNotFound, ErrNotFound)
 	})
-	return http.NewCrossOriginProtection().Handler(mux)
+	return normaliseTus(http.NewCrossOriginProtection().Handler(mux))
 }
 
 // supportedRoutes returns the basic routes, and those of each optional interface that the service implements.

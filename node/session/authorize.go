@@ -54,6 +54,7 @@ func (pages *Pages) mountOAuth(mux *http.ServeMux) {
 	mux.HandleFunc("POST /revoke", pages.oauthEndpoint(pages.revokeToken))
 	mux.HandleFunc("GET /userinfo", pages.oauthEndpoint(pages.userInfo))
 	mux.HandleFunc("GET /authorize/done", pages.showDone)
+	pages.mountLoginFlow(mux)
 }
 
 // metadata serves the authorization server metadata (RFC 8414).
@@ -412,15 +413,10 @@ func (pages *Pages) revokeToken(r *http.Request) (map[string]any, error) {
 	}
 
 	if err == nil {
-		err = pages.auth.config.Ledger.Update(r.Context(), func(tx authz.ReadWriter) error {
-			return authz.RevokeLogIn(tx, token.Account, token.Hash)
-		})
+		err = pages.auth.RevokeToken(r.Context(), Caller{Account: token.Account, LogIn: token.Hash})
 	}
 	if errors.Is(err, authz.ErrNotFound) {
 		err = nil
-	}
-	if err == nil && token.Account != "" {
-		pages.auth.config.Changed(token.Account, "devices/end")
 	}
 	return map[string]any{}, err
 }

@@ -30,12 +30,12 @@ const (
 // replicated database). It allows ten requests without delay, and forgets one every minute.
 var deviceRule = rule{tag: 'd', free: 10, decay: time.Minute}
 
-// startDeviceLogin handles a device authorization request.
-func (pages *Pages) startDeviceLogin(r *http.Request) (map[string]any, error) {
+// newDeviceRequest stores a request for the approval of a device.
+func (pages *Pages) newDeviceRequest(r *http.Request, label string) (request authz.DeviceRequest, deviceCode string, err error) {
 	now := pages.auth.config.Clock()
 	counters := []counter{{deviceRule, sourceKey(pages.auth.config.Source(r))}}
 	if wait, _ := pages.auth.throttle.try(now, counters); wait > 0 {
-		return nil, &oauthError{
+		return request, "", &oauthError{
 			code:   "slow_down",
 			status: http.StatusTooManyRequests,
 			err:    fmt.Errorf("too many device logins from this address: wait %s", wait.Round(time.Second)),
@@ -43,32 +43,37 @@ func (pages *Pages) startDeviceLogin(r *http.Request) (map[string]any, error) {
 	}
 
 	secret := authz.NewSecret()
-	request := authz.DeviceRequest{
+	request = authz.DeviceRequest{
 		Code:    authz.NewUserCode(),
 		Hash:    secret.Hash(),
-		Label:   deviceLabel(r.PostFormValue("device")),
+		Label:   deviceLabel(label),
 		From:    pages.clientAddr(r),
 		Created: now,
 		Expires: now.Add(deviceCodeTTL),
 	}
-	err := pages.auth.config.Ledger.Update(r.Context(), func(tx authz.ReadWriter) error {
+	err = pages.auth.config.Ledger.Update(r.Context(), func(tx authz.ReadWriter) error {
 		return authz.PutDeviceRequest(tx, request)
 	})
 	if errors.Is(err, authz.ErrTooMany) {
-		return nil, &oauthError{
+		return request, "", &oauthError{
 			code:   "slow_down",
 			status: http.StatusTooManyRequests,
 			err:    errors.New("too many devices are awaiting approval: try again in a few minutes"),
 		}
 	}
+	return request, request.Code + "." + secret.Reveal(), err
+}
+
+// startDeviceLogin handles a device authorization request.
+func (pages *Pages) startDeviceLogin(r *http.Request) (map[string]any, error) {
+	request, deviceCode, err := pages.newDeviceRequest(r, r.PostFormValue("device"))
 	if err != nil {
 		return nil, err
 	}
-
 	page := pages.auth.config.Origin.JoinPath("/device")
 	shown := formatUserCode(request.Code)
 	return map[string]any{
-		"device_code":               request.Code + "." + secret.Reveal(),
+		"device_code":               deviceCode,
 		"user_code":                 shown,
 		"verification_uri":          page.String(),
 		"verification_uri_complete": page.String() + "?user_code=" + shown,

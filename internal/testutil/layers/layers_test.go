@@ -43,7 +43,7 @@ var httpServers = []string{
 	"node/api", "node/gateway", "node/office", "node/sent", "node/session", "node/web",
 	"node/internal/drive/officeedit", "node/internal/drive/preview", "node/internal/drive/webdav",
 	"node/internal/drive/webui", "node/internal/mail/autoconfig", "node/internal/drive/filerequest",
-	"node/internal/federation/issuer", "node/internal/federation/partnerweb",
+	"node/internal/federation/issuer", "node/internal/federation/partnerweb", "node/internal/drive/nextcloud",
 }
 
 // forbidden lists imports that the order of the layers would allow.

@@ -25,6 +25,8 @@ type UploadPart struct {
 	Offset int64
 	Size   int64 // size of the whole file in bytes; negative: not declared
 	Last   bool  // this part ends the file
+
+	Note string // if not empty, it replaces the upload's note once this part is stored
 }
 
 // UploadState reports the progress of a resumable upload.

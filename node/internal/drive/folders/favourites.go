@@ -55,27 +55,31 @@ func (f *Folders) Favourites(ctx context.Context, caller authtypes.Caller) (resu
 
 // SetFavourite adds an entry to the caller's favourites, or removes it.
 func (f *Folders) SetFavourite(ctx context.Context, caller authtypes.Caller, id string, favourite bool) error {
-	return apiError(f.update(ctx, caller, func(tx *replication.Tx) error {
-		if _, err := viewOf(tx, caller).find(authz.FileID(id)); err != nil {
-			return err
-		}
-		ids, err := authz.Favourites(tx, caller.Account)
-		if err != nil {
-			return err
-		}
-		ids = slices.DeleteFunc(ids, func(other authz.FileID) bool { return string(other) == id })
-		if favourite {
-			ids = append(ids, authz.FileID(id))
-		}
-		if len(ids) > maxFavourites {
-			ids = slices.DeleteFunc(ids, func(other authz.FileID) bool {
-				_, err := view{tx: tx, account: caller.Account}.byID(other)
-				return errors.Is(err, drivetree.ErrNotFound)
-			})
-		}
-		if len(ids) > maxFavourites {
-			return fmt.Errorf("you can have up to %d favourites, including those in the trash", maxFavourites)
-		}
-		return authz.SetFavourites(tx, caller.Account, ids)
-	}))
+	return f.Update(ctx, caller, func(tx *Tx) error { return tx.SetFavourite(id, favourite) })
+}
+
+// SetFavourite is Folders.SetFavourite within a transaction.
+func (tx *Tx) SetFavourite(id string, favourite bool) error {
+	caller := tx.caller
+	if _, err := tx.view.find(authz.FileID(id)); err != nil {
+		return err
+	}
+	ids, err := authz.Favourites(tx, caller.Account)
+	if err != nil {
+		return err
+	}
+	ids = slices.DeleteFunc(ids, func(other authz.FileID) bool { return string(other) == id })
+	if favourite {
+		ids = append(ids, authz.FileID(id))
+	}
+	if len(ids) > maxFavourites {
+		ids = slices.DeleteFunc(ids, func(other authz.FileID) bool {
+			_, err := view{tx: tx, account: caller.Account}.byID(other)
+			return errors.Is(err, drivetree.ErrNotFound)
+		})
+	}
+	if len(ids) > maxFavourites {
+		return fmt.Errorf("you can have up to %d favourites, including those in the trash", maxFavourites)
+	}
+	return authz.SetFavourites(tx, caller.Account, ids)
 }

@@ -2,6 +2,7 @@ package folders
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,6 +219,7 @@ func (f *Folders) receivePart(
 		return err
 	}
 
+	upload.Note = cmp.Or(part.Note, upload.Note)
 	body := &pieceReader{
 		r:           content,
 		remaining:   upload.Size - upload.Offset,

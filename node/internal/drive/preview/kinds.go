@@ -129,7 +129,7 @@ func (p *Previews) newJob(ctx context.Context, file apitypes.Content, extension,
 		j.mediaType = "text/html; charset=utf-8"
 		j.produce = func() ([]byte, error) { return textPage(file, extension, lang) }
 	case form == "thumbnail" && slices.Contains(thumbnailExts, extension):
-		j.produce = func() ([]byte, error) { return thumbnail(file, p.config.Memory) }
+		j.produce = func() ([]byte, error) { return thumbnail(file, thumbnailPixels, p.config.Memory) }
 	case form == "sheets" && slices.Contains(spreadsheetExts, extension) && p.hasPages(extension):
 		j.key += " " + string(lang)
 		j.semaphore = p.converting

@@ -104,7 +104,7 @@ func TestThumbnailAppliesExifOrientation(t *testing.T) {
 		8: {0, 399},
 	}
 	for orientation, white := range tests {
-		data, err := thumbnail(bytes.NewReader(photo(t, 240, orientation)), 8<<20)
+		data, err := thumbnail(bytes.NewReader(photo(t, 240, orientation)), thumbnailPixels, 8<<20)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestThumbnailAppliesExifOrientation(t *testing.T) {
 		}
 	}
 
-	if _, err := thumbnail(bytes.NewReader(photo(t, 240, 1)), 100_000); !errors.Is(err, errNoPreview) {
+	if _, err := thumbnail(bytes.NewReader(photo(t, 240, 1)), thumbnailPixels, 100_000); !errors.Is(err, errNoPreview) {
 		t.Errorf("with too little memory: got %v, want errNoPreview", err)
 	}
 }
@@ -146,7 +146,7 @@ func FuzzThumbnail(f *testing.F) {
 	f.Add(b.Bytes())
 	f.Add(photo(f, 8, 6))
 	f.Fuzz(func(t *testing.T, file []byte) {
-		if data, err := thumbnail(bytes.NewReader(file), 1<<20); err == nil {
+		if data, err := thumbnail(bytes.NewReader(file), thumbnailPixels, 1<<20); err == nil {
 			size, err := jpeg.DecodeConfig(bytes.NewReader(data))
 			if err != nil || max(size.Width, size.Height) > thumbnailPixels {
 				t.Errorf("thumbnail is %+v, %v; want a JPEG within thumbnailPixels", size, err)

@@ -2,6 +2,7 @@ package preview
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"image"
@@ -14,16 +15,42 @@ import (
 
 	"golang.org/x/image/draw"
 	_ "golang.org/x/image/webp" // for image.Decode
+
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 )
 
 const (
 	thumbnailPixels = 400      // of the longer side
+	largePixels     = 1280     // for apps that fill a phone's screen with a preview
 	maxImage        = 64 << 20 // bytes
 	maxImageHeader  = 1 << 20
 )
 
+// Thumbnail returns a JPEG of a file that the caller may read, or linktypes.ErrNoPreview. It comes in two sizes, and
+// pixels selects one.
+func (p *Previews) Thumbnail(ctx context.Context, caller authtypes.Caller, e apitypes.DriveEntry, pixels int) (io.Reader, error) {
+	file, err := p.config.Open(ctx, caller, e.ID, e.Version)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	j, err := p.newJob(ctx, file, Extension(e.Name), "thumbnail", i18n.English)
+	if err != nil {
+		return nil, err
+	}
+	if pixels > 2*thumbnailPixels && slices.Contains(thumbnailExts, Extension(e.Name)) {
+		j.key += " large"
+		j.produce = func() ([]byte, error) { return thumbnail(file, largePixels, p.config.Memory) }
+	}
+	data, err := p.cache.getOrProduce(ctx, j.key, j.semaphore, j.produce)
+	return bytes.NewReader(data), err
+}
+
 // thumbnail returns a small, upright JPEG. It refuses an image whose pixels need more than memory bytes.
-func thumbnail(r io.Reader, memory int64) ([]byte, error) {
+func thumbnail(r io.Reader, side int, memory int64) ([]byte, error) {
 	header, err := io.ReadAll(io.LimitReader(r, maxImageHeader))
 	if err != nil {
 		return nil, err
@@ -47,7 +74,10 @@ func thumbnail(r io.Reader, memory int64) ([]byte, error) {
 		return nil, errors.Join(errNoPreview, err)
 	}
 	// Scale in two steps, because BiLinear needs 32 bytes per pixel of destination width times source height.
-	small := shrink(shrink(full, 2*thumbnailPixels, draw.ApproxBiLinear), thumbnailPixels, draw.BiLinear)
+	small := shrink(full, max(side, 2*thumbnailPixels), draw.ApproxBiLinear)
+	if side < 2*thumbnailPixels {
+		small = shrink(small, side, draw.BiLinear)
+	}
 	var out bytes.Buffer
 	err = jpeg.Encode(&out, applyOrientation(small, orientation), &jpeg.Options{Quality: 80})
 	return out.Bytes(), err

@@ -1,6 +1,7 @@
 package webdav
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -45,11 +46,49 @@ func (r *request) beginChunks() error {
 	if err := r.checkFileSize(); err != nil {
 		return err
 	}
+	// The Android app sends MKCOL before it resumes. Other clients send it to start again.
+	if state, err := r.Folders.UploadState(r.ctx, r.caller, id); err == nil {
+		if state.Size == unknownSize && progressOf(state).numbered {
+			return httpError(http.StatusMethodNotAllowed, "the upload already exists")
+		}
+		if err := r.Folders.CancelUpload(r.ctx, r.caller, id); err != nil {
+			return err
+		}
+	}
+	if err := r.checkTotalLength(); err != nil {
+		return err
+	}
 	return r.writeStatus(http.StatusCreated, r.Folders.BeginUnplaced(r.ctx, r.caller, id))
 }
 
-// dropChunks handles DELETE of the upload folder by cancelling the upload.
+// totalLength returns the declared size of the whole file, or 0.
+func (r *request) totalLength() int64 {
+	total, _ := strconv.ParseInt(r.Header.Get("OC-Total-Length"), 10, 64)
+	return total
+}
+
+// checkTotalLength rejects an upload that will not fit into the uploader's quota, or that of its destination.
+func (r *request) checkTotalLength() error {
+	return r.Folders.View(r.ctx, r.caller, func(tx *folders.Tx) error {
+		drive := r.caller.Account
+		if to, err := r.destination(); err == nil {
+			if chain, err := tx.Lookup(to.names); err == nil {
+				drive = chain[len(chain)-1].Resource.Drive
+			}
+		}
+		return cmp.Or(checkFreeSpace(tx, r.caller.Account, r.totalLength()), checkFreeSpace(tx, drive, r.totalLength()))
+	})
+}
+
+// dropChunks handles DELETE. Deleting the folder cancels the upload, and deleting its one listed chunk empties it.
 func (r *request) dropChunks() error {
+	if id, err := r.uploadID(uploadEntryDepth); err == nil {
+		state, err := r.Folders.UploadState(r.ctx, r.caller, id)
+		if err != nil || r.loc.name() != progressOf(state).listedName {
+			return cmp.Or(err, errChunkPath)
+		}
+		return r.writeStatus(http.StatusNoContent, r.Folders.BeginUnplaced(r.ctx, r.caller, id))
+	}
 	id, err := r.uploadID(uploadFolderDepth)
 	if err != nil {
 		return err
@@ -77,7 +116,7 @@ func (r *request) listChunks() error {
 	folderURL := escape(r.loc.href(true /* folder */))
 	fmt.Fprintf(r.w, beginMultistatus+response, folderURL, "<d:resourcetype><d:collection/></d:resourcetype>")
 	if state.Offset > 0 {
-		chunkURL := escape(r.loc.child("0").href(false /* folder */))
+		chunkURL := escape(r.loc.child(progressOf(state).listedName).href(false /* folder */))
 		properties := fmt.Sprintf("<d:resourcetype/><d:getcontentlength>%d</d:getcontentlength>", state.Offset)
 		fmt.Fprintf(r.w, response, chunkURL, properties)
 	}
@@ -95,14 +134,18 @@ func (r *request) putChunk() error {
 		return err
 	}
 
-	first, _, isRange := strings.Cut(r.loc.name(), "-") // rclone names a chunk after its first and last byte
-	if !isRange {
-		first = r.Header.Get("OC-Chunk-Offset")
+	state, err := r.Folders.UploadState(r.ctx, r.caller, id)
+	if err == nil && state.Offset == 0 {
+		err = r.checkTotalLength()
 	}
-	offset, err := strconv.ParseInt(first, 10, 64)
 	if err != nil {
-		return httpError(http.StatusBadRequest, "a chunk needs OC-Chunk-Offset, or the name FIRST-LAST")
+		return err
 	}
+	progress, err := placeChunk(r.loc.name(), r.Header.Get("OC-Chunk-Offset"), state)
+	if err != nil {
+		return err
+	}
+	offset := progress.lastOffset
 
 	stopper := web.NewStopper(r.w, r.Request)
 	body := apitypes.UploadBody{
@@ -111,7 +154,7 @@ func (r *request) putChunk() error {
 		Checked: true, // store all of the chunk or none of it
 		Stop:    stopper.Stop,
 	}
-	state, err := r.Folders.Append(r.ctx, r.caller, apitypes.UploadPart{ID: id, Offset: offset, Size: unknownSize}, body)
+	state, err = r.Folders.Append(r.ctx, r.caller, apitypes.UploadPart{ID: id, Offset: offset, Size: unknownSize, Note: progress.String()}, body)
 	stopper.Close()
 	// If the upload ends exactly with this chunk, the client is retrying after a lost response.
 	if errors.Is(err, apitypes.ErrOffset) && r.ContentLength > 0 && offset+r.ContentLength == state.Offset {
@@ -133,6 +176,9 @@ func (r *request) joinChunks() error {
 
 	to, err := r.destination()
 	if err != nil {
+		return err
+	}
+	if err := r.createParents(to); err != nil {
 		return err
 	}
 	size, err := strconv.ParseInt(r.Header.Get("OC-Total-Length"), 10, 64)

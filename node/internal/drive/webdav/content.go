@@ -22,20 +22,27 @@ import (
 // This file implements GET and PUT. Headers that start with OC- or X-OC- are ownCloud's extensions. A resource is what
 // a URL path resolves to, and may not exist. A CID is the hash of a file's content.
 
-func mediaTypeOf(name string) string {
+// cameraTypes has the formats of phones, which are missing on a system without a table of media types.
+var cameraTypes = map[string]string{".heic": "image/heic", ".heif": "image/heif", ".mov": "video/quicktime", ".mp4": "video/mp4"}
+
+// MediaType returns the media type for a file name.
+func MediaType(name string) string {
 	mediaType, _, _ := strings.Cut(mime.TypeByExtension(path.Ext(name)), ";") // the character set would be a guess
-	return cmp.Or(mediaType, "application/octet-stream")
+	return cmp.Or(mediaType, cameraTypes[strings.ToLower(path.Ext(name))], "application/octet-stream")
 }
 
-// get handles GET and HEAD.
-func (r *request) get() error {
-	var item folders.Item
-	var props drivetree.Properties
-	err := r.view(func(tx *folders.Tx, res resource) (err error) {
+func (r *request) itemWithProperties() (item folders.Item, props drivetree.Properties, err error) {
+	err = r.view(func(tx *folders.Tx, res resource) (err error) {
 		item = res.Item
 		props, err = drivetree.PropertiesOf(tx, item.Resource)
 		return err
 	})
+	return item, props, err
+}
+
+// get handles GET and HEAD.
+func (r *request) get() error {
+	item, props, err := r.itemWithProperties()
 	if err != nil {
 		return err
 	}
@@ -52,7 +59,7 @@ func (r *request) get() error {
 	}
 	defer content.Close()
 
-	h.Set("Content-Type", mediaTypeOf(item.Name))
+	h.Set("Content-Type", MediaType(item.Name))
 	h.Set("Content-Disposition", "attachment")
 	h.Set("ETag", etagOfContent(item.CID))
 	h.Set("Last-Modified", modificationTime(item).Format(http.TimeFormat))
@@ -111,34 +118,66 @@ func (r *request) newPutGuard(to location, size int64) (*putGuard, error) {
 	return p, nil
 }
 
-// put handles PUT. The body's length and any declared checksums are verified while it is stored.
+// put handles PUT.
 func (r *request) put() error {
-	if r.Header.Get("Content-Range") != "" || r.Header.Get("OC-Chunked") != "" { // RFC 9110, 14.5
-		return httpError(http.StatusBadRequest, "partial PUT requests are not supported")
-	}
-	if err := r.checkFileSize(); err != nil {
+	if err := r.createParents(r.loc); err != nil {
 		return err
 	}
-
-	guard, err := r.newPutGuard(r.loc, r.declaredSize())
+	guard, e, err := r.storeBody()
 	if err != nil {
 		return err
+	}
+	return guard.respond(e, nil)
+}
+
+// createParents creates the missing folders of a file's path, if one of Nextcloud's apps asks for that.
+func (r *request) createParents(file location) error {
+	if r.Header.Get("X-NC-WebDAV-Auto-Mkcol") != "1" || !r.caller.May(authz.Change, authz.Drive) {
+		return nil
+	}
+	for levels := len(file.names) - 1; levels > 0; levels-- {
+		err := r.Folders.Update(r.ctx, r.caller, func(tx *folders.Tx) error {
+			folder, err := find(tx, file.up(levels))
+			if err == nil && !folder.exists {
+				_, err = r.createFolder(tx, folder)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storeBody stores the body of a PUT. The body's length and any declared checksums are verified while it is stored.
+func (r *request) storeBody() (guard *putGuard, e apitypes.DriveEntry, err error) {
+	if r.Header.Get("Content-Range") != "" || r.Header.Get("OC-Chunked") != "" { // RFC 9110, 14.5
+		return nil, e, httpError(http.StatusBadRequest, "partial PUT requests are not supported")
+	}
+	if err := r.checkFileSize(); err != nil {
+		return nil, e, err
+	}
+
+	guard, err = r.newPutGuard(r.loc, r.declaredSize())
+	if err != nil {
+		return nil, e, err
 	}
 	bodyDigest, err := httpdigest.OfBody(r.Header)
 	if err != nil {
-		return err
+		return nil, e, err
 	}
 	ownCloudChecksum, err := ownCloudSum(r.Header.Get("OC-Checksum"))
 	if err != nil {
-		return err
+		return nil, e, err
 	}
 
 	body := ownCloudChecksum.Check(bodyDigest.Check(&sizedReader{r.Body, guard.size}))
 	if ownCloudChecksum != "" {
 		body, guard.checksums = withChecksums(body)
 	}
-	e, err := r.Folders.StoreGuarded(r.ctx, r.caller, guard, body)
-	return guard.respond(e, err)
+	e, err = r.Folders.StoreGuarded(r.ctx, r.caller, guard, body)
+	return guard, e, err
 }
 
 // declaredSize returns the declared size of the body. Finder sends its own header instead of Content-Length.
@@ -151,8 +190,7 @@ func (r *request) declaredSize() int64 {
 
 // checkFileSize refuses a request that declares more than the maximum file size, for its body or for the whole file.
 func (r *request) checkFileSize() error {
-	total, _ := strconv.ParseInt(r.Header.Get("OC-Total-Length"), 10, 64) // 0 if the header is missing
-	if err := apitypes.CheckFileSize(max(total, r.declaredSize())); err != nil {
+	if err := apitypes.CheckFileSize(max(r.totalLength(), r.declaredSize())); err != nil {
 		return httpError(http.StatusRequestEntityTooLarge, err.Error())
 	}
 	return nil
@@ -192,8 +230,12 @@ func (p *putGuard) Before(tx *folders.Tx) (storeReq apitypes.StoreRequest, err e
 
 func (p *putGuard) checkQuota(tx *folders.Tx) error {
 	folder, _ := p.previous.parent()
-	stored, quota, err := tx.Space(cmp.Or(p.previous.Resource.Drive, folder.Resource.Drive))
-	if err == nil && quota > 0 && p.size > max(quota-stored, 0) {
+	return checkFreeSpace(tx, cmp.Or(p.previous.Resource.Drive, folder.Resource.Drive), p.size)
+}
+
+func checkFreeSpace(tx *folders.Tx, drive authz.AccountID, size int64) error {
+	stored, quota, err := tx.Space(drive)
+	if err == nil && quota > 0 && size > max(quota-stored, 0) {
 		err = httpError(http.StatusInsufficientStorage,
 			"the file exceeds the remaining quota; files in the trash count too")
 	}
@@ -203,21 +245,17 @@ func (p *putGuard) checkQuota(tx *folders.Tx) error {
 // After stores the file's modification time and checksums, and keeps a conflict copy of the replaced version if
 // necessary.
 func (p *putGuard) After(tx *folders.Tx, file folders.Item) error {
-	if !p.modified.IsZero() { // identical content adds no version, so set the time explicitly
-		err := tx.SetAttributes(file, apitypes.Attributes{Modified: p.modified, Executable: file.Executable})
+	if !p.modified.IsZero() || p.previous.CID == file.CID { // identical content adds no version, so set the time explicitly
+		err := tx.SetAttributes(file, apitypes.Attributes{Modified: cmp.Or(p.modified, tx.Now), Executable: file.Executable})
 		if err != nil {
 			return err
 		}
 	}
 
 	if p.checksums != nil {
-		props, err := drivetree.PropertiesOf(tx, file.Resource)
-		if err != nil {
+		if err := storeChecksums(tx, file, p.checksums()); err != nil {
 			return err
 		}
-		props.Checksums = p.checksums()
-		props.ChecksumsOf = file.CID
-		drivetree.PutProperties(tx, file.Resource, props)
 	}
 
 	if !p.previous.exists {

@@ -29,20 +29,25 @@ func (r *request) makeFolder() error {
 		if res.exists {
 			return httpError(http.StatusMethodNotAllowed, "the resource already exists")
 		}
-		folder, err := res.parent()
-		if err != nil {
-			return err
-		}
-		if err := r.checkLocks(tx, res, parentLocks(tx, res)); err != nil {
-			return err
-		}
-		created, err = tx.Step(apitypes.DriveStep{Make: res.loc.name(), In: folder.ID})
+		var err error
+		created, err = r.createFolder(tx, res)
 		return err
 	})
 	if err == nil {
 		r.w.Header().Set("OC-FileId", created.ID)
 	}
 	return r.writeStatus(http.StatusCreated, err)
+}
+
+func (r *request) createFolder(tx *folders.Tx, res resource) (folders.Item, error) {
+	parent, err := res.parent()
+	if err != nil {
+		return folders.Item{}, err
+	}
+	if err := r.checkLocks(tx, res, parentLocks(tx, res)); err != nil {
+		return folders.Item{}, err
+	}
+	return tx.Step(apitypes.DriveStep{Make: res.loc.name(), In: parent.ID})
 }
 
 // delete handles DELETE by moving the resource to the trash.

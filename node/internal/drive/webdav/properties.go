@@ -6,8 +6,11 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
@@ -22,7 +25,8 @@ const (
 // inherit.
 type propReader struct {
 	tx       *folders.Tx
-	scoped   bool                 // the token is restricted to a folder, and must not see the drive's quota
+	request  *request
+	extra    PropertyFunc         // may be nil
 	resource                      // the current one; see setResource
 	props    drivetree.Properties // its stored properties; Dead are those that clients have set (RFC 4918, section 4.1)
 	err      error                // the first error from computing a property
@@ -31,7 +35,11 @@ type propReader struct {
 }
 
 func (r *request) newPropReader(tx *folders.Tx) *propReader {
-	return &propReader{tx: tx, scoped: r.caller.Folder != "", inherited: map[drivetree.Resource][]drivetree.Lock{}}
+	pr := &propReader{tx: tx, request: r, inherited: map[drivetree.Resource][]drivetree.Lock{}}
+	if r.Properties != nil {
+		pr.extra = r.Properties(tx, r.caller)
+	}
+	return pr
 }
 
 func (pr *propReader) setResource(res resource) (err error) {
@@ -66,6 +74,11 @@ func (pr *propReader) allPropNames(more []xml.Name) (names []xml.Name) {
 
 // property returns a property's XML element, or "" if the resource does not have it.
 func (pr *propReader) property(name xml.Name) string {
+	if pr.extra != nil {
+		if content, has := pr.extra(pr.Item, name); has {
+			return tag(name, content)
+		}
+	}
 	for _, p := range pr.props.Dead {
 		if p.Space == name.Space && p.Local == name.Local {
 			return p.XML
@@ -109,7 +122,7 @@ func (pr *propReader) davProperty(local string) (content string, has bool) {
 	case "getcontentlength":
 		return strconv.FormatInt(pr.Size, 10), !pr.Folder
 	case "getcontenttype":
-		return mediaTypeOf(pr.Name), !pr.Folder
+		return MediaType(pr.Name), !pr.Folder
 	case "getetag":
 		return etagOf(pr.tx, pr.Item), true
 	case "supportedlock":
@@ -144,25 +157,37 @@ func (pr *propReader) locks() (content string) {
 	return content
 }
 
+// Unlimited is the free space with which ownCloud's and Nextcloud's apps are told that there is no quota.
+const Unlimited = -3
+
 // quota returns the used or the available bytes of a folder's drive.
 func (pr *propReader) quota(used bool) (content string, has bool) {
-	if !pr.Folder || pr.scoped {
+	// Finder is reported to hang for 90 seconds if it gets these properties.
+	if !pr.Folder || strings.HasPrefix(pr.request.UserAgent(), "WebDAVFS") {
 		return "", false
 	}
 	stored, quota, err := pr.tx.Space(pr.Resource.Drive)
 	if pr.err == nil {
 		pr.err = err
 	}
-	if used {
-		return fmt.Sprint(stored), true
+	// A token for one folder must not see the drive's usage, and shared files count against their owners' quotas.
+	known := pr.request.caller.Folder == "" && pr.ID != apitypes.DriveSharedWithMe
+	switch {
+	case used:
+		return fmt.Sprint(stored), known
+	case known && quota > 0:
+		return fmt.Sprint(max(quota-stored, 0)), true
 	}
-	return fmt.Sprint(max(quota-stored, 0)), quota > 0
+	// The apps read a missing value as 0, but RFC 4331 has no negative one.
+	return fmt.Sprint(Unlimited), pr.loc.prefix != davPrefix
 }
 
 func (pr *propReader) ownCloudProperty(local string) (content string, has bool) {
 	switch local {
-	case "id", "fileid":
+	case "id":
 		return pr.ID, true
+	case "fileid":
+		return strconv.FormatInt(pr.Number(), 10), true
 	case "size":
 		return strconv.FormatInt(pr.Size, 10), !pr.Folder
 	case "checksums":
@@ -170,15 +195,26 @@ func (pr *propReader) ownCloudProperty(local string) (content string, has bool) 
 	case "data-fingerprint": // when it changes, clients keep the files that the server has lost
 		return pr.tx.Generation(), true
 	case "permissions":
+		if pr.loc.prefix != davPrefix && pr.mayShare() {
+			return pr.permissions() + "R", true
+		}
 		return pr.permissions(), true
 	}
 	return "", false
+}
+
+// mayShare reports whether an app should offer to share the resource.
+func (pr *propReader) mayShare() bool {
+	isFixed := pr.Builtin() || len(pr.loc.names) == 0 || pr.Parent == apitypes.DriveSharedWithMe
+	return !isFixed && (pr.Managed() || !pr.Folder) && pr.request.caller.May(authz.Share, authz.Drive)
 }
 
 // permissions are ownCloud's letters: G read, D delete, N rename, V move, W write, C make a file, K make a folder, S
 // shared.
 func (pr *propReader) permissions() string {
 	switch {
+	case !pr.request.caller.May(authz.Change, authz.Drive):
+		return "G"
 	case pr.Resource.ID == drivetree.Attachments:
 		return "GC"
 	case pr.Shared && pr.Writable:

@@ -18,7 +18,7 @@ const (
 
 	nameOverhead = 10 // bytes of markup that count towards maxNameBytes for each name
 
-	beginMultistatus = `<d:multistatus xmlns:d="DAV:" xmlns:oc="` + ownCloudSpace + `">`
+	beginMultistatus = `<d:multistatus xmlns:d="DAV:" xmlns:oc="` + ownCloudSpace + `" xmlns:nc="` + NextcloudSpace + `">`
 	endMultistatus   = "</d:multistatus>"
 )
 
@@ -91,6 +91,13 @@ func (r *request) propfind() error {
 	return nil
 }
 
+// describeUsersFolder handles PROPFIND of the parent of all users' URLs. It lists no children.
+func (r *request) describeUsersFolder() error {
+	r.loc = location{prefix: filesPrefix}
+	r.Header.Set("Depth", "0")
+	return r.propfind()
+}
+
 // newListing parses the request body, which selects the properties to list. An empty body means allprop.
 func (r *request) newListing() (*listing, error) {
 	body, err := r.readXML("propfind")
@@ -106,15 +113,12 @@ func (r *request) newListing() (*listing, error) {
 	// Properties are named in prop, or in the include element that can accompany allprop.
 	prop := body.davChild("prop")
 	nameList := cmp.Or(prop, body.davChild("include"))
-	size := 0
+	var names []xml.Name
 	for e := range nameList.children() {
-		size += len(e.name.Space) + len(e.name.Local) + nameOverhead
-		if size > maxNameBytes {
-			return nil, httpError(http.StatusRequestEntityTooLarge, "too many properties requested")
-		}
-		if !slices.Contains(l.names, e.name) {
-			l.names = append(l.names, e.name)
-		}
+		names = append(names, e.name)
+	}
+	if err := l.selectProperties(names); err != nil {
+		return nil, err
 	}
 
 	selectors := 0
@@ -127,6 +131,20 @@ func (r *request) newListing() (*listing, error) {
 		return nil, httpError(http.StatusBadRequest, "the request must have exactly one of allprop, propname and prop")
 	}
 	return l, nil
+}
+
+func (l *listing) selectProperties(names []xml.Name) error {
+	size := 0
+	for _, name := range names {
+		size += len(name.Space) + len(name.Local) + nameOverhead
+		if size > maxNameBytes {
+			return httpError(http.StatusRequestEntityTooLarge, "too many properties requested")
+		}
+		if !slices.Contains(l.names, name) {
+			l.names = append(l.names, name)
+		}
+	}
+	return nil
 }
 
 // nextPage builds the next page from a new snapshot. It fails if the path no longer leads to the same folder.

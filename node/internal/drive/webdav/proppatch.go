@@ -77,6 +77,9 @@ func (r *request) proppatch() error {
 
 		p = patch{dead: props.Dead, attributes: res.Attributes, isFolder: res.Folder}
 		href = res.loc.href(res.Folder)
+		if props.ChecksumsOf == res.CID {
+			p.checksums = strings.Fields(props.Checksums)
+		}
 		for _, i := range instructions {
 			p.status = p.apply(i)
 			if p.status != http.StatusOK {
@@ -85,6 +88,11 @@ func (r *request) proppatch() error {
 			}
 		}
 
+		if p.favourite != nil {
+			if err := tx.SetFavourite(res.ID, *p.favourite); err != nil || len(instructions) == 1 {
+				return err
+			}
+		}
 		props.Dead = p.dead
 		drivetree.PutProperties(tx, res.Resource, props)
 		if p.attributes == res.Attributes || res.Folder {
@@ -110,6 +118,8 @@ func (r *request) checkPatch(tx *folders.Tx, res resource, instructions []instru
 	holdsLock := slices.ContainsFunc(locks, func(l drivetree.Lock) bool { return l.Account == r.caller.Account })
 	onlyWindowsProps := !slices.ContainsFunc(instructions, func(i instruction) bool { return i.name.Space != windowsSpace })
 	switch {
+	case len(instructions) == 1 && instructions[0].name == favouriteProperty: // it belongs to the user, not the resource
+		return nil
 	case !res.Writable:
 		return errReadOnly
 	case holdsLock && onlyWindowsProps:
@@ -123,6 +133,8 @@ type patch struct {
 	dead       []drivetree.Property
 	attributes apitypes.Attributes
 	isFolder   bool
+	checksums  []string
+	favourite  *bool // set if an instruction changes it
 
 	status         int // result of the last instruction
 	failedProperty xml.Name
@@ -145,6 +157,10 @@ func (p *patch) apply(i instruction) (status int) {
 		if err == nil && isStorable(t) {
 			p.attributes.Modified = t.UTC()
 		}
+	case name == favouriteProperty:
+		p.favourite = new(!i.remove && (i.text() == "1" || i.text() == "true"))
+	case name == xml.Name{Space: ownCloudSpace, Local: "checksums"} && !i.remove && p.hasChecksums(i.element):
+	// rclone repeats the checksum when it sets a time.
 	case isProtected(name):
 		return http.StatusForbidden
 	default:
@@ -154,6 +170,17 @@ func (p *patch) apply(i instruction) (status int) {
 		return http.StatusConflict
 	}
 	return http.StatusOK
+}
+
+var favouriteProperty = xml.Name{Space: ownCloudSpace, Local: "favorite"}
+
+// hasChecksums reports whether a value of oc:checksums has only checksums that the file already has.
+func (p *patch) hasChecksums(value *element) bool {
+	sums := strings.Fields(value.text())
+	for child := range value.children() {
+		sums = append(sums, strings.Fields(child.text())...)
+	}
+	return len(sums) > 0 && !slices.ContainsFunc(sums, func(sum string) bool { return !slices.Contains(p.checksums, sum) })
 }
 
 // isProtected reports whether only the server may set a property.

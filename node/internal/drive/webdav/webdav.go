@@ -19,6 +19,10 @@ type Server struct {
 	Authenticate func(*http.Request) (authtypes.Caller, error)
 	IsOwnHost    func(host string) bool
 	Log          *slog.Logger
+
+	// Properties, if set, computes further properties in one transaction. Report, if set, handles REPORT.
+	Properties func(*folders.Tx, authtypes.Caller) PropertyFunc
+	Report     HandlerFunc
 }
 
 // A request is an authenticated WebDAV request.
@@ -45,7 +49,7 @@ const allowedMethods = "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROP
 
 // Mount adds the routes.
 func (s *Server) Mount(mux *http.ServeMux) {
-	drive := s.handler(methods{
+	driveMethods := methods{
 		http.MethodOptions: {handle: func(r *request) error { options(r.w, r.Request); return nil }},
 		http.MethodGet:     {authz.Get, (*request).get},
 		http.MethodHead:    {authz.Get, (*request).get},
@@ -58,14 +62,36 @@ func (s *Server) Mount(mux *http.ServeMux) {
 		"PROPPATCH":        {authz.Change, (*request).proppatch},
 		"LOCK":             {authz.Change, (*request).lock},
 		"UNLOCK":           {authz.Change, (*request).unlock},
-	})
+		http.MethodPatch:   {authz.Change, (*request).recalculateChecksums},
+	}
+	if s.Report != nil {
+		driveMethods["REPORT"] = method{authz.List, func(r *request) error { return s.Report(r.w, r.Request, r.caller) }}
+	}
+	drive := s.handler(driveMethods)
 
 	for _, prefix := range []string{davPrefix, legacyPrefix, filesPrefix + "/{user}"} {
 		mux.Handle(prefix, drive) // clients do not follow a redirect to the trailing slash
 		mux.Handle(prefix+"/", drive)
 	}
-	mux.HandleFunc("OPTIONS /{$}", options) // Windows probes this first, without credentials
-	s.mountOwnCloud(mux)
+
+	// ownCloud's phone apps check their login here, before they know the user's id.
+	users := s.handler(methods{"PROPFIND": {authz.List, (*request).describeUsersFolder}, http.MethodOptions: driveMethods[http.MethodOptions]})
+	mux.Handle(filesPrefix, users)
+	mux.Handle(filesPrefix+"/{$}", users)
+
+	mux.Handle(uploadsPrefix+"/{user}/", s.handler(methods{
+		"MKCOL":           {authz.Change, (*request).beginChunks},
+		"PROPFIND":        {authz.Change, (*request).listChunks},
+		http.MethodPut:    {authz.Change, (*request).putChunk},
+		"MOVE":            {authz.Change, (*request).joinChunks},
+		http.MethodDelete: {authz.Change, (*request).dropChunks},
+	}))
+
+	// Windows probes this first, without credentials.
+	mux.HandleFunc("OPTIONS /{$}", func(w http.ResponseWriter, r *http.Request) {
+		options(w, r)
+		w.Header().Set("Allow", "OPTIONS, GET, HEAD")
+	})
 }
 
 func options(w http.ResponseWriter, _ *http.Request) {

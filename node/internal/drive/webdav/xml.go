@@ -278,6 +278,8 @@ func tag(name xml.Name, content string) string {
 		open, end = "d:"+name.Local, "d:"+name.Local
 	case xmlSpace:
 		open, end = "xml:"+name.Local, "xml:"+name.Local
+	case NextcloudSpace:
+		open, end = "nc:"+name.Local, "nc:"+name.Local
 	case ownCloudSpace:
 		open, end = "oc:"+name.Local, "oc:"+name.Local
 	}

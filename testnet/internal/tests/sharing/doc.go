@@ -1,2 +1,2 @@
-// Package sharing tests link passwords, link editing, file requests, previews, the sharing policy and branding.
+// Package sharing tests links, file requests, shared files, the sharing policy, and the requests of the phone apps.
 package sharing

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +32,10 @@ func (u *user) setMembers(file string, pairs ...string) response {
 func (u *user) dav(method, path, body string, headers ...string) response {
 	target := u.app((&url.URL{Path: "/dav/" + path}).String())
 	return u.visitor().send(method, target, body, append(headers, "Authorization", "Bearer "+u.drive.Token)...)
+}
+
+func (u *user) tus(method, path, body string, headers ...string) response {
+	return u.visitor().send(method, u.app(path), body, append(headers, "Tus-Resumable", "1.0.0", "Authorization", "Bearer "+u.drive.Token)...)
 }
 
 func (u *user) tryStep(step api.DriveStep) response {
@@ -167,15 +170,12 @@ func TestFileMemberLosesARunningUpload(t *testing.T) {
 	bob := s.addUser("bob@example.org")
 	file := s.ann.put("plan.txt", "first")
 	s.ann.setMembers(file, bob.Address, "write").want(http.StatusOK)
-	tus := func(method, link, body string, headers ...string) response {
-		return s.visitor().send(method, link, body, append(headers, "Tus-Resumable", "1.0.0", "Authorization", "Bearer "+bob.drive.Token)...)
-	}
 	begin := func() string {
-		created := tus(http.MethodPost, s.app("/api/v1/uploads?in=shared&path=plan.txt"), "", "Upload-Length", "3", "If-Match", "*")
-		return s.app("/api/v1/uploads/" + filepath.Base(created.want(http.StatusCreated).header.Get("Location")))
+		created := bob.tus(http.MethodPost, "/api/v1/uploads?in=shared&path=plan.txt", "", "Upload-Length", "3", "If-Match", "*")
+		return created.want(http.StatusCreated).header.Get("Location")
 	}
 	finish := func(upload, content string) response {
-		return tus(http.MethodPatch, upload, content, "Upload-Offset", "0", "Content-Type", "application/offset+octet-stream")
+		return bob.tus(http.MethodPatch, upload, content, "Upload-Offset", "0", "Content-Type", "application/offset+octet-stream")
 	}
 	finish(begin(), "one").want(http.StatusNoContent)
 	upload := begin()
