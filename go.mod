@@ -15,6 +15,7 @@ require (
 	github.com/fxamacker/cbor/v2 v2.9.4 // records, tokens, manifests
 	github.com/go-jose/go-jose/v4 v4.1.4 // the signing keys of ID tokens
 	github.com/go-webauthn/webauthn v0.18.2 // passkeys
+	github.com/godbus/dbus/v5 v5.2.2 // desktop notifications
 	github.com/google/go-cmp v0.7.0 // tests
 	github.com/hanwen/go-fuse/v2 v2.12.1 // the mount; tests use its posixtest package
 	github.com/hashicorp/golang-lru/v2 v2.0.7 // the caches of partners' blocks and scan verdicts
@@ -59,7 +60,6 @@ require (
 	github.com/go-viper/mapstructure/v2 v2.5.0 // indirect
 	github.com/go-webauthn/x v0.3.1 // indirect
 	github.com/goccy/go-json v0.10.3 // indirect
-	github.com/godbus/dbus/v5 v5.2.2 // indirect
 	github.com/golang-jwt/jwt/v5 v5.3.1 // indirect
 	github.com/google/go-tpm v0.9.8 // indirect
 	github.com/ipfs/bbloom v0.1.0 // indirect

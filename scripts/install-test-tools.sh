@@ -101,7 +101,7 @@ fetch_unstable() {
 	{
 		debootstrap --variant=minbase sid result &&
 			DEBIAN_FRONTEND=noninteractive chroot result apt-get install -y -q --no-install-recommends \
-				nextcloud-desktop-cmd owncloud-client-cmd owncloud-client rclone litmus # owncloudcmd needs a plugin of the full client
+				nextcloud-desktop-cmd owncloud-client-cmd owncloud-client rclone litmus wine wine64 # owncloudcmd needs a plugin of the full client
 	} >log 2>&1 || { tail log; false; }
 }
 fetch_axe() {

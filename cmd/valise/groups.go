@@ -18,7 +18,10 @@ var overviewGroups = []cli.Group{
 var groups = []cli.Group{
 	{
 		Name: "device", Title: "Log in, sync and mount",
-		Commands: []string{"login", "logout", "whoami", "sync", "unsync", "mount", "unmount", "status", "version"},
+		Commands: []string{
+			"login", "logout", "whoami", "sync", "unsync", "pause", "resume", "bandwidth", "exclude", "include",
+			"mount", "keep-offline", "unmount", "status", "version",
+		},
 	},
 	{
 		Name: "drive", Title: "Work with the files in your drive",

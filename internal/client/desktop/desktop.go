@@ -7,15 +7,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"html"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 )
@@ -154,20 +151,4 @@ func RemoveService(ctx context.Context, dir string) error {
 		return err
 	}
 	return os.Remove(name)
-}
-
-// Notifier returns a function that shows a desktop notification, if there is a desktop. It drops notifications that
-// follow within two seconds.
-func Notifier(ctx context.Context) func(text string) {
-	var last atomic.Int64
-	return func(text string) {
-		if os.Getenv("DBUS_SESSION_BUS_ADDRESS") == "" || time.Now().Unix()-last.Load() < 2 {
-			return
-		}
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		// Errors are ignored, because "valise status" shows the message too.
-		_ = exec.CommandContext(ctx, "notify-send", "--", "Valise", html.EscapeString(text)).Run()
-		last.Store(time.Now().Unix())
-	}
 }

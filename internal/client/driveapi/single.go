@@ -1,6 +1,7 @@
 package driveapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,12 +31,14 @@ type File struct {
 	Replaces string // the expected content hash (CID) of the file to replace
 
 	Copy delta.Source // if set, the server copies this version, and the file is not read
+
+	Progress io.Writer // if set, it receives the uploaded bytes
 }
 
 // Put uploads the chunks of f that the drive lacks. It retries only while it makes progress. A later call resumes a
 // large upload.
 func (c *Client) Put(ctx context.Context, f File) (e apitypes.DriveEntry, err error) {
-	copier := &Copier{Client: c, Progress: io.Discard}
+	copier := &Copier{Client: c, Progress: cmp.Or(f.Progress, io.Discard)}
 	// A Copier that considers the server unreachable does not wait and retry. The caller has its own backoff.
 	copier.unreachable.Store(true)
 	file := &stableFile{f.File, f.Stamp}

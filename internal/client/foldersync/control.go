@@ -35,6 +35,8 @@ type controlServer struct {
 
 	mu    sync.Mutex
 	queue []func(*engine)
+
+	reload atomic.Pointer[func()] // stops the engine, so that the next one reads the settings again
 }
 
 // openControl starts the control server, and writes its URL to the control file.
@@ -84,6 +86,10 @@ func (c *controlServer) close() {
 
 // serve passes a request to the engine, and waits a limited time for its reply.
 func (c *controlServer) serve(q request) reply {
+	if reload := c.reload.Load(); q.Reload && reload != nil {
+		(*reload)()
+		return reply{}
+	}
 	if reason := c.downReason.Load(); reason != nil {
 		return reply{Status: Status{Problem: *reason}}
 	}

@@ -54,7 +54,8 @@ type engine struct {
 	reported        map[itemID]string    // the last notification about each item
 	toSweep         map[string]time.Time // replaced or deleted files that are kept briefly, by name
 	toEvict         []string             // on a mount, the files whose local content should be dropped
-	requests        []func(*engine)      // control requests to serve in this round
+	kept            offlineFiles
+	requests        []func(*engine) // control requests to serve in this round
 
 	wakeup         chan struct{}
 	longPolling    atomic.Bool // a long poll is in flight
@@ -239,6 +240,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	if e.isOnline() {
 		more = e.plan(ctx)
 		e.evictSome(ctx)
+		e.fetchOfflineFiles(ctx)
 		if e.Virtual != nil && !more && len(e.inFlight) == 0 {
 			e.Virtual.Idle()
 		}

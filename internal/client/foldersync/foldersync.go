@@ -44,7 +44,8 @@ type folder struct {
 	retired  *localfs.Dir   // holds files that were recently replaced or deleted
 	traits   localfs.Traits // what the file system supports
 	control  *controlServer
-	problem  string // the reported reason why syncing is paused, if it is
+	settings Settings // as they were when the engine started
+	problem  string   // the reported reason why syncing is paused, if it is
 }
 
 // Run syncs the folder until ctx is done, the folder disappears, or its state turns out to be damaged.
@@ -80,6 +81,9 @@ func Run(ctx context.Context, c Config) (err error) {
 	f.recoverPartialDownloads()
 	if c.Virtual != nil {
 		c.Virtual.control.Store(f.control)
+		if s, _ := readSettings(c.Dir); len(s.KeepOffline) > 0 { // until the engine knows the paths, any file may be among them
+			c.Virtual.offlinePaths.Store(&[]string{"."})
+		}
 	}
 
 	f.Started(f.marker)
@@ -122,8 +126,9 @@ func (f *folder) closeDirs() {
 // superviseEngine runs the engine. After a recoverable error, it starts a new one from the saved state.
 func (f *folder) superviseEngine(ctx context.Context, db *bbolt.DB) error {
 	for ctx.Err() == nil {
-		err := f.runEngine(ctx, db)
+		err := f.runWithSettings(ctx, func(ctx context.Context) error { return f.runEngine(ctx, db) })
 		switch {
+		case err == nil:
 		case errors.Is(err, errGone):
 			return err
 		case errors.Is(err, errDamaged):
@@ -178,7 +183,7 @@ func (f *folder) runEngine(ctx context.Context, db *bbolt.DB) error {
 	client := *base
 	client.Account = f.marker.Account
 	client.Fresh = true
-	client.HTTP = driveapi.WithStallTimeout(base.HTTP, stallTimeout)
+	client.HTTP = driveapi.WithBandwidth(driveapi.WithStallTimeout(base.HTTP, stallTimeout), f.settings.UploadLimit, f.settings.DownloadLimit)
 
 	s, err := openState(db, file.Identity)
 	if err != nil {
@@ -231,11 +236,12 @@ func (f *folder) scaled(d time.Duration) time.Duration { return d / time.Duratio
 func (f *folder) reportf(format string, args ...any) { f.Notify(fmt.Sprintf(format, args...)) }
 
 // reportPaused notifies the user once when syncing pauses because of err, and once when it resumes (err is nil).
+// An expired login is reported even during another pause, because the user has to act.
 func (f *folder) reportPaused(err error) {
 	if err == nil && f.problem != "" {
 		f.problem = ""
 		f.Notify("Syncing has resumed.")
-	} else if err != nil && f.problem == "" {
+	} else if err != nil && (f.problem == "" || errors.Is(err, driveapi.ErrLoggedOut) && f.problem != errorWithHint(err)) {
 		f.problem = errorWithHint(err)
 		f.reportf("Syncing is paused: %s.", f.problem)
 	}

@@ -209,11 +209,15 @@ func checkNoCredentials(dir string) error {
 
 // writeJSON overwrites a file in place, which works even on a full disk.
 func writeJSON(name string, v any) error {
+	text, _ := json.Marshal(v) // cannot fail for the types that are stored
+	return writeSynced(name, text)
+}
+
+func writeSynced(name string, text []byte) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	text, _ := json.Marshal(v) // cannot fail for strings and booleans
 	_, writeErr := f.Write(text)
 	truncateErr := f.Truncate(int64(len(text)))
 	syncErr := f.Sync()

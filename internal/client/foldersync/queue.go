@@ -84,6 +84,8 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		step:          step,
 		item:          item,
 		started:       time.Now(),
+		queue:         q,
+		skipContent:   e.createsPlaceholder(step, item),
 		dir:           e.path(local, parent),
 		dirID:         e.Get(parent).Disk.Identity,
 		parentDriveID: e.Get(step.To.Parent).Drive.ID,
@@ -111,7 +113,7 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 // finishTransfer records the result of a transfer in the trees, which may have changed since it started.
 func (e *engine) finishTransfer(t *transfer) {
 	item := e.Get(t.item.ID)
-	e.queueOf(t.step, t.item).free++
+	t.queue.free++
 	delete(e.inFlight, item.ID)
 	e.pendingCreates[t.step.To]--
 	if e.pendingCreates[t.step.To] <= 0 {
@@ -221,7 +223,7 @@ func (e *engine) removePartialDownloads() {
 	names, _ := e.incoming.Names()
 	for _, name := range names {
 		id, _ := strconv.ParseUint(name, 10, 64)
-		if item := e.Get(itemID(id)); item.Settled() || !item.Has(remote) {
+		if item := e.Get(itemID(id)); item.Settled() && !e.lacksOfflineContent(item) || !item.Has(remote) {
 			_ = e.incoming.Remove(name) // retried on the next call
 		}
 	}

@@ -2,11 +2,15 @@ package foldersync
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 )
 
@@ -15,10 +19,7 @@ var errRulesChanged = errors.New(ignore.FileName + " has changed")
 // readRules returns the content of the ignore file. If the file is missing, as after "git stash", the previous rules
 // stay in force, because an upload cannot be taken back.
 func (e *engine) readRules() ([]byte, error) {
-	text, err := os.ReadFile(filepath.Join(e.Dir, ignore.FileName))
-	if errors.Is(err, fs.ErrNotExist) {
-		text, err = os.ReadFile(filepath.Join(e.Dir, ignore.NotepadName))
-	}
+	text, _, err := readIgnoreFile(e.Dir)
 	missing := errors.Is(err, fs.ErrNotExist)
 	e.rulesMissing = missing && len(e.Rules) > 0
 	if missing {
@@ -37,4 +38,45 @@ func (e *engine) checkRules() error {
 		return errRulesChanged
 	}
 	return nil
+}
+
+// readIgnoreFile also returns the path at which the file is, or should be created.
+func readIgnoreFile(dir string) (text []byte, path string, err error) {
+	for _, name := range []string{ignore.FileName, ignore.NotepadName} {
+		text, err = os.ReadFile(filepath.Join(dir, name))
+		if !errors.Is(err, fs.ErrNotExist) {
+			return text, filepath.Join(dir, name), err
+		}
+	}
+	return nil, filepath.Join(dir, ignore.FileName), err
+}
+
+// SetExcluded edits the ignore file of the synced folder that contains a path.
+func SetExcluded(ctx context.Context, path string, excluded bool) error {
+	dir := FindRoot(path)
+	relPath, err := filepath.Rel(dir, RealPath(path))
+	if err != nil || relPath == "." || !IsSynced(dir) {
+		return fmt.Errorf("%s is not inside a synced folder", path)
+	}
+	// Otherwise a path could be excluded, deleted and included before the engine knows, and would be deleted in the drive.
+	status := StatusOf(ctx, dir)
+	if !excluded && status.Problem != "" {
+		return fmt.Errorf("a path can be included only while its folder is syncing: %s", status.Problem)
+	}
+
+	text, name, err := readIgnoreFile(dir)
+	hasLostRules := slices.ContainsFunc(status.LeftOut, func(n Note) bool { return n.Path == ignore.FileName })
+	if err != nil && (hasLostRules || !errors.Is(err, fs.ErrNotExist)) {
+		return errhint.Add(err, "its rules still apply: restore the file first, or create an empty one")
+	}
+	text, err = ignore.Set(text, filepath.ToSlash(relPath), excluded)
+	if err != nil {
+		return err
+	}
+	// The engine must never read an incomplete file, because it would upload ignored files.
+	temporary := filepath.Join(dir, metaDirName, "ignore.new")
+	if err := writeSynced(temporary, text); err != nil {
+		return err
+	}
+	return os.Rename(temporary, name)
 }

@@ -38,6 +38,10 @@ type Status struct {
 	Ignored   []Note   `json:"ignored,omitempty"`  // some local entries whose names are ignored
 	Hidden    []Note   `json:"hidden,omitempty"`   // some entries of the drive whose names are ignored
 	Polling   string   `json:"polling,omitempty"`  // why some folders are polled instead of watched
+
+	Upload   Progress `json:"upload,omitzero"`
+	Download Progress `json:"download,omitzero"`
+	Offline  []string `json:"offline,omitempty"` // on a mount: the paths that are kept offline
 }
 
 // HasLocalOnly reports whether the folder has entries that are never uploaded. Same does not cover those.
@@ -57,6 +61,7 @@ type request struct {
 	Dir             string
 	Delete, Restore bool
 	Locate          string
+	Reload          bool // the settings have changed
 }
 
 type reply struct {
@@ -153,7 +158,7 @@ func (e *engine) isInSync() bool {
 	// Unmatched means that a new state has not paired the two sides yet. Count holds the numbers of drive folders that
 	// must still be listed (unlisted) and of items that are not in sync (unsettled).
 	observing := e.Unmatched || len(e.scanner.pendingScans) > 0 || e.Count[unlisted] > 0
-	working := e.Count[unsettled] > 0 || len(e.inFlight) > 0
+	working := e.Count[unsettled] > 0 || len(e.inFlight) > 0 || !e.hasAllOfflineFiles()
 	if !e.isOnline() || observing || working {
 		return false
 	}
@@ -173,7 +178,9 @@ func (e *engine) status() Status {
 		Problem: e.offline.reason,
 		Items:   e.Count[localNames] - e.Count[skipped],
 		Pending: e.Count[unsettled],
+		Offline: e.offlinePaths(),
 	}
+	s.Upload, s.Download = e.progress()
 
 	if e.needsConfirmation() {
 		s.Deletions = e.Count[missingFiles]
@@ -241,12 +248,24 @@ func (s Status) String() string {
 			errhint.Plural(s.Items, "file or folder", "files and folders"))
 	case s.Problem != "":
 		fmt.Fprintf(&b, "%s may differ from %s: %s.\n", s.Dir, s.Drive, s.Problem)
+	case s.Pending == 0 && len(s.Offline) > 0:
+		fmt.Fprintf(&b, "%s may not have all of its offline files yet.\n", s.Dir)
 	default:
 		fmt.Fprintf(&b, "%s differs from %s in %s.\n", s.Dir, s.Drive,
 			errhint.Plural(s.Pending, "file or folder", "files and folders"))
 	}
 	if s.Deletions > 0 {
 		fmt.Fprintln(&b, deletionPrompt(s.Dir, s.Deletions))
+	}
+
+	if s.Upload.Total > 0 {
+		fmt.Fprintf(&b, "Uploading: %s\n", s.Upload)
+	}
+	if s.Download.Total > 0 {
+		fmt.Fprintf(&b, "Downloading: %s\n", s.Download)
+	}
+	for _, path := range s.Offline {
+		fmt.Fprintf(&b, "  %q is kept offline\n", path)
 	}
 
 	const maxShown = 10

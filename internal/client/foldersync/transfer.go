@@ -39,6 +39,9 @@ type transfer struct {
 	parentDriveID string           // the destination folder of a new file
 	started       time.Time
 	cancel        context.CancelFunc
+	queue         *queue
+	skipContent   bool // a download writes only a placeholder
+	transferred   byteCounter
 
 	placeholder         *placeholder.Version // set if the local file is a placeholder
 	placeholderOutdated bool                 // the placeholder could not be redirected to the uploaded version
@@ -178,7 +181,7 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 		defer syncing.Wait()
 	}
 
-	file := driveapi.File{File: f, Stamp: item.Disk.Stamp, In: t.parentDriveID, Name: t.step.To.Name}
+	file := driveapi.File{File: f, Stamp: item.Disk.Stamp, In: t.parentDriveID, Name: t.step.To.Name, Progress: &t.transferred}
 	file.Modified = time.Unix(0, item.Disk.Modified)
 	file.Executable = item.On[local].Executable
 	if !t.traits.KeepsModes && item.Drive.Executable { // this file system cannot store the bit
@@ -216,7 +219,7 @@ func (t *transfer) fetchRemote(ctx context.Context, dst io.Writer, similar []*os
 			Version: d.Version,
 			CID:     d.CID,
 			Size:    t.item.On[remote].Size,
-		}, w, similar...)
+		}, io.MultiWriter(w, &t.transferred), similar...)
 	})
 }
 
@@ -236,7 +239,7 @@ func (t *transfer) download(ctx context.Context, replaced []*os.File) error {
 	}
 
 	return t.writePartial(replaced, t.mode(replaced), t.item.Drive.Modified, func(out *sparseWriter) error {
-		if !t.createsPlaceholder(t.step, t.item) {
+		if !t.skipContent {
 			return t.fetchRemote(ctx, out, similar)
 		}
 		v := remoteVersion(t.item)

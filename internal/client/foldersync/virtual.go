@@ -33,8 +33,9 @@ type Virtual struct {
 	// Transfers call it concurrently.
 	CopyCached func(to io.Writer, v placeholder.Version) (bool, error)
 
-	rules   atomic.Pointer[ignore.Rules]
-	control atomic.Pointer[controlServer]
+	rules        atomic.Pointer[ignore.Rules]
+	control      atomic.Pointer[controlServer]
+	offlinePaths atomic.Pointer[[]string]
 }
 
 // MetaDirName is the directory in which other commands look for the ControlFiles.
@@ -76,7 +77,7 @@ func (e *engine) evictSome(ctx context.Context) {
 	for len(e.toEvict) > 0 && e.smallQueue.free > maxSmallQueued/2 {
 		item := e.localByPath(e.toEvict[0])
 		e.toEvict = e.toEvict[1:]
-		if item.Has(local) && !item.Folder && item.Settled() && e.inFlight[item.ID] == nil {
+		if item.Has(local) && !item.Folder && item.Settled() && e.inFlight[item.ID] == nil && !e.keepsOffline(item) {
 			// On a mount, downloading a file again writes a placeholder.
 			e.startTransfer(ctx, reconcile.Step{Kind: reconcile.Update, Item: item.ID, Side: local})
 		}
@@ -102,9 +103,9 @@ func remoteVersion(item syncItem) placeholder.Version {
 }
 
 // createsPlaceholder reports whether a step writes a placeholder instead of downloading content.
-func (f *folder) createsPlaceholder(step reconcile.Step, item syncItem) bool {
+func (e *engine) createsPlaceholder(step reconcile.Step, item syncItem) bool {
 	isDownload := step.Kind >= reconcile.Create && step.Side == local // the earlier kinds only read
-	return f.Virtual != nil && isDownload && item.On[remote].Size > 0
+	return e.Virtual != nil && isDownload && item.On[remote].Size > 0 && !e.keepsOffline(item)
 }
 
 var errContentLost = errors.New("the drive no longer has its content, and the cache does not have all of it: " +

@@ -5,10 +5,10 @@
 // clock tick old, so that any later write changes the stamp. Folders are opened by path and then checked by identity;
 // all other operations use a name in an open folder. Times outside the years 1678 to 2261 are clamped.
 //
-// Only Linux is tested. The platforms differ as follows:
+// macOS is untested, and Windows is tested only under Wine. The platforms differ as follows:
 //
 //	                       Linux                 macOS                 Windows
-//	change events          inotify               none (poll)           none (poll)
+//	change events          inotify               none (poll)           ReadDirectoryChangesW
 //	old name of a rename   inotify cookies       unknown               unknown
 //	detecting a writer     brief read lease      mtime within 2 s      share modes
 //	replacing a file       atomic exchange       two renames           two renames

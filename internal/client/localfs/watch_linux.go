@@ -215,12 +215,7 @@ func (w *Watcher) noteRename(e Event, mask, cookie uint32) {
 	w.renames[e] = unique
 }
 
-func (w *Watcher) wake() {
-	select {
-	case w.Ready <- struct{}{}:
-	default:
-	}
-}
+func (w *Watcher) wake() { wake(w.Ready) }
 
 // Close removes all watches.
 func (w *Watcher) Close() {

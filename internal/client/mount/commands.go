@@ -20,6 +20,14 @@ import (
 
 func backingDir(store string) string { return filepath.Join(store, "files") }
 
+// SyncedDir returns the backing folder of a mount point, and any other path unchanged.
+func SyncedDir(dir string) string {
+	if store := desktop.StoreOf(dir); store != "" {
+		return backingDir(store)
+	}
+	return dir
+}
+
 // Mount calls Run, registers the mount point, and prints messages for the user.
 func Mount(ctx context.Context, c Config, out io.Writer) error {
 	for _, dir := range desktop.Folders() {

@@ -134,7 +134,7 @@ func (fsys *fileSystem) evictableEntries(ctx context.Context, dir string, pieces
 			return
 		}
 		exceedsOneBlock := size > int64(stat.Blksize)
-		if !pieces && !fsys.isEvictable(dirFD, filepath.Base(relPath), exceedsOneBlock) {
+		if !pieces && (fsys.virtual.KeepsOffline(relPath) || !fsys.isEvictable(dirFD, filepath.Base(relPath), exceedsOneBlock)) {
 			return
 		}
 		entries = append(entries, cacheEntry{

@@ -57,7 +57,7 @@ valise sharing policy --require either --public-links group:Marketing`,
 		}
 		fmt.Fprintf(c.Stdout, "Required protection: %s\n", protection)
 		fmt.Fprintf(c.Stdout, "Public links:        %s\n", s.PublicLinks)
-		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", yesOrNo(s.SuggestColleagues))
+		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", cli.YesOrNo(s.SuggestColleagues))
 		return nil
 	},
 }
@@ -93,7 +93,7 @@ valise branding --logo ""`,
 			return c.PrintResult(s, err)
 		}
 		fmt.Fprintf(c.Stdout, "Display name:  %s\nAccent colour: %s\nCustom logo:   %s\n",
-			cmp.Or(s.DisplayName, "default"), cmp.Or(s.AccentColour, "default"), yesOrNo(s.HasLogo))
+			cmp.Or(s.DisplayName, "default"), cmp.Or(s.AccentColour, "default"), cli.YesOrNo(s.HasLogo))
 		return nil
 	},
 }
@@ -142,11 +142,4 @@ func formatDays(days int) string {
 		return "never"
 	}
 	return output.Plural(days, "day")
-}
-
-func yesOrNo(b bool) string {
-	if b {
-		return "yes"
-	}
-	return "no"
 }

@@ -73,3 +73,11 @@ func FormatUsage(stored, quota int64) string {
 
 // AfterRetention is when a shared folder without members is deleted. "valise cluster retention" can extend the period.
 const AfterRetention = "after the retention period (30 days by default)"
+
+// YesOrNo formats a boolean for people.
+func YesOrNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}

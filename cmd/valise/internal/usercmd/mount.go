@@ -13,6 +13,8 @@ import (
 type mountOptions struct {
 	cache units.Size
 	store string
+
+	removeOffline bool
 }
 
 var mountCommand = command{

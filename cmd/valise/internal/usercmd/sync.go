@@ -17,7 +17,10 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-type syncOptions struct{ service, resume, delete, restore bool }
+type syncOptions struct {
+	service, resume, delete, restore bool
+	uploadLimit, downloadLimit       *int64
+}
 
 var syncCommand = command{
 	Name: "sync", Alias: "bind", Args: "DIR [PATH]", Short: "keep a local folder in sync with your drive",

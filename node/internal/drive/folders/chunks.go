@@ -2,12 +2,10 @@ package folders
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -202,7 +200,7 @@ func (f *Folders) ChunksOf(
 			return err
 		}
 		if drivetree.RightOf(tx, caller.Account, owner) == noRight {
-			return errhint.As(errors.New("chunk keys are available only with access to the whole drive"), apitypes.ErrForbidden)
+			return nil // the keys belong to the whole drive, so the member of a single file gets an empty list
 		}
 		v, err = drive.VersionByNumber(tx, authz.FileID(id), number)
 		if err != nil {
@@ -211,7 +209,8 @@ func (f *Folders) ChunksOf(
 		result.Keys, err = f.chunkKeys(owner)
 		return err
 	})
-	if err != nil {
+	result.Chunks = []apitypes.Chunk{}
+	if err != nil || !v.Root.Defined() {
 		return result, apiError(err)
 	}
 
@@ -222,7 +221,6 @@ func (f *Folders) ChunksOf(
 	defer file.Close()
 
 	result.CID = v.Root.String()
-	result.Chunks = []apitypes.Chunk{}
 	for c, err := range file.Chunks() {
 		if err != nil || len(result.Chunks) == apitypes.MaxListedChunks {
 			return result, apiError(err)

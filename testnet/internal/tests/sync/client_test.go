@@ -19,6 +19,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/internal/client/desktop"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/mount"
@@ -67,6 +68,9 @@ func runClientProcess(dir, serverURL, token, mountStore string) {
 		Client:  func() (*driveapi.Client, error) { return client, nil },
 	}
 
+	if os.Getenv("VALISE_TEST_DESKTOP") != "" {
+		config.Notify = desktop.Notifier(ctx)
+	}
 	if mountStore == "" {
 		fmt.Println("ended:", foldersync.Run(ctx, config))
 		return

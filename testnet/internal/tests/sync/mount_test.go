@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/mount"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
@@ -445,4 +446,32 @@ func TestMountCommands(t *testing.T) {
 func TestMountConvergesUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	runRandomWorkload(t, newMountClient)
+}
+
+// The folder is larger than the cache, and gets files by upload and by a move.
+func TestMountKeepsAFolderOffline(t *testing.T) {
+	c := startOneClient(t, newMountClient)
+	c.mkdir("Trip")
+	c.put("Trip/map", strings.Repeat("x", 70<<20))
+	c.put("Trip/plan", "old")
+	c.put("ticket", "ticket")
+	c.put("other", "other")
+	c.waitInSync()
+
+	c.configure(foldersync.Settings{KeepOffline: []string{c.entry("Trip").ID}})
+	c.waitInSync()
+	c.move("Trip", "Journey")
+	c.put("Journey/plan", "new")
+	c.move("ticket", "Journey/ticket")
+	c.waitInSync()
+	c.restart() // runs the eviction
+	c.waitInSync()
+	c.waitForMessage(`"Work/Journey" is kept offline`)
+
+	c.Disconnect()
+	if got := c.sh("cd Journey; cat plan ticket; tr -cd x <map | wc -c; ! cat ../other 2>/dev/null"); got != "new\nticket\n73400320" {
+		t.Errorf("read %q while offline", got)
+	}
+	c.Restore()
+	c.expectVersion("Journey/map", 1)
 }

@@ -1,0 +1,96 @@
+package foldersync
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+)
+
+const settingsName = "settings"
+
+// Settings are the user's choices for one synced folder or mount. They are stored as JSON in its metadata directory, so
+// they can be changed while it is not being synced. A change restarts the engine.
+type Settings struct {
+	Paused        bool     `json:"paused,omitempty"`
+	UploadLimit   int64    `json:"upload_limit,omitempty"`   // bytes per second; 0: none
+	DownloadLimit int64    `json:"download_limit,omitempty"` // likewise
+	KeepOffline   []string `json:"keep_offline,omitempty"`   // on a mount: drive IDs of files and folders
+}
+
+const pausedProblem = `syncing is paused until you run "valise resume"`
+
+func readSettings(dir string) (s Settings, err error) {
+	name := filepath.Join(dir, metaDirName, settingsName)
+	data, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &s)
+	}
+	if err != nil {
+		return s, errhint.Add(fmt.Errorf("read %s: %w", name, err), "delete that file to return to the default settings")
+	}
+	return s, nil
+}
+
+// ChangeSettings edits the settings of a synced folder, or of a mount's backing folder. If the folder is being synced,
+// transfers with the old settings have stopped when it returns.
+func ChangeSettings(ctx context.Context, dir string, change func(*Settings)) (Settings, error) {
+	if _, err := readMarker(dir); err != nil {
+		return Settings{}, err
+	}
+	s, err := readSettings(dir)
+	if err != nil {
+		return s, err
+	}
+	before := fmt.Sprint(s)
+	change(&s)
+	if fmt.Sprint(s) == before {
+		return s, nil
+	}
+
+	name := filepath.Join(dir, metaDirName, settingsName)
+	if err := writeJSON(name+".new", s); err != nil {
+		return s, err
+	}
+	if err := os.Rename(name+".new", name); err != nil {
+		return s, err
+	}
+	sendRequest(ctx, request{Dir: dir, Reload: true})
+	return s, nil
+}
+
+// runWithSettings runs one engine, or waits while syncing is paused. It returns nil when the settings change.
+func (f *folder) runWithSettings(ctx context.Context, runEngine func(context.Context) error) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	defer close(stopped)
+	defer cancel()
+	f.control.reload.Store(new(func() {
+		cancel()
+		<-stopped
+	}))
+
+	f.settings, err = readSettings(f.Dir)
+	if err != nil {
+		return err
+	}
+	if f.settings.Paused {
+		f.reportf("Note: %s.", pausedProblem)
+		f.control.downReason.Store(new(pausedProblem))
+		defer f.control.downReason.Store(nil)
+		<-ctx.Done()
+		return nil
+	}
+	if err := runEngine(ctx); ctx.Err() == nil || errors.Is(err, errDamaged) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+# Syncs the folder w with the Windows client under Wine, and the folder l with the Linux client.
+export WINEDEBUG=-all WINEDLLOVERRIDES=mscoree,mshtml=
+windows() { wine valise.exe "$@" </dev/null; }
+eventually() {
+	for _ in $(seq 300); do
+		if "$@" >/dev/null 2>&1; then return; fi
+		sleep 0.2
+	done
+	windows status
+	"$@"
+}
+same() { diff -r -x .valise "$@" w l; }
+status_has() { windows status | grep "$1"; }
+
+windows login --no-browser "$SITE"
+./valise login --no-browser "$SITE"
+
+echo '# Copying'
+mkdir -p up/sub
+echo 1 >up/sub/é.txt
+head -c 20M /dev/urandom >up/large
+windows cp -r up drive:
+windows cp -r drive:up '.\down'
+diff -r up down
+
+echo '# Changes on both sides, without polling'
+mkdir w l
+windows sync w up &
+./valise sync l up &
+eventually cmp up/large w/large
+eventually same
+echo 22 >w/sub/é.txt
+eventually grep 22 l/sub/é.txt
+echo 333 >l/sub/é.txt
+eventually grep 333 w/sub/é.txt
+mv w/sub w/moved
+eventually grep 333 l/moved/é.txt
+rm l/large
+eventually same
+eventually status_has 'is in sync'
+test -z "$(status_has 'not watched')"
+
+echo '# A path of over 260 characters'
+long=$(printf '%0100d/%0100d/%0100d' 1 2 3)
+mkdir -p l/$long
+echo 1 >l/$long/file
+eventually same
+echo 22 >l/$long/file
+eventually grep 22 w/$long/file
+
+echo '# Names that differ only in case'
+echo first >l/plan.txt
+eventually same
+mv l/plan.txt l/Plan.txt
+eventually same
+echo second >l/PLAN.txt
+eventually sh -c './valise status | grep PLAN.txt'
+mv l/PLAN.txt l/other.txt
+eventually same
+grep first w/Plan.txt
+
+echo '# A file that another program has open is uploaded when it is closed'
+mkfifo input
+wine cmd /c 'findstr held >w\held.txt' <input &
+exec 3>input
+eventually status_has 'held.txt.*writing'
+test ! -e l/held.txt
+echo held >&3
+exec 3>&-
+eventually grep held l/held.txt
+
+echo '# Such a file is replaced only after it is closed'
+wine cmd /c '(echo x >opened & findstr nothing) >>w\held.txt' <input &
+exec 3>input
+eventually test -e opened
+echo replaced >l/held.txt
+eventually status_has held.txt
+grep held w/held.txt
+exec 3>&-
+eventually grep replaced w/held.txt
+
+echo '# Reserved names are reported, and not deleted'
+for name in CON nul 'a:b' 'what?' 'dot.'; do echo 1 >"l/$name"; done
+mkdir l/AUX
+eventually status_has 'in 6 files'
+eventually status_has 'CON.*not allowed on Windows'
+same -x CON -x nul -x a:b -x 'what?' -x dot. -x AUX
+for name in CON nul 'a:b' 'what?' 'dot.' AUX; do mv "l/$name" "l/x$(echo "$name" | tr -d ':?.')"; done
+eventually same
