@@ -3,13 +3,14 @@
 # "docker load" or "podman load".
 #
 # PROGRAM is the binary for ARCH, and NATIVE is one that runs on this machine. VERSION defaults to the binary's version
-# followed by the commit time.
+# followed by the commit time. MAINTAINER is the package's contact, as "Name <address>".
 set -eu
 umask 022
 arch=$1 out=$(realpath "$2") here=$(realpath "$(dirname "$0")")
 program=$(realpath "${PROGRAM:-bin/linux-$arch/valise}") native=$(realpath "${NATIVE:-bin/valise}")
 export SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct)}"
 version=${VERSION:-$("$native" version | cut -d' ' -f2 | tr - '~')+$(date -ud "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)}
+maintainer=${MAINTAINER:-The Valise project <valise-mail@users.noreply.github.com>}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
@@ -25,13 +26,23 @@ cp -R "$here"/../[A-Z]*.md "$here/../docs" "$here/previews.conf" tree/usr/share/
 cp "$here/../LICENSE" tree/usr/share/doc/valise/copyright
 
 cp -R tree deb
+install -m 644 "$here/copyright" deb/usr/share/doc/valise
+install -D -m 644 "$here/lintian-overrides" deb/usr/share/lintian/overrides/valise
+gzip -9n >deb/usr/share/doc/valise/changelog.gz <<END
+valise ($version) stable; urgency=medium
+
+  * See CHANGELOG.md in this directory.
+
+ -- $maintainer  $(date -Rud "@$SOURCE_DATE_EPOCH")
+END
 mkdir deb/DEBIAN
+(cd deb && find lib usr -type f -exec md5sum {} + | LC_ALL=C sort -k2 >DEBIAN/md5sums)
 install -m 755 "$here/postinst" "$here/prerm" "$here/postrm" deb/DEBIAN
 cat >deb/DEBIAN/control <<END
 Package: valise
 Version: $version
 Architecture: $arch
-Maintainer: The Valise project
+Maintainer: $maintainer
 Installed-Size: $(du -sk tree | cut -f1)
 Depends: passwd, ca-certificates
 Section: mail

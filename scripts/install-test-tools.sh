@@ -31,6 +31,7 @@ need prometheus promtool
 need haproxy haproxy
 need caddy caddy
 need skopeo skopeo
+need lintian lintian
 need dnsmasq-base dnsmasq
 need man-db man
 need thunderbird thunderbird

@@ -96,6 +96,7 @@ cp scenario root
 for version in 1 2; do
 	PROGRAM=valise NATIVE=valise VERSION=$version sh "$SOURCE/packaging/build.sh" $arch root/packages
 done
+lintian --fail-on error,warning root/packages/valise_2_$arch.deb
 
 # Unpack the layer of the container image, which is its largest file, and run the binary in it.
 skopeo copy --insecure-policy -q oci-archive:root/packages/valise_2_$arch.oci.tar dir:copied
