@@ -21,7 +21,7 @@ import (
 
 const (
 	headerTimeout = 5 * time.Second // a load balancer sends the header immediately
-	maxPending    = 32              // connections waiting for their header
+	maxPending    = 1024            // connections waiting for their header
 )
 
 type acceptResult struct {
@@ -55,19 +55,25 @@ func Listen(l net.Listener, balancers []netip.Prefix, log *slog.Logger) net.List
 }
 
 // run accepts connections and reads their headers concurrently, so that a slow header does not delay other connections.
+// A connection that is still waiting after maxPending newer ones have arrived is closed.
 func (l *listener) run() {
-	waiting := make(chan struct{}, maxPending)
+	var cancels [maxPending]context.CancelFunc // a ring with the newest connections
+	next := 0
 	for l.ctx.Err() == nil {
 		c, err := l.Listener.Accept()
 		if err != nil || !l.isFromBalancer(c) {
-			l.deliver(c, err)
+			l.deliver(l.ctx, c, err)
 			continue
 		}
 
-		waiting <- struct{}{}
+		if cancelOldest := cancels[next]; cancelOldest != nil {
+			cancelOldest()
+		}
+		ctx, cancel := context.WithCancel(l.ctx)
+		cancels[next], next = cancel, (next+1)%maxPending
 		l.workers.Go(func() {
-			defer func() { <-waiting }()
-			l.acceptProxied(c)
+			defer cancel()
+			l.acceptProxied(ctx, c)
 		})
 	}
 }
@@ -78,8 +84,8 @@ func (l *listener) isFromBalancer(c net.Conn) bool {
 }
 
 // acceptProxied reads the PROXY header of c and passes c to Accept. It closes c if the header is missing.
-func (l *listener) acceptProxied(c net.Conn) {
-	stop := context.AfterFunc(l.ctx, func() { c.Close() })
+func (l *listener) acceptProxied(ctx context.Context, c net.Conn) {
+	stop := context.AfterFunc(ctx, func() { c.Close() })
 	proxied, err := readHeader(c)
 	stop()
 	if err != nil {
@@ -90,14 +96,14 @@ func (l *listener) acceptProxied(c net.Conn) {
 		}
 		return
 	}
-	l.deliver(proxied, nil)
+	l.deliver(ctx, proxied, nil)
 }
 
-// deliver passes a result to Accept. It closes c if the listener is closed first.
-func (l *listener) deliver(c net.Conn, err error) {
+// deliver passes a result to Accept. It closes c if ctx ends first.
+func (l *listener) deliver(ctx context.Context, c net.Conn, err error) {
 	select {
 	case l.ready <- acceptResult{c, err}:
-	case <-l.ctx.Done():
+	case <-ctx.Done():
 		if c != nil {
 			c.Close()
 		}

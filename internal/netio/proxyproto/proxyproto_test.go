@@ -7,6 +7,9 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
 )
 
 const (
@@ -94,4 +97,46 @@ func FuzzHeader(f *testing.F) {
 			t.Errorf("sent %q: payload = %q, want a proper suffix of the input", sent, payload)
 		}
 	})
+}
+
+// noDeadlines is a listener whose connections never time out.
+type noDeadlines struct{ net.Listener }
+
+type noDeadlineConn struct{ net.Conn }
+
+func (l noDeadlines) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return noDeadlineConn{c}, nil
+}
+
+func (noDeadlineConn) SetReadDeadline(time.Time) error { return nil }
+
+func TestSilentConnectionsDoNotBlockOthers(t *testing.T) {
+	t.Parallel()
+	inner, err := net.Listen("tcp", "127.0.0.1:0")
+	must.OK(t, err)
+	l := Listen(noDeadlines{inner}, []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, slog.New(slog.DiscardHandler))
+	defer l.Close()
+	clients := make([]net.Conn, maxPending+1)
+	for i := range clients {
+		clients[i], err = net.Dial("tcp", l.Addr().String())
+		must.OK(t, err)
+		defer clients[i].Close()
+	}
+
+	must.OK(t, clients[0].SetReadDeadline(time.Now().Add(time.Minute)))
+	if _, err := clients[0].Read(make([]byte, 1)); err != io.EOF {
+		t.Fatalf("reading the oldest silent connection: got %v, want EOF", err)
+	}
+	_, err = io.WriteString(clients[maxPending], headerV1)
+	must.OK(t, err)
+	c, err := l.Accept()
+	must.OK(t, err)
+	defer c.Close()
+	if got := c.RemoteAddr().String(); got != "192.0.2.1:4711" {
+		t.Errorf("accepted a connection from %s, want the client that sent a header", got)
+	}
 }
