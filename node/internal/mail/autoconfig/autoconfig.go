@@ -1,6 +1,6 @@
-// Package autoconfig serves Thunderbird's autoconfig and Outlook's Autodiscover, so that users need to enter only an
-// address and a password in their mail client. Responses depend only on the domain, and do not reveal which accounts
-// exist.
+// Package autoconfig serves Thunderbird's autoconfig, Outlook's Autodiscover and an Apple configuration profile, so
+// that users need to enter only an address and a password in their mail client. Responses depend only on the domain,
+// and do not reveal which accounts exist.
 package autoconfig
 
 import (
@@ -31,13 +31,14 @@ var paths = []string{
 	"/mail/config-v1.1.xml",
 	"/.well-known/autoconfig/mail/config-v1.1.xml",
 	"/autodiscover/autodiscover.xml",
+	applePath,
 }
 
 // Matches reports whether r is an autoconfiguration request. It checks only the path, because clients derive various
 // host names from the domain.
 func Matches(r *http.Request) bool { return slices.Contains(paths, strings.ToLower(r.URL.Path)) }
 
-// ServeHTTP answers a POST in Outlook's format and any other request in Thunderbird's.
+// ServeHTTP answers a POST in Outlook's format, and other requests in Apple's or Thunderbird's, depending on the path.
 func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	address := r.URL.Query().Get("emailaddress")
 	format := thunderbird
@@ -53,6 +54,12 @@ func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		format = outlook
 	}
 
+	isApple := strings.EqualFold(r.URL.Path, applePath)
+	if isApple && strings.IndexByte(address, '@') < 1 {
+		http.Error(w, "Add ?emailaddress= and your email address to this URL.", http.StatusBadRequest)
+		return
+	}
+
 	domain := address[strings.LastIndexByte(address, '@')+1:]
 	if domain == "" {
 		domain, _, _ = strings.Cut(strings.TrimPrefix(r.Host, "autoconfig."), ":")
@@ -64,7 +71,11 @@ func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	w.Header().Set("Content-Type", "text/xml; charset=utf-8")
-	w.Header().Set("Content-Security-Policy", "sandbox; default-src 'none'")
+	if isApple {
+		format = apple
+		w.Header().Set("Content-Type", "application/x-apple-aspen-config")
+	}
+	w.Header().Set("Content-Security-Policy", "sandbox allow-downloads; default-src 'none'")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	_, _ = io.WriteString(w, xml.Header)
 	_ = xml.NewEncoder(w).Encode(format(s, address))
@@ -130,8 +141,10 @@ func outlook(s Servers, address string) any {
 		AccountType, Action string
 		Protocol            []protocol
 	}
+	type user struct{ DisplayName, AutoDiscoverSMTPAddress string }
 	type response struct {
 		XMLName xml.Name `xml:"http://schemas.microsoft.com/exchange/autodiscover/outlook/responseschema/2006a Response"`
+		User    user
 		Account account
 	}
 
@@ -155,5 +168,8 @@ func outlook(s Servers, address string) any {
 	return struct {
 		XMLName  xml.Name `xml:"http://schemas.microsoft.com/exchange/autodiscover/responseschema/2006 Autodiscover"`
 		Response response
-	}{Response: response{Account: account{AccountType: "email", Action: "settings", Protocol: protocols}}}
+	}{Response: response{
+		User:    user{DisplayName: address, AutoDiscoverSMTPAddress: address},
+		Account: account{AccountType: "email", Action: "settings", Protocol: protocols},
+	}}
 }
