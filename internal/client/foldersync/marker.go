@@ -154,7 +154,7 @@ func initFolder(ctx context.Context, client *driveapi.Client, dir, drivePath str
 		return "", errhint.Add(fmt.Errorf("%s looks like a local folder, and does not exist in the drive", drivePath),
 			"give the local folder first, and the drive folder second")
 	case driveFolder.ID == apitypes.DriveSharedWithMe:
-		return "", errhint.Add(errors.New("files that are shared singly cannot be synced"),
+		return "", errhint.Add(errors.New("files that are shared individually cannot be synced"),
 			`copy them with "valise cp", or ask their owner for a shared folder`)
 	case !missing && !driveFolder.Folder:
 		return "", fmt.Errorf("drive:%s is a file", driveFolder.Path)

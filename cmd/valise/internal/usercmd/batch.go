@@ -78,7 +78,7 @@ func mergeResults(total *api.BatchResult, more api.BatchResult) {
 // printLostAccess reports the members and links that lost access to entries that were moved to the trash.
 func (c *call) printLostAccess(result api.BatchResult) {
 	if len(result.Members) > 0 {
-		fmt.Fprintf(c.Stderr, "It was also removed from the shared folder for %s.\n", strings.Join(result.Members, ", "))
+		fmt.Fprintf(c.Stderr, "It was shared, so it was also removed for %s.\n", strings.Join(result.Members, ", "))
 	}
 	if result.Links > 0 {
 		recipients := ""

@@ -11,7 +11,7 @@ import (
 
 var fileMembersCommand = command{
 	Name: "members", Args: "PATH [ADDRESSES PERMISSION]", PathArgs: 1,
-	Short: "share a file with colleagues, or list who has it",
+	Short: "share a file with colleagues, or list who has access",
 	Long: `
 Lists the users and groups that a file is shared with. With ADDRESSES (email
 addresses or groups, separated by commas) and PERMISSION, it adds or changes them:

@@ -118,7 +118,7 @@ func isGroup(i drivetree.Invitation) bool { return !strings.Contains(string(i.Ad
 // checkGroup returns an error that matches drivetree.ErrNoGroup if no group has the name.
 func checkGroup(tx authz.Reader, name string) error {
 	if err := drivetree.CheckGroup(tx, name); err != nil {
-		return errhint.Add(err, "give a full mail address, or the name of a group that an operator has created")
+		return errhint.Add(err, "enter a full email address, or the name of a group that an operator has created")
 	}
 	return nil
 }

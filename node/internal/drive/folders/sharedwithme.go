@@ -15,9 +15,9 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
-// This file implements "Shared with me", a read-only folder that exists only in views. It has the files that were shared
-// singly with the account, from drives that it cannot otherwise read. Their entries have this folder as their parent, so
-// that nothing reveals where they are stored.
+// This file implements "Shared with me", a read-only folder that exists only in views. It has the files that were
+// shared individually with the account, from drives that it cannot otherwise read. Their entries have this folder as
+// their parent, so that nothing reveals where they are stored.
 
 const sharedWithMeID authz.FileID = apitypes.DriveSharedWithMe
 

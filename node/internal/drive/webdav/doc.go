@@ -11,9 +11,10 @@
 //     its last known state.
 //   - /remote.php/webdav/ and /remote.php/dav/files/USER/ are the same for ownCloud clients. Those delete local files
 //     that a listing omits, so a listing either includes every committed change or fails with status 503.
-//   - /remote.php/dav/uploads/USER/NAME/ receives their chunked uploads. Chunks must arrive in order, and either have
-//     an OC-Chunk-Offset header or be named FIRST-LAST.
-//   - /status.php, /ocs/.../capabilities and /ocs/.../user serve their discovery requests.
+//   - /remote.php/dav/uploads/USER/NAME/ receives their chunked uploads. Chunks must arrive in order, and may be
+//     named by number, by offset or FIRST-LAST.
+//
+// Package nextcloud serves the other requests of these clients.
 //
 // # Drive semantics
 //
@@ -55,7 +56,7 @@
 //
 // # Tests
 //
-// "make test-login" runs litmus 0.13, whose 104 tests all pass, as well as rclone, davfs2, cadaver, gvfs, LibreOffice,
+// "make test-login" runs litmus from Debian 12 and Debian unstable, rclone, davfs2, cadaver, gvfs, LibreOffice,
 // nextcloudcmd and owncloudcmd. The cluster tests cover the cases that litmus omits, and the requests that Windows,
 // Office and Finder are reported to send.
 package webdav

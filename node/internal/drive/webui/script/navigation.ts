@@ -152,7 +152,7 @@ export async function load() {
   }
 }
 
-/** Files that are shared singly have no change feed, so a view that can show them is reloaded if they have changed. */
+/** Individually shared files have no change feed, so a view that can show them is reloaded if they have changed. */
 export async function refreshSharedFiles() {
   const shown = () => [...state.entries.values()].filter(e => e.may)
   if (state.loading || (state.mode !== 'shared' && !shown().length)) return

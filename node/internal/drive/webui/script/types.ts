@@ -17,7 +17,7 @@ export interface Entry {
   modified?: string
   executable?: boolean
   deleted?: string
-  /** Set only for a file that is shared singly with the user. */
+  /** Set only for a file that is shared individually with the user. */
   may?: Access
   owner?: string
 }
