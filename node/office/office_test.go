@@ -314,7 +314,7 @@ func TestAuditLogPagination(t *testing.T) {
 	}
 	request := newClient(t, backend)
 
-	// Follow the "Older" links to the end.
+	// Follow the "More events" links to the end.
 	seen := map[string]bool{}
 	path := "/audit?account=eve%40example.org&file="
 	for pages := 1; path != ""; pages++ {
@@ -329,7 +329,7 @@ func TestAuditLogPagination(t *testing.T) {
 			seen[e] = true
 		}
 		path = ""
-		if m := regexp.MustCompile(`href="([^"]*)">Older`).FindStringSubmatch(page); m != nil {
+		if m := regexp.MustCompile(`href="([^"]*)">More events`).FindStringSubmatch(page); m != nil {
 			path = strings.ReplaceAll(m[1], "&amp;", "&")
 		}
 	}
