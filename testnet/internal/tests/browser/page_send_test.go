@@ -163,7 +163,7 @@ func TestShareWithUsersRecipientsAndChat(t *testing.T) {
 	// Share the folder with a user, who becomes a viewer, and with an outsider, who gets a link.
 	u.click("Actions for Tender", "Share")
 	u.enter("planning@example.org, client@example.net")
-	u.WaitForText("planning@example.org will find it under “Shared” and can view it.")
+	u.WaitForText("planning@example.org will find it under “Shared with me” and can view it.")
 	u.WaitForText("client@example.net will get a link by email.")
 	u.click("Share")
 	u.WaitForText("Sent to client@example.net.")
