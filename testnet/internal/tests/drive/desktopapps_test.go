@@ -4,10 +4,12 @@ package drive
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,12 +39,17 @@ func startForDesktop(t *testing.T) (*testnet.Cluster, context.Context, *driveapi
 	return cluster, ctx, clustertest.DriveClients(t, ctx, cluster, clustertest.AddUser(t, ctx, cluster, desktopUser))[0]
 }
 
-func runInUnstable(t *testing.T, ctx context.Context, dir, site, token, script string) {
+func scriptInUnstable(t *testing.T, ctx context.Context, dir, site, token, script string) *exec.Cmd {
 	t.Helper()
 	cmd := proctest.InUnstable(t, ctx, dir, "sh", "-exc", script)
 	cmd.Env = append(cmd.Env, "SITE="+site, "URL="+site+"/dav/", "USER="+desktopUser, "TOKEN="+token,
 		"OWNCLOUD_CHUNK_SIZE=6000000", "OWNCLOUD_MIN_CHUNK_SIZE=6000000", "OWNCLOUD_MAX_CHUNK_SIZE=6000000")
-	if out, err := cmd.CombinedOutput(); err != nil {
+	return cmd
+}
+
+func runInUnstable(t *testing.T, ctx context.Context, dir, site, token, script string) {
+	t.Helper()
+	if out, err := scriptInUnstable(t, ctx, dir, site, token, script).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out[max(0, len(out)-8000):])
 	}
 }
@@ -86,7 +93,8 @@ func TestDesktopAppsSyncAWholeDrive(t *testing.T) {
 	}
 }
 
-// The connection fails at the fourth of six chunks. The next sync must not send the first three again.
+// The client is killed at the fourth of six chunks. The next sync must not send the first three again. (After some
+// network errors, the clients would skip the file for 25 seconds.)
 func TestDesktopAppsResumeAnUpload(t *testing.T) {
 	t.Parallel()
 	for name, app := range desktopApps {
@@ -94,11 +102,17 @@ func TestDesktopAppsResumeAnUpload(t *testing.T) {
 			_, ctx, client := startForDesktop(t)
 			site, _ := url.Parse(client.Site)
 			var chunks atomic.Int32
-			var repaired atomic.Bool
+			firstRun, kill := context.WithCancel(ctx)
+			defer kill()
+			disconnected := make(chan struct{})
 			proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodPut {
-					if chunks.Load() == 3 && !repaired.Load() {
-						panic(http.ErrAbortHandler)
+					if chunks.Load() == 3 && firstRun.Err() == nil {
+						kill()
+						_, _ = io.Copy(io.Discard, r.Body)
+						<-r.Context().Done()
+						close(disconnected)
+						return
 					}
 					chunks.Add(1)
 				}
@@ -109,8 +123,12 @@ func TestDesktopAppsResumeAnUpload(t *testing.T) {
 			defer proxy.Close()
 
 			dir := t.TempDir()
-			runInUnstable(t, ctx, dir, proxy.URL, client.Token, app+"; mkdir a b; head -c 35000000 /dev/urandom >a/large; ! sync_dir a")
-			repaired.Store(true)
+			script := app + "; mkdir a b; head -c 35000000 /dev/urandom >a/large; sync_dir a"
+			out, err := scriptInUnstable(t, firstRun, dir, proxy.URL, client.Token, script).CombinedOutput()
+			if firstRun.Err() != context.Canceled {
+				t.Fatalf("the client stopped before the fourth chunk: %v\n%s", err, out)
+			}
+			<-disconnected
 			runInUnstable(t, ctx, dir, proxy.URL, client.Token, app+"; sync_dir a; sync_dir b; cmp a/large b/large")
 
 			if got := chunks.Load(); got != 6 {
