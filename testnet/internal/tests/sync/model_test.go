@@ -81,9 +81,7 @@ func (w *worker) randomPath(existing bool) string {
 		name := w.randomName()
 		if entries, _ := os.ReadDir(current); existing && len(entries) > 0 {
 			chosen := entries[w.IntN(len(entries))].Name()
-			if !strings.HasPrefix(chosen, ".") { // never touch the client's own files
-				name = chosen
-			}
+			name = strings.Replace(chosen, ".valise", name, 1) // never touch the client's own files
 		}
 		current = filepath.Join(current, name)
 
@@ -370,8 +368,8 @@ func mountSmallDisk(t *testing.T, dir string) bool {
 }
 
 // runRandomWorkload runs rounds of random operations and faults on three clients, and checks after each round that they
-// converge without losing a save. afterRound can make further changes before that check.
-func runRandomWorkload(t *testing.T, newThirdClient clientFactory, afterRound ...func(*worker, []*syncClient)) {
+// converge without losing a save.
+func runRandomWorkload(t *testing.T, newThirdClient clientFactory) {
 	operations, _ := strconv.Atoi(cmp.Or(os.Getenv("VALISE_SCALE"), "3000"))
 	seed, _ := strconv.ParseUint(cmp.Or(os.Getenv("VALISE_CHAOS_SEED"), "1"), 10, 64)
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
@@ -410,9 +408,6 @@ func runRandomWorkload(t *testing.T, newThirdClient clientFactory, afterRound ..
 
 		// The clients, the drive and the model must agree.
 		waitConverged(clients...)
-		for _, change := range afterRound {
-			change(apiWorker, clients)
-		}
 		files := clients[0].files()
 		maps.DeleteFunc(files, func(relPath, _ string) bool { return strings.HasSuffix(relPath, "/") })
 		present := slices.Sorted(maps.Values(files))
