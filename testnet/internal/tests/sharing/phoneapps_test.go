@@ -152,7 +152,7 @@ func TestPhoneAppsResumeNumberedChunks(t *testing.T) {
 
 func TestPhoneAppsBrowsePhotos(t *testing.T) {
 	s := start(t, "oslo")
-	p, stranger := s.ann.connect(android), s.addUser("bob@example.org").connect(iPhone)
+	p, otherUser := s.ann.connect(android), s.addUser("bob@example.org").connect(iPhone)
 	for i, name := range []string{"Camera/old.png", "Camera/new.png", "clip.MOV", "Camera/notes.txt"} {
 		p.request("PUT", p.files+name, picture(1000), "X-OC-Mtime", fmt.Sprint(1000+i, ".5"), "X-NC-WebDAV-Auto-Mkcol", "1").want(http.StatusCreated)
 	}
@@ -162,7 +162,7 @@ func TestPhoneAppsBrowsePhotos(t *testing.T) {
 		if err != nil || size.Width != width {
 			t.Errorf("%s: got width %d (%v), want %d", path, size.Width, err, width)
 		}
-		stranger.request("GET", "/index.php/"+path, "").want(http.StatusNotFound)
+		otherUser.request("GET", "/index.php/"+path, "").want(http.StatusNotFound)
 	}
 
 	if !strings.Contains(p.request("OPTIONS", "/remote.php/dav", "").header.Get("Allow"), "SEARCH") {
@@ -176,7 +176,7 @@ func TestPhoneAppsBrowsePhotos(t *testing.T) {
 	p.wantPaths(p.search("", where("<d:and>"+comparison("lt", "d:getlastmodified", "1001")+media+"</d:and>")), "Camera/old.png")
 	p.wantPaths(p.search("", where(comparison("like", "d:displayname", "%NOTE%"))), "Camera/notes.txt")
 	p.search("", where(comparison("eq", "oc:colour", "red"))).want(http.StatusUnprocessableEntity)
-	stranger.wantPaths(stranger.search("", where(comparison("eq", "oc:fileid", number))))
+	otherUser.wantPaths(otherUser.search("", where(comparison("eq", "oc:fileid", number))))
 	p.request("GET", "/ocs/v2.php/search/providers/files/search?format=json&term=png&limit=1&cursor=1", "").
 		want(http.StatusOK, `"path":"/Camera/old.png"`, `"isPaginated":false`)
 
