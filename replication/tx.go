@@ -41,6 +41,9 @@ type Tx struct {
 	appends []codec.Write
 	scanned int
 	size    int // roughly what the proposal will take, encoded
+
+	undoable bool            // writes are recorded in undo
+	undo     []replacedWrite // for the current operation of UpdateEach
 }
 
 // PrefixEnd is the first key after all keys that begin with prefix, nil if there is none.
@@ -118,7 +121,7 @@ func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
 	index = r.index
 	value = r.copyValue()
 	ok = r.exists
-	if tx.writable {
+	if _, known := tx.reads[string(key)]; tx.writable && !known {
 		if tx.reads == nil {
 			tx.reads = make(map[string]uint64)
 		}
@@ -241,7 +244,12 @@ func (tx *Tx) write(key []byte, w codec.Write) {
 	if tx.writes == nil {
 		tx.writes = make(map[string]codec.Write)
 	}
-	tx.writes[string(key)] = w
+	name := string(key)
+	if tx.undoable {
+		previous, existed := tx.writes[name]
+		tx.undo = append(tx.undo, replacedWrite{name, previous, existed})
+	}
+	tx.writes[name] = w
 	tx.size += len(key) + len(w.Value) + writeOverhead
 }
 
