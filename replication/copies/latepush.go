@@ -182,7 +182,7 @@ func (u *Upload) adaptToNewNodes(members []placement.Node) error {
 		u.mu.Unlock()
 		return nil // either no node can help, or enough pushes are running
 	}
-	if !u.c.start(func() { p.runTo(candidates) }) {
+	if !u.c.start(func() { p.runTo(candidates, nil) }) {
 		return u.failure(ErrClosed)
 	}
 	return nil

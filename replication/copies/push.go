@@ -28,36 +28,79 @@ type push struct {
 }
 
 // run sends the upload to the push's node. It reports the outcome with exactly one call of Upload.finishPush.
-func (p *push) run() { p.runTo([]placement.Node{p.node}) }
+func (p *push) run() {
+	store, accepted, err := p.streamAtOnce()
+	switch {
+	case err == nil:
+		p.succeed(store)
+	case accepted:
+		p.runTo(p.afterFailure(err))
+	case p.u.ctx.Err() != nil:
+		p.runTo(nil, err)
+	default:
+		p.runTo(p.u.substitutes(p), err)
+	}
+}
 
-// runTo is like run, but pushes to whichever candidate responds first.
-func (p *push) runTo(candidates []placement.Node) {
-	defer p.u.shared.leave(p)
-	var errs []error
-	for {
+// streamAtOnce sends the upload without waiting until the peer has accepted the push, which saves a round trip. Until
+// then, all blocks stay in the shared buffer for a substitute.
+func (p *push) streamAtOnce() (store [16]byte, accepted bool, err error) {
+	u := p.u
+	conn, err := u.c.dialPush(u.ctx, p.node.ID)
+	if err != nil {
+		return store, false, u.c.handshakeResult(u.ctx, p.node.ID, err)
+	}
+
+	pin := new(push)
+	u.shared.rejoin(pin, 0)
+	defer u.shared.leave(pin)
+	var handshakeErr error
+	store, err = p.stream(conn, func() error {
+		handshakeErr = u.c.handshakeResult(u.ctx, p.node.ID, conn.awaitReady())
+		if handshakeErr == nil {
+			u.shared.leave(pin)
+		}
+		return handshakeErr
+	})
+	if handshakeErr != nil {
+		u.shared.rejoin(p, 0)
+		return store, false, handshakeErr
+	}
+	return store, true, err
+}
+
+// runTo is like run, but pushes to whichever candidate responds first. failure is the error of any earlier attempt.
+func (p *push) runTo(candidates []placement.Node, failure error) {
+	for len(candidates) > 0 {
 		conn, err := p.connect(candidates)
 		if err != nil {
-			p.u.finishPush(p, placement.Copy{}, errors.Join(append(errs, err)...))
-			return
+			failure = errors.Join(failure, err)
+			break
 		}
-
-		store, err := p.stream(conn)
+		store, err := p.stream(conn, func() error { return nil })
 		if err == nil {
-			p.u.finishPush(p, placement.Copy{Node: p.node.ID, Store: store}, nil)
+			p.succeed(store)
 			return
 		}
-
-		if !isRejection(err) && p.u.ctx.Err() == nil {
-			p.u.c.ranks.Failed(p.node.ID)
-		}
-		err = fmt.Errorf("replicate to %s: %w", p.node.ID, err)
-		errs = append(errs, err)
-		candidates = p.findSubstitutes(err)
-		if len(candidates) == 0 {
-			p.u.finishPush(p, placement.Copy{}, errors.Join(errs...))
-			return
-		}
+		candidates, err = p.afterFailure(err)
+		failure = errors.Join(failure, err)
 	}
+	p.u.finishPush(p, placement.Copy{}, failure)
+	p.u.shared.leave(p)
+}
+
+func (p *push) succeed(store [16]byte) {
+	p.u.finishPush(p, placement.Copy{Node: p.node.ID, Store: store}, nil)
+	p.u.shared.leave(p)
+}
+
+// afterFailure handles the failure of a peer that had accepted the push. It returns substitutes and the wrapped error.
+func (p *push) afterFailure(err error) ([]placement.Node, error) {
+	if !isRejection(err) && p.u.ctx.Err() == nil {
+		p.u.c.ranks.Failed(p.node.ID)
+	}
+	err = fmt.Errorf("replicate to %s: %w", p.node.ID, err)
+	return p.findSubstitutes(err), err
 }
 
 // isRejection reports whether err is an error status that a peer sent, which shows that the peer is alive.
@@ -85,8 +128,9 @@ func (p *push) connect(candidates []placement.Node) (*pushStream, error) {
 	return nil, errors.Join(errs...)
 }
 
-// stream sends all blocks, waits until the peer has made them durable, and returns the ID of the peer's store.
-func (p *push) stream(conn *pushStream) (store [16]byte, err error) {
+// stream sends all blocks, waits until the peer has made them durable, and returns the ID of the peer's store. It runs
+// handshake concurrently, before it reads anything else.
+func (p *push) stream(conn *pushStream, handshake func() error) (store [16]byte, err error) {
 	defer func() { conn.end(err) }()
 	result := make(chan pushResult, 1)
 	var rootSent atomic.Bool
@@ -96,8 +140,14 @@ func (p *push) stream(conn *pushStream) (store [16]byte, err error) {
 	defer cancel(nil)
 
 	// Read concurrently, so that a rejection interrupts both writing and waiting for more blocks.
+	handshakeEnded := make(chan struct{})
 	reader.Go(func() {
-		storeID, err := conn.awaitAck()
+		var storeID [16]byte
+		err := handshake()
+		close(handshakeEnded)
+		if err == nil {
+			storeID, err = conn.awaitAck()
+		}
 		if err == nil && !rootSent.Load() {
 			err = fmt.Errorf("peer acknowledged before receiving the root: %w", wire.ErrMalformed)
 		}
@@ -109,6 +159,7 @@ func (p *push) stream(conn *pushStream) (store [16]byte, err error) {
 	})
 
 	if err := p.send(ctx, conn, &rootSent); err != nil {
+		<-handshakeEnded // a reset would discard the peer's rejection
 		_ = conn.stream.Raw.Reset()
 		ack := <-result
 		if isRejection(ack.err) || errors.Is(ack.err, wire.ErrMalformed) {
@@ -162,55 +213,64 @@ func (p *push) send(ctx context.Context, conn *pushStream, rootSent *atomic.Bool
 	return conn.stream.Raw.CloseWrite()
 }
 
-// A pushStream is open to a peer that is ready for blocks.
+// A pushStream is the stream of a push.
 type pushStream struct {
-	stream *wire.Stream
-	c      *Copies
-	stop   func() bool // stops watching the context
-	cancel func()      // cancels the context, if this stream owns it
+	stream    *wire.Stream
+	c         *Copies
+	dialStart time.Time
+	stop      func() bool // stops watching the context
+	cancel    func()      // cancels the context, if this stream owns it
 }
 
 // openPush opens a stream and waits for the peer's readiness, all within timing.dial.
 func (c *Copies) openPush(ctx context.Context, id peer.ID) (*pushStream, error) {
-	conn, err := c.handshakePush(ctx, id)
+	conn, err := c.dialPush(ctx, id)
 	if err == nil {
-		c.ranks.Succeeded(id)
-		return conn, nil
+		if err = conn.awaitReady(); err != nil {
+			conn.end(err)
+		}
 	}
-
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
+	if err := c.handshakeResult(ctx, id, err); err != nil {
+		return nil, err
 	}
-	if !isRejection(err) {
-		c.ranks.Failed(id)
-	}
-	return nil, fmt.Errorf("reach %s: %w", id, err)
+	return conn, nil
 }
 
-// handshakePush does the work of openPush, without updating the peer's ranking.
-func (c *Copies) handshakePush(ctx context.Context, id peer.ID) (*pushStream, error) {
+// handshakeResult updates a peer's ranking after an attempt to start a push, and wraps the attempt's error.
+func (c *Copies) handshakeResult(ctx context.Context, id peer.ID, err error) error {
+	switch {
+	case err == nil:
+		c.ranks.Succeeded(id)
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case !isRejection(err):
+		c.ranks.Failed(id)
+	}
+	return fmt.Errorf("reach %s: %w", id, err)
+}
+
+// dialPush opens a stream and sends the protocol version.
+func (c *Copies) dialPush(ctx context.Context, id peer.ID) (*pushStream, error) {
 	start := time.Now()
 	stream, stop, err := c.dial(ctx, id, wire.PushProtocol, wire.MessageBuffer, wire.BlockBuffer)
 	if err != nil {
 		return nil, err
 	}
-	conn := &pushStream{stream: stream, c: c, stop: stop, cancel: func() {}}
-	if err := conn.awaitReady(start); err != nil {
+	conn := &pushStream{stream: stream, c: c, dialStart: start, stop: stop, cancel: func() {}}
+	_ = stream.Out.WriteByte(wire.Version) // Flush returns any error
+	if err := stream.Out.Flush(); err != nil {
 		conn.end(err)
 		return nil, err
 	}
 	return conn, nil
 }
 
-// awaitReady sends the protocol version and reads the peer's first status. The peer gets the rest of the dial
-// timeout to respond, but at least a quarter of it.
-func (p *pushStream) awaitReady(dialStart time.Time) error {
-	_ = p.stream.Out.WriteByte(wire.Version) // Flush returns any error
-	if err := p.stream.Out.Flush(); err != nil {
-		return err
-	}
+// awaitReady reads the peer's first status. The peer gets the rest of the dial timeout to respond, but at least a
+// quarter of it.
+func (p *pushStream) awaitReady() error {
 	timeout := p.c.cfg.timing.dial
-	p.stream.SetReadTimeout(max(timeout-time.Since(dialStart), timeout/4))
+	p.stream.SetReadTimeout(max(timeout-time.Since(p.dialStart), timeout/4))
 	status, err := wire.ReadStatus(p.stream.In)
 	if err != nil {
 		return err

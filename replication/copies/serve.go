@@ -216,7 +216,7 @@ func (c *Copies) servePush(ctx context.Context, from peer.ID, stream *wire.Strea
 		return
 	}
 
-	root, err := c.receivePush(ctx, from, stream, status)
+	root, err := c.receivePush(ctx, from, stream, status, epoch)
 	statusErr, rejected := errors.AsType[*wire.StatusError](err)
 	switch {
 	case err == nil:
@@ -250,8 +250,10 @@ func rejectionf(format string, args ...any) error {
 	return &wire.StatusError{Status: wire.Status{Code: wire.CodeRefused, Reason: fmt.Sprintf(format, args...)}}
 }
 
-// receivePush reads a push, makes its blocks durable and returns its root.
-func (c *Copies) receivePush(ctx context.Context, from peer.ID, stream *wire.Stream, ready wire.Status) (cid.Cid, error) {
+// receivePush reads a push, makes its blocks durable and returns its last root. epoch is this node's at the start.
+func (c *Copies) receivePush(
+	ctx context.Context, from peer.ID, stream *wire.Stream, ready wire.Status, epoch uint32,
+) (cid.Cid, error) {
 	version, err := stream.In.ReadByte()
 	if err != nil {
 		return cid.Undef, fmt.Errorf("read push version: %w", wire.UnexpectedEOF(err))
@@ -293,7 +295,15 @@ func (c *Copies) receivePush(ctx context.Context, from peer.ID, stream *wire.Str
 	if err := batch.Commit(ctx); err != nil {
 		return cid.Undef, fmt.Errorf("%w: %w", errDisk, err)
 	}
+	c.noteTrees(parents, epoch)
 	return root, nil
+}
+
+// noteTrees puts the manifests of a committed push into the ack cache. In a batch of files, each of them is a root.
+func (c *Copies) noteTrees(parents []cid.Cid, epoch uint32) {
+	for _, parent := range parents {
+		c.recentlyStored.add(parent, epoch)
+	}
 }
 
 // touchTree touches all pushed blocks, which means that it marks them as just written. Garbage collection spares recent

@@ -37,7 +37,7 @@ type Upload struct {
 	quorum             int              // the write quorum: how many replicas must be durable
 	nodes              []placement.Node // members at the start
 	site               map[peer.ID]string
-	epochs             map[peer.ID]uint32 // each node's count of garbage collections, read by End
+	epochs             map[peer.ID]uint32 // each node's count of garbage collections, read by End or BeginBatch
 	parents            []cid.Cid          // blocks with links among those added
 	localEpoch         uint32             // this node's entry in epochs
 	commitRequested    atomic.Bool        // a push in latePushes needs localBatch committed, to read from it
@@ -290,13 +290,15 @@ func (u *Upload) End(root cid.Cid) error {
 
 	// Read the epochs first. Each node stamps the blocks with its current epoch as soon as it sees the end, and that
 	// stamp must not be earlier than the epoch read here.
-	epochs, err := u.c.readEpochs(u.nodes)
-	if err != nil {
-		u.Abort()
-		return fmt.Errorf("commit upload of %s: %w", root, err)
+	if u.epochs == nil {
+		epochs, err := u.c.readEpochs(u.nodes)
+		if err != nil {
+			u.Abort()
+			return fmt.Errorf("commit upload of %s: %w", root, err)
+		}
+		u.epochs = epochs
 	}
-	u.epochs = epochs
-	u.localEpoch = epochs[u.c.cfg.Self]
+	u.localEpoch = u.epochs[u.c.cfg.Self]
 	u.ended = true
 	u.shared.end()
 
@@ -355,6 +357,7 @@ func (u *Upload) commitLocal(batch Batch) {
 	if err != nil {
 		batch.Abort()
 	} else if u.inReplicaSet { // if Commit did not wait for it, the repair worker marks it present
+		u.c.noteTrees(u.parents, u.localEpoch)
 		u.c.recentlyStored.add(u.root(), u.localEpoch)
 		u.c.wakeWorker()
 	}
@@ -383,7 +386,7 @@ func (u *Upload) linger() {
 	started := u.c.start(func() {
 		defer u.c.lingering.Add(-size)
 		defer u.cancel(nil)
-		u.awaitStragglers()
+		u.awaitStragglers(u.c.cfg.timing.linger)
 	})
 	if !started {
 		u.c.lingering.Add(-size)
@@ -391,9 +394,9 @@ func (u *Upload) linger() {
 	}
 }
 
-// awaitStragglers waits until all pushes and the local commit have ended, for at most timing.linger.
-func (u *Upload) awaitStragglers() {
-	timeout := time.NewTimer(u.c.cfg.timing.linger)
+// awaitStragglers waits until all pushes and the local commit have ended, for at most limit.
+func (u *Upload) awaitStragglers(limit time.Duration) {
+	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
 	for {
 		u.mu.Lock()
