@@ -119,6 +119,7 @@ func (n *Node) userAPI() userAPI {
 		},
 		Drive:         n.folders,
 		Uploads:       n.folders,
+		BatchUploads:  n.folders,
 		SharedFolders: n.folders,
 		Activity:      n.folders,
 		Workspace:     n.folders,
@@ -132,6 +133,7 @@ type userAPI struct {
 	links.UserService
 	api.Drive
 	api.Uploads
+	api.BatchUploads
 	api.SharedFolders
 	api.Activity
 	api.Workspace

@@ -36,6 +36,7 @@ func (s *userServer) driveRoutes(d Drive) map[string]route {
 		"POST /api/v1/drive/{id}/chunks":                    {right: right{authz.Change, authz.Drive}, handle: h.knownChunks},
 		"POST /api/v1/drive/{id}/copy":                      {right: right{authz.Change, authz.Drive}, handle: h.copy},
 		"GET /api/v1/changes":                               {right: right{authz.List, authz.Drive}, handle: h.changes},
+		"POST /api/v1/batch/download":                       {right: right{authz.Get, authz.Drive}, handle: h.downloadBatch},
 		"GET /api/v1/zip":                                   {right: right{authz.Get, authz.Drive}, handle: h.archive},
 		"GET /api/v1/search":                                {right: right{authz.List, authz.Drive}, handle: h.search},
 		"GET /api/v1/files/{id}/versions":                   {right: right{authz.List, authz.Drive}, handle: h.versions},
@@ -103,17 +104,21 @@ func parseAttributes(q url.Values) (attrs Attributes, err error) {
 	if err != nil {
 		return attrs, err
 	}
+	return attrs, checkAttributes(attrs)
+}
+
+func checkAttributes(attrs Attributes) error {
 	if attrs.Modified.IsZero() {
 		if attrs.Executable {
-			return attrs, errors.New(`the "executable" parameter requires "modified"`)
+			return errors.New(`the "executable" parameter requires "modified"`)
 		}
-		return attrs, nil
+		return nil
 	}
 	fitsUnixNano := attrs.Modified.Equal(time.Unix(0, attrs.Modified.UnixNano()))
 	if !fitsUnixNano {
-		return attrs, errors.New(`"modified" must be between the years 1678 and 2261`)
+		return errors.New(`"modified" must be between the years 1678 and 2261`)
 	}
-	return attrs, nil
+	return nil
 }
 
 // store stores the request body as a new file or a new version.

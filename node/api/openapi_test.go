@@ -19,6 +19,9 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/format/filebatch"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 var update = flag.Bool("update", false, "regenerate openapi.json")
@@ -288,6 +291,17 @@ var operations = map[string]operation{
 		query: "since: cursor; from: read the retained history since this time (not as events); " +
 			"wait: seconds to wait for the first change; limit: page size, 1,000 by default" + freshParam,
 		response: DriveChanges{},
+	},
+	"POST /api/v1/batch/upload": {
+		summary:  "Stores up to 1,000 files, and returns a result for each. A file is a line of JSON followed by its content.",
+		request:  rawBody(filebatch.MediaType),
+		response: apitypes.UploadResults{},
+		status:   []int{http.StatusUnsupportedMediaType},
+	},
+	"POST /api/v1/batch/download": {
+		summary:  "Downloads up to 1,000 files of at most 256 KiB. A file is a line of JSON followed by its content.",
+		request:  apitypes.DownloadRequest{},
+		response: rawBody(filebatch.MediaType),
 	},
 	"GET /api/v1/zip": {
 		summary:  "Downloads files and folders as a ZIP archive.",

@@ -113,18 +113,21 @@ func (s *server) problem(w http.ResponseWriter, r *http.Request, status int, err
 // be arbitrarily long and may contain a token.
 func (s *server) problemAt(level slog.Level, w http.ResponseWriter, r *http.Request, status int, err error) {
 	s.log.Log(r.Context(), level, "API request failed", "request", r.Pattern, "err", err)
-	detail, hint := s.explain(err)
-
 	w.Header().Set("Content-Type", problemType)
 	if status == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "10")
 	}
 	w.WriteHeader(status)
-	problem := Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}
+	_ = json.NewEncoder(w).Encode(s.newProblem(status, err))
+}
+
+func (s *server) newProblem(status int, err error) *Problem {
+	detail, hint := s.explain(err)
+	problem := &Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}
 	if errors.Is(err, ErrDamaged) {
 		problem.Title = TitleDamaged
 	}
-	_ = json.NewEncoder(w).Encode(problem)
+	return problem
 }
 
 // put stores the request body as a file, with metadata from the query. A truncated body creates no file.

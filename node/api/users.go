@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/delta"
+	"github.com/valise-mail/valise/internal/format/filebatch"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/netio/authwatch"
 	"github.com/valise-mail/valise/node/session"
@@ -145,6 +146,9 @@ func (s *userServer) supportedRoutes() map[string]route {
 	if uploads, ok := s.service.(Uploads); ok {
 		maps.Copy(routes, s.uploadRoutes(uploads))
 	}
+	if uploads, ok := s.service.(BatchUploads); ok {
+		maps.Copy(routes, s.batchUploadRoutes(uploads))
+	}
 	return routes
 }
 
@@ -213,44 +217,53 @@ func allowedMethods(routes map[string]route) map[string]string {
 
 // writeError sends a problem response with the status that corresponds to err.
 func (s *userServer) writeError(w http.ResponseWriter, r *http.Request, err error) {
-	level := slog.LevelInfo
-	status := http.StatusUnprocessableEntity
+	level, status := slog.LevelInfo, statusOf(err)
 	switch {
-	case errors.Is(err, session.ErrUnauthenticated):
+	case status == http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="valise", Basic realm="valise", charset="UTF-8"`)
-		// Unauthenticated clients must not flood the log.
-		level = slog.LevelDebug
-		status = http.StatusUnauthorized
+		level = slog.LevelDebug // unauthenticated clients must not flood the log
 		err = session.ErrUnauthenticated
-	case errors.Is(err, ErrNotFound):
-		status = http.StatusNotFound
 	case errors.Is(err, httpdigest.ErrMismatch) && r.Header.Get("Tus-Resumable") != "":
 		status = statusChecksumMismatch
-	case errors.Is(err, errJSON), errors.Is(err, errPartialBody), errors.Is(err, errHeader), errors.Is(err, ErrLength),
-		errors.Is(err, httpdigest.ErrMismatch), errors.Is(err, httpdigest.ErrSyntax), errors.Is(err, delta.ErrSyntax):
-		status = http.StatusBadRequest
-	case errors.Is(err, ErrGone):
-		status = http.StatusGone
-	case errors.Is(err, errMediaType):
-		status = http.StatusUnsupportedMediaType
-	case errors.Is(err, ErrChanged), errors.Is(err, errProtocol):
-		status = http.StatusPreconditionFailed
-	case errors.Is(err, ErrNameTaken), errors.Is(err, ErrInvalidLocation), errors.Is(err, ErrOffset):
-		status = http.StatusConflict
-	case errors.Is(err, ErrTooLarge), errors.Is(err, errRequestTooLarge):
-		status = http.StatusRequestEntityTooLarge
-	case errors.Is(err, ErrFull):
-		status = http.StatusInsufficientStorage
-	case errors.Is(err, os.ErrDeadlineExceeded): // clients treat a 4xx as final and would discard the upload
-		status = http.StatusServiceUnavailable
+	case status == http.StatusServiceUnavailable && errors.Is(err, os.ErrDeadlineExceeded):
 		err = &errhint.Summary{Text: "the upload stalled, or another request took it over; try again", Err: err}
-	case errors.Is(err, ErrUnavailable):
+	case status == http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "60")
-		status = http.StatusServiceUnavailable
-	case errors.Is(err, ErrForbidden), errors.Is(err, session.ErrReauthRequired), errors.Is(err, ErrOwnAccount):
-		status = http.StatusForbidden
 	}
 	s.problemAt(level, w, r, status, err)
+}
+
+// statusOf returns the HTTP status for an error.
+func statusOf(err error) int {
+	isAny := func(kinds ...error) bool {
+		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+	}
+	switch {
+	case isAny(session.ErrUnauthenticated):
+		return http.StatusUnauthorized
+	case isAny(ErrNotFound):
+		return http.StatusNotFound
+	case isAny(errJSON, errPartialBody, errHeader, ErrLength, httpdigest.ErrMismatch, httpdigest.ErrSyntax,
+		delta.ErrSyntax, filebatch.ErrSyntax):
+		return http.StatusBadRequest
+	case isAny(ErrGone):
+		return http.StatusGone
+	case isAny(errMediaType):
+		return http.StatusUnsupportedMediaType
+	case isAny(ErrChanged, errProtocol):
+		return http.StatusPreconditionFailed
+	case isAny(ErrNameTaken, ErrInvalidLocation, ErrOffset):
+		return http.StatusConflict
+	case isAny(ErrTooLarge, errRequestTooLarge, errTooManyFiles):
+		return http.StatusRequestEntityTooLarge
+	case isAny(ErrFull):
+		return http.StatusInsufficientStorage
+	case isAny(ErrUnavailable, os.ErrDeadlineExceeded): // clients treat a 4xx as final and would discard a stalled upload
+		return http.StatusServiceUnavailable
+	case isAny(ErrForbidden, session.ErrReauthRequired, ErrOwnAccount):
+		return http.StatusForbidden
+	}
+	return http.StatusUnprocessableEntity
 }
 
 // writeJSON sends v as the response if err is nil. Otherwise it returns err.

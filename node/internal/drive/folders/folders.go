@@ -94,11 +94,16 @@ func (f *Folders) view(ctx context.Context, fn func(tx *replication.Tx) error) e
 // calls op again. Clients switch between nodes, and a change that a user has just made on another node must not appear
 // to be missing or to conflict.
 func (f *Folders) retryIfStale(ctx context.Context, op func() error) error {
+	return retryAfterCatchUp(func() bool { return f.catchUp(ctx) }, op)
+}
+
+// retryAfterCatchUp implements retryIfStale, so that several operations can share one call of catchUp.
+func retryAfterCatchUp(catchUp func() bool, op func() error) error {
 	err := op()
 	if err == nil || !isStateError(err) {
 		return err
 	}
-	if !f.catchUp(ctx) && errors.Is(apiError(err), apitypes.ErrNotFound) {
+	if !catchUp() && errors.Is(apiError(err), apitypes.ErrNotFound) {
 		return &cluster.StaleReadError{Missing: err}
 	}
 	return op()

@@ -163,7 +163,16 @@ func (f *Folders) StoreGuarded(
 
 // checkTarget resolves the target against the current state, so that an upload can be rejected before it is read.
 func (f *Folders) checkTarget(ctx context.Context, caller authtypes.Caller, g Guard) (t target, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = f.retryIfStale(ctx, func() error {
+		t, err = f.localTarget(caller, g)
+		return err
+	})
+	return t, err
+}
+
+// localTarget is checkTarget on this node's copy of the ledger, which may be stale.
+func (f *Folders) localTarget(caller authtypes.Caller, g Guard) (t target, err error) {
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		if !drivetree.Enabled(tx) {
 			return drivetree.ErrNotEnabled
 		}
@@ -201,9 +210,14 @@ func (f *Folders) store(
 		return apitypes.DriveEntry{}, f.quotaError(caller.Account, t.driveID, err)
 	}
 
-	f.AuditLog.RecordVersion(version.action, caller.Account, authz.FileID(version.entry.ID), uploaded.Content)
-	f.Blobs.CountUnrecorded(t.driveID, -uploaded.Content.Size) // these bytes are now part of the recorded usage
+	f.afterStore(version)
 	return version.entry, nil
+}
+
+// afterStore logs a committed version, whose bytes are now part of the recorded usage.
+func (f *Folders) afterStore(v *newVersion) {
+	f.AuditLog.RecordVersion(v.action, v.caller.Account, authz.FileID(v.entry.ID), v.uploaded.Content)
+	f.Blobs.CountUnrecorded(v.driveID, -v.uploaded.Content.Size)
 }
 
 // A newVersion turns uploaded content into a new file or a new version.

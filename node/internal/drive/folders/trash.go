@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,13 +44,28 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, befor
 			return err
 		}
 
-		for _, e := range old {
-			err := f.purge(ctx, f.Cluster.Ledger, f.Cluster.NewEvent(adminlog.FileDeleted), e, "trash")
-			if err != nil && !errors.Is(err, errRestored) {
-				return err
-			}
+		if err := f.purgeExpired(ctx, driveID, old); err != nil {
+			return err
 		}
 	}
+}
+
+// purgeExpired permanently deletes entries of a drive's trash, except those that are restored meanwhile.
+func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, entries []drivetree.Entry) error {
+	const deletedBy = "trash"
+	system := operator.Operator{Cluster: f.Cluster}
+	var files []authz.FileID
+	for _, e := range entries {
+		if !e.Folder {
+			files = append(files, e.ID)
+		} else if err := f.purge(ctx, system, e, deletedBy); err != nil && !errors.Is(err, errRestored) {
+			return err
+		}
+	}
+	if err := f.purgeFiles(ctx, system, driveID, files, deletedBy); !errors.Is(err, errRestored) {
+		return err
+	}
+	return nil
 }
 
 // Purge permanently deletes an entry in the trash. Given the ID of the trash or of a shared folder, it empties that
@@ -66,7 +82,7 @@ func (f *Folders) Purge(ctx context.Context, caller authtypes.Caller, id string)
 	}
 
 	const deletedBy = "its owner"
-	err = f.purge(ctx, updater, updater.NewEvent(adminlog.FileDeleted), e, deletedBy)
+	err = f.purge(ctx, updater, e, deletedBy)
 	return apiError(records.WithHint(err))
 }
 
@@ -100,64 +116,86 @@ func findPurgeable(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (d
 // errRestored means that an entry was restored from the trash while it was being permanently deleted.
 var errRestored = errors.New("the entry is no longer in the trash")
 
-// A trashGuard runs transactions only while the entry with the given id is in the trash.
-type trashGuard struct {
-	blobs.Updater
-	id authz.FileID
+// checkStillTrashed fails unless the operator is still logged in and the entry is in the trash. It returns
+// drive.ErrNoFile if the entry has been deleted already.
+func checkStillTrashed(tx *replication.Tx, by operator.Operator, id authz.FileID) error {
+	if err := by.Session.Check(tx); err != nil {
+		return err
+	}
+	live, err := drivetree.IsLive(tx, id)
+	switch {
+	case errors.Is(err, drivetree.ErrNotFound):
+		return drive.ErrNoFile
+	case err == nil && live:
+		return errRestored
+	}
+	return err
 }
 
-// Update implements blobs.Updater.
-func (t trashGuard) Update(ctx context.Context, fn func(tx *replication.Tx) error) error {
-	return t.Updater.Update(ctx, func(tx *replication.Tx) error {
-		live, err := drivetree.IsLive(tx, t.id)
-		switch {
-		case errors.Is(err, drivetree.ErrNotFound):
-			return nil // deleted already
-		case err != nil:
-			return err
-		case live:
-			return errRestored
-		}
-		return fn(tx)
-	})
-}
+// purgeBatchSize is the number of entries that purge lists at a time.
+const purgeBatchSize = 1000
 
 // purge permanently deletes an entry in the trash and its descendants. Repeating an interrupted call resumes it.
-func (f *Folders) purge(
-	ctx context.Context, updater blobs.Updater, event adminlog.Event, e drivetree.Entry, deletedBy string,
-) error {
+func (f *Folders) purge(ctx context.Context, by operator.Operator, e drivetree.Entry, deletedBy string) error {
 	for complete := false; !complete; {
 		var files, folders []authz.FileID
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			files, folders, complete, err = drivetree.CollectSubtree(tx, e, batchSize)
+			files, folders, complete, err = drivetree.CollectSubtree(tx, e, purgeBatchSize)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-
-		for _, id := range files {
-			_, err := f.Blobs.DeleteFile(ctx, trashGuard{updater, id}, event.WithNewKey(), e.Drive, id, deletedBy)
-			if err != nil && !errors.Is(err, drive.ErrNoFile) {
-				return err
-			}
+		if err := f.purgeFiles(ctx, by, e.Drive, files, deletedBy); err != nil {
+			return err
 		}
-
-		for _, id := range folders {
-			guard := trashGuard{updater, id}
-			err := guard.Update(ctx, func(tx *replication.Tx) error {
-				done, err := f.purgeFolder(tx, event, e.Drive, id)
-				if !done {
-					complete = false
-				}
-				return err
-			})
-			if err != nil {
-				return err
-			}
+		done, err := f.purgeFolders(ctx, by, e.Drive, folders)
+		if err != nil {
+			return err
 		}
+		complete = complete && done
 	}
 	return nil
+}
+
+// purgeFolders permanently deletes folders without files, listed deepest first. It stops after one that is not done,
+// which its parent must outlast.
+func (f *Folders) purgeFolders(
+	ctx context.Context, by operator.Operator, owner authz.AccountID, folders []authz.FileID,
+) (done bool, err error) {
+	event := by.NewEvent(adminlog.FileDeleted)
+	unfinished := len(folders) // index of the first folder that is not done
+	errs := f.Cluster.Ledger.UpdateEach(ctx, len(folders), func(tx *replication.Tx, i int) error {
+		if i > unfinished {
+			return nil
+		}
+		err := checkStillTrashed(tx, by, folders[i])
+		if errors.Is(err, drive.ErrNoFile) {
+			return nil
+		}
+		deleted := false
+		if err == nil {
+			deleted, err = f.purgeFolder(tx, event.WithNewKey(), owner, folders[i])
+		}
+		if err != nil || !deleted {
+			unfinished = i
+		}
+		return err
+	})
+	return unfinished == len(folders), cmp.Or(errs...)
+}
+
+// purgeFiles permanently deletes files in a drive's trash.
+func (f *Folders) purgeFiles(
+	ctx context.Context, by operator.Operator, owner authz.AccountID, files []authz.FileID, deletedBy string,
+) error {
+	event, now := by.NewEvent(adminlog.FileDeleted), f.Cluster.Now()
+	return blobs.DeleteEach(ctx, f.Cluster.Ledger, files, func(tx *replication.Tx, id authz.FileID) error {
+		if err := checkStillTrashed(tx, by, id); err != nil {
+			return err
+		}
+		return blobs.BeginDeletion(tx, event.WithNewKey(), owner, id, now, deletedBy)
+	})
 }
 
 // purgeFolder permanently deletes a folder whose contents are gone. It first erases the folder from its links, one

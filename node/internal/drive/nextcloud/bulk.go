@@ -1,6 +1,7 @@
 package nextcloud
 
 import (
+	"bufio"
 	"io"
 	"mime"
 	"mime/multipart"
@@ -8,14 +9,14 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/drive/webdav"
 )
 
-const (
-	maxBulkFiles = 1000 // the desktop client sends up to 100
-	maxPathBytes = 16 << 10
-)
+// maxHeaderBytes limits the header of a part, which stays in memory until all files are stored.
+const maxHeaderBytes = 16 << 10
 
 // bulkUpload stores each part of a multipart body as a file, and responds with a result for each path. A file that is
 // rejected does not affect the others.
@@ -25,23 +26,45 @@ func (s *Server) bulkUpload(w http.ResponseWriter, r *http.Request, caller autht
 		return webdav.Errorf(http.StatusBadRequest, "the body must be multipart/related")
 	}
 
-	parts := multipart.NewReader(r.Body, params["boundary"])
-	results := object{}
-	for count := 0; ; count++ {
-		part, err := parts.NextRawPart()
-		if err == io.EOF { // a wrapped EOF means that the body was cut short
-			writeJSON(w, http.StatusOK, results)
-			return nil
+	var paths []string
+	status := http.StatusOK
+	stored, err := s.DAV.Folders.StoreGuardedBatch(r.Context(), caller, r.Body, func(body io.Reader, batch *folders.UploadBatch) error {
+		parts := multipart.NewReader(bufio.NewReaderSize(body, 64<<10), params["boundary"])
+		for {
+			part, err := parts.NextRawPart()
+			if err == io.EOF { // a wrapped EOF means that the body was cut short
+				return nil
+			}
+			if err != nil || len(paths) == apitypes.MaxBatchFiles || headerSize(part) > maxHeaderBytes {
+				status = http.StatusBadRequest // the earlier files are stored nevertheless
+				return nil
+			}
+			paths = append(paths, part.Header.Get("X-File-Path"))
+			s.addPart(r, caller, batch, part)
 		}
-		if err != nil || count == maxBulkFiles || len(part.Header.Get("X-File-Path")) > maxPathBytes {
-			writeJSON(w, http.StatusBadRequest, results) // these files were stored nevertheless
-			return nil
-		}
-		results[part.Header.Get("X-File-Path")] = s.storePart(r, caller, part)
+	})
+	if err != nil {
+		return err
 	}
+
+	results := object{}
+	for i, result := range stored {
+		results[paths[i]] = bulkResult(result)
+	}
+	writeJSON(w, status, results)
+	return nil
 }
 
-func (s *Server) storePart(r *http.Request, caller authtypes.Caller, part *multipart.Part) object {
+func headerSize(part *multipart.Part) (size int) {
+	for name, values := range part.Header {
+		for _, value := range values {
+			size += len(name) + len(value)
+		}
+	}
+	return size
+}
+
+func (s *Server) addPart(r *http.Request, caller authtypes.Caller, batch *folders.UploadBatch, part *multipart.Part) {
 	header := http.Header(part.Header)
 	for _, name := range []string{"User-Agent", "X-Request-ID"} { // they identify a desktop app
 		header.Set(name, r.Header.Get(name))
@@ -57,10 +80,18 @@ func (s *Server) storePart(r *http.Request, caller authtypes.Caller, part *multi
 		size = -1
 	}
 
-	id, etag, err := s.DAV.Put(r.Context(), caller, header.Get("X-File-Path"), header, part, size)
+	guard, content, err := s.DAV.PreparePut(r.Context(), caller, header.Get("X-File-Path"), header, part, size)
 	if err != nil {
-		_, message := webdav.Explain(err)
+		batch.Reject(err)
+		return
+	}
+	batch.AddGuarded(r.Context(), guard, content)
+}
+
+func bulkResult(result apitypes.StoreResult) object {
+	if result.Err != nil {
+		_, message := webdav.Explain(result.Err)
 		return object{"error": true, "message": message}
 	}
-	return object{"error": false, "fileid": id, "etag": strings.Trim(etag, `"`)}
+	return object{"error": false, "fileid": result.Entry.ID, "etag": webdav.ETag(result.Entry)}
 }

@@ -123,11 +123,11 @@ func (r *request) put() error {
 	if err := r.createParents(r.loc); err != nil {
 		return err
 	}
-	guard, e, err := r.storeBody()
+	guard, body, err := r.checkedBody()
 	if err != nil {
 		return err
 	}
-	return guard.respond(e, nil)
+	return guard.respond(r.Folders.StoreGuarded(r.ctx, r.caller, guard, body))
 }
 
 // createParents creates the missing folders of a file's path, if one of Nextcloud's apps asks for that.
@@ -150,34 +150,33 @@ func (r *request) createParents(file location) error {
 	return nil
 }
 
-// storeBody stores the body of a PUT. The body's length and any declared checksums are verified while it is stored.
-func (r *request) storeBody() (guard *putGuard, e apitypes.DriveEntry, err error) {
+// checkedBody returns the guard and the body of a PUT. Reading the body verifies its length and any declared checksums.
+func (r *request) checkedBody() (guard *putGuard, body io.Reader, err error) {
 	if r.Header.Get("Content-Range") != "" || r.Header.Get("OC-Chunked") != "" { // RFC 9110, 14.5
-		return nil, e, httpError(http.StatusBadRequest, "partial PUT requests are not supported")
+		return nil, nil, httpError(http.StatusBadRequest, "partial PUT requests are not supported")
 	}
 	if err := r.checkFileSize(); err != nil {
-		return nil, e, err
+		return nil, nil, err
 	}
 
 	guard, err = r.newPutGuard(r.loc, r.declaredSize())
 	if err != nil {
-		return nil, e, err
+		return nil, nil, err
 	}
 	bodyDigest, err := httpdigest.OfBody(r.Header)
 	if err != nil {
-		return nil, e, err
+		return nil, nil, err
 	}
 	ownCloudChecksum, err := ownCloudSum(r.Header.Get("OC-Checksum"))
 	if err != nil {
-		return nil, e, err
+		return nil, nil, err
 	}
 
-	body := ownCloudChecksum.Check(bodyDigest.Check(&sizedReader{r.Body, guard.size}))
+	body = ownCloudChecksum.Check(bodyDigest.Check(&sizedReader{r.Body, guard.size}))
 	if ownCloudChecksum != "" {
 		body, guard.checksums = withChecksums(body)
 	}
-	e, err = r.Folders.StoreGuarded(r.ctx, r.caller, guard, body)
-	return guard, e, err
+	return guard, body, nil
 }
 
 // declaredSize returns the declared size of the body. Finder sends its own header instead of Content-Length.

@@ -117,16 +117,18 @@ func (s *Server) WriteResults(w http.ResponseWriter, in *http.Request, caller au
 	return nil
 }
 
-// Put stores a file like a PUT request with the given headers, and returns its id and its ETag.
-func (s *Server) Put(
+// PreparePut returns the guard and the content for storing a file like a PUT request with the given headers.
+func (s *Server) PreparePut(
 	ctx context.Context, caller authtypes.Caller, path string, header http.Header, body io.Reader, size int64,
-) (id, etag string, err error) {
+) (guard folders.Guard, content io.Reader, err error) {
 	in := &http.Request{Method: http.MethodPut, Header: header, Body: io.NopCloser(body), ContentLength: size}
 	r := &request{Server: s, Request: in, ctx: ctx, caller: caller}
 	r.loc, err = locate(&url.URL{Path: legacyPrefix + "/" + path})
 	if err != nil {
-		return "", "", err
+		return nil, nil, err
 	}
-	_, e, err := r.storeBody()
-	return e.ID, etagOfContent(e.CID), err
+	return r.checkedBody()
 }
+
+// ETag returns the entity tag of a file, without quotes.
+func ETag(file apitypes.DriveEntry) string { return strings.Trim(etagOfContent(file.CID), `"`) }

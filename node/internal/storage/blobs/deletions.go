@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,17 +36,58 @@ func (svc *Service) DeleteFile(
 ) (drive.Deletion, error) {
 	now := svc.Cluster.Now()
 	err := updater.Update(ctx, func(tx *replication.Tx) error {
-		if err := drive.MayDelete(tx, account, id, now); err != nil {
-			return err
-		}
-		adminlog.Record(tx, event.Of(account, id))
-		_, err := drive.Delete(tx, account, id, now, deletedBy)
-		return err
+		return BeginDeletion(tx, event, account, id, now, deletedBy)
 	})
 	if err != nil {
 		return drive.Deletion{}, err
 	}
 	return svc.FinishDeletion(ctx, id)
+}
+
+// BeginDeletion makes a file inaccessible and records event. The rest is left to FinishDeletion or DeleteEach.
+func BeginDeletion(
+	tx *replication.Tx, event adminlog.Event, account authz.AccountID, id authz.FileID, now time.Time, deletedBy string,
+) error {
+	if err := drive.MayDelete(tx, account, id, now); err != nil {
+		return err
+	}
+	adminlog.Record(tx, event.Of(account, id))
+	_, err := drive.Delete(tx, account, id, now, deletedBy)
+	return err
+}
+
+// sharedDeleteLimit is the number of a file's grants and versions that DeleteEach removes in a shared transaction.
+const sharedDeleteLimit = 10
+
+// DeleteEach permanently deletes files in shared transactions, and returns the first error. begin must start a file's
+// deletion, or return drive.ErrNoFile to skip it.
+func DeleteEach(
+	ctx context.Context, ledger *replication.DB, files []authz.FileID, begin func(*replication.Tx, authz.FileID) error,
+) error {
+	finished := make([]bool, len(files))
+	errs := ledger.UpdateEach(ctx, len(files), func(tx *replication.Tx, i int) error {
+		finished[i] = false
+		if err := begin(tx, files[i]); err != nil {
+			return err
+		}
+		more, err := eraseGrants(tx, files[i], sharedDeleteLimit)
+		if err != nil || more {
+			return err
+		}
+		deletion, err := clearVersions(tx, files[i], sharedDeleteLimit)
+		finished[i] = deletion.Done
+		return err
+	})
+
+	for i, err := range errs {
+		switch {
+		case errors.Is(err, drive.ErrNoFile):
+			errs[i] = nil
+		case err == nil && !finished[i]:
+			_, errs[i] = FinishDeletion(ctx, ledger, files[i])
+		}
+	}
+	return cmp.Or(errs...)
 }
 
 // FinishDeletion calls the function FinishDeletion with this node's ledger.
@@ -57,16 +99,8 @@ func (svc *Service) FinishDeletion(ctx context.Context, id authz.FileID) (drive.
 // and then its versions with their keys.
 func FinishDeletion(ctx context.Context, ledger *replication.DB, id authz.FileID) (deletion drive.Deletion, err error) {
 	for more := true; more; {
-		err := ledger.Update(ctx, func(tx *replication.Tx) error {
-			deleted, err := drive.LoadDeletion(tx, id)
-			if err != nil {
-				return err
-			}
-			if err := releaseMessagesOf(tx, id, DeleteBatchSize); err != nil {
-				return err
-			}
-			erased, err := authz.EraseFile(tx, id, DeleteBatchSize, deleted.At)
-			more = erased == DeleteBatchSize
+		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
+			more, err = eraseGrants(tx, id, DeleteBatchSize)
 			return err
 		})
 		if err != nil {
@@ -75,24 +109,37 @@ func FinishDeletion(ctx context.Context, ledger *replication.DB, id authz.FileID
 	}
 
 	for !deletion.Done {
-		err := ledger.Update(ctx, func(tx *replication.Tx) error {
-			cleared, orphans, err := drive.Clear(tx, id, DeleteBatchSize)
-			if err != nil {
-				return err
-			}
-			for _, root := range orphans {
-				if err := copies.Forget(tx, root); err != nil {
-					return err
-				}
-			}
-			deletion = cleared
-			return nil
+		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
+			deletion, err = clearVersions(tx, id, DeleteBatchSize)
+			return err
 		})
 		if err != nil {
 			return deletion, fmt.Errorf("clear versions of %s: %w", id, err)
 		}
 	}
 	return deletion, nil
+}
+
+// eraseGrants removes a deleted file from up to limit grants.
+func eraseGrants(tx *replication.Tx, id authz.FileID, limit int) (more bool, err error) {
+	deleted, err := drive.LoadDeletion(tx, id)
+	if err != nil {
+		return false, err
+	}
+	if err := releaseMessagesOf(tx, id, limit); err != nil {
+		return false, err
+	}
+	erased, err := authz.EraseFile(tx, id, limit, deleted.At)
+	return erased == limit, err
+}
+
+// clearVersions removes up to limit versions of a deleted file.
+func clearVersions(tx *replication.Tx, id authz.FileID, limit int) (drive.Deletion, error) {
+	deletion, orphans, err := drive.Clear(tx, id, limit)
+	for _, root := range orphans {
+		err = errors.Join(err, copies.Forget(tx, root))
+	}
+	return deletion, err
 }
 
 const (
@@ -115,10 +162,8 @@ func DeleteDrive(
 		if err != nil {
 			return err
 		}
-		for _, file := range files {
-			if err := deleteDriveFile(ctx, ledger, owner, file, at, deletedBy); err != nil {
-				return err
-			}
+		if err := deleteDriveFiles(ctx, ledger, owner, files, at, deletedBy); err != nil {
+			return fmt.Errorf("delete files of %s: %w", owner, err)
 		}
 		if len(files) > 0 {
 			continue
@@ -143,22 +188,24 @@ func DeleteDrive(
 
 var errFilesLeft = errors.New("the drive still has files")
 
-// deleteDriveFile permanently deletes one file, unless its drive is under a legal hold.
-func deleteDriveFile(
-	ctx context.Context, ledger *replication.DB, owner authz.AccountID, file authz.FileID, at time.Time, deletedBy string,
+// deleteDriveFiles permanently deletes files, unless their drive is under a legal hold.
+func deleteDriveFiles(
+	ctx context.Context, ledger *replication.DB, owner authz.AccountID, files []authz.FileID, at time.Time, deletedBy string,
 ) error {
-	err := ledger.Update(ctx, func(tx *replication.Tx) error {
+	return DeleteEach(ctx, ledger, files, func(tx *replication.Tx, file authz.FileID) error {
 		if err := drive.CheckNotHeld(tx, owner); err != nil {
 			return err
 		}
 		_, err := drive.Delete(tx, owner, file, at, deletedBy)
-		return err
+		if !errors.Is(err, drive.ErrNoFile) {
+			return err
+		}
+		// Another request has begun the deletion. It must be finished before the drive counts as empty.
+		if _, err := drive.LoadDeletion(tx, file); err != nil {
+			return fmt.Errorf("file %s is listed, but has no record", file)
+		}
+		return nil
 	})
-	if err != nil && !errors.Is(err, drive.ErrNoFile) {
-		return fmt.Errorf("delete file %s: %w", file, err)
-	}
-	_, err = FinishDeletion(ctx, ledger, file)
-	return err
 }
 
 // deleteFolders deletes a drive's folders and change records in batches.

@@ -206,30 +206,13 @@ func (svc *Service) storeWith(
 	begin func(context.Context) (*copies.Upload, error),
 	seal func(store.ScopeKey, emit) (store.SealedContent, error),
 ) (_ *PlacedContent, awaitDurable func() error, err error) {
-	key, err := svc.Cluster.Keys.ScopeKey(scope)
-	if err != nil {
-		return nil, nil, err
-	}
 	upload, err := begin(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer upload.Abort()
 
-	sealed, err := seal(key, func(ctx context.Context, b blocks.Block) error {
-		defer bufpool.Release(b) // the upload keeps its own reference while a peer needs the block
-		return upload.Add(ctx, b)
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-
-	placed := new(PlacedContent)
-	placed.scan, err = scanner.begin(ctx, sealed) // runs concurrently with replication
-	if err != nil {
-		return nil, nil, err
-	}
-	placed.Content, err = drive.NewContent(svc.Cluster.Keys, sealed, mediaType)
+	placed, sealed, err := svc.sealInto(ctx, upload, scope, mediaType, scanner, seal)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -245,6 +228,35 @@ func (svc *Service) storeWith(
 		return nil
 	}
 	return placed, awaitDurable, nil
+}
+
+// sealInto adds the blocks that seal produces to an upload, and starts their virus scan.
+func (svc *Service) sealInto(
+	ctx context.Context,
+	upload *copies.Upload,
+	scope, mediaType string,
+	scanner *scanner,
+	seal func(store.ScopeKey, emit) (store.SealedContent, error),
+) (placed *PlacedContent, sealed store.SealedContent, err error) {
+	key, err := svc.Cluster.Keys.ScopeKey(scope)
+	if err != nil {
+		return nil, sealed, err
+	}
+	sealed, err = seal(key, func(ctx context.Context, b blocks.Block) error {
+		defer bufpool.Release(b) // the upload keeps its own reference while a peer needs the block
+		return upload.Add(ctx, b)
+	})
+	if err != nil {
+		return nil, sealed, err
+	}
+
+	placed = new(PlacedContent)
+	placed.scan, err = scanner.begin(ctx, sealed) // runs concurrently with replication
+	if err != nil {
+		return nil, sealed, err
+	}
+	placed.Content, err = drive.NewContent(svc.Cluster.Keys, sealed, mediaType)
+	return placed, sealed, err
 }
 
 // RecordContent records an upload's replicas in one transaction with fn, which must create the record that refers to
@@ -265,15 +277,17 @@ func (svc *Service) recordOnce(ctx context.Context, placed *PlacedContent, fn fu
 	if err := svc.Rewrap(placed); err != nil {
 		return err
 	}
-	return svc.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		if err := keyring.CheckEpoch(tx, keyring.Content, placed.Content.Epoch()); err != nil {
-			return err
-		}
-		if err := fn(tx); err != nil {
-			return err
-		}
-		return svc.Copies.Record(tx, placed.Placed)
-	})
+	return svc.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return svc.recordIn(tx, placed, fn) })
+}
+
+func (svc *Service) recordIn(tx *replication.Tx, placed *PlacedContent, fn func(tx *replication.Tx) error) error {
+	if err := keyring.CheckEpoch(tx, keyring.Content, placed.Content.Epoch()); err != nil {
+		return err
+	}
+	if err := fn(tx); err != nil {
+		return err
+	}
+	return svc.Copies.Record(tx, placed.Placed)
 }
 
 // Rewrap wraps an upload's root key with the newest content key that this node has.

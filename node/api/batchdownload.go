@@ -1,0 +1,114 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+
+	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/filebatch"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// batchReaders is the number of files of a batch download that are read at a time, since they may be on other nodes.
+const batchReaders = 8
+
+// A loadedFile is a file of a batch download. It is read completely before it is sent, so that its error can take its
+// place.
+type loadedFile struct {
+	header  apitypes.DownloadHeader
+	content []byte // from bufpool
+}
+
+// downloadBatch sends the requested versions in order.
+func (h driveHandler) downloadBatch(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	var req apitypes.DownloadRequest
+	if err := decode(w, r, &req); err != nil {
+		return err
+	}
+	if len(req.Files) > apitypes.MaxBatchFiles {
+		return errTooManyFiles
+	}
+
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	var loaded [batchReaders]chan loadedFile // file i arrives on channel i % batchReaders
+	for first := range loaded {
+		loaded[first] = make(chan loadedFile)
+		readers.Go(func() {
+			defer close(loaded[first])
+			for i := first; i < len(req.Files); i += batchReaders {
+				select {
+				case loaded[first] <- h.loadFile(ctx, c, req.Files[i]):
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
+	}
+
+	w.Header().Set("Content-Type", filebatch.MediaType)
+	out := bufio.NewWriterSize(w, 64<<10)
+	for i := range req.Files {
+		file, ok := <-loaded[i%batchReaders]
+		if !ok || filebatch.Write(out, file.header, file.content) != nil {
+			panic(http.ErrAbortHandler) // like any other failed download
+		}
+		bufpool.Put(file.content)
+	}
+	if out.Flush() != nil {
+		panic(http.ErrAbortHandler)
+	}
+	return nil
+}
+
+func (h driveHandler) loadFile(ctx context.Context, c session.Caller, want apitypes.WantedVersion) loadedFile {
+	const maxEchoed = 200 // far longer than any ID; keeps the header within its limit
+	want.ID = want.ID[:min(len(want.ID), maxEchoed)]
+	content, cid, err := h.readSmallFile(ctx, c, want)
+	if err != nil {
+		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.newProblem(statusOf(err), err)}}
+	}
+	sum := sha256.Sum256(content)
+	return loadedFile{apitypes.DownloadHeader{Size: int64(len(content)), ID: want.ID, CID: cid, SHA256: sum[:]}, content}
+}
+
+var errNotSmall = errhint.As(
+	fmt.Errorf("the file is larger than %d bytes: download it separately", apitypes.MaxBatchDownloadSize), ErrTooLarge)
+
+func (h driveHandler) readSmallFile(
+	ctx context.Context, c session.Caller, want apitypes.WantedVersion,
+) (content []byte, cid string, err error) {
+	f, err := h.drive.Version(ctx, c, want.ID, want.Version)
+	if err != nil {
+		return nil, "", err
+	}
+	defer f.Close()
+	if want.CID != "" && want.CID != f.CID {
+		return nil, "", ErrChanged
+	}
+
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, "", err
+	}
+	if size > apitypes.MaxBatchDownloadSize {
+		return nil, "", errNotSmall
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return nil, "", err
+	}
+	content = bufpool.Get(int(size))
+	if _, err := io.ReadFull(f, content); err != nil {
+		return nil, "", errhint.As(err, ErrUnavailable)
+	}
+	return content, f.CID, nil
+}
