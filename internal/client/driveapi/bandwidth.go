@@ -7,6 +7,8 @@ import (
 	"net/http"
 
 	"golang.org/x/time/rate"
+
+	"github.com/valise-mail/valise/internal/format/filebatch"
 )
 
 // WithBandwidth returns a copy of c whose requests together send and receive at most the given bytes of content per
@@ -32,7 +34,8 @@ type limitedTransport struct {
 
 // RoundTrip leaves JSON responses unlimited, because listings have a deadline.
 func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if t.upload != nil && r.Body != nil && r.Body != http.NoBody && r.Method != http.MethodPost {
+	hasContent := r.Method != http.MethodPost || r.Header.Get("Content-Type") == filebatch.MediaType
+	if t.upload != nil && r.Body != nil && r.Body != http.NoBody && hasContent {
 		r = r.WithContext(r.Context())
 		r.Body = limitedBody{r.Body, r.Context(), t.upload}
 	}

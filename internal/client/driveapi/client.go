@@ -16,6 +16,10 @@
 // 8 MiB, the partial file is kept until a later run resumes it. The fractional second of a downloaded file's
 // modification time is derived from its CID, and a file with that time and size is not downloaded again.
 //
+// # Small files
+//
+// Files under 256 KiB share requests in both directions; see [Batcher].
+//
 // # Failures
 //
 // Network errors and 5xx responses are retried until a minute has passed without progress. One file's failure does not
@@ -53,6 +57,8 @@ type Client struct {
 
 	Fresh   bool   // listings and changes include everything committed on any node
 	Account string // if set, a token of another account yields ErrLoggedOut
+
+	batcher *Batcher // optional
 }
 
 // ErrLoggedOut means that the token was revoked or has expired.
@@ -91,7 +97,7 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 		req.Header.Set("Valise-Account", c.Account)
 	}
 
-	resp, err := c.HTTP.Do(req)
+	resp, err := c.do(req)
 	if err != nil {
 		return resp, c.describeTransportError(ctx, err)
 	}
@@ -121,15 +127,20 @@ func (c *Client) describeTransportError(ctx context.Context, err error) error {
 
 // responseError converts a response whose status is not 2xx to an error.
 func responseError(resp *http.Response) error {
-	if resp.StatusCode == http.StatusUnauthorized {
-		return errhint.Add(ErrLoggedOut, `run "valise login" again`)
-	}
 	var problem apitypes.Problem
 	err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(&problem)
 	if err != nil || problem.Error() == "" { // the response is probably from a proxy
-		return &apitypes.Problem{Status: resp.StatusCode, Detail: "unexpected response: " + resp.Status}
+		problem = apitypes.Problem{Detail: "unexpected response: " + resp.Status}
 	}
-	return &problem
+	problem.Status = resp.StatusCode
+	return problemError(&problem)
+}
+
+func problemError(p *apitypes.Problem) error {
+	if p.Status == http.StatusUnauthorized {
+		return errhint.Add(ErrLoggedOut, `run "valise login" again`)
+	}
+	return p
 }
 
 // Call sends body as JSON unless it is nil, and decodes the JSON response into result.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"net/http"
 	"slices"
 	"sync"
@@ -14,11 +15,12 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 const (
-	// Concurrency is the number of files that a Copier copies in parallel.
+	// Concurrency is the number of files that a Copier copies in parallel, apart from small ones.
 	Concurrency = 8
 
 	maxAttempts       = 7 // per file without progress; about a minute with backoff
@@ -40,13 +42,15 @@ type Copier struct {
 	Out       io.Writer           // the destination "-"
 	Umask     fs.FileMode         // applied to downloaded files
 
-	transfers     sync.WaitGroup
-	slots         chan struct{}
-	retryReported sync.Once
-	unreachable   atomic.Bool // no response for a minute, so the other files fail fast
+	transfers         sync.WaitGroup
+	slots, smallSlots chan struct{}
+	syncs             *localfs.SyncGroup
+	retryReported     sync.Once
+	unreachable       atomic.Bool // no response for a minute, so the other files fail fast
 
 	mu      sync.Mutex            // guards results, Progress and the callbacks
 	results []apitypes.DriveEntry // one for each transfer, in start order; a failed one has no ID
+	aborted int                   // transfers that failed because the whole copy did
 }
 
 // Wait waits for all transfers, and returns the copied entries and the number of failures.
@@ -60,10 +64,22 @@ func (c *Copier) Wait() (copied []apitypes.DriveEntry, failed int) {
 
 // start waits for a free slot, and runs copy in a new goroutine.
 func (c *Copier) start(name string, copy func() (apitypes.DriveEntry, error)) {
+	c.startFile(name, math.MaxInt64, copy)
+}
+
+// startFile is like start for a file of known size. Small files have many more slots, so that they fill batches.
+func (c *Copier) startFile(name string, size int64, copy func() (apitypes.DriveEntry, error)) {
 	if c.slots == nil {
 		c.slots = make(chan struct{}, Concurrency)
+		c.smallSlots = make(chan struct{}, SmallConcurrency())
+		c.syncs = localfs.NewSyncGroup()
+		c.Client = c.WithBatcher(NewBatcher(Concurrency + concurrentBatches))
 	}
-	c.slots <- struct{}{}
+	slots := c.slots
+	if IsSmall(size) {
+		slots = c.smallSlots
+	}
+	slots <- struct{}{}
 
 	c.mu.Lock()
 	i := len(c.results)
@@ -71,15 +87,21 @@ func (c *Copier) start(name string, copy func() (apitypes.DriveEntry, error)) {
 	c.mu.Unlock()
 
 	c.transfers.Go(func() {
-		defer func() { <-c.slots }()
+		defer func() { <-slots }()
 		e, err := copy()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if err != nil {
+		switch {
+		case err == nil:
+			c.results[i] = e
+		case c.unreachable.Load() || errors.Is(err, context.Canceled) || errors.Is(err, ErrLoggedOut):
+			c.aborted++
+			if c.aborted <= Concurrency { // hundreds of small files fail for the same reason
+				c.OnError(name, err)
+			}
+		default:
 			c.OnError(name, err)
-			return
 		}
-		c.results[i] = e
 	})
 }
 

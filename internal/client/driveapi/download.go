@@ -116,7 +116,7 @@ func localName(name string) string {
 func (c *Copier) download(ctx context.Context, e apitypes.DriveEntry, to string) error {
 	if !e.Folder {
 		c.adjustTotal(e.Size)
-		c.start(e.Path, func() (apitypes.DriveEntry, error) { return e, c.downloadFile(ctx, e, to) })
+		c.startFile(e.Path, e.Size, func() (apitypes.DriveEntry, error) { return e, c.downloadFile(ctx, e, to) })
 		return c.abortError(ctx)
 	}
 
@@ -212,7 +212,7 @@ func (c *Copier) downloadFile(ctx context.Context, e apitypes.DriveEntry, to str
 	modTime := downloadModTime(e)
 	modeErr := f.Chmod(mode)
 	timeErr := os.Chtimes(f.Name(), modTime, modTime)
-	syncErr := f.Sync()
+	syncErr := c.syncs.Sync(f, e.Size)
 	closeErr := f.Close()
 	if err := errors.Join(modeErr, timeErr, syncErr, closeErr); err != nil {
 		return err
@@ -256,19 +256,27 @@ func openPartialFile(to string, e apitypes.DriveEntry) (f *os.File, offset int64
 
 // fetch copies a version, starting at offset, to both dst and progress. The Copier itself is a progress writer.
 func (c *Copier) fetch(ctx context.Context, e apitypes.DriveEntry, offset int64, dst, progress io.Writer) error {
-	return c.retry(ctx, func() (int64, error) {
-		if offset == e.Size {
-			return offset, nil
-		}
+	dst = io.MultiWriter(dst, progress)
+	alone := func() error {
 		content, err := c.Open(ctx, e.ID, e.Version, offset, e.CID)
 		if err != nil {
-			return offset, err
+			return err
 		}
 		defer content.Close()
-		n, err := io.CopyBuffer(io.MultiWriter(dst, progress), content, make([]byte, min(e.Size, 256<<10)))
+		n, err := io.CopyBuffer(dst, content, make([]byte, min(e.Size, 256<<10)))
 		offset += n
 		if err == nil && offset != e.Size {
 			err = io.ErrUnexpectedEOF
+		}
+		return err
+	}
+	return c.retry(ctx, func() (_ int64, err error) {
+		switch offset {
+		case e.Size:
+		case 0:
+			err = c.transfer(ctx, &smallTransfer{download: &smallDownload{e, dst}, alone: alone}, e.Size)
+		default:
+			err = alone()
 		}
 		return offset, err
 	})

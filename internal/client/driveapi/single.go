@@ -64,6 +64,9 @@ func (c *Client) Put(ctx context.Context, f File) (e apitypes.DriveEntry, err er
 // Get downloads one version of a file. Chunks that occur in the similar files are read from them instead, so those
 // files must not change during the call.
 func (c *Client) Get(ctx context.Context, e apitypes.DriveEntry, dst io.Writer, similar ...*os.File) error {
+	if e.Size == 0 {
+		return nil
+	}
 	var version apitypes.VersionChunks
 	if len(similar) > 0 && e.Size > minDeltaSize {
 		err := c.Call(ctx, Request{Method: http.MethodGet, Path: versionPath(e.ID, e.Version) + "/chunks"}, nil, &version)
@@ -73,7 +76,8 @@ func (c *Client) Get(ctx context.Context, e apitypes.DriveEntry, dst io.Writer, 
 	}
 	// Without a chunk list for this version, download everything.
 	if version.CID != e.CID {
-		return c.getRange(ctx, e, 0, e.Size, dst)
+		alone := func() error { return c.getRange(ctx, e, 0, e.Size, dst) }
+		return c.transfer(ctx, &smallTransfer{download: &smallDownload{e, dst}, alone: alone}, e.Size)
 	}
 	return c.getReusingChunks(ctx, e, version, dst, similar)
 }

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -91,6 +92,7 @@ type target struct {
 	folder, name string
 	existing     apitypes.DriveEntry // the current file at the destination, if any
 	attributes   apitypes.Attributes // not sent if zero
+	isNewFolder  bool                // this copy has just created existing
 }
 
 // query adds the target's attributes to q.
@@ -117,7 +119,7 @@ func (c *Copier) upload(ctx context.Context, source string, t target) error {
 	case err != nil: // reported below
 	case info.Mode().IsRegular():
 		c.adjustTotal(info.Size())
-		c.start(source, func() (apitypes.DriveEntry, error) { return c.uploadFile(ctx, source, t) })
+		c.startFile(source, info.Size(), func() (apitypes.DriveEntry, error) { return c.uploadFile(ctx, source, t) })
 	case !info.IsDir():
 		err = errors.New("not a regular file")
 	case !c.Recursive:
@@ -137,8 +139,44 @@ func (c *Copier) uploadFolder(ctx context.Context, source string, t target) erro
 	if err != nil {
 		return err
 	}
+	folder, err := c.makeFolder(ctx, t)
+	if err != nil {
+		return err
+	}
+	existing := map[string]apitypes.DriveEntry{}
+	if !t.isNewFolder {
+		existing, err = c.listByName(ctx, folder.ID)
+		if err != nil {
+			return err
+		}
+	}
+
+	created := c.makeSubfolders(ctx, folder.ID, children, existing)
+	for _, e := range children {
+		child := filepath.Join(source, e.Name())
+		if e.Type()&fs.ModeSymlink != 0 && isFolder(child) {
+			c.fail(child, errors.New("symbolic links to folders are not followed"))
+			continue
+		}
+		childTarget := target{folder: folder.ID, name: e.Name(), existing: existing[e.Name()]}
+		if subfolder, ok := created[e.Name()]; ok {
+			childTarget.existing = subfolder
+			childTarget.isNewFolder = true
+		}
+		if err := c.upload(ctx, child, childTarget); err != nil {
+			break // the caller checks abortError itself
+		}
+	}
+	return nil
+}
+
+// makeFolder returns the folder at t, which it creates if necessary.
+func (c *Copier) makeFolder(ctx context.Context, t target) (folder apitypes.DriveEntry, err error) {
+	if t.existing.Folder && t.existing.Name == t.name {
+		return t.existing, nil
+	}
 	if !utf8.ValidString(t.name) { // JSON encoding would alter the name
-		return errors.New("the name is not valid UTF-8")
+		return folder, errors.New("the name is not valid UTF-8")
 	}
 
 	var created apitypes.BatchResult
@@ -147,29 +185,38 @@ func (c *Copier) uploadFolder(ctx context.Context, source string, t target) erro
 		return 0, err
 	})
 	if err != nil {
-		return err
+		return folder, err
 	}
-	folder := created.Entries[0]
+	folder = created.Entries[0]
 	if folder.Name != t.name {
-		return fmt.Errorf("the name conflicts with the existing folder %q", folder.Name)
+		return folder, fmt.Errorf("the name conflicts with the existing folder %q", folder.Name)
+	}
+	return folder, nil
+}
+
+// makeSubfolders creates the missing folders among children with few requests, and returns them by name. It omits those
+// of a failed request, so that makeFolder reports the one at fault.
+func (c *Copier) makeSubfolders(
+	ctx context.Context, parent string, children []fs.DirEntry, existing map[string]apitypes.DriveEntry,
+) map[string]apitypes.DriveEntry {
+	var steps []apitypes.DriveStep
+	for _, e := range children {
+		if e.IsDir() && existing[e.Name()].ID == "" && utf8.ValidString(e.Name()) {
+			steps = append(steps, apitypes.DriveStep{Make: e.Name(), In: parent})
+		}
 	}
 
-	existing, err := c.listByName(ctx, folder.ID)
-	if err != nil {
-		return err
-	}
-	for _, e := range children {
-		child := filepath.Join(source, e.Name())
-		if e.Type()&fs.ModeSymlink != 0 && isFolder(child) {
-			c.fail(child, errors.New("symbolic links to folders are not followed"))
-			continue
-		}
-		childTarget := target{folder: folder.ID, name: e.Name(), existing: existing[e.Name()]}
-		if err := c.upload(ctx, child, childTarget); err != nil {
-			break // the caller checks abortError itself
+	const stepsPerRequest = 100
+	created := map[string]apitypes.DriveEntry{}
+	for batch := range slices.Chunk(steps, stepsPerRequest) {
+		result, _ := c.BatchUpdate(ctx, batch...)
+		for _, folder := range result.Entries {
+			if existing[folder.Name].ID == "" { // a name in another case yields the existing folder
+				created[folder.Name] = folder
+			}
 		}
 	}
-	return nil
+	return created
 }
 
 func isFolder(path string) bool {
@@ -230,13 +277,21 @@ func (c *Copier) store(ctx context.Context, uploadPlan plan, t target) (apitypes
 // storeSmall uploads a file in one request, which starts over on each retry.
 func (c *Copier) storeSmall(ctx context.Context, uploadPlan plan, t target) (entry apitypes.DriveEntry, err error) {
 	c.adjustTotal(uploadPlan.bytesToSend(0) - uploadPlan.file.stamp.Size)
-	err = c.retry(ctx, func() (int64, error) {
+	alone := func() error {
 		if err := uploadPlan.prepare(ctx, c.Client, t); err != nil {
-			return 0, err
+			return err
 		}
 		request := storeRequest(t.folder, t.name, c.baseCID(t))
 		request.Query = t.query(request.Query)
-		return 0, c.Call(ctx, uploadPlan.setBody(request, 0, c), nil, &entry)
+		return c.Call(ctx, uploadPlan.setBody(request, 0, c), nil, &entry)
+	}
+	err = c.retry(ctx, func() (int64, error) {
+		if uploadPlan.parts != nil || !utf8.ValidString(t.name) { // a batch has no deltas, and JSON would alter the name
+			return 0, alone()
+		}
+		size := uploadPlan.file.stamp.Size
+		upload := &smallUpload{uploadHeader(t, c.baseCID(t), size), uploadPlan.file, c, &entry}
+		return 0, c.transfer(ctx, &smallTransfer{upload: upload, alone: alone}, size)
 	})
 	return entry, err
 }

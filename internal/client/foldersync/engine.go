@@ -46,6 +46,7 @@ type engine struct {
 	smallQueue, largeQueue queue          // for small and large files
 	done                   chan *transfer // finished transfers whose results are not recorded yet
 	workers                sync.WaitGroup
+	batching               batching
 
 	pass            pass // progress through the items that need a step
 	deletions       deletions
@@ -89,6 +90,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		done:            make(chan *transfer, maxSmallQueued+maxLargeQueued),
 		smallQueue:      queue{running: make(chan struct{}, maxSmallRunning), free: maxSmallQueued},
 		largeQueue:      queue{running: make(chan struct{}, maxLargeRunning), free: maxLargeQueued},
+		batching:        newBatching(),
 		delays:          map[itemID]delay{},
 		recentlyChanged: map[itemID]bool{},
 		reported:        map[itemID]string{},

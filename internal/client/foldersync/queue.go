@@ -26,9 +26,9 @@ const (
 
 	// MaxConnections is the number of HTTP connections that one synced folder may use.
 	MaxConnections  = maxSmallRunning + maxLargeRunning + 2
-	maxSmallRunning = 32 // concurrent uploads share the server's fsync calls
+	maxSmallRunning = 32 // apart from the files that are small enough for batches
 	maxLargeRunning = 3
-	maxSmallQueued  = 256
+	maxSmallQueued  = 512
 	maxLargeQueued  = 6
 )
 
@@ -39,6 +39,26 @@ const stallTimeout = 5 * time.Minute
 type queue struct {
 	running chan struct{} // a semaphore
 	free    int           // how many more transfers may be added
+}
+
+// batching lets the transfers of the smallest files share requests and disk flushes.
+type batching struct {
+	running  chan struct{} // replaces the queue's semaphore
+	requests *driveapi.Batcher
+	syncs    *localfs.SyncGroup
+}
+
+func newBatching() batching {
+	return batching{
+		running:  make(chan struct{}, driveapi.SmallConcurrency()),
+		requests: driveapi.NewBatcher(maxSmallRunning + maxLargeRunning),
+		syncs:    localfs.NewSyncGroup(),
+	}
+}
+
+// isSmall reports whether a file is small enough for a batch on both sides.
+func isSmall(item syncItem) bool {
+	return driveapi.IsSmall(max(item.On[local].Size, item.On[remote].Size))
 }
 
 func (e *engine) queueOf(step reconcile.Step, item syncItem) *queue {
@@ -80,7 +100,8 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 
 	t := &transfer{
 		folder:        e.folder,
-		client:        e.feed.client,
+		client:        e.feed.client.WithBatcher(e.batching.requests),
+		syncs:         e.batching.syncs,
 		step:          step,
 		item:          item,
 		started:       time.Now(),
@@ -97,14 +118,18 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		e.pendingCreates[step.To]++
 	}
 
+	running := q.running
+	if isSmall(item) {
+		running = e.batching.running
+	}
 	e.workers.Go(func() {
 		defer t.cancel()
-		q.running <- struct{}{}
+		running <- struct{}{}
 		t.err = ctx.Err()
 		if t.err == nil {
 			t.err = t.run(ctx)
 		}
-		<-q.running
+		<-running
 		e.done <- t
 		e.wakeUp()
 	})

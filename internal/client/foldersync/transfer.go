@@ -17,6 +17,7 @@ import (
 
 	"github.com/zeebo/blake3"
 
+	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
@@ -40,6 +41,7 @@ type transfer struct {
 	started       time.Time
 	cancel        context.CancelFunc
 	queue         *queue
+	syncs         *localfs.SyncGroup
 	skipContent   bool // a download writes only a placeholder
 	transferred   byteCounter
 
@@ -130,11 +132,23 @@ func (t *transfer) openCompleteFile() (*os.File, error) {
 	return nil, errOpenForWriting
 }
 
-var buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 256<<10) }}
+var (
+	buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 256<<10) }}
+	hashers = sync.Pool{New: func() any { return blake3.New() }}
+)
 
 // copyAndHash passes the output of fill to dst, and stores its hash in t.hash.
 func (t *transfer) copyAndHash(dst io.Writer, fill func(io.Writer) error) error {
-	h, w := blake3.New(), buffers.Get().(*bufio.Writer)
+	h := hashers.Get().(*blake3.Hasher)
+	defer hashers.Put(h)
+	h.Reset()
+	if isSmall(t.item) { // hundreds of these wait for their batch, so they get no buffer
+		err := fill(io.MultiWriter(h, dst))
+		t.hash = reconcile.Hash(h.Sum(nil))
+		return err
+	}
+
+	w := buffers.Get().(*bufio.Writer)
 	defer buffers.Put(w)
 	w.Reset(io.MultiWriter(h, dst))
 	fillErr := fill(w)
@@ -154,7 +168,9 @@ func (t *transfer) hashLocalFile(ctx context.Context, f *os.File) (err error) {
 		t.hash = reconcile.Hash(t.placeholder.Hash())
 	} else {
 		err = t.copyAndHash(io.Discard, func(w io.Writer) error {
-			_, err := io.Copy(w, io.NewSectionReader(f, 0, t.item.Disk.Size))
+			buffer := bufpool.Get(32 << 10)
+			defer bufpool.Put(buffer)
+			_, err := io.CopyBuffer(w, io.NewSectionReader(f, 0, t.item.Disk.Size), buffer)
 			return err
 		})
 	}
@@ -177,7 +193,7 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 	// Flush a recently written file. Otherwise a power failure could leave it empty, which would look like a new edit.
 	if time.Since(time.Unix(0, item.Disk.Changed)) < time.Minute {
 		var syncing sync.WaitGroup
-		syncing.Go(func() { _ = f.Sync() })
+		syncing.Go(func() { _ = t.syncs.Sync(f, item.Disk.Size) })
 		defer syncing.Wait()
 	}
 
@@ -267,7 +283,7 @@ func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified 
 		_ = f.Chmod(mode)                   // not all file systems support modes
 		truncateErr := f.Truncate(out.size) // the file may end with a hole
 		timeErr := t.incoming.Chtimes(name, time.Time{}, time.Unix(0, modified))
-		syncErr := f.Sync()
+		syncErr := t.syncs.Sync(f, out.size)
 		err = cmp.Or(truncateErr, timeErr, syncErr)
 	}
 	info, statErr := localfs.Describe(f)

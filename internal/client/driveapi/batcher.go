@@ -1,0 +1,177 @@
+package driveapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/coalesce"
+	"github.com/valise-mail/valise/internal/base/syslimits"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+const (
+	concurrentBatches = 3 // in each direction
+	maxBatchFiles     = 256
+	maxBatchBytes     = 8 << 20
+)
+
+// IsSmall reports whether files of this size are transferred in batches.
+func IsSmall(size int64) bool { return size < apitypes.MaxBatchDownloadSize }
+
+// SmallConcurrency returns how many small files to transfer at a time to fill the batches. Each has up to two files open.
+func SmallConcurrency() int {
+	return max(Concurrency, min((concurrentBatches+1)*maxBatchFiles, syslimits.Descriptors()/16))
+}
+
+// A Batcher combines concurrent transfers of small files into batch requests. A file that has no company is sent with
+// an ordinary request. A batch runs with the client and the context of its first file.
+//
+// After a batch request has failed as a whole, files are sent individually for a while. That covers older nodes, proxies
+// with a size limit, and connections that are too unreliable for a long request.
+type Batcher struct {
+	uploads, downloads coalesce.Group[*smallTransfer]
+	requests           chan struct{} // a semaphore
+
+	mu          sync.Mutex
+	supported   bool // the node is known to have the batch routes
+	pause       time.Duration
+	pausedUntil time.Time
+}
+
+// A smallTransfer is the upload or the download of one file.
+type smallTransfer struct {
+	ctx    context.Context
+	client *Client
+	alone  func() error // transfers the file with a request of its own
+
+	upload   *smallUpload
+	download *smallDownload
+
+	done bool
+	err  error
+}
+
+func (t *smallTransfer) finish(err error) {
+	t.done = true
+	t.err = err
+}
+
+// NewBatcher returns a Batcher that lets at most maxRequests requests of any kind wait for a response.
+func NewBatcher(maxRequests int) *Batcher {
+	b := &Batcher{requests: make(chan struct{}, maxRequests)}
+	configure := func(g *coalesce.Group[*smallTransfer], send batchSender) {
+		g.Run = func(batch []*smallTransfer) { b.run(batch, send) }
+		g.Workers = concurrentBatches
+		g.MaxItems = maxBatchFiles
+		g.MaxBytes = maxBatchBytes
+	}
+	configure(&b.uploads, (*Client).uploadBatch)
+	configure(&b.downloads, (*Client).downloadBatch)
+	return b
+}
+
+// WithBatcher returns a copy of c that uses b.
+func (c *Client) WithBatcher(b *Batcher) *Client {
+	batching := *c
+	batching.batcher = b
+	return &batching
+}
+
+// transfer runs t, as part of a batch if possible.
+func (c *Client) transfer(ctx context.Context, t *smallTransfer, size int64) error {
+	if c.batcher == nil || !IsSmall(size) {
+		return t.alone()
+	}
+	t.ctx = ctx
+	t.client = c
+	if t.upload != nil {
+		c.batcher.uploads.Do(t, size)
+	} else {
+		c.batcher.downloads.Do(t, size)
+	}
+	if !t.done {
+		return t.alone()
+	}
+	return t.err
+}
+
+// A batchSender makes one batch request, and finishes the transfers whose results it receives.
+type batchSender func(*Client, context.Context, []*smallTransfer) error
+
+// run sends a batch. Transfers that it leaves unfinished are sent individually.
+func (b *Batcher) run(batch []*smallTransfer, send batchSender) {
+	first := batch[0]
+	if b.isPaused() {
+		return
+	}
+	if len(batch) == 1 {
+		first.finish(first.alone()) // further files queue up meanwhile
+		return
+	}
+	if !b.checkSupport(first.ctx, first.client) {
+		return
+	}
+
+	err := send(first.client, first.ctx, batch)
+	b.recordOutcome(err)
+	// Without a response, an upload may have succeeded. Its caller must know that before it tries again.
+	if err != nil && first.upload != nil && !isClientError(err) {
+		for _, t := range batch {
+			if !t.done {
+				t.finish(err)
+			}
+		}
+	}
+}
+
+func (b *Batcher) isPaused() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Now().Before(b.pausedUntil)
+}
+
+// checkSupport sends an empty batch first. An older node may reset a long request before its response can be read.
+func (b *Batcher) checkSupport(ctx context.Context, c *Client) bool {
+	b.mu.Lock()
+	supported := b.supported
+	b.mu.Unlock()
+	if supported {
+		return true
+	}
+	err := c.uploadBatch(ctx, nil)
+	if err == nil || Status(err) == http.StatusForbidden { // a read-only token can still download
+		return true
+	}
+	b.recordOutcome(err)
+	return false
+}
+
+func (b *Batcher) recordOutcome(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.supported = err == nil
+	switch {
+	case errors.Is(err, context.Canceled) || time.Now().Before(b.pausedUntil):
+	case err == nil:
+		b.pause /= 2
+	default:
+		b.pause = backoff.Policy{First: 5 * time.Second, Max: 10 * time.Minute}.Next(b.pause)
+		b.pausedUntil = time.Now().Add(b.pause)
+	}
+}
+
+// do sends a request, within the Batcher's limit if there is one.
+func (c *Client) do(req *http.Request) (*http.Response, error) {
+	if c.batcher != nil {
+		select {
+		case c.batcher.requests <- struct{}{}:
+			defer func() { <-c.batcher.requests }()
+		case <-req.Context().Done(): // Do fails at once
+		}
+	}
+	return c.HTTP.Do(req)
+}
