@@ -2,6 +2,7 @@ package mailgw
 
 import (
 	"crypto/tls"
+	"encoding/base64"
 	"io"
 	"net"
 	"net/netip"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/mailgw/internal/redact"
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
@@ -149,6 +151,20 @@ func TestConnectorOnlyMarksMailWithoutAnOwner(t *testing.T) {
 	c.send("250", "", secretLine+tenantLine+"\r\nThe original header was:\r\n"+secretLine)
 }
 
+func TestConnectorOverwritesEncodedCopiesOfTheSecret(t *testing.T) {
+	t.Parallel()
+	c := startConnector(t, hopOptions{})
+	forwardedNotice := func(secret string) string {
+		notice := "Content-Transfer-Encoding: quoted-printable\r\n\r\n" + secret[:9] + "=\r\n" + secret[9:] + "\r\n"
+		return tenantLine + "Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n" + notice +
+			"--b\r\nContent-Transfer-Encoding: base64\r\n\r\n" + base64.StdEncoding.EncodeToString([]byte(notice)) + "\r\n--b--\r\n"
+	}
+	got := c.send("250", "ann@example.org", secretLine+forwardedNotice(oldSecret))[0].data
+	if want := forwardedNotice(strings.Repeat("*", len(oldSecret))); !strings.HasSuffix(got, want) {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
 func TestConnectorRemovesOnlyTheSignaturesThatTheHostReplaces(t *testing.T) {
 	t.Parallel()
 	c := startConnector(t, hopOptions{})
@@ -226,9 +242,9 @@ func FuzzConnectorRemovesOnlyTheSecret(f *testing.F) {
 		normal, _ := io.ReadAll(message.Normalise(strings.NewReader("R: " + before + oldSecret + after)))
 		h, body, err := readHostedHeader(strings.NewReader(secretLine + string(normal)))
 		must.OK(t, err)
-		secrets := []string{oldSecret}
-		redact(h.raw, secrets)
-		rest, err := io.ReadAll(newRedactingReader(iotest.OneByteReader(body), secrets))
+		redactor := redact.New([]string{oldSecret})
+		redactor.Overwrite(h.raw)
+		rest, err := io.ReadAll(redactor.Reader(iotest.OneByteReader(body)))
 		must.OK(t, err)
 
 		got, want := string(h.raw)+string(rest), strings.ReplaceAll(string(normal), oldSecret, strings.Repeat("*", 32))

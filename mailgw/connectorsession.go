@@ -9,6 +9,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
+	"github.com/valise-mail/valise/mailgw/internal/redact"
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
@@ -31,6 +32,7 @@ type hostedMessage struct {
 	envelope
 	recipients []hostedRecipient
 	header     []byte // without the secret
+	redactor   *redact.Redactor
 }
 
 type hostedRecipient struct {
@@ -86,6 +88,10 @@ func (s *connectorSession) Data(io.Reader) (err error) {
 	}
 
 	reply, err := s.forward(content)
+	if s.redactor.Found() {
+		s.log.WarnContext(s.srv.ctx, "removed a quoted copy of the connector's secret from a message", "from", s.from,
+			"hint", "rotate the secret, because the sender may have seen it")
+	}
 	if isUndeliverable(err) {
 		reply, err = s.bounceMessage(content, err)
 	}
@@ -117,9 +123,10 @@ func (s *connectorSession) authenticateMessage() (io.Reader, error) {
 	}
 
 	s.cc.clearAuthDeadline()
-	redact(header.raw, secrets)
+	s.redactor = redact.New(secrets)
+	s.redactor.Overwrite(header.raw)
 	s.header = header.raw
-	return io.MultiReader(bytes.NewReader(s.header), newRedactingReader(body, secrets)), nil
+	return io.MultiReader(bytes.NewReader(s.header), s.redactor.Reader(body)), nil
 }
 
 // forward sends the message to all recipients that the next hop accepts, and a bounce for the others.

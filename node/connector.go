@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -96,10 +97,10 @@ func (f Filter) Secrets(c Config) (secrets []string, err error) {
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		switch line = strings.TrimSpace(line); {
-		case secretPattern.MatchString(line):
+		case secretPattern.MatchString(line) && !isRepetitive(line):
 			secrets = append(secrets, line)
 		case line != "":
-			err = fmt.Errorf("%s, line %d: a secret must be 32 to 128 letters and digits", name, i+1)
+			err = fmt.Errorf("%s, line %d: a secret must be 32 to 128 random letters and digits", name, i+1)
 		}
 	}
 	if err == nil && len(secrets) == 0 {
@@ -110,6 +111,15 @@ func (f Filter) Secrets(c Config) (secrets []string, err error) {
 			"copy the file from another node, or add a new secret: umask 077; openssl rand -hex 24 >> "+name)
 	}
 	return secrets, nil
+}
+
+// isRepetitive reports whether a secret is a placeholder such as "0000...". Attachments could contain it by chance, and
+// would then be overwritten.
+func isRepetitive(secret string) bool {
+	const minDistinct = 6
+	characters := []byte(secret)
+	slices.Sort(characters)
+	return len(slices.Compact(characters)) < minDistinct
 }
 
 // readTextFile returns a file's text without trailing white space.

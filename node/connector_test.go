@@ -8,6 +8,8 @@ import (
 	"testing"
 )
 
+const connectorSecret = "9f3c1e7ab2d04856c7e1f09a3b5d2c68"
+
 func TestConnectorSettingsAreValidated(t *testing.T) {
 	const valid = `organisation = "example.org"
 site = "berlin"
@@ -41,7 +43,11 @@ secret-file = "secrets"
 	}
 
 	c.Dir = t.TempDir()
-	for text, want := range map[string]string{"# none yet\n": "has no secret", strings.Repeat("a", 32) + "\nshort": "line 2"} {
+	for text, want := range map[string]string{
+		"# none yet\n":              "has no secret",
+		connectorSecret + "\nshort": "line 2",
+		strings.Repeat("0", 32):     "random",
+	} {
 		if err := os.WriteFile(filepath.Join(c.Dir, "secrets"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -100,7 +100,7 @@ func TestMailHostKeepsMailDuringFailures(t *testing.T) {
 		})
 
 		// The operator rotates the secret, but removes the old one too early.
-		newSecret := strings.Repeat("n", 32)
+		const newSecret = "fedcba9876543210fedcba9876543210"
 		h.write("connector-secrets", newSecret)
 		sendDuring(func() {
 			h.waitForLog("not in the secret file")
