@@ -252,6 +252,9 @@ func (cc *clientConn) handleCommand(line string) error {
 // hideUnsupportedSyntax rewrites the valid parts of a command that go-smtp would reject. The session finds the
 // original in cc.line.
 func (cc *clientConn) hideUnsupportedSyntax(verb, line string) string {
+	if cc.port.Connector != nil && strings.EqualFold(verb, "RCPT") {
+		return "RCPT TO:<recipient@connector.invalid>" // a connector must not reject even a malformed recipient
+	}
 	if strings.EqualFold(verb, "MAIL") {
 		line = longSize.ReplaceAllStringFunc(line, cc.hideLongSize)
 	}

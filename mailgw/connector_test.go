@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -231,6 +232,58 @@ func TestConnectorDefersOrBouncesInsteadOfRejecting(t *testing.T) {
 				t.Errorf("%d delivered and %d bounced, want %d and %d", delivered, bounced, test.delivered, test.bounced)
 			}
 		})
+	}
+}
+
+func TestConnectorSeparatesADeferredRecipientFromTheOthers(t *testing.T) {
+	t.Parallel()
+	text := secretLine + tenantLine + messageWithAttachment(1000)
+	for _, reply := range []string{"452 4.5.3 too many recipients", "552 5.5.3 too many recipients", "450 4.2.1 busy"} {
+		c := startConnector(t, hopOptions{rcptActions: map[string]string{"bob@example.net": reply}})
+		c.send("45", "ann@example.org", text)
+
+		host := c.connect()
+		host.expect("250", "MAIL FROM:<ann@example.org>")
+		host.expect("451", "RCPT TO:<bob@example.net>")
+		host.expect("250", "RCPT TO:<carl@example.com>")
+		if got := host.sendBDAT(text); !strings.HasPrefix(got, "250") {
+			t.Errorf("the retry after %q: %s", reply, got)
+		}
+		for range 2 { // from now on, each retry reaches the next hop
+			host.expect("250", "MAIL FROM:<ann@example.org>")
+			host.expect("250", "RCPT TO:<bob@example.net>")
+			if got := host.sendBDAT(text); got[0] != '4' || !strings.Contains(got, reply) {
+				t.Errorf("got %q, want a temporary failure with %q", got, reply)
+			}
+		}
+		if mails := c.hop.mails(); len(mails) != 1 || len(mails[0].to) != 1 {
+			t.Errorf("want one message for one recipient: %v", mails)
+		}
+	}
+}
+
+func TestConnectorDeferralsExpire(t *testing.T) {
+	t.Parallel()
+	var d deferralSet
+	now := time.Now()
+	d.add("ann", []string{"bob"}, now)
+	if !d.contains("ann", "bob", now) || d.contains("carl", "bob", now) || d.contains("ann", "bob", now.Add(deferralLifetime)) {
+		t.Error("a deferral must apply to one sender, and only until it expires")
+	}
+}
+
+func TestConnectorBouncesMalformedRecipients(t *testing.T) {
+	t.Parallel()
+	c := startConnector(t, hopOptions{})
+	host := c.connect()
+	host.expect("250", "MAIL FROM:<ann@example.org>")
+	for _, path := range []string{"<bob smith@example.net>", "<bob>", "<bob@>", "<>", "<carl@example.com> XUNKNOWN=1"} {
+		host.expect("250", "RCPT TO:%s", path)
+	}
+	reply := host.sendBDAT(secretLine + tenantLine + messageWithAttachment(10))
+	mails := c.hop.mails()
+	if len(mails) != 2 || strings.Count(mails[0].data, "Status: 5.1.3") != 4 || len(mails[1].to) != 1 {
+		t.Errorf("want a bounce for four recipients and a message for one; got %s, %v", reply, mails)
 	}
 }
 

@@ -38,8 +38,12 @@ func isUndeliverable(err error) bool {
 // isRejectedRecipient reports whether err is a permanent reply to RCPT, other than for a sending limit.
 func isRejectedRecipient(err error) bool {
 	stageErr, ok := errors.AsType[*smtpclient.StageError](err)
-	return ok && stageErr.Stage == smtpclient.StageRcpt && stageErr.Reply.Code/100 == 5 && stageErr.Reply.EnhancedCode != congested
+	return ok && stageErr.Stage == smtpclient.StageRcpt && stageErr.Reply.Code/100 == 5 &&
+		stageErr.Reply.EnhancedCode != congested && stageErr.Reply.EnhancedCode != tooManyRecipients
 }
+
+// tooManyRecipients is temporary, although some servers send it with 552 (RFC 5321, section 4.5.3.1.10).
+var tooManyRecipients = smtp.EnhancedCode{5, 5, 3}
 
 // bounceMessage handles a message that nobody will receive. It fails unless the host has accepted a bounce for it.
 func (s *connectorSession) bounceMessage(content io.Reader, cause error) (smtpclient.Reply, error) {

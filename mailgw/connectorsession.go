@@ -2,9 +2,11 @@ package mailgw
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/emersion/go-smtp"
 
@@ -31,7 +33,8 @@ type connectorSession struct {
 type hostedMessage struct {
 	envelope
 	recipients []hostedRecipient
-	header     []byte // without the secret
+	deferred   []string // recipients that were deferred at RCPT
+	header     []byte   // without the secret
 	redactor   *redact.Redactor
 }
 
@@ -62,11 +65,20 @@ func (s *connectorSession) Mail(_ string, opts *smtp.MailOptions) (err error) {
 	return err
 }
 
-// Rcpt records a recipient.
-func (s *connectorSession) Rcpt(parsed string, _ *smtp.RcptOptions) error {
+// Rcpt records a recipient. Even a malformed one is accepted, and gets a bounce later.
+func (s *connectorSession) Rcpt(string, *smtp.RcptOptions) error {
 	to, err := s.path()
-	if err != nil {
-		to = fmt.Sprintf("%.256s", parsed)
+	if to == "" {
+		_, path, _ := strings.Cut(s.cc.line, ":")
+		path, _, _ = strings.Cut(path, ">")
+		to = fmt.Sprintf("%.256s", strings.TrimLeft(path, " <"))
+		err = cmp.Or(err, errBadPath)
+	}
+	if s.srv.deferrals.contains(s.from, to, s.srv.gateway.cfg.Clock()) {
+		if !slices.Contains(s.deferred, to) {
+			s.deferred = append(s.deferred, to)
+		}
+		return s.reject("recipient deferred", errRecipientDeferred)
 	}
 	s.recipients = append(s.recipients, hostedRecipient{address: to, params: s.forwardedParams(to, rcptParams), rejection: err})
 	return nil
@@ -98,6 +110,7 @@ func (s *connectorSession) Data(io.Reader) (err error) {
 	if err != nil {
 		return &deferredError{err}
 	}
+	s.srv.deferrals.remove(s.from, s.deferred) // the host now retries them separately
 	s.cc.replyOverride = reply.Wire()
 	return &smtp.SMTPError{Code: reply.Code, EnhancedCode: reply.EnhancedCode} // see session.Data
 }
@@ -165,14 +178,23 @@ func (s *connectorSession) forwardRecipients() error {
 	// If an outside recipient was accepted, relaying works, so every permanent rejection is about one recipient.
 	isOutside := func(to string) bool { return !inDomains(to, s.srv.port.Connector.Domains) }
 	relayWorks := slices.ContainsFunc(s.tx.sending.Recipients, isOutside)
+	var deferred []string
+	var cause error
 	for _, to := range s.recipients {
 		if to.rejection == nil || isUndeliverable(to.rejection) || relayWorks && isRejectedRecipient(to.rejection) {
 			continue
 		}
-		return to.rejection
+		if !isRecipientReply(to.rejection) {
+			return to.rejection
+		}
+		deferred = append(deferred, to.address)
+		cause = cmp.Or(cause, to.rejection)
 	}
 	if len(s.tx.sending.Recipients) == 0 {
-		return s.recipients[0].rejection
+		return cmp.Or(cause, s.recipients[0].rejection)
 	}
-	return nil
+	if cause != nil {
+		s.srv.deferrals.add(s.from, deferred, s.srv.gateway.cfg.Clock())
+	}
+	return cause
 }

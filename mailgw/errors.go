@@ -67,6 +67,7 @@ var (
 	errUnknownHost         = errors.New("the client is not the mail host")
 	errOtherTenant         = errors.New("the message is from another tenant")
 	errConnectorMismatch   = errors.New("the message does not match the connector's settings")
+	errRecipientDeferred   = errors.New("the next hop recently deferred this recipient")
 	errDeclaredSize        = errors.New("SIZE exceeds the message size limit")
 	errNestedMail          = errors.New("nested MAIL command")
 	errNeedsTLS            = errors.New("AUTH without TLS")
@@ -184,6 +185,12 @@ var errorReplies = []errorReply{
 		code:     503,
 		enhanced: smtp.EnhancedCode{5, 5, 1},
 		text:     "a mail transaction is already in progress: send RSET first",
+	},
+	{
+		err:      errRecipientDeferred,
+		code:     451, // after 452, a client may skip the remaining recipients
+		enhanced: smtp.EnhancedCode{4, 2, 0},
+		text:     "the next hop recently deferred this recipient, please try again later",
 	},
 	{err: errDeclaredSize, code: 552, enhanced: smtp.EnhancedCode{5, 3, 4}, text: "message too large"},
 	{err: errBadPath, code: 553, enhanced: smtp.EnhancedCode{5, 1, 3}, text: "not a mail address"},

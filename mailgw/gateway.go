@@ -153,6 +153,8 @@ type server struct {
 	shutdown chan struct{}  // closed when shutdown begins
 	pool     hopPool        // idle connections to the next hop
 
+	deferrals deferralSet // used only by a connector
+
 	// mu guards the fields below.
 	mu       sync.Mutex
 	clients  map[drainer]bool
