@@ -224,6 +224,9 @@ func TestConnectorDefersOrBouncesInsteadOfRejecting(t *testing.T) {
 			for _, m := range c.send(test.reply, "ann@example.org", secretLine+tenantLine+messageWithAttachment(300_000)) {
 				if failed := strings.Count(m.data, "Action: failed"); failed > 0 {
 					bounced += failed
+					if strings.Count(m.data, "Status: 5.") != failed || strings.Contains(m.data, "some recipients") != (test.delivered > 0) {
+						t.Errorf("the bounce has the wrong status or subject:\n%s", m.data)
+					}
 				} else {
 					delivered += len(m.to)
 				}

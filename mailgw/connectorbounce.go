@@ -84,16 +84,24 @@ func (s *connectorSession) takeRejected() (failed []dsn.Undelivered) {
 			continue
 		}
 		s.log.WarnContext(s.srv.ctx, "mail is undeliverable", "from", s.from, "to", to.address, "err", to.rejection)
-		reply := replyFor(to.rejection)
-		if stageErr, ok := errors.AsType[*smtpclient.StageError](to.rejection); ok {
-			reply = stageErr.Reply
-		}
 		if s.from != "" && !strings.Contains(strings.ToUpper(to.params), " NOTIFY=NEVER") {
-			failed = append(failed, dsn.Undelivered{To: to.address, Answer: reply.Error()})
+			failed = append(failed, dsn.Undelivered{To: to.address, Answer: bounceReason(to.rejection).Error()})
 		}
 	}
 	s.recipients = slices.DeleteFunc(s.recipients, func(to hostedRecipient) bool { return to.rejection != nil })
 	return failed
+}
+
+// bounceReason returns the permanent reply that a bounce quotes.
+func bounceReason(err error) smtpclient.Reply {
+	if stageErr, ok := errors.AsType[*smtpclient.StageError](err); ok {
+		return stageErr.Reply
+	}
+	if errors.Is(err, ErrQuota) { // not 5.2.2, which means that the recipient's mailbox is full
+		return smtpclient.NewReply(552, smtp.EnhancedCode{5, 3, 4},
+			"the attachments exceed your storage quota: delete files or ask your administrator, then send the message again")
+	}
+	return replyFor(err)
 }
 
 func (s *connectorSession) sendBounce(failed []dsn.Undelivered) error {
@@ -111,6 +119,7 @@ func (s *connectorSession) sendBounce(failed []dsn.Undelivered) error {
 		Header:      s.header,
 		Failed:      failed,
 		SharedLinks: true,
+		AllFailed:   len(s.recipients) == 0,
 	}
 	nextHop := s.srv.port.NextHop
 	if s.cc.smtpUTF8 {

@@ -29,6 +29,8 @@ type Report struct {
 
 	// SharedLinks means that the recipients did not have separate links, so none were revoked.
 	SharedLinks bool
+	// AllFailed means that no recipient got the message.
+	AllFailed bool
 
 	// Until, if not zero, makes this a delay warning: delivery to the recipients in Failed is retried until then.
 	Until time.Time
@@ -54,6 +56,9 @@ func (r Report) Message() []byte {
 		lang = i18n.English
 	}
 	subject := lang.T("mail.report.failed.subject")
+	if r.AllFailed {
+		subject = lang.T("mail.report.failed.subject_all")
+	}
 	action := "failed"
 	if !r.Until.IsZero() {
 		subject = lang.T("mail.report.delayed.subject")
