@@ -40,6 +40,15 @@ type Connector struct {
 	DSN bool
 	// CreateAccount, if set, creates an account for a sender's address if that is possible.
 	CreateAccount func(ctx context.Context, address string) error
+	// OnMismatch, if set, is called when mail that appears to be the tenant's is deferred because it does not match these
+	// settings. The error contains no secret. Calls may be concurrent.
+	OnMismatch func(error)
+}
+
+func (c *Connector) reportMismatch(err error) {
+	if c.OnMismatch != nil {
+		c.OnMismatch(err)
+	}
 }
 
 func (c *Connector) postmaster() string {

@@ -3,6 +3,7 @@ package mailgw
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -52,10 +53,15 @@ func newConnectorSession(s *session) *connectorSession {
 }
 
 // Mail records the sender.
-func (s *connectorSession) Mail(_ string, opts *smtp.MailOptions) (err error) {
+func (s *connectorSession) Mail(from string, opts *smtp.MailOptions) (err error) {
 	defer s.convertError("sender rejected", &err)
 	if err := s.srv.port.checkHost(s.cc.conn); err != nil {
-		return fmt.Errorf("%w: %w", errUnknownHost, err)
+		err = fmt.Errorf("%w: %w", errUnknownHost, err)
+		// Any open port 25 attracts relay attempts, which are not worth reporting.
+		if connector := s.srv.port.Connector; s.cc.isTLS && inDomains(from, connector.Domains) {
+			connector.reportMismatch(err)
+		}
+		return err
 	}
 	if s.cc.inTransaction {
 		return errNestedMail
@@ -132,6 +138,9 @@ func (s *connectorSession) authenticateMessage() (io.Reader, error) {
 		return nil, &deferredError{err}
 	}
 	if err := connector.authenticate(header, secrets, s.from); err != nil {
+		if errors.Is(err, errConnectorMismatch) {
+			connector.reportMismatch(err)
+		}
 		return nil, err
 	}
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -169,19 +170,24 @@ func (f *Filter) connectorPort(c *Config, serverTLS *tls.Config) (p mailgw.Port,
 	return p, err
 }
 
-// connectorChecks returns the connectors for the health checks.
-func (c *Config) connectorChecks(serverTLS *tls.Config) (connectors []checks.Connector) {
+// connectorChecks returns the connectors for the health checks. leaf is the node's certificate.
+func (c *Config) connectorChecks(serverTLS *tls.Config, leaf *x509.Certificate) (connectors []checks.Connector) {
 	for _, f := range c.Mail.Filters {
 		if !f.isConnector() {
 			continue
 		}
 		port, err := f.connectorPort(c, serverTLS)
+		var clientCertificate *x509.Certificate
+		if port.NextHop.Certificate != nil {
+			clientCertificate = leaf
+		}
 		connectors = append(connectors, checks.Connector{
-			Kind:        f.Protocol,
-			NextHop:     f.returnAddr(),
-			SettingsErr: err,
-			SelfSigned:  c.TLS.SelfSigned,
-			AnyClient:   len(f.Peers) == 0 && port.Connector.ClientName == "",
+			Kind:              f.Protocol,
+			NextHop:           f.returnAddr(),
+			SettingsErr:       err,
+			SelfSigned:        c.TLS.SelfSigned,
+			AnyClient:         len(f.Peers) == 0 && port.Connector.ClientName == "",
+			ClientCertificate: clientCertificate,
 			ProbeRelay: func(ctx context.Context) error {
 				return mailgw.ProbeConnector(ctx, mailgw.Submission{Hostname: c.mailHostname(), Dial: c.dial}, port)
 			},

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/internal/health/checks"
 )
 
 // A Filter is a listener for an MTA that passes its mail through Valise. See docs/admin/mail-filters.md.
@@ -281,6 +282,9 @@ func (n *Node) filterPort(f *Filter) (mailgw.Port, error) {
 		return f.port(&n.cfg)
 	}
 	port, err := f.connectorPort(&n.cfg, n.servers.tls)
+	port.Connector.OnMismatch = func(reason error) {
+		n.servers.connectorRefusal.Store(&checks.ConnectorRefusal{Kind: f.Protocol, At: n.cluster.Clock(), Reason: reason.Error()})
+	}
 	if f.CreateAccounts {
 		port.Connector.CreateAccount = n.mailboxes.CreateHostedAccount
 	}

@@ -61,6 +61,7 @@ func (a admin) healthState(ctx context.Context) (state checks.State, err error) 
 	state.PendingConfigKeys = keysNeedingRestart
 	// Readiness returns the reason why the node cannot accept attachments, or "" if it can.
 	state.Unready = reporter.Readiness()
+	state.ConnectorRefusal = a.servers.connectorRefusal.Load()
 	state.Contact = config.Check.Contact
 	state.BackupFailure = a.maintenance.schedule.Failure()
 	state.BackupEvery = config.backupPlan().Every
@@ -250,7 +251,7 @@ func (a admin) externalChecks(context.Context) (checks.External, error) {
 	config, _ := a.maintenance.settings.get()
 	targets := config.externalChecks()
 	targets.Client = config.httpClient()
-	targets.Connectors = config.connectorChecks(a.servers.tls)
+	targets.Connectors = config.connectorChecks(a.servers.tls, a.servers.certificate.Leaf())
 	// No listen address is passed as a fallback, because only the configured public URLs are of interest.
 	targets.Origins = []*url.URL{originOf(config.Public.Files, "", false), originOf(config.Public.App, "", false)}
 	var domains map[string]bool
@@ -268,7 +269,7 @@ func Check(ctx context.Context, file string) api.Checked {
 		return checks.Sorted([]api.Finding{brokenConfig(err)})
 	}
 
-	for _, connector := range c.connectorChecks(nil /* no probe is run */) {
+	for _, connector := range c.connectorChecks(nil, nil) { // no probe is run
 		if connector.SettingsErr != nil {
 			return checks.Sorted([]api.Finding{brokenConfig(connector.SettingsErr)})
 		}

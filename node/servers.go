@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -27,6 +28,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/tlscert"
 	"github.com/valise-mail/valise/node/internal/drive/filerequest"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
+	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
 	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -48,6 +50,8 @@ type servers struct {
 	composer                               *compose.Composer
 	previews                               *preview.Previews
 	sharedApp                              *appServer // set if the app server shares the files server's port
+
+	connectorRefusal atomic.Pointer[checks.ConnectorRefusal] // the latest one
 }
 
 // A serverPort describes one client-facing port.

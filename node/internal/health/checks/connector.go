@@ -2,7 +2,9 @@ package checks
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
+	"slices"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -10,11 +12,12 @@ import (
 
 // A Connector is a listener for Microsoft 365 or Google Workspace. The host's routing rule cannot be checked from here.
 type Connector struct {
-	Kind, NextHop string
-	SettingsErr   error // from reading its files
-	SelfSigned    bool
-	AnyClient     bool // clients are checked neither by address nor by certificate
-	ProbeRelay    func(context.Context) error
+	Kind, NextHop     string
+	SettingsErr       error // from reading its files
+	SelfSigned        bool
+	AnyClient         bool              // clients are checked neither by address nor by certificate
+	ClientCertificate *x509.Certificate // presented to NextHop; may be nil
+	ProbeRelay        func(context.Context) error
 }
 
 func (c Connector) check(ctx context.Context) apitypes.Finding {
@@ -29,11 +32,21 @@ func (c Connector) check(ctx context.Context) apitypes.Finding {
 	}
 	if err := c.ProbeRelay(ctx); err != nil {
 		return subj.finding(apitypes.Failure, fmt.Sprintf("%s does not relay mail for this node: %v", c.NextHop, err), queued,
-			fmt.Sprintf(`allow outgoing connections to it, and compare the host's settings with "valise config %s"`, c.Kind))
+			c.relayHint())
 	}
 	if c.AnyClient {
 		return subj.finding(apitypes.Warning, "the connector accepts connections from any address",
 			"a leaked secret could be used from anywhere, not only by the host's customers", "list the host's networks in peers")
 	}
 	return subj.good("%s relays mail for this node", c.NextHop)
+}
+
+func (c Connector) relayHint() string {
+	hint := fmt.Sprintf(`allow outgoing connections to it, and compare the host's settings with "valise config %s"`, c.Kind)
+	cert := c.ClientCertificate
+	if cert != nil && len(cert.ExtKeyUsage) > 0 && !slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageClientAuth) {
+		hint += "; if the host rejects this node's certificate, which lacks the clientAuth extended key usage, " +
+			"identify the nodes by IP address in its inbound connector"
+	}
+	return hint
 }

@@ -33,6 +33,8 @@ type State struct {
 	DifferingSettings map[string][]string // config keys, by node ID
 	ScannerProblem    *string             // the virus scanner's problem, or ""; nil if none is configured
 
+	ConnectorRefusal *ConnectorRefusal // the latest one, or nil
+
 	Leaf               *x509.Certificate // the servers' TLS certificate
 	Names              []string          // the host names that it must cover
 	CertificateWarning string
@@ -88,6 +90,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	if len(s.DifferingSettings) > 0 {
 		findings = append(findings, s.sharedSettings())
 	}
+	findings = append(findings, s.ConnectorRefusal.findings(s.Now)...)
 	if s.Previews != nil {
 		findings = append(findings, s.Previews.finding())
 	}
