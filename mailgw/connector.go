@@ -45,6 +45,9 @@ type Connector struct {
 	OnMismatch func(error)
 }
 
+// Serves reports whether an address is in one of the connector's Domains.
+func (c *Connector) Serves(address string) bool { return inDomains(address, c.Domains) }
+
 func (c *Connector) reportMismatch(err error) {
 	if c.OnMismatch != nil {
 		c.OnMismatch(err)

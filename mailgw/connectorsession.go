@@ -58,7 +58,7 @@ func (s *connectorSession) Mail(from string, opts *smtp.MailOptions) (err error)
 	if err := s.srv.port.checkHost(s.cc.conn); err != nil {
 		err = fmt.Errorf("%w: %w", errUnknownHost, err)
 		// Any open port 25 attracts relay attempts, which are not worth reporting.
-		if connector := s.srv.port.Connector; s.cc.isTLS && inDomains(from, connector.Domains) {
+		if connector := s.srv.port.Connector; s.cc.isTLS && connector.Serves(from) {
 			connector.reportMismatch(err)
 		}
 		return err

@@ -66,6 +66,9 @@ type Config struct {
 
 	Seams  TestHooks    `toml:"-"`
 	Logger *slog.Logger `toml:"-"`
+
+	// ClusterConnectors lists the kinds of connector that other nodes have. Only Join sets it, for SetupNotes.
+	ClusterConnectors []string `toml:"-"`
 }
 
 // Listen holds listen addresses as host:port. An empty address disables that server. Libp2p and Ledger are required.

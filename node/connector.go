@@ -91,6 +91,25 @@ func (f *Filter) returnAddr() string {
 	return f.NextHop
 }
 
+// senderDomains returns the domains whose senders get links.
+func (f *Filter) senderDomains(c *Config) []string {
+	if len(f.Domains) == 0 {
+		return c.mailPolicy().Internal
+	}
+	return f.Domains
+}
+
+// connectorDomains returns the sender domains for each kind of connector that the node has.
+func (c *Config) connectorDomains() map[string][]string {
+	domains := map[string][]string{}
+	for _, f := range c.Mail.Filters {
+		if f.isConnector() {
+			domains[f.Protocol] = append(domains[f.Protocol], f.senderDomains(c)...)
+		}
+	}
+	return domains
+}
+
 // Secrets reads a connector's secret file. The newest secret is last.
 func (f Filter) Secrets(c Config) (secrets []string, err error) {
 	name := c.path(f.SecretFile)
@@ -139,10 +158,7 @@ func (f *Filter) connectorPort(c *Config, serverTLS *tls.Config) (p mailgw.Port,
 		Secrets:    func() ([]string, error) { return f.Secrets(*c) },
 		Tenant:     f.Tenant,
 		ClientName: f.ClientName,
-		Domains:    f.Domains,
-	}
-	if len(f.Domains) == 0 {
-		connector.Domains = c.mailPolicy().Internal
+		Domains:    f.senderDomains(c),
 	}
 	p = mailgw.Port{
 		Direction: mailgw.Out,

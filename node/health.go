@@ -113,8 +113,7 @@ func (a admin) addLedgerState(tx *replication.Tx, state *checks.State) (err erro
 		return err
 	}
 	config, _ := a.maintenance.settings.get()
-	state.DifferingSettings, err = config.differingSettings(tx, a.Operator.Cluster)
-	if err != nil {
+	if err := config.compareSettings(tx, a.Operator.Cluster, state); err != nil {
 		return err
 	}
 	state.Unmanaged, err = unmanagedFolders(tx)

@@ -57,6 +57,7 @@ func Join(ctx context.Context, c Config, ticketText string) (Config, error) {
 	c.Site = resp.Site
 	c.Public.Files = resp.PublicFiles
 	c.Public.App = resp.PublicApp
+	c.ClusterConnectors = resp.Connectors
 	if err := c.inherit(resp.Settings); err != nil {
 		return c, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -110,6 +111,21 @@ func (c *Config) inheritFromBackup(b *backup.Backup, keys backup.Keys) error {
 	return c.inherit(chosen)
 }
 
+// SetupNotes lists what the operator must still set up on a node that has just joined or been restored. Only the Config
+// that Join returns knows about the connectors of other nodes.
+func (c Config) SetupNotes() (notes []string) {
+	file := c.path(ConfigName)
+	if c.Scan.Clamd != "" {
+		notes = append(notes, fmt.Sprintf(
+			"this node inherited the virus scanner settings. Run clamd at %s, or change [scan] in %s.", c.Scan.Clamd, file))
+	}
+	for _, kind := range c.ClusterConnectors {
+		notes = append(notes, fmt.Sprintf("this node did not inherit the cluster's %s connector. If it should receive that mail, "+
+			"copy the secret file from another node, and add mail.hostname and [[mail.filter]] to %s.", kind, file))
+	}
+	return notes
+}
+
 // WriteWithRules is like WriteTOML, but writes mail rules and intro texts as settings instead of as examples in comments.
 func (c Config) WriteWithRules(w io.Writer) error {
 	mail := map[string]any{}
@@ -137,7 +153,9 @@ func (s *settings) publish(ctx context.Context, c *cluster.Cluster) error {
 		config, _ := s.get()
 		text, err := config.sharedSettings()
 		if err == nil {
-			err = c.PublishSettings(ctx, text)
+			err = c.PublishSettings(ctx, cluster.SettingsRecord{
+				TOML: text, MailHostname: config.Mail.Hostname, Connectors: config.connectorDomains(),
+			})
 		}
 		var retry <-chan time.Time
 		if err != nil {
@@ -153,29 +171,39 @@ func (s *settings) publish(ctx context.Context, c *cluster.Cluster) error {
 	}
 }
 
-// differingSettings returns the shared keys in which other nodes differ from this one, by node ID. It skips witnesses,
-// and older releases, which publish nothing.
-func (c *Config) differingSettings(tx *replication.Tx, cl *cluster.Cluster) (map[string][]string, error) {
-	differing := map[string][]string{}
+// compareSettings finds the shared keys in which other nodes differ from this one, and the connectors that nodes lack. It
+// skips witnesses, and older releases, which publish nothing.
+func (c *Config) compareSettings(tx *replication.Tx, cl *cluster.Cluster, state *checks.State) error {
+	connectorNodes, err := cluster.ConnectorNodes(tx)
+	if err != nil {
+		return err
+	}
+	differing, missing := map[string][]string{}, map[string][]string{}
 	older := cl.OlderMembers()
 	for _, m := range cl.Members.All() {
 		name, isSelf := cl.Members.Label(m.ID), m.ID == cl.Identity.ID
 		if isSelf && m.Witness {
-			return map[string][]string{}, nil
+			return nil
 		}
-		if isSelf || m.Witness || dht.Class(m.Class)&dht.Member == 0 || slices.Contains(older, name) {
+		if m.Witness || dht.Class(m.Class)&dht.Member == 0 || slices.Contains(older, name) {
 			continue
 		}
-		text, err := cluster.SettingsOf(tx, m.ID)
+		published, err := cluster.SettingsOf(tx, m.ID)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		differing[m.ID.String()], err = c.sharedDifferences(text)
+		missing[m.ID.String()] = published.MissingConnectors(connectorNodes)
+		if isSelf {
+			continue
+		}
+		differing[m.ID.String()], err = c.sharedDifferences(published.TOML)
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return differing, nil
+	state.DifferingSettings = differing
+	state.MissingConnectors = missing
+	return nil
 }
 
 func (c *Config) sharedDifferences(settings string) ([]string, error) {

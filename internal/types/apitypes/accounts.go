@@ -76,6 +76,8 @@ type MailboxStatus struct {
 	Own     string   `json:"own,omitempty"` // next hop for logins with the mailbox's own password; empty: not allowed
 	Aliases []string `json:"aliases,omitempty"`
 	Proven  string   `json:"proven,omitempty"` // who verified the address: administrator or server
+
+	Connector string `json:"connector,omitempty"` // the connector that serves its domain, if any: microsoft365 or google
 }
 
 // ChangeAccountRequest updates an account. Empty fields are left unchanged.

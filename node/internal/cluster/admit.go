@@ -72,6 +72,8 @@ type JoinResponse struct {
 	PublicApp    string `cbor:"8,keyasint,omitempty"`
 	Class        uint8  `cbor:"10,keyasint,omitempty"` // the dht.Class that the ticket grants; 0 means a full node
 	Settings     string `cbor:"11,keyasint,omitempty"` // see SettingsRecord
+
+	Connectors []string `cbor:"12,keyasint,omitempty"` // the kinds of connector that other nodes have
 }
 
 // DigestToSign returns the digest that Proof signs. It binds the request to the cluster, the ticket and the nonce.
@@ -221,8 +223,7 @@ func (c *Cluster) AdmitKey(ctx context.Context, ticket, id peer.ID, req JoinRequ
 		resp = JoinResponse{
 			Organisation: org.Name, Site: redeemed.Site, PublicFiles: org.PublicFiles, PublicApp: org.PublicApp,
 		}
-		resp.Settings, err = c.inheritedSettings(tx, peer.ID(redeemed.Replaces))
-		if err != nil {
+		if err := c.addSettings(tx, &resp, peer.ID(redeemed.Replaces)); err != nil {
 			return err
 		}
 

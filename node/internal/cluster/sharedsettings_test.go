@@ -13,3 +13,21 @@ func TestSettingsRecordGolden(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
+
+func TestSettingsRecordWithConnectorGolden(t *testing.T) {
+	var got SettingsRecord
+	err := replication.Unmarshal([]byte("\xa3\x01\x65paris\x03\x6emx.example.org\x04\xa1\x66google\x81\x6bexample.org"), &got)
+	want := SettingsRecord{MailHostname: "mx.example.org", Connectors: map[string][]string{"google": {"example.org"}}}
+	if err != nil || !got.hasSameSettings(want) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestNodeWithAnotherMailHostnameNeedsNoConnector(t *testing.T) {
+	other := SettingsRecord{MailHostname: "mx.example.org", Connectors: map[string][]string{"google": {"example.org"}}}
+	for hostname, want := range map[string]int{"": 1, "MX.example.org": 1, "paris.example.org": 0} {
+		if got := (SettingsRecord{MailHostname: hostname}).MissingConnectors([]SettingsRecord{other, other}); len(got) != want {
+			t.Errorf("%q lacks %q, want %d connectors", hostname, got, want)
+		}
+	}
+}

@@ -221,6 +221,9 @@ func describeMailbox(m api.MailboxStatus) string {
 	if m.NextHop == "" && m.Own != "" {
 		return fmt.Sprintf("%s is submitted to %s, with its own password", m.Address, m.Own)
 	}
+	if m.NextHop == "" && m.Connector != "" {
+		return fmt.Sprintf("%s is routed through the %s connector", m.Address, m.Connector)
+	}
 	if m.NextHop == "" {
 		return m.Address + ` has no mail server yet; set one with "valise mailbox add"`
 	}

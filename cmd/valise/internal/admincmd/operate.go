@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -193,7 +194,8 @@ valise account add --name "Ann Lee" ann@example.org`,
 
 		// Suggest the next steps.
 		s, err := c.Client().Accounts(ctx, api.AccountsRequest{Account: resp.Account})
-		if err != nil || len(s.Accounts) != 1 || s.Accounts[0].NoServer {
+		hasConnector := func(m api.MailboxStatus) bool { return m.Connector != "" }
+		if err != nil || len(s.Accounts) != 1 || s.Accounts[0].NoServer && !slices.ContainsFunc(s.Accounts[0].Mailboxes, hasConnector) {
 			fmt.Fprintf(c.Stdout,
 				"To send mail, set the mailbox's outgoing mail server:\n"+
 					"  valise mailbox add --dir %s --next-hop smtp.example.org:587 --user %s %s\n",

@@ -150,7 +150,9 @@ func restoreCluster(ctx context.Context, c *call) error {
 		return err
 	}
 	c.printRestored(cfg, restored)
-	c.printInheritedScanner(cfg.Dir)
+	if restored, err := node.LoadConfig(filepath.Join(cfg.Dir, node.ConfigName)); err == nil {
+		c.printSetupNotes(restored)
+	}
 	return nil
 }
 

@@ -194,17 +194,15 @@ valise join --dir /var/lib/valise --ticket ticket.txt --advertise paris.example.
 					"and no web or mail server.\n")
 		}
 		c.printKeyProtection(cfg)
-		c.printInheritedScanner(cfg.Dir)
+		c.printSetupNotes(cfg)
 		fmt.Fprintf(c.Stdout, "\nStart the node:  valise serve --dir %s\n", cfg.Dir)
 		return nil
 	},
 }
 
-// printInheritedScanner tells the operator of a new node that it needs a virus scanner, like the other nodes.
-func (c *call) printInheritedScanner(dir string) {
-	if cfg, err := node.LoadConfig(filepath.Join(dir, node.ConfigName)); err == nil && cfg.Scan.Clamd != "" {
-		fmt.Fprintf(c.Stderr, "Note: this node inherited the virus scanner settings. Run clamd at %s, or change [scan] in %s.\n",
-			cfg.Scan.Clamd, cfg.File)
+func (c *call) printSetupNotes(cfg node.Config) {
+	for _, note := range cfg.SetupNotes() {
+		fmt.Fprintln(c.Stderr, "Note:", note)
 	}
 }
 

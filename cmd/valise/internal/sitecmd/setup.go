@@ -413,6 +413,9 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 	case !s.nodeExists:
 		s.printLine("\nThis machine is now a node of %s, at site %s. Its configuration is in %s.",
 			s.config.Organisation, s.config.Site, s.configFile())
+		for _, note := range s.config.SetupNotes() {
+			fmt.Fprintln(s.Stderr, "Note:", note)
+		}
 	case len(changed) > 0:
 		s.printLine("\nChanged in %s: %s. The previous file was saved with the suffix .old.",
 			s.configFile(), strings.Join(changed, ", "))

@@ -1,10 +1,12 @@
 package checks
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -49,4 +51,20 @@ func (c Connector) relayHint() string {
 			"identify the nodes by IP address in its inbound connector"
 	}
 	return hint
+}
+
+func (s State) missingConnectors() (findings []apitypes.Finding) {
+	for _, m := range s.Members {
+		kinds := s.MissingConnectors[m.Node]
+		if len(kinds) == 0 || m.Leaving || !m.Connected && !m.Self {
+			continue
+		}
+		name := cmp.Or(m.Name, m.Node)
+		findings = append(findings, subject{check: "missing connector", target: name, clusterWide: true}.finding(apitypes.Warning,
+			fmt.Sprintf("%s has no connector for %s, unlike other nodes", name, strings.Join(kinds, " or ")),
+			"it cannot take over outgoing mail when they are down",
+			"copy mail.hostname, [[mail.filter]] and the secret file to that node, and restart it; "+
+				"if it should not receive that mail, give it a different mail.hostname"))
+	}
+	return findings
 }

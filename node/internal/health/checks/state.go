@@ -33,7 +33,8 @@ type State struct {
 	DifferingSettings map[string][]string // config keys, by node ID
 	ScannerProblem    *string             // the virus scanner's problem, or ""; nil if none is configured
 
-	ConnectorRefusal *ConnectorRefusal // the latest one, or nil
+	ConnectorRefusal  *ConnectorRefusal   // the latest one, or nil
+	MissingConnectors map[string][]string // kinds of connector, by node ID
 
 	Leaf               *x509.Certificate // the servers' TLS certificate
 	Names              []string          // the host names that it must cover
@@ -91,6 +92,7 @@ func (s State) Evaluate() []apitypes.Finding {
 		findings = append(findings, s.sharedSettings())
 	}
 	findings = append(findings, s.ConnectorRefusal.findings(s.Now)...)
+	findings = append(findings, s.missingConnectors()...)
 	if s.Previews != nil {
 		findings = append(findings, s.Previews.finding())
 	}

@@ -3,8 +3,12 @@ package mailbox
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/replication"
 )
@@ -29,4 +33,17 @@ func (m *Mailboxes) CreateHostedAccount(ctx context.Context, sender string) erro
 		adminlog.Record(tx, added)
 		return authz.AddMailbox(tx, authz.Mailbox{Address: address, Account: id, ProvenHow: authz.ByServer, ProvenAt: now})
 	}))
+}
+
+// connectorFor returns the kind of connector that handles mail from an address on any node, or "" if there is none.
+func connectorFor(tx *replication.Tx, address authz.Address) (string, error) {
+	nodes, err := cluster.ConnectorNodes(tx)
+	for _, node := range nodes {
+		for _, kind := range slices.Sorted(maps.Keys(node.Connectors)) {
+			if connector := (mailgw.Connector{Domains: node.Connectors[kind]}); connector.Serves(string(address)) {
+				return kind, nil
+			}
+		}
+	}
+	return "", err
 }

@@ -289,5 +289,6 @@ func mailboxStatus(tx *replication.Tx, box authz.Mailbox) (apitypes.MailboxStatu
 			status.Sent = domain.SentFolder
 		}
 	}
-	return status, nil
+	status.Connector, err = connectorFor(tx, box.Address)
+	return status, err
 }
