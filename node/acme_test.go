@@ -130,7 +130,7 @@ func (ca *testCA) issue(encoded string) error {
 	}
 	leaf := &x509.Certificate{
 		SerialNumber: big.NewInt(int64(len(ca.issued) + 1)), AuthorityKeyId: []byte("key"), DNSNames: csr.DNSNames,
-		NotBefore: ca.now(), NotAfter: ca.now().Add(90 * caDay),
+		NotBefore: ca.now(), NotAfter: ca.now().Add(90 * caDay), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	der, err = x509.CreateCertificate(rand.Reader, leaf, &x509.Certificate{}, csr.PublicKey, ca.key)
 	ca.issued = append(ca.issued, der)

@@ -4,6 +4,8 @@ package mailservers
 
 import (
 	"bytes"
+	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -74,6 +76,22 @@ func TestConnectorServesOnlyItsTenant(t *testing.T) {
 		if !strings.Contains(bounce, "Final-Recipient: rfc822; nobody@example.org") {
 			t.Errorf("want a bounce for the unknown recipient:\n%s", bounce)
 		}
+	})
+}
+
+func TestMailHostKeepsOnlyTheDeferredRecipient(t *testing.T) {
+	forEachMailHost(t, func(t *testing.T, h *mailHost, _ string) {
+		sent := clustertest.Message("plan.pdf", clustertest.RandomBytes(400_000))
+		h.send(hostedSender, sent, "busy@example.org")
+		h.retryUntilDelivered()
+		h.wantRestorable(h.next(), sent)
+		eventually(t, h.ctx, "only the deferred recipient in the queue", func() error {
+			queue := run(t, h.ctx, "", requireProgram(t, "postfix", "postqueue"), "-c", filepath.Join(h.postfix.dir, "conf"), "-j")
+			if !strings.Contains(queue, "busy@example.org") || strings.Contains(queue, recipient) {
+				return fmt.Errorf("the queue is %q", queue)
+			}
+			return nil
+		})
 	})
 }
 

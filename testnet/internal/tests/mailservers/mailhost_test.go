@@ -107,7 +107,7 @@ func (h *mailHost) postfixConfig(kind, certs, returnAddr string) postfixConfig {
 			"header_checks":         "regexp:{ {/^X-Valise-Processed: true/ FILTER " + smtp(h.Mail.Addr()) + "} }",
 			"our_rule":              rule("X-Valise-Secret: "+ourSecret, ourTenant),
 			"their_rule":            rule("X-Other: rule", otherTenant),
-			"unknown_user":          "check_recipient_access inline:{ {nobody@example.org = 550 5.1.1 no such user} }",
+			"unknown_user":          "check_recipient_access inline:{ {nobody@example.org = 550 5.1.1 no such user}, {busy@example.org = 452 4.5.3 later} }",
 			"smtpd_tls_chain_files": certs + "/host.key, " + certs + "/host.pem",
 			"smtpd_tls_CAfile":      certs + "/node.pem",
 			"smtp_tls_CAfile":       certs + "/node.pem",
