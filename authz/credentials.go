@@ -18,9 +18,8 @@ type Credential struct {
 // identities, app passwords and mailboxes.
 func Credentials(r Reader, id AccountID) (credentials []Credential, err error) {
 	add := func(kind string, id []byte, created time.Time, revoke func(ReadWriter) error) {
-		sum := sha256.Sum256(append([]byte(kind+"\x00"), id...))
 		credentials = append(credentials, Credential{
-			Digest: hex.EncodeToString(sum[:12]),
+			Digest: credentialDigest(kind, id),
 			Made:   created,
 			End:    revoke,
 		})
@@ -49,7 +48,7 @@ func Credentials(r Reader, id AccountID) (credentials []Credential, err error) {
 			return nil, err
 		}
 		hash := i.Hash()
-		add("identity", hash[:], i.Created, func(rw ReadWriter) error { return RemoveIdentity(rw, id, hash) })
+		add(identityCredential, hash[:], i.Created, func(rw ReadWriter) error { return RemoveIdentity(rw, id, hash) })
 	}
 
 	for p, err := range AppPasswords(r, id) {
@@ -68,7 +67,14 @@ func Credentials(r Reader, id AccountID) (credentials []Credential, err error) {
 	return credentials, nil
 }
 
-// CredentialPrefixes returns the key prefixes to watch for changes to any account's credentials, roles or status.
+const identityCredential = "identity"
+
+func credentialDigest(kind string, id []byte) string {
+	sum := sha256.Sum256(append([]byte(kind+"\x00"), id...))
+	return hex.EncodeToString(sum[:12])
+}
+
+// CredentialPrefixes returns the key prefixes to watch for changes to any account's credentials, logins, roles or status.
 func CredentialPrefixes() (prefixes [][]byte) {
 	return [][]byte{
 		[]byte(accountPrefix),
@@ -77,6 +83,7 @@ func CredentialPrefixes() (prefixes [][]byte) {
 		[]byte(identityByAccountPrefix),
 		[]byte(appPasswordByAccountPrefix),
 		[]byte(mailboxByAccountPrefix),
+		[]byte(logInByAccountPrefix),
 	}
 }
 

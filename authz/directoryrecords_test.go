@@ -14,6 +14,9 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 		"a600010161610302181ff51820f51821f5": &Account{
 			ID: "a", Status: Disabled, Provisioned: true, Deactivated: true, AddressUntrusted: true,
 		},
+		"a5000101616103021822f51823816163": &Account{
+			ID: "a", Status: Disabled, LoginLost: true, LostCredentials: []string{"c"},
+		},
 		"a80001016170026003600560068200f60af50ba161636167":           &Provider{Name: "p", LinkByEmail: true, SyncGroups: map[string]string{"c": "g"}},
 		"a50001015820" + strings.Repeat("00", 32) + "02616103010cf5": &LogIn{Account: "a", Kind: Browser, ViaProvider: true},
 	} {

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -24,7 +25,11 @@ func linkByEmail(rw ReadWriter, p Provider, identity Identity, now time.Time) (a
 
 	createdByAdministrator := m.ProvenHow == "administrator" && m.ProvenAt.Equal(a.Created)
 	prepared := a.Provisioned || createdByAdministrator
-	if !prepared || a.AddressUntrusted || len(a.Former) > 0 || hasLoggedIn(rw, a.ID) {
+	if !prepared || a.AddressUntrusted || len(a.Former) > 0 || hasLoginRecords(rw, a.ID) {
+		return Account{}, false, nil
+	}
+	hash := identity.Hash()
+	if a.LoginLost && !slices.Contains(a.LostCredentials, credentialDigest(identityCredential, hash[:])) {
 		return Account{}, false, nil
 	}
 	if !a.CanLogIn() {
@@ -55,8 +60,26 @@ func AccountByFirstAddress(r Reader, address Address) (Account, error) {
 	return LoadAccount(r, m.Account)
 }
 
-// hasLoggedIn also checks for the credentials that a login creates, because earlier releases did not record its time.
-func hasLoggedIn(r Reader, id AccountID) bool {
+// HasLoggedIn reports whether anyone has logged in to an account, even if a restore has lost that login.
+func HasLoggedIn(r Reader, a Account) bool { return a.LoginLost || hasLoginRecords(r, a.ID) }
+
+// RecordLostLogin records that a user logged in to an account before it was restored, unless the backup already shows a
+// login. credentials has the digests of the account's last credentials. A repeated call can only shorten that list.
+func RecordLostLogin(rw ReadWriter, id AccountID, credentials []string) error {
+	a, err := LoadAccount(rw, id)
+	if err != nil || !LastLogIn(rw, id).IsZero() {
+		return err
+	}
+	if a.LoginLost {
+		credentials = slices.DeleteFunc(a.LostCredentials, func(c string) bool { return !slices.Contains(credentials, c) })
+	}
+	a.LoginLost = true
+	a.LostCredentials = credentials
+	return PutAccount(rw, a)
+}
+
+// hasLoginRecords also checks for the credentials that a login creates, because earlier releases did not record its time.
+func hasLoginRecords(r Reader, id AccountID) bool {
 	for _, prefix := range []string{passkeyByAccountPrefix, identityByAccountPrefix, logInByAccountPrefix} {
 		for range scan(r, ownedPrefix(prefix, id)) {
 			return true

@@ -106,6 +106,10 @@ type Account struct {
 	// AddressUntrusted is set permanently when the directory deactivates the user or changes their external ID. The address
 	// may have passed to another person, so control of it is not enough to log in.
 	AddressUntrusted bool `cbor:"33,keyasint,omitempty"`
+	// LoginLost marks an account whose first login was lost in a restore. A provider can then link it by email only to an
+	// identity whose Credential.Digest is in LostCredentials.
+	LoginLost       bool     `cbor:"34,keyasint,omitempty"`
+	LostCredentials []string `cbor:"35,keyasint,omitempty"`
 }
 
 // NoQuota lets an account store any number of bytes.

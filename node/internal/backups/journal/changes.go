@@ -49,6 +49,7 @@ type changes struct {
 
 	// These fields come from states.
 	accountStates      map[authz.AccountID]Entry
+	earlyLogins        map[authz.AccountID]bool // accounts with a login before the backup that it has no record of
 	sharedFolderStates map[authz.AccountID]Entry
 	sharedFileStates   map[authz.FileID]Entry
 	groupStates        map[string]Entry
@@ -69,6 +70,7 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 		deletedFolders:     map[authz.FileID]time.Time{},
 		deletedAccounts:    map[authz.AccountID]time.Time{},
 		accountStates:      map[authz.AccountID]Entry{},
+		earlyLogins:        map[authz.AccountID]bool{},
 		sharedFolderStates: map[authz.AccountID]Entry{},
 		sharedFileStates:   map[authz.FileID]Entry{},
 		groupStates:        map[string]Entry{},
@@ -118,6 +120,11 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 	// Version 1 lines have no index, and their times are unreliable, so they are kept even if they seem too old. They
 	// can then only take access away.
 	if e.Index > 0 && !c.newerThanBackup(e) {
+		// A session from an earlier release can be the only record of a login, and backups contain no sessions.
+		id := authz.AccountID(e.Account)
+		if e.AccountState != nil && e.AccountState.LoggedIn && authz.LastLogIn(tx, id).IsZero() {
+			c.earlyLogins[id] = true
+		}
 		return nil
 	}
 

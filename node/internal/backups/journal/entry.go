@@ -72,8 +72,10 @@ type accountState struct {
 	Roles       string   `json:"office,omitempty"`
 	Credentials []string `json:"ways"` // digests of the account's credentials
 
-	Deactivated      bool `json:"deactivated,omitempty"` // disabled only by the directory
-	AddressUntrusted bool `json:"address_untrusted,omitempty"`
+	Deactivated      bool   `json:"deactivated,omitempty"` // disabled only by the directory
+	AddressUntrusted bool   `json:"address_untrusted,omitempty"`
+	LoggedIn         bool   `json:"logged_in,omitempty"` // at any time
+	SCIMUser         string `json:"scim_user,omitempty"` // see scimUserState
 
 	// These hold digests of addresses.
 	Aliases   []string             `json:"aliases,omitempty"`

@@ -69,6 +69,7 @@ func Replay(
 		{"restore legal holds of shared folders", r.restoreHolds},
 		{"set members of groups and shared folders", r.setMembers},
 		{"revoke logins", r.restrictAccounts},
+		{"record earlier logins", r.recordEarlyLogins},
 		{"resume permanent deletion", r.resumeDeletion},
 		{"delete versions", r.deleteVersions},
 		{"list revoked links", r.listRevoked},

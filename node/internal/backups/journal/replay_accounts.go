@@ -122,6 +122,23 @@ func (r *replay) restrictAccounts(ctx context.Context) error {
 	return nil
 }
 
+// recordEarlyLogins keeps providers from linking the accounts in r.earlyLogins by email.
+func (r *replay) recordEarlyLogins(ctx context.Context) error {
+	for id := range r.earlyLogins {
+		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
+			account, err := authz.LoadAccount(tx, id)
+			if isMissingOrDeleted(account, err) || account.LoginLost {
+				return nil
+			}
+			return authz.RecordLostLogin(tx, id, nil)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // applyAccountLine restricts one account to the state in line, and returns the number of revoked credentials.
 func (r *replay) applyAccountLine(tx *replication.Tx, id authz.AccountID, line Entry) (revoked int, err error) {
 	account, err := authz.LoadAccount(tx, id)
@@ -134,6 +151,15 @@ func (r *replay) applyAccountLine(tx *replication.Tx, id authz.AccountID, line E
 
 	state := *line.AccountState
 	if err := restrictAccount(tx, account, state); err != nil {
+		return 0, err
+	}
+	// A reassigned address also ends linking by email, and the backup may lack that address.
+	if state.LoggedIn || len(state.Former) > 0 {
+		if err := authz.RecordLostLogin(tx, id, state.Credentials); err != nil {
+			return 0, err
+		}
+	}
+	if err := r.restoreSCIMUser(tx, id, state.SCIMUser); err != nil {
 		return 0, err
 	}
 	listsAliases := line.Index > 0 // version 1 lines have neither an index nor aliases

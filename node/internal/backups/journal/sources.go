@@ -290,6 +290,11 @@ func accountStateLines(tx authz.Reader, id authz.AccountID) ([]Entry, error) {
 
 		Deactivated:      account.Deactivated,
 		AddressUntrusted: account.AddressUntrusted,
+		LoggedIn:         authz.HasLoggedIn(tx, account),
+	}
+	state.SCIMUser, err = scimUserState(tx, account)
+	if err != nil {
+		return nil, err
 	}
 	if roles := account.Office; roles != 0 {
 		state.Roles = roles.String()

@@ -52,7 +52,8 @@ type User struct {
 	replication.Unknown
 }
 
-func userKey(id authz.AccountID) []byte { return append([]byte(userPrefix), id...) }
+// UserKey returns the ledger key of an account's attributes.
+func UserKey(id authz.AccountID) []byte { return append([]byte(userPrefix), id...) }
 
 func indexPrefix(prefix, value string) []byte {
 	sum := sha256.Sum256([]byte(strings.ToLower(value)))
@@ -68,7 +69,7 @@ func (u User) indexKeys(id authz.AccountID) [][]byte {
 
 // LoadUser returns an account's attributes, or authz.ErrNotFound.
 func LoadUser(tx authz.Reader, id authz.AccountID) (u User, err error) {
-	exists, err := records.Get(tx, userKey(id), &u)
+	exists, err := records.Get(tx, UserKey(id), &u)
 	if err == nil && !exists {
 		err = fmt.Errorf("user %.64q: %w", id, authz.ErrNotFound)
 	}
@@ -83,21 +84,21 @@ func PutUser(tx *replication.Tx, id authz.AccountID, u User) error {
 	for _, key := range u.indexKeys(id) {
 		tx.Put(key, []byte{1})
 	}
-	records.Put(tx, userKey(id), u)
+	records.Put(tx, UserKey(id), u)
 	return nil
 }
 
 // DeleteUser deletes an account's attributes, if it has any.
 func DeleteUser(tx *replication.Tx, id authz.AccountID) error {
 	var u User
-	exists, err := records.Get(tx, userKey(id), &u)
+	exists, err := records.Get(tx, UserKey(id), &u)
 	if err != nil || !exists {
 		return err
 	}
 	for _, key := range u.indexKeys(id) {
 		tx.Delete(key)
 	}
-	tx.Delete(userKey(id))
+	tx.Delete(UserKey(id))
 	return nil
 }
 
