@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 
@@ -106,4 +107,48 @@ func TestProvisioningResumesAfterARestore(t *testing.T) {
 		c.do(404, "GET "+bob.scimPath(), "")
 		c.do(409, "PUT "+carol.scimPath(), scimUser("carol", "another person"))
 	})
+}
+
+func TestLateJournalTightensPolicies(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ atBackup, atEnd, afterRestore, want string }{
+		"new requirement":         {atEnd: "passkey", want: "passkey"},
+		"fewer methods":           {atBackup: "either", atEnd: "passkey", want: "passkey"},
+		"relaxed":                 {atBackup: "passkey", atEnd: "either", want: "passkey"},
+		"changed by the operator": {atEnd: "passkey", afterRestore: "none", want: "none"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f, ctx := newRestoreFixture(t), t.Context()
+			require := func(n *Node, method string) string {
+				return must[api.LoginPolicy](t)(n.admin().LoginPolicy(ctx, api.LoginPolicy{Require: method})).Require
+			}
+			keepLinks := func(n *Node, keep *bool) bool {
+				return must[api.SCIMStatus](t)(n.admin().ConfigureSCIM(ctx, api.SCIMRequest{KeepLinks: keep})).KeepLinks
+			}
+			addLinkingProvider(t, f.n, "removed")
+			require(f.n, test.atBackup)
+			keepLinks(f.n, new(true))
+			f.backup()
+			require(f.n, test.atEnd)
+			keepLinks(f.n, new(false))
+			must[api.Settings](t)(f.n.admin().ChangeSettings(ctx, api.SettingsChange{PublicLinks: new("nobody")}))
+			requireNoError(t, f.n.admin().RemoveProvider(ctx, api.ProviderName{Name: "removed"}))
+			revocations, _ := f.journals()
+
+			n := f.restore(nil)
+			must[api.ReplayResult](t)(n.Admin().OpenLinks(ctx, api.OpenRequest{Lost: true}, nil))
+			require(n, test.afterRestore)
+			addLinkingProvider(t, n, "new")
+			must[api.ReplayResult](t)(n.Admin().OpenLinks(ctx, api.OpenRequest{}, bytes.NewReader(revocations)))
+
+			wantEqual(t, "login policy", require(n, ""), test.want)
+			wantEqual(t, "keep links", keepLinks(n, nil), false)
+			wantEqual(t, "public links", must[api.Settings](t)(n.admin().Settings(ctx)).PublicLinks, "nobody")
+			providers := must[api.ProvidersResponse](t)(n.admin().Providers(ctx)).Providers
+			if len(providers) != 1 || providers[0].Name != "new" {
+				t.Errorf("got the providers %v, want only the new one", providers)
+			}
+		})
+	}
 }

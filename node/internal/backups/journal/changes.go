@@ -258,7 +258,7 @@ func activeGrant(tx authz.Reader, grantID string) (g authz.Grant, active bool, e
 // removedNames returns the names of the records of a kind that came from the backup and no longer existed at the end.
 func (c *changes) removedNames(tx *replication.Tx, kind recordKind) []string {
 	existing := c.inventories[kind.name]
-	if existing == nil || !c.awaitingJournal {
+	if existing == nil || !c.awaitingJournal && !kind.loginSource {
 		return nil
 	}
 	var names []string

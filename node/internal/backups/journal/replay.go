@@ -54,7 +54,7 @@ func Replay(
 		name string
 		run  func(context.Context) error
 	}{
-		{"restore retention periods and the sharing policy", r.restoreSettings},
+		{"restore retention periods and policies", r.restoreSettings},
 		{"restore legal holds", r.restoreHolds},
 		{"remove providers and domains", r.removeLoginSources},
 		{"restrict providers", r.restrictProviders},

@@ -10,25 +10,11 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file holds the replay steps that bring retention periods and legal holds in a restored backup up to date with
+// This file holds the replay steps that bring legal holds in a restored backup up to date with
 // the revocation journal. A legal hold prevents permanent deletion in a drive, that is, an account or a shared folder.
 
 // restoredHoldReason replaces the reason of a hold that was placed after the backup. The journal does not have it.
 const restoredHoldReason = "restored from the revocation journal"
-
-// restoreSettings applies the journal's retention settings. It does so only while the restored cluster is still waiting
-// for its journal, and only to settings that nobody has changed since the restore.
-func (r *replay) restoreSettings(ctx context.Context) error {
-	return r.ledger.Update(ctx, func(tx *replication.Tx) error {
-		for _, s := range settings() {
-			value, changed := r.settings[s.name]
-			if changed && r.awaitingJournal && r.isUnchangedSinceRestore(tx, s.key) {
-				tx.Put(s.key, value)
-			}
-		}
-		return nil
-	})
-}
 
 // restoreHolds places the legal holds that the backup lacks on the drives that exist, and releases those that were
 // released after the backup.

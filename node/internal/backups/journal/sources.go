@@ -10,11 +10,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
-	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
-	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/partners"
-	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -333,13 +330,15 @@ func erasureLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
 type recordKind struct {
 	name   string
 	prefix func() []byte
+	// loginSource marks a kind whose removal only takes access away, and is therefore replayed even if links are open.
+	loginSource bool
 }
 
 var (
-	sharedFolders = recordKind{"shared folders", drivetree.SharedPrefix}
-	groups        = recordKind{"groups", drivetree.GroupPrefix}
-	providers     = recordKind{"providers", authz.ProviderPrefix}
-	domains       = recordKind{"domains", authz.DomainPrefix}
+	sharedFolders = recordKind{name: "shared folders", prefix: drivetree.SharedPrefix}
+	groups        = recordKind{name: "groups", prefix: drivetree.GroupPrefix}
+	providers     = recordKind{name: "providers", prefix: authz.ProviderPrefix, loginSource: true}
+	domains       = recordKind{name: "domains", prefix: authz.DomainPrefix, loginSource: true}
 )
 
 // names returns the names of all records of the kind.
@@ -361,25 +360,4 @@ func inventoryOf(kind recordKind) func(*replication.Tx) ([]Entry, error) {
 		}
 		return []Entry{{Inventory: &list}}, nil
 	}
-}
-
-// A settingKind is a ledger record that decides when data is deleted or how it may be shared. With an outdated one, a
-// restored cluster would act against a later decision of the organisation.
-type settingKind struct {
-	name string
-	key  []byte
-}
-
-func settings() []settingKind {
-	return []settingKind{
-		{"retention", retention.Key},
-		{"keep deleted", drive.DeletedRetentionKey()},
-		{"sharing policy", orgsettings.PolicyKey},
-		{"login policy", authz.LoginPolicyKey()},
-		{"scim", provisioning.SettingsKey},
-	}
-}
-
-func (s settingKind) lines(_ *replication.Tx, _, value []byte) ([]Entry, error) {
-	return []Entry{{Setting: &setting{Name: s.name, Value: value}}}, nil
 }
