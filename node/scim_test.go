@@ -82,7 +82,7 @@ func TestSCIMDialects(t *testing.T) {
 			folder := newEmployee(t, n, "owner").shareWithGroup("Offers", "Sales")
 			c.patch(204, group, fmt.Sprintf(dialect.add+","+dialect.add, ann.id, bob.id))
 			c.patch(204, group, dialect.rename)
-			wantGroups(t, n, "Sales[bob taylor]")
+			wantGroups(t, n, "Field sales[bob taylor]")
 			wantEqual(t, "renamed groups", len(c.find("/Groups", `displayName eq "Field sales"`)), 1)
 			for _, filter := range []string{`members[value eq "%s"]`, `members eq "%s"`, `members.value eq "%s"`} {
 				wantEqual(t, filter, len(c.find("/Groups", fmt.Sprintf(filter, ann.id))), 1)

@@ -73,8 +73,8 @@ func (d departure) removeMemberships(ctx context.Context, remove removeFunc) err
 			addresses = append(addresses, mailbox.Address)
 			addresses = append(addresses, mailbox.Aliases...)
 		}
-		groups, err = drivetree.GroupsOf(tx, d.account)
-		return err
+		groups = drivetree.GroupRefsOf(tx, d.account)
+		return nil
 	})
 	if err != nil {
 		return err

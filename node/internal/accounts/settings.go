@@ -53,8 +53,8 @@ func loadSettings(tx authz.Reader) (apitypes.Settings, error) {
 		AccentColour:      branding.Accent,
 		HasLogo:           branding.LogoHash != "",
 	}
-	if policy.PublicLinksGroup != "" {
-		s.PublicLinks = apitypes.PublicLinksGroup + policy.PublicLinksGroup
+	if group := drivetree.GroupName(tx, policy.PublicLinksGroup); group != "" {
+		s.PublicLinks = apitypes.PublicLinksGroup + group
 	} else if policy.RestrictPublicLinks {
 		s.PublicLinks = apitypes.PublicLinksNobody
 	}
@@ -148,7 +148,7 @@ func setPublicLinks(tx authz.Reader, p *orgsettings.Policy, value string) error 
 	if !isGroup {
 		return fmt.Errorf("public links %q: expected everyone, nobody or group:NAME", value)
 	}
-	p.PublicLinksGroup = strings.TrimSpace(group)
+	p.PublicLinksGroup = drivetree.GroupRef(tx, strings.TrimSpace(group))
 	return drivetree.CheckGroup(tx, p.PublicLinksGroup)
 }
 

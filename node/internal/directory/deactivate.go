@@ -73,9 +73,9 @@ func (p Provisioner) DeleteUser(ctx context.Context, id authz.AccountID) error {
 
 	var groups []string
 	err := p.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		all, err := drivetree.GroupsOf(tx, id)
+		all := drivetree.GroupRefsOf(tx, id)
 		groups = slices.DeleteFunc(all, func(name string) bool { return !drivetree.IsSCIMGroup(tx, name) })
-		return err
+		return nil
 	})
 	if err != nil {
 		return err

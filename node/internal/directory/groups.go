@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
@@ -25,18 +26,9 @@ type GroupChange struct {
 	Replace bool                     // also remove all users that Members does not list
 }
 
-func scimGroups(tx authz.Reader) (groups []drivetree.Group, err error) {
-	names, err := drivetree.Groups(tx)
-	for _, name := range names {
-		g, err := drivetree.LoadGroup(tx, name)
-		if err != nil {
-			return nil, err
-		}
-		if g.SCIM.ID != "" {
-			groups = append(groups, g)
-		}
-	}
-	return groups, err
+func scimGroups(tx authz.Reader) ([]drivetree.Group, error) {
+	groups, err := drivetree.AllGroups(tx)
+	return slices.DeleteFunc(groups, func(g drivetree.Group) bool { return g.SCIM.ID == "" }), err
 }
 
 // Groups returns the groups that the directory provisions, in name order.
@@ -62,7 +54,7 @@ func (p Provisioner) Group(id string) (drivetree.Group, error) {
 // Members returns the accounts in a group.
 func (p Provisioner) Members(g drivetree.Group) (members []authz.AccountID, err error) {
 	err = p.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		members, err = drivetree.GroupMembers(tx, g.Name)
+		members, err = drivetree.GroupMembers(tx, g.Ref())
 		return err
 	})
 	return members, err
@@ -70,8 +62,11 @@ func (p Provisioner) Members(g drivetree.Group) (members []authz.AccountID, err 
 
 // CreateGroup creates a group. It never takes over an existing one, whose shares were meant for other members.
 func (p Provisioner) CreateGroup(ctx context.Context, change GroupChange) (drivetree.Group, error) {
-	g := drivetree.Group{SCIM: drivetree.SCIMGroup{ID: authz.NewID()}}
+	g := drivetree.Group{ID: drivetree.NewGroupID(), SCIM: drivetree.SCIMGroup{ID: authz.NewID()}}
 	if err := p.prepare(&g.SCIM, change); err != nil {
+		return g, err
+	}
+	if err := p.checkUnique(g.SCIM); err != nil {
 		return g, err
 	}
 	if len(change.Members) > folders.MaxGroupSize {
@@ -80,7 +75,7 @@ func (p Provisioner) CreateGroup(ctx context.Context, change GroupChange) (drive
 
 	event := p.NewEvent(adminlog.GroupChanged)
 	err := p.Update(ctx, func(tx *replication.Tx) (err error) {
-		g.Name, err = freeGroupName(tx, g.SCIM.DisplayName)
+		g.Name, err = freeGroupName(tx, g)
 		if err != nil {
 			return err
 		}
@@ -94,7 +89,7 @@ func (p Provisioner) CreateGroup(ctx context.Context, change GroupChange) (drive
 	return g, p.forGroup(g).setMembers(ctx, g, change)
 }
 
-// UpdateGroup changes a group. Its name in Valise stays the same, because shares refer to it.
+// UpdateGroup changes a group. Its members change even if its new name is in use.
 func (p Provisioner) UpdateGroup(ctx context.Context, id string, change GroupChange) (drivetree.Group, error) {
 	g, err := p.Group(id)
 	if err != nil {
@@ -108,7 +103,10 @@ func (p Provisioner) UpdateGroup(ctx context.Context, id string, change GroupCha
 	if err := p.setMembers(ctx, g, change); err != nil || g.SCIM == before {
 		return g, err
 	}
-	return g, p.setAttributes(ctx, g.Name, g.SCIM, "updated")
+	if err := p.checkUnique(g.SCIM); err != nil {
+		return g, err
+	}
+	return g, p.setAttributes(ctx, g.Ref(), g.SCIM, "updated")
 }
 
 // DeleteGroup removes all members of a group and ends its provisioning. The empty group remains while it has shares.
@@ -117,14 +115,14 @@ func (p Provisioner) DeleteGroup(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return p.forGroup(g).setAttributes(ctx, g.Name, drivetree.SCIMGroup{}, "deleted")
+	return p.forGroup(g).setAttributes(ctx, g.Ref(), drivetree.SCIMGroup{}, "deleted")
 }
 
 // forGroup returns a Provisioner whose transactions fail if a concurrent request has deleted the group.
 func (p Provisioner) forGroup(g drivetree.Group) Provisioner {
 	checkToken := p.Session
 	p.Session = func(tx authz.Reader) error {
-		current, err := drivetree.LoadGroup(tx, g.Name)
+		current, err := drivetree.LoadGroup(tx, g.Ref())
 		if err == nil && current.SCIM.ID != g.SCIM.ID {
 			err = drivetree.ErrNoGroup
 		}
@@ -134,21 +132,31 @@ func (p Provisioner) forGroup(g drivetree.Group) Provisioner {
 }
 
 func (p Provisioner) setMembers(ctx context.Context, g drivetree.Group, change GroupChange) error {
-	update := folders.GroupUpdate{Name: g.Name, Members: change.Members, Replace: change.Replace, FromDirectory: true}
+	update := folders.GroupUpdate{Name: g.Ref(), Members: change.Members, Replace: change.Replace, FromDirectory: true}
 	return p.drives.UpdateGroup(ctx, p.Operator, update)
 }
 
-func (p Provisioner) setAttributes(ctx context.Context, name string, attributes drivetree.SCIMGroup, action string) error {
-	event := p.NewEvent(adminlog.GroupChanged).WithDetail("%s, %s through SCIM", name, action)
+// setAttributes stores a group's attributes, and renames the group if its displayName has changed.
+func (p Provisioner) setAttributes(ctx context.Context, ref string, attributes drivetree.SCIMGroup, action string) error {
+	event := p.NewEvent(adminlog.GroupChanged)
 	return p.Update(ctx, func(tx *replication.Tx) error {
-		g, err := drivetree.LoadGroup(tx, name)
+		before, err := drivetree.LoadGroup(tx, ref)
 		if err != nil {
 			return err
 		}
+		g := before
 		g.SCIM = attributes
+		detail := action
+		if g.ID != "" && attributes.ID != "" && attributes.DisplayName != before.SCIM.DisplayName {
+			g.Name, err = freeGroupName(tx, g)
+			if err != nil {
+				return err
+			}
+			detail = "renamed to " + g.Name
+		}
 		drivetree.SaveGroup(tx, g)
-		drivetree.DropUnusedGroup(tx, name)
-		adminlog.Record(tx, event)
+		drivetree.DropUnusedGroup(tx, ref)
+		adminlog.Record(tx, event.WithDetail("%s, %s through SCIM", before.Name, detail))
 		return nil
 	})
 }
@@ -156,7 +164,6 @@ func (p Provisioner) setAttributes(ctx context.Context, name string, attributes 
 // prepare applies a change to attributes and validates them. It drops new members that are not provisioned users, such
 // as nested groups or deleted accounts, because rejecting them would also block the removals in the same request.
 func (p Provisioner) prepare(attributes *drivetree.SCIMGroup, change GroupChange) error {
-	previousName := attributes.DisplayName
 	attributes.DisplayName = *cmp.Or(change.DisplayName, &attributes.DisplayName)
 	attributes.ExternalID = *cmp.Or(change.ExternalID, &attributes.ExternalID)
 	if strings.TrimSpace(attributes.DisplayName) == "" {
@@ -178,23 +185,25 @@ func (p Provisioner) prepare(attributes *drivetree.SCIMGroup, change GroupChange
 				return err
 			}
 		}
-		if strings.EqualFold(previousName, attributes.DisplayName) {
-			return nil
-		}
-		groups, err := scimGroups(tx)
-		for _, other := range groups {
-			if strings.EqualFold(other.SCIM.DisplayName, attributes.DisplayName) {
-				return fmt.Errorf("displayName %q: %w", attributes.DisplayName, authz.ErrExists)
-			}
-		}
-		return err
+		return nil
 	})
 }
 
-// freeGroupName derives a valid name that no group has and no provider synchronises, such as "Sales (2)".
-func freeGroupName(tx authz.Reader, displayName string) (string, error) {
+// checkUnique returns authz.ErrExists if another provisioned group has the same displayName.
+func (p Provisioner) checkUnique(attributes drivetree.SCIMGroup) error {
+	groups, err := p.Groups()
+	for _, other := range groups {
+		if other.SCIM.ID != attributes.ID && strings.EqualFold(other.SCIM.DisplayName, attributes.DisplayName) {
+			return fmt.Errorf("displayName %q: %w", attributes.DisplayName, authz.ErrExists)
+		}
+	}
+	return err
+}
+
+// freeGroupName derives a valid name for g that no other group has and no provider synchronises, such as "Sales (2)".
+func freeGroupName(tx authz.Reader, g drivetree.Group) (string, error) {
 	const maxBaseLength = 200 // leaves space for the number
-	base := strings.NewReplacer("@", " ", ",", " ", "/", " ", `\`, " ").Replace(displayName)
+	base := strings.NewReplacer("@", " ", ",", " ", "/", " ", `\`, " ").Replace(g.SCIM.DisplayName)
 	base = cleanName(textinput.Truncate(base, maxBaseLength))
 	if err := drivetree.CheckGroupName(base); err != nil {
 		return "", errkind.Errorf(authz.ErrInvalid, "displayName: %v", err)
@@ -209,8 +218,11 @@ func freeGroupName(tx authz.Reader, displayName string) (string, error) {
 			reserved[filename.Fold(name)] = true
 		}
 	}
+	isTaken := func(name string) bool {
+		return drivetree.CheckGroup(tx, name) == nil && drivetree.GroupRef(tx, name) != g.ID
+	}
 	name := base
-	for n := 2; reserved[filename.Fold(name)] || drivetree.CheckGroup(tx, name) == nil; n++ {
+	for n := 2; reserved[filename.Fold(name)] || isTaken(name); n++ {
 		name = fmt.Sprintf("%s (%d)", base, n)
 	}
 	return name, nil

@@ -49,7 +49,7 @@ type Entry struct {
 	AccountState *accountState              `json:"member,omitempty"`
 	SharedFolder string                     `json:"shared,omitempty"`
 	SharedFile   authz.FileID               `json:"shared_file,omitempty"`
-	Group        string                     `json:"group,omitempty"`     // the folded name of a group
+	Group        string                     `json:"group,omitempty"`     // the folded reference of a group
 	Members      map[string]drivetree.Right `json:"holders,omitempty"`   // of one of the three above, by memberDigest
 	Abandoned    bool                       `json:"abandoned,omitempty"` // SharedFolder is scheduled for deletion
 	Quota        int64                      `json:"quota,omitempty"`     // of SharedFolder
@@ -59,7 +59,8 @@ type Entry struct {
 	Inventory    *inventory                 `json:"inventory,omitempty"`
 	Setting      *setting                   `json:"setting,omitempty"`
 
-	SCIMGroup drivetree.SCIMGroup `json:"scim,omitzero"` // of Group
+	GroupName string              `json:"group_name,omitempty"` // of Group
+	SCIMGroup drivetree.SCIMGroup `json:"scim,omitzero"`        // of Group
 	// GroupDelta occurs only in the file. Read turns it into a Group line.
 	GroupDelta *groupDelta `json:"group_delta,omitempty"`
 }
@@ -229,7 +230,7 @@ func memberDigest(h drivetree.Grantee) string {
 	if h.Account != "" {
 		return digest(string(h.Account))
 	}
-	return digest(strings.ToLower(h.Name))
+	return digest(strings.ToLower(h.Ref()))
 }
 
 // recipientDigest is keyed with the grant's token hash, which the journal does not contain. A reader of the journal

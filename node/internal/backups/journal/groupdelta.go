@@ -34,8 +34,9 @@ func (g largeGroups) track(e Entry) bool {
 // deltaLine returns the line that changes previous into next, and false if they are equal.
 func deltaLine(previous, next Entry) (Entry, bool) {
 	delta := &groupDelta{Group: next.Group, Added: membersOnlyIn(next, previous), Removed: membersOnlyIn(previous, next)}
-	changed := len(delta.Added)+len(delta.Removed) > 0 || previous.SCIMGroup != next.SCIMGroup
-	return Entry{At: next.At, Index: next.Index, SCIMGroup: next.SCIMGroup, GroupDelta: delta}, changed
+	changed := len(delta.Added)+len(delta.Removed) > 0 || previous.SCIMGroup != next.SCIMGroup ||
+		previous.GroupName != next.GroupName
+	return Entry{At: next.At, Index: next.Index, GroupName: next.GroupName, SCIMGroup: next.SCIMGroup, GroupDelta: delta}, changed
 }
 
 func membersOnlyIn(e, other Entry) (members []string) {
@@ -56,7 +57,9 @@ func (g largeGroups) expand(e Entry) (Entry, error) {
 		if !ok {
 			return e, fmt.Errorf("the member list of group %q is missing", delta.Group)
 		}
-		e = Entry{At: e.At, Index: e.Index, SCIMGroup: e.SCIMGroup, Group: delta.Group, Members: previous.Members}
+		e.GroupDelta = nil
+		e.Group = delta.Group
+		e.Members = previous.Members
 		for _, member := range delta.Removed {
 			delete(e.Members, member)
 		}

@@ -43,9 +43,9 @@ func (r *replay) loadGranteeIndex() (granteeIndex, error) {
 			grantees[memberDigest(grantee)] = grantee
 		}
 
-		names, err := drivetree.Groups(tx)
-		for _, name := range names {
-			grantee := drivetree.Grantee{Name: name, Group: true}
+		all, err := drivetree.AllGroups(tx)
+		for _, group := range all {
+			grantee := drivetree.Grantee{Name: group.Ref(), Group: true}
 			grantees[memberDigest(grantee)] = grantee
 		}
 		return err
@@ -125,6 +125,9 @@ func (r *replay) addImpliedStates() (removedGroups []string, err error) {
 // access.
 func (r *replay) setGroupMembers(ctx context.Context, grantees granteeIndex, line Entry) error {
 	if r.mayGrantAccess(line) {
+		if existing := r.inventories[groups.name]; existing != nil && !existing[digest(line.Group)] {
+			line = Entry{At: line.At, Index: line.Index, Group: line.Group} // the group was deleted after this line
+		}
 		if err := r.restoreGroupRecord(ctx, grantees, line); err != nil {
 			return err
 		}
@@ -132,6 +135,9 @@ func (r *replay) setGroupMembers(ctx context.Context, grantees granteeIndex, lin
 
 	var members []authz.AccountID
 	err := r.ledger.View(func(tx *replication.Tx) (err error) {
+		if _, err := loadGroup(tx, line.Group); err != nil {
+			return err
+		}
 		members, err = drivetree.GroupMembers(tx, line.Group)
 		return err
 	})
@@ -157,25 +163,40 @@ func (r *replay) setGroupMembers(ctx context.Context, grantees granteeIndex, lin
 	return r.changeGroup(ctx, line.Group, added, drivetree.AddToGroup)
 }
 
-// restoreGroupRecord creates a group that the backup lacks, and restores the group's SCIM attributes.
+// loadGroup returns the group with a reference. It never returns another group that has since taken the same name.
+func loadGroup(tx authz.Reader, ref string) (drivetree.Group, error) {
+	if drivetree.GroupRef(tx, ref) != ref {
+		return drivetree.Group{}, drivetree.ErrNoGroup
+	}
+	return drivetree.LoadGroup(tx, ref)
+}
+
+// restoreGroupRecord creates a group that the backup lacks, and restores the group's name and SCIM attributes.
 func (r *replay) restoreGroupRecord(ctx context.Context, grantees granteeIndex, line Entry) error {
+	var group drivetree.Group
 	created := false
 	err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
-		group, err := drivetree.LoadGroup(tx, line.Group)
+		before, err := loadGroup(tx, line.Group)
 		missing := errors.Is(err, drivetree.ErrNoGroup)
 		if err != nil && !missing {
 			return err
 		}
+		group = before
+		group.Name = cmp.Or(line.GroupName, before.Name, line.Group)
+		group.SCIM = line.SCIMGroup
+		if drivetree.IsGroupID(line.Group) {
+			group.ID = line.Group
+			group.FromDirectory = true
+		}
 		created = missing && (len(line.Members) > 0 || line.SCIMGroup.ID != "")
-		if created || group.SCIM != line.SCIMGroup {
-			group.Name = cmp.Or(group.Name, line.Group)
-			group.SCIM = line.SCIMGroup
+		changed := !missing && (group.Name != before.Name || group.SCIM != before.SCIM)
+		if created || changed {
 			drivetree.SaveGroup(tx, group)
 		}
 		return nil
 	})
 	if created {
-		grantee := drivetree.Grantee{Name: line.Group, Group: true}
+		grantee := drivetree.Grantee{Name: group.Ref(), Group: true}
 		grantees[memberDigest(grantee)] = grantee
 	}
 	return err
@@ -183,7 +204,7 @@ func (r *replay) restoreGroupRecord(ctx context.Context, grantees granteeIndex, 
 
 // changeGroup calls change for each account, in transactions of a bounded size.
 func (r *replay) changeGroup(
-	ctx context.Context, group string, accounts []authz.AccountID, change func(authz.Writer, string, authz.AccountID),
+	ctx context.Context, group string, accounts []authz.AccountID, change func(authz.ReadWriter, string, authz.AccountID),
 ) error {
 	const batchSize = 500
 	for batch := range slices.Chunk(accounts, batchSize) {
@@ -286,7 +307,7 @@ func (r *replay) grantRight(
 	address := authz.Address(grantee.Name)
 	return r.ledger.Update(ctx, func(tx *replication.Tx) error {
 		if grantee.Group {
-			drivetree.ShareWithGroup(tx, folder, grantee.Name, right)
+			drivetree.ShareWithGroup(tx, folder, grantee.Ref(), right)
 			return nil
 		}
 		if grantee.Account == "" {

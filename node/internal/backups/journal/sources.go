@@ -215,6 +215,7 @@ func groupLines(tx *replication.Tx, key, _ []byte) ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	e.GroupName = group.Name
 	e.SCIMGroup = group.SCIM
 
 	accounts, err := drivetree.GroupMembers(tx, e.Group)

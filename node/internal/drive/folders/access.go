@@ -128,7 +128,7 @@ func accessOf(
 				Name:    shared.Name,
 				Address: cmp.Or(address, string(member.Address)),
 				May:     source.Right.String(),
-				Group:   source.Name,
+				Group:   drivetree.GroupName(tx, source.Ref),
 			})
 		}
 	}
@@ -153,7 +153,7 @@ func groupOnlyAccessError(tx authz.Reader, folder, account authz.AccountID, addr
 
 	var groups []string
 	for _, g := range shares {
-		groups = append(groups, fmt.Sprintf("%q (%s)", g.Name, g.Right))
+		groups = append(groups, fmt.Sprintf("%q (%s)", drivetree.GroupName(tx, g.Ref), g.Right))
 	}
 	err = fmt.Errorf("%s has access only through groups: %s", address, strings.Join(groups, ", "))
 	return errhint.Add(errhint.As(err, drivetree.ErrByGroup),

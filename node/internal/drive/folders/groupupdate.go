@@ -41,6 +41,7 @@ type GroupUpdate struct {
 func (f *Folders) UpdateGroup(ctx context.Context, by operator.Operator, u GroupUpdate) error {
 	var changed []authz.AccountID
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		u.Name = drivetree.GroupRef(tx, u.Name) // the group may be renamed between the transactions
 		changed, err = u.plan(tx)
 		return err
 	})

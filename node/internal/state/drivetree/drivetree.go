@@ -106,7 +106,8 @@ type Attributes struct {
 //	t i <address> 0 <drive>                    invitation
 //	t j <drive> 0 <address>                    invitation, indexed by folder
 //	t q <drive> 0 <address>                    pending notification (notices.go)
-//	t g <group>                                group, by its folded name (groups.go)
+//	t g <group>                                group, by its folded reference (groups.go)
+//	t t <name>                                 ID of the group with a folded name (groupnames.go)
 //	t h <group> 0 <account>                    group membership
 //	t k <account> 0 <group>                    group membership, indexed by account
 //	t r <drive> 0 <group>                      a group's right in a shared folder
@@ -134,6 +135,7 @@ var (
 	noticeKeys              = []byte("tq")
 
 	groupKeys        = []byte("tg")
+	groupNameKeys    = []byte("tt")
 	groupAccountKeys = []byte("th")
 	accountGroupKeys = []byte("tk")
 	folderGroupKeys  = []byte("tr")

@@ -67,7 +67,7 @@ func fileShareKey(file authz.FileID) []byte { return append(FileSharePrefix(), f
 func (g Grantee) identity() string {
 	switch {
 	case g.Group:
-		return "g" + filename.Fold(g.Name)
+		return "g" + filename.Fold(g.Ref())
 	case g.Account == "":
 		return "i" + g.Name
 	}
@@ -77,7 +77,7 @@ func (g Grantee) identity() string {
 // Includes reports whether the grantee is an account or one of its groups.
 func (g Grantee) Includes(tx authz.Reader, account authz.AccountID) bool {
 	if g.Group {
-		return IsInGroup(tx, g.Name, account)
+		return IsInGroup(tx, g.Ref(), account)
 	}
 	return account != "" && g.Account == account
 }
@@ -122,7 +122,7 @@ func decodeFileShare(file authz.FileID, data []byte) (r fileShareRecord, err err
 func FileGrantees(tx authz.Reader, file authz.FileID) (grantees []Grantee, err error) {
 	r, err := loadFileShare(tx, file)
 	for _, g := range r.Grantees {
-		grantees = append(grantees, g.grantee())
+		grantees = append(grantees, g.grantee().withCurrentName(tx))
 	}
 	return grantees, err
 }
@@ -134,6 +134,9 @@ func SetFileGrantee(tx authz.ReadWriter, file authz.FileID, g Grantee) error {
 		return err
 	}
 
+	if g.Group {
+		g.Name = GroupRef(tx, g.Ref())
+	}
 	i := r.indexOf(g)
 	switch {
 	case i < 0 && g.Right == 0:

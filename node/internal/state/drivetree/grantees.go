@@ -12,6 +12,7 @@ type Grantee struct {
 	Account authz.AccountID // empty for a group or an invitation
 	Name    string          // address, or name of the group
 	Group   bool
+	GroupID string    // see Group.ID
 	Right   Right     // the grantee's access right
 	Since   time.Time // zero for a group
 }
@@ -32,7 +33,7 @@ func Grantees(tx authz.Reader, drive authz.AccountID) (grantees []Grantee, err e
 		return nil, err
 	}
 	for _, group := range groups {
-		grantees = append(grantees, Grantee{Name: group.Name, Group: true, Right: group.Right})
+		grantees = append(grantees, Grantee{Name: group.Ref, Group: true, Right: group.Right}.withCurrentName(tx))
 	}
 
 	invited, err := FolderInvitations(tx, drive)
@@ -47,7 +48,7 @@ func Grantees(tx authz.Reader, drive authz.AccountID) (grantees []Grantee, err e
 func LowerRight(tx authz.ReadWriter, drive authz.AccountID, grantee Grantee, right Right, actor Actor) error {
 	switch {
 	case grantee.Group:
-		ShareWithGroup(tx, drive, grantee.Name, right)
+		ShareWithGroup(tx, drive, grantee.Ref(), right)
 	case grantee.Account == "":
 		Invite(tx, drive, Invitation{Address: authz.Address(grantee.Name), Right: right, Since: grantee.Since})
 	case right == 0:
@@ -67,6 +68,6 @@ func LowerRight(tx authz.ReadWriter, drive authz.AccountID, grantee Grantee, rig
 // grantees change.
 func SharedPrefix() []byte { return slices.Clone(sharedKeys) }
 
-// GroupPrefix returns the key prefix of groups. The key with a group's folded name appended is written whenever an
+// GroupPrefix returns the key prefix of groups. The key with a group's folded reference appended is written whenever an
 // operator changes it.
 func GroupPrefix() []byte { return slices.Clone(groupKeys) }

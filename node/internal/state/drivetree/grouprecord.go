@@ -2,6 +2,7 @@ package drivetree
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
@@ -16,6 +17,8 @@ type Group struct {
 	SCIM SCIMGroup `cbor:"40,keyasint,omitzero"` // zero unless a directory provisions the group
 	// FromDirectory is set once SCIM or an identity provider has changed the members.
 	FromDirectory bool `cbor:"41,keyasint,omitempty"`
+	// ID is set if the group can be renamed. It never changes.
+	ID string `cbor:"42,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -28,23 +31,44 @@ type SCIMGroup struct {
 
 // LoadGroup returns a group, or ErrNoGroup.
 func LoadGroup(tx authz.Reader, name string) (g Group, err error) {
-	exists, err := records.Get(tx, groupKey(name), &g)
+	exists, err := records.Get(tx, groupKey(GroupRef(tx, name)), &g)
 	if err == nil && !exists {
 		err = fmt.Errorf("%q: %w", name, ErrNoGroup)
 	}
 	return g, err
 }
 
-// SaveGroup creates or replaces a group's record.
-func SaveGroup(tx authz.Writer, g Group) { tx.Put(groupKey(g.Name), encode(g)) }
-
-// PutGroup creates a group. If the group exists, it rewrites the record unchanged, which notifies watchers.
-func PutGroup(tx authz.ReadWriter, name string) {
-	if data, ok := tx.Get(groupKey(name)); ok {
-		tx.Put(groupKey(name), data)
-		return
+// AllGroups returns all groups in name order.
+func AllGroups(tx authz.Reader) (groups []Group, err error) {
+	for key, data := range tx.Scan(groupKeys, replication.PrefixEnd(groupKeys)) {
+		var g Group
+		if err := replication.Unmarshal(data, &g); err != nil {
+			return nil, fmt.Errorf("group %q: %w", key, err)
+		}
+		groups = append(groups, g)
 	}
-	SaveGroup(tx, Group{Name: name})
+	slices.SortFunc(groups, func(a, b Group) int { return strings.Compare(filename.Fold(a.Name), filename.Fold(b.Name)) })
+	return groups, nil
+}
+
+// SaveGroup creates or replaces a group's record. A group with an ID may have a new name, which must not be in use.
+func SaveGroup(tx authz.ReadWriter, g Group) {
+	if g.ID != "" && GroupName(tx, g.ID) != g.Name {
+		releaseGroupName(tx, g.ID)
+		tx.Put(groupNameKey(g.Name), []byte(g.ID))
+	}
+	tx.Put(groupKey(g.Ref()), encode(g))
+}
+
+// PutGroup creates a group, unless name is the ID of a deleted one. If the group exists, it rewrites the record
+// unchanged, which notifies watchers.
+func PutGroup(tx authz.ReadWriter, name string) {
+	key := groupKey(GroupRef(tx, name))
+	if data, ok := tx.Get(key); ok {
+		tx.Put(key, data)
+	} else if !IsGroupID(name) {
+		SaveGroup(tx, Group{Name: name})
+	}
 }
 
 // IsSCIMGroup reports whether a directory provisions the group.
@@ -75,7 +99,7 @@ func MarkFromDirectory(tx authz.ReadWriter, name string) error {
 func hasDirectoryGroup(tx authz.Reader, folder authz.AccountID) (bool, error) {
 	shares, err := SharedWithGroups(tx, folder)
 	for _, share := range shares {
-		g, err := LoadGroup(tx, share.Name)
+		g, err := LoadGroup(tx, share.Ref)
 		if err != nil || g.FromDirectory {
 			return g.FromDirectory, err
 		}

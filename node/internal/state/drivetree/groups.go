@@ -17,11 +17,11 @@ import (
 //   - Member.May is the effective right: the highest of the direct right and the rights of the account's groups.
 //
 // A shared folder is a drive of its own, so an authz.AccountID identifies it. Keys contain a group's folded
-// (normalised) name, and each relation is stored in both directions.
+// (normalised) reference (see groupnames.go), and each relation is stored in both directions.
 
-func groupKey(name string) []byte { return append(slices.Clone(groupKeys), filename.Fold(name)...) }
+func groupKey(ref string) []byte { return append(slices.Clone(groupKeys), filename.Fold(ref)...) }
 
-// groupIndexPrefix returns the prefix of the keys of one kind that belong to a group, given its folded name.
+// groupIndexPrefix returns the prefix of the keys of one kind that belong to a group, given its folded reference.
 func groupIndexPrefix(kind []byte, group string) []byte {
 	return drivePrefix(kind, authz.AccountID(group))
 }
@@ -47,19 +47,16 @@ var ErrNoGroup = errors.New("there is no such group")
 
 // Groups returns the names of all groups, in their original spelling.
 func Groups(tx authz.Reader) (names []string, err error) {
-	for k, data := range tx.Scan(groupKeys, replication.PrefixEnd(groupKeys)) {
-		var r record
-		if err := replication.Unmarshal(data, &r); err != nil {
-			return nil, fmt.Errorf("group %q: %w", k, err)
-		}
-		names = append(names, r.Name)
+	groups, err := AllGroups(tx)
+	for _, g := range groups {
+		names = append(names, g.Name)
 	}
-	return names, nil
+	return names, err
 }
 
 // CheckGroup returns ErrNoGroup if no group has the name.
 func CheckGroup(tx authz.Reader, name string) error {
-	if _, ok := tx.Get(groupKey(name)); !ok {
+	if _, ok := tx.Get(groupKey(GroupRef(tx, name))); !ok {
 		return fmt.Errorf("%q: %w", name, ErrNoGroup)
 	}
 	return nil
@@ -70,7 +67,7 @@ func GroupMembers(tx authz.Reader, name string) ([]authz.AccountID, error) {
 	if err := CheckGroup(tx, name); err != nil {
 		return nil, err
 	}
-	return idsWithPrefix(tx, groupIndexPrefix(groupAccountKeys, filename.Fold(name))), nil
+	return idsWithPrefix(tx, groupIndexPrefix(groupAccountKeys, foldedRef(tx, name))), nil
 }
 
 // idsWithPrefix returns the remainder of every key that starts with prefix.
@@ -81,26 +78,29 @@ func idsWithPrefix(tx authz.Reader, prefix []byte) (ids []authz.AccountID) {
 	return ids
 }
 
-// DropGroup deletes a group, which must have no members and no folders.
-func DropGroup(tx authz.Writer, name string) {
-	tx.Delete(groupKey(name))
+// DropGroup deletes a group, which must have no members and no folders. It accepts only a reference.
+func DropGroup(tx authz.ReadWriter, ref string) {
+	releaseGroupName(tx, ref)
+	tx.Delete(groupKey(ref))
 }
 
 // FoldersOfGroup returns the folders that are shared with a group.
 func FoldersOfGroup(tx authz.Reader, name string) []authz.AccountID {
-	return idsWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, filename.Fold(name)))
+	return idsWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, foldedRef(tx, name)))
 }
 
 // AddToGroup adds an account to a group. The caller must then call SyncMember for each of the group's folders.
-func AddToGroup(tx authz.Writer, name string, account authz.AccountID) {
-	tx.Put(groupAccountKey(filename.Fold(name), account), []byte{1})
-	tx.Put(accountGroupKey(account, filename.Fold(name)), []byte{1})
+func AddToGroup(tx authz.ReadWriter, name string, account authz.AccountID) {
+	group := foldedRef(tx, name)
+	tx.Put(groupAccountKey(group, account), []byte{1})
+	tx.Put(accountGroupKey(account, group), []byte{1})
 }
 
 // RemoveFromGroup removes an account from a group. The caller must then call SyncMember for each of the group's folders.
-func RemoveFromGroup(tx authz.Writer, name string, account authz.AccountID) {
-	tx.Delete(groupAccountKey(filename.Fold(name), account))
-	tx.Delete(accountGroupKey(account, filename.Fold(name)))
+func RemoveFromGroup(tx authz.ReadWriter, name string, account authz.AccountID) {
+	group := foldedRef(tx, name)
+	tx.Delete(groupAccountKey(group, account))
+	tx.Delete(accountGroupKey(account, group))
 }
 
 // RemoveFromAllGroups removes an account from all groups. It does not update any folder's members.
@@ -114,20 +114,21 @@ func RemoveFromAllGroups(tx authz.ReadWriter, account authz.AccountID) {
 // each account in the group.
 func ShareWithGroup(tx authz.ReadWriter, drive authz.AccountID, name string, right Right) {
 	notifyFolderWatchers(tx, drive)
+	ref := GroupRef(tx, name)
 	if right == 0 {
-		tx.Delete(folderGroupKey(drive, filename.Fold(name)))
-		tx.Delete(groupFolderKey(filename.Fold(name), drive))
+		tx.Delete(folderGroupKey(drive, filename.Fold(ref)))
+		tx.Delete(groupFolderKey(filename.Fold(ref), drive))
 		DropUnusedGroup(tx, name)
 		return
 	}
-	// A group's right is stored like a member, with the group's name as the address and the right in May.
-	tx.Put(folderGroupKey(drive, filename.Fold(name)), encode(memberRecord{Address: name, May: right}))
-	tx.Put(groupFolderKey(filename.Fold(name), drive), []byte{1})
+	// A group's right is stored like a member, with the group's reference as the address and the right in May.
+	tx.Put(folderGroupKey(drive, filename.Fold(ref)), encode(memberRecord{Address: ref, May: right}))
+	tx.Put(groupFolderKey(filename.Fold(ref), drive), []byte{1})
 }
 
 // A GroupShare is a group's right in a shared folder.
 type GroupShare struct {
-	Name  string
+	Ref   string // see GroupName
 	Right Right
 }
 
@@ -148,7 +149,7 @@ func SharedWithGroups(tx authz.Reader, drive authz.AccountID) (shares []GroupSha
 func GroupSharesOf(tx authz.Reader, drive, account authz.AccountID) ([]GroupShare, error) {
 	shares, err := SharedWithGroups(tx, drive)
 	shares = slices.DeleteFunc(shares, func(group GroupShare) bool {
-		_, isMember := tx.Get(groupAccountKey(filename.Fold(group.Name), account))
+		_, isMember := tx.Get(groupAccountKey(filename.Fold(group.Ref), account))
 		return !isMember
 	})
 	return shares, err
@@ -215,7 +216,7 @@ func UnsyncedMembers(tx authz.Reader, drive authz.AccountID) (unsynced []authz.A
 
 	groupRight := map[authz.AccountID]Right{}
 	for _, group := range groups {
-		accounts, err := GroupMembers(tx, group.Name)
+		accounts, err := GroupMembers(tx, group.Ref)
 		if err != nil {
 			return nil, err
 		}
@@ -266,13 +267,13 @@ func RemoveDirectRight(tx authz.ReadWriter, drive, account authz.AccountID, acto
 
 // IsInGroup reports whether an account is a member of a group.
 func IsInGroup(tx authz.Reader, name string, account authz.AccountID) bool {
-	_, ok := tx.Get(groupAccountKey(filename.Fold(name), account))
+	_, ok := tx.Get(groupAccountKey(foldedRef(tx, name), account))
 	return ok
 }
 
 // GroupHasShares reports whether any folder or file is shared with a group. Such a group is kept even without members,
 // so that a new group cannot inherit its access by taking its name.
 func GroupHasShares(tx authz.Reader, name string) bool {
-	return hasKeyWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, filename.Fold(name))) ||
-		HasSharedFiles(tx, Grantee{Name: name, Group: true})
+	return hasKeyWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, foldedRef(tx, name))) ||
+		HasSharedFiles(tx, Grantee{Name: GroupRef(tx, name), Group: true})
 }

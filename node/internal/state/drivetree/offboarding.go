@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -142,13 +141,21 @@ func GroupsOf(tx authz.Reader, account authz.AccountID) ([]string, error) {
 	return names, nil
 }
 
+// GroupRefsOf returns the references of the groups that an account is in.
+func GroupRefsOf(tx authz.Reader, account authz.AccountID) (refs []string) {
+	for _, ref := range idsWithPrefix(tx, drivePrefix(accountGroupKeys, account)) {
+		refs = append(refs, string(ref))
+	}
+	return refs
+}
+
 // DropUnusedGroup deletes a group if it has no members and no shares, unless a directory provisions it.
 func DropUnusedGroup(tx authz.ReadWriter, name string) {
 	if IsSCIMGroup(tx, name) {
 		return
 	}
-	if !hasKeyWithPrefix(tx, groupIndexPrefix(groupAccountKeys, filename.Fold(name))) && !GroupHasShares(tx, name) {
-		DropGroup(tx, name)
+	if !hasKeyWithPrefix(tx, groupIndexPrefix(groupAccountKeys, foldedRef(tx, name))) && !GroupHasShares(tx, name) {
+		DropGroup(tx, GroupRef(tx, name))
 	}
 }
 

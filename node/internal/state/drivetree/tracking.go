@@ -134,7 +134,7 @@ func (t *tracker) fileDifferences(file authz.FileID) (changes []MemberChange, er
 		g := record.grantee()
 		c := MemberChange{Folder: authz.AccountID(file), IsFile: true, Account: g.Account, Before: before.rightOf(g), After: after.rightOf(g)}
 		if g.Group {
-			c.Group = g.Name
+			c.Group = t.groupName(g.Name)
 		} else if g.Account == "" {
 			c.Address = authz.Address(g.Name)
 		}
@@ -153,15 +153,15 @@ func memberOrNone(data []byte) (Member, error) {
 }
 
 // groupName returns a group's name as it was typed, even if this transaction deleted the group.
-func (t *tracker) groupName(folded string) string {
-	key := append(slices.Clone(groupKeys), folded...)
+func (t *tracker) groupName(ref string) string {
+	key := groupKey(ref)
 	data, ok := t.Get(key)
 	if !ok {
 		data = t.before[string(key)]
 	}
 	var r record
 	if replication.Unmarshal(data, &r) != nil {
-		return folded
+		return ref
 	}
 	return r.Name
 }
