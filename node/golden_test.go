@@ -254,5 +254,6 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 		{"group", drivetree.Group{
 			Name: "Sales", SCIM: drivetree.SCIMGroup{ID: "g", DisplayName: "Field sales", ExternalID: "e2"}, FromDirectory: true,
 		}},
+		{"group-with-id", drivetree.Group{Name: "Sales", ID: "/g", Additions: 3}},
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
@@ -41,6 +42,35 @@ func updateStaff(t testing.TB, n *Node, members map[authz.AccountID]bool) error 
 func TestLargeGroup(t *testing.T) {
 	t.Parallel()
 	checkLargeGroup(t, 1200)
+}
+
+func TestConcurrentUpdatesRespectTheGroupLimit(t *testing.T) {
+	t.Parallel()
+	const vacancies = 2
+	n := newTestNode(t)
+	for batch := range slices.Chunk(make([]struct{}, folders.MaxGroupSize-vacancies), 1000) {
+		requireNoError(t, n.cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+			for range batch {
+				drivetree.AddToGroup(tx, "Staff", authz.AccountID(authz.NewID()))
+			}
+			drivetree.PutGroup(tx, "Staff")
+			return nil
+		}))
+	}
+	requireNoError(t, n.folders.Maintain(t.Context()))
+
+	ids, _ := addBareAccounts(t, n, 8)
+	var updates sync.WaitGroup
+	for _, id := range ids {
+		updates.Go(func() {
+			if err := updateStaff(t, n, map[authz.AccountID]bool{id: true}); err != nil && !errors.Is(err, authz.ErrTooMany) {
+				t.Error(err)
+			}
+		})
+	}
+	updates.Wait()
+	members := readLedger(t, n, func(tx *replication.Tx) ([]authz.AccountID, error) { return drivetree.GroupMembers(tx, "Staff") })
+	wantEqual(t, "members", len(members), folders.MaxGroupSize)
 }
 
 func checkLargeGroup(t *testing.T, size int) {

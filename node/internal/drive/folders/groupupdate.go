@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	// MaxGroupSize limits the accounts in a group. A transaction cannot count that many, so the limit is checked before
-	// an update, and concurrent updates can exceed it.
+	// MaxGroupSize limits the accounts in a group.
 	MaxGroupSize = 50_000
 	// groupBatch is the number of memberships that one transaction changes.
 	groupBatch = 500
@@ -39,36 +38,62 @@ type GroupUpdate struct {
 //
 // A large update takes several transactions. If it fails, part of it may have been applied, and it can be repeated.
 func (f *Folders) UpdateGroup(ctx context.Context, by operator.Operator, u GroupUpdate) error {
-	var changed []authz.AccountID
-	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		if !drivetree.Enabled(tx) {
+			return drivetree.ErrNotEnabled
+		}
 		u.Name = drivetree.GroupRef(tx, u.Name) // the group may be renamed between the transactions
-		changed, err = u.plan(tx)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	err = f.tryUpdateGroup(ctx, by, u)
+	for errors.Is(err, errRecount) {
+		err = f.tryUpdateGroup(ctx, by, u)
+	}
+	// Even after an error, the removals so far must reach the folders.
+	return cmp.Or(err, f.syncFoldersOfGroup(ctx, u, drivetree.Actor{Account: by.By, At: f.Cluster.Now()}))
+}
+
+var errRecount = errors.New("concurrent updates may have filled the group")
+
+func (f *Folders) tryUpdateGroup(ctx context.Context, by operator.Operator, u GroupUpdate) error {
+	var plan groupPlan
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		plan, err = u.plan(tx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
-	for batch := range slices.Chunk(changed, groupBatch) {
+	for batch := range slices.Chunk(plan.accounts, groupBatch) {
 		event := by.NewEvent(adminlog.GroupChanged)
-		err = by.Update(ctx, func(tx *replication.Tx) error {
-			return auditlog.RecordMembers(tx, event, func(tx authz.ReadWriter) error { return u.apply(tx, batch) })
-		})
+		apply := func(tx authz.ReadWriter) error { return u.apply(tx, batch, plan.maxAdditions) }
+		err := by.Update(ctx, func(tx *replication.Tx) error { return auditlog.RecordMembers(tx, event, apply) })
 		if err != nil {
-			break // the removals so far must still reach the folders
+			return err
 		}
 	}
-	return cmp.Or(err, f.syncFoldersOfGroup(ctx, u, drivetree.Actor{Account: by.By, At: f.Cluster.Now()}))
+	return nil
 }
 
-// plan checks the group's new size, and returns the accounts to remove, followed by those to add.
-func (u GroupUpdate) plan(tx *replication.Tx) ([]authz.AccountID, error) {
-	if !drivetree.Enabled(tx) {
-		return nil, drivetree.ErrNotEnabled
-	}
-	current, err := drivetree.GroupMembers(tx, u.Name)
-	if err != nil && !errors.Is(err, drivetree.ErrNoGroup) {
-		return nil, err
+// A groupPlan lists the changes that an update makes.
+type groupPlan struct {
+	accounts []authz.AccountID // those to remove, followed by those to add
+	// maxAdditions is the value of Group.Additions at which the group may be full. A writing transaction checks it
+	// because it cannot scan enough keys to count the members.
+	maxAdditions int64
+}
+
+// plan compares the update with the group's members, and checks the new size.
+func (u GroupUpdate) plan(tx *replication.Tx) (groupPlan, error) {
+	group, groupErr := drivetree.LoadGroup(tx, u.Name)
+	current, membersErr := drivetree.GroupMembers(tx, u.Name)
+	if err := cmp.Or(groupErr, membersErr); err != nil && !errors.Is(err, drivetree.ErrNoGroup) {
+		return groupPlan{}, err
 	}
 
 	var removed, added []authz.AccountID
@@ -84,24 +109,24 @@ func (u GroupUpdate) plan(tx *replication.Tx) ([]authz.AccountID, error) {
 	}
 	slices.Sort(added)
 
-	size := len(current) - len(removed) + len(added)
+	kept := len(current) - len(removed)
+	size := kept + len(added)
 	if len(added) > 0 && size > MaxGroupSize {
-		return nil, errkind.Errorf(authz.ErrTooMany, "the group would have %d accounts, but the limit is %d", size, MaxGroupSize)
+		return groupPlan{}, errkind.Errorf(authz.ErrTooMany, "the group would have %d accounts, but the limit is %d", size, MaxGroupSize)
 	}
 	if size > maxMembers { // an older node could not remove a member
 		if err := records.RequireDirectory(tx); err != nil {
-			return nil, err
+			return groupPlan{}, err
 		}
 	}
-	return append(removed, added...), nil
+	return groupPlan{accounts: append(removed, added...), maxAdditions: group.Additions + int64(MaxGroupSize-kept)}, nil
 }
 
-func (u GroupUpdate) apply(tx authz.ReadWriter, accounts []authz.AccountID) error {
+func (u GroupUpdate) apply(tx authz.ReadWriter, accounts []authz.AccountID, maxAdditions int64) error {
 	drivetree.PutGroup(tx, u.Name)
-	if u.FromDirectory {
-		if err := drivetree.MarkFromDirectory(tx, u.Name); err != nil {
-			return err
-		}
+	group, err := drivetree.LoadGroup(tx, u.Name)
+	if err != nil {
+		return err
 	}
 	for _, id := range accounts {
 		if !u.Members[id] {
@@ -112,10 +137,17 @@ func (u GroupUpdate) apply(tx authz.ReadWriter, accounts []authz.AccountID) erro
 		if err != nil {
 			return err
 		}
-		if !left {
-			drivetree.AddToGroup(tx, u.Name, id)
+		if left {
+			continue
 		}
+		if group.Additions >= maxAdditions {
+			return errRecount
+		}
+		group.Additions++
+		drivetree.AddToGroup(tx, u.Name, id)
 	}
+	group.FromDirectory = group.FromDirectory || u.FromDirectory
+	drivetree.SaveGroup(tx, group)
 	drivetree.DropUnusedGroup(tx, u.Name)
 	return nil
 }

@@ -19,6 +19,8 @@ type Group struct {
 	FromDirectory bool `cbor:"41,keyasint,omitempty"`
 	// ID is set if the group can be renamed. It never changes.
 	ID string `cbor:"42,keyasint,omitempty"`
+	// Additions counts the accounts that updates have added, including those that were removed again.
+	Additions int64 `cbor:"43,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -83,16 +85,6 @@ func CheckGroupName(name string) error {
 		return fmt.Errorf(`%q: a group name must not contain "@" or ",", because it is used in address lists`, name)
 	}
 	return filename.Check(name)
-}
-
-// MarkFromDirectory sets Group.FromDirectory on an existing group.
-func MarkFromDirectory(tx authz.ReadWriter, name string) error {
-	g, err := LoadGroup(tx, name)
-	if err == nil && !g.FromDirectory {
-		g.FromDirectory = true
-		SaveGroup(tx, g)
-	}
-	return err
 }
 
 // hasDirectoryGroup reports whether a folder is shared with a group whose members a directory has changed.
