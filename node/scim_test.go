@@ -253,3 +253,28 @@ func TestSCIMRejectsBadRequests(t *testing.T) {
 	must[api.SCIMStatus](t)(n.admin().ConfigureSCIM(t.Context(), api.SCIMRequest{RevokeToken: true}))
 	c.do(401, "GET /Users", "")
 }
+
+func TestSCIMFiltersDecodeEscapes(t *testing.T) {
+	t.Parallel()
+	c := newSCIMClient(t, newTestNode(t))
+	c.do(201, "POST /Users/", "{"+scimUserSchema+`,"userName":"CORP\\nora","emails":[{"value":"o'neil@example.org"}]}`)
+	c.addGroup(`Sales "East"`)
+	for filter, endpoint := range map[string]string{
+		`userName eq "CORP\\nora"`:                                      "/Users/",
+		`active eq true and emails[value eq "o\u0027neil@example.org"]`: "/Users",
+		`displayName eq "Sales \"East\""`:                               "/Groups",
+	} {
+		wantEqual(t, filter, len(c.find(endpoint, filter)), 1)
+	}
+}
+
+func TestSCIMNullValuesDoNotBlockADeactivation(t *testing.T) {
+	t.Parallel()
+	c := newSCIMClient(t, newTestNode(t))
+	ann := c.addUser("ann")
+	c.patch(200, ann.scimPath(), `{"op":"replace","path":"displayName","value":"Ann"}`)
+	user := c.patch(200, ann.scimPath(), `{"op":"replace","value":{
+		"active":false,"displayName":null,"externalId":null,"name":{"givenName":null},"name.initials":"A"}}`)
+	wantEqual(t, "active", user.Active, false)
+	wantEqual(t, "displayName", user.DisplayName, "")
+}

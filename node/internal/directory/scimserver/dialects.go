@@ -36,6 +36,8 @@ type operation struct {
 
 var storedAttributes = []string{"username", "externalid", "displayname", "name", "emails", "active", "members"}
 
+var storedNameParts = []string{"givenname", "familyname", "formatted"}
+
 // Comparisons with the value of a multi-valued attribute. The library evaluates only the form emails[value eq "x"].
 var (
 	filteredValue = regexp.MustCompile(`(?i)\]\.value (\w\w "[^"\\]*")`)                                   // emails[type eq "work"].value eq "x"
@@ -48,6 +50,7 @@ func normalizeFilter(expression string) string {
 }
 
 func normalizeRequest(r *http.Request) error {
+	r.URL.Path = strings.TrimSuffix(r.URL.Path, "/")
 	query := r.URL.Query()
 	query.Set("filter", normalizeFilter(query.Get("filter")))
 	r.URL.RawQuery = query.Encode()
@@ -122,10 +125,16 @@ func (p *patchRequest) add(op operation) error {
 	if err != nil {
 		return fmt.Errorf("invalid path %q", op.Path)
 	}
-	if name, sub := attributeOf(&path); slices.Contains(storedAttributes, name) {
-		op.Value = convertBooleans(cmp.Or(sub, name), op.Value)
-		p.Operations = append(p.Operations, op)
+	name, sub := attributeOf(&path)
+	if !slices.Contains(storedAttributes, name) || name == "name" && sub != "" && !slices.Contains(storedNameParts, sub) {
+		return nil
 	}
+	// Null means unassigned (RFC 7643, section 2.5). A missing value must not empty a group or change an address.
+	if op.Value == nil && slices.Contains([]string{"displayname", "externalid", "name"}, name) {
+		op.Op = scim.PatchOperationRemove
+	}
+	op.Value = convertBooleans(cmp.Or(sub, name), op.Value)
+	p.Operations = append(p.Operations, op)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package scimserver
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -36,6 +37,25 @@ func equalityValue(e filter.Expression, attribute string) string {
 	return text(comparison.CompareValue)
 }
 
+// unescapeStrings decodes the JSON escapes in the strings of a filter, which the parser leaves as they were sent
+// (RFC 7644, section 3.4.2.2).
+func unescapeStrings(e filter.Expression) {
+	switch e := e.(type) {
+	case *filter.AttributeExpression:
+		var decoded string
+		if raw, ok := e.CompareValue.(string); ok && json.Unmarshal([]byte(`"`+raw+`"`), &decoded) == nil {
+			e.CompareValue = decoded
+		}
+	case *filter.LogicalExpression:
+		unescapeStrings(e.Left)
+		unescapeStrings(e.Right)
+	case *filter.NotExpression:
+		unescapeStrings(e.Expression)
+	case *filter.ValuePath:
+		unescapeStrings(e.ValueFilter)
+	}
+}
+
 // matches reports whether attributes pass a filter. The library panics if a filter compares a complex attribute with a
 // value, as in `name eq "x"`. Such a filter matches nothing.
 func matches(validator scimfilter.Validator, attributes map[string]any) bool {
@@ -46,6 +66,7 @@ func matches(validator scimfilter.Validator, attributes map[string]any) bool {
 // A pager collects one page of the resources that match a query.
 type pager struct {
 	params scim.ListRequestParams
+	query  filter.Expression // nil without a filter
 	page   scim.Page
 }
 
@@ -65,5 +86,10 @@ func (p *pager) count(resource scim.Resource) bool {
 func (p *pager) add(resource scim.Resource) { p.page.Resources = append(p.page.Resources, resource) }
 
 func newPager(params scim.ListRequestParams) *pager {
-	return &pager{params: params, page: scim.Page{Resources: []scim.Resource{}}}
+	p := &pager{params: params, page: scim.Page{Resources: []scim.Resource{}}}
+	if params.FilterValidator != nil {
+		p.query = params.FilterValidator.GetFilter()
+		unescapeStrings(p.query)
+	}
+	return p
 }

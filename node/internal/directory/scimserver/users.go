@@ -9,7 +9,6 @@ import (
 	"github.com/elimity-com/scim"
 	scimfilter "github.com/elimity-com/scim/filter"
 	"github.com/elimity-com/scim/schema"
-	"github.com/scim2/filter-parser/v2"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/directory"
@@ -39,11 +38,8 @@ func (users) Get(r *http.Request, id string) (scim.Resource, error) {
 }
 
 func (users) GetAll(r *http.Request, params scim.ListRequestParams) (scim.Page, error) {
-	var query filter.Expression
-	if params.FilterValidator != nil {
-		query = params.FilterValidator.GetFilter()
-	}
 	results := newPager(params)
+	query := results.query
 	err := callOf(r).Users(equalityValue(query, "userName"), equalityValue(query, "externalId"), func(u directory.User) {
 		if resource := userResource(u); results.count(resource) {
 			results.add(resource)
