@@ -278,3 +278,18 @@ func TestSCIMNullValuesDoNotBlockADeactivation(t *testing.T) {
 	wantEqual(t, "active", user.Active, false)
 	wantEqual(t, "displayName", user.DisplayName, "")
 }
+
+func TestSCIMDeactivationOfADisabledAccountDistrustsItsAddress(t *testing.T) {
+	t.Parallel()
+	n := newTestNode(t)
+	addLinkingProvider(t, n, "staff")
+	c := newSCIMClient(t, n)
+	ann := employee{t: t, id: authz.AccountID(c.do(201, "POST /Users", scimUser("ann", "a")).ID)}
+	setStatus := func(status string) {
+		must[api.AccountStatus](t)(n.admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: string(ann.id), Status: status}))
+	}
+	setStatus("disabled")
+	c.setActive(ann, false)
+	setStatus("active")
+	wantEqual(t, "login with the address", isAdmitted(t, n, "successor", "ann@example.org"), false)
+}

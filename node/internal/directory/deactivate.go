@@ -21,8 +21,12 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 	event := p.NewEvent(adminlog.AccountChanged).Of(id)
 	err := p.Update(ctx, func(tx *replication.Tx) error {
 		u, err := loadUser(tx, id)
-		if err != nil || u.Account.Status != authz.Active {
+		if err != nil || u.Account.Deactivated && u.Account.Status != authz.Active {
 			return err
+		}
+		u.Account.AddressUntrusted = true
+		if u.Account.Status != authz.Active {
+			return authz.PutAccount(tx, u.Account)
 		}
 		settings, err := provisioning.LoadSettings(tx)
 		if err != nil {
@@ -32,7 +36,6 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 		u.Account.Status = authz.Disabled
 		u.Account.Offboarded = false // an older release leaves it set when it enables an account
 		u.Account.Deactivated = true
-		u.Account.AddressUntrusted = true
 		u.Account.KeepLinks = settings.KeepLinks
 		adminlog.Record(tx, event.WithDetail("deactivated through SCIM, keep links: %t", settings.KeepLinks))
 		if err := authz.PutAccount(tx, u.Account); err != nil {
