@@ -23,8 +23,9 @@ func linkByEmail(rw ReadWriter, p Provider, identity Identity, now time.Time) (a
 		return Account{}, false, err
 	}
 
-	createdByAdministrator := m.ProvenHow == "administrator" && m.ProvenAt.Equal(a.Created)
-	prepared := a.Provisioned || createdByAdministrator
+	// An address that a user added later, or verified only with a code, does not identify the account's owner.
+	fromOrganisation := m.ProvenHow == "administrator" || m.ProvenHow == ByServer
+	prepared := a.Provisioned || fromOrganisation && m.ProvenAt.Equal(a.Created)
 	if !prepared || a.AddressUntrusted || len(a.Former) > 0 || hasLoginRecords(rw, a.ID) {
 		return Account{}, false, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/api"
@@ -69,6 +70,23 @@ func TestFirstProviderLoginLinksAPreparedAccount(t *testing.T) {
 	wantEqual(t, "second person with the address", try("other", "ann@example.org", true), false)
 	c.setActive(employee{id: authz.AccountID(newHire)}, true)
 	wantEqual(t, "activated account", try("carol", "carol@example.org", true), true)
+}
+
+func TestSendersCanLinkTheirAccounts(t *testing.T) {
+	t.Parallel()
+	f, ctx := newRestoreFixture(t), t.Context()
+	addLinkingProvider(t, f.n, "staff")
+	requireNoError(t, f.n.mailboxes.CreateHostedAccount(ctx, "ann@example.org"))
+	wantEqual(t, "account from the mail host", isAdmitted(t, f.n, "ann", "ann@example.org"), true)
+
+	must[api.AccountAdded](t)(f.n.admin().AddAccount(ctx, api.AccountRequest{Address: "bob@example.org"}))
+	for _, address := range []string{"team@example.org", "bob@example.org"} {
+		f.advance(time.Hour)
+		mailbox := api.MailboxRequest{Account: "bob@example.org", Address: address, NextHop: "127.0.0.1:1", TLS: "none"}
+		requireNoError(t, f.n.admin().AddMailbox(ctx, mailbox))
+	}
+	wantEqual(t, "second mailbox", isAdmitted(t, f.n, "colleague", "team@example.org"), false)
+	wantEqual(t, "first mailbox after its server was set", isAdmitted(t, f.n, "bob", "bob@example.org"), true)
 }
 
 func TestProviderGroupsAreSynchronisedAtLogin(t *testing.T) {

@@ -43,7 +43,8 @@ The rules are applied again at every login through the provider. An account that
 was created by a rule is suspended when no rule matches it. Roles that were granted
 by rules are updated.
 
-With --link-by-email, an account that an administrator or SCIM created and that has
+With --link-by-email, an account that was created by an administrator, through SCIM
+or for a sender whom your mail server or mail host authenticated, and that has
 never logged in needs no invitation. Use it only with your organisation's own
 provider, because any user for whom it verifies the address gets that account.
 
