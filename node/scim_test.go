@@ -2,6 +2,8 @@ package node
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -292,4 +294,18 @@ func TestSCIMDeactivationOfADisabledAccountDistrustsItsAddress(t *testing.T) {
 	c.setActive(ann, false)
 	setStatus("active")
 	wantEqual(t, "login with the address", isAdmitted(t, n, "successor", "ann@example.org"), false)
+}
+
+func TestExportIncludesSCIMAttributes(t *testing.T) {
+	t.Parallel()
+	const attributes = `"userName":"ann","externalId":"e1","displayName":"Annie",` +
+		`"name":{"givenName":"Ann","familyName":"Miller","formatted":"A.M."},"emails":[{"value":"ann@example.org"}],"active":true}`
+	n, dir := newTestNode(t), t.TempDir()
+	id := newSCIMClient(t, n).do(201, "POST /Users", "{"+scimUserSchema+","+attributes).ID
+	newEmployee(t, n, "local")
+
+	result := must[api.Exported](t)(n.admin().Export(t.Context(), api.ExportRequest{Dir: dir}, func(api.BackupProgress) {}))
+	wantEqual(t, "failures", result.Failed, 0)
+	data := must[[]byte](t)(os.ReadFile(filepath.Join(dir, "accounts", "ann@example.org "+id, "scim.json")))
+	wantEqual(t, "scim.json", strings.Join(strings.Fields(string(data)), ""), fmt.Sprintf(`{%s,"id":%q,%s`, scimUserSchema, id, attributes))
 }

@@ -8,6 +8,7 @@
 //	deleted/TIME ID/        one entry of the trash, with its own files/ and versions/
 //	messages/               original messages
 //	index.csv               the path of each CID
+//	scim.json               the attributes of a user whom a directory provisions
 //
 // The trash is exported only if a legal hold or a retention period for deleted files applies. An export of one account
 // includes the shared folders that inherited its hold or received its files in an offboarding.
@@ -81,6 +82,9 @@ func (e *Export) Run(ctx context.Context, only authz.AccountID) (apitypes.Export
 	}
 	for _, dir := range driveDirs {
 		if err := e.exportDrive(ctx, dir); err != nil {
+			return e.result, err
+		}
+		if err := e.exportSCIMUser(ctx, dir); err != nil {
 			return e.result, err
 		}
 	}

@@ -1,0 +1,84 @@
+package export
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"path"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A scimUser is a user resource (RFC 7643, section 4.1) with the attributes that Valise stores.
+type scimUser struct {
+	Schemas     []string        `json:"schemas"`
+	ID          authz.AccountID `json:"id"`
+	UserName    string          `json:"userName"`
+	ExternalID  string          `json:"externalId,omitempty"`
+	DisplayName string          `json:"displayName,omitempty"`
+	Name        scimName        `json:"name,omitzero"`
+	Emails      []scimEmail     `json:"emails,omitempty"`
+	Active      bool            `json:"active"`
+}
+
+type scimName struct {
+	Given     string `json:"givenName,omitempty"`
+	Family    string `json:"familyName,omitempty"`
+	Formatted string `json:"formatted,omitempty"`
+}
+
+type scimEmail struct {
+	Value string `json:"value"`
+}
+
+// exportSCIMUser writes scim.json if the drive belongs to a provisioned user.
+func (e *Export) exportSCIMUser(ctx context.Context, dir driveDir) error {
+	file := File{Path: path.Join(dir.path, "scim.json")}
+	var data []byte
+	err := e.view(func(tx *replication.Tx) error {
+		account, err := authz.LoadAccount(tx, dir.drive)
+		if err != nil {
+			return err
+		}
+		file.Time = account.Created
+		data, err = encodeSCIMUser(tx, account)
+		return err
+	})
+	if errors.Is(err, authz.ErrNotFound) {
+		return nil
+	}
+
+	file.Size = int64(len(data))
+	file.ContentID = data
+	if err == nil && !e.Target.Has(file) {
+		err = e.Target.Write(file, bytes.NewReader(data))
+	}
+	if err != nil {
+		return e.recordFailure(ctx, file.Path, err)
+	}
+	return nil
+}
+
+func encodeSCIMUser(tx authz.Reader, account authz.Account) ([]byte, error) {
+	u, err := provisioning.LoadUser(tx, account.ID)
+	if err != nil {
+		return nil, err
+	}
+	resource := scimUser{
+		Schemas:     []string{"urn:ietf:params:scim:schemas:core:2.0:User"},
+		ID:          account.ID,
+		UserName:    u.UserName,
+		ExternalID:  u.ExternalID,
+		DisplayName: u.DisplayName,
+		Name:        scimName{Given: u.GivenName, Family: u.FamilyName, Formatted: u.FormattedName},
+		Active:      account.Status == authz.Active,
+	}
+	if u.Email != "" {
+		resource.Emails = []scimEmail{{Value: u.Email}}
+	}
+	data, err := json.MarshalIndent(resource, "", "  ")
+	return append(data, '\n'), err
+}
