@@ -62,7 +62,7 @@ func addLinkingProvider(t *testing.T, n *Node, name string) {
 
 // isAdmitted reports whether a user of the provider "staff" can log in with a verified address.
 func isAdmitted(t *testing.T, n *Node, subject string, address authz.Address) bool {
-	identity := authz.Identity{Issuer: "https://sso.example.org", Subject: subject, Email: address, Verified: true}
+	identity := verifiedIdentity(subject, address)
 	id := authz.AccountID(authz.NewID())
 	err := n.cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
 		_, _, err := authz.Admit(tx, "staff", identity, id, n.cfg.now(), nil)

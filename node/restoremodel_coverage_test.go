@@ -36,7 +36,7 @@ var outsideRestoreModel = map[string]string{
 		user.Link user.LinkPolicy user.Version user.Versions
 		step.If step.New step.Since`,
 	"a restore loses the change, which opens nothing and destroys nothing": `
-		admin.AddChat admin.ImportAccounts admin.Quota admin.RemoveChat admin.RotatePassword admin.SetServer admin.SharedQuota
+		admin.AddChat admin.Quota admin.RemoveChat admin.RotatePassword admin.SetServer admin.SharedQuota
 		user.AddChat user.Append user.BeginUpload user.CancelUpload user.MarkSeen user.NameVersion user.RemoveChat
 		user.Send user.SetFavourite user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
 	"concerns nodes, backups or sessions, which a restore replaces": `
@@ -52,8 +52,6 @@ var outsideRestoreModel = map[string]string{
 		admin.ChangeOutbox`,
 	"TestRestoreKeepsLinkEditsAndThePolicy restores it": `
 		admin.ChangeSettings user.EditLink`,
-	"TestRestoreKeepsDirectoryRestrictions restores it": `
-		admin.ConfigureSCIM admin.LoginPolicy`,
 	"needs other organisations, so TestRestoreKeepsPartnersUpToDate restores it": `
 		admin.AddPartner admin.RemovePartner admin.TestPartner`,
 }
@@ -62,7 +60,7 @@ var outsideRestoreModel = map[string]string{
 // covers it, or outsideRestoreModel explains why it need not.
 func TestRestoreModelIsComplete(t *testing.T) {
 	t.Parallel()
-	covered := operationsUsedIn(t, "restoremodel_ops_test.go")
+	covered := operationsUsedIn(t, "restoremodel_ops_test.go", "restoremodel_directory_test.go")
 	var exempt []string
 	for _, names := range outsideRestoreModel {
 		exempt = append(exempt, strings.Fields(names)...)

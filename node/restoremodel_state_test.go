@@ -37,6 +37,7 @@ type modelState struct {
 	withdrawn map[readAccess]bool // sent versions that their link no longer serves
 	rights    map[string]bool     // all other forms of access, each described in a sentence
 	retention string
+	directory string // the login policy, the SCIM settings and the provisioned groups
 }
 
 type modelEntry struct {
@@ -232,7 +233,7 @@ func (m *model) observe(n *Node) *modelState {
 		for d := range authz.Domains(tx) {
 			s.rights["the mail server of "+d.Name+" logs users in"] = true
 		}
-		return nil, nil
+		return nil, m.observeDirectory(tx, s)
 	})
 
 	// Open each link anonymously, and as each of its recipients with a verified address.

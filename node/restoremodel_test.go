@@ -50,15 +50,15 @@ func TestRestoreModel(t *testing.T) {
 		first = must[uint64](t)(strconv.ParseUint(from, 10, 64))
 		last = must[uint64](t)(strconv.ParseUint(to, 10, 64))
 	}
-	runRestoreModel(t, first, last)
+	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), first, last)
 }
 
 // runRestoreModel plays one history for each seed. Twelve or more histories must also exercise every operation.
-func runRestoreModel(t *testing.T, first, last uint64) {
+func runRestoreModel(t *testing.T, operations []modelOperation, first, last uint64) {
 	var exercised sync.Map
 	var played atomic.Uint64
 	t.Cleanup(func() {
-		for _, op := range modelOperations {
+		for _, op := range operations {
 			if _, ok := exercised.Load(op.name); !ok && played.Load() >= 12 {
 				t.Errorf("%q never succeeded after a backup", op.name)
 			}
@@ -68,7 +68,7 @@ func runRestoreModel(t *testing.T, first, last uint64) {
 	for seed := first; seed <= last; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
-			m := newModel(t, seed)
+			m := newModel(t, operations, seed)
 			m.play(20+m.random.IntN(60), buildPhaseWeight)
 			m.play(m.random.IntN(30), changePhaseWeight)
 			m.takeBackup()
@@ -78,9 +78,9 @@ func runRestoreModel(t *testing.T, first, last uint64) {
 			}
 			// Each seed also tries a different sixth of all operations, so that the rare ones have their turn.
 			const stride = 6
-			for i := int(seed % stride); i < len(modelOperations); i += stride {
-				if m.tryRepeatedly(modelOperations[i]) {
-					exercised.Store(modelOperations[i].name, true)
+			for i := int(seed % stride); i < len(operations); i += stride {
+				if m.tryRepeatedly(operations[i]) {
+					exercised.Store(operations[i].name, true)
 				}
 			}
 			played.Add(1)
@@ -167,8 +167,9 @@ func (f *restoreFixture) restore(revocations []byte) *Node {
 // A model is one random history.
 type model struct {
 	*restoreFixture
-	random  *rand.Rand
-	history []string // one line for each operation, for the failure report
+	operations []modelOperation
+	random     *rand.Rand
+	history    []string // one line for each operation, for the failure report
 
 	// What the history has created. Nothing is removed from these.
 	users    []*modelUser
@@ -183,9 +184,10 @@ type model struct {
 	atBackup *modelState // nil before the backup
 }
 
-func newModel(t *testing.T, seed uint64) *model {
+func newModel(t *testing.T, operations []modelOperation, seed uint64) *model {
 	m := &model{
 		restoreFixture: newRestoreFixture(t),
+		operations:     operations,
 		random:         rand.New(rand.NewPCG(seed, 33)),
 		texts:          map[cid.Cid]string{},
 		order:          map[string]int{},
@@ -218,7 +220,7 @@ func (m *model) maintain(n *Node) {
 // play runs random operations, and returns the names of those that succeeded.
 func (m *model) play(steps int, weight func(modelOperation) int) (succeeded []string) {
 	var weighted []modelOperation
-	for _, op := range modelOperations {
+	for _, op := range m.operations {
 		weighted = append(weighted, slices.Repeat([]modelOperation{op}, weight(op))...)
 	}
 	for range steps {
@@ -408,6 +410,7 @@ func (m *model) check(scenario string, n *Node, end *modelState) {
 	m.checkNothingLost(scenario, got, end)
 	m.checkLinksStillWork(scenario, got, end)
 	m.checkHolds(scenario, got, end)
+	m.checkDirectory(scenario, got, end)
 	m.checkReadable(scenario, n, got)
 }
 

@@ -4,6 +4,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 
 func TestRestoreModelManySeeds(t *testing.T) {
 	t.Parallel()
-	runRestoreModel(t, 1, 12)
+	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 1, 12)
 }
 
 func TestTenThousandFailedLogins(t *testing.T) {
@@ -110,5 +111,5 @@ func TestRestoreReplaysLargeChanges(t *testing.T) {
 // In this history, a hold is placed on an account after its offboarding, and released on the folder that has its files.
 func TestRestoreDoesNotRepeatAReleasedHold(t *testing.T) {
 	t.Parallel()
-	runRestoreModel(t, 115, 115)
+	runRestoreModel(t, modelOperations, 115, 115)
 }
