@@ -130,6 +130,10 @@ func (r *replay) newestToKeep(tx *replication.Tx, from, to authz.FileID) (newest
 	if slices.Contains(r.survivors[drive.DigestOf(newest.Root)], to) {
 		return newest, true, nil
 	}
+	// The version may have been replaced before the link moved, in which case the copy's members could never read it.
+	if len(r.sharedFileStates[to].Members) > 0 {
+		return newest, false, nil
+	}
 	deleted, _, err := r.partitionVersions(tx, from)
 	newestDeleted := len(deleted) > 0 && deleted[len(deleted)-1].Number == newest.Number
 	return newest, !newestDeleted, err
