@@ -81,3 +81,15 @@ func TestRestoreRepeatsGroupRenames(t *testing.T) {
 		wantEqual(t, "access of the new group", ann.on(n).canOpen(plans), true)
 	})
 }
+
+func TestRestoreDeletesTheGroupOfAnOffboardedUser(t *testing.T) {
+	t.Parallel()
+	f := newRestoreFixture(t)
+	c := newSCIMClient(t, f.n)
+	ann, bob := c.addUser("ann"), c.addUser("bob")
+	group := c.addGroup("Sales", ann, bob)
+	f.backup()
+	offboard(t, ann, bob, "revoke")
+	c.do(204, "DELETE "+group, "")
+	f.eachRestore(func(n *Node) { wantGroups(t, n, "") })
+}

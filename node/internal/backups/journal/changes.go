@@ -255,15 +255,20 @@ func activeGrant(tx authz.Reader, grantID string) (g authz.Grant, active bool, e
 	return g, err == nil && g.RevokedAt.IsZero(), err
 }
 
+// wasRemoved reports whether the journal shows that a record did not exist at the end.
+func (c *changes) wasRemoved(kind recordKind, name string) bool {
+	existing := c.inventories[kind.name]
+	return existing != nil && !existing[digest(name)]
+}
+
 // removedNames returns the names of the records of a kind that came from the backup and no longer existed at the end.
 func (c *changes) removedNames(tx *replication.Tx, kind recordKind) []string {
-	existing := c.inventories[kind.name]
-	if existing == nil || !c.awaitingJournal && !kind.loginSource {
+	if !c.awaitingJournal && !kind.loginSource {
 		return nil
 	}
 	var names []string
 	for _, name := range kind.names(tx) {
-		if !existing[digest(name)] && c.isUnchangedSinceRestore(tx, append(kind.prefix(), name...)) {
+		if c.wasRemoved(kind, name) && c.isUnchangedSinceRestore(tx, append(kind.prefix(), name...)) {
 			names = append(names, name)
 		}
 	}

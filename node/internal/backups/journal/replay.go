@@ -64,6 +64,7 @@ func Replay(
 		{"revoke links", r.restrictLinks},
 		{"remove predecessors from links", r.removeReassignedRecipients},
 		{"finish sharing folders", r.finishHandovers},
+		{"empty deleted groups", r.emptyRemovedGroups},
 		{"offboard users", r.offboard},
 		{"move files and folders", r.relocate},
 		{"restore legal holds of shared folders", r.restoreHolds},

@@ -21,6 +21,9 @@ import (
 //
 // result.Ended counts the access rights that the replay has taken away.
 
+// groupBatchSize is the number of memberships that one transaction changes.
+const groupBatchSize = 500
+
 // granteeIndex resolves the digests in a journal to the accounts and groups of the ledger.
 type granteeIndex map[string]drivetree.Grantee
 
@@ -51,6 +54,41 @@ func (r *replay) loadGranteeIndex() (granteeIndex, error) {
 		return err
 	})
 	return grantees, err
+}
+
+// emptyRemovedGroups removes the members of the groups that were deleted after the backup, without writing the groups'
+// records. Offboarding a member would write them, and setMembers would mistake that for a change by an operator.
+func (r *replay) emptyRemovedGroups(ctx context.Context) error {
+	members := map[string][]authz.AccountID{}
+	err := r.ledger.View(func(tx *replication.Tx) error {
+		for _, group := range r.removedNames(tx, groups) {
+			ids, err := drivetree.GroupMembers(tx, group)
+			if err != nil {
+				return err
+			}
+			members[group] = ids
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for group, ids := range members {
+		for batch := range slices.Chunk(ids, groupBatchSize) {
+			err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
+				for _, id := range batch {
+					drivetree.RemoveFromGroup(tx, group, id)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		r.result.Ended += len(ids)
+	}
+	return nil
 }
 
 // setMembers gives groups and shared folders the members that they had at the end of the journal, as far as the backup
@@ -125,7 +163,7 @@ func (r *replay) addImpliedStates() (removedGroups []string, err error) {
 // access.
 func (r *replay) setGroupMembers(ctx context.Context, grantees granteeIndex, line Entry) error {
 	if r.mayGrantAccess(line) {
-		if existing := r.inventories[groups.name]; existing != nil && !existing[digest(line.Group)] {
+		if r.wasRemoved(groups, line.Group) {
 			line = Entry{At: line.At, Index: line.Index, Group: line.Group} // the group was deleted after this line
 		}
 		if err := r.restoreGroupRecord(ctx, grantees, line); err != nil {
@@ -193,6 +231,9 @@ func (r *replay) restoreGroupRecord(ctx context.Context, grantees granteeIndex, 
 		if created || changed {
 			drivetree.SaveGroup(tx, group)
 		}
+		if changed && r.wasRemoved(groups, line.Group) {
+			drivetree.DropUnusedGroup(tx, line.Group)
+		}
 		return nil
 	})
 	if created {
@@ -206,8 +247,7 @@ func (r *replay) restoreGroupRecord(ctx context.Context, grantees granteeIndex, 
 func (r *replay) changeGroup(
 	ctx context.Context, group string, accounts []authz.AccountID, change func(authz.ReadWriter, string, authz.AccountID),
 ) error {
-	const batchSize = 500
-	for batch := range slices.Chunk(accounts, batchSize) {
+	for batch := range slices.Chunk(accounts, groupBatchSize) {
 		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
 			for _, id := range batch {
 				change(tx, group, id)
