@@ -113,3 +113,9 @@ func TestRestoreDoesNotRepeatAReleasedHold(t *testing.T) {
 	t.Parallel()
 	runRestoreModel(t, modelOperations, 115, 115)
 }
+
+// In this history, the replay is interrupted after it has turned a private folder into a shared one.
+func TestResumedReplayKeepsFilesInANewlySharedFolder(t *testing.T) {
+	t.Parallel()
+	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 151, 151)
+}

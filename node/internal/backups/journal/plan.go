@@ -253,6 +253,10 @@ func (p *planner) isSharedTop(loc drivetree.Location) bool {
 	if p.becomesShared[loc.Parent] {
 		return true
 	}
+	// An interrupted replay may have shared the folder already, while an older line still names its owner's drive.
+	if shared, err := drivetree.LoadShared(p.tx, authz.AccountID(loc.Parent)); err == nil {
+		loc.Drive = shared.Drive
+	}
 	return loc.Parent == drivetree.SharedTop(loc.Drive) && p.effectiveDrive(loc.Drive) == loc.Drive
 }
 
