@@ -91,17 +91,19 @@ func measureMount(b *testing.B, binary string, drive *driveapi.Client, script st
 	b.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
 	syscall.Sync()
 
+	// The steps that start with "until" are measured from the start of the process.
+	launched := time.Now()
 	timed("first-mount", func() {
 		must.OK(b, cmd.Start())
 		waitUntilExists(disk + "cold")
 	})
+	listLong(b, disk, "cold", 1)
+	times["until-root-listed"] = time.Since(launched)
 	timed("first-byte", func() { readFirstBytes(b, disk+"cold", 1) })
-	timed("list", func() {
-		out, err := proctest.Output(exec.Command("ls", "-l", disk+"many"))
-		if n := strings.Count(out, "Invoice"); err != nil || n != 10_000 {
-			b.Fatalf("listed %d files, %v; want 10000", n, err)
-		}
-	})
+	listLong(b, disk+"many", "Invoice", 10_000)
+	times["until-10000-listed"] = time.Since(launched)
+	time.Sleep(time.Second) // both tools let the kernel cache attributes for this long
+	timed("list", func() { listLong(b, disk+"many", "Invoice", 10_000) })
 	timed("1GiB", func() { readFirstBytes(b, disk+"large", 1<<30) })
 
 	// Measure how long 1,000 files take to write, and how long until they are all uploaded.
@@ -129,6 +131,14 @@ func measureMount(b *testing.B, binary string, drive *driveapi.Client, script st
 	must.OK(b, err)
 	must.OK(b, os.RemoveAll(home+"/store"))
 	return times
+}
+
+// listLong runs "ls -l", and checks how often name occurs in its output.
+func listLong(b *testing.B, dir, name string, want int) {
+	out, err := proctest.Output(exec.Command("ls", "-l", dir))
+	if n := strings.Count(out, name); err != nil || n != want {
+		b.Fatalf("listed %d files, %v; want %d", n, err, want)
+	}
 }
 
 func waitUntilExists(name string) {
