@@ -56,6 +56,7 @@ type engine struct {
 	toSweep         map[string]time.Time // replaced or deleted files that are kept briefly, by name
 	toEvict         []string             // on a mount, the files whose local content should be dropped
 	kept            offlineFiles
+	onDemand        onDemand
 	requests        []func(*engine) // control requests to serve in this round
 
 	wakeup         chan struct{}
@@ -107,6 +108,8 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		onChange:     e.onLocalChange,
 	}
 	e.scanner.foldersWithIgnored = map[localfs.Identity]bool{}
+	e.onDemand = onDemand{partial: f.Virtual.inFirstListing(), requested: map[*folderRequest][]itemID{}}
+	e.nextPage = map[itemID]string{}
 	e.feed.await = e.await
 	e.feed.localCopies = map[string]reconcile.Drive{}
 	return e
@@ -226,6 +229,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	}
 
 	e.finishAll()
+	e.takeFolderRequests()
 	force := len(e.requests) > 0 // replies must be up to date
 	if err := e.observe(ctx, force); err != nil {
 		return false, err
@@ -239,12 +243,15 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
 		e.reportOnce(reconcile.Root, "%s", deletionPrompt(e.displayDir(), e.Count[missingFiles]))
 	}
-	if e.isOnline() {
+	e.serveFolderRequests(ctx)
+	if e.onDemand.partial {
+		more = e.isOnline() && len(e.inFlight) == 0
+	} else if e.isOnline() {
 		more = e.plan(ctx)
 		e.evictSome(ctx)
 		e.fetchOfflineFiles(ctx)
-		if e.Virtual != nil && !more && len(e.inFlight) == 0 {
-			e.Virtual.Idle()
+		if !more && len(e.inFlight) == 0 {
+			e.checkFirstListing()
 		}
 	}
 
@@ -364,6 +371,11 @@ func (e *engine) observeDisk(ctx context.Context, force bool) error {
 // catchUp brings the remote tree up to date. The first time, it also matches that tree with the local one, which means
 // linking local files with their counterparts in the drive.
 func (e *engine) catchUp(ctx context.Context) error {
+	if e.onDemand.partial {
+		if err := e.listIncrementally(ctx); err != nil || e.onDemand.partial {
+			return err
+		}
+	}
 	if err := e.feed.catchUp(ctx); err != nil {
 		return err
 	}

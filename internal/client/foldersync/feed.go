@@ -221,6 +221,7 @@ func (f *feed) applyEntry(entry apitypes.DriveEntry, isChange bool) {
 
 	if entry.Folder && !item.Has(remote) {
 		item.Drive.Unlisted = true
+		delete(f.nextPage, item.ID)
 	}
 	noteMove(&item, entryPlace)
 	item.On[remote].Place = entryPlace

@@ -49,6 +49,7 @@ func (f *feed) relist() {
 		f.drop(id, true /* unsure */)
 	}
 	f.clearBucket(ignoredRemote)
+	clear(f.nextPage)
 	clear(f.Expected)
 }
 

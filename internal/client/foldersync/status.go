@@ -42,7 +42,13 @@ type Status struct {
 	Upload   Progress `json:"upload,omitzero"`
 	Download Progress `json:"download,omitzero"`
 	Offline  []string `json:"offline,omitempty"` // on a mount: the paths that are kept offline
+
+	Listing     bool `json:"listing,omitempty"`      // on a mount: the first listing of the drive is unfinished
+	OnlyListing bool `json:"only_listing,omitempty"` // and no other work is pending
 }
+
+// NothingToUpload reports whether the drive is known to have all local changes.
+func (s Status) NothingToUpload() bool { return s.Same || s.OnlyListing }
 
 // HasLocalOnly reports whether the folder has entries that are never uploaded. Same does not cover those.
 func (s Status) HasLocalOnly() bool {
@@ -160,16 +166,18 @@ func (e *engine) isInSync() bool {
 	// must still be listed (unlisted) and of items that are not in sync (unsettled).
 	observing := e.Unmatched || len(e.scanner.pendingScans) > 0 || e.Count[unlisted] > 0
 	working := e.Count[unsettled] > 0 || len(e.inFlight) > 0 || !e.hasAllOfflineFiles()
-	if !e.isOnline() || observing || working {
-		return false
-	}
-	// A file that was saved while it was being replaced has yet to become a conflict copy.
+	return e.isOnline() && !observing && !working && !e.Virtual.inFirstListing() && !e.hasModifiedRetired()
+}
+
+// hasModifiedRetired reports whether a file that was saved while it was being replaced has yet to become a conflict
+// copy.
+func (e *engine) hasModifiedRetired() bool {
 	for name := range e.toSweep {
 		if !isDisposable(e.retired, name) {
-			return false
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // status returns the engine's part of the Status. sendRequest adds Dir, Drive and Running.
@@ -182,6 +190,8 @@ func (e *engine) status() Status {
 		Offline: e.offlinePaths(),
 	}
 	s.Upload, s.Download = e.progress()
+	s.Listing = e.Virtual.inFirstListing()
+	s.OnlyListing = e.onlyLacksNames()
 
 	if e.needsConfirmation() {
 		s.Deletions = e.Count[missingFiles]
@@ -216,6 +226,9 @@ func (e *engine) pendingReason(id itemID) string {
 	if !e.isOnline() { // the remote tree may be inconsistent
 		return cmp.Or(item.Disk.Problem, "waiting for the server")
 	}
+	if e.onDemand.partial {
+		return cmp.Or(item.Disk.Problem, "waiting for the list of your files")
+	}
 	step := reconcile.Next(e, id)
 	switch {
 	case step.Reason != "" || e.delays[id].reason != "":
@@ -249,6 +262,9 @@ func (s Status) String() string {
 			errhint.Plural(s.Items, "file or folder", "files and folders"))
 	case s.Problem != "":
 		fmt.Fprintf(&b, "%s may differ from %s: %s.\n", s.Dir, s.Drive, s.Problem)
+	case s.Listing:
+		fmt.Fprintf(&b, "%s is still downloading the list of your files (%s so far).\n", s.Dir,
+			errhint.Plural(s.Items, "name", "names"))
 	case s.Pending == 0 && len(s.Offline) > 0:
 		fmt.Fprintf(&b, "%s may not have all of its offline files yet.\n", s.Dir)
 	default:

@@ -21,6 +21,10 @@ type trees struct {
 	rules      ignore.Rules
 
 	dirtyDirs map[localfs.Identity]*localfs.Dir // directories that we have modified, and that need an fsync
+
+	// nextPage holds the position in each partly listed folder. It must be reset if the remote tree may lack entries of
+	// the earlier pages.
+	nextPage map[itemID]string
 }
 
 // open opens a folder of the local tree.
@@ -126,6 +130,7 @@ func (t *trees) applyRules(folder itemID) {
 	t.change(folder, func(item *syncItem) {
 		if item.Drive.HasIgnored {
 			item.Drive.Unlisted = true
+			delete(t.nextPage, folder)
 		}
 	})
 	dir := t.displayPath(folder)

@@ -25,9 +25,11 @@ import (
 // Paths are relative to the backing folder. The sync engine calls the functions, so they must not wait for it.
 type Virtual struct {
 	MountPoint string                // the path that users see
-	Idle       func()                // the engine has nothing left to do
 	Moved      func(from, to string) // a remote move was applied locally
 	Uploaded   func(size int64)      // a file other than a placeholder was uploaded
+
+	AlreadyListed bool   // an earlier run has finished the first listing (firstlisting.go)
+	Listed        func() // this run has finished it
 
 	// CopyCached writes a version's content from the cache, and returns false if any of it is missing there.
 	// Transfers call it concurrently.
@@ -38,6 +40,7 @@ type Virtual struct {
 	toEvict      atomic.Pointer[[]string] // not yet passed to the engine
 	control      atomic.Pointer[controlServer]
 	offlinePaths atomic.Pointer[[]string]
+	listing      firstListing
 }
 
 // MetaDirName is the directory in which other commands look for the ControlFiles.
@@ -116,7 +119,9 @@ func remoteVersion(item syncItem) placeholder.Version {
 // createsPlaceholder reports whether a step writes a placeholder instead of downloading content.
 func (e *engine) createsPlaceholder(step reconcile.Step, item syncItem) bool {
 	isDownload := step.Kind >= reconcile.Create && step.Side == local // the earlier kinds only read
-	return e.Virtual != nil && isDownload && item.On[remote].Size > 0 && !e.keepsOffline(item)
+	// The first listing must not wait for content. The files that are kept offline are downloaded afterwards.
+	nameFirst := step.Kind == reconcile.Create && e.Virtual.inFirstListing()
+	return e.Virtual != nil && isDownload && item.On[remote].Size > 0 && (nameFirst || !e.keepsOffline(item))
 }
 
 var errContentLost = errors.New("the drive no longer has its content, and the cache does not have all of it: " +

@@ -58,14 +58,14 @@ func Mount(ctx context.Context, c Config, out io.Writer) error {
 	return err
 }
 
-// allUploaded reports whether the mount is in sync (Same), and has no files that are excluded from uploads.
-func allUploaded(s foldersync.Status) bool { return s.Same && !s.HasLocalOnly() }
+// allUploaded reports whether the mount has no pending changes, and no files that are excluded from uploads.
+func allUploaded(s foldersync.Status) bool { return s.NothingToUpload() && !s.HasLocalOnly() }
 
 func printUnmounted(out io.Writer, lastStatus foldersync.Status, store string) {
 	switch {
 	case allUploaded(lastStatus):
 		fmt.Fprintln(out, "Unmounted. All your changes were uploaded.")
-	case lastStatus.Same:
+	case lastStatus.NothingToUpload():
 		fmt.Fprintf(out, "%sUnmounted. The files that are not uploaded are only in %s.\n", lastStatus, backingDir(store))
 	default:
 		fmt.Fprintf(out, "%sUnmounted. Pending changes are only in %s, until the next \"valise mount\" uploads them.\n",
@@ -104,6 +104,7 @@ func Unmount(ctx context.Context, dir string, out io.Writer) error {
 		lastStatus = foldersync.Status{Same: true}
 	} else if !lastStatus.HasLocalOnly() {
 		lastStatus.Same = false // only pending changes can explain why it is still registered
+		lastStatus.OnlyListing = false
 	}
 	printUnmounted(out, lastStatus, store)
 	return nil

@@ -26,6 +26,7 @@ func (n *node) childInode(ctx context.Context, dirFD int, name string, out *fuse
 	if err != nil {
 		return nil, err
 	}
+	n.maskLinkCount(identity, &out.Attr)
 
 	id := fs.StableAttr{Mode: out.Mode & unix.S_IFMT, Ino: identity.Inode, Gen: uint64(identity.Born)}
 	if known := n.GetChild(name); known != nil && known.StableAttr() == id {
@@ -56,12 +57,21 @@ func (n *node) addChild(
 	return child, errno
 }
 
-// Lookup returns the inode of an entry.
+// Lookup returns the inode of an entry. The kernel looks up every name before it creates, moves or removes it, so those
+// operations also find this folder complete.
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, unix.Errno) {
 	if n.isMetaDir(name) {
 		out.Mode = 0o500
 		return n.GetChild(name), 0
 	}
+	if errno := n.awaitComplete(ctx); errno != 0 {
+		return nil, errno
+	}
+	return n.lookupLocal(ctx, name, out)
+}
+
+// lookupLocal returns the inode of an entry in the backing folder, without waiting for the sync engine.
+func (n *node) lookupLocal(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, unix.Errno) {
 	alreadyExists := func(int) error { return nil }
 	return n.addChild(ctx, name, out, alreadyExists)
 }
@@ -71,6 +81,9 @@ func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.En
 	return n.addChild(ctx, name, out, func(dirFD int) error {
 		if err := unix.Mkdirat(dirFD, name, mode); err != nil {
 			return err
+		}
+		if identity, err := statx(dirFD, name, new(fuse.Attr)); err == nil {
+			n.virtual.MarkComplete(identity)
 		}
 		return unix.Fchmodat(dirFD, name, mode, 0)
 	})
@@ -177,7 +190,10 @@ func (n *node) remove(name string, flags int) unix.Errno {
 }
 
 // Rmdir removes an empty folder.
-func (n *node) Rmdir(_ context.Context, name string) unix.Errno {
+func (n *node) Rmdir(ctx context.Context, name string) unix.Errno {
+	if errno := n.awaitChild(ctx, name, false /* recursive */); errno != 0 {
+		return errno
+	}
 	return n.remove(name, unix.AT_REMOVEDIR)
 }
 
@@ -188,6 +204,9 @@ func (n *node) Rename(
 	to, ok := newParent.(*node)
 	if !ok || to.isMetaDir(newName) {
 		return unix.EPERM
+	}
+	if errno := n.awaitRename(ctx, name, to, newName, flags); errno != 0 {
+		return errno
 	}
 
 	errno := n.prepareChildMove(ctx, name, to, newName)
@@ -279,7 +298,10 @@ type stream interface {
 }
 
 // OpendirHandle opens the folder for listing.
-func (n *node) OpendirHandle(context.Context, uint32) (f fs.FileHandle, _ uint32, errno unix.Errno) {
+func (n *node) OpendirHandle(ctx context.Context, _ uint32) (f fs.FileHandle, _ uint32, errno unix.Errno) {
+	if errno := n.awaitComplete(ctx); errno != 0 {
+		return nil, 0, errno
+	}
 	errno = withPinned(n.pin, func(dirFD int) error {
 		fd, err := unix.Openat(dirFD, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		if err != nil {

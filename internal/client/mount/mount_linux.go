@@ -27,7 +27,7 @@ import (
 const (
 	kernelCacheTimeout = time.Second      // for names and attributes; an open always revalidates
 	finalUploadTimeout = 10 * time.Second // after unmounting
-	listedName         = "listed"         // file in the store that marks the initial listing as complete
+	listedName         = "listed"         // file in the store that marks the first listing as complete
 )
 
 // A fileSystem is a mounted drive. Its local data is in a directory called the store, which has two parts. The backing
@@ -39,6 +39,7 @@ type fileSystem struct {
 	virtual *foldersync.Virtual
 	cache   *cache
 	root    *node
+	listed  atomic.Bool // the first listing has finished
 
 	nameMu     sync.RWMutex // held while an unlink or rename removes a name
 	lastRename atomic.Int64 // Unix nanoseconds
@@ -124,9 +125,8 @@ func (fsys *fileSystem) awaitUploads(ctx context.Context) foldersync.Status {
 	for {
 		status := foldersync.StatusOf(ctx, fsys.backing.Name())
 		status.Dir = fsys.Dir
-		inSync := status.Same
 		waited := time.Since(start) * time.Duration(max(fsys.Speedup, 1))
-		if inSync || status.Problem != "" || waited > finalUploadTimeout {
+		if status.NothingToUpload() || status.Problem != "" || waited > finalUploadTimeout {
 			return status
 		}
 		if !notified && waited > 2*time.Second {
@@ -188,21 +188,23 @@ func (fsys *fileSystem) checkStoreMark(dir string) error {
 	return nil
 }
 
-// startSync starts the sync engine, and returns a channel that is closed when the drive can be mounted. For a new
-// store, that is after the whole drive has been listed.
+// startSync starts the sync engine, and returns a channel that is closed when the drive can be mounted.
 func (fsys *fileSystem) startSync(ctx context.Context, stop context.CancelCauseFunc, work *sync.WaitGroup) <-chan struct{} {
 	ready := make(chan struct{})
 	listedFile := filepath.Join(fsys.Store, listedName)
-	markReady := sync.OnceFunc(func() {
-		_ = os.WriteFile(listedFile, nil, 0o600) // on failure, the next start waits again
-		close(ready)
-	})
+	_, err := os.Stat(listedFile)
+	fsys.listed.Store(err == nil)
 	fsys.virtual = &foldersync.Virtual{
 		MountPoint: fsys.Dir,
-		Idle:       markReady,
 		Moved:      fsys.followMove,
 		Uploaded:   fsys.cache.addUsage,
 		CopyCached: fsys.cache.copyTo,
+
+		AlreadyListed: fsys.listed.Load(),
+		Listed: func() {
+			_ = os.WriteFile(listedFile, nil, 0o600) // on failure, the next start checks the folders again
+			fsys.listed.Store(true)
+		},
 	}
 
 	config := foldersync.Config{
@@ -215,11 +217,7 @@ func (fsys *fileSystem) startSync(ctx context.Context, stop context.CancelCauseF
 		Virtual: fsys.virtual,
 		Started: func(foldersync.Marker) {
 			fsys.addControlFiles(ctx)
-			if _, err := os.Stat(listedFile); err == nil {
-				markReady()
-			} else {
-				fsys.Notify("Fetching the list of your files. This happens only once.")
-			}
+			close(ready)
 		},
 	}
 	work.Go(func() {

@@ -210,12 +210,16 @@ func statx(fd int, name string, out *fuse.Attr) (localfs.Identity, error) {
 func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) unix.Errno {
 	return withPinned(n.pinOpen, func(fd int) error {
 		_, err := statx(fd, "", &out.Attr)
+		n.maskLinkCount(n.identity, &out.Attr)
 		return err
 	})
 }
 
 // Setattr changes the size, mode, owner and times, as far as they are set in the request.
 func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) unix.Errno {
+	if errno := n.awaitComplete(ctx); errno != 0 { // the sync engine could not fill a read-only folder
+		return errno
+	}
 	if size, ok := in.GetSize(); ok {
 		if errno := n.truncate(ctx, f, int64(size)); errno != 0 {
 			return errno
@@ -316,7 +320,7 @@ func (fsys *fileSystem) followMove(from, to string) {
 		if name == "." {
 			continue
 		}
-		child, errno := parent.Lookup(context.Background(), name, new(fuse.EntryOut))
+		child, errno := parent.lookupLocal(context.Background(), name, new(fuse.EntryOut))
 		if errno != 0 {
 			return
 		}

@@ -200,6 +200,9 @@ func (c *syncClient) logTail() string {
 // sh runs a shell script in the client's folder, and returns its output. The script must succeed.
 func (c *syncClient) sh(script string) string {
 	c.t.Helper()
+	// On a new mount, resolving the path needs the proxy. That must not happen between vfork and exec, where it could
+	// deadlock with this process's garbage collector.
+	_, _ = os.Stat(c.dir)
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = c.dir
 	out, err := proctest.Output(cmd)

@@ -1,0 +1,129 @@
+package foldersync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/valise-mail/valise/internal/client/localfs"
+)
+
+// This file is the mount's interface to the first listing, the phase in which a new backing folder receives the names
+// of the whole drive. A folder is complete once it has an entry for each of its names in the drive. The mount must not
+// show or change a folder's entries before that. The engine's side is in ondemand.go.
+
+const (
+	// completeDirName is the directory in .valise that has an empty file for each folder that is known to be complete.
+	// These markers keep a folder usable while no engine runs. A lost one only causes another request to the engine.
+	completeDirName = "complete"
+
+	engineCheckInterval = 100 * time.Millisecond
+)
+
+// firstListing holds the requests for folders. It outlives restarts of the engine.
+type firstListing struct {
+	finished atomic.Bool
+
+	mu       sync.Mutex
+	requests map[localfs.Identity]*folderRequest
+}
+
+// A folderRequest asks the engine to complete a folder. All callers that wait for that folder share it.
+type folderRequest struct {
+	folder localfs.Identity
+	done   chan struct{}
+	err    error // valid once done is closed
+}
+
+// request returns the open request for a folder, or a new one.
+func (l *firstListing) request(folder localfs.Identity) *folderRequest {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.requests == nil {
+		l.requests = map[localfs.Identity]*folderRequest{}
+	}
+	if l.requests[folder] == nil {
+		l.requests[folder] = &folderRequest{folder: folder, done: make(chan struct{})}
+	}
+	return l.requests[folder]
+}
+
+func (l *firstListing) openRequests() []*folderRequest {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Values(l.requests))
+}
+
+func (l *firstListing) respond(r *folderRequest, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.requests, r.folder)
+	r.err = err
+	close(r.done)
+}
+
+// inFirstListing reports whether any folder may be incomplete. v is nil for a synced folder.
+func (v *Virtual) inFirstListing() bool {
+	return v != nil && !v.AlreadyListed && !v.listing.finished.Load()
+}
+
+func (v *Virtual) completeDir() string { return filepath.Join(v.dir, metaDirName, completeDirName) }
+
+func (v *Virtual) completeMarker(folder localfs.Identity) string {
+	return filepath.Join(v.completeDir(), fmt.Sprintf("%d-%d", folder.Inode, folder.Born))
+}
+
+// IsComplete reports whether a folder is known to be complete.
+func (v *Virtual) IsComplete(folder localfs.Identity) bool {
+	if !v.inFirstListing() {
+		return true
+	}
+	_, err := os.Lstat(v.completeMarker(folder))
+	return err == nil || !v.inFirstListing() // the markers may just have been removed
+}
+
+// MarkComplete records that a folder is complete. The mount calls it for each folder that the user creates.
+func (v *Virtual) MarkComplete(folder localfs.Identity) {
+	if v.inFirstListing() {
+		_ = os.Mkdir(v.completeDir(), 0o700) // it may exist
+		_ = os.WriteFile(v.completeMarker(folder), nil, 0o600)
+	}
+}
+
+// AwaitComplete gives a folder priority in the first listing, and waits until it is complete. It fails if the folder
+// cannot be completed now, for example because the server is unreachable or syncing is paused.
+func (v *Virtual) AwaitComplete(ctx context.Context, folder localfs.Identity) error {
+	control := v.control.Load()
+	r := v.listing.request(folder)
+	for !v.IsComplete(folder) {
+		if reason := control.downReason.Load(); reason != nil {
+			return errors.New(*reason)
+		}
+		notify(control.queued) // wakes the engine
+		select {
+		case <-r.done:
+			return r.err
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(engineCheckInterval):
+		}
+	}
+	return nil
+}
+
+// finishFirstListing declares all folders complete.
+func (v *Virtual) finishFirstListing() {
+	v.Listed()
+	v.listing.finished.Store(true)
+	for _, r := range v.listing.openRequests() {
+		v.listing.respond(r, nil)
+	}
+	_ = os.RemoveAll(v.completeDir()) // leftover markers are never read
+}

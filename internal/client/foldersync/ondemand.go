@@ -1,0 +1,223 @@
+package foldersync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+)
+
+// This file is the engine's side of a mount's first listing (firstlisting.go), which has two stages:
+//  1. The remote tree is partial. Each round lists a few more pages, and creates the entries of requested folders. No
+//     other step is executed, so nothing is uploaded, moved or deleted on the basis of a partial tree.
+//  2. The remote tree is whole, and the engine plans as usual. Requested folders go first.
+
+// failAfterBackoff is the retry delay from which a failure is reported to the programs that wait for a folder.
+const failAfterBackoff = time.Second
+
+// onDemand is the engine's state for the first listing.
+type onDemand struct {
+	partial   bool                        // the first stage
+	busy      bool                        // a request is new or making progress
+	requested map[*folderRequest][]itemID // each with the entries that its folder lacked when it was last checked
+}
+
+// takeFolderRequests accepts new requests. It runs before both sides are observed, so that the responses are current.
+func (e *engine) takeFolderRequests() {
+	if !e.Virtual.inFirstListing() {
+		return
+	}
+	for _, r := range e.Virtual.listing.openRequests() {
+		if _, known := e.onDemand.requested[r]; !known {
+			e.onDemand.requested[r] = nil
+			e.onDemand.busy = true
+			e.offline.until = time.Time{} // the connection may be back
+		}
+	}
+}
+
+// listIncrementally replaces catchUp in the first stage, and ends that stage. It leaves the remote tree consistent,
+// apart from the folders that are still unlisted.
+func (e *engine) listIncrementally(ctx context.Context) error {
+	if err := e.feed.readAllChanges(ctx); err != nil {
+		return err
+	}
+	if err := e.observeDisk(ctx, false /* force */); err != nil {
+		return err
+	}
+	if e.Count[localNames] == 0 { // there is nothing to match
+		e.Unmatched = false
+	}
+
+	// Local files that a lost or outdated state does not explain can only be matched with the whole tree.
+	needsMatch := e.Unmatched || len(e.feed.localCopies) > 0
+	if needsMatch || e.Count[unlisted] == 0 {
+		e.onDemand.partial = false
+		return e.save()
+	}
+
+	if err := e.feed.listNextPages(ctx, e.foldersToList()); err != nil {
+		return err
+	}
+	return e.feed.readAllChanges(ctx)
+}
+
+// foldersToList returns the requested folders that are unlisted. It returns others only if that delays no request.
+func (e *engine) foldersToList() (folders []itemID) {
+	for r := range e.onDemand.requested {
+		if folder := e.byIdentity(r.folder); folder.Has(remote) && folder.Drive.Unlisted {
+			folders = append(folders, folder.ID)
+		}
+	}
+	if len(folders) == 0 && !e.onDemand.busy {
+		return e.list(unlisted, 0, maxConcurrentLists)
+	}
+	return folders[:min(len(folders), maxConcurrentLists)]
+}
+
+// serveFolderRequests works on the requested folders, and responds for those that are complete or have failed.
+func (e *engine) serveFolderRequests(ctx context.Context) {
+	writesBefore := e.writes
+	for r := range e.onDemand.requested {
+		complete, err := e.completeFolder(ctx, r)
+		switch {
+		case complete:
+			// Save first. After a crash, a change to an entry that the state lacks would look like a conflict.
+			if err = e.saveIfChanged(); err == nil {
+				e.Virtual.MarkComplete(r.folder)
+			}
+		case err != nil:
+		case e.offline.length > failAfterBackoff:
+			err = errors.New(e.offline.reason)
+		default:
+			continue
+		}
+		delete(e.onDemand.requested, r)
+		e.Virtual.listing.respond(r, err)
+	}
+
+	e.onDemand.busy = e.writes != writesBefore || len(e.inFlight) > 0
+	if e.writes != writesBefore {
+		e.wakeUp()
+	}
+}
+
+func (e *engine) saveIfChanged() error {
+	if e.unsaved == 0 {
+		return e.err
+	}
+	return e.save()
+}
+
+// completeFolder starts the steps that a requested folder needs, and reports whether it needs none.
+func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete bool, err error) {
+	folder := e.byIdentity(r.folder)
+	switch {
+	case e.Unmatched:
+		return false, nil
+	case !folder.Has(remote):
+		return e.completeLocalFolder(ctx, folder), nil
+	case !folder.Has(local): // it was removed
+		return true, nil
+	case folder.Drive.Unlisted:
+		return false, nil
+	}
+
+	missing := e.onDemand.requested[r]
+	for len(missing) > 0 && !e.isMissing(missing[0]) {
+		missing = missing[1:]
+	}
+	if len(missing) == 0 {
+		missing = slices.DeleteFunc(e.allChildren(remote, folder.ID), func(id itemID) bool { return !e.isMissing(id) })
+		// Save the listing before its files are created, so that they are recognised after a crash (outdated.go).
+		if err := e.saveIfChanged(); err != nil {
+			return false, err
+		}
+	}
+	e.onDemand.requested[r] = missing
+
+	for _, id := range missing[:min(len(missing), planBatchSize)] {
+		if d := e.delays[id]; d.length > failAfterBackoff && e.isDelayed(id) && e.isMissing(id) {
+			return false, fmt.Errorf("create %s: %s", e.displayPath(id), d.reason)
+		}
+		e.addEntry(ctx, id)
+	}
+	return len(missing) == 0, nil
+}
+
+// completeLocalFolder handles a folder that is not in the remote tree. It may have been moved into an unlisted folder
+// in the drive, or created just before a crash. Otherwise the drive has no names for it.
+func (e *engine) completeLocalFolder(ctx context.Context, folder syncItem) (complete bool) {
+	where := folder.On[local].Place
+	for _, id := range e.Children(remote, where.Parent, where.Name) {
+		if e.isMissing(id) {
+			e.addEntry(ctx, id)
+			return false
+		}
+	}
+	return e.isOnline() && e.Count[unlisted] == 0 && !folder.Drive.Unsure
+}
+
+// isMissing reports whether an entry of the drive has yet to be created locally, or to be compared with the file that a
+// crash left at its place. An entry that waits for the user does not count.
+func (e *engine) isMissing(id itemID) bool {
+	item := e.Get(id)
+	uncompared := !item.Folder && item.Has(local) && !item.Synced.HasHash()
+	if !item.Has(remote) || item.WasSynced() && !uncompared {
+		return false
+	}
+	return !e.isOnline() || reconcile.Next(e, id).Reason == "" // while offline, the remote tree may be inconsistent
+}
+
+// addEntry executes the next step for a missing entry, if the rest of the drive cannot affect that step.
+func (e *engine) addEntry(ctx context.Context, id itemID) {
+	busy := e.smallQueue.free == 0 || e.inFlight[id] != nil
+	if busy || !e.isOnline() || e.isDelayed(id) || e.mayBeEcho(e.Get(id)) {
+		return
+	}
+
+	step := reconcile.Next(e, id)
+	item := e.Get(step.Item)
+	switch {
+	case step.Kind == reconcile.Create && step.Side == local:
+	case step.Kind == reconcile.Join && !item.WasSynced() && e.inFlight[item.ID] == nil:
+	case step.Kind == reconcile.Read, step.Kind == reconcile.Agree:
+	default:
+		return
+	}
+	e.execute(ctx, step)
+}
+
+// checkFirstListing ends the first listing if no entry is missing. The remote tree must be whole.
+func (e *engine) checkFirstListing() {
+	if !e.Virtual.inFirstListing() || e.Count[unlisted] > 0 || e.anyUnsettled(e.isMissing) {
+		return
+	}
+	if e.saveIfChanged() == nil { // an error is sticky, and ends the round
+		clear(e.onDemand.requested)
+		e.Virtual.finishFirstListing()
+	}
+}
+
+func (e *engine) anyUnsettled(matches func(itemID) bool) bool {
+	for key := range e.rows(unsettled, nil, nil) {
+		if matches(trailingID(key)) {
+			return true
+		}
+	}
+	return false
+}
+
+// onlyLacksNames reports whether the first listing is all that keeps a mount from being in sync.
+func (e *engine) onlyLacksNames() bool {
+	if !e.Virtual.inFirstListing() || len(e.scanner.pendingScans) > 0 || e.hasModifiedRetired() {
+		return false
+	}
+	return !e.anyUnsettled(func(id itemID) bool {
+		item := e.Get(id)
+		return item.Has(local) || item.WasSynced()
+	})
+}

@@ -1,0 +1,279 @@
+//go:build external
+
+package sync
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
+)
+
+// unlistedFiles is the outline of the drive with which each case of TestMountFirstListing starts.
+const unlistedFiles = "a=1 d/ d/b=2 d/c=3 d/e/ d/e/f=4 empty/ last/ last/z=5"
+
+// Each case gets a stopped mount with a new store. Listings of the folder "last" fail until the case calls Restore, so
+// the first listing cannot finish before that.
+func TestMountFirstListing(t *testing.T) {
+	t.Parallel()
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
+	accounts := 0
+	for name, runCase := range firstListingCases {
+		accounts++
+		t.Run(name, func(t *testing.T) {
+			drive := addUserWithDrive(t, ctx, cluster, fmt.Sprintf("you%d@example.org", accounts))
+			_, err := drive.BatchUpdate(ctx, api.DriveStep{Make: "Work"})
+			must.OK(t, err)
+			mountPoint, store := t.TempDir(), t.TempDir()
+			t.Cleanup(func() { _ = unix.Unmount(mountPoint, unix.MNT_DETACH) })
+			c := syncClientAt(t, drive, "Work", filepath.Join(mountPoint, "Work"))
+			c.root = mountPoint
+			c.store = store
+
+			c.apply("mkdir d; mkdir d/e; mkdir empty; mkdir last; put a 1; put d/b 2; put d/c 3; put d/e/f 4; put last/z 5")
+			c.stallFirstListing(func(*http.Request) {})
+			runCase(t, c)
+		})
+	}
+}
+
+// stallFirstListing makes listings of the folder "last" fail, and gives other listings one entry on each page. It calls
+// before for each request that it forwards.
+func (c *syncClient) stallFirstListing(before func(*http.Request)) {
+	lastID := c.entry("last").ID
+	c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		if path.Base(r.URL.Path) == lastID {
+			return nil, errors.New("the listing is stalled")
+		}
+		if r.Method == http.MethodGet && strings.HasSuffix(path.Dir(r.URL.Path), "/drive") {
+			r.URL.RawQuery += "&limit=1"
+		}
+		before(r)
+		return pass()
+	})
+}
+
+// beforeSecondPage calls action once, when the client has received only the first entry of a folder.
+func (c *syncClient) beforeSecondPage(folder string, action func()) {
+	id := c.entry(folder).ID
+	action = sync.OnceFunc(action)
+	c.stallFirstListing(func(r *http.Request) {
+		if path.Base(r.URL.Path) == id && r.URL.Query().Has("after") {
+			action()
+		}
+	})
+}
+
+// expectOutput runs a script once, and compares the words of its output with want.
+func (c *syncClient) expectOutput(script, want string) {
+	c.t.Helper()
+	if got := strings.Join(strings.Fields(c.sh(script)), " "); got != want {
+		c.t.Fatalf("%s: got %q, want %q\n%s", script, got, want, c.logTail())
+	}
+}
+
+func (c *syncClient) expectErrno(err error, want unix.Errno) {
+	c.t.Helper()
+	if !errors.Is(err, want) {
+		c.t.Fatalf("got the error %v, want %v\n%s", err, want, c.logTail())
+	}
+}
+
+// crashWithUnsavedFolder leaves a store that has the entries of the folder d, and a state that was saved before they
+// were created.
+func (c *syncClient) crashWithUnsavedFolder() {
+	metaDir := c.store + "/files/.valise"
+	c.start().sh("ls")
+	c.waitForMessage(`"Work/d/e"`)
+	c.stop(os.Interrupt)
+	state, err := os.ReadFile(metaDir + "/state")
+	must.OK(c.t, err)
+
+	c.start().sh("ls d")
+	c.stop(os.Kill)
+	must.OK(c.t, os.WriteFile(metaDir+"/state", state, 0o600))
+	must.OK(c.t, os.RemoveAll(metaDir+"/complete"))
+}
+
+var firstListingCases = map[string]func(t *testing.T, c *syncClient){
+	"folders are listed on demand": func(t *testing.T, c *syncClient) {
+		c.start().expectOutput("stat -c %h d; cat d/e/f; ls . d empty", "1 4 .: a d empty last d: b c e empty:")
+		if status := c.status(); status.Same || !status.Listing || !status.NothingToUpload() {
+			t.Errorf("the status is %+v, want only an unfinished listing", status)
+		}
+		c.sh("rm a")
+		if c.status().NothingToUpload() {
+			t.Error("the status omits a pending deletion")
+		}
+	},
+
+	"the other names arrive in the background": func(t *testing.T, c *syncClient) {
+		c.Restore()
+		c.start().waitInSync()
+		c.Disconnect()
+		c.restart()
+		c.expectOutput("find * -type f | sort", "a d/b d/c d/e/f last/z")
+	},
+
+	"an unlisted folder fails while offline": func(t *testing.T, c *syncClient) {
+		c.start().sh("ls d")
+		c.Disconnect()
+		c.restart()
+
+		_, err := os.ReadDir(c.dir + "/last")
+		c.expectErrno(err, unix.EIO)
+		c.expectErrno(os.WriteFile(c.dir+"/last/z", nil, 0o600), unix.EIO)
+		c.expectErrno(unix.Rmdir(c.dir+"/last"), unix.EIO)
+		c.waitForMessage("Work/last has not been downloaded yet")
+		c.expectOutput("mkdir new; echo 6 >new/g; ls d new", "d: b c e new: g")
+
+		c.Restore()
+		c.expectOutput("ls last", "z")
+		c.syncsTo(unlistedFiles + " new/ new/g=6")
+	},
+
+	"an unlisted folder fails while paused": func(t *testing.T, c *syncClient) {
+		c.start().sh("ls d")
+		c.configure(foldersync.Settings{Paused: true})
+		c.restart()
+		c.expectOutput("ls d", "b c e")
+		_, err := os.ReadDir(c.dir + "/d/e")
+		c.expectErrno(err, unix.EIO)
+	},
+
+	"unseen files are not removed or replaced": func(t *testing.T, c *syncClient) {
+		c.start()
+		c.expectErrno(unix.Rename(c.dir+"/empty", c.dir+"/d"), unix.ENOTEMPTY)
+		c.expectErrno(unix.Rmdir(c.dir+"/d/e"), unix.ENOTEMPTY)
+		c.Restore()
+		c.expectErrno(unix.Mkdir(c.dir+"/last/z", 0o700), unix.EEXIST)
+		c.syncsTo(unlistedFiles)
+	},
+
+	"changes survive a crash": func(t *testing.T, c *syncClient) {
+		c.start().sh("mv last renamed; mv d g; echo 6 >g/b; rm g/c; mv a g/e; rmdir empty; echo 7 >new")
+		c.stop(os.Kill)
+		c.start().expectOutput("ls g", "b e")
+		c.Restore()
+		c.syncsTo("g/ g/b=6 g/e/ g/e/a=1 g/e/f=4 new=7 renamed/ renamed/z=5")
+	},
+
+	"a folder takes its unseen files into a shared folder": func(t *testing.T, c *syncClient) {
+		must.OK(t, c.drive.Call(t.Context(), driveapi.Request{Method: http.MethodPost, Path: "shared"},
+			api.ShareFolderRequest{Folder: c.entry("empty").ID}, &struct{}{}))
+		c.start().sh("mv d empty")
+		c.Restore()
+		c.syncsTo("a=1 empty/ empty/d/ empty/d/b=2 empty/d/c=3 empty/d/e/ empty/d/e/f=4 last/ last/z=5")
+	},
+
+	"an edited file moves into an unknown folder": func(t *testing.T, c *syncClient) {
+		c.mkdir("last/deep")
+		c.start().sh("echo 6 >a")
+		c.apply("mv a last/deep/a")
+		c.sh("ls d")
+		c.Restore()
+		c.syncsTo("d/ d/b=2 d/c=3 d/e/ d/e/f=4 empty/ last/ last/deep/ last/deep/a=6 last/z=5")
+	},
+
+	"a name moves to an earlier page": func(t *testing.T, c *syncClient) {
+		c.beforeSecondPage("d", func() { c.apply("mv d/c d/a") })
+		c.start().expectOutput("ls d", "a b e")
+	},
+
+	"a partly listed folder leaves the tree and returns": func(t *testing.T, c *syncClient) {
+		c.mkdir("last/deep")
+		c.beforeSecondPage("d", func() { c.apply("mv d last/deep/d; mv last/deep/d d") })
+		c.start().expectOutput("ls d", "b c e")
+	},
+
+	"a crash between two pages": func(t *testing.T, c *syncClient) {
+		requested, release := make(chan struct{}), make(chan struct{})
+		c.beforeSecondPage("d", func() {
+			close(requested)
+			<-release
+		})
+		c.start()
+		<-requested
+		c.stop(os.Kill)
+		close(release)
+		c.start().expectOutput("ls d", "b c e")
+		c.Restore()
+		c.syncsTo(unlistedFiles)
+	},
+
+	"crashes while a large folder is created": func(t *testing.T, c *syncClient) {
+		const files = 1200
+		peer := newSyncClient(t, c.drive, "Work/empty", t.TempDir())
+		peer.sh(fmt.Sprintf("for i in $(seq %d); do echo $i >$i; done", files))
+		peer.start().waitInSync()
+		c.Restore()
+		for _, created := range []int{1, files / 2} {
+			c.start().waitFor("placeholders", func() bool {
+				entries, _ := os.ReadDir(c.store + "/files/Work/empty")
+				return len(entries) >= created
+			})
+			c.stop(os.Kill)
+		}
+		c.start().expectOutput("ls empty | wc -l", fmt.Sprint(files))
+		c.waitInSync()
+		c.expectOutput("ls empty | wc -l", fmt.Sprint(files))
+		c.expectVersion("empty/1", 1)
+	},
+
+	"unsaved entries can be changed after a crash": func(t *testing.T, c *syncClient) {
+		c.crashWithUnsavedFolder()
+		c.start().expectOutput("echo 6 >d/b; rm d/c; ls d/e", "f")
+		c.Restore()
+		c.syncsTo("a=1 d/ d/b=6 d/e/ d/e/f=4 empty/ last/ last/z=5")
+	},
+
+	"unsaved entries follow the drive after a crash": func(t *testing.T, c *syncClient) {
+		c.crashWithUnsavedFolder()
+		c.apply("mv d/b empty/b; rm d/c")
+		c.Restore()
+		c.start().expectOutput("ls d/e", "f")
+		c.syncsTo("a=1 d/ d/e/ d/e/f=4 empty/ empty/b=2 last/ last/z=5")
+	},
+
+	"the state is lost": func(t *testing.T, c *syncClient) {
+		c.start().sh("echo 6 >new")
+		c.stop(os.Kill)
+		must.OK(t, os.Remove(c.store+"/files/.valise/state"))
+		c.Restore()
+		c.start().expectOutput("ls d", "b c e")
+		c.syncsTo(unlistedFiles + " new=6")
+	},
+
+	"a process that waits for a listing can be killed": func(t *testing.T, c *syncClient) {
+		c.start().sh("ls")
+		c.Intercept(func(r *http.Request, _ func() (*http.Response, error)) (*http.Response, error) {
+			<-r.Context().Done()
+			return nil, r.Context().Err()
+		})
+		c.restart()
+		cmd := exec.Command("ls", c.dir+"/last")
+		must.OK(t, cmd.Start())
+		c.waitForMessage("the server is not responding")
+
+		must.OK(t, cmd.Process.Signal(syscall.SIGTERM))
+		if err := cmd.Wait(); err == nil || strings.Contains(c.logTail(), "has not been downloaded") {
+			t.Errorf("ls ended with %v, want it to be killed while it waits\n%s", err, c.logTail())
+		}
+	},
+}
