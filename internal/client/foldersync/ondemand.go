@@ -15,20 +15,24 @@ import (
 //     other step is executed, so nothing is uploaded, moved or deleted on the basis of a partial tree.
 //  2. The remote tree is whole, and the engine plans as usual. Requested folders go first.
 
-// failAfterBackoff is the retry delay from which a failure is reported to the programs that wait for a folder.
-const failAfterBackoff = time.Second
+// retryPeriod is how long failures are retried before they are reported to the programs that wait for a folder.
+const retryPeriod = 2 * time.Second
 
 // onDemand is the engine's state for the first listing.
 type onDemand struct {
-	partial   bool                        // the first stage
-	busy      bool                        // a request is new or making progress
-	requested map[*folderRequest][]itemID // each with the entries that its folder lacked when it was last checked
+	partial    bool                        // the first stage
+	busy       bool                        // a request is new or making progress
+	lastOnline time.Time                   // the start of the last round that began online
+	requested  map[*folderRequest][]itemID // each with the entries that its folder lacked when it was last checked
 }
 
 // takeFolderRequests accepts new requests. It runs before both sides are observed, so that the responses are current.
 func (e *engine) takeFolderRequests() {
 	if !e.Virtual.inFirstListing() {
 		return
+	}
+	if e.isOnline() {
+		e.onDemand.lastOnline = time.Now()
 	}
 	for _, r := range e.Virtual.listing.openRequests() {
 		if _, known := e.onDemand.requested[r]; !known {
@@ -90,7 +94,7 @@ func (e *engine) serveFolderRequests(ctx context.Context) {
 				e.Virtual.MarkComplete(r.folder)
 			}
 		case err != nil:
-		case e.offline.length > failAfterBackoff:
+		case !e.isOnline() && time.Since(e.onDemand.lastOnline) > retryPeriod:
 			err = errors.New(e.offline.reason)
 		default:
 			continue
@@ -140,7 +144,7 @@ func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete
 	e.onDemand.requested[r] = missing
 
 	for _, id := range missing[:min(len(missing), planBatchSize)] {
-		if d := e.delays[id]; d.length > failAfterBackoff && e.isDelayed(id) && e.isMissing(id) {
+		if d := e.delays[id]; d.length > retryPeriod && e.isDelayed(id) && e.isMissing(id) {
 			return false, fmt.Errorf("create %s: %s", e.displayPath(id), d.reason)
 		}
 		e.addEntry(ctx, id)
