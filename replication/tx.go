@@ -42,6 +42,8 @@ type Tx struct {
 	scanned int
 	size    int // roughly what the proposal will take, encoded
 
+	sortedKeys []string // the keys of writes in order; nil until a scan needs them
+
 	undoable bool            // writes are recorded in undo
 	undo     []replacedWrite // for the current operation of UpdateEach
 }
@@ -245,9 +247,13 @@ func (tx *Tx) write(key []byte, w codec.Write) {
 		tx.writes = make(map[string]codec.Write)
 	}
 	name := string(key)
+	previous, existed := tx.writes[name]
 	if tx.undoable {
-		previous, existed := tx.writes[name]
 		tx.undo = append(tx.undo, replacedWrite{name, previous, existed})
+	}
+	if tx.sortedKeys != nil && !existed {
+		i, _ := slices.BinarySearch(tx.sortedKeys, name)
+		tx.sortedKeys = slices.Insert(tx.sortedKeys, i, name)
 	}
 	tx.writes[name] = w
 	tx.size += len(key) + len(w.Value) + writeOverhead
@@ -279,14 +285,15 @@ func (tx *Tx) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 
 // writtenKeysIn are this transaction's written keys in [from, to), sorted.
 func (tx *Tx) writtenKeysIn(from, to []byte) []string {
-	var own []string
-	for key := range tx.writes {
-		if key >= string(from) && (to == nil || key < string(to)) {
-			own = append(own, key)
-		}
+	if tx.sortedKeys == nil {
+		tx.sortedKeys = slices.Sorted(maps.Keys(tx.writes))
 	}
-	slices.Sort(own)
-	return own
+	start, _ := slices.BinarySearch(tx.sortedKeys, string(from))
+	end := len(tx.sortedKeys)
+	if to != nil {
+		end, _ = slices.BinarySearch(tx.sortedKeys, string(to))
+	}
+	return slices.Clone(tx.sortedKeys[start:end])
 }
 
 // A scan merges the snapshot with the transaction's own writes.

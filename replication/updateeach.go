@@ -94,6 +94,7 @@ func (tx *Tx) try(op func() error) error {
 			tx.writes[entry.key] = entry.write
 		} else {
 			delete(tx.writes, entry.key)
+			tx.sortedKeys = nil
 		}
 	}
 	return err
