@@ -2,6 +2,8 @@
 import { ApiError, hasStatus } from '../api'
 import { clearUndo } from '../notices'
 import { coalesce, sleep } from '../timing'
+import type { Entry } from '../types'
+import { selectBatch, sendBatch } from './batch'
 import { fingerprintOf, type Job, type Target } from './job'
 import { adoptOrphans, deleteSaved, randomKey, saveJobs } from './storage'
 import { discardUpload, transfer } from './transfer'
@@ -12,6 +14,7 @@ const maxConcurrent = 3
 export const jobs = new Set<Job>()
 const waiting = new Set<Job>()
 const running = new Map<Job, AbortController>()
+let requestCount = 0
 const bus = new EventTarget()
 
 export const isUploading = () => running.size > 0
@@ -40,18 +43,37 @@ function updateWakeLock() {
   }
 }
 
+function finish(job: Job, entry: Entry) {
+  job.entry = entry
+  job.status = 'done'
+  job.sent = job.size
+  job.file = undefined
+  job.upload = undefined
+  waiting.delete(job)
+  deleteSaved(job)
+}
+
+/** Pausing one job aborts its whole batch, so the other jobs are queued again, like those that failed. */
+async function runBatch(batch: Job[], signal: AbortSignal) {
+  const entries = await sendBatch(batch, signal)
+  for (const [i, job] of batch.entries()) {
+    const entry = entries[i]
+    job.sent = 0
+    if (entry) {
+      finish(job, entry)
+    } else if (job.status === 'running') {
+      job.status = 'waiting'
+      waiting.add(job)
+    }
+  }
+}
+
 async function run(job: Job, signal: AbortSignal) {
   let conflicts = 0
   for (let failures = 0; !signal.aborted; failures++) {
     try {
       job.error = undefined
-      job.entry = await transfer(job, signal)
-      job.status = 'done'
-      job.sent = job.size
-      job.file = undefined
-      job.upload = undefined
-      waiting.delete(job)
-      return deleteSaved(job)
+      return finish(job, await transfer(job, signal))
     } catch (error) {
       if (signal.aborted) return
       job.error = (error as Error).message
@@ -68,19 +90,32 @@ async function run(job: Job, signal: AbortSignal) {
   }
 }
 
-function startNext() {
-  for (const job of waiting) {
-    if (running.size >= maxConcurrent) break
-    // A job that was paused and resumed must wait until its aborted attempt has finished.
-    if (running.has(job)) continue
-    const controller = new AbortController()
+function start(members: Job[], send: (signal: AbortSignal) => Promise<void>) {
+  const controller = new AbortController()
+  for (const job of members) {
     waiting.delete(job)
     running.set(job, controller)
     job.status = 'running'
-    void run(job, controller.signal).finally(() => {
-      running.delete(job)
-      startNext()
-    })
+  }
+  requestCount++
+  void send(controller.signal).finally(() => {
+    requestCount--
+    members.forEach(job => running.delete(job))
+    startNext()
+  })
+}
+
+function startNext() {
+  for (const job of waiting) {
+    if (requestCount >= maxConcurrent) break
+    // A job that was paused and resumed must wait until its aborted attempt has finished.
+    if (running.has(job)) continue
+    const batch = selectBatch(waiting, other => running.has(other))
+    if (batch.length) {
+      start(batch, signal => runBatch(batch, signal))
+    } else {
+      start([job], signal => run(job, signal))
+    }
   }
   reportProgress()
 }

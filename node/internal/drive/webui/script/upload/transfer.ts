@@ -11,18 +11,21 @@ import { savePlans } from './storage'
 const maxSingleRequestBytes = 2 << 20
 const stallTimeoutMs = 45_000
 
-/** Sends the file's bytes from job.sent to end. It uses XMLHttpRequest because fetch reports no upload progress. */
-async function send(
-  job: Job,
-  method: string,
-  path: string,
-  headers: Record<string, string>,
-  end: number,
-  signal: AbortSignal,
-) {
+interface BodyRequest {
+  method: string
+  path: string
+  headers: Record<string, string>
+  body: Blob
+  /** Whether the body completes a file. */
+  isLast: boolean
+  onProgress(sent: number): void
+}
+
+/** Sends a request with XMLHttpRequest, because fetch reports no upload progress. */
+export async function sendBody<T>(options: BodyRequest, signal: AbortSignal) {
+  const { method, path, headers, body, isLast, onProgress } = options
   signal.throwIfAborted()
   const xhr = new XMLHttpRequest()
-  const offset = job.sent
   const abort = () => xhr.abort()
   let timer = setTimeout(abort, stallTimeoutMs)
   xhr.open(method, `/api/v1/${path}`)
@@ -30,25 +33,41 @@ async function send(
     xhr.setRequestHeader(name, value)
   }
   xhr.upload.onprogress = event => {
-    job.sent = offset + event.loaded
+    onProgress(event.loaded)
     clearTimeout(timer)
     // Allow more time after the last byte, because the node may scan the file before it responds.
-    timer = setTimeout(abort, job.sent < job.size ? stallTimeoutMs : 20 * stallTimeoutMs)
+    timer = setTimeout(abort, isLast && event.loaded === body.size ? 20 * stallTimeoutMs : stallTimeoutMs)
   }
   signal.addEventListener('abort', abort)
   await new Promise(resolve => {
     xhr.onloadend = resolve
-    xhr.send(job.file!.slice(offset, end))
+    xhr.send(body)
   })
   clearTimeout(timer)
   signal.removeEventListener('abort', abort)
-  return parseResponse<Entry>(xhr.status, xhr.responseText)
+  return parseResponse<T>(xhr.status, xhr.responseText)
 }
 
-const destinationOf = (job: Job) => (job.base ? { in: job.base.id, path: '' } : { in: job.folder, path: job.name })
+/** Sends the file's bytes from job.sent to end. */
+function send(
+  job: Job,
+  method: string,
+  path: string,
+  headers: Record<string, string>,
+  end: number,
+  signal: AbortSignal,
+) {
+  const offset = job.sent
+  const onProgress = (sent: number) => (job.sent = offset + sent)
+  const isLast = end === job.size
+  return sendBody<Entry>({ method, path, headers, body: job.file!.slice(offset, end), isLast, onProgress }, signal)
+}
+
+export const destinationOf = (job: Job) =>
+  job.base ? { in: job.base.id, path: '' } : { in: job.folder, path: job.name }
 
 /** Returns the parameters that preserve the file's modification time, if the drive can represent it. */
-function attributesOf(job: Job) {
+export function attributesOf(job: Job) {
   const modified = new Date(job.file!.lastModified)
   const inRange = modified.getUTCFullYear() >= 1678 && modified.getUTCFullYear() <= 2261
   return { modified: inRange ? modified.toISOString() : '', executable: inRange && job.base?.executable ? 1 : 0 }
