@@ -119,7 +119,7 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 	}
 
 	running := q.running
-	if isSmall(item) {
+	if isSmall(item) || t.skipContent {
 		running = e.batching.running
 	}
 	e.workers.Go(func() {

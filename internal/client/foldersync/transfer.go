@@ -283,7 +283,7 @@ func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified 
 		_ = f.Chmod(mode)                   // not all file systems support modes
 		truncateErr := f.Truncate(out.size) // the file may end with a hole
 		timeErr := t.incoming.Chtimes(name, time.Time{}, time.Unix(0, modified))
-		syncErr := t.syncs.Sync(f, out.size)
+		syncErr := t.syncs.Sync(f, out.written)
 		err = cmp.Or(truncateErr, timeErr, syncErr)
 	}
 	info, statErr := localfs.Describe(f)
@@ -327,6 +327,7 @@ func (t *transfer) mode(replaced []*os.File) fs.FileMode {
 type sparseWriter struct {
 	file          *os.File
 	size, flushed int64
+	written       int64 // without holes
 }
 
 // allZeros reports whether the first byte of p is zero, and each other byte equals its predecessor.
@@ -339,6 +340,7 @@ func (w *sparseWriter) Write(p []byte) (n int, err error) {
 	n = len(p)
 	if !allZeros(p) {
 		n, err = w.file.WriteAt(p, w.size)
+		w.written += int64(n)
 	}
 
 	w.size += int64(n)

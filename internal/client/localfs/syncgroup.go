@@ -32,7 +32,7 @@ func NewSyncGroup() *SyncGroup {
 	return g
 }
 
-// Sync has the effect of f.Sync, for a file of the given size.
+// Sync has the effect of f.Sync, for a file to which size bytes were written.
 func (g *SyncGroup) Sync(f *os.File, size int64) error {
 	if size > maxSharedSize {
 		return f.Sync()
