@@ -45,7 +45,8 @@ var outsideRestoreModel = map[string]string{
 		admin.RestoreFile admin.Revocations admin.Scrub admin.Turn admin.Witness
 		authz.RevokeLogIn authz.RevokeVerifications authz.ApproveDevice authz.PutDeviceRequest authz.DenyDevice`,
 	"runs the same code as an operation that the model covers": `
-		admin.AddAccountWith admin.DeleteFile user.Delete user.DeleteFile user.Put user.Revoke user.RotateKeys user.Share`,
+		admin.AddAccountWith admin.DeleteFile user.Delete user.DeleteFile user.Put user.Revoke user.RotateKeys user.Share
+		user.StoreBatch`,
 	"the tests of the audit log restore it": `
 		admin.AuditErase`,
 	"TestRestoreDoesNotSendAMessageThatWasDroppedFromTheOutbox restores it": `

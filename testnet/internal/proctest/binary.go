@@ -35,13 +35,21 @@ func mustBuild(t testing.TB, build func() (string, error)) string {
 
 var currentBinary = sync.OnceValues(func() (string, error) { return build(SourceRoot(), "valise-tested") })
 
-var releasedBinary = sync.OnceValues(func() (string, error) {
-	source, err := Output(exec.Command("sh", filepath.Join(SourceRoot(), "scripts", "released.sh"), FirstRelease))
+var releasedBinary = sync.OnceValues(func() (string, error) { return buildRelease(FirstRelease) })
+
+// BinaryOf returns the path of the valise binary built from a released commit.
+func BinaryOf(t testing.TB, commit string) string {
+	t.Helper()
+	return mustBuild(t, func() (string, error) { return buildRelease(commit) })
+}
+
+func buildRelease(commit string) (string, error) {
+	source, err := Output(exec.Command("sh", filepath.Join(SourceRoot(), "scripts", "released.sh"), commit))
 	if err != nil {
 		return "", err
 	}
-	return build(strings.TrimSpace(source), "valise-"+FirstRelease)
-})
+	return build(strings.TrimSpace(source), "valise-"+commit)
+}
 
 // build compiles the binary from a source tree into the repository's bin directory, unless it is up to date.
 func build(source, name string) (string, error) {

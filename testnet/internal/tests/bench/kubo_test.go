@@ -194,6 +194,19 @@ func BenchmarkSpeedSmallFiles(b *testing.B) {
 	b.ReportMetric((totalCPU()-before).Seconds()/float64(b.N), "store-cpu-s")
 }
 
+// BenchmarkSpeedSmallFilesCopied is like BenchmarkSpeedSmallFiles, but uses "valise cp -r".
+func BenchmarkSpeedSmallFilesCopied(b *testing.B) {
+	ctx, cluster, user, kubos := startWithKubo(b)
+	client := cluster.DriveClient(b, ctx, user)
+	var storing comparison
+	for b.Loop() {
+		dir := clustertest.RandomFolder(b, 1000, 100<<10)
+		upload := proctest.UserCommand(b, cluster.Binary, client, "cp", "-r", dir, "drive:")
+		storing.run(func() { must.OK(b, upload.Run()) }, func() { kubos[0].run(b, "add", "-Q", "-r", dir) })
+	}
+	storing.report(b, "store")
+}
+
 // putOverHTTP uploads content to the target URL as the user.
 func putOverHTTP(ctx context.Context, client *http.Client, user testnet.User, target string, content []byte) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPut, target, bytes.NewReader(content))

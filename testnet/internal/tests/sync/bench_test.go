@@ -26,14 +26,7 @@ import (
 
 // startSync runs the real "valise sync" for a folder, and returns once it is in sync.
 func startSync(b *testing.B, binary string, drive *driveapi.Client, dir string) *exec.Cmd {
-	home := b.TempDir()
-	login := fmt.Appendf(nil, `{"site": %q, "token": %q}`, drive.Site, drive.Token)
-	must.OK(b, os.Mkdir(home+"/valise", 0o700))
-	must.OK(b, os.WriteFile(home+"/valise/login.json", login, 0o600))
-
-	cmd := exec.CommandContext(b.Context(), binary, "bind", dir, "Synced") // "bind" is an alias of "sync"
-	cmd.Env = []string{"XDG_CONFIG_HOME=" + home, "XDG_CACHE_HOME=" + home}
-	cmd.Stderr = os.Stderr
+	cmd := proctest.UserCommand(b, binary, drive, "sync", dir, "Synced")
 	must.OK(b, cmd.Start())
 	b.Cleanup(func() { _ = cmd.Wait() })
 
@@ -47,7 +40,7 @@ func startSync(b *testing.B, binary string, drive *driveapi.Client, dir string) 
 // address, and the address to listen on.
 const syncthingConfig = `<configuration version="36">
   <gui enabled="false"/>
-  <folder id="f" path="%[1]s" rescanIntervalS="3600" fsWatcherEnabled="true" fsWatcherDelayS="1">
+  <folder id="f" path="%[1]s" rescanIntervalS="3600" fsWatcherEnabled="true" fsWatcherDelayS="0.1">
     <device id="%[2]s"/>
   </folder>
   <device id="%[2]s"><address>%[3]s</address></device>
@@ -66,15 +59,14 @@ const syncthingConfig = `<configuration version="36">
   </options>
 </configuration>`
 
-// startSyncthingPair syncs two folders with two Syncthing processes, over loopback and with the shortest watcher delay.
+// startSyncthingPair syncs two folders with two Syncthing processes, over loopback and with a watcher delay of 0.1 s.
 func startSyncthingPair(b *testing.B, dirs [2]string) {
 	// Generate an identity and choose a port for each process.
 	var homes, ids, addresses [2]string
 	for i := range homes {
 		homes[i] = b.TempDir()
-		must.OK(b,
-			exec.Command("syncthing", "generate", "--home="+homes[i], "--no-default-folder", "--skip-port-probing").Run())
-		id, err := proctest.Output(exec.Command("syncthing", "--home="+homes[i], "--device-id"))
+		must.OK(b, exec.Command("syncthing", "generate", "--home="+homes[i], "--no-port-probing").Run())
+		id, err := proctest.Output(exec.Command("syncthing", "device-id", "--home="+homes[i]))
 		must.OK(b, err)
 		addr, err := freeport.Addr(freeport.Localhost)
 		must.OK(b, err)
@@ -88,7 +80,7 @@ func startSyncthingPair(b *testing.B, dirs [2]string) {
 		config := fmt.Appendf(nil, syncthingConfig, dirs[i], ids[peer], addresses[peer], addresses[i])
 		must.OK(b, os.WriteFile(home+"/config.xml", config, 0o600))
 
-		cmd := exec.Command("syncthing", "--home="+home, "--no-browser", "--no-restart", "--no-upgrade")
+		cmd := exec.Command("syncthing", "serve", "--home="+home, "--no-browser", "--no-restart", "--no-upgrade")
 		must.OK(b, cmd.Start())
 		b.Cleanup(func() {
 			_ = cmd.Process.Signal(os.Interrupt)
@@ -134,7 +126,7 @@ func hasSameTail(path string, content []byte) bool {
 	return bytes.HasSuffix(content, tail)
 }
 
-// BenchmarkSyncLatency measures syncing between two clients of one node, and compares it with Syncthing if that is
+// BenchmarkSyncLatency measures syncing between two clients of one node, and compares it with Syncthing 2 if that is
 // installed.
 func BenchmarkSyncLatency(b *testing.B) {
 	cluster := proctest.Start(b, b.Context(), []string{"berlin"})
@@ -172,15 +164,17 @@ func measureLatency(b *testing.B, dirs [2]string, edits int) {
 
 		large := clustertest.RandomBytes(100 << 20)
 		name := rand.Text()
-		many := map[string][]byte{}
 		timed("100MiB", map[string][]byte{name: large})
 		copy(large[len(large)-1024:], clustertest.RandomBytes(1024))
 		timed("1KiB-in-100MiB", map[string][]byte{name: large})
 
-		for i := range 1000 {
-			many[fmt.Sprint(name, i)] = clustertest.RandomBytes(100 << 10)
+		for _, kib := range []int{4, 100} {
+			many := map[string][]byte{}
+			for i := range 1000 {
+				many[fmt.Sprint(name, kib, i)] = clustertest.RandomBytes(kib << 10)
+			}
+			timed(fmt.Sprintf("1000x%dKiB", kib), many)
 		}
-		timed("1000x100KiB", many)
 	}
 
 	// Report the medians, and the 99th percentile for small edits.

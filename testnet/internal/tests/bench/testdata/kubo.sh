@@ -1,8 +1,8 @@
 #!/bin/sh
-# kubo.sh DIR PORT starts a Kubo that talks to loopback alone: its API at PORT, its gateway and its swarm at the next two. DIR/ipfs is its program, built once from its Go module.
+# kubo.sh DIR PORT starts a Kubo that talks to loopback alone: its API at PORT, its gateway and its swarm at the next two. DIR/ipfs is its program: the installed one, or else one that is built once from its Go module.
 set -eu
 version=v0.42.0 go=${GO:-go} dir=$1 port=$2
-program=$(dirname "$($go env GOCACHE)")/valise-kubo-$version
+program=$(command -v ipfs) || program=$(dirname "$($go env GOCACHE)")/valise-kubo-$version
 if [ ! -e "$program" ]; then
 	(cd "$dir" && export GOWORK=off GOFLAGS=-mod=mod CGO_ENABLED=0 && $go mod init kubo && $go mod edit -require github.com/ipfs/kubo@$version &&
 		$go build -o made github.com/ipfs/kubo/cmd/ipfs && mv made "$program")

@@ -1,0 +1,85 @@
+//go:build long
+
+package bench
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
+	"github.com/valise-mail/valise/testnet/internal/proctest"
+)
+
+// unbatchedRelease is the last release that transferred each file with its own request.
+const unbatchedRelease = "a4c1a0e3"
+
+// timeCommand times a command of a user.
+func timeCommand(b *testing.B, binary string, client *driveapi.Client, args ...string) time.Duration {
+	cmd := proctest.UserCommand(b, binary, client, args...)
+	return timeAfterSync(func() { must.OK(b, cmd.Run()) })
+}
+
+// BenchmarkCopyTinyFiles uploads, downloads and permanently deletes 10,000 files of 4 KiB, in turn with unbatchedRelease.
+func BenchmarkCopyTinyFiles(b *testing.B) {
+	source := clustertest.RandomFolder(b, 10_000, 4<<10)
+	run := func(binary string, total map[string]time.Duration) {
+		cluster := proctest.StartWith(b, b.Context(), binary, nil, []string{"berlin"}, 1)
+		defer cluster.KillNodes(0)
+		client := cluster.DriveClient(b, b.Context(), cluster.AddUser(b, b.Context(), "you@example.org"))
+		total["up"] += timeCommand(b, binary, client, "cp", "-r", source, "drive:copy")
+		total["down"] += timeCommand(b, binary, client, "cp", "-r", "drive:copy", b.TempDir())
+		timeCommand(b, binary, client, "rm", "-r", "copy")
+		total["trash"] += timeAfterSync(func() { must.OK(b, client.Purge(b.Context(), apitypes.DriveTrash)) })
+	}
+
+	released, current := map[string]time.Duration{}, map[string]time.Duration{}
+	for b.Loop() {
+		run(proctest.BinaryOf(b, unbatchedRelease), released)
+		run(proctest.Binary(b), current)
+	}
+	for step, elapsed := range current {
+		b.ReportMetric(elapsed.Seconds()/float64(b.N), step+"-s")
+		b.ReportMetric(float64(released[step])/float64(elapsed), step+"-of-release")
+	}
+}
+
+// BenchmarkDistantWrites stores files of 4 KiB through a follower, with three nodes that are 50 ms apart.
+func BenchmarkDistantWrites(b *testing.B) {
+	const roundTrip, files = 50 * time.Millisecond, 2000
+	binary := proctest.Binary(b)
+	cluster, ctx := clustertest.Start(b, testnet.Config{Sites: []string{"berlin", "paris", "rome"}, Dir: b.TempDir(), Wires: true})
+	clients := clustertest.DriveClients(b, ctx, cluster, clustertest.AddUser(b, ctx, cluster, "you@example.org"))
+	for i := range clients {
+		cluster.SetNetworkQuality(i, testnet.Quality{Delay: roundTrip / 2})
+	}
+	leader, err := cluster.Leader(ctx)
+	must.OK(b, err)
+	follower := clients[(leader+1)%len(clients)]
+
+	medianWrite := func(pause time.Duration) float64 {
+		times := make([]time.Duration, 11)
+		for i := range times {
+			clustertest.Sleep(ctx, pause)
+			start := time.Now()
+			_, err := follower.Store(ctx, "", "single", driveapi.KeepBoth, clustertest.RandomReader(4<<10), 4<<10)
+			must.OK(b, err)
+			times[i] = time.Since(start)
+		}
+		slices.Sort(times)
+		return float64(times[len(times)/2]) / float64(roundTrip)
+	}
+	isolated, consecutive := medianWrite(500*time.Millisecond), medianWrite(0)
+
+	var copying time.Duration
+	for b.Loop() {
+		copying += timeCommand(b, binary, follower, "cp", "-r", clustertest.RandomFolder(b, files, 4<<10), "drive:")
+	}
+	b.ReportMetric(isolated, "round-trips")
+	b.ReportMetric(consecutive, "consecutive-round-trips")
+	b.ReportMetric(float64(files*b.N)/copying.Seconds(), "files/s")
+}
