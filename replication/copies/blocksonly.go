@@ -109,15 +109,16 @@ func (w *repairWorker) requestHold(ctx context.Context, root cid.Cid, epoch uint
 // A BlocksOnly is the counterpart of Copies on a node without a ledger. It serves blocks, receives pushes, and fetches
 // roots on request. It is safe for concurrent use.
 type BlocksOnly struct {
-	c      *Copies
-	worker *repairWorker
+	c          *Copies
+	worker     *repairWorker
+	batchSlots chan struct{} // limits concurrent calls of HoldBatch
 
 	mu      sync.Mutex
 	sources map[cid.Cid][]peer.ID // sources that the leader suggested for the roots being fetched; guarded by mu
 }
 
-// OpenBlocksOnly registers the block protocols. It uses the Config's Lane, Self, Disk, NewBatch, Links, Nodes, NoSpace
-// and Logger. epochs is the store behind Disk.
+// OpenBlocksOnly registers the block protocols. It uses the Config's Lane, Self, Disk, NewBatch, Links, Nodes, NoSpace,
+// RepairRate and Logger. epochs is the store behind Disk.
 func OpenBlocksOnly(c Config, epochs EpochStore) (*BlocksOnly, error) {
 	b := &BlocksOnly{sources: make(map[cid.Cid][]peer.ID)}
 	c.Find = b.find
@@ -127,6 +128,7 @@ func OpenBlocksOnly(c Config, epochs EpochStore) (*BlocksOnly, error) {
 		return nil, err
 	}
 	b.worker = newRepairWorker(b.c)
+	b.batchSlots = make(chan struct{}, b.worker.batchLimit())
 	return b, nil
 }
 
@@ -152,6 +154,33 @@ func (b *BlocksOnly) Hold(ctx context.Context, root cid.Cid, epoch uint32, from 
 		return 0, fmt.Errorf("hold %s: %w", root, err)
 	}
 	return heldSinceEpoch, nil
+}
+
+// HoldBatch is Hold for up to 64 roots, with one disk sync. It returns the roots that are now durable, each with the
+// epoch since which it is held. It omits those that are large, are probably arriving in a push, or were not provided by
+// their holders. Call Hold for them.
+func (b *BlocksOnly) HoldBatch(ctx context.Context, wanted []WantedRoot, epoch uint32) (map[cid.Cid]uint32, error) {
+	if len(wanted) > maxBatchRoots {
+		return nil, fmt.Errorf("hold %d roots: the limit is %d", len(wanted), maxBatchRoots)
+	}
+	// As in repairWorker.fetch, a garbage collection during the wait must not report these roots as completely deleted.
+	anchor := b.c.cfg.NewBatch(permanentBlocks)
+	defer anchor.Abort()
+	select {
+	case b.batchSlots <- struct{}{}:
+		defer func() { <-b.batchSlots }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+
+	due := slices.DeleteFunc(slices.Clone(wanted), func(want WantedRoot) bool {
+		return want.MayBeArriving && b.worker.shouldSkip(want.Root)
+	})
+	stored, err := b.c.storeBatch(ctx, due, epoch)
+	for root := range stored {
+		b.finishHold(root)
+	}
+	return stored, err
 }
 
 // finishHold drops the state that Hold kept for root.

@@ -130,6 +130,12 @@ type Config struct {
 	// from. since is a lower bound on the garbage collection epoch of the blocks there, and equals epoch if the node
 	// fetched them. nil means that there are no blocks-only nodes.
 	Hold func(ctx context.Context, node peer.ID, root cid.Cid, epoch uint32, from []peer.ID) (since uint32, err error)
+	// HoldBatch is Hold for several roots; see BlocksOnly.HoldBatch. Hold is called for each root that it does not
+	// return. It may be nil.
+	HoldBatch func(ctx context.Context, node peer.ID, wanted []WantedRoot, epoch uint32) (map[cid.Cid]uint32, error)
+	// RepairRate returns how many bytes per second this node may fetch for repairs, which may change at any time. 0 or
+	// nil means no limit.
+	RepairRate func() int64
 
 	// Leading reports whether this node is the ledger's leader, and therefore maintains the placement table. nil means
 	// never.
@@ -214,6 +220,7 @@ type Copies struct {
 	budget         *peers.Budget     // limits buffered bytes per peer
 	ranks          *peers.Ranks      // tracks the speed and recent failures of peers
 	bitswap        *bitswap.Exchange // nil if Config.Host is nil
+	pacer          *repairPacer
 	recentlyStored *ackCache
 	tables         tableCache
 
@@ -260,6 +267,7 @@ func open(cfg Config, db ledger) (*Copies, error) {
 		slots:          peers.NewSlots(peers.BulkStreams),
 		budget:         peers.NewBudget(peers.PeerBudget),
 		ranks:          peers.NewRanks(),
+		pacer:          &repairPacer{throttle: peers.NewThrottle(cfg.RepairRate)},
 		recentlyStored: newAckCache(ackCacheSize),
 		ctx:            ctx,
 		cancel:         cancel,
@@ -292,6 +300,9 @@ func (c *Copies) openBitswap() *bitswap.Exchange {
 func (c Config) withDefaults() Config {
 	if c.Away == nil {
 		c.Away = func(peer.ID) time.Duration { return 0 }
+	}
+	if c.RepairRate == nil {
+		c.RepairRate = func() int64 { return 0 }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -147,6 +147,7 @@ func (c *Copies) decideExtra(tx Reader, root cid.Cid, self placement.Copy) (extr
 // priority over other repairs.
 func (w *repairWorker) repairEndangered(ctx context.Context) error {
 	var errs []error
+	queue := w.newQueue(forMissingRoot)
 	for _, n := range w.c.cfg.Nodes() {
 		if n.ID == w.replica.Node {
 			continue
@@ -156,22 +157,12 @@ func (w *repairWorker) repairEndangered(ctx context.Context) error {
 			continue
 		}
 		err := w.forEachRoot(ctx, records.ExtraKeys(n.ID), repairConcurrency, func(root cid.Cid) error {
-			return w.repairIfMissing(ctx, root)
+			if w.inMissingList(root) {
+				queue.add(ctx, root, nil)
+			}
+			return nil
 		})
 		errs = append(errs, err)
 	}
-	return errors.Join(errs...)
-}
-
-// repairIfMissing repairs root if the ledger lists it as missing on the worker's node.
-func (w *repairWorker) repairIfMissing(ctx context.Context, root cid.Cid) error {
-	missing := false
-	err := w.c.db.View(func(tx scanner) error {
-		_, missing = tx.Get(records.MissingKey(w.replica.Node, root))
-		return nil
-	})
-	if err != nil || !missing {
-		return err
-	}
-	return w.repairIfDue(ctx, root, forMissingRoot)
+	return errors.Join(append(errs, queue.wait(ctx))...)
 }

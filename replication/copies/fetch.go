@@ -213,8 +213,11 @@ func (r *blockReader) broadcast(
 	if r.c.bitswap == nil || !slices.ContainsFunc(r.c.bitswapPeers(), untried) {
 		return 0, false // all members have already been tried
 	}
-	if r.purpose == peers.ForRepair && r.c.bitswap.BackingOff() {
-		return 0, false
+	if r.purpose == peers.ForRepair {
+		if r.c.bitswap.BackingOff() || r.c.pacer.throttle.Wait(ctx, 0) != nil {
+			return 0, false
+		}
+		deliver = r.c.pacer.charging(deliver)
 	}
 
 	start := time.Now()
@@ -384,8 +387,9 @@ func (r *blockReader) end() {
 	}
 }
 
-// fetchFrom requests blocks from one peer, delivers them verified and in order, and returns their number. deliver must
-// not block, because the peer's transfer slot is held meanwhile.
+// fetchFrom requests blocks from one peer, delivers them verified and in order, and returns their number. That may be
+// fewer than requested even without an error. deliver must not wait for a consumer, because the peer's transfer slot is
+// held meanwhile.
 func (c *Copies) fetchFrom(
 	ctx context.Context, id peer.ID, want []cid.Cid, purpose peers.Purpose, deliver func(blocks.Block),
 ) (n int, err error) {
@@ -406,22 +410,38 @@ func (c *Copies) fetchFrom(
 	return n, err
 }
 
-// fetchOnce makes one request to a peer, and updates the peer's ranking with the result.
+// fetchOnce makes one request to a peer, when it is the turn of its purpose.
 func (c *Copies) fetchOnce(
 	ctx context.Context, id peer.ID, want []cid.Cid, purpose peers.Purpose, deliver func(blocks.Block),
 ) (n int, err error) {
+	if purpose == peers.ForRepair || purpose == peers.ForBatchRepair {
+		return c.fetchPaced(ctx, id, want, purpose, deliver)
+	}
 	if err := c.slots.Acquire(ctx, id, purpose); err != nil {
 		return 0, err
 	}
 	defer c.slots.Release(id)
+	got, err := c.transfer(ctx, id, want, deliver)
+	return got.blocks, err
+}
 
+// transferStats describes the response to one request.
+type transferStats struct {
+	blocks, bytes int
+	latency       time.Duration // until the first response; 0 if there was none
+}
+
+// transfer makes one request to a peer, and updates the peer's ranking with the result.
+func (c *Copies) transfer(
+	ctx context.Context, id peer.ID, want []cid.Cid, deliver func(blocks.Block),
+) (got transferStats, err error) {
 	start := time.Now()
 	stream, stop, err := c.dial(ctx, id, wire.FetchProtocol, wire.BlockBuffer, wire.MessageBuffer)
 	if err != nil {
 		if ctx.Err() == nil { // a cancelled read is not the peer's fault
 			c.ranks.Failed(id)
 		}
-		return 0, err
+		return got, err
 	}
 	defer func() {
 		stop()
@@ -432,10 +452,8 @@ func (c *Copies) fetchOnce(
 		_ = stream.Raw.Close()
 	}()
 
-	var latency time.Duration
-	bytes := 0
-	n, err = c.request(stream, want[:min(len(want), wire.MaxWants)], start, &latency, func(b blocks.Block) {
-		bytes += len(b.RawData())
+	got.blocks, err = c.request(stream, want[:min(len(want), wire.MaxWants)], start, &got.latency, func(b blocks.Block) {
+		got.bytes += len(b.RawData())
 		deliver(b)
 	})
 
@@ -447,11 +465,11 @@ func (c *Copies) fetchOnce(
 		c.ranks.Failed(id)
 	case err == nil:
 		c.ranks.Succeeded(id)
-		c.ranks.Measured(id, latency, time.Since(start), bytes)
+		c.ranks.Measured(id, got.latency, time.Since(start), got.bytes)
 	case ctx.Err() == nil && !errors.Is(err, ErrNotFound):
 		c.ranks.Failed(id)
 	}
-	return n, err
+	return got, err
 }
 
 // request sends one fetch request and reads the response. It stores the time from start to the first response in

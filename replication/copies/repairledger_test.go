@@ -141,8 +141,8 @@ func TestAssignmentStaysIncomingUntilComplete(t *testing.T) {
 
 	newcomer.net.setUnreachable(cl.peers[0].id(), true)
 	worker := newRepairWorker(newcomer.Copies)
-	if err := worker.fillIncoming(t.Context()); err == nil {
-		t.Error("fillIncoming succeeded without a source")
+	if err := worker.newRefill().run(t.Context(), anyRedundancy); err == nil {
+		t.Error("the refill succeeded without a source")
 	}
 	if state() != placement.Incoming || countState(cl.table(t), placement.Incoming) != 1 {
 		t.Fatalf("state %d and %d Incoming partitions, want only the file's partition to be Incoming",
@@ -151,7 +151,7 @@ func TestAssignmentStaysIncomingUntilComplete(t *testing.T) {
 
 	newcomer.net.setUnreachable(cl.peers[0].id(), false)
 	clear(worker.failed)
-	if err := worker.fillIncoming(t.Context()); err != nil || state() != placement.Held || !newcomer.disk.hasAllBlocks(f) {
+	if err := worker.newRefill().run(t.Context(), anyRedundancy); err != nil || state() != placement.Held || !newcomer.disk.hasAllBlocks(f) {
 		t.Errorf("state %d, error %v; want Held with the file on disk", state(), err)
 	}
 }

@@ -34,7 +34,7 @@ import (
 
 const (
 	repairPageSize     = 256  // roots read from the ledger at a time
-	repairConcurrency  = 4    // roots fetched at a time
+	repairConcurrency  = 4    // roots fetched at a time outside of batches
 	maxTrackedFailures = 4096 // roots with their own backoff; the others are retried in every pass
 	repairCommitBlocks = 64   // blocks per commit, so that a repair can resume after a restart
 )
@@ -129,11 +129,14 @@ func (w *repairWorker) pass(ctx context.Context) {
 	if err := w.repairEndangered(ctx); err != nil && ctx.Err() == nil {
 		w.c.log.DebugContext(ctx, "some replicas held by draining or offline nodes could not be fetched", "error", err)
 	}
-	err := w.repairMissing(ctx)
-	if err != nil && ctx.Err() == nil {
+	refill := w.newRefill()
+	if err := errors.Join(w.repairLastReplicas(ctx), refill.run(ctx, lastReplica)); err != nil && ctx.Err() == nil {
+		w.c.log.DebugContext(ctx, "some roots with a single replica could not be fetched", "error", err)
+	}
+	if err := w.repairMissing(ctx); err != nil && ctx.Err() == nil {
 		w.c.log.DebugContext(ctx, "some missing replicas could not be fetched", "error", err)
 	}
-	if err := w.fillIncoming(ctx); err != nil && ctx.Err() == nil {
+	if err := refill.run(ctx, anyRedundancy); err != nil && ctx.Err() == nil {
 		w.c.log.DebugContext(ctx, "some incoming partitions could not be filled", "error", err)
 	}
 	w.pruneRetries(begun)
@@ -217,12 +220,38 @@ const (
 	forIncomingPartition = true
 )
 
-// repairIfDue repairs a root unless shouldSkip says otherwise, and updates its backoff.
+// repairIfDue repairs a root if it is due, and updates its backoff.
 func (w *repairWorker) repairIfDue(ctx context.Context, root cid.Cid, incomingPartition bool) error {
-	if w.shouldSkip(root) {
+	if !w.isDue(root, incomingPartition) {
 		return fmt.Errorf("root %s: %w", root, errNotDue)
 	}
-	err := w.repair(ctx, root, incomingPartition)
+	return w.noteResult(ctx, root, w.repair(ctx, root, incomingPartition))
+}
+
+// isDue reports whether to repair a root now. A root that predates the node's assignment is not in its missing list and
+// is not being pushed to it, so only its backoff counts.
+func (w *repairWorker) isDue(root cid.Cid, incomingPartition bool) bool {
+	w.mu.Lock()
+	_, hasFailed := w.failed[root]
+	w.mu.Unlock()
+	if incomingPartition && !hasFailed && !w.inMissingList(root) {
+		return true
+	}
+	return !w.shouldSkip(root)
+}
+
+// inMissingList reports whether the node's missing list has root. It is false if the ledger cannot be read.
+func (w *repairWorker) inMissingList(root cid.Cid) bool {
+	var listed bool
+	err := w.c.db.View(func(tx scanner) error {
+		_, listed = tx.Get(records.MissingKey(w.replica.Node, root))
+		return nil
+	})
+	return err == nil && listed
+}
+
+// noteResult updates a root's backoff after a repair that ended with err, and returns err or the context's error.
+func (w *repairWorker) noteResult(ctx context.Context, root cid.Cid, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

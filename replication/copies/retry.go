@@ -11,6 +11,19 @@ import (
 	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
 
+// repairLastReplicas fetches the roots in the node's missing list that have only one responsive holder.
+func (w *repairWorker) repairLastReplicas(ctx context.Context) error {
+	queue := w.newQueue(forMissingRoot)
+	const concurrency = 1
+	err := w.forEachRoot(ctx, records.MissingKeys(w.replica.Node), concurrency, func(root cid.Cid) error {
+		if holding, _ := w.c.sourcesOf(root); w.c.redundancyOf(holding) == lastReplica {
+			queue.add(ctx, root, nil)
+		}
+		return nil
+	})
+	return errors.Join(err, queue.wait(ctx))
+}
+
 // repairMissing fetches the roots (stored files) that the ledger lists as missing on the node. Each root normally has
 // its own backoff. Lost roots, which no node holds, share a single one, except for a root that was just uploaded again.
 func (w *repairWorker) repairMissing(ctx context.Context) error {
@@ -19,10 +32,12 @@ func (w *repairWorker) repairMissing(ctx context.Context) error {
 	w.mu.Unlock()
 
 	var anyLost atomic.Bool
+	queue := w.newQueue(forMissingRoot)
 	err := w.forEachRoot(ctx, records.MissingKeys(w.replica.Node), repairConcurrency, func(root cid.Cid) error {
 		justArrived := w.isLocal() && w.c.recentlyStored.has(root)
 		if justArrived || !w.markedLost(root) {
-			return w.repairIfDue(ctx, root, forMissingRoot)
+			queue.add(ctx, root, nil)
+			return nil
 		}
 		anyLost.Store(true)
 		if !retryLost {
@@ -30,6 +45,7 @@ func (w *repairWorker) repairMissing(ctx context.Context) error {
 		}
 		return w.repair(ctx, root, forMissingRoot)
 	})
+	err = errors.Join(err, queue.wait(ctx))
 
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,6 +18,7 @@ const (
 	ForReader Purpose = iota // a user is waiting for a download
 	ForUpload
 	ForRepair
+	ForBatchRepair // of small files
 	numPurposes
 )
 
