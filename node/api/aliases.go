@@ -175,6 +175,7 @@ type (
 	ReplayedLink          = apitypes.ReplayedLink
 	ReplicationPolicy     = apitypes.ReplicationPolicy
 	ReplicationRequest    = apitypes.ReplicationRequest
+	RepairProgress        = apitypes.RepairProgress
 	ReplicationStatus     = apitypes.ReplicationStatus
 	RestartReadiness      = apitypes.RestartReadiness
 	RestoreFileDone       = apitypes.RestoreFileDone

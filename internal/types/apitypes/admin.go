@@ -344,6 +344,18 @@ type ReplicationStatus struct {
 	Holding  int     `json:"holding"`          // storage nodes; an upper bound on the number of replicas
 	Away     int     `json:"away,omitempty"`   // unreachable nodes; their replicas do not count as missing
 	Lost     int     `json:"lost,omitempty"`   // blobs of which no node has a complete replica
+
+	// Repair is present once replicas have been missing for a few seconds.
+	Repair *RepairProgress `json:"repair,omitempty"`
+}
+
+// RepairProgress describes how the number of missing replicas in the cluster has fallen since it was last zero, or
+// since this node started.
+type RepairProgress struct {
+	Done      int     `json:"done"`                        // replicas that are no longer missing
+	Total     int     `json:"total"`                       // the highest number of missing replicas
+	Rate      float64 `json:"replicas_per_second"`         // average over up to ten minutes
+	Remaining float64 `json:"remaining_seconds,omitempty"` // an estimate; absent if there is no recent progress
 }
 
 // StoreStatus describes this node's block store.

@@ -37,6 +37,9 @@ func Status(w io.Writer, status api.Status) error {
 	fmt.Fprintf(w, "Storage: replica target %d, write quorum %d, %s available; %s, %s\n",
 		replication.Wanted, replication.Ack, Plural(replication.Holding, "storage node", "storage nodes"),
 		Plural(replication.Files, "stored file"), formatReplication(replication))
+	if replication.Repair != nil {
+		fmt.Fprintf(w, "Repair:  %s\n", formatRepair(*replication.Repair))
+	}
 
 	fmt.Fprintf(w, "Disk:    %s free, %s reserved",
 		units.FormatBinary(status.Store.Free), units.FormatBinary(status.Store.Reserve))
@@ -143,6 +146,16 @@ func formatScrub(h api.DiskHealth) string {
 		text += fmt.Sprintf("; the current one is at %d%%", h.ScrubPercent)
 	}
 	return text
+}
+
+func formatRepair(p api.RepairProgress) string {
+	text := fmt.Sprintf("%d of %s created (%d%%)", p.Done, Plural(p.Total, "replica"), 100*p.Done/max(1, p.Total))
+	if p.Remaining == 0 {
+		return text + ", no recent progress"
+	}
+	const longest = 10_000 * 24 * time.Hour // avoids an overflow
+	remaining := time.Duration(min(p.Remaining, longest.Seconds())) * time.Second
+	return fmt.Sprintf("%s, %.1f per second, %s remaining", text, p.Rate, formatElapsed(remaining))
 }
 
 func formatReplication(c api.ReplicationStatus) string {

@@ -59,6 +59,7 @@ type Reporter struct {
 	Config    Config
 
 	counts sync.Map // *cachedCount, keyed by what is counted
+	repair repairTracker
 }
 
 // Config holds the parts of the node's configuration that the status needs.
@@ -224,10 +225,11 @@ func (r *Reporter) countReplicas(c *apitypes.ReplicationStatus) (err error) {
 	if err != nil {
 		return err
 	}
-	c.Missing, err = r.count("missing", func(tx *replication.Tx) (int, error) { return r.Blobs.Copies.Missing(tx) })
+	c.Missing, err = r.countMissing()
 	if err != nil {
 		return err
 	}
+	c.Repair = r.repair.observe(time.Now(), c.Missing)
 	c.Lost, err = r.count("lost", func(tx *replication.Tx) (int, error) { return r.Blobs.Copies.CountLost(tx) })
 	return err
 }

@@ -1,0 +1,81 @@
+package status
+
+import (
+	"context"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/replication"
+)
+
+const (
+	repairSampleInterval = 10 * time.Second
+	repairRateWindow     = 10 * time.Minute // the rate is the average over this period
+	minRepairAge         = 3 * time.Second  // any upload may be short of a replica for a moment
+)
+
+// WatchRepair samples the number of missing replicas until ctx is done, so that Status can report the progress of
+// repairs. The number comes from the ledger, and so covers the repairs of all nodes.
+func (r *Reporter) WatchRepair(ctx context.Context) error {
+	for lifecycle.Sleep(ctx, lifecycle.UntilTick(repairSampleInterval)) {
+		if missing, err := r.countMissing(); err == nil { // Status reports the error
+			r.repair.observe(time.Now(), missing)
+		}
+	}
+	return nil
+}
+
+func (r *Reporter) countMissing() (int, error) {
+	return r.count("missing", func(tx *replication.Tx) (int, error) { return r.Blobs.Copies.Missing(tx) })
+}
+
+// A repairTracker derives the progress of repairs from the number of missing replicas over time.
+type repairTracker struct {
+	mu      sync.Mutex
+	peak    int            // the highest number since it was last zero
+	samples []repairSample // oldest first
+}
+
+type repairSample struct {
+	at      time.Time
+	missing int
+}
+
+// observe records the current number, and returns the progress, or nil if there is no repair to report.
+func (t *repairTracker) observe(now time.Time, missing int) *apitypes.RepairProgress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if missing == 0 {
+		t.peak = 0
+		t.samples = nil
+		return nil
+	}
+
+	t.peak = max(t.peak, missing)
+	if len(t.samples) == 0 || now.Sub(t.samples[len(t.samples)-1].at) >= time.Second {
+		t.samples = append(t.samples, repairSample{now, missing})
+	}
+	for now.Sub(t.samples[0].at) > repairRateWindow {
+		t.samples = t.samples[1:]
+	}
+	if now.Sub(t.samples[0].at) < minRepairAge {
+		return nil
+	}
+
+	// Measure from the last high point, so that an outage or a second failure does not distort the rate.
+	start := t.samples[0]
+	for _, sample := range t.samples {
+		if sample.missing >= start.missing {
+			start = sample
+		}
+	}
+	progress := &apitypes.RepairProgress{Done: t.peak - missing, Total: t.peak}
+	if elapsed := now.Sub(start.at); start.missing > missing && elapsed >= minRepairAge {
+		progress.Rate = float64(start.missing-missing) / elapsed.Seconds()
+		progress.Remaining = math.Ceil(float64(missing) / progress.Rate)
+	}
+	return progress
+}
