@@ -138,6 +138,7 @@ type StoreConfig struct {
 	CollectEvery Duration `toml:"collect-every" comment:"The interval between garbage collections, which free unreferenced blocks. They run more often while a deletion is pending."`
 	ScrubEvery   Duration `toml:"scrub-every" comment:"The interval between the end of one scrub and the start of the next. A scrub reads all blocks to find and repair disk damage. \"0s\" disables automatic scrubs."`
 	ScrubRate    Size     `toml:"scrub-rate" comment:"The maximum amount of data that a scrub reads per second."`
+	RepairRate   Size     `toml:"repair-rate" comment:"The maximum amount of data that this node fetches per second to create or repair its replicas. \"0B\" means unlimited."`
 
 	PartnerCacheSize Size `toml:"partner-cache-size" comment:"The amount of disk space for caching the encrypted files of each partner organisation. \"0B\" disables these caches."`
 }

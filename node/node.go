@@ -178,6 +178,7 @@ func (n *Node) wireStorage(c Config) {
 			CollectEvery: time.Duration(c.Store.CollectEvery),
 			ScrubEvery:   time.Duration(c.Store.ScrubEvery),
 			ScrubRate:    int64(c.Store.ScrubRate),
+			RepairRate:   func() int64 { return n.settings.repairRate() }, // n.settings is created later
 			CacheSize:    int64(c.Store.CacheSize),
 			Scan: blobs.ScanPolicy{
 				Clamd:              c.Scan.Clamd,
@@ -558,5 +559,6 @@ func (n *Node) loadClusterState(ctx context.Context) error {
 	n.lifecycle.Start("forget", n.retention.Run)
 	n.lifecycle.Start("journal of revocations", n.backups.Journal.Run)
 	n.lifecycle.Start("blocks-only nodes", n.blobs.ManageBlocksOnlyNodes)
+	n.lifecycle.Start("repair progress", n.status.WatchRepair)
 	return nil
 }

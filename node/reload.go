@@ -27,6 +27,12 @@ func (s *settings) get() (current Config, restart []string) {
 	return s.current, s.restart
 }
 
+func (s *settings) repairRate() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return int64(s.current.Store.RepairRate)
+}
+
 // copyReloadable copies the settings that can change while the node runs.
 func (c *Config) copyReloadable(from Config) {
 	m := from.Mail
@@ -41,6 +47,7 @@ func (c *Config) copyReloadable(from Config) {
 	c.Backup.Every = from.Backup.Every
 	c.Backup.Keep = from.Backup.Keep
 	c.Check = from.Check
+	c.Store.RepairRate = from.Store.RepairRate
 }
 
 // reload rereads the config file, if there is one, and applies the reloadable settings.

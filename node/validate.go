@@ -150,6 +150,10 @@ func (c *Config) checkStorage() error {
 		return errhint.Add(fmt.Errorf("store.scrub-every = %s, scrub-rate = %s, cache-size = %s", c.Store.ScrubEvery,
 			c.Store.ScrubRate, c.Store.CacheSize), `scrub-every = "0s" turns scrubbing off; scrub-rate is at least "1KiB"`)
 	}
+	if c.Store.RepairRate != 0 && c.Store.RepairRate < 64<<10 {
+		return errhint.Add(fmt.Errorf("store.repair-rate = %s is too low", c.Store.RepairRate),
+			`use at least "64KiB", or "0B" for no limit`)
+	}
 	if c.Backup.Dir != "" && c.Backup.Every < Duration(10*time.Minute) && !c.Seams.Fast {
 		return errhint.Add(fmt.Errorf("backup.every = %s is too short", c.Backup.Every),
 			`use at least "10m"; the default is "24h"`)

@@ -74,6 +74,8 @@ func (n *Node) OpenCopies(context.Context) (err error) {
 		Nodes:     n.peers,
 		NoSpace:   func(err error) bool { return errors.Is(err, store.ErrNoSpace) || errors.Is(err, copies.ErrNoSpace) },
 		Logger:    n.Cluster.Log,
+
+		RepairRate: n.Contents.Config.RepairRate,
 	}
 	n.replicas, err = copies.OpenBlocksOnly(config, blockStore)
 	if err != nil {

@@ -24,6 +24,7 @@
 //     record. It also returns the disk's health, for "valise check" on the leader.
 //   - "hold" makes all blocks under a root durable, fetching them from the given nodes, and returns the epoch since
 //     which they are protected (see replication/copies).
+//   - "hold-batch" does the same for up to 64 small files, and returns those that it completed.
 //   - "verify" returns those of the given roots that are incomplete. It follows a "look" that reported damage.
 //   - "assessed" confirms that this damage is now recorded in the ledger.
 //   - "epoch" starts a garbage-collection epoch in the store.

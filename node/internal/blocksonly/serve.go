@@ -96,6 +96,8 @@ func (n *Node) dispatch(
 	case blobs.OpHold:
 		resp.Epoch, err = n.hold(ctx, request)
 		return resp, err
+	case blobs.OpHoldBatch:
+		return blobs.ServeHoldBatch(ctx, n.replicas, request)
 	case blobs.OpVerify:
 		return n.verify(ctx, request)
 	case blobs.OpAssessed: // the leader has recorded the damage that storeStatus reported

@@ -49,6 +49,7 @@ type Service struct {
 type Config struct {
 	CollectEvery, ScrubEvery time.Duration
 	ScrubRate, CacheSize     int64
+	RepairRate               func() int64 // bytes per second; 0 is unlimited
 	Scan                     ScanPolicy
 	Dial                     func(ctx context.Context, network, addr string) (net.Conn, error)
 	ShortIntervals           bool

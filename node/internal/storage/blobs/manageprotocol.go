@@ -54,6 +54,8 @@ type ManageRequest struct {
 	Store   []byte   `cbor:"7,keyasint,omitempty"` // OpCollect: the expected store ID
 	Roots   [][]byte `cbor:"8,keyasint,omitempty"` // OpVerify
 	Token   uint64   `cbor:"9,keyasint,omitempty"` // OpAssessed
+
+	Batch []BatchRoot `cbor:"10,keyasint,omitempty"` // OpHoldBatch
 }
 
 // LiveRoots is a batch of roots whose blocks must be kept. An empty batch ends the list.
@@ -82,6 +84,8 @@ type ManageResponse struct {
 	Repaired    uint64   `cbor:"13,keyasint,omitempty"` // OpStatus: total blocks repaired
 	RepairedAt  int64    `cbor:"14,keyasint,omitempty"` // OpStatus: Unix time of the last repair
 	Incomplete  [][]byte `cbor:"15,keyasint,omitempty"` // OpVerify
+
+	Stored map[int]uint32 `cbor:"16,keyasint,omitempty"` // OpHoldBatch: the epoch of each durable root, by its index
 }
 
 // Call sends a request to a blocks-only node, and waits for the response as long as heartbeats arrive. If send is not
