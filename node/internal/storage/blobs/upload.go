@@ -80,6 +80,9 @@ func (svc *Service) replicationConfig() copies.Config {
 		Leading: func() bool { return svc.Cluster.Ledger.Status().Leader == svc.Cluster.Identity.ID },
 		Hold:    svc.requestReplica,
 
+		HoldBatch:  svc.requestReplicas,
+		RepairRate: svc.Config.RepairRate,
+
 		// The network.
 		Lane:     ReplicaNetwork{dataNetwork},
 		Host:     dataNetwork.Host(),
