@@ -154,15 +154,11 @@ func (h *laneHost) setHandler(name protocol.ID, match func(protocol.ID) bool, cl
 // NewStream opens a stream and negotiates its protocol before it returns. Connecting and negotiating may take up to 10
 // s each.
 func (h *laneHost) NewStream(ctx context.Context, id peer.ID, names ...protocol.ID) (network.Stream, error) {
-	if !h.gate.admits(id) {
-		return nil, fmt.Errorf("open stream to %s: %w", id, ErrNotAdmitted)
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+negotiateTimeout)
 	defer cancel()
-	s, err := h.net.NewStream(ctx, id)
+	s, err := h.openStream(ctx, id)
 	if err != nil {
-		return nil, fmt.Errorf("open stream to %s: %w", id, err)
+		return nil, err
 	}
 
 	// Until stop is called, the stream's I/O fails when the timeout passes or ctx is done.
@@ -178,6 +174,18 @@ func (h *laneHost) NewStream(ctx context.Context, id peer.ID, names ...protocol.
 	if err != nil {
 		s.ResetWithError(network.StreamProtocolNegotiationFailed)
 		return nil, fmt.Errorf("negotiate protocol with %s: %w", id, errors.Join(err, ctx.Err()))
+	}
+	return s, nil
+}
+
+// openStream opens a stream that has no protocol yet.
+func (h *laneHost) openStream(ctx context.Context, id peer.ID) (network.Stream, error) {
+	if !h.gate.admits(id) {
+		return nil, fmt.Errorf("open stream to %s: %w", id, ErrNotAdmitted)
+	}
+	s, err := h.net.NewStream(ctx, id)
+	if err != nil {
+		return nil, fmt.Errorf("open stream to %s: %w", id, err)
 	}
 	return s, nil
 }

@@ -247,7 +247,7 @@ func Open(cfg Config) (*Copies, error) {
 
 const (
 	announceQueueSize = 4096 // roots that wait to be announced in the DHT
-	ackCacheSize      = 1024 // recently stored roots that the repair worker need not read
+	ackCacheSize      = 4096 // recently stored roots that the repair worker need not read
 )
 
 // open is Open with the given ledger in place of cfg.Ledger.

@@ -275,6 +275,7 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 
 // addOrReplace creates the target file, or adds a version to it if it exists.
 func (nv *newVersion) addOrReplace(tx *replication.Tx, t target, actor drivetree.Actor) (drivetree.Entry, error) {
+	nv.uploaded.NewFile = t.existing == nil
 	if t.existing == nil {
 		nv.action = adminlog.FileStored
 		return drive.Add(tx, t.driveID, nv.newID, t.folder, t.name, nv.uploaded.Content, actor)

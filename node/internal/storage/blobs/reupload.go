@@ -187,6 +187,9 @@ func (svc *Service) lostVersions(
 // repairReplaced runs after an upload has been recorded as a file version. If it replaced a version of the same size
 // that was sealed under another key, that version may have the same bytes, and damage that nobody has noticed.
 func (svc *Service) repairReplaced(ctx context.Context, placed *PlacedContent) {
+	if placed.NewFile {
+		return
+	}
 	var current, replaced drive.Version
 	var owner authz.AccountID
 	err := svc.Cluster.Ledger.View(func(tx *replication.Tx) error {

@@ -144,6 +144,7 @@ type PlacedContent struct {
 	Placed      copies.Placed
 	scan        *scanJob // must finish before the blob is recorded; nil if no scan is needed
 	QuotaExempt bool     // set by StoreTrusted
+	NewFile     bool     // the caller knows that it replaces no version, which saves a lookup
 }
 
 // anyPartition leaves the choice of the nodes that hold an upload to package copies.
@@ -351,6 +352,11 @@ func (l ReplicaNetwork) Handle(name string, fn func(network.Stream)) {
 		classes |= dht.BlocksOnly
 	}
 	l.Lane.Handle(name, classes, fn)
+}
+
+// Dial opens a stream without waiting for the peer, since every release supports the block protocols.
+func (l ReplicaNetwork) Dial(ctx context.Context, id peer.ID, name string) (network.Stream, error) {
+	return l.DialLazy(ctx, id, name)
 }
 
 // RetryIfLapsed calls record, which records the uploads in the ledger. If a holder has begun to leave or has collected

@@ -241,3 +241,24 @@ func TestFolderButtonAddsEmptySubfolders(t *testing.T) {
 	_, err := u.drive.Find(u.ctx, "Trip/Empty")
 	must.OK(t, err)
 }
+
+func TestFolderIsUploadedInBatches(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{})
+	u.logIn(pageAddress)
+	u.visit("top")
+	folder := path.Join(t.TempDir(), "Notes")
+	must.OK(t, os.Mkdir(folder, 0o700))
+	const files = 40
+	for i := range files {
+		must.OK(t, os.WriteFile(path.Join(folder, fmt.Sprint("Größe ", i)), fmt.Append(nil, "note ", i), 0o600))
+	}
+
+	u.click("Upload", "Upload folder")
+	u.Type("input[webkitdirectory]", folder)
+	for i := range files {
+		u.waitForContent(u.drive, fmt.Sprint("Notes/Größe ", i), fmt.Sprint("note ", i))
+	}
+	// Three files start at once, and the others share a request.
+	u.waitUntil(`performance.getEntriesByType('resource').filter(r => r.initiatorType === 'xmlhttprequest').length === 4`)
+}
