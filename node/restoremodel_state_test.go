@@ -32,7 +32,7 @@ type modelState struct {
 	held     map[authz.AccountID]bool // drives under a legal hold
 	mayRead  map[driveAccess]bool
 
-	// Only observe sets these.
+	// readTree leaves these empty.
 	readable  map[readAccess]bool
 	withdrawn map[readAccess]bool // sent versions that their link no longer serves
 	rights    map[string]bool     // all other forms of access, each described in a sentence
@@ -93,6 +93,10 @@ func (m *model) readTree(n *Node) *modelState {
 			versions: map[cid.Cid]drive.Version{},
 			held:     map[authz.AccountID]bool{},
 			mayRead:  map[driveAccess]bool{},
+
+			readable:  map[readAccess]bool{},
+			withdrawn: map[readAccess]bool{},
+			rights:    map[string]bool{},
 		}
 		abandoned, err := m.readDrives(tx, s)
 		if err != nil {
@@ -217,9 +221,6 @@ func (m *model) pathOf(tx *replication.Tx, e drivetree.Entry) (path string, tras
 func (m *model) observe(n *Node) *modelState {
 	m.t.Helper()
 	s := m.readTree(n)
-	s.readable = map[readAccess]bool{}
-	s.withdrawn = map[readAccess]bool{}
-	s.rights = map[string]bool{}
 	readLedger(m.t, n, func(tx *replication.Tx) (any, error) {
 		periods, _ := tx.Get(retention.Key)
 		deleted, _ := tx.Get(drive.DeletedRetentionKey())
@@ -235,8 +236,12 @@ func (m *model) observe(n *Node) *modelState {
 		}
 		return nil, m.observeDirectory(tx, s)
 	})
+	m.observeLinks(n, s)
+	return s
+}
 
-	// Open each link anonymously, and as each of its recipients with a verified address.
+// observeLinks opens each link anonymously, and as each of its recipients with a verified address.
+func (m *model) observeLinks(n *Node, s *modelState) {
 	for _, l := range m.links {
 		m.observeLink(n, s, l.name, l.request)
 		for _, address := range l.terms.To {
@@ -245,7 +250,6 @@ func (m *model) observe(n *Node) *modelState {
 			m.observeLink(n, s, l.name+" for "+address, r)
 		}
 	}
-	return s
 }
 
 // observeUser records a user's credentials, roles and rights, and the content that they can read.

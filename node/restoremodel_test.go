@@ -93,6 +93,7 @@ func runRestoreModel(t *testing.T, operations []modelOperation, first, last uint
 type restoreFixture struct {
 	t           *testing.T
 	n           *Node
+	baseClock   func() time.Time
 	clockOffset atomic.Int64
 	journalFile string
 	backupFS    vfs.FS
@@ -100,7 +101,12 @@ type restoreFixture struct {
 
 func newRestoreFixture(t *testing.T) *restoreFixture {
 	t.Helper()
-	f := &restoreFixture{t: t, journalFile: filepath.Join(t.TempDir(), "journal"), backupFS: vfs.NewMem()}
+	return newRestoreFixtureWithClock(t, time.Now)
+}
+
+func newRestoreFixtureWithClock(t *testing.T, clock func() time.Time) *restoreFixture {
+	t.Helper()
+	f := &restoreFixture{t: t, baseClock: clock, journalFile: filepath.Join(t.TempDir(), "journal"), backupFS: vfs.NewMem()}
 	c := f.config()
 	c.Backup.Journal = f.journalFile
 	f.n = initAndStart(t, c)
@@ -110,7 +116,7 @@ func newRestoreFixture(t *testing.T) *restoreFixture {
 // config returns the configuration of a node that has the fixture's clock and reaches no mail server.
 func (f *restoreFixture) config() Config {
 	c := testConfig(f.t)
-	c.Seams.Clock = func() time.Time { return time.Now().Add(time.Duration(f.clockOffset.Load())) }
+	c.Seams.Clock = func() time.Time { return f.baseClock().Add(time.Duration(f.clockOffset.Load())) }
 	c.Seams.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no mail server") }
 	return c
 }
@@ -178,20 +184,27 @@ type model struct {
 	order    map[string]int     // numbers files, folders and drives, so that choices do not depend on their random IDs
 	sequence int                // the counter for unique names
 
-	thinned  map[fileVersion]bool // versions that a retention rule removed from a file
-	everRead map[readAccess]bool  // everything that was readable at the backup or at any time since
-	current  *modelState
-	atBackup *modelState // nil before the backup
+	thinned       map[fileVersion]bool // versions that a retention rule removed from a file
+	everRead      map[readAccess]bool  // everything that was readable at the backup or at any time since
+	servedEarlier map[readAccess]bool  // everything that links served before the backup
+	current       *modelState
+	atBackup      *modelState // nil before the backup
 }
 
 func newModel(t *testing.T, operations []modelOperation, seed uint64) *model {
+	// A history must not depend on when or how fast it runs. Versions are thinned by calendar hour, day and week, and a
+	// rewind counts seconds, so the clock starts at the beginning of a week and moves only when the model advances it.
+	const week = 7 * 24 * time.Hour
+	start := time.Now().Truncate(week).Add(week)
+
 	m := &model{
-		restoreFixture: newRestoreFixture(t),
+		restoreFixture: newRestoreFixtureWithClock(t, func() time.Time { return start }),
 		operations:     operations,
 		random:         rand.New(rand.NewPCG(seed, 33)),
 		texts:          map[cid.Cid]string{},
 		order:          map[string]int{},
 		thinned:        map[fileVersion]bool{},
+		servedEarlier:  map[readAccess]bool{},
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -260,6 +273,8 @@ func (m *model) try(op modelOperation) bool {
 	}
 	if m.atBackup == nil {
 		m.current = m.readTree(m.n)
+		m.observeLinks(m.n, m.current)
+		maps.Copy(m.servedEarlier, m.current.readable)
 	} else {
 		m.current = m.observe(m.n)
 		maps.Copy(m.everRead, m.current.readable)
@@ -464,15 +479,34 @@ func (m *model) isOlderVersion(r readAccess, end *modelState) bool {
 			return true
 		}
 		// Messages with the same attachment share one file. Replacing the attachment for only one message separates it
-		// into a new file, and the older versions stay with the original file.
+		// into a new file, and the older versions stay with the original file until they are thinned.
 		_, existsElsewhere := end.versions[r.root]
-		separated := existsElsewhere && !m.atBackup.has(id)
+		separated := (existsElsewhere || m.wasThinned(r.root)) && !m.atBackup.has(id)
 		belongsToFile := thinned || slices.Contains(f.roots, r.root) || separated
-		if m.everRead[r] && belongsToFile {
+		if belongsToFile && (m.everRead[r] || m.servedUntilTrashed(r)) {
 			return true
 		}
 	}
 	return false
+}
+
+// wasThinned reports whether a retention rule removed the content from any file.
+func (m *model) wasThinned(root cid.Cid) bool {
+	for version := range m.thinned {
+		if version.root == root {
+			return true
+		}
+	}
+	return false
+}
+
+// servedUntilTrashed reports whether a link had served the newest version of a file that the backup has in the trash.
+// Recovering the file makes the link serve that version again. Versions that were replaced before the backup do not
+// count.
+func (m *model) servedUntilTrashed(r readAccess) bool {
+	return m.servedEarlier[r] && slices.ContainsFunc(m.atBackup.entries, func(e modelEntry) bool {
+		return e.trashed && !e.Folder && m.atBackup.files[e.ID].newest() == r.root
+	})
 }
 
 // checkNothingLost checks that data that existed both at the backup and at the end is still there and accessible.

@@ -119,3 +119,15 @@ func TestResumedReplayKeepsFilesInANewlySharedFolder(t *testing.T) {
 	t.Parallel()
 	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 151, 151)
 }
+
+// In this history, a file is in the trash at the backup, and is replaced before it is recovered.
+func TestRestoredLinkServesTheVersionFromBeforeTheTrash(t *testing.T) {
+	t.Parallel()
+	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 13, 13)
+}
+
+// In this history, a link gets its own copy of a file, and the version in the backup is then thinned from the original.
+func TestRestoredLinkServesAVersionThinnedFromTheOriginal(t *testing.T) {
+	t.Parallel()
+	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 57, 57)
+}
