@@ -84,8 +84,8 @@ type planner struct {
 	ensuredDrives         map[authz.AccountID]bool
 }
 
-// makePlan reads the whole tree, so it needs a read-only transaction.
-func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
+// newPlanner returns a planner that already knows which folders become shared, because every zone depends on that.
+func newPlanner(tx *replication.Tx, c *changes, now time.Time) *planner {
 	p := &planner{
 		changes: c, tx: tx, now: now,
 		becomesShared:         map[authz.FileID]bool{},
@@ -97,8 +97,13 @@ func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 		inProgress:            map[authz.FileID]bool{},
 		ensuredDrives:         map[authz.AccountID]bool{},
 	}
-
 	p.planNewlyShared()
+	return p
+}
+
+// makePlan reads the whole tree, so it needs a read-only transaction.
+func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
+	p := newPlanner(tx, c, now)
 	copiedVersions := p.findDeletedVersions()
 	treeMayChange := len(p.locations) > 0 || len(p.becomesShared) > 0 ||
 		len(p.revertedFiles) > 0 || len(p.deletedFolders) > 0
@@ -306,6 +311,14 @@ func (p *planner) finalLocationOf(id authz.FileID) (drivetree.Location, bool) {
 	}
 	loc, known := p.locations[id]
 	return loc, known
+}
+
+// finalDrive returns the drive that has a file at the end. owner is the drive in which the file starts.
+func (p *planner) finalDrive(id authz.FileID, owner authz.AccountID) authz.AccountID {
+	if loc, known := p.finalLocationOf(id); known {
+		return p.finalZone(loc).drive
+	}
+	return owner
 }
 
 // finalZone returns the zone of a location in the final tree. A journal that broke off in the middle of a change

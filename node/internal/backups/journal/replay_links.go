@@ -123,20 +123,33 @@ func grantsReferringTo(
 // version that was deleted from the original may have been deleted before the link moved, so it is kept only if the
 // journal shows that the copy still had it.
 func (r *replay) newestToKeep(tx *replication.Tx, from, to authz.FileID) (newest drive.Version, keep bool, err error) {
-	_, newest, err = drive.NewestIncludingTrash(tx, from)
+	original, newest, err := drive.NewestIncludingTrash(tx, from)
 	if err != nil {
 		return newest, false, err
 	}
 	if slices.Contains(r.survivors[drive.DigestOf(newest.Root)], to) {
 		return newest, true, nil
 	}
-	// The version may have been replaced before the link moved, in which case the copy's members could never read it.
-	if len(r.sharedFileStates[to].Members) > 0 {
-		return newest, false, nil
+	// The version may have been replaced before the link moved, in which case the copy's readers could never read it.
+	gainsReaders, err := r.copyGainsReaders(tx, original, to)
+	if err != nil || gainsReaders {
+		return newest, false, err
 	}
 	deleted, _, err := r.partitionVersions(tx, from)
 	newestDeleted := len(deleted) > 0 && deleted[len(deleted)-1].Number == newest.Number
 	return newest, !newestDeleted, err
+}
+
+// copyGainsReaders reports whether a copy ends up with members of its own, or in a drive that has the original neither
+// in the backup nor at the end.
+func (r *replay) copyGainsReaders(tx *replication.Tx, original drive.File, copyID authz.FileID) (bool, error) {
+	if len(r.sharedFileStates[copyID].Members) > 0 {
+		return true, nil
+	}
+	p := newPlanner(tx, r.changes, r.now)
+	copyDrive := p.finalDrive(copyID, original.Account)
+	originalDrive := p.finalDrive(original.ID, original.Account)
+	return copyDrive != original.Account && copyDrive != originalDrive, p.err
 }
 
 // moveLink repoints one grant. If the target file is missing, it is created with the versions that have the given
