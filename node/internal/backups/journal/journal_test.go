@@ -3,7 +3,6 @@ package journal
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -82,6 +81,19 @@ func version2Sample() []Entry {
 	return entries
 }
 
+// directorySample has the fields of version 2 that describe provisioned users and groups.
+func directorySample() []Entry {
+	at := time.Date(2026, 12, 28, 12, 0, 0, 0, time.UTC)
+	provisioned := accountState{Credentials: []string{"cd"}, AddressUntrusted: true, LoggedIn: true, SCIMUser: digest("external")}
+	deleted := accountState{Disabled: true, Credentials: []string{}, Deactivated: true, SCIMUser: scimUserDeleted}
+	group := drivetree.SCIMGroup{ID: "g", DisplayName: "Straße", ExternalID: "external"}
+	return []Entry{
+		{At: at, Index: 100, Account: "account", AccountState: &provisioned},
+		{At: at, Index: 101, Account: "leaver", AccountState: &deleted},
+		{At: at, Index: 102, Group: "/group", GroupName: "Straße", SCIMGroup: group},
+	}
+}
+
 func encodeJournal(version int, entries []Entry) []byte {
 	text := EncodeLine(Entry{Version: version, Cluster: "cluster"})
 	for _, e := range entries {
@@ -110,16 +122,24 @@ func readAll(t *testing.T, text []byte) (entries []Entry) {
 // readable and the golden files never change.
 func TestGoldenJournal(t *testing.T) {
 	t.Parallel()
-	for version, entries := range map[int][]Entry{1: version1Sample, 2: version2Sample()} {
-		stored, err := os.ReadFile(filepath.Join("testdata", fmt.Sprintf("journal-%d.txt", version)))
+	for _, golden := range []struct {
+		name    string
+		version int
+		entries []Entry
+	}{
+		{"journal-1.txt", 1, version1Sample},
+		{"journal-2.txt", 2, version2Sample()},
+		{"journal-2-directory.txt", 2, directorySample()},
+	} {
+		stored, err := os.ReadFile(filepath.Join("testdata", golden.name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(string(stored), string(encodeJournal(version, entries))); diff != "" {
-			t.Errorf("version %d is encoded differently (-stored +now):\n%s", version, diff)
+		if diff := cmp.Diff(string(stored), string(encodeJournal(golden.version, golden.entries))); diff != "" {
+			t.Errorf("%s is encoded differently (-stored +now):\n%s", golden.name, diff)
 		}
-		if diff := cmp.Diff(entries, readAll(t, stored)); diff != "" {
-			t.Errorf("version %d is decoded differently (-want +got):\n%s", version, diff)
+		if diff := cmp.Diff(golden.entries, readAll(t, stored)); diff != "" {
+			t.Errorf("%s is decoded differently (-want +got):\n%s", golden.name, diff)
 		}
 	}
 }
