@@ -102,8 +102,8 @@ test-page: ## the scripts' types, the committed bundle, all pages in Chromium, a
 
 # The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only
 # compute, that measure memory, or that move hundreds of megabytes.
-SEQUENTIAL := apicheck|chunking|codec|delta|desktop|drive|dsn|httpdigest|i18n|ignore|layers|office|placeholder|placement
-SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|sent|status|tiers|voters|webdav|zipstream
+SEQUENTIAL := apicheck|chunking|codec|delta|desktop|drive|dsn|filebatch|httpdigest|i18n|ignore|layers|office|placeholder|placement
+SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|sent|status|tiers|voters|webdav|zipstream
 RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
