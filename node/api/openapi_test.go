@@ -485,6 +485,7 @@ func TestOpenAPI(t *testing.T) {
 	maps.Copy(routes, s.composeRoutes(nil))
 	maps.Copy(routes, s.activityRoutes(nil))
 	maps.Copy(routes, s.uploadRoutes(nil))
+	maps.Copy(routes, s.batchUploadRoutes(nil))
 	maps.Copy(routes, s.workspaceRoutes(nil))
 	maps.Copy(routes, s.linkEditorRoutes(nil))
 	maps.Copy(routes, s.settingsRoutes(nil))
