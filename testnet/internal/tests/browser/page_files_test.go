@@ -355,3 +355,23 @@ func TestTrashStatesItsRetentionAndUndoOmitsConsequences(t *testing.T) {
 	u.WaitForText("Kept for 30 days")
 	u.Screenshot("trash-retention")
 }
+
+// If the pane closed after the next view had appeared, that view's buttons would move just as the user aims at them.
+func TestDetailsPaneClosesBeforeTheNextViewAppears(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{})
+	u.put(u.drive, "plan.txt", "plan")
+	u.applyStep(u.drive, api.DriveStep{Delete: u.put(u.drive, "old.txt", "old").ID})
+	u.logIn(pageAddress)
+	u.click(`css:input[aria-label="plan.txt"]`)
+	u.waitUntil(`$('#details').offsetWidth`)
+
+	u.Run(`new MutationObserver(() => {
+		if (!document.querySelector('.restore')) return
+		window.paneState ??= document.getElementById('details').offsetWidth ? 'open' : 'closed'
+	}).observe(document.body, {childList: true, subtree: true})`)
+	u.click("Trash")
+	if got := u.waitUntil("window.paneState"); got != "closed" {
+		t.Errorf("the details pane was %s when the trash appeared", got)
+	}
+}

@@ -153,6 +153,7 @@ func (u *pageUser) locate(name string) (x, y int) {
 			e.scrollIntoViewIfNeeded()
 			const box = e.getBoundingClientRect()
 			const centre = [box.x + box.width / 2, box.y + box.height / 2]
+			window.located = e
 			if (e.contains(document.elementFromPoint(...centre))) return centre
 		}
 	})(%q)`, name)).([]any)
@@ -163,17 +164,46 @@ func (u *pageUser) mouse(event string, x, y int) {
 	u.cdp("Input.dispatchMouseEvent", `{"type": %q, "x": %d, "y": %d, "button": "left", "clickCount": 1}`, event, x, y)
 }
 
+// guardNextClick is a script that hides the next click from the page if it starts outside the located control, and
+// then sets window.missed.
+const guardNextClick = `window.missed = false
+	window.guard?.abort()
+	window.guard = new AbortController()
+	const options = {capture: true, signal: guard.signal}
+	addEventListener('pointerdown', event => { missed = !located.contains(event.target) }, {...options, once: true})
+	for (const type of ['pointerdown', 'mousedown', 'pointerup', 'mouseup', 'click']) {
+		addEventListener(type, event => {
+			if (!missed) return
+			event.preventDefault()
+			event.stopImmediatePropagation()
+		}, options)
+	}`
+
 // click clicks each of the named controls in turn. See locate for the names.
 func (u *pageUser) click(names ...string) {
 	u.T.Helper()
+	const maxAttempts = 10
 	for _, name := range names {
-		x, y := u.locate(name)
-		// If the click submits a form, Act waits for the browser to leave the page.
-		u.Act(func() {
-			u.mouse("mousePressed", x, y)
-			u.mouse("mouseReleased", x, y)
-		})
+		for attempt := 1; !u.tryClick(name); attempt++ {
+			if attempt == maxAttempts {
+				u.T.Fatalf("%q keeps moving away from the pointer", name)
+			}
+		}
 	}
+}
+
+// tryClick returns false if the control moved between being located and being pressed. A live update can do that.
+func (u *pageUser) tryClick(name string) (hit bool) {
+	u.T.Helper()
+	x, y := u.locate(name)
+	// If the click submits a form, Act waits for the browser to leave the page.
+	u.Act(func() {
+		u.Run(guardNextClick)
+		u.mouse("mousePressed", x, y)
+		hit = u.Run("return window.missed === true") == false
+		u.mouse("mouseReleased", x, y)
+	})
+	return hit
 }
 
 // keyCodes maps key names to their WebDriver codes.

@@ -84,6 +84,12 @@ export function mountDetails() {
     }
   })
   on(['entries', 'selection', 'folder'], render)
+  // Close the pane before a new view appears. Closing it later would move the view's controls away from the pointer.
+  on(['place'], () => {
+    renderedEntry = undefined
+    controller.abort()
+    setChildren(pane)
+  })
   wideScreen.onchange = render
 }
 
