@@ -9,6 +9,7 @@ import (
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+
 	"github.com/valise-mail/valise/internal/base/bufpool"
 )
 
@@ -18,7 +19,22 @@ import (
 // Block returns a Kept or Cached block, including an uncommitted one, verified against its CID. It returns ErrNotFound
 // if there is none, and ErrCorrupt if the stored bytes are wrong. Verification costs about 0.6 ms per MiB.
 func (s *Store) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
-	e, data, err := s.read(ctx, c, func(n int) []byte { return make([]byte, n) })
+	data, err := s.readVerified(ctx, c, func(n int) []byte { return make([]byte, n) })
+	if err != nil {
+		return nil, err
+	}
+	return blocks.NewBlockWithCid(data, c)
+}
+
+// CheckBlock returns the error that Block would return, without allocating the block.
+func (s *Store) CheckBlock(ctx context.Context, c cid.Cid) error {
+	data, err := s.readVerified(ctx, c, bufpool.Get)
+	bufpool.Put(data)
+	return err
+}
+
+func (s *Store) readVerified(ctx context.Context, c cid.Cid, allocate func(int) []byte) ([]byte, error) {
+	e, data, err := s.read(ctx, c, allocate)
 	if err != nil {
 		return nil, err
 	}
@@ -26,7 +42,7 @@ func (s *Store) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 		s.reportCorrupt(ctx, "block on disk is corrupt", c, e.location, ErrCorrupt)
 		return nil, fmt.Errorf("block %s: %w", c, ErrCorrupt)
 	}
-	return blocks.NewBlockWithCid(data, c)
+	return data, nil
 }
 
 // reportCorrupt logs a failed read and passes the block to the receiver of Corrupt, unless the damage is known.

@@ -46,8 +46,11 @@ const sealPipelineDepth = 4
 func Seal(
 	ctx context.Context, r io.Reader, k ScopeKey, emit func(context.Context, blocks.Block) error,
 ) (SealedContent, error) {
-	s := newSealer(k, emit)
-	cutter, atMostOneChunk, err := chunking.NewCutter(r, k.subkey(forCutting))
+	return newSealer(k, emit).seal(ctx, r)
+}
+
+func (s *sealer) seal(ctx context.Context, r io.Reader) (SealedContent, error) {
+	cutter, atMostOneChunk, err := chunking.NewCutter(r, s.key.subkey(forCutting))
 	if err != nil {
 		return SealedContent{}, fmt.Errorf("read the upload: %w", err)
 	}
@@ -70,6 +73,7 @@ type sealer struct {
 	key      ScopeKey
 	chunkKey [32]byte
 	emit     func(context.Context, blocks.Block) error
+	skip     SkipFunc // nil unless stored chunks are reused
 
 	// Owned by the goroutine that emits:
 	current manifest // chunks that are not in an emitted manifest yet
@@ -83,7 +87,7 @@ type chunk struct {
 	size   int64
 	key    [32]byte
 	cid    cid.Cid
-	sealed []byte
+	sealed []byte        // nil for a reused chunk
 	done   chan struct{} // closed after encryption
 }
 
@@ -158,23 +162,21 @@ func (s *sealer) sealPipelined(ctx context.Context, cutter *chunking.Cutter) err
 	return readErr
 }
 
-// chunkReader is what cutAll needs of a Cutter.
-type chunkReader interface{ Next() ([]byte, error) }
-
 // cutAll sends each chunk to both channels until the stream ends or ctx is done.
-func (s *sealer) cutAll(ctx context.Context, cutter chunkReader, order, work chan<- *chunk) error {
+func (s *sealer) cutAll(ctx context.Context, cutter *chunking.Cutter, order, work chan<- *chunk) error {
 	for {
-		plain, err := cutter.Next()
+		c, err := s.nextChunk(cutter)
 		if err == io.EOF {
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("read the upload: %w", err)
 		}
-		c := &chunk{plain: plain, size: int64(len(plain)), done: make(chan struct{})}
 		select {
 		case order <- c:
-			work <- c
+			if c.plain != nil {
+				work <- c
+			}
 		case <-ctx.Done():
 			bufpool.Put(c.plain)
 			return fmt.Errorf("seal: %w", context.Cause(ctx))
@@ -182,9 +184,21 @@ func (s *sealer) cutAll(ctx context.Context, cutter chunkReader, order, work cha
 	}
 }
 
-// emitChunk adds a chunk to the manifest and emits it.
+// nextChunk returns a stored chunk to reuse, or else a chunk of plaintext to encrypt.
+func (s *sealer) nextChunk(cutter *chunking.Cutter) (*chunk, error) {
+	if c, err := s.nextStoredChunk(cutter); c != nil || err != nil {
+		return c, err
+	}
+	plain, err := cutter.Next()
+	if err != nil {
+		return nil, err
+	}
+	return &chunk{plain: plain, size: int64(len(plain)), done: make(chan struct{})}, nil
+}
+
+// emitChunk adds a chunk to the manifest, and emits it unless it is reused.
 func (s *sealer) emitChunk(ctx context.Context, c *chunk) error {
-	if err := s.addLink(ctx, c.cid, c.key, c.size); err != nil {
+	if err := s.addLink(ctx, c.cid, c.key, c.size); err != nil || c.sealed == nil {
 		return err
 	}
 	return s.emitBlock(ctx, bufpool.NewBlock(c.cid, c.sealed))

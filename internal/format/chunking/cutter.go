@@ -76,6 +76,12 @@ func (c *Cutter) findChunkSize() int {
 	}
 }
 
+// Buffered returns how many bytes of the next chunk have been read, and whether the stream may have more.
+func (c *Cutter) Buffered() (n int, more bool) { return c.buffered, c.err == nil }
+
+// Discard drops the buffered bytes. The caller must advance the stream to the start of a chunk.
+func (c *Cutter) Discard() { c.buffered = 0 }
+
 // Close returns the buffer to the pool.
 func (c *Cutter) Close() {
 	bufpool.Put(c.buf)

@@ -60,12 +60,22 @@ func (p Part) valid() bool {
 	return p.Offset >= 0 && p.Length > 0
 }
 
+// A Skipper is a stream whose reader can find out which bytes come from a stored version, and skip them.
+type Skipper interface {
+	// CopiedRange returns the rest of the current copy instruction, starting back bytes before the read position. It
+	// returns false unless all of those bytes belong to one copy instruction.
+	CopiedRange(back int64) (Part, bool)
+	// Skip advances the read position within that instruction.
+	Skip(n int64) error
+}
+
 // A Reader expands a delta.
 type Reader struct {
 	in   *bufio.Reader
 	open func(Source) (io.ReadSeekCloser, error)
 
 	part   Part // the unread rest of the current instruction
+	whole  Part // the current instruction
 	source Source
 	file   io.ReadSeekCloser // of source; nil before the first copy
 	err    error
@@ -101,6 +111,22 @@ func (r *Reader) Read(p []byte) (n int, _ error) {
 	return n, r.err
 }
 
+// CopiedRange implements Skipper. The sender may read the source that it returns.
+func (r *Reader) CopiedRange(back int64) (Part, bool) {
+	before := r.whole.Length - r.part.Length - back
+	if r.err != nil || r.whole.File == "" || before < 0 {
+		return Part{}, false
+	}
+	return Part{Source: r.whole.Source, Offset: r.whole.Offset + before, Length: r.whole.Length - before}, true
+}
+
+// Skip implements Skipper.
+func (r *Reader) Skip(n int64) error {
+	r.part.Length -= n
+	_, r.err = r.file.Seek(n, io.SeekCurrent)
+	return r.err
+}
+
 // next reads the next instruction. For a copy, it opens the source and seeks to the offset.
 func (r *Reader) next() error {
 	line, err := r.in.ReadSlice('\n')
@@ -111,6 +137,7 @@ func (r *Reader) next() error {
 		return err
 	}
 	r.part, err = parse(string(line))
+	r.whole = r.part
 	if err != nil || r.part.File == "" {
 		return err
 	}

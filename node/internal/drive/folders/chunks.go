@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/ipfs/go-cid"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -150,10 +152,12 @@ func (f *Folders) chunksIn(
 	defer file.Close()
 
 	const maxFound = 4 * apitypes.MaxChunkNames // a chunk may occur many times
+	var candidates []store.Chunk
+	var blocks []cid.Cid
 	number := -1
 	for c, err := range file.Chunks() {
-		if err != nil || len(found) == maxFound {
-			return found, err
+		if err != nil {
+			return nil, err
 		}
 		number++
 		if !names[c.Name] {
@@ -161,15 +165,19 @@ func (f *Folders) chunksIn(
 		}
 		block, err := file.ChunkCID(number)
 		if err != nil {
-			return found, err
+			return nil, err
 		}
-		if checker.Intact(ctx, block) {
-			found = append(found, apitypes.KnownChunk{
-				Name:    c.Name[:],
-				File:    string(v.file),
-				Version: v.Number,
-				Offset:  c.Offset,
-			})
+		candidates = append(candidates, c)
+		blocks = append(blocks, block)
+		if len(candidates) == maxFound {
+			break
+		}
+	}
+
+	for i, intact := range checker.Intact(ctx, blocks) {
+		if c := candidates[i]; intact {
+			known := apitypes.KnownChunk{Name: c.Name[:], File: string(v.file), Version: v.Number, Offset: c.Offset}
+			found = append(found, known)
 		}
 	}
 	return found, nil

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"github.com/valise-mail/valise/internal/format/delta"
 )
 
 // An upload is made durable in pieces. A piece ends after pieceSize bytes or after pieceTime, whichever comes first,
@@ -17,9 +19,10 @@ const (
 // kept, and is saved in err.
 type pieceReader struct {
 	r           io.Reader
-	sizeKnown   bool  // the file's size is known, so remaining is valid
-	remaining   int64 // bytes until the end of the file
-	hasChecksum bool  // the body has a checksum: it is one piece, and any error fails it
+	delta       delta.Skipper // the delta that r expands, or nil
+	sizeKnown   bool          // the file's size is known, so remaining is valid
+	remaining   int64         // bytes until the end of the file
+	hasChecksum bool          // the body has a checksum: it is one piece, and any error fails it
 	buffer      []byte
 	pending     []byte // unread part of buffer
 	err         error  // nil after a clean EOF
@@ -86,4 +89,29 @@ func (pr *pieceReader) Read(p []byte) (int, error) {
 	pr.pieceBytes += int64(n)
 	pr.remaining -= int64(n)
 	return n, nil
+}
+
+// CopiedRange implements delta.Skipper for the current piece.
+func (pr *pieceReader) CopiedRange(back int64) (delta.Part, bool) {
+	expired := !pr.hasChecksum && time.Now().After(pr.deadline)
+	// At the end of the file, waitForData has read beyond the pending bytes.
+	atEnd := pr.done || pr.sizeKnown && pr.remaining == int64(len(pr.pending))
+	if pr.delta == nil || back > pr.pieceBytes || expired || atEnd {
+		return delta.Part{}, false
+	}
+	part, ok := pr.delta.CopiedRange(back + int64(len(pr.pending)))
+	if pr.sizeKnown {
+		part.Length = min(part.Length, back+pr.remaining)
+	}
+	return part, ok
+}
+
+// Skip implements delta.Skipper. Skipped bytes do not count towards the size limit of a piece.
+func (pr *pieceReader) Skip(n int64) error {
+	pr.pieceBytes += n
+	pr.maxSize += n
+	pr.remaining -= n
+	buffered := min(n, int64(len(pr.pending)))
+	pr.pending = pr.pending[buffered:]
+	return pr.delta.Skip(n - buffered)
 }

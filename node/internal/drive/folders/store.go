@@ -37,6 +37,15 @@ type target struct {
 	existing *drivetree.Entry
 }
 
+// currentRoot returns the content of the existing file, or cid.Undef.
+func (t target) currentRoot() cid.Cid {
+	if t.existing == nil {
+		return cid.Undef
+	}
+	root, _ := cid.Cast(t.existing.Root)
+	return root
+}
+
 // resolveTarget finds a request's target, at r.Path relative to the folder r.In, and checks that the caller may write
 // to it. A request that replaces a file must name the version that it is based on, in the precondition r.If. With
 // r.Beside, it gets the next free name instead.
@@ -195,7 +204,7 @@ func (f *Folders) store(
 		return apitypes.DriveEntry{}, err
 	}
 
-	uploaded, err := f.Blobs.Upload(ctx, t.driveID, mime.TypeByExtension(path.Ext(t.name)), content)
+	uploaded, err := f.Blobs.UploadVersion(ctx, t.driveID, mime.TypeByExtension(path.Ext(t.name)), content, t.currentRoot())
 	if err != nil {
 		return apitypes.DriveEntry{}, f.quotaError(caller.Account, t.driveID, err)
 	}

@@ -222,9 +222,15 @@ func (f *Folders) receivePart(
 	upload.Note = cmp.Or(part.Note, upload.Note)
 	body := &pieceReader{
 		r:           content,
+		delta:       blobs.DeltaOf(content),
 		remaining:   upload.Size - upload.Offset,
 		sizeKnown:   upload.Size >= 0,
 		hasChecksum: content.Checked,
+	}
+	if body.delta != nil && upload.Partition < 0 {
+		// Prefer the nodes that hold the version to replace, because they have most of the chunks.
+		t, _ := f.localTarget(caller, destinationOf(*upload)) // finish reports any error
+		upload.Partition = f.Blobs.PartitionOf(t.currentRoot())
 	}
 	for err == nil && body.waitForData() {
 		err = f.storePiece(ctx, caller, upload, body)
@@ -304,7 +310,8 @@ func (f *Folders) storePiece(ctx context.Context, caller authtypes.Caller, uploa
 		return err
 	}
 	body.begin(upload.Offset)
-	uploaded, err := f.Blobs.StorePiece(ctx, upload.Owner, io.MultiReader(bytes.NewReader(lastChunk), body), upload.Partition)
+	content := io.MultiReader(bytes.NewReader(lastChunk), body)
+	uploaded, err := f.Blobs.StorePiece(ctx, upload.Owner, content, body, upload.Partition)
 	if err != nil {
 		return f.quotaError(caller.Account, upload.Owner, err)
 	}
@@ -406,6 +413,10 @@ func (f *Folders) loadPieces(id authz.FileID) (pieces []drive.Version, err error
 
 // finish joins the pieces into a file at the upload's destination.
 func (f *Folders) finish(ctx context.Context, caller authtypes.Caller, upload drive.Incoming) (apitypes.UploadState, error) {
+	return f.finishAs(ctx, caller, upload, target{driveID: upload.Owner, name: path.Base(upload.Path)}, destinationOf(upload))
+}
+
+func destinationOf(upload drive.Incoming) Guard {
 	r := apitypes.StoreRequest{
 		In:         string(upload.Folder),
 		Path:       upload.Path,
@@ -415,7 +426,7 @@ func (f *Folders) finish(ctx context.Context, caller authtypes.Caller, upload dr
 	if len(upload.Is) > 0 || len(upload.IsNot) > 0 {
 		r.If = &apitypes.Condition{Is: upload.Is, IsNot: upload.IsNot}
 	}
-	return f.finishAs(ctx, caller, upload, target{driveID: upload.Owner, name: path.Base(upload.Path)}, unguarded(r))
+	return unguarded(r)
 }
 
 // finishAs verifies the pieces, joins them, and commits the result as a file at the destination that g gives.

@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/ipfs/go-cid"
+
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/audit"
@@ -34,8 +37,10 @@ type Service struct {
 	Unrecorded    UnrecordedUsage // limits the stored bytes that no file refers to
 	DeletionCount atomic.Int64    // counts the changes to deletion records that this node has seen
 
-	assessing sync.Mutex // held while this node determines which of its replicas are damaged
-	lostSizes lostSizes
+	assessing     sync.Mutex // held while this node determines which of its replicas are damaged
+	lostSizes     lostSizes
+	checkedChunks *lru.Cache[cid.Cid, time.Time] // when a ChunkChecker found each intact
+	reuseFailed   atomic.Pointer[time.Time]      // when an upload that omitted chunks last missed its write quorum
 	// blocksOnlyDisks has the api.DiskHealth of each blocks-only node by peer.ID, while this node leads.
 	blocksOnlyDisks sync.Map
 

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication/copies"
@@ -18,16 +20,11 @@ import (
 
 // StorePiece stores one piece of a resumable upload. Pass the partition of the earlier pieces, so that the same nodes
 // hold all of them, or a negative value for any partition. Pieces are not scanned for viruses; the joined file is.
+// If r expands a delta, pass that too.
 func (svc *Service) StorePiece(
-	ctx context.Context, account authz.AccountID, r io.Reader, partition int,
+	ctx context.Context, account authz.AccountID, r io.Reader, source delta.Skipper, partition int,
 ) (PlacedContent, error) {
-	r, err := svc.LimitToQuota(account, r)
-	if err != nil {
-		return PlacedContent{}, err
-	}
-	const noMediaType = ""
-	var noScanner *scanner
-	return svc.storeStream(ctx, svc.UploadSlots, string(account), noMediaType, noScanner, partition, r)
+	return svc.storeWithinQuota(ctx, stream{Reader: r, delta: source, account: account, partition: partition})
 }
 
 // Join combines pieces into one blob. Their chunks are normally on the right nodes already, so only manifests are
@@ -46,34 +43,47 @@ func (svc *Service) Join(
 	}
 
 	// A virus scan needs the chunks on this node, because no other node is recorded as having the joined blob yet.
-	withChunks := svc.Scanner != nil
+	withChunks := svc.Scanner != nil && !svc.holdsAll(versions)
 	join := func(key store.ScopeKey, add emit) (store.SealedContent, error) {
 		return store.Join(ctx, key, pieces, withChunks, add)
 	}
 
-	placed, err := svc.storeInPartition(ctx, string(account), mediaType, svc.Scanner, partition, join)
+	placed, err := svc.storeDurably(ctx, string(account), mediaType, svc.Scanner, svc.beginIn(partition), join)
 	if errors.Is(err, copies.ErrNotDurable) {
 		svc.Cluster.Log.InfoContext(ctx, "cannot join the pieces of an upload in place; storing the whole file again",
 			"err", err)
 		// The join closure reads withChunks, so this time it emits the chunks too.
 		withChunks = true
-		placed, err = svc.storeInPartition(ctx, string(account), mediaType, svc.Scanner, anyPartition, join)
+		placed, err = svc.storeDurably(ctx, string(account), mediaType, svc.Scanner, svc.Copies.Begin, join)
 	}
 	return placed, err
 }
 
-// storeInPartition uploads the blocks that seal produces, and waits until they are durable.
-func (svc *Service) storeInPartition(
+// holdsAll reports whether this node is recorded as a holder of all versions.
+func (svc *Service) holdsAll(versions []drive.Version) bool {
+	return !slices.ContainsFunc(versions, func(v drive.Version) bool {
+		return !slices.Contains(svc.holdersOf(v.Root), svc.Cluster.Identity.ID)
+	})
+}
+
+// A beginFunc starts an upload.
+type beginFunc func(context.Context) (*copies.Upload, error)
+
+func (svc *Service) beginIn(partition int) beginFunc {
+	if partition < 0 {
+		return svc.Copies.Begin
+	}
+	return func(ctx context.Context) (*copies.Upload, error) { return svc.Copies.BeginIn(ctx, uint16(partition)) }
+}
+
+// storeDurably uploads the blocks that seal produces, and waits until they are durable.
+func (svc *Service) storeDurably(
 	ctx context.Context,
 	scope, mediaType string,
 	scanner *scanner,
-	partition int,
+	begin beginFunc,
 	seal func(store.ScopeKey, emit) (store.SealedContent, error),
 ) (PlacedContent, error) {
-	begin := svc.Copies.Begin
-	if partition >= 0 {
-		begin = func(ctx context.Context) (*copies.Upload, error) { return svc.Copies.BeginIn(ctx, uint16(partition)) }
-	}
 	placed, awaitDurable, err := svc.storeWith(ctx, scope, mediaType, scanner, begin, seal)
 	if err != nil {
 		return PlacedContent{}, err

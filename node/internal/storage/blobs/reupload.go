@@ -42,8 +42,6 @@ const (
 	// maxKeyTrials limits the earlier keys that are tried on an upload to reproduce a blob whose manifest is lost. Each
 	// trial reads the whole upload.
 	maxKeyTrials = 16
-	// chunkCheckTime is how long one ChunkChecker reads from the disk.
-	chunkCheckTime = 5 * time.Second
 )
 
 // lostSizes indexes the lost blobs by size, so that an upload finds its candidates without a scan.
@@ -388,34 +386,4 @@ func (r reupload) logRepair(ctx context.Context, root cid.Cid, err error) {
 		return
 	}
 	r.service.Cluster.Log.InfoContext(ctx, "upload repaired damaged content", "root", root)
-}
-
-// A ChunkChecker decides which stored chunks a client may leave out of an upload. A damaged chunk must be
-// sent, or the upload could not repair it. It serves one request.
-type ChunkChecker struct {
-	service  *Service
-	deadline time.Time // after this time chunks are no longer read from disk, so that the request ends in time
-}
-
-// NewChunkChecker returns a checker that reads from disk for the next chunkCheckTime.
-func (svc *Service) NewChunkChecker() ChunkChecker {
-	return ChunkChecker{service: svc, deadline: time.Now().Add(chunkCheckTime)}
-}
-
-// Damaged reports whether root is known to need repair. None of its chunks may be left out then.
-func (c ChunkChecker) Damaged(root cid.Cid) (damaged bool, err error) {
-	err = c.service.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		damaged, err = c.service.Copies.IsDamaged(tx, root)
-		return err
-	})
-	return damaged, err
-}
-
-// Intact reports whether this node's replica of a chunk is good, or the node has none.
-func (c ChunkChecker) Intact(ctx context.Context, chunk cid.Cid) bool {
-	if time.Now().After(c.deadline) && c.service.Store.Has(chunk) {
-		return true
-	}
-	_, err := c.service.Store.Block(ctx, chunk)
-	return err == nil || errors.Is(err, store.ErrNotFound)
 }

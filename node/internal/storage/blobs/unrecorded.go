@@ -109,7 +109,11 @@ type boundedReader struct {
 
 // Read counts the bytes that it reads as unrecorded, and enforces both limits.
 func (r *boundedReader) Read(p []byte) (int, error) {
-	n, err := r.source.Read(p)
+	return r.count(r.source.Read(p))
+}
+
+// count accounts for the result of a read, and replaces it if a limit is exceeded.
+func (r *boundedReader) count(n int, err error) (int, error) {
 	r.bytesRead += int64(n)
 	total := r.service.CountUnrecorded(r.account, int64(n))
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/network"
@@ -15,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -34,6 +36,10 @@ import (
 
 // OpenReplication opens Copies, and starts the loops for repair, garbage collection and scrubbing.
 func (svc *Service) OpenReplication(context.Context) (err error) {
+	svc.checkedChunks, err = lru.New[cid.Cid, time.Time](maxCheckedChunks)
+	if err != nil {
+		return err
+	}
 	svc.Copies, err = copies.Open(svc.replicationConfig())
 	if err != nil {
 		return err
@@ -154,34 +160,62 @@ const anyPartition = -1
 func (svc *Service) Upload(
 	ctx context.Context, account authz.AccountID, mediaType string, r io.Reader,
 ) (PlacedContent, error) {
-	r, err := svc.LimitToQuota(account, r)
-	if err != nil {
-		return PlacedContent{}, err
+	return svc.UploadVersion(ctx, account, mediaType, r, cid.Undef)
+}
+
+// UploadVersion is like Upload for content that replaces the blob previous, which may be undefined.
+func (svc *Service) UploadVersion(
+	ctx context.Context, account authz.AccountID, mediaType string, r io.Reader, previous cid.Cid,
+) (PlacedContent, error) {
+	s := stream{Reader: r, delta: DeltaOf(r), account: account, mediaType: mediaType, scanner: svc.Scanner}
+	s.partition = anyPartition
+	if s.delta != nil {
+		s.partition = svc.PartitionOf(previous)
 	}
-	return svc.storeStream(ctx, svc.UploadSlots, string(account), mediaType, svc.Scanner, anyPartition, r)
+	return svc.storeWithinQuota(ctx, s)
 }
 
 // StoreTrusted stores restored or internal data, without a virus scan or quota.
 func (svc *Service) StoreTrusted(
 	ctx context.Context, account authz.AccountID, mediaType string, r io.Reader,
 ) (PlacedContent, error) {
-	var noScanner *scanner
-	placed, err := svc.storeStream(ctx, svc.MailSlots, string(account), mediaType, noScanner, anyPartition, r)
+	s := stream{Reader: r, account: account, mediaType: mediaType, partition: anyPartition}
+	placed, err := svc.storeStream(ctx, svc.MailSlots, s)
 	placed.QuotaExempt = true
 	return placed, err
 }
 
-// storeStream encrypts r for a scope, and returns once the write quorum has it on disk. It holds its slot until then,
+// A stream is content to store.
+type stream struct {
+	io.Reader
+	delta     delta.Skipper // the delta that Reader expands, or nil
+	account   authz.AccountID
+	mediaType string
+	scanner   *scanner // nil for no virus scan
+	partition int
+}
+
+func (svc *Service) storeWithinQuota(ctx context.Context, s stream) (_ PlacedContent, err error) {
+	s.Reader, err = svc.LimitToQuota(s.account, s.Reader)
+	if err != nil {
+		return PlacedContent{}, err
+	}
+	return svc.storeStream(ctx, svc.UploadSlots, s)
+}
+
+// storeStream encrypts a stream, and returns once the write quorum has it on disk. It holds its slot until then,
 // because blocks that are queued for slower nodes also use memory.
-func (svc *Service) storeStream(
-	ctx context.Context, slots *Slots, scope, mediaType string, scanner *scanner, partition int, r io.Reader,
-) (PlacedContent, error) {
-	r, release, err := slots.acquire(ctx, r)
+func (svc *Service) storeStream(ctx context.Context, slots *Slots, s stream) (PlacedContent, error) {
+	r, release, err := slots.acquire(ctx, &s)
 	if err != nil {
 		return PlacedContent{}, err
 	}
 	defer release()
-	return svc.storeInPartition(ctx, scope, mediaType, scanner, partition,
+	wasSpooled := r != io.Reader(&s) // the delta has then been read ahead
+	if s.delta != nil && !wasSpooled && !svc.reuseSuspended() {
+		return svc.storeReusing(ctx, s)
+	}
+	return svc.storeDurably(ctx, string(s.account), s.mediaType, s.scanner, svc.beginIn(s.partition),
 		func(key store.ScopeKey, add emit) (store.SealedContent, error) { return store.Seal(ctx, r, key, add) })
 }
 
@@ -207,7 +241,7 @@ func (svc *Service) storeWith(
 	ctx context.Context,
 	scope, mediaType string,
 	scanner *scanner,
-	begin func(context.Context) (*copies.Upload, error),
+	begin beginFunc,
 	seal func(store.ScopeKey, emit) (store.SealedContent, error),
 ) (_ *PlacedContent, awaitDurable func() error, err error) {
 	upload, err := begin(ctx)
