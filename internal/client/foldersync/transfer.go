@@ -1,7 +1,6 @@
 package foldersync
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -132,10 +131,7 @@ func (t *transfer) openCompleteFile() (*os.File, error) {
 	return nil, errOpenForWriting
 }
 
-var (
-	buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 256<<10) }}
-	hashers = sync.Pool{New: func() any { return blake3.New() }}
-)
+var hashers = sync.Pool{New: func() any { return blake3.New() }}
 
 // copyAndHash passes the output of fill to dst, and stores its hash in t.hash.
 func (t *transfer) copyAndHash(dst io.Writer, fill func(io.Writer) error) error {
@@ -148,11 +144,9 @@ func (t *transfer) copyAndHash(dst io.Writer, fill func(io.Writer) error) error 
 		return err
 	}
 
-	w := buffers.Get().(*bufio.Writer)
-	defer buffers.Put(w)
-	w.Reset(io.MultiWriter(h, dst))
+	w := newWriteBehind(io.MultiWriter(h, dst))
 	fillErr := fill(w)
-	flushErr := w.Flush() // even after an error, so that the next attempt can reuse the data
+	flushErr := w.Close() // even after an error, so that the next attempt can reuse the data
 	t.hash = reconcile.Hash(h.Sum(nil))
 	if fillErr != nil {
 		return fillErr

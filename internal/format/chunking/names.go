@@ -32,21 +32,27 @@ func (k ChunkKeys) Chunks(r io.Reader) iter.Seq2[Chunk, error] {
 		defer cutter.Close()
 
 		var offset int64
-		for {
-			plain, err := cutter.Next()
-			if err == io.EOF {
+		plain, err := cutter.Next()
+		for err == nil {
+			// Naming a chunk takes about as long as finding the next one, so the two overlap.
+			name := make(chan ChunkName)
+			go k.nameAndRelease(plain, name)
+			size := int64(len(plain))
+			plain, err = cutter.Next()
+			if !yield(Chunk{Name: <-name, Offset: offset, Size: size}, nil) {
+				bufpool.Put(plain)
 				return
 			}
-			if err != nil {
-				yield(Chunk{}, err)
-				return
-			}
-			chunk := Chunk{Name: Name(Key(k.Name, nil, plain)), Offset: offset, Size: int64(len(plain))}
-			bufpool.Put(plain)
-			if !yield(chunk, nil) {
-				return
-			}
-			offset += chunk.Size
+			offset += size
+		}
+		if err != io.EOF {
+			yield(Chunk{}, err)
 		}
 	}
+}
+
+func (k ChunkKeys) nameAndRelease(plain []byte, result chan<- ChunkName) {
+	name := Name(Key(k.Name, nil, plain))
+	bufpool.Put(plain)
+	result <- name
 }
