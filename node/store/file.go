@@ -10,6 +10,8 @@ import (
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/format/chunking"
 )
 
 // A Source yields blocks.
@@ -151,18 +153,32 @@ func (f *File) restOfChunk() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		f.current.release()
-		if f.prefetch == nil || !f.prefetch.reaches(i) {
-			f.stopPrefetch()
-			f.prefetch = f.startPrefetch(i)
-		}
-		f.current, err = f.prefetch.take(i)
-		if err != nil {
-			f.stopPrefetch() // the next Read retries
+		if err := f.loadChunk(i); err != nil {
 			return nil, err
 		}
 	}
 	return f.current.bytes[f.pos-f.current.offset:], nil
+}
+
+// loadChunk makes chunk i the current one. The caller must hold f.mu.
+func (f *File) loadChunk(i int) (err error) {
+	f.current.release()
+	if f.Size() <= chunking.MinSize { // the file has one chunk, so there is nothing to prefetch
+		return f.fetch(f.ctx, i, i+1, func(c plainChunk) error {
+			f.current = c
+			return nil
+		})
+	}
+
+	if f.prefetch == nil || !f.prefetch.reaches(i) {
+		f.stopPrefetch()
+		f.prefetch = f.startPrefetch(i)
+	}
+	f.current, err = f.prefetch.take(i)
+	if err != nil {
+		f.stopPrefetch() // the next Read retries
+	}
+	return err
 }
 
 func (f *File) checkReadable() error {
