@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
@@ -62,6 +64,20 @@ const sharedDeleteLimit = 10
 // DeleteEach permanently deletes files in shared transactions, and returns the first error. begin must start a file's
 // deletion, or return drive.ErrNoFile to skip it.
 func DeleteEach(
+	ctx context.Context, ledger *replication.DB, files []authz.FileID, begin func(*replication.Tx, authz.FileID) error,
+) error {
+	// Two halves run concurrently, so that one transaction is built while the other is committed. Sorting makes
+	// neighbouring files read the same blocks of the ledger.
+	const minHalf = 100
+	files = slices.Sorted(slices.Values(files))
+	var halves errgroup.Group
+	for half := range slices.Chunk(files, max(minHalf, (len(files)+1)/2)) {
+		halves.Go(func() error { return deleteInOrder(ctx, ledger, half, begin) })
+	}
+	return halves.Wait()
+}
+
+func deleteInOrder(
 	ctx context.Context, ledger *replication.DB, files []authz.FileID, begin func(*replication.Tx, authz.FileID) error,
 ) error {
 	finished := make([]bool, len(files))
