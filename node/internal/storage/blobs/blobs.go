@@ -11,6 +11,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/base/coalesce"
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/audit"
@@ -41,6 +42,7 @@ type Service struct {
 	lostSizes     lostSizes
 	checkedChunks *lru.Cache[cid.Cid, time.Time] // when a ChunkChecker found each intact
 	reuseFailed   atomic.Pointer[time.Time]      // when an upload that omitted chunks last missed its write quorum
+	sharedPushes  *coalesce.Group[*smallUpload]
 	// blocksOnlyDisks has the api.DiskHealth of each blocks-only node by peer.ID, while this node leads.
 	blocksOnlyDisks sync.Map
 

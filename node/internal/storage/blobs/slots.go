@@ -23,6 +23,8 @@ func NewSlots(n int, dir string) *Slots {
 	return &Slots{general: make(chan struct{}, max(1, n/2)), reserved: make(chan struct{}, max(1, n-n/2)), dir: dir}
 }
 
+func (s *Slots) inUse() int { return len(s.general) + len(s.reserved) }
+
 // acquire waits for a slot, and spools r meanwhile. The returned reader yields the same bytes as r, followed by the
 // same error.
 func (s *Slots) acquire(ctx context.Context, r io.Reader) (_ io.Reader, release func(), _ error) {

@@ -16,7 +16,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/bufpool"
-	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -40,6 +39,7 @@ func (svc *Service) OpenReplication(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	svc.sharedPushes = svc.newSharedPushes()
 	svc.Copies, err = copies.Open(svc.replicationConfig())
 	if err != nil {
 		return err
@@ -183,40 +183,6 @@ func (svc *Service) StoreTrusted(
 	placed, err := svc.storeStream(ctx, svc.MailSlots, s)
 	placed.QuotaExempt = true
 	return placed, err
-}
-
-// A stream is content to store.
-type stream struct {
-	io.Reader
-	delta     delta.Skipper // the delta that Reader expands, or nil
-	account   authz.AccountID
-	mediaType string
-	scanner   *scanner // nil for no virus scan
-	partition int
-}
-
-func (svc *Service) storeWithinQuota(ctx context.Context, s stream) (_ PlacedContent, err error) {
-	s.Reader, err = svc.LimitToQuota(s.account, s.Reader)
-	if err != nil {
-		return PlacedContent{}, err
-	}
-	return svc.storeStream(ctx, svc.UploadSlots, s)
-}
-
-// storeStream encrypts a stream, and returns once the write quorum has it on disk. It holds its slot until then,
-// because blocks that are queued for slower nodes also use memory.
-func (svc *Service) storeStream(ctx context.Context, slots *Slots, s stream) (PlacedContent, error) {
-	r, release, err := slots.acquire(ctx, &s)
-	if err != nil {
-		return PlacedContent{}, err
-	}
-	defer release()
-	wasSpooled := r != io.Reader(&s) // the delta has then been read ahead
-	if s.delta != nil && !wasSpooled && !svc.reuseSuspended() {
-		return svc.storeReusing(ctx, s)
-	}
-	return svc.storeDurably(ctx, string(s.account), s.mediaType, s.scanner, svc.beginIn(s.partition),
-		func(key store.ScopeKey, add emit) (store.SealedContent, error) { return store.Seal(ctx, r, key, add) })
 }
 
 // StoreAhead stores r without waiting for the write quorum, so that the caller can receive the next file meanwhile.
