@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,7 @@ type proxy struct {
 	wg        sync.WaitGroup
 	ctx       context.Context // cancelled by Close
 	cancel    context.CancelFunc
+	forwarded atomic.Int64 // bytes
 
 	mu      sync.Mutex // guards the fields below
 	quality Quality
@@ -143,6 +145,7 @@ func (p *proxy) pump(to, from net.Conn) {
 		if !p.waitForArrival(seg) {
 			break
 		}
+		p.forwarded.Add(int64(len(seg.data)))
 		if _, err := to.Write(seg.data); err != nil {
 			break
 		}
@@ -187,5 +190,13 @@ func (p *proxy) waitForArrival(seg segment) bool {
 // SetNetworkQuality sets the quality of all connections that other nodes open to node i, including existing ones. It
 // requires Config.Wires, which gives each node a proxy.
 func (c *Cluster) SetNetworkQuality(i int, q Quality) { c.Host(i).proxy.setQuality(q) }
+
+// Traffic returns the number of bytes that the full nodes have sent to each other. It requires Config.Wires.
+func (c *Cluster) Traffic() (bytes int64) {
+	for _, h := range c.Hosts() {
+		bytes += h.proxy.forwarded.Load()
+	}
+	return bytes
+}
 
 var _ io.Closer = (*proxy)(nil)
