@@ -3,11 +3,14 @@ package blobs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"sync"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
@@ -37,7 +40,7 @@ func (svc *Service) BeginBatch(ctx context.Context, body io.Reader) (*Batch, err
 	if err != nil {
 		return nil, err
 	}
-	return &Batch{Body: body, service: svc, release: release}, nil
+	return &Batch{Body: body, service: svc, release: sync.OnceFunc(release)}, nil
 }
 
 // Add is like Service.Upload, but its result is complete only after Commit. The batch remains usable if r fails.
@@ -55,7 +58,8 @@ func (b *Batch) Add(ctx context.Context, account authz.AccountID, mediaType stri
 	}
 
 	seal := func(key store.ScopeKey, add emit) (store.SealedContent, error) { return store.Seal(ctx, r, key, add) }
-	placed, sealed, err := svc.sealInto(ctx, b.upload, string(account), mediaType, svc.Scanner, seal)
+	var noScanner *scanner // Commit starts the scans
+	placed, sealed, err := svc.sealInto(ctx, b.upload, string(account), mediaType, noScanner, seal)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +67,7 @@ func (b *Batch) Add(ctx context.Context, account authz.AccountID, mediaType stri
 	return placed, nil
 }
 
-// Commit returns once the write quorum has all added files on disk.
+// Commit returns once the write quorum has all added files on disk, and their virus scans have started.
 func (b *Batch) Commit(ctx context.Context) error {
 	if len(b.files) == 0 {
 		return nil
@@ -79,6 +83,31 @@ func (b *Batch) Commit(ctx context.Context) error {
 	for i, file := range b.files {
 		file.placed.Placed = placed[i]
 		b.service.repairFromUpload(ctx, file.scope, file.sealed)
+	}
+	b.release()
+	return b.startScans(ctx)
+}
+
+// startScans queues only a few scans at a time, so that mail and other uploads do not wait behind the whole batch.
+func (b *Batch) startScans(ctx context.Context) (err error) {
+	svc := b.service
+	if svc.Scanner == nil {
+		return nil
+	}
+	for i, file := range b.files {
+		if i >= scanWorkers {
+			select {
+			case <-b.files[i-scanWorkers].placed.scan.done:
+			case <-ctx.Done():
+				return fmt.Errorf("virus scan: %w", context.Cause(ctx))
+			case <-svc.Lifecycle.Context().Done():
+				return fmt.Errorf("%w: this node is shutting down", errkind.ErrNotScanned)
+			}
+		}
+		file.placed.scan, err = svc.Scanner.begin(ctx, file.sealed)
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -97,18 +126,46 @@ type Reference struct {
 	Create func(tx *replication.Tx) error
 }
 
-// RecordEach is like RecordContent for many uploads, which share transactions. It returns the error of each.
-func (svc *Service) RecordEach(ctx context.Context, refs []Reference) []error {
-	errs := svc.Cluster.Ledger.UpdateEach(ctx, len(refs), func(tx *replication.Tx, i int) error {
-		return svc.recordIn(tx, refs[i].Placed, refs[i].Create)
-	})
-	for i, err := range errs {
-		switch {
-		case err == nil:
-			svc.repairReplaced(ctx, refs[i].Placed)
-		case errors.Is(err, keyring.ErrChanged), errors.Is(err, copies.ErrLapsed):
-			errs[i] = svc.RecordContent(ctx, refs[i].Placed, refs[i].Create) // recovers from both
+// RecordEach is like RecordContent for many uploads, which share transactions. It records them in order, because they
+// may be versions of one file, and returns the error of each.
+func (svc *Service) RecordEach(ctx context.Context, refs []Reference) (errs []error) {
+	for len(errs) < len(refs) {
+		rest := refs[len(errs):]
+		for i, err := range svc.recordUntilOutdated(ctx, rest) {
+			if isOutdated(err) {
+				errs = append(errs, svc.RecordContent(ctx, rest[i].Placed, rest[i].Create))
+				break
+			}
+			if err == nil {
+				svc.repairReplaced(ctx, rest[i].Placed)
+			}
+			errs = append(errs, err)
 		}
 	}
 	return errs
+}
+
+// isOutdated reports whether an upload needs a newer key or new replicas. RecordContent provides both.
+func isOutdated(err error) bool {
+	return errors.Is(err, keyring.ErrChanged) || errors.Is(err, copies.ErrLapsed)
+}
+
+// recordUntilOutdated records uploads up to the first outdated one. Those after it get the same error.
+func (svc *Service) recordUntilOutdated(ctx context.Context, refs []Reference) []error {
+	for _, ref := range refs {
+		rewrapped := *ref.Placed
+		if svc.Rewrap(&rewrapped) == nil { // otherwise it is outdated, and RecordContent reports the error
+			*ref.Placed = rewrapped
+		}
+	}
+
+	var last int // the upload that was tried last; a transaction that runs again returns to an earlier one
+	var lastErr error
+	return svc.Cluster.Ledger.UpdateEach(ctx, len(refs), func(tx *replication.Tx, i int) error {
+		if i <= last || !isOutdated(lastErr) {
+			last = i
+			lastErr = svc.recordIn(tx, refs[i].Placed, refs[i].Create)
+		}
+		return lastErr
+	})
 }
