@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"runtime/debug"
 	"sync"
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
@@ -24,6 +26,26 @@ const batchReaders = 8
 type loadedFile struct {
 	header  apitypes.DownloadHeader
 	content []byte // from bufpool
+}
+
+// batchDownloadCost is the memory that a batch download holds while its client is not reading: the loaded files, the one
+// that is being sent, and buffers.
+const batchDownloadCost = (batchReaders + 2) * apitypes.MaxBatchDownloadSize
+
+var errTooManyDownloads = errhint.As(
+	errors.New("too many batch downloads are running: try again later, or download the files separately"), ErrUnavailable)
+
+// limitedBatchDownload returns a handler whose requests together use about a sixteenth of the Go memory limit.
+func (h driveHandler) limitedBatchDownload() func(http.ResponseWriter, *http.Request, session.Caller) error {
+	affordable := debug.SetMemoryLimit(-1) / 16 / batchDownloadCost // a negative argument only reads the limit
+	slots := newAccountSlots(int(min(max(affordable, 8), 128)))
+	return func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+		if !slots.tryAcquire(c.Account) {
+			return errTooManyDownloads
+		}
+		defer slots.release(c.Account)
+		return h.downloadBatch(w, r, c)
+	}
 }
 
 // downloadBatch sends the requested versions in order.

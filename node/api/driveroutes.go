@@ -36,7 +36,7 @@ func (s *userServer) driveRoutes(d Drive) map[string]route {
 		"POST /api/v1/drive/{id}/chunks":                    {right: right{authz.Change, authz.Drive}, handle: h.knownChunks},
 		"POST /api/v1/drive/{id}/copy":                      {right: right{authz.Change, authz.Drive}, handle: h.copy},
 		"GET /api/v1/changes":                               {right: right{authz.List, authz.Drive}, handle: h.changes},
-		"POST /api/v1/batch/download":                       {right: right{authz.Get, authz.Drive}, handle: h.downloadBatch},
+		"POST /api/v1/batch/download":                       {right: right{authz.Get, authz.Drive}, handle: h.limitedBatchDownload()},
 		"GET /api/v1/zip":                                   {right: right{authz.Get, authz.Drive}, handle: h.archive},
 		"GET /api/v1/search":                                {right: right{authz.List, authz.Drive}, handle: h.search},
 		"GET /api/v1/files/{id}/versions":                   {right: right{authz.List, authz.Drive}, handle: h.versions},
