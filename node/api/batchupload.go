@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/filebatch"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -33,12 +34,15 @@ type BatchUploads interface {
 
 var errTooManyFiles = fmt.Errorf("a batch can have at most %d files", apitypes.MaxBatchFiles)
 
+var errHeadersTooLarge = errhint.As(
+	fmt.Errorf("the headers of a batch can total at most %d bytes", apitypes.MaxBatchHeaderBytes), errRequestTooLarge)
+
 func (s *userServer) batchUploadRoutes(uploads BatchUploads) map[string]route {
 	handle := func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 		if requestMediaType(r) != filebatch.MediaType {
 			return fmt.Errorf("%w: expected %s", errMediaType, filebatch.MediaType)
 		}
-		body, err := s.uploadBody(w, r, c)
+		body, err := s.wholeFileBody(w, r, c)
 		if err != nil {
 			return err
 		}
@@ -65,6 +69,8 @@ func splitBatch(ctx context.Context, body io.Reader, batch UploadBatch) error {
 			return err
 		case count == apitypes.MaxBatchFiles:
 			return errTooManyFiles
+		case files.HeaderBytes() > apitypes.MaxBatchHeaderBytes:
+			return errHeadersTooLarge
 		}
 
 		if err := cmp.Or(CheckFileSize(h.Size), checkAttributes(h.Attributes)); err != nil {

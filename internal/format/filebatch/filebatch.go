@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"unicode/utf8"
 )
 
 // MediaType is the Content-Type of a batch.
@@ -42,10 +43,11 @@ type Reader struct {
 	// Strict rejects unknown fields, so that a misspelled precondition or checksum is not ignored.
 	Strict bool
 
-	in        *bufio.Reader
-	number    int   // of the current file, from 1
-	remaining int64 // bytes of the current file
-	err       error // from reading content
+	in          *bufio.Reader
+	number      int // of the current file, from 1
+	headerBytes int
+	remaining   int64 // bytes of the current file
+	err         error // from reading content
 }
 
 // NewReader reads a batch from r.
@@ -62,6 +64,7 @@ func (r *Reader) Next(header Header) error {
 	if err != nil {
 		return err
 	}
+	r.headerBytes += len(line)
 
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	if r.Strict {
@@ -73,12 +76,18 @@ func (r *Reader) Next(header Header) error {
 	if decoder.InputOffset() != int64(len(line)) {
 		return r.syntaxError("the header must be followed by a line break")
 	}
+	if !utf8.Valid(line) { // the decoder has replaced the invalid bytes, which would alter a file's name
+		return r.syntaxError("the header is not valid UTF-8")
+	}
 	if header.ContentSize() < 0 {
 		return r.syntaxError("the size is negative")
 	}
 	r.remaining = header.ContentSize()
 	return nil
 }
+
+// HeaderBytes returns the total length of the headers that have been read.
+func (r *Reader) HeaderBytes() int { return r.headerBytes }
 
 // nextLine returns the next line that is not empty.
 func (r *Reader) nextLine() ([]byte, error) {

@@ -9,6 +9,7 @@ import (
 const (
 	MaxBatchFiles        = 1000
 	MaxBatchDownloadSize = 256 << 10 // bytes of one file
+	MaxBatchHeaderBytes  = 1 << 20   // of all files of an upload, whose headers stay in memory until the response
 )
 
 // An UploadHeader precedes a file in a batch upload. Its fields correspond to the parameters of a single upload.

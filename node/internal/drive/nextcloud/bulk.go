@@ -15,9 +15,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/webdav"
 )
 
-// maxHeaderBytes limits the header of a part, which stays in memory until all files are stored.
-const maxHeaderBytes = 16 << 10
-
 // bulkUpload stores each part of a multipart body as a file, and responds with a result for each path. A file that is
 // rejected does not affect the others.
 func (s *Server) bulkUpload(w http.ResponseWriter, r *http.Request, caller authtypes.Caller) error {
@@ -30,12 +27,16 @@ func (s *Server) bulkUpload(w http.ResponseWriter, r *http.Request, caller autht
 	status := http.StatusOK
 	stored, err := s.DAV.Folders.StoreGuardedBatch(r.Context(), caller, r.Body, func(body io.Reader, batch *folders.UploadBatch) error {
 		parts := multipart.NewReader(bufio.NewReaderSize(body, 64<<10), params["boundary"])
+		headerBytes := 0
 		for {
 			part, err := parts.NextRawPart()
 			if err == io.EOF { // a wrapped EOF means that the body was cut short
 				return nil
 			}
-			if err != nil || len(paths) == apitypes.MaxBatchFiles || headerSize(part) > maxHeaderBytes {
+			if err == nil {
+				headerBytes += headerSize(part)
+			}
+			if err != nil || len(paths) == apitypes.MaxBatchFiles || headerBytes > apitypes.MaxBatchHeaderBytes {
 				status = http.StatusBadRequest // the earlier files are stored nevertheless
 				return nil
 			}
@@ -56,9 +57,10 @@ func (s *Server) bulkUpload(w http.ResponseWriter, r *http.Request, caller autht
 }
 
 func headerSize(part *multipart.Part) (size int) {
+	const fieldOverhead = 32 // RFC 9113, section 6.5.2
 	for name, values := range part.Header {
 		for _, value := range values {
-			size += len(name) + len(value)
+			size += len(name) + len(value) + fieldOverhead
 		}
 	}
 	return size
