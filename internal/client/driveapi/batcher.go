@@ -27,7 +27,7 @@ func SmallConcurrency() int {
 	return max(Concurrency, min((concurrentBatches+1)*maxBatchFiles, syslimits.Descriptors()/16))
 }
 
-// A Batcher combines concurrent transfers of small files into batch requests. A file that has no company is sent with
+// A Batcher combines concurrent transfers of small files into batch requests. A single pending file is sent with
 // an ordinary request. A batch runs with the client and the context of its first file.
 //
 // After a batch request has failed as a whole, files are sent individually for a while. That covers older nodes, proxies
