@@ -244,15 +244,23 @@ func removeFolder(parent *localfs.Dir, name string) error {
 }
 
 // install moves a finished download into place.
-func (e *engine) install(t *transfer) error {
+func (e *engine) install(t *transfer) (err error) {
 	item := t.item
 	// A step without a destination replaces the file where it is.
 	target := cmp.Or(t.step.To, item.On[local].Place)
-	dir, err := e.openParent(target)
-	if err != nil {
-		return err
+	var dir *localfs.Dir
+	if t.skipContent && !item.Has(local) { // a mount creates thousands of placeholders in a row
+		dir = e.dirtyDir(target.Parent)
 	}
-	defer e.closeAfterFsync(dir)
+	if dir != nil {
+		e.scanner.scheduleScan(target.Parent, target.Name)
+	} else {
+		dir, err = e.openParent(target)
+		if err != nil {
+			return err
+		}
+		defer e.closeAfterFsync(dir)
+	}
 
 	if item.Has(local) {
 		if err := checkUntouched(dir, item); err != nil {

@@ -242,6 +242,10 @@ func (t *transfer) download(ctx context.Context, replaced []*os.File) error {
 	if err := t.traits.CheckName(cmp.Or(t.step.To.Name, t.item.On[local].Name)); err != nil {
 		return err
 	}
+	if t.skipContent {
+		return t.writePartial(replaced, t.mode(replaced), t.item.Drive.Modified, t.fillPlaceholder)
+	}
+
 	similar := slices.Clone(replaced)
 	if earlier, err := t.incoming.Open(t.partialName()); err == nil {
 		defer earlier.Close()
@@ -249,21 +253,35 @@ func (t *transfer) download(ctx context.Context, replaced []*os.File) error {
 	}
 
 	return t.writePartial(replaced, t.mode(replaced), t.item.Drive.Modified, func(out *sparseWriter) error {
-		if !t.skipContent {
-			return t.fetchRemote(ctx, out, similar)
-		}
-		v := remoteVersion(t.item)
-		t.hash = reconcile.Hash(v.Hash())
-		out.size = v.Size
-		return placeholder.Make(out.file, v)
+		return t.fetchRemote(ctx, out, similar)
 	})
+}
+
+func (t *transfer) fillPlaceholder(out *sparseWriter) error {
+	v := remoteVersion(t.item)
+	t.hash = reconcile.Hash(v.Hash())
+	return placeholder.Make(out.file, v)
+}
+
+// createPartial creates the file that writePartial fills. It has a temporary name, so that an earlier attempt survives
+// a failure. A placeholder's first attempt needs none: the engine installs a file only after its transfer has succeeded.
+func (t *transfer) createPartial() (f *os.File, name string, err error) {
+	name = t.partialName()
+	if t.skipContent {
+		f, err = t.incoming.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if !errors.Is(err, fs.ErrExist) {
+			return f, name, err
+		}
+	}
+	name += ".new"
+	f, err = t.incoming.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	return f, name, err
 }
 
 // writePartial writes the partial file with fill, and makes it durable. It gets the owner and the extended attributes
 // of the file that it is to replace, if there is one.
 func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified int64, fill func(*sparseWriter) error) error {
-	name := t.partialName() + ".new"
-	f, err := t.incoming.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, name, err := t.createPartial()
 	if err != nil {
 		return err
 	}
@@ -274,8 +292,8 @@ func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified 
 		for _, old := range replaced {
 			localfs.CopyMetadata(f, old)
 		}
-		_ = f.Chmod(mode)                   // not all file systems support modes
-		truncateErr := f.Truncate(out.size) // the file may end with a hole
+		_ = f.Chmod(mode) // not all file systems support modes
+		truncateErr := out.finish()
 		timeErr := t.incoming.Chtimes(name, time.Time{}, time.Unix(0, modified))
 		syncErr := t.syncs.Sync(f, out.written)
 		err = cmp.Or(truncateErr, timeErr, syncErr)
@@ -287,6 +305,9 @@ func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified 
 	if firstErr := cmp.Or(err, statErr, closeErr); firstErr != nil {
 		t.keepOrRemovePartial(name, out.size, firstErr)
 		return firstErr
+	}
+	if name == t.partialName() {
+		return nil
 	}
 	return t.incoming.Rename(name, t.partialName())
 }
@@ -322,6 +343,14 @@ type sparseWriter struct {
 	file          *os.File
 	size, flushed int64
 	written       int64 // without holes
+}
+
+// finish sets the size of a file that may end with a hole.
+func (w *sparseWriter) finish() error {
+	if w.written == w.size {
+		return nil
+	}
+	return w.file.Truncate(w.size)
 }
 
 // allZeros reports whether the first byte of p is zero, and each other byte equals its predecessor.

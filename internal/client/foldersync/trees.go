@@ -49,6 +49,19 @@ func (t *trees) closeAfterFsync(dir *localfs.Dir) {
 	}
 }
 
+// dirtyDir returns a folder that is open until its fsync, if it is still at its path, and otherwise nil. The caller must
+// not close it, or use it after a call of save or closeAfterFsync.
+func (t *trees) dirtyDir(id itemID) *localfs.Dir {
+	dir := t.dirtyDirs[t.Get(id).Disk.Identity]
+	if dir == nil {
+		return nil
+	}
+	if info, err := t.rootDir.Lookup(t.path(local, id)); err != nil || info.Identity != dir.Info.Identity {
+		return nil
+	}
+	return dir
+}
+
 // fsyncDirtyDirs fsyncs and closes the modified directories.
 func (t *trees) fsyncDirtyDirs() {
 	for _, dir := range t.dirtyDirs {
