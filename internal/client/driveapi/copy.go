@@ -33,6 +33,7 @@ type Copier struct {
 	*Client
 	Recursive bool
 	KeepBoth  bool                // uploads never replace existing files
+	CountOnly bool                // Wait returns no entries, so memory does not grow with the number of files
 	Version   uint32              // version to copy from the drive; 0 for the newest
 	Progress  io.Writer           // receives the transferred bytes
 	AddTotal  func(bytes int64)   // optional; adjusts the expected total, possibly downwards
@@ -48,9 +49,10 @@ type Copier struct {
 	retryReported     sync.Once
 	unreachable       atomic.Bool // no response for a minute, so the other files fail fast
 
-	mu      sync.Mutex            // guards results, Progress and the callbacks
-	results []apitypes.DriveEntry // one for each transfer, in start order; a failed one has no ID
-	aborted int                   // transfers that failed because the whole copy did
+	mu              sync.Mutex            // guards the fields below, Progress and the callbacks
+	results         []apitypes.DriveEntry // one for each transfer, in start order; a failed one has no ID
+	started, failed int
+	aborted         int // transfers that failed because the whole copy did
 }
 
 // Wait waits for all transfers, and returns the copied entries and the number of failures.
@@ -59,8 +61,11 @@ func (c *Copier) Wait() (copied []apitypes.DriveEntry, failed int) {
 	copied = slices.DeleteFunc(append([]apitypes.DriveEntry{}, c.results...), func(e apitypes.DriveEntry) bool {
 		return e.ID == ""
 	})
-	return copied, len(c.results) - len(copied)
+	return copied, c.failed
 }
+
+// Started returns the number of transfers so far, including failed ones.
+func (c *Copier) Started() int { return c.started }
 
 // start waits for a free slot, and runs copy in a new goroutine.
 func (c *Copier) start(name string, copy func() (apitypes.DriveEntry, error)) {
@@ -82,8 +87,11 @@ func (c *Copier) startFile(name string, size int64, copy func() (apitypes.DriveE
 	slots <- struct{}{}
 
 	c.mu.Lock()
-	i := len(c.results)
-	c.results = append(c.results, apitypes.DriveEntry{})
+	i := c.started
+	c.started++
+	if !c.CountOnly {
+		c.results = append(c.results, apitypes.DriveEntry{})
+	}
 	c.mu.Unlock()
 
 	c.transfers.Go(func() {
@@ -91,18 +99,24 @@ func (c *Copier) startFile(name string, size int64, copy func() (apitypes.DriveE
 		e, err := copy()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		switch {
-		case err == nil:
+		if err != nil {
+			c.reportFailure(name, err)
+		} else if !c.CountOnly {
 			c.results[i] = e
-		case c.unreachable.Load() || errors.Is(err, context.Canceled) || errors.Is(err, ErrLoggedOut):
-			c.aborted++
-			if c.aborted <= Concurrency { // hundreds of small files fail for the same reason
-				c.OnError(name, err)
-			}
-		default:
-			c.OnError(name, err)
 		}
 	})
+}
+
+// reportFailure counts and reports a failed transfer. The caller holds mu.
+func (c *Copier) reportFailure(name string, err error) {
+	c.failed++
+	if c.unreachable.Load() || errors.Is(err, context.Canceled) || errors.Is(err, ErrLoggedOut) {
+		c.aborted++
+		if c.aborted > Concurrency { // hundreds of small files fail for the same reason
+			return
+		}
+	}
+	c.OnError(name, err)
 }
 
 // fail records a failure for one file, without affecting the others.

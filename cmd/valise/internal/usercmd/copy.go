@@ -109,7 +109,7 @@ func runCopy(ctx context.Context, c *call) error {
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("%d of %s could not be copied", failed, output.Plural(failed+len(copied), "file"))
+		return fmt.Errorf("%d of %s could not be copied", failed, output.Plural(copier.Started(), "file"))
 	}
 	return nil
 }
@@ -119,6 +119,7 @@ func (c *call) newCopier(client *driveapi.Client, bar *progress.Progress) *drive
 	return &driveapi.Copier{
 		Client:    client,
 		Recursive: c.opt.recursive,
+		CountOnly: !c.JSON,
 		Version:   uint32(c.opt.version),
 		Progress:  bar,
 		In:        c.Stdin,
