@@ -26,6 +26,7 @@ const batchReaders = 8
 type loadedFile struct {
 	header  apitypes.DownloadHeader
 	content []byte // from bufpool
+	err     error
 }
 
 // batchDownloadCost is the memory that a batch download holds while its client is not reading: the loaded files, the one
@@ -79,12 +80,17 @@ func (h driveHandler) downloadBatch(w http.ResponseWriter, r *http.Request, c se
 
 	w.Header().Set("Content-Type", filebatch.MediaType)
 	out := bufio.NewWriterSize(w, 64<<10)
+	logged := false
 	for i := range req.Files {
 		file, ok := <-loaded[i%batchReaders]
 		if !ok || filebatch.Write(out, file.header, file.content) != nil {
 			panic(http.ErrAbortHandler) // like any other failed download
 		}
 		bufpool.Put(file.content)
+		if file.err != nil && !logged {
+			h.log.InfoContext(ctx, "files of a batch download failed", "first", file.err)
+			logged = true
+		}
 	}
 	if out.Flush() != nil {
 		panic(http.ErrAbortHandler)
@@ -97,10 +103,11 @@ func (h driveHandler) loadFile(ctx context.Context, c session.Caller, want apity
 	want.ID = want.ID[:min(len(want.ID), maxEchoed)]
 	content, cid, err := h.readSmallFile(ctx, c, want)
 	if err != nil {
-		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.newProblem(statusOf(err), err)}}
+		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.newProblem(statusOf(err), err)}, err: err}
 	}
 	sum := sha256.Sum256(content)
-	return loadedFile{apitypes.DownloadHeader{Size: int64(len(content)), ID: want.ID, CID: cid, SHA256: sum[:]}, content}
+	header := apitypes.DownloadHeader{Size: int64(len(content)), ID: want.ID, CID: cid, SHA256: sum[:]}
+	return loadedFile{header: header, content: content}
 }
 
 var errNotSmall = errhint.As(
