@@ -2,6 +2,7 @@ package copies
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/ipfs/go-cid"
 )
@@ -10,6 +11,8 @@ import (
 // durable and acknowledged. The repair worker can record them as present on this node without reading their blocks. The
 // oldest entry is evicted first, and eviction is always safe.
 type ackCache struct {
+	generation atomic.Uint64 // counts the calls of invalidate
+
 	mu    sync.Mutex
 	roots map[cid.Cid]ack
 	order []cid.Cid // ring buffer of the roots in the order in which they were added
@@ -31,6 +34,19 @@ func newAckCache(size int) *ackCache {
 func (a *ackCache) add(root cid.Cid, epoch uint32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.addLocked(root, epoch)
+}
+
+// addIfCurrent is add, unless the disk has lost blocks since the given generation.
+func (a *ackCache) addIfCurrent(root cid.Cid, epoch uint32, generation uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if generation == a.generation.Load() {
+		a.addLocked(root, epoch)
+	}
+}
+
+func (a *ackCache) addLocked(root cid.Cid, epoch uint32) {
 	if before, ok := a.roots[root]; ok {
 		a.roots[root] = ack{epoch: max(before.epoch, epoch)}
 		return
@@ -67,6 +83,7 @@ func (a *ackCache) has(root cid.Cid) bool {
 func (a *ackCache) invalidate() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.generation.Add(1)
 	for root, entry := range a.roots {
 		entry.invalid = true
 		a.roots[root] = entry

@@ -47,6 +47,7 @@ func (c *Copies) storeBatch(ctx context.Context, wanted []WantedRoot, epoch uint
 		return stored, nil
 	}
 
+	generation := c.recentlyStored.generation.Load()
 	f := &batchFetch{c: c, batch: c.cfg.NewBatch(permanentBlocks), added: make(map[cid.Cid][]cid.Cid)}
 	defer f.batch.Abort()
 	complete, err := f.run(ctx, absent)
@@ -54,7 +55,7 @@ func (c *Copies) storeBatch(ctx context.Context, wanted []WantedRoot, epoch uint
 		return stored, fmt.Errorf("store a batch of %d roots: %w", len(absent), err)
 	}
 	for _, root := range complete {
-		c.recentlyStored.add(root, epoch)
+		c.recentlyStored.addIfCurrent(root, epoch, generation)
 		stored[root] = epoch
 	}
 	return stored, nil

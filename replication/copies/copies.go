@@ -223,6 +223,7 @@ type Copies struct {
 	pacer          *repairPacer
 	recentlyStored *ackCache
 	tables         tableCache
+	gates          sync.Map // *repairGate by peer.ID
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc

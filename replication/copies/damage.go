@@ -39,8 +39,16 @@ func (c *Copies) ReportDamage(
 	if c.stores()[replica.Node] != replica.Store { // it would seem to hold nothing, and so to have no damage
 		return 0, ErrUnlistedStore
 	}
-	if replica.Node == c.cfg.Self {
-		c.recentlyStored.invalidate()
+	err = c.gateOf(replica.Node).interrupt(ctx, func() error {
+		if replica.Node == c.cfg.Self {
+			c.recentlyStored.invalidate()
+			return nil
+		}
+		_, err := findIncomplete(ctx, nil) // any check makes the node invalidate its own cache
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("interrupt repairs: %w", err)
 	}
 
 	for from := []byte(records.RootPrefix); from != nil; {

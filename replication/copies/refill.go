@@ -187,6 +187,8 @@ func (r *refill) markComplete(ctx context.Context) error {
 	r.complete = make(map[groupVersion][]int)
 	r.mu.Unlock()
 
+	ctx, release := r.w.c.uninterrupted(ctx)
+	defer release()
 	results := make(chan error)
 	for version, partitions := range complete {
 		go func() { results <- r.w.markHeld(ctx, version.group, version.epoch, partitions) }()

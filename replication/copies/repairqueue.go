@@ -188,7 +188,9 @@ func (q *repairQueue) record(ctx context.Context, tasks []*repairTask, stored ma
 	}
 	w := q.w
 	outdated := make([]bool, len(tasks))
-	err := w.c.db.Update(ctx, func(tx ledgerTx) error {
+	txCtx, release := w.c.uninterrupted(ctx)
+	defer release()
+	err := w.c.db.Update(txCtx, func(tx ledgerTx) error {
 		for i, task := range tasks {
 			err := w.recordRepair(tx, task.root, task.before.wanted, stored[task.root])
 			outdated[i] = errors.Is(err, errNotDue) // nothing was written for this root

@@ -93,7 +93,9 @@ const passInterval = 25 * time.Millisecond
 // run makes a pass when it is woken, when a retry is due, and at least every retryMax, until ctx is done.
 func (w *repairWorker) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		w.pass(ctx)
+		if interrupted := w.c.gateOf(w.replica.Node).run(ctx, w.pass); interrupted {
+			notify(w.wake)
+		}
 		time.Sleep(passInterval)
 		wait := time.NewTimer(w.untilNextRetry())
 		select {
@@ -139,11 +141,13 @@ func (w *repairWorker) pass(ctx context.Context) {
 	if err := refill.run(ctx, anyRedundancy); err != nil && ctx.Err() == nil {
 		w.c.log.DebugContext(ctx, "some incoming partitions could not be filled", "error", err)
 	}
-	w.pruneRetries(begun)
+	if ctx.Err() == nil {
+		w.pruneRetries(begun)
+	}
 }
 
 // pruneRetries drops the entries that were due when the pass began but were not retried. Their roots are no longer
-// listed, for example because the partition has moved. This is harmless even if the pass was interrupted.
+// listed, for example because the partition has moved.
 func (w *repairWorker) pruneRetries(begun time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -328,7 +332,9 @@ func (w *repairWorker) repair(ctx context.Context, root cid.Cid, incomingPartiti
 		return nil
 	}
 
-	err = w.c.db.Update(ctx, func(tx ledgerTx) error {
+	txCtx, release := w.c.uninterrupted(ctx)
+	defer release()
+	err = w.c.db.Update(txCtx, func(tx ledgerTx) error {
 		return w.recordRepair(tx, root, before.wanted, storedEpoch)
 	})
 	if err != nil {
@@ -375,11 +381,12 @@ func (w *repairWorker) ensureDurable(
 	if alreadyStored && !lapsed(storedEpoch, epoch) {
 		return storedEpoch, true, false, nil
 	}
+	generation := w.c.recentlyStored.generation.Load()
 	fetched, err = w.fetch(ctx, root)
 	if err != nil {
 		return 0, alreadyStored, fetched, err
 	}
-	w.c.recentlyStored.add(root, epoch)
+	w.c.recentlyStored.addIfCurrent(root, epoch, generation)
 	w.c.queueAnnounce(root)
 	return epoch, alreadyStored, fetched, nil
 }
