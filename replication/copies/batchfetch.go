@@ -65,7 +65,7 @@ func (c *Copies) storeBatch(ctx context.Context, wanted []WantedRoot, epoch uint
 type batchFetch struct {
 	c       *Copies
 	batch   Batch
-	added   map[cid.Cid][]cid.Cid // the blocks in batch with their links, which are omitted for a large root
+	added   map[cid.Cid][]cid.Cid // the blocks obtained, with their links, which are omitted for a large root
 	large   []cid.Cid             // roots with too many leaves, or with further manifests
 	diskErr error
 }
@@ -175,8 +175,12 @@ func (f *batchFetch) add(ctx context.Context, b blocks.Block) {
 	if err != nil || f.diskErr != nil {
 		return
 	}
-	f.diskErr = f.batch.Add(ctx, b)
-	if len(links) > maxBatchLeaves || slices.ContainsFunc(links, func(id cid.Cid) bool { return !isLeaf(id) }) {
+	// Garbage collection takes an absent manifest below a stored one for damage, so a nested root is not stored early.
+	nested := slices.ContainsFunc(links, func(id cid.Cid) bool { return !isLeaf(id) })
+	if !nested {
+		f.diskErr = f.batch.Add(ctx, b)
+	}
+	if nested || len(links) > maxBatchLeaves {
 		f.large = append(f.large, b.Cid())
 		links = nil
 	}

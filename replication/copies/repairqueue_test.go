@@ -147,6 +147,17 @@ func TestBatchLeavesLargeFilesToIndividualRepair(t *testing.T) {
 	cl.peers[1].requireReplicas(t, files)
 }
 
+func TestBatchDoesNotStoreTheTopOfANestedFile(t *testing.T) {
+	t.Parallel()
+	cl := newCluster(t, replicaCount(2), "a", "b").start()
+	nested := fileOf(newFile(chunkCount(1), 100).blocks[1]) // the holder lacks the leaf
+	cl.seed(testPartition, []testFile{nested}, cl.peers[0])
+	newRepairWorker(cl.peers[1].Copies).pass(t.Context())
+	if cl.peers[1].disk.Has(nested.root) {
+		t.Error("the root was stored without the manifest below it")
+	}
+}
+
 func TestBatchIsFetchedAgainAfterItsEpochLapsed(t *testing.T) {
 	t.Parallel()
 	cl := newCluster(t, replicaCount(2), "a", "b")
