@@ -337,6 +337,7 @@ type timing struct {
 	retryMin  time.Duration // first backoff after a failed repair
 	retryMax  time.Duration // maximum backoff after a failed repair
 	grace     time.Duration // how long a repair is deferred while pushes are in progress
+	replan    time.Duration // interval at which a refill checks for more urgent repairs
 	extras    time.Duration // interval at which extra replicas are reviewed
 }
 
@@ -351,6 +352,7 @@ func (t timing) withDefaults(checkInterval time.Duration) timing {
 	t.retryMin = cmp.Or(t.retryMin, time.Second)
 	t.retryMax = cmp.Or(t.retryMax, checkInterval)
 	t.grace = cmp.Or(t.grace, 5*time.Second)
+	t.replan = cmp.Or(t.replan, 30*time.Second)
 	t.extras = cmp.Or(t.extras, checkInterval)
 	return t
 }

@@ -28,8 +28,6 @@ const (
 	// markInterval is how often completed partitions are recorded. Each change of the table makes concurrent uploads to
 	// that group rerun their transactions.
 	markInterval = 2 * time.Second
-	// replanInterval is how often the remaining partitions are sorted again, since another node may have failed.
-	replanInterval = 30 * time.Second
 	// responsiveWithin is how recently a holder must have responded to count towards the order of repairs.
 	responsiveWithin = 15 * time.Second
 )
@@ -139,13 +137,17 @@ func (r *refill) plan(limit redundancy) (plan []plannedPartition, err error) {
 // fetch passes the partitions through one queue, so that batches stay full however few roots each partition has.
 func (r *refill) fetch(ctx context.Context, plan []plannedPartition, limit redundancy) (err error) {
 	queue := r.w.newQueue(forIncomingPartition)
-	planned := time.Now()
+	interval := r.w.c.cfg.timing.replan
+	replanAt := time.Now().Add(interval)
 	for len(plan) > 0 && err == nil {
 		err = r.enqueue(ctx, queue, plan[0])
 		plan = plan[1:]
-		if err == nil && time.Since(planned) > replanInterval {
+		if err == nil && time.Now().After(replanAt) {
+			// A refill can take days. Meanwhile uploads may miss this node, and other nodes may fail.
+			begun := time.Now()
+			r.w.repairListed(ctx, limit)
 			plan, err = r.plan(limit)
-			planned = time.Now()
+			replanAt = time.Now().Add(max(interval, time.Since(begun))) // the refill keeps half of the time
 		}
 	}
 	return errors.Join(err, queue.wait(ctx))

@@ -196,6 +196,19 @@ func TestLeastReplicatedRootsAreRepairedFirst(t *testing.T) {
 	lagging.requireReplicas(t, slices.Concat(safe, urgent))
 }
 
+func TestLongRefillDoesNotStarveMissingRoots(t *testing.T) {
+	t.Parallel()
+	cl := newCluster(t, replicaCount(2), "a", "b")
+	cl.timing.replan = -1 // always due
+	cl.start()
+	holder, newcomer := cl.peers[0], cl.peers[1]
+	cl.seedIncoming(1, smallFiles(2), newcomer, holder)
+	uploadedMeanwhile := smallFiles(2)
+	cl.seed(2, uploadedMeanwhile, holder)
+	must.OK(t, newRepairWorker(newcomer.Copies).newRefill().run(t.Context(), anyRedundancy))
+	newcomer.requireReplicas(t, uploadedMeanwhile)
+}
+
 // One batch spans many partitions, even during a push. Only the partition with a failed root stays Incoming.
 func TestRefillBatchesAcrossPartitions(t *testing.T) {
 	t.Parallel()

@@ -128,11 +128,9 @@ func (w *repairWorker) untilNextRetry() time.Duration {
 // pass attempts all repairs that are due, the most urgent first.
 func (w *repairWorker) pass(ctx context.Context) {
 	begun := time.Now()
-	if err := w.repairEndangered(ctx); err != nil && ctx.Err() == nil {
-		w.c.log.DebugContext(ctx, "some replicas held by draining or offline nodes could not be fetched", "error", err)
-	}
+	w.repairListed(ctx, lastReplica)
 	refill := w.newRefill()
-	if err := errors.Join(w.repairLastReplicas(ctx), refill.run(ctx, lastReplica)); err != nil && ctx.Err() == nil {
+	if err := refill.run(ctx, lastReplica); err != nil && ctx.Err() == nil {
 		w.c.log.DebugContext(ctx, "some roots with a single replica could not be fetched", "error", err)
 	}
 	if err := w.repairMissing(ctx); err != nil && ctx.Err() == nil {

@@ -11,6 +11,17 @@ import (
 	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
 
+// repairListed fetches the roots in the node's missing list that go before partitions with the given redundancy.
+func (w *repairWorker) repairListed(ctx context.Context, limit redundancy) {
+	err := errors.Join(w.repairEndangered(ctx), w.repairLastReplicas(ctx))
+	if limit > lastReplica {
+		err = errors.Join(err, w.repairMissing(ctx))
+	}
+	if err != nil && ctx.Err() == nil {
+		w.c.log.DebugContext(ctx, "some missing replicas could not be fetched", "error", err)
+	}
+}
+
 // repairLastReplicas fetches the roots in the node's missing list that have only one responsive holder.
 func (w *repairWorker) repairLastReplicas(ctx context.Context) error {
 	queue := w.newQueue(forMissingRoot)
