@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -207,6 +208,32 @@ func TestLongRefillDoesNotStarveMissingRoots(t *testing.T) {
 	cl.seed(2, uploadedMeanwhile, holder)
 	must.OK(t, newRepairWorker(newcomer.Copies).newRefill().run(t.Context(), anyRedundancy))
 	newcomer.requireReplicas(t, uploadedMeanwhile)
+}
+
+func TestUntrackedFailuresShareABackoff(t *testing.T) {
+	t.Parallel()
+	cl := newCluster(t, replicaCount(2), "a", "b")
+	cl.timing.retryMin = time.Hour
+	cl.timing.retryMax = time.Hour
+	cl.start()
+	lagging := cl.peers[1]
+	files := smallFiles(3)
+	cl.seed(testPartition, files, cl.peers[0])
+	w := newRepairWorker(lagging.Copies)
+	for _, f := range smallFiles(maxTrackedFailures) {
+		w.failed[f.root] = &retryState{next: time.Now().Add(time.Hour)}
+	}
+	lagging.disk.set(func(d *memDisk) { d.freeBytes = 0 })
+	w.pass(t.Context())
+
+	lagging.disk.set(func(d *memDisk) { d.freeBytes = -1 })
+	w.pass(t.Context())
+	if lagging.disk.Has(files[0].root) {
+		t.Error("the next pass fetched the files again")
+	}
+	w.untracked.retry.next = time.Now()
+	w.pass(t.Context())
+	lagging.requireReplicas(t, files)
 }
 
 // One batch spans many partitions, even during a push. Only the partition with a failed root stays Incoming.

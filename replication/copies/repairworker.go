@@ -35,7 +35,7 @@ import (
 const (
 	repairPageSize     = 256  // roots read from the ledger at a time
 	repairConcurrency  = 4    // roots fetched at a time outside of batches
-	maxTrackedFailures = 4096 // roots with their own backoff; the others are retried in every pass
+	maxTrackedFailures = 4096 // roots with their own backoff; the others share one
 	repairCommitBlocks = 64   // blocks per commit, so that a repair can resume after a restart
 )
 
@@ -56,6 +56,7 @@ type repairWorker struct {
 	// lostRetry is the backoff shared by all lost roots, those that no node holds, because there may be far more of
 	// them than failed can hold. It is zero if the last pass found none. Guarded by mu.
 	lostRetry retryState
+	untracked untrackedFailures // guarded by mu
 }
 
 // A retryState is the backoff for a root whose repair has failed.
@@ -118,6 +119,9 @@ func (w *repairWorker) untilNextRetry() time.Duration {
 	if !w.lostRetry.next.IsZero() {
 		wait = min(wait, time.Until(w.lostRetry.next))
 	}
+	if next := w.untracked.retry.next; !next.IsZero() {
+		wait = min(wait, time.Until(next))
+	}
 	if len(w.deferredSince) > 0 {
 		wait = min(wait, w.c.cfg.timing.grace/4) // check a few times whether the pushes have ended
 	}
@@ -128,6 +132,7 @@ func (w *repairWorker) untilNextRetry() time.Duration {
 // pass attempts all repairs that are due, the most urgent first.
 func (w *repairWorker) pass(ctx context.Context) {
 	begun := time.Now()
+	defer w.updateUntrackedBackoff(begun)
 	w.repairListed(ctx, lastReplica)
 	refill := w.newRefill()
 	if err := refill.run(ctx, lastReplica); err != nil && ctx.Err() == nil {
@@ -235,7 +240,11 @@ func (w *repairWorker) repairIfDue(ctx context.Context, root cid.Cid, incomingPa
 func (w *repairWorker) isDue(root cid.Cid, incomingPartition bool) bool {
 	w.mu.Lock()
 	_, hasFailed := w.failed[root]
+	backingOff := !hasFailed && time.Now().Before(w.untracked.retry.next)
 	w.mu.Unlock()
+	if backingOff {
+		return w.isLocal() && w.c.recentlyStored.has(root)
+	}
 	if incomingPartition && !hasFailed && !w.inMissingList(root) {
 		return true
 	}
@@ -267,6 +276,7 @@ func (w *repairWorker) noteResult(ctx context.Context, root cid.Cid, err error) 
 		delete(w.failed, root)
 		return nil
 	case retry == nil && len(w.failed) >= maxTrackedFailures:
+		w.untracked.failed = w.untracked.failed || !errors.Is(err, ErrLater)
 		return err
 	case retry == nil:
 		retry = &retryState{}

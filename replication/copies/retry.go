@@ -68,6 +68,25 @@ func (w *repairWorker) repairMissing(ctx context.Context) error {
 	return err
 }
 
+// untrackedFailures is the backoff of all roots that have none of their own, once more than maxTrackedFailures have
+// failed. So many failures have a common cause, such as a full disk or an outage.
+type untrackedFailures struct {
+	retry  retryState
+	failed bool // such a root has failed in the current pass
+}
+
+// updateUntrackedBackoff ends a pass that began at the given time.
+func (w *repairWorker) updateUntrackedBackoff(begun time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.untracked.failed {
+		w.untracked.retry.backOff(w.c.cfg.timing)
+	} else if begun.After(w.untracked.retry.next) {
+		w.untracked.retry = retryState{}
+	}
+	w.untracked.failed = false
+}
+
 // markedLost reports whether the ledger marks root as lost. It is false if the ledger cannot be read.
 func (w *repairWorker) markedLost(root cid.Cid) bool {
 	var marked bool
