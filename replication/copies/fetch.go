@@ -417,6 +417,7 @@ func (c *Copies) fetchOnce(
 	if purpose == peers.ForRepair || purpose == peers.ForBatchRepair {
 		return c.fetchPaced(ctx, id, want, purpose, deliver)
 	}
+	c.pacer.windows.NoteForeground()
 	if err := c.slots.Acquire(ctx, id, purpose); err != nil {
 		return 0, err
 	}

@@ -23,6 +23,9 @@ const FetchProtocol = wire.FetchProtocol
 func (c *Copies) dial(
 	ctx context.Context, id peer.ID, name string, readBufferSize, writeBufferSize int,
 ) (stream *wire.Stream, stop func() bool, err error) {
+	if name == wire.PushProtocol {
+		c.pacer.windows.NoteForeground()
+	}
 	dialCtx, cancel := context.WithTimeout(ctx, c.cfg.timing.dial)
 	defer cancel()
 	raw, err := c.cfg.Lane.Dial(dialCtx, id, name)

@@ -375,6 +375,7 @@ func (c *Copies) receiveBlocks(
 	}()
 
 	for s := range read {
+		c.pacer.windows.NoteForeground()
 		b, err := wire.VerifyPooled(s.id, s.data)
 		if err != nil {
 			return cid.Undef, nil, rejectionf("%v", err)

@@ -13,13 +13,17 @@ const (
 	// RepairStreams is how many repair requests may be open to one peer.
 	RepairStreams = 16
 
-	minWindow     = 256 << 10
-	initialWindow = 2 << 20
-	maxWindow     = 32 << 20
+	minWindow       = 256 << 10
+	minSharedWindow = 128 << 10 // while foreground transfers share the links
+	initialWindow   = 512 << 10
+	maxWindow       = 32 << 20
 	// requestsPerWindow splits the window, so that some requests transfer data while others wait for a round trip.
 	requestsPerWindow = 4
 	// targetDelay is how much later than on an idle link a peer may respond before the window shrinks.
 	targetDelay = 30 * time.Millisecond
+	// sharedDelay is the delay that the window aims at for sharedPeriod after a foreground transfer.
+	sharedDelay  = 5 * time.Millisecond
+	sharedPeriod = 5 * time.Second
 	// idleLatencyAge is how long the lowest latency is remembered, since the route to a peer may change.
 	idleLatencyAge = 10 * time.Minute
 )
@@ -28,8 +32,17 @@ const (
 // responses are delayed, which shows that the link is full and that other traffic is queueing behind the repairs.
 // The zero value is ready for use.
 type Windows struct {
-	mu    sync.Mutex
-	peers map[peer.ID]*window
+	mu           sync.Mutex
+	peers        map[peer.ID]*window
+	foregroundAt time.Time
+}
+
+// NoteForeground records a transfer for an upload or a download. All windows yield to it, since the links to different
+// peers may have a common bottleneck.
+func (ws *Windows) NoteForeground() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.foregroundAt = time.Now()
 }
 
 type window struct {
@@ -49,7 +62,8 @@ type Request struct {
 
 	window    *window
 	blockSize int
-	shrinks   int // window.shrinks when the request was admitted
+	shrinks   int  // window.shrinks when the request was admitted
+	alone     bool // no other request was open then
 	admitted  chan struct{}
 }
 
@@ -90,7 +104,8 @@ func (ws *Windows) Acquire(ctx context.Context, id peer.ID, blocks, blockSize in
 func (ws *Windows) Release(r *Request, latency time.Duration, bytesReceived int) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	r.window.resize(r, latency, bytesReceived)
+	shared := time.Since(ws.foregroundAt) < sharedPeriod
+	r.window.resize(r, latency, bytesReceived, shared)
 	r.window.release(r)
 }
 
@@ -107,7 +122,11 @@ func (ws *Windows) Load(id peer.ID) int {
 // admit starts waiting requests until the window is full. The last one may exceed it.
 func (w *window) admit() {
 	for len(w.waiting) > 0 && w.open < RepairStreams && w.inFlight < w.size {
+		if w.open > 0 && w.idleLatency > 0 && w.idleLatencyExpired() {
+			return // let the queue drain, or its delay would become part of the next idle latency
+		}
 		r := w.waiting[0]
+		r.alone = w.open == 0
 		w.waiting = w.waiting[1:]
 		r.Blocks = max(1, min(r.Blocks, w.size/requestsPerWindow/r.blockSize))
 		r.shrinks = w.shrinks
@@ -123,18 +142,29 @@ func (w *window) release(r *Request) {
 	w.admit()
 }
 
-func (w *window) resize(r *Request, latency time.Duration, bytesReceived int) {
+func (w *window) idleLatencyExpired() bool { return time.Since(w.idleLatencyAt) > idleLatencyAge }
+
+func (w *window) resize(r *Request, latency time.Duration, bytesReceived int, shared bool) {
 	responded := latency > 0
-	if responded && (latency <= w.idleLatency || time.Since(w.idleLatencyAt) > idleLatencyAge) {
+	if responded && (w.idleLatency == 0 || latency <= w.idleLatency || r.alone && w.idleLatencyExpired()) {
 		w.idleLatency = latency
 		w.idleLatencyAt = time.Now()
 	}
+	delay := latency - w.idleLatency
+	floor := minWindow
+	growth := bytesReceived / 2
+	if shared {
+		// Steps in proportion to the distance from the target let jitter cancel out, as in LEDBAT.
+		floor = minSharedWindow
+		offTarget := max(-1, float64(sharedDelay-delay)/float64(sharedDelay))
+		growth = int(offTarget * float64(min(bytesReceived, w.size)) / 8)
+	}
 	switch {
 	case r.shrinks != w.shrinks: // its latency reflects a size that has already been corrected
-	case !responded || latency > w.idleLatency+targetDelay:
-		w.size = max(minWindow, w.size*3/4)
+	case !responded || delay > targetDelay:
+		w.size = max(floor, w.size*3/4)
 		w.shrinks++
 	case w.inFlight >= w.size/2: // a mostly unused window says nothing about the link
-		w.size = min(maxWindow, w.size+bytesReceived/2)
+		w.size = min(maxWindow, max(floor, w.size+growth))
 	}
 }

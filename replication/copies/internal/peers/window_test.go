@@ -10,10 +10,23 @@ import (
 
 // On a simulated link, the window keeps the link busy and its queue short.
 func TestWindowFillsLinkWithoutLongQueue(t *testing.T) {
-	for _, rate := range []int{5 << 20, 100 << 20} {
+	for _, tc := range []struct {
+		rate       int
+		duration   time.Duration
+		foreground bool
+		minUsed    float64
+		maxDelay   time.Duration
+	}{
+		{5 << 20, time.Minute, false, 0.9, 2 * targetDelay},
+		{100 << 20, time.Minute, false, 0.9, 2 * targetDelay},
+		{5 << 20, 6 * idleLatencyAge, false, 0.9, 2 * targetDelay},
+		{5 << 20, time.Minute, true, 0.7, 2 * sharedDelay},
+		{100 << 20, time.Minute, true, 0.7, 2 * sharedDelay},
+	} {
+		rate := tc.rate
 		synctest.Test(t, func(t *testing.T) {
-			const roundTrip, blockSize, seconds = 50 * time.Millisecond, 100 << 10, 60
-			ctx, cancel := context.WithTimeout(t.Context(), seconds*time.Second)
+			const roundTrip, blockSize = 50 * time.Millisecond, 100 << 10
+			ctx, cancel := context.WithTimeout(t.Context(), tc.duration)
 			defer cancel()
 			var windows Windows
 			var mu sync.Mutex
@@ -28,6 +41,9 @@ func TestWindowFillsLinkWithoutLongQueue(t *testing.T) {
 						r, err := windows.Acquire(ctx, "p", 64, blockSize)
 						if err != nil {
 							return
+						}
+						if tc.foreground {
+							windows.NoteForeground()
 						}
 						bytes := r.Blocks * blockSize
 						mu.Lock()
@@ -45,9 +61,9 @@ func TestWindowFillsLinkWithoutLongQueue(t *testing.T) {
 			}
 			wg.Wait()
 
-			used := float64(received) / float64(rate) / seconds
-			if delay := queued / time.Duration(requests); used < 0.9 || delay > 2*targetDelay {
-				t.Errorf("at %d B/s: used %.2f of the link, with an average delay of %v", rate, used, delay)
+			used := float64(received) / float64(rate) / tc.duration.Seconds()
+			if delay := queued / time.Duration(requests); used < tc.minUsed || delay > tc.maxDelay {
+				t.Errorf("%+v: used %.2f of the link, with an average delay of %v", tc, used, delay)
 			}
 			if n := windows.Load("p"); n != 0 {
 				t.Errorf("%d requests remain after cancellation", n)
