@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
@@ -60,34 +62,54 @@ func (u *Upload) choose(ctx context.Context) ([]placement.Assignment, error) {
 }
 
 // pick samples partitions for a replica set that includes this node and no recently failed peer. If no sample includes
-// this node, it scans all partitions, and finally accepts one without this node.
+// this node, it scans all partitions, and finally accepts one without this node. It does the same to avoid nodes that
+// are nearly full.
 func (u *Upload) pick(tx Reader) ([]placement.Assignment, error) {
 	search := partitionSearch{upload: u, readGroup: u.c.tables.groupReader(tx)}
 
 	if u.preferredPartition >= 0 {
-		allUp, err := search.consider(u.preferredPartition, anyPartition)
-		if err != nil || allUp || u.forcePartition {
+		ideal, err := search.consider(u.preferredPartition, anyPartition)
+		if err != nil || ideal || u.forcePartition {
 			return search.best, err
 		}
 		search.best = nil // one of its nodes is down, so look for a better partition
 	}
 
+	search.avoid = u.avoidableNodes()
 	for range partitionSamples {
-		allUp, err := search.consider(rand.IntN(placement.Partitions), localPartitions)
-		if err != nil || allUp {
+		ideal, err := search.consider(rand.IntN(placement.Partitions), localPartitions)
+		if err != nil || ideal {
 			return search.best, err
 		}
 	}
 
 	for _, scope := range []partitionScope{localPartitions, anyPartition} {
 		start := rand.IntN(placement.Partitions)
-		for i := 0; i < placement.Partitions && search.best == nil; i++ {
+		for i := 0; i < placement.Partitions && (search.best == nil || search.fullInBest > 0); i++ {
 			if _, err := search.consider((start+i)%placement.Partitions, scope); err != nil {
 				return nil, err
 			}
 		}
 	}
 	return search.best, nil
+}
+
+// avoidableNodes returns the nearly full nodes, unless every node stores every file.
+func (u *Upload) avoidableNodes() (nearlyFull []peer.ID) {
+	eligible := 0
+	for _, n := range u.nodes {
+		if !canHold(n) {
+			continue
+		}
+		eligible++
+		if n.NearlyFull {
+			nearlyFull = append(nearlyFull, n.ID)
+		}
+	}
+	if eligible <= u.c.cfg.policy().Wanted || eligible == len(nearlyFull) {
+		return nil
+	}
+	return nearlyFull
 }
 
 // A partitionScope limits the partitions that a search accepts.
@@ -98,18 +120,20 @@ const (
 	anyPartition
 )
 
-// A partitionSearch looks for the replica set with the fewest recently failed peers.
+// A partitionSearch looks for the replica set with the fewest failed peers, and then the fewest nearly full nodes.
 type partitionSearch struct {
 	upload    *Upload
 	readGroup func(int) (*records.Group, error) // reads one group of rows of the placement table
+	avoid     []peer.ID                         // nearly full nodes
 
 	best       []placement.Assignment // the best replica set so far; nil if there is none
 	downInBest int                    // number of failed peers in best
+	fullInBest int                    // number of nearly full nodes in best
 }
 
-// consider assigns the partition to the upload if it is in scope and has the fewest failed peers so far. It reports
-// whether the partition is in scope and has no failed peer at all.
-func (s *partitionSearch) consider(partition int, scope partitionScope) (allUp bool, err error) {
+// consider assigns the partition to the upload if it is in scope and is the best so far. It reports
+// whether the partition is in scope and has no failed or nearly full node at all.
+func (s *partitionSearch) consider(partition int, scope partitionScope) (ideal bool, err error) {
 	u := s.upload
 	group, err := s.readGroup(partition / placement.RowsPerKey)
 	if err != nil || group == nil {
@@ -125,18 +149,22 @@ func (s *partitionSearch) consider(partition int, scope partitionScope) (allUp b
 		return false, nil
 	}
 
-	down := 0
+	down, full := 0, 0
 	for _, assignment := range replicaSet {
 		if assignment.Node != u.c.cfg.Self && u.c.ranks.Down(assignment.Node) {
 			down++
 		}
+		if assignment.Wanted() && slices.Contains(s.avoid, assignment.Node) {
+			full++
+		}
 	}
-	if s.best == nil || down < s.downInBest {
+	if s.best == nil || down < s.downInBest || down == s.downInBest && full < s.fullInBest {
 		s.best, s.downInBest = replicaSet, down
+		s.fullInBest = full
 		u.partition = uint16(partition)
 		u.inReplicaSet = local
 	}
-	return down == 0, nil
+	return down == 0 && full == 0, nil
 }
 
 // canMeetQuorum reports whether a replica set has enough nodes and sites for the write quorum. Removed nodes that are

@@ -37,3 +37,19 @@ func TestPickReadsEachTableGroupOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestUploadsAvoidANearlyFullNodeIfTheyCan(t *testing.T) {
+	t.Parallel()
+	for _, sites := range [][]string{{"a", "b", "c"}, {"a", "b"}} {
+		cl := newCluster(t, replicaCount(2), sites...).start()
+		cl.nodes[0].NearlyFull = true
+		needed := len(sites) == 2
+		for i := range 12 {
+			f := newFile(chunkCount(1), 100)
+			cl.peers[i%len(sites)].store(t, f)
+			if stored := cl.peers[0].disk.hasAllBlocks(f); stored != needed {
+				t.Fatalf("%d nodes: stored on the nearly full one: %t", len(sites), stored)
+			}
+		}
+	}
+}

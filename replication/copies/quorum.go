@@ -167,6 +167,9 @@ func (u *Upload) substitutes(p *push) []placement.Node {
 		return nil
 	}
 
+	if slices.ContainsFunc(candidates, func(n placement.Node) bool { return !n.NearlyFull }) {
+		candidates = slices.DeleteFunc(candidates, func(n placement.Node) bool { return n.NearlyFull })
+	}
 	candidates = candidates[:min(len(candidates), maxSubstitutes)]
 	for _, node := range candidates {
 		u.tried[node.ID] = true

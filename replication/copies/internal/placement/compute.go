@@ -26,9 +26,11 @@
 //   - fill completes short rows with the members that have the largest deficit.
 //   - spread replaces one member in each row that breaks the site rule.
 //   - reclaim gives rows back to members that have returned and still have the data.
+//   - divert takes the rows that a nearly full member has yet to fetch, and gives them to others.
 //   - balance moves assignments until every member is within one step of its target. If the site rule forbids a direct
 //     move, it uses the shortest chain of moves through other members. Such a chain exists whenever the targets are
 //     feasible (formally, because the valid rows are the bases of a laminar matroid).
+//   - refine approaches the unrounded weights, if they are real capacities.
 //   - table compares the result with the previous table to set each assignment's state.
 //
 // For example, four equal nodes at one site with three replicas each have a target of 4096*3/4 = 3072 rows, and a step
@@ -64,7 +66,9 @@ func Compute(old Table, nodes []Node, wanted int) Table {
 	p.fill()
 	p.spread()
 	p.reclaim(&old)
+	p.divert(&old)
 	p.balance()
+	p.refine(&old)
 	return p.table(&old)
 }
 
@@ -82,6 +86,10 @@ type member struct {
 	units  float64 // weight in quarters of the largest, 1 to 4
 	target float64 // rows it should be in
 	load   int     // rows it is in
+
+	exactUnits float64 // units before rounding
+	precise    bool    // see Node
+	nearlyFull bool
 }
 
 // surplus returns how many rows the member has above its target. It is negative for a deficit.
@@ -173,9 +181,12 @@ func eligible(old *Table, nodes []Node) []member {
 		// A node without a weight counts as being as large as the largest.
 		units := maxUnits
 		if n.Weight > 0 {
-			units = math.Ceil(maxUnits * float64(n.Weight) / float64(largest))
+			units = maxUnits * float64(n.Weight) / float64(largest)
 		}
-		members = append(members, member{id: n.ID, store: n.Store, units: units})
+		members = append(members, member{
+			id: n.ID, store: n.Store, units: math.Ceil(units),
+			exactUnits: units, precise: n.Precise, nearlyFull: n.NearlyFull,
+		})
 	}
 
 	slices.SortFunc(members, func(a, b member) int { return cmp.Compare(a.id, b.id) })
@@ -227,8 +238,9 @@ func (p *plan) mustSpread(rowSize int) bool {
 }
 
 // swappable reports whether the member "to" can replace "from" in row without a duplicate or a breach of the site rule.
+// A nearly full member replaces none.
 func (p *plan) swappable(row []int, from, to int) bool {
-	if slices.Contains(row, to) {
+	if p.members[to].nearlyFull || slices.Contains(row, to) {
 		return false
 	}
 	breaksSiteRule := p.mustSpread(len(row)) && p.atOneSite(row, from, to)

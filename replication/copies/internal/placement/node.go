@@ -14,4 +14,8 @@ type Node struct {
 	Away bool
 	// Ward marks a blocks-only node. It has no ledger, so the leader manages its replicas.
 	Ward bool
+	// Precise means that Weight is a real capacity. If any node has one, shares follow the weights closely.
+	Precise bool
+	// NearlyFull means that the node keeps its replicas, but gets new ones only if no other node can take them.
+	NearlyFull bool
 }
