@@ -23,6 +23,7 @@ import (
 // whose role allows the same operations.
 type admin struct {
 	api.ClusterAdmin
+	api.CapacityAdmin
 	operator.Operator
 	maintenance *maintenance
 	servers     *servers
@@ -70,7 +71,7 @@ var _ interface {
 
 // admin returns the admin API for the operator. It points each embedded admin type at the component that it manages.
 func (n *Node) admin() admin {
-	a := admin{ClusterAdmin: n.cluster, maintenance: &n.maintenance, servers: &n.servers}
+	a := admin{ClusterAdmin: n.cluster, CapacityAdmin: n.cluster, maintenance: &n.maintenance, servers: &n.servers}
 	a.mailboxAdmin.Service = n.mailboxes
 	a.linksAdmin.Core = n.links
 	a.outboxAdmin.Service = n.outbox

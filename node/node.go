@@ -161,6 +161,7 @@ func (n *Node) wireStorage(c Config) {
 			ShortIntervals:   c.Seams.Fast, // a test hook that shortens timers
 			StoreID:          func() [16]byte { return n.blobs.Store.ID() },
 			FreeSpace:        c.freeSpace,
+			MeasureDisk:      n.measureDisk,
 			LowOnSpace:       func() bool { return n.status.DiskFull() },
 			AssessingDamage:  func() bool { return n.blobs.Assessing() },
 		},
@@ -192,6 +193,15 @@ func (n *Node) wireStorage(c Config) {
 		FinishAccounts: func(ctx context.Context) error { return n.accounts.FinishDeletions(ctx) },
 	}
 	n.auditLog.Blobs = n.blobs
+}
+
+func (n *Node) measureDisk() (cluster.DiskUsage, error) {
+	free, err := n.cluster.FreeSpace()
+	if err != nil {
+		return cluster.DiskUsage{}, err
+	}
+	used, err := n.blobs.Store.KeptBytes()
+	return cluster.DiskUsage{Used: used, Available: max(0, free-n.status.Config.Reserve)}, err
 }
 
 // wireUserServices creates the components for users' mail, links, drives and accounts.

@@ -59,15 +59,16 @@ func TestStatusWarnsOfStaleVoter(t *testing.T) {
 func TestNodeIsNotReadyWithoutFreeSpace(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t)
-	free := int64(1 << 40)
-	c.Seams.Free = func() (int64, error) { return free, nil }
+	var free atomic.Int64
+	free.Store(1 << 40)
+	c.Seams.Free = func() (int64, error) { return free.Load(), nil }
 	c.Store.Reserve = 1 << 30
 	n := initAndStart(t, c)
 	if s := n.status.Readiness(); s != "" {
 		t.Errorf("with free space: %s", s)
 	}
 
-	free = 1 << 20
+	free.Store(1 << 20)
 	if s := n.status.Readiness(); !strings.Contains(s, "free space") {
 		t.Errorf("without free space: %q", s)
 	}

@@ -47,7 +47,7 @@ var groups = []cli.Group{
 		Name: "cluster", Title: "Manage nodes and replication", Operator: true,
 		Commands: []string{
 			"cluster invite", "cluster revoke-ticket", "join", "cluster replication",
-			"node drain", "node undrain", "node witness", "node move", "node leave",
+			"node capacity", "node drain", "node undrain", "node witness", "node move", "node leave",
 			"cluster remove", "cluster recover", "cluster rolled-back", "keys rotate",
 		},
 	},

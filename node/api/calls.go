@@ -55,6 +55,7 @@ var (
 	callRemoveMailbox  = newCall("/v1/mailboxes/remove", noResponse(Admin.RemoveMailbox))
 	callRotatePassword = newCall("/v1/mailboxes/rotate", Admin.RotatePassword)
 	callTestMailbox    = newCall("/v1/mailboxes/test", Admin.TestMailbox)
+	callSetCapacity    = newCall("/v1/members/capacity", noResponse(CapacityAdmin.SetCapacity))
 	callDrain          = newCall("/v1/members/drain", Admin.Drain)
 	callMove           = newCall("/v1/members/move", Admin.Move)
 	callRemove         = newCall("/v1/members/remove", Admin.Remove)

@@ -331,6 +331,8 @@ type MemberStatus struct {
 	// LedgerAge is the age of the node's copy of the ledger in seconds, or -1 if the leader has not confirmed the copy
 	// since the node started. It is absent if unknown.
 	LedgerAge *float64 `json:"ledger_age_seconds,omitempty"`
+
+	Space NodeSpace `json:"space,omitzero"`
 }
 
 // ReplicationStatus summarises the cluster's replicas. Wanted, Ack and Patience are as in ReplicationPolicy.

@@ -154,6 +154,7 @@ func (c *Cluster) ProbeMembers(ctx context.Context) []time.Duration {
 			}
 
 			c.Contacts.recordResponse(m.ID, result.report)
+			c.Members.setDiskUsage(m.ID, result.report.diskUsage())
 			c.Skew.record(m.ID, result.skew)
 			c.recordOwnDuplicate(ctx, m.ID, result.duplicate)
 			mu.Lock()
@@ -279,7 +280,7 @@ func (c *Cluster) ServeAlive(s network.Stream) {
 	response = append(response, duplicate[:min(len(duplicate), maxAddrText)]...)
 	reportFlag, _ := io.ReadAll(io.LimitReader(s, 1))
 	if len(reportFlag) > 0 {
-		if report := c.encodeOwnReport(); report != nil {
+		if report := c.encodeOwnReport(reportFlag[0]); report != nil {
 			response = append(response, reportSeparator)
 			response = append(response, report...)
 		}
@@ -319,7 +320,8 @@ func (c *Cluster) LedgerAge(id peer.ID, ownAge float64) *float64 {
 		return &ownAge
 	}
 	report, ok := c.Contacts.ReportOf(id)
-	if !ok || !c.Reaches(id) {
+	member, _ := c.Members.Find(id)
+	if !ok || !member.HasLedger() || !c.Reaches(id) {
 		return nil
 	}
 

@@ -65,6 +65,8 @@ type Self struct {
 	StoreID    func() [16]byte
 	LowOnSpace func() bool           // the disk is too full for new replicas
 	FreeSpace  func() (int64, error) // free disk space in bytes
+	// MeasureDisk lists all pack files, so it may be slow.
+	MeasureDisk func() (DiskUsage, error)
 	// AssessingDamage reports whether the store has lost pack files and the ledger does not yet record which replicas
 	// that affects.
 	AssessingDamage func() bool

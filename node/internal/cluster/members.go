@@ -41,8 +41,9 @@ type MemberList struct {
 	mu           sync.RWMutex // guards the fields below
 	members      []Member
 	policy       PolicyRecord
-	labels       map[string]string // display names by peer ID string
-	nameReplacer *strings.Replacer // replaces peer IDs with labels
+	labels       map[string]string     // display names by peer ID string
+	nameReplacer *strings.Replacer     // replaces peer IDs with labels
+	disks        map[peer.ID]diskState // from probes, not from the ledger
 }
 
 // Set replaces the cached members, former members and replication policy.
@@ -54,6 +55,7 @@ func (l *MemberList) Set(members, former []Member, policy PolicyRecord) {
 	l.policy = policy
 	l.labels = names
 	l.nameReplacer = newNameReplacer(names)
+	l.assessDisksLocked()
 }
 
 // All returns the members, ordered by peer ID. The caller must not modify the slice.
@@ -103,6 +105,9 @@ func (l *MemberList) Holders() []copies.Node {
 			Store:  [storeIDSize]byte(m.Store),
 			Weight: m.EffectiveWeight(),
 			Ward:   !m.HasLedger(), // a blocks-only node
+
+			Precise:    m.Weight > 0,
+			NearlyFull: l.SpaceOf(m).NearlyFull,
 		})
 	}
 	return out
@@ -116,6 +121,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 
 	c.Net.Bulk().Handle(AliveProtocol, dht.Member|dht.BlocksOnly, c.ServeAlive)
 	c.Lifecycle.Start("reach out", c.dialUntilLeaderKnown)
+	c.Lifecycle.Start("disk usage", c.WatchDiskUsage)
 	c.Lifecycle.Start("alive", c.probeLoop)
 
 	if !c.HasSynced() {

@@ -65,7 +65,7 @@ type MemberRecord struct {
 	Ledger  [][]byte  `cbor:"5,keyasint"`           // multiaddrs of the Raft network
 	SealKey []byte    `cbor:"6,keyasint"`           // HPKE public key, X25519
 	Store   []byte    `cbor:"7,keyasint,omitempty"` // random ID of its block store; empty until its first start
-	Weight  int64     `cbor:"8,keyasint,omitempty"` // capacity in bytes; 0 means the same as the others
+	Weight  int64     `cbor:"8,keyasint,omitempty"` // capacity in bytes; 0 means the same as the largest
 	Joined  time.Time `cbor:"9,keyasint"`
 	Files   string    `cbor:"10,keyasint,omitempty"` // address of its files server, for status
 	Program string    `cbor:"11,keyasint,omitempty"` // software version, for rolling upgrades

@@ -10,7 +10,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// A Report is the status that a full node includes in its response to a liveness probe. The ledger is the metadata
+// A Report is the status that a node includes in its response to a liveness probe. The ledger is the metadata
 // database that Raft replicates.
 type Report struct {
 	// Milliseconds since a majority confirmed its ledger; -1 if not since it started.
@@ -23,6 +23,8 @@ type Report struct {
 
 	Assessing bool `cbor:"7,keyasint,omitempty"` // it has lost data and does not yet know which replicas
 	Level     int  `cbor:"9,keyasint,omitempty"` // see currentLevel; 0 from older releases
+
+	Disk *DiskUsage `cbor:"10,keyasint,omitempty"` // nil from older releases
 }
 
 // currentLevel is the version of the access rules that this release enforces. Unlike a ledger format version, it does
@@ -52,19 +54,41 @@ func (c *Contacts) isOlder(id peer.ID) bool {
 }
 
 const (
-	wantReport = 1       // sent after the RunID; older releases ignore it and send no report
+	// wantReport is sent after the RunID. Older releases send nothing, or 1 to request a report from full nodes only.
+	wantReport = 2
 	maxReport  = 1 << 16 // bytes; enough for about 1,600 unreachable members
 )
 
-// encodeOwnReport returns this node's encoded Report, or nil on a blocks-only node.
-func (c *Cluster) encodeOwnReport() []byte {
-	if c.Ledger == nil {
+// encodeOwnReport returns this node's encoded Report, or nil if the request does not cover this kind of node.
+func (c *Cluster) encodeOwnReport(request byte) []byte {
+	if c.Ledger == nil && request < wantReport {
 		return nil
 	}
 	r := Report{LedgerAgeMillis: -1, DiskFull: c.LowOnSpace(), UptimeMillis: time.Since(c.Started).Milliseconds()}
 	r.Level = currentLevel
-	r.Assessing = c.isAssessing(c.Identity.ID)
 	r.FreeBytes, _ = c.FreeSpace() // 0 means unknown
+	if disk, known := c.Members.diskOf(c.Identity.ID); known {
+		r.Disk = &disk.DiskUsage
+	}
+	if c.Ledger != nil {
+		c.addFullNodeStatus(&r)
+	}
+	data, err := replication.Marshal(r)
+	if err != nil || len(data) > maxReport {
+		return nil
+	}
+	return data
+}
+
+func (r *Report) diskUsage() *DiskUsage {
+	if r == nil {
+		return nil
+	}
+	return r.Disk
+}
+
+func (c *Cluster) addFullNodeStatus(r *Report) {
+	r.Assessing = c.isAssessing(c.Identity.ID)
 	s := c.Ledger.Status()
 	r.SyncMicros = s.SyncTime.Microseconds()
 	if s.Confirmed {
@@ -76,11 +100,6 @@ func (c *Cluster) encodeOwnReport() []byte {
 			r.Unreachable = append(r.Unreachable, []byte(m.ID))
 		}
 	}
-	data, err := replication.Marshal(r)
-	if err != nil || len(data) > maxReport {
-		return nil
-	}
-	return data
 }
 
 // isAssessing reports whether a member may lack replicas that the ledger still credits it with.

@@ -18,6 +18,7 @@ func Commands() []cli.Command {
 		rolledBackCommand,
 		drainCommand,
 		undrainCommand,
+		capacityCommand,
 		witnessCommand,
 		leaveCommand,
 		moveCommand,

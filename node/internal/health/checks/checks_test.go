@@ -48,6 +48,15 @@ func healthyState() State {
 	return s
 }
 
+// withDisks gives the two nodes disks of 100 and 400 bytes, with the given capacities.
+func withDisks(replicas int, small, large int64) func(*State) {
+	return func(s *State) {
+		s.Copies.Wanted = replicas
+		s.Members[0].Space = apitypes.NodeSpace{Capacity: small, Suggested: 100}
+		s.Members[1].Space = apitypes.NodeSpace{Capacity: large, Suggested: 400}
+	}
+}
+
 // Each case breaks one thing in a healthy state. want is the finding's level, check name and subject.
 func TestState(t *testing.T) {
 	t.Parallel()
@@ -67,6 +76,12 @@ func TestState(t *testing.T) {
 		{"warning node paris", func(s *State) { s.Members[1].Connected = false }},
 		{"warning node paris", func(s *State) { s.UnreachableFrom = map[string]bool{"p": true} }},
 		{"warning disk paris", func(s *State) { s.Members[1].Full = true }},
+		{"warning capacity", func(s *State) { s.Members[1].Space.NearlyFull = true }},
+		{"warning capacity", func(s *State) { s.Members[1].Space.Capacity = 100 }},
+		{"warning capacity", withDisks(1, 0, 0)},
+		{"warning capacity", withDisks(1, 400, 400)},
+		{"", withDisks(1, 100, 400)},
+		{"", withDisks(2, 0, 0)},
 		{"warning voters", func(s *State) { s.Ledger.Voters = 2 }},
 		{"warning copies", func(s *State) { s.Copies.Missing = 1 }},
 		// The certificate's wildcard does not cover the bare domain, and it expires in an hour.

@@ -75,6 +75,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	}
 	findings = append(findings, s.lostData(), s.sharedFolders())
 	findings = append(findings, s.disks()...)
+	findings = append(findings, s.capacity())
 	findings = append(findings, s.Mixed.findings()...)
 	findings = append(findings, s.partners()...)
 

@@ -177,6 +177,7 @@ func (r *Reporter) memberStatus(m cluster.Member, leader peer.ID, ownLedgerAge f
 		Witness:   m.Witness,
 		Leaving:   m.Removal != nil,
 		KeySealed: m.Sealed,
+		Space:     r.Cluster.Members.SpaceOf(m),
 	}
 	if !m.HasLedger() {
 		member.Role = dht.Class(m.Class).String()
@@ -473,6 +474,8 @@ func warnMembers(s apitypes.Status, warn warnFunc) {
 		if m.Full {
 			warn(`%s has no free space for replicas: free up space there, `+
 				`or move them to other nodes ("valise node drain %s")`, name, name)
+		} else if s.IsNearlyFull(m) {
+			warn(`%s is nearly full, so new replicas go to other nodes where possible: see "valise node capacity"`, name)
 		}
 		switch {
 		case m.Leaving:

@@ -65,6 +65,7 @@ func TestRollingUpgrade(t *testing.T) {
 			if strings.Count(fmt.Sprint(scimErr, policyErr), "until all nodes have been upgraded") != 2 {
 				t.Errorf("SCIM and the login policy with an old node: got %v and %v", scimErr, policyErr)
 			}
+			setUnequalCapacities(t, ctx, upgraded, cluster.Host(2).Name)
 		}
 		sendThroughAll(t, cluster.Host(i).Name+" upgraded")
 	}
@@ -101,5 +102,27 @@ func TestRollingUpgrade(t *testing.T) {
 	cluster.StartNode(t, 2)
 	cluster.WaitReady(t, ctx)
 	sendThroughAll(t, "after")
+	cluster.WaitStatus(t, ctx, 2, "to have kept its capacity", func(s api.Status) bool {
+		for _, m := range s.Members {
+			if m.Self {
+				return m.Space.Capacity == 1<<38
+			}
+		}
+		return false
+	})
 	cluster.Finish(t, ctx)
+}
+
+// setUnequalCapacities gives a node of the old release a quarter of the others' capacity.
+func setUnequalCapacities(t *testing.T, ctx context.Context, admin api.CapacityAdmin, oldNode string) {
+	t.Helper()
+	err := admin.SetCapacity(ctx, api.CapacityRequest{Node: oldNode, Auto: true})
+	if !strings.Contains(fmt.Sprint(err), "earlier release") {
+		t.Errorf("a suggested capacity for an old node: got %v", err)
+	}
+	for _, r := range []api.CapacityRequest{{All: true, Bytes: 1 << 40}, {Node: oldNode, Bytes: 1 << 38}} {
+		if err := admin.SetCapacity(ctx, r); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// A node is nearly full once less than nearlyFullPercent of its space is left, and until recoveredPercent is left.
+const (
+	nearlyFullPercent = 5
+	recoveredPercent  = 10
+)
+
+// DiskUsage is a node's space for replicas, in bytes.
+type DiskUsage struct {
+	Used      int64 `cbor:"1,keyasint"` // pack files of replicas
+	Available int64 `cbor:"2,keyasint"` // free space above the reserve
+}
+
+// A diskState is the last known usage of a member's disk.
+type diskState struct {
+	DiskUsage
+	nearlyFull bool
+}
+
+// assess updates nearlyFull. capacity is the one that the operator has set, or 0.
+func (d *diskState) assess(capacity int64) {
+	space := d.Used + d.Available
+	if capacity > 0 {
+		space = min(space, capacity)
+	}
+	percent := int64(nearlyFullPercent)
+	if d.nearlyFull {
+		percent = recoveredPercent
+	}
+	d.nearlyFull = space-d.Used <= space/100*percent
+}
+
+// setDiskUsage records the usage that a member has reported. nil means that it reported none.
+func (l *MemberList) setDiskUsage(id peer.ID, usage *DiskUsage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if usage == nil {
+		delete(l.disks, id)
+		return
+	}
+	if l.disks == nil {
+		l.disks = make(map[peer.ID]diskState)
+	}
+	l.disks[id] = diskState{*usage, l.disks[id].nearlyFull}
+	l.assessDisksLocked()
+}
+
+func (l *MemberList) assessDisksLocked() {
+	for _, m := range l.members {
+		if disk, ok := l.disks[m.ID]; ok {
+			disk.assess(m.Weight)
+			l.disks[m.ID] = disk
+		}
+	}
+}
+
+func (l *MemberList) diskOf(id peer.ID) (disk diskState, known bool) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	disk, known = l.disks[id]
+	return disk, known
+}
+
+// SpaceOf returns a member's capacity and the usage that it last reported.
+func (l *MemberList) SpaceOf(m Member) apitypes.NodeSpace {
+	disk, _ := l.diskOf(m.ID)
+	return apitypes.NodeSpace{
+		Capacity:   m.Weight,
+		Used:       disk.Used,
+		Suggested:  (disk.Used + disk.Available) / minCapacity * minCapacity,
+		NearlyFull: disk.nearlyFull && m.EffectiveWeight() != NoShare,
+	}
+}
+
+// WatchDiskUsage measures this node's disk for its Report until ctx is done. It is separate from the probes, so that a
+// slow disk does not delay them.
+func (c *Cluster) WatchDiskUsage(ctx context.Context) error {
+	interval := 10 * time.Second
+	if c.ShortIntervals {
+		interval = time.Second
+	}
+	for {
+		begun := time.Now()
+		if usage, err := c.MeasureDisk(); err == nil {
+			c.Members.setDiskUsage(c.Identity.ID, &usage)
+		} else if ctx.Err() == nil {
+			c.Log.DebugContext(ctx, "cannot measure the disk usage", "err", err)
+		}
+		// A large store has many pack files. Spend about 1% of the time on listing them.
+		pause := min(max(interval, 100*time.Since(begun)), 10*interval)
+		if !lifecycle.Sleep(ctx, pause) {
+			return nil
+		}
+	}
+}
