@@ -60,6 +60,14 @@ func TestUploadSendsOnlyMissingChunks(t *testing.T) {
 		}
 	}
 
+	// A comparison that fails once is repeated.
+	failing := *ann
+	failing.HTTP = &http.Client{Transport: &failFirstPost{RoundTripper: ann.HTTP.Transport}}
+	var counter faultTransport
+	if err := counter.copy(ctx, &failing, localFile(t, content), "again.bin"); err != nil || counter.transferred.Load() > 20_000 {
+		t.Errorf("after a failed comparison: transferred %d bytes: %v", counter.transferred.Load(), err)
+	}
+
 	// A delta upload may copy bytes only from a file that the client can read.
 	statusByClient := map[*driveapi.Client]int{
 		bob:                                      404,
@@ -84,6 +92,18 @@ func TestUploadSendsOnlyMissingChunks(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+type failFirstPost struct {
+	http.RoundTripper
+	failed atomic.Bool
+}
+
+func (f *failFirstPost) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodPost && !f.failed.Swap(true) {
+		return nil, io.ErrUnexpectedEOF
+	}
+	return f.RoundTripper.RoundTrip(r)
 }
 
 // Uploads and downloads resume after the client was stopped and after repeated connection failures.

@@ -74,9 +74,10 @@ type plan struct {
 	// nil, the whole file is uploaded.
 	parts []delta.Part
 
-	identical bool // the file is identical to the target's newest version
-	compared  bool // the plan is the result of a successful compare
-	sent      bool // a request has already used the plan
+	identical   bool // the file is identical to the target's newest version
+	compared    bool // the plan is the result of a successful compare
+	interrupted bool // compare failed for a temporary reason
+	sent        bool // a request has already used the plan
 }
 
 // compare asks the server which chunks it already has. On any error it plans a full upload, which will report the
@@ -86,8 +87,8 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 	entryID := cmp.Or(t.existing.ID, t.folder, apitypes.DriveTop)
 	request := Request{Method: http.MethodGet, Path: drivePath(entryID) + "/chunks"}
 	var serverKeys apitypes.ChunkKeys
-	if c.Call(ctx, request, nil, &serverKeys) != nil {
-		return plan{file: f}
+	if err := c.Call(ctx, request, nil, &serverKeys); err != nil {
+		return plan{file: f, interrupted: !isPermanent(err)}
 	}
 
 	var chunks []chunking.Chunk
@@ -104,7 +105,10 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 	request.Method = http.MethodPost
 	for batch := range slices.Chunk(names, apitypes.MaxChunkNames) {
 		var resp apitypes.KnownChunks
-		if c.Call(ctx, request, apitypes.ChunkNames{Names: batch}, &resp) != nil || f.changed() {
+		if err := c.Call(ctx, request, apitypes.ChunkNames{Names: batch}, &resp); err != nil {
+			return plan{file: f, interrupted: !isPermanent(err)}
+		}
+		if f.changed() {
 			return plan{file: f}
 		}
 		known = append(known, resp.Chunks...)
@@ -156,6 +160,9 @@ func (p *plan) appendPart(part delta.Part) {
 // prepare is called before each request that sends the plan. Before a retry it compares again: parts refer to
 // versions by number, and if the node was rolled back in the meantime, those numbers may belong to other content.
 func (p *plan) prepare(ctx context.Context, c *Client, t target) error {
+	if p.interrupted { // a brief outage should not cause a full upload
+		*p = c.compare(ctx, p.file, t)
+	}
 	if p.sent && p.compared && p.parts != nil {
 		current := c.compare(ctx, p.file, t)
 		if p.file.changed() {
