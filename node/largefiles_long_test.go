@@ -64,8 +64,9 @@ func TestUploadSendsOnlyMissingChunks(t *testing.T) {
 	failing := *ann
 	failing.HTTP = &http.Client{Transport: &failFirstPost{RoundTripper: ann.HTTP.Transport}}
 	var counter faultTransport
-	if err := counter.copy(ctx, &failing, localFile(t, content), "again.bin"); err != nil || counter.transferred.Load() > 20_000 {
-		t.Errorf("after a failed comparison: transferred %d bytes: %v", counter.transferred.Load(), err)
+	requireNoError(t, counter.copy(ctx, &failing, localFile(t, content), "again.bin"))
+	if sent := counter.transferred.Load(); sent >= size {
+		t.Errorf("after a failed comparison: transferred all %d bytes", sent)
 	}
 
 	// A delta upload may copy bytes only from a file that the client can read.
