@@ -10,8 +10,6 @@ import (
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
-
-	"github.com/valise-mail/valise/internal/format/chunking"
 )
 
 // A Source yields blocks.
@@ -163,7 +161,7 @@ func (f *File) restOfChunk() ([]byte, error) {
 // loadChunk makes chunk i the current one. The caller must hold f.mu.
 func (f *File) loadChunk(i int) (err error) {
 	f.current.release()
-	if f.Size() <= chunking.MinSize { // the file has one chunk, so there is nothing to prefetch
+	if root := f.chunkMap.root; root.kind == listManifest && len(root.links) == 1 { // there is nothing to prefetch
 		return f.fetch(f.ctx, i, i+1, func(c plainChunk) error {
 			f.current = c
 			return nil
