@@ -1,0 +1,163 @@
+// Package objectstore reads and writes objects under one prefix of an S3-compatible bucket.
+//
+// It wraps minio-go. That library retries a request only until the response header arrives, has no timeout for a
+// stalled body, and ends a listing without an error when its context is cancelled. This package therefore does its own
+// retries, which resume downloads and listings, and never reports a partial result as complete.
+package objectstore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+const scheme = "s3://"
+
+// A Location is a bucket and a prefix in it.
+type Location struct {
+	Bucket string
+	Prefix string // no leading or trailing slash; empty for the whole bucket
+}
+
+// IsURL reports whether s starts with s3://.
+func IsURL(s string) bool { return strings.HasPrefix(s, scheme) }
+
+// Parse parses s3://BUCKET or s3://BUCKET/PREFIX. Its errors do not quote s, which may contain a misplaced secret.
+func Parse(s string) (Location, error) {
+	rest, ok := strings.CutPrefix(s, scheme)
+	if !ok || strings.ContainsAny(rest, "@?#") {
+		return Location{}, errors.New("an S3 location must have the form s3://BUCKET/PREFIX, without credentials or options")
+	}
+	bucket, prefix, _ := strings.Cut(rest, "/")
+	if err := s3utils.CheckValidBucketNameStrict(bucket); err != nil {
+		return Location{}, fmt.Errorf("invalid S3 location: %w", err)
+	}
+	prefix = strings.TrimSuffix(prefix, "/")
+	if prefix == "." || prefix != "" && !fs.ValidPath(prefix) {
+		return Location{}, errors.New(`invalid S3 location: the prefix has an empty, "." or ".." element`)
+	}
+	return Location{Bucket: bucket, Prefix: prefix}, nil
+}
+
+// String returns the location in the form that Parse accepts.
+func (l Location) String() string { return strings.TrimSuffix(scheme+l.Bucket+"/"+l.Prefix, "/") }
+
+// Config says where a bucket is and how to authenticate. Only URL is required.
+//
+// Credentials come from AccessKey and SecretKey if they are set, and otherwise from CredentialsFile if that is set.
+// Without either, the sources are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, the shared AWS credentials file, and
+// the role of the pod, container or instance. A role is used only with Amazon's own endpoints.
+type Config struct {
+	URL      string // s3://BUCKET/PREFIX
+	Endpoint string // http[s]://HOST[:PORT]; default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3
+	Region   string // default AWS_REGION, AWS_DEFAULT_REGION, or the region that the server reports
+
+	AccessKey, SecretKey string
+	CredentialsFile      string // in the format of ~/.aws/credentials
+	Profile              string // in the credentials file; default AWS_PROFILE, or "default"
+
+	StallTimeout time.Duration // how long a request may make no progress; default one minute
+	Attempts     int           // consecutive failures after which an operation fails; default 8
+	RetryDelay   time.Duration // before the second attempt, doubled for each further one; default 100 ms
+}
+
+// A Bucket gives access to the objects under a prefix. Keys are relative to that prefix. It is safe for concurrent use.
+type Bucket struct {
+	client     minio.Core
+	transport  *http.Transport
+	location   Location
+	prefix     string // empty, or ends with a slash
+	attempts   int
+	retryDelay time.Duration
+}
+
+// Open validates cfg. It sends no request.
+func Open(cfg Config) (*Bucket, error) {
+	location, err := Parse(cfg.URL)
+	if err != nil {
+		return nil, err
+	}
+	endpoint, err := cfg.endpoint()
+	if err != nil {
+		return nil, err
+	}
+	secure := endpoint.Scheme == "https"
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", location, err)
+	}
+	transport.ResponseHeaderTimeout = 0 // covered by the stall timeout
+	creds, err := cfg.credentials(endpoint)
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", location, err)
+	}
+	client, err := minio.New(endpoint.Host, &minio.Options{
+		Creds:      creds,
+		Secure:     secure,
+		Region:     cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Transport:  &stallTransport{next: transport, timeout: cmp.Or(cfg.StallTimeout, time.Minute)},
+		MaxRetries: 1,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", location, err)
+	}
+	return &Bucket{
+		client:     minio.Core{Client: client},
+		transport:  transport,
+		location:   location,
+		prefix:     strings.TrimPrefix(location.Prefix+"/", "/"),
+		attempts:   cmp.Or(cfg.Attempts, 8),
+		retryDelay: cmp.Or(cfg.RetryDelay, 100*time.Millisecond),
+	}, nil
+}
+
+// Close closes idle connections.
+func (b *Bucket) Close() { b.transport.CloseIdleConnections() }
+
+// Location returns the bucket's name and the prefix.
+func (b *Bucket) Location() Location { return b.location }
+
+// Endpoint returns the URL of the server.
+func (b *Bucket) Endpoint() string { return b.client.EndpointURL().String() }
+
+func (c Config) endpoint() (*url.URL, error) {
+	raw := cmp.Or(c.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
+	raw = strings.TrimSuffix(raw, "/")
+	u, err := url.Parse(raw)
+	if err != nil || u.Host == "" || raw != "https://"+u.Host && raw != "http://"+u.Host {
+		return nil, errors.New("an S3 endpoint must have the form https://HOST[:PORT], without credentials or a path")
+	}
+	return u, nil
+}
+
+func (c Config) credentials(endpoint *url.URL) (*credentials.Credentials, error) {
+	if c.AccessKey != "" {
+		return credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""), nil
+	}
+	// A chain discards the errors of its providers, which can quote a line of the credentials file.
+	providers := []credentials.Provider{&credentials.FileAWSCredentials{Filename: c.CredentialsFile, Profile: c.Profile}}
+	hint := "check that " + c.CredentialsFile + " is readable and has the profile"
+	if c.CredentialsFile == "" {
+		hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE"
+		providers = append([]credentials.Provider{&credentials.EnvAWS{}}, providers...)
+		if s3utils.IsAmazonEndpoint(*endpoint) {
+			role := &credentials.IAM{Client: &http.Client{Timeout: 10 * time.Second}}
+			return credentials.NewChainCredentials(append(providers, role)), nil
+		}
+	}
+	creds := credentials.NewChainCredentials(providers)
+	if value, err := creds.GetWithContext(nil); err != nil || value.AccessKeyID == "" {
+		return nil, fmt.Errorf("%w: no credentials found; %s", ErrDenied, hint)
+	}
+	return creds, nil
+}

@@ -1,0 +1,62 @@
+package objectstore
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestParse(t *testing.T) {
+	t.Parallel()
+	for in, want := range map[string]Location{
+		"s3://bucket": {"bucket", ""}, "s3://bucket/": {"bucket", ""}, "s3://bucket/a/b/": {"bucket", "a/b"},
+		"bucket": {}, "s3://": {}, "s3://bucket/a/../b": {}, "s3://bucket//a": {}, "s3://bucket/.": {},
+	} {
+		if got, err := Parse(in); got != want || (err != nil) != (want == Location{}) {
+			t.Errorf("Parse(%q) = %v, %v", in, got, err)
+		}
+	}
+}
+
+func TestErrorsOmitSecrets(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "<Error><Code>InvalidToken</Code><Message>hunter2</Message></Error>", http.StatusBadRequest)
+	}))
+	defer server.Close()
+	malformed := filepath.Join(t.TempDir(), "credentials")
+	if err := os.WriteFile(malformed, []byte("[default]\nhunter2\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for i, cfg := range []Config{
+		{URL: "s3://id:hunter2@bucket", Endpoint: server.URL, AccessKey: "id"},
+		{URL: "s3://bucket", Endpoint: strings.Replace(server.URL, "//", "//id:hunter2@", 1), AccessKey: "id"},
+		{URL: "s3://bucket", Endpoint: server.URL, CredentialsFile: malformed},
+		{URL: "s3://bucket", Endpoint: server.URL, AccessKey: "id", SecretKey: "hunter2"},
+	} {
+		b, err := Open(cfg)
+		if err == nil {
+			_, err = b.Get(t.Context(), "key", 0, -1)
+		}
+		if err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("case %d: %v", i, err)
+		}
+	}
+}
+
+func TestNotFoundPageOfAProxyIsAnOutage(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	b, err := Open(Config{URL: "s3://bucket", Endpoint: server.URL, Region: "r", AccessKey: "a", SecretKey: "s", Attempts: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Stat(t.Context(), "key"); !errors.Is(err, ErrUnavailable) {
+		t.Error(err)
+	}
+}
