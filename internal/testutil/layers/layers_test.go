@@ -21,6 +21,7 @@ var layers = [][]string{
 	{"internal/format"},
 	{"internal/i18n"},
 	{"internal/types", "internal/netio", "internal/testutil"},
+	{"internal/testutil/s3test"},
 	{"dht", "replication", "node/store", "mailgw", "internal/client", "thunderbird"},
 	{"replication/copies", "node/audit", "node/backup", "node/chat", "node/scan", "node/sentfolder"},
 	{"node/internal/state"},
