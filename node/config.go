@@ -150,11 +150,20 @@ type LedgerConfig struct {
 
 // BackupConfig configures scheduled backups and the revocation journal.
 type BackupConfig struct {
-	Journal string `toml:"journal" comment:"The revocation journal, a file to which this node appends revocations and deletions. A restore needs it to know which links must stay revoked, so keep a copy separate from your backups. Relative paths are resolved against the data directory. If empty, no journal is written."`
+	Journal string `toml:"journal" comment:"The revocation journal, a file to which this node appends revocations and deletions. A restore needs it to know which links must stay revoked, so keep a copy separate from your backups. Relative paths are resolved against the data directory. If empty, the journal is written only to the backup."`
 
-	Dir   string   `toml:"dir" comment:"The directory for scheduled backups, which must already exist. Set it on one node only. If empty, no backups are scheduled."`
+	Dir   string   `toml:"dir" comment:"The target of scheduled backups: a directory that already exists, or s3://BUCKET/PREFIX. The node also writes the revocation journal there. Set it on one node only. If empty, no backups are scheduled."`
 	Every Duration `toml:"every" comment:"The interval between scheduled backups. The minimum is \"10m\"."`
 	Keep  Duration `toml:"keep" comment:"How long you retain copies of the backup directory. Deletion receipts use this to state when the last backup containing a deleted file expires. \"0s\" omits that date."`
+
+	KeepLast    int `toml:"keep-last" comment:"The number of newest backup generations to keep in dir. If this and the next three settings are 0, the target keeps the policy that it has. Without a policy, each backup replaces the previous one."`
+	KeepDaily   int `toml:"keep-daily" comment:"The number of days for which the last generation of each day is kept, such as 7."`
+	KeepWeekly  int `toml:"keep-weekly" comment:"The number of weeks for which the last generation of each week is kept, such as 4."`
+	KeepMonthly int `toml:"keep-monthly" comment:"The number of months for which the last generation of each month is kept, such as 12."`
+
+	S3Endpoint        string `toml:"s3-endpoint" comment:"The URL of the S3 server for backups, such as https://s3.example.org. If empty, AWS_ENDPOINT_URL or Amazon S3 is used."`
+	S3Region          string `toml:"s3-region" comment:"The region of the backup bucket. If empty, AWS_REGION or the region that the server reports is used."`
+	S3CredentialsFile string `toml:"s3-credentials-file" comment:"A file in the format of ~/.aws/credentials. Relative paths are resolved against the data directory. If empty, the standard AWS credential sources are used."`
 }
 
 // CheckConfig configures "valise check", the health page, and the alerts sent to administrators.

@@ -83,13 +83,13 @@ func UnsealKeys(sealed []byte, passphrase string) ([]byte, error) {
 func VerifyBackup(
 	ctx context.Context, fs vfs.FS, dir string,
 ) (h backup.Header, blocksRead int, damaged []error, err error) {
-	return backups.Verify(ctx, fs, dir)
+	return backups.Verify(ctx, backup.Folder(fs, dir), backup.Selector{})
 }
 
 // WithBackupHint adds a hint to an error from Backup or VerifyBackup.
 func WithBackupHint(err error) error { return backups.Hint(err) }
 
-// Backup updates the backup directory to hold exactly the cluster's current state: one snapshot of the ledger,
+// Backup adds the cluster's current state to a target and prunes it: one snapshot of the ledger,
 // confirmed by a Raft read index, and every block that it refers to. Blocks that this node lacks are fetched from the
 // others. If the directory holds an earlier backup, only new data is written.
 func (n *Node) Backup(ctx context.Context, o BackupOptions) (api.BackupDone, error) {

@@ -124,6 +124,11 @@ func (a admin) addLedgerState(tx *replication.Tx, state *checks.State) (err erro
 	if err != nil {
 		return err
 	}
+	state.BackupHasJournal, state.BackupJournalFailure = a.maintenance.schedule.JournalStatus()
+	state.BackupHistory, err = backups.LoadHistory(tx)
+	if err != nil {
+		return err
+	}
 	state.Rehearsed, err = backups.LastRestoreTest(tx)
 	if err != nil {
 		return err

@@ -49,6 +49,7 @@ func initMaintenance(n *Node) {
 			return config.backupPlan()
 		},
 	}
+	n.backups.Plan = n.schedule.Plan
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
 	alertStatePath := n.cluster.FS.PathJoin(n.cfg.Dir, alertStateFile)
 	n.monitor = &checks.Monitor{
@@ -73,6 +74,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	// Release the restart lock, in case this node acquired it with Turn before it restarted.
 	c.Lifecycle.Start("turn", c.ReleaseRestartLock)
 	c.Lifecycle.Start("scheduled backups", m.schedule.Run)
+	c.Lifecycle.Start("journal in the backup", m.schedule.RunJournal)
 	c.Lifecycle.Start("offboardings", m.resumer.Run)
 	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
 	m.monitor.Log = c.Log
@@ -80,13 +82,6 @@ func (m *maintenance) startMaintenance(context.Context) error {
 		c.Lifecycle.Start("checks", m.monitor.Run)
 	}
 	return nil
-}
-
-func (c *Config) backupPlan() backups.Plan {
-	if c.Backup.Dir == "" {
-		return backups.Plan{}
-	}
-	return backups.Plan{Dir: c.path(c.Backup.Dir), Every: time.Duration(c.Backup.Every), Keep: time.Duration(c.Backup.Keep)}
 }
 
 // Reload rereads the config and the certificate, and retries a failed backup or certificate renewal.

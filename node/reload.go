@@ -43,9 +43,8 @@ func (c *Config) copyReloadable(from Config) {
 	c.Mail.Rules = m.Rules
 	c.Mail.Intro = m.Intro
 	c.Mail.Links = m.Links
-	c.Backup.Dir = from.Backup.Dir
-	c.Backup.Every = from.Backup.Every
-	c.Backup.Keep = from.Backup.Keep
+	from.Backup.Journal = c.Backup.Journal // needs a restart
+	c.Backup = from.Backup
 	c.Check = from.Check
 	c.Store.RepairRate = from.Store.RepairRate
 }

@@ -51,13 +51,18 @@ import (
 // RestoreOptions specify the backup that Restore creates a cluster from.
 type RestoreOptions struct {
 	FS   vfs.FS // file system of From; nil means the real one
-	From string // the backup directory
+	From string // the backup directory, or s3://BUCKET/PREFIX
 	Keys []byte // the output of UnsealKeys
+
+	At backup.Selector // the generation; an older one needs Journal, JournalFromBackup or Lost
+	S3 backup.S3Options
 
 	// Journal is the revocation journal, with the revocations and deletions since the backup. Lost confirms that no
 	// journal is available. If neither is set, links stay closed until OpenLinks.
 	Journal io.ReadSeeker
 	Lost    bool
+	// JournalFromBackup replays the journal that is stored with the backup, instead of Journal.
+	JournalFromBackup bool
 
 	// Damaged skips damaged blocks instead of failing. The files that contain them will be unreadable.
 	Damaged  bool
@@ -77,6 +82,8 @@ type Restored struct {
 	Unreadable []string // descriptions of the affected file versions
 	Closed     bool     // links are closed until OpenLinks
 	Replayed   api.ReplayResult
+
+	SavedJournal string // if links are closed: a file with the journal from the backup, if that has one
 }
 
 // Restore creates the first node of a new cluster in c.Dir, with the data of a backup and the organisation's keys, so
@@ -85,10 +92,12 @@ type Restored struct {
 //
 // The nodes of the old cluster must never run again, because they have the same cluster ID but a different ledger.
 func Restore(ctx context.Context, c Config, o RestoreOptions) (Restored, error) {
-	if o.FS == nil {
-		o.FS = vfs.Default
+	target, err := backup.OpenTarget(ctx, o.FS, o.From, o.S3)
+	if err != nil {
+		return Restored{}, backups.Hint(err)
 	}
-	b, err := backup.Open(o.FS, o.From)
+	defer target.Close()
+	b, err := target.Open(o.At)
 	if err != nil {
 		return Restored{}, backups.Hint(err)
 	}
@@ -112,16 +121,15 @@ func Restore(ctx context.Context, c Config, o RestoreOptions) (Restored, error) 
 	if err := c.Validate(); err != nil {
 		return Restored{}, err
 	}
-	if o.Journal != nil { // detect a damaged journal before changing anything
-		if _, err := o.Journal.Seek(0, io.SeekStart); err != nil {
-			return Restored{}, err
-		}
-		if _, err := journal.Read(o.Journal, keys.Cluster, func(journal.Entry) error { return nil }); err != nil {
-			return Restored{}, err
-		}
-	}
 
-	r := &restorer{cfg: c, opts: o, backup: b, keys: keys}
+	r := &restorer{cfg: c, opts: o, target: target, backup: b, keys: keys}
+	r.inventory, err = target.Inventory()
+	if err != nil {
+		return Restored{}, backups.Hint(err)
+	}
+	if err := r.checkJournal(); err != nil {
+		return Restored{}, backups.Hint(err)
+	}
 	r.result.At = b.Header.At
 	r.result.Node = b.Header.Node
 	if err := r.run(ctx); err != nil {
@@ -132,14 +140,16 @@ func Restore(ctx context.Context, c Config, o RestoreOptions) (Restored, error) 
 
 // A restorer holds the state of one restore.
 type restorer struct {
-	cfg      Config
-	opts     RestoreOptions
-	backup   *backup.Backup
-	keys     backup.Keys
-	identity *keyring.Identity
-	store    *store.Store
-	db       *replication.DB
-	result   Restored
+	cfg       Config
+	opts      RestoreOptions
+	target    *backup.Target
+	inventory backup.Inventory
+	backup    *backup.Backup
+	keys      backup.Keys
+	identity  *keyring.Identity
+	store     *store.Store
+	db        *replication.DB
+	result    Restored
 
 	incompleteBlobs map[cid.Cid]bool // the roots of the blobs with missing blocks
 }
@@ -178,6 +188,11 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	}
 	if err := r.restoreLedger(ctx, fs); err != nil {
 		return fmt.Errorf("restore ledger: %w", err)
+	}
+	if r.result.Closed {
+		if err := r.saveJournal(fs); err != nil { // the operator may have another journal
+			r.cfg.log().WarnContext(ctx, "cannot copy the revocation journal from the backup", "err", err)
+		}
 	}
 
 	clusterFile := keyring.ClusterFile{
@@ -503,14 +518,11 @@ func (r *restorer) writeClusterRecords(ctx context.Context) error {
 		}
 		adminlog.Record(tx, auditEvent)
 
-		// Record the backup itself as finished (the argument true), without the Raft indexes that belong to the old
-		// ledger.
-		if err := backups.ClearStateIndexes(tx); err != nil {
+		// Record all generations, also those after the restored one, without the Raft indexes of the old ledger.
+		if err := backups.RecordInventory(tx, r.inventory); err != nil {
 			return err
 		}
-		headerWithoutIndex := header
-		headerWithoutIndex.Index = 0
-		if err := backups.RecordState(tx, headerWithoutIndex, true); err != nil {
+		if err := backups.ClearStateIndexes(tx); err != nil {
 			return err
 		}
 		cluster.BumpMembers(tx)
@@ -575,16 +587,13 @@ func (r *restorer) secrets() []backup.Secret {
 // replayJournal applies the revocation journal and opens the links. It does nothing if the journal was neither given
 // nor declared lost.
 func (r *restorer) replayJournal(ctx context.Context) (err error) {
-	r.result.Closed = r.opts.Journal == nil && !r.opts.Lost
+	r.result.Closed = !r.opts.decidesOnJournal()
 	if r.result.Closed {
 		return nil
 	}
-	var revocations io.Reader
-	if r.opts.Journal != nil { // Restore has already read it once
-		if _, err := r.opts.Journal.Seek(0, io.SeekStart); err != nil {
-			return err
-		}
-		revocations = r.opts.Journal
+	revocations, err := r.openJournal()
+	if err != nil {
+		return err
 	}
 	r.result.Replayed, err = journal.OpenLinks(ctx, r.db, r.keys.Cluster, revocations,
 		adminlog.NewEvent(r.identity.ID, r.cfg.clock()(), adminlog.LinksOpened))

@@ -24,6 +24,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/backups/journal/journaltest"
@@ -70,6 +71,7 @@ func runRestoreModel(t *testing.T, operations []modelOperation, first, last uint
 			t.Parallel()
 			m := newModel(t, operations, seed)
 			m.play(20+m.random.IntN(60), buildPhaseWeight)
+			m.addGeneration()
 			m.play(m.random.IntN(30), changePhaseWeight)
 			m.takeBackup()
 
@@ -97,6 +99,7 @@ type restoreFixture struct {
 	clockOffset atomic.Int64
 	journalFile string
 	backupFS    vfs.FS
+	generation  uint64 // the one that is restored
 }
 
 func newRestoreFixture(t *testing.T) *restoreFixture {
@@ -125,9 +128,13 @@ func (f *restoreFixture) advance(d time.Duration) { f.clockOffset.Add(int64(d)) 
 
 func (f *restoreFixture) backup() {
 	f.t.Helper()
-	if _, err := f.n.Backup(f.t.Context(), backups.Options{FS: f.backupFS, Dir: "/backup"}); err != nil {
-		f.t.Fatal(err)
-	}
+	f.generation = f.addGeneration()
+}
+
+func (f *restoreFixture) addGeneration() uint64 {
+	f.t.Helper()
+	o := backups.Options{FS: f.backupFS, Dir: "/backup", Retention: backup.Retention{Last: 2}}
+	return must[api.BackupDone](f.t)(f.n.Backup(f.t.Context(), o)).State
 }
 
 // journals returns the journal that an operator exports, and the node's journal file once it has caught up.
@@ -158,11 +165,19 @@ func (f *restoreFixture) journals() (exported, fromFile []byte) {
 // no links until openLinks is called.
 func (f *restoreFixture) restore(revocations []byte) *Node {
 	f.t.Helper()
-	keys := must[api.KeysResponse](f.t)(f.n.Admin().BackupKeys(f.t.Context()))
-	o := RestoreOptions{FS: f.backupFS, From: "/backup", Keys: keys.Keys}
+	var o RestoreOptions
 	if revocations != nil {
 		o.Journal = bytes.NewReader(revocations)
 	}
+	return f.restoreWith(o)
+}
+
+func (f *restoreFixture) restoreWith(o RestoreOptions) *Node {
+	f.t.Helper()
+	o.FS = f.backupFS
+	o.From = "/backup"
+	o.At = backup.Selector{Number: f.generation}
+	o.Keys = must[api.KeysResponse](f.t)(f.n.Admin().BackupKeys(f.t.Context())).Keys
 	c := f.config()
 	if _, err := Restore(f.t.Context(), c, o); err != nil {
 		f.t.Fatalf("restore: %v", err)
@@ -330,6 +345,16 @@ func (m *model) checkRestores() {
 	if !bytes.Contains(fromFile, []byte(`"offboarded"`)) { // releases that wrote version 1 could not offboard
 		m.checkVersion1Journal(fromFile, end)
 	}
+	m.checkOlderGeneration(end)
+}
+
+// checkOlderGeneration makes another backup, which prunes the generation before the one under test. It then restores
+// the latter with nothing but the target and the keys.
+func (m *model) checkOlderGeneration(end *modelState) {
+	m.addGeneration()
+	restored := m.restoreWith(RestoreOptions{JournalFromBackup: true})
+	m.check("older generation, journal in the backup", restored, end)
+	restored.Close()
 }
 
 // checkRepeatedReplay restores with the journal, and then replays it a second time.

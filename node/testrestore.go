@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -22,7 +22,7 @@ import (
 // and message in full. It returns the time of the backup and the amount read. The temporary node has no servers and no
 // network access, so mail in the backup's outbox is not sent.
 func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (backupTime time.Time, read api.Exported, err error) {
-	b, err := backup.Open(vfs.Default, o.From)
+	header, err := inspectBackup(ctx, o)
 	if err != nil {
 		return backupTime, read, backups.Hint(err)
 	}
@@ -34,7 +34,7 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 
 	c := DefaultConfig(0)
 	c.Dir = scratch
-	c.Organisation = b.Header.Organisation
+	c.Organisation = header.Organisation
 	c.Site = "rehearsal"
 	c.Listen = Listen{Libp2p: "127.0.0.1:0", Ledger: "127.0.0.1:0"}
 
@@ -45,7 +45,8 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 		return nil, errors.New("a restore test has no network access")
 	}
 
-	o.Lost = o.Journal == nil // without a revocation journal, open the links anyway
+	o.At = backup.Selector{Number: header.State}
+	o.Lost = o.Journal == nil && !o.JournalFromBackup // without a revocation journal, open the links anyway
 	if o.Progress == nil {
 		o.Progress = func(api.BackupProgress) {}
 	}
@@ -74,7 +75,33 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 	if err == nil && read.Failed > 0 {
 		err = fmt.Errorf("%d could not be read; the first is %s", read.Failed, read.Problems[0])
 	}
-	return b.Header.At, read, err
+	return header.At, read, err
+}
+
+// inspectBackup returns the header of the selected generation, and verifies the journal in the backup.
+func inspectBackup(ctx context.Context, o RestoreOptions) (backup.Header, error) {
+	target, err := backup.OpenTarget(ctx, o.FS, o.From, o.S3)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	defer target.Close()
+	b, err := target.Open(o.At)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	keys, err := backup.DecodeKeys(o.Keys)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	if err := b.Check(keys); err != nil {
+		return backup.Header{}, err
+	}
+	stored, err := target.Journal(keys)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	_, err = io.Copy(io.Discard, stored)
+	return b.Header, err
 }
 
 // restoreDamageError describes what a restore had to leave out.

@@ -158,7 +158,7 @@ func (c *Config) checkStorage() error {
 		return errhint.Add(fmt.Errorf("backup.every = %s is too short", c.Backup.Every),
 			`use at least "10m"; the default is "24h"`)
 	}
-	return nil
+	return c.Backup.checkTarget()
 }
 
 // checkMail validates the limits, the link mode and the filters of the mail gateway.

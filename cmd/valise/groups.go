@@ -85,7 +85,7 @@ var groups = []cli.Group{
 		Name: "backups", Title: "Back up and restore", Operator: true,
 		Commands: []string{
 			"backup", "backup keys", "revocations", "backup list", "backup verify", "backup test-restore",
-			"backup forget", "restore-file", "backup restore", "links open",
+			"backup prune", "backup forget", "restore-file", "backup restore", "links open",
 		},
 	},
 	{

@@ -29,6 +29,8 @@ type (
 	AuditVerifyRequest    = apitypes.AuditVerifyRequest
 	BackupDone            = apitypes.BackupDone
 	BackupProgress        = apitypes.BackupProgress
+	BackupRetention       = apitypes.BackupRetention
+	BackupSelector        = apitypes.BackupSelector
 	BackupRequest         = apitypes.BackupRequest
 	BackupsResponse       = apitypes.BackupsResponse
 	BatchResult           = apitypes.BatchResult

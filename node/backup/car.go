@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
@@ -24,13 +24,18 @@ const (
 
 func carName(n uint64) string { return fmt.Sprintf("%016x.car", n) }
 
-func parseCARName(name string) (uint64, bool) {
-	stem, ok := strings.CutSuffix(name, ".car")
+func carPath(n uint64) string { return blocksDir + "/" + carName(n) }
+
+// firstCARAfter returns the lowest number for the CAR files of a run that starts from the given generation.
+func firstCARAfter(generation uint64) uint64 { return generation << 32 }
+
+func parseCARPath(name string) (uint64, bool) {
+	stem, ok := strings.CutSuffix(strings.TrimPrefix(name, blocksDir+"/"), ".car")
 	if !ok || len(stem) != 16 {
 		return 0, false
 	}
 	n, err := strconv.ParseUint(stem, 16, 64)
-	return n, err == nil && carName(n) == name
+	return n, err == nil && carPath(n) == name
 }
 
 // carHeader returns the CARv1 header that all files share: {"roots": [identity CID], "version": 1}. The format requires
@@ -53,13 +58,13 @@ func carHeader() []byte {
 // A carWriter appends blocks to a new CAR file.
 type carWriter struct {
 	number uint64
-	f      vfs.File
+	f      pendingFile
 	w      *bufio.Writer
 	size   int64
 }
 
-func createCAR(fs vfs.FS, dir string, number uint64) (*carWriter, error) {
-	f, err := fs.Create(fs.PathJoin(dir, blocksDir, carName(number)), diskWrites)
+func (t *Target) createCAR(number uint64, spool folder) (*carWriter, error) {
+	f, err := t.create(carPath(number), spool)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +72,8 @@ func createCAR(fs vfs.FS, dir string, number uint64) (*carWriter, error) {
 	head := carHeader()
 	c.size = int64(len(head))
 	if _, err := c.w.Write(head); err != nil {
-		return nil, errors.Join(err, f.Close())
+		f.discard()
+		return nil, err
 	}
 	return c, nil
 }
@@ -87,13 +93,17 @@ func (c *carWriter) add(b blocks.Block) (location, error) {
 	return loc, nil
 }
 
-// finish syncs and closes the file. The caller must sync the directory.
+// finish publishes the file.
 func (c *carWriter) finish() error {
+	defer c.f.discard()
 	err := c.w.Flush()
 	if err == nil {
-		err = c.f.Sync()
+		err = c.f.publish()
 	}
-	return errors.Join(err, c.f.Close())
+	if err != nil {
+		return fmt.Errorf("write %s: %w", carName(c.number), err)
+	}
+	return nil
 }
 
 // scanCAR calls onBlock for every block of a CAR file, and stops at the first one that does not match its CID. It
@@ -175,11 +185,54 @@ func (c *carCache) read(loc location, id cid.Cid) (blocks.Block, error) {
 // readBlock reads and verifies one block of an open CAR file.
 func readBlock(f io.ReaderAt, loc location, c cid.Cid) (blocks.Block, error) {
 	data := make([]byte, loc.length)
-	if _, err := f.ReadAt(data, loc.offset); err != nil && !errors.Is(err, io.EOF) {
+	_, err := f.ReadAt(data, loc.offset)
+	if _, ok := errors.AsType[accessError](err); ok {
+		return nil, err
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s, offset %d, block %s: %w: %w", carName(loc.car), loc.offset, c, err, ErrDamaged)
 	}
 	if err := verifyBlock(c, data); err != nil {
 		return nil, fmt.Errorf("%s, offset %d, block %s: %w: %w", carName(loc.car), loc.offset, c, err, ErrDamaged)
 	}
 	return blocks.NewBlockWithCid(data, c)
+}
+
+// A carCache keeps the most recently used CAR files open for reading.
+type carCache struct {
+	target *Target
+	open   []openCAR // most recently used last
+}
+
+type openCAR struct {
+	number uint64
+	f      randomReader
+}
+
+const maxOpenCARs = 16
+
+func (c *carCache) file(number uint64) (randomReader, error) {
+	if i := slices.IndexFunc(c.open, func(o openCAR) bool { return o.number == number }); i >= 0 {
+		o := c.open[i]
+		c.open = append(slices.Delete(c.open, i, i+1), o)
+		return o.f, nil
+	}
+
+	f, err := c.target.openRandom(carPath(number))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", err, ErrDamaged)
+	}
+	if len(c.open) == maxOpenCARs {
+		c.open[0].f.Close()
+		c.open = slices.Delete(c.open, 0, 1)
+	}
+	c.open = append(c.open, openCAR{number, f})
+	return f, nil
+}
+
+func (c *carCache) close() {
+	for _, o := range c.open {
+		o.f.Close()
+	}
+	c.open = nil
 }

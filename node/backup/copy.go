@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,7 @@ func (w *writer) copyTree(ctx context.Context, pass *rootPass, want []cid.Cid) (
 	// Descend into the manifests that the folder already has.
 	var damaged []cid.Cid
 	for _, c := range storedManifests {
-		b, err := w.readStoredBlock(c)
+		b, err := w.readManifest(ctx, pass, c)
 		if err != nil {
 			damaged = append(damaged, c)
 			continue
@@ -234,6 +235,19 @@ func (w *writer) copyChildren(ctx context.Context, pass *rootPass, b blocks.Bloc
 	return false, w.index.put(cidKey(prefixIncompleteManifest, b.Cid()), nil)
 }
 
+// readManifest reads a manifest that the target has. It prefers the source to a bucket, which would need a request for
+// every unchanged file.
+func (w *writer) readManifest(ctx context.Context, pass *rootPass, c cid.Cid) (blocks.Block, error) {
+	if w.target.remote && pass.failuresLeft > 0 {
+		for b, err := range w.src.Blocks(ctx, pass.root, []cid.Cid{c}) {
+			if err == nil {
+				return b, nil
+			}
+		}
+	}
+	return w.readStoredBlock(c)
+}
+
 // readStoredBlock reads a block that is in a finished file.
 func (w *writer) readStoredBlock(c cid.Cid) (blocks.Block, error) {
 	_, loc, ok, err := w.index.block(c)
@@ -281,12 +295,11 @@ func (w *writer) addBlock(b blocks.Block) error {
 
 func (w *writer) appendToCAR(b blocks.Block) (loc location, err error) {
 	if w.car == nil {
-		w.car, err = createCAR(w.cfg.FS, w.cfg.Dir, w.nextCAR)
+		w.car, err = w.target.createCAR(w.nextCAR, w.spool())
 		if err != nil {
 			return loc, err
 		}
 		w.nextCAR++
-		w.dirDirty = true
 	}
 
 	loc, err = w.car.add(b)
@@ -294,23 +307,50 @@ func (w *writer) appendToCAR(b blocks.Block) (loc location, err error) {
 		return loc, fmt.Errorf("write %s: %w", carName(w.car.number), err)
 	}
 	if w.car.size >= w.cfg.CARSize {
-		err = w.finishCAR()
+		err = w.publishCAR()
 	}
 	return loc, err
 }
 
-// finishCAR makes the current CAR file durable, so that it can be reused if this run is interrupted.
-func (w *writer) finishCAR() error {
+// maxUploads is the number of CAR files that are uploaded to a bucket while the next one is filled.
+const maxUploads = 4
+
+// publishCAR publishes the current CAR file, so that it can be reused if this run is interrupted. An upload to a bucket
+// continues in the background.
+func (w *writer) publishCAR() error {
 	if w.car == nil {
 		return nil
+	}
+	if err := w.awaitUploads(maxUploads - 1); err != nil {
+		return err
 	}
 	car := w.car
 	w.car = nil
 	w.carSizes[car.number] = car.size
-	if err := car.finish(); err != nil {
-		return fmt.Errorf("write %s: %w", carName(car.number), err)
+	if !w.target.remote {
+		return car.finish()
 	}
+	done := make(chan error, 1)
+	w.uploads = append(w.uploads, done)
+	go func() { done <- car.finish() }()
 	return nil
+}
+
+// awaitUploads waits until at most limit uploads are in progress, and returns the first error.
+func (w *writer) awaitUploads(limit int) (err error) {
+	for len(w.uploads) > limit {
+		err = cmp.Or(err, <-w.uploads[0])
+		w.uploads = w.uploads[1:]
+	}
+	return err
+}
+
+// finishCAR makes all blocks that were added so far durable and readable.
+func (w *writer) finishCAR() error {
+	if err := w.publishCAR(); err != nil {
+		return err
+	}
+	return w.awaitUploads(0)
 }
 
 // repack moves the live blocks out of CAR files that are less than half live, or whose size on disk differs from the
@@ -326,13 +366,11 @@ func (w *writer) repack() error {
 		return nil
 	}
 
-	return w.index.each([]byte{prefixBlock}, []byte{prefixBlock + 1}, func(key, value []byte) error {
-		gen, loc := decodeBlockValue(value)
-		if gen != w.gen || !toRepack[loc.car] {
-			return nil
-		}
-
-		c, err := cid.Cast(key[1:])
+	if err := w.sortByLocation(func(car uint64) bool { return toRepack[car] }); err != nil {
+		return err
+	}
+	return w.index.eachLocation(func(loc location, id []byte) error {
+		c, err := cid.Cast(id)
 		if err != nil {
 			return err
 		}

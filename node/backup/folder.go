@@ -1,35 +1,165 @@
 package backup
 
 import (
-	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
+	"path"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/ipfs/go-cid"
 )
 
-// This file lists, reads and removes the files of a backup folder. Each backup snapshot, called a state, has a numbered
-// ledger file. It holds the cluster's metadata (the ledger) in encrypted pieces, and the locations of the state's
-// blocks in numbered CAR archive files. See state.go for its format.
+// Folder returns the target for a directory, which need not exist yet.
+func Folder(fs vfs.FS, dir string) *Target { return &Target{storage: folder{fs, dir}, name: dir} }
 
-// listFileNumbers returns the numbers of the files in dir whose names parseName accepts, in ascending order.
-func listFileNumbers(fs vfs.FS, dir string, parseName func(string) (uint64, bool)) (numbers []uint64, err error) {
-	names, err := fs.List(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
+// A folder implements storage in a directory.
+type folder struct {
+	fs  vfs.FS
+	dir string
+}
+
+const unfinishedSuffix = ".new"
+
+func memorySpool() folder { return folder{vfs.NewMem(), "/"} }
+
+func (f folder) path(name string) string { return f.fs.PathJoin(f.dir, name) }
+
+func (f folder) list(prefix string) (files []fileInfo, err error) {
+	dir, start := path.Split(prefix)
+	names, err := f.fs.List(f.path(dir))
+	if err != nil {
+		return nil, ignoreNotExist(err)
 	}
 	for _, name := range names {
-		if n, ok := parseName(name); ok {
-			numbers = append(numbers, n)
+		if !strings.HasPrefix(name, start) {
+			continue
+		}
+		info, err := f.fs.Stat(f.path(dir + name))
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, fileInfo{name: dir + name, size: info.Size()})
+	}
+	return files, nil
+}
+
+func (folder) listHidden(string) ([]string, error) { return nil, nil }
+
+func (folder) disconnect() {}
+
+func (f folder) open(name string) (io.ReadCloser, error) { return f.fs.Open(f.path(name)) }
+
+func (f folder) openRandom(name string) (randomReader, error) { return f.fs.Open(f.path(name)) }
+
+func (f folder) remove(name string) error {
+	if err := ignoreNotExist(f.fs.Remove(f.path(name))); err != nil {
+		return err
+	}
+	return syncDir(f.fs, f.path(path.Dir(name)))
+}
+
+func (f folder) lock() (io.Closer, error) {
+	lock, err := f.fs.Lock(f.path("lock"))
+	if err != nil {
+		return nil, fmt.Errorf("lock %s: is another backup writing to it? %w", f.dir, err)
+	}
+	for _, prefix := range []string{statePrefix, blocksDir + "/"} {
+		if err := f.cleanUp(prefix); err != nil {
+			return nil, errors.Join(err, lock.Close())
 		}
 	}
-	slices.Sort(numbers)
-	return numbers, err
+	return lock, nil
+}
+
+// cleanUp removes the unfinished files of a run that was killed, and makes its last renames and removals durable.
+func (f folder) cleanUp(prefix string) error {
+	files, err := f.list(prefix)
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file.name, unfinishedSuffix) {
+			if err := f.fs.Remove(f.path(file.name)); err != nil {
+				return err
+			}
+		}
+	}
+	return ignoreNotExist(syncDir(f.fs, f.path(path.Dir(prefix))))
+}
+
+func (f folder) makeDir(name string) error {
+	dir := f.path(name)
+	var parents []string // directories that gain an entry
+	for d := dir; ; {
+		if _, err := f.fs.Stat(d); err == nil {
+			break
+		}
+		up := f.fs.PathDir(d)
+		parents = append(parents, up)
+		if up == d {
+			break
+		}
+		d = up
+	}
+
+	if err := f.fs.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("create %s: %w", dir, err)
+	}
+	for _, d := range parents {
+		if err := syncDir(f.fs, d); err != nil {
+			return fmt.Errorf("sync %s: %w", d, err)
+		}
+	}
+	return nil
+}
+
+func (f folder) create(name string, _ folder) (pendingFile, error) { return f.createTemp(name) }
+
+func (f folder) createTemp(name string) (*tempFile, error) {
+	temp := f.path(name) + "." + rand.Text() + unfinishedSuffix // the journal is written without the lock
+	file, err := f.fs.Create(temp, diskWrites)
+	if err != nil {
+		return nil, err
+	}
+	return &tempFile{File: file, fs: f.fs, temp: temp, path: f.path(name)}, nil
+}
+
+// A tempFile is written under a temporary name.
+type tempFile struct {
+	vfs.File
+	fs     vfs.FS
+	path   string // the final name
+	temp   string
+	closed bool
+}
+
+func (t *tempFile) publish() error {
+	t.closed = true
+	if err := errors.Join(t.Sync(), t.Close()); err != nil {
+		return err
+	}
+	if _, err := t.fs.Stat(t.path); err == nil {
+		t.fs.Remove(t.temp)
+		return fmt.Errorf("%s already exists: %w", t.path, ErrConcurrent)
+	}
+	if err := t.fs.Rename(t.temp, t.path); err != nil {
+		return err
+	}
+	return syncDir(t.fs, t.fs.PathDir(t.path))
+}
+
+func (t *tempFile) discard() {
+	if !t.closed {
+		t.closed = true
+		t.Close()
+		t.fs.Remove(t.temp)
+	}
 }
 
 func syncDir(fs vfs.FS, dir string) error {
@@ -40,229 +170,9 @@ func syncDir(fs vfs.FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// A visitor receives the records of a ledger file. Any of its functions may be nil.
-type visitor struct {
-	header func(h Header, raw []byte) error
-	ledger func(piece []byte, last bool) error
-	car    func(number uint64, size int64) error
-	block  func(loc location, c cid.Cid) error
-
-	missing func() // called instead of block for each block that the state lacks
-}
-
-// visitState reads a whole ledger file and passes its records to v. The checksum is at the end, so the records are
-// unverified until visitState returns nil.
-func visitState(fs vfs.FS, dir string, number uint64, v visitor) (err error) {
-	s, err := openState(fs, dir, stateName(number))
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.f.Close()) }()
-
-	h, raw, err := s.header()
-	if err != nil {
-		return err
-	}
-	if h.State != number {
-		return s.damaged("state number does not match the file name")
-	}
-	if v.header != nil {
-		if err := v.header(h, raw); err != nil {
-			return err
-		}
-	}
-
-	return v.visitRecords(s)
-}
-
-// visitRecords handles all records that follow the header.
-func (v visitor) visitRecords(s *stateReader) error {
-	var pendingPiece []byte // held back until the next record shows whether it is the last piece
-	var currentCAR uint64   // the CAR file to which block records refer
-	for {
-		kind, body, err := s.next()
-		atEnd := errors.Is(err, io.EOF)
-		if err != nil && !atEnd {
-			return err
-		}
-
-		if pendingPiece != nil && v.ledger != nil {
-			isLast := kind != recLedger
-			if err := v.ledger(pendingPiece, isLast); err != nil {
-				return err
-			}
-		}
-		pendingPiece = nil
-		if atEnd {
-			return nil
-		}
-
-		switch kind {
-		case recLedger:
-			pendingPiece = body
-		case recCAR:
-			currentCAR, err = v.visitCAR(s, body)
-		case recBlock:
-			err = v.visitBlock(s, body, currentCAR)
-		default:
-			err = s.damaged(fmt.Sprintf("unknown record type %q", kind))
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// visitCAR handles a CAR record and returns the number of the CAR file.
-func (v visitor) visitCAR(s *stateReader, body []byte) (uint64, error) {
-	number, size, _, ok := readTwoUvarints(body)
-	if !ok {
-		return 0, s.damaged("malformed record")
-	}
-	if v.car == nil || number == missingCAR {
-		return number, nil
-	}
-	return number, v.car(number, int64(size))
-}
-
-// visitBlock handles the record of a block in the given CAR file.
-func (v visitor) visitBlock(s *stateReader, body []byte, car uint64) error {
-	offset, length, rawCID, ok := readTwoUvarints(body)
-	if !ok {
-		return s.damaged("malformed record")
-	}
-	c, err := cid.Cast(rawCID)
-	if err != nil || length > maxBlockSize {
-		return s.damaged("invalid block record")
-	}
-
-	if car == missingCAR { // the placeholder under which missing blocks are listed
-		if v.missing != nil {
-			v.missing()
-		}
+func ignoreNotExist(err error) error {
+	if errors.Is(err, os.ErrNotExist) {
 		return nil
-	}
-	if v.block == nil {
-		return nil
-	}
-	return v.block(location{car: car, offset: int64(offset), length: int(length)}, c)
-}
-
-// readNewestHeader is like Newest, but also returns the encoded header.
-func readNewestHeader(fs vfs.FS, dir string) (h Header, raw []byte, err error) {
-	states, err := listFileNumbers(fs, dir, parseStateName)
-	if err != nil {
-		return h, nil, err
-	}
-	if len(states) == 0 {
-		return h, nil, fmt.Errorf("%s: %w", dir, ErrNone)
-	}
-
-	err = visitState(fs, dir, states[len(states)-1], visitor{
-		header: func(header Header, encoded []byte) error {
-			h, raw = header, encoded
-			return nil
-		},
-		missing: func() { h.MissingBlocks++ },
-	})
-	return h, raw, err
-}
-
-// Newest verifies the checksum of the newest state in dir and returns its header. It returns ErrNone if there is no
-// state.
-func Newest(fs vfs.FS, dir string) (Header, error) {
-	h, _, err := readNewestHeader(fs, dir)
-	return h, err
-}
-
-// removeObsolete removes all states except keepState, and then all CAR files that are not in keepCARs. It returns the
-// size of the removed CAR files.
-func removeObsolete(fs vfs.FS, dir string, keepState uint64, keepCARs map[uint64]int64) (removedBytes int64, err error) {
-	states, err := listFileNumbers(fs, dir, parseStateName)
-	if err != nil {
-		return 0, err
-	}
-	for _, n := range states {
-		if n != keepState {
-			if err := fs.Remove(fs.PathJoin(dir, stateName(n))); err != nil {
-				return 0, err
-			}
-		}
-	}
-	if err := syncDir(fs, dir); err != nil { // remove blocks only after no state refers to them
-		return 0, err
-	}
-
-	numbers, err := listFileNumbers(fs, fs.PathJoin(dir, blocksDir), parseCARName)
-	if err != nil {
-		return 0, err
-	}
-	for _, n := range numbers {
-		if _, ok := keepCARs[n]; ok {
-			continue
-		}
-		path := fs.PathJoin(dir, blocksDir, carName(n))
-		if info, err := fs.Stat(path); err == nil {
-			removedBytes += info.Size()
-		}
-		if err := fs.Remove(path); err != nil {
-			return removedBytes, err
-		}
-	}
-	return removedBytes, syncDir(fs, fs.PathJoin(dir, blocksDir))
-}
-
-// removeUnfinished removes the temporary ledger files of interrupted runs.
-func removeUnfinished(fs vfs.FS, dir string) error {
-	names, err := fs.List(dir)
-	for _, name := range names {
-		if strings.HasPrefix(name, "state-") && strings.HasSuffix(name, ".new") {
-			err = errors.Join(err, fs.Remove(fs.PathJoin(dir, name)))
-		}
 	}
 	return err
-}
-
-// A carCache keeps the most recently used CAR files open for reading.
-type carCache struct {
-	fs   vfs.FS
-	dir  string
-	open []openCAR // most recently used last
-}
-
-type openCAR struct {
-	number uint64
-	f      vfs.File
-}
-
-const maxOpenCARs = 16
-
-func (c *carCache) file(number uint64) (vfs.File, error) {
-	if i := slices.IndexFunc(c.open, func(o openCAR) bool { return o.number == number }); i >= 0 {
-		o := c.open[i]
-		c.open = append(slices.Delete(c.open, i, i+1), o)
-		return o.f, nil
-	}
-
-	f, err := c.fs.Open(c.fs.PathJoin(c.dir, blocksDir, carName(number)))
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", err, ErrDamaged)
-	}
-	if len(c.open) == maxOpenCARs {
-		c.open[0].f.Close()
-		c.open = slices.Delete(c.open, 0, 1)
-	}
-	c.open = append(c.open, openCAR{number, f})
-	return f, nil
-}
-
-func (c *carCache) close() {
-	for _, o := range c.open {
-		o.f.Close()
-	}
-	c.open = nil
-}
-
-func compareChecks(a, b SecretCheck) int {
-	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Epoch, b.Epoch))
 }

@@ -181,7 +181,12 @@ func writeBackup(ctx context.Context, fs vfs.FS, src *fakeSource) (Summary, erro
 
 // checkBackup opens the backup and compares its ledger and blocks with those of want.
 func checkBackup(fs vfs.FS, want *fakeSource) error {
-	b, err := Open(fs, backupDir)
+	return checkGeneration(Folder(fs, backupDir), 0, want)
+}
+
+// checkGeneration is like checkBackup for any generation; 0 means the newest.
+func checkGeneration(target *Target, number uint64, want *fakeSource) error {
+	b, err := target.Open(Selector{Number: number})
 	if err != nil {
 		return err
 	}

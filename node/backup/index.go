@@ -17,7 +17,7 @@ import (
 // An index is a temporary key-value store for millions of entries in bounded memory. It is a Pebble database in a
 // scratch directory, created afresh for each use and never synced. Its keys are:
 //
-//	b ‖ CID            generation (4) · car (8) · offset (8) · length (4)
+//	b ‖ CID            attempt (4) · car (8) · offset (8) · length (4)
 //	p ‖ car ‖ offset   the same blocks by location: length (4) · CID
 //	r ‖ CID            a root of the state
 //	f ‖ CID            a root that lacks blocks
@@ -205,7 +205,7 @@ func cidKey(prefix byte, c cid.Cid) []byte { return append([]byte{prefix}, c.Byt
 
 func blockKey(c cid.Cid) []byte { return cidKey(prefixBlock, c) }
 
-// putBlock records where a block is stored. The generation identifies the last backup attempt that needed it.
+// putBlock records where a block is stored. gen identifies the last backup attempt that needed it.
 func (i *index) putBlock(c cid.Cid, gen uint32, loc location) error {
 	v := binary.BigEndian.AppendUint32(nil, gen)
 	v = binary.BigEndian.AppendUint64(v, loc.car)

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -121,4 +122,8 @@ func Unseal(sealed []byte, passphrase string) ([]byte, error) {
 		return nil, fmt.Errorf("keys file: %w: %w", err, ErrDamaged)
 	}
 	return data, nil
+}
+
+func compareChecks(a, b SecretCheck) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Epoch, b.Epoch))
 }

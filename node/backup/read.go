@@ -14,23 +14,38 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// A Backup gives read access to the newest state in a backup folder. A state is a snapshot of a cluster: its metadata
+// A Backup gives read access to one state in a target. A state is a snapshot of a cluster: its metadata
 // database (the ledger) and the blocks of its files.
 type Backup struct {
 	Header    Header
-	fs        vfs.FS
-	dir       string
+	target    *Target
 	rawHeader []byte
 }
 
 // Open finds the newest state in dir and verifies the checksum of its ledger file. It returns ErrNone if there is no
 // state. The result holds no open files.
-func Open(fs vfs.FS, dir string) (*Backup, error) {
-	h, raw, err := readNewestHeader(fs, dir)
+func Open(fs vfs.FS, dir string) (*Backup, error) { return Folder(fs, dir).Open(Selector{}) }
+
+// Open finds a generation and verifies the checksum of its ledger file. It returns ErrNone if the target is empty, and
+// ErrNoGeneration if no generation matches.
+func (t *Target) Open(at Selector) (*Backup, error) {
+	found, err := t.Find(at)
 	if err != nil {
 		return nil, err
 	}
-	return &Backup{Header: h, fs: fs, dir: dir, rawHeader: raw}, nil
+	b := &Backup{target: t}
+	err = t.visitState(found.State, visitor{
+		header: func(h Header, raw []byte) error {
+			b.Header = h
+			b.rawHeader = raw
+			return nil
+		},
+		missing: func() { b.Header.MissingBlocks++ },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 // Check returns ErrKeys unless k contains every secret that the organisation had at the time of the backup.
@@ -60,7 +75,7 @@ func (b *Backup) Ledger(k Keys, fn func(key, value []byte) error) error {
 		return fmt.Errorf("content key %d: %w", b.Header.KeyEpoch, ErrKeys)
 	}
 	o := &opener{aead: ledgerAEAD(secret, b.Header.Salt, b.rawHeader), onEntry: fn}
-	return visitState(b.fs, b.dir, b.Header.State, visitor{ledger: o.openPiece})
+	return b.target.visitState(b.Header.State, visitor{ledger: o.openPiece})
 }
 
 // Blocks calls fn for each intact block of the state. For each damaged block it calls onDamaged with an error that
@@ -73,7 +88,7 @@ func (b *Backup) Blocks(ctx context.Context, fn func(blocks.Block) error, onDama
 		}
 	}
 
-	files := carCache{fs: b.fs, dir: b.dir}
+	files := carCache{target: b.target}
 	defer files.close()
 	onBlock := func(loc location, c cid.Cid) error {
 		if err := context.Cause(ctx); err != nil {
@@ -88,7 +103,7 @@ func (b *Backup) Blocks(ctx context.Context, fn func(blocks.Block) error, onDama
 		}
 		return fn(block)
 	}
-	return visitState(b.fs, b.dir, b.Header.State, visitor{block: onBlock})
+	return b.target.visitState(b.Header.State, visitor{block: onBlock})
 }
 
 // A View gives random access to the ledger entries and blocks of a backup.
@@ -104,7 +119,7 @@ type View struct {
 // finally removes.
 func (b *Backup) View(k Keys, scratchFS vfs.FS, scratch string, fn func(*View) error) error {
 	return withIndex(scratchFS, scratch, func(i *index) error {
-		v := &View{backup: b, index: i, files: carCache{fs: b.fs, dir: b.dir}}
+		v := &View{backup: b, index: i, files: carCache{target: b.target}}
 		defer v.files.close()
 
 		err := b.Ledger(k, func(key, value []byte) error {
@@ -114,7 +129,7 @@ func (b *Backup) View(k Keys, scratchFS vfs.FS, scratch string, fn func(*View) e
 			return err
 		}
 
-		err = visitState(b.fs, b.dir, b.Header.State, visitor{
+		err = b.target.visitState(b.Header.State, visitor{
 			block: func(loc location, c cid.Cid) error { return i.putBlock(c, 0, loc) },
 		})
 		if err != nil {

@@ -1,8 +1,8 @@
 // Package backup reads and writes the backup format.
 //
-// A backup folder holds a state, that is, a snapshot of a cluster: one ledger file, and CAR files with the blocks that
-// the ledger refers to. The package depends on neither the ledger nor the block store; it gets their data from a
-// Source.
+// A target, which is a folder or a bucket, holds numbered generations. Each is a state of a cluster: one ledger file,
+// and CAR files with the blocks that the ledger refers to. Generations share CAR files. The package depends on neither
+// the ledger nor the block store; it gets their data from a Source.
 package backup
 
 import (
@@ -40,6 +40,8 @@ var (
 	ErrForeign = errors.New("the folder holds the backup of another cluster")
 	// ErrDiverged means that a restored cluster and its original are both running and using the folder.
 	ErrDiverged = errors.New("both a restored cluster and its original back up to this folder")
+	// ErrConcurrent means that another writer changed the target first. The operation can be repeated.
+	ErrConcurrent = errors.New("another process is writing to the backup")
 	// ErrKeys means that the given keys cannot decrypt the state.
 	ErrKeys = errors.New("these keys cannot decrypt the backup")
 )
@@ -53,6 +55,7 @@ var (
 //	b  a block in the preceding CAR file: data offset · data length · CID; ordered by offset
 //	e  SHA-256 of everything before it; always last
 const (
+	statePrefix  = "state-"
 	stateMagic   = "valise-backup\n"
 	stateVersion = 1
 
@@ -88,6 +91,9 @@ type Header struct {
 	KeyEpoch     uint32        `json:"key_epoch"` // epoch of the content key that encrypts the ledger
 	Secrets      []SecretCheck `json:"secrets"`   // all of the organisation's secrets; a restore needs each
 
+	// Retention is the target's policy when the generation was written. The next generation inherits it.
+	Retention Retention `json:"retention,omitzero"`
+
 	// MissingBlocks is 0 for a complete state. It is counted from the block records, because the header is
 	// written before any block is read. The count omits blocks below a missing manifest.
 	MissingBlocks int `json:"-"`
@@ -104,7 +110,7 @@ func stateName(n uint64) string { return fmt.Sprintf("state-%016x.ledger", n) }
 
 // parseStateName reads a state's number from its file name.
 func parseStateName(name string) (uint64, bool) {
-	stem, ok := strings.CutSuffix(strings.TrimPrefix(name, "state-"), ".ledger")
+	stem, ok := strings.CutSuffix(strings.TrimPrefix(name, statePrefix), ".ledger")
 	if !ok || len(stem) != 16 {
 		return 0, false
 	}
@@ -114,14 +120,15 @@ func parseStateName(name string) (uint64, bool) {
 
 // A stateWriter writes one ledger file. After an error, all further writes return that error.
 type stateWriter struct {
-	f   vfs.File
-	w   *bufio.Writer
-	sum hash.Hash
-	err error
+	f    pendingFile
+	size int64
+	w    *bufio.Writer
+	sum  hash.Hash
+	err  error
 }
 
-func createState(fs vfs.FS, path string) (*stateWriter, error) {
-	f, err := fs.Create(path, diskWrites)
+func (t *Target) createState(number uint64, spool folder) (*stateWriter, error) {
+	f, err := t.create(stateName(number), spool)
 	if err != nil {
 		return nil, err
 	}
@@ -133,6 +140,7 @@ func createState(fs vfs.FS, path string) (*stateWriter, error) {
 
 func (s *stateWriter) write(data []byte) {
 	if s.err == nil {
+		s.size += int64(len(data))
 		s.sum.Write(data)
 		_, s.err = s.w.Write(data)
 	}
@@ -144,37 +152,26 @@ func (s *stateWriter) writeRecord(kind byte, body []byte) error {
 	return s.err
 }
 
-// finish writes the checksum record, and syncs and closes the file.
+// finish writes the checksum record. The caller then publishes the file.
 func (s *stateWriter) finish() error {
 	s.writeRecord(recEnd, s.sum.Sum(nil))
 	if s.err == nil {
 		s.err = s.w.Flush()
 	}
-	if s.err == nil {
-		s.err = s.f.Sync()
-	}
-	return errors.Join(s.err, s.close())
-}
-
-func (s *stateWriter) close() error {
-	if s.f == nil {
-		return nil
-	}
-	err := s.f.Close()
-	s.f = nil
-	return err
+	return s.err
 }
 
 // A stateReader reads the records of a ledger file and verifies its framing and checksum.
 type stateReader struct {
-	f    vfs.File
-	r    *bufio.Reader
-	sum  hash.Hash
-	name string
+	f     io.ReadCloser
+	ioErr error // a failure to read, as opposed to the end of the file
+	r     *bufio.Reader
+	sum   hash.Hash
+	name  string
 }
 
-func openState(fs vfs.FS, dir, name string) (*stateReader, error) {
-	f, err := fs.Open(fs.PathJoin(dir, name))
+func (t *Target) openState(name string) (*stateReader, error) {
+	f, err := t.open(name)
 	if err != nil {
 		return nil, err
 	}
@@ -190,12 +187,19 @@ func openState(fs vfs.FS, dir, name string) (*stateReader, error) {
 	return s, nil
 }
 
+// damaged returns ErrDamaged, unless the file could not be read at all.
 func (s *stateReader) damaged(reason string) error {
+	if s.ioErr != nil {
+		return fmt.Errorf("read %s: %w", s.name, s.ioErr)
+	}
 	return fmt.Errorf("%s: %s: %w", s.name, reason, ErrDamaged)
 }
 
 func (s *stateReader) read(data []byte) error {
 	if _, err := io.ReadFull(s.r, data); err != nil {
+		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			s.ioErr = err
+		}
 		return err
 	}
 	s.sum.Write(data)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base32"
@@ -8,7 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
+	mathrand "math/rand/v2"
 	"strings"
 	"time"
 
@@ -38,7 +39,7 @@ type Source interface {
 	// Refers reports whether the cluster still refers to a root.
 	Refers(ctx context.Context, root cid.Cid) (bool, error)
 	// Noted lets the source record a state. It is called before the state is committed, and again with done set once
-	// all older states have been removed.
+	// the target has been pruned. Config.Record says which states remain.
 	Noted(ctx context.Context, h Header, done bool) error
 }
 
@@ -55,12 +56,17 @@ type Config struct {
 	FS  vfs.FS
 	Dir string // the backup folder; created if necessary
 
+	Target    *Target   // used instead of FS and Dir, if set
+	Retention Retention // the zero value keeps the target's policy
+	// Record, if set, receives the generations that remain after pruning.
+	Record func(context.Context, Inventory) error
+
 	ScratchFS vfs.FS
-	Scratch   string // directory for a temporary index; emptied first and removed at the end
+	Scratch   string // directory for a temporary index and uploads; emptied first and removed at the end
 
 	Cluster  string    // cluster ID; a folder with another cluster's backup is rejected
 	Restored time.Time // as in the Header
-	CARSize  int64     // size at which a new CAR file is started; 0 means 256 MiB
+	CARSize  int64     // size at which a new CAR file is started; 0 means 256 MiB, or 32 MiB in a bucket
 	Progress func(Progress)
 
 	// RequireState rejects a folder without a state with ErrVanished, before anything is created in it.
@@ -87,6 +93,7 @@ type Summary struct {
 	Views    int   // snapshots taken; more than one if content was deleted during the run
 
 	Incomplete []cid.Cid // roots that lack blocks
+	Pruned     Pruned
 }
 
 // maxSnapshots limits how often a run restarts with a new snapshot because content was deleted.
@@ -94,22 +101,29 @@ const maxSnapshots = 20
 
 var errRootDeleted = errors.New("content was deleted during the backup")
 
-// Write replaces the state in the folder with the source's current state. Blocks that the folder already has are not
-// written again. If Write is interrupted at any point, the folder holds either the previous state or the new one,
-// intact.
+// Write adds the source's current state to the target as a new generation, and then prunes the target. Without a
+// retention policy, only the new generation remains. Blocks of the previous generation are not written again. If Write
+// is interrupted at any point, every generation in the target is intact.
 //
 // If the source cannot supply some blocks, Write stores everything else, keeps every block that the folder had, and
 // returns the summary together with ErrIncomplete.
 func Write(ctx context.Context, cfg Config, src Source) (summary Summary, err error) {
+	if err := cfg.Retention.Validate(); err != nil {
+		return summary, err
+	}
+	target := cmp.Or(cfg.Target, Folder(cfg.FS, cfg.Dir))
 	if cfg.CARSize <= 0 {
 		cfg.CARSize = 256 << 20
+		if target.remote {
+			cfg.CARSize = 32 << 20
+		}
 	}
 	if cfg.Progress == nil {
 		cfg.Progress = func(Progress) {}
 	}
 
 	if cfg.RequireState {
-		states, err := listFileNumbers(cfg.FS, cfg.Dir, parseStateName)
+		states, err := target.listStates()
 		if err != nil {
 			return summary, err
 		}
@@ -118,17 +132,17 @@ func Write(ctx context.Context, cfg Config, src Source) (summary Summary, err er
 		}
 	}
 
-	if err := makeDirs(cfg.FS, cfg.Dir); err != nil {
+	if err := target.makeDir(blocksDir); err != nil {
 		return summary, err
 	}
-	lock, err := cfg.FS.Lock(cfg.FS.PathJoin(cfg.Dir, "lock"))
+	lock, err := target.lock()
 	if err != nil {
-		return summary, fmt.Errorf("lock %s: is another backup writing to it? %w", cfg.Dir, err)
+		return summary, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 
 	err = withIndex(cfg.ScratchFS, cfg.Scratch, func(i *index) error {
-		w := &writer{cfg: cfg, src: src, index: i, cars: carCache{fs: cfg.FS, dir: cfg.Dir}}
+		w := &writer{cfg: cfg, src: src, index: i, target: target, cars: carCache{target: target}}
 		defer w.close()
 		if err := w.indexExistingBlocks(); err != nil {
 			return err
@@ -140,37 +154,11 @@ func Write(ctx context.Context, cfg Config, src Source) (summary Summary, err er
 	return summary, err
 }
 
-// makeDirs durably creates the backup's directories, including missing parents.
-func makeDirs(fs vfs.FS, dir string) error {
-	path := fs.PathJoin(dir, blocksDir)
-	var parents []string // directories that gain an entry
-	for d := path; ; {
-		if _, err := fs.Stat(d); err == nil {
-			break
-		}
-		up := fs.PathDir(d)
-		parents = append(parents, up)
-		if up == d {
-			break
-		}
-		d = up
-	}
-
-	if err := fs.MkdirAll(path, 0o700); err != nil {
-		return fmt.Errorf("create %s: %w", path, err)
-	}
-	for _, d := range parents {
-		if err := syncDir(fs, d); err != nil {
-			return fmt.Errorf("sync %s: %w", d, err)
-		}
-	}
-	return nil
-}
-
 // A writer holds the working data of one call of Write.
 type writer struct {
 	cfg     Config
 	src     Source
+	target  *Target
 	index   *index
 	cars    carCache
 	summary Summary
@@ -180,40 +168,45 @@ type writer struct {
 	carSizes  map[uint64]int64 // sizes of the usable CAR files
 	liveBytes map[uint64]int64 // bytes per CAR file that the new state refers to
 	resized   map[uint64]bool  // CAR files whose size differs from the last state's record
-	gen       uint32           // generation: counts this run's snapshots, and marks their blocks in the index
+	gen       uint32           // counts this run's snapshots, and marks their blocks in the index
 	car       *carWriter       // the CAR file being written, or nil
-	dirDirty  bool             // the blocks directory has unsynced entries
+	uploads   []chan error     // the results of the uploads in progress
 
 	ledgerFile *stateWriter
+	rawHeader  []byte
 	sealer     *sealer
 	rootCount  int
 }
 
+func (w *writer) spool() folder { return folder{w.cfg.ScratchFS, w.cfg.Scratch} }
+
 func (w *writer) close() {
+	w.awaitUploads(0) // only a run that has already failed has any
 	w.cars.close()
 	if w.car != nil {
-		w.car.f.Close()
+		w.car.f.discard()
 	}
 	if w.ledgerFile != nil {
-		w.ledgerFile.close()
+		w.ledgerFile.f.discard()
 	}
 }
 
 // indexExistingBlocks indexes the blocks that the folder already has: those of the previous state, and those in intact
 // CAR files of an interrupted run.
 func (w *writer) indexExistingBlocks() error {
-	fs, dir := w.cfg.FS, w.cfg.Dir
 	w.carSizes = make(map[uint64]int64)
 	w.resized = make(map[uint64]bool)
 
-	var err error
-	w.previous, _, err = readNewestHeader(fs, dir)
+	newest, err := w.target.Open(Selector{})
+	if err == nil {
+		w.previous = newest.Header
+	}
 	if err != nil && !errors.Is(err, ErrNone) {
 		return err
 	}
 	if err == nil && w.previous.Cluster != w.cfg.Cluster {
 		return fmt.Errorf("%s belongs to %s, cluster %s: %w",
-			dir, w.previous.Organisation, w.previous.Cluster, ErrForeign)
+			w.target, w.previous.Organisation, w.previous.Cluster, ErrForeign)
 	}
 	if err := w.checkNotDiverged(); err != nil {
 		return err
@@ -222,26 +215,35 @@ func (w *writer) indexExistingBlocks() error {
 	if w.previous.Folder == "" {
 		w.previous.Folder = randomID()
 	}
-	if err := removeUnfinished(fs, dir); err != nil {
-		return err
-	}
 
-	carNumbers, err := listFileNumbers(fs, fs.PathJoin(dir, blocksDir), parseCARName)
+	files, err := w.target.listCARs()
 	if err != nil {
 		return err
 	}
 	if w.previous.State > 0 {
-		if err := w.indexPreviousState(); err != nil {
+		if err := w.indexPreviousState(files); err != nil {
 			return err
 		}
 	}
-	for _, n := range carNumbers {
-		w.nextCAR = max(w.nextCAR, n+1)
-		if _, ok := w.carSizes[n]; !ok {
-			if err := w.adoptCAR(n); err != nil {
-				return err
-			}
+	return w.adoptCARs(files)
+}
+
+// adoptCARs reuses the CAR files of interrupted runs, and chooses the number of the next one. It ignores older files
+// that the previous generation does not use, because pruning may remove them at any time.
+func (w *writer) adoptCARs(files []fileInfo) error {
+	w.nextCAR = firstCARAfter(w.previous.State)
+	end := firstCARAfter(w.previous.State + 1)
+	for _, file := range files {
+		if file.number < w.nextCAR || file.number >= end {
+			continue
 		}
+		w.nextCAR = file.number + 1
+		if err := w.adoptCAR(file); err != nil {
+			return err
+		}
+	}
+	if w.target.remote { // keep concurrent runs apart, even if the server ignores the condition of an upload
+		w.nextCAR += mathrand.Uint64N((end-w.nextCAR)/256 + 1)
 	}
 	return nil
 }
@@ -261,24 +263,23 @@ func (w *writer) checkNotDiverged() error {
 	return nil
 }
 
-// unusedGen is the generation of an indexed block that no snapshot of this run has needed yet.
+// unusedGen marks an indexed block that no snapshot of this run has needed yet.
 const unusedGen = 0
 
 // indexPreviousState indexes the blocks of the previous state. It skips those of a missing CAR file, so they are
 // fetched again. If a file's size has changed, it keeps the blocks that still verify, because the cluster may have lost
 // them.
-func (w *writer) indexPreviousState() error {
-	return visitState(w.cfg.FS, w.cfg.Dir, w.previous.State, visitor{
+func (w *writer) indexPreviousState(files []fileInfo) error {
+	sizes := map[uint64]int64{}
+	for _, file := range files {
+		sizes[file.number] = file.size
+	}
+	return w.target.visitState(w.previous.State, visitor{
 		car: func(number uint64, size int64) error {
-			info, err := w.cfg.FS.Stat(w.cfg.FS.PathJoin(w.cfg.Dir, blocksDir, carName(number)))
-			if errors.Is(err, os.ErrNotExist) {
-				return nil
+			if actual, exists := sizes[number]; exists {
+				w.carSizes[number] = actual
+				w.resized[number] = actual != size
 			}
-			if err != nil {
-				return err
-			}
-			w.carSizes[number] = info.Size()
-			w.resized[number] = info.Size() != size
 			return nil
 		},
 		block: func(loc location, c cid.Cid) error {
@@ -286,8 +287,12 @@ func (w *writer) indexPreviousState() error {
 				return nil
 			}
 			if w.resized[loc.car] {
-				if _, err := w.readAt(loc, c); err != nil {
+				_, err := w.readAt(loc, c)
+				if errors.Is(err, ErrDamaged) {
 					return nil // leave the block out of the index, so that it is fetched again
+				}
+				if err != nil {
+					return err
 				}
 			}
 			return w.index.putBlock(c, unusedGen, loc)
@@ -295,40 +300,22 @@ func (w *writer) indexPreviousState() error {
 	})
 }
 
-// adoptCAR reuses the blocks of a CAR file that no state refers to, if the file is intact. It verifies and syncs the file
-// before it indexes them.
-func (w *writer) adoptCAR(number uint64) error {
-	f, err := w.cfg.FS.Open(w.cfg.FS.PathJoin(w.cfg.Dir, blocksDir, carName(number)))
+// adoptCAR verifies a CAR file that no state refers to, and indexes its blocks up to the first damaged one.
+func (w *writer) adoptCAR(file fileInfo) error {
+	f, err := w.target.open(file.name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 
-	_, intact, err := scanCAR(f, func(cid.Cid, int64, int) error { return nil })
-	if err != nil {
-		return err
-	}
-	if !intact {
-		return nil // commit removes the file
-	}
-	if err := f.Sync(); err != nil {
-		return err
-	}
-
-	// Read the file a second time, and index the blocks that the index does not have yet.
-	reopened, err := w.cfg.FS.Open(w.cfg.FS.PathJoin(w.cfg.Dir, blocksDir, carName(number)))
-	if err != nil {
-		return err
-	}
-	defer reopened.Close()
-	size, _, err := scanCAR(reopened, func(c cid.Cid, offset int64, length int) error {
+	_, intact, err := scanCAR(f, func(c cid.Cid, offset int64, length int) error {
 		if _, _, ok, err := w.index.block(c); ok || err != nil {
 			return err
 		}
-		return w.index.putBlock(c, unusedGen, location{car: number, offset: offset, length: length})
+		return w.index.putBlock(c, unusedGen, location{car: file.number, offset: offset, length: length})
 	})
-	w.carSizes[number] = size
-	w.dirDirty = true
+	w.carSizes[file.number] = file.size
+	w.resized[file.number] = !intact // so that it is repacked
 	return err
 }
 
@@ -371,7 +358,7 @@ func (w *writer) run(ctx context.Context) error {
 // writeSnapshot starts a new ledger file and writes a snapshot of the source to it.
 func (w *writer) writeSnapshot(ctx context.Context) error {
 	if w.ledgerFile != nil {
-		w.ledgerFile.close()
+		w.ledgerFile.f.discard()
 	}
 
 	w.gen++
@@ -389,7 +376,7 @@ func (w *writer) writeSnapshot(ctx context.Context) error {
 	}
 
 	var err error
-	w.ledgerFile, err = createState(w.cfg.FS, w.tempName())
+	w.ledgerFile, err = w.target.createState(w.previous.State+1, w.spool())
 	if err != nil {
 		return err
 	}
@@ -402,10 +389,6 @@ func (w *writer) writeSnapshot(ctx context.Context) error {
 	return w.sealer.finish()
 }
 
-func (w *writer) tempName() string {
-	return w.cfg.FS.PathJoin(w.cfg.Dir, stateName(w.previous.State+1)+".new")
-}
-
 // A sink writes the source's snapshot to the ledger file, and its roots to the index.
 type sink struct{ w *writer }
 
@@ -415,6 +398,7 @@ func (s sink) Begin(h Header, secret []byte) error {
 	w := s.w
 	h.Folder = w.previous.Folder
 	h.State = w.previous.State + 1
+	h.Retention = cmp.Or(w.cfg.Retention, w.previous.Retention)
 	h.Salt = make([]byte, saltSize)
 	rand.Read(h.Salt)
 	raw, err := json.Marshal(h)
@@ -423,6 +407,7 @@ func (s sink) Begin(h Header, secret []byte) error {
 	}
 
 	w.summary.Header = h
+	w.rawHeader = raw
 	w.sealer = &sealer{
 		aead: ledgerAEAD(secret, h.Salt, raw),
 		emit: func(p []byte) error { return w.ledgerFile.writeRecord(recLedger, p) },
@@ -438,90 +423,4 @@ func (s sink) Entry(key, value []byte) error {
 func (s sink) Root(root cid.Cid) error {
 	s.w.rootCount++
 	return s.w.index.put(append([]byte{prefixRoot}, root.Bytes()...), nil)
-}
-
-// commit makes the new state durable and then removes obsolete files. Crash safety depends on the order: sync the CAR
-// files and their directory, sync the ledger file, and rename it; only then remove the old state, and finally its
-// blocks.
-func (w *writer) commit(ctx context.Context) error {
-	if err := w.repack(); err != nil {
-		return err
-	}
-	if err := w.finishCAR(); err != nil {
-		return err
-	}
-	fs := w.cfg.FS
-	if w.dirDirty {
-		if err := syncDir(fs, fs.PathJoin(w.cfg.Dir, blocksDir)); err != nil {
-			return err
-		}
-	}
-
-	if err := w.writeLocations(); err != nil {
-		return err
-	}
-	if err := w.writeMissing(); err != nil {
-		return err
-	}
-	if err := w.ledgerFile.finish(); err != nil {
-		return fmt.Errorf("write the ledger file: %w", err)
-	}
-	w.ledgerFile = nil
-
-	// Let the source record the new state before it becomes visible.
-	h := w.summary.Header
-	if err := w.src.Noted(ctx, h, false); err != nil {
-		return err
-	}
-
-	// Do not publish the state if the run was cancelled or the index has failed. In the latter case, Write may already
-	// have returned.
-	if err := errors.Join(context.Cause(ctx), w.index.fatal.err()); err != nil {
-		return err
-	}
-	if err := fs.Rename(w.tempName(), fs.PathJoin(w.cfg.Dir, stateName(h.State))); err != nil {
-		return err
-	}
-	if err := syncDir(fs, w.cfg.Dir); err != nil {
-		return err
-	}
-
-	keep := make(map[uint64]int64)
-	for n := range w.liveBytes {
-		keep[n] = w.carSizes[n]
-	}
-	w.cars.close()
-	var err error
-	w.summary.Dropped, err = removeObsolete(fs, w.cfg.Dir, h.State, keep)
-	if err != nil {
-		return fmt.Errorf("remove obsolete backup files: %w", err)
-	}
-	return w.src.Noted(ctx, h, true) // done: the older states are gone
-}
-
-// writeLocations writes the CAR and block records of the ledger file.
-func (w *writer) writeLocations() error {
-	// Sort the state's blocks by location.
-	err := w.index.each([]byte{prefixBlock}, []byte{prefixBlock + 1}, func(key, value []byte) error {
-		gen, loc := decodeBlockValue(value)
-		if gen != w.gen {
-			return nil
-		}
-		return w.index.putLocation(loc, key[1:])
-	})
-	if err != nil {
-		return err
-	}
-
-	// Write the block records, with a CAR record before the first block of each file.
-	car, started := uint64(0), false
-	return w.index.eachLocation(func(loc location, id []byte) error {
-		if !started || loc.car != car {
-			car, started = loc.car, true
-			if err := w.ledgerFile.writeRecord(recCAR, encodeCARRecord(car, w.carSizes[car])); err != nil {
-				return err
-			}
-		}
-		return w.ledgerFile.writeRecord(recBlock, encodeBlockRecord(loc, id))
-	})
 }

@@ -18,6 +18,7 @@ var eventMessages = map[string]i18n.Key{
 	"folder.rewound":           "audit.event.folder.rewound",
 	"file.members":             "audit.event.file.members",
 	"folder.shared":            "audit.event.folder.shared",
+	"file.recovered":           "audit.event.file.recovered",
 	"file.restored":            "audit.event.file.restored",
 	"file.downloaded":          "audit.event.file.downloaded",
 	"file.deleted":             "audit.event.file.deleted",

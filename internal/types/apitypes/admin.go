@@ -265,6 +265,11 @@ type ReceiptBackup struct {
 	Node   string     `json:"node"`   // the node that wrote the backup
 	At     time.Time  `json:"at"`
 	Until  *time.Time `json:"until,omitempty"` // end of its retention period; nil: none
+
+	// PruneAt is set instead of Until for one of several generations. It estimates when the generation is removed,
+	// assuming daily backups. The generation is listed until its removal is confirmed, even after that time.
+	PruneAt    *time.Time `json:"prune_at,omitempty"`
+	Incomplete bool       `json:"incomplete,omitempty"` // the backup lacks blocks
 }
 
 // A ReceiptNode is one node's part of a Receipt.

@@ -12,6 +12,23 @@ type BackupRequest struct {
 
 	// StartOver allows a new backup in a folder whose earlier backup is no longer there.
 	StartOver bool `json:"start_over,omitempty"`
+	// Retention replaces the target's retention policy, unless it is zero.
+	Retention BackupRetention `json:"retention,omitzero"`
+}
+
+// BackupRetention says how many of the newest generations are kept, and for how many days, weeks and months the last
+// generation of each is kept.
+type BackupRetention struct {
+	Last    int `json:"last,omitempty"`
+	Daily   int `json:"daily,omitempty"`
+	Weekly  int `json:"weekly,omitempty"`
+	Monthly int `json:"monthly,omitempty"`
+}
+
+// A BackupSelector selects the newest generation that meets its conditions.
+type BackupSelector struct {
+	Number uint64    `json:"number,omitempty"` // the generation has this number
+	Time   time.Time `json:"time,omitzero"`    // it was taken at or before this time
 }
 
 // ErrPartial marks the error of a backup or a file restore that completed except for the files that the error
@@ -44,12 +61,16 @@ type BackupDone struct {
 
 	// Incomplete is the number of blobs that lack blocks that the cluster could not supply.
 	Incomplete int `json:"incomplete_contents,omitempty"`
+
+	Retention   BackupRetention `json:"retention,omitzero"`
+	Generations int             `json:"generations,omitempty"` // in the target, after pruning
+	Protected   int             `json:"protected,omitempty"`   // of those, due for pruning but protected from deletion
 }
 
 // BackupsResponse lists the known backups by directory.
 type BackupsResponse struct {
 	Backups    []ReceiptBackup `json:"backups"`
-	Incomplete []string        `json:"incomplete,omitempty"` // ids of the folders whose backup lacks blocks
+	Incomplete []string        `json:"incomplete,omitempty"` // ids of the folders whose newest backup lacks blocks
 }
 
 // ForgetBackupRequest records that a backup no longer exists. Backup is the random id of its directory.
@@ -114,6 +135,10 @@ type RestoreFileRequest struct {
 	SharedFolder string `json:"shared_folder,omitempty"` // its name or id
 	Path         string `json:"path,omitempty"`          // of a file or folder at the time of the backup
 	Damaged      bool   `json:"damaged,omitempty"`       // repair all content that the cluster has reported as lost
+
+	At BackupSelector `json:"at,omitzero"`
+	// IncludeDeleted also restores permanently deleted files and versions, as new files in a separate folder.
+	IncludeDeleted bool `json:"include_deleted,omitempty"`
 }
 
 // Validate checks that the request has a valid combination of selectors.
@@ -132,6 +157,8 @@ func (r RestoreFileRequest) Validate() error {
 		return errors.New("exactly one of --path, --file, --all and --damaged is needed")
 	case r.Damaged && (hasAccount || hasSharedFolder):
 		return errors.New("--damaged applies to the whole cluster: omit --account and --shared-folder")
+	case r.Damaged && r.IncludeDeleted:
+		return errors.New("--damaged only repairs existing files: omit --include-deleted")
 	case !r.Damaged && hasAccount == hasSharedFolder:
 		return errors.New("either --account or --shared-folder is needed")
 	}
@@ -161,4 +188,6 @@ type RestoredFile struct {
 
 	Path     string `json:"path,omitempty"`     // from the top of the drive or shared folder
 	Repaired int    `json:"repaired,omitempty"` // damaged versions of the file whose blocks were repaired
+
+	Recovered bool `json:"recovered,omitempty"` // the content had been permanently deleted
 }

@@ -5,6 +5,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
@@ -45,8 +48,10 @@ type Backups struct {
 	Lifecycle *lifecycle.Group
 
 	Journal *journal.Journal
+	Plan    func() Plan // the current configuration
 
-	busy sync.Mutex // held while this node writes or reads a backup
+	busy           sync.Mutex   // held while this node writes or reads a backup
+	followedTarget atomic.Value // the location to which the journal is being written continuously, or ""
 }
 
 // Admin implements the backup operations of the admin API.
@@ -58,7 +63,7 @@ type Admin struct {
 // Options configures Write.
 type Options struct {
 	FS       vfs.FS        // file system of Dir; nil means vfs.Default
-	Dir      string        // the backup's folder
+	Dir      string        // the backup's folder, or s3://BUCKET/PREFIX
 	Keep     time.Duration // retention period; 0 means indefinite
 	CARSize  int64         // for tests; 0 means the default
 	Progress func(apitypes.BackupProgress)
@@ -66,12 +71,15 @@ type Options struct {
 	// StartOver allows a new backup in a folder whose earlier backup is no longer there.
 	StartOver bool
 
+	// Retention replaces the target's retention policy, unless it is zero.
+	Retention backup.Retention
+
 	scheduled bool // started by a Schedule, not by an operator
 }
 
 const ScratchDir = "scratch" // subdirectory of the data directory for a backup's temporary index
 
-// Write replaces the state in a backup folder with the cluster's current state: one snapshot of the ledger, confirmed
+// Write adds the cluster's current state to a target and prunes it: one snapshot of the ledger, confirmed
 // by a read index, and every block that it refers to. Blocks that are not stored locally are fetched from other nodes.
 // Only blocks that the folder lacks are written.
 //
@@ -88,7 +96,7 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	if err != nil {
 		return apitypes.BackupDone{}, err
 	}
-	dir, err := filepath.Abs(opts.Dir)
+	dir, err := CanonicalLocation(opts.Dir)
 	if err != nil {
 		return apitypes.BackupDone{}, err
 	}
@@ -101,9 +109,18 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 
 	ctx, cancel := b.Lifecycle.UntilStopped(ctx)
 	defer cancel()
+	plan := b.Plan()
+	cfg.Target, err = backup.OpenTarget(ctx, opts.FS, opts.Dir, plan.S3)
+	if err != nil {
+		return apitypes.BackupDone{}, Hint(err)
+	}
+	defer cfg.Target.Close()
+	cfg.Retention = cmp.Or(opts.Retention, plan.retentionFor(dir))
+
 	// The audit log is stored in segments. Close the unfinished ones, so that the backup has the whole log.
 	b.AuditLog.FlushAll(ctx, b.Cluster.Members.All()...)
-	summary, err := backup.Write(ctx, cfg, &source{backups: b, retention: opts.Keep, dir: dir})
+	src := &source{backups: b, target: cfg.Target, retention: opts.Keep, dir: dir}
+	summary, err := backup.Write(ctx, cfg, src)
 	if errors.Is(err, backup.ErrVanished) {
 		return apitypes.BackupDone{}, b.refuse(ctx, dir, opts.scheduled)
 	}
@@ -118,24 +135,39 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	}
 
 	result := summaryToAPI(summary)
-	if len(summary.Incomplete) > 0 {
-		return result, b.incompleteError(ctx, opts.Dir, summary.Incomplete)
+	journalErr := src.journalErr
+	if journalErr != nil {
+		journalErr = Hint(fmt.Errorf("generation %d was written, but not the revocation journal: %w", result.State, journalErr))
 	}
-	return result, nil
+	if len(summary.Incomplete) > 0 {
+		return result, errors.Join(b.incompleteError(ctx, opts.Dir, summary.Incomplete), journalErr)
+	}
+	return result, journalErr
+}
+
+// CanonicalLocation returns the absolute path of a directory, or the normal form of an s3:// URL.
+func CanonicalLocation(location string) (string, error) {
+	if objectstore.IsURL(location) {
+		parsed, err := objectstore.Parse(location)
+		return parsed.String(), err
+	}
+	// Other programs use forms such as s3:HOST/BUCKET, which must not silently become a local directory.
+	if strings.HasPrefix(strings.ToLower(location), "s3:") || strings.Contains(location, "://") {
+		return "", errors.New("a backup target must be a directory or s3://BUCKET/PREFIX")
+	}
+	return filepath.Abs(location)
 }
 
 // writeConfig translates opts into the configuration for backup.Write.
 func (b *Backups) writeConfig(opts Options) (backup.Config, error) {
 	cfg := backup.Config{
-		FS:        opts.FS,
-		Dir:       opts.Dir,
 		ScratchFS: b.Cluster.FS,
 		Scratch:   b.Cluster.FS.PathJoin(b.Cluster.Dir, ScratchDir),
 		Cluster:   b.Cluster.File.Cluster,
 		CARSize:   opts.CARSize,
 	}
-	if cfg.FS == nil {
-		cfg.FS = vfs.Default
+	cfg.Record = func(ctx context.Context, inventory backup.Inventory) error {
+		return b.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return RecordInventory(tx, inventory) })
 	}
 	if opts.Progress != nil {
 		cfg.Progress = func(p backup.Progress) { opts.Progress(apitypes.BackupProgress(p)) }
@@ -164,6 +196,10 @@ func summaryToAPI(summary backup.Summary) apitypes.BackupDone {
 		Dropped:    summary.Dropped,
 		Views:      summary.Views,
 		Incomplete: len(summary.Incomplete),
+
+		Retention:   apitypes.BackupRetention(header.Retention),
+		Generations: len(summary.Pruned.Remaining.Generations),
+		Protected:   len(summary.Pruned.Protected),
 	}
 	if !header.Until.IsZero() {
 		result.Until = &header.Until
@@ -189,10 +225,26 @@ func Hint(err error) error {
 	case errors.Is(err, backup.ErrDamaged):
 		return errhint.Add(err,
 			`run "valise backup verify" to list the damage. A damaged ledger file cannot be repaired: `+
-				`back up to a new folder. If a .car file is damaged, `+
+				`use another generation and delete that file, or back up to a new folder. If a .car file is damaged, `+
 				`delete it and run "valise backup" again to rewrite its blocks`)
 	case errors.Is(err, backup.ErrNone):
 		return errhint.Add(err, `specify the folder that "valise backup" wrote to`)
+	case errors.Is(err, backup.ErrNoGeneration):
+		return errhint.Add(err, `"valise backup list TARGET" shows the generations`)
+	case errors.Is(err, backup.ErrConcurrent):
+		return errhint.Add(err, "try again, and schedule the backups to a target on one node only")
+	case errors.Is(err, backup.ErrJournalDamaged):
+		return errhint.Add(err,
+			`if the cluster is running, move the backup's "journal" directory away, and the node writes it again. `+
+				"For a restore, use --revocations FILE or --revocations-lost")
+	case errors.Is(err, objectstore.ErrDenied):
+		return errhint.Add(err,
+			`check the credentials and their permissions. "valise backup" and "valise restore-file" use those of `+
+				"the node, not of your shell: set s3-credentials-file under [backup]")
+	case errors.Is(err, objectstore.ErrNoBucket):
+		return errhint.Add(err, "create the bucket, or check s3-endpoint under [backup] and AWS_ENDPOINT_URL")
+	case errors.Is(err, objectstore.ErrUnavailable):
+		return errhint.Add(err, "check the endpoint and the network, and run the command again to resume")
 	case errors.Is(err, backup.ErrNewer):
 		return errhint.Add(err, "use the version of valise that wrote it, or a newer one")
 	case errors.Is(err, backup.ErrKeys):
@@ -231,11 +283,11 @@ func (b *Backups) exportKeys() backup.Keys {
 	return keys
 }
 
-// Backup writes a backup to r.Dir, which must be an absolute path outside the data directory.
+// Backup writes a backup to r.Dir, which must be an s3:// URL or an absolute path outside the data directory.
 func (a Admin) Backup(
 	ctx context.Context, r apitypes.BackupRequest, progress func(apitypes.BackupProgress),
 ) (apitypes.BackupDone, error) {
-	if !filepath.IsAbs(r.Dir) {
+	if !filepath.IsAbs(r.Dir) && !objectstore.IsURL(r.Dir) {
 		return apitypes.BackupDone{}, fmt.Errorf("backup folder %q is not absolute", r.Dir)
 	}
 	dataDir, err := filepath.Abs(a.Service.Cluster.Dir)
@@ -245,7 +297,9 @@ func (a Admin) Backup(
 				"store backups on another disk, at another location")
 	}
 
-	return a.Service.Write(ctx, Options{Dir: r.Dir, Keep: r.Keep, StartOver: r.StartOver, Progress: progress})
+	return a.Service.Write(ctx, Options{
+		Dir: r.Dir, Keep: r.Keep, Retention: backup.Retention(r.Retention), StartOver: r.StartOver, Progress: progress,
+	})
 }
 
 // BackupKeys exports the organisation's secrets, unencrypted, and records the export in the audit log.
@@ -291,8 +345,10 @@ func UnsealKeys(sealed []byte, passphrase string) ([]byte, error) {
 }
 
 // Verify reads a whole backup and returns an error, with file and offset, for each damaged block.
-func Verify(ctx context.Context, fs vfs.FS, dir string) (h backup.Header, blocksRead int, damaged []error, err error) {
-	b, err := backup.Open(fs, dir)
+func Verify(
+	ctx context.Context, target *backup.Target, at backup.Selector,
+) (h backup.Header, blocksRead int, damaged []error, err error) {
+	b, err := target.Open(at)
 	if err != nil {
 		return h, 0, nil, Hint(err)
 	}
@@ -306,5 +362,5 @@ func Verify(ctx context.Context, fs vfs.FS, dir string) (h backup.Header, blocks
 		return nil
 	}
 	err = b.Blocks(ctx, countBlock, noteDamage)
-	return b.Header, blocksRead, damaged, err
+	return b.Header, blocksRead, damaged, Hint(err)
 }

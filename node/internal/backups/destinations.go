@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/replication"
 )
@@ -99,7 +99,7 @@ func (b *Backups) expectsBackup(dir string) (expected bool, err error) {
 		if lastDir == "" {
 			return false, nil
 		}
-		lastDir, err = filepath.Abs(lastDir)
+		lastDir, err = CanonicalLocation(lastDir)
 		return lastDir == dir, err
 	}
 
@@ -157,6 +157,10 @@ func (b *Backups) Refusal() error {
 }
 
 func vanishedError(dir string) error {
+	fix := "mount its disk"
+	if objectstore.IsURL(dir) {
+		fix = "check the endpoint, and whether the objects were deleted"
+	}
 	return errhint.Add(fmt.Errorf("refused to back up to %s: %w", dir, backup.ErrVanished),
-		fmt.Sprintf(`mount its disk. To begin a new backup there instead, run "valise backup --start-over %s"`, dir))
+		fmt.Sprintf(`%s. To begin a new backup there instead, run "valise backup --start-over %s"`, fix, dir))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/backup"
@@ -47,11 +48,11 @@ const (
 	outcomeDeleted = "deleted"
 )
 
-// RestoreFile restores files from the backup in r.Dir, which must be an absolute path. See Backups.RestoreFile.
+// RestoreFile restores files from the backup in r.Dir, an absolute path or an s3:// URL. See Backups.RestoreFile.
 func (a Admin) RestoreFile(
 	ctx context.Context, r apitypes.RestoreFileRequest, progress func(apitypes.BackupProgress),
 ) (apitypes.RestoreFileDone, error) {
-	if !filepath.IsAbs(r.Dir) {
+	if !filepath.IsAbs(r.Dir) && !objectstore.IsURL(r.Dir) {
 		return apitypes.RestoreFileDone{}, fmt.Errorf("backup folder %q is not absolute", r.Dir)
 	}
 	return a.Service.RestoreFile(ctx, vfs.Default, r, progress)
@@ -88,7 +89,12 @@ func (b *Backups) RestoreFile(
 		}
 	}
 
-	archive, keys, err := openWithKeys(fs, request)
+	target, err := backup.OpenTarget(ctx, fs, request.Dir, b.Plan().S3)
+	if err != nil {
+		return result, Hint(err)
+	}
+	defer target.Close()
+	archive, keys, err := openWithKeys(target, request)
 	if err != nil {
 		return result, Hint(err)
 	}
@@ -97,6 +103,7 @@ func (b *Backups) RestoreFile(
 		progress = func(apitypes.BackupProgress) {}
 	}
 	f := &fileRestorer{backups: b, keys: ringOf(keys), header: archive.Header, progress: progress}
+	f.includeDeleted = request.IncludeDeleted
 	f.result = apitypes.RestoreFileDone{At: archive.Header.At, Files: []apitypes.RestoredFile{}}
 	scratchDir := b.Cluster.FS.PathJoin(b.Cluster.Dir, ScratchDir)
 	err = archive.View(keys, b.Cluster.FS, scratchDir, func(view *backup.View) error {
@@ -122,8 +129,8 @@ func (b *Backups) RestoreFile(
 }
 
 // openWithKeys opens the requested backup and checks that the request's keys belong to it.
-func openWithKeys(fs vfs.FS, request apitypes.RestoreFileRequest) (*backup.Backup, backup.Keys, error) {
-	archive, err := backup.Open(fs, request.Dir)
+func openWithKeys(target *backup.Target, request apitypes.RestoreFileRequest) (*backup.Backup, backup.Keys, error) {
+	archive, err := target.Open(backup.Selector(request.At))
 	if err != nil {
 		return nil, backup.Keys{}, err
 	}
@@ -152,6 +159,8 @@ type fileRestorer struct {
 	header   backup.Header
 	keys     *keyring.Ring
 	progress func(apitypes.BackupProgress)
+
+	includeDeleted bool // recover permanently deleted files and versions
 
 	// selection lists the files and empty folders to restore, and the drive that receives them (targetDrive).
 	selection
@@ -241,6 +250,9 @@ type restorePlan struct {
 func (f *fileRestorer) planRestore(tx *replication.Tx, file savedFile, savedVersion drive.Version, roots ...cid.Cid) (restorePlan, error) {
 	plan := restorePlan{RestoredFile: apitypes.RestoredFile{File: string(file.ID), Name: file.Name, Path: file.path()}}
 	deleted, err := f.permanentlyDeleted(tx, file.ID, savedVersion)
+	if err == nil && deleted && f.includeDeleted {
+		return f.planRecovery(tx, plan, file, roots)
+	}
 	if err != nil || deleted {
 		plan.Did = outcomeDeleted
 		return plan, err
@@ -403,7 +415,9 @@ func (f *fileRestorer) storeAndRecord(
 	}
 
 	newID := drive.NewFileID()
-	folderIDs := newFolderIDs(file.folder)
+	folderIDs := newFolderIDs(path.Join(recoveryFolder, file.folder))
+	recovery := f.backups.Cluster.NewEvent(adminlog.FileRecovered).Of(f.targetDrive, file.ID).
+		WithDetail("as file %s, from %s, backup %d", newID, f.header.Folder, f.header.State)
 	now := f.backups.Cluster.Now()
 	var plan restorePlan
 	err = f.backups.Blobs.RecordContent(ctx, &stored, func(tx *replication.Tx) (err error) {
@@ -420,6 +434,8 @@ func (f *fileRestorer) storeAndRecord(
 		}
 
 		switch {
+		case plan.Recovered: // in this transaction, so that no recovery goes unrecorded
+			adminlog.Record(tx, recovery)
 		case plan.Did == outcomeVersion:
 			return f.addVersion(tx, file.ID, plan.replaced, stored.Content, now)
 		case file.attachment:

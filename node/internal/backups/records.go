@@ -18,7 +18,9 @@ import (
 // A Record lists the snapshots ("states") in one backup folder. It is stored in the ledger, the replicated metadata
 // database, so that the cluster knows its backups without access to their disks.
 type Record struct {
-	States []State `cbor:"1,keyasint"`
+	States     []State  `cbor:"1,keyasint"`
+	HasPolicy  bool     `cbor:"2,keyasint,omitempty"` // the target has a retention policy
+	Unreadable []uint64 `cbor:"3,keyasint,omitempty"` // as in backup.Inventory
 	replication.Unknown
 }
 
@@ -33,6 +35,21 @@ type State struct {
 
 	// Incomplete is set instead of Done on a finished state that lacks blocks.
 	Incomplete bool `cbor:"7,keyasint,omitempty"`
+	// PruneAt is set instead of Until in a target with generations. It is an estimate, and expires nothing.
+	PruneAt time.Time `cbor:"8,keyasint,omitzero"`
+}
+
+func stateOf(h backup.Header) State {
+	return State{State: h.State, At: h.At, Index: h.Index, Until: h.Until, Node: h.Node}
+}
+
+// keepListed turns the operator's date into an estimate. Receipts, also those of older releases, then list the state
+// until it is known to have been removed.
+func (s *State) keepListed() {
+	if s.Until.After(s.PruneAt) {
+		s.PruneAt = s.Until
+	}
+	s.Until = time.Time{}
 }
 
 // toAPI converts s for the admin API. key is the ledger key of its Record.
@@ -42,6 +59,10 @@ func (s State) toAPI(key []byte) apitypes.ReceiptBackup {
 		until := s.Until.UTC()
 		out.Until = &until
 	}
+	if !s.PruneAt.IsZero() {
+		out.PruneAt = new(s.PruneAt.UTC())
+	}
+	out.Incomplete = s.Incomplete
 	return out
 }
 
@@ -51,19 +72,19 @@ var Prefix = []byte("nb")
 // Key returns the ledger key of the Record for a backup folder ID.
 func Key(folder string) []byte { return append(slices.Clone(Prefix), folder...) }
 
-// RecordState adds a state to its folder's Record. done means that the backup has finished; its state then replaces all
-// others.
-func RecordState(tx *replication.Tx, h backup.Header, done bool) error {
+// recordPending adds a state that is about to be published to its target's Record. It replaces none, because a
+// concurrent run may have published another state with the same number.
+func recordPending(tx *replication.Tx, h backup.Header) error {
 	var r Record
 	if _, err := records.Get(tx, Key(h.Folder), &r); err != nil {
 		return err
 	}
-
-	state := State{State: h.State, At: h.At, Index: h.Index, Until: h.Until, Node: h.Node}
-	state.Done = done && h.MissingBlocks == 0
-	state.Incomplete = done && h.MissingBlocks > 0
-	r.States = slices.DeleteFunc(r.States, func(s State) bool { return done || s.State == h.State })
-	r.States = append(r.States, state)
+	r.States = append(r.States, stateOf(h))
+	if !h.Retention.IsZero() {
+		for i := range r.States {
+			r.States[i].keepListed()
+		}
+	}
 	records.Put(tx, Key(h.Folder), r)
 	return nil
 }
@@ -138,12 +159,7 @@ func (a Admin) Backups(ctx context.Context) (apitypes.BackupsResponse, error) {
 			if err := replication.Unmarshal(v, &r); err != nil {
 				return fmt.Errorf("backup %q: %w", k, err)
 			}
-			for _, s := range r.States {
-				out.Backups = append(out.Backups, s.toAPI(k))
-				if s.Incomplete {
-					out.Incomplete = append(out.Incomplete, string(k[len(Prefix):]))
-				}
-			}
+			addToList(&out, k, r.States)
 		}
 		return nil
 	})

@@ -9,6 +9,8 @@ import (
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/netio/objectstore"
+	"github.com/valise-mail/valise/node/backup"
 )
 
 // A Plan configures a node's scheduled backups.
@@ -16,6 +18,17 @@ type Plan struct {
 	Dir   string        // empty disables scheduled backups
 	Every time.Duration // interval between backups
 	Keep  time.Duration // retention period; 0 means indefinite
+
+	Retention backup.Retention // also for manual backups to Dir
+	S3        backup.S3Options // also for manual backups and restores
+}
+
+// retentionFor returns the configured policy if location is the plan's target, and otherwise none.
+func (p Plan) retentionFor(location string) backup.Retention {
+	if planned, err := CanonicalLocation(p.Dir); err != nil || planned != location {
+		return backup.Retention{}
+	}
+	return p.Retention
 }
 
 // A Schedule runs backups according to a Plan.
@@ -25,6 +38,8 @@ type Schedule struct {
 
 	failure atomic.Pointer[error] // result of the last attempt
 	retryAt atomic.Int64          // Unix time before which a failed backup is not retried
+
+	journalResult atomic.Pointer[error] // of the last write to the target's journal; nil while none is written
 }
 
 const (
@@ -73,8 +88,10 @@ func (s *Schedule) backUp(ctx context.Context, plan Plan, now time.Time) error {
 	cl := s.Backups.Cluster
 
 	// Do not create the folder: if its disk is not mounted, the backup would fill the parent file system.
-	if _, err := cl.FS.Stat(plan.Dir); err != nil {
-		return errhint.Add(err, "mount the backup disk, or create the folder and give it to the user that runs the node")
+	if !objectstore.IsURL(plan.Dir) {
+		if _, err := cl.FS.Stat(plan.Dir); err != nil {
+			return errhint.Add(err, "mount the backup disk, or create the folder and give it to the user that runs the node")
+		}
 	}
 	if _, err := s.Backups.Write(ctx, Options{FS: cl.FS, Dir: plan.Dir, Keep: plan.Keep, scheduled: true}); err != nil {
 		return err

@@ -30,10 +30,12 @@ import (
 // stored file form a tree, whose top CID is called its root.
 type source struct {
 	backups   *Backups
+	target    *backup.Target
 	retention time.Duration
-	dir       string // absolute path of the backup's folder
+	dir       string // canonical location of the target
 
-	gaveUpAt time.Time // when the retries for a block last ran out
+	gaveUpAt   time.Time // when the retries for a block last ran out
+	journalErr error     // why the journal in the target was not updated
 }
 
 // Once the retries for one block have run out, a backup does not retry other blocks for noRetryPeriod. Otherwise every
@@ -43,6 +45,7 @@ const noRetryPeriod = 10 * time.Minute
 // State passes one up-to-date snapshot of the ledger to sink, together with the root CID of every stored file.
 func (s *source) State(ctx context.Context, sink backup.StateSink) error {
 	b := s.backups
+	updateJournal := s.prepareJournal(ctx)
 	if err := b.Cluster.Ledger.ReadIndex(ctx); err != nil {
 		return err
 	}
@@ -54,6 +57,7 @@ func (s *source) State(ctx context.Context, sink backup.StateSink) error {
 		if err := sink.Begin(header, secret); err != nil {
 			return err
 		}
+		updateJournal(tx)
 
 		for key, value := range tx.Scan(nil, nil) {
 			if err := context.Cause(ctx); err != nil {
@@ -224,7 +228,7 @@ func (s *source) Refers(ctx context.Context, root cid.Cid) (recorded bool, err e
 }
 
 // Noted records a backup snapshot in the ledger. It is called before the snapshot is put in place, and again with done
-// set after the folder's older snapshots have been removed, so the ledger lists every snapshot that may exist.
+// set after the target has been pruned, so the ledger lists every snapshot that may exist.
 func (s *source) Noted(ctx context.Context, h backup.Header, done bool) error {
 	event := s.backups.Cluster.NewEvent(adminlog.BackupCreated).WithDetail("%s, backup %d", h.Folder, h.State)
 	if h.MissingBlocks > 0 {
@@ -239,7 +243,8 @@ func (s *source) Noted(ctx context.Context, h backup.Header, done bool) error {
 	return s.backups.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		if done {
 			adminlog.Record(tx, event)
+			return nil
 		}
-		return RecordState(tx, h, done)
+		return recordPending(tx, h)
 	})
 }

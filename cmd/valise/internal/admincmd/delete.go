@@ -161,6 +161,8 @@ func writeReceiptText(w io.Writer, r api.Receipt) error {
 		until := "indefinitely"
 		if b.Until != nil {
 			until = "until " + b.Until.Local().Format("2006-01-02")
+		} else if b.PruneAt != nil {
+			until = "until it is pruned, due about " + b.PruneAt.Local().Format("2006-01-02")
 		}
 		fmt.Fprintf(w, "Backup:  made %s by %s, folder %s, backup %d: may contain the file; kept %s\n",
 			b.At.Local().Format("2006-01-02 15:04:05 MST"), b.Node, b.Backup, b.State, until)

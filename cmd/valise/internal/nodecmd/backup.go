@@ -8,11 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
-	"text/tabwriter"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
@@ -20,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/backup"
 )
 
 // backupOptions holds the flags of the backup and restore commands.
@@ -27,19 +24,26 @@ type backupOptions struct {
 	keep, from, keysFile, passphraseFile, journalFile, file string
 	path, sharedFolder                                      string
 	journalLost, damaged, all, startOver                    bool
+	journalFromBackup, includeDeleted, dryRun               bool
+
+	at        backup.Selector
+	retention backup.Retention
 }
 
 var backupCommand = command{
-	Name: "backup", Args: "BACKUPDIR", Short: "back up the cluster to a directory",
+	Name: "backup", Args: "TARGET", Short: "back up the cluster to a directory or an S3 bucket",
 	Long: `
-Writes the current state of the cluster to a directory on this machine: a snapshot
-of the ledger and every block that it refers to. Blocks that this node does not
-have are fetched from other nodes.
+Writes the current state of the cluster to TARGET, a directory on this machine or
+s3://BUCKET/PREFIX: a snapshot of the ledger and every block that it refers to.
+Blocks that this node does not have are fetched from other nodes.
 
-Later backups to the same directory are incremental. They write only new blocks,
-and remove unreferenced ones once the new state is safely on disk. If a backup is
-interrupted, the directory holds either the complete previous state or the complete
-new one.
+Each backup is a new generation, and writes only new blocks. If it is interrupted,
+the existing generations stay intact and the next run resumes. Afterwards, the
+generations that the retention policy does not keep are removed. The target
+remembers its policy. WITHOUT A POLICY, ONLY THE NEWEST GENERATION IS KEPT.
+
+For a bucket, the node uses the s3 settings under [backup] or its own AWS
+environment variables, not those of this command.
 
 If a file cannot be read, everything else is backed up, the file is reported, and
 the command fails. The backup counts as incomplete until a later run succeeds.
@@ -48,25 +52,30 @@ If the directory used to hold this node's backup and is now empty or missing, th
 command refuses to run, because the disk is probably not mounted. Use --start-over
 to begin a new backup there.
 
-A backup consists of one ledger file and a set of CAR (content-addressable archive)
+A generation consists of one ledger file and shared CAR (content-addressable archive)
 files, which any CAR tool can read. All of it is encrypted, and IT DOES NOT CONTAIN
 THE KEYS. Without the file written by "valise backup keys", a backup cannot be read
 or restored.`,
 	Examples: `
-valise backup --keep 90d /mnt/backup/valise`,
+valise backup --keep-daily 7 --keep-weekly 4 --keep-monthly 12 /mnt/backup/valise
+valise backup s3://backups/valise`,
 	Flags: func(c *call) {
 		c.DirFlag()
 		c.Flags.StringVar(&c.opt.backup.keep, "keep", "",
 			"record that this backup will be kept for this `DURATION`, such as 90d; deletion receipts show the date")
 		c.Flags.BoolVar(&c.opt.backup.startOver, "start-over", false,
 			"begin a new backup in a directory whose previous backup is gone")
+		backupRetentionFlags(c)
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 1 {
-			return c.UsageError("expected one backup directory")
+			return c.UsageError("expected one backup directory or s3://BUCKET/PREFIX")
 		}
-		dir, err := filepath.Abs(c.Flags.Arg(0))
+		if err := c.opt.backup.retention.Validate(); err != nil {
+			return c.UsageError("--%v", err)
+		}
+		dir, err := node.BackupLocation(c.Flags.Arg(0))
 		if err != nil {
 			return err
 		}
@@ -77,10 +86,14 @@ valise backup --keep 90d /mnt/backup/valise`,
 
 		// Check for a missing parent now, before the node creates it. Print the warning only once the node has
 		// accepted the directory.
-		warning := missingParentWarning(dir)
+		warning := ""
+		if filepath.IsAbs(dir) {
+			warning = missingParentWarning(dir)
+		}
 		warn := sync.OnceFunc(func() { fmt.Fprint(c.Stderr, warning) })
 		bar := progress.New(c.Stderr.Writer, 0)
 		request := api.BackupRequest{Dir: dir, Keep: keep, StartOver: c.opt.backup.startOver}
+		request.Retention = api.BackupRetention(c.opt.backup.retention)
 		resp, err := c.Client().Backup(ctx, request, func(p api.BackupProgress) {
 			warn()
 			cli.BackupProgress(bar)(p)
@@ -113,7 +126,15 @@ func (c *call) printBackup(dir string, resp api.BackupDone) {
 	}
 	fmt.Fprintf(c.Stdout, "Written:  %s (%s); removed %s\n",
 		output.Plural(resp.New, "new block"), units.FormatBinary(resp.NewBytes), units.FormatBinary(resp.Dropped))
-	if resp.Until != nil {
+	policy := backup.Retention(resp.Retention)
+	if resp.Generations > 0 { // older nodes send none
+		fmt.Fprintf(c.Stdout, "History:  %s; retention policy: %s\n", output.Plural(resp.Generations, "generation"), policy)
+	}
+	if resp.Protected > 0 {
+		fmt.Fprintf(c.Stdout, "Pruning:  an object lock or the credentials prevented the removal of %s\n",
+			output.Plural(resp.Protected, "generation"))
+	}
+	if resp.Until != nil && policy.IsZero() {
 		fmt.Fprintf(c.Stdout, "Keep:     until %s; delete the directory after that\n",
 			resp.Until.Local().Format("2006-01-02"))
 	}
@@ -247,26 +268,32 @@ func writeFileAtomically(name string, write func(io.Writer) error) (err error) {
 }
 
 var backupVerifyCommand = command{
-	Name: "backup verify", Args: "BACKUPDIR", Short: "verify the checksums of a backup",
+	Name: "backup verify", Args: "TARGET", Short: "verify the checksums of a backup",
 	Long: `
-Reads the whole backup and verifies its checksums. Damage is reported with the
+Reads one generation and verifies its checksums. Damage is reported with the
 file, offset and block. The command needs neither a node nor the keys. It also
 fails for an incomplete backup, which was written while some files were unreadable.
 
 You can delete a damaged .car file. The next backup to that directory writes its
-blocks again.`,
+blocks again, but only for the new generation.`,
 	Examples: `
 valise backup verify /mnt/backup/valise`,
+	Flags: func(c *call) {
+		c.DirFlag()
+		c.GenerationFlag(&c.opt.backup.at)
+	},
 	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 {
-			return c.UsageError("expected one backup directory")
-		}
-
-		header, blocks, problems, err := node.VerifyBackup(ctx, vfs.Default, c.Flags.Arg(0))
+		target, err := c.openTarget(ctx)
 		if err != nil {
 			return err
 		}
-		// VerifyBackup reports missing blocks as one problem. If that is the only problem, the backup is incomplete but
+		defer target.Close()
+
+		header, blocks, problems, err := node.VerifyGeneration(ctx, target, c.opt.backup.at)
+		if err != nil {
+			return err
+		}
+		// Missing blocks are reported as one problem. If that is the only problem, the backup is incomplete but
 		// not damaged.
 		if header.MissingBlocks > 0 && len(problems) == 1 {
 			return node.WithBackupHint(problems[0])
@@ -284,46 +311,6 @@ valise backup verify /mnt/backup/valise`,
 			header.State, header.Organisation, header.At.Local().Format("2006-01-02 15:04:05 MST"),
 			output.Plural(blocks, "block"))
 		return nil
-	},
-}
-
-var backupListCommand = command{
-	Name: "backup list", Short: "list the backups that the cluster has recorded",
-	Long: `
-Lists the directories that backups were written to, each with its random ID and the
-date until which it is kept. A deletion receipt names the backups that may still
-contain the deleted file.`,
-	Examples: `
-valise backup list`,
-	Flags: func(c *call) {
-		c.DirFlag()
-		c.JSONFlag()
-	},
-	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().Backups(ctx)
-		if err != nil {
-			return err
-		}
-		if c.JSON {
-			return c.PrintJSON(resp)
-		}
-
-		t := tabwriter.NewWriter(c.Stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "ID\tSTATE\tTAKEN\tNODE\tKEEP UNTIL")
-		for _, b := range resp.Backups {
-			until := "-"
-			if b.Until != nil {
-				until = b.Until.Local().Format("2006-01-02")
-			}
-			// State is the sequence number of the backup in its directory, and Backup is the directory's ID.
-			state := fmt.Sprint(b.State)
-			if slices.Contains(resp.Incomplete, b.Backup) {
-				state += " (incomplete)"
-			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", b.Backup, state, b.At.Local().Format("2006-01-02 15:04:05 MST"),
-				b.Node, until)
-		}
-		return t.Flush()
 	},
 }
 

@@ -18,6 +18,7 @@ func Commands() []cli.Command {
 		backupKeysCommand,
 		backupVerifyCommand,
 		backupListCommand,
+		backupPruneCommand,
 		backupForgetCommand,
 		backupCommand,
 		backupRestoreCommand,

@@ -35,7 +35,10 @@ DO NOT START THE NODES OF THE OLD CLUSTER AGAIN. They have a different ledger.
 --revocations replays the revocation journal, which records what was revoked,
 deleted, moved or transferred to another owner after the backup. It is written by
 "valise revocations", or continuously if "journal" is set in the [backup] section.
-If the journal is lost, confirm that with --revocations-lost. With neither flag,
+--revocations-from-backup replays the journal in the backup instead. It is current
+if the backup was scheduled, and otherwise ends with the last backup.
+If the journal is lost, confirm that with --revocations-lost. An older generation
+(--at) needs one of these three flags. If you restore the newest without any,
 all links stay disabled until you run "valise links open". Until then, nothing can
 be permanently deleted, because legal holds placed after the backup are not known.
 
@@ -102,6 +105,8 @@ func backupRestoreFlags(c *call) {
 	c.Flags.StringVar(&c.opt.publicApp, "public-app", "",
 		"the public `URL` for login and the drive (default: as in the backup)")
 	revocationFlags(c)
+	c.Flags.BoolVar(&c.opt.backup.journalFromBackup, "revocations-from-backup", false,
+		"replay the revocation journal that is stored with the backup")
 	c.Flags.BoolVar(&c.opt.backup.damaged, "damaged", false,
 		"skip damaged parts of the backup; the affected files will be unreadable")
 }
@@ -115,12 +120,17 @@ func restoreCluster(ctx context.Context, c *call) error {
 	if opts.journalLost && opts.journalFile != "" {
 		return c.UsageError("--revocations and --revocations-lost cannot be used together")
 	}
+	if opts.journalFromBackup && (opts.journalLost || opts.journalFile != "") {
+		return c.UsageError("--revocations-from-backup cannot be used with --revocations or --revocations-lost")
+	}
 	if err := c.validateNodeFlags(); err != nil {
 		return err
 	}
 
 	// Lost confirms that there is no revocation journal. Damaged allows skipping damaged parts of the backup.
 	r := node.RestoreOptions{From: opts.from, Lost: opts.journalLost, Damaged: opts.damaged}
+	r.At = opts.at
+	r.JournalFromBackup = opts.journalFromBackup
 	if opts.journalFile != "" {
 		f, err := os.Open(opts.journalFile)
 		if err != nil {
@@ -225,10 +235,15 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	case r.Closed:
 		fmt.Fprintf(c.Stdout,
 			"All links are disabled until you run \"valise links open\", which applies later revocations.\n")
+		if r.SavedJournal != "" {
+			fmt.Fprintf(c.Stdout, "Unless you have a newer journal, use the one from the backup: --revocations %s\n",
+				r.SavedJournal)
+		}
 	case c.opt.backup.journalLost:
 		fmt.Fprintf(c.Stdout,
 			"Links are enabled. Links that were revoked after the backup work again, "+
 				"and files that were deleted after it are back.\n")
+		fmt.Fprintln(c.Stdout, "Back up to a new target, because a journal in the old one may list those files as deleted.")
 	default:
 		c.printReplayed(r.Replayed)
 	}
@@ -308,7 +323,8 @@ func (c *call) printReplayedLinks(links []api.ReplayedLink, heading string) {
 }
 
 func backupSourceFlags(c *call) {
-	c.Flags.StringVar(&c.opt.backup.from, "from", "", "the `DIRECTORY` that contains the backup")
+	c.Flags.StringVar(&c.opt.backup.from, "from", "", "the backup `TARGET`: a directory or s3://BUCKET/PREFIX")
+	c.GenerationFlag(&c.opt.backup.at)
 	c.Flags.StringVar(&c.opt.backup.keysFile, "keys", "", "the keys `FILE` written by \"valise backup keys\"")
 	passphraseFlag(c)
 }
@@ -414,6 +430,10 @@ backup in its name. Permanently deleted files and versions stay deleted. No link
 are created. If a file is still in the trash, use "valise trash restore" instead,
 which also restores its links and versions.
 
+To recover from an attack, --include-deleted also restores permanently deleted
+files. They become new files in a folder named "Recovered (TIME)", no link serves
+them, and each is recorded in the audit log.
+
 The path can be inside a shared folder. Shared folders below the selected folder
 are skipped, because their files do not belong to the account. The files of an
 offboarded user are restored to the shared folder that received them, and never to
@@ -441,6 +461,8 @@ valise restore-file --from /mnt/backup/valise --keys valise-keys.age \
 		c.Flags.StringVar(&c.opt.backup.file, "file", "", "the `ID` of a file at the time of the backup")
 		c.Flags.BoolVar(&c.opt.backup.all, "all", false, "restore all files of the account or shared folder")
 		c.Flags.BoolVar(&c.opt.backup.damaged, "damaged", false, "repair everything that this node reports as lost")
+		c.Flags.BoolVar(&c.opt.backup.includeDeleted, "include-deleted", false,
+			"also restore permanently deleted files, into a separate folder")
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {
@@ -451,13 +473,14 @@ valise restore-file --from /mnt/backup/valise --keys valise-keys.age \
 		r := api.RestoreFileRequest{
 			Account: c.opt.account, SharedFolder: opts.sharedFolder,
 			File: opts.file, Path: opts.path, All: opts.all, Damaged: opts.damaged,
+			At: api.BackupSelector(opts.at), IncludeDeleted: opts.includeDeleted,
 		}
 		if err := r.Validate(); err != nil {
 			return c.UsageError("%v", err)
 		}
 
 		var err error
-		r.Dir, err = filepath.Abs(opts.from)
+		r.Dir, err = node.BackupLocation(opts.from)
 		if err != nil {
 			return err
 		}

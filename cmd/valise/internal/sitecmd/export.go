@@ -100,7 +100,7 @@ func formatExportCounts(e api.Exported) string {
 }
 
 var testRestoreCommand = command{
-	Name: "backup test-restore", Alias: "backup rehearse", Args: "BACKUPDIR",
+	Name: "backup test-restore", Alias: "backup rehearse", Args: "TARGET",
 	Short: "test that a backup can be restored",
 	Long: `
 Restores a backup into a temporary directory, reads every file and message, and
@@ -113,6 +113,7 @@ recorded on the node in --dir, which shows it on the health page.`,
 valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 	Flags: func(c *call) {
 		c.DirFlag()
+		c.GenerationFlag(&c.opt.generation)
 		c.Flags.StringVar(&c.opt.keys, "keys", "", "the keys `FILE` written by \"valise backup keys\"")
 		c.Flags.StringVar(&c.opt.passphrase, "passphrase", "",
 			"read the keys file's passphrase from this `FILE` (default: the terminal or standard input)")
@@ -134,7 +135,11 @@ valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 		}
 
 		bar := progress.New(c.Stderr.Writer, 0)
-		o := node.RestoreOptions{From: c.Flags.Arg(0), Progress: fileProgress(bar)}
+		o := node.RestoreOptions{From: c.Flags.Arg(0), At: c.opt.generation, Progress: fileProgress(bar)}
+		o.S3, err = c.BackupS3(o.From)
+		if err != nil {
+			return err
+		}
 		o.Keys, err = node.UnsealKeys(encryptedKeys, passphrase)
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/backup"
 )
 
 // Commands returns the commands of this package.
@@ -44,6 +45,7 @@ type options struct {
 	keys       string
 	passphrase string
 	scratch    string
+	generation backup.Selector
 	packaged   bool
 }
 

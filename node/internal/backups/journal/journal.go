@@ -54,14 +54,21 @@ func (j *Journal) export(ctx context.Context, tx *replication.Tx, w io.Writer) e
 	if _, err := w.Write(EncodeLine(Entry{Version: Version, Cluster: j.Cluster.File.Cluster})); err != nil {
 		return err
 	}
+	return j.eachLine(ctx, tx, func(e Entry) error {
+		_, err := w.Write(EncodeLine(e))
+		return err
+	})
+}
 
+// eachLine calls fn for the lines of every source.
+func (j *Journal) eachLine(ctx context.Context, tx *replication.Tx, fn func(Entry) error) error {
 	now := j.Cluster.Clock().UTC()
 	writeEntries := func(entries []Entry, readErr error) error {
 		if readErr != nil {
 			return readErr
 		}
 		for _, entry := range stamp(tx, now, entries) {
-			if _, err := w.Write(EncodeLine(entry)); err != nil {
+			if err := fn(entry); err != nil {
 				return err
 			}
 		}

@@ -31,7 +31,7 @@ func (j *Journal) Run(ctx context.Context) error {
 	for {
 		// On a full disk an attempt does not fail at once, so clear the failure only after it has run for a while.
 		clearFailure := time.AfterFunc(retryDelay/2, func() { j.failure.Store(nil) })
-		err := j.follow(ctx)
+		err := j.followFile(ctx)
 		clearFailure.Stop()
 		if ctx.Err() != nil || err == nil {
 			return nil
@@ -58,13 +58,16 @@ func (j *Journal) Failure() error {
 	return nil
 }
 
-// follow watches all sources and writes their lines, until ctx ends, the ledger closes or an error occurs.
-func (j *Journal) follow(ctx context.Context) error {
-	var restored time.Time
-	err := j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+func (j *Journal) restoredAt() (restored time.Time, err error) {
+	err = j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		restored, err = links.Restored(tx)
 		return err
 	})
+	return restored, err
+}
+
+func (j *Journal) followFile(ctx context.Context) error {
+	restored, err := j.restoredAt()
 	if err != nil {
 		return err
 	}
@@ -73,15 +76,20 @@ func (j *Journal) follow(ctx context.Context) error {
 		return err
 	}
 	defer file.close() // every line is synced when it is written
+	return j.follow(ctx, file.append, file.checkNotReplaced, fileCheckInterval)
+}
 
+// follow watches all sources and writes their lines, until ctx ends, the ledger closes or an error occurs. It calls
+// check periodically, concurrently with write.
+func (j *Journal) follow(ctx context.Context, write func([]Entry) error, check func() error, checkEvery time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	queue := &lineQueue{lines: make(chan Entry, maxBatch)}
 	var fileChecks sync.WaitGroup
 	defer fileChecks.Wait()
 	defer cancel(nil)
 	fileChecks.Go(func() {
-		for lifecycle.Sleep(ctx, fileCheckInterval) {
-			if err := file.checkNotReplaced(); err != nil {
+		for lifecycle.Sleep(ctx, checkEvery) {
+			if err := check(); err != nil {
 				cancel(err)
 			}
 		}
@@ -100,12 +108,12 @@ func (j *Journal) follow(ctx context.Context) error {
 		close(queue.lines)
 	}()
 
-	queue.drainTo(file, cancel)
+	queue.drainTo(write, cancel)
 	return context.Cause(ctx)
 }
 
-// drainTo writes the queued lines to file in batches, until the queue is closed. It reports a write error to cancel.
-func (q *lineQueue) drainTo(file *journalFile, cancel context.CancelCauseFunc) {
+// drainTo writes the queued lines in batches, until the queue is closed. It reports a write error to cancel.
+func (q *lineQueue) drainTo(write func([]Entry) error, cancel context.CancelCauseFunc) {
 	var writeErr error
 	for first := range q.lines {
 		batch := []Entry{first}
@@ -113,7 +121,7 @@ func (q *lineQueue) drainTo(file *journalFile, cancel context.CancelCauseFunc) {
 			batch = append(batch, <-q.lines)
 		}
 		if writeErr == nil {
-			writeErr = file.append(batch)
+			writeErr = write(batch)
 		}
 		if writeErr != nil {
 			cancel(writeErr) // and keep draining, so that the watchers can end

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/backups"
 )
 
 // Each check in this file returns subject.good(message), or subject.finding(level, problem, consequence, fix).
@@ -48,6 +49,10 @@ type State struct {
 	KeepsJournal     bool
 	JournalFailure   error     // why this node cannot append to the revocation journal
 	BackupIncomplete time.Time // of the last backup, if that is incomplete
+
+	BackupHistory        backups.History
+	BackupHasJournal     bool // this node writes the revocation journal to its backup target
+	BackupJournalFailure error
 
 	LostFiles []apitypes.LostFile // the first MaxListed of them
 	// Items that are damaged on this node, and that no reachable node provides.
@@ -105,7 +110,10 @@ func (s State) Evaluate() []apitypes.Finding {
 		findings = append(findings, Certificate(s.Leaf, s.Names, s.CertificateWarning, s.Now))
 	}
 	if !s.Backup.IsZero() {
-		findings = append(findings, s.restoreTest())
+		findings = append(findings, s.restoreTest(), s.backupHistory())
+	}
+	if s.BackupHasJournal {
+		findings = append(findings, s.backupJournal())
 	}
 	if s.Ledger.Voters == 2 {
 		findings = append(findings, subject{check: "voters", clusterWide: true}.finding(apitypes.Warning,

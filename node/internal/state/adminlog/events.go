@@ -11,6 +11,7 @@ const (
 	VersionDeleted     = "version.deleted" // one version of a file was deleted
 	FolderRewound      = "folder.rewound"  // a folder was restored to the time given in the outcome
 	FileRestored       = "file.restored"   // a file was restored from a backup
+	FileRecovered      = "file.recovered"  // permanently deleted content was restored from a backup
 	FileInfected       = "file.infected"   // an upload was rejected because it contains a virus
 	FileUnscanned      = "file.unscanned"  // an upload was not fully scanned, and was rejected or let through
 	FileDownloaded     = "file.downloaded" // all or part of a file was downloaded

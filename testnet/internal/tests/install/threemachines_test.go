@@ -167,7 +167,7 @@ func (s *scenario) setUp() {
 		berlin.mustRun(`valise account add --json sender@example.internal | sed -n 's/.*"app_password": "\(.*\)".*/\1/p'`))
 	berlin.mustRun(`for who in sender boss; do valise mailbox add $who@example.internal; done
 		install -d -o valise /var/backups/valise /var/backups/valise/daily; echo 'four long words of mine' >/tmp/passphrase
-		valise backup /var/backups/valise/daily
+		valise backup --keep-daily 7 /var/backups/valise/daily
 		valise backup keys --passphrase /tmp/passphrase /var/backups/valise/keys.age
 		valise backup rehearse --keys /var/backups/valise/keys.age --passphrase /tmp/passphrase /var/backups/valise/daily
 		sed -i "/^\[backup\]/,/^dir/s,^dir = .*,dir = '/var/backups/valise/daily'," /var/lib/valise/valise.toml`)

@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+)
+
+// ErrNoGeneration means that a target has generations, but not the selected one.
+var ErrNoGeneration = errors.New("no such backup generation")
+
+// A Selector selects the newest generation that meets its conditions. The zero value selects the newest of all.
+type Selector struct {
+	Number uint64    `json:"number,omitempty"` // the generation has this number
+	Time   time.Time `json:"time,omitzero"`    // it was taken at or before this time
+}
+
+// Matches reports whether a generation meets the conditions.
+func (s Selector) Matches(number uint64, taken time.Time) bool {
+	return (s.Number == 0 || s.Number == number) && (s.Time.IsZero() || !taken.After(s.Time))
+}
+
+// Find returns the header of the selected generation, without MissingBlocks. It reads only the start of ledger files,
+// and so verifies no checksum. It returns ErrNone if the target is empty.
+func (t *Target) Find(at Selector) (Header, error) {
+	states, err := t.listStates()
+	if err != nil {
+		return Header{}, err
+	}
+	if len(states) == 0 {
+		return Header{}, fmt.Errorf("%s: %w", t, ErrNone)
+	}
+	for _, file := range slices.Backward(states) {
+		if at.Number != 0 && at.Number != file.number { // damage to other generations must not matter
+			continue
+		}
+		h, err := t.readHeader(file.number)
+		if err != nil || at.Matches(h.State, h.At) {
+			return h, err
+		}
+	}
+	return Header{}, fmt.Errorf("%s: %w", t, ErrNoGeneration)
+}
+
+func (t *Target) readHeader(number uint64) (h Header, err error) {
+	err = t.visitState(number, visitor{header: func(header Header, _ []byte) error {
+		h = header
+		return errSkipRecords
+	}})
+	return h, err
+}
+
+// An Inventory lists the generations in a target.
+type Inventory struct {
+	Generations []Header // in ascending order
+	// Unreadable has the numbers of the generations whose ledger file is damaged, or hidden by a delete marker in a
+	// versioned bucket. Their data may still be recoverable.
+	Unreadable []uint64
+}
+
+// Inventory lists the target's generations. It returns ErrNone if there are none, and ErrDamaged if none is readable.
+func (t *Target) Inventory() (Inventory, error) {
+	inventory, _, err := t.survey()
+	return inventory, err
+}
+
+// survey is like Inventory, and also returns the CAR files of each generation.
+func (t *Target) survey() (inventory Inventory, cars map[uint64][]uint64, err error) {
+	states, err := t.listStates()
+	if err != nil {
+		return Inventory{}, nil, err
+	}
+	cars = map[uint64][]uint64{}
+	ifEmpty := ErrNone
+	for _, file := range states {
+		h, used, err := t.describe(file)
+		switch {
+		case errors.Is(err, os.ErrNotExist): // pruned since the listing
+		case errors.Is(err, ErrDamaged):
+			inventory.Unreadable = append(inventory.Unreadable, file.number)
+			ifEmpty = err
+		case err != nil:
+			return Inventory{}, nil, err
+		default:
+			inventory.Generations = append(inventory.Generations, h)
+			cars[h.State] = used
+		}
+	}
+	if len(inventory.Generations) == 0 {
+		return Inventory{}, nil, fmt.Errorf("%s: %w", t, ifEmpty)
+	}
+
+	hidden, err := t.listHidden(statePrefix)
+	if err != nil {
+		return Inventory{}, nil, err
+	}
+	for _, name := range hidden {
+		if number, ok := parseStateName(name); ok {
+			inventory.Unreadable = append(inventory.Unreadable, number)
+		}
+	}
+	return inventory, cars, nil
+}
+
+// Newest returns the header of the newest readable generation.
+func (i Inventory) Newest() Header { return i.Generations[len(i.Generations)-1] }

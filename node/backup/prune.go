@@ -1,0 +1,127 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+)
+
+// PruneOptions configure Prune.
+type PruneOptions struct {
+	Retention Retention // the zero value means the policy of the newest generation
+	DryRun    bool      // only report what would be removed
+}
+
+// Pruned is the result of Prune.
+type Pruned struct {
+	Remaining Inventory
+	Retention Retention // the policy that was applied
+	Removed   []uint64  // generations
+	Protected []uint64  // generations that are due, but that the credentials or an object lock did not allow to remove
+	Bytes     int64     // size of the removed CAR files
+}
+
+// Prune removes the generations that the retention policy does not keep, and then the files that no generation needs.
+// It needs no keys, and can be interrupted at any point. In a bucket it can run during a backup; in a folder it fails
+// if one is running. While a generation is unreadable, no CAR file is removed.
+func (t *Target) Prune(opts PruneOptions) (result Pruned, err error) {
+	if _, err := t.Find(Selector{}); err != nil { // do not create a lock file in an unrelated folder
+		return result, err
+	}
+	if opts.DryRun {
+		return (&Target{storage: dryRun{t.storage}, name: t.name}).prune(opts.Retention)
+	}
+	lock, err := t.lock()
+	if err != nil {
+		return result, err
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	return t.prune(opts.Retention)
+}
+
+type dryRun struct{ storage }
+
+func (dryRun) remove(string) error { return nil }
+
+func (t *Target) prune(policy Retention) (result Pruned, err error) {
+	inventory, cars, err := t.survey()
+	if err != nil {
+		return result, err
+	}
+	result.Retention = cmp.Or(policy, inventory.Newest().Retention)
+	if err := result.Retention.Validate(); err != nil {
+		return result, err
+	}
+
+	kept := result.Retention.keep(inventory.Generations)
+	for _, h := range inventory.Generations {
+		if kept[h.State] {
+			continue
+		}
+		switch err := t.remove(stateName(h.State)); {
+		case errors.Is(err, errProtected):
+			result.Protected = append(result.Protected, h.State)
+			kept[h.State] = true
+		case err != nil:
+			return result, err
+		default:
+			result.Removed = append(result.Removed, h.State)
+			delete(cars, h.State)
+		}
+	}
+	inventory.Generations = slices.DeleteFunc(inventory.Generations, func(h Header) bool { return !kept[h.State] })
+	result.Remaining = inventory
+
+	newest := inventory.Newest().State
+	if len(inventory.Unreadable) == 0 {
+		result.Bytes, err = t.pruneCARs(newest, cars)
+	}
+	return result, errors.Join(err, t.pruneRefs(newest, kept), t.pruneJournal())
+}
+
+// pruneCARs removes the CAR files that no generation uses, and returns their size. It spares the files that were
+// written after the newest generation, because a run that is in progress or will be resumed needs them.
+func (t *Target) pruneCARs(newest uint64, cars map[uint64][]uint64) (int64, error) {
+	used := map[uint64]bool{}
+	for _, numbers := range cars {
+		for _, number := range numbers {
+			used[number] = true
+		}
+	}
+	files, err := t.listCARs()
+	if err != nil {
+		return 0, err
+	}
+	return t.removeExcept(files, func(f fileInfo) bool { return used[f.number] || f.number >= firstCARAfter(newest) })
+}
+
+func (t *Target) pruneRefs(newest uint64, kept map[uint64]bool) error {
+	files, err := t.listNumbered(statePrefix, parseRefsName)
+	if err != nil {
+		return err
+	}
+	_, err = t.removeExcept(files, func(f fileInfo) bool { return kept[f.number] || f.number > newest })
+	return err
+}
+
+// removeExcept removes files, oldest first, and returns their size. It gives up after several protected files in a
+// row, because the newer ones are then protected too.
+func (t *Target) removeExcept(files []fileInfo, needed func(fileInfo) bool) (size int64, err error) {
+	const maxRefusals = 8
+	refusals := 0
+	for _, file := range files {
+		if needed(file) || refusals == maxRefusals {
+			continue
+		}
+		switch err := t.remove(file.name); {
+		case errors.Is(err, errProtected):
+			refusals++
+		case err != nil:
+			return size, err
+		default:
+			refusals = 0
+			size += file.size
+		}
+	}
+	return size, nil
+}

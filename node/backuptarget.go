@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/objectstore"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/backups"
+)
+
+// BackupLocation validates a directory or an s3:// URL, and returns it in the form that the admin API expects.
+func BackupLocation(location string) (string, error) { return backups.CanonicalLocation(location) }
+
+// ListGenerations describes the generations in a target in the same way as the admin API describes recorded ones.
+func ListGenerations(inventory backup.Inventory) api.BackupsResponse { return backups.List(inventory) }
+
+// VerifyGeneration is like VerifyBackup, for any generation in any target.
+func VerifyGeneration(
+	ctx context.Context, target *backup.Target, at backup.Selector,
+) (h backup.Header, blocksRead int, damaged []error, err error) {
+	return backups.Verify(ctx, target, at)
+}
+
+// BackupS3 returns the settings for backup buckets, with the credentials file resolved against the data directory.
+func (c *Config) BackupS3() backup.S3Options {
+	options := backup.S3Options{Endpoint: c.Backup.S3Endpoint, Region: c.Backup.S3Region}
+	if c.Backup.S3CredentialsFile != "" {
+		options.CredentialsFile = c.path(c.Backup.S3CredentialsFile)
+	}
+	return options
+}
+
+func (c BackupConfig) retention() backup.Retention {
+	return backup.Retention{Last: c.KeepLast, Daily: c.KeepDaily, Weekly: c.KeepWeekly, Monthly: c.KeepMonthly}
+}
+
+func (c *Config) backupPlan() backups.Plan {
+	plan := backups.Plan{S3: c.BackupS3()}
+	if c.Backup.Dir == "" {
+		return plan
+	}
+	plan.Dir = c.Backup.Dir
+	if !objectstore.IsURL(plan.Dir) {
+		plan.Dir = c.path(plan.Dir)
+	}
+	plan.Every = time.Duration(c.Backup.Every)
+	plan.Keep = time.Duration(c.Backup.Keep)
+	plan.Retention = c.Backup.retention()
+	return plan
+}
+
+func (c BackupConfig) checkTarget() error {
+	if _, err := backups.CanonicalLocation(c.Dir); err != nil {
+		return errhint.Add(fmt.Errorf("backup.dir: %w", err), `use a directory, or a location such as "s3://backups/valise"`)
+	}
+	if err := c.retention().Validate(); err != nil {
+		return errhint.Add(fmt.Errorf("backup.%w", err), "for a long history, use keep-weekly or keep-monthly")
+	}
+	return nil
+}

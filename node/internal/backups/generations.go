@@ -1,0 +1,105 @@
+package backups
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// RecordInventory makes a target's Record match the generations that were found in it. It keeps the recorded states
+// that the inventory cannot rule out: unreadable ones, and those of later runs.
+func RecordInventory(tx *replication.Tx, inventory backup.Inventory) error {
+	newest := inventory.Newest()
+	var r Record
+	if _, err := records.Get(tx, Key(newest.Folder), &r); err != nil {
+		return err
+	}
+	restored, err := links.Restored(tx)
+	if err != nil {
+		return err
+	}
+
+	r.States = slices.DeleteFunc(r.States, func(s State) bool {
+		return s.State <= newest.State && !slices.Contains(inventory.Unreadable, s.State)
+	})
+	for i, state := range statesOf(inventory) {
+		if !inventory.Generations[i].Restored.Equal(restored) { // the index belongs to another ledger
+			state.Index = 0
+		}
+		r.States = append(r.States, state)
+	}
+	slices.SortStableFunc(r.States, func(a, b State) int { return cmp.Compare(a.State, b.State) })
+	r.HasPolicy = !newest.Retention.IsZero()
+	r.Unreadable = inventory.Unreadable
+	records.Put(tx, Key(newest.Folder), r)
+	return nil
+}
+
+// statesOf returns a State for each generation.
+func statesOf(inventory backup.Inventory) (states []State) {
+	policy := inventory.Newest().Retention
+	expiry := policy.Expiry(inventory.Generations)
+	for _, h := range inventory.Generations {
+		state := stateOf(h)
+		state.Done = h.MissingBlocks == 0
+		state.Incomplete = !state.Done
+		if !policy.IsZero() || len(inventory.Generations) > 1 {
+			state.PruneAt = expiry[h.State]
+			state.keepListed()
+		}
+		states = append(states, state)
+	}
+	return states
+}
+
+// List describes the generations in a target in the same way as the admin API describes the recorded ones.
+func List(inventory backup.Inventory) (out apitypes.BackupsResponse) {
+	addToList(&out, Key(inventory.Newest().Folder), statesOf(inventory))
+	return out
+}
+
+func addToList(out *apitypes.BackupsResponse, key []byte, states []State) {
+	newestIncomplete := false
+	for _, s := range states {
+		out.Backups = append(out.Backups, s.toAPI(key))
+		if s.Done || s.Incomplete {
+			newestIncomplete = s.Incomplete
+		}
+	}
+	if newestIncomplete {
+		out.Incomplete = append(out.Incomplete, string(key[len(Prefix):]))
+	}
+}
+
+// History summarises the generations of all targets for the health checks.
+type History struct {
+	HasPolicy   bool // at least one target has a retention policy
+	Generations int
+	Overdue     int // generations that were due for pruning at their target's last backup, and still existed
+	Unreadable  int
+}
+
+// LoadHistory reads the History from the ledger.
+func LoadHistory(tx *replication.Tx) (h History, err error) {
+	for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
+		var r Record
+		if err := replication.Unmarshal(v, &r); err != nil {
+			return h, fmt.Errorf("backup %q: %w", k, err)
+		}
+		h.HasPolicy = h.HasPolicy || r.HasPolicy
+		h.Generations += len(r.States)
+		h.Unreadable += len(r.Unreadable)
+		for _, s := range r.States {
+			if !s.PruneAt.IsZero() && !s.PruneAt.After(r.States[len(r.States)-1].At) {
+				h.Overdue++
+			}
+		}
+	}
+	return h, nil
+}

@@ -1,0 +1,153 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/replication"
+)
+
+// This file decides when the revocation journal is written to a backup target: continuously for the scheduled target,
+// and with each backup for the others. A restored cluster writes nothing until it has replayed the journal, because
+// its outdated states would supersede the lines that it still needs.
+
+// prepareJournal returns a function that writes a backup's own snapshot to the target's journal. A later snapshot
+// would miss a change that is in the backup and was undone meanwhile. A failure sets journalErr, and does not prevent
+// the backup.
+func (s *source) prepareJournal(ctx context.Context) (update func(*replication.Tx)) {
+	b := s.backups
+	if b.Links.AreClosed() || b.followedTarget.Load() == s.dir {
+		return func(*replication.Tx) {}
+	}
+	stored, err := s.target.Journal(b.exportKeys())
+	return func(tx *replication.Tx) {
+		if err == nil {
+			err = b.Journal.UpdateTarget(ctx, tx, stored)
+		}
+		if !errors.Is(err, backup.ErrConcurrent) { // the other writer adds the same lines
+			s.journalErr = err
+		}
+	}
+}
+
+// RunJournal writes the revocation journal to the plan's target, from its first backup until ctx is done.
+func (s *Schedule) RunJournal(ctx context.Context) error {
+	const maxDelay = 2 * time.Minute
+	b := s.Backups
+	delay := time.Second
+	for lifecycle.Sleep(ctx, delay) {
+		plan := s.Plan()
+		if !s.hasBackup(plan) || b.Links.AreClosed() {
+			s.journalResult.Store(nil)
+			delay = time.Second
+			continue
+		}
+
+		started := time.Now()
+		err := s.followJournal(ctx, plan)
+		// Each attempt reads the whole journal, so back off while attempts fail quickly.
+		delay = min(2*delay, maxDelay)
+		ranLong := time.Since(started) > maxDelay
+		if ranLong || err == nil || b.Cluster.ShortIntervals {
+			delay = time.Second
+		}
+		// A manual backup on another node causes one conflict.
+		if err == nil || ranLong && errors.Is(err, backup.ErrConcurrent) {
+			continue
+		}
+		err = Hint(err)
+		s.journalResult.Store(&err)
+		b.Cluster.Log.WarnContext(ctx, "cannot write the revocation journal to the backup; retrying",
+			"target", plan.Dir, "err", err)
+	}
+	return nil
+}
+
+// hasBackup reports whether this node has written a backup, even an incomplete one, to the plan's target.
+func (s *Schedule) hasBackup(plan Plan) bool {
+	location, err := CanonicalLocation(plan.Dir)
+	if plan.Dir == "" || err != nil {
+		return false
+	}
+	expected, err := s.Backups.expectsBackup(location)
+	return expected || err != nil
+}
+
+// followJournal returns nil when ctx ends or the plan's target changes.
+func (s *Schedule) followJournal(ctx context.Context, plan Plan) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	watcher.Go(func() {
+		for lifecycle.Sleep(ctx, time.Second) {
+			if current := s.Plan(); current.Dir != plan.Dir || current.S3 != plan.S3 {
+				cancel()
+			}
+		}
+	})
+
+	err := s.Backups.followJournal(ctx, plan, func() { s.journalResult.Store(new(error)) })
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+func (b *Backups) followJournal(ctx context.Context, plan Plan, onWrite func()) error {
+	location, err := CanonicalLocation(plan.Dir)
+	if err != nil {
+		return err
+	}
+	target, err := backup.OpenTarget(ctx, b.Cluster.FS, plan.Dir, plan.S3)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	if err := b.checkOwnTarget(target); err != nil {
+		return err
+	}
+	stored, err := target.Journal(b.exportKeys())
+	if err != nil {
+		return err
+	}
+
+	b.followedTarget.Store(location)
+	defer b.followedTarget.Store("")
+	return b.Journal.FollowTarget(ctx, stored, onWrite)
+}
+
+// checkOwnTarget fails unless this cluster, and not its original or a restored copy, wrote the newest generation.
+func (b *Backups) checkOwnTarget(target *backup.Target) error {
+	newest, err := target.Find(backup.Selector{})
+	if errors.Is(err, backup.ErrNone) {
+		return vanishedError(target.String())
+	}
+	if err != nil {
+		return err
+	}
+	if newest.Cluster != b.Cluster.File.Cluster {
+		return fmt.Errorf("%s: %w", target, backup.ErrForeign)
+	}
+	return b.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		restored, err := links.Restored(tx)
+		if err == nil && !restored.Equal(newest.Restored) {
+			return fmt.Errorf("%s: %w", target, backup.ErrDiverged)
+		}
+		return err
+	})
+}
+
+// JournalStatus reports whether the journal goes to the plan's target, and the error that prevents writing it.
+func (s *Schedule) JournalStatus() (active bool, err error) {
+	if result := s.journalResult.Load(); result != nil {
+		return true, *result
+	}
+	return false, nil
+}

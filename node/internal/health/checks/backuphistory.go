@@ -1,0 +1,41 @@
+package checks
+
+import (
+	"cmp"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// maxOverdueGenerations tolerates the generations that an object lock of three months holds back.
+const maxOverdueGenerations = 100
+
+func (s State) backupHistory() apitypes.Finding {
+	subj := subject{check: "backup history", clusterWide: true}
+	switch h := s.BackupHistory; {
+	case h.Unreadable > 0:
+		return subj.finding(apitypes.Warning,
+			errhint.Plural(h.Unreadable, "generation is", "generations are")+" damaged or hidden by a delete marker",
+			"such a generation cannot be restored, and pruning frees no space", `"valise backup list TARGET" names the files`)
+	case h.Overdue > maxOverdueGenerations:
+		return subj.finding(apitypes.Warning, errhint.Plural(h.Overdue, "generation is", "generations are")+" due for pruning",
+			"they use space and contain deleted files", `run "valise backup prune TARGET" with credentials that can delete`)
+	case !h.HasPolicy:
+		return subj.finding(apitypes.Warning, "no retention policy is set, so each backup replaces the previous one",
+			"after a mistake or ransomware, the next backup destroys the last good copy",
+			`set keep-daily = 7, keep-weekly = 4 and keep-monthly = 12 beside dir under [backup], or pass them to `+
+				`"valise backup". If you keep copies of the backup yourself, set keep-last = 1`)
+	default:
+		return subj.good("%s kept", errhint.Plural(h.Generations, "generation is", "generations are"))
+	}
+}
+
+func (s State) backupJournal() apitypes.Finding {
+	subj := subject{check: "backup journal"}
+	if err := s.BackupJournalFailure; err != nil {
+		return subj.finding(apitypes.Failure, "the revocation journal cannot be written to the backup: "+err.Error(),
+			"a restore would undo new revocations and deletions",
+			cmp.Or(errhint.Of(err), "make the backup target writable; the node then catches up"))
+	}
+	return subj.good("the revocation journal is written to the backup")
+}
