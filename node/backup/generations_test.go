@@ -81,7 +81,8 @@ func testGenerations(t *testing.T, target *Target) {
 
 	planned := must(target.Prune(PruneOptions{Retention: Retention{Last: 1}, DryRun: true}))
 	h.want(t, target, 2, 3)
-	if pruned := must(target.Prune(PruneOptions{Retention: Retention{Last: 1}})); pruned.Bytes != planned.Bytes {
+	// An upload that timed out can still arrive after its file was pruned, and is then pruned again.
+	if pruned := must(target.Prune(PruneOptions{Retention: Retention{Last: 1}})); planned.Bytes == 0 || pruned.Bytes < planned.Bytes {
 		t.Errorf("removed %d bytes, but the dry run reported %d", pruned.Bytes, planned.Bytes)
 	}
 	h.want(t, target, 3)

@@ -1,5 +1,5 @@
 // Package s3test runs SeaweedFS on loopback, behind a proxy that injects faults. Tests that use it need the build tag
-// external. A server takes several seconds to start, so subtests should share one and create a bucket each.
+// external. A server takes about 15 seconds to start, so subtests should share one and create a bucket each.
 package s3test
 
 import (
@@ -75,19 +75,22 @@ func Start(t testing.TB) *Server {
 	client, err := minio.New(host, &minio.Options{Creds: creds, Region: Region})
 	check(t, err)
 	s := &Server{Endpoint: "http://" + host, Client: client}
-	if err := s.waitUntilReady(t.Context()); err != nil {
-		output, _ := os.ReadFile(log.Name())
-		t.Fatalf("start SeaweedFS: %v\n%s", err, output)
+	// For about 15 seconds after its start, the server delays uploads to all buckets but the first.
+	for _, bucket := range []string{"ready-1", "ready-2"} {
+		if err := s.waitUntilReady(t.Context(), bucket); err != nil {
+			output, _ := os.ReadFile(log.Name())
+			t.Fatalf("start SeaweedFS: %v\n%s", err, output)
+		}
 	}
 	return s
 }
 
-func (s *Server) waitUntilReady(ctx context.Context) error {
+func (s *Server) waitUntilReady(ctx context.Context, bucket string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for {
-		s.Client.MakeBucket(ctx, "ready", minio.MakeBucketOptions{}) // fails if an earlier attempt created it
-		_, err := s.Client.PutObject(ctx, "ready", "probe", strings.NewReader("x"), 1, minio.PutObjectOptions{})
+		s.Client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}) // fails if an earlier attempt created it
+		_, err := s.Client.PutObject(ctx, bucket, "probe", strings.NewReader("x"), 1, minio.PutObjectOptions{})
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
