@@ -1,0 +1,96 @@
+//go:build external
+
+package node
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"runtime/metrics"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/s3test"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// BenchmarkBackupToS3 backs up random files to a local S3 server, and does the same with restic if it is
+// installed. Valise has already chunked and encrypted the files when the backup starts; restic has not.
+func BenchmarkBackupToS3(b *testing.B) {
+	b.Run("80MiB", func(b *testing.B) { benchmarkBackupToS3(b, 20) })
+	b.Run("800MiB", func(b *testing.B) { benchmarkBackupToS3(b, 200) })
+}
+
+func benchmarkBackupToS3(b *testing.B, files int64) {
+	const size = 4 << 20
+	server := s3test.Start(b)
+	c := testConfig(b)
+	c.Dir = b.TempDir()
+	c.Seams.FS = nil
+	c.Backup.S3Endpoint = server.Endpoint
+	c.Backup.S3CredentialsFile = server.NewBucket(b).CredentialsFile
+	n := initAndStart(b, c)
+	account, plain := addSender(b, n), b.TempDir()
+	data := make([]byte, size)
+	for i := range files {
+		rand.Read(data)
+		request := api.PutRequest{Account: string(account), Name: fmt.Sprint(i)}
+		if _, err := n.Admin().Put(b.Context(), request, bytes.NewReader(data)); err != nil {
+			b.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(plain, request.Name), data, 0o600); err != nil {
+			b.Fatal(err)
+		}
+	}
+
+	backUp := func(b *testing.B, bucket *s3test.Bucket) {
+		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		var peak uint64
+		sample := func(api.BackupProgress) {
+			metrics.Read(live)
+			peak = max(peak, live[0].Value.Uint64())
+		}
+		runtime.GC()
+		if _, err := n.Backup(b.Context(), BackupOptions{Dir: "s3://" + bucket.Name, Progress: sample}); err != nil {
+			b.Fatal(err)
+		}
+		b.ReportMetric(float64(peak)/(1<<20), "heap-MiB")
+	}
+	b.Run("first", func(b *testing.B) {
+		b.SetBytes(files * size)
+		for b.Loop() {
+			backUp(b, server.NewBucket(b))
+		}
+	})
+	b.Run("restic", func(b *testing.B) {
+		b.SetBytes(files * size)
+		for b.Loop() {
+			b.StopTimer()
+			bucket := server.NewBucket(b)
+			runRestic(b, server, bucket, "init")
+			b.StartTimer()
+			runRestic(b, server, bucket, "backup", "--compression=off", plain)
+		}
+	})
+	b.Run("unchanged", func(b *testing.B) {
+		bucket := server.NewBucket(b)
+		backUp(b, bucket)
+		for b.Loop() {
+			backUp(b, bucket)
+		}
+	})
+}
+
+func runRestic(b *testing.B, server *s3test.Server, bucket *s3test.Bucket, args ...string) {
+	cmd := exec.CommandContext(b.Context(), "restic", append(args, "--no-cache")...)
+	if cmd.Err != nil {
+		b.Skip(cmd.Err)
+	}
+	cmd.Env = append(bucket.Env(), "RESTIC_PASSWORD=test", "RESTIC_REPOSITORY=s3:"+server.Endpoint+"/"+bucket.Name)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		b.Fatalf("restic: %v\n%s", err, output)
+	}
+}
