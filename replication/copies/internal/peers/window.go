@@ -15,7 +15,7 @@ const (
 
 	minWindow       = 256 << 10
 	minSharedWindow = 128 << 10 // while foreground transfers share the links
-	initialWindow   = 512 << 10
+	initialWindow   = 2 << 20
 	maxWindow       = 32 << 20
 	// requestsPerWindow splits the window, so that some requests transfer data while others wait for a round trip.
 	requestsPerWindow = 4
