@@ -33,6 +33,8 @@ type Collection struct {
 	// Erase guarantees deletion: all blocks that are not live are found, and overwritten immediately. Without it, about
 	// one dead block in 300 is mistaken for live, and dead blocks stay on disk until less than half of their pack is
 	// live and it is rewritten.
+	//
+	// Packs in a bucket are rewritten instead. Collect then fails until the old objects are gone; see RetainedError.
 	Erase bool
 }
 
@@ -78,7 +80,11 @@ func (s *Store) Collect(ctx context.Context, c Collection) (Collected, error) {
 	gc := collector{store: s, Collection: c, liveBytes: make(map[uint64]int64)}
 	gc.Before = s.firstProtectedEpoch(c.Before)
 	gc.result.Before = gc.Before
-	if err := gc.run(ctx); err != nil {
+	err := gc.run(ctx)
+	if err == nil {
+		err = gc.collectRemote(ctx)
+	}
+	if err != nil {
 		return gc.result, fmt.Errorf("collect: %w", err)
 	}
 	return gc.result, nil

@@ -55,7 +55,11 @@ func (s *Store) syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-const idFileHeader = "valise store 1\n"
+const (
+	idFileHeader = "valise store 1\n"
+	// bucketIDFileHeader makes a release without bucket support refuse the store. It would see remote packs as lost.
+	bucketIDFileHeader = "valise store 2\n"
+)
 
 // loadID reads the store's ID, or creates one for an empty store.
 func (s *Store) loadID() (id [16]byte, err error) {
@@ -74,6 +78,10 @@ func (s *Store) loadID() (id [16]byte, err error) {
 		return id, fmt.Errorf("read %s: %w", path, err)
 	}
 	digits, ok := strings.CutPrefix(string(text), idFileHeader)
+	if !ok {
+		digits, ok = strings.CutPrefix(string(text), bucketIDFileHeader)
+		s.needsBucket = ok
+	}
 	decoded, err := hex.DecodeString(strings.TrimSuffix(digits, "\n"))
 	if !ok || err != nil || len(decoded) != len(id) {
 		return id, fmt.Errorf("%s does not contain a valid store ID", path)
@@ -83,9 +91,9 @@ func (s *Store) loadID() (id [16]byte, err error) {
 
 // createID atomically writes a new ID. It refuses if the store already has packs.
 func (s *Store) createID(path string) (id [16]byte, err error) {
-	for _, k := range []Kind{Kept, Cached} {
-		names, err := s.fs.List(s.fs.PathJoin(s.dir, packDir(k)))
-		if err != nil {
+	for _, dir := range []string{packDir(Kept), packDir(Cached), remoteDir} {
+		names, err := s.fs.List(s.fs.PathJoin(s.dir, dir))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return id, err
 		}
 		if len(names) > 0 {
@@ -95,16 +103,41 @@ func (s *Store) createID(path string) (id [16]byte, err error) {
 	}
 
 	rand.Read(id[:])
-	f, err := s.fs.Create(path+".new", diskWrites)
+	return id, s.writeID(idFileHeader, id)
+}
+
+func (s *Store) writeID(header string, id [16]byte) error {
+	return s.replaceFile(s.fs.PathJoin(s.dir, "ID"), func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "%s%x\n", header, id)
+		return err
+	})
+}
+
+// setNeedsBucket records in the ID file whether the bucket may contain blocks. It always writes, because an earlier
+// call that failed may have left either header.
+func (s *Store) setNeedsBucket(needed bool) error {
+	header := idFileHeader
+	if needed {
+		header = bucketIDFileHeader
+	}
+	err := s.writeID(header, s.id)
+	s.needsBucket = needed || err != nil
+	return err
+}
+
+const tempSuffix = ".new"
+
+// replaceFile atomically and durably creates or replaces a file.
+func (s *Store) replaceFile(path string, write func(io.Writer) error) error {
+	f, err := s.fs.Create(path+tempSuffix, diskWrites)
 	if err != nil {
-		return id, err
+		return err
 	}
-	_, err = f.Write([]byte(idFileHeader + hex.EncodeToString(id[:]) + "\n"))
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return id, fmt.Errorf("write %s: %w", path, err)
+	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
 	}
-	if err := s.fs.Rename(path+".new", path); err != nil {
-		return id, err
+	if err := s.fs.Rename(path+tempSuffix, path); err != nil {
+		return err
 	}
-	return id, s.syncDir(s.dir)
+	return s.syncDir(s.fs.PathDir(path))
 }

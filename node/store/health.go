@@ -314,11 +314,12 @@ func (s *Store) markDamaged(d digest, seen *location) error {
 	return s.writeAndRequestAssessment(func(b *pebble.Batch) error { return putLocation(b, Kept, d, loc) })
 }
 
-// differsOnDisk reports whether the bytes at loc are unreadable or differ from data.
+// differsOnDisk reports whether the bytes at loc are unreadable or differ from data. It trusts a remote pack,
+// because a write must not wait for the bucket.
 func (s *Store) differsOnDisk(loc location, data []byte) bool {
 	f, err := s.files.acquire(Kept, loc.pack)
 	if err != nil {
-		return !outOfResources(err)
+		return !outOfResources(err) && !s.isRemote(loc.pack)
 	}
 	defer s.files.release(f)
 	stored := bufpool.Get(len(data))

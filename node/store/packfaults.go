@@ -57,6 +57,9 @@ func (s *Store) checkPacks() error {
 
 // checkPack records or clears the fault of one pack. The file must reach the offset up to which it is indexed.
 func (s *Store) checkPack(id uint64) error {
+	if s.isRemote(id) { // see CheckBucket
+		return nil
+	}
 	record, ok, err := s.index.pack(Kept, id)
 	if err != nil || !ok || record.indexed == 0 {
 		return err
@@ -64,7 +67,7 @@ func (s *Store) checkPack(id uint64) error {
 
 	known, _ := s.faultOf(id)
 	fault, conclusive := s.inspectPack(id, max(record.indexed, known.expected))
-	if !conclusive {
+	if !conclusive || s.isRemote(id) { // it may have just moved
 		return nil
 	}
 	if fault.Problem == "" {

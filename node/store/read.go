@@ -18,6 +18,7 @@ import (
 
 // Block returns a Kept or Cached block, including an uncommitted one, verified against its CID. It returns ErrNotFound
 // if there is none, and ErrCorrupt if the stored bytes are wrong. Verification costs about 0.6 ms per MiB.
+// It returns ErrUnavailable if the block is in a bucket that cannot be read.
 func (s *Store) Block(ctx context.Context, c cid.Cid) (blocks.Block, error) {
 	data, err := s.readVerified(ctx, c, func(n int) []byte { return make([]byte, n) })
 	if err != nil {
@@ -34,7 +35,9 @@ func (s *Store) CheckBlock(ctx context.Context, c cid.Cid) error {
 }
 
 func (s *Store) readVerified(ctx context.Context, c cid.Cid, allocate func(int) []byte) ([]byte, error) {
-	e, data, err := s.read(ctx, c, allocate)
+	var r rangeReader
+	defer r.close()
+	e, data, err := s.read(ctx, &r, c, allocate)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +65,14 @@ func (s *Store) Corrupt() <-chan cid.Cid { return s.corrupt }
 
 // Blocks yields the requested blocks in order, as Scratch blocks, and stops at the first error. It does NOT verify them
 // against their CIDs. It is meant for a File, whose decryption authenticates them, and for peers, which hash them on
-// receipt.
+// receipt. Blocks from a bucket are always verified.
 func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
 	return func(yield func(blocks.Block, error) bool) {
-		for _, c := range want {
-			_, data, err := s.read(ctx, c, bufpool.Get)
+		var r rangeReader
+		defer r.close()
+		for i, c := range want {
+			r.upcoming = want[i+1:]
+			_, data, err := s.read(ctx, &r, c, bufpool.Get)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -80,8 +86,8 @@ func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 
 var _ Source = (*Store)(nil)
 
-// read finds a block and reads its bytes into a buffer from allocate, without checking them.
-func (s *Store) read(ctx context.Context, c cid.Cid, allocate func(int) []byte) (entry, []byte, error) {
+// read finds a block and reads its bytes into a buffer from allocate, without checking those of a local pack.
+func (s *Store) read(ctx context.Context, r *rangeReader, c cid.Cid, allocate func(int) []byte) (entry, []byte, error) {
 	d, err := digestOf(c)
 	if err != nil {
 		return entry{}, nil, fmt.Errorf("block %s: %w", c, err)
@@ -95,6 +101,16 @@ func (s *Store) read(ctx context.Context, c cid.Cid, allocate func(int) []byte) 
 	defer s.endOperation()
 
 	loc, f, err := s.openBlock(d)
+	for errors.Is(err, errRemotePack) {
+		data := allocate(loc.length)
+		err = s.readRemote(ctx, r, c, entry{d, loc}, data)
+		if err == nil {
+			return entry{d, loc}, data, nil
+		}
+		if errors.Is(err, errPackRewritten) {
+			loc, f, err = s.openBlock(d)
+		}
+	}
 	if errors.Is(err, errOpenPack) && !outOfResources(err) {
 		s.reportCorrupt(ctx, "pack cannot be opened", c, loc, err)
 		return entry{}, nil, fmt.Errorf("block %s: %w: %w", c, ErrCorrupt, err)
@@ -112,7 +128,10 @@ func (s *Store) read(ctx context.Context, c cid.Cid, allocate func(int) []byte) 
 	return entry{d, loc}, data, nil
 }
 
-var errOpenPack = errors.New("open pack")
+var (
+	errOpenPack   = errors.New("open pack")
+	errRemotePack = errors.New("pack is in the bucket")
+)
 
 // openBlock locates a block and acquires its pack file, which the caller must release. It retries if the collector has
 // moved the block meanwhile.
@@ -129,6 +148,9 @@ func (s *Store) openBlock(d digest) (location, *packFile, error) {
 		f, err := s.files.acquire(k, loc.pack)
 		if err == nil {
 			return loc, f, nil
+		}
+		if s.isRemote(loc.pack) {
+			return loc, nil, errRemotePack
 		}
 		if loc == previous { // the block has not moved, so the error is real
 			return loc, nil, fmt.Errorf("%w: %w", errOpenPack, err)

@@ -282,7 +282,9 @@ func (r *recovery) writeIndex(found []writtenBlock, end int64, flags byte) error
 			if err != nil {
 				return err
 			}
-			if ok && r.store.usable(r.kind, old) {
+			// Erasure finds a copy without an index entry only in a remote pack, so a local copy takes precedence.
+			movedBack := r.store.isRemote(old.pack) && !r.store.isRemote(r.id)
+			if ok && r.store.usable(r.kind, old) && !movedBack {
 				continue
 			}
 			if err := putLocation(b, r.kind, w.digest, w.location); err != nil {

@@ -90,7 +90,7 @@ func (gc *collector) currentFault(id uint64) PackFault {
 func (gc *collector) forgetMissingPacks() error {
 	s := gc.store
 	for id, fault := range gc.faults {
-		if fault.Problem != PackMissing || gc.pinned[id] || gc.liveBytes[id] > 0 {
+		if fault.Problem != PackMissing || gc.pinned[id] || gc.liveBytes[id] > 0 || s.isRemote(id) {
 			continue
 		}
 		err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return b.Delete(packKey(Kept, id), nil) })
@@ -146,7 +146,7 @@ func (s *Store) closedPacks(k Kind) (packs []packInfo, err error) {
 	slices.Sort(names)
 	for _, name := range names {
 		id, ok := packID(name)
-		if !ok || (active != nil && id >= active.id) {
+		if !ok || (active != nil && id >= active.id) || s.isRemote(id) {
 			continue
 		}
 		info, err := s.fs.Stat(s.fs.PathJoin(dir, name))

@@ -27,6 +27,8 @@ const (
 // Scrub resumes where an earlier one was interrupted, even across restarts. At the end, it records the time in Health
 // and asks the store's owner to check that its files are complete (see PendingAssessment), which also finds blocks that
 // the index has lost. Only one Scrub may run at a time.
+//
+// Each scrub reads a different sixteenth of the blocks in a bucket, and skips them during an outage.
 func (s *Store) Scrub(ctx context.Context, rate int64, onCorrupt func(context.Context, cid.Cid) error) error {
 	r := scrubRun{store: s, rate: rate, onCorrupt: onCorrupt}
 	err := r.run(ctx)
@@ -44,6 +46,7 @@ type scrubRun struct {
 	onCorrupt func(context.Context, cid.Cid) error
 	position  digest // all blocks before it have been read
 	savedAt   time.Time
+	sample    byte // selects the remote blocks to read
 }
 
 // run verifies the blocks in digest order, from the saved position to the end.
@@ -59,6 +62,11 @@ func (r *scrubRun) run(ctx context.Context) error {
 		return err
 	}
 	s.reopenPacks()
+	sample, err := s.startBucketScrub(ctx)
+	if err != nil {
+		return err
+	}
+	r.sample = sample
 
 	for {
 		done, err := r.scrubPage(ctx)
@@ -103,13 +111,18 @@ func (r *scrubRun) scrubBlock(ctx context.Context, e entry, resumeAt digest) err
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if !s.usable(Kept, e.location) {
+	if !s.usable(Kept, e.location) || (s.isRemote(e.pack) && sampleOf(e.digest) != r.sample) {
 		r.position = resumeAt
 		return nil
 	}
 
 	start := time.Now()
 	ok, err := s.isIntact(ctx, e.digest)
+	if errors.Is(err, ErrUnavailable) {
+		s.bucket.scrubSkipped.Store(true)
+		r.position = resumeAt
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -164,6 +177,9 @@ func (s *Store) finishScrub() error {
 		if err := b.Delete(scrubPositionKey, nil); err != nil {
 			return err
 		}
+		if err := s.putNextScrubSample(b); err != nil {
+			return err
+		}
 		return s.putHealth(b, func(r *healthRecord) { r.scrubbedAt = now })
 	})
 	if err != nil {
@@ -204,6 +220,9 @@ func (s *Store) isIntact(ctx context.Context, d digest) (bool, error) {
 		return false, err
 	}
 	if err != nil {
+		if p, ok := s.findRemote(loc.pack); ok {
+			return s.isIntactInBucket(ctx, p, entry{d, loc})
+		}
 		// A missing pack is no damage if garbage collection has just moved or freed the block.
 		current, ok, findErr := s.index.find(Kept, d)
 		moved := findErr == nil && (!ok || current.pack != loc.pack)

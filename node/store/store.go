@@ -33,12 +33,14 @@ type Config struct {
 	Reserve int64
 	// Free returns the free bytes on the disk of Dir. If it is nil, FS is asked; an in-memory FS has no reserve.
 	Free func() (int64, error)
-	// PackSize is the size in bytes at which a pack is full; zero means 1 GiB.
+	// PackSize is the size in bytes at which a pack is full; zero means 1 GiB, or 128 MiB with a bucket.
 	PackSize int64
 	// Logger receives the store's log messages; nil discards them.
 	Logger *slog.Logger
 	// Now is the clock for the times in Health; nil means time.Now.
 	Now func() time.Time
+	// Bucket is where Offload moves finished packs; nil means that all packs stay on the disk.
+	Bucket *BucketConfig
 }
 
 // Validate returns an error for the first invalid field.
@@ -50,6 +52,10 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("store: Reserve is %d bytes; it must not be negative", c.Reserve)
 	case c.PackSize < 0:
 		return fmt.Errorf("store: PackSize is %d bytes; it must not be negative", c.PackSize)
+	case c.Bucket != nil && c.Bucket.Bucket == nil:
+		return fmt.Errorf("store: Bucket.Bucket is required")
+	case c.Bucket != nil && (c.Bucket.CacheSize < 0 || c.Bucket.ReadTimeout < 0):
+		return fmt.Errorf("store: Bucket.CacheSize and Bucket.ReadTimeout must not be negative")
 	}
 	return nil
 }
@@ -89,6 +95,7 @@ type Store struct {
 	corrupt   chan cid.Cid
 	now       func() time.Time
 	health    healthState
+	bucket    *bucketState // nil without a bucket
 
 	roundRequest  chan struct{} // asks the committer for a round; closed by Close
 	committerDone chan struct{} // closed when the committer has ended
@@ -108,8 +115,9 @@ type Store struct {
 
 	// locationLock is held by commit rounds and the collector while they change block locations in the index.
 	locationLock chan struct{} // full while held; see lockLocations
-	// collecting is held during garbage collection, erasure and cache eviction.
-	collecting sync.Mutex
+	// collecting is held during garbage collection, erasure, cache eviction and changes to the bucket.
+	collecting  sync.Mutex
+	needsBucket bool // the bucket may contain blocks; guarded by collecting
 
 	// mu guards the fields below and some fields of pack. Deduplication hits are looked up and recorded under mu, so
 	// the collector must hold it to mark a block dead.
@@ -177,6 +185,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if s.now == nil {
 		s.now = time.Now
 	}
+	if s.packSize == 0 && c.Bucket != nil {
+		s.packSize = bucketPackSize
+	}
 	if s.packSize == 0 {
 		s.packSize = defaultPackSize
 	}
@@ -187,7 +198,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		s.pending[k] = make(map[digest]*pendingBlock)
 	}
 
-	if err := s.start(ctx, c.Cache); err != nil {
+	if err := s.start(ctx, c); err != nil {
 		s.release()
 		return nil, fmt.Errorf("open store %s: %w", c.Dir, err)
 	}
@@ -196,7 +207,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 }
 
 // start locks the directory, opens the index, and then recovers the packs from the offsets in the index.
-func (s *Store) start(ctx context.Context, cache *pebble.Cache) (err error) {
+func (s *Store) start(ctx context.Context, c Config) (err error) {
 	if err := s.makeDirs(); err != nil {
 		return err
 	}
@@ -209,7 +220,7 @@ func (s *Store) start(ctx context.Context, cache *pebble.Cache) (err error) {
 		return err
 	}
 
-	if err := s.openIndex(cache); err != nil {
+	if err := s.openIndex(c.Cache); err != nil {
 		return err
 	}
 	s.epoch, err = s.index.epoch()
@@ -217,6 +228,9 @@ func (s *Store) start(ctx context.Context, cache *pebble.Cache) (err error) {
 		return err
 	}
 	s.files = newOpenPacks(s.fs, s.dir)
+	if err := s.openBucket(ctx, c.Bucket); err != nil {
+		return err
+	}
 	if err := s.loadHealth(); err != nil {
 		return err
 	}
@@ -226,7 +240,7 @@ func (s *Store) start(ctx context.Context, cache *pebble.Cache) (err error) {
 			return fmt.Errorf("recover packs: %w", err)
 		}
 	}
-	return nil
+	return s.indexRemotePacks(ctx)
 }
 
 // openIndex opens the index. A power failure during its creation can leave it referring to files that do not exist. If

@@ -1,0 +1,138 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/valise-mail/valise/internal/base/bufpool"
+)
+
+const (
+	// lossDelay is how long a pack must be absent from a working bucket before it counts as lost.
+	lossDelay = 10 * time.Minute
+	// scrubSamples is the number of scrubs that together read every remote block.
+	scrubSamples = 16
+)
+
+var scrubSampleKey = []byte("r")
+
+// CheckBucket compares the remote packs with a listing of the bucket, and downloads nothing. A pack becomes a
+// PackMissing fault once it has been absent, or has had the wrong size, in all checks for ten minutes, while the
+// store's claim was present. The fault ends if the object is put back. Missing catalogs are uploaded again.
+func (s *Store) CheckBucket(ctx context.Context) error {
+	if err := s.withBucket(func() error { return s.checkBucket(ctx) }); err != nil {
+		return fmt.Errorf("check bucket: %w", err)
+	}
+	return nil
+}
+
+func (s *Store) checkBucket(ctx context.Context) error {
+	sizes, err := s.listObjects(ctx, packsPrefix)
+	if err == nil {
+		_, err = s.checkClaim(ctx)
+	}
+	if err != nil {
+		s.bucket.mu.Lock()
+		defer s.bucket.mu.Unlock()
+		clear(s.bucket.absentSince)
+		return err
+	}
+
+	for _, p := range s.remotePacks() {
+		present := sizes[p.key(packSuffix)] == p.size
+		if s.recordPresence(p.id, present) >= lossDelay {
+			s.recordFault(p.id, PackFault{Name: packName(p.id), Problem: PackMissing, expected: p.size})
+		}
+		if !present {
+			continue
+		}
+		if s.clearFault(p.id) {
+			s.log.WarnContext(ctx, "pack is in the bucket again", "pack", p.name())
+		}
+		if sizes[p.key(catalogSuffix)] == 0 {
+			_, uploadErr := s.uploadCatalog(ctx, p, catalogSuffix)
+			err = errors.Join(err, uploadErr)
+		}
+	}
+	return err
+}
+
+// recordPresence returns how long a pack has been absent.
+func (s *Store) recordPresence(id uint64, present bool) time.Duration {
+	now := s.now()
+	b := s.bucket
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if present {
+		delete(b.absentSince, id)
+		return 0
+	}
+	if _, ok := b.absentSince[id]; !ok {
+		b.absentSince[id] = now
+	}
+	return now.Sub(b.absentSince[id])
+}
+
+// startBucketScrub checks the bucket and the local catalogs, and returns the sample of remote blocks to read. A problem
+// with the bucket must not keep the disk from being scrubbed, so it is only logged.
+func (s *Store) startBucketScrub(ctx context.Context) (sample byte, err error) {
+	if s.bucket == nil {
+		return 0, nil
+	}
+	err = s.withBucket(func() (err error) {
+		problem := s.checkBucket(ctx)
+		for _, p := range s.remotePacks() {
+			if _, err := s.loadCatalog(ctx, p); err != nil {
+				problem = err
+			}
+		}
+		if problem != nil {
+			s.log.WarnContext(ctx, "bucket cannot be checked", "error", problem)
+		}
+		sample, err = s.scrubSample()
+		return err
+	})
+	return sample, err
+}
+
+func (s *Store) scrubSample() (byte, error) {
+	v, _, err := s.index.get(scrubSampleKey)
+	if len(v) == 0 {
+		return 0, err
+	}
+	return v[0] % scrubSamples, nil
+}
+
+func sampleOf(d digest) byte { return d[len(d)-1] % scrubSamples }
+
+// putNextScrubSample advances to the next sample, unless the scrub has skipped a part of the current one.
+func (s *Store) putNextScrubSample(b *pebble.Batch) error {
+	if s.bucket == nil || s.bucket.scrubSkipped.Swap(false) {
+		return nil
+	}
+	sample, err := s.scrubSample()
+	if err != nil {
+		return err
+	}
+	return b.Set(scrubSampleKey, []byte{sample + 1}, nil)
+}
+
+// isIntactInBucket is isIntact for a block of a remote pack. It bypasses the catalog and the cache.
+func (s *Store) isIntactInBucket(ctx context.Context, p remotePack, e entry) (bool, error) {
+	data := bufpool.Get(e.length)
+	defer bufpool.Put(data)
+	var r rangeReader
+	defer r.close()
+	switch err := s.fetchVerified(ctx, &r, p, e, data); {
+	case err == nil, errors.Is(err, errPackRewritten):
+		return true, nil
+	case errors.Is(err, ErrCorrupt):
+		return false, nil
+	default:
+		return false, err
+	}
+}

@@ -1,0 +1,231 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+	blocks "github.com/ipfs/go-block-format"
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/bufpool"
+)
+
+// This file rewrites remote packs: it moves their live blocks to the active pack on the disk, and discards the objects.
+// Garbage collection, erasure and Recall all work this way.
+
+// Recall moves all blocks back to the disk and releases the prefix, concurrently with reads and writes. After it has
+// returned nil, the store can be opened without a bucket. It stops with ErrNoSpace at the reserve, and ends with a
+// *RetainedError while the bucket keeps data that a later erasure must account for. It is safe to retry.
+func (s *Store) Recall(ctx context.Context) error {
+	var failures error
+	for _, p := range s.remotePacks() {
+		err := s.withBucket(func() error {
+			_, err := s.rewriteRemote(ctx, p)
+			return err
+		})
+		failures = errors.Join(failures, err)
+		if s.affectsAllPacks(ctx, err) {
+			break
+		}
+	}
+	if failures == nil {
+		failures = s.withBucket(func() error { return s.leaveBucket(ctx) })
+	}
+	if failures != nil {
+		return fmt.Errorf("recall: %w", failures)
+	}
+	return nil
+}
+
+// affectsAllPacks reports whether it is pointless to try the next pack after err.
+func (s *Store) affectsAllPacks(ctx context.Context, err error) bool {
+	if err == nil {
+		return false
+	}
+	return ctx.Err() != nil || errors.Is(err, ErrNoSpace) || errors.Is(err, ErrClosed) || s.recentOutage() != nil
+}
+
+func (s *Store) leaveBucket(ctx context.Context) error {
+	if !s.needsBucket {
+		return nil
+	}
+	if len(s.remotePacks()) > 0 {
+		return errors.New("more packs were moved to the bucket meanwhile")
+	}
+	if err := s.purge(ctx); err != nil {
+		return err
+	}
+	if err := s.checkRetained(ctx); err != nil {
+		return err
+	}
+	if err := s.releaseClaim(ctx); err != nil {
+		return err
+	}
+	return s.setNeedsBucket(false)
+}
+
+// collectRemote runs after the sweep. A failure postpones an ordinary collection's work, but fails an erasure.
+func (gc *collector) collectRemote(ctx context.Context) error {
+	s := gc.store
+	if !s.needsBucket {
+		return nil
+	}
+	err := gc.repackRemote(ctx)
+	switch {
+	case gc.Erase && err != nil:
+		return err
+	case gc.Erase:
+		return s.checkRetained(ctx)
+	case err != nil:
+		s.log.WarnContext(ctx, "garbage in the bucket is left for the next collection", "error", err)
+	}
+	return context.Cause(ctx)
+}
+
+func (gc *collector) repackRemote(ctx context.Context) (failures error) {
+	s := gc.store
+	if _, err := s.checkClaim(ctx); err != nil {
+		return err
+	}
+	for _, p := range s.remotePacks() {
+		err := gc.repackRemotePack(ctx, p)
+		failures = errors.Join(failures, err)
+		if s.affectsAllPacks(ctx, err) {
+			break
+		}
+	}
+	return errors.Join(failures, s.purge(ctx))
+}
+
+func (gc *collector) repackRemotePack(ctx context.Context, p remotePack) (err error) {
+	needed := !gc.pinned[p.id] && gc.liveBytes[p.id] <= p.size/2
+	if gc.Erase && !needed {
+		needed, err = gc.store.hasErasedBlock(ctx, p)
+	}
+	if err != nil || !needed {
+		return err
+	}
+	moved, err := gc.store.rewriteRemote(ctx, p)
+	if err != nil {
+		return err
+	}
+	gc.result.Packs++
+	gc.result.Freed += p.size - moved
+	return nil
+}
+
+// hasErasedBlock reports whether a pack contains a block that has no index entry. That also finds superseded copies
+// of an erased block, and the blocks of an interrupted erasure.
+func (s *Store) hasErasedBlock(ctx context.Context, p remotePack) (bool, error) {
+	rows, err := s.loadCatalog(ctx, p)
+	if err != nil {
+		return false, err
+	}
+	for _, row := range rows {
+		if _, ok, err := s.index.find(Kept, row.digest); err != nil || !ok {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// rewriteRemote empties a remote pack, and leaves its objects to purge. It returns the size of the moved blocks.
+func (s *Store) rewriteRemote(ctx context.Context, p remotePack) (moved int64, err error) {
+	if !s.isRemote(p.id) {
+		return 0, nil
+	}
+	moved, err = s.emptyRemote(ctx, p)
+	if err == nil {
+		err = s.forgetRemote(p)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("rewrite remote pack %s: %w", p.name(), err)
+	}
+	return moved, nil
+}
+
+func (s *Store) emptyRemote(ctx context.Context, p remotePack) (moved int64, err error) {
+	rows, err := s.loadCatalog(ctx, p)
+	if err != nil {
+		return 0, err
+	}
+	var live, dead []entry
+	var cids []cid.Cid // of live
+	for _, row := range rows {
+		loc, ok, err := s.index.find(Kept, row.digest)
+		switch {
+		case err != nil:
+			return 0, err
+		case !ok || loc.pack != p.id || loc.offset != row.offset:
+		case s.isDamaged(loc):
+			return 0, fmt.Errorf("block %s awaits repair: %w", row.cid(), ErrCorrupt)
+		case loc.flags&condemned != 0:
+			dead = append(dead, row.entry(p))
+		default:
+			live = append(live, row.entry(p))
+			cids = append(cids, row.cid())
+			moved += int64(row.length)
+		}
+	}
+
+	batch := s.NewBatch(Kept)
+	var r rangeReader
+	defer r.close()
+	for i := 0; i < len(live) && err == nil; i++ {
+		r.upcoming = cids[i+1:]
+		err = s.moveRemoteBlock(ctx, batch, &r, p, cids[i], live[i])
+	}
+	// Commit even after an error. A retry would otherwise write second copies, which erasure could not find.
+	if err := errors.Join(err, batch.commit(context.WithoutCancel(ctx))); err != nil {
+		return 0, err
+	}
+	return moved, s.deleteEntries(Kept, dead, withoutSync)
+}
+
+func (s *Store) moveRemoteBlock(ctx context.Context, b *Batch, r *rangeReader, p remotePack, c cid.Cid, e entry) error {
+	if err := s.checkSpace(e.length); err != nil { // unlike a local rewrite, this frees no disk space
+		return err
+	}
+	data := bufpool.Get(e.length)
+	defer bufpool.Put(data)
+	err := s.fetchVerified(ctx, r, p, e, data)
+	if errors.Is(err, ErrCorrupt) {
+		s.reportCorrupt(ctx, "block in the bucket is corrupt", c, e.location, err)
+	}
+	if err != nil {
+		return err
+	}
+	// The block may have been touched or replaced during the download.
+	loc, ok, err := s.index.find(Kept, e.digest)
+	if err != nil || !ok || loc.pack != p.id {
+		return err
+	}
+	blk, err := blocks.NewBlockWithCid(data, c)
+	if err != nil {
+		return err
+	}
+	return b.move(ctx, blk, e.digest, loc)
+}
+
+// forgetRemote removes an emptied pack from the store.
+func (s *Store) forgetRemote(p remotePack) error {
+	empty := packRecord{flags: retired}
+	err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return putPack(b, Kept, p.id, empty) })
+	if err != nil {
+		return err
+	}
+	if err := s.removeMovedFiles(); err != nil {
+		return err
+	}
+	s.bucket.mu.Lock()
+	delete(s.bucket.packs, p.id)
+	delete(s.bucket.absentSince, p.id)
+	s.bucket.mu.Unlock()
+	s.clearFault(p.id)
+	if err := s.renameCatalog(p, catalogSuffix, discardSuffix); err != nil {
+		return err
+	}
+	return s.removePackFile(Kept, p.id)
+}

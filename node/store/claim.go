@@ -1,0 +1,172 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"strings"
+)
+
+// This file ensures that only one store changes a prefix. A claim is an object whose key consists of a store ID, a
+// sequence number and a random number. A store replaces its claim before each change, so a copy of its directory, or
+// an older state of it, finds an unknown claim and stops.
+
+const (
+	claimsPrefix    = "claims/"
+	claimFile       = "CLAIM"
+	claimHeader     = "valise claim 1\n"
+	claimFileFormat = claimHeader + "sequence %d\nheld %q\nnext %q\n"
+)
+
+// A claimRecord is the content of claimFile.
+type claimRecord struct {
+	sequence uint64 // of the newest claim
+	held     string // the key of the confirmed claim, if any
+	next     string // the key of a claim that may have been written, if any
+}
+
+func (s *Store) loadClaim() (r claimRecord, err error) {
+	path := s.remotePath(claimFile)
+	f, err := s.fs.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return r, nil
+	}
+	if err != nil {
+		return r, err
+	}
+	defer f.Close()
+	if _, err := fmt.Fscanf(f, claimFileFormat, &r.sequence, &r.held, &r.next); err != nil {
+		return r, fmt.Errorf("read %s: %w", path, err)
+	}
+	return r, nil
+}
+
+func (s *Store) saveClaim(r claimRecord) error {
+	return s.replaceFile(s.remotePath(claimFile), func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, claimFileFormat, r.sequence, r.held, r.next)
+		return err
+	})
+}
+
+func (s *Store) ownClaimsPrefix() string { return fmt.Sprintf("%s%x-", claimsPrefix, s.id) }
+
+func (s *Store) newClaimKey(sequence uint64) string {
+	return fmt.Sprintf("%s%016x-%016x", s.ownClaimsPrefix(), sequence, rand.Uint64())
+}
+
+func (s *Store) putClaim(ctx context.Context, key string) error {
+	return s.putObject(ctx, key, strings.NewReader(claimHeader), int64(len(claimHeader)))
+}
+
+// listClaims returns the claims in the bucket, or ErrNotOwner if they contradict r. Before the first claim, the whole
+// prefix must be empty.
+func (s *Store) listClaims(ctx context.Context, r claimRecord) (map[string]int64, error) {
+	prefix := claimsPrefix
+	if r.held == "" {
+		prefix = ""
+	}
+	keys, err := s.listObjects(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := keys[r.held]; !ok && (r.held != "" || len(s.remotePacks()) > 0) {
+		err = fmt.Errorf("%w: the store's claim is missing", ErrNotOwner)
+	}
+	for key := range keys {
+		isOwn := strings.HasPrefix(key, s.ownClaimsPrefix()) && (key <= r.held || key == r.next)
+		if !isOwn {
+			err = fmt.Errorf("%w: it contains %q", ErrNotOwner, key)
+		}
+	}
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	s.bucket.conflict = err
+	return keys, err
+}
+
+// checkClaim verifies, without writing, that the prefix is this store's or can be claimed.
+func (s *Store) checkClaim(ctx context.Context) (claimRecord, error) {
+	r, err := s.loadClaim()
+	if err != nil {
+		return r, err
+	}
+	_, err = s.listClaims(ctx, r)
+	return r, err
+}
+
+// renewClaim replaces the store's claim, or makes its first. The caller must hold s.collecting.
+func (s *Store) renewClaim(ctx context.Context) error {
+	r, err := s.checkClaim(ctx)
+	if err != nil {
+		return err
+	}
+	if r.next != "" { // A copy of the directory may know this claim too, so completing it is not enough.
+		r, err = s.completeClaim(ctx, r)
+		if err != nil {
+			return err
+		}
+	}
+	r.sequence++
+	r.next = s.newClaimKey(r.sequence)
+	_, err = s.completeClaim(ctx, r)
+	return err
+}
+
+// completeClaim writes r.next and then lists the claims. Of two stores that do so concurrently, at least one sees the
+// other and withdraws. This needs no conditional writes, which some servers ignore.
+func (s *Store) completeClaim(ctx context.Context, r claimRecord) (claimRecord, error) {
+	if err := s.saveClaim(r); err != nil {
+		return r, err
+	}
+	if err := s.putClaim(ctx, r.next); err != nil {
+		return r, err
+	}
+	claims, err := s.listClaims(ctx, r)
+	if errors.Is(err, ErrNotOwner) {
+		return r, errors.Join(err, s.deleteObject(ctx, r.next))
+	}
+	if err != nil {
+		return r, err
+	}
+	if _, ok := claims[r.next]; !ok {
+		return r, s.recordRequest(ctx, errors.New("a listing omits an object that was just written"))
+	}
+	r = claimRecord{sequence: r.sequence, held: r.next}
+	if err := s.saveClaim(r); err != nil {
+		return r, err
+	}
+	return r, s.deleteOtherClaims(ctx, claims, r.held)
+}
+
+func (s *Store) deleteOtherClaims(ctx context.Context, claims map[string]int64, keep string) error {
+	for key := range claims {
+		if key == keep {
+			continue
+		}
+		if err := s.deleteObject(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// releaseClaim gives up a prefix that contains no packs.
+func (s *Store) releaseClaim(ctx context.Context) error {
+	if err := s.renewClaim(ctx); err != nil { // leaves exactly one claim
+		return err
+	}
+	r, err := s.loadClaim()
+	if err != nil {
+		return err
+	}
+	if err := s.saveClaim(claimRecord{sequence: r.sequence, next: r.held}); err != nil {
+		return err
+	}
+	if err := s.deleteObject(ctx, r.held); err != nil {
+		return err
+	}
+	return s.saveClaim(claimRecord{sequence: r.sequence})
+}
