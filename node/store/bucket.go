@@ -19,7 +19,7 @@ type Objects interface {
 	// checksum. After an error, the object may exist.
 	Put(ctx context.Context, key string, r io.ReaderAt, size int64) error
 	// Get reads length bytes from offset, or the rest if length is negative. Its error matches fs.ErrNotExist if the
-	// server reports that the object or the range does not exist.
+	// server reports that the object does not exist.
 	Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error)
 	// Delete deletes an object. A missing object is not an error.
 	Delete(ctx context.Context, key string) error
@@ -54,6 +54,9 @@ var (
 	// ErrNotOwner means that the prefix is not this store's: another store or a copy of this one uses it, it contains
 	// other data, or it is not the prefix to which the packs were moved.
 	ErrNotOwner = errors.New("bucket prefix does not belong to this store")
+	// ErrErasurePending means that a collection is complete on the disk, but that the bucket may still have erased
+	// blocks. The error also wraps the reason.
+	ErrErasurePending = errors.New("erasure is incomplete in the bucket")
 	// ErrNoBucket means that Config.Bucket is needed and not set.
 	ErrNoBucket = errors.New("no bucket is configured")
 )
@@ -67,6 +70,7 @@ type BucketStatus struct {
 	Unmovable  int   // packs that stay on the disk because they failed verification
 	Outage     error // set if the last request failed
 	Conflict   error // set if the last check of ownership returned ErrNotOwner
+	Erasure    error // set if the last collection returned ErrErasurePending
 }
 
 // bucketState is the part of a Store that tracks remote packs, which are those that have moved to the bucket.
@@ -75,13 +79,14 @@ type bucketState struct {
 	cache        *blockCache
 	scrubSkipped atomic.Bool // the running scrub could not read its whole sample
 
-	mu          sync.Mutex            // guards the fields below; no other lock is taken while it is held
-	packs       map[uint64]remotePack // changed only by the holder of Store.collecting
-	absentSince map[uint64]time.Time
-	unmovable   map[uint64]bool
-	outage      error
-	failedAt    time.Time
-	conflict    error
+	mu           sync.Mutex            // guards the fields below; no other lock is taken while it is held
+	packs        map[uint64]remotePack // changed only by the holder of Store.collecting
+	absentSince  map[uint64]time.Time
+	unmovable    map[uint64]bool
+	outage       error
+	readFailedAt time.Time
+	conflict     error
+	erasure      error
 }
 
 // BucketStatus returns the current state, which is zero without a bucket. It sends no request.
@@ -95,7 +100,7 @@ func (s *Store) BucketStatus() BucketStatus {
 	defer b.mu.Unlock()
 	status := BucketStatus{
 		Packs: len(b.packs), CacheBytes: cacheBytes, Absent: len(b.absentSince), Unmovable: len(b.unmovable),
-		Outage: b.outage, Conflict: b.conflict,
+		Outage: b.outage, Conflict: b.conflict, Erasure: b.erasure,
 	}
 	for _, p := range b.packs {
 		status.Bytes += p.size
@@ -152,14 +157,12 @@ func (s *Store) recordRequest(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	now := s.now()
 	b := s.bucket
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.outage = nil
 	if err != nil {
 		b.outage = fmt.Errorf("%w: %v", ErrUnavailable, err)
-		b.failedAt = now
 	}
 	return b.outage
 }

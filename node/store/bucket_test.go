@@ -116,7 +116,7 @@ func TestAdjacentRemoteBlocksShareOneRequest(t *testing.T) {
 		t.Errorf("downloaded %d bytes for a block of 1800", f.remote.downloaded)
 	}
 	var want []cid.Cid
-	for _, i := range []int{0, 1, 3 /* next pack */, 4, 5 /* backwards */, 4, 6} {
+	for _, i := range []int{0, 1, 3, 4, 5, 4, 6} { // each 4 starts a request: another pack, then a step back
 		want = append(want, blks[i].Cid())
 	}
 	f.remote.gets = 0
@@ -172,6 +172,15 @@ func TestPackStaysLocalUnlessPermittedIntactAndConfirmed(t *testing.T) {
 	_, err := f.Offload(t.Context(), permitAll)
 	wantErrorIs(t, err, ErrUnavailable)
 
+	f.remote.hook = func(op, _ string) fault { // the credentials do not allow downloads
+		if op == "get" {
+			return failBefore
+		}
+		return noFault
+	}
+	_, err = f.Offload(t.Context(), permitAll)
+	wantErrorIs(t, err, ErrUnavailable)
+
 	f.remote.hook = nil
 	flipBit(t, f.fs, f.Store, blks[0].Cid())
 	_, err = f.Offload(t.Context(), permitAll)
@@ -212,6 +221,29 @@ func TestBucketOutageIsNotDamage(t *testing.T) {
 	checkStored(t, f.Store, true, "after the outage", blks[1:]...)
 	noError(t, f.eraseExcept(blks[1:]...))
 	f.checkErased("after the outage", blks[0])
+}
+
+func TestOnlyFailedReadsSuspendReads(t *testing.T) {
+	t.Parallel()
+	f, blks := offloadedStore(t)
+	failing, failures := "put", 0
+	f.remote.hook = func(op, _ string) fault {
+		if op != failing {
+			return noFault
+		}
+		failures++
+		return failBefore
+	}
+	wantErrorIs(t, f.offload(rawBlocks(1, 100, 99)...), ErrUnavailable)
+	checkStored(t, f.Store, true, "read-only bucket", blks...)
+
+	failing, failures = "get", 0
+	for _, blk := range blks {
+		wantErrorIs(t, f.CheckBlock(t.Context(), blk.Cid()), ErrUnavailable)
+	}
+	if failures != 1 {
+		t.Errorf("%d requests during an outage, want 1", failures)
+	}
 }
 
 func TestAbsentObjectIsLostOnlyAfterDelay(t *testing.T) {

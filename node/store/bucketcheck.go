@@ -20,7 +20,7 @@ const (
 
 var scrubSampleKey = []byte("r")
 
-// CheckBucket compares the remote packs with a listing of the bucket, and downloads nothing. A pack becomes a
+// CheckBucket compares the remote packs with a listing of the bucket, and downloads no pack. A pack becomes a
 // PackMissing fault once it has been absent, or has had the wrong size, in all checks for ten minutes, while the
 // store's claim was present. The fault ends if the object is put back. Missing catalogs are uploaded again.
 func (s *Store) CheckBucket(ctx context.Context) error {
@@ -33,7 +33,7 @@ func (s *Store) CheckBucket(ctx context.Context) error {
 func (s *Store) checkBucket(ctx context.Context) error {
 	sizes, err := s.listObjects(ctx, packsPrefix)
 	if err == nil {
-		_, err = s.checkClaim(ctx)
+		err = s.checkAccess(ctx)
 	}
 	if err != nil {
 		s.bucket.mu.Lock()

@@ -15,7 +15,7 @@ import (
 
 const (
 	defaultReadTimeout = 8 * time.Second
-	// outageBackoff is how long reads fail immediately after a failed request, so that readers use other replicas.
+	// outageBackoff is how long reads fail immediately after a failed read, so that readers use other replicas.
 	outageBackoff = 5 * time.Second
 	// maxRangeGap is the most unwanted data between two blocks that share a request, in bytes.
 	maxRangeGap = 64 << 10
@@ -126,7 +126,14 @@ func (s *Store) fetch(ctx context.Context, r *rangeReader, p remotePack, loc loc
 	if errors.Is(err, fs.ErrNotExist) { // Other packs may be readable. CheckBucket decides whether this one is lost.
 		return fmt.Errorf("%w: %v", ErrUnavailable, err)
 	}
-	return s.recordRequest(ctx, err)
+	err = s.recordRequest(ctx, err)
+	if errors.Is(err, ErrUnavailable) {
+		now := s.now()
+		s.bucket.mu.Lock()
+		defer s.bucket.mu.Unlock()
+		s.bucket.readFailedAt = now
+	}
+	return err
 }
 
 func (r *rangeReader) read(ctx context.Context, objects Objects, offset int64, data []byte) error {
@@ -165,7 +172,7 @@ func (s *Store) recentOutage() error {
 	now := s.now()
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()
-	if now.Sub(s.bucket.failedAt).Abs() < outageBackoff {
+	if now.Sub(s.bucket.readFailedAt).Abs() < outageBackoff {
 		return s.bucket.outage
 	}
 	return nil

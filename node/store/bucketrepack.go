@@ -67,21 +67,33 @@ func (s *Store) leaveBucket(ctx context.Context) error {
 }
 
 // collectRemote runs after the sweep. A failure postpones an ordinary collection's work, but fails an erasure.
-func (gc *collector) collectRemote(ctx context.Context) error {
+func (gc *collector) collectRemote(ctx context.Context) (err error) {
 	s := gc.store
-	if !s.needsBucket {
+	if s.bucket == nil {
 		return nil
 	}
-	err := gc.repackRemote(ctx)
-	switch {
-	case gc.Erase && err != nil:
-		return err
-	case gc.Erase:
-		return s.checkRetained(ctx)
-	case err != nil:
-		s.log.WarnContext(ctx, "garbage in the bucket is left for the next collection", "error", err)
+	if gc.Erase { // even if this store has moved nothing: the prefix may have the packs of a disk that was replaced
+		err = gc.eraseRemote(ctx)
+	} else if s.needsBucket {
+		if err := gc.repackRemote(ctx); err != nil {
+			s.log.WarnContext(ctx, "garbage in the bucket is left for the next collection", "error", err)
+		}
 	}
-	return context.Cause(ctx)
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	s.bucket.erasure = err
+	return err
+}
+
+func (gc *collector) eraseRemote(ctx context.Context) error {
+	err := gc.repackRemote(ctx)
+	if err == nil {
+		err = gc.store.checkRetained(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrErasurePending, err)
+	}
+	return nil
 }
 
 func (gc *collector) repackRemote(ctx context.Context) (failures error) {

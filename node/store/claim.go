@@ -97,6 +97,20 @@ func (s *Store) checkClaim(ctx context.Context) (claimRecord, error) {
 	return r, err
 }
 
+// checkAccess is checkClaim, but also reads the claim, because credentials may allow everything except downloads.
+func (s *Store) checkAccess(ctx context.Context) error {
+	r, err := s.checkClaim(ctx)
+	if err != nil || r.held == "" {
+		return err
+	}
+	body, err := s.bucket.Bucket.Get(ctx, r.held, 0, int64(len(claimHeader)))
+	if err == nil {
+		_, err = io.Copy(io.Discard, body)
+		body.Close()
+	}
+	return s.recordRequest(ctx, err)
+}
+
 // renewClaim replaces the store's claim, or makes its first. The caller must hold s.collecting.
 func (s *Store) renewClaim(ctx context.Context) error {
 	r, err := s.checkClaim(ctx)

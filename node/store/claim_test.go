@@ -19,6 +19,7 @@ func TestPrefixWithOtherDataIsRefused(t *testing.T) {
 		other := openWithBucket(t, vfs.NewMem(), bucket)
 		wantErrorIs(t, other.offload(rawBlocks(1, 100, 50)...), ErrNotOwner)
 		wantErrorIs(t, other.BucketStatus().Conflict, ErrNotOwner)
+		wantErrorIs(t, other.eraseExcept(), ErrErasurePending)
 	}
 }
 

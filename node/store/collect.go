@@ -34,7 +34,7 @@ type Collection struct {
 	// one dead block in 300 is mistaken for live, and dead blocks stay on disk until less than half of their pack is
 	// live and it is rewritten.
 	//
-	// Packs in a bucket are rewritten instead. Collect then fails until the old objects are gone; see RetainedError.
+	// Packs in a bucket are rewritten instead. Collect returns ErrErasurePending until the old objects are gone.
 	Erase bool
 }
 

@@ -49,7 +49,6 @@ func (b *fakeBucket) Put(_ context.Context, key string, r io.ReaderAt, size int6
 func (b *fakeBucket) Get(_ context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	var data []byte
 	err := b.request("get", key, func() error {
-		b.gets++
 		if offset >= int64(len(b.objects[key])) {
 			return fs.ErrNotExist
 		}
@@ -57,7 +56,10 @@ func (b *fakeBucket) Get(_ context.Context, key string, offset, length int64) (i
 		if length >= 0 {
 			data = data[:min(int(length), len(data))]
 		}
-		b.downloaded += len(data)
+		if strings.HasPrefix(key, packsPrefix) {
+			b.gets++
+			b.downloaded += len(data)
+		}
 		return nil
 	})
 	return io.NopCloser(bytes.NewReader(data)), err

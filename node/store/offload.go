@@ -84,7 +84,7 @@ func (s *Store) offloadPack(ctx context.Context, id uint64, permit func(context.
 	if err := s.upload(ctx, p); err != nil {
 		return err
 	}
-	if _, err := s.checkClaim(ctx); err != nil {
+	if err := s.checkAccess(ctx); err != nil {
 		return err
 	}
 	if err := permit(ctx); err != nil {
