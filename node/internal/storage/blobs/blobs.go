@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/storage/offload"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication/copies"
 )
@@ -37,6 +38,8 @@ type Service struct {
 	Scanner       *scanner
 	Unrecorded    UnrecordedUsage // limits the stored bytes that no file refers to
 	DeletionCount atomic.Int64    // counts the changes to deletion records that this node has seen
+
+	Mover atomic.Pointer[offload.Mover] // nil without a bucket
 
 	assessing     sync.Mutex // held while this node determines which of its replicas are damaged
 	lostSizes     lostSizes

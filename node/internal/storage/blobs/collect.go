@@ -169,7 +169,9 @@ func (c *Collector) Collect(ctx context.Context) error {
 		Live:   svc.MarkLiveBlocks,
 		Erase:  len(deleted) > 0,
 	})
-	if err != nil {
+	// A bucket can delay an erasure for weeks, which must not hold up the rest. "valise check" reports the reason.
+	isErased := err == nil
+	if err != nil && !errors.Is(err, store.ErrErasurePending) {
 		return err
 	}
 	svc.Unrecorded.DropEpochsBefore(result.Before)
@@ -187,8 +189,10 @@ func (c *Collector) Collect(ctx context.Context) error {
 		return err
 	}
 
-	if err := c.confirmErasures(ctx, deleted, epoch, result.Before); err != nil {
-		return err
+	if isErased {
+		if err := c.confirmErasures(ctx, deleted, epoch, result.Before); err != nil {
+			return err
+		}
 	}
 
 	if result.Condemned > 0 || result.Packs > 0 {

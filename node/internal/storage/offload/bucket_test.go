@@ -1,0 +1,119 @@
+//go:build external
+
+package offload
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/netio/objectstore"
+	"github.com/valise-mail/valise/internal/testutil/s3test"
+	"github.com/valise-mail/valise/node/store"
+)
+
+func expect(t *testing.T, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Fatalf("got error %v, want %v", got, want)
+	}
+}
+
+func openStore(t *testing.T, b *s3test.Bucket, config store.BucketConfig) *store.Store {
+	client, err := objectstore.Open(b.Config("node"))
+	expect(t, err, nil)
+	t.Cleanup(client.Close)
+	config.Bucket = Bucket{client}
+	s, err := store.Open(t.Context(), store.Config{Dir: t.TempDir(), PackSize: 3 << 20, Bucket: &config})
+	expect(t, err, nil)
+	t.Cleanup(func() { s.Close() })
+	return s
+}
+
+// offloadFile stores a file entirely in the bucket, and returns a function that reads and compares it.
+func offloadFile(t *testing.T, s *store.Store) (read func(*store.Store) error) {
+	put := func() ([]byte, store.SealedContent) {
+		data := make([]byte, 4<<20)
+		rand.Read(data)
+		batch := s.NewBatch(store.Kept)
+		sealed, err := store.Seal(t.Context(), bytes.NewReader(data), store.ScopeKey{Scope: "a", Secret: [32]byte{1}}, batch.Add)
+		expect(t, errors.Join(err, batch.Commit(t.Context())), nil)
+		return data, sealed
+	}
+	data, sealed := put()
+	put() // finishes the first file's last pack
+	_, err := s.Offload(t.Context(), func(context.Context) error { return nil })
+	expect(t, err, nil)
+
+	return func(s *store.Store) error {
+		f, err := store.OpenFile(t.Context(), sealed.Root, sealed.Key, s)
+		expect(t, err, nil)
+		defer f.Close()
+		got, err := io.ReadAll(f)
+		if err == nil && !bytes.Equal(got, data) {
+			t.Error("wrong content")
+		}
+		return err
+	}
+}
+
+func TestStoreWithS3Server(t *testing.T) {
+	server := s3test.Start(t)
+	patient := store.BucketConfig{ReadTimeout: time.Hour}
+
+	t.Run("transient faults", func(t *testing.T) {
+		b := server.NewBucket(t)
+		b.SetPageSize(2)
+		faults := []s3test.Fault{
+			s3test.Unavailable, s3test.None, s3test.None, s3test.LoseResponse, s3test.None, s3test.Truncate, s3test.None,
+		}
+		requests := 0
+		b.SetFaults(func(*http.Request) s3test.Fault {
+			requests++
+			return faults[requests%len(faults)]
+		})
+		s := openStore(t, b, patient)
+		read := offloadFile(t, s)
+		expect(t, read(s), nil)
+		expect(t, openStore(t, b, patient).CheckBucket(t.Context()), store.ErrNotOwner)
+
+		adopted := openStore(t, b, store.BucketConfig{ReadTimeout: time.Hour, Adopt: true})
+		expect(t, adopted.Recall(t.Context()), nil)
+		expect(t, openStore(t, b, patient).CheckBucket(t.Context()), nil) // the prefix is empty
+		b.SetOutage(true)
+		expect(t, read(adopted), nil)
+	})
+
+	t.Run("lasting faults", func(t *testing.T) {
+		b := server.NewBucket(t)
+		s := openStore(t, b, store.BucketConfig{ReadTimeout: 300 * time.Millisecond})
+		read := offloadFile(t, s)
+		for _, fault := range []s3test.Fault{s3test.Unavailable, s3test.Denied, s3test.Stall, s3test.StallBody} {
+			b.SetFaults(func(*http.Request) s3test.Fault { return fault })
+			expect(t, read(s), store.ErrUnavailable)
+			b.SetFaults(nil)
+			expect(t, s.CheckBucket(t.Context()), nil)
+		}
+		if len(s.Corrupt()) > 0 || s.PendingAssessment() != 0 {
+			t.Error("an outage was treated as damage")
+		}
+	})
+
+	t.Run("object lock", func(t *testing.T) {
+		s := openStore(t, server.NewLockedBucket(t), patient)
+		offloadFile(t, s)
+		expect(t, s.SetEpoch(1), nil)
+		nothing := func(context.Context, func(cid.Cid)) error { return nil }
+		_, err := s.Collect(t.Context(), store.Collection{Before: 1, Live: nothing, Erase: true})
+		if _, ok := errors.AsType[*store.RetainedError](err); !ok {
+			t.Errorf("got error %v, want retained objects", err)
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package offload
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/store"
+)
+
+// Findings returns the result of the health check "bucket". It sends no request. m may be nil.
+func (m *Mover) Findings() []apitypes.Finding {
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	last := m.last
+	m.mu.Unlock()
+	f := describe(m.Store.BucketStatus(), last)
+	f.Check = "bucket"
+	f.What = m.Location.String() + ": " + f.What
+	return []apitypes.Finding{f}
+}
+
+// describe returns the most serious problem.
+func describe(status store.BucketStatus, last round) apitypes.Finding {
+	f := apitypes.Finding{Level: apitypes.Warning}
+	switch {
+	case last.recalled:
+		f.What = "all pack files are back on the disk"
+		f.Why = "the bucket is still configured, but is no longer needed"
+		f.Mend = "remove store.s3-url and store.s3-recall from the config file, and restart the node"
+	case status.Outage != nil:
+		f.Level = apitypes.Failure
+		f.What = status.Outage.Error()
+		f.Why = "files are read from other nodes, new pack files stay on the disk, and deletion receipts stay open"
+		f.Mend = "check the S3 server, the network and the credentials"
+	case status.Conflict != nil:
+		f.Level = apitypes.Failure
+		f.What = status.Conflict.Error()
+		f.Why = "this node does not change the bucket, and deletion receipts stay open"
+		f.Mend = "check store.s3-url, and that no copy of this node is running; a new node needs an empty prefix"
+	case status.Absent > 0:
+		f.Level = apitypes.Failure
+		f.What = countPacks(status.Absent) + " missing"
+		f.Why = "after ten minutes, their blocks count as lost and are fetched from other nodes"
+		f.Mend = "restore the objects if you can, and check the bucket's lifecycle rules"
+	case status.Erasure != nil:
+		f.What = status.Erasure.Error()
+		f.Why = "deletion receipts stay open"
+		f.Mend = "if the bucket retains objects, delete their versions or wait until their locks expire"
+	case errors.Is(last.err, errReserved):
+		f.What = "pack files stay on the disk, because " + last.err.Error()
+		f.Why = "sharing a bucket could leave fewer independent replicas than the write quorum"
+		f.Mend = "set store.s3-url to a bucket with another name, preferably on another server"
+	case last.err != nil:
+		f.What = last.err.Error()
+		f.Why = "pack files are not being moved"
+		f.Mend = "fix the cause; the node retries every minute"
+	case status.Unmovable > 0:
+		f.What = countPacks(status.Unmovable) + " damaged and cannot be moved"
+		f.Why = "such a file stays on the disk until garbage collection rewrites it"
+		f.Mend = `run "valise scrub" to repair its blocks, and check the disk`
+	default:
+		f.Level = apitypes.Good
+		f.What = fmt.Sprintf("%s in the bucket (%d MiB)", countPacks(status.Packs), status.Bytes>>20)
+	}
+	return f
+}
+
+func countPacks(n int) string { return errhint.Plural(n, "pack file is", "pack files are") }
