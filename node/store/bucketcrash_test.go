@@ -106,3 +106,15 @@ func TestErrorAtAnyBucketStepLosesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestErasureFindsBlocksOfInterruptedRecall(t *testing.T) {
+	t.Parallel()
+	f, blks := offloadedStore(t)
+	noError(t, f.Close())
+	// The block was written to the disk, but the index still refers to the bucket.
+	data := blks[0].RawData()
+	writeWhole(t, f.fs, f.packPath(4), slices.Concat(packHeader(Kept), sectionHead(blks[0].Cid(), len(data)), data))
+	f.reopen()
+	noError(t, f.eraseExcept(blks[1:]...))
+	f.checkErased("recovered", blks[0])
+}
