@@ -176,7 +176,7 @@ func unmanagedFolders(tx *replication.Tx) (unmanaged []checks.UnmanagedFolder, e
 func (a admin) health(ctx context.Context) (api.Health, error) {
 	s, err := a.healthState(ctx)
 	s.Checked = checks.Sorted(s.Evaluate(), s.PeerFindings(), a.maintenance.monitor.ExternalFindings(),
-		a.maintenance.monitor.MailFindings())
+		a.maintenance.monitor.MailFindings(), a.maintenance.status.Blobs.Mover.Load().Findings())
 	return s.Health, err
 }
 

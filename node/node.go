@@ -90,6 +90,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		{"open the store", n.openStore},
 		{"start block replication", n.blobs.OpenReplication}, // from here on other nodes may send blocks
 		{"load the cluster state", n.loadClusterState},       // keys and members, from the local ledger
+		{"start moving pack files", n.startPackMover},
 		{"open the audit log", n.auditLog.Open},
 		{"open the virus scanner", n.blobs.OpenScanner},
 		{"open the drives", n.folders.Open},
@@ -163,7 +164,7 @@ func (n *Node) wireStorage(c Config) {
 			FreeSpace:        c.freeSpace,
 			MeasureDisk:      n.measureDisk,
 			LowOnSpace:       func() bool { return n.status.DiskFull() },
-			AssessingDamage:  func() bool { return n.blobs.Assessing() },
+			AssessingDamage:  func() bool { return n.blobs.Assessing() || n.blobs.Mover.Load().ReplicasUncertain() },
 		},
 	}
 
@@ -477,6 +478,10 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		return fmt.Errorf("remove stale temporary backup files: %w", err)
 	}
 
+	bucket, err := n.openPackBucket()
+	if err != nil {
+		return err
+	}
 	n.blobs.Store, err = store.Open(ctx, store.Config{
 		Dir:      n.cluster.FS.PathJoin(n.cfg.Dir, "store"),
 		FS:       n.cluster.FS,
@@ -486,7 +491,11 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		Logger:   n.cluster.Log,
 		PackSize: n.cfg.Seams.PackSize,
 		Now:      n.cluster.MachineClock,
+		Bucket:   bucket,
 	})
+	if errors.Is(err, store.ErrNoBucket) {
+		return errhint.Add(err, "restore store.s3-url; to stop using the bucket, also set store.s3-recall = true")
+	}
 	if err != nil {
 		return corruptionHint(err)
 	}

@@ -142,6 +142,9 @@ func (c *Config) checkStorage() error {
 	if err := c.Copies.check(c.Seams.Fast); err != nil {
 		return err
 	}
+	if err := c.Store.checkBucket(); err != nil {
+		return err
+	}
 	if c.Store.CollectEvery < Duration(time.Minute) && !c.Seams.Fast {
 		return errhint.Add(fmt.Errorf("store.collect-every = %s is too short", c.Store.CollectEvery),
 			`use at least "1m", so that recent uploads are recorded before they can be collected`)

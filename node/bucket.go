@@ -1,0 +1,68 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/netio/objectstore"
+	"github.com/valise-mail/valise/node/internal/storage/offload"
+	"github.com/valise-mail/valise/node/store"
+)
+
+// checkBucket validates the settings for pack files in S3.
+func (c *StoreConfig) checkBucket() error {
+	if c.S3URL == "" {
+		if c.S3Recall {
+			return errhint.Add(errors.New("store.s3-recall is set without store.s3-url"),
+				`keep both until "valise check" reports that all pack files are back, and then remove both`)
+		}
+		return nil
+	}
+	if _, err := objectstore.Parse(c.S3URL); err != nil {
+		return fmt.Errorf("store.s3-url: %w", err)
+	}
+	return nil
+}
+
+// openPackBucket returns the store's bucket, or nil if none is configured. It sends no request.
+func (n *Node) openPackBucket() (*store.BucketConfig, error) {
+	c := n.cfg.Store
+	if c.S3URL == "" {
+		return nil, nil
+	}
+	if n.cluster.Ledger == nil {
+		return nil, errhint.Add(errors.New("a blocks-only node cannot use a bucket"),
+			"remove store.s3-url from the config file")
+	}
+	config := objectstore.Config{URL: c.S3URL, Endpoint: c.S3Endpoint, Region: c.S3Region, Attempts: 4}
+	if c.S3CredentialsFile != "" {
+		config.CredentialsFile = n.cfg.path(c.S3CredentialsFile)
+	}
+	client, err := objectstore.Open(config)
+	if err != nil {
+		return nil, err
+	}
+	n.lifecycle.AddCloser("bucket", lifecycle.CloseFunc(func() error {
+		client.Close()
+		return nil
+	}))
+	return &store.BucketConfig{Bucket: offload.Bucket{Bucket: client}, CacheSize: int64(c.CacheSize)}, nil
+}
+
+func (n *Node) startPackMover(context.Context) error {
+	c := n.cfg.Store
+	if c.S3URL == "" {
+		return nil
+	}
+	location, err := objectstore.Parse(c.S3URL)
+	if err != nil {
+		return err
+	}
+	mover := &offload.Mover{Cluster: n.cluster, Store: n.blobs.Store, Location: location, Recall: c.S3Recall}
+	n.blobs.Mover.Store(mover)
+	n.lifecycle.Start("pack mover", mover.Run)
+	return nil
+}
