@@ -180,6 +180,7 @@ func (b *Batch) lookup(d digest) (match, error) {
 	defer s.mu.Unlock()
 	if blk, ok := s.pending[b.kind][d]; ok {
 		b.awaitedOffsets[blk.pack] = max(b.awaitedOffsets[blk.pack], blk.end)
+		b.renewEpoch(d, blk.loc) // a block that is being moved to another pack has its old epoch
 		return match{hit: true}, nil
 	}
 
@@ -193,10 +194,7 @@ func (b *Batch) lookup(d digest) (match, error) {
 		if !haveKeptCopy {
 			return match{damaged: ok && s.isDamaged(loc)}, nil
 		}
-		if loc.epoch < s.epoch {
-			s.touched[d] = s.touchSeq
-			b.touchSeq = s.touchSeq
-		}
+		b.renewEpoch(d, loc)
 		return match{hit: true, stored: new(loc)}, nil
 	}
 
@@ -206,6 +204,14 @@ func (b *Batch) lookup(d digest) (match, error) {
 	}
 	loc, ok, err = s.index.find(Cached, d)
 	return match{hit: ok && s.usable(Cached, loc)}, err
+}
+
+// renewEpoch touches a Kept block from an earlier epoch. The caller holds the store's mu.
+func (b *Batch) renewEpoch(d digest, loc location) {
+	if s := b.store; b.kind == Kept && loc.epoch < s.epoch {
+		s.touched[d] = s.touchSeq
+		b.touchSeq = s.touchSeq
+	}
 }
 
 // Commit returns nil once everything added, blocks the store already held included, is durable.
