@@ -52,6 +52,8 @@ require (
 	golang.org/x/time v0.15.0 // rate limits for partners
 )
 
+require golang.org/x/sync v0.24.0
+
 require (
 	filippo.io/hpke v0.4.0 // indirect
 	github.com/cskr/pubsub v1.0.2 // indirect
@@ -94,7 +96,6 @@ require (
 	github.com/valyala/fastjson v1.6.4 // indirect
 	github.com/zeebo/xxh3 v1.1.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
-	golang.org/x/sync v0.24.0 // indirect
 	gopkg.in/ini.v1 v1.67.3 // indirect
 )
 
