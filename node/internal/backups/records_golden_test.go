@@ -1,0 +1,20 @@
+package backups
+
+import (
+	"encoding/hex"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/replication"
+)
+
+func TestGoldenRecordWithGenerations(t *testing.T) {
+	t.Parallel()
+	const golden = "a30181a40102021a6b49d2000560081a6b49e01002f5038101"
+	at := time.Unix(1_800_000_000, 0).UTC()
+	record := Record{States: []State{{State: 2, At: at, PruneAt: at.Add(time.Hour)}}, HasPolicy: true, Unreadable: []uint64{1}}
+	data, err := replication.Marshal(record)
+	if got := hex.EncodeToString(data); err != nil || got != golden {
+		t.Errorf("encoded as %s (%v)", got, err)
+	}
+}
