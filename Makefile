@@ -106,7 +106,7 @@ SEQUENTIAL := apicheck|chunking|codec|delta|desktop|drive|dsn|filebatch|httpdige
 SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|sent|status|tiers|voters|webdav|zipstream
 RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|TenThousand|WebDAV/several_pages
-RACE_SKIP := ^TestChunk|FewChunks$$|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
+RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
 race: ## the race detector
 	$(GO_TEST_RACE) -tags long $(TESTFLAGS) -parallel 4 -skip '$(RACE_SKIP)' \

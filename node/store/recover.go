@@ -273,7 +273,7 @@ func (r *recovery) commitRecovered(
 	return next, canAppend, r.writeIndex(found, next, flags)
 }
 
-// writeIndex durably records the pack as indexed up to end, with those of its blocks that have no usable copy yet.
+// writeIndex durably records the pack as indexed up to end, with its blocks unless they have a newer usable copy.
 func (r *recovery) writeIndex(found []writtenBlock, end int64, flags byte) error {
 	x := r.store.index
 	return x.writeOrFail(withSync, func(b *pebble.Batch) error {
@@ -282,9 +282,10 @@ func (r *recovery) writeIndex(found []writtenBlock, end int64, flags byte) error
 			if err != nil {
 				return err
 			}
-			// Erasure finds a copy without an index entry only in a remote pack, so a local copy takes precedence.
-			movedBack := r.store.isRemote(old.pack) && !r.store.isRemote(r.id)
-			if ok && r.store.usable(r.kind, old) && !movedBack {
+			// After an interrupted rewrite, a block is in two packs. The copy without an index entry must be the one
+			// in the old pack, which the next collection deletes. In the new pack, erasure would never find it.
+			isNewerCopy := !r.store.isRemote(r.id) && (old.pack < r.id || r.store.isRemote(old.pack))
+			if ok && r.store.usable(r.kind, old) && !isNewerCopy {
 				continue
 			}
 			if err := putLocation(b, r.kind, w.digest, w.location); err != nil {
