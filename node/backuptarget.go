@@ -54,7 +54,7 @@ func (c *Config) backupPlan() backups.Plan {
 }
 
 func (c BackupConfig) checkTarget() error {
-	if _, err := backups.CanonicalLocation(c.Dir); err != nil {
+	if err := backups.CheckLocation(c.Dir); err != nil {
 		return errhint.Add(fmt.Errorf("backup.dir: %w", err), `use a directory, or a location such as "s3://backups/valise"`)
 	}
 	if err := c.retention().Validate(); err != nil {

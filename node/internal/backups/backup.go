@@ -145,15 +145,27 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	return result, journalErr
 }
 
+// CheckLocation validates the form of a directory or an s3:// URL. It does not access the working directory.
+func CheckLocation(location string) error {
+	if objectstore.IsURL(location) {
+		_, err := objectstore.Parse(location)
+		return err
+	}
+	// Other programs use forms such as s3:HOST/BUCKET, which must not silently become a local directory.
+	if strings.HasPrefix(strings.ToLower(location), "s3:") || strings.Contains(location, "://") {
+		return errors.New("a backup target must be a directory or s3://BUCKET/PREFIX")
+	}
+	return nil
+}
+
 // CanonicalLocation returns the absolute path of a directory, or the normal form of an s3:// URL.
 func CanonicalLocation(location string) (string, error) {
 	if objectstore.IsURL(location) {
 		parsed, err := objectstore.Parse(location)
 		return parsed.String(), err
 	}
-	// Other programs use forms such as s3:HOST/BUCKET, which must not silently become a local directory.
-	if strings.HasPrefix(strings.ToLower(location), "s3:") || strings.Contains(location, "://") {
-		return "", errors.New("a backup target must be a directory or s3://BUCKET/PREFIX")
+	if err := CheckLocation(location); err != nil {
+		return "", err
 	}
 	return filepath.Abs(location)
 }
