@@ -62,7 +62,7 @@ func (b *fakeBucket) Get(_ context.Context, key string, offset, length int64) (i
 		}
 		return nil
 	})
-	return io.NopCloser(bytes.NewReader(data)), err
+	return io.NopCloser(bytes.NewReader(bytes.Clone(data))), err // a vfs.File may modify what is written to it
 }
 
 func (b *fakeBucket) Delete(_ context.Context, key string) error {
