@@ -300,21 +300,30 @@ func testDAVWriting(t *testing.T, c davCase) {
 }
 
 func testDAVTruncatedUpload(t *testing.T, c davCase) {
+	begin := func(name, rest string) *net.TCPConn {
+		conn := must[net.Conn](t)(net.Dial("tcp", c.node.servers.app))
+		fmt.Fprintf(conn, "PUT /dav/%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n%s", name,
+			c.node.servers.app, c.Token, rest)
+		return conn.(*net.TCPConn)
+	}
 	truncatedBodies := []string{
 		"Content-Length: 9\r\n\r\nhalf",
 		"Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n",
+		"Content-Length: 9000000\r\n\r\n" + strings.Repeat("x", 2<<20), // ends just after its first chunk
 	}
-	for _, rest := range truncatedBodies {
-		for _, name := range []string{"a", "new"} {
-			conn := must[net.Conn](t)(net.Dial("tcp", c.node.servers.app))
-			fmt.Fprintf(conn, "PUT /dav/%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n%s", name,
-				c.node.servers.app, c.Token, rest)
-			_ = conn.(*net.TCPConn).CloseWrite()
-			if response, _ := io.ReadAll(conn); !bytes.HasPrefix(response, []byte("HTTP/1.1 400")) {
-				t.Errorf("want status 400, got:\n%s", response)
+	for range 3 {
+		for _, rest := range truncatedBodies {
+			for _, name := range []string{"a", "new"} {
+				conn := begin(name, rest)
+				_ = conn.CloseWrite()
+				if response, _ := io.ReadAll(conn); !bytes.HasPrefix(response, []byte("HTTP/1.1 400")) {
+					t.Errorf("want status 400, got:\n%s", response)
+				}
+				conn.Close()
 			}
-			conn.Close()
 		}
+		// While another upload is in progress, the node reads ahead to find out whether a file is small.
+		defer begin("stalled", truncatedBodies[0]).Close()
 	}
 	c.wantContent("a", "1")
 	c.wantListing("", "Attachments/ a d/")

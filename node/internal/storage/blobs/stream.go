@@ -2,6 +2,7 @@ package blobs
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/valise-mail/valise/authz"
@@ -18,6 +19,15 @@ type stream struct {
 	mediaType string
 	scanner   *scanner // nil for no virus scan
 	partition int
+	readErr   *error // receives the error of Read, unless that is io.EOF
+}
+
+func (s stream) Read(p []byte) (int, error) {
+	n, err := s.Reader.Read(p)
+	if err != nil && err != io.EOF {
+		*s.readErr = err
+	}
+	return n, err
 }
 
 func (svc *Service) storeWithinQuota(ctx context.Context, s stream) (_ PlacedContent, err error) {
@@ -31,6 +41,16 @@ func (svc *Service) storeWithinQuota(ctx context.Context, s stream) (_ PlacedCon
 // storeStream encrypts a stream, and returns once the write quorum has it on disk. It holds its slot until then,
 // because blocks that are queued for slower nodes also use memory.
 func (svc *Service) storeStream(ctx context.Context, slots *Slots, s stream) (PlacedContent, error) {
+	// net/http cancels ctx when a request body breaks off. Whichever step notices that first, the cause is the body.
+	s.readErr = new(error)
+	placed, err := svc.storeInSlot(ctx, slots, s)
+	if err != nil && ctx.Err() != nil && *s.readErr != nil {
+		err = fmt.Errorf("read the upload: %w", *s.readErr)
+	}
+	return placed, err
+}
+
+func (svc *Service) storeInSlot(ctx context.Context, slots *Slots, s stream) (PlacedContent, error) {
 	original := new(s)
 	r, release, err := slots.acquire(ctx, original)
 	if err != nil {
