@@ -287,3 +287,26 @@ func TestBulkUploadRespectsLocksAndTheHeaderLimit(t *testing.T) {
 	c.wantContent("free", "new")
 	c.do(http.StatusBadRequest, request, strings.Repeat(part(strings.Repeat("x", 8<<10)), 128))
 }
+
+// The files share one blob, so all their deletions change the same records.
+func TestTrashOfIdenticalFilesIsEmptied(t *testing.T) {
+	t.Parallel()
+	n, _ := newScanningNode(t, startClamd(t).Addr().String(), failClosed, failClosed)
+	ann := newEmployee(t, n, "ann")
+	files := make([]batchFile, 401)
+	for i := range files {
+		files[i] = batchFile{path: fmt.Sprint(i), text: "same", want: fmt.Sprint(i)}
+	}
+	var steps []api.DriveStep
+	for _, id := range uploadBatch(t, ann.Client, files...)[1:] {
+		steps = append(steps, api.DriveStep{Delete: id})
+	}
+	_, err := ann.Client.BatchUpdate(t.Context(), steps...)
+	requireNoError(t, err)
+
+	requireNoError(t, ann.Client.Purge(t.Context(), apitypes.DriveTrash))
+	for entry, err := range ann.Client.Trash(t.Context(), "") {
+		t.Fatalf("the trash still has %q: %v", entry.Name, err)
+	}
+	ann.wantDrive("0: same")
+}

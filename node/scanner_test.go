@@ -6,13 +6,18 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
+	"net/http"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/mail/links"
@@ -79,7 +84,7 @@ func (c *fakeClamd) scan(r io.Reader) string {
 		if binary.Read(r, binary.BigEndian, &n) != nil || n == 0 {
 			break
 		}
-		if content.Len()+int(n) > 1<<20 {
+		if content.Len()+int(n) > 4<<20 {
 			return "INSTREAM size limit exceeded. ERROR"
 		}
 		io.CopyN(&content, r, int64(n))
@@ -279,4 +284,26 @@ func TestScanContinuesAfterSenderCancels(t *testing.T) {
 	if err := sendAttachments(t.Context(), n, id, "slow to scan"); err != nil {
 		t.Errorf("sent again: %v", err)
 	}
+}
+
+func TestDeltaIsScannedWithItsReusedChunks(t *testing.T) {
+	t.Parallel()
+	n, _ := newScanningNode(t, startClamd(t).Addr().String(), failClosed, failClosed)
+	ann := newEmployee(t, n, "ann")
+	content := strings.Repeat("x", 3<<20) + " a vir"
+	entry := must[api.DriveEntry](t)(ann.Client.Store(t.Context(), "", "large", "", strings.NewReader(content), 0))
+
+	appendText := func(text string) error {
+		return ann.Client.Call(t.Context(), driveapi.Request{
+			Method: http.MethodPut,
+			Path:   "drive",
+			Query:  url.Values{"path": {"large"}},
+			Header: map[string]string{"Content-Type": delta.MediaType, "If-Match": "*"},
+			Body:   strings.NewReader(fmt.Sprintf("copy %s 1 0 %d\ndata %d\n%s", entry.ID, len(content), len(text), text)),
+		}, nil, new(api.DriveEntry))
+	}
+	if err := appendText("us"); driveapi.Status(err) != http.StatusUnprocessableEntity {
+		t.Errorf("a delta that completes a virus returned %v", err)
+	}
+	requireNoError(t, appendText("tue"))
 }

@@ -145,6 +145,18 @@ func TestDeltaMeetsTheWriteQuorumAfterAHolderFails(t *testing.T) {
 	}
 }
 
+func TestDeltaAfterAKeyRotationEqualsAFullUpload(t *testing.T) {
+	t.Parallel()
+	f := newEditedFile(t, testnet.Config{Sites: []string{"berlin"}}, 8<<20)
+	_, err := f.cluster.Node(0).Admin().RotateKeys(f.ctx)
+	must.OK(t, err)
+	must.OK(t, f.edit(0, "large"))
+	f.checkReadable(0)
+	if full := f.uploadAs("full"); full.CID != f.entry.CID {
+		t.Errorf("a full upload has the CID %s, but the delta gave %s", full.CID, f.entry.CID)
+	}
+}
+
 func TestDeltaCannotBypassChecks(t *testing.T) {
 	t.Parallel()
 	f := newEditedFile(t, testnet.Config{Sites: []string{"berlin"}}, 16<<20)
