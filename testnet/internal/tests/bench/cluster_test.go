@@ -156,15 +156,20 @@ func cpuTime(b *testing.B, cluster *proctest.Cluster, i int) time.Duration {
 
 // residentMemory returns a daemon's anonymous resident memory in MiB.
 func residentMemory(b *testing.B, cluster *proctest.Cluster, i int) float64 {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cluster.Daemons[i].Cmd.Process.Pid))
+	return memoryStatus(b, cluster.Daemons[i].Cmd.Process.Pid, "RssAnon")
+}
+
+// memoryStatus returns a field of proc_pid_status(5) in MiB.
+func memoryStatus(b *testing.B, pid int, field string) float64 {
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	must.OK(b, err)
 	for line := range strings.Lines(string(data)) {
 		var kib float64
-		if n, _ := fmt.Sscanf(line, "RssAnon: %f kB", &kib); n == 1 {
+		if n, _ := fmt.Sscanf(line, field+": %f kB", &kib); n == 1 {
 			return kib / 1024
 		}
 	}
-	b.Fatal("no RssAnon")
+	b.Fatal("no", field)
 	return 0
 }
 
@@ -172,10 +177,7 @@ func residentMemory(b *testing.B, cluster *proctest.Cluster, i int) float64 {
 // one. The ledger has a million sent files (or VALISE_SCALE), each with its own grant, and the block index has as many
 // entries as 100 GiB of content would need.
 func BenchmarkRestart(b *testing.B) {
-	files := 1_000_000
-	if n, err := strconv.Atoi(os.Getenv("VALISE_SCALE")); err == nil {
-		files = n
-	}
+	files := sizeFromEnv("VALISE_SCALE", 1_000_000)
 	const indexedBlocks = 100 << 10 // blocks of 1 MiB on average
 	ctx, cancel := context.WithTimeout(b.Context(), time.Hour)
 	defer cancel()
@@ -241,17 +243,20 @@ func fillIndex(b *testing.B, ctx context.Context, dir string, n int) {
 		// Kept stores the blocks permanently, as opposed to caching them.
 		batch := s.NewBatch(store.Kept)
 		for j := i; j < min(i+blocksPerBatch, n); j++ {
-			data := binary.BigEndian.AppendUint64(nil, uint64(j))
-			sum := sha256.Sum256(data)
-			mh, err := multihash.Encode(sum[:], multihash.SHA2_256)
-			must.OK(b, err)
-			blk, err := blocks.NewBlockWithCid(data, cid.NewCidV1(cid.Raw, mh))
-			must.OK(b, err)
-			must.OK(b, batch.Add(ctx, blk))
+			must.OK(b, batch.Add(ctx, numberedBlock(j)))
 		}
 		must.OK(b, batch.Commit(ctx))
 	}
 	must.OK(b, s.Close())
+}
+
+// numberedBlock returns a block that contains only the number i.
+func numberedBlock(i int) blocks.Block {
+	data := binary.BigEndian.AppendUint64(nil, uint64(i))
+	sum := sha256.Sum256(data)
+	hash, _ := multihash.Encode(sum[:], multihash.SHA2_256)               // never fails
+	block, _ := blocks.NewBlockWithCid(data, cid.NewCidV1(cid.Raw, hash)) // fails only for a wrong hash
+	return block
 }
 
 // BenchmarkRepair permanently removes one of four nodes and measures how fast its replicas are recreated. It reports

@@ -61,19 +61,8 @@ func BenchmarkDistantWrites(b *testing.B) {
 	must.OK(b, err)
 	follower := clients[(leader+1)%len(clients)]
 
-	medianWrite := func(pause time.Duration) float64 {
-		times := make([]time.Duration, 11)
-		for i := range times {
-			clustertest.Sleep(ctx, pause)
-			start := time.Now()
-			_, err := follower.Store(ctx, "", "single", driveapi.KeepBoth, clustertest.RandomReader(4<<10), 4<<10)
-			must.OK(b, err)
-			times[i] = time.Since(start)
-		}
-		slices.Sort(times)
-		return float64(times[len(times)/2]) / float64(roundTrip)
-	}
-	isolated, consecutive := medianWrite(500*time.Millisecond), medianWrite(0)
+	isolated := float64(medianWriteTime(b, follower, 500*time.Millisecond)) / float64(roundTrip)
+	consecutive := float64(medianWriteTime(b, follower, 0)) / float64(roundTrip)
 
 	var copying time.Duration
 	for b.Loop() {
@@ -82,4 +71,18 @@ func BenchmarkDistantWrites(b *testing.B) {
 	b.ReportMetric(isolated, "round-trips")
 	b.ReportMetric(consecutive, "consecutive-round-trips")
 	b.ReportMetric(float64(files*b.N)/copying.Seconds(), "files/s")
+}
+
+// medianWriteTime stores files of 4 KiB, with a pause before each.
+func medianWriteTime(b *testing.B, client *driveapi.Client, pause time.Duration) time.Duration {
+	times := make([]time.Duration, 11)
+	for i := range times {
+		clustertest.Sleep(b.Context(), pause)
+		start := time.Now()
+		_, err := client.Store(b.Context(), "", "single", driveapi.KeepBoth, clustertest.RandomReader(4<<10), 4<<10)
+		must.OK(b, err)
+		times[i] = time.Since(start)
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
 }
