@@ -35,6 +35,7 @@ type Batch struct {
 	kind           Kind
 	awaitedOffsets map[*pack]int64 // each pack must be durable up to here
 	touchSeq       uint64          // the sequence number of the last touch, which must become durable too
+	lastMoved      uint64          // the newest pack that was in the bucket when the batch began
 	ended          bool
 }
 
@@ -59,14 +60,15 @@ func (s *Store) NewBatch(k Kind) *Batch {
 	if k != Kept && k != Cached {
 		panic(fmt.Sprintf("store: batch of kind %d", k))
 	}
-	b := &Batch{store: s, kind: k, awaitedOffsets: make(map[*pack]int64)}
+	b := &Batch{store: s, kind: k, awaitedOffsets: make(map[*pack]int64), lastMoved: s.lastMovedPack()}
 	s.registerBatch(b)
 	return b
 }
 
 // Add writes the block, unless the store already has it. A Kept block is first compared with the stored bytes, so
 // adding it again repairs undetected damage. Only such a repair checks the block against its CID; the caller must
-// verify blocks from peers. Add does not retain the block's bytes.
+// verify blocks from peers. Add does not retain the block's bytes. A Kept block that is only in the bucket is written
+// to the disk again.
 //
 // Add blocks while too much data is unsynced, and returns ErrNoSpace if the disk is too full. The batch remains usable
 // in both cases.
@@ -103,16 +105,16 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	}
 
 	// A repair must not replace the stored block with wrong bytes.
-	differs := existing.stored != nil && s.differsOnDisk(*existing.stored, blk.RawData())
+	differs := existing.stored != nil && !existing.remote && s.differsOnDisk(*existing.stored, blk.RawData())
 	isRepair := differs || existing.damaged
-	if isRepair && sha256.Sum256(blk.RawData()) != d {
+	if (isRepair || existing.remote) && sha256.Sum256(blk.RawData()) != d {
 		return ErrCorrupt
 	}
 	if differs {
 		if err := s.markDamaged(d, existing.stored); err != nil {
 			return err
 		}
-	} else if existing.hit {
+	} else if existing.hit && !existing.remote {
 		return nil
 	}
 
@@ -124,7 +126,7 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	if err != nil {
 		return err
 	}
-	if existing.hit { // another batch wrote it during the wait
+	if existing.hit && !existing.remote { // another batch wrote it during the wait
 		return nil
 	}
 
@@ -143,6 +145,8 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 // Touch sets a stored block's epoch to the current one as if it had been added again, and makes Commit wait for that.
 // It returns false if the store does not have the block for this batch's kind. A long upload uses it at the end, to
 // renew the blocks that it added in earlier epochs.
+//
+// A block that was in the bucket before the batch began counts only while the bucket is believed to be readable.
 func (b *Batch) Touch(c cid.Cid) (found bool, err error) {
 	d, err := digestOf(c)
 	if err != nil {
@@ -159,6 +163,9 @@ func (b *Batch) Touch(c cid.Cid) (found bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("touch block %s: %w", c, err)
 	}
+	if existing.remote && existing.stored.pack <= b.lastMoved {
+		return b.store.isReadable(existing.stored.pack), nil
+	}
 	return existing.hit, nil
 }
 
@@ -166,6 +173,7 @@ func (b *Batch) Touch(c cid.Cid) (found bool, err error) {
 type match struct {
 	hit     bool
 	stored  *location // set if a Kept batch hits a durable block
+	remote  bool      // that block is in the bucket
 	damaged bool      // no hit, because the kept block is damaged or in a lost pack
 }
 
@@ -195,7 +203,7 @@ func (b *Batch) lookup(d digest) (match, error) {
 			return match{damaged: ok && s.isDamaged(loc)}, nil
 		}
 		b.renewEpoch(d, loc)
-		return match{hit: true, stored: new(loc)}, nil
+		return match{hit: true, stored: new(loc), remote: s.isRemote(loc.pack)}, nil
 	}
 
 	// A Cached batch can use a copy of either kind.

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/ipfs/go-cid"
 )
 
 // Objects reads and writes the objects under one prefix of a bucket. Keys are relative to the prefix.
@@ -81,6 +83,8 @@ type bucketState struct {
 
 	mu           sync.Mutex            // guards the fields below; no other lock is taken while it is held
 	packs        map[uint64]remotePack // changed only by the holder of Store.collecting
+	lastMoved    uint64                // the highest number that packs has contained
+	unreadable   bool                  // the last read or check of the bucket failed
 	absentSince  map[uint64]time.Time
 	unmovable    map[uint64]bool
 	outage       error
@@ -123,6 +127,54 @@ func (s *Store) findRemote(id uint64) (remotePack, bool) {
 func (s *Store) isRemote(id uint64) bool {
 	_, ok := s.findRemote(id)
 	return ok
+}
+
+func (s *Store) addRemote(p remotePack) {
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	s.bucket.packs[p.id] = p
+	s.bucket.lastMoved = max(s.bucket.lastMoved, p.id)
+}
+
+func (s *Store) lastMovedPack() uint64 {
+	if s.bucket == nil {
+		return 0
+	}
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	return s.bucket.lastMoved
+}
+
+// InBucket reports whether the store holds a block only in its bucket, and if so, whether the latest requests suggest
+// that it can be read. It sends no request.
+func (s *Store) InBucket(c cid.Cid) (remote, readable bool) {
+	if s.bucket == nil {
+		return false, false
+	}
+	d, err := digestOf(c)
+	if err != nil || s.beginOperation() != nil {
+		return false, false
+	}
+	defer s.endOperation()
+	k, loc, err := s.locate(d)
+	if err != nil || !s.usable(k, loc) || !s.isRemote(loc.pack) {
+		return false, false
+	}
+	return true, s.isReadable(loc.pack)
+}
+
+// isReadable reports whether nothing is known that would keep a remote pack from being read.
+func (s *Store) isReadable(id uint64) bool {
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	_, absent := s.bucket.absentSince[id]
+	return !absent && !s.bucket.unreadable && s.bucket.conflict == nil
+}
+
+func (s *Store) setUnreadable(unreadable bool) {
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	s.bucket.unreadable = unreadable
 }
 
 // remotePacks lists the remote packs, oldest first.

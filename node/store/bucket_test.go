@@ -206,7 +206,7 @@ func TestBucketOutageIsNotDamage(t *testing.T) {
 		noError(t, f.Scrub(t.Context(), 0, f.MarkDamaged))
 	}
 	blks = append(blks, rawBlocks(1, 100, 99)...)
-	noError(t, addBlocks(t.Context(), f.Store, Kept, blks...))
+	noError(t, addBlocks(t.Context(), f.Store, Kept, blks[8:]...))
 	collectTwice(t, f.Store, false, blks[1:]...)
 	wantErrorIs(t, f.eraseExcept(blks[1:]...), ErrUnavailable)
 	wantErrorIs(t, f.Recall(t.Context()), ErrUnavailable)

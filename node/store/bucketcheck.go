@@ -35,6 +35,9 @@ func (s *Store) checkBucket(ctx context.Context) error {
 	if err == nil {
 		err = s.checkAccess(ctx)
 	}
+	if ctx.Err() == nil {
+		s.setUnreadable(err != nil)
+	}
 	if err != nil {
 		s.bucket.mu.Lock()
 		defer s.bucket.mu.Unlock()

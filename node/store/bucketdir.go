@@ -108,7 +108,7 @@ func (s *Store) loadRemotePacks() error {
 		if other, ok := s.bucket.packs[p.id]; ok {
 			return fmt.Errorf("remote packs %s and %s have the same number", p.name(), other.name())
 		}
-		s.bucket.packs[p.id] = p
+		s.addRemote(p)
 	}
 	return nil
 }

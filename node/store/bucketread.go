@@ -127,6 +127,9 @@ func (s *Store) fetch(ctx context.Context, r *rangeReader, p remotePack, loc loc
 		return fmt.Errorf("%w: %v", ErrUnavailable, err)
 	}
 	err = s.recordRequest(ctx, err)
+	if ctx.Err() == nil {
+		s.setUnreadable(err != nil)
+	}
 	if errors.Is(err, ErrUnavailable) {
 		now := s.now()
 		s.bucket.mu.Lock()

@@ -314,8 +314,8 @@ func (s *Store) markDamaged(d digest, seen *location) error {
 	return s.writeAndRequestAssessment(func(b *pebble.Batch) error { return putLocation(b, Kept, d, loc) })
 }
 
-// differsOnDisk reports whether the bytes at loc are unreadable or differ from data. It trusts a remote pack,
-// because a write must not wait for the bucket.
+// differsOnDisk reports whether the bytes at loc are unreadable or differ from data. It trusts a pack that has just
+// moved to the bucket, because the move verified it.
 func (s *Store) differsOnDisk(loc location, data []byte) bool {
 	f, err := s.files.acquire(Kept, loc.pack)
 	if err != nil {

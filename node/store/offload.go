@@ -94,9 +94,7 @@ func (s *Store) offloadPack(ctx context.Context, id uint64, permit func(context.
 	if err := s.renameCatalog(p, discardSuffix, catalogSuffix); err != nil {
 		return err
 	}
-	s.bucket.mu.Lock()
-	s.bucket.packs[id] = p
-	s.bucket.mu.Unlock()
+	s.addRemote(p)
 	return s.removeMovedFiles()
 }
 

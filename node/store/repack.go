@@ -363,6 +363,9 @@ func (b *Batch) move(ctx context.Context, blk blocks.Block, d digest, from locat
 		return err
 	}
 	defer s.appending[b.kind].Unlock()
+	if replaced, err := b.awaitReplacement(d, from); err != nil || replaced {
+		return err
+	}
 	const isRepair = false
 	p, end, err := s.appendBlock(b.kind, blk, d, &from, isRepair)
 	if err != nil {
@@ -370,6 +373,20 @@ func (b *Batch) move(ctx context.Context, blk blocks.Block, d digest, from locat
 	}
 	b.awaitedOffsets[p] = max(b.awaitedOffsets[p], end)
 	return nil
+}
+
+// awaitReplacement reports whether a block has been written again since it was found at from, and makes the batch wait
+// for that copy. Moving the block too would leave a copy without an index entry. The caller must hold s.appending.
+func (b *Batch) awaitReplacement(d digest, from location) (bool, error) {
+	s := b.store
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if blk, ok := s.pending[b.kind][d]; ok {
+		b.awaitedOffsets[blk.pack] = max(b.awaitedOffsets[blk.pack], blk.end)
+		return true, nil
+	}
+	loc, ok, err := s.index.find(b.kind, d)
+	return ok && loc.pack != from.pack, err
 }
 
 // EvictCache deletes Cached packs, oldest first, until the rest take at most maxBytes. Concurrent readers may have to
