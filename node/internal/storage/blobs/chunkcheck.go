@@ -45,7 +45,8 @@ func (c ChunkChecker) Damaged(root cid.Cid) (damaged bool, err error) {
 	return damaged, err
 }
 
-// Intact reports for each chunk whether this node's replica is good, or the node has none.
+// Intact reports for each chunk whether this node's replica is good, or the node has none. A chunk in a bucket is not
+// downloaded: it counts as good unless it is known to be damaged or the bucket is unreadable.
 func (c ChunkChecker) Intact(ctx context.Context, chunks []cid.Cid) []bool {
 	intact := make([]bool, len(chunks))
 	var group errgroup.Group
@@ -62,6 +63,9 @@ func (c ChunkChecker) Intact(ctx context.Context, chunks []cid.Cid) []bool {
 
 func (c ChunkChecker) check(ctx context.Context, chunk cid.Cid) bool {
 	svc := c.service
+	if remote, readable := svc.Store.InBucket(chunk); remote {
+		return readable
+	}
 	if time.Now().After(c.deadline) && svc.Store.Has(chunk) {
 		return true
 	}
@@ -77,6 +81,9 @@ func (c ChunkChecker) check(ctx context.Context, chunk cid.Cid) bool {
 func (svc *Service) hasIntactChunk(ctx context.Context, chunk cid.Cid) bool {
 	if !svc.Store.Has(chunk) {
 		return false
+	}
+	if remote, readable := svc.Store.InBucket(chunk); remote {
+		return readable
 	}
 	checked, ok := svc.checkedChunks.Peek(chunk)
 	return ok && time.Since(checked) < checkValidity || svc.Store.CheckBlock(ctx, chunk) == nil
