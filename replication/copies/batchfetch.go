@@ -100,6 +100,7 @@ func (f *batchFetch) run(ctx context.Context, wanted []WantedRoot) (complete []c
 			leaves.add(leaf, want.From)
 		}
 	}
+	leaves.ids = f.skipBucketLeaves(leaves.ids)
 	if err := f.addAll(ctx, leaves); err != nil {
 		return nil, err
 	}

@@ -235,6 +235,8 @@ type Copies struct {
 
 	pushes    atomic.Int32 // incoming pushes in progress
 	lingering atomic.Int64 // bytes held by committed uploads for their slower peers
+
+	outageLogged atomic.Pointer[time.Time] // see logReadError
 }
 
 // Open registers the block protocols. Blocks, Begin and the handlers work immediately. Call Run to repair replicas, and

@@ -125,7 +125,7 @@ func (r *blockReader) fill(ctx context.Context, w *window, part []cid.Cid) error
 			return context.Cause(ctx)
 		case err != nil:
 			if r.c.cfg.Disk.Has(id) {
-				r.c.log.ErrorContext(ctx, "cannot read a locally stored block", "cid", id, "error", err)
+				r.c.logReadError(ctx, id, err)
 			}
 			missing = append(missing, id)
 		case len(missing) == 0:

@@ -484,7 +484,10 @@ func (f *treeFetch) addTree(ctx context.Context, want []cid.Cid, depth int) erro
 	if depth > maxDepth {
 		return fmt.Errorf("more than %d manifests above a block", maxDepth)
 	}
-	want = f.absentFirst(unique(want))
+	want, err := f.skipBucketLeaves(f.absentFirst(unique(want)))
+	if err != nil {
+		return err
+	}
 	for len(want) > 0 {
 		// Request a run of leaves together, but each manifest alone.
 		n := 1

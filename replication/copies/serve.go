@@ -172,7 +172,7 @@ func (c *Copies) readRequestedBlocks(
 			status.Code = wire.CodeNotFound
 			if c.cfg.Disk.Has(id) && ctx.Err() == nil {
 				status.Code = wire.CodeFailed
-				c.log.ErrorContext(ctx, "cannot read a locally stored block", "cid", id, "error", err)
+				c.logReadError(ctx, id, err)
 			}
 			return
 		}
