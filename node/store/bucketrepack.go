@@ -15,6 +15,8 @@ import (
 // This file rewrites remote packs: it moves their live blocks to the active pack on the disk, and discards the objects.
 // Garbage collection, erasure and Recall all work this way.
 
+var errBudgetSpent = errors.New("to save disk space, the next collection rewrites the remaining packs")
+
 // Recall moves all blocks back to the disk and releases the prefix, concurrently with reads and writes. After it has
 // returned nil, the store can be opened without a bucket. It stops with ErrNoSpace at the reserve, and ends with a
 // *RetainedError while the bucket keeps data that a later erasure must account for. It is safe to retry.
@@ -101,10 +103,16 @@ func (gc *collector) repackRemote(ctx context.Context) (failures error) {
 	if _, err := s.checkClaim(ctx); err != nil {
 		return err
 	}
+	// No pack can move to the bucket during a collection, so leave half of the free space for uploads.
+	free, err := s.freeSpace()
+	if err != nil {
+		return err
+	}
+	gc.downloadBudget = max(0, free-s.reserve) / 2
 	for _, p := range s.remotePacks() {
 		err := gc.repackRemotePack(ctx, p)
 		failures = errors.Join(failures, err)
-		if s.affectsAllPacks(ctx, err) {
+		if errors.Is(err, errBudgetSpent) || s.affectsAllPacks(ctx, err) {
 			break
 		}
 	}
@@ -119,10 +127,14 @@ func (gc *collector) repackRemotePack(ctx context.Context, p remotePack) (err er
 	if err != nil || !needed {
 		return err
 	}
+	if gc.downloadBudget < 0 {
+		return errBudgetSpent
+	}
 	moved, err := gc.store.rewriteRemote(ctx, p)
 	if err != nil {
 		return err
 	}
+	gc.downloadBudget -= moved
 	gc.result.Packs++
 	gc.result.Freed += p.size - moved
 	return nil

@@ -36,6 +36,9 @@ type Collection struct {
 	//
 	// Packs in a bucket are rewritten instead. Collect returns ErrErasurePending until the old objects are gone.
 	Erase bool
+	// Exists optionally reports whether a manifest is the root of a file that has not been deleted. If such a file is
+	// garbage here, its replica has moved to another node, and Erase does not rewrite a remote pack because of it.
+	Exists func(root cid.Cid) (bool, error)
 }
 
 // Collected is the result of Collect.
@@ -112,6 +115,8 @@ type collector struct {
 	// were in the index by then, so the sweep sees every one of them.
 	faults map[uint64]PackFault
 	result Collected
+
+	downloadBudget int64 // bytes that rewrites of remote packs may still add to the disk
 }
 
 // run marks and sweeps all blocks, and then rewrites the packs that are mostly dead.
@@ -216,6 +221,11 @@ func (gc *collector) markAndSweep(ctx context.Context, part span, live digestSet
 		return fmt.Errorf("mark live blocks: %w", err)
 	}
 
+	movedAway, err := gc.markMovedAway(ctx, part, live)
+	if err != nil {
+		return fmt.Errorf("mark the blocks of moved replicas: %w", err)
+	}
+
 	return gc.forEachPage(ctx, part.first(), func(page []entry) (more bool, err error) {
 		more = true
 		if end := slices.IndexFunc(page, func(e entry) bool { return !part.has(e.digest) }); end >= 0 {
@@ -223,7 +233,7 @@ func (gc *collector) markAndSweep(ctx context.Context, part span, live digestSet
 			more = false
 		}
 		dead := gc.findDead(page, live)
-		return more, gc.sweep(dead)
+		return more, gc.sweep(dead, movedAway)
 	})
 }
 
@@ -252,8 +262,8 @@ func (gc *collector) findDead(entries []entry, live digestSet) (dead []entry) {
 }
 
 // sweep condemns dead blocks, and erases them if that was requested. Otherwise it only deletes the entries of those
-// that are no longer on disk.
-func (gc *collector) sweep(dead []entry) error {
+// that are no longer on disk. Blocks in movedAway are not erased.
+func (gc *collector) sweep(dead []entry, movedAway exactSet) error {
 	flagged, err := gc.store.condemn(dead, gc.Before)
 	for _, e := range flagged {
 		gc.result.Condemned++
@@ -264,7 +274,7 @@ func (gc *collector) sweep(dead []entry) error {
 	}
 
 	if gc.Erase {
-		return gc.store.erase(flagged)
+		return gc.store.erase(slices.DeleteFunc(flagged, func(e entry) bool { return movedAway.has(e.digest) }))
 	}
 	gone := slices.DeleteFunc(flagged, func(e entry) bool { return !gc.bytesAreGone(e) })
 	return gc.store.deleteEntries(Kept, gone, withoutSync)

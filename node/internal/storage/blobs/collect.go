@@ -168,6 +168,7 @@ func (c *Collector) Collect(ctx context.Context) error {
 		Before: previousEpoch(epoch),
 		Live:   svc.MarkLiveBlocks,
 		Erase:  len(deleted) > 0,
+		Exists: svc.rootExists,
 	})
 	// A bucket can delay an erasure for weeks, which must not hold up the rest. "valise check" reports the reason.
 	isErased := err == nil
@@ -299,6 +300,18 @@ func (svc *Service) mustHave(id cid.Cid) (required bool, err error) {
 		return true, nil
 	}
 	return required, err
+}
+
+// rootExists reports whether the ledger has a record of a root, on whichever nodes it is stored.
+func (svc *Service) rootExists(root cid.Cid) (bool, error) {
+	err := svc.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		_, err := svc.Copies.MustKeep(tx, root)
+		return err
+	})
+	if errors.Is(err, copies.ErrNotRecorded) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // PendingErasures lists the deleted files whose erasure this node has not yet confirmed for its current store.

@@ -1,0 +1,73 @@
+package store
+
+import (
+	"context"
+
+	blocks "github.com/ipfs/go-block-format"
+	"github.com/ipfs/go-cid"
+)
+
+// Rebalancing leaves some garbage in every pack, so erasing all garbage would download the whole bucket. This file
+// finds the garbage that is known not to be deleted data. Any other garbage may be an old version of a deleted file.
+
+// markMovedAway returns the remote blocks of a span that are not live, but belong to a file that still exists. It reads
+// only local catalogs. A block that it misses is erased, which is always safe.
+func (gc *collector) markMovedAway(ctx context.Context, part span, live digestSet) (exactSet, error) {
+	if !gc.Erase || gc.Exists == nil {
+		return nil, nil
+	}
+	marked := make(exactSet)
+	mark := func(d digest) {
+		if part.has(d) && !live.has(d) {
+			marked.add(d)
+		}
+	}
+	for _, p := range gc.store.remotePacks() {
+		if err := context.Cause(ctx); err != nil {
+			return nil, err
+		}
+		rows, _ := gc.store.readCatalog(p) // hasErasedBlock restores or reports a damaged catalog
+		for _, row := range rows {
+			if row.manifestAt == 0 || live.has(row.digest) {
+				continue
+			}
+			exists, err := gc.Exists(row.cid())
+			if err != nil {
+				return nil, err
+			}
+			if exists {
+				gc.store.walkRemote(row.cid(), mark)
+			}
+		}
+	}
+	return marked, nil
+}
+
+// walkRemote calls visit for a remote block and its remote descendants. It skips those that it cannot find.
+func (s *Store) walkRemote(c cid.Cid, visit func(digest)) {
+	d, err := digestOf(c)
+	if err != nil {
+		return
+	}
+	loc, ok, _ := s.index.find(Kept, d)
+	p, remote := s.findRemote(loc.pack)
+	if !ok || !remote {
+		return
+	}
+	visit(d)
+	if c.Type() == cid.Raw {
+		return
+	}
+	data := make([]byte, loc.length)
+	if !s.readLocalManifest(p, entry{d, loc}, data) {
+		return
+	}
+	manifest, err := blocks.NewBlockWithCid(data, c)
+	if err != nil {
+		return
+	}
+	links, _ := Links(manifest)
+	for _, link := range links {
+		s.walkRemote(link, visit)
+	}
+}
