@@ -35,6 +35,9 @@ type Bucket interface {
 	List(ctx context.Context, prefix string) (map[string]int64, error)
 	// KeysWithData returns the keys that start with prefix and have any stored version, even a deleted one.
 	KeysWithData(ctx context.Context, prefix string) ([]string, error)
+	// DeleteVersions permanently deletes the versions of a deleted object. It never deletes a current object, and never
+	// bypasses a lock. Its error gives the operator the reason.
+	DeleteVersions(ctx context.Context, key string) error
 }
 
 // BucketConfig lets a store move packs to a bucket. Nothing is moved until Offload is called.
@@ -72,7 +75,7 @@ type BucketStatus struct {
 	Unmovable  int   // packs that stay on the disk because they failed verification
 	Outage     error // set if the last request failed
 	Conflict   error // set if the last check of ownership returned ErrNotOwner
-	Erasure    error // set if the last collection returned ErrErasurePending
+	Erasure    error // set if the last collection returned ErrErasurePending, or a deferred erasure is waiting
 }
 
 // bucketState is the part of a Store that tracks remote packs, which are those that have moved to the bucket.
@@ -91,6 +94,7 @@ type bucketState struct {
 	readFailedAt time.Time
 	conflict     error
 	erasure      error
+	deferred     error // why deferred erasures are waiting
 }
 
 // BucketStatus returns the current state, which is zero without a bucket. It sends no request.
@@ -104,7 +108,7 @@ func (s *Store) BucketStatus() BucketStatus {
 	defer b.mu.Unlock()
 	status := BucketStatus{
 		Packs: len(b.packs), CacheBytes: cacheBytes, Absent: len(b.absentSince), Unmovable: len(b.unmovable),
-		Outage: b.outage, Conflict: b.conflict, Erasure: b.erasure,
+		Outage: b.outage, Conflict: b.conflict, Erasure: cmp.Or(b.erasure, b.deferred),
 	}
 	for _, p := range b.packs {
 		status.Bytes += p.size

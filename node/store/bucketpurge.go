@@ -3,38 +3,8 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 )
-
-// A RetainedError means that an erasure or Recall is complete except for objects that the bucket still has. They are
-// deleted versions that versioning or object lock keeps, or objects that the store has no record of and therefore
-// does not delete.
-type RetainedError struct {
-	Keys []string // sorted, and relative to the prefix
-}
-
-func (e *RetainedError) Error() string {
-	return fmt.Sprintf("the bucket retains unused objects or their versions (%d in total): %q",
-		len(e.Keys), e.Keys[:min(len(e.Keys), 4)])
-}
-
-// checkRetained returns a *RetainedError if the bucket has any data besides the remote packs.
-func (s *Store) checkRetained(ctx context.Context) error {
-	keys, err := s.bucket.Bucket.KeysWithData(ctx, packsPrefix)
-	if err := s.recordRequest(ctx, err); err != nil {
-		return err
-	}
-	keys = slices.DeleteFunc(keys, func(key string) bool {
-		p, _, ok := parseRemotePack(key)
-		return ok && s.isCurrent(p)
-	})
-	if len(keys) == 0 {
-		return nil
-	}
-	slices.Sort(keys)
-	return &RetainedError{Keys: slices.Compact(keys)}
-}
 
 // isCurrent reports whether p is the upload from which the store reads its pack.
 func (s *Store) isCurrent(p remotePack) bool {
@@ -61,6 +31,9 @@ func (s *Store) purge(ctx context.Context) error {
 			if err := s.deleteObject(ctx, p.key(suffix)); err != nil {
 				return err
 			}
+		}
+		if err := s.recordDeleted(p); err != nil {
+			return err
 		}
 		if err := s.fs.Remove(s.remotePath(p.name() + discardSuffix)); err != nil {
 			return err

@@ -77,13 +77,26 @@ func (gc *collector) collectRemote(ctx context.Context) (err error) {
 	if gc.Erase { // even if this store has moved nothing: the prefix may have the packs of a disk that was replaced
 		err = gc.eraseRemote(ctx)
 	} else if s.needsBucket {
-		if err := gc.repackRemote(ctx); err != nil {
+		if err := gc.freeRemote(ctx); err != nil {
 			s.log.WarnContext(ctx, "garbage in the bucket is left for the next collection", "error", err)
 		}
 	}
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()
 	s.bucket.erasure = err
+	return err
+}
+
+// freeRemote rewrites the packs that are mostly garbage, and deletes the versions that the bucket keeps of them.
+func (gc *collector) freeRemote(ctx context.Context) error {
+	if err := gc.repackRemote(ctx); err != nil {
+		return err
+	}
+	known, err := gc.store.index.stamps(retainedPrefix)
+	if err != nil || len(known) == 0 {
+		return err
+	}
+	_, err = gc.store.expireRetained(ctx)
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 type fakeBucket struct {
 	hook     func(op, key string) fault // called before each request
 	retained map[string][]byte          // deleted objects; nil without versioning
+	unlocked bool                       // DeleteVersions works
 
 	mu         sync.Mutex
 	objects    map[string][]byte
@@ -93,4 +94,14 @@ func (b *fakeBucket) KeysWithData(_ context.Context, prefix string) (keys []stri
 		return nil
 	})
 	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, prefix) }), err
+}
+
+func (b *fakeBucket) DeleteVersions(_ context.Context, key string) error {
+	return b.request("delete versions", key, func() error {
+		if !b.unlocked {
+			return fs.ErrPermission
+		}
+		delete(b.retained, key)
+		return nil
+	})
 }

@@ -32,6 +32,8 @@ import (
 //	"s"                  the digest at which a scrub resumes
 //	"p" kind pack (8)    a pack: flags (1), the offset up to which its blocks are indexed (8)
 //	"v"                  the format version (1)
+//	"w" object key       the epoch in which the store deleted an object that the bucket may retain (4)
+//	"x" name             the epoch in which an erasure was deferred (4); see bucketretained.go
 //
 // Numbers are big-endian, and kind is 'k' or 'c'. Unknown flags are preserved.
 const indexVersion = 2

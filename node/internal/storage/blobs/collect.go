@@ -38,10 +38,11 @@ type Collector struct {
 	reclaimBefore atomic.Uint32
 	epochStart    atomic.Int64 // when the last epoch began, in Unix nanoseconds
 
-	collectMu sync.Mutex // held by a collection; guards deletionEpochs
+	collectMu sync.Mutex // held by a collection; guards deletionEpochs and hasDeferred
 	// deletionEpochs maps each deleted file that is not yet erased here to the epoch in which its deletion was first seen. Losing
 	// it in a restart only delays the erasure.
 	deletionEpochs map[authz.FileID]uint32
+	hasDeferred    bool // an erasure waits for objects that the bucket retains
 
 	mu   sync.Mutex // guards the field below
 	last Collection
@@ -84,17 +85,22 @@ func (c *Collector) waitUntilDue(ctx context.Context) bool {
 		wait = min(wait, c.service.Config.UrgentCollectInterval())
 	}
 
-	select {
-	case <-time.After(wait):
-		return true
-	case <-c.wakeup:
-		pause := c.service.Config.UrgentCollectInterval() // let further deletions accumulate
-		if c.reclaimBefore.Load() > 0 {                   // uploads are blocked, so count the pause from the last collection
-			pause -= time.Since(time.Unix(0, c.epochStart.Load()))
+	due := time.After(wait)
+	for {
+		select {
+		case <-due:
+			return true
+		case <-c.nextDeferredCheck():
+			c.checkDeferred(ctx)
+		case <-c.wakeup:
+			pause := c.service.Config.UrgentCollectInterval() // let further deletions accumulate
+			if c.reclaimBefore.Load() > 0 {                   // uploads are blocked, so count the pause from the last collection
+				pause -= time.Since(time.Unix(0, c.epochStart.Load()))
+			}
+			return lifecycle.Sleep(ctx, pause)
+		case <-ctx.Done():
+			return false
 		}
-		return lifecycle.Sleep(ctx, pause)
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -158,7 +164,7 @@ func (c *Collector) Collect(ctx context.Context) error {
 	}
 	c.epochStart.Store(time.Now().UnixNano())
 
-	deleted, err := svc.PendingErasures(ctx)
+	deleted, err := c.confirmDeferred(ctx)
 	if err != nil {
 		return err
 	}
@@ -172,6 +178,7 @@ func (c *Collector) Collect(ctx context.Context) error {
 	})
 	// A bucket can delay an erasure for weeks, which must not hold up the rest. "valise check" reports the reason.
 	isErased := err == nil
+	_, isRetained := errors.AsType[*store.RetainedError](err)
 	if err != nil && !errors.Is(err, store.ErrErasurePending) {
 		return err
 	}
@@ -192,6 +199,11 @@ func (c *Collector) Collect(ctx context.Context) error {
 
 	if isErased {
 		if err := c.confirmErasures(ctx, deleted, epoch, result.Before); err != nil {
+			return err
+		}
+	}
+	if isRetained {
+		if err := c.deferErasures(deleted, result.Before); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/store"
@@ -59,6 +60,44 @@ func (b Bucket) KeysWithData(ctx context.Context, prefix string) (keys []string,
 		}
 	}
 	return keys, err
+}
+
+// DeleteVersions implements store.Bucket.
+func (b Bucket) DeleteVersions(ctx context.Context, key string) error {
+	versions, err := b.Versions(ctx, key)
+	if err != nil {
+		return err
+	}
+	var data, markers []objectstore.Object
+	for _, version := range versions {
+		switch {
+		case version.Key != key:
+		case version.DeleteMarker:
+			markers = append(markers, version)
+		case version.Latest:
+			return errors.New("it was put back after this node deleted it")
+		default:
+			data = append(data, version)
+		}
+	}
+	for _, version := range slices.Concat(data, markers) { // deleting a marker first would restore the object
+		if err := b.DeleteVersion(ctx, key, version.VersionID); err != nil {
+			return b.explainRefusal(ctx, version, err)
+		}
+	}
+	return nil
+}
+
+// explainRefusal returns the reason why a version could not be deleted.
+func (b Bucket) explainRefusal(ctx context.Context, version objectstore.Object, err error) error {
+	if !errors.Is(err, objectstore.ErrDenied) && !errors.Is(err, objectstore.ErrRejected) {
+		return err
+	}
+	info, statErr := b.StatVersion(ctx, version.Key, version.VersionID)
+	if statErr == nil && info.RetainUntil.After(time.Now()) {
+		return fmt.Errorf("it is locked until %s", info.RetainUntil.UTC().Format(time.RFC3339))
+	}
+	return errors.New("it is locked, or the credentials lack the permission s3:DeleteObjectVersion")
 }
 
 // isFolder recognises the empty objects with which consoles and some servers represent folders.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,14 +107,33 @@ func TestStoreWithS3Server(t *testing.T) {
 		}
 	})
 
-	t.Run("object lock", func(t *testing.T) {
-		s := openStore(t, server.NewLockedBucket(t), patient)
+	eraseAll := func(t *testing.T, b *s3test.Bucket) error {
+		s := openStore(t, b, patient)
 		offloadFile(t, s)
 		expect(t, s.SetEpoch(1), nil)
 		nothing := func(context.Context, func(cid.Cid)) error { return nil }
 		_, err := s.Collect(t.Context(), store.Collection{Before: 1, Live: nothing, Erase: true})
-		if _, ok := errors.AsType[*store.RetainedError](err); !ok {
-			t.Errorf("got error %v, want retained objects", err)
+		return err
+	}
+	expectRetained := func(t *testing.T, err error, reason string) {
+		if _, ok := errors.AsType[*store.RetainedError](err); !ok || !strings.Contains(err.Error(), reason) {
+			t.Errorf("got error %v, want retained objects and %q", err, reason)
 		}
+	}
+	t.Run("versioning", func(t *testing.T) {
+		expect(t, eraseAll(t, server.NewVersionedBucket(t)), nil)
+	})
+	t.Run("no permission to delete versions", func(t *testing.T) {
+		b := server.NewVersionedBucket(t)
+		b.SetFaults(func(r *http.Request) s3test.Fault {
+			if r.URL.Query().Has("versionId") {
+				return s3test.Denied
+			}
+			return s3test.None
+		})
+		expectRetained(t, eraseAll(t, b), "s3:DeleteObjectVersion")
+	})
+	t.Run("object lock", func(t *testing.T) {
+		expectRetained(t, eraseAll(t, server.NewLockedBucket(t)), "locked until")
 	})
 }
