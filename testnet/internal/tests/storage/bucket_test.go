@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -67,15 +68,12 @@ func (c bucketCluster) waitForFinding(i int, text string) {
 	}
 }
 
-// expireVersions deletes noncurrent versions, as a lifecycle rule does.
-func (c bucketCluster) expireVersions(client *objectstore.Bucket) {
-	versions, err := client.Versions(c.ctx, "packs/")
-	c.check(err)
-	for _, v := range versions {
-		if !v.Latest && !v.DeleteMarker {
-			c.check(client.DeleteVersion(c.ctx, v.Key, v.VersionID))
-		}
+// denyVersionDeletion is a rule for the proxy that keeps the versions of deleted objects, as a lock does.
+func denyVersionDeletion(r *http.Request) s3test.Fault {
+	if r.Method == http.MethodDelete && r.URL.Query().Has("versionId") {
+		return s3test.Denied
 	}
+	return s3test.None
 }
 
 func (c bucketCluster) bucketContains(client *objectstore.Bucket, data []byte) bool {
@@ -155,6 +153,7 @@ func TestNodeMovesToBucketAndBack(t *testing.T) {
 	c.waitForFinding(1, "in the bucket")
 
 	t.Log("The receipt stays open while the bucket retains a version.")
+	c.bucket.SetFaults(denyVersionDeletion)
 	clustertest.DeleteFile(t, c.ctx, c.Host(0), user.Address, target.File)
 	c.waitForFinding(1, "the bucket retains")
 	c.check(c.Wait(c.ctx, "the other nodes to erase the file", func() (bool, error) {
@@ -163,8 +162,8 @@ func TestNodeMovesToBucketAndBack(t *testing.T) {
 	if c.hasDropped(1, target.File) {
 		t.Error("the erasure was confirmed despite a retained version")
 	}
+	c.bucket.SetFaults(nil)
 	c.check(c.Wait(c.ctx, "the receipt to close", func() (bool, error) {
-		c.expireVersions(client)
 		return c.hasDropped(1, target.File), nil
 	}))
 	if c.bucketContains(client, chunks[0].RawData()) {
@@ -174,7 +173,6 @@ func TestNodeMovesToBucketAndBack(t *testing.T) {
 	t.Log("After a recall, the bucket is free for the second node.")
 	c.restartWith(1, "one", true)
 	c.check(c.Wait(c.ctx, "the prefix to be released", func() (bool, error) {
-		c.expireVersions(client)
 		for _, err := range client.List(c.ctx, "claims/") {
 			return false, err
 		}
