@@ -4,62 +4,163 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
-// adopt takes over a prefix: it revokes the previous owner's claim and downloads the catalogs. It records its own claim
-// last, so that an interrupted adoption starts again.
-func (s *Store) adopt(ctx context.Context) error {
-	r, err := s.loadClaim()
-	if err != nil || r.held != "" {
-		return err
-	}
-	if err := s.requireNoPacks(); err != nil {
-		return err
-	}
+// This file takes over a prefix whose state the directory does not know, because it was lost or rolled back.
+
+// adopt replaces the claim with the given key, makes the local catalogs match the bucket, and deletes the index, which
+// Open then rebuilds. It deletes that claim last, so that an interrupted adoption starts again.
+func (s *Store) adopt(ctx context.Context, key string) error {
+	key = claimsPrefix + strings.TrimPrefix(key, claimsPrefix)
 	claims, err := s.listObjects(ctx, claimsPrefix)
 	if err != nil {
 		return err
 	}
-	if len(claims) == 0 {
-		return fmt.Errorf("%w: no store has claimed it", ErrNotOwner)
+	if _, ok := claims[key]; !ok { // the adoption is complete, or the key is wrong
+		r, err := s.checkClaim(ctx)
+		if err == nil && r.held == "" {
+			return fmt.Errorf("%w: it is empty", ErrNotOwner)
+		}
+		return err
+	}
+	if err := s.checkNoOtherPrefix(claims); err != nil {
+		return err
 	}
 
+	// The previous owner stops changing the bucket as soon as it sees this claim.
+	sequence := s.highestSequence(claims) + 1
+	r := claimRecord{sequence: sequence, held: s.newClaimKey(sequence)}
 	if err := s.setNeedsBucket(true); err != nil {
 		return err
 	}
-	r = claimRecord{sequence: r.sequence + 1, held: s.newClaimKey(r.sequence + 1)}
 	if err := s.putClaim(ctx, r.held); err != nil {
 		return err
 	}
-	if err := s.deleteOtherClaims(ctx, claims, r.held); err != nil {
+	if err := s.importPacks(ctx); err != nil {
 		return err
 	}
+	if err := s.saveClaim(r); err != nil {
+		return err
+	}
+	if err := s.deleteOtherClaims(ctx, claims, key); err != nil {
+		return err
+	}
+	s.log.WarnContext(ctx, "took over the bucket prefix; rebuilding the block index", "claim", key)
+	return s.deleteObject(ctx, key)
+}
+
+// highestSequence returns the highest sequence number among the claims with this store's ID, or 0.
+func (s *Store) highestSequence(claims map[string]int64) (highest uint64) {
+	for key := range claims {
+		var sequence uint64
+		if _, err := fmt.Sscanf(key, s.ownClaimsPrefix()+"%016x", &sequence); err == nil {
+			highest = max(highest, sequence)
+		}
+	}
+	return highest
+}
+
+// checkNoOtherPrefix refuses another store's prefix if this store has one, whose packs it would forget.
+func (s *Store) checkNoOtherPrefix(claims map[string]int64) error {
+	if s.highestSequence(claims) > 0 {
+		return nil
+	}
+	r, err := s.loadClaim()
+	if err == nil && r.held != "" {
+		return fmt.Errorf("%w: this store has claimed another prefix", ErrNotOwner)
+	}
+	return err
+}
+
+// importPacks makes the packs in the bucket the store's remote packs. It keeps all local packs.
+func (s *Store) importPacks(ctx context.Context) error {
 	objects, err := s.listObjects(ctx, packsPrefix)
 	if err != nil {
 		return err
 	}
+	var packs []remotePack
+	var highest uint64
 	for key := range objects {
 		p, suffix, ok := parseRemotePack(key)
-		if !ok || suffix != catalogSuffix || objects[p.key(packSuffix)] != p.size {
+		if !ok || objects[p.key(packSuffix)] != p.size {
+			continue
+		}
+		highest = max(highest, p.id)
+		if suffix == catalogSuffix {
+			packs = append(packs, p)
+		}
+	}
+
+	if err := s.removeIndex(); err != nil {
+		return err
+	}
+	if err := s.removeStaleCatalogs(objects); err != nil {
+		return err
+	}
+	if err := s.renumberPacks(highest); err != nil {
+		return err
+	}
+	for _, p := range packs {
+		if _, err := s.readCatalog(p); err == nil {
 			continue
 		}
 		if err := s.downloadCatalog(ctx, p); err != nil {
 			return err
 		}
 	}
-	return s.saveClaim(r)
+	return nil
 }
 
-// requireNoPacks ensures that the numbers of the adopted packs are unused.
-func (s *Store) requireNoPacks() error {
-	for _, k := range []Kind{Kept, Cached} {
-		names, listErr := s.fs.List(s.fs.PathJoin(s.dir, packDir(k)))
-		last, indexErr := s.index.lastPack(k)
-		if err := errors.Join(listErr, indexErr); err != nil {
+// removeIndex atomically deletes the index, which must not be open, and then the cached packs.
+func (s *Store) removeIndex() error {
+	index := s.fs.PathJoin(s.dir, "index")
+	old := index + ".old"
+	if err := s.fs.RemoveAll(old); err != nil {
+		return err
+	}
+	if err := errors.Join(s.fs.Rename(index, old), s.syncDir(s.dir)); err != nil {
+		return err
+	}
+	return errors.Join(s.fs.RemoveAll(old), s.fs.RemoveAll(s.fs.PathJoin(s.dir, packDir(Cached))), s.makeDirs())
+}
+
+// removeStaleCatalogs removes the catalogs of packs that the bucket lacks. It also cancels pending deletions, because
+// an upload that was unfinished in this directory may have been completed later.
+func (s *Store) removeStaleCatalogs(objects map[string]int64) error {
+	names, err := s.fs.List(s.remotePath(""))
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		p, suffix, ok := parseRemotePack(name)
+		if !ok || suffix == catalogSuffix && objects[p.key(packSuffix)] == p.size {
+			continue
+		}
+		if err := s.fs.Remove(s.remotePath(name)); err != nil {
 			return err
 		}
-		if len(names) > 0 || last > 0 {
-			return errors.New("the store already has packs; start with an empty directory")
+	}
+	return s.syncDir(s.remotePath(""))
+}
+
+// renumberPacks adds an offset to the numbers of the local packs. A remote pack with the same number may have other
+// blocks, and Open would take the file for a leftover of its upload.
+func (s *Store) renumberPacks(offset uint64) error {
+	dir := s.fs.PathJoin(s.dir, packDir(Kept))
+	names, err := s.fs.List(dir)
+	if err != nil || offset == 0 {
+		return err
+	}
+	slices.Sort(names)
+	for _, name := range slices.Backward(names) { // in this order, each new name is unused
+		id, ok := packID(name)
+		if !ok {
+			continue
+		}
+		if err := errors.Join(s.fs.Rename(s.packPath(id), s.packPath(id+offset)), s.syncDir(dir)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -47,9 +47,10 @@ type BucketConfig struct {
 	CacheSize int64
 	// ReadTimeout limits the wait for one block; zero means 8 seconds.
 	ReadTimeout time.Duration
-	// Adopt makes Open take over the prefix and its packs from a store whose disk was lost. The directory must have no
-	// packs. It has no effect on a store that has already claimed a prefix.
-	Adopt bool
+	// Adopt is the key of a claim in the bucket. If that claim exists, Open replaces it, which takes over the prefix, and
+	// rebuilds the index from the bucket's catalogs and the local packs. It therefore has an effect only once. While it
+	// is set, Open fails unless the bucket is reachable and the store owns the prefix.
+	Adopt string
 }
 
 var (

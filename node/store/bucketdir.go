@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // This file loads the list of remote packs. It is kept in file names, so that it survives the loss of the index.
@@ -80,8 +82,8 @@ func (s *Store) openBucket(ctx context.Context, c *BucketConfig) error {
 	if err := errors.Join(s.syncDir(s.dir), s.syncDir(s.remotePath(""))); err != nil {
 		return err
 	}
-	if c.Adopt {
-		if err := s.adopt(ctx); err != nil {
+	if c.Adopt != "" {
+		if err := s.adopt(ctx, c.Adopt); err != nil {
 			return fmt.Errorf("adopt bucket prefix: %w", err)
 		}
 	}
@@ -134,15 +136,26 @@ func (s *Store) removeMovedFiles() error {
 	return s.syncDir(dir)
 }
 
+// assessRebuiltIndex requests an assessment if the index is about to be rebuilt, because only the lost index could
+// show that a pack is missing.
+func (s *Store) assessRebuiltIndex() error {
+	last, err := s.index.lastPack(Kept)
+	if err != nil || last > 0 || !s.needsBucket {
+		return err
+	}
+	return s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return b.Set(unassessedKey, nil, nil) })
+}
+
 // indexRemotePacks adds the remote packs that the index lacks, from their catalogs. It starts with the newest, because
 // a block that occurs twice may have been written again to repair it.
 func (s *Store) indexRemotePacks(ctx context.Context) error {
 	for _, p := range slices.Backward(s.remotePacks()) {
-		_, known, err := s.index.pack(Kept, p.id)
+		record, _, err := s.index.pack(Kept, p.id)
 		if err != nil {
 			return err
 		}
-		if known {
+		// An index that has lost its latest changes may cover only a part of the pack.
+		if emptied := record.flags&retired != 0 && record.indexed == 0; emptied || record.indexed >= p.size {
 			continue
 		}
 		sections, err := s.loadCatalog(ctx, p)

@@ -72,14 +72,19 @@ func (s *Store) listClaims(ctx context.Context, r claimRecord) (map[string]int64
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := keys[r.held]; !ok && (r.held != "" || len(s.remotePacks()) > 0) {
+	_, holdsClaim := keys[r.held]
+	if !holdsClaim && (r.held != "" || len(s.remotePacks()) > 0) {
 		err = fmt.Errorf("%w: the store's claim is missing", ErrNotOwner)
 	}
+	var foreign string
 	for key := range keys {
-		isOwn := strings.HasPrefix(key, s.ownClaimsPrefix()) && (key <= r.held || key == r.next)
-		if !isOwn {
-			err = fmt.Errorf("%w: it contains %q", ErrNotOwner, key)
+		isOwn := strings.HasPrefix(key, s.ownClaimsPrefix()) && (holdsClaim && key <= r.held || key == r.next)
+		if !isOwn && !strings.HasPrefix(foreign, claimsPrefix) { // prefer a claim, whose key Adopt needs
+			foreign = key
 		}
+	}
+	if foreign != "" {
+		err = fmt.Errorf("%w: it contains %q", ErrNotOwner, foreign)
 	}
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()

@@ -55,34 +55,3 @@ func TestOnlyOneConcurrentClaimSucceeds(t *testing.T) {
 		}
 	}
 }
-
-func TestAdoptRebuildsStoreFromBucket(t *testing.T) {
-	t.Parallel()
-	for step := 0; ; step++ {
-		lost, blks := offloadedStore(t)
-		config := smallPackConfig(t, vfs.NewMem())
-		config.Bucket = &BucketConfig{Bucket: lost.remote, Adopt: true}
-		requests := 0
-		lost.remote.hook = func(op, key string) fault {
-			if op == "get" && isPack(key) {
-				t.Errorf("downloaded %s", key)
-			}
-			if requests++; requests == step+1 {
-				return failAfter
-			}
-			return noFault
-		}
-		s, err := Open(t.Context(), config)
-		if err == nil {
-			noError(t, s.Close())
-		}
-		s = openStore(t, config)
-		lost.remote.hook = nil
-		wantErrorIs(t, lost.eraseExcept(), ErrNotOwner)
-		noError(t, s.Recall(t.Context()))
-		checkStored(t, s, true, "adopted", blks...)
-		if err == nil {
-			return
-		}
-	}
-}

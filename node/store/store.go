@@ -220,6 +220,10 @@ func (s *Store) start(ctx context.Context, c Config) (err error) {
 		return err
 	}
 
+	s.files = newOpenPacks(s.fs, s.dir)
+	if err := s.openBucket(ctx, c.Bucket); err != nil {
+		return err
+	}
 	if err := s.openIndex(c.Cache); err != nil {
 		return err
 	}
@@ -227,8 +231,7 @@ func (s *Store) start(ctx context.Context, c Config) (err error) {
 	if err != nil {
 		return err
 	}
-	s.files = newOpenPacks(s.fs, s.dir)
-	if err := s.openBucket(ctx, c.Bucket); err != nil {
+	if err := s.assessRebuiltIndex(); err != nil {
 		return err
 	}
 	if err := s.loadHealth(); err != nil {

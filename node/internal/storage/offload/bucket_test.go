@@ -83,9 +83,11 @@ func TestStoreWithS3Server(t *testing.T) {
 		s := openStore(t, b, patient)
 		read := offloadFile(t, s)
 		expect(t, read(s), nil)
-		expect(t, openStore(t, b, patient).CheckBucket(t.Context()), store.ErrNotOwner)
+		conflict := openStore(t, b, patient).CheckBucket(t.Context())
+		expect(t, conflict, store.ErrNotOwner)
 
-		adopted := openStore(t, b, store.BucketConfig{ReadTimeout: time.Hour, Adopt: true})
+		claim := strings.Split(conflict.Error(), `"`)[1]
+		adopted := openStore(t, b, store.BucketConfig{ReadTimeout: time.Hour, Adopt: claim})
 		expect(t, adopted.Recall(t.Context()), nil)
 		expect(t, openStore(t, b, patient).CheckBucket(t.Context()), nil) // the prefix is empty
 		b.SetOutage(true)
