@@ -19,6 +19,9 @@ func (c *StoreConfig) checkBucket() error {
 			return errhint.Add(errors.New("store.s3-recall is set without store.s3-url"),
 				`keep both until "valise check" reports that all pack files are back, and then remove both`)
 		}
+		if c.S3Adopt != "" {
+			return errhint.Add(errors.New("store.s3-adopt is set without store.s3-url"), "set both or neither")
+		}
 		return nil
 	}
 	if _, err := objectstore.Parse(c.S3URL); err != nil {
@@ -49,7 +52,7 @@ func (n *Node) openPackBucket() (*store.BucketConfig, error) {
 		client.Close()
 		return nil
 	}))
-	return &store.BucketConfig{Bucket: offload.Bucket{Bucket: client}, CacheSize: int64(c.CacheSize)}, nil
+	return &store.BucketConfig{Bucket: offload.Bucket{Bucket: client}, CacheSize: int64(c.CacheSize), Adopt: c.S3Adopt}, nil
 }
 
 func (n *Node) startPackMover(context.Context) error {

@@ -493,11 +493,8 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		Now:      n.cluster.MachineClock,
 		Bucket:   bucket,
 	})
-	if errors.Is(err, store.ErrNoBucket) {
-		return errhint.Add(err, "restore store.s3-url; to stop using the bucket, also set store.s3-recall = true")
-	}
 	if err != nil {
-		return corruptionHint(err)
+		return n.storeHint(err)
 	}
 
 	n.lifecycle.AddCloser("store", n.blobs.Store)

@@ -71,6 +71,9 @@ type packRecord struct {
 	indexed int64 // blocks before this offset are durable and in the index
 }
 
+// ErrIndexDamaged means that files of the index are corrupt or missing. Open rebuilds an index that has been deleted.
+var ErrIndexDamaged = errors.New("block index is damaged")
+
 type index struct {
 	db *pebble.DB
 	// failed is closed after a fatal Pebble error. The goroutine whose write caused it stays blocked forever.

@@ -200,6 +200,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 
 	if err := s.start(ctx, c); err != nil {
 		s.release()
+		if pebble.IsCorruptionError(err) && !errors.Is(err, ErrIndexDamaged) {
+			err = fmt.Errorf("%w: %w", ErrIndexDamaged, err)
+		}
 		return nil, fmt.Errorf("open store %s: %w", c.Dir, err)
 	}
 	go s.commitLoop()
@@ -257,7 +260,7 @@ func (s *Store) openIndex(cache *pebble.Cache) (err error) {
 	for _, k := range []Kind{Kept, Cached} {
 		packs, listErr := s.fs.List(s.fs.PathJoin(s.dir, packDir(k)))
 		if listErr != nil || len(packs) > 0 {
-			return errors.Join(err, listErr)
+			return errors.Join(fmt.Errorf("%w: %w", ErrIndexDamaged, err), listErr)
 		}
 	}
 

@@ -1,0 +1,23 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node/store"
+)
+
+// storeHint adds a hint to an error of store.Open.
+func (n *Node) storeHint(err error) error {
+	adopting := n.cfg.Store.S3Adopt != ""
+	switch {
+	case errors.Is(err, store.ErrNoBucket):
+		return errhint.Add(err, "restore store.s3-url; to stop using the bucket, also set store.s3-recall = true")
+	case adopting && (errors.Is(err, store.ErrNotOwner) || errors.Is(err, store.ErrUnavailable)):
+		return errhint.Add(err, "check store.s3-url and store.s3-adopt; remove s3-adopt if the node has already used it")
+	case errors.Is(err, store.ErrIndexDamaged):
+		return errhint.Add(err, "if this data directory was copied while its node was running, stop that node and copy "+
+			"it again; otherwise check the disk, delete store/index and start the node, which rebuilds the index")
+	}
+	return corruptionHint(err)
+}
