@@ -21,10 +21,11 @@ type blockCache struct {
 	limit    int64
 	isRemote func(pack uint64) bool
 
-	mu      sync.Mutex // guards the fields below and changes to the files
-	used    int64
-	order   list.List // of cacheKey, least recently used first
-	entries map[cacheKey]*list.Element
+	mu       sync.Mutex // guards the fields below and changes to the files
+	used     int64
+	order    list.List // of cacheKey, least recently used first
+	entries  map[cacheKey]*list.Element
+	streamed map[cacheKey]bool // see wasStreamed
 }
 
 type cacheKey struct {
@@ -40,6 +41,7 @@ func newBlockCache(fs vfs.FS, dir string, limit int64, isRemote func(uint64) boo
 		return nil, err
 	}
 	c := &blockCache{fs: fs, dir: dir, limit: limit, isRemote: isRemote, entries: make(map[cacheKey]*list.Element)}
+	c.streamed = make(map[cacheKey]bool)
 	return c, fs.MkdirAll(dir, 0o700)
 }
 
@@ -71,6 +73,23 @@ func (c *blockCache) get(e entry, data []byte) bool {
 	}
 	defer f.Close()
 	return readMatching(f, data, 0, e.digest)
+}
+
+// wasStreamed reports whether a block has recently been part of a long read, and notes that it is now. It remembers
+// about as many blocks as the cache has space for, so a file that is too large to stay cached never enters it.
+func (c *blockCache) wasStreamed(e entry) bool {
+	const averageChunk, maxStreamed = 1 << 20, 1 << 16
+	k := cacheKey{e.pack, e.offset, e.length}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.streamed[k] {
+		return true
+	}
+	if int64(len(c.streamed)) >= min(c.limit/averageChunk, maxStreamed) {
+		clear(c.streamed)
+	}
+	c.streamed[k] = true
+	return false
 }
 
 // put adds or replaces a block. A disk error only causes a later miss.

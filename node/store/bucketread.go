@@ -21,6 +21,8 @@ const (
 	maxRangeGap = 64 << 10
 	// maxRangeBlocks limits the index lookups before a request.
 	maxRangeBlocks = 1024
+	// minStreamBlocks is the number of blocks from which a call of Blocks counts as a long read.
+	minStreamBlocks = 8
 )
 
 // errPackRewritten means that a remote pack was deleted during a read, so the block must be located again.
@@ -28,7 +30,8 @@ var errPackRewritten = errors.New("pack was rewritten")
 
 // A rangeReader reads blocks of remote packs. Adjacent blocks share one request. The zero value is ready for use.
 type rangeReader struct {
-	upcoming []cid.Cid // the blocks that will be read after the current one
+	upcoming  []cid.Cid // the blocks that will be read after the current one
+	streaming bool      // it is a long read, whose consumer verifies the blocks
 
 	body          io.ReadCloser // nil if no request is open
 	cancel        context.CancelFunc
@@ -51,7 +54,8 @@ func follows(loc location, position int64) bool {
 	return loc.offset >= position && loc.offset-position <= maxRangeGap
 }
 
-// readRemote fills data with a verified block from the catalog, the cache or the bucket.
+// readRemote fills data with a block from the catalog, the cache or the bucket. A long read neither hashes nor caches
+// a block that it reads for the first time: each would cost more than the download from a nearby server.
 func (s *Store) readRemote(ctx context.Context, r *rangeReader, c cid.Cid, e entry, data []byte) error {
 	p, ok := s.findRemote(e.pack)
 	if !ok {
@@ -62,6 +66,9 @@ func (s *Store) readRemote(ctx context.Context, r *rangeReader, c cid.Cid, e ent
 	}
 	if s.bucket.cache.get(e, data) {
 		return nil
+	}
+	if r.streaming && !s.bucket.cache.wasStreamed(e) {
+		return s.fetchBlock(ctx, r, p, e.location, data)
 	}
 	err := s.fetchVerified(ctx, r, p, e, data)
 	if errors.Is(err, ErrCorrupt) {
@@ -78,13 +85,7 @@ func (s *Store) readRemote(ctx context.Context, r *rangeReader, c cid.Cid, e ent
 func (s *Store) fetchVerified(ctx context.Context, r *rangeReader, p remotePack, e entry, data []byte) error {
 	var sums [2]digest
 	for i := range sums {
-		err := s.fetch(ctx, r, p, e.location, data)
-		switch {
-		case err != nil && !s.isRemote(p.id):
-			return errPackRewritten
-		case errors.Is(err, ErrUnavailable) && s.isDamaged(e.location):
-			return fmt.Errorf("%w: %v", ErrCorrupt, err)
-		case err != nil:
+		if err := s.fetchBlock(ctx, r, p, e.location, data); err != nil {
 			return err
 		}
 		sums[i] = sha256.Sum256(data)
@@ -97,6 +98,18 @@ func (s *Store) fetchVerified(ctx context.Context, r *rangeReader, p remotePack,
 		return s.recordRequest(ctx, errors.New("two responses for the same range differ"))
 	}
 	return ErrCorrupt
+}
+
+// fetchBlock is fetch with distinct errors for a pack that was rewritten or is known to be lost.
+func (s *Store) fetchBlock(ctx context.Context, r *rangeReader, p remotePack, loc location, data []byte) error {
+	err := s.fetch(ctx, r, p, loc, data)
+	switch {
+	case err != nil && !s.isRemote(p.id):
+		return errPackRewritten
+	case errors.Is(err, ErrUnavailable) && s.isDamaged(loc):
+		return fmt.Errorf("%w: %v", ErrCorrupt, err)
+	}
+	return err
 }
 
 // fetch fills data from the open request if that covers loc, and otherwise from a new one.

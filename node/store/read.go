@@ -65,10 +65,10 @@ func (s *Store) Corrupt() <-chan cid.Cid { return s.corrupt }
 
 // Blocks yields the requested blocks in order, as Scratch blocks, and stops at the first error. It does NOT verify them
 // against their CIDs. It is meant for a File, whose decryption authenticates them, and for peers, which hash them on
-// receipt. Blocks from a bucket are always verified.
+// receipt.
 func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
 	return func(yield func(blocks.Block, error) bool) {
-		var r rangeReader
+		r := rangeReader{streaming: len(want) >= minStreamBlocks}
 		defer r.close()
 		for i, c := range want {
 			r.upcoming = want[i+1:]
@@ -86,7 +86,7 @@ func (s *Store) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 
 var _ Source = (*Store)(nil)
 
-// read finds a block and reads its bytes into a buffer from allocate, without checking those of a local pack.
+// read finds a block and reads its bytes into a buffer from allocate, without necessarily checking them.
 func (s *Store) read(ctx context.Context, r *rangeReader, c cid.Cid, allocate func(int) []byte) (entry, []byte, error) {
 	d, err := digestOf(c)
 	if err != nil {
@@ -145,11 +145,14 @@ func (s *Store) openBlock(d digest) (location, *packFile, error) {
 		if loc.length > MaxBlock {
 			return loc, nil, fmt.Errorf("%w: length in the index is %d bytes", ErrCorrupt, loc.length)
 		}
+		if s.isRemote(loc.pack) {
+			return loc, nil, errRemotePack
+		}
 		f, err := s.files.acquire(k, loc.pack)
 		if err == nil {
 			return loc, f, nil
 		}
-		if s.isRemote(loc.pack) {
+		if s.isRemote(loc.pack) { // it has just moved
 			return loc, nil, errRemotePack
 		}
 		if loc == previous { // the block has not moved, so the error is real
