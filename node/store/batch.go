@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 )
@@ -134,6 +135,12 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	if err := s.checkSpace(len(blk.RawData()) + headerAllowance); err != nil {
 		return err
 	}
+	if old := existing.unusable; old != nil { // if a crash loses this record, recovery writes it again
+		err := s.index.writeOrFail(withoutSync, func(b *pebble.Batch) error { return s.putSuperseded(b, entry{d, *old}) })
+		if err != nil {
+			return err
+		}
+	}
 	p, end, err := s.appendBlock(b.kind, blk, d, nil, existing.damaged)
 	if err != nil {
 		return err
@@ -171,10 +178,11 @@ func (b *Batch) Touch(c cid.Cid) (found bool, err error) {
 
 // A match is the result of looking up a block that is being added.
 type match struct {
-	hit     bool
-	stored  *location // set if a Kept batch hits a durable block
-	remote  bool      // that block is in the bucket
-	damaged bool      // no hit, because the kept block is damaged or in a lost pack
+	hit      bool
+	stored   *location // set if a Kept batch hits a durable block
+	remote   bool      // that block is in the bucket
+	damaged  bool      // no hit, because the kept block is damaged or in a lost pack
+	unusable *location // set if there is no hit, although the index has the Kept block
 }
 
 // lookup checks whether the store already has a block. If the block is not durable yet, the batch will wait for its
@@ -199,8 +207,11 @@ func (b *Batch) lookup(d digest) (match, error) {
 	haveKeptCopy := ok && s.usable(Kept, loc) && !s.markedDead[d]
 
 	if b.kind == Kept {
+		if !ok {
+			return match{}, nil
+		}
 		if !haveKeptCopy {
-			return match{damaged: ok && s.isDamaged(loc)}, nil
+			return match{damaged: s.isDamaged(loc), unusable: new(loc)}, nil
 		}
 		b.renewEpoch(d, loc)
 		return match{hit: true, stored: new(loc), remote: s.isRemote(loc.pack)}, nil

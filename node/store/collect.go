@@ -85,6 +85,9 @@ func (s *Store) Collect(ctx context.Context, c Collection) (Collected, error) {
 	gc.result.Before = gc.Before
 	err := gc.run(ctx)
 	if err == nil {
+		err = gc.sweepSuperseded(ctx)
+	}
+	if err == nil {
 		err = gc.collectRemote(ctx)
 	}
 	if err != nil {

@@ -28,6 +28,7 @@ import (
 //	"e"                  the current epoch (4)
 //	"h"                  version (1), end of the last complete scrub (8), repaired blocks (8), time of the
 //	                     last repair (8); times are Unix nanoseconds, 0 for never
+//	"o" digest place     empty; a superseded copy of a block, at pack (8), data offset (8) and length (4)
 //	"r"                  the sample of remote blocks that the next scrub reads (1); only with a bucket
 //	"s"                  the digest at which a scrub resumes
 //	"p" kind pack (8)    a pack: flags (1), the offset up to which its blocks are indexed (8)

@@ -277,18 +277,29 @@ func (r *recovery) commitRecovered(
 func (r *recovery) writeIndex(found []writtenBlock, end int64, flags byte) error {
 	x := r.store.index
 	return x.writeOrFail(withSync, func(b *pebble.Batch) error {
+		inBatch := make(map[digest]location) // a pack can contain a block twice
 		for _, w := range found {
 			old, ok, err := x.find(r.kind, w.digest)
 			if err != nil {
 				return err
 			}
-			// After an interrupted rewrite, a block is in two packs. The copy without an index entry must be the one
-			// in the old pack, which the next collection deletes. In the new pack, erasure would never find it.
-			isNewerCopy := !r.store.isRemote(r.id) && (old.pack < r.id || r.store.isRemote(old.pack))
-			if ok && r.store.usable(r.kind, old) && !isNewerCopy {
-				continue
+			if loc, repeated := inBatch[w.digest]; repeated {
+				old, ok = loc, true
 			}
-			if err := putLocation(b, r.kind, w.digest, w.location); err != nil {
+			// After an interrupted rewrite, a block is in two packs. The copy without an index entry should be the one
+			// in the old pack, which the next collection deletes.
+			isNewerCopy := !r.store.isRemote(r.id) && (old.pack < r.id || r.store.isRemote(old.pack))
+			current, other := w.location, old
+			if ok && r.store.usable(r.kind, old) && !isNewerCopy {
+				current, other = other, current
+			}
+			if ok && r.kind == Kept {
+				if err := r.store.putSuperseded(b, entry{w.digest, other}); err != nil {
+					return err
+				}
+			}
+			inBatch[w.digest] = current
+			if err := putLocation(b, r.kind, w.digest, current); err != nil {
 				return err
 			}
 		}
