@@ -145,8 +145,25 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 	if err != nil {
 		return err
 	}
+	s.mu.Lock() // for hasOpenBatch
+	defer s.mu.Unlock()
 	b.awaitedOffsets[p] = max(b.awaitedOffsets[p], end)
 	return nil
+}
+
+// hasOpenBatch reports whether a batch has written to a pack and has not been committed yet. The caller must hold
+// s.collecting.
+func (s *Store) hasOpenBatch(id uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for b := range s.batches {
+		for p := range b.awaitedOffsets {
+			if b.kind == Kept && p.id == id {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Touch sets a stored block's epoch to the current one as if it had been added again, and makes Commit wait for that.

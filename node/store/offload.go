@@ -54,7 +54,7 @@ func (s *Store) Offload(ctx context.Context, permit func(context.Context) error)
 
 // offloadPack moves one closed pack, unless it is faulty, gone, or has uncommitted blocks.
 func (s *Store) offloadPack(ctx context.Context, id uint64, permit func(context.Context) error) error {
-	if _, faulty := s.faultOf(id); faulty || s.isRemote(id) || s.hasPending(Kept, id) {
+	if _, faulty := s.faultOf(id); faulty || s.isRemote(id) || s.hasPending(Kept, id) || s.hasOpenBatch(id) {
 		return nil
 	}
 	record, ok, err := s.index.pack(Kept, id)
