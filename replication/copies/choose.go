@@ -75,7 +75,7 @@ func (u *Upload) pick(tx Reader) ([]placement.Assignment, error) {
 		search.best = nil // one of its nodes is down, so look for a better partition
 	}
 
-	search.avoid = u.avoidableNodes()
+	search.avoid = u.c.avoidableNodes(u.nodes)
 	for range partitionSamples {
 		ideal, err := search.consider(rand.IntN(placement.Partitions), localPartitions)
 		if err != nil || ideal {
@@ -95,9 +95,9 @@ func (u *Upload) pick(tx Reader) ([]placement.Assignment, error) {
 }
 
 // avoidableNodes returns the nearly full nodes, unless every node stores every file.
-func (u *Upload) avoidableNodes() (nearlyFull []peer.ID) {
+func (c *Copies) avoidableNodes(nodes []placement.Node) (nearlyFull []peer.ID) {
 	eligible := 0
-	for _, n := range u.nodes {
+	for _, n := range nodes {
 		if !canHold(n) {
 			continue
 		}
@@ -106,7 +106,7 @@ func (u *Upload) avoidableNodes() (nearlyFull []peer.ID) {
 			nearlyFull = append(nearlyFull, n.ID)
 		}
 	}
-	if eligible <= u.c.cfg.policy().Wanted || eligible == len(nearlyFull) {
+	if eligible <= c.cfg.policy().Wanted || eligible == len(nearlyFull) {
 		return nil
 	}
 	return nearlyFull
@@ -149,13 +149,11 @@ func (s *partitionSearch) consider(partition int, scope partitionScope) (ideal b
 		return false, nil
 	}
 
-	down, full := 0, 0
+	full := countWanted(replicaSet, s.avoid)
+	down := 0
 	for _, assignment := range replicaSet {
 		if assignment.Node != u.c.cfg.Self && u.c.ranks.Down(assignment.Node) {
 			down++
-		}
-		if assignment.Wanted() && slices.Contains(s.avoid, assignment.Node) {
-			full++
 		}
 	}
 	if s.best == nil || down < s.downInBest || down == s.downInBest && full < s.fullInBest {

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
@@ -50,6 +51,25 @@ func TestUploadsAvoidANearlyFullNodeIfTheyCan(t *testing.T) {
 			if stored := cl.peers[0].disk.hasAllBlocks(f); stored != needed {
 				t.Fatalf("%d nodes: stored on the nearly full one: %t", len(sites), stored)
 			}
+		}
+	}
+}
+
+func TestNewVersionAvoidsANearlyFullNodeIfItCan(t *testing.T) {
+	t.Parallel()
+	// In the second cluster, every file needs the first node for its second site.
+	for lastSite, want := range map[string]error{"c": ErrNoSpace, "b": nil} {
+		cl := newCluster(t, replicaCount(2), "a", "b", lastSite).start()
+		p := cl.peers[0]
+		f := newFile(chunkCount(1), 100)
+		p.store(t, f)
+		cl.nodes[0].NearlyFull = true
+		err := p.db.View(func(tx scanner) error {
+			_, err := p.PartitionOf(tx, f.root)
+			return err
+		})
+		if !errors.Is(err, want) {
+			t.Errorf("last node at site %s: got %v, want %v", lastSite, err, want)
 		}
 	}
 }

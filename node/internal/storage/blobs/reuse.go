@@ -34,12 +34,12 @@ func DeltaOf(body io.Reader) delta.Skipper {
 	return skipper
 }
 
-// PartitionOf returns the partition of a blob, or a negative value if that is unknown. An upload to that partition can
-// reuse the blob's chunks.
+// PartitionOf returns the partition of a blob, or a negative value if that is unknown or has a nearly full node that
+// can be avoided. An upload to that partition can reuse the blob's chunks.
 func (svc *Service) PartitionOf(root cid.Cid) int {
 	var partition uint16
 	err := svc.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		partition, err = copies.PartitionOf(tx, root)
+		partition, err = svc.Copies.PartitionOf(tx, root)
 		return err
 	})
 	if err != nil {
