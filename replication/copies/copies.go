@@ -125,6 +125,9 @@ type Config struct {
 	Policy func() Policy
 	// Away returns the time since this node last heard from another. nil means always 0.
 	Away func(id peer.ID) time.Duration
+	// BucketConfirmed returns when a node with a Bucket last confirmed that it can read its replicas, or the zero time
+	// if it cannot or that is unknown. nil means always now.
+	BucketConfirmed func(id peer.ID) time.Time
 
 	// Hold asks a blocks-only node to make all blocks under root durable, fetching them preferably from the nodes in
 	// from. since is a lower bound on the garbage collection epoch of the blocks there, and equals epoch if the node
@@ -303,6 +306,9 @@ func (c *Copies) openBitswap() *bitswap.Exchange {
 func (c Config) withDefaults() Config {
 	if c.Away == nil {
 		c.Away = func(peer.ID) time.Duration { return 0 }
+	}
+	if c.BucketConfirmed == nil {
+		c.BucketConfirmed = func(peer.ID) time.Time { return time.Now() }
 	}
 	if c.RepairRate == nil {
 		c.RepairRate = func() int64 { return 0 }

@@ -106,7 +106,7 @@ func (w *repairWorker) removeExtraMark(ctx context.Context, root cid.Cid) error 
 }
 
 // decideExtra decides what to do with self's extra replica of root. It may be released only when every assigned node
-// holds the root and none of them has been offline for long.
+// holds the root, none of them has been offline for long, and their buckets allow it.
 func (c *Copies) decideExtra(tx Reader, root cid.Cid, self placement.Copy) (extraAction, error) {
 	rec, err := records.GetRoot(tx, root)
 	if errors.Is(err, ErrNotRecorded) {
@@ -139,6 +139,9 @@ func (c *Copies) decideExtra(tx Reader, root cid.Cid, self placement.Copy) (extr
 		if !slices.Contains(holding, assignment.Node) || c.isLongOffline(assignment.Node) {
 			return keepExtra, nil
 		}
+	}
+	if !c.bucketsAllowRelease(c.newBucketRule(c.cfg.Nodes()), replicaSet, time.Time{}) {
+		return keepExtra, nil
 	}
 	return releaseExtra, nil
 }

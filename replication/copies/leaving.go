@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -28,6 +29,10 @@ import (
 type retirer struct {
 	c         *Copies
 	blockedBy map[int]cid.Cid // by partition, the incomplete root found last time, which is checked first
+
+	// A bucket must be confirmed after a change of the table, or a drain could finish before an outage is noticed.
+	epoch      uint64
+	epochSince time.Time
 }
 
 func newRetirer(c *Copies) *retirer { return &retirer{c: c, blockedBy: make(map[int]cid.Cid)} }
@@ -38,6 +43,10 @@ func newRetirer(c *Copies) *retirer { return &retirer{c: c, blockedBy: make(map[
 // It is safe to check first and update later. If a new root is stored on a Leaving node meanwhile, Record lists that
 // replica separately as an extra replica, which outlives the assignment. And a wanted node never gives up a replica.
 func (rt *retirer) retire(ctx context.Context, table *placement.Table) error {
+	if rt.epoch != table.Epoch() {
+		rt.epoch = table.Epoch()
+		rt.epochSince = time.Now()
+	}
 	for group := range placement.TableKeys {
 		retirable, err := rt.retirablePartitions(ctx, table, group)
 		if err != nil {
@@ -81,6 +90,7 @@ func isLeaving(assignment placement.Assignment) bool { return assignment.State =
 func (rt *retirer) retirablePartitions(ctx context.Context, table *placement.Table, group int) ([]int, error) {
 	var retirable []int
 	stores := rt.c.stores()
+	rule := rt.c.newBucketRule(rt.c.cfg.Nodes())
 	hasMissing := make(map[peer.ID]bool) // caches whether a node's missing list is non-empty
 	first := group * placement.RowsPerKey
 	for partition := first; partition < first+placement.RowsPerKey && ctx.Err() == nil; partition++ {
@@ -89,7 +99,7 @@ func (rt *retirer) retirablePartitions(ctx context.Context, table *placement.Tab
 			delete(rt.blockedBy, partition)
 			continue
 		}
-		if !allWantedHeld(replicaSet, stores) {
+		if !allWantedHeld(replicaSet, stores) || !rt.c.bucketsAllowRelease(rule, replicaSet, rt.epochSince) {
 			continue
 		}
 

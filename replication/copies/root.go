@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -124,7 +125,8 @@ func holders(rec *records.Root, replicaSet []placement.Assignment, stores map[pe
 
 // Release gives up this node's replica of root in the ledger, so that its blocks may be deleted: it lists the node as
 // missing and no longer as extra. It fails with ErrWanted if this node is in the replica set, or if a wanted node does
-// not hold the root yet. It does nothing for an unrecorded root, and is safe to retry.
+// not hold the root yet or has it in a bucket that does not count. It does nothing for an unrecorded root, and is safe
+// to retry.
 func (c *Copies) Release(ctx context.Context, root cid.Cid) error {
 	return c.release(ctx, root, c.cfg.Self)
 }
@@ -152,6 +154,9 @@ func (c *Copies) recordRelease(ctx context.Context, root cid.Cid, node peer.ID, 
 			if assignment.Node == node || stillFetching {
 				return false, ErrWanted
 			}
+		}
+		if !c.bucketsAllowRelease(c.newBucketRule(c.cfg.Nodes()), set, time.Time{}) {
+			return false, ErrWanted
 		}
 		rec.MarkMissing(node)
 		rec.RemoveExtra(node)

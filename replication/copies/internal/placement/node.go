@@ -18,4 +18,7 @@ type Node struct {
 	Precise bool
 	// NearlyFull means that the node keeps its replicas, but gets new ones only if no other node can take them.
 	NearlyFull bool
+	// Bucket names the bucket that may have the node's blocks, if any. Replicas in one bucket are not independent.
+	// Compute ignores it.
+	Bucket string
 }
