@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -38,7 +39,7 @@ func (n *Node) openPackBucket() (*store.BucketConfig, error) {
 	}
 	if n.cluster.Ledger == nil {
 		return nil, errhint.Add(errors.New("a blocks-only node cannot use a bucket"),
-			"remove store.s3-url from the config file")
+			"remove store.s3-url and the other s3- keys from the config file")
 	}
 	config := objectstore.Config{URL: c.S3URL, Endpoint: c.S3Endpoint, Region: c.S3Region, Attempts: 4}
 	if c.S3CredentialsFile != "" {
@@ -55,17 +56,42 @@ func (n *Node) openPackBucket() (*store.BucketConfig, error) {
 	return &store.BucketConfig{Bucket: offload.Bucket{Bucket: client}, CacheSize: int64(c.CacheSize), Adopt: c.S3Adopt}, nil
 }
 
-func (n *Node) startPackMover(context.Context) error {
-	c := n.cfg.Store
-	if c.S3URL == "" {
+// createPackMover creates the mover without starting it. bucket may be nil.
+func (n *Node) createPackMover(bucket *store.BucketConfig) error {
+	if bucket == nil {
 		return nil
 	}
-	location, err := objectstore.Parse(c.S3URL)
+	location, err := objectstore.Parse(n.cfg.Store.S3URL)
 	if err != nil {
 		return err
 	}
-	mover := &offload.Mover{Cluster: n.cluster, Store: n.blobs.Store, Location: location, Recall: c.S3Recall}
-	n.blobs.Mover.Store(mover)
-	n.lifecycle.Start("pack mover", mover.Run)
+	n.blobs.Mover.Store(&offload.Mover{Config: offload.Config{
+		Cluster:  n.cluster,
+		Store:    n.blobs.Store,
+		Bucket:   bucket.Bucket,
+		Location: location,
+		Recall: func() bool {
+			config, _ := n.settings.get()
+			return config.Store.S3Recall
+		},
+	}})
 	return nil
+}
+
+func (n *Node) startPackMover(context.Context) error {
+	n.lifecycle.Start("pack mover", func(ctx context.Context) error {
+		if mover := n.blobs.Mover.Load(); mover != nil {
+			return mover.Run(ctx)
+		}
+		return offload.ReleaseUnusedBucket(ctx, n.cluster)
+	})
+	return nil
+}
+
+// bucketConfirmed implements cluster.Self.OwnBucketConfirmed.
+func (n *Node) bucketConfirmed() time.Time {
+	if mover := n.blobs.Mover.Load(); mover != nil {
+		return mover.Confirmed()
+	}
+	return time.Now()
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/storage/offload"
 	"github.com/valise-mail/valise/node/web"
 	"github.com/valise-mail/valise/replication"
 )
@@ -176,7 +177,8 @@ func unmanagedFolders(tx *replication.Tx) (unmanaged []checks.UnmanagedFolder, e
 func (a admin) health(ctx context.Context) (api.Health, error) {
 	s, err := a.healthState(ctx)
 	s.Checked = checks.Sorted(s.Evaluate(), s.PeerFindings(), a.maintenance.monitor.ExternalFindings(),
-		a.maintenance.monitor.MailFindings(), a.maintenance.status.Blobs.Mover.Load().Findings())
+		a.maintenance.monitor.MailFindings(), a.maintenance.status.Blobs.Mover.Load().Findings(),
+		offload.ClusterFindings(a.maintenance.status.Cluster))
 	return s.Health, err
 }
 

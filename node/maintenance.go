@@ -93,6 +93,7 @@ func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
 
 	a.Operator.Cluster.Log.InfoContext(ctx, "config reloaded", "changed", result.Changed, "after a restart", result.Restart)
 	a.maintenance.schedule.TryNow()
+	a.maintenance.status.Blobs.Mover.Load().Reload()
 	if a.servers.certificate == nil {
 		return result, nil
 	}

@@ -61,6 +61,15 @@ func (n *Node) newMetricsRegistry() *prometheus.Registry {
 		}
 		return float64(free)
 	})
+	mover := n.blobs.Mover.Load()
+	gauge("store_bucket_bytes", "Size of the pack files that this node has moved to its S3 bucket.",
+		func() float64 { return float64(mover.Status().Bytes) })
+	gauge("store_bucket_packs", "Number of pack files that this node has moved to its S3 bucket.",
+		func() float64 { return float64(mover.Status().Packs) })
+	gauge("store_bucket_cache_bytes", "Size of this node's cache of blocks from its S3 bucket.",
+		func() float64 { return float64(mover.Status().CacheBytes) })
+	gauge("store_bucket_reachable", "0 if this node has an S3 bucket for pack files and cannot reach it, otherwise 1.",
+		func() float64 { return boolToFloat(mover.Status().Outage == nil) })
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "valise", Name: "blocks_repaired_total",
 		Help: "Number of damaged or missing blocks repaired on this node since its store was created.",

@@ -164,7 +164,9 @@ func (n *Node) wireStorage(c Config) {
 			FreeSpace:        c.freeSpace,
 			MeasureDisk:      n.measureDisk,
 			LowOnSpace:       func() bool { return n.status.DiskFull() },
-			AssessingDamage:  func() bool { return n.blobs.Assessing() || n.blobs.Mover.Load().ReplicasUncertain() },
+			AssessingDamage:  func() bool { return n.blobs.Assessing() || n.bucketConfirmed().IsZero() },
+
+			OwnBucketConfirmed: n.bucketConfirmed,
 		},
 	}
 
@@ -202,7 +204,11 @@ func (n *Node) measureDisk() (cluster.DiskUsage, error) {
 		return cluster.DiskUsage{}, err
 	}
 	used, err := n.blobs.Store.KeptBytes()
-	return cluster.DiskUsage{Used: used, Available: max(0, free-n.status.Config.Reserve)}, err
+	return cluster.DiskUsage{
+		Used:      used,
+		Available: max(0, free-n.status.Config.Reserve),
+		InBucket:  n.blobs.Store.BucketStatus().Bytes,
+	}, err
 }
 
 // wireUserServices creates the components for users' mail, links, drives and accounts.
@@ -498,6 +504,9 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	}
 
 	n.lifecycle.AddCloser("store", n.blobs.Store)
+	if err := n.createPackMover(bucket); err != nil {
+		return err
+	}
 	n.lifecycle.Start("store watchdog", func(ctx context.Context) error {
 		select {
 		case err := <-n.blobs.Store.Fatal():

@@ -47,6 +47,9 @@ func (c *Config) copyReloadable(from Config) {
 	c.Backup = from.Backup
 	c.Check = from.Check
 	c.Store.RepairRate = from.Store.RepairRate
+	if c.Store.S3URL == from.Store.S3URL { // removing both keys after a recall must not fill the bucket again
+		c.Store.S3Recall = from.Store.S3Recall
+	}
 }
 
 // reload rereads the config file, if there is one, and applies the reloadable settings.

@@ -46,6 +46,7 @@ type Removal struct {
 	Sole          int      `json:"sole"`               // blobs that only this node holds
 	Mailboxes     []string `json:"mailboxes"`          // mailboxes whose passwords the node could read; change them
 	Services      []string `json:"services,omitempty"` // identity providers and chats whose secrets it could read
+	Bucket        string   `json:"bucket,omitempty"`   // the S3 location of its pack files; empty it after the removal
 	Refused       string   `json:"refused,omitempty"`  // why the node cannot be removed; empty if it can
 	Hint          string   `json:"hint,omitempty"`
 	Done          bool     `json:"done"`

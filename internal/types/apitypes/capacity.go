@@ -12,7 +12,7 @@ type CapacityRequest struct {
 type NodeSpace struct {
 	Capacity   int64 `json:"capacity,omitempty"`    // set by the operator
 	Used       int64 `json:"used,omitempty"`        // by replicas, including garbage
-	Suggested  int64 `json:"suggested,omitempty"`   // Used, plus the free space above the reserve
+	Suggested  int64 `json:"suggested,omitempty"`   // Used, plus the free space above the reserve; 0 with a bucket
 	NearlyFull bool  `json:"nearly_full,omitempty"` // new replicas go to other nodes where possible
 }
 

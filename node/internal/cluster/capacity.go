@@ -86,12 +86,19 @@ func (c *Cluster) requestedCapacity(m Member, r apitypes.CapacityRequest) (int64
 		}
 		return r.Bytes, nil
 	}
+	name := c.Members.Label(m.ID)
+	hint := fmt.Sprintf(`run "valise node capacity %s SIZE"`, name)
+	if m.Bucket != "" {
+		if r.All && m.Weight > 0 {
+			return m.Weight, nil
+		}
+		return 0, errhint.Add(fmt.Errorf("cannot suggest a capacity for %s: it uses a bucket", name), hint)
+	}
 	suggested := c.Members.SpaceOf(m).Suggested
 	if suggested < minCapacity || c.IsUnreachable(m.ID) {
-		name := c.Members.Label(m.ID)
 		return 0, errhint.Add(
 			fmt.Errorf("cannot suggest a capacity for %s: it is unreachable, has no space or runs an earlier release", name),
-			fmt.Sprintf(`run "valise node capacity %s SIZE"`, name))
+			hint)
 	}
 	return suggested, nil
 }

@@ -70,6 +70,9 @@ type Self struct {
 	// AssessingDamage reports whether the store has lost pack files and the ledger does not yet record which replicas
 	// that affects.
 	AssessingDamage func() bool
+	// OwnBucketConfirmed returns when this node last confirmed that it can read the pack files that it has moved to a
+	// bucket, or the zero time if it cannot.
+	OwnBucketConfirmed func() time.Time
 	// FlushAuditLogs asks members to close their open audit log segments and replicate them.
 	FlushAuditLogs func(ctx context.Context, members ...Member)
 }

@@ -18,8 +18,9 @@ const (
 
 // DiskUsage is a node's space for replicas, in bytes.
 type DiskUsage struct {
-	Used      int64 `cbor:"1,keyasint"` // pack files of replicas
-	Available int64 `cbor:"2,keyasint"` // free space above the reserve
+	Used      int64 `cbor:"1,keyasint"`           // pack files of replicas
+	Available int64 `cbor:"2,keyasint"`           // free space above the reserve
+	InBucket  int64 `cbor:"3,keyasint,omitempty"` // pack files that have moved to a bucket
 }
 
 // A diskState is the last known usage of a member's disk.
@@ -30,15 +31,13 @@ type diskState struct {
 
 // assess updates nearlyFull. capacity is the one that the operator has set, or 0.
 func (d *diskState) assess(capacity int64) {
-	space := d.Used + d.Available
-	if capacity > 0 {
-		space = min(space, capacity)
-	}
 	percent := int64(nearlyFullPercent)
 	if d.nearlyFull {
 		percent = recoveredPercent
 	}
-	d.nearlyFull = space-d.Used <= space/100*percent
+	lowOnDisk := d.Available <= (d.Used+d.Available)/100*percent
+	nearCapacity := capacity > 0 && capacity-d.Used-d.InBucket <= capacity/100*percent
+	d.nearlyFull = lowOnDisk || nearCapacity
 }
 
 // setDiskUsage records the usage that a member has reported. nil means that it reported none.
@@ -75,12 +74,15 @@ func (l *MemberList) diskOf(id peer.ID) (disk diskState, known bool) {
 // SpaceOf returns a member's capacity and the usage that it last reported.
 func (l *MemberList) SpaceOf(m Member) apitypes.NodeSpace {
 	disk, _ := l.diskOf(m.ID)
-	return apitypes.NodeSpace{
+	space := apitypes.NodeSpace{
 		Capacity:   m.Weight,
-		Used:       disk.Used,
-		Suggested:  (disk.Used + disk.Available) / minCapacity * minCapacity,
+		Used:       disk.Used + disk.InBucket,
 		NearlyFull: disk.nearlyFull && m.EffectiveWeight() != NoShare,
 	}
+	if m.Bucket == "" { // otherwise the disk is not the limit
+		space.Suggested = (disk.Used + disk.Available) / minCapacity * minCapacity
+	}
+	return space
 }
 
 // WatchDiskUsage measures this node's disk for its Report until ctx is done. It is separate from the probes, so that a

@@ -15,13 +15,16 @@ func TestNearlyFullHasHysteresis(t *testing.T) {
 		capacity int64
 		want     bool
 	}{
-		{&DiskUsage{940, 60}, 0, false},
-		{&DiskUsage{960, 40}, 0, true},
-		{&DiskUsage{920, 80}, 0, true},
-		{&DiskUsage{890, 110}, 0, false},
-		{&DiskUsage{890, 110}, 900, true},
-		{&DiskUsage{890, 110}, 5000, false},
-		{&DiskUsage{990, 10}, 5000, true},
+		{&DiskUsage{940, 60, 0}, 0, false},
+		{&DiskUsage{960, 40, 0}, 0, true},
+		{&DiskUsage{920, 80, 0}, 0, true},
+		{&DiskUsage{890, 110, 0}, 0, false},
+		{&DiskUsage{890, 110, 0}, 900, true},
+		{&DiskUsage{890, 110, 0}, 5000, false},
+		{&DiskUsage{990, 10, 0}, 5000, true},
+		{&DiskUsage{10, 990, 4000}, 5000, false},
+		{&DiskUsage{10, 990, 4900}, 5000, true},
+		{&DiskUsage{990, 10, 4000}, 0, true},
 		{nil, 0, false},
 		{&DiskUsage{}, 0, true},
 	} {

@@ -92,10 +92,12 @@ func (l *MemberList) IsNew(id peer.ID) bool {
 }
 
 // Holders returns the members that can hold replicas, that is, those whose store ID is known.
-func (l *MemberList) Holders() []copies.Node {
+func (l *MemberList) Holders() []copies.Node { return l.holdersAmong(l.All()) }
+
+func (l *MemberList) holdersAmong(members []Member) []copies.Node {
 	const storeIDSize = 16
 	var out []copies.Node
-	for _, m := range l.All() {
+	for _, m := range members {
 		if len(m.Store) != storeIDSize {
 			continue
 		}
@@ -108,6 +110,7 @@ func (l *MemberList) Holders() []copies.Node {
 
 			Precise:    m.Weight > 0,
 			NearlyFull: l.SpaceOf(m).NearlyFull,
+			Bucket:     m.bucketName(),
 		})
 	}
 	return out

@@ -75,6 +75,8 @@ type MemberRecord struct {
 	Removal *RemovalRecord `cbor:"13,keyasint,omitempty"`
 	Sealed  bool           `cbor:"14,keyasint,omitempty"` // its key file is encrypted with a passphrase
 	Witness bool           `cbor:"15,keyasint,omitempty"` // votes, but should not hold replicas
+	// Bucket is the location, as s3://BUCKET/PREFIX, that may have its pack files. See ReserveBucket.
+	Bucket string `cbor:"16,keyasint,omitempty"`
 	replication.Unknown
 }
 

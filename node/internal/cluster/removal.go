@@ -150,6 +150,7 @@ func (c *Cluster) PlanRemoval(ctx context.Context, m Member) (apitypes.Removal, 
 		Class:     dht.Class(m.Class).String(),
 		Reached:   m.ID == c.Identity.ID || c.Reaches(m.ID),
 		Mailboxes: []string{},
+		Bucket:    m.Bucket,
 	}
 
 	for _, server := range c.Ledger.Status().Servers {

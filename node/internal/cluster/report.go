@@ -25,6 +25,8 @@ type Report struct {
 	Level     int  `cbor:"9,keyasint,omitempty"` // see currentLevel; 0 from older releases
 
 	Disk *DiskUsage `cbor:"10,keyasint,omitempty"` // nil from older releases
+	// Milliseconds since it confirmed that it can read its bucket, at least 1; 0 if it cannot.
+	BucketAgeMillis int64 `cbor:"11,keyasint,omitempty"`
 }
 
 // currentLevel is the version of the access rules that this release enforces. Unlike a ledger format version, it does
@@ -89,6 +91,7 @@ func (r *Report) diskUsage() *DiskUsage {
 
 func (c *Cluster) addFullNodeStatus(r *Report) {
 	r.Assessing = c.isAssessing(c.Identity.ID)
+	r.BucketAgeMillis = c.ownBucketAgeMillis()
 	s := c.Ledger.Status()
 	r.SyncMicros = s.SyncTime.Microseconds()
 	if s.Confirmed {

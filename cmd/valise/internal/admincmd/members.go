@@ -220,6 +220,9 @@ valise node leave`,
 		}
 		fmt.Fprintf(c.Stdout, "%s has left the cluster and is stopping. You can delete its data directory.\n",
 			plan.Name)
+		if plan.Bucket != "" {
+			fmt.Fprintf(c.Stdout, "Empty %s too, because deletions no longer reach it.\n", plan.Bucket)
+		}
 		output.KnownSecrets(c.Stdout, plan)
 		return nil
 	},

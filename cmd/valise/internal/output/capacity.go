@@ -21,8 +21,10 @@ func Capacities(w io.Writer, nodes []api.MemberStatus, replicas int) error {
 			withCapacity++
 		}
 		used, suggested := "-", "-"
-		if m.Space.Suggested > 0 {
+		if hasReportedSpace(m) {
 			used = units.FormatBinary(m.Space.Used)
+		}
+		if m.Space.Suggested > 0 {
 			suggested = units.FormatBinary(m.Space.Suggested)
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Site, capacity, used, suggested, formatSpaceState(m))
@@ -49,8 +51,10 @@ func formatSpaceState(m api.MemberStatus) string {
 		return "full"
 	case m.Space.NearlyFull:
 		return "nearly full"
-	case m.Space.Suggested == 0:
+	case !hasReportedSpace(m):
 		return "not reported"
 	}
 	return "ok"
 }
+
+func hasReportedSpace(m api.MemberStatus) bool { return m.Space.Used > 0 || m.Space.Suggested > 0 }

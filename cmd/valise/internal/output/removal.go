@@ -29,6 +29,9 @@ func Removal(w io.Writer, plan api.Removal) {
 	default:
 		fmt.Fprintf(w, "  files:   no file depends on this node\n")
 	}
+	if plan.Bucket != "" {
+		fmt.Fprintf(w, "  bucket:  empty %s afterwards, because deletions will no longer reach it\n", plan.Bucket)
+	}
 
 	if plan.Class == "blocks-only" {
 		fmt.Fprintf(w, "  keys:    it has none, so none are rotated\n")

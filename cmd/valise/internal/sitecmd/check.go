@@ -69,9 +69,9 @@ var reloadCommand = command{
 	Long: `
 Makes the running node read its configuration and certificate again, like SIGHUP or
 "systemctl reload valise". The rules for which attachments become links, the backup
-schedule, store.repair-rate and the [check] section take effect immediately. The
-command lists any changed settings that need a restart. If the file is invalid,
-nothing changes.`,
+schedule, store.repair-rate, store.s3-recall and the [check] section take effect
+immediately. The command lists any changed settings that need a restart. If the file
+is invalid, nothing changes.`,
 	Examples: `
 valise reload`,
 	Flags: (*call).DirAndJSONFlags,

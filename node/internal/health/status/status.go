@@ -36,6 +36,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/node/internal/storage/offload"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
 )
@@ -272,6 +273,9 @@ func (r *Reporter) warnings(s apitypes.Status, ledger replication.Status) []stri
 	}
 	r.warnNames(warn)
 	warnMembers(s, warn)
+	for _, f := range offload.ClusterFindings(r.Cluster) {
+		warn("%s: %s; %s", f.What, f.Why, f.Mend)
+	}
 	r.warnServices(s, warn)
 	return warnings
 }

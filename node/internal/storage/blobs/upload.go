@@ -86,6 +86,8 @@ func (svc *Service) replicationConfig() copies.Config {
 		Leading: func() bool { return svc.Cluster.Ledger.Status().Leader == svc.Cluster.Identity.ID },
 		Hold:    svc.requestReplica,
 
+		BucketConfirmed: svc.Cluster.BucketConfirmed,
+
 		HoldBatch:  svc.requestReplicas,
 		RepairRate: svc.Config.RepairRate,
 

@@ -6,25 +6,38 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication/copies"
 )
 
-// Findings returns the result of the health check "bucket". It sends no request. m may be nil.
+// Findings returns the results of the health checks of this node's bucket. It sends no request. m may be nil.
 func (m *Mover) Findings() []apitypes.Finding {
 	if m == nil {
 		return nil
 	}
 	m.mu.Lock()
-	last := m.last
+	last, recalling := m.last, m.recalling
 	m.mu.Unlock()
-	f := describe(m.Store.BucketStatus(), last)
+	status := m.Status()
+	f := describe(status, last, recalling)
 	f.Check = "bucket"
 	f.What = m.Location.String() + ": " + f.What
-	return []apitypes.Finding{f}
+	if status.Erasure == nil || f.Level == apitypes.Failure || last.recalled {
+		return []apitypes.Finding{f}
+	}
+	// An erasure can wait for months under object lock, and must not hide other problems meanwhile.
+	return []apitypes.Finding{f, {
+		Check: "bucket erasure",
+		Level: apitypes.Warning,
+		What:  m.Location.String() + ": " + status.Erasure.Error(),
+		Why:   "deletion receipts stay open",
+		Mend:  "if the bucket retains objects, delete their versions or wait until their locks expire",
+	}}
 }
 
 // describe returns the most serious problem.
-func describe(status store.BucketStatus, last round) apitypes.Finding {
+func describe(status store.BucketStatus, last round, recalling bool) apitypes.Finding {
 	f := apitypes.Finding{Level: apitypes.Warning}
 	switch {
 	case last.recalled:
@@ -46,18 +59,24 @@ func describe(status store.BucketStatus, last round) apitypes.Finding {
 		f.What = countPacks(status.Absent) + " missing"
 		f.Why = "after ten minutes, their blocks count as lost and are fetched from other nodes"
 		f.Mend = "restore the objects if you can, and check the bucket's lifecycle rules"
-	case status.Erasure != nil:
-		f.What = status.Erasure.Error()
-		f.Why = "deletion receipts stay open"
-		f.Mend = "if the bucket retains objects, delete their versions or wait until their locks expire"
-	case errors.Is(last.err, errReserved):
+	case errors.Is(last.err, cluster.ErrSharedBucket):
 		f.What = "pack files stay on the disk, because " + last.err.Error()
-		f.Why = "sharing a bucket could leave fewer independent replicas than the write quorum"
-		f.Mend = "set store.s3-url to a bucket with another name, preferably on another server"
+		f.Why = "replicas in one bucket count as one"
+		f.Mend = "set store.s3-url to a bucket with another name, preferably on another server, or remove it"
+		if status.Packs > 0 {
+			f.Mend = recallRemedy
+		}
+	case errors.Is(last.err, copies.ErrAwaitingReplicas):
+		f.What = "pack files stay on the disk, because " + last.err.Error()
+		f.Why = "moving them would leave fewer independent replicas than the write quorum"
+		f.Mend = `start any offline nodes, and wait until "valise status" shows no missing replicas`
 	case last.err != nil:
 		f.What = last.err.Error()
 		f.Why = "pack files are not being moved"
 		f.Mend = "fix the cause; the node retries every minute"
+	case recalling:
+		f.Level = apitypes.Good
+		f.What = fmt.Sprintf("moving back to the disk; %s left (%d MiB)", countPacks(status.Packs), status.Bytes>>20)
 	case status.Unmovable > 0:
 		f.What = countPacks(status.Unmovable) + " damaged and cannot be moved"
 		f.Why = "such a file stays on the disk until garbage collection rewrites it"

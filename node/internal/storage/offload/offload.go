@@ -5,6 +5,7 @@ package offload
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -12,20 +13,35 @@ import (
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication/copies"
 )
 
 // roundsPerCheck is how often a healthy bucket is listed. Providers charge for listings.
 const roundsPerCheck = 5
 
-// A Mover manages the bucket of one full node. Its methods may be called concurrently.
-type Mover struct {
+// replicaTimeout is how long a pack waits for the last replicas of recent uploads.
+const replicaTimeout = 20 * time.Second
+
+// Config holds the dependencies of a Mover.
+type Config struct {
 	Cluster  *cluster.Cluster
 	Store    *store.Store
+	Bucket   store.Bucket // the store's
 	Location objectstore.Location
-	Recall   bool // move the packs back to the disk
+	// Recall reports whether the packs are to move back to the disk. Call Reload after it has changed.
+	Recall func() bool
+}
 
-	mu   sync.Mutex
-	last round
+// A Mover manages the bucket of one full node. Its methods may be called concurrently.
+type Mover struct {
+	Config
+
+	mu        sync.Mutex
+	recalling bool
+	interrupt context.CancelFunc // ends the work in the current direction
+	last      round
+	checked   bool // the store has checked the bucket since the node started
+	probe     probeResult
 }
 
 // A round is the outcome of one check of the bucket and one attempt to move packs.
@@ -34,59 +50,135 @@ type round struct {
 	recalled bool // the node no longer needs the bucket
 }
 
-// Run moves packs until ctx is done, or until a recall is complete.
+// Run moves packs and probes the bucket until ctx is done.
 func (m *Mover) Run(ctx context.Context) error {
-	interval := time.Minute
-	if m.Cluster.ShortIntervals {
-		interval = 250 * time.Millisecond
-	}
-	for i := 0; ; i++ {
-		err := m.runRound(ctx, i%roundsPerCheck == 0 || hasProblem(m.Store.BucketStatus()))
-		if ctx.Err() != nil {
-			return nil
-		}
-		current := round{err: err, recalled: m.Recall && err == nil}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.probeLoop(ctx) })
+	for ctx.Err() == nil {
+		moveCtx, cancel := context.WithCancel(ctx)
 		m.mu.Lock()
-		previous := m.last
-		m.last = current
+		recall := m.Recall()
+		m.recalling = recall
+		m.interrupt = cancel
+		m.last = round{}
 		m.mu.Unlock()
-		if err != nil && previous.err == nil {
+		m.move(moveCtx, recall)
+		<-moveCtx.Done()
+	}
+	return nil
+}
+
+// Reload reverses the direction if Recall has changed. m may be nil.
+func (m *Mover) Reload() {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.interrupt != nil && m.recalling != m.Recall() {
+		m.interrupt()
+	}
+}
+
+// interval returns d, or less in a test cluster.
+func (m *Mover) interval(d time.Duration) time.Duration {
+	if m.Cluster.ShortIntervals {
+		return 250 * time.Millisecond
+	}
+	return d
+}
+
+// move moves packs in one direction until ctx is done, or until a recall is complete.
+func (m *Mover) move(ctx context.Context, recall bool) {
+	for i := 0; ; i++ {
+		err := m.runRound(ctx, recall, i%roundsPerCheck == 0 || hasProblem(m.Store.BucketStatus()))
+		if ctx.Err() != nil {
+			return
+		}
+		current := round{err: err, recalled: recall && err == nil}
+		if previous := m.setLast(current); err != nil && previous.err == nil {
 			m.Cluster.Log.WarnContext(ctx, "cannot move pack files; will retry", "bucket", m.Location, "err", err)
 		}
-		if current.recalled || !lifecycle.Sleep(ctx, interval) {
-			return nil
+		if current.recalled || !lifecycle.Sleep(ctx, m.interval(time.Minute)) {
+			return
 		}
 	}
 }
 
-func (m *Mover) runRound(ctx context.Context, check bool) error {
+func (m *Mover) setLast(current round) (previous round) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	previous = m.last
+	m.last = current
+	return previous
+}
+
+func (m *Mover) runRound(ctx context.Context, recall, check bool) error {
 	var checkErr error
 	if check {
 		checkErr = m.Store.CheckBucket(ctx)
+		m.mu.Lock()
+		m.checked = m.checked || ctx.Err() == nil
+		m.mu.Unlock()
 	}
-	if m.Recall { // even after a failed check, since a node that has moved nothing needs no bucket
-		if err := m.Store.Recall(ctx); err != nil {
-			return err
-		}
-		return m.release(ctx)
+	if recall { // even after a failed check, since a node that has moved nothing needs no bucket
+		return m.recall(ctx)
 	}
 	if checkErr != nil {
 		return checkErr
 	}
-	if err := m.reserve(ctx); err != nil {
+	// Offload blocks garbage collection while it waits for permit, so a lasting refusal must end the round here.
+	if err := m.permit(ctx); err != nil {
 		return err
 	}
-	_, err := m.Store.Offload(ctx, m.reserve)
+	_, err := m.Store.Offload(ctx, m.permit)
 	return err
 }
 
-// ReplicasUncertain reports whether the node may be unable to read packs that it has moved. m may be nil.
-func (m *Mover) ReplicasUncertain() bool {
-	if m == nil {
-		return false
+func (m *Mover) recall(ctx context.Context) error {
+	err := m.Store.Recall(ctx)
+	// The replicas are independent again even if the bucket retains old versions.
+	if status := m.Store.BucketStatus(); err == nil || status.Packs == 0 && !hasProblem(status) {
+		return errors.Join(err, m.Cluster.ReleaseBucket(ctx))
 	}
-	status := m.Store.BucketStatus()
-	return status.Packs > 0 && hasProblem(status)
+	return err
+}
+
+// permit returns nil if moving a pack leaves enough independent replicas. A pack mixes the blocks of many files, so the
+// answer is the same for all packs.
+func (m *Mover) permit(ctx context.Context) error {
+	hasPacks := m.Store.BucketStatus().Packs > 0 // takes no lock that Offload holds
+	if err := m.Cluster.ReserveBucket(ctx, m.Location.String(), hasPacks); err != nil {
+		return err
+	}
+	if err := m.Cluster.Placement.AwaitIndependence(ctx, m.interval(replicaTimeout)); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if isRefusal(m.last.err) { // the round may take hours
+		m.last = round{}
+	}
+	return nil
+}
+
+func isRefusal(err error) bool {
+	return errors.Is(err, cluster.ErrSharedBucket) || errors.Is(err, copies.ErrAwaitingReplicas)
+}
+
+// ReleaseUnusedBucket clears the bucket in the member record of a node that has started without one. The store does not
+// open that way while it has packs in a bucket.
+func ReleaseUnusedBucket(ctx context.Context, c *cluster.Cluster) error {
+	own, _ := c.Members.Find(c.Identity.ID)
+	if own.Bucket == "" {
+		return nil
+	}
+	c.Log.WarnContext(ctx, "the bucket is no longer configured", "bucket", own.Bucket,
+		"hint", "check that its prefix is empty, because deletions no longer reach it")
+	for c.ReleaseBucket(ctx) != nil && lifecycle.Sleep(ctx, time.Second) {
+	}
+	return nil
 }
 
 func hasProblem(status store.BucketStatus) bool {

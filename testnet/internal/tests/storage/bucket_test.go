@@ -56,9 +56,10 @@ func (c bucketCluster) waitForFinding(i int, text string) {
 	var last string
 	err := c.Wait(c.ctx, "the finding "+text, func() (bool, error) {
 		checked, err := admin.Check(c.ctx)
+		last = ""
 		for _, f := range checked.Findings {
-			if f.Check == "bucket" {
-				last = f.What
+			if strings.Contains(f.Check, "bucket") {
+				last += f.What + "\n"
 			}
 		}
 		return strings.Contains(last, text), err
@@ -124,15 +125,13 @@ func TestNodeMovesToBucketAndBack(t *testing.T) {
 	c.check(c.WaitSettled(c.ctx))
 	chunks := clustertest.BlocksOf(t, c.Cluster, target.CID)[1:]
 
-	t.Log("The first node moves its packs, and the second may not share the bucket.")
+	t.Log("The first node moves its packs.")
 	c.restartWith(1, "one", false)
 	c.check(c.Wait(c.ctx, "the first pack to move", func() (bool, error) {
 		disk := c.Host(1).Disk()
 		_, err := disk.Stat(disk.PathJoin(c.Host(1).Config().Dir, "store", "packs", "0000000000000001.car"))
 		return err != nil, nil
 	}))
-	c.restartWith(2, "two", false)
-	c.waitForFinding(2, "pack files stay on the disk")
 	if !c.bucketContains(client, chunks[0].RawData()) || clustertest.CountOnDisk(t, c.Host(2), chunks) != len(chunks) {
 		t.Fatal("the file must be in the bucket and on the second node's disk")
 	}
@@ -170,7 +169,7 @@ func TestNodeMovesToBucketAndBack(t *testing.T) {
 		t.Error("the deleted file is still in the bucket")
 	}
 
-	t.Log("After a recall, the bucket is free for the second node.")
+	t.Log("After a recall, the node starts without the bucket.")
 	c.restartWith(1, "one", true)
 	c.check(c.Wait(c.ctx, "the prefix to be released", func() (bool, error) {
 		for _, err := range client.List(c.ctx, "claims/") {
@@ -180,7 +179,6 @@ func TestNodeMovesToBucketAndBack(t *testing.T) {
 	}))
 	c.waitForFinding(1, "all pack files are back")
 	c.restartWith(1, "", false)
-	c.waitForFinding(2, "in the bucket")
 	client.Close()
 	c.check(c.Verify(c.ctx))
 }
