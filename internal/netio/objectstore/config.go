@@ -69,6 +69,7 @@ type Config struct {
 	StallTimeout time.Duration // how long a request may make no progress; default one minute
 	Attempts     int           // consecutive failures after which an operation fails; default 8
 	RetryDelay   time.Duration // before the second attempt, doubled for each further one; default 100 ms
+	PartSize     int64         // larger objects are uploaded in parts; at least 5 MiB, default 512 MiB
 }
 
 // A Bucket gives access to the objects under a prefix. Keys are relative to that prefix. It is safe for concurrent use.
@@ -79,6 +80,7 @@ type Bucket struct {
 	prefix     string // empty, or ends with a slash
 	attempts   int
 	retryDelay time.Duration
+	partSize   int64
 }
 
 // Open validates cfg. It sends no request.
@@ -118,6 +120,7 @@ func Open(cfg Config) (*Bucket, error) {
 		prefix:     strings.TrimPrefix(location.Prefix+"/", "/"),
 		attempts:   cmp.Or(cfg.Attempts, 8),
 		retryDelay: cmp.Or(cfg.RetryDelay, 100*time.Millisecond),
+		partSize:   cmp.Or(cfg.PartSize, defaultPartSize),
 	}, nil
 }
 
@@ -146,7 +149,8 @@ func (c Config) credentials(endpoint *url.URL) (*credentials.Credentials, error)
 	}
 	// A chain discards the errors of its providers, which can quote a line of the credentials file.
 	providers := []credentials.Provider{&credentials.FileAWSCredentials{Filename: c.CredentialsFile, Profile: c.Profile}}
-	hint := "check that " + c.CredentialsFile + " is readable and has the profile"
+	hint := fmt.Sprintf(`%s must be a readable UTF-8 file with the lines "[%s]", "aws_access_key_id = ..." and `+
+		`"aws_secret_access_key = ..."`, c.CredentialsFile, cmp.Or(c.Profile, os.Getenv("AWS_PROFILE"), "default"))
 	if c.CredentialsFile == "" {
 		hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE"
 		providers = append([]credentials.Provider{&credentials.EnvAWS{}}, providers...)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,5 +59,30 @@ func TestNotFoundPageOfAProxyIsAnOutage(t *testing.T) {
 	}
 	if _, err := b.Stat(t.Context(), "key"); !errors.Is(err, ErrUnavailable) {
 		t.Error(err)
+	}
+}
+
+func TestCredentialsFileFormats(t *testing.T) {
+	t.Parallel()
+	for text, valid := range map[string]bool{
+		"\ufeff[default]\r\naws_access_key_id = id\r\naws_secret_access_key = a/b+c \r\n": true,
+		"[default]\naws_access_key_id=\"id\"\naws_secret_access_key='a/b+c'":              true,
+		"AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b+c\n":                             false,
+		"Access key ID,Secret access key\nid,a/b+c\n":                                     false,
+	} {
+		cfg := Config{CredentialsFile: filepath.Join(t.TempDir(), "credentials"), Profile: "default"}
+		if err := os.WriteFile(cfg.CredentialsFile, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		creds, err := cfg.credentials(&url.URL{Scheme: "http", Host: "127.0.0.1"})
+		if err != nil {
+			if valid || !strings.Contains(err.Error(), `"[default]", "aws_access_key_id`) {
+				t.Errorf("%q: %v", text, err)
+			}
+			continue
+		}
+		if got, _ := creds.GetWithContext(nil); !valid || got.AccessKeyID != "id" || got.SecretAccessKey != "a/b+c" {
+			t.Errorf("%q: got %+v", text, got)
+		}
 	}
 }

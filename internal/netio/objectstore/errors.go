@@ -43,7 +43,9 @@ func classify(err error) error {
 		kind = ErrNotFound
 	case code == "NoSuchBucket":
 		kind = ErrNoBucket
-	case status == http.StatusPreconditionFailed:
+	case code == "NoSuchUpload":
+		kind = errNoUpload
+	case status == http.StatusPreconditionFailed, code == "PreconditionFailed":
 		kind = ErrExists
 	case status == http.StatusForbidden, status == http.StatusUnauthorized, code == "ExpiredToken", code == "InvalidToken":
 		kind = ErrDenied
@@ -51,6 +53,8 @@ func classify(err error) error {
 		kind = ErrUnsupported
 	case status >= 500, status == http.StatusTooManyRequests, status == http.StatusRequestTimeout,
 		code == "RequestTimeout", code == "BadDigest", code == "IncompleteBody", code == "ConditionalRequestConflict":
+		kind = ErrUnavailable
+	case code == "InternalError", code == "SlowDown": // the completion of an upload can fail with status 200
 		kind = ErrUnavailable
 	}
 	return fmt.Errorf("%w (HTTP %d, %s)", kind, response.StatusCode, response.Code)

@@ -1,7 +1,6 @@
 package objectstore
 
 import (
-	"bytes"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -41,44 +40,85 @@ type PutOptions struct {
 	IfNoneMatch bool
 }
 
-// Put atomically stores the first size bytes of r, at most 5 GiB. It reads them once for a checksum, which the server
-// verifies, and once for each attempt.
-func (b *Bucket) Put(ctx context.Context, key string, r io.ReaderAt, size int64, opts PutOptions) error {
-	retry := b.retry("put", key)
-	sum := md5.New() // the only checksum that every server supports; object lock requires one
-	if _, err := io.CopyN(sum, io.NewSectionReader(r, 0, size), size); err != nil {
-		return retry.wrap(err)
-	}
-	digest := base64.StdEncoding.EncodeToString(sum.Sum(nil))
+func (o PutOptions) forRequest() minio.PutObjectOptions {
 	options := minio.PutObjectOptions{DisableContentSha256: true}
-	if opts.IfNoneMatch {
+	if o.IfNoneMatch {
 		options.SetMatchETagExcept("*")
 	}
-	err := retry.do(ctx, func() error {
-		body := io.NewSectionReader(r, 0, size)
-		_, err := b.client.PutObject(ctx, b.location.Bucket, b.prefix+key, body, size, digest, "", options)
-		return err
-	})
-	if !errors.Is(err, ErrExists) {
+	return options
+}
+
+// Put atomically stores the first size bytes of r, in parts if they exceed Config.PartSize. It reads them once for a
+// checksum, which the server verifies, and once for each attempt.
+func (b *Bucket) Put(ctx context.Context, key string, r io.ReaderAt, size int64, opts PutOptions) error {
+	data := io.NewSectionReader(r, 0, size)
+	put := b.putWhole
+	if size > b.partSize {
+		put = b.putParts
+	}
+	err := put(ctx, key, data, opts)
+	if !errors.Is(err, ErrExists) && !errors.Is(err, errNoUpload) {
 		return err
 	}
-	stored, readErr := b.checksum(ctx, key)
-	if readErr != nil || bytes.Equal(stored, sum.Sum(nil)) {
+
+	// An attempt whose response was lost may have stored the object.
+	same, readErr := b.hasContents(ctx, key, data)
+	switch {
+	case errors.Is(readErr, ErrNotFound):
+		return err
+	case readErr != nil || same:
 		return readErr
+	case opts.IfNoneMatch:
+		return b.retry("put", key).wrap(ErrExists)
 	}
 	return err
 }
 
-// checksum downloads the object, because its ETag is not an MD5 sum if the server encrypts it.
-func (b *Bucket) checksum(ctx context.Context, key string) ([]byte, error) {
+func (b *Bucket) putWhole(ctx context.Context, key string, data *io.SectionReader, opts PutOptions) error {
+	retry := b.retry("put", key)
+	digest, err := checksum(fromStart(data), data.Size())
+	if err != nil {
+		return retry.wrap(err)
+	}
+	return retry.do(ctx, func() error {
+		_, err := b.client.PutObject(ctx, b.location.Bucket, b.prefix+key, fromStart(data), data.Size(), digest, "",
+			opts.forRequest())
+		return err
+	})
+}
+
+// fromStart returns a reader with its own position. The transport may still be reading the body of a failed attempt.
+func fromStart(data *io.SectionReader) io.Reader { return io.NewSectionReader(data.Outer()) }
+
+var errSize = errors.New("the data does not have the expected size")
+
+// checksum returns the Content-MD5 header for r, which must have size bytes. MD5 is the only checksum that every server
+// supports, and object lock requires one.
+func checksum(r io.Reader, size int64) (string, error) {
+	sum := md5.New()
+	n, err := io.Copy(sum, r)
+	if err == nil && n != size {
+		err = errSize
+	}
+	return base64.StdEncoding.EncodeToString(sum.Sum(nil)), err
+}
+
+// hasContents downloads the object, because its ETag is not an MD5 sum if it has parts or the server encrypts it.
+func (b *Bucket) hasContents(ctx context.Context, key string, data *io.SectionReader) (bool, error) {
 	r, err := b.Get(ctx, key, 0, -1)
 	if err != nil {
-		return nil, err
+		return false, err
 	}
 	defer r.Close()
-	sum := md5.New()
-	_, err = io.Copy(sum, r)
-	return sum.Sum(nil), err
+	stored, err := checksum(r, data.Size())
+	if errors.Is(err, errSize) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	want, err := checksum(fromStart(data), data.Size())
+	return stored == want, err
 }
 
 // Stat describes the current version of an object.

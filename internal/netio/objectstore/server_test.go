@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,8 @@ func TestAgainstSeaweedFS(t *testing.T) {
 	server := s3test.Start(t)
 	t.Run("faults", func(t *testing.T) { testFaults(t, server.NewBucket(t)) })
 	t.Run("errors", func(t *testing.T) { testErrors(t, server.NewBucket(t)) })
+	t.Run("multipart", func(t *testing.T) { testMultipart(t, server, server.NewBucket(t)) })
+	t.Run("locked multipart", func(t *testing.T) { testLockedMultipart(t, server.NewLockedBucket(t)) })
 	t.Run("object lock", func(t *testing.T) { testObjectLock(t, server.NewLockedBucket(t)) })
 }
 
@@ -124,4 +127,53 @@ func testObjectLock(t *testing.T, remote *s3test.Bucket) {
 	if versions, err := b.Versions(t.Context(), "key"); err != nil || len(versions) != 2 {
 		t.Errorf("want a version and a delete marker, got %+v, %v", versions, err)
 	}
+}
+
+// openMultipart returns a client with the smallest part size, and data that fills more than two parts.
+func openMultipart(t *testing.T, remote *s3test.Bucket) (*objectstore.Bucket, string) {
+	cfg := remote.Config("p")
+	cfg.PartSize = 5 << 20
+	return open(t, cfg), strings.Repeat("0123456789a", 1<<20)
+}
+
+func testMultipart(t *testing.T, server *s3test.Server, remote *s3test.Bucket) {
+	b, data := openMultipart(t, remote)
+	wantStored := func(key string) {
+		t.Helper()
+		if got, err := read(t, b, key, 0, -1); err != nil || got != data {
+			t.Errorf("%s: read %d bytes: %v", key, len(got), err)
+		}
+		for upload := range server.Client.ListIncompleteUploads(t.Context(), remote.Name, "", true) {
+			t.Errorf("%s: an upload was left behind: %+v", key, upload)
+		}
+	}
+	const requests = 5 // the start, three parts and the completion
+	for step := range requests {
+		key := fmt.Sprint("lost-response-", step)
+		remote.FailNext(append(make([]s3test.Fault, step), s3test.Unavailable, s3test.LoseResponse)...)
+		expect(t, create(t, b, key, data), nil)
+		wantStored(key)
+	}
+
+	remote.SetFaults(func(r *http.Request) s3test.Fault {
+		if r.URL.Query().Get("partNumber") == "2" || r.Method == http.MethodDelete {
+			return s3test.Disconnect
+		}
+		return s3test.None
+	})
+	expect(t, create(t, b, "key", data), objectstore.ErrUnavailable)
+	remote.SetFaults(nil)
+	_, err := b.Stat(t.Context(), "key")
+	expect(t, err, objectstore.ErrNotFound)
+	expect(t, create(t, b, "key", data), nil)
+	expect(t, create(t, b, "key", data+"more"), objectstore.ErrExists)
+	wantStored("key")
+}
+
+func testLockedMultipart(t *testing.T, remote *s3test.Bucket) {
+	b, data := openMultipart(t, remote)
+	expect(t, create(t, b, "key", data), nil)
+	object, err := b.Stat(t.Context(), "key")
+	expect(t, err, nil)
+	expect(t, b.DeleteVersion(t.Context(), "key", object.VersionID), objectstore.ErrDenied)
 }
