@@ -139,13 +139,17 @@ type tempFile struct {
 	closed bool
 }
 
-func (t *tempFile) publish() error {
+func (t *tempFile) publish() (err error) {
 	t.closed = true
+	defer func() {
+		if err != nil {
+			t.fs.Remove(t.temp)
+		}
+	}()
 	if err := errors.Join(t.Sync(), t.Close()); err != nil {
 		return err
 	}
 	if _, err := t.fs.Stat(t.path); err == nil {
-		t.fs.Remove(t.temp)
 		return fmt.Errorf("%s already exists: %w", t.path, ErrConcurrent)
 	}
 	if err := t.fs.Rename(t.temp, t.path); err != nil {

@@ -159,6 +159,36 @@ func TestReleasedFolderBecomesTheFirstGeneration(t *testing.T) {
 	h.want(t, target, 1, 2)
 }
 
+// Releases without generations accept only version 1, and remove every state but their own.
+func TestOnlyTargetsWithHistoryExcludeOlderReleases(t *testing.T) {
+	t.Parallel()
+	target := Folder(vfs.NewMem(), backupDir)
+	var versions []byte
+	for _, policy := range []Retention{{}, {Daily: 7}, {}, {Last: 1}} {
+		written := must(writeTo(t, target, goldenSource(), policy))
+		versions = append(versions, must(target.readFile(stateName(written.Header.State)))[len(stateMagic)])
+	}
+	if want := []byte{1, 2, 2, 1}; !slices.Equal(versions, want) {
+		t.Errorf("wrote the versions %v, want %v", versions, want)
+	}
+}
+
+func TestRunWithoutChangesReadsNoContents(t *testing.T) {
+	t.Parallel()
+	for _, remote := range []bool{false, true} {
+		src, target := history{}.at(1), Folder(vfs.NewMem(), backupDir)
+		target.remote = remote
+		must(writeTo(t, target, src, Retention{Last: 2}))
+		src.beforeBlock = func(id cid.Cid) {
+			if id.Type() == cid.Raw {
+				t.Errorf("remote = %t: read the block %s", remote, id)
+			}
+		}
+		must(writeTo(t, target, src, Retention{}))
+		wantError(t, checkGeneration(target, 2, src), nil)
+	}
+}
+
 // The golden file has a line for each file of a target with two generations and a journal: its name and its contents.
 func TestGoldenGenerations(t *testing.T) {
 	t.Parallel()

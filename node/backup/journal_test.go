@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 func wantJournal(t *testing.T, target *Target, want string) {
@@ -64,6 +65,20 @@ func TestJournalDetectsDamage(t *testing.T) {
 		}
 		_, err := io.ReadAll(must(target.Journal(testKeys)))
 		wantError(t, err, ErrJournalDamaged)
+	}
+}
+
+func TestFailedAppendLeavesNoFile(t *testing.T) {
+	t.Parallel()
+	target := Folder(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpRename {
+			return errorfs.ErrInjected
+		}
+		return nil
+	})), backupDir)
+	wantError(t, must(target.Journal(testKeys)).Append([]byte("revoked")), errorfs.ErrInjected)
+	if files := must(target.list(journalDir + "/")); len(files) != 0 {
+		t.Errorf("files remain: %v", files)
 	}
 }
 

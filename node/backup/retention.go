@@ -39,6 +39,8 @@ func (r Retention) rules() []retentionRule {
 // IsZero reports whether no rule is set.
 func (r Retention) IsZero() bool { return r == Retention{} }
 
+func (r Retention) keepsHistory() bool { return !r.IsZero() && r != Retention{Last: 1} }
+
 // Validate checks that every count is between 0 and 400.
 func (r Retention) Validate() error {
 	for _, rule := range r.rules() {
@@ -82,7 +84,10 @@ func (rule retentionRule) mark(generations []Header, kept map[uint64]bool) {
 		if len(seen) >= rule.count {
 			return
 		}
-		if period := rule.period(h); !seen[period] || i == 0 {
+		// A cluster that was restored from an older generation lacks the newest files of its original, so its backups
+		// do not replace the original's last one of the same period.
+		lastBeforeRestore := i+1 < len(generations) && !generations[i+1].Restored.Equal(h.Restored)
+		if period := rule.period(h); !seen[period] || i == 0 || lastBeforeRestore {
 			seen[period] = true
 			kept[h.State] = true
 		}
@@ -105,7 +110,7 @@ func (r Retention) Expiry(generations []Header) map[uint64]time.Time {
 				expiry[h.State] = next.At
 			}
 		}
-		next = Header{State: next.State + 1, At: next.At.Add(24 * time.Hour)}
+		next = Header{State: next.State + 1, At: next.At.Add(24 * time.Hour), Restored: next.Restored}
 		remaining = append(slices.DeleteFunc(remaining, func(h Header) bool { return !kept[h.State] }), next)
 	}
 	return expiry

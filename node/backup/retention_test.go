@@ -21,6 +21,10 @@ func TestRetentionKeeps(t *testing.T) {
 	for i := 3; i < len(incomplete); i++ {
 		incomplete[i].MissingBlocks = 1
 	}
+	restored := takenAfter(0, 24, 25, 26, 27)
+	for i := 3; i < len(restored); i++ {
+		restored[i].Restored = restored[3].At
+	}
 	for name, c := range map[string]struct {
 		policy      Retention
 		generations []Header
@@ -34,6 +38,7 @@ func TestRetentionKeeps(t *testing.T) {
 		"a clock set back":     {Retention{Daily: 2}, takenAfter(0, 24, -9000), []uint64{2, 3}},
 		"weeks end on Sunday":  {Retention{Weekly: 2}, takenAfter(5*24, 6*24, 7*24, 8*24), []uint64{2, 4}},
 		"months":               {Retention{Monthly: 2}, takenAfter(0, 28*24, 29*24, 30*24), []uint64{2, 4}},
+		"before a restore":     {Retention{Daily: 2}, restored, []uint64{1, 3, 5}},
 		"incomplete":           {Retention{Daily: 2}, incomplete, []uint64{2, 3, 5, 6}},
 	} {
 		if got := slices.Sorted(maps.Keys(c.policy.keep(c.generations))); !slices.Equal(got, c.want) {

@@ -58,6 +58,8 @@ const (
 	statePrefix  = "state-"
 	stateMagic   = "valise-backup\n"
 	stateVersion = 1
+	// historyVersion has the same records. Releases without generations refuse it, and so cannot remove the history.
+	historyVersion = 2
 
 	recHeader = 'h'
 	recLedger = 'k'
@@ -127,14 +129,18 @@ type stateWriter struct {
 	err  error
 }
 
-func (t *Target) createState(number uint64, spool folder) (*stateWriter, error) {
+func (t *Target) createState(number uint64, policy Retention, spool folder) (*stateWriter, error) {
 	f, err := t.create(stateName(number), spool)
 	if err != nil {
 		return nil, err
 	}
 	s := &stateWriter{f: f, w: bufio.NewWriterSize(f, 256<<10), sum: sha256.New()}
 	s.write([]byte(stateMagic))
-	s.write([]byte{stateVersion})
+	version := byte(stateVersion)
+	if policy.keepsHistory() {
+		version = historyVersion
+	}
+	s.write([]byte{version})
 	return s, nil
 }
 
@@ -181,7 +187,7 @@ func (t *Target) openState(name string) (*stateReader, error) {
 	if err := s.read(head); err != nil || string(head[:len(stateMagic)]) != stateMagic {
 		return nil, errors.Join(s.damaged("not a ledger file"), f.Close())
 	}
-	if v := head[len(stateMagic)]; v != stateVersion {
+	if v := head[len(stateMagic)]; v != stateVersion && v != historyVersion {
 		return nil, errors.Join(fmt.Errorf("%s has version %d: %w", name, v, ErrNewer), f.Close())
 	}
 	return s, nil

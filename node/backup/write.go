@@ -180,6 +180,8 @@ type writer struct {
 
 func (w *writer) spool() folder { return folder{w.cfg.ScratchFS, w.cfg.Scratch} }
 
+func (w *writer) policy() Retention { return cmp.Or(w.cfg.Retention, w.previous.Retention) }
+
 func (w *writer) close() {
 	w.awaitUploads(0) // only a run that has already failed has any
 	w.cars.close()
@@ -376,7 +378,7 @@ func (w *writer) writeSnapshot(ctx context.Context) error {
 	}
 
 	var err error
-	w.ledgerFile, err = w.target.createState(w.previous.State+1, w.spool())
+	w.ledgerFile, err = w.target.createState(w.previous.State+1, w.policy(), w.spool())
 	if err != nil {
 		return err
 	}
@@ -398,7 +400,7 @@ func (s sink) Begin(h Header, secret []byte) error {
 	w := s.w
 	h.Folder = w.previous.Folder
 	h.State = w.previous.State + 1
-	h.Retention = cmp.Or(w.cfg.Retention, w.previous.Retention)
+	h.Retention = w.policy()
 	h.Salt = make([]byte, saltSize)
 	rand.Read(h.Salt)
 	raw, err := json.Marshal(h)
