@@ -152,6 +152,8 @@ type restorer struct {
 	result    Restored
 
 	incompleteBlobs map[cid.Cid]bool // the roots of the blobs with missing blocks
+
+	previousRestore links.RestoredRecord // set if the backup is of a cluster that was itself restored
 }
 
 // run creates the data directory and the node key, restores the blocks and then the ledger, and writes cluster.json.
@@ -365,6 +367,9 @@ func (r *restorer) copyRecords(ctx context.Context) error {
 	}
 
 	err := r.backup.Ledger(r.keys, func(key, value []byte) error {
+		if bytes.Equal(key, links.RestoredKey) {
+			return replication.Unmarshal(value, &r.previousRestore)
+		}
 		record := ledgerRecord{key: bytes.Clone(key), value: bytes.Clone(value)}
 		if root, ok := copies.RecordedRoot(record.key); ok {
 			if err := r.checkBlob(ctx, root); err != nil {
@@ -501,16 +506,7 @@ func (r *restorer) writeClusterRecords(ctx context.Context) error {
 		records.Put(tx, keyring.EpochsKey, keyring.EpochsRecord{InForce: currentEpochs})
 		copies.Bootstrap(tx, r.self())
 
-		// Write the restore marker. BackupIndex and BackupRestored tell which lines of the journal are newer than the
-		// backup.
-		records.Put(tx, links.RestoredKey, links.RestoredRecord{
-			At:             now,
-			Backup:         header.At,
-			Folder:         header.Folder,
-			Index:          tx.Index(),
-			BackupIndex:    header.Index,
-			BackupRestored: header.Restored,
-		})
+		records.Put(tx, links.RestoredKey, r.restoreMarker(now, tx.Index()))
 		// Delete no files until the journal has been replayed, since it may show that they must be kept.
 		drive.PauseDeletion(tx)
 		if err := r.adoptSigningKeys(tx, now); err != nil {
@@ -528,6 +524,26 @@ func (r *restorer) writeClusterRecords(ctx context.Context) error {
 		cluster.BumpMembers(tx)
 		return nil
 	})
+}
+
+// restoreMarker returns the record that tells which lines of the journal are newer than the backup.
+func (r *restorer) restoreMarker(now time.Time, index uint64) links.RestoredRecord {
+	header := r.backup.Header
+	marker := links.RestoredRecord{
+		At:             now,
+		Backup:         header.At,
+		Folder:         header.Folder,
+		Index:          index,
+		BackupIndex:    header.Index,
+		BackupRestored: header.Restored,
+	}
+	// A cluster that was still waiting for its journal lacked every change since the backup that it came from.
+	if previous := r.previousRestore; !previous.At.IsZero() && previous.Opened.IsZero() {
+		marker.Backup = previous.Backup
+		marker.BackupIndex = previous.BackupIndex
+		marker.BackupRestored = previous.BackupRestored
+	}
+	return marker
 }
 
 // adoptSigningKeys repeats the key rotations that happened after the backup, as far as the keys file has them.

@@ -354,6 +354,8 @@ func (m *model) checkOlderGeneration(end *modelState) {
 	m.addGeneration()
 	restored := m.restoreWith(RestoreOptions{JournalFromBackup: true})
 	m.check("older generation, journal in the backup", restored, end)
+	// After a complete replay, the cluster may continue to use the target.
+	must[api.BackupDone](m.t)(restored.Backup(m.t.Context(), backups.Options{FS: m.backupFS, Dir: "/backup"}))
 	restored.Close()
 }
 

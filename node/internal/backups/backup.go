@@ -116,6 +116,11 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	}
 	defer cfg.Target.Close()
 	cfg.Retention = cmp.Or(opts.Retention, plan.retentionFor(dir))
+	if !cfg.Restored.IsZero() {
+		if err := b.checkJournalReplayed(ctx, cfg.Target); err != nil {
+			return apitypes.BackupDone{}, Hint(fmt.Errorf("backup to %s: %w", opts.Dir, err))
+		}
+	}
 
 	// The audit log is stored in segments. Close the unfinished ones, so that the backup has the whole log.
 	b.AuditLog.FlushAll(ctx, b.Cluster.Members.All()...)
@@ -249,6 +254,9 @@ func Hint(err error) error {
 		return errhint.Add(err,
 			`if the cluster is running, move the backup's "journal" directory away, and the node writes it again. `+
 				"For a restore, use --revocations FILE or --revocations-lost")
+	case errors.Is(err, journal.ErrNotReplayed):
+		return errhint.Add(err,
+			"back up to a new directory or prefix, because a restore from this one would delete them again")
 	case errors.Is(err, objectstore.ErrDenied):
 		return errhint.Add(err,
 			`check the credentials and their permissions. "valise backup" and "valise restore-file" use those of `+
@@ -256,7 +264,9 @@ func Hint(err error) error {
 	case errors.Is(err, objectstore.ErrNoBucket):
 		return errhint.Add(err, "create the bucket, or check s3-endpoint under [backup] and AWS_ENDPOINT_URL")
 	case errors.Is(err, objectstore.ErrUnavailable):
-		return errhint.Add(err, "check the endpoint and the network, and run the command again to resume")
+		return errhint.Add(err,
+			"check the network and the endpoint (s3-endpoint under [backup], or AWS_ENDPOINT_URL; "+
+				"the default is Amazon S3), and run the command again to resume")
 	case errors.Is(err, backup.ErrNewer):
 		return errhint.Add(err, "use the version of valise that wrote it, or a newer one")
 	case errors.Is(err, backup.ErrKeys):

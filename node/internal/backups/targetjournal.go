@@ -17,6 +17,22 @@ import (
 // and with each backup for the others. A restored cluster writes nothing until it has replayed the journal, because
 // its outdated states would supersede the lines that it still needs.
 
+// checkJournalReplayed keeps a restored cluster from backing up to a target whose journal would delete its data.
+func (b *Backups) checkJournalReplayed(ctx context.Context, target *backup.Target) error {
+	if b.Links.AreClosed() { // the replay is still to come, also for this backup
+		return nil
+	}
+	stored, err := target.Journal(b.exportKeys())
+	if err != nil {
+		return err
+	}
+	err = b.Journal.CheckReplayed(ctx, stored)
+	if errors.Is(err, backup.ErrJournalDamaged) { // no restore replays it, and the next append reports it
+		return nil
+	}
+	return err
+}
+
 // prepareJournal returns a function that writes a backup's own snapshot to the target's journal. A later snapshot
 // would miss a change that is in the backup and was undone meanwhile. A failure sets journalErr, and does not prevent
 // the backup.

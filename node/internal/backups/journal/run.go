@@ -25,7 +25,7 @@ const (
 // Run appends each change to the configured file shortly after it is committed, and syncs the file. It first adds the
 // lines that an existing file lacks. It returns when ctx is done.
 func (j *Journal) Run(ctx context.Context) error {
-	if j.File == "" {
+	if j.File == "" || !j.waitForReplay(ctx) {
 		return nil
 	}
 	for {
@@ -48,6 +48,19 @@ func (j *Journal) Run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// waitForReplay waits until a restored cluster has opened its links, and returns false if ctx ends first. Until then,
+// its outdated states would supersede the lines that it still needs.
+func (j *Journal) waitForReplay(ctx context.Context) bool {
+	defer j.failure.Store(nil)
+	for j.Links.AreClosed() {
+		j.failure.Store(new(errors.New(`it is paused until you run "valise links open"`)))
+		if !lifecycle.Sleep(ctx, fileCheckInterval) {
+			return false
+		}
+	}
+	return true
 }
 
 // Failure returns the error that keeps the file from being written, or nil.
