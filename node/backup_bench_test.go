@@ -9,8 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
-	"runtime/metrics"
+	"runtime/debug"
+	"strings"
 	"testing"
 
 	"github.com/valise-mail/valise/internal/testutil/s3test"
@@ -47,20 +47,13 @@ func benchmarkBackupToS3(b *testing.B, files int64) {
 	}
 
 	backUp := func(b *testing.B, bucket *s3test.Bucket) {
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		var peak uint64
-		sample := func(api.BackupProgress) {
-			metrics.Read(live)
-			peak = max(peak, live[0].Value.Uint64())
-		}
-		runtime.GC()
-		if _, err := n.Backup(b.Context(), BackupOptions{Dir: "s3://" + bucket.Name, Progress: sample}); err != nil {
+		if _, err := n.Backup(b.Context(), BackupOptions{Dir: "s3://" + bucket.Name}); err != nil {
 			b.Fatal(err)
 		}
-		b.ReportMetric(float64(peak)/(1<<20), "heap-MiB")
 	}
 	b.Run("first", func(b *testing.B) {
 		b.SetBytes(files * size)
+		defer measurePeakRSS(b)()
 		for b.Loop() {
 			backUp(b, server.NewBucket(b))
 		}
@@ -78,10 +71,31 @@ func benchmarkBackupToS3(b *testing.B, files int64) {
 	b.Run("unchanged", func(b *testing.B) {
 		bucket := server.NewBucket(b)
 		backUp(b, bucket)
+		defer measurePeakRSS(b)()
 		for b.Loop() {
 			backUp(b, bucket)
 		}
 	})
+}
+
+// measurePeakRSS resets the peak resident memory of this process, which includes the node but not the S3 server.
+func measurePeakRSS(b *testing.B) (report func()) {
+	debug.FreeOSMemory()
+	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil {
+		b.Fatal(err)
+	}
+	return func() {
+		status, err := os.ReadFile("/proc/self/status")
+		if err != nil {
+			b.Fatal(err)
+		}
+		_, text, _ := strings.Cut(string(status), "VmHWM:")
+		var kib float64
+		if _, err := fmt.Sscan(text, &kib); err != nil {
+			b.Fatal(err)
+		}
+		b.ReportMetric(kib/1024, "peak-RSS-MiB")
+	}
 }
 
 func runRestic(b *testing.B, server *s3test.Server, bucket *s3test.Bucket, args ...string) {
