@@ -141,14 +141,21 @@ type independenceCheck struct {
 	deadline time.Time
 }
 
-// checkTable checks the roots whose records list no exceptions.
+// checkTable checks the roots whose records list no exceptions, and those that are not recorded yet. The latter are
+// missing on every node that is offline.
 func (k independenceCheck) checkTable(tx scanner) error {
 	table, err := k.c.tables.table(tx)
 	if err != nil {
 		return err
 	}
+	var unrecorded records.Root
+	for id := range k.stores {
+		if !k.c.isResponsive(id) {
+			unrecorded.MarkMissing(id)
+		}
+	}
 	for _, replicaSet := range table.Rows {
-		if k.isShort(new(records.Root), replicaSet) {
+		if k.isShort(&unrecorded, replicaSet) {
 			return ErrAwaitingReplicas
 		}
 	}

@@ -81,6 +81,16 @@ func TestIndependenceOfReplicasInBuckets(t *testing.T) {
 	}
 }
 
+func TestPacksStayLocalWhileTheNodeOutsideTheBucketIsOffline(t *testing.T) {
+	t.Parallel()
+	p := clusterWithBuckets(t, "xx-", "HHH", "+++")
+	p.cl.writeQuorum = 2
+	p.cfg.Away = func(peer.ID) time.Duration { return time.Minute }
+	if err := p.AwaitIndependence(t.Context(), 0); !errors.Is(err, ErrAwaitingReplicas) {
+		t.Errorf("got %v, want ErrAwaitingReplicas", err)
+	}
+}
+
 func TestReplicasAreKeptUnlessBucketsCount(t *testing.T) {
 	t.Parallel()
 	later := time.Now().Add(24 * time.Hour)
