@@ -48,13 +48,13 @@ func openIndex(fs vfs.FS, dir string, fatal *fatalLogger) (*index, error) {
 		return nil, err
 	}
 
-	cache := pebble.NewCache(8 << 20)
+	cache := pebble.NewCache(16 << 20) // two memtables are charged to it
 	defer cache.Unref()
 	db, err := pebble.Open(dir, &pebble.Options{
 		FS:           noSyncFS{fs},
 		Cache:        cache,
 		DisableWAL:   true,
-		MemTableSize: 8 << 20,
+		MemTableSize: 4 << 20,
 		Logger:       fatal,
 	})
 	if err != nil {

@@ -95,7 +95,7 @@ const (
 // fatal, which must be buffered.
 func openIndex(fs vfs.FS, dir string, cache *pebble.Cache, log *slog.Logger, fatal chan<- error) (*index, error) {
 	if cache == nil {
-		cache = pebble.NewCache(8 << 20)
+		cache = pebble.NewCache(16 << 20) // two memtables are charged to it
 		defer cache.Unref()
 	}
 

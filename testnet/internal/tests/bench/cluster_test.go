@@ -250,9 +250,9 @@ func fillIndex(b *testing.B, ctx context.Context, dir string, n int) {
 	must.OK(b, s.Close())
 }
 
-// numberedBlock returns a block that contains only the number i.
+// numberedBlock returns a distinct block for each i. It outweighs its CID, or its pack would count as mostly garbage.
 func numberedBlock(i int) blocks.Block {
-	data := binary.BigEndian.AppendUint64(nil, uint64(i))
+	data := binary.BigEndian.AppendUint64(make([]byte, 56, 64), uint64(i))
 	sum := sha256.Sum256(data)
 	hash, _ := multihash.Encode(sum[:], multihash.SHA2_256)               // never fails
 	block, _ := blocks.NewBlockWithCid(data, cid.NewCidV1(cid.Raw, hash)) // fails only for a wrong hash
