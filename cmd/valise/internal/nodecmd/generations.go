@@ -59,6 +59,9 @@ valise backup list --at 2026-12-01 s3://backups/valise`,
 		}
 		if at := c.opt.backup.at; at != (backup.Selector{}) {
 			resp.Backups = selectGenerations(resp.Backups, at)
+			if len(resp.Backups) == 0 {
+				return node.WithBackupHint(backup.ErrNoGeneration)
+			}
 		}
 		if c.JSON {
 			return c.PrintJSON(resp)

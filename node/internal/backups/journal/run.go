@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/links"
@@ -55,7 +56,7 @@ func (j *Journal) Run(ctx context.Context) error {
 func (j *Journal) waitForReplay(ctx context.Context) bool {
 	defer j.failure.Store(nil)
 	for j.Links.AreClosed() {
-		j.failure.Store(new(errors.New(`it is paused until you run "valise links open"`)))
+		j.failure.Store(new(errhint.Add(errors.New("it is paused after a restore"), `run "valise links open"`)))
 		if !lifecycle.Sleep(ctx, fileCheckInterval) {
 			return false
 		}

@@ -88,7 +88,7 @@ func (s State) Evaluate() []apitypes.Finding {
 		findings = append(findings, subject{check: "revocation journal"}.finding(apitypes.Failure,
 			"it cannot be written: "+s.JournalFailure.Error(),
 			"a restore would undo new revocations and deletions",
-			"make the file in [backup] journal writable; the node then catches up"))
+			cmp.Or(errhint.Of(s.JournalFailure), "make the file in [backup] journal writable; the node then catches up")))
 	} else if s.KeepsJournal {
 		findings = append(findings, subject{check: "revocation journal"}.good("enabled and writable"))
 	}
