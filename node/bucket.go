@@ -53,7 +53,12 @@ func (n *Node) openPackBucket() (*store.BucketConfig, error) {
 		client.Close()
 		return nil
 	}))
-	return &store.BucketConfig{Bucket: offload.Bucket{Bucket: client}, CacheSize: int64(c.CacheSize), Adopt: c.S3Adopt}, nil
+	return &store.BucketConfig{
+		Bucket:    offload.Bucket{Bucket: client},
+		CacheSize: int64(c.CacheSize),
+		Adopt:     c.S3Adopt,
+		MinIdle:   func() time.Duration { return n.blobs.Mover.Load().MinIdle() },
+	}, nil
 }
 
 // createPackMover creates the mover without starting it. bucket may be nil.

@@ -231,6 +231,7 @@ func (b *Batch) lookup(d digest) (match, error) {
 			return match{damaged: s.isDamaged(loc), unusable: new(loc)}, nil
 		}
 		b.renewEpoch(d, loc)
+		s.markUsed(loc.pack)
 		return match{hit: true, stored: new(loc), remote: s.isRemote(loc.pack)}, nil
 	}
 
@@ -296,6 +297,7 @@ func (s *Store) checkDurable(awaitedOffsets map[*pack]int64, touchSeq uint64) (<
 	for p, end := range awaitedOffsets {
 		if p.durable >= end {
 			delete(awaitedOffsets, p)
+			s.markUsed(p.id)
 		} else if p.err != nil {
 			return nil, p.err
 		}

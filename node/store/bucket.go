@@ -51,6 +51,9 @@ type BucketConfig struct {
 	// rebuilds the index from the bucket's catalogs and the local packs. It therefore has an effect only once. While it
 	// is set, Open fails unless the bucket is reachable and the store owns the prefix.
 	Adopt string
+	// MinIdle optionally returns how long a pack stays on the disk after the store was opened, and after a batch last
+	// wrote to it or found a block in it.
+	MinIdle func() time.Duration
 }
 
 var (
@@ -83,6 +86,7 @@ type BucketStatus struct {
 type bucketState struct {
 	BucketConfig
 	cache        *blockCache
+	opened       time.Time
 	scrubSkipped atomic.Bool // the running scrub could not read its whole sample
 
 	mu           sync.Mutex            // guards the fields below; no other lock is taken while it is held
@@ -91,6 +95,7 @@ type bucketState struct {
 	unreadable   bool                  // the last read or check of the bucket failed
 	absentSince  map[uint64]time.Time
 	unmovable    map[uint64]bool
+	lastUsed     map[uint64]time.Time // by local pack; see MinIdle
 	outage       error
 	readFailedAt time.Time
 	conflict     error
@@ -138,6 +143,7 @@ func (s *Store) addRemote(p remotePack) {
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()
 	s.bucket.packs[p.id] = p
+	delete(s.bucket.lastUsed, p.id)
 	s.bucket.lastMoved = max(s.bucket.lastMoved, p.id)
 }
 

@@ -70,6 +70,8 @@ func (s *Store) openBucket(ctx context.Context, c *BucketConfig) error {
 		return err
 	}
 	s.bucket = &bucketState{
+		opened:       s.now(),
+		lastUsed:     make(map[uint64]time.Time),
 		BucketConfig: *c,
 		cache:        cache,
 		packs:        make(map[uint64]remotePack),

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,9 +53,9 @@ func (s *Store) Offload(ctx context.Context, permit func(context.Context) error)
 	return moved, nil
 }
 
-// offloadPack moves one closed pack, unless it is faulty, gone, or has uncommitted blocks.
+// offloadPack moves one closed pack, unless it is faulty, gone, or in use by uploads.
 func (s *Store) offloadPack(ctx context.Context, id uint64, permit func(context.Context) error) error {
-	if _, faulty := s.faultOf(id); faulty || s.isRemote(id) || s.hasPending(Kept, id) || s.hasOpenBatch(id) {
+	if _, faulty := s.faultOf(id); faulty || s.isRemote(id) || s.hasPending(Kept, id) || !s.isIdle(id) {
 		return nil
 	}
 	record, ok, err := s.index.pack(Kept, id)
@@ -90,12 +91,41 @@ func (s *Store) offloadPack(ctx context.Context, id uint64, permit func(context.
 	if err := permit(ctx); err != nil {
 		return err
 	}
+	if !s.isIdle(id) {
+		return s.purge(ctx)
+	}
 
 	if err := s.renameCatalog(p, discardSuffix, catalogSuffix); err != nil {
 		return err
 	}
 	s.addRemote(p)
 	return s.removeMovedFiles()
+}
+
+// markUsed records that a batch relies on a pack.
+func (s *Store) markUsed(id uint64) {
+	if s.bucket == nil || s.isRemote(id) {
+		return
+	}
+	now := s.now()
+	s.bucket.mu.Lock()
+	defer s.bucket.mu.Unlock()
+	s.bucket.lastUsed[id] = now
+}
+
+// isIdle reports whether a pack has no open batch, and has been unused for BucketConfig.MinIdle.
+func (s *Store) isIdle(id uint64) bool {
+	b := s.bucket
+	if s.hasOpenBatch(id) {
+		return false
+	}
+	if b.MinIdle == nil {
+		return true
+	}
+	b.mu.Lock()
+	lastUsed := cmp.Or(b.lastUsed[id], b.opened)
+	b.mu.Unlock()
+	return s.now().Sub(lastUsed) >= b.MinIdle()
 }
 
 // upload verifies a pack, and stores it and its catalog in the bucket. The local catalog is written first, with

@@ -21,6 +21,26 @@ import (
 // ErrAwaitingReplicas means that a file needs another replica before its blocks may move to a shared bucket.
 var ErrAwaitingReplicas = errors.New("some files do not have enough replicas outside the bucket yet")
 
+// SharedBucketDelay is how long a node that shares its bucket must keep an upload's blocks on its disk. By then the
+// root is either in the ledger, where AwaitIndependence finds it, or can be recorded only with independent replicas.
+const SharedBucketDelay = 10 * time.Minute
+
+// checkStillIndependent returns ErrLapsed if too many of an upload's replicas may be in one bucket by now.
+func (c *Copies) checkStillIndependent(replicas []placement.Copy, endedAt time.Time) error {
+	if endedAt.IsZero() || time.Since(endedAt) < SharedBucketDelay/2 { // the other half is for the commit
+		return nil
+	}
+	var ids []peer.ID
+	for _, replica := range replicas {
+		ids = append(ids, replica.Node)
+	}
+	rule := c.newBucketRule(c.cfg.Nodes())
+	if slices.ContainsFunc(ids, func(id peer.ID) bool { return rule.isBrokenBy(id, ids) }) {
+		return fmt.Errorf("the replicas may have moved to one bucket: %w", ErrLapsed)
+	}
+	return nil
+}
+
 // A bucketRule checks that nodes which share a bucket leave at least a write quorum of independent replicas.
 type bucketRule struct {
 	buckets map[peer.ID]string // only of the nodes that have one

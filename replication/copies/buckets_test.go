@@ -130,3 +130,23 @@ func TestReplicasAreKeptUnlessBucketsCount(t *testing.T) {
 		})
 	}
 }
+
+func TestLateRecordNeedsIndependentReplicas(t *testing.T) {
+	t.Parallel()
+	p := clusterWithBuckets(t, "xx-", "HHH", "+++")
+	p.cl.writeQuorum = 2
+	for i, tc := range []struct {
+		secondHolder int
+		age          time.Duration
+		want         error
+	}{{1, 0, nil}, {1, SharedBucketDelay / 2, ErrLapsed}, {2, time.Hour, nil}} {
+		placed := Placed{
+			Root: copiestest.Root(byte(i + 2)), Partition: testPartition, endedAt: time.Now().Add(-tc.age),
+			Copies: []placement.Copy{replicaOn(p.cl.nodes[0]), replicaOn(p.cl.nodes[tc.secondHolder])},
+		}
+		err := p.cl.ledger.Update(t.Context(), func(tx ledgerTx) error { return p.Record(tx, placed) })
+		if !errors.Is(err, tc.want) {
+			t.Errorf("%+v: got %v", tc, err)
+		}
+	}
+}

@@ -29,9 +29,10 @@ type Placed struct {
 	Partition uint16
 	Copies    []placement.Copy // nodes that acknowledged, including this one unless it only cached the blocks
 
-	quorum int // the write quorum, which Record checks again
-	sites  map[peer.ID]string
-	epochs map[peer.ID]uint32 // the nodes' garbage collection epochs, read before they stamped the blocks
+	quorum  int // the write quorum, which Record checks again
+	sites   map[peer.ID]string
+	epochs  map[peer.ID]uint32 // the nodes' garbage collection epochs, read before they stamped the blocks
+	endedAt time.Time          // before any node committed the blocks
 }
 
 // Record writes the root's record. Call it in the transaction that creates the reference to the root; it touches only
@@ -49,6 +50,9 @@ func (c *Copies) Record(tx ReadWriter, p Placed) error {
 	}
 
 	copies, err := c.validReplicas(tx, p)
+	if err == nil {
+		err = c.checkStillIndependent(copies, p.endedAt)
+	}
 	if err != nil {
 		return fmt.Errorf("record replicas of %s: %w", p.Root, err)
 	}

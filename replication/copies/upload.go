@@ -49,6 +49,7 @@ type Upload struct {
 	last               cid.Cid // the last block added
 	addErr             error   // sticky error from Add, after which a block may be missing
 	ended              bool
+	endedAt            time.Time // set by End
 
 	mu              sync.Mutex
 	changed         chan struct{}            // closed and replaced when a field below changes
@@ -300,6 +301,7 @@ func (u *Upload) End(root cid.Cid) error {
 	}
 	u.localEpoch = u.epochs[u.c.cfg.Self]
 	u.ended = true
+	u.endedAt = time.Now()
 	u.shared.end()
 
 	batch := u.localBatch
@@ -341,6 +343,7 @@ func (u *Upload) Await(ctx context.Context) (Placed, error) {
 		quorum:    u.quorum,
 		sites:     u.site,
 		epochs:    u.epochs,
+		endedAt:   u.endedAt,
 	}, nil
 }
 

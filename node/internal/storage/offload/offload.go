@@ -163,6 +163,16 @@ func (m *Mover) permit(ctx context.Context) error {
 	return nil
 }
 
+// MinIdle implements store.BucketConfig.MinIdle.
+func (m *Mover) MinIdle() time.Duration {
+	for _, n := range m.Cluster.Members.Holders() {
+		if n.Bucket == m.Location.Bucket && n.ID != m.Cluster.Identity.ID {
+			return m.interval(copies.SharedBucketDelay)
+		}
+	}
+	return 0
+}
+
 func isRefusal(err error) bool {
 	return errors.Is(err, cluster.ErrSharedBucket) || errors.Is(err, copies.ErrAwaitingReplicas)
 }
