@@ -8,8 +8,8 @@ trap 'rm -rf "$dir"' EXIT
 $GO run ./internal/testutil/jitter/overlay "$dir" $(git ls-files '*.go' | grep -vE '_test\.go$|^(testnet|thunderbird|internal/testutil/jitter)/|/testdata/')
 # Setting GOFLAGS also applies the overlay to the binaries that tests build.
 export GOFLAGS="${GOFLAGS:-} -overlay=$dir/overlay.json"
-# Skip tests that take measurements, have no concurrency, or build an older release.
-skip='Corpus|Memory|Overload|ExhaustDescriptors|FitOnSmallNode|DistantSites|RollingUpgrade'
+# Skip tests that take measurements, are very large, have no concurrency, or build an older release.
+skip='MaximumSize|Corpus|Memory|Overload|ExhaustDescriptors|FitOnSmallNode|DistantSites|RollingUpgrade'
 result=0
 for kind in ${VALISE_JITTER:-short medium long}; do
 	echo "$kind pauses"
