@@ -133,7 +133,7 @@ lint: ## gofmt, vet, staticcheck, a tidy go.mod, and compatibility of exported n
 	$(GO) mod tidy -diff
 	$(MAKE) api
 
-RELEASES := 20fc2d8 a4c1a0e3
+RELEASES := 20fc2d8 a4c1a0e3 f0bcb07d
 api: ## compare the exported Go names with those of each release
 	for release in $(RELEASES); do \
 		source=$$(sh scripts/released.sh $$release) && $(GO) run ./internal/testutil/apicheck "$$source" . || exit; \

@@ -123,6 +123,9 @@ type Config struct {
 
 	// Policy returns the current policy, which may change at any time. nil means the defaults.
 	Policy func() Policy
+	// Available reports whether another node is running and connected, however slow its link is. It must not block. nil
+	// means that a node is available unless a transfer with it has just failed.
+	Available func(id peer.ID) bool
 	// Away returns the time since this node last heard from another. nil means always 0.
 	Away func(id peer.ID) time.Duration
 	// BucketConfirmed returns when a node with a Bucket last confirmed that it can read its replicas, or the zero time
@@ -382,6 +385,14 @@ func (c *Copies) Close() error {
 // self identifies this node and its current store.
 func (c *Copies) self() placement.Copy {
 	return placement.Copy{Node: c.cfg.Self, Store: c.cfg.Disk.ID()}
+}
+
+// available implements Config.Available and its default.
+func (c *Copies) available(id peer.ID) bool {
+	if c.cfg.Available == nil {
+		return !c.ranks.Down(id)
+	}
+	return c.cfg.Available(id)
 }
 
 // start runs fn in a goroutine that Close waits for. It returns false after Close.

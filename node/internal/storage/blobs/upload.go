@@ -86,6 +86,7 @@ func (svc *Service) replicationConfig() copies.Config {
 		Leading: func() bool { return svc.Cluster.Ledger.Status().Leader == svc.Cluster.Identity.ID },
 		Hold:    svc.requestReplica,
 
+		Available:       svc.Cluster.Reaches,
 		BucketConfirmed: svc.Cluster.BucketConfirmed,
 
 		HoldBatch:  svc.requestReplicas,
