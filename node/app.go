@@ -106,7 +106,7 @@ func (n *Node) serveApp(l net.Listener) error {
 		n.servers.sharedApp = a
 		return nil
 	}
-	n.servers.web.serve("app", l, withPublicHeaders(a.origin, a), func(s *http.Server) {
+	n.servers.web.serve("app", l, n.withFreshness(withPublicHeaders(a.origin, a)), func(s *http.Server) {
 		s.ConnContext = connlimit.ConnContext
 	})
 	return nil

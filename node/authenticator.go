@@ -67,6 +67,7 @@ func (n *Node) openAuthenticator() error {
 		Mailboxes:            selfService,
 		Confirmations:        selfService,
 		RequestPasswordReset: n.startPasswordResets(),
+		CheckQuorum:          c.CatchUp,
 		NoCodes:              n.mailboxes.Config.System == "", // verification codes are sent from the system mailbox
 		Folders:              n.folders,
 		Guesses:              failedLogins,

@@ -78,7 +78,7 @@ type Listen struct {
 	Files   string `toml:"files" comment:"The web server from which recipients download files."`
 	App     string `toml:"app" comment:"The web server for login, the drive and the API. It can have the same address as \"files\"; requests are then routed by their public host name."`
 	HTTP    string `toml:"http" comment:"Plain HTTP, usually on port 80. It redirects browsers to HTTPS, and answers ACME http-01 challenges."`
-	Metrics string `toml:"metrics" comment:"The read-only endpoints /metrics, /healthz and /readyz."`
+	Metrics string `toml:"metrics" comment:"The read-only endpoints /metrics, /healthz, /readyz and /freshz."`
 	Libp2p  string `toml:"libp2p" comment:"Transfers of file data between nodes."`
 	Ledger  string `toml:"ledger" comment:"Replication of the ledger between nodes. It has its own port so that large transfers cannot delay it."`
 }

@@ -23,6 +23,7 @@ func (n *Node) serveMetrics(l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.newMetricsRegistry(), promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeHealth(w, true, "") })
+	mux.HandleFunc("GET "+freshnessPath, n.serveFreshness)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		reason := n.status.Readiness()
 		writeHealth(w, reason == "", reason, n.status.ClockWarnings()...)

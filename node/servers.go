@@ -265,7 +265,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 	handler := withPublicHeaders(n.filesOrigin(), n.servers.previews.Middleware(files))
 	// If the app server has its own port, sharedApp is nil and the handler stays unchanged.
 	handler = n.servers.sharedApp.sharePort(handler)
-	n.servers.web.serve("files", l, handler, func(s *http.Server) {
+	n.servers.web.serve("files", l, n.withFreshness(handler), func(s *http.Server) {
 		s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 			return gateway.ConnContext(connlimit.ConnContext(ctx, c), c)
 		}

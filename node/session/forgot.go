@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // A forgotView is the data of the page that requests a password reset link.
@@ -29,6 +30,13 @@ func (pages *Pages) requestPasswordReset(w http.ResponseWriter, r *http.Request)
 		v.Problem = lang.T("users.error.invalid_email")
 		pages.sendForgotPassword(w, r, http.StatusUnprocessableEntity, v)
 		return
+	}
+
+	if auth.config.CheckQuorum != nil {
+		if err := auth.config.CheckQuorum(r.Context()); err != nil {
+			pages.reject(w, r, http.StatusServiceUnavailable, "not available", i18n.Key("error.no_quorum"))
+			return
+		}
 	}
 
 	wait, err := auth.throttle.try(auth.config.Clock(), sourceCounters("reset "+string(address), auth.config.Source(r)))

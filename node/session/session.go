@@ -94,6 +94,8 @@ type Config struct {
 
 	// RequestPasswordReset, if set, enables "Forgot password". It must not block, or depend on whether the account exists.
 	RequestPasswordReset func(authz.Address, i18n.Lang)
+	// CheckQuorum, if set, fails while the ledger cannot be written. A password reset is then refused instead of queued.
+	CheckQuorum func(context.Context) error
 }
 
 // An Authenticator identifies the caller of a request. It is safe for concurrent use.

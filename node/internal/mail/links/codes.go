@@ -58,8 +58,8 @@ func (l Library) AskCode(ctx context.Context, r linktypes.Request, input string,
 	if err != nil {
 		return "", err
 	}
-	// Confirmed is false on a node that has not reached a quorum since it started.
-	if s := l.Core.Cluster.Ledger.Status(); !s.Quorum && s.Confirmed { // counting a code requires a quorum
+	// Counting a code requires a quorum. The last known status would miss an outage that has just begun.
+	if l.Core.Cluster.CatchUp(ctx) != nil {
 		return "", fmt.Errorf("%w: verification codes cannot be sent without a quorum", linktypes.ErrStale)
 	}
 

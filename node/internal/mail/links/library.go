@@ -125,7 +125,7 @@ func landingFile(tx authz.Reader, g *authz.Grant, f authz.GrantFile) (line linkt
 
 // Still checks during a download that the link is still valid.
 func (l Library) Still(ctx context.Context, r linktypes.Request) error {
-	if err := l.checkFresh(); err != nil {
+	if err := l.CheckFresh(); err != nil {
 		return err
 	}
 	return l.Core.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -151,7 +151,7 @@ func (l Library) Still(ctx context.Context, r linktypes.Request) error {
 // viewFresh runs fn in a read-only transaction. If the token's grant or signing key is unknown, it waits until this
 // node's ledger is up to date and runs fn again before it denies access.
 func (l Library) viewFresh(ctx context.Context, fn func(tx *replication.Tx) error) error {
-	if err := l.checkFresh(); err != nil {
+	if err := l.CheckFresh(); err != nil {
 		return err
 	}
 
@@ -196,9 +196,9 @@ func (l Library) awaitKeys(ctx context.Context, at time.Time) error {
 	}
 }
 
-// checkFresh fails if this node's ledger cannot be trusted to authorise a request: it has not been received yet, its
+// CheckFresh fails if this node's ledger cannot be trusted to authorise a request: it has not been received yet, its
 // disk is stalled, or it is older than MaxStaleness.
-func (l Library) checkFresh() error {
+func (l Library) CheckFresh() error {
 	if !l.Core.Cluster.HasSynced() {
 		return fmt.Errorf("%w: no copy of the ledger yet", linktypes.ErrGrantNotReplicated)
 	}
