@@ -40,7 +40,7 @@ func DialTicket(ctx context.Context, t Ticket) (network.Stream, io.Closer, error
 	if err != nil {
 		return nil, nil, fmt.Errorf("dial the inviter: %w", err)
 	}
-	h, err := ticketHost(t, netConfig{key: key, quic: slices.ContainsFunc(t.Addrs, isQUIC), keepAlive: bulkKeepAlive})
+	h, err := ticketHost(t, netConfig{key: key, quic: slices.ContainsFunc(t.Addrs, isQUIC), keepAlive: ticketKeepAlive})
 	if err != nil {
 		return nil, nil, fmt.Errorf("dial the inviter: %w", err)
 	}

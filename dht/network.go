@@ -16,13 +16,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// The keep-alive intervals, which are also the timeouts for a probe. The ledger must detect a dead connection quickly,
-// whereas bulk transfers can saturate a connection for a long time.
-const (
-	bulkKeepAlive   = 15 * time.Second
-	ledgerKeepAlive = 5 * time.Second
-)
-
 // A Network connects this node to its cluster through two libp2p hosts, called lanes. The bulk lane carries file data,
 // and the ledger lane carries Raft traffic. A gate that both share admits only the peers in the cluster's signed member
 // list. The methods may be called concurrently.
@@ -34,6 +27,8 @@ type Network struct {
 	bulk, ledger *Lane
 	// routes is the Kademlia DHT that finds the nodes which store some content. It is nil on a blocks-only node.
 	routes *routes
+
+	activity activity
 
 	active        atomic.Pointer[activeList]
 	removed       chan struct{}
@@ -87,6 +82,8 @@ func Open(ctx context.Context, c Config) (_ *Network, err error) {
 		exchanging:      make(map[peer.ID]bool),
 		exchangeTimeout: defaultExchangeTimeout,
 	}
+	n.activity.conns = make(map[network.Conn]*connActivity)
+	n.activity.peers = make(map[peer.ID]peerActivity)
 	n.gate = &gate{self: self, isReachable: c.Reach, clock: c.Clock, log: c.Logger}
 	if err := n.load(); err != nil {
 		return nil, fmt.Errorf("open the network: %w", err)
@@ -108,13 +105,13 @@ func Open(ctx context.Context, c Config) (_ *Network, err error) {
 	if c.BlocksOnly {
 		ledgerClasses, ledgerListen = 0, nil
 	}
-	n.ledger, err = n.openLane("ledger", ledgerClasses, ledgerListen, c.LedgerMemory, ledgerKeepAlive,
+	n.ledger, err = n.openLane("ledger", ledgerClasses, ledgerListen, c.LedgerMemory,
 		func(p Peer) []multiaddr.Multiaddr { return p.Ledger })
 	if err != nil {
 		return nil, err
 	}
 
-	n.bulk, err = n.openLane("bulk", knownClasses, c.BulkListen, c.BulkMemory, bulkKeepAlive,
+	n.bulk, err = n.openLane("bulk", knownClasses, c.BulkListen, c.BulkMemory,
 		func(p Peer) []multiaddr.Multiaddr { return p.Bulk })
 	if err != nil {
 		return nil, err
@@ -137,6 +134,7 @@ func Open(ctx context.Context, c Config) (_ *Network, err error) {
 		n.workers.Go(n.exchangeWorker)
 	}
 	n.workers.Go(func() { n.housekeeping(c.Sweep, pollInterval) })
+	n.workers.Go(n.watchConnections)
 	return n, nil
 }
 
@@ -173,7 +171,6 @@ func (n *Network) openLane(
 	classes Class,
 	listen []multiaddr.Multiaddr,
 	memory int64,
-	keepAlive time.Duration,
 	addrs func(Peer) []multiaddr.Multiaddr,
 ) (*Lane, error) {
 	resources, err := newResources(n.gate, memory)
@@ -197,7 +194,6 @@ func (n *Network) openLane(
 		listen:    listen,
 		quic:      quic,
 		handshake: n.config.HandshakeTimeout,
-		keepAlive: keepAlive,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s lane: %w", name, err)

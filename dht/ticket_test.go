@@ -339,7 +339,7 @@ func TestDialTicketTimesOutOnSilentInviter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := ticketHost(ticket, netConfig{key: key, keepAlive: bulkKeepAlive})
+	h, err := ticketHost(ticket, netConfig{key: key, keepAlive: ticketKeepAlive})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,6 +39,11 @@ const (
 	// tcpHeadStart is how long a TCP address is tried alone before QUIC ones,
 	// which cost two and a half times the processor time.
 	tcpHeadStart = 300 * time.Millisecond
+	// writeTimeout closes a connection that receives but cannot send. yamux may apply as little as half of it. It is
+	// long, because the kernel wakes a blocked writer only after a third of a socket buffer of megabytes has drained.
+	writeTimeout = 2 * time.Minute
+	// ticketKeepAlive is netConfig.keepAlive for a node that is joining.
+	ticketKeepAlive = 15 * time.Second
 )
 
 // netConfig configures newSwarm.
@@ -50,8 +55,8 @@ type netConfig struct {
 	quic      bool
 	// handshake bounds incoming handshakes over TCP; default handshakeTimeout.
 	handshake time.Duration
-	// keepAlive is how often a silent connection is probed, and how long a
-	// probe or a blocked write may take before the connection counts as dead.
+	// keepAlive enables yamux's own keep-alive, for a host whose connections no Network watches. It closes a connection
+	// whose response is late, even if other data arrives.
 	keepAlive time.Duration
 }
 
@@ -151,9 +156,10 @@ func addTCPTransport(s *swarm.Swarm, c netConfig) error {
 // newMuxer returns yamux with libp2p's 16 MiB window, so that one stream can saturate a high-latency link.
 func newMuxer(keepAlive time.Duration) network.Multiplexer {
 	c := *yamux.DefaultTransport.Config()
-	c.KeepAliveInterval = keepAlive
-	c.ConnectionWriteTimeout = keepAlive
-	return (*yamux.Transport)((*goyamux.Config)(&c))
+	c.EnableKeepAlive = keepAlive > 0
+	c.KeepAliveInterval = cmp.Or(keepAlive, c.KeepAliveInterval)
+	c.ConnectionWriteTimeout = cmp.Or(keepAlive, writeTimeout)
+	return countingMuxer{(*yamux.Transport)((*goyamux.Config)(&c))}
 }
 
 // addQUICTransport adds the QUIC transport. It validates every client's source address first, so that a spoofed address cannot
