@@ -20,6 +20,12 @@ type Newcomers interface {
 	IsNew(id peer.ID) bool
 }
 
+// Availability reports whether a peer is running and connected, however congested its link is. It is implemented by
+// *dht.Network. Available must not block or call the ledger.
+type Availability interface {
+	Available(id peer.ID) bool
+}
+
 // Config configures a ledger's storage and network. The value at the end of a field's comment is its default.
 type Config struct {
 	Dir    string        // directory used only by the ledger; created by Create
@@ -31,6 +37,8 @@ type Config struct {
 	Logger *slog.Logger  // nil discards
 
 	Newcomers Newcomers // nil means that no peer is new
+	// Availability makes writes wait longer than SiteLive for a second site that is only congested. It may be nil.
+	Availability Availability
 
 	PromoteAfter time.Duration // how long a non-voter must keep up before it votes; 10 s
 	ReplaceAfter time.Duration // how long a voter may be unresponsive before it is replaced; 1 min

@@ -54,6 +54,7 @@ type DB struct {
 	watchers    watchers
 	lastLeader  atomic.Pointer[cachedLeader]
 	reruns      atomic.Uint64 // Updates run again after a conflict
+	slowdown    atomic.Int64  // see extended
 	removalWait atomic.Value  // string: why a server cannot be removed yet
 
 	ctx    context.Context // ends when the ledger closes or fails
@@ -183,6 +184,7 @@ func (db *DB) startLoops() {
 	db.loops.Go(db.configLoop)
 	db.loops.Go(func() { db.confirmLoop(db.ctx) })
 	db.loops.Go(func() { db.stateSyncLoop(db.ctx) })
+	db.loops.Go(db.adaptTimeoutsLoop)
 	db.loops.Go(db.diskWatchLoop)
 	db.loops.Go(db.stopOnFailure)
 

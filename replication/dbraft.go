@@ -50,6 +50,7 @@ func (db *DB) openTransport(contacts *raftnet.Contacts, logger hclog.Logger) {
 	})
 	db.transport = &raftnet.Transport{
 		Contacts:         contacts,
+		Delays:           raftnet.NewDelays(db.config.Heartbeat),
 		NetworkTransport: network,
 		Votes:            raftnet.NewVoteFilter(network.Consumer(), db.latestConfiguration),
 		ReplicatingTo:    db.isReplicatingTo,
@@ -101,6 +102,7 @@ func (db *DB) newLeader(contacts *raftnet.Contacts) *leader {
 		machine:         db.machine,
 		down:            db.fatal.Down,
 		siteOf:          db.siteOf,
+		isAvailable:     db.isAvailable,
 		siteLive:        db.config.SiteLive,
 		transferTimeout: 2 * db.config.Heartbeat,
 		wakeFollowUp:    make(chan struct{}, 1),

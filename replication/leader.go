@@ -25,14 +25,15 @@ import (
 //
 // On other nodes its methods return raftnet.ErrNotLeading.
 type leader struct {
-	raft     *raft.Raft
-	self     string
-	contacts *raftnet.Contacts // the followers' latest responses
-	log      *raftstore.LogStore
-	machine  *machine
-	down     <-chan struct{} // closed when this replica has failed
-	siteOf   func(id string) string
-	siteLive time.Duration // how long a site counts as live after its last response
+	raft        *raft.Raft
+	self        string
+	contacts    *raftnet.Contacts // the followers' latest responses
+	log         *raftstore.LogStore
+	machine     *machine
+	down        <-chan struct{} // closed when this replica has failed
+	siteOf      func(id string) string
+	isAvailable func(id string) bool
+	siteLive    time.Duration // how long a site counts as live after its last response
 	// transferTimeout is the time after which Raft has certainly abandoned a leadership transfer.
 	transferTimeout time.Duration
 
@@ -170,8 +171,8 @@ func (l *leader) leadsTerm(term uint64) bool {
 
 func (l *leader) servers() []raft.Server { return l.raft.GetConfiguration().Configuration().Servers }
 
-// waitDurable waits until a node at another site has synced the log up to index, or until no other site is live. The
-// index is already applied, so a majority has it.
+// waitDurable waits until a node at another site has synced the log up to index, or until no other site is live or
+// congested. The index is already applied, so a majority has it.
 func (l *leader) waitDurable(ctx context.Context, index uint64) error {
 	term := l.raft.CurrentTerm()
 	servers := l.servers()
@@ -191,7 +192,8 @@ func (l *leader) waitDurable(ctx context.Context, index uint64) error {
 			if l.contacts.Lookup(id, term).Synced >= index {
 				return true
 			}
-			if l.contacts.Live(id, term, index, l.siteLive) {
+			if l.contacts.Live(id, term, index, l.siteLive) ||
+				l.contacts.Congested(id, term, index, l.isAvailable(id), l.siteLive) {
 				otherSiteLive = true
 			}
 		}

@@ -62,10 +62,10 @@ func (l *leadership) timeWithoutLeader() time.Duration {
 // election is already overdue, there is probably no quorum, so the context is cancelled after two heartbeats unless a
 // leader has been elected by then.
 func (db *DB) withQuorumTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, db.config.WriteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, db.extended(db.config.WriteTimeout))
 	electionOverdue := func() bool {
 		// Ask Raft too, because the observer may have missed a change at start-up.
-		return db.leadership.timeWithoutLeader() > 3*db.config.Heartbeat && db.raft.Leader() == ""
+		return db.leadership.timeWithoutLeader() > 3*db.extended(db.config.Heartbeat) && db.raft.Leader() == ""
 	}
 	if !electionOverdue() {
 		return ctx, cancel

@@ -166,7 +166,7 @@ func (db *DB) readIndex(ctx context.Context) error {
 	ctx, cancel := db.withQuorumTimeout(ctx)
 	defer cancel()
 	start := time.Now()
-	index, err := db.reads.index(ctx, db.config.WriteTimeout)
+	index, err := db.reads.index(ctx, db.extended(db.config.WriteTimeout))
 	if err == nil {
 		err = db.applied.wait(ctx, index)
 	}
@@ -207,7 +207,7 @@ func (db *DB) confirmLoop(ctx context.Context) {
 
 // catchUpLazily gets a lazy read index and waits until it is applied.
 func (db *DB) catchUpLazily(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, db.config.WriteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, db.extended(db.config.WriteTimeout))
 	defer cancel()
 	const lazy = true
 	index, err := db.requestReadIndex(ctx, lazy)

@@ -67,6 +67,12 @@ func (db *DB) siteOf(id string) string {
 	return ""
 }
 
+// isAvailable reports whether a server's node is known to be available, by raft's id.
+func (db *DB) isAvailable(id string) bool {
+	peerID, err := peer.Decode(id)
+	return err == nil && db.config.Availability != nil && db.config.Availability.Available(peerID)
+}
+
 // isServer reports whether to accept streams from a peer, since Raft has no access control of its own. A node that
 // knows no servers is waiting to be added, and accepts any member that the network admits.
 //

@@ -33,7 +33,7 @@ type Status struct {
 	Recovery  uint64         // number of recoveries
 	Apart     []peer.ID      // peers that are rejected because their ledgers diverged in a recovery
 	Waits     string         // why a server cannot be removed yet, or ""; set only on the leader
-	Quorum    bool           // a majority confirmed this replica within Config.SiteLive
+	Quorum    bool           // a majority confirmed this replica within Config.SiteLive, or longer on a slow link
 	Confirmed bool           // a majority has confirmed this replica since Open
 	// Age is the time since this replica was last confirmed to be up to date, or since Open if Confirmed is false.
 	Age time.Duration
@@ -76,7 +76,7 @@ func (db *DB) Status() Status {
 	}
 	s.Confirmed = db.isConfirmed
 	s.Age = time.Since(since)
-	s.Quorum = s.Confirmed && s.Age < db.config.SiteLive
+	s.Quorum = s.Confirmed && s.Age < db.extended(db.config.SiteLive)
 	return s
 }
 

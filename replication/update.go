@@ -133,7 +133,7 @@ func (db *DB) propose(ctx context.Context, tx *Tx) (rerun bool, err error) {
 	}
 
 	start := time.Now()
-	quorumCtx, stop := db.withQuorumTimeout(context.Background())
+	quorumCtx, stop := db.writeTimeout()
 	defer stop()
 	var o outcome
 	select {

@@ -28,6 +28,7 @@ type Contacts struct {
 	term         uint64                  // the latest term in which this node was the leader
 	leaderSince  time.Time               // when it became the leader
 	awaited      map[string]awaitedIndex // by server, in that term
+	lags         map[string]*lagState    // likewise
 	// waiters are checked after each successful response.
 	waiters []*contactWaiter
 }
@@ -45,7 +46,12 @@ type contactWaiter struct {
 
 // NewContacts returns an empty Contacts.
 func NewContacts() *Contacts {
-	return &Contacts{Now: time.Now, peers: make(map[string]*contact), dialFailedAt: make(map[string]time.Time)}
+	return &Contacts{
+		Now:          time.Now,
+		peers:        make(map[string]*contact),
+		dialFailedAt: make(map[string]time.Time),
+		lags:         make(map[string]*lagState),
+	}
 }
 
 // recordAppendResponse records a server's response to an AppendEntries request.
@@ -149,6 +155,9 @@ func (c *Contacts) BeginTerm(term uint64) {
 		c.term = term
 		c.leaderSince = c.Now()
 		c.awaited = make(map[string]awaitedIndex)
+		for _, lag := range c.lags {
+			*lag = lagState{receivingSnapshot: lag.receivingSnapshot}
+		}
 	}
 }
 

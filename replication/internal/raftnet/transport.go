@@ -217,9 +217,13 @@ func (a peerAddr) String() string { return peer.ID(a).String() }
 type Transport struct {
 	*raft.NetworkTransport
 	Contacts *Contacts
+	Delays   *Delays
 	Votes    *voteFilter
 	// ReplicatingTo reports whether this node, as the leader of term, still replicates to the server.
 	ReplicatingTo func(id raft.ServerID, term uint64) bool
+
+	slowHeartbeats sync.Map       // *slowHeartbeat by raft.ServerID
+	sending        sync.WaitGroup // their goroutines
 }
 
 var (
@@ -231,11 +235,14 @@ var (
 // AppendEntries sends the request and records the response in Contacts.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
+	if req.PrevLogEntry == 0 && len(req.Entries) == 0 {
+		return t.heartbeat(id, target, req, resp)
+	}
 	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 	if err == nil {
 		t.Contacts.recordAppendResponse(string(id), sent, req, resp)
-	} else if req.PrevLogEntry > 0 || len(req.Entries) > 0 { // not a heartbeat
+	} else {
 		t.awaitResponsive(id, req.Term, sent)
 	}
 	return err
@@ -252,6 +259,8 @@ func (t *Transport) awaitResponsive(id raft.ServerID, term uint64, since time.Ti
 // InstallSnapshot implements raft.Transport: an installed snapshot is durable.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	t.Contacts.setReceivingSnapshot(string(id), true)
+	defer t.Contacts.setReceivingSnapshot(string(id), false)
 	sent := time.Now()
 	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
 	if err == nil && resp.Success && resp.Term <= req.Term {

@@ -71,5 +71,6 @@ func (t *Transport) Consumer() <-chan raft.RPC { return t.Votes.out }
 func (t *Transport) Close() error {
 	err := t.NetworkTransport.Close()
 	t.Votes.close()
+	t.sending.Wait()
 	return err
 }
