@@ -12,42 +12,26 @@ import (
 	"github.com/valise-mail/valise/dht"
 )
 
-// A hung node counts as unreachable even though its connections stay open.
-func TestHungNodeIsUnreachable(t *testing.T) {
+// Probes do not queue behind blocks, and a node is reachable while anything arrives from it.
+func TestNodeWithLateProbesIsReachable(t *testing.T) {
 	t.Parallel()
 	berlin, paris, _ := startPair(t, nil)
-
-	// Make paris accept liveness probes without ever answering them.
-	hung := make(chan struct{})
-	t.Cleanup(func() { close(hung) })
-	paris.cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, func(s network.Stream) {
-		<-hung
+	neverRespond := func(s network.Stream) {
+		<-t.Context().Done()
 		_ = s.Reset()
+	}
+
+	paris.cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, neverRespond)
+	eventually(t, "a response", func() bool { return len(berlin.cluster.ProbeMembers(t.Context())) == 1 })
+
+	paris.cluster.Net.Ledger().Handle(cluster.AliveProtocol, dht.Member, neverRespond)
+	eventually(t, "the last response to expire", func() bool {
+		_, recent := berlin.cluster.Contacts.ReportOf(paris.ID())
+		return !recent
 	})
-
-	connected := func() bool {
-		s, err := berlin.Admin().Status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range s.Members {
-			if m.Node == paris.ID().String() {
-				return m.Connected
-			}
-		}
-		return false
+	if names := berlin.cluster.UnreachableNodes(); len(names) > 0 {
+		t.Errorf("unreachable nodes: %v", names)
 	}
-
-	if !connected() {
-		t.Fatal("the node is unreachable at the start")
-	}
-	eventually(t, "the hung node to be unreachable", func() bool { return !connected() })
-	if !berlin.cluster.Net.Connected()[paris.ID()] {
-		t.Error("the connection closed, so the test proves nothing")
-	}
-
-	paris.cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, paris.cluster.ServeAlive)
-	eventually(t, "the node to be reachable again", connected)
 }
 
 // If the cluster was restored elsewhere, an old node may find the new node at a member's address. It logs this once,

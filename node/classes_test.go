@@ -49,6 +49,7 @@ var fullNodeProtocols = map[string]map[string]dht.Class{
 		"audit/1":            dht.Member,
 	},
 	"ledger": {
+		"alive/1":         dht.Member,
 		"raft/1":          dht.Member,
 		"ledger/1":        dht.Member,
 		"partner-nonce/1": dht.Member,
@@ -98,7 +99,7 @@ func TestProtocolsAreRestrictedByPeerClass(t *testing.T) {
 				// Try the protocols of both networks.
 				for _, servedOn := range slices.Sorted(maps.Keys(networks)) {
 					for name := range networks[servedOn].Serves() {
-						wantOpen := servedOn == networkName && want[networkName][name]&class != 0
+						wantOpen := want[networkName][name]&class != 0
 						tryProtocol(t, key, n.ID(), lane, name, wantOpen, isAdmitted)
 					}
 				}

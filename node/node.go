@@ -445,6 +445,8 @@ func (n *Node) openLedger(ctx context.Context) (err error) {
 		Lane:      n.cluster.Net.Ledger().For(dht.Member), // the control network, for full nodes only
 		Logger:    n.cluster.Log,
 		Newcomers: &n.cluster.Members,
+
+		Availability: n.cluster.Net,
 	}
 	if n.cfg.Seams.Fast {
 		// The heartbeat is not shortened, because that would cause elections on a busy machine.

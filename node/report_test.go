@@ -32,7 +32,7 @@ func TestStatusWarnsOfStaleVoter(t *testing.T) {
 	}
 
 	// Make paris reply to heartbeats with its time and a report that its ledger is a minute old.
-	paris.cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, func(s network.Stream) {
+	paris.cluster.Net.Ledger().Handle(cluster.AliveProtocol, dht.Member, func(s network.Stream) {
 		_, _ = io.ReadAll(s)
 		reply := binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))
 		report, err := replication.Marshal(cluster.Report{LedgerAgeMillis: time.Minute.Milliseconds()})
@@ -47,7 +47,8 @@ func TestStatusWarnsOfStaleVoter(t *testing.T) {
 		return strings.Contains(warnings(), "its copy of the ledger is 1m0s old, "+want)
 	})
 
-	// An earlier release sends no report.
+	// An earlier release sends no report, and responds only on the data network.
+	paris.cluster.Net.Ledger().Handle(cluster.AliveProtocol, dht.Member, nil)
 	paris.cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, func(s network.Stream) {
 		_, _ = io.ReadAll(s)
 		_, _ = s.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))

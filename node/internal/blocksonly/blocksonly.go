@@ -95,6 +95,7 @@ func (n *Node) StartServing(context.Context) error {
 	n.Cluster.Net.Bulk().Handle(blobs.ManageProtocol, dht.Member, n.serve)
 	n.Life.Start("removal", n.Cluster.StopWhenRemoved)
 	n.Life.Start("disk usage", n.Cluster.WatchDiskUsage)
+	n.Life.Start("connections", n.Cluster.KeepConnected)
 	n.Life.Start("alive", n.watchMembers)
 	n.Contents.WatchDisk()
 	n.Life.Start("lost blocks", n.retryLostBlocks)

@@ -24,20 +24,20 @@ import (
 // metadata database; blocks-only nodes do not.
 
 const (
-	AliveProtocol   = "alive/1"
-	ProbeInterval   = 2 * time.Second
-	probeTimeout    = 2 * time.Second
-	reachableWindow = 10 * time.Second // how long a node counts as reachable after a response
-	maxAddrText     = 256              // bytes of a duplicate's address in a response
-	timestampSize   = 8                // bytes of the time in a response
-	reportSeparator = 0                // the byte that precedes the Report in a response
+	AliveProtocol    = "alive/1"
+	ProbeInterval    = 2 * time.Second
+	probeTimeout     = 2 * time.Second
+	slowProbeTimeout = 7 * time.Second  // for an available member, whose link may be congested
+	reachableWindow  = 10 * time.Second // how long a response counts as recent
+	maxAddrText      = 256              // bytes of a duplicate's address in a response
+	timestampSize    = 8                // bytes of the time in a response
+	reportSeparator  = 0                // the byte that precedes the Report in a response
 )
 
 // A RunID uniquely identifies one run of the daemon.
 type RunID [16]byte
 
-// Contacts records when each member last responded to a probe. An open connection does not prove liveness, because the
-// kernel keeps it open while the daemon hangs.
+// Contacts records each member's last response to a probe.
 type Contacts struct {
 	Mu           sync.Mutex // guards the fields below
 	LastResponse map[peer.ID]time.Time
@@ -72,29 +72,9 @@ func (c *Contacts) RecordWrongPeer(other, expected peer.ID) bool {
 	return isNew
 }
 
-func (c *Contacts) respondedRecently(id peer.ID) bool {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	at, ok := c.LastResponse[id]
-	return ok && time.Since(at) < reachableWindow
-}
-
-// Reaches reports whether another member is connected and has responded recently. A recent handshake counts as a
-// response.
-func (c *Cluster) Reaches(id peer.ID) bool {
-	responded := c.Contacts.respondedRecently(id)
-	connected := false
-	dataNetwork, raftNetwork := c.Net.Bulk(), c.Net.Ledger()
-	for _, transport := range []*dht.Lane{dataNetwork, raftNetwork} {
-		for _, conn := range transport.Host().Network().ConnsToPeer(id) {
-			connected = true
-			if time.Since(conn.Stat().Opened) < reachableWindow {
-				responded = true
-			}
-		}
-	}
-	return connected && responded
-}
+// Reaches reports whether another member is available. Quorums, repair, leadership and status all use this definition,
+// which congestion does not affect: see dht.Network.Available.
+func (c *Cluster) Reaches(id peer.ID) bool { return c.Net.Available(id) }
 
 // probeLoop periodically probes all members. It uses the results to check the local clock, log changes in reachability,
 // and move leadership to the best node.
@@ -207,19 +187,35 @@ type probeResult struct {
 	report    *Report       // nil if the member sent none
 }
 
-// probe sends a liveness probe to a member. See ServeAlive for the message format.
-func (c *Cluster) probe(ctx context.Context, id peer.ID) (result probeResult, err error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+// probe sends a probe to a member. It prefers the ledger's network, where no blocks are queued. Blocks-only nodes and
+// older releases respond only on the data network.
+func (c *Cluster) probe(ctx context.Context, id peer.ID) (probeResult, error) {
+	timeout := probeTimeout
+	if c.Reaches(id) {
+		timeout = slowProbeTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	if c.Net.Ledger().Connected(id) {
+		result, err := c.probeOn(ctx, c.Net.Ledger(), id)
+		if err == nil || ctx.Err() != nil {
+			return result, err
+		}
+	}
+	return c.probeOn(ctx, c.Net.Bulk(), id)
+}
+
+// probeOn sends a probe on one network. See ServeAlive for the message format.
+func (c *Cluster) probeOn(ctx context.Context, lane *dht.Lane, id peer.ID) (result probeResult, err error) {
 	start := time.Now()
 	wallStart := c.MachineClock().Round(0) // wall clock only, without the monotonic reading
-	s, err := c.Net.Bulk().Dial(ctx, id, AliveProtocol)
+	s, err := lane.DialLazy(ctx, id, AliveProtocol)
 	if err != nil {
 		return result, err
 	}
 	defer s.Reset()
-	stop := dht.Deadline(ctx, s, probeTimeout)
+	stop := dht.Deadline(ctx, s, slowProbeTimeout)
 	defer stop()
 
 	if _, err := s.Write(append(c.Run[:], wantReport)); err != nil {
@@ -261,7 +257,7 @@ func (c *Cluster) probe(ctx context.Context, id peer.ID) (result probeResult, er
 // key, and, if requested, a zero byte and the Report.
 func (c *Cluster) ServeAlive(s network.Stream) {
 	defer s.Close()
-	_ = s.SetDeadline(time.Now().Add(probeTimeout))
+	_ = s.SetDeadline(time.Now().Add(slowProbeTimeout))
 	var run RunID
 	if _, err := io.ReadFull(s, run[:]); err != nil {
 		_ = s.Reset()

@@ -109,5 +109,5 @@ func (c *Cluster) BucketConfirmed(id peer.ID) time.Time {
 	if age <= 0 || time.Since(responded) >= reachableWindow {
 		return time.Time{}
 	}
-	return responded.Add(-age - probeTimeout) // the response may have taken that long
+	return responded.Add(-age - slowProbeTimeout) // the response may have taken that long
 }

@@ -123,7 +123,8 @@ func (c *Cluster) Start(ctx context.Context) error {
 	}
 
 	c.Net.Bulk().Handle(AliveProtocol, dht.Member|dht.BlocksOnly, c.ServeAlive)
-	c.Lifecycle.Start("reach out", c.dialUntilLeaderKnown)
+	c.Net.Ledger().Handle(AliveProtocol, dht.Member, c.ServeAlive)
+	c.Lifecycle.Start("connections", c.KeepConnected)
 	c.Lifecycle.Start("disk usage", c.WatchDiskUsage)
 	c.Lifecycle.Start("alive", c.probeLoop)
 
@@ -282,27 +283,6 @@ func (c *Cluster) refreshWithRetries(ctx context.Context) bool {
 			return false
 		}
 	}
-}
-
-// dialUntilLeaderKnown dials the other members until this node knows a leader. The leader can only dial a new node at
-// its recorded addresses. If those are wrong, it can use one of these connections instead.
-func (c *Cluster) dialUntilLeaderKnown(ctx context.Context) error {
-	for c.Ledger.Status().Leader == "" {
-		for _, p := range c.Net.Peers().Peers {
-			if p.ID == c.Identity.ID || p.Class != dht.Member {
-				continue
-			}
-			dialCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if s, err := c.Net.Ledger().Dial(dialCtx, p.ID, "ledger/1"); err == nil {
-				s.Reset()
-			}
-			cancel()
-		}
-		if !lifecycle.Sleep(ctx, time.Second) {
-			return nil
-		}
-	}
-	return nil
 }
 
 func (c *Cluster) followSigningKeys(ctx context.Context) error {

@@ -134,13 +134,11 @@ func (svc *Service) startMaintenance() {
 	})
 }
 
-// timeSinceContact returns a function that reports how long ago a member last responded. For a member that never has,
+// timeSinceContact returns a function that reports how long ago a member was last available. If it never was,
 // it counts from since.
 func (svc *Service) timeSinceContact(since time.Time) func(peer.ID) time.Duration {
 	return func(id peer.ID) time.Duration {
-		svc.Cluster.Contacts.Mu.Lock()
-		defer svc.Cluster.Contacts.Mu.Unlock()
-		if last, ok := svc.Cluster.Contacts.LastResponse[id]; ok {
+		if last := svc.Cluster.Net.LastAvailable(id); !last.IsZero() {
 			return time.Since(last)
 		}
 		return time.Since(since)
