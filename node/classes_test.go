@@ -43,6 +43,8 @@ var fullNodeProtocols = map[string]map[string]dht.Class{
 		"farewell/1":         dht.Member,
 		"blocks/1":           dht.Member | dht.BlocksOnly,
 		"push/1":             dht.Member,
+		"have/1":             dht.Member,
+		"echo/1":             dht.Member | dht.BlocksOnly,
 		"ipfs/bitswap/1.2.0": dht.Member,
 		"members/1":          dht.Member | dht.BlocksOnly,
 		"join/1":             dht.TicketHolder,
@@ -62,6 +64,8 @@ var blocksOnlyProtocols = map[string]dht.Class{
 	"farewell/1": dht.Member,
 	"blocks/1":   dht.Member | dht.BlocksOnly,
 	"push/1":     dht.Member,
+	"have/1":     dht.Member,
+	"echo/1":     dht.Member | dht.BlocksOnly,
 	"ward/1":     dht.Member,
 	"members/1":  dht.Member | dht.BlocksOnly,
 }

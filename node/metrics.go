@@ -109,6 +109,8 @@ var healthGauges = []struct {
 		func(h api.Health) float64 { return float64(h.Copies.Files) }},
 	{"copies_missing", "Number of replicas that still have to be created.",
 		func(h api.Health) float64 { return float64(h.Copies.Missing) }},
+	{"contents_at_one_site", "Number of files that were acknowledged at one site only, and have not reached a second.",
+		func(h api.Health) float64 { return float64(h.Copies.OneSite) }},
 	{"contents_lost", "Number of stored files that have no complete replica on any node.",
 		func(h api.Health) float64 { return float64(h.Copies.Lost) }},
 	{"store_faulty_packs", "Number of pack files on this node that are missing, truncated or unreadable.",

@@ -102,8 +102,8 @@ func stopWorkersExcept(running map[placement.Copy]remoteWorker, keep []placement
 
 // requestHold asks the worker's blocks-only node to make all blocks under root durable.
 func (w *repairWorker) requestHold(ctx context.Context, root cid.Cid, epoch uint32) (heldSinceEpoch uint32, err error) {
-	holding, candidates := w.c.sourcesOf(root)
-	return w.c.cfg.Hold(ctx, w.replica.Node, root, epoch, append(holding, candidates...))
+	preferred, _ := w.c.repairSources(root, w.replica.Node) // the node falls back on all others
+	return w.c.cfg.Hold(ctx, w.replica.Node, root, epoch, preferred)
 }
 
 // A BlocksOnly is the counterpart of Copies on a node without a ledger. It serves blocks, receives pushes, and fetches
@@ -127,6 +127,7 @@ func OpenBlocksOnly(c Config, epochs EpochStore) (*BlocksOnly, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.c.suggestedSources = b.suggested
 	b.worker = newRepairWorker(b.c)
 	b.batchSlots = make(chan struct{}, b.worker.batchLimit())
 	return b, nil
@@ -200,15 +201,14 @@ func (b *BlocksOnly) ForgetPushes() { b.c.recentlyStored.invalidate() }
 // Heal replaces a damaged block with a copy from another node, like Copies.Heal.
 func (b *BlocksOnly) Heal(ctx context.Context, id cid.Cid) error { return b.c.Heal(ctx, id) }
 
-// find returns the sources that the leader suggested, followed by all other nodes in case those are outdated.
-func (b *BlocksOnly) find(_ context.Context, root cid.Cid) ([]peer.ID, error) {
+// suggested returns the sources that the leader named for root.
+func (b *BlocksOnly) suggested(root cid.Cid) []peer.ID {
 	b.mu.Lock()
-	out := slices.Clone(b.sources[root])
-	b.mu.Unlock()
-	for _, n := range b.c.cfg.Nodes() {
-		if !slices.Contains(out, n.ID) {
-			out = append(out, n.ID)
-		}
-	}
-	return out, nil
+	defer b.mu.Unlock()
+	return slices.Clone(b.sources[root])
+}
+
+// find returns all other nodes, in case the leader's suggestions are outdated.
+func (b *BlocksOnly) find(context.Context, cid.Cid) ([]peer.ID, error) {
+	return b.c.otherMembers(), nil
 }

@@ -41,10 +41,13 @@ func (c *Copies) keepInBucket(batch Batch, id cid.Cid) (kept bool, err error) {
 	return kept, err
 }
 
-// skipBucketLeaves calls keepInBucket for each block, and returns those that remain to be added.
-func (f *treeFetch) skipBucketLeaves(ids []cid.Cid) (rest []cid.Cid, err error) {
+// skipStoredLeaves makes the leaves that need not be read part of the batch, and returns the other blocks.
+func (f *treeFetch) skipStoredLeaves(ids []cid.Cid) (rest []cid.Cid, err error) {
 	for _, id := range ids {
 		kept, err := f.worker.c.keepInBucket(f.batch, id)
+		if err == nil && !kept && f.trustsLeaves && isLeaf(id) {
+			kept, err = f.batch.Touch(id)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -69,7 +69,7 @@ func (u *Upload) pick(tx Reader) ([]placement.Assignment, error) {
 
 	if u.preferredPartition >= 0 {
 		ideal, err := search.consider(u.preferredPartition, anyPartition)
-		if err != nil || ideal || u.forcePartition {
+		if err != nil || ideal || u.isRepair {
 			return search.best, err
 		}
 		search.best = nil // one of its nodes is down, so look for a better partition

@@ -128,6 +128,7 @@ type testCluster struct {
 	caching     bool                                              // Config.CacheReads
 	bitswap     bool                                              // enables Bitswap
 	offlineFor  func(id peer.ID) time.Duration                    // Config.Away
+	available   func(id peer.ID) bool                             // Config.Available
 	find        func(context.Context, cid.Cid) ([]peer.ID, error) // Config.Find
 	ledgerFor   func(i int) ledger                                // if set, overrides ledger for node i
 	// afterHold is called after a blocks-only node responds, before the leader acts on it.
@@ -275,6 +276,7 @@ func (cl *testCluster) config(i int) Config {
 		},
 		Find:       cl.find,
 		Away:       cl.offlineFor,
+		Available:  cl.available,
 		Hold:       cl.hold,
 		NoSpace:    func(err error) bool { return errors.Is(err, errDiskFull) },
 		CacheReads: cl.caching,

@@ -26,6 +26,7 @@ import (
 
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies/internal/bitswap"
+	"github.com/valise-mail/valise/replication/copies/internal/pacing"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/records"
@@ -222,7 +223,12 @@ type Copies struct {
 	log            *slog.Logger
 	wake           chan struct{}     // wakes the repair worker; capacity 1
 	announceQueue  chan cid.Cid      // roots to announce
-	slots          *peers.Slots      // limits concurrent transfers per peer
+	slots          *peers.Slots      // limits concurrent fetches per peer
+	uploadSlots    *peers.Slots      // the same for pushes
+	mailSlots      *peers.Slots      // the same for pushes of mail
+	links          *pacing.Pacer     // schedules outgoing blocks
+	speeds         peers.Speeds      // of pushes
+	lastReceivers  sync.Map          // by partition, the peer.ID at another site that got its latest upload
 	budget         *peers.Budget     // limits buffered bytes per peer
 	ranks          *peers.Ranks      // tracks the speed and recent failures of peers
 	bitswap        *bitswap.Exchange // nil if Config.Host is nil
@@ -230,6 +236,8 @@ type Copies struct {
 	recentlyStored *ackCache
 	tables         tableCache
 	gates          sync.Map // *repairGate by peer.ID
+	// suggestedSources replaces the ledger's holders on a blocks-only node, and is nil on others.
+	suggestedSources func(root cid.Cid) []peer.ID
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
@@ -274,8 +282,11 @@ func open(cfg Config, db ledger) (*Copies, error) {
 		wake:           make(chan struct{}, 1),
 		announceQueue:  make(chan cid.Cid, announceQueueSize),
 		slots:          peers.NewSlots(peers.BulkStreams),
+		uploadSlots:    peers.NewSlots(peers.BulkStreams),
+		mailSlots:      peers.NewSlots(mailStreams),
+		links:          pacing.New(cfg.timing.progress / 5),
 		budget:         peers.NewBudget(peers.PeerBudget),
-		ranks:          peers.NewRanks(),
+		ranks:          peers.NewRanks(cfg.Available),
 		pacer:          &repairPacer{throttle: peers.NewThrottle(cfg.RepairRate)},
 		recentlyStored: newAckCache(ackCacheSize),
 		ctx:            ctx,
@@ -285,6 +296,9 @@ func open(cfg Config, db ledger) (*Copies, error) {
 
 	fetchHandler := copies.streamHandler(wire.MessageBuffer, wire.BlockBuffer, copies.serveFetch, rejectFetch)
 	pushHandler := copies.streamHandler(wire.BlockBuffer, wire.MessageBuffer, copies.servePush, rejectPush)
+	haveHandler := copies.streamHandler(wire.MessageBuffer, wire.MessageBuffer, copies.serveHave, rejectHave)
+	cfg.Lane.Handle(wire.EchoProtocol, copies.serveEcho)
+	cfg.Lane.Handle(wire.HaveProtocol, haveHandler)
 	cfg.Lane.Handle(wire.FetchProtocol, fetchHandler)
 	cfg.Lane.Handle(wire.PushProtocol, pushHandler)
 	if cfg.Host != nil {
@@ -340,6 +354,7 @@ func (c Config) withDefaults() Config {
 type timing struct {
 	dial      time.Duration // timeout for a peer's first response on a new stream
 	progress  time.Duration // timeout for a stream that transfers nothing
+	stall     time.Duration // how long a replica may make no progress before an upload starts another
 	heartbeat time.Duration // interval of "working" messages while a peer syncs
 	idle      time.Duration // how long a peer waits for an upload's next block
 	linger    time.Duration // how long slower peers may continue after Commit
@@ -348,6 +363,7 @@ type timing struct {
 	retryMin  time.Duration // first backoff after a failed repair
 	retryMax  time.Duration // maximum backoff after a failed repair
 	grace     time.Duration // how long a repair is deferred while pushes are in progress
+	neighbour time.Duration // how long a repair is deferred while another node at the site fetches the root
 	replan    time.Duration // interval at which a refill checks for more urgent repairs
 	extras    time.Duration // interval at which extra replicas are reviewed
 }
@@ -355,6 +371,7 @@ type timing struct {
 func (t timing) withDefaults(checkInterval time.Duration) timing {
 	t.dial = cmp.Or(t.dial, 3*time.Second)
 	t.progress = cmp.Or(t.progress, 10*time.Second)
+	t.stall = cmp.Or(t.stall, 2*time.Second)
 	t.heartbeat = cmp.Or(t.heartbeat, 2*time.Second)
 	t.idle = cmp.Or(t.idle, 10*time.Minute)
 	t.linger = cmp.Or(t.linger, time.Minute)
@@ -363,6 +380,7 @@ func (t timing) withDefaults(checkInterval time.Duration) timing {
 	t.retryMin = cmp.Or(t.retryMin, time.Second)
 	t.retryMax = cmp.Or(t.retryMax, checkInterval)
 	t.grace = cmp.Or(t.grace, 5*time.Second)
+	t.neighbour = cmp.Or(t.neighbour, checkInterval)
 	t.replan = cmp.Or(t.replan, 30*time.Second)
 	t.extras = cmp.Or(t.extras, checkInterval)
 	return t
@@ -376,6 +394,7 @@ func (c *Copies) Close() error {
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()
+	c.links.Close()
 	if c.bitswap != nil {
 		c.bitswap.Close()
 	}

@@ -324,21 +324,25 @@ func LostRoot(key []byte) (cid.Cid, bool) {
 
 // dropStaleMarks deletes the marks of roots that are no longer lost, which nodes of earlier releases leave.
 func (w *repairWorker) dropStaleMarks(ctx context.Context) error {
-	const concurrency = 1
-	return w.forEachRoot(ctx, LostPrefix(), concurrency, func(root cid.Cid) error {
-		var lost bool
+	return w.dropMarks(ctx, records.LostPrefix, w.c.hasNoHolder)
+}
+
+// dropMarks deletes the keys under prefix for whose roots applies returns false.
+func (w *repairWorker) dropMarks(ctx context.Context, prefix string, applies func(Reader, cid.Cid) (bool, error)) error {
+	return w.forEachRoot(ctx, []byte(prefix), repairConcurrency, func(root cid.Cid) error {
+		var keep bool
 		err := w.c.db.View(func(tx scanner) (err error) {
-			lost, err = w.c.hasNoHolder(tx, root)
+			keep, err = applies(tx, root)
 			return err
 		})
-		if err != nil || lost {
+		if err != nil || keep {
 			return err
 		}
 
 		return w.c.db.Update(ctx, func(tx ledgerTx) error {
-			lost, err := w.c.hasNoHolder(tx, root)
-			if err == nil && !lost {
-				tx.Delete(records.LostKey(root))
+			keep, err := applies(tx, root)
+			if err == nil && !keep {
+				tx.Delete(append([]byte(prefix), root.Bytes()...))
 			}
 			return err
 		})
@@ -357,6 +361,6 @@ func (c *Copies) BeginRepair(ctx context.Context, root cid.Cid) (*Upload, error)
 	if err != nil {
 		return nil, fmt.Errorf("begin repair of %s: %w", root, err)
 	}
-	const forcePartition = true
-	return c.begin(ctx, int(rec.Partition), forcePartition)
+	const isRepair = true
+	return c.begin(ctx, int(rec.Partition), isRepair)
 }

@@ -287,7 +287,7 @@ func TestRepairIgnoresLapsedAck(t *testing.T) {
 	for name, mode := range map[string]bool{"single root": forMissingRoot, "partition": forIncomingPartition} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cl := newCluster(t, replicaCount(3), "a", "b", "b").start()
+			cl := newCluster(t, replicaCount(3), "a", "b", "a").start()
 			local := cl.peers[0]
 			remote := cl.peers[1]
 			late := cl.peers[2]

@@ -29,8 +29,8 @@ func (w *repairWorker) releaseExtrasLoop(ctx context.Context) {
 			w.c.log.DebugContext(ctx, "review of extra replicas failed", "error", err)
 		}
 		if w.isLocal() && w.c.cfg.Leading() {
-			if err := w.dropStaleMarks(ctx); err != nil && ctx.Err() == nil {
-				w.c.log.DebugContext(ctx, "stale marks of lost roots could not be removed", "error", err)
+			if err := errors.Join(w.dropStaleMarks(ctx), w.dropOneSiteMarks(ctx)); err != nil && ctx.Err() == nil {
+				w.c.log.DebugContext(ctx, "stale marks of roots could not be removed", "error", err)
 			}
 		}
 		select {

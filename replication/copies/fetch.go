@@ -254,7 +254,11 @@ func (r *blockReader) nextSource(ctx context.Context, tried map[peer.ID]bool) (p
 	defer r.mu.Unlock()
 	if !r.queriedLedger {
 		r.queriedLedger = true
-		r.holders, r.fallbacks = r.c.sourcesOf(r.root)
+		if r.purpose.IsRepair() {
+			r.holders, r.fallbacks = r.c.repairSources(r.root, r.c.cfg.Self)
+		} else {
+			r.holders, r.fallbacks = r.c.sourcesOf(r.root)
+		}
 	}
 
 	if id, ok := r.nearestUntried(r.holders, tried); ok {

@@ -263,7 +263,7 @@ func TestRequestsFailAfterClose(t *testing.T) {
 func TestRanksNearestFirst(t *testing.T) {
 	t.Parallel()
 	site := map[peer.ID]string{"me": "a", "near": "a", "slow": "b", "fast": "b", "dead": "a", "new": "b"}
-	r := peers.NewRanks()
+	r := peers.NewRanks(nil)
 	const ms = time.Millisecond
 	r.Measured("near", 20*ms, 40*ms, 1<<20) // latency, total time, bytes
 	r.Measured("fast", 1*ms, 2*ms, 1<<20)

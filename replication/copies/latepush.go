@@ -2,6 +2,7 @@ package copies
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,38 +10,56 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 )
 
 // A push streams an upload's blocks to one peer, normally from a buffer that all pushes of the upload share. A late
-// push starts after the upload has sent blocks, to replace a failed peer or to reach a new node. Until it catches up
-// with the shared buffer, it reads the earlier blocks from the local disk or from a peer that has them on disk.
+// push is behind that buffer, because it started after the upload had sent blocks or was too slow. Until it catches
+// up, it reads the blocks from the local disk or from a peer that has them on disk.
+
+// errNoSource means that a late push cannot get the upload's earlier blocks.
+var errNoSource = errors.New("the upload cannot be sent again")
 
 // next returns the upload's block with the given index, or nil at the end. It calls flush before it waits.
 func (p *push) next(ctx context.Context, index int, flush func() error) (blocks.Block, error) {
-	if p.late && p.u.shared.rejoin(p, index) {
-		p.late = false
-		p.readAhead = nil
+	shared := p.u.shared
+	if p.detached.Load() && shared.isCurrent(index) {
+		p.detached.Store(false)
 	}
-	if p.late {
+	if p.detached.Load() || !shared.join(p, index) {
 		return p.nextDurable(ctx, index, flush)
 	}
-	return p.u.shared.next(ctx, p, index, flush)
+	p.readAhead = nil
+
+	if !shared.isReady(index) {
+		if err := flush(); err != nil {
+			return nil, err
+		}
+		p.idleCount.Add(1)
+		defer p.idleCount.Add(1)
+	}
+	b, err := shared.get(ctx, index)
+	if errors.Is(err, errDropped) { // it was detached just now
+		return p.nextDurable(ctx, index, flush)
+	}
+	return b, err
 }
 
 // nextDurable returns a block that has already left the shared buffer.
 func (p *push) nextDurable(ctx context.Context, index int, flush func() error) (blocks.Block, error) {
+	p.u.shared.leave(p)
 	if len(p.readAhead) == 0 {
 		if err := flush(); err != nil {
 			return nil, err
 		}
 		cids := p.u.shared.cids(index, windowBlocks)
 		if len(cids) == 0 {
-			return nil, fmt.Errorf("an upload of more than %d blocks cannot be sent again", maxResendBlocks)
+			return nil, fmt.Errorf("%w: it has more than %d blocks", errNoSource, maxResendBlocks)
 		}
 		var err error
-		p.readAhead, err = p.u.readDurable(ctx, p, cids)
+		p.readAhead, err = p.u.readDurable(ctx, cids)
 		if err != nil {
 			return nil, err
 		}
@@ -52,12 +71,12 @@ func (p *push) nextDurable(ctx context.Context, index int, flush func() error) (
 
 // readDurable returns one or more leading blocks of cids from a node where they are durable. It waits as long as some
 // node may still make them durable.
-func (u *Upload) readDurable(ctx context.Context, p *push, cids []cid.Cid) ([]blocks.Block, error) {
+func (u *Upload) readDurable(ctx context.Context, cids []cid.Cid) ([]blocks.Block, error) {
 	for {
 		u.mu.Lock()
 		changed := u.changed
 		replicas := slices.Clone(u.replicas)
-		mayAppear := u.mayBecomeDurableLocked(p)
+		mayAppear := u.localBatch != nil || u.committingLocal || u.anyPushIsCurrentLocked()
 		u.mu.Unlock()
 
 		if found := u.readFromReplicas(ctx, replicas, cids); len(found) > 0 {
@@ -68,7 +87,7 @@ func (u *Upload) readDurable(ctx context.Context, p *push, cids []cid.Cid) ([]bl
 			return nil, context.Cause(ctx)
 		}
 		if !mayAppear {
-			return nil, fmt.Errorf("block %s is no longer available on any node: %w", cids[0], ErrNotFound)
+			return nil, fmt.Errorf("%w: no node has block %s", errNoSource, cids[0])
 		}
 		u.commitRequested.Store(true) // the local batch's blocks can be read only after a commit
 		select {
@@ -78,14 +97,10 @@ func (u *Upload) readDurable(ctx context.Context, p *push, cids []cid.Cid) ([]bl
 	}
 }
 
-// mayBecomeDurableLocked reports whether the local disk, or the peer of a push other than p, may still make the
-// upload's blocks durable. Late pushes do not count, since they are waiting for the blocks too.
-func (u *Upload) mayBecomeDurableLocked(p *push) bool {
-	if u.localBatch != nil || u.committingLocal {
-		return true
-	}
-	for other := range u.pushes {
-		if other != p && !u.latePushes[other] {
+// anyPushIsCurrentLocked reports whether some push is not late, and can thus finish without the local disk.
+func (u *Upload) anyPushIsCurrentLocked() bool {
+	for _, p := range u.pushes {
+		if u.shared.isReader(p) {
 			return true
 		}
 	}
@@ -103,7 +118,10 @@ func (u *Upload) readFromReplicas(ctx context.Context, replicas []placement.Copy
 			continue
 		}
 		var got []blocks.Block
-		collect := func(b blocks.Block) { got = append(got, b) }
+		collect := func(b blocks.Block) {
+			got = append(got, b)
+			transfer.Progress(u.callerCtx)
+		}
 		_, err := u.c.fetchFrom(ctx, replica.Node, cids, peers.ForUpload, collect)
 		if len(got) > 0 {
 			return got
@@ -126,24 +144,7 @@ func (u *Upload) commitLocalBatch(ctx context.Context) error {
 	return nil
 }
 
-// findSubstitutes turns p into a late push after its peer has failed, and returns substitutes if one is needed.
-func (p *push) findSubstitutes(err error) []placement.Node {
-	u := p.u
-	if u.ctx.Err() != nil {
-		return nil
-	}
-	u.c.log.WarnContext(u.ctx, "a node failed in the middle of an upload", "error", err)
-	u.shared.leave(p)
-	u.mu.Lock()
-	p.late = true
-	p.readAhead = nil
-	u.latePushes[p] = true
-	u.mu.Unlock()
-	return u.substitutes(p)
-}
-
-// adaptToNewNodes raises the write quorum if nodes have joined since the upload began, and starts a late push to meet
-// it.
+// adaptToNewNodes raises the write quorum if nodes have joined since the upload began.
 func (u *Upload) adaptToNewNodes(members []placement.Node) error {
 	quorum := u.c.writeQuorum(members)
 	if quorum <= u.quorum {
@@ -163,27 +164,14 @@ func (u *Upload) adaptToNewNodes(members []placement.Node) error {
 	}
 	maps.Copy(u.epochs, epochs)
 
-	p := &push{u: u, late: true}
 	u.mu.Lock()
+	defer u.mu.Unlock()
 	u.quorum = quorum
 	for _, n := range joined {
 		// A node that was wiped replaces its earlier entry.
 		others := slices.DeleteFunc(slices.Clone(u.nodes), func(known placement.Node) bool { return known.ID == n.ID })
 		u.nodes = append(others, n)
 		u.site[n.ID] = n.Site
-	}
-	u.latePushes[p] = true
-	u.mu.Unlock()
-
-	candidates := u.substitutes(p)
-	if len(candidates) == 0 {
-		u.mu.Lock()
-		delete(u.pushes, p)
-		u.mu.Unlock()
-		return nil // either no node can help, or enough pushes are running
-	}
-	if !u.c.start(func() { p.runTo(candidates, nil) }) {
-		return u.failure(ErrClosed)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (cl *testCluster) peersOf(u *Upload) (inSet, outside []*testPeer) {
 	for _, p := range cl.peers {
 		switch {
 		case p.Copies == u.c: // the uploader itself
-		case u.tried[p.id()]:
+		case u.assigned[p.id()]:
 			inSet = append(inSet, p)
 		default:
 			outside = append(outside, p)
@@ -233,36 +233,34 @@ func TestSharedBlocksRejoin(t *testing.T) {
 	shared := newSharedBlocks()
 	reader := &push{}
 	late := &push{}
-	shared.join(reader)
+	shared.join(reader, 0)
 	f := newFile(chunkCount(3), 1000)
 	for _, b := range f.blocks {
-		if err := shared.add(t.Context(), b); err != nil {
+		if err := shared.add(t.Context(), b, false); err != nil {
 			t.Fatal(err)
 		}
 	}
 	shared.end()
 
-	flush := func() error { return nil }
-	if _, err := shared.next(t.Context(), reader, 2, flush); err != nil { // drops blocks 0 and 1
-		t.Fatal(err)
-	}
-	if shared.rejoin(late, 1) {
+	shared.join(reader, 2) // drops blocks 0 and 1
+	if shared.join(late, 1) {
 		t.Error("rejoin succeeded at a dropped block")
 	}
 	if got := shared.cids(1, 2); !slices.Equal(got, f.cids()[1:3]) {
 		t.Errorf("cids = %v, want those of blocks 1 and 2", got)
 	}
-	if !shared.rejoin(late, 2) {
+	if !shared.join(late, 2) {
 		t.Fatal("rejoin failed at a buffered block")
 	}
 
 	shared.leave(reader)
 	for i := 2; i < len(f.blocks); i++ {
-		if b, err := shared.next(t.Context(), late, i, flush); err != nil || b != f.blocks[i] {
+		if b, err := shared.get(t.Context(), i); err != nil || b != f.blocks[i] {
 			t.Errorf("block %d = %v, %v, want %v", i, b, err, f.blocks[i])
 		}
 	}
-	if b, err := shared.next(t.Context(), late, len(f.blocks), flush); err != nil || b != nil {
+	shared.join(late, len(f.blocks))
+	if b, err := shared.get(t.Context(), len(f.blocks)); err != nil || b != nil {
 		t.Errorf("block after the last = %v, %v, want nil", b, err)
 	}
 	if size := shared.size(); size != 0 {

@@ -92,7 +92,12 @@ func TestStreamsPerPeerAreLimited(t *testing.T) {
 	}
 
 	// An excess stream gets a "busy" status, and the node is not considered down.
-	if _, err := client.openPush(t.Context(), busy.id()); !isBusy(err) {
+	conn, err := client.dialPush(t.Context(), busy.id())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.end(nil)
+	if err := conn.awaitReady(); !isBusy(err) {
 		t.Errorf("push: got %v, want a busy status", err)
 	}
 	want := newFile(chunkCount(3), 100).cids()
@@ -101,11 +106,6 @@ func TestStreamsPerPeerAreLimited(t *testing.T) {
 	}
 	if client.ranks.Down(busy.id()) {
 		t.Error("the busy node is considered down")
-	}
-	// An upload that has replicas only at site "a" must still regard site "b" as live.
-	u := &Upload{c: client.Copies, nodes: cl.members()}
-	if !u.otherSiteIsLive(t.Context(), map[string]bool{"a": true}) {
-		t.Error("the busy node's site is considered down")
 	}
 
 	_ = busy.Close() // ends them all

@@ -113,6 +113,7 @@ func Forget(tx ReadWriter, root cid.Cid) error {
 		tx.Delete(records.ExtraKey(replica.Node, root))
 	}
 	clearLost(tx, root)
+	tx.Delete(records.OneSiteKey(root))
 	tx.Delete(records.PartitionKey(rec.Partition, root))
 	tx.Delete(records.RootKey(root))
 	return nil

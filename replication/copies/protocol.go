@@ -3,10 +3,16 @@ package copies
 import (
 	"context"
 	"errors"
+	"path"
 	"syscall"
+	"time"
 
+	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/libp2p/go-libp2p/core/protocol"
+	"github.com/multiformats/go-multistream"
 
+	"github.com/valise-mail/valise/replication/copies/internal/pacing"
 	"github.com/valise-mail/valise/replication/copies/internal/wire"
 )
 
@@ -19,14 +25,27 @@ const (
 // because it returns only blocks whose CIDs the client already knows.
 const FetchProtocol = wire.FetchProtocol
 
-// dial opens a stream within timing.dial. It resets the stream when ctx ends, until stop is called.
+// EchoProtocol names the protocol with which a node paces the blocks that it sends. It carries only timestamps. Every
+// node that serves FetchProtocol should be allowed to open it.
+const EchoProtocol = wire.EchoProtocol
+
+// responseTimeout returns how long a peer may take for its first response. The first attempt is short, so that another
+// peer can be tried. If it fails although the peer is available, the link is congested, and the next attempt is longer.
+func (c *Copies) responseTimeout(id peer.ID) time.Duration {
+	if c.cfg.Available != nil && c.ranks.Failing(id) && c.cfg.Available(id) {
+		return max(c.cfg.timing.dial, c.cfg.timing.progress)
+	}
+	return c.cfg.timing.dial
+}
+
+// dial opens a stream within responseTimeout. It resets the stream when ctx ends, until stop is called.
 func (c *Copies) dial(
 	ctx context.Context, id peer.ID, name string, readBufferSize, writeBufferSize int,
 ) (stream *wire.Stream, stop func() bool, err error) {
 	if name == wire.PushProtocol {
 		c.pacer.windows.NoteForeground()
 	}
-	dialCtx, cancel := context.WithTimeout(ctx, c.cfg.timing.dial)
+	dialCtx, cancel := context.WithTimeout(ctx, c.responseTimeout(id))
 	defer cancel()
 	raw, err := c.cfg.Lane.Dial(dialCtx, id, name)
 	if err != nil {
@@ -35,6 +54,47 @@ func (c *Copies) dial(
 	stream = wire.NewStream(raw, c.cfg.timing.progress, readBufferSize, writeBufferSize)
 	stop = context.AfterFunc(ctx, func() { _ = raw.Reset() })
 	return stream, stop, nil
+}
+
+// pace makes the writes to a stream take turns with the other block streams of its connection.
+func (c *Copies) pace(ctx context.Context, stream *wire.Stream, class pacing.Class) *pacing.Flow {
+	openEcho := func() (pacing.EchoStream, error) { return c.openEcho(stream.Raw) }
+	flow := c.links.Flow(ctx, stream.Raw.Conn().ID(), class, openEcho)
+	stream.Pace(flow)
+	return flow
+}
+
+// An echoStream negotiates its protocol during its first read and write.
+type echoStream struct {
+	multistream.LazyConn
+	raw network.Stream
+}
+
+// Reset aborts the stream.
+func (s echoStream) Reset() error { return s.raw.Reset() }
+
+// openEcho opens an echo stream beside a block stream. Lane.Dial might choose another connection to the same peer,
+// whose queue would say nothing about this one.
+func (c *Copies) openEcho(beside network.Stream) (pacing.EchoStream, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.timing.dial)
+	defer cancel()
+	raw, err := beside.Conn().NewStream(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := protocol.ID(path.Join(string(beside.Protocol()), "../..", EchoProtocol)) // replaces the name and version
+	if err := raw.SetProtocol(name); err != nil {
+		return nil, errors.Join(err, raw.Reset())
+	}
+	return echoStream{multistream.NewMSSelect(raw, name), raw}, nil
+}
+
+// serveEcho serves an echo stream, which lasts as long as its connection.
+func (c *Copies) serveEcho(s network.Stream) {
+	defer s.Reset()
+	stop := context.AfterFunc(c.ctx, func() { _ = s.Reset() })
+	defer stop()
+	pacing.ServeEcho(s)
 }
 
 func isNoSpace(err error) bool {

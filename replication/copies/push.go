@@ -9,98 +9,120 @@ import (
 	"time"
 
 	blocks "github.com/ipfs/go-block-format"
-	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/replication/copies/internal/pacing"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/wire"
 )
 
-// A push streams one upload's blocks to one peer. If that peer fails and the upload needs another replica, the push
-// restarts with a substitute node. A push normally reads from a buffer that all pushes of the upload share. A late
-// push, one that starts after blocks have left that buffer, first reads those from a disk (see latepush.go).
+const (
+	retryPause   = 250 * time.Millisecond // before another push to a peer that has failed
+	briefTimeout = 500 * time.Millisecond // for a peer that is unavailable and has failed before
+	// mailStreams is how many pushes of mail may be in the middle of a block with one peer.
+	mailStreams = 8
+)
+
+// A push is one attempt to stream an upload's blocks to a peer. It normally reads from a buffer that all pushes of the
+// upload share. A late push, one that is behind that buffer, reads from a disk (see latepush.go).
 type push struct {
 	u         *Upload
-	node      placement.Node // owned by run
-	late      bool           // it is not reading from the shared buffer; owned by run
-	readAhead []blocks.Block // read-ahead of a late push; owned by run
+	node      placement.Node
+	offSite   bool
+	doubtful  bool // the upload does not count on it until the peer has accepted it
+	isRetry   bool
+	briefDial bool // it waits only for briefTimeout
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+
+	// Guarded by Upload.mu.
+	needed     bool    // for the write quorum
+	rateToBeat float64 // bytes per second; 0 unless the push is a trial
+	progress   pushProgress
+
+	// Shared between run and Upload.check.
+	flow          atomic.Pointer[pacing.Flow]
+	accepted      atomic.Bool
+	rootSent      atomic.Bool
+	awaitsSlot    atomic.Bool
+	detached      atomic.Bool  // it was too slow for the shared buffer
+	mayHaveBlocks atomic.Bool  // the peer probably has the next blocks
+	omitted       atomic.Int64 // bytes that the peer already had
+	idleCount     atomic.Int64 // incremented before and after each wait for the upload's next block
+
+	// Owned by run.
+	readAhead   []blocks.Block   // of a late push
+	answers     map[cid.Cid]bool // whether the peer has each block of the last query
+	cannotQuery bool
 }
 
-// run sends the upload to the push's node. It reports the outcome with exactly one call of Upload.finishPush.
+// startPushLocked completes p, which needs only its node and its options, and starts it.
+func (u *Upload) startPushLocked(p *push) {
+	p.u = u
+	p.offSite = p.node.Site != u.ownSite
+	p.ctx, p.cancel = context.WithCancelCause(u.ctx)
+	p.progress.movedAt = time.Now()
+	p.mayHaveBlocks.Store(u.tried[p.node.ID] || u.surveyed.Load() && p.node.ID == u.hasBlocks)
+	u.tried[p.node.ID] = true
+	u.shared.join(p, 0)
+	if !u.c.start(p.run) {
+		u.shared.leave(p)
+		u.cancel(ErrClosed)
+		return
+	}
+	u.pushes[p.node.ID] = p
+}
+
 func (p *push) run() {
-	store, accepted, err := p.streamAtOnce()
+	defer p.cancel(nil)
+	defer p.u.shared.leave(p) // after finish, so that a substitute finds the blocks that p has not sent
+	store, err := p.attempt()
+	switch {
+	case err == nil || errors.Is(err, errSuperseded):
+	case p.ctx.Err() != nil:
+		err = context.Cause(p.ctx)
+	default:
+		err = fmt.Errorf("replicate to %s: %w", p.node.ID, err)
+		if !isRejection(err) && !errors.Is(err, errNoSource) {
+			p.u.c.ranks.Failed(p.node.ID)
+		}
+		if !p.isRetry {
+			p.u.c.log.WarnContext(p.ctx, "upload did not reach a node", "error", err)
+		}
+	}
+	p.finish(store, err)
+}
+
+// finish records the result of the push.
+func (p *push) finish(store [16]byte, err error) {
+	u := p.u
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.pushes, p.node.ID)
 	switch {
 	case err == nil:
-		p.succeed(store)
-	case accepted:
-		p.runTo(p.afterFailure(err))
-	case p.u.ctx.Err() != nil:
-		p.runTo(nil, err)
-	default:
-		p.runTo(p.u.substitutes(p), err)
-	}
-}
-
-// streamAtOnce sends the upload without waiting until the peer has accepted the push, which saves a round trip. Until
-// then, all blocks stay in the shared buffer for a substitute.
-func (p *push) streamAtOnce() (store [16]byte, accepted bool, err error) {
-	u := p.u
-	conn, err := u.c.dialPush(u.ctx, p.node.ID)
-	if err != nil {
-		return store, false, u.c.handshakeResult(u.ctx, p.node.ID, err)
-	}
-
-	pin := new(push)
-	u.shared.rejoin(pin, 0)
-	defer u.shared.leave(pin)
-	var handshakeErr error
-	store, err = p.stream(conn, func() error {
-		handshakeErr = u.c.handshakeResult(u.ctx, p.node.ID, conn.awaitReady())
-		if handshakeErr == nil {
-			u.shared.leave(pin)
+		delete(u.failures, p.node.ID)
+		u.replicas = append(u.replicas, placement.Copy{Node: p.node.ID, Store: store})
+		p.winTrialLocked()
+		if p.offSite {
+			u.c.lastReceivers.Store(u.partition, p.node.ID)
 		}
-		return handshakeErr
-	})
-	if handshakeErr != nil {
-		u.shared.rejoin(p, 0)
-		return store, false, handshakeErr
-	}
-	return store, true, err
-}
-
-// runTo is like run, but pushes to whichever candidate responds first. failure is the error of any earlier attempt.
-func (p *push) runTo(candidates []placement.Node, failure error) {
-	for len(candidates) > 0 {
-		conn, err := p.connect(candidates)
-		if err != nil {
-			failure = errors.Join(failure, err)
-			break
+	case !errors.Is(err, errSuperseded):
+		failure := u.failures[p.node.ID]
+		if failure == nil || p.progress.position > failure.position {
+			failure = &peerFailure{position: p.progress.position, since: time.Now()}
+			u.failures[p.node.ID] = failure
 		}
-		store, err := p.stream(conn, func() error { return nil })
-		if err == nil {
-			p.succeed(store)
-			return
-		}
-		candidates, err = p.afterFailure(err)
-		failure = errors.Join(failure, err)
+		failure.err = err
+		failure.refused = isFinal(err)
+		failure.exhausted = time.Since(failure.since) > 2*u.c.cfg.timing.progress
 	}
-	p.u.finishPush(p, placement.Copy{}, failure)
-	p.u.shared.leave(p)
-}
-
-func (p *push) succeed(store [16]byte) {
-	p.u.finishPush(p, placement.Copy{Node: p.node.ID, Store: store}, nil)
-	p.u.shared.leave(p)
-}
-
-// afterFailure handles the failure of a peer that had accepted the push. It returns substitutes and the wrapped error.
-func (p *push) afterFailure(err error) ([]placement.Node, error) {
-	if !isRejection(err) && p.u.ctx.Err() == nil {
-		p.u.c.ranks.Failed(p.node.ID)
-	}
-	err = fmt.Errorf("replicate to %s: %w", p.node.ID, err)
-	return p.findSubstitutes(err), err
+	u.planLocked()
+	u.signal()
 }
 
 // isRejection reports whether err is an error status that a peer sent, which shows that the peer is alive.
@@ -109,247 +131,159 @@ func isRejection(err error) bool {
 	return ok
 }
 
-// connect opens a stream to one of the candidates, or failing that to a substitute.
-func (p *push) connect(candidates []placement.Node) (*pushStream, error) {
-	var errs []error
-	for len(candidates) > 0 {
-		conn, node, err := p.u.c.dialFirst(p.u.ctx, candidates)
-		if err == nil {
-			p.node = node
-			p.u.useSubstitute(p, node, candidates)
-			return conn, nil
-		}
-		errs = append(errs, err)
-		if p.u.ctx.Err() != nil {
-			break
-		}
-		candidates = p.u.substitutes(p)
+// isFinal reports whether another push to the same peer would fail in the same way.
+func isFinal(err error) bool {
+	if status, ok := errors.AsType[*wire.StatusError](err); ok {
+		return status.Code != wire.CodeBusy
 	}
-	return nil, errors.Join(errs...)
+	return errors.Is(err, wire.ErrMalformed) || errors.Is(err, errNoSource)
 }
 
-// stream sends all blocks, waits until the peer has made them durable, and returns the ID of the peer's store. It runs
-// handshake concurrently, before it reads anything else.
-func (p *push) stream(conn *pushStream, handshake func() error) (store [16]byte, err error) {
-	defer func() { conn.end(err) }()
-	result := make(chan pushResult, 1)
-	var rootSent atomic.Bool
-	var reader sync.WaitGroup
-	defer reader.Wait()
-	ctx, cancel := context.WithCancelCause(p.u.ctx)
+// attempt sends all blocks, waits until the peer has made them durable, and returns the ID of the peer's store.
+func (p *push) attempt() (store [16]byte, err error) {
+	c := p.u.c
+	if p.isRetry && !lifecycle.Sleep(p.ctx, retryPause) {
+		return store, context.Cause(p.ctx)
+	}
+	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
+	if p.briefDial {
+		timeout := time.AfterFunc(briefTimeout, func() {
+			if !p.accepted.Load() && !c.available(p.node.ID) {
+				cancel(context.DeadlineExceeded)
+			}
+		})
+		defer timeout.Stop()
+	}
 
-	// Read concurrently, so that a rejection interrupts both writing and waiting for more blocks.
-	handshakeEnded := make(chan struct{})
-	reader.Go(func() {
-		var storeID [16]byte
-		err := handshake()
-		close(handshakeEnded)
-		if err == nil {
-			storeID, err = conn.awaitAck()
-		}
-		if err == nil && !rootSent.Load() {
-			err = fmt.Errorf("peer acknowledged before receiving the root: %w", wire.ErrMalformed)
-		}
-		result <- pushResult{storeID, err}
-		if err != nil {
-			_ = conn.stream.Raw.Reset()
-			cancel(err)
-		}
-	})
-
-	if err := p.send(ctx, conn, &rootSent); err != nil {
-		<-handshakeEnded // a reset would discard the peer's rejection
-		_ = conn.stream.Raw.Reset()
-		ack := <-result
-		if isRejection(ack.err) || errors.Is(ack.err, wire.ErrMalformed) {
-			return store, ack.err // the peer's error is more informative
-		}
+	conn, err := c.dialPush(ctx, p.node.ID)
+	if err != nil {
 		return store, err
 	}
-	ack := <-result
-	return ack.store, ack.err
-}
-
-type pushResult struct {
-	store [16]byte
-	err   error
-}
-
-// send writes the header, all blocks, a zero byte that ends them, and the root's CID.
-func (p *push) send(ctx context.Context, conn *pushStream, rootSent *atomic.Bool) error {
-	u := p.u
-	if _, err := conn.stream.Out.WriteString(wire.CARHeader); err != nil {
-		return err
+	defer func() { conn.end(err) }()
+	class := pacing.Bulk
+	if transfer.IsUrgent(p.u.callerCtx) {
+		class = pacing.Interactive
 	}
+	p.flow.Store(c.pace(ctx, conn.stream, class))
 
-	for index := 0; ; index++ {
-		b, err := p.next(ctx, index, conn.stream.Out.Flush)
-		if err != nil {
-			return err
+	// Sending does not wait for the peer's acceptance, which saves a round trip. A rejection interrupts it.
+	var ackErr error
+	var reader sync.WaitGroup
+	handshakeEnded := make(chan struct{})
+	reader.Go(func() {
+		store, ackErr = p.readResponses(conn, handshakeEnded)
+		if ackErr != nil {
+			cancel(ackErr)
 		}
-		if b == nil {
-			break
-		}
-		if err := u.c.slots.Acquire(ctx, p.node.ID, peers.ForUpload); err != nil {
-			return err
-		}
-		err = wire.WriteSection(conn.stream.Out, b)
-		u.c.slots.Release(p.node.ID)
-		bufpool.Release(b)
-		if err != nil {
-			return err
-		}
+	})
+	sendErr := p.send(ctx, conn.stream)
+	sentAt := time.Now()
+	if sendErr != nil {
+		<-handshakeEnded // a reset would discard the peer's rejection
+		_ = conn.stream.Raw.Reset()
 	}
+	reader.Wait()
 
-	rootSent.Store(true)
-	_ = conn.stream.Out.WriteByte(0) // the buffered writer returns any error again below
-	if err := wire.WriteCID(conn.stream.Out, u.root()); err != nil {
-		return err
+	if sendErr != nil && !isRejection(ackErr) && !errors.Is(ackErr, wire.ErrMalformed) {
+		return store, sendErr
 	}
-	if err := conn.stream.Out.Flush(); err != nil {
-		return err
+	if ackErr == nil {
+		c.speeds.Waited(p.node.ID, time.Since(sentAt))
 	}
-	return conn.stream.Raw.CloseWrite()
+	return store, ackErr
 }
 
-// A pushStream is the stream of a push.
-type pushStream struct {
-	stream    *wire.Stream
-	c         *Copies
-	dialStart time.Time
-	stop      func() bool // stops watching the context
-	cancel    func()      // cancels the context, if this stream owns it
-}
-
-// openPush opens a stream and waits for the peer's readiness, all within timing.dial.
-func (c *Copies) openPush(ctx context.Context, id peer.ID) (*pushStream, error) {
-	conn, err := c.dialPush(ctx, id)
-	if err == nil {
-		if err = conn.awaitReady(); err != nil {
-			conn.end(err)
-		}
-	}
-	if err := c.handshakeResult(ctx, id, err); err != nil {
-		return nil, err
-	}
-	return conn, nil
-}
-
-// handshakeResult updates a peer's ranking after an attempt to start a push, and wraps the attempt's error.
-func (c *Copies) handshakeResult(ctx context.Context, id peer.ID, err error) error {
-	switch {
-	case err == nil:
-		c.ranks.Succeeded(id)
-		return nil
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case !isRejection(err):
-		c.ranks.Failed(id)
-	}
-	return fmt.Errorf("reach %s: %w", id, err)
-}
-
-// dialPush opens a stream and sends the protocol version.
-func (c *Copies) dialPush(ctx context.Context, id peer.ID) (*pushStream, error) {
-	start := time.Now()
-	stream, stop, err := c.dial(ctx, id, wire.PushProtocol, wire.MessageBuffer, wire.BlockBuffer)
+// readResponses waits for the peer's acceptance, and then for its acknowledgement.
+func (p *push) readResponses(conn *pushStream, handshakeEnded chan<- struct{}) (store [16]byte, err error) {
+	err = conn.awaitReady()
+	close(handshakeEnded)
 	if err != nil {
-		return nil, err
+		return store, err
 	}
-	conn := &pushStream{stream: stream, c: c, dialStart: start, stop: stop, cancel: func() {}}
-	_ = stream.Out.WriteByte(wire.Version) // Flush returns any error
+	p.u.c.ranks.Succeeded(p.node.ID)
+	p.accepted.Store(true)
+	store, err = conn.awaitAck()
+	if err == nil && !p.rootSent.Load() {
+		err = fmt.Errorf("peer acknowledged before receiving the root: %w", wire.ErrMalformed)
+	}
+	return store, err
+}
+
+// send writes the header, the blocks, a zero byte that ends them, and the root's CID.
+func (p *push) send(ctx context.Context, stream *wire.Stream) error {
+	if _, err := stream.Out.WriteString(wire.CARHeader); err != nil {
+		return err
+	}
+	if err := p.sendBlocks(ctx, stream); err != nil {
+		return err
+	}
+
+	p.rootSent.Store(true)
+	_ = stream.Out.WriteByte(endOfBlocks) // the buffered writer returns any error again below
+	if err := wire.WriteCID(stream.Out, p.u.root()); err != nil {
+		return err
+	}
 	if err := stream.Out.Flush(); err != nil {
-		conn.end(err)
-		return nil, err
-	}
-	return conn, nil
-}
-
-// awaitReady reads the peer's first status. The peer gets the rest of the dial timeout to respond, but at least a
-// quarter of it.
-func (p *pushStream) awaitReady() error {
-	timeout := p.c.cfg.timing.dial
-	p.stream.SetReadTimeout(max(timeout-time.Since(p.dialStart), timeout/4))
-	status, err := wire.ReadStatus(p.stream.In)
-	if err != nil {
 		return err
 	}
-	return status.Err()
+	return stream.Raw.CloseWrite()
 }
 
-// awaitAck returns the peer's store ID and final status, skipping its heartbeats.
-func (p *pushStream) awaitAck() ([16]byte, error) {
-	for {
-		p.stream.SetReadTimeout(p.c.cfg.timing.progress)
-		s, err := wire.ReadStatus(p.stream.In)
-		if err != nil {
-			return s.Store, err
-		}
-		if s.Code != wire.CodeWorking {
-			return s.Store, s.Err()
-		}
-	}
-}
-
-// end closes the stream, or resets it if err is not nil.
-func (p *pushStream) end(err error) {
-	p.stop()
-	p.cancel()
-	if err != nil {
-		_ = p.stream.Raw.Reset()
-		return
-	}
-	_ = p.stream.Raw.Close()
-}
-
-// dialFirst dials all nodes concurrently and returns a push stream to the first that is ready.
-func (c *Copies) dialFirst(ctx context.Context, nodes []placement.Node) (*pushStream, placement.Node, error) {
-	if len(nodes) == 1 {
-		conn, err := c.openPush(ctx, nodes[0].ID)
-		return conn, nodes[0], err
-	}
-
-	type result struct {
-		conn      *pushStream
-		nodeIndex int
-		err       error
-	}
-	results := make(chan result)
-	cancels := make([]context.CancelFunc, len(nodes))
-	for i, n := range nodes {
-		var dialCtx context.Context
-		dialCtx, cancels[i] = context.WithCancel(ctx)
-		go func() {
-			conn, err := c.openPush(dialCtx, n.ID)
-			results <- result{conn: conn, nodeIndex: i, err: err}
-		}()
-	}
-
-	// The first success cancels the other dials. Wait for all of them, so that no stream is left open.
-	var winner *result
-	var errs []error
-	for range nodes {
-		r := <-results
+// sendBlocks writes the blocks that the peer lacks, and the last one in any case.
+func (p *push) sendBlocks(ctx context.Context, stream *wire.Stream) error {
+	var skipped blocks.Block // the previous block, if it was omitted
+	for index := 0; ; index++ {
+		b, err := p.next(ctx, index, stream.Out.Flush)
 		switch {
-		case r.err != nil:
-			cancels[r.nodeIndex]()
-			errs = append(errs, r.err)
-		case winner != nil:
-			cancels[r.nodeIndex]()
-			r.conn.end(context.Canceled)
-		default:
-			winner = &r
-			r.conn.cancel = cancels[r.nodeIndex]
-			for i, cancel := range cancels {
-				if i != r.nodeIndex {
-					cancel()
-				}
-			}
+		case err != nil:
+			return err
+		case b == nil && skipped != nil:
+			return p.sendBlock(ctx, stream, skipped)
+		case b == nil:
+			return nil
+		case skipped != nil:
+			bufpool.Release(skipped)
+			skipped = nil
+		}
+
+		has, err := p.peerHas(ctx, index, b, stream.Out.Flush)
+		if err != nil {
+			return err
+		}
+		if has {
+			p.omitted.Add(int64(len(b.RawData())))
+			skipped = b
+		} else if err := p.sendBlock(ctx, stream, b); err != nil {
+			return err
 		}
 	}
-	if winner == nil {
-		return nil, placement.Node{}, errors.Join(errs...)
+}
+
+// sendBlock writes and releases a block. It holds a slot meanwhile, which limits the incomplete blocks in the peer's
+// memory. Mail has its own slots, except with earlier releases, which drop a stream that gets too little of the link.
+func (p *push) sendBlock(ctx context.Context, stream *wire.Stream, b blocks.Block) error {
+	defer bufpool.Release(b)
+	slots, purpose := p.u.c.uploadSlots, peers.ForUpload
+	if transfer.IsUrgent(p.u.callerCtx) {
+		purpose = peers.ForReader
+		if p.flow.Load().Stats().Paced {
+			slots = p.u.c.mailSlots
+		}
 	}
-	return winner.conn, nodes[winner.nodeIndex], nil
+
+	if !slots.TryAcquire(p.node.ID) {
+		// The peer allows a long pause only between blocks.
+		if err := stream.Out.Flush(); err != nil {
+			return err
+		}
+		p.awaitsSlot.Store(true)
+		err := slots.Acquire(ctx, p.node.ID, purpose)
+		p.awaitsSlot.Store(false)
+		if err != nil {
+			return err
+		}
+	}
+	defer slots.Release(p.node.ID)
+	return wire.WriteSection(stream.Out, b)
 }

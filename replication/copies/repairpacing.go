@@ -57,7 +57,7 @@ func (c *Copies) fetchPaced(
 		return 0, err
 	}
 
-	got, err = c.transfer(ctx, id, want[:request.Blocks], deliver)
+	got, err = c.transfer(ctx, id, want[:request.Blocks], purpose, deliver)
 	c.pacer.throttle.Charge(got.bytes - estimate)
 	if got.blocks > 0 {
 		actual := int64(got.bytes / got.blocks)

@@ -158,7 +158,7 @@ func (w *repairWorker) storeWanted(ctx context.Context, tasks []*repairTask) (ma
 	var wanted []WantedRoot
 	for _, task := range tasks {
 		if task.before.wanted {
-			holding, _ := w.c.sourcesOf(task.root)
+			holding, _ := w.c.repairSources(task.root, w.replica.Node)
 			wanted = append(wanted, WantedRoot{Root: task.root, From: holding, MayBeArriving: task.before.listedMissing})
 		}
 	}

@@ -53,6 +53,7 @@ type repairWorker struct {
 	mu            sync.Mutex
 	failed        map[cid.Cid]*retryState // guarded by mu
 	deferredSince map[cid.Cid]time.Time   // when a root was first deferred because of a push; guarded by mu
+	awaitingSince map[cid.Cid]time.Time   // the same for leavesToNeighbour; guarded by mu
 	// lostRetry is the backoff shared by all lost roots, those that no node holds, because there may be far more of
 	// them than failed can hold. It is zero if the last pass found none. Guarded by mu.
 	lostRetry retryState
@@ -81,6 +82,7 @@ func repairWorkerFor(c *Copies, replica placement.Copy, wake chan struct{}) *rep
 		replica:       replica,
 		wake:          wake,
 		failed:        make(map[cid.Cid]*retryState),
+		awaitingSince: make(map[cid.Cid]time.Time),
 		deferredSince: make(map[cid.Cid]time.Time),
 	}
 }
@@ -122,7 +124,7 @@ func (w *repairWorker) untilNextRetry() time.Duration {
 	if next := w.untracked.retry.next; !next.IsZero() {
 		wait = min(wait, time.Until(next))
 	}
-	if len(w.deferredSince) > 0 {
+	if len(w.deferredSince) > 0 || len(w.awaitingSince) > 0 {
 		wait = min(wait, w.c.cfg.timing.grace/4) // check a few times whether the pushes have ended
 	}
 	minWait := w.c.cfg.timing.retryMin / 8 // avoids a busy loop when a retry is overdue
@@ -157,6 +159,9 @@ func (w *repairWorker) pruneRetries(begun time.Time) {
 	maps.DeleteFunc(w.failed, func(_ cid.Cid, retry *retryState) bool { return retry.next.Before(begun) })
 	maps.DeleteFunc(w.deferredSince, func(_ cid.Cid, first time.Time) bool {
 		return first.Add(w.c.cfg.timing.grace).Before(begun)
+	})
+	maps.DeleteFunc(w.awaitingSince, func(_ cid.Cid, first time.Time) bool {
+		return first.Add(w.c.cfg.timing.neighbour).Before(begun)
 	})
 }
 
@@ -248,7 +253,7 @@ func (w *repairWorker) isDue(root cid.Cid, incomingPartition bool) bool {
 	if incomingPartition && !hasFailed && !w.inMissingList(root) {
 		return true
 	}
-	return !w.shouldSkip(root)
+	return !w.shouldSkip(root) && (hasFailed || !w.leavesToNeighbour(root))
 }
 
 // inMissingList reports whether the node's missing list has root. It is false if the ledger cannot be read.
@@ -462,6 +467,7 @@ func (w *repairWorker) fetch(ctx context.Context, root cid.Cid) (fetched bool, e
 	anchor := w.c.cfg.NewBatch(permanentBlocks)
 	defer anchor.Abort()
 	f := &treeFetch{worker: w, root: root, batch: w.c.cfg.NewBatch(permanentBlocks)}
+	f.trustsLeaves = w.c.isFirstReplication(root)
 	defer func() { f.batch.Abort() }()
 	if err := f.addTree(ctx, []cid.Cid{root}, 0); err != nil {
 		return f.fetched, err
@@ -476,6 +482,8 @@ type treeFetch struct {
 	batch   Batch
 	added   int
 	fetched bool // at least one block was absent
+
+	trustsLeaves bool // see Copies.isFirstReplication
 }
 
 // addTree adds blocks and their descendants to the batch. It works depth first, so it holds the links of only one
@@ -484,7 +492,7 @@ func (f *treeFetch) addTree(ctx context.Context, want []cid.Cid, depth int) erro
 	if depth > maxDepth {
 		return fmt.Errorf("more than %d manifests above a block", maxDepth)
 	}
-	want, err := f.skipBucketLeaves(f.absentFirst(unique(want)))
+	want, err := f.skipStoredLeaves(f.absentFirst(unique(want)))
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func (c *Copies) fetchFrom(
 func (c *Copies) fetchOnce(
 	ctx context.Context, id peer.ID, want []cid.Cid, purpose peers.Purpose, deliver func(blocks.Block),
 ) (n int, err error) {
-	if purpose == peers.ForRepair || purpose == peers.ForBatchRepair {
+	if purpose.IsRepair() {
 		return c.fetchPaced(ctx, id, want, purpose, deliver)
 	}
 	c.pacer.windows.NoteForeground()
@@ -51,7 +51,7 @@ func (c *Copies) fetchOnce(
 		return 0, err
 	}
 	defer c.slots.Release(id)
-	got, err := c.transfer(ctx, id, want, deliver)
+	got, err := c.transfer(ctx, id, want[:min(len(want), c.ranks.BlocksPerRequest(id))], purpose, deliver)
 	return got.blocks, err
 }
 
@@ -63,7 +63,7 @@ type transferStats struct {
 
 // transfer makes one request to a peer, and updates the peer's ranking with the result.
 func (c *Copies) transfer(
-	ctx context.Context, id peer.ID, want []cid.Cid, deliver func(blocks.Block),
+	ctx context.Context, id peer.ID, want []cid.Cid, purpose peers.Purpose, deliver func(blocks.Block),
 ) (got transferStats, err error) {
 	start := time.Now()
 	stream, stop, err := c.dial(ctx, id, wire.FetchProtocol, wire.BlockBuffer, wire.MessageBuffer)
@@ -82,7 +82,8 @@ func (c *Copies) transfer(
 		_ = stream.Raw.Close()
 	}()
 
-	got.blocks, err = c.request(stream, want[:min(len(want), wire.MaxWants)], start, &got.latency, func(b blocks.Block) {
+	want = want[:min(len(want), wire.MaxWants)]
+	got.blocks, err = c.request(stream, want, purpose, start, &got.latency, func(b blocks.Block) {
 		got.bytes += len(b.RawData())
 		deliver(b)
 	})
@@ -105,16 +106,21 @@ func (c *Copies) transfer(
 // request sends one fetch request and reads the response. It stores the time from start to the first response in
 // latency.
 func (c *Copies) request(
-	stream *wire.Stream, want []cid.Cid, start time.Time, latency *time.Duration, deliver func(blocks.Block),
+	stream *wire.Stream, want []cid.Cid, purpose peers.Purpose, start time.Time, latency *time.Duration,
+	deliver func(blocks.Block),
 ) (n int, err error) {
-	if err := wire.WriteWants(stream.Out, want); err != nil {
+	writeWants := wire.WriteWants
+	if purpose.IsRepair() {
+		writeWants = wire.WriteRepairWants
+	}
+	if err := writeWants(stream.Out, want); err != nil {
 		return 0, err
 	}
 	if err := stream.Raw.CloseWrite(); err != nil {
 		return 0, err
 	}
 
-	stream.SetReadTimeout(c.cfg.timing.dial) // a live peer sends the header immediately
+	stream.SetReadTimeout(c.responseTimeout(stream.Raw.Conn().RemotePeer())) // a live peer sends the header immediately
 	if err := wire.ReadHeader(stream.In); err != nil {
 		return 0, err
 	}

@@ -53,9 +53,9 @@ func (u *Upload) MayOmit(holders []peer.ID) bool {
 	if u.inReplicaSet {
 		targets = append(targets, u.c.cfg.Self)
 	}
-	for _, node := range u.activePushes() {
-		if !u.c.ranks.Down(node.ID) {
-			targets = append(targets, node.ID)
+	for id := range u.activePushes() {
+		if !u.c.ranks.Down(id) {
+			targets = append(targets, id)
 		}
 	}
 	lacksBlocks := func(id peer.ID) bool { return !slices.Contains(holders, id) }

@@ -81,6 +81,10 @@ func (c *Copies) Record(tx ReadWriter, p Placed) error {
 		}
 	}
 
+	if len(rec.Missing) > 0 {
+		rec.Origin = p.sites[c.cfg.Self]
+	}
+	c.markIfAtOneSite(tx, p.Root, copies)
 	tx.Put(records.PartitionKey(p.Partition, p.Root), records.Present)
 	return records.PutRoot(tx, p.Root, rec)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/replication/copies/internal/pacing"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/wire"
 )
@@ -119,6 +120,11 @@ func (c *Copies) serveFetch(ctx context.Context, from peer.ID, stream *wire.Stre
 		return
 	}
 
+	class := pacing.Interactive
+	if wire.IsRepair(stream.In) {
+		class = pacing.Background
+	}
+	c.pace(ctx, stream, class)
 	status, err := c.sendBlocks(ctx, from, stream, want)
 	if err == nil {
 		_ = stream.Out.WriteByte(endOfBlocks)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/ipfs/go-cid"
 
@@ -16,63 +18,56 @@ import (
 // waits until the slowest reader advances or leaves, or until it is cancelled.
 func TestSharedBlocksAreBounded(t *testing.T) {
 	t.Parallel()
-	shared := newSharedBlocks()
-	slow := &push{}
-	quick := &push{}
-	shared.join(slow)
-	shared.join(quick)
-	const blockSize = 1 << 20
-	const capacity = sharedLimit / blockSize
-	b := copiestest.BlockOf(make([]byte, blockSize), cid.Raw)
-	added := make(chan int, 100)
-	go func() {
-		defer close(added)
-		for i := range 20 {
-			if err := shared.add(t.Context(), b); err != nil {
-				return
+	synctest.Test(t, func(t *testing.T) {
+		const blockSize = 1 << 20
+		b := copiestest.BlockOf(make([]byte, blockSize), cid.Raw)
+		shared := newSharedBlocks()
+		slow, quick := &push{}, &push{}
+		shared.join(slow, 0)
+		shared.join(quick, 0)
+		ctx, cancel := context.WithCancel(t.Context())
+		failed := make(chan error)
+		go func() {
+			var err error
+			for err == nil {
+				err = shared.add(ctx, b, false)
 			}
-			added <- i
+			failed <- err
+		}()
+		expectSize := func(when string, want int) {
+			t.Helper()
+			synctest.Wait()
+			if got := shared.size(); got != want {
+				t.Errorf("%s: %d bytes are buffered, want %d", when, got, want)
+			}
 		}
-	}()
 
-	// The buffer fills up and stays full, although one of the readers has read everything.
-	flush := func() error { return nil }
-	for i := range capacity {
-		if _, err := shared.next(t.Context(), quick, i, flush); err != nil {
-			t.Error(err)
+		expectSize("at first", initialSharedLimit)
+		next := initialSharedLimit / blockSize
+		shared.join(quick, next)
+		expectSize("while one reader is behind", initialSharedLimit)
+		if !shared.isBlockedBy(slow) || shared.isBlockedBy(quick) {
+			t.Error("the buffer does not wait for the slow reader alone")
 		}
-	}
-	for range capacity {
-		<-added
-	}
-	if shared.size() > sharedLimit || len(added) > 0 {
-		t.Errorf("add did not wait with %d bytes buffered", shared.size())
-	}
 
-	// Adding resumes when the slow reader leaves. The other one leaves when the buffer is full again.
-	shared.leave(slow)
-	for range added {
-		if shared.size() > sharedLimit {
-			t.Errorf("%d bytes buffered, want at most %d", shared.size(), sharedLimit)
+		shared.leave(slow)
+		read := func(perBlock time.Duration) {
+			for range 20 {
+				time.Sleep(perBlock)
+				next++
+				shared.join(quick, next)
+			}
 		}
-		if n := shared.size(); n == sharedLimit {
-			shared.leave(quick)
-		}
-	}
+		read(time.Millisecond)
+		expectSize("on a fast link", sharedLimit)
+		read(5 * time.Second)
+		expectSize("on a slow link", blockSize)
 
-	// Cancellation ends the wait for a full buffer.
-	ctx, cancel := context.WithCancel(t.Context())
-	full := newSharedBlocks()
-	full.join(slow)
-	for range capacity {
-		_ = full.add(ctx, b)
-	}
-	failed := make(chan error)
-	go func() { failed <- full.add(ctx, b) }()
-	cancel()
-	if err := <-failed; !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want context.Canceled", err)
-	}
+		cancel()
+		if err := <-failed; !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want context.Canceled", err)
+		}
+	})
 }
 
 // Uploads and reads wait while all transfer slots for a peer are taken, and give their slot back afterwards.
@@ -80,6 +75,7 @@ func TestTransfersWaitForSlot(t *testing.T) {
 	t.Parallel()
 	cl := newCluster(t, replicaCount(2), "a", "b").start()
 	local, remote := cl.peers[0], cl.peers[1]
+	local.uploadSlots = local.slots
 	takeAllSlots := func() {
 		for range peers.BulkStreams {
 			if err := local.slots.Acquire(t.Context(), remote.id(), peers.ForReader); err != nil {

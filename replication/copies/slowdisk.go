@@ -15,33 +15,29 @@ var errSlowDisk = errors.New("the local disk is slow, and other nodes can meet t
 func (u *Upload) addLocal(ctx context.Context, b blocks.Block) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	decided := make(chan struct{})
 	timer := time.AfterFunc(u.c.cfg.timing.localDisk, func() {
-		if u.othersSuffice() {
+		defer close(decided)
+		if u.bypassLocalDisk() {
 			cancel(errSlowDisk)
 		}
 	})
-	defer timer.Stop()
-	return u.localBatch.Add(ctx, b)
+	err := u.localBatch.Add(ctx, b)
+	if !timer.Stop() {
+		<-decided
+		u.mu.Lock()
+		u.localStalled = err != nil
+		u.mu.Unlock()
+	}
+	return err
 }
 
-// othersSuffice reports whether the pushes (streams to peers) cover enough nodes and sites for the write quorum. Pushes
-// that started late do not count, because they read the earlier blocks from the local disk.
-func (u *Upload) othersSuffice() bool {
-	availableSites, reachedSites := map[string]bool{}, map[string]bool{}
-	for _, n := range u.nodes {
-		if canHold(n) {
-			availableSites[n.Site] = true
-		}
-	}
-
+// bypassLocalDisk starts the pushes that can replace the local replica, and reports whether they meet the write quorum.
+// One of them must not be late, since the late ones get the earlier blocks from its peer.
+func (u *Upload) bypassLocalDisk() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	pushes := 0
-	for p, n := range u.pushes {
-		if !u.latePushes[p] {
-			pushes++
-			reachedSites[n.Site] = true
-		}
-	}
-	return pushes >= u.quorum && len(reachedSites) >= min(quorumSites, u.quorum, len(availableSites))
+	u.localStalled = true
+	u.planLocked()
+	return !u.localNeeded && u.anyPushIsCurrentLocked()
 }

@@ -23,25 +23,32 @@ const maxLingering = 32 << 20
 // noPreferredPartition lets an upload choose any partition.
 const noPreferredPartition = -1
 
-// An Upload streams the blocks of one file, identified by its root CID, to the nodes that must hold them: the replica
-// set of the partition that it chooses. It writes to a local batch and runs one push, a stream of blocks, for each
-// peer.
+// An Upload makes the blocks of one file, identified by its root CID, durable on a write quorum of nodes. It prefers
+// the replica set of the partition that it chooses. It writes to a local batch, and runs a push, a stream of blocks,
+// for each peer that plan.go selects.
 //
 // Its methods are called by one goroutine. It ends with Commit or Abort; Abort after Commit does nothing.
 type Upload struct {
 	c                  *Copies
 	partition          uint16
 	preferredPartition int              // preferred partition, or negative for any
-	forcePartition     bool             // use the preferred partition even if some of its nodes are down
+	isRepair           bool             // all nodes of the preferred partition get all blocks
+	assigned           map[peer.ID]bool // the wanted nodes of the replica set
 	inReplicaSet       bool             // this node stores a replica, rather than only caching the blocks
+	storesAll          bool             // this node is in every replica set
 	quorum             int              // the write quorum: how many replicas must be durable
 	nodes              []placement.Node // members at the start
 	site               map[peer.ID]string
+	ownSite            string
+	multiSite          bool               // some member is at another site
 	epochs             map[peer.ID]uint32 // each node's count of garbage collections, read by End or BeginBatch
 	parents            []cid.Cid          // blocks with links among those added
 	localEpoch         uint32             // this node's entry in epochs
-	commitRequested    atomic.Bool        // a push in latePushes needs localBatch committed, to read from it
-	ctx                context.Context    // for the pushes; cancelled when they are no longer needed
+	commitRequested    atomic.Bool        // a late push needs localBatch committed, to read from it
+	surveyed           atomic.Bool        // the candidates have been asked for the first block
+	addedBytes         atomic.Int64
+	callerCtx          context.Context // Begin's, for package transfer
+	ctx                context.Context // for the pushes; cancelled when they are no longer needed
 	cancel             context.CancelCauseFunc
 	unwatch            func() bool // stops watching Begin's context
 	shared             *sharedBlocks
@@ -51,51 +58,62 @@ type Upload struct {
 	ended              bool
 	endedAt            time.Time // set by End
 
-	mu              sync.Mutex
-	changed         chan struct{}            // closed and replaced when a field below changes
-	pushes          map[*push]placement.Node // in progress
-	latePushes      map[*push]bool           // pushes that did not read the shared buffer from its start
-	tried           map[peer.ID]bool         // nodes that a push has tried or is about to try
-	replicas        []placement.Copy         // durable replicas
-	errs            []error                  // failures of individual nodes
-	localPending    bool                     // the local batch may still become a durable replica
-	committingLocal bool                     // the local batch is being committed
+	mu         sync.Mutex
+	changed    chan struct{}     // closed and replaced when a replica succeeds or fails
+	pushes     map[peer.ID]*push // in progress
+	tried      map[peer.ID]bool  // peers that have had a push
+	failures   map[peer.ID]*peerFailure
+	replicas   []placement.Copy // durable replicas
+	hasBlocks  peer.ID          // a peer that probably has some of the blocks
+	settled    bool             // the write quorum is met
+	checkTimer *time.Timer
+	lastTrial  time.Time
+
+	localPending    bool  // the local batch may still become a durable replica
+	committingLocal bool  // the local batch is being committed
+	localStalled    bool  // the local disk is taking too long
+	localNeeded     bool  // the write quorum depends on the local disk
+	localFailed     bool  // the local disk does not have the blocks
+	localErr        error // why it has no replica
 }
 
 // Begin starts an upload. It picks a random partition, preferring those whose replica set includes this node, and dials
-// the set's other nodes in the background. It waits until the ledger has a placement table. Cancelling ctx before
+// the nodes that it needs in the background. It waits until the ledger has a placement table. Cancelling ctx before
 // Commit has succeeded aborts the streams.
 func (c *Copies) Begin(ctx context.Context) (*Upload, error) {
-	const forcePartition = false
-	return c.begin(ctx, noPreferredPartition, forcePartition)
+	const isRepair = false
+	return c.begin(ctx, noPreferredPartition, isRepair)
 }
 
 // BeginIn is like Begin, but uses the given partition unless one of its nodes appears to be down. It is meant for a
 // root that shares blocks with other roots in that partition. The caller may omit blocks that the nodes already have;
 // if too few of them do, the upload fails with ErrNotDurable.
 func (c *Copies) BeginIn(ctx context.Context, partition uint16) (*Upload, error) {
-	const forcePartition = false
-	return c.begin(ctx, int(partition), forcePartition)
+	const isRepair = false
+	return c.begin(ctx, int(partition), isRepair)
 }
 
-// begin chooses a partition and starts a push to each of its other nodes. See Upload for the arguments.
-func (c *Copies) begin(ctx context.Context, preferred int, forcePartition bool) (*Upload, error) {
+// begin chooses a partition and starts the pushes. See Upload for the arguments.
+func (c *Copies) begin(ctx context.Context, preferred int, isRepair bool) (*Upload, error) {
 	u := &Upload{
 		preferredPartition: preferred,
-		forcePartition:     forcePartition,
+		isRepair:           isRepair,
 		c:                  c,
 		nodes:              c.cfg.Nodes(),
 		site:               make(map[peer.ID]string),
 		shared:             newSharedBlocks(),
 		changed:            make(chan struct{}),
-		pushes:             make(map[*push]placement.Node),
-		latePushes:         make(map[*push]bool),
-		tried:              map[peer.ID]bool{c.cfg.Self: true},
-		localPending:       true,
+		assigned:           make(map[peer.ID]bool),
+		pushes:             make(map[peer.ID]*push),
+		tried:              make(map[peer.ID]bool),
+		failures:           make(map[peer.ID]*peerFailure),
+		callerCtx:          ctx,
 	}
 	for _, n := range u.nodes {
 		u.site[n.ID] = n.Site
 	}
+	u.ownSite = u.site[c.cfg.Self]
+	u.multiSite = slices.ContainsFunc(u.nodes, func(n placement.Node) bool { return n.Site != u.ownSite })
 	u.quorum = c.writeQuorum(u.nodes)
 	replicaSet, err := u.choose(ctx)
 	if err != nil {
@@ -108,24 +126,36 @@ func (c *Copies) begin(ctx context.Context, preferred int, forcePartition bool) 
 	u.localBatch = c.cfg.NewBatch(cacheOnly)
 	u.localPending = u.inReplicaSet
 	for _, assignment := range replicaSet {
-		i := slices.IndexFunc(u.nodes, func(n placement.Node) bool { return n.ID == assignment.Node })
-		// Skip nodes that are no longer members or are leaving the replica set (not Wanted), and this node.
-		if i < 0 || !assignment.Wanted() || assignment.Node == c.cfg.Self {
-			continue
-		}
-		p := &push{u: u, node: u.nodes[i]}
-		u.shared.join(p)
-		u.pushes[p] = p.node
-		u.tried[assignment.Node] = true
+		u.assigned[assignment.Node] = assignment.Wanted()
 	}
+	isOutside := func(n placement.Node) bool { return canHold(n) && !u.assigned[n.ID] }
+	u.storesAll = u.inReplicaSet && !slices.ContainsFunc(u.nodes, isOutside)
 
-	for p := range u.activePushes() {
-		if !c.start(p.run) {
-			u.Abort()
-			return nil, fmt.Errorf("begin upload: %w", ErrClosed)
-		}
+	u.startPushes()
+	if c.ctx.Err() != nil {
+		u.Abort()
+		return nil, fmt.Errorf("begin upload: %w", ErrClosed)
 	}
 	return u, nil
+}
+
+// startPushes pushes to the replica set's nodes at this site, and to as many others as the write quorum needs.
+func (u *Upload) startPushes() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	// The rest of the replica set may still be fetching the previous version or piece of this file.
+	if last, ok := u.c.lastReceivers.Load(u.partition); ok && int(u.partition) == u.preferredPartition {
+		if id := last.(peer.ID); u.assigned[id] {
+			u.hasBlocks = id
+		}
+	}
+	for _, n := range u.nodes {
+		if u.assigned[n.ID] && n.ID != u.c.cfg.Self && (u.isRepair || n.Site == u.ownSite) {
+			u.startPushLocked(&push{node: n, doubtful: !u.c.available(n.ID)})
+		}
+	}
+	u.planLocked()
+	u.checkTimer = time.AfterFunc(progressInterval, u.check)
 }
 
 // writeQuorum returns how many replicas must be durable in a cluster with these nodes.
@@ -144,14 +174,14 @@ func (c *Copies) writeQuorum(nodes []placement.Node) int {
 // canHold reports whether a node accepts new replicas: it is not draining (negative weight), and its store is known.
 func canHold(n placement.Node) bool { return n.Weight >= 0 && n.Store != [16]byte{} }
 
-func (u *Upload) activePushes() map[*push]placement.Node {
+func (u *Upload) activePushes() map[peer.ID]*push {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return maps.Clone(u.pushes)
 }
 
-// Add sends one block. Children must be added before their parents, and the root last. The upload buffers each block
-// until the slowest peer has it, and Add waits while 8 MiB are buffered. After an error (ErrNotDurable, ErrNoSpace or
+// Add sends one block. Children must be added before their parents, and the root last. Add waits while the peers
+// that the write quorum needs are more than a few seconds or 8 MiB behind. After an error (ErrNotDurable, ErrNoSpace or
 // the context's), Commit fails too.
 func (u *Upload) Add(ctx context.Context, b blocks.Block) error {
 	if u.ended {
@@ -170,8 +200,20 @@ func (u *Upload) add(ctx context.Context, b blocks.Block) error {
 		return err
 	}
 
+	if !u.last.Defined() {
+		// If the local disk fails at once, the push that replaces it finds the first block in the buffer.
+		pin := new(push)
+		u.shared.join(pin, 0)
+		defer u.shared.leave(pin)
+	}
+	wasStored := false
+	if u.multiSite && len(b.RawData()) >= minQuerySize {
+		_, wasStored = u.c.cfg.Disk.Size(b.Cid())
+	}
+
 	// Hand the block to the pushes first, so that they send while this node writes.
-	if err := u.shared.add(ctx, b); err != nil {
+	u.addedBytes.Add(int64(len(b.RawData())))
+	if err := u.shared.add(ctx, b, wasStored); err != nil {
 		return fmt.Errorf("upload block %s: %w", b.Cid(), err)
 	}
 	u.last = b.Cid()
@@ -217,13 +259,16 @@ func (u *Upload) finishLocal(err error) {
 	defer u.mu.Unlock()
 	u.localPending = false
 	u.committingLocal = false
+	u.localStalled = false
+	u.localFailed = err != nil
 	switch {
 	case !u.inReplicaSet: // it was only a cache
 	case err != nil:
-		u.errs = append(u.errs, fmt.Errorf("local replica: %w", u.c.spaceError(err)))
+		u.localErr = fmt.Errorf("local replica: %w", u.c.spaceError(err))
 	default:
 		u.replicas = append(u.replicas, placement.Copy{Node: u.c.cfg.Self, Store: u.c.cfg.Disk.ID()})
 	}
+	u.planLocked()
 	u.signal()
 }
 
@@ -241,29 +286,12 @@ func (u *Upload) signal() {
 	u.changed = make(chan struct{})
 }
 
-// finishPush records the result of a push.
-func (u *Upload) finishPush(p *push, replica placement.Copy, err error) {
-	if err != nil && u.ctx.Err() == nil {
-		u.c.log.WarnContext(u.ctx, "upload did not reach a node", "error", err)
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	delete(u.pushes, p)
-	delete(u.latePushes, p)
-	if err != nil {
-		u.errs = append(u.errs, err)
-	} else {
-		u.replicas = append(u.replicas, replica)
-	}
-	u.signal()
-}
-
 // root returns the upload's root. It is valid once the last block has been added.
 func (u *Upload) root() cid.Cid { return u.last }
 
 // Commit waits until the write quorum is durable: Policy.Ack replicas, or one per node if there are fewer nodes, at two
-// sites if two are live. root must be the last block added. Slower peers continue in the background for a while, and
-// their repair workers take over if they fail.
+// sites if two are available. root must be the last block added. Slower peers at this site continue in the background
+// for a while. The repair workers create the remaining replicas after Record.
 //
 // On failure it returns ErrNotDurable or ErrNoSpace. Nothing was recorded, the written blocks are garbage, and it is
 // safe to retry.
@@ -382,6 +410,15 @@ func (u *Upload) Abort() {
 
 // linger gives slower peers and the local disk a limited time to finish, and then cancels the upload.
 func (u *Upload) linger() {
+	u.mu.Lock()
+	u.checkTimer.Stop()
+	for _, p := range u.pushes {
+		if p.offSite && !u.isRepair && !p.rootSent.Load() {
+			p.cancel(errSuperseded)
+		}
+	}
+	u.mu.Unlock()
+
 	size := int64(u.shared.size())
 	if u.c.lingering.Add(size) > maxLingering {
 		u.cancel(errors.New("too many uploads wait for slow peers"))

@@ -117,7 +117,7 @@ func TestDeadPeerIsRecordedAsMissing(t *testing.T) {
 // buffer.
 func TestSilentPeerDoesNotStallUpload(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, replicaCount(3), "a", "b", "b")
+	cl := newCluster(t, replicaCount(3), "a", "b", "a")
 	cl.timing.dial = time.Second
 	cl.start()
 	silent := make(chan struct{})
@@ -302,7 +302,7 @@ func (cl *testCluster) table(t testing.TB) *placement.Table {
 // A peer that dies during a long upload keeps no blocks. The others still meet the write quorum.
 func TestPeerDiesBeforeSync(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, replicaCount(3), "a", "b", "b").start()
+	cl := newCluster(t, replicaCount(3), "a", "b", "a").start()
 	dying := cl.peers[2]
 	dying.failAtBlock(5, func() { cl.peers[0].net.setUnreachable(dying.id(), true) })
 
@@ -318,7 +318,7 @@ func TestPeerDiesBeforeSync(t *testing.T) {
 // finds them.
 func TestPeerAcknowledgementIsLost(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, replicaCount(3), "a", "b", "b").start()
+	cl := newCluster(t, replicaCount(3), "a", "b", "a").start()
 	silent := cl.peers[2]
 	hang := make(chan struct{})
 	// The peer's sync blocks until hang is closed.

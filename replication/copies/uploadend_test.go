@@ -20,7 +20,7 @@ import (
 // A peer that Commit did not wait for finishes the push and removes itself from the missing list.
 func TestSlowPeerFinishesInBackground(t *testing.T) {
 	t.Parallel()
-	cl := newCluster(t, replicaCount(3), "a", "b", "b").start()
+	cl := newCluster(t, replicaCount(3), "a", "b", "a").start()
 	slow := cl.peers[2]
 	hang := make(chan struct{})
 	slow.disk.set(func(d *memDisk) { d.commitGate = hang })

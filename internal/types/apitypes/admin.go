@@ -353,6 +353,9 @@ type ReplicationStatus struct {
 	Away     int     `json:"away,omitempty"`   // unreachable nodes; their replicas do not count as missing
 	Lost     int     `json:"lost,omitempty"`   // blobs of which no node has a complete replica
 
+	// OneSite counts the blobs that were acknowledged at one site only, and that no second site holds yet.
+	OneSite int `json:"one_site,omitempty"`
+
 	// Repair is present once replicas have been missing for a few seconds.
 	Repair *RepairProgress `json:"repair,omitempty"`
 }

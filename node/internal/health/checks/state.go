@@ -233,6 +233,11 @@ func (s State) replicas() apitypes.Finding {
 	case s.Copies.Holding == 1:
 		return subj.finding(apitypes.Warning, "one node holds all files", "they are lost if its disk fails",
 			"valise cluster invite --site NAME")
+	case s.Copies.OneSite > 0:
+		return subj.finding(apitypes.Warning,
+			errhint.Plural(s.Copies.OneSite, "file is", "files are")+" stored at one site only",
+			"losing that site would lose data",
+			"restore the connection to another site; the missing replicas are then created automatically")
 	case s.Copies.Missing > 0:
 		return subj.finding(apitypes.Warning,
 			errhint.Plural(s.Copies.Missing, "replica", "replicas")+" still to be created",

@@ -232,6 +232,10 @@ func (r *Reporter) countReplicas(c *apitypes.ReplicationStatus) (err error) {
 		return err
 	}
 	c.Repair = r.repair.observe(time.Now(), c.Missing)
+	c.OneSite, err = r.count("one site", func(tx *replication.Tx) (int, error) { return r.Blobs.Copies.CountAtOneSite(tx) })
+	if err != nil {
+		return err
+	}
 	c.Lost, err = r.count("lost", func(tx *replication.Tx) (int, error) { return r.Blobs.Copies.CountLost(tx) })
 	return err
 }
@@ -396,6 +400,10 @@ func (r *Reporter) warnServices(s apitypes.Status, warn warnFunc) {
 	}
 	if problem := r.Blobs.Scanner.Warning(); problem != "" {
 		warn("%s", problem)
+	}
+	if s.Copies.OneSite > 0 {
+		warn("%s stored at one site only, and would be lost with that site",
+			errhint.Plural(s.Copies.OneSite, "file is", "files are"))
 	}
 	if s.Copies.Missing > 0 {
 		warn("%s still to be created", errhint.Plural(s.Copies.Missing, "replica", "replicas"))

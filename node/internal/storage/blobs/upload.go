@@ -349,7 +349,7 @@ type ReplicaNetwork struct{ *dht.Lane }
 // Handle registers a protocol handler for the classes of nodes that may use it.
 func (l ReplicaNetwork) Handle(name string, fn func(network.Stream)) {
 	classes := dht.Member
-	if name == copies.FetchProtocol {
+	if name == copies.FetchProtocol || name == copies.EchoProtocol {
 		classes |= dht.BlocksOnly
 	}
 	l.Lane.Handle(name, classes, fn)

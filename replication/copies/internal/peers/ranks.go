@@ -20,6 +20,8 @@ const (
 
 // Ranks tracks each peer's failures, latency and throughput, as this process has observed them.
 type Ranks struct {
+	available func(peer.ID) bool
+
 	mu    sync.Mutex
 	peers map[peer.ID]*rank
 }
@@ -31,8 +33,13 @@ type rank struct {
 	downUntil time.Time
 }
 
-// NewRanks returns a Ranks without any observations.
-func NewRanks() *Ranks { return &Ranks{peers: make(map[peer.ID]*rank)} }
+// NewRanks returns a Ranks without any observations. available may be nil, which means that all peers are.
+func NewRanks(available func(peer.ID) bool) *Ranks {
+	if available == nil {
+		available = func(peer.ID) bool { return true }
+	}
+	return &Ranks{available: available, peers: make(map[peer.ID]*rank)}
+}
 
 func (r *Ranks) rankOf(id peer.ID) *rank {
 	p := r.peers[id]
@@ -61,8 +68,31 @@ func (r *Ranks) Failed(id peer.ID) {
 	p.failures++
 }
 
-// Down reports whether a peer has failed recently.
+// Failing reports whether the last transfer with a peer failed.
+func (r *Ranks) Failing(id peer.ID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rankOf(id).failures > 0
+}
+
+// BlocksPerRequest returns how many blocks of 1 MiB a peer delivers in about two seconds. A larger request would keep
+// its slot from other readers for too long.
+func (r *Ranks) BlocksPerRequest(id peer.ID) int {
+	const unmeasured, limit = 4, 64
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	rate := r.rankOf(id).rate
+	if rate == 0 {
+		return unmeasured
+	}
+	return int(min(1+2*rate/(1<<20), limit))
+}
+
+// Down reports whether a peer is unavailable or has failed recently.
 func (r *Ranks) Down(id peer.ID) bool {
+	if !r.available(id) {
+		return true
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.peers[id]
@@ -92,11 +122,15 @@ func updateAverage(field *float64, value float64) {
 // SortByNearest sorts ids with healthy peers first, then those at this site, and then by the estimated time to fetch 1
 // MiB. An unmeasured peer counts as fastest, so that each is tried once.
 func (r *Ranks) SortByNearest(ids []peer.ID, site map[peer.ID]string, self peer.ID) {
+	unavailable := slices.DeleteFunc(slices.Clone(ids), r.available)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
 	penalty := func(id peer.ID) int {
 		penalty := 0
+		if slices.Contains(unavailable, id) {
+			penalty += 4
+		}
 		if p := r.peers[id]; p != nil && now.Before(p.downUntil) {
 			penalty += 2 // being down outweighs being at another site
 		}

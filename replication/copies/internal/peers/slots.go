@@ -15,12 +15,15 @@ const BulkStreams = 4
 type Purpose uint8
 
 const (
-	ForReader Purpose = iota // a user is waiting for a download
+	ForReader Purpose = iota // a user is waiting for a download or a message
 	ForUpload
 	ForRepair
 	ForBatchRepair // of small files
 	numPurposes
 )
+
+// IsRepair reports whether no user is waiting for the transfer.
+func (p Purpose) IsRepair() bool { return p == ForRepair || p == ForBatchRepair }
 
 // Every fairnessInterval turns, the oldest waiter goes first regardless of its purpose, which prevents starvation.
 const fairnessInterval = 8
@@ -50,19 +53,34 @@ type waiter struct {
 // NewSlots returns a Slots with limit slots per peer.
 func NewSlots(limit int) *Slots { return &Slots{limit: limit, peers: make(map[peer.ID]*slotQueue)} }
 
-// Acquire waits for a slot. On success the caller must call Release.
-func (s *Slots) Acquire(ctx context.Context, id peer.ID, p Purpose) error {
+// TryAcquire takes a slot if one is free. If it returns true, the caller must call Release.
+func (s *Slots) TryAcquire(id peer.ID) bool {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.takeLocked(id)
+}
+
+func (s *Slots) takeLocked(id peer.ID) bool {
 	q := s.peers[id]
 	if q == nil {
 		q = &slotQueue{}
 		s.peers[id] = q
 	}
-	if q.busy < s.limit {
-		q.busy++
+	if q.busy == s.limit {
+		return false
+	}
+	q.busy++
+	return true
+}
+
+// Acquire waits for a slot. On success the caller must call Release.
+func (s *Slots) Acquire(ctx context.Context, id peer.ID, p Purpose) error {
+	s.mu.Lock()
+	if s.takeLocked(id) {
 		s.mu.Unlock()
 		return nil
 	}
+	q := s.peers[id]
 	q.arrived++
 	w := &waiter{arrived: q.arrived, granted: make(chan struct{})}
 	q.waiting[p] = append(q.waiting[p], w)

@@ -18,6 +18,7 @@ import (
 //	cm ‖ peer ‖ root      1; lists the roots that a node has to fetch
 //	cx ‖ peer ‖ root      1; lists the roots of which a node has an extra replica
 //	cl ‖ root             1; the root had no holder, and a repair worker failed to fetch it
+//	cs ‖ root             1; the root was acknowledged with replicas at one site only
 //	co ‖ peer             uvarint; the node's garbage collection epoch
 //
 // group is one byte from '0' to '9' and 'a' to 'f', partition two bytes big-endian, root the bytes
@@ -30,6 +31,7 @@ const (
 	extraPrefix     = "cx"
 	epochPrefix     = "co"
 	LostPrefix      = "cl"
+	OneSitePrefix   = "cs"
 )
 
 // Present is the value of the keys that only mark or list a root.
@@ -43,6 +45,9 @@ func RootKey(root cid.Cid) []byte { return append([]byte(RootPrefix), root.Bytes
 
 // LostKey marks a root as lost.
 func LostKey(root cid.Cid) []byte { return append([]byte(LostPrefix), root.Bytes()...) }
+
+// OneSiteKey marks a root that was acknowledged at one site only.
+func OneSiteKey(root cid.Cid) []byte { return append([]byte(OneSitePrefix), root.Bytes()...) }
 
 // PartitionKeys is the prefix of the list of roots in a partition.
 func PartitionKeys(partition uint16) []byte {

@@ -134,3 +134,20 @@ func FuzzTable(f *testing.F) {
 		}
 	})
 }
+
+func TestOriginAndOneSiteMarkFormat(t *testing.T) {
+	t.Parallel()
+	root := copiestest.Root(1)
+	rec := &Root{Origin: "rome"}
+	rec.MarkMissing("n")
+	data, err := replication.Marshal(rec)
+	if want := "\xa2\x02\x81\x41n\x05\x64rome"; err != nil || string(data) != want {
+		t.Errorf("got %q, %v, want %q", data, err, want)
+	}
+	if rec.MarkPresent("n"); rec.Origin != "" {
+		t.Error("the origin is kept although no replica is missing")
+	}
+	if got := string(OneSiteKey(root)); got != "cs"+root.KeyString() {
+		t.Errorf("key = %q", got)
+	}
+}

@@ -37,6 +37,7 @@ type Root struct {
 	Missing             [][]byte `cbor:"2,keyasint,omitempty"` // peer ids
 	Extra               [][]byte `cbor:"3,keyasint,omitempty"` // 16 bytes store id, then the peer id
 	Damaged             [][]byte `cbor:"4,keyasint,omitempty"` // ids of peers that held the root and lost blocks of it
+	Origin              string   `cbor:"5,keyasint,omitempty"` // the uploader's site, until no replica is missing
 }
 
 // IsMissingOn reports whether a node is in Missing.
@@ -65,6 +66,9 @@ func (r *Root) MarkPresent(id peer.ID) bool {
 	isNode := func(b []byte) bool { return string(b) == string(id) }
 	r.Missing = slices.DeleteFunc(r.Missing, isNode)
 	r.Damaged = slices.DeleteFunc(r.Damaged, isNode)
+	if len(r.Missing) == 0 {
+		r.Origin = ""
+	}
 	return len(r.Missing) < n
 }
 

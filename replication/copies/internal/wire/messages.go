@@ -1,4 +1,4 @@
-// Package wire encodes the two protocols that transfer blocks between nodes: requests, status messages and CAR
+// Package wire encodes the protocols that transfer blocks between nodes: requests, status messages and CAR
 // streams. Every length is checked before memory is allocated. ../../DESIGN.md describes the exchanges.
 package wire
 
@@ -17,12 +17,17 @@ const (
 	FetchProtocol = "blocks/1"
 	// PushProtocol writes the blocks of one file to a peer.
 	PushProtocol = "push/1"
-	// Version is the first byte that a client sends in both protocols.
+	// HaveProtocol asks a peer which blocks a push can omit.
+	HaveProtocol = "have/1"
+	// EchoProtocol measures the queue of a connection; see package pacing.
+	EchoProtocol = "echo/1"
+	// Version is the first byte of a push and of a list of wanted blocks.
 	Version = 1
 	// MaxWants is the number of CIDs that one request may contain.
 	MaxWants = 64
 
-	maxReason = 512 // bytes of Status.Reason
+	maxReason  = 512 // bytes of Status.Reason
+	repairFlag = 1   // follows the request of a repair
 )
 
 var (
@@ -116,11 +121,54 @@ func ReadStatus(r *bufio.Reader) (Status, error) {
 
 // WriteWants writes a request for blocks and flushes: version · count · CIDs.
 func WriteWants(w *bufio.Writer, want []cid.Cid) error {
+	appendWants(w, want)
+	return w.Flush()
+}
+
+// WriteRepairWants is like WriteWants, but adds a byte that lowers the request's priority. Earlier releases ignore it.
+func WriteRepairWants(w *bufio.Writer, want []cid.Cid) error {
+	appendWants(w, want)
+	_ = w.WriteByte(repairFlag)
+	return w.Flush()
+}
+
+func appendWants(w *bufio.Writer, want []cid.Cid) {
 	_, _ = w.Write([]byte{Version, byte(len(want))})
 	for _, c := range want {
 		_ = WriteCID(w, c)
 	}
+}
+
+// IsRepair reports whether the request that ReadWants has just read came from WriteRepairWants. It does not wait, since
+// the flag is sent together with the last CID.
+func IsRepair(r *bufio.Reader) bool {
+	rest, _ := r.Peek(min(r.Buffered(), 1))
+	return len(rest) > 0 && rest[0] == repairFlag
+}
+
+// WriteHaves writes the response of HaveProtocol and flushes: for each block, 1 if the node has it, and otherwise 0.
+func WriteHaves(w *bufio.Writer, has []bool) error {
+	for _, present := range has {
+		var answer byte
+		if present {
+			answer = 1
+		}
+		_ = w.WriteByte(answer)
+	}
 	return w.Flush()
+}
+
+// ReadHaves reads the response that WriteHaves writes for n blocks.
+func ReadHaves(r *bufio.Reader, n int) ([]bool, error) {
+	has := make([]bool, n)
+	for i := range has {
+		answer, err := r.ReadByte()
+		if err != nil {
+			return nil, UnexpectedEOF(err)
+		}
+		has[i] = answer == 1
+	}
+	return has, nil
 }
 
 // ReadWants reads the request that WriteWants writes.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/network"
+
+	"github.com/valise-mail/valise/replication/copies/internal/pacing"
 )
 
 const (
@@ -12,8 +14,11 @@ const (
 	BlockBuffer = 64 << 10
 	// MessageBuffer is the buffer size for a direction that carries only requests and status messages.
 	MessageBuffer = 1 << 10
-	// PieceSize is the number of bytes that a peer must send or accept within the timeout.
+	// PieceSize is the number of bytes that a peer must accept within the timeout, unless the stream is paced.
 	PieceSize = 256 << 10
+	// minProgress is the number of bytes that a peer must send within the timeout. It sends that many even while
+	// more urgent streams fill the link.
+	minProgress = pacing.KeepAliveSize
 )
 
 // A Stream is a buffered stream that fails when it makes no progress. One goroutine may read while another writes.
@@ -30,6 +35,7 @@ type Stream struct {
 	// Owned by the writing goroutine.
 	writeTimeout     time.Duration // for one piece
 	writeDeadlineSet time.Time
+	flow             *pacing.Flow // nil if writes are not paced
 }
 
 // NewStream wraps s with buffers of the given sizes. timeout applies to each piece, in both directions.
@@ -57,10 +63,10 @@ func (s *Stream) SetReadTimeout(timeout time.Duration) {
 }
 
 func (s *Stream) read(p []byte) (int, error) {
-	// Only a whole piece extends the deadline, so a peer cannot keep the stream open with single bytes.
+	// Only minProgress extends the deadline, so a peer cannot keep the stream open with single bytes.
 	// Setting a deadline is expensive, so it is extended only after a tenth of the timeout.
 	now := time.Now()
-	extend := s.bytesRead >= PieceSize && now.Sub(s.readDeadlineSet) > s.readTimeout/10
+	extend := s.bytesRead >= minProgress && now.Sub(s.readDeadlineSet) > s.readTimeout/10
 	if s.readDeadlineSet.IsZero() || extend {
 		if err := s.Raw.SetReadDeadline(now.Add(s.readTimeout)); err != nil {
 			return 0, err
@@ -73,19 +79,31 @@ func (s *Stream) read(p []byte) (int, error) {
 	return n, err
 }
 
-// write sends p in pieces. Like read, it extends the deadline only after a tenth of the timeout.
+// Pace makes later writes wait for their turn in flow. That wait does not count towards the timeout.
+func (s *Stream) Pace(flow *pacing.Flow) { s.flow = flow }
+
+// write sends p in pieces.
 func (s *Stream) write(p []byte) (n int, err error) {
 	for len(p) > 0 && err == nil {
-		if now := time.Now(); now.Sub(s.writeDeadlineSet) > s.writeTimeout/10 {
-			if err := s.Raw.SetWriteDeadline(now.Add(s.writeTimeout)); err != nil {
-				return n, err
-			}
-			s.writeDeadlineSet = now
-		}
 		var written int
-		written, err = s.Raw.Write(p[:min(len(p), PieceSize)])
+		if s.flow != nil {
+			written, err = s.flow.Send(p, s.writePiece)
+		} else {
+			written, err = s.writePiece(p[:min(len(p), PieceSize)])
+		}
 		n += written
 		p = p[written:]
 	}
 	return n, err
+}
+
+// writePiece writes p within the timeout. Like read, it extends the deadline only after a tenth of the timeout.
+func (s *Stream) writePiece(p []byte) (int, error) {
+	if now := time.Now(); now.Sub(s.writeDeadlineSet) > s.writeTimeout/10 {
+		if err := s.Raw.SetWriteDeadline(now.Add(s.writeTimeout)); err != nil {
+			return 0, err
+		}
+		s.writeDeadlineSet = now
+	}
+	return s.Raw.Write(p)
 }

@@ -1,0 +1,170 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	blocks "github.com/ipfs/go-block-format"
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/replication/copies/internal/placement"
+	"github.com/valise-mail/valise/replication/copies/internal/wire"
+)
+
+// A push to another site omits the leaves that its peer already has, because the file was stored before or an earlier
+// push was interrupted. Asking costs a round trip, so a push asks only if it has a reason to expect such leaves.
+
+const (
+	minQuerySize   = 8 << 10 // a smaller block is not worth a query
+	maxQueryBlocks = 32
+	maxSurveyPeers = 16
+	// surveyWait is how long a push waits for other peers' responses, unless this node knows the block.
+	surveyWait = 200 * time.Millisecond
+)
+
+// peerHas reports whether the push can omit b, the block with the given index. It calls flush before it waits.
+func (p *push) peerHas(ctx context.Context, index int, b blocks.Block, flush func() error) (bool, error) {
+	u := p.u
+	if !p.offSite || u.isRepair || p.cannotQuery || !isLeaf(b.Cid()) {
+		return false, nil
+	}
+	if has, answered := p.answers[b.Cid()]; answered || len(b.RawData()) < minQuerySize {
+		return has, nil
+	}
+	knownHere := u.shared.wasStored(index)
+	// Mail may have been sent before through a node that this one shares no replica set with.
+	maybeElsewhere := index == 0 && transfer.IsUrgent(u.callerCtx) && !u.storesAll
+	if !knownHere && !maybeElsewhere && !p.mayHaveBlocks.Load() {
+		return false, nil
+	}
+	if err := flush(); err != nil {
+		return false, err
+	}
+
+	if index == 0 && u.surveyed.CompareAndSwap(false, true) {
+		return p.survey(ctx, b.Cid(), knownHere)
+	}
+	ids := append([]cid.Cid{b.Cid()}, u.shared.cids(index+1, maxQueryBlocks-1)...)
+	p.query(ctx, slices.DeleteFunc(ids, func(id cid.Cid) bool { return !isLeaf(id) }))
+	return p.answers[b.Cid()], nil
+}
+
+// query replaces p.answers. If it fails, as it does with earlier releases, the push sends all blocks.
+func (p *push) query(ctx context.Context, ids []cid.Cid) {
+	has, err := p.u.c.queryHave(ctx, p.node.ID, ids)
+	p.cannotQuery = err != nil
+	p.answers = make(map[cid.Cid]bool)
+	for i := range has {
+		p.answers[ids[i]] = has[i]
+	}
+	p.mayHaveBlocks.Store(slices.Contains(has, true))
+}
+
+// survey asks the push's peer and the other candidates for the upload's first block. If only another one has it, that
+// one becomes the preferred candidate, and survey returns errSuperseded.
+func (p *push) survey(ctx context.Context, id cid.Cid, knownHere bool) (bool, error) {
+	u := p.u
+	u.mu.Lock()
+	others := slices.DeleteFunc(u.candidatesLocked(), func(n placement.Node) bool { return n.Site == u.ownSite })
+	u.mu.Unlock()
+	others = others[:min(len(others), maxSurveyPeers)]
+
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	holders := make(chan peer.ID, len(others)) // "" for a peer that lacks the block
+	for _, n := range others {
+		wg.Go(func() {
+			if has, err := u.c.queryHave(ctx, n.ID, []cid.Cid{id}); err == nil && has[0] {
+				holders <- n.ID
+			} else {
+				holders <- ""
+			}
+		})
+	}
+
+	p.query(ctx, []cid.Cid{id})
+	if p.answers[id] {
+		return true, nil
+	}
+	wait := surveyWait
+	if knownHere {
+		wait = u.c.cfg.timing.stall / 2
+	}
+	timeout := time.AfterFunc(wait, cancel)
+	defer timeout.Stop()
+	for range others {
+		if holder := <-holders; holder != "" {
+			u.mu.Lock()
+			u.hasBlocks = holder
+			u.mu.Unlock()
+			return false, errSuperseded
+		}
+	}
+	return false, nil
+}
+
+// queryHave asks a peer which of the blocks it has.
+func (c *Copies) queryHave(ctx context.Context, id peer.ID, ids []cid.Cid) ([]bool, error) {
+	stream, stop, err := c.dial(ctx, id, wire.HaveProtocol, wire.MessageBuffer, wire.MessageBuffer)
+	if err != nil {
+		return nil, err
+	}
+	defer stop()
+	defer stream.Raw.Close()
+	if err := wire.WriteWants(stream.Out, ids); err != nil {
+		return nil, err
+	}
+	return wire.ReadHaves(stream.In, len(ids))
+}
+
+// serveHave responds to queryHave.
+func (c *Copies) serveHave(ctx context.Context, from peer.ID, stream *wire.Stream) {
+	ids, err := wire.ReadWants(stream.In)
+	var has []bool
+	if err == nil {
+		has, err = c.renewBlocks(ctx, from, ids)
+	}
+	if err == nil {
+		err = wire.WriteHaves(stream.Out, has)
+	}
+	if err != nil {
+		c.log.DebugContext(ctx, "query for stored blocks failed", "peer", from, "error", err)
+		_ = stream.Raw.Reset()
+	}
+}
+
+// rejectHave makes a busy node reset the stream.
+func rejectHave(*wire.Stream, wire.Status) error { return errors.ErrUnsupported }
+
+// renewBlocks verifies the blocks that this node has, and stores them again as if they had been pushed. A damaged block
+// counts as absent, so that the push replaces it.
+func (c *Copies) renewBlocks(ctx context.Context, from peer.ID, ids []cid.Cid) ([]bool, error) {
+	share := c.budget.Open(from)
+	defer share.End()
+	if err := share.Reserve(ctx, wire.MaxBlock); err != nil {
+		return nil, err
+	}
+	batch := c.cfg.NewBatch(permanentBlocks)
+	defer batch.Abort()
+
+	has := make([]bool, len(ids))
+	for i, id := range ids {
+		b, err := c.cfg.Disk.Block(ctx, id)
+		if err != nil {
+			continue
+		}
+		has[i] = batch.Add(ctx, b) == nil
+		c.recycle(b)
+	}
+	if !slices.Contains(has, true) {
+		return has, nil
+	}
+	return has, batch.Commit(ctx)
+}

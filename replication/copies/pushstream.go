@@ -1,0 +1,70 @@
+package copies
+
+import (
+	"context"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/replication/copies/internal/wire"
+)
+
+// A pushStream is the stream of a push.
+type pushStream struct {
+	stream    *wire.Stream
+	c         *Copies
+	dialStart time.Time
+	stop      func() bool // stops watching the context
+}
+
+// dialPush opens a stream and sends the protocol version.
+func (c *Copies) dialPush(ctx context.Context, id peer.ID) (*pushStream, error) {
+	start := time.Now()
+	stream, stop, err := c.dial(ctx, id, wire.PushProtocol, wire.MessageBuffer, wire.BlockBuffer)
+	if err != nil {
+		return nil, err
+	}
+	conn := &pushStream{stream: stream, c: c, dialStart: start, stop: stop}
+	_ = stream.Out.WriteByte(wire.Version) // Flush returns any error
+	if err := stream.Out.Flush(); err != nil {
+		conn.end(err)
+		return nil, err
+	}
+	return conn, nil
+}
+
+// awaitReady reads the peer's first status. The peer gets the rest of the dial timeout to respond, but at least a
+// quarter of it.
+func (p *pushStream) awaitReady() error {
+	timeout := p.c.responseTimeout(p.stream.Raw.Conn().RemotePeer())
+	p.stream.SetReadTimeout(max(timeout-time.Since(p.dialStart), timeout/4))
+	status, err := wire.ReadStatus(p.stream.In)
+	if err != nil {
+		return err
+	}
+	return status.Err()
+}
+
+// awaitAck returns the peer's store ID and final status, skipping its heartbeats.
+func (p *pushStream) awaitAck() ([16]byte, error) {
+	for {
+		p.stream.SetReadTimeout(p.c.cfg.timing.progress)
+		s, err := wire.ReadStatus(p.stream.In)
+		if err != nil {
+			return s.Store, err
+		}
+		if s.Code != wire.CodeWorking {
+			return s.Store, s.Err()
+		}
+	}
+}
+
+// end closes the stream, or resets it if err is not nil.
+func (p *pushStream) end(err error) {
+	p.stop()
+	if err != nil {
+		_ = p.stream.Raw.Reset()
+		return
+	}
+	_ = p.stream.Raw.Close()
+}
