@@ -26,6 +26,7 @@ import (
 
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies/internal/bitswap"
+	"github.com/valise-mail/valise/replication/copies/internal/inflight"
 	"github.com/valise-mail/valise/replication/copies/internal/pacing"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
@@ -165,7 +166,9 @@ type Config struct {
 	Unchecked func(context.Context, []cid.Cid) iter.Seq2[blocks.Block, error]
 	// Recycle promises that batches do not retain blocks, so that their buffers can be reused.
 	Recycle bool
-	// CacheReads stores the blocks that Blocks fetches from other nodes in the local cache.
+	// Cache keeps the blocks that Blocks fetches from other sites. It may be nil.
+	Cache ReadCache
+	// CacheReads stores the blocks that Blocks fetches from other nodes as cached blocks of Disk.
 	CacheReads bool
 	Logger     *slog.Logger // nil discards
 
@@ -234,6 +237,8 @@ type Copies struct {
 	bitswap        *bitswap.Exchange // nil if Config.Host is nil
 	pacer          *repairPacer
 	recentlyStored *ackCache
+	inflight       inflight.Table
+	turns          inflight.Turns
 	tables         tableCache
 	gates          sync.Map // *repairGate by peer.ID
 	// suggestedSources replaces the ledger's holders on a blocks-only node, and is nil on others.

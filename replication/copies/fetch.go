@@ -3,18 +3,17 @@ package copies
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"sync"
-	"time"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/replication/copies/internal/inflight"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
-	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
 
 // This file reads a file's blocks from the local disk or from other nodes. A file is identified by its root, the CID of
@@ -24,9 +23,10 @@ import (
 // holds about 16 MiB with average-sized blocks.
 const windowBlocks = 8
 
-// Blocks yields the verified blocks in want, in order. All must be under root. It tries the local disk, the nearest
-// holder in the ledger, the holders in the DHT, and finally all members. If a source fails, the next continues from the
-// same block. An error ends the sequence, and it is safe to retry. Blocks reads up to 16 blocks ahead of its consumer.
+// Blocks yields the verified blocks in want, in order. All must be under root. It tries the local disk, the cache, the
+// nearest holder in the ledger, the holders in the DHT, and finally all members. If a source fails, the next continues
+// from the same block. Concurrent calls share the transfer of a block. An error ends the sequence, and it is safe to
+// retry. Blocks reads up to 16 blocks ahead of its consumer.
 func (c *Copies) Blocks(ctx context.Context, root cid.Cid, want []cid.Cid) iter.Seq2[blocks.Block, error] {
 	return c.blocks(ctx, root, want, peers.ForReader)
 }
@@ -50,19 +50,13 @@ func (c *Copies) blocks(
 		defer r.end()
 		defer cancel(nil)
 
-		next := r.startWindow(ctx, &want)
-		for next != nil {
-			current := next
-			next = r.startWindow(ctx, &want)
-			for b := range current.blocks {
-				if !yield(b, nil) {
-					return
-				}
-			}
-			if current.err != nil {
-				yield(nil, current.err)
+		r.startWindow(ctx, &want)
+		for len(r.windows) > 0 {
+			r.startWindow(ctx, &want)
+			if !r.yieldWindow(r.windows[0], yield) {
 				return
 			}
+			r.windows = slices.Delete(r.windows, 0, 1)
 		}
 	}
 }
@@ -72,311 +66,161 @@ type blockReader struct {
 	c       *Copies
 	root    cid.Cid
 	purpose peers.Purpose
-	wg      sync.WaitGroup
+	windows []*window // started, but not completely yielded
 
 	mu            sync.Mutex
 	queriedLedger bool
 	queriedDHT    bool
 	holders       []peer.ID // according to the ledger
 	fallbacks     []peer.ID // other nodes that may have the blocks
+	answered      []peer.ID // nodes that count as unreachable, but have responded to this reader
 	cache         Batch     // fetched blocks, if Config.CacheReads is set
 	cacheFailed   bool
 }
 
 // A window is a run of blocks that is being fetched.
 type window struct {
-	blocks chan blocks.Block
-	err    error // valid once blocks is closed
+	entries []*inflight.Entry // those not yielded yet
+	filled  chan struct{}
+	err     error // valid once filled is closed
 }
 
-// startWindow removes the next window from want and starts fetching it. It returns nil if want is empty.
-func (r *blockReader) startWindow(ctx context.Context, want *[]cid.Cid) *window {
-	if len(*want) == 0 {
-		return nil
-	}
+// startWindow removes the next window from want, if any, and starts fetching it.
+func (r *blockReader) startWindow(ctx context.Context, want *[]cid.Cid) {
 	n := min(len(*want), windowBlocks)
-	part := (*want)[:n]
+	if n == 0 {
+		return
+	}
+	w := &window{filled: make(chan struct{})}
+	for _, id := range (*want)[:n] {
+		e := r.c.inflight.Join(id)
+		if r.purpose == peers.ForReader && !transfer.IsScan(ctx) {
+			e.Cacheable.Store(true)
+		}
+		w.entries = append(w.entries, e)
+	}
 	*want = (*want)[n:]
+	r.windows = append(r.windows, w)
 
-	w := &window{blocks: make(chan blocks.Block, n)} // buffered, so that fill never blocks
-	r.wg.Add(1)
+	entries := slices.Clone(w.entries)
 	started := r.c.start(func() {
-		defer r.wg.Done()
-		defer close(w.blocks)
-		w.err = r.fill(ctx, w, part)
+		defer close(w.filled)
+		w.err = r.fill(ctx, entries)
 	})
 	if !started {
 		w.err = ErrClosed
-		close(w.blocks)
-		r.wg.Done()
+		close(w.filled)
 	}
-	return w
 }
 
-// fill delivers a window's blocks in order. Those that are not local are fetched in one request.
-func (r *blockReader) fill(ctx context.Context, w *window, part []cid.Cid) error {
-	local := make([]blocks.Block, len(part))
-	var missing []cid.Cid
-	for i, id := range part {
-		b, err := r.c.cfg.Disk.Block(ctx, id)
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			if r.c.cfg.Disk.Has(id) {
-				r.c.logReadError(ctx, id, err)
-			}
-			missing = append(missing, id)
-		case len(missing) == 0:
-			w.blocks <- b
-		default:
-			// An earlier block has to be fetched first, so keep this one until then.
-			local[i] = b
+// yieldWindow yields a window's blocks as they arrive, and reports whether the sequence continues.
+func (r *blockReader) yieldWindow(w *window, yield func(blocks.Block, error) bool) bool {
+	for len(w.entries) > 0 {
+		e := w.entries[0]
+		select {
+		case <-e.Arrived():
+		case <-w.filled:
+		}
+		if !e.HasArrived() {
+			yield(nil, w.err)
+			return false
+		}
+		w.entries = w.entries[1:]
+		if !r.yieldEntry(e, yield) {
+			return false
 		}
 	}
-	if len(missing) == 0 {
-		return nil
-	}
-
-	// After each fetched block, deliver the local blocks that were waiting behind it.
-	pos := slices.Index(part, missing[0])
-	return r.fetch(ctx, missing, func(b blocks.Block) {
-		w.blocks <- b
-		pos++
-		for pos < len(part) && local[pos] != nil {
-			w.blocks <- local[pos]
-			pos++
-		}
-		r.cacheBlock(b)
-	})
+	<-w.filled
+	return true
 }
 
-// fetch delivers each block in want once and in order, trying one peer at a time. It fails when every possible source
-// has been tried for the next block.
-func (r *blockReader) fetch(ctx context.Context, want []cid.Cid, deliver func(blocks.Block)) error {
-	// These three describe the attempts to get the next block, and are reset whenever a block arrives.
-	var errs []error
-	tried := make(map[peer.ID]bool)
-	broadcasted := false
+// yieldEntry yields an entry's block and leaves the entry.
+func (r *blockReader) yieldEntry(e *inflight.Entry, yield func(blocks.Block, error) bool) bool {
+	if r.purpose != peers.ForRepair {
+		return yield(e.Take(), nil)
+	}
+	defer e.Leave() // until the repair has written the block, downloads find it only in the entry
+	return yield(e.Borrow(), nil)
+}
 
-	for len(want) > 0 {
-		source, ok := r.nextSource(ctx, tried)
-		if !ok {
-			// The known sources are exhausted, so ask all members, once.
-			delivered := 0
-			foundSources := false
-			if !broadcasted {
-				broadcasted = true
-				delivered, foundSources = r.broadcast(ctx, want, tried, deliver)
-			}
-			switch {
-			case ctx.Err() != nil:
-				return context.Cause(ctx)
-			case delivered > 0:
-				want = want[delivered:]
-				clear(tried)
-				errs, broadcasted = nil, false
-			case !foundSources:
-				return r.notFound(want[0], errs)
-			}
-			continue
+// fill returns nil once the blocks of all entries have arrived. It never waits for a consumer, so a stalled reader
+// delays no other.
+func (r *blockReader) fill(ctx context.Context, entries []*inflight.Entry) error {
+	for _, e := range entries {
+		r.loadLocal(ctx, e)
+	}
+	for ctx.Err() == nil {
+		entries = slices.DeleteFunc(entries, (*inflight.Entry).HasArrived)
+		if len(entries) == 0 {
+			return nil
 		}
+		if err := r.fetchOrWait(ctx, entries); err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
 
-		delivered, err := r.c.fetchFrom(ctx, source, want, r.purpose, deliver)
-		want = want[delivered:]
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+// loadLocal publishes an entry's block if it is on the disk or in the cache.
+func (r *blockReader) loadLocal(ctx context.Context, e *inflight.Entry) {
+	if e.HasArrived() || ctx.Err() != nil {
+		return
+	}
+	b, err := r.c.cfg.Disk.Block(ctx, e.ID)
+	if err == nil {
+		e.Publish(b)
+		return
+	}
+	if ctx.Err() == nil && r.c.cfg.Disk.Has(e.ID) {
+		r.c.logReadError(ctx, e.ID, err)
+	}
+	r.c.loadCached(ctx, e)
+}
+
+// fetchOrWait fetches the blocks that no other read is fetching. If there are none, it waits for the first.
+func (r *blockReader) fetchOrWait(ctx context.Context, entries []*inflight.Entry) error {
+	if r.purpose == peers.ForRepair {
+		return r.fetch(ctx, entries) // without a claim, so that no download waits for it
+	}
+	claimed := r.c.inflight.Claim(entries...)
+	if len(claimed) > 0 {
+		err := r.fetch(ctx, claimed)
+		for _, e := range claimed {
+			e.Unclaim(err)
 		}
-		if delivered > 0 { // peers that lacked the previous block may have the next
-			clear(tried)
-			errs, broadcasted = nil, false
-		}
-		if err != nil {
-			r.c.log.InfoContext(ctx, "fetching a block from a peer failed", "peer", source, "root", r.root, "error", err)
-			errs = append(errs, fmt.Errorf("%s: %w", source, err))
-			if delivered == 0 {
-				tried[source] = true
-			}
-		}
+		return err
+	}
+
+	// If the same search has just failed, the waiting readers fail together instead of repeating it in turn. After any
+	// other error, such as a cancellation, one of them takes over.
+	failure, ok := errors.AsType[*notFoundError](entries[0].Wait(ctx))
+	if ok && failure.root == r.root && failure.block == entries[0].ID {
+		return failure
 	}
 	return nil
 }
 
-// broadcast requests blocks from all members over Bitswap, after the known sources have failed. A member may have them
-// from a former assignment or in its cache. broadcast delivers in order, and returns the number delivered and whether
-// it found new sources to try directly.
-func (r *blockReader) broadcast(
-	ctx context.Context, want []cid.Cid, tried map[peer.ID]bool, deliver func(blocks.Block),
-) (delivered int, foundSources bool) {
-	untried := func(id peer.ID) bool { return !tried[id] }
-	if r.c.bitswap == nil || !slices.ContainsFunc(r.c.bitswapPeers(), untried) {
-		return 0, false // all members have already been tried
-	}
-	if r.purpose == peers.ForRepair {
-		if r.c.bitswap.BackingOff() || r.c.pacer.throttle.Wait(ctx, 0) != nil {
-			return 0, false
-		}
-		deliver = r.c.pacer.charging(deliver)
-	}
-
-	start := time.Now()
-	// claimants are the peers that say they have a block.
-	delivered, claimants, err := r.c.bitswap.Get(ctx, want, deliver)
-	if r.purpose == peers.ForRepair && delivered == 0 && len(claimants) == 0 {
-		r.c.bitswap.BackOff(time.Since(start))
-	}
-	if err != nil && ctx.Err() == nil {
-		r.c.log.InfoContext(ctx, "no member provided a block over Bitswap", "root", r.root, "cid", want[delivered],
-			"say they have it", len(claimants), "error", err)
-	}
-
-	claimants = append(claimants, r.c.blocksOnlyPeers()...) // they do not support Bitswap
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, id := range claimants {
-		if !slices.Contains(r.holders, id) && !slices.Contains(r.fallbacks, id) {
-			r.fallbacks = append(r.fallbacks, id)
-		}
-	}
-	return delivered, slices.ContainsFunc(claimants, untried)
-}
-
-func (r *blockReader) notFound(id cid.Cid, errs []error) error {
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("fetch %s under %s: %w (%v)", id, r.root, ErrNotFound, err)
-	}
-	return fmt.Errorf("fetch %s under %s: %w", id, r.root, ErrNotFound)
-}
-
-// nextSource returns the nearest peer that has not been tried.
-func (r *blockReader) nextSource(ctx context.Context, tried map[peer.ID]bool) (peer.ID, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.queriedLedger {
-		r.queriedLedger = true
-		if r.purpose.IsRepair() {
-			r.holders, r.fallbacks = r.c.repairSources(r.root, r.c.cfg.Self)
-		} else {
-			r.holders, r.fallbacks = r.c.sourcesOf(r.root)
-		}
-	}
-
-	if id, ok := r.nearestUntried(r.holders, tried); ok {
-		return id, true
-	}
-
-	if !r.queriedDHT {
-		r.queriedDHT = true
-		r.fallbacks = append(r.fallbacks, r.find(ctx)...)
-	}
-	return r.nearestUntried(r.fallbacks, tried)
-}
-
-// nearestUntried sorts candidates by distance, and returns the first peer that has not been tried.
-func (r *blockReader) nearestUntried(candidates []peer.ID, tried map[peer.ID]bool) (peer.ID, bool) {
-	r.c.ranks.SortByNearest(candidates, r.c.sites(), r.c.cfg.Self)
-	for _, id := range candidates {
-		if !tried[id] && id != r.c.cfg.Self {
-			return id, true
-		}
-	}
-	return "", false
-}
-
-// find looks up the root's holders in the DHT.
-func (r *blockReader) find(ctx context.Context) []peer.ID {
-	ctx, cancel := context.WithTimeout(ctx, r.c.cfg.timing.dial)
-	defer cancel()
-	found, err := r.c.cfg.Find(ctx, r.root)
-	if err != nil {
-		r.c.log.InfoContext(ctx, "DHT lookup of holders failed", "root", r.root, "error", err)
-	}
-	return found
-}
-
-// sourcesOf returns a root's holders, and the rest of its replica set, which may have the root before the ledger
-// records that.
-func (c *Copies) sourcesOf(root cid.Cid) (holding, candidates []peer.ID) {
-	err := c.db.View(func(tx scanner) error {
-		rec, err := records.GetRoot(tx, root)
-		if err != nil {
+// fetch gets the entries' blocks from other nodes. It fails when every source has been tried for one of them.
+func (r *blockReader) fetch(ctx context.Context, entries []*inflight.Entry) error {
+	for len(entries) > 0 {
+		// Each search starts afresh, because peers that lacked the previous block may have the next.
+		s := newSearch(r, entries)
+		if err := s.run(ctx); err != nil {
 			return err
 		}
-		replicaSet, _, err := c.tables.replicaSet(tx, rec.Partition)
-		if err != nil {
-			return err
-		}
-		holding = holders(rec, replicaSet, c.stores())
-		for _, assignment := range replicaSet {
-			if !slices.Contains(holding, assignment.Node) {
-				candidates = append(candidates, assignment.Node)
-			}
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, ErrNotRecorded) {
-		c.log.Warn("cannot read a root's holders from the ledger", "root", root, "error", err)
+		entries = entries[s.delivered:]
 	}
-	return holding, candidates
-}
-
-// otherMembers returns all members except this node.
-func (c *Copies) otherMembers() (out []peer.ID) {
-	for _, n := range c.cfg.Nodes() {
-		if n.ID != c.cfg.Self {
-			out = append(out, n.ID)
-		}
-	}
-	return out
-}
-
-// bitswapPeers returns the other members, except blocks-only nodes, which do not support Bitswap.
-func (c *Copies) bitswapPeers() []peer.ID {
-	blocksOnly := c.blocksOnlyPeers()
-	return slices.DeleteFunc(c.otherMembers(), func(id peer.ID) bool { return slices.Contains(blocksOnly, id) })
-}
-
-// blocksOnlyPeers returns the other members that store blocks but have no ledger. Node.Ward is true for them.
-func (c *Copies) blocksOnlyPeers() (out []peer.ID) {
-	for _, n := range c.cfg.Nodes() {
-		if n.Ward && n.ID != c.cfg.Self {
-			out = append(out, n.ID)
-		}
-	}
-	return out
-}
-
-func (c *Copies) sites() map[peer.ID]string {
-	out := make(map[peer.ID]string)
-	for _, n := range c.cfg.Nodes() {
-		out[n.ID] = n.Site
-	}
-	return out
-}
-
-// cacheBlock caches a fetched block if Config.CacheReads is set. It does not use the reader's context, because the
-// reader already has the block and may have finished, as it does when it only wants a manifest.
-func (r *blockReader) cacheBlock(b blocks.Block) {
-	if !r.c.cfg.CacheReads || r.purpose != peers.ForReader {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.cacheFailed {
-		return
-	}
-	if r.cache == nil {
-		r.cache = r.c.cfg.NewBatch(cachedBlocks)
-	}
-	if err := r.cache.Add(r.c.ctx, b); err != nil && r.c.ctx.Err() == nil {
-		r.cacheFailed = true
-		r.c.log.Info("caching fetched blocks failed", "root", r.root, "error", err)
-	}
+	return nil
 }
 
 // end waits for the windows; the cache is committed in the background.
 func (r *blockReader) end() {
-	r.wg.Wait()
+	for _, w := range r.windows {
+		<-w.filled
+		for _, e := range w.entries {
+			e.Leave()
+		}
+	}
 	if r.cache == nil {
 		return
 	}

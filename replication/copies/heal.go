@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -50,7 +51,14 @@ func (c *Copies) fetchIntact(ctx context.Context, id cid.Cid) (blocks.Block, err
 		}
 	}
 
-	members := c.otherMembers()
+	var members, unreachable []peer.ID
+	for _, member := range c.otherMembers() {
+		if c.unreachable(member) {
+			unreachable = append(unreachable, member)
+		} else {
+			members = append(members, member)
+		}
+	}
 	c.ranks.SortByNearest(members, c.sites(), c.cfg.Self)
 	direct := min(healDirectPeers, len(members))
 	nearest, remaining := members[:direct], members[direct:]
@@ -65,11 +73,16 @@ func (c *Copies) fetchIntact(ctx context.Context, id cid.Cid) (blocks.Block, err
 		if err != nil {
 			errs = append(errs, err)
 		}
-		remaining = append(remaining, c.blocksOnlyPeers()...)
+		remaining = append(remaining, slices.DeleteFunc(c.blocksOnlyPeers(), c.unreachable)...)
 	}
 	if b == nil && ctx.Err() == nil {
 		var moreErrs []error
 		b, moreErrs = c.fetchFromAny(ctx, id, remaining)
+		errs = append(errs, moreErrs...)
+	}
+	if b == nil && ctx.Err() == nil {
+		var moreErrs []error
+		b, moreErrs = c.fetchFromAny(ctx, id, c.respondingAmong(ctx, unreachable))
 		errs = append(errs, moreErrs...)
 	}
 
