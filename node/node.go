@@ -195,6 +195,7 @@ func (n *Node) wireStorage(c Config) {
 		RecordEvent:    n.auditLog.RecordWhenOpen,
 		FinishAccounts: func(ctx context.Context) error { return n.accounts.FinishDeletions(ctx) },
 	}
+	n.blobs.ReadCache = n.blobs.NewReadCache(c.readCacheConfig())
 	n.auditLog.Blobs = n.blobs
 }
 
@@ -206,7 +207,7 @@ func (n *Node) measureDisk() (cluster.DiskUsage, error) {
 	used, err := n.blobs.Store.KeptBytes()
 	return cluster.DiskUsage{
 		Used:      used,
-		Available: max(0, free-n.status.Config.Reserve),
+		Available: max(0, free+n.blobs.ReadCache.Files.Size()-n.status.Config.Reserve),
 		InBucket:  n.blobs.Store.BucketStatus().Bytes,
 	}, err
 }
@@ -495,7 +496,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		FS:       n.cluster.FS,
 		Cache:    n.cluster.Cache,
 		Reserve:  int64(n.cfg.Store.Reserve),
-		Free:     n.cfg.freeSpace,
+		Free:     n.spaceForReplicas,
 		Logger:   n.cluster.Log,
 		PackSize: n.cfg.Seams.PackSize,
 		Now:      n.cluster.MachineClock,
@@ -509,6 +510,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	if err := n.createPackMover(bucket); err != nil {
 		return err
 	}
+	n.lifecycle.Start("read cache", n.blobs.ReadCache.Run)
 	n.lifecycle.Start("store watchdog", func(ctx context.Context) error {
 		select {
 		case err := <-n.blobs.Store.Fatal():

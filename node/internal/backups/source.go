@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/links"
@@ -174,7 +175,7 @@ func (s *source) fetch(
 	retry := backoff.Policy{First: time.Second}
 	for wait := retry.First; ; wait = retry.Next(wait) {
 		err = nil
-		for b, blockErr := range s.backups.Blobs.Copies.Blocks(ctx, root, want[fetched:]) {
+		for b, blockErr := range s.backups.Blobs.Copies.Blocks(transfer.Scan(ctx), root, want[fetched:]) {
 			if blockErr != nil {
 				err = blockErr
 				break

@@ -39,6 +39,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -75,6 +76,7 @@ type driveDir struct {
 // Run exports one account or shared folder, or all of them if only is empty. Unreadable files are skipped and listed in
 // the result.
 func (e *Export) Run(ctx context.Context, only authz.AccountID) (apitypes.Exported, error) {
+	ctx = transfer.Scan(ctx)
 	e.result.Problems = []string{}
 	driveDirs, err := e.driveDirs(only)
 	if err != nil {

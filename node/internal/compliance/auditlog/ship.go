@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -187,7 +188,7 @@ func (l *Log) readShippedSegment(ctx context.Context, name []byte) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	f, err := l.Blobs.Open(ctx, v.Root, key)
+	f, err := l.Blobs.Open(transfer.Scan(ctx), v.Root, key)
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (b *blob) open(ctx context.Context) (io.ReadSeekCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	src := &source{blob: b, cache: b.library.cache}
+	src := &source{blob: b, cache: b.library.cache, feeds: &b.library.feeds}
 	file, err := store.OpenFile(ctx, b.root, access.Key, src)
 	if err != nil {
 		src.close()

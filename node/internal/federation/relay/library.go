@@ -17,10 +17,10 @@ import (
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
-	"github.com/valise-mail/valise/node/internal/federation/blockcache"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/federation/slots"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
+	"github.com/valise-mail/valise/node/internal/storage/blockcache"
 )
 
 // maxCalls limits the concurrent calls to one partner, apart from checks, reports and streams.
@@ -36,6 +36,7 @@ type Library struct {
 	peer     *trust.Peer
 	tasks    *tasks
 	cache    *blockcache.Cache
+	feeds    feeds
 	leases   *leases
 	scans    *scans
 	messages *lru.Cache[string, *messagePins]

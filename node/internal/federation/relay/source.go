@@ -13,8 +13,8 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
-	"github.com/valise-mail/valise/node/internal/federation/blockcache"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/storage/blockcache"
 	"github.com/valise-mail/valise/node/store"
 )
 
@@ -26,6 +26,8 @@ const (
 	smallFileSize = 1 << 20
 	// maxLeaves is how many leaf manifests a source remembers. A store.File uses up to two at a time.
 	maxLeaves = 4
+	// maxSharedAttempts is how often a source relies on other readers for one block before it requests the block itself.
+	maxSharedAttempts = 3
 )
 
 // A fetchMode determines what a new stream requests.
@@ -44,12 +46,12 @@ var errWrongBlock = protocol.Invalidf("a block does not match its CID")
 type source struct {
 	blob  *blob
 	cache *blockcache.Cache
+	feeds *feeds
 
-	mu       sync.Mutex // guards the fields below
-	root     manifest
-	leaves   []manifest       // most recently read first
-	stream   *protocol.Stream // nil if no response is open
-	expected []cid.Cid        // the blocks that remain in stream; cid.Undef stands for the root's first child
+	mu     sync.Mutex // guards the fields below
+	root   manifest
+	leaves []manifest // most recently read first
+	own    *feed      // the last feed that this source opened, or nil
 }
 
 // A manifest lists the children of the root block or of one of its leaves.
@@ -86,14 +88,9 @@ func (s *source) next(ctx context.Context, want []cid.Cid, mode fetchMode) (bloc
 	defer s.mu.Unlock()
 	id := want[0]
 
-	data, cached := s.fromCache(id)
-	if !cached {
-		var err error
-		data, err = s.fromPartner(ctx, want, mode)
-		if err != nil {
-			return nil, err
-		}
-		s.cache.Put(id, data)
+	data, err := s.fetch(ctx, want, mode)
+	if err != nil {
+		return nil, err
 	}
 
 	block := bufpool.NewBlock(id, data)
@@ -103,20 +100,13 @@ func (s *source) next(ctx context.Context, want []cid.Cid, mode fetchMode) (bloc
 	return bufpool.Scratch(block), nil
 }
 
-func (s *source) isNextInStream(id cid.Cid) bool { return s.stream != nil && s.expected[0] == id }
-
-// fromCache returns a cached block, unless the open stream is about to deliver it. Only manifests are hashed again.
-// Decryption detects a chunk that was corrupted on disk.
+// fromCache returns a cached block. Only manifests are hashed again. Decryption detects a chunk that was corrupted on
+// disk.
 func (s *source) fromCache(id cid.Cid) (data []byte, ok bool) {
-	if s.isNextInStream(id) {
-		return nil, false
+	if id.Type() == cid.Raw {
+		return s.cache.Get(id)
 	}
-	data, ok = s.cache.Get(id)
-	if ok && id.Type() != cid.Raw && !matchesCID(id, data) {
-		s.cache.Remove(id)
-		return nil, false
-	}
-	return data, ok
+	return s.cache.GetVerified(id)
 }
 
 func matchesCID(id cid.Cid, data []byte) bool {
@@ -124,8 +114,8 @@ func matchesCID(id cid.Cid, data []byte) bool {
 	return bytes.HasSuffix(id.Hash(), sum[:])
 }
 
-// fromPartner fetches and verifies the block want[0].
-func (s *source) fromPartner(ctx context.Context, want []cid.Cid, mode fetchMode) ([]byte, error) {
+// fetch returns the data of the block want[0], and retries after temporary failures.
+func (s *source) fetch(ctx context.Context, want []cid.Cid, mode fetchMode) ([]byte, error) {
 	data, err := retry(ctx, func() ([]byte, error) { return s.receive(ctx, want, mode) })
 	if !errors.Is(err, errWrongBlock) {
 		return data, err
@@ -134,41 +124,77 @@ func (s *source) fromPartner(ctx context.Context, want []cid.Cid, mode fetchMode
 	return retry(ctx, func() ([]byte, error) { return s.receive(ctx, want[:1], fetchVerified) })
 }
 
-// receive reads want[0] from the open stream, or from a new one.
+// receive reads want[0] from the cache, from any reader's feed, or from a new one.
 func (s *source) receive(ctx context.Context, want []cid.Cid, mode fetchMode) ([]byte, error) {
-	if !s.isNextInStream(want[0]) {
-		s.closeStream()
-		request, expected, err := s.plan(want, mode)
-		if err != nil {
-			return nil, err
+	id := want[0]
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		if data, ok := s.fromCache(id); ok {
+			if s.feeds.isRedundant(s.own, s.cache) {
+				s.feeds.close(s.own)
+			}
+			return data, nil
 		}
-		request.Verify = mode == fetchVerified
-		s.stream, err = s.blob.requestBlocks(ctx, request)
-		if err != nil {
+
+		share := attempt < maxSharedAttempts && mode != fetchVerified && s.cache.Accepting()
+		f, request, err := s.chooseFeed(want, mode, share)
+		switch {
+		case err != nil:
 			return nil, err
+		case request != nil:
+			return s.openFeed(ctx, f, *request)
+		case f == nil:
+			continue
 		}
-		s.expected = expected
+		// The failure of another reader's feed, whose link may have been revoked, says nothing about this download.
+		data, err := s.feeds.advanceTo(ctx, f, id, s.cache)
+		if data != nil || err != nil && f == s.own {
+			return data, err
+		}
 	}
-
-	data, err := s.stream.Next(ctx)
-	if err == nil && !matchesCID(want[0], data) {
-		err = errWrongBlock
-	}
-	if err != nil {
-		s.closeStream()
-		return nil, err
-	}
-
-	s.expected = s.expected[1:]
-	if len(s.expected) == 0 {
-		s.stream.Finish()
-		s.stream = nil
-	}
-	return data, nil
+	return nil, context.Cause(ctx)
 }
 
-// plan returns a request for want[0] and for the uncached blocks that will be needed next, and lists those blocks.
-func (s *source) plan(want []cid.Cid, mode fetchMode) (request protocol.BlocksRequest, expected []cid.Cid, err error) {
+// chooseFeed returns a feed that is about to deliver want[0], or nil if that block has just been cached. If the feed is
+// new, the caller must pass it to openFeed with the request.
+func (s *source) chooseFeed(want []cid.Cid, mode fetchMode, share bool) (*feed, *protocol.BlocksRequest, error) {
+	s.feeds.mu.Lock()
+	defer s.feeds.mu.Unlock()
+	if s.own != nil && slices.Contains(s.own.upcoming(), want[0]) {
+		return s.own, nil, nil
+	}
+	var upcoming map[cid.Cid]*feed
+	if share {
+		upcoming = s.feeds.upcoming()
+		if f := upcoming[want[0]]; f != nil || s.cache.Has(want[0]) {
+			return f, nil, nil
+		}
+	}
+	request, expected, err := s.plan(want, mode, upcoming)
+	if err != nil {
+		return nil, nil, err
+	}
+	request.Verify = mode == fetchVerified
+	return s.feeds.add(expected), &request, nil
+}
+
+// openFeed sends the request for a new feed, and returns its first block.
+func (s *source) openFeed(ctx context.Context, f *feed, request protocol.BlocksRequest) (data []byte, err error) {
+	defer f.unlock()
+	s.feeds.close(s.own)
+	s.own = f
+	f.stream, err = s.blob.requestBlocks(ctx, request)
+	if err != nil {
+		s.feeds.close(f)
+		return nil, err
+	}
+	return s.feeds.read(ctx, f, f.expected[0], s.cache)
+}
+
+// plan returns a request for want[0] and for the uncached blocks that will be needed next, and lists those blocks. The
+// request ends at the first block that another feed is about to deliver.
+func (s *source) plan(
+	want []cid.Cid, mode fetchMode, upcoming map[cid.Cid]*feed,
+) (request protocol.BlocksRequest, expected []cid.Cid, err error) {
 	if want[0] == s.blob.root {
 		if size := s.blob.size; size > 0 && size <= smallFileSize {
 			return protocol.BlocksRequest{WithRoot: true, Children: []int{0}}, []cid.Cid{want[0], cid.Undef}, nil
@@ -185,7 +211,7 @@ func (s *source) plan(want []cid.Cid, mode fetchMode) (request protocol.BlocksRe
 		end = len(m.children)
 	}
 	request.Leaf = m.leaf
-	for i := start; i < end; i++ {
+	for i := start; i < end && upcoming[m.children[i]] == nil; i++ {
 		if i == start || !s.cache.Has(m.children[i]) {
 			request.Children = append(request.Children, i)
 			expected = append(expected, m.children[i])
@@ -214,9 +240,6 @@ func (s *source) rememberManifest(block blocks.Block) error {
 	}
 	if block.Cid() == s.blob.root {
 		s.root = manifest{children: children}
-		if s.isNextInStream(cid.Undef) {
-			s.expected[0] = children[0]
-		}
 		return nil
 	}
 
@@ -225,15 +248,8 @@ func (s *source) rememberManifest(block blocks.Block) error {
 	return nil
 }
 
-func (s *source) closeStream() {
-	if s.stream != nil {
-		s.stream.Close()
-		s.stream = nil
-	}
-}
-
 func (s *source) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closeStream()
+	s.feeds.close(s.own)
 }

@@ -31,6 +31,7 @@ type Service struct {
 	UploadSlots   *Slots        // limits concurrent uploads
 	MailSlots     *Slots        // the same for mail and internal data, so that mail never waits for uploads
 	Store         *store.Store
+	ReadCache     *ReadCache
 	Copies        *copies.Copies // places replicas on the cluster's nodes
 	Healer        Healer         // repairs damaged blocks; Copies on a full node
 	Collector     *Collector

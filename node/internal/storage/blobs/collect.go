@@ -189,7 +189,11 @@ func (c *Collector) Collect(ctx context.Context) error {
 		c.reclaimBefore.CompareAndSwap(wanted, 0)
 	}
 
-	cacheLimit := svc.Config.CacheSize
+	if err := svc.ReadCache.prune(); err != nil {
+		return err
+	}
+	// The store caches the uploads that passed through this node. They get the space that downloads leave.
+	cacheLimit := max(0, svc.Config.CacheSize-svc.ReadCache.Files.Size())
 	if len(deleted) > 0 {
 		cacheLimit = 0 // cached blocks cannot be attributed to files, so evict all
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -54,7 +55,7 @@ func (svc *Service) Intact(ctx context.Context, root cid.Cid) (bool, error) {
 	if svc.Copies.LostNow(root) {
 		return false, nil
 	}
-	err := svc.readAll(ctx, root, []cid.Cid{root})
+	err := svc.readAll(transfer.Scan(ctx), root, []cid.Cid{root})
 	if errors.Is(err, copies.ErrNotFound) {
 		return false, nil
 	}

@@ -48,7 +48,7 @@ func (s Source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 		}
 
 		for b, err := range s.Copies.Blocks(ctx, s.Root, want) {
-			// Fetched blocks are not cached, so the reader may overwrite them.
+			// Each reader gets its own buffer, and may overwrite it.
 			if !yield(bufpool.Scratch(b), s.explain(err)) || err != nil {
 				return
 			}

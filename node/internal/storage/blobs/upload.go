@@ -68,6 +68,7 @@ func (svc *Service) replicationConfig() copies.Config {
 		Unchecked: svc.Store.Blocks, // reads blocks without verifying them
 		Recycle:   true,             // block buffers may be reused
 		Links:     store.Links,
+		Cache:     svc.ReadCache,
 		NewBatch: func(cache bool) copies.Batch {
 			if cache {
 				return svc.Store.NewBatch(store.Cached)

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	blocks "github.com/ipfs/go-block-format"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
@@ -66,6 +67,7 @@ func TestReadFallsBackToBitswapWhenReplicasAreDamaged(t *testing.T) {
 
 	read := func(label string) {
 		t.Helper()
+		must.OK(t, cluster.Host(reader).Disk().RemoveAll(readCacheDir(cluster.Host(reader))))
 		resp, data, err := cluster.Fetch(ctx, reader, link, nil)
 		if err != nil || resp.StatusCode != http.StatusOK || !bytes.Equal(data, content) {
 			t.Errorf("%s: %v, got %d of %d bytes, content matches: %v",

@@ -58,12 +58,12 @@ func TestUnreadableAndUnwritableBlocksAreMisses(t *testing.T) {
 	c := New(configFor(t, 1))
 	id, data := newBlock(t, 1)
 	c.Put(id, data)
-	must.OK(t, os.Truncate(c.path(id), 1))
+	must.OK(t, os.Truncate(c.path(id, cid.Undef), 1))
 	if _, ok := c.Get(id); ok || c.Has(id) {
 		t.Error("a truncated block is still cached")
 	}
 
-	must.OK(t, os.MkdirAll(filepath.Join(c.path(id), "obstacle"), 0o700))
+	must.OK(t, os.MkdirAll(filepath.Join(c.path(id, cid.Undef), "obstacle"), 0o700))
 	c.Put(id, data)
 	if c.Has(id) || c.used != 0 {
 		t.Errorf("after a failed write, the block is cached: %v, and %d bytes are used", c.Has(id), c.used)
