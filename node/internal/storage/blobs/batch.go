@@ -51,7 +51,7 @@ func (b *Batch) Add(ctx context.Context, account authz.AccountID, mediaType stri
 		return nil, err
 	}
 	if b.upload == nil {
-		b.upload, err = svc.Copies.BeginBatch(ctx)
+		b.upload, err = svc.Copies.BeginBatch(svc.UploadSlots.queue.Holding(ctx))
 		if err != nil {
 			return nil, err
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/base/coalesce"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication/copies"
@@ -108,6 +110,15 @@ func (svc *Service) placeTogether(files []*smallUpload) error {
 			}
 		})
 		defer stop()
+	}
+
+	ctx = transfer.OnProgress(ctx, func() {
+		for _, file := range files[1:] { // ctx already reports to the first
+			transfer.Progress(file.ctx)
+		}
+	})
+	if slices.ContainsFunc(files, func(file *smallUpload) bool { return transfer.IsUrgent(file.ctx) }) {
+		ctx = transfer.Urgent(ctx)
 	}
 
 	upload, err := svc.Copies.BeginBatch(ctx)

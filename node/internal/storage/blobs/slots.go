@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"sync/atomic"
+	"time"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/base/spoolfile"
+	"github.com/valise-mail/valise/internal/base/transfer"
 )
 
 // Slots limits how many streams are encrypted concurrently, because each needs many megabytes of memory.
@@ -16,6 +20,9 @@ type Slots struct {
 	general  chan struct{} // semaphore for the slots that any stream may take
 	reserved chan struct{} // semaphore for the reserved slots
 	dir      string
+
+	queue     transfer.Queue // a stream stores under queue.Holding once it has a slot
+	congested atomic.Int32   // blocks that are waiting, or have just waited, for a slow link
 }
 
 // NewSlots returns n slots, but at least two. Spool files are created in dir.
@@ -44,10 +51,16 @@ func (s *Slots) acquire(ctx context.Context, r io.Reader) (_ io.Reader, release 
 			return admitted(s.general)
 		default:
 		}
+		if spooler.fileSize >= maxSpooledQuickly && s.congested.Load() > 0 {
+			lifecycle.Sleep(ctx, congestedSpoolPause)
+		}
 		if !spooler.grow() {
 			break
 		}
 	}
+
+	stopWaiting := s.queue.Waiting(ctx)
+	defer stopWaiting()
 
 	// Only a stream that was received completely may take a reserved slot. A nil channel disables that case.
 	var reserved chan struct{}
@@ -68,6 +81,10 @@ func (s *Slots) acquire(ctx context.Context, r io.Reader) (_ io.Reader, release 
 const (
 	spoolBuffer = 32 << 10
 	maxSpooled  = 256 << 20 // per stream; spooled data is on disk twice, so beyond this the sender waits
+
+	// Behind a slow link, a large attachment is spooled just fast enough to keep its sender from timing out.
+	maxSpooledQuickly   = 1 << 20
+	congestedSpoolPause = time.Second // per spoolBuffer
 )
 
 // A spool holds the start of a stream in a file and the following bytes in memory. The remainder is unread.

@@ -57,6 +57,7 @@ func (svc *Service) storeInSlot(ctx context.Context, slots *Slots, s stream) (Pl
 		return PlacedContent{}, err
 	}
 	defer release()
+	ctx = slots.queue.Holding(ctx)
 
 	wasSpooled := r != io.Reader(original) // the delta has then been read ahead
 	if s.delta != nil && !wasSpooled && !svc.reuseSuspended() {

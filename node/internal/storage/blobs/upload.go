@@ -197,8 +197,11 @@ func (svc *Service) StoreAhead(
 		return nil, nil, err
 	}
 	defer release()
+	ctx = svc.MailSlots.queue.Holding(ctx)
 	return svc.storeWith(ctx, scope, mediaType, scanner, svc.Copies.Begin,
-		func(key store.ScopeKey, add emit) (store.SealedContent, error) { return store.Seal(ctx, r, key, add) })
+		func(key store.ScopeKey, add emit) (store.SealedContent, error) {
+			return svc.MailSlots.sealPaced(ctx, r, key, add)
+		})
 }
 
 // An emit function receives the blocks of an upload as they are produced.

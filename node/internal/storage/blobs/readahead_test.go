@@ -1,0 +1,96 @@
+package blobs
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	blocks "github.com/ipfs/go-block-format"
+
+	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/store"
+)
+
+type byteCount struct{ atomic.Int64 }
+
+func (c *byteCount) Write(p []byte) (int, error) {
+	c.Add(int64(len(p)))
+	return len(p), nil
+}
+
+func TestMailIsNotReadFarAheadOfSlowLink(t *testing.T) {
+	t.Parallel()
+	sources := map[string]io.Reader{
+		"random":         rand.NewChaCha8([32]byte{}),
+		"largest chunks": bytes.NewReader(make([]byte, 16<<20)),
+	}
+	for name, source := range sources {
+		synctest.Test(t, func(t *testing.T) {
+			errCut := errors.New("link is cut")
+			var read byteCount
+			var sent int64
+			slowLink := func(_ context.Context, b blocks.Block) error {
+				time.Sleep(5 * time.Second)
+				if ahead := read.Load() - sent; ahead > 5<<19 {
+					t.Errorf("%s: read %d bytes ahead", name, ahead)
+				}
+				sent += int64(len(b.RawData()))
+				if sent > 8<<20 {
+					return errCut
+				}
+				return nil
+			}
+			_, err := NewSlots(2, t.TempDir()).sealPaced(t.Context(), io.TeeReader(source, &read), store.ScopeKey{}, slowLink)
+			if !errors.Is(err, errCut) {
+				t.Errorf("%s: got %v, want %v", name, err, errCut)
+			}
+		})
+	}
+}
+
+func TestWaitingForSlotBehindSlowLink(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		slots := NewSlots(2, t.TempDir())
+		for range 2 {
+			r, release, err := slots.acquire(t.Context(), strings.NewReader("small"))
+			must.OK(t, err)
+			go func() {
+				defer release()
+				slots.sealPaced(slots.queue.Holding(t.Context()), r, store.ScopeKey{}, func(context.Context, blocks.Block) error {
+					time.Sleep(10 * time.Second)
+					return nil
+				})
+			}()
+		}
+		time.Sleep(time.Second)
+
+		var advanced atomic.Bool
+		var spooled byteCount
+		wait := func(r io.Reader) {
+			_, release, err := slots.acquire(transfer.OnProgress(t.Context(), func() { advanced.Store(true) }), r)
+			if err == nil {
+				release()
+			}
+		}
+		go wait(strings.NewReader("small"))
+		go wait(io.TeeReader(bytes.NewReader(make([]byte, 4<<20)), &spooled))
+		time.Sleep(8 * time.Second)
+		if advanced.Load() || spooled.Load() > 2<<20 {
+			t.Errorf("before the first block: progress %t, %d bytes spooled", advanced.Load(), spooled.Load())
+		}
+		time.Sleep(2 * time.Second)
+		if !advanced.Load() {
+			t.Error("the holders' progress did not reach the waiting stream")
+		}
+		time.Sleep(time.Minute)
+	})
+}
