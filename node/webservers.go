@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/netio/inflight"
 )
 
 // webServers serve HTTP until the node closes.
@@ -24,7 +25,7 @@ type webServers struct {
 // header has a deadline here.
 func (w *webServers) serve(name string, l net.Listener, h http.Handler, adjust ...func(*http.Server)) {
 	s := &http.Server{
-		Handler:           w.requests.track(h),
+		Handler:           w.requests.track(inflight.Handler(h)),
 		ReadHeaderTimeout: 15 * time.Second,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    16 << 10,

@@ -89,6 +89,7 @@ func (t *transfer) WriteHeader(status int) {
 
 	t.status = status
 	t.ResponseWriter.WriteHeader(status)
+	t.suspendDeadline()
 }
 
 // open checks that the content is readable. It skips multi-range responses, which ServeContent reads from its own
@@ -97,7 +98,17 @@ func (t *transfer) open() error {
 	if strings.HasPrefix(t.Header().Get("Content-Type"), "multipart/byteranges") {
 		return nil
 	}
+	t.suspendDeadline()
+	defer t.g.extendWriteDeadline(t.rc)
 	return t.body.Prepare()
+}
+
+// suspendDeadline keeps a wait for content from another site from counting against the client. Only HTTP/2 enforces a
+// deadline between writes.
+func (t *transfer) suspendDeadline() {
+	if t.r.ProtoMajor == 2 {
+		_ = t.rc.SetWriteDeadline(time.Time{})
+	}
 }
 
 // discardResponse removes the content's headers and drops further writes, so that an error response can be sent
@@ -124,6 +135,7 @@ func (t *transfer) Write(p []byte) (int, error) {
 	}
 
 	n, err := t.ResponseWriter.Write(p)
+	t.suspendDeadline()
 	t.bytesSent += int64(n)
 	if err != nil {
 		t.err = err
@@ -227,6 +239,8 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 // finish logs and reports the transfer. If the body is incomplete, it aborts the connection so that the client cannot
 // mistake it for the whole file.
 func (t *transfer) finish() {
+	t.g.extendWriteDeadline(t.rc) // for the data that net/http has buffered
+
 	// Fault returns the error, if any, from reading the file.
 	if err := t.body.Fault(); err != nil && t.err == nil {
 		t.err = err

@@ -19,7 +19,7 @@ func WithBodyTimeout(w http.ResponseWriter, r *http.Request, wait time.Duration)
 		return timed
 	}
 
-	b := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w)}
+	b := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), http2: r.ProtoMajor == 2}
 	b.setDeadline(time.Now().Add(wait))
 	timed.Body = b
 	return timed
@@ -31,6 +31,7 @@ func RelaxDeadlines(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 	if b, ok := r.Body.(*timedBody); ok {
 		b.relaxed = true
+		b.suspendDeadline()
 	}
 }
 
@@ -42,15 +43,25 @@ type timedBody struct {
 	io.ReadCloser
 	control *http.ResponseController
 	relaxed bool
+	http2   bool
 }
 
 // setDeadline ignores errors, because some writers, such as test recorders, do not support deadlines.
 func (b *timedBody) setDeadline(at time.Time) { _ = b.control.SetReadDeadline(at) }
 
+// suspendDeadline keeps the handler's own waits from counting against the client. With HTTP/2, a deadline ends the body
+// even between reads. With HTTP/1 it does not, and must stay for net/http, which reads the rest of the body.
+func (b *timedBody) suspendDeadline() {
+	if b.http2 {
+		b.setDeadline(time.Time{})
+	}
+}
+
 // Read reads from the body. It renews the idle timeout if the deadlines are relaxed, and clears the deadline at EOF.
 func (b *timedBody) Read(p []byte) (int, error) {
 	if b.relaxed {
 		b.setDeadline(time.Now().Add(bodyIdleTimeout))
+		defer b.suspendDeadline()
 	}
 	n, err := b.ReadCloser.Read(p)
 	// After the body, net/http keeps reading to detect a disconnect. A deadline on that read would cancel the response.

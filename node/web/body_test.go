@@ -51,3 +51,17 @@ func TestBodyDeadlines(t *testing.T) {
 		t.Errorf("body of a GET: got %q, %v, want it ignored", body, err)
 	}
 }
+
+// HTTP/2 would end the body while the handler waits for a slow link.
+func TestRelaxedHTTP2BodyHasNoDeadlineBetweenReads(t *testing.T) {
+	t.Parallel()
+	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("all of it"))
+	r.ProtoMajor = 2
+	r = WithBodyTimeout(w, r, time.Hour)
+	RelaxDeadlines(w, r)
+	before := w.deadline
+	if _, err := r.Body.Read(make([]byte, 3)); err != nil || !before.IsZero() || !w.deadline.IsZero() {
+		t.Errorf("the deadline is %v before a read and %v after it, want none: %v", before, w.deadline, err)
+	}
+}

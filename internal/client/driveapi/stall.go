@@ -3,15 +3,19 @@ package driveapi
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/valise-mail/valise/internal/netio/inflight"
 )
 
 var errStalled = errors.New("the server has stopped responding")
 
-// WithStallTimeout returns a copy of c whose requests fail if they transfer no data for timeout.
+// WithStallTimeout returns a copy of c whose requests fail if they transfer no data for timeout, unless the server
+// confirms that it is still working on them.
 func WithStallTimeout(c *http.Client, timeout time.Duration) *http.Client {
 	watched := *c
 	watched.Transport = stallTransport{cmp.Or(c.Transport, http.DefaultTransport), timeout}
@@ -27,11 +31,29 @@ type stallTransport struct {
 // RoundTrip sends a request with a timer that is reset by each read of the request or response body.
 func (t stallTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
-	timer := time.AfterFunc(t.timeout, func() { cancel(errStalled) })
-	onProgress := func() { timer.Reset(t.timeout) }
-	stop := func() { timer.Stop(); cancel(nil) }
+	r = r.Clone(ctx)
+	r.Header.Set(inflight.Header, rand.Text())
 
-	r = r.WithContext(ctx)
+	timer := time.AfterFunc(t.timeout, func() { cancel(errStalled) })
+	probeTimer := time.NewTimer(t.timeout / 2)
+	onProgress := func() {
+		timer.Reset(t.timeout)
+		probeTimer.Reset(t.timeout / 2)
+	}
+	stop := func() { timer.Stop(); cancel(nil) }
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-probeTimer.C:
+			}
+			if inflight.IsActive(t.next, r) {
+				onProgress()
+			}
+		}
+	}()
+
 	if r.Body != nil && r.Body != http.NoBody {
 		r.Body = watchedBody{body: r.Body, onProgress: onProgress, onClose: func() {}}
 	}

@@ -8,9 +8,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/internal/netio/inflight"
 )
 
 // The server sends one byte every 50 seconds, and stops after five of nine. A stall timeout of one minute must let
@@ -28,7 +33,8 @@ func TestStallTimeoutAllowsSlowResponses(t *testing.T) {
 		}()
 
 		transport := &http.Transport{
-			DialContext: func(context.Context, string, string) (net.Conn, error) { return client, nil },
+			MaxConnsPerHost: 1,
+			DialContext:     func(context.Context, string, string) (net.Conn, error) { return client, nil },
 		}
 		resp, err := WithStallTimeout(&http.Client{Transport: transport}, time.Minute).Get("http://node.example.org/")
 		if err != nil {
@@ -40,4 +46,46 @@ func TestStallTimeoutAllowsSlowResponses(t *testing.T) {
 			t.Errorf("got %q, %v; want five bytes and errStalled", got, err)
 		}
 	})
+}
+
+// A handlerTransport calls a handler without a network.
+type handlerTransport struct{ http.Handler }
+
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w.Result(), context.Cause(r.Context())
+}
+
+func TestStallTimeoutWaitsWhileServerMakesProgress(t *testing.T) {
+	tests := map[string]struct {
+		step    func(*http.Request)
+		want    error
+		maxWait time.Duration
+	}{
+		"slow link":         {func(r *http.Request) { transfer.Progress(r.Context()) }, nil, time.Hour},
+		"stuck server":      {func(*http.Request) {}, errStalled, 6 * time.Minute},
+		"broken connection": {func(r *http.Request) { r.Body.Read(make([]byte, 1)) }, errStalled, 20 * time.Second},
+	}
+	for name, tt := range tests {
+		synctest.Test(t, func(t *testing.T) {
+			body, _ := io.Pipe()
+			server := inflight.Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				context.AfterFunc(r.Context(), func() { body.Close() })
+				for range 60 {
+					tt.step(r)
+					lifecycle.Sleep(r.Context(), time.Minute)
+				}
+			}))
+			started := time.Now()
+			request := httptest.NewRequest(http.MethodPut, "http://node.example.org/", body)
+			resp, err := stallTransport{handlerTransport{server}, 20 * time.Second}.RoundTrip(request)
+			if err == nil {
+				resp.Body.Close()
+			}
+			if waited := time.Since(started); !errors.Is(err, tt.want) || waited > tt.maxWait {
+				t.Errorf("%s: got %v after %v, want %v within %v", name, err, waited, tt.want, tt.maxWait)
+			}
+		})
+	}
 }

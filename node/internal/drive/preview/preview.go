@@ -213,10 +213,14 @@ type transfer struct {
 func (t *transfer) Read(p []byte) (int, error) {
 	if time.Since(t.lastCheck) > loginCheckInterval {
 		t.lastCheck = time.Now()
-		_ = t.control.SetWriteDeadline(t.lastCheck.Add(stallTimeout)) // test recorders do not support deadlines
 		if err := t.loggedIn(); err != nil {
 			return 0, err
 		}
 	}
-	return t.ReadSeeker.Read(p)
+
+	// A wait for content from another site does not count against the client. Test recorders do not support deadlines.
+	_ = t.control.SetWriteDeadline(time.Time{})
+	n, err := t.ReadSeeker.Read(p)
+	_ = t.control.SetWriteDeadline(time.Now().Add(stallTimeout))
+	return n, err
 }

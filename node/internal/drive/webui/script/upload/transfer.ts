@@ -10,6 +10,7 @@ import { savePlans } from './storage'
 /** Larger files use a resumable upload. */
 const maxSingleRequestBytes = 2 << 20
 const stallTimeoutMs = 45_000
+const probeTimeoutMs = 10_000
 
 interface BodyRequest {
   method: string
@@ -21,22 +22,38 @@ interface BodyRequest {
   onProgress(sent: number): void
 }
 
+/** Asks the node whether it is still working on a silent request, as it is behind a slow link between sites. */
+const isActive = (url: string, label: Record<string, string>) =>
+  fetch(url, { method: 'OPTIONS', headers: label, signal: AbortSignal.timeout(probeTimeoutMs) }).then(
+    response => response.headers.get('Valise-Transfer') === 'active',
+    () => false,
+  )
+
 /** Sends a request with XMLHttpRequest, because fetch reports no upload progress. */
 export async function sendBody<T>(options: BodyRequest, signal: AbortSignal) {
   const { method, path, headers, body, isLast, onProgress } = options
   signal.throwIfAborted()
   const xhr = new XMLHttpRequest()
   const abort = () => xhr.abort()
-  let timer = setTimeout(abort, stallTimeoutMs)
-  xhr.open(method, `/api/v1/${path}`)
-  for (const [name, value] of Object.entries({ ...accountHeader, ...headers })) {
+  const url = `/api/v1/${path}`
+  const label = { 'Valise-Transfer': crypto.getRandomValues(new Uint32Array(4)).join('-') }
+  const onStall = async (): Promise<void> => {
+    const expired = timer
+    const active = await isActive(url, label)
+    if (timer !== expired || xhr.readyState === xhr.DONE) return
+    if (active) timer = setTimeout(onStall, stallTimeoutMs)
+    else abort()
+  }
+  let timer = setTimeout(onStall, stallTimeoutMs)
+  xhr.open(method, url)
+  for (const [name, value] of Object.entries({ ...accountHeader, ...label, ...headers })) {
     xhr.setRequestHeader(name, value)
   }
   xhr.upload.onprogress = event => {
     onProgress(event.loaded)
     clearTimeout(timer)
     // Allow more time after the last byte, because the node may scan the file before it responds.
-    timer = setTimeout(abort, isLast && event.loaded === body.size ? 20 * stallTimeoutMs : stallTimeoutMs)
+    timer = setTimeout(onStall, isLast && event.loaded === body.size ? 20 * stallTimeoutMs : stallTimeoutMs)
   }
   signal.addEventListener('abort', abort)
   await new Promise(resolve => {
