@@ -33,6 +33,8 @@ type Config struct {
 	Policy Policy
 	// Outbox queues per-recipient copies of a message. If it is nil, all recipients share the same links.
 	Outbox Outbox
+	// Fallback, if not nil, lets a message be sent unchanged when its attachments cannot be stored.
+	Fallback Fallback
 	// LinkEach gives every recipient separate links, if the Outbox can queue mail for the sender.
 	LinkEach bool
 	// Originals stores a record from which a rewritten message can be restored.
@@ -106,8 +108,8 @@ type Timeouts struct {
 	Awake    time.Duration // interval of keep-alive NOOPs to the next hop; default 1 min
 	Spare    time.Duration // idle time of a pooled connection to a filter's next hop; default 5 s
 	Progress time.Duration // interval of milter progress notifications; default 5 s, as Sendmail waits 10 s
-	Copies   time.Duration // storing each piece of a message, and committing after its final dot; default 30 s
-	Room     time.Duration // waiting for one of the Limits.Messages slots; default 20 s
+	Copies   time.Duration // storing a message without making progress; default 30 s
+	Room     time.Duration // waiting for one of the Limits.Messages slots while nothing is stored; default 20 s
 	Crowded  time.Duration // a stalled or very slow transfer while others wait for a slot; default 5 s
 	Answer   time.Duration // from the client's final dot to the next hop's reply; default 9 min 30 s
 	Undo     time.Duration // reverting a grant; default 30 s

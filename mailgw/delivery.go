@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
@@ -43,6 +44,7 @@ type delivery struct {
 	port            *Port                    // the port on which the message arrived
 	relayed         bool                     // it came from a trusted MTA, which reports the sender's login
 	dryRun          bool                     // only determine which attachments would be extracted
+	fallback        fallbackState
 }
 
 func newDelivery(ctx context.Context, cfg *Config, log *slog.Logger, p *Port, s Sender, from string) *delivery {
@@ -146,12 +148,19 @@ func (d *delivery) storeAttachment(ctx context.Context, p message.Attachment, co
 		return err
 	}
 	r := &errReader{r: content}
-	stored, err := d.put(ctx, Attachment{Name: p.Name, MediaType: p.MediaType}, r)
+	var stored StoredAttachment
+	err := d.tryStore(ctx, func(ctx context.Context) (err error) {
+		stored, err = d.put(ctx, Attachment{Name: p.Name, MediaType: p.MediaType}, r)
+		return err
+	})
 	switch {
 	case errors.Is(r.err, message.ErrLeftInPlace): // takes precedence over Put's result
 		return r.err
 	case err != nil:
 		return fmt.Errorf("store attachment: %w", err)
+	case d.fallback.cause != nil:
+		_, err := io.Copy(io.Discard, content)
+		return err
 	}
 	d.stored[p.Index] = stored
 	return nil
@@ -270,9 +279,18 @@ func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Write
 	if len(m.Taken()) == 0 {
 		return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), message.Block{}) }, nil
 	}
-	files, links, err := d.createGrant(ctx, m)
+	var files []StoredAttachment
+	var links Links
+	err := d.tryStore(ctx, func(ctx context.Context) (err error) {
+		files, links, err = d.createGrant(ctx, m)
+		return err
+	})
 	if err != nil {
 		return nil, err
+	}
+	if d.fallback.cause != nil {
+		transfer.Progress(ctx) // undoing a grant without a quorum takes a while
+		return d.sendUnchanged(m)
 	}
 	b := d.linkBlock(m, files, links)
 	return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), b) }, nil
@@ -347,8 +365,11 @@ func (d *delivery) linkBlock(m *message.Message, files []StoredAttachment, links
 	return b
 }
 
-// reportOutcome calls Config.Ended if the message contains links.
+// reportOutcome calls Config.Ended if the message contains links, or Fallback.Record if it should have.
 func (d *delivery) reportOutcome(sent bool) {
+	if d.fallback.used {
+		d.cfg.Fallback.Record(d.sending, d.fallback.cause, sent)
+	}
 	if d.linkedFiles > 0 {
 		d.cfg.Ended(d.sending, sent)
 	}

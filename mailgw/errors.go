@@ -54,7 +54,7 @@ var (
 
 // Errors that the gateway detects itself.
 var (
-	errStoreTimeout        = errors.New("timed out storing attachments")
+	errStoreTimeout        = errors.New("storing attachments has stopped making progress")
 	errTooManyHops         = errors.New("more than 100 Received lines")
 	errForeignHeaderSender = errors.New("the header names another sender")
 	errUnreadableSender    = errors.New("the header's sender cannot be read")
@@ -276,6 +276,12 @@ var errorReplies = []errorReply{
 		text:     "attachments cannot be scanned for viruses at the moment, please try again later",
 	},
 	{
+		err:      errStoreTimeout, // precedes the errors of the operations that it interrupts
+		code:     451,
+		enhanced: smtp.EnhancedCode{4, 3, 0},
+		text:     "attachments could not be stored in time: storing has stopped making progress, please try again",
+	},
+	{
 		err:      ErrNotDurable,
 		code:     451,
 		enhanced: smtp.EnhancedCode{4, 3, 0},
@@ -293,12 +299,6 @@ var errorReplies = []errorReply{
 		code:     451,
 		enhanced: smtp.EnhancedCode{4, 3, 0},
 		text:     "only the first recipient was sent the message, please try again",
-	},
-	{
-		err:      errStoreTimeout,
-		code:     451,
-		enhanced: smtp.EnhancedCode{4, 3, 0},
-		text:     "attachments could not be stored in time, please try again",
 	},
 	{
 		err:      errOutcomeUnknown,

@@ -119,8 +119,10 @@ func (hm *heldMessage) process() {
 	releaseSlot := sync.OnceFunc(func() { hm.messageLimit.release(hm.meter) })
 	defer releaseSlot()
 
-	timer := newStoreDeadline(hm.ctx, &hm.cfg.Timeouts)
+	timer := newStoreDeadline(hm.messageLimit.queue.Holding(hm.ctx), &hm.cfg.Timeouts)
 	defer timer.stop()
+	hm.fallback.sizeLimit = func() int64 { return milterSizeLimit }
+	defer hm.fallback.close()
 	hm.msg, hm.err = hm.read(timer.ctx, deadlineReader{hm, timer})
 	if hm.err != nil {
 		hm.err = timer.withCause(hm.err)

@@ -35,6 +35,7 @@ type fakeBackend struct {
 	otherAccounts    []string           // further accounts at example.org, known only to Vouched
 	overQuota        string             // the account whose quota is used up
 	lang             string             // the language of the links
+	fallback         *fakeFallback
 
 	// Fault injection. A stage is the name of a method, "Put at its end" or "Grant after it happened".
 	failAt  string // the stage that returns failErr
@@ -281,6 +282,9 @@ func servePort(t testing.TB, b *fakeBackend, l net.Listener, p Port, change func
 	c := Config{Hostname: "gw.example.org", Publisher: b, Directory: b, SpoolDir: t.TempDir(), Threshold: 256 << 10}
 	if _, bench := t.(*testing.B); !bench {
 		c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
+	}
+	if b.fallback != nil {
+		c.Fallback = b.fallback
 	}
 	if change != nil {
 		change(&c)

@@ -149,7 +149,11 @@ func (t *transaction) deliverGroup(
 		return nil
 	}
 
-	write, release, storeErr := groupTx.rewrite(groupTx.upstream.ctx, original)
+	// The MTA is already waiting for the reply, so leave time to deliver the original instead.
+	storeBy := receivedAt.Add(t.cfg.Timeouts.Answer / 2)
+	storeCtx, cancel := context.WithDeadlineCause(groupTx.upstream.ctx, storeBy, errStoreTimeout)
+	defer cancel()
+	write, release, storeErr := groupTx.rewrite(t.messageLimit.queue.Holding(storeCtx), original)
 	defer release()
 	defer groupTx.undoIfUnsent()
 	// A rejected file, such as a virus, must not be delivered even in the original message.

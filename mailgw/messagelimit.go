@@ -6,17 +6,20 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/transfer"
 )
 
 // A messageLimit limits how many messages are received at once, because each needs several megabytes however slowly it
 // arrives. A message that waits for a slot evicts stalled or very slow transfers, and fails with a temporary error
-// after maxWait. Slow clients are left alone while nobody is waiting.
+// once no message has made progress in the store for maxWait. Slow clients are left alone while nobody is waiting.
 type messageLimit struct {
 	slots        int
 	maxWait      time.Duration
 	stallTimeout time.Duration
 	turn         chan struct{} // held by the first waiter; the others queue for it in order
 	freed        chan struct{} // tells the first waiter that a slot was released
+	queue        transfer.Queue
 
 	mu     sync.Mutex // guards the field below
 	active map[*transferMeter]bool
@@ -44,8 +47,13 @@ func newMessageLimit(c *Config) *messageLimit {
 
 // acquire waits for a slot. On success, the caller must call release.
 func (l *messageLimit) acquire(ctx context.Context, meter *transferMeter) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, l.maxWait, errTooManyMessages)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(l.maxWait, func() { cancel(errTooManyMessages) })
+	defer timeout.Stop()
+	stopWaiting := l.queue.Waiting(transfer.OnProgress(ctx, func() { timeout.Reset(l.maxWait) }))
+	defer stopWaiting()
+
 	select {
 	case l.turn <- struct{}{}:
 		defer func() { <-l.turn }()

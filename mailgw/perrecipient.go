@@ -64,11 +64,11 @@ func (t *transaction) deliverEach(timer *storeDeadline, m *message.Message) (smt
 		b := t.linkBlock(m, files, links)
 		return func(w io.Writer) error { return m.WriteRewritten(w, t.trace(), b) }
 	}
+	replyDeadline := timer.answerStart().Add(t.cfg.Timeouts.Answer)
 	reply, err := t.submitFirst(timer, copyWith(firstLinks))
 	if err != nil {
 		return smtpclient.Reply{}, err
 	}
-	replyDeadline := timer.receivedAt.Add(t.cfg.Timeouts.Answer)
 	if err := t.releaseCopies(replyDeadline, heldCopies); err != nil {
 		return smtpclient.Reply{}, err
 	}
@@ -158,7 +158,7 @@ func (t *transaction) submitFirst(timer *storeDeadline, write func(io.Writer) er
 	if err := t.upstream.restartFor(t.sending.Recipients[0]); err != nil {
 		return smtpclient.Reply{}, err
 	}
-	return t.submit(timer.receivedAt, write)
+	return t.submit(timer.answerStart(), write)
 }
 
 // releaseCopies lets the Outbox send the other copies. It retries for as long as the mail client waits, because the first

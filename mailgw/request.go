@@ -137,6 +137,9 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 	choice.apply(opts)
 
 	d.linkEach = choice.Each && !d.relayed // mail from an MTA is forwarded as one message for all recipients
+	ruleLinksAll := choice.Threshold == 0 && defaults.Threshold != 0
+	d.fallback.permitted = req == request{} && !ruleLinksAll && !d.linkEach
+	d.fallback.choice = choice
 	d.sending.Pinned = req.pinned
 	if req.expires > 0 {
 		d.sending.Expires = d.sending.Date.Add(req.expires)

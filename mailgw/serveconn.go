@@ -22,6 +22,7 @@ func (srv *server) serveConn(conn net.Conn) {
 		return
 	}
 
+	limitReceiveBuffer(conn)
 	authDeadline := time.Now().Add(srv.gateway.cfg.Timeouts.Stranger) // the time limit for unauthenticated clients
 	if tlsConn, ok := conn.(*tls.Conn); ok {
 		srv.runDialogue(conn, tlsConn, authDeadline, notGreeted)

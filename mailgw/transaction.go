@@ -27,6 +27,7 @@ type transaction struct {
 	owners        []Sender           // incoming mail: the account of each recipient
 	receivedField func(SendingID) []byte
 	beforeSending func() error // if set, it runs just before the final dot
+	clientGaveUp  func() bool  // if set, it reports that the client has disconnected during a long wait
 	savingCopy    bool         // saveSentCopy owns the message and will close it
 }
 
@@ -115,14 +116,17 @@ func (t *transaction) rcpt(to, params string) (smtpclient.Reply, error) {
 // the mail last, so a sent link always works. On failure the grant is undone, unless the message may have been sent.
 // content is body, or a reader that filters it.
 func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.Reply, error) {
+	started := time.Now()
 	releaseSlot, err := t.messageLimit.acquireSlot(t.upstream.ctx, body)
 	if err != nil {
 		return smtpclient.Reply{}, err
 	}
 	defer releaseSlot()
 
-	timer := newStoreDeadline(t.upstream.ctx, &t.cfg.Timeouts)
+	timer := newStoreDeadline(t.messageLimit.queue.Holding(t.upstream.ctx), &t.cfg.Timeouts)
 	defer timer.stop()
+	t.fallback.sizeLimit = t.upstream.sizeLimit
+	defer t.fallback.close()
 	if t.port.Direction == In { // incoming mail is stored later, separately for each recipient's account
 		t.prepareDryRun()
 	}
@@ -148,6 +152,9 @@ func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.R
 	}
 	releaseSlot()
 	defer t.undoIfUnsent()
+	t.clientGaveUp = func() bool {
+		return hasExtractedFiles && time.Since(started) > t.cfg.Timeouts.Copies && body.cc.hasLeft()
+	}
 
 	if t.linkEach && hasExtractedFiles && t.canQueueCopies(timer.ctx) {
 		// Every recipient gets a copy with separate links.
@@ -171,7 +178,12 @@ func (t *transaction) deliverShared(timer *storeDeadline, m *message.Message) (s
 		return smtpclient.Reply{}, err
 	}
 
-	reply, err := t.submit(timer.receivedAt, write)
+	reply, err := t.submit(timer.answerStart(), write)
+	if t.fallback.used && (isSizeRejection(err) || errors.Is(err, errNeeds8Bit)) {
+		// The rejection is not final, because the message can be sent with links later.
+		t.replies = nil
+		return smtpclient.Reply{}, fmt.Errorf("%w, and the message cannot be sent unchanged: %v", t.fallback.cause, err)
+	}
 	if err == nil {
 		t.saveSentCopy(m, write)
 	}
@@ -216,6 +228,9 @@ func check8Bit(h *smtpclient.Hop, write func(io.Writer) error) error {
 
 // submit sends the message to the next hop and returns its reply.
 func (t *transaction) submit(receivedAt time.Time, write func(io.Writer) error) (smtpclient.Reply, error) {
+	if t.clientGaveUp != nil && t.clientGaveUp() { // it will send the message again
+		return smtpclient.Reply{}, &clientError{io.ErrUnexpectedEOF}
+	}
 	refund, err := t.chargeSendLimit()
 	if err != nil {
 		return smtpclient.Reply{}, err

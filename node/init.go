@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -212,6 +213,7 @@ func (c *Config) bootstrapLedger(
 			Created:     now,
 		})
 		records.Put(tx, cluster.PolicyKey, c.Copies.record())
+		records.Put(tx, orgsettings.PolicyKey, orgsettings.Policy{MailFallback: true})
 		// The class dht.Member is a full node. Bulk and Ledger are its addresses for file data and for ledger
 		// replication.
 		records.Put(tx, cluster.MemberKey(identity.ID), cluster.MemberRecord{

@@ -70,6 +70,7 @@ func (m *mailServer) close() {
 func (n *Node) openMail() error {
 	n.mailboxes.SendLimiter = mailbox.NewSendLimiter(n.mailboxes)
 	n.lifecycle.Start("allowance", n.mailboxes.RunSendLimiter)
+	n.links.OpenPublisher()
 	m := &n.servers.mail
 	if n.servers.tls != nil { // drop the ALPN protocols, which are for HTTP
 		m.tls = n.servers.tls.Clone()
@@ -109,6 +110,7 @@ func (n *Node) openMail() error {
 		Mark:     n.mailboxes.Mark,
 		Filing:   n.mailboxes.Filing,  // for saving a copy in the sender's Sent folder
 		Unfiled:  n.mailboxes.Unfiled, // called if that copy could not be saved
+		Fallback: links.Fallback{Core: n.links},
 		Outbox:   n.outbox,
 		LinkEach: n.cfg.Mail.Links == linksEach,
 	})

@@ -75,6 +75,10 @@ func (n *Node) newMetricsRegistry() *prometheus.Registry {
 		Namespace: "valise", Name: "blocks_repaired_total",
 		Help: "Number of damaged or missing blocks repaired on this node since its store was created.",
 	}, func() float64 { return float64(n.blobs.Store.Health().Repaired) }))
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Namespace: "valise", Name: "mail_sent_unchanged_total",
+		Help: "Number of messages that this node has sent unchanged since it started, because they could not be stored.",
+	}, func() float64 { return float64(n.links.SentUnchanged.Load()) }))
 
 	health := cachedHealth(n.admin().health)
 	for _, f := range healthGauges {

@@ -80,6 +80,9 @@ func (m *Message) Taken() []Attachment {
 	return parts
 }
 
+// PutBack returns all extracted parts to the message, so that WriteRewritten only removes the Options.Drop fields.
+func (m *Message) PutBack() { m.extracted = nil }
+
 // Header returns the top-level header.
 func (m *Message) Header() *Header { return &m.header }
 

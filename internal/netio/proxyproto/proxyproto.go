@@ -134,6 +134,9 @@ type conn struct {
 	client net.Addr
 }
 
+// NetConn returns the connection to the load balancer.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func readHeader(c net.Conn) (net.Conn, error) {
 	proxied := &conn{Conn: c, reader: bufio.NewReader(c), client: c.RemoteAddr()}
 	_ = c.SetReadDeadline(time.Now().Add(headerTimeout)) // if c is closed, the read fails too

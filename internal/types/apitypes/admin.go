@@ -301,6 +301,9 @@ type Status struct {
 	Kept         *RetentionStatus  `json:"kept,omitempty"`  // retention; absent until the first count has finished
 	Backup       time.Time         `json:"backup,omitzero"` // start of the latest complete backup, if any
 	Warnings     []string          `json:"warnings"`
+
+	// messages that this node has sent unchanged since it started, because they could not be stored
+	MailSentUnchanged int64 `json:"mail_sent_unchanged,omitempty"`
 }
 
 // LedgerStatus describes this node's copy of the ledger.

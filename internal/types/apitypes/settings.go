@@ -36,6 +36,8 @@ type Settings struct {
 	// who may create links without email verification: everyone, nobody or group:NAME
 	PublicLinks       string `json:"public_links"`
 	SuggestColleagues bool   `json:"suggest_colleagues"` // users can search for colleagues by name
+	// mail is sent unchanged if its attachments cannot be stored and nothing requires a link
+	MailFallback bool `json:"mail_fallback"`
 
 	DisplayName  string `json:"display_name"`  // empty: the name from the configuration
 	AccentColour string `json:"accent_colour"` // #rrggbb; empty: the default
@@ -49,6 +51,7 @@ type SettingsChange struct {
 	Require           *Protection `json:"require,omitempty"`
 	PublicLinks       *string     `json:"public_links,omitempty"`
 	SuggestColleagues *bool       `json:"suggest_colleagues,omitempty"`
+	MailFallback      *bool       `json:"mail_fallback,omitempty"`
 
 	DisplayName  *string `json:"display_name,omitempty"`
 	AccentColour *string `json:"accent_colour,omitempty"`

@@ -49,6 +49,7 @@ func loadSettings(tx authz.Reader) (apitypes.Settings, error) {
 		Require:           cmp.Or(policy.Require, apitypes.ProtectionNone),
 		PublicLinks:       apitypes.PublicLinksEveryone,
 		SuggestColleagues: !policy.HideDirectory,
+		MailFallback:      policy.MailFallback,
 		DisplayName:       branding.Name,
 		AccentColour:      branding.Accent,
 		HasLogo:           branding.LogoHash != "",
@@ -84,8 +85,8 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 		s, err = loadSettings(tx)
 		if policyChanged {
 			adminlog.Record(tx, policyEvent.WithDetail(
-				"default expiry: %d days, maximum: %d days, require: %s, suggestions: %t, public links: %s",
-				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.PublicLinks))
+				"default expiry: %d days, maximum: %d days, require: %s, suggestions: %t, mail fallback: %t, public links: %s",
+				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.MailFallback, s.PublicLinks))
 		}
 		if brandingChanged {
 			adminlog.Record(tx, brandingEvent.WithDetail("logo: %t, colour: %s, name: %s",
@@ -111,6 +112,7 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 	setIfPresent(&p.DefaultExpiryDays, change.DefaultExpiryDays)
 	setIfPresent(&p.MaxExpiryDays, change.MaxExpiryDays)
 	setIfPresent(&p.Require, change.Require)
+	setIfPresent(&p.MailFallback, change.MailFallback)
 	if change.SuggestColleagues != nil {
 		p.HideDirectory = !*change.SuggestColleagues
 	}

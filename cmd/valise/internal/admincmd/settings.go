@@ -26,7 +26,11 @@ every new link, however it is created. Existing links are not changed.
 
 A public link is one without email verification. A mail client cannot choose link
 options, so the mail gateway applies the expiry itself, and uses email verification
-wherever the policy requires any protection.`,
+wherever the policy requires any protection.
+
+With --mail-fallback, a message whose attachments cannot be stored is sent
+unchanged, if it fits the mail server's size limit and nothing requires a link.
+A maximum expiry, required protection and a virus scanner all require links.`,
 	Examples: `
 valise sharing policy --default-expiry 30d --max-expiry 90d
 valise sharing policy --require either --public-links group:Marketing`,
@@ -43,6 +47,8 @@ valise sharing policy --require either --public-links group:Marketing`,
 			cli.Optional(&change.PublicLinks, asText[string]))
 		c.Flags.BoolFunc("suggest-colleagues", "let users find colleagues by name; add =false to turn that off",
 			cli.Optional(&change.SuggestColleagues, strconv.ParseBool))
+		c.Flags.BoolFunc("mail-fallback", "send mail unchanged if it cannot be stored; add =false to turn that off",
+			cli.Optional(&change.MailFallback, strconv.ParseBool))
 	},
 	Run: func(ctx context.Context, c *call) error {
 		s, err := c.applySettings(ctx)
@@ -58,6 +64,7 @@ valise sharing policy --require either --public-links group:Marketing`,
 		fmt.Fprintf(c.Stdout, "Required protection: %s\n", protection)
 		fmt.Fprintf(c.Stdout, "Public links:        %s\n", s.PublicLinks)
 		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", cli.YesOrNo(s.SuggestColleagues))
+		fmt.Fprintf(c.Stdout, "Mail fallback:       %s\n", cli.YesOrNo(s.MailFallback))
 		return nil
 	},
 }

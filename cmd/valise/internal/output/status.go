@@ -41,6 +41,11 @@ func Status(w io.Writer, status api.Status) error {
 		fmt.Fprintf(w, "Repair:  %s\n", formatRepair(*replication.Repair))
 	}
 
+	if status.MailSentUnchanged > 0 {
+		fmt.Fprintf(w, "Mail:    %s sent unchanged since the start, because attachments could not be stored\n",
+			Plural(int(status.MailSentUnchanged), "message"))
+	}
+
 	fmt.Fprintf(w, "Disk:    %s free, %s reserved",
 		units.FormatBinary(status.Store.Free), units.FormatBinary(status.Store.Reserve))
 	if at := status.Store.Collected; at != nil {

@@ -23,7 +23,8 @@ var traceCommand = command{
 	Long: `
 Shows the history of a message that was sent with links: which node accepted it,
 how the mail server responded, which recipients are still pending, and who
-downloaded which file from which node. It reads the audit log of all nodes.
+downloaded which file from which node. It reads the audit log of all nodes. It
+also shows a message that was sent unchanged because it could not be stored.
 
 With --otlp, the history is also sent to an OpenTelemetry collector as one trace,
 with a span for each event. The trace contains no file names or email addresses.`,
@@ -101,9 +102,13 @@ func messageEvents(
 ) (events []api.AuditEvent, missing []string, err error) {
 	var since time.Time
 	links := map[string]bool{}
+	sentUnchanged := map[string]bool{}
 	listed, err := client.AuditList(ctx, api.AuditRequest{MessageID: id}, func(e api.AuditEvent) error {
 		if since.IsZero() {
 			since = e.At
+		}
+		if e.Act == "mail.unchanged" {
+			sentUnchanged[e.Sending] = true
 		}
 		for _, link := range linkIDs(e) {
 			if link != "" {
@@ -119,6 +124,9 @@ func messageEvents(
 	// Start an hour early, to allow for clock skew.
 	listed, err = client.AuditList(ctx, api.AuditRequest{Since: since.Add(-time.Hour)}, func(e api.AuditEvent) error {
 		concernsLink := slices.ContainsFunc(linkIDs(e), func(link string) bool { return links[link] })
+		if e.Act == "mail.undone" && sentUnchanged[e.Sending] { // its links were never used, but it was sent
+			return nil
+		}
 		if strings.Trim(e.MessageID, "<>") == id || concernsLink {
 			events = append(events, e)
 		}
@@ -150,6 +158,7 @@ func describeEvent(e api.AuditEvent) string {
 		"mail.sent":       "the mail server accepted the message",
 		"mail.unknown":    "the mail server did not confirm or reject the message; the links remain valid",
 		"mail.undone":     "the message was not sent, and its links were revoked",
+		"mail.unchanged":  "the message was sent unchanged, because its attachments could not be stored",
 		"mail.uncopied":   "a copy could not be saved in the Sent folder",
 		"mail.read":       cmp.Or(e.ByAddress, "an operator") + " read the message",
 		"mail.downloaded": downloader + " downloaded the original message",

@@ -48,7 +48,8 @@ func tightensSharingPolicy(tx authz.Reader, value []byte) (bool, error) {
 		shorter(next.DefaultExpiryDays, current.DefaultExpiryDays) ||
 		next.Require != current.Require && !relaxesProtection ||
 		next.RestrictPublicLinks && (!current.RestrictPublicLinks || next.PublicLinksGroup != current.PublicLinksGroup) ||
-		next.HideDirectory && !current.HideDirectory
+		next.HideDirectory && !current.HideDirectory ||
+		!next.MailFallback && current.MailFallback
 	return tightens, errors.Join(decodeErr, loadErr)
 }
 

@@ -105,6 +105,8 @@ func (r *Reporter) Status(ctx context.Context) (apitypes.Status, error) {
 			Patience: policy.Patience.Seconds(), // delay before an offline node's replicas are replaced
 		},
 		Faces: r.Config.Servers(), // the listeners
+
+		MailSentUnchanged: r.Links.SentUnchanged.Load(),
 	}
 	// An age of -1 means that no majority has confirmed this node's ledger since it started.
 	if !ledger.Confirmed {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -39,6 +40,10 @@ type Links struct {
 	uses              usageBuffer
 	Codes             chan CodeRequest // queue of verification codes to send
 	UnverifiedWarning UnverifiedWarning
+
+	SentUnchanged  atomic.Int64 // messages that Fallback has recorded
+	openedAt       time.Time    // set by OpenPublisher
+	hasPendingUndo atomic.Bool
 }
 
 // Config holds the operator's settings for links.

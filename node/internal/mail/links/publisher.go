@@ -187,14 +187,13 @@ func GrantError(err error) error {
 	return mailbox.MailError(err)
 }
 
-// Undo removes the links and files of a message that was not sent.
+// Undo removes the links and files of a message that was not sent. Without a quorum, it schedules that for later.
 func (p Publisher) Undo(ctx context.Context, id mailgw.SendingID) error {
 	ctx, cancel := p.Core.Lifecycle.UntilAbandoned(ctx)
 	defer cancel()
-	undone := p.Core.AuditLog.MessageEvent(adminlog.MailUndone, id) // built first, because Undo deletes the records
-	err := p.Core.Undo(ctx, id)
-	if err == nil {
-		p.Core.AuditLog.Record(undone)
+	err := p.Core.undoAndAudit(ctx, id)
+	if lacksQuorum(err) {
+		err = p.Core.undoLater(id)
 	}
 	return mailbox.MailError(err)
 }

@@ -19,6 +19,7 @@ const (
 	MailSent           = "mail.sent"       // the next hop accepted the message
 	MailUnknown        = "mail.unknown"    // the next hop did not reply; the links are kept
 	MailLimited        = "mail.limited"    // an account reached its daily sending limit
+	MailUnchanged      = "mail.unchanged"  // sent with its attachments, which could not be stored
 	MailSentCopyFailed = "mail.uncopied"   // sent, but not copied to the Sent folder
 	MailUndone         = "mail.undone"     // the message was not sent, and its links were revoked
 	LinkRefused        = "link.refused"    // a link was rejected; invalid tokens are only counted

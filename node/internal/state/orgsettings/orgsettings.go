@@ -21,7 +21,7 @@ var (
 	LogoKey = []byte("nil")
 )
 
-// A Policy restricts the links that users create. The zero value allows everything.
+// A Policy restricts the links that users create. The zero value allows all links.
 type Policy struct {
 	DefaultExpiryDays int                 `cbor:"1,keyasint,omitempty"`
 	MaxExpiryDays     int                 `cbor:"2,keyasint,omitempty"`
@@ -33,6 +33,9 @@ type Policy struct {
 
 	// HideDirectory stops the web app from suggesting colleagues.
 	HideDirectory bool `cbor:"6,keyasint,omitempty"`
+
+	// MailFallback sends a message unchanged if its attachments cannot be stored. It is set when a cluster is created.
+	MailFallback bool `cbor:"7,keyasint,omitempty"`
 
 	replication.Unknown
 }

@@ -1,0 +1,17 @@
+package orgsettings
+
+import (
+	"testing"
+
+	"github.com/valise-mail/valise/replication"
+)
+
+func TestMailFallbackEncoding(t *testing.T) {
+	t.Parallel()
+	// Earlier releases write no field 7, which leaves the fallback off.
+	for want, policy := range map[string]Policy{"\xa0": {}, "\xa1\x07\xf5": {MailFallback: true}} {
+		if got, err := replication.Marshal(&policy); err != nil || string(got) != want {
+			t.Errorf("%+v: got %x, %v; want %x", policy, got, err, want)
+		}
+	}
+}
