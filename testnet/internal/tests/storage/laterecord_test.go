@@ -102,7 +102,7 @@ func TestDamageFoundBeforeTheRecordIsReported(t *testing.T) {
 // The third node finds the damage while its copy of the ledger lacks the record.
 func TestDamageFoundWithAStaleLedgerIsReported(t *testing.T) {
 	t.Parallel()
-	lab := newDamageLab(t, []string{"berlin", "paris", "rome"}, noScrub)
+	lab := newDamageLab(t, []string{"berlin", "paris", "berlin"}, noScrub) // an upload reaches only one other site
 	mail := lab.beginMail()
 	lab.Partition(2)
 	mail.finish()
