@@ -79,7 +79,9 @@ const quorumLostFactor = 10
 // that the cluster had lost its quorum. hadQuorumAfter reports whether this replica still had a quorum after that time.
 // A quorum that was down then and restarted later does not count. sure is false if it is too early to answer no.
 func (db *DB) hadQuorumAfter(recoveredAt time.Time) (yes, sure bool) {
-	if conf := db.machine.servers.Load(); conf == nil || isOnlyVoter(*conf, db.self) {
+	// A sole voter may be the result of another recovery, unless it is the only server of the primary site.
+	isPrimary := slices.ContainsFunc(db.wantedServers(), func(s Server) bool { return s.ID == db.config.ID && s.Primary })
+	if conf := db.machine.servers.Load(); conf == nil || isOnlyVoter(*conf, db.self) && !isPrimary {
 		return false, true
 	}
 	// This node has restarted since the recovery, so only the entries appended before the restart count.

@@ -19,6 +19,8 @@ type Server struct {
 	Site string // its failure domain, such as an office or a data centre
 	// NoVote keeps a server from voting, and thus from leading, as long as enough others can vote.
 	NoVote bool
+	// Primary gives the server's site the majority of the votes. It must be set for all servers of one site, or for none.
+	Primary bool
 }
 
 // SetServers sets the desired servers, including this node. The leader adjusts the Raft configuration to match. An
@@ -176,6 +178,9 @@ func (db *DB) plannerView() voters.View {
 	for _, s := range db.wantedServers() {
 		v.WantedSites[s.ID.String()] = s.Site
 		v.NoVote[s.ID.String()] = s.NoVote
+		if s.Primary {
+			v.PrimarySite = s.Site
+		}
 	}
 
 	term := db.raft.CurrentTerm()

@@ -7,7 +7,7 @@
 //
 // Voters are spread across sites, the locations that may fail as a whole. With three or more sites none has a majority,
 // even if that means fewer voters. For example, sites with 3, 1 and 1 servers have three voters. Sites with 2, 2 and 1
-// servers have five, and survive the loss of any site.
+// servers have five, and survive the loss of any site. View.PrimarySite overrides this, and gives one site the majority.
 //
 // A voter that is unresponsive for replaceAfter is replaced by a live server at any site. However, a site keeps its
 // last voter, because a partitioned site would otherwise return without a vote just when another site is lost. The
@@ -65,6 +65,7 @@ type View struct {
 	Servers     []Server
 	WantedSites map[string]string // the site of each wanted server, by ID; if empty, no changes are planned
 	NoVote      map[string]bool   // servers that should vote only if needed
+	PrimarySite string            // the site that should hold the majority, if any
 }
 
 // A Server is a member of the Raft configuration, with its liveness and last synced index.

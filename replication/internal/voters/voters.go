@@ -31,6 +31,9 @@ type candidate struct {
 // returns.
 func (p *Planner) chooseVoters(v View) map[string]bool {
 	all := v.applyNoVote(p.candidates(v))
+	if chosen := v.chooseWithPrimary(all); chosen != nil {
+		return chosen
+	}
 	sites := make(map[string][]candidate) // best first
 	usable := 0
 	for _, c := range all {
@@ -146,15 +149,20 @@ func spreadOverSites(sites map[string][]candidate, n int) map[string]bool {
 			break
 		}
 
-		best := slices.MinFunc(nextAtSites, func(a, b candidate) int {
-			return cmp.Or(
-				falseFirst(a.rank == rankTimedOut, b.rank == rankTimedOut), // timed-out voters last
-				cmp.Compare(perSite[a.site], perSite[b.site]),              // then the site with the fewest voters
-				byRank(a, b),
-			)
-		})
+		best := bestAdditionalVoter(nextAtSites, perSite)
 		chosen[best.id] = true
 		perSite[best.site]++
 	}
 	return chosen
+}
+
+// bestAdditionalVoter picks the next voter, given the number that each site already has.
+func bestAdditionalVoter(candidates []candidate, perSite map[string]int) candidate {
+	return slices.MinFunc(candidates, func(a, b candidate) int {
+		return cmp.Or(
+			falseFirst(a.rank == rankTimedOut, b.rank == rankTimedOut), // timed-out voters last
+			cmp.Compare(perSite[a.site], perSite[b.site]),              // then the site with the fewest voters
+			byRank(a, b),
+		)
+	})
 }
