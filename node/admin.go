@@ -24,6 +24,7 @@ import (
 type admin struct {
 	api.ClusterAdmin
 	api.CapacityAdmin
+	api.PrimarySiteAdmin
 	operator.Operator
 	maintenance *maintenance
 	servers     *servers
@@ -72,6 +73,7 @@ var _ interface {
 // admin returns the admin API for the operator. It points each embedded admin type at the component that it manages.
 func (n *Node) admin() admin {
 	a := admin{ClusterAdmin: n.cluster, CapacityAdmin: n.cluster, maintenance: &n.maintenance, servers: &n.servers}
+	a.PrimarySiteAdmin = n.cluster
 	a.mailboxAdmin.Service = n.mailboxes
 	a.linksAdmin.Core = n.links
 	a.outboxAdmin.Service = n.outbox

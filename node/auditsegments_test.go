@@ -97,6 +97,9 @@ func TestAdminActionsAreAuditedAtomically(t *testing.T) {
 		{adminlog.TicketCancelled, func() error {
 			return adminAPI.CancelTicket(ctx, api.CancelRequest{Ticket: ticket.Ticket})
 		}},
+		{adminlog.PrimarySiteChanged, func() error {
+			return adminAPI.(api.PrimarySiteAdmin).SetPrimarySite(ctx, api.PrimarySiteRequest{Site: "berlin"})
+		}},
 		{adminlog.ReplicationChanged, func() error {
 			_, err := adminAPI.Copies(ctx, api.ReplicationRequest{Wanted: 2})
 			return err

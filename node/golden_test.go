@@ -147,6 +147,7 @@ func TestGoldenRecords(t *testing.T) {
 	})
 	checkGoldenRecords(t, "policy.hex", []namedRecord{
 		{"copies", cluster.PolicyRecord{Replicas: 3, WriteQuorum: 2, RepairDelay: 10 * time.Minute}},
+		{"primary-site", cluster.PolicyRecord{Replicas: 3, WriteQuorum: 2, RepairDelay: 10 * time.Minute, PrimarySite: "hq"}},
 	})
 }
 

@@ -42,7 +42,7 @@ var outsideRestoreModel = map[string]string{
 	"concerns nodes, backups or sessions, which a restore replaces": `
 		admin.Backup admin.BackupGone admin.BackupKeys admin.CancelTicket admin.Copies admin.DeclareRollback admin.Drain
 		admin.Invitation admin.Invite admin.Move admin.OpenLinks admin.Rehearsed admin.Reload admin.Remove
-		admin.RestoreFile admin.Revocations admin.Scrub admin.SetCapacity admin.Turn admin.Witness
+		admin.RestoreFile admin.Revocations admin.Scrub admin.SetCapacity admin.SetPrimarySite admin.Turn admin.Witness
 		authz.RevokeLogIn authz.RevokeVerifications authz.ApproveDevice authz.PutDeviceRequest authz.DenyDevice`,
 	"runs the same code as an operation that the model covers": `
 		admin.AddAccountWith admin.DeleteFile user.Delete user.DeleteFile user.Put user.Revoke user.RotateKeys user.Share

@@ -46,7 +46,7 @@ var groups = []cli.Group{
 	{
 		Name: "cluster", Title: "Manage nodes and replication", Operator: true,
 		Commands: []string{
-			"cluster invite", "cluster revoke-ticket", "join", "cluster replication",
+			"cluster invite", "cluster revoke-ticket", "join", "cluster replication", "cluster primary-site",
 			"node capacity", "node drain", "node undrain", "node witness", "node move", "node leave",
 			"cluster remove", "cluster recover", "cluster rolled-back", "keys rotate",
 		},

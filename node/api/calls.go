@@ -56,6 +56,7 @@ var (
 	callRotatePassword = newCall("/v1/mailboxes/rotate", Admin.RotatePassword)
 	callTestMailbox    = newCall("/v1/mailboxes/test", Admin.TestMailbox)
 	callSetCapacity    = newCall("/v1/members/capacity", noResponse(CapacityAdmin.SetCapacity))
+	callSetPrimarySite = newCall("/v1/members/primary-site", noResponse(PrimarySiteAdmin.SetPrimarySite))
 	callDrain          = newCall("/v1/members/drain", Admin.Drain)
 	callMove           = newCall("/v1/members/move", Admin.Move)
 	callRemove         = newCall("/v1/members/remove", Admin.Remove)

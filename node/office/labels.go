@@ -78,6 +78,7 @@ var eventMessages = map[string]i18n.Key{
 	"node.removed":             "audit.event.node.removed",
 	"node.putback":             "audit.event.node.putback",
 	"copies.changed":           "audit.event.copies.changed",
+	"primary.changed":          "audit.event.primary.changed",
 	"keeping.changed":          "audit.event.keeping.changed",
 	"keys.exported":            "audit.event.keys.exported",
 	"keys.rotated":             "audit.event.keys.rotated",

@@ -304,6 +304,9 @@ type Status struct {
 
 	// messages that this node has sent unchanged since it started, because they could not be stored
 	MailSentUnchanged int64 `json:"mail_sent_unchanged,omitempty"`
+
+	PrimarySite string       `json:"primary_site,omitempty"` // the site that should hold the majority of the votes
+	Sites       []SiteStatus `json:"sites,omitempty"`        // sorted by name
 }
 
 // LedgerStatus describes this node's copy of the ledger.
@@ -327,7 +330,7 @@ type MemberStatus struct {
 	Role      string `json:"role"`
 	Leader    bool   `json:"leader,omitempty"`
 	Self      bool   `json:"self,omitempty"`
-	Connected bool   `json:"connected"`         // the node has responded within the last few seconds
+	Connected bool   `json:"connected"`         // data has arrived from the node within the last ten seconds
 	Files     string `json:"files,omitempty"`   // its files server
 	Program   string `json:"program,omitempty"` // the release that the node runs
 	Drained   bool   `json:"drained,omitempty"` // the node accepts no replicas
@@ -340,6 +343,7 @@ type MemberStatus struct {
 	// LedgerAge is the age of the node's copy of the ledger in seconds, or -1 if the leader has not confirmed the copy
 	// since the node started. It is absent if unknown.
 	LedgerAge *float64 `json:"ledger_age_seconds,omitempty"`
+	Stale     bool     `json:"stale,omitempty"` // the node is connected, but does not follow the ledger
 
 	Space NodeSpace `json:"space,omitzero"`
 }

@@ -38,11 +38,11 @@ func (m *MemberRecord) EffectiveWeight() int64 {
 //
 // A drained member remains a server, because it serves its replicas until other nodes have them, but it neither votes
 // nor leads if others can. A witness votes.
-func raftServers(members []Member) []replication.Server {
+func raftServers(members []Member, primarySite string) []replication.Server {
 	var out []replication.Server
 	for _, m := range members {
 		if m.HasLedger() && m.Removal == nil {
-			out = append(out, replication.Server{ID: m.ID, Site: m.Site, NoVote: m.Drained})
+			out = append(out, replication.Server{ID: m.ID, Site: m.Site, NoVote: m.Drained, Primary: m.Site == primarySite})
 		}
 	}
 	return out

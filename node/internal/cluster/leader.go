@@ -15,50 +15,52 @@ const (
 	minSpeedup = 5
 )
 
-// findBetterLeader returns a voter that reaches all voters that this node reaches, and either reaches another one or
-// has a much faster disk. It returns "" if there is none. Connectivity matters because a node that is cut off from the
-// leader can neither write nor learn of revocations.
-func (c *Cluster) findBetterLeader(voters []peer.ID, ownSync time.Duration) (better peer.ID, reason string) {
-	var reachable, unreachable []peer.ID
-	for _, id := range voters {
-		if c.IsUnreachable(id) {
-			unreachable = append(unreachable, id)
-		} else {
-			reachable = append(reachable, id)
-		}
+// findBetterLeader returns the voter that is best suited to lead, or "" if that is the current leader.
+func (t topology) findBetterLeader(leader peer.ID) (better peer.ID, reason string) {
+	i := slices.IndexFunc(t, func(n topologyNode) bool { return n.ID == leader })
+	if i < 0 {
+		return "", ""
 	}
-
-	for _, id := range voters {
-		report, ok := c.Contacts.ReportOf(id)
-		if !ok || !c.canLead(id, report, reachable) {
+	current, best := t[i], t[i]
+	for _, n := range t {
+		if !n.canLead() || !current.report.canReplicateTo(n.ID) {
 			continue
 		}
-		if slices.ContainsFunc(unreachable, report.reaches) {
-			return id, "the other node reaches more voters"
-		}
-
-		fasterDisk := ownSync >= slowSync && report.SyncMicros > 0 && report.SyncMicros*minSpeedup <= ownSync.Microseconds()
-		if better == "" && fasterDisk {
-			better = id
-			reason = "this node's disk is slow"
+		if isBetter, _ := t.leadsBetter(n, best); isBetter {
+			best = n
 		}
 	}
-	return better, reason
+	if isBetter, reason := t.leadsBetter(best, current); isBetter {
+		return best.ID, reason
+	}
+	return "", ""
 }
 
-// canLead reports whether a voter is up to date, reachable and not drained, and reaches all of mustReach.
-func (c *Cluster) canLead(id peer.ID, report Report, mustReach []peer.ID) bool {
-	ledgerAge, confirmed := report.ledgerAge()
-	if !confirmed || ledgerAge > StaleAfter || !c.Reaches(id) {
+// leadsBetter reports whether a is a better leader than b, and if so, why. Connectivity matters most, because a node
+// that is cut off from the leader cannot write. Voters come first, as in older releases, which would otherwise hand
+// leadership back.
+func (t topology) leadsBetter(a, b topologyNode) (bool, string) {
+	votersOfA, nodesOfA := t.followersOf(a)
+	votersOfB, nodesOfB := t.followersOf(b)
+	switch {
+	case votersOfA != votersOfB:
+		return votersOfA > votersOfB, "the other node reaches more voters"
+	case nodesOfA != nodesOfB:
+		return nodesOfA > nodesOfB, "the other node reaches more nodes"
+	case a.primary != b.primary:
+		return a.primary, "the other node is at the primary site"
+	}
+	muchFaster := a.syncTime() > 0 && a.syncTime()*minSpeedup <= b.syncTime()
+	return b.syncTime() >= slowSync && muchFaster, "this node's disk is slow"
+}
+
+// canLead reports whether a node is an available, up-to-date voter that is neither drained nor leaving.
+func (n topologyNode) canLead() bool {
+	if !n.voter || n.report == nil || n.Drained || n.Removal != nil {
 		return false
 	}
-	for _, other := range mustReach {
-		if other != id && !report.reaches(other) {
-			return false
-		}
-	}
-	member, listed := c.Members.Find(id)
-	return listed && !member.Drained
+	ledgerAge, confirmed := n.report.ledgerAge()
+	return confirmed && ledgerAge <= StaleAfter
 }
 
 // transferAfterChecks is the number of consecutive checks that must pick the same voter before it becomes leader.
@@ -76,13 +78,7 @@ func (c *Cluster) maybeTransferLeadership(ctx context.Context, candidate *leader
 	var better peer.ID
 	var reason string
 	if status.Leader == c.Identity.ID {
-		var voters []peer.ID
-		for _, server := range status.Servers {
-			if server.Voter {
-				voters = append(voters, server.ID)
-			}
-		}
-		better, reason = c.findBetterLeader(voters, status.SyncTime)
+		better, reason = c.topology(status).findBetterLeader(status.Leader)
 	}
 
 	if better == "" || better != candidate.id {

@@ -210,7 +210,7 @@ func (c *Cluster) Refresh() error {
 	if own, ok := c.Members.Find(c.Identity.ID); ok {
 		c.checkOwnRecord(lastWrittenOwnRecord, own)
 	}
-	c.Ledger.SetServers(raftServers(members))
+	c.Ledger.SetServers(raftServers(members, policy.PrimarySite))
 	return c.publishAdmissionList(list)
 }
 

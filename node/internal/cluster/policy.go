@@ -22,6 +22,8 @@ type PolicyRecord struct {
 	Replicas    int           `cbor:"1,keyasint"` // target number of replicas
 	WriteQuorum int           `cbor:"2,keyasint"` // replicas that must be on disk before a write is acknowledged
 	RepairDelay time.Duration `cbor:"3,keyasint"` // how long a node may be offline before its replicas are recreated
+
+	PrimarySite string `cbor:"4,keyasint,omitempty"` // the site that holds the majority of the votes, if any
 	replication.Unknown
 }
 

@@ -200,6 +200,9 @@ func (c *Cluster) checkRemoval(m Member, plan apitypes.Removal, force bool) erro
 		return errhint.Add(errors.New("it is the only node of the cluster"),
 			"no other node can take over its files and its ledger: "+
 				"stop it, and delete its data directory if you no longer need the data")
+	case plan.VotersAfter == 0 && m.Site == c.Members.PrimarySite():
+		return errhint.Add(fmt.Errorf("%s is the only voter, because its site is the primary site", label),
+			`run "valise cluster primary-site --clear" first`)
 	case losesQuorum:
 		return errhint.Add(fmt.Errorf("without %s, only %d of %d voters would be reachable: "+
 			"the cluster would have no majority and could not accept changes", label, plan.VotersReached, plan.VotersAfter),

@@ -27,6 +27,9 @@ type Report struct {
 	Disk *DiskUsage `cbor:"10,keyasint,omitempty"` // nil from older releases
 	// Milliseconds since it confirmed that it can read its bucket, at least 1; 0 if it cannot.
 	BucketAgeMillis int64 `cbor:"11,keyasint,omitempty"`
+
+	DataOnly         [][]byte `cbor:"14,keyasint,omitempty"` // the full nodes that it reaches only on the data network
+	KnowsPrimarySite bool     `cbor:"15,keyasint,omitempty"` // as the leader, it applies PolicyRecord.PrimarySite
 }
 
 // currentLevel is the version of the access rules that this release enforces. Unlike a ledger format version, it does
@@ -49,10 +52,16 @@ func (c *Cluster) isOtherFullNode(m Member) bool {
 }
 
 func (c *Contacts) isOlder(id peer.ID) bool {
+	report, responded := c.lastReport(id)
+	return responded && report.Level < currentLevel
+}
+
+// lastReport returns a member's last Report, however old, and whether the member has ever responded.
+func (c *Contacts) lastReport(id peer.ID) (Report, bool) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
-	_, answered := c.LastResponse[id]
-	return answered && c.reports[id].Level < currentLevel
+	_, responded := c.LastResponse[id]
+	return c.reports[id], responded
 }
 
 const (
@@ -97,10 +106,18 @@ func (c *Cluster) addFullNodeStatus(r *Report) {
 	if s.Confirmed {
 		r.LedgerAgeMillis = s.Age.Milliseconds()
 	}
+	r.KnowsPrimarySite = true
+	c.addConnectivity(r)
+}
 
+func (c *Cluster) addConnectivity(r *Report) {
 	for _, m := range c.Members.All() {
-		if c.isOtherFullNode(m) && !c.Reaches(m.ID) {
+		switch {
+		case !c.isOtherFullNode(m):
+		case !c.Reaches(m.ID):
 			r.Unreachable = append(r.Unreachable, []byte(m.ID))
+		case !c.Net.Ledger().Connected(m.ID):
+			r.DataOnly = append(r.DataOnly, []byte(m.ID))
 		}
 	}
 }
@@ -122,6 +139,11 @@ func (r Report) ledgerAge() (age time.Duration, ok bool) {
 
 func (r Report) reaches(id peer.ID) bool {
 	return !slices.ContainsFunc(r.Unreachable, func(unreachableID []byte) bool { return string(unreachableID) == string(id) })
+}
+
+// canReplicateTo reports whether the reporting node reaches a full node on the ledger's network.
+func (r Report) canReplicateTo(id peer.ID) bool {
+	return r.reaches(id) && !slices.ContainsFunc(r.DataOnly, func(other []byte) bool { return peer.ID(other) == id })
 }
 
 // ReportOf returns a member's last Report, and whether it is recent.

@@ -23,6 +23,7 @@ func Commands() []cli.Command {
 		leaveCommand,
 		moveCommand,
 		replicationCommand,
+		primarySiteCommand,
 		retentionCommand,
 		foldersCommand,
 		groupCommand,
@@ -127,6 +128,7 @@ type options struct {
 	chatSecretFile string
 	audit          auditOptions
 	replication    api.ReplicationRequest
+	clearPrimary   bool
 	retention      retentionOptions
 	terms          api.Terms
 	revoke         api.RevokeRequest

@@ -31,6 +31,7 @@ func Status(w io.Writer, status api.Status) error {
 		time.Since(status.Started).Round(time.Second))
 	fmt.Fprintf(w, "Ledger:  %s, %s, entry %d, format %d, %s\n", leader, Plural(status.Ledger.Voters, "voter"),
 		status.Ledger.Applied, status.Ledger.Format, formatLedgerAge(status.Ledger.Age))
+	Sites(w, status)
 	// Copies is the replication status. Wanted is the target number of replicas, Ack is the write quorum, and Holding
 	// counts the available storage nodes.
 	replication := status.Copies
@@ -242,9 +243,12 @@ func Plural(n int, words ...string) string {
 	return fmt.Sprintf("%d %ss", n, words[0])
 }
 
-// formatMemberState describes a member's storage state, such as "draining, 3 left".
+// formatMemberState describes a member's state, such as "draining, 3 left".
 func formatMemberState(m api.MemberStatus) string {
 	var words []string
+	if m.Stale {
+		words = append(words, "STALE LEDGER")
+	}
 	if m.Leaving {
 		words = append(words, "leaving")
 	}

@@ -219,6 +219,9 @@ func (s State) member(m apitypes.MemberStatus) apitypes.Finding {
 			"one more failure may stop the cluster",
 			fmt.Sprintf(
 				`start the node, and check the network. If it is permanently lost: valise cluster remove --force %s`, name))
+	case m.Stale && s.Ledger.Quorum:
+		return subj.finding(apitypes.Warning, name+" is reachable, but does not follow the ledger",
+			"it misses changes and cannot make any", "check its log, and that it can reach the leader's ledger port")
 	case s.UnreachableFrom[m.Node]:
 		return subj.finding(apitypes.Warning, name+" cannot reach this node", "it cannot send replicas to this node",
 			"open the libp2p and ledger ports of [listen] to it, and check advertise")

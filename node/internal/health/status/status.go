@@ -135,6 +135,9 @@ func (r *Reporter) Status(ctx context.Context) (apitypes.Status, error) {
 		s.Members = append(s.Members, member)
 	}
 
+	s.PrimarySite = r.Cluster.Members.PrimarySite()
+	s.Sites = r.Cluster.Sites(ledger)
+
 	if err := r.countReplicas(&s.Copies); err != nil {
 		return s, err
 	}
@@ -192,6 +195,7 @@ func (r *Reporter) memberStatus(m cluster.Member, leader peer.ID, ownLedgerAge f
 	}
 
 	member.LedgerAge = r.Cluster.LedgerAge(m.ID, ownLedgerAge)
+	member.Stale = member.LedgerAge != nil && ledgerIsStale(*member.LedgerAge, r.Cluster.Started)
 	if report, ok := r.Cluster.Contacts.ReportOf(m.ID); ok {
 		member.Full = report.DiskFull
 		member.Free = report.FreeBytes
@@ -269,6 +273,7 @@ func (r *Reporter) warnings(s apitypes.Status, ledger replication.Status) []stri
 	r.warnLedger(s, ledger, warn)
 	r.warnMachine(s, warn)
 	r.warnRedundancy(s, ledger, warn)
+	warnPrimarySite(s, warn)
 	if r.keyExportOutdated() {
 		warn(`the organisation's keys have changed since "valise backup keys" ran, ` +
 			`so the exported keys cannot decrypt new backups. Run it again`)
@@ -379,7 +384,7 @@ func (r *Reporter) warnRedundancy(s apitypes.Status, ledger replication.Status, 
 	if fullNodes == 1 && s.Copies.Nodes == 2 && s.Copies.Ack > 1 {
 		warn("two nodes store replicas: both must be up to accept attachments; with a third, either can be offline")
 	}
-	if fullNodes == 2 {
+	if fullNodes == 2 && (s.PrimarySite == "" || s.Ledger.Voters == 2) {
 		warn("two nodes: both must be up to send or change anything; with a third, at either site, any one can be offline")
 	}
 	couldWaitForSecondReplica := s.Copies.Wanted > 1 && s.Copies.Holding > 1 && s.Copies.Away == 0
@@ -479,11 +484,13 @@ func warnMembers(s apitypes.Status, warn warnFunc) {
 	var otherVersions []string
 	for _, m := range s.Members {
 		name := cmp.Or(m.Name, m.Node)
-		isOtherVoter := !m.Self && m.Role == "voter"
-		isStale := m.LedgerAge != nil && ledgerIsStale(*m.LedgerAge, s.Started)
-		if s.Ledger.Quorum && isOtherVoter && isStale {
-			warn(`%s is reachable, but %s, so it cannot vote. Its log and "valise status" on that node show why`,
-				name, describeLedgerAge(*m.LedgerAge))
+		if s.Ledger.Quorum && !m.Self && m.Stale {
+			effect := "it misses changes and cannot make any"
+			if m.Role == "voter" {
+				effect = "it cannot vote"
+			}
+			warn(`%s is reachable, but %s, so %s. Its log and "valise status" on that node show why`,
+				name, describeLedgerAge(*m.LedgerAge), effect)
 		}
 		if m.Full {
 			warn(`%s has no free space for replicas: free up space there, `+

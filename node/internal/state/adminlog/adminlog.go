@@ -53,6 +53,7 @@ const (
 	NodeLeaving        = "node.leaving" // its removal was requested
 	NodeRemoved        = "node.removed" // includes the key rotation, for a full node
 	ReplicationChanged = "copies.changed"
+	PrimarySiteChanged = "primary.changed"
 	RetentionChanged   = "keeping.changed" // retention periods
 	MailRead           = "mail.read"       // someone other than the sender read an original message
 	KeysExported       = "keys.exported"

@@ -59,6 +59,10 @@ func TestRestoreRecoversWholeCluster(t *testing.T) {
 	})
 	fs := vfs.NewCrashableMem()
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
+	primary := api.PrimarySiteRequest{Site: "berlin"}
+	if err := cluster.Node(0).Admin().(api.PrimarySiteAdmin).SetPrimarySite(ctx, primary); err != nil {
+		t.Fatal(err)
+	}
 	put := func(cluster *testnet.Cluster, r api.PutRequest, content []byte) api.PutDone {
 		t.Helper()
 		r.Account = user.Address
@@ -174,6 +178,9 @@ func TestRestoreRecoversWholeCluster(t *testing.T) {
 	policy, err := newCluster.Node(1).Admin().Copies(ctx, api.ReplicationRequest{})
 	if err != nil || policy.Wanted != 2 {
 		t.Errorf("replication policy after the restore: got %+v, %v; want a target of 2 replicas", policy, err)
+	}
+	if status, err := newCluster.Node(1).Admin().Status(ctx); err != nil || status.PrimarySite != primary.Site {
+		t.Errorf("primary site after the restore: got %q, %v", status.PrimarySite, err)
 	}
 
 	// The app password still works, also at the node that joined after the restore.
