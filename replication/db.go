@@ -51,6 +51,7 @@ type DB struct {
 	proposer    *proposer                 // queues this node's writes
 	reads       readIndexer
 	applied     indexWait // lets callers wait until an index is applied
+	missed      missedChanges
 	watchers    watchers
 	lastLeader  atomic.Pointer[cachedLeader]
 	reruns      atomic.Uint64 // Updates run again after a conflict
@@ -185,6 +186,7 @@ func (db *DB) startLoops() {
 	db.loops.Go(func() { db.confirmLoop(db.ctx) })
 	db.loops.Go(func() { db.stateSyncLoop(db.ctx) })
 	db.loops.Go(db.adaptTimeoutsLoop)
+	db.loops.Go(func() { (&puller{db: db}).run(db.ctx) })
 	db.loops.Go(db.diskWatchLoop)
 	db.loops.Go(db.stopOnFailure)
 

@@ -52,6 +52,9 @@ func (db *DB) openFiles() (err error) {
 		return err
 	}
 
+	if err := db.missed.load(db.log); err != nil {
+		return err
+	}
 	if err := db.openSnapshots(st); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -29,6 +30,7 @@ func (db *DB) openRaft() error {
 		return errors.Join(err, db.transport.Close())
 	}
 	db.raft = r
+	db.transport.Votes.CurrentTerm = r.CurrentTerm
 	db.leadership = newLeadership()
 	r.RegisterObserver(db.leadership.observer())
 	if err := db.electIfOnlyVoter(); err != nil {
@@ -117,10 +119,22 @@ func (db *DB) setUpForwarding() {
 		Allowed:    db.isServer,
 		Handshaker: db.handshaker,
 		Handle:     db.leader.handleRequest,
+		Query:      db.serveQuery,
 		Ctx:        db.ctx,
 		Open:       make(map[peer.ID]int),
 	}
 	db.reads.request = db.requestReadIndex
+}
+
+// serveQuery responds to the requests that need no leader, and returns nil for all others.
+func (db *DB) serveQuery(ctx context.Context, request []byte) []byte {
+	switch request[0] {
+	case raftnet.RequestEntries:
+		return db.serveEntries(request[1:])
+	case raftnet.RequestApplied:
+		return db.serveApplied(ctx, request[1:])
+	}
+	return nil
 }
 
 // timeoutDelta is the amount by which electIfOnlyVoter shortens Raft's timeouts. Any amount works.

@@ -22,6 +22,10 @@ const (
 	RequestPropose   byte = 'P' // content: encoded proposals; response: the index at which they were applied
 	RequestReadIndex byte = 'R' // content: ReadIndexNow or ReadIndexLazy; response: a read index
 
+	// Queries are the requests that any server answers. Releases that do not know them respond with StatusRefused.
+	RequestEntries byte = 'E' // content: a log position; response: the committed entries after it
+	RequestApplied byte = 'A' // content: an index and a server; response: StatusOK once that server has applied it
+
 	ReadIndexNow  byte = 0 // force a round of heartbeats
 	ReadIndexLazy byte = 1 // wait for the next regular heartbeats
 
@@ -114,15 +118,39 @@ func NewCaller(lane Lane, handshaker *Handshaker) *Caller {
 func (c *Caller) Call(
 	ctx context.Context, id peer.ID, request []byte, beforeSend func() bool,
 ) (status byte, index uint64, err error) {
+	body, err := c.exchange(ctx, id, request, maxResponse, beforeSend)
+	if err != nil {
+		return 0, 0, err
+	}
+	return DecodeResponse(body)
+}
+
+// Query sends a request without side effects, and returns a response body of 1 to limit bytes. If the request fails on
+// a pooled stream, which the peer may have closed, Query repeats it once.
+func (c *Caller) Query(ctx context.Context, id peer.ID, request []byte, limit int) ([]byte, error) {
+	c.mu.Lock()
+	pooled := len(c.idle[id]) > 0
+	c.mu.Unlock()
+	body, err := c.exchange(ctx, id, request, limit, nil)
+	if err == nil || !pooled || ctx.Err() != nil {
+		return body, err
+	}
+	c.DropIdle(id)
+	return c.exchange(ctx, id, request, limit, nil)
+}
+
+func (c *Caller) exchange(
+	ctx context.Context, id peer.ID, request []byte, limit int, beforeSend func() bool,
+) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
 	defer cancel()
 	s, err := c.stream(ctx, id)
 	if err != nil {
-		return 0, 0, fmt.Errorf("%w: %w", ErrNotSent, err)
+		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
 	if beforeSend != nil && !beforeSend() {
 		c.putIdle(id, s)
-		return 0, 0, ErrNotSent
+		return nil, ErrNotSent
 	}
 
 	stop := context.AfterFunc(ctx, func() { s.Reset() })
@@ -130,22 +158,19 @@ func (c *Caller) Call(
 		stop()
 		s.Reset()
 		if n < len(request) {
-			return 0, 0, fmt.Errorf("%w: %w", ErrNotSent, err)
+			return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 		}
-		return 0, 0, err
+		return nil, err
 	}
 
-	body, err := ReadFrame(s, maxResponse)
-	if err == nil {
-		status, index, err = DecodeResponse(body)
-	}
+	body, err := ReadFrame(s, limit)
 	cancelled := !stop()
 	if cancelled || err != nil {
 		s.Reset()
-		return 0, 0, errors.Join(err, ctx.Err())
+		return nil, errors.Join(err, ctx.Err())
 	}
 	c.putIdle(id, s)
-	return status, index, nil
+	return body, nil
 }
 
 // stream returns an idle stream to a peer, or opens a new one.
@@ -211,6 +236,8 @@ type Responder struct {
 	Allowed    func(peer.ID) bool
 	Handshaker *Handshaker
 	Handle     func(ctx context.Context, from peer.ID, request []byte) (status byte, index uint64)
+	// Query, if set, returns the response frame for a query, or nil for a request that Handle serves.
+	Query func(ctx context.Context, request []byte) []byte
 
 	Ctx    context.Context // ends when the ledger closes
 	Mu     sync.Mutex
@@ -246,13 +273,22 @@ func (r *Responder) Serve(s network.Stream) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Ctx, ResponseTimeout)
-		status, index := r.Handle(ctx, from, request)
+		response := r.respond(ctx, from, request)
 		cancel()
 		s.SetWriteDeadline(time.Now().Add(ResponseTimeout))
-		if _, err := s.Write(EncodeResponse(status, index)); err != nil {
+		if _, err := s.Write(response); err != nil {
 			return
 		}
 	}
+}
+
+func (r *Responder) respond(ctx context.Context, from peer.ID, request []byte) []byte {
+	if r.Query != nil {
+		if response := r.Query(ctx, request); response != nil {
+			return response
+		}
+	}
+	return EncodeResponse(r.Handle(ctx, from, request))
 }
 
 // addStream counts a stream as being served. It returns false after Close, or if the peer is at its limit.

@@ -13,7 +13,12 @@ import (
 // because the receiver was offline while the voters changed. If its vote is needed for a majority, no leader could ever
 // be elected again. The safety of a vote depends only on the logs, so the filter hides the candidate's ID. The
 // StreamLayer already restricts which peers can send requests.
+//
+// As the only source of Raft's requests, the filter also delivers pulled entries (see pulled.go).
 type voteFilter struct {
+	CurrentTerm func() uint64 // Raft's term; must be set before entries are pulled
+
+	pulled chan pulledEntries
 	in     <-chan raft.RPC
 	out    chan raft.RPC
 	config func() raft.Configuration
@@ -25,14 +30,25 @@ type voteFilter struct {
 // NewVoteFilter starts filtering the RPCs from in. config returns the local Raft configuration.
 func NewVoteFilter(in <-chan raft.RPC, config func() raft.Configuration) *voteFilter {
 	f := &voteFilter{in: in, out: make(chan raft.RPC), config: config, stop: make(chan struct{})}
+	f.pulled = make(chan pulledEntries)
 	f.done.Go(f.forward)
 	return f
 }
 
 func (f *voteFilter) forward() {
+	var pulledThrough uint64
 	for {
 		select {
+		case p := <-f.pulled:
+			accepted := f.deliver(p.request)
+			if accepted {
+				pulledThrough = p.request.LeaderCommitIndex
+			}
+			p.accepted <- accepted
 		case rpc := <-f.in:
+			if f.skipOvertakenSnapshot(rpc, pulledThrough) {
+				continue
+			}
 			f.rewrite(rpc)
 			select {
 			case f.out <- rpc:
