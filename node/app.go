@@ -266,7 +266,7 @@ func (a *appServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Host = a.origin.Host // a proxy may have rewritten Host, and the CSRF check compares it with Origin
 	}
 	if _, pattern := a.mux.Handler(r); knownHost && pattern != "" {
-		a.mux.ServeHTTP(w, r)
+		withConfirmations(a.cluster, a.mux).ServeHTTP(w, r)
 		return
 	}
 	a.serveUnrouted(w, r, knownHost)

@@ -98,10 +98,14 @@ var (
 // errNoLedgerYet means that this node does not know any accounts yet, so it must not reject credentials as wrong.
 var errNoLedgerYet = errors.New("this node has no copy of the ledger yet")
 
-// View runs fn on the local ledger, which may be stale. It fails until the node has synced once.
+// View runs fn on the local ledger, which may be stale. It fails until the node has synced once, and while it is
+// known to lack changes.
 func (l loginLedger) View(fn func(authz.Reader) error) error {
 	if !l.cluster.HasSynced() {
 		return errNoLedgerYet
+	}
+	if err := l.cluster.Ledger.CheckMissed(l.cluster.Lifecycle.Context()); err != nil {
+		return err
 	}
 	return l.cluster.Ledger.View(func(tx *replication.Tx) error { return fn(tx) })
 }

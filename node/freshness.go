@@ -28,10 +28,10 @@ func (n *Node) withFreshness(next http.Handler) http.Handler {
 }
 
 // serveFreshness gives no details, because it responds to unauthenticated clients.
-func (n *Node) serveFreshness(w http.ResponseWriter, _ *http.Request) {
+func (n *Node) serveFreshness(w http.ResponseWriter, r *http.Request) {
 	ledger := n.cluster.Ledger.Status()
 	library := links.Library{Core: n.links}
-	if !ledger.Confirmed || ledger.Age > cluster.StaleAfter || library.CheckFresh() != nil {
+	if !ledger.Confirmed || ledger.Age > cluster.StaleAfter || library.CheckFresh(r.Context()) != nil {
 		writeHealth(w, false, "this node's copy of the ledger is stale")
 		return
 	}

@@ -142,7 +142,7 @@ func (n *Node) openServers(ctx context.Context) error {
 	if n.servers.acme != nil { // ACME challenges need the listeners
 		n.lifecycle.Start("acme", n.servers.acme.Run)
 	}
-	return n.serveSocket(api.Handler(n.Admin(), n.cluster.Explain, n.cluster.Log))
+	return n.serveSocket(withConfirmations(n.cluster, api.Handler(n.Admin(), n.cluster.Explain, n.cluster.Log)))
 }
 
 // bindPorts binds all ports, or none. The result has one entry for each port, which is nil if that server is disabled

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/unheard"
 )
 
 // SocketName is the name of the admin socket in a node's data directory.
@@ -345,7 +347,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 
 // send performs req and decodes the JSON response into out, unless that is nil.
 func (c *Client) send(req *http.Request, out any) error {
-	resp, err := c.http.Do(req)
+	resp, err := unheard.Do(c.http, req)
 	if err != nil {
 		if errors.Is(err, ErrNotRunning) {
 			return ErrNotRunning

@@ -39,7 +39,7 @@ type Config struct {
 	TrustedProxies []netip.Prefix         // networks whose X-Forwarded-For is trusted
 
 	Stall time.Duration // timeout for each write; default 60 s
-	Still time.Duration // interval between access checks during a transfer; default 500 ms
+	Still time.Duration // interval between access checks during a transfer; default 250 ms
 
 	// LogIn is an optional page at which users can log in instead of verifying their address. It redirects to the path
 	// in its "back" parameter on this server, adding a "proof" parameter. LoggedIn exchanges that value for the
@@ -110,7 +110,7 @@ func New(c Config) (*Gateway, error) {
 		c.Stall = time.Minute
 	}
 	if c.Still <= 0 {
-		c.Still = 500 * time.Millisecond
+		c.Still = 250 * time.Millisecond
 	}
 	if c.Reading <= 0 {
 		c.Reading = 256

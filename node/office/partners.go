@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -38,7 +39,9 @@ type partnersView struct {
 func (p *Pages) showPartners(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
 	var view partnersView
 	if r.URL.Query().Get("done") != "" {
-		view.Notice = lang.T("common.saved")
+		if names, _ := unheard.From(r.Context()).Get(); len(names) == 0 { // otherwise the layout shows them
+			view.Notice = lang.T("common.saved")
+		}
 	}
 	p.sendPartners(w, r, http.StatusOK, caller, lang, view)
 }

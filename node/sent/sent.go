@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -158,7 +159,9 @@ func (p *Pages) showLinks(w http.ResponseWriter, r *http.Request, caller session
 	}
 
 	offlineNodes := response.Unheard
-	view.Done = confirmation(lang, r.URL.Query().Get("done"), offlineNodes)
+	if names, _ := unheard.From(r.Context()).Get(); len(names) == 0 { // otherwise the layout shows them
+		view.Done = confirmation(lang, r.URL.Query().Get("done"), offlineNodes)
+	}
 
 	// An error is ignored, because the page also works without chats.
 	if chats, err := p.config.Links.Chats(r.Context(), api.ChatsRequest{Account: string(caller.Account)}); err == nil {

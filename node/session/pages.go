@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
+	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/web"
@@ -230,7 +231,9 @@ func (pages *Pages) send(
 	}
 
 	caller, _ := pages.auth.callerFromCookie(r) // the visitor may not be logged in
-	body, err := render(web.View{Lang: lang, Title: title, Data: data, Account: string(caller.Account)})
+	view := web.View{Lang: lang, Title: title, Data: data, Account: string(caller.Account)}
+	view.Unheard, _ = unheard.From(r.Context()).Get()
+	body, err := render(view)
 	if err != nil {
 		pages.fail(w, r, err)
 		return

@@ -139,6 +139,7 @@ type View struct {
 
 	Account string         // the account that the page's forms are for; sent back in a hidden field
 	Zone    *time.Location // the reader's time zone; set by RenderFramed
+	Unheard []string       // the nodes that have not confirmed the previous form's change; set by RenderFramed
 }
 
 // Render returns the whole page.

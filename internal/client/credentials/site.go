@@ -18,6 +18,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/unheard"
 )
 
 // A Site holds a server's OAuth metadata (RFC 8414).
@@ -142,7 +143,7 @@ func (s Site) RevokeToken(ctx context.Context, token string) error {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	resp, err := siteClient.Do(req)
+	resp, err := unheard.Do(siteClient, req)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/coalesce"
 	"github.com/valise-mail/valise/internal/base/syslimits"
+	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -173,5 +174,5 @@ func (c *Client) do(req *http.Request) (*http.Response, error) {
 		case <-req.Context().Done(): // Do fails at once
 		}
 	}
-	return c.HTTP.Do(req)
+	return unheard.Do(c.HTTP, req)
 }

@@ -10,7 +10,7 @@ import (
 
 const (
 	// checkInterval is how often a request in progress is authorised again.
-	checkInterval = 500 * time.Millisecond
+	checkInterval = 250 * time.Millisecond
 	// maxWriteSize is the maximum number of response bytes written between two calls of check.
 	maxWriteSize = 32 << 10
 )
@@ -30,7 +30,7 @@ type Watcher struct {
 	responseStarted bool
 }
 
-// New returns a Watcher and installs it as r.Body. It calls authorize twice a second while data is being transferred.
+// New returns a Watcher and installs it as r.Body. It calls authorize every checkInterval while data is transferred.
 func New(w http.ResponseWriter, r *http.Request, authorize func() error) *Watcher {
 	watcher := &Watcher{ResponseWriter: w, Closer: r.Body, body: r.Body, authorize: authorize, lastCheck: time.Now()}
 	r.Body = watcher

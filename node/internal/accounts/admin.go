@@ -266,7 +266,7 @@ func (a Admin) ChangeAccount(ctx context.Context, r apitypes.ChangeAccountReques
 	response, err := a.AccountStatus(id)
 	if change.status == authz.Disabled {
 		// Unheard lists the nodes that may not know yet that the account is disabled.
-		response.Unheard = a.Service.Cluster.Unresponsive(ctx)
+		response.Unheard = a.Service.Cluster.Unapplied(ctx)
 	}
 	return response, err
 }

@@ -55,7 +55,7 @@ func (a Admin) Offboard(ctx context.Context, r apitypes.OffboardRequest) (apityp
 	report, err := a.describeOffboarding(o)
 	if report.Done {
 		// Unheard lists the nodes that may not know of the change yet.
-		report.Unheard = a.Service.Cluster.Unresponsive(ctx)
+		report.Unheard = a.Service.Cluster.Unapplied(ctx)
 	}
 	return report, err
 }

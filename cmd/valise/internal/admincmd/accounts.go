@@ -294,7 +294,7 @@ func (c *call) setStatus(ctx context.Context, status, explanation string) error 
 		return err
 	}
 	if status == "disabled" {
-		c.warnUnreachable(s.Unheard) // the nodes that have not confirmed the change
+		c.WarnUnheard(s.Unheard)
 	}
 
 	if err := c.printAccount(s); err != nil || c.JSON {
@@ -343,7 +343,8 @@ A role gives no direct access to other users' files, apart from those messages. 
 applies to logged-in sessions, such as in a browser, but not to app passwords.`,
 	Examples: `
 valise account role ann@example.org administrator`,
-	Flags: (*call).DirAndJSONFlags,
+	RemovesAccess: true,
+	Flags:         (*call).DirAndJSONFlags,
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 2 {
 			return c.UsageError("expected an address and a role")
@@ -369,7 +370,8 @@ account's other credentials, such as app passwords, and these are revoked unless
 the user chooses to keep them.`,
 	Examples: `
 valise account invite ann@example.org`,
-	Flags: (*call).DirAndJSONFlags,
+	RemovesAccess: true,
+	Flags:         (*call).DirAndJSONFlags,
 	Run: func(ctx context.Context, c *call) error {
 		account, err := c.accountArg()
 		if err != nil {
@@ -404,6 +406,7 @@ can also run the command again. To transfer the files to a colleague, run
 # Show what would be deleted, then delete it
 valise account delete ann@example.org
 valise account delete --yes ann@example.org`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion")
@@ -480,6 +483,7 @@ create another one, use "valise account password".`,
 	Examples: `
 valise account passwords ann@example.org
 valise account passwords --revoke all ann@example.org`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the app password with this `ID`, or \"all\"")
@@ -500,6 +504,7 @@ valise account logins ann@example.org
 
 # Log the user out everywhere, and revoke everything in the list
 valise account logins --revoke all ann@example.org`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the list entry with this `ID`, or \"all\"")

@@ -30,6 +30,7 @@ This is an operator command, and it bypasses the trash. Users move their own fil
 to the trash with "valise rm".`,
 	Examples: `
 valise delete --account ann@example.org --yes FILE-ID`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirFlag()
 		c.Flags.StringVar(&c.opt.account, "account", "",

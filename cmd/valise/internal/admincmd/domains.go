@@ -145,7 +145,8 @@ mailbox's own password. Accounts and links are kept, and mail clients that use a
 app password keep working.`,
 	Examples: `
 valise domain remove example.org`,
-	Flags: (*call).DirFlag,
+	RemovesAccess: true,
+	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one domain")

@@ -23,6 +23,7 @@ of the group's folders, the command prints where that access comes from.`,
 	Examples: `
 valise group
 valise group --add ann@example.org,bob@example.org Sales`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirFlag()
 		c.Flags.Func("add",
@@ -178,6 +179,7 @@ folder. With a folder ID and --quota, it sets the folder's quota.`,
 valise cluster folders
 valise cluster folders FOLDER-ID bob@example.org
 valise cluster folders --quota 200GiB FOLDER-ID`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.Flags.StringVar(&c.opt.quota, "quota", "",
 			"set the folder's quota to this `SIZE`, such as 200GiB; \"none\" is unlimited, and \"default\" is "+

@@ -28,6 +28,7 @@ you have run "valise provider add --link-by-email".`,
 	Examples: `
 valise account import --dry-run staff.csv
 valise account import --encoding windows-1252 staff.csv`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		c.Flags.BoolVar(&c.opt.dryRun, "dry-run", false, "check the file and list the new accounts, without changing anything")

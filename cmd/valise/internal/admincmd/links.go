@@ -156,7 +156,7 @@ valise revoke --mailbox ann@example.org`,
 			return err
 		}
 
-		c.warnUnreachable(resp.Unheard) // the nodes that have not confirmed the revocation
+		c.WarnUnheard(resp.Unheard)
 		if r.Link == "" {
 			fmt.Fprintf(c.Stdout, "Links revoked: %d\n", resp.Links)
 			return nil
@@ -186,17 +186,6 @@ func printWithdrawn(w io.Writer, resp api.RevokeResponse) {
 	}
 }
 
-// warnUnreachable lists the nodes on which a revocation has not taken effect yet.
-func (c *call) warnUnreachable(nodes []string) {
-	if len(nodes) > 0 {
-		fmt.Fprintf(c.Stderr,
-			"Unreachable nodes: %s. The change takes effect there when they reconnect; "+
-				`"valise status" shows their state. `+
-				"Their [ledger] max-staleness setting limits how long they serve outdated data.\n",
-			strings.Join(nodes, ", "))
-	}
-}
-
 // loggedOutNotice explains how a key rotation affects users.
 const loggedOutNotice = "All browser sessions have ended: users must log in again, " +
 	"and recipients must verify their email address again."
@@ -213,7 +202,8 @@ browser sessions end, so users must log in again, and recipients must verify the
 email address again. Export the new keys with "valise backup keys".`,
 	Examples: `
 valise keys rotate`,
-	Flags: (*call).DirFlag,
+	RemovesAccess: true,
+	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
 		resp, err := c.Client().RotateKeys(ctx)
 		if err != nil {

@@ -17,6 +17,7 @@ lift the policy with --require none.`,
 	Examples: `
 valise account login-policy --require provider --for everyone
 valise account login-policy --require passkey --for administrators`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		c.Flags.StringVar(&c.opt.loginPolicy.Require, "require", "", "the required `METHOD`: none, provider, passkey or either")

@@ -139,7 +139,8 @@ sent from a removed alias stop working.
 Addresses with a tag, such as ann+news@example.org, do not need an alias.`,
 	Examples: `
 valise mailbox alias ann@example.org ann.lee@example.org sales@example.org`,
-	Flags: (*call).DirFlag,
+	RemovesAccess: true,
+	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() == 0 {
 			return c.UsageError("expected an address")
@@ -161,6 +162,7 @@ password. Links that were sent from it stop working until it is added to the sam
 account again. The files are kept. You cannot remove an account's last mailbox.`,
 	Examples: `
 valise mailbox remove --yes ann.old@example.org`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirFlag()
 		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm that the links sent from this mailbox will stop working")

@@ -35,6 +35,7 @@ Change them on their mail servers, and then update them with
 	Examples: `
 valise cluster remove --dry-run paris
 valise cluster remove paris`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirFlag()
 		c.Flags.BoolVar(&c.opt.force, "force", false,

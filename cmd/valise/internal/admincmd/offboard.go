@@ -105,7 +105,7 @@ func (c *call) applyOffboarding(ctx context.Context, account string, request api
 		}
 	}
 
-	c.warnUnreachable(state.Unheard) // the nodes that have not confirmed the change
+	c.WarnUnheard(state.Unheard)
 	if c.JSON {
 		return c.PrintJSON(state)
 	}

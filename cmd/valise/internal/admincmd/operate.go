@@ -94,6 +94,7 @@ Revokes a join ticket that has not been used yet. The ticket is read from a file
 or from standard input.`,
 	Examples: `
 valise cluster revoke-ticket --ticket ticket.txt`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirFlag()
 		c.Flags.StringVar(&c.opt.ticket, "ticket", "",

@@ -119,7 +119,8 @@ Copies that were already delivered are not affected. To revoke their links, use
 "valise revoke".`,
 	Examples: `
 valise outbox drop ID`,
-	Flags: (*call).DirFlag,
+	RemovesAccess: true,
+	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one message ID")

@@ -39,6 +39,7 @@ Run the command again to change a setting. Omitted settings stay as they are.`,
 valise partner add https://files.example.net
 valise partner add --domains example.net,lab.example.net files.example.net
 valise partner add --rewrite-links files.example.net`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		r := &c.opt.partner
 		c.DirAndJSONFlags()
@@ -225,6 +226,7 @@ Links in old mail keep working, because your files server redirects their reader
 to the former partner. Use --forget if you no longer trust the server at its URL.`,
 	Examples: `
 valise partner remove example.net`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		c.Flags.BoolVar(&c.opt.forgetPartner, "forget", false,

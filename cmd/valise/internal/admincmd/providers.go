@@ -54,6 +54,7 @@ in the provider's groups claim, and NAME is the group in Valise (default: CLAIM)
 valise provider add --issuer https://sso.example.org/realms/staff \
     --client-id valise --client-secret-file secret.txt \
     --label "Company login" --admit domain=example.org sso`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.DirAndJSONFlags()
 		p := &c.opt.provider
@@ -229,7 +230,8 @@ kept. Users who have no other way to log in need an invitation from
 "valise account invite".`,
 	Examples: `
 valise provider remove sso`,
-	Flags: (*call).DirFlag,
+	RemovesAccess: true,
+	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one provider name")

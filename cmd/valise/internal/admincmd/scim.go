@@ -22,6 +22,7 @@ changes that for later deactivations. SCIM never deletes or transfers files.`,
 	Examples: `
 valise scim --new-token
 valise scim --keep-links`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		r := &c.opt.scim
 		c.DirAndJSONFlags()

@@ -34,6 +34,7 @@ A maximum expiry, required protection and a virus scanner all require links.`,
 	Examples: `
 valise sharing policy --default-expiry 30d --max-expiry 90d
 valise sharing policy --require either --public-links group:Marketing`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		change := &c.opt.settings
 		c.DirAndJSONFlags()

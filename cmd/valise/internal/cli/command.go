@@ -90,6 +90,7 @@ type Spec[C any] struct {
 	PathArgs                int
 	CreatesNode             func(*Call) bool
 	OpensNode               bool
+	RemovesAccess           bool    // the command names the nodes that have not applied its changes
 	Flags                   func(C) // nil if it has none
 	Run                     func(context.Context, C) error
 }
@@ -114,7 +115,11 @@ func Commands[C any](newCall func(*Call) C, specs ...Spec[C]) []Command {
 				if spec.Flags != nil {
 					spec.Flags(c)
 				}
-				return func(ctx context.Context) error { return spec.Run(ctx, c) }
+				run := func(ctx context.Context) error { return spec.Run(ctx, c) }
+				if spec.RemovesAccess {
+					return base.withUnheardWarning(run)
+				}
+				return run
 			},
 		}
 		commands = append(commands, cmd)

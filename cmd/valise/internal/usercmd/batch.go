@@ -138,7 +138,8 @@ valise mv plan.pdf budget.ods Projects
 
 # Rename a file
 valise mv Projects/draft.pdf Projects/final.pdf`,
-	Flags: (*call).JSONFlag,
+	RemovesAccess: true,
+	Flags:         (*call).JSONFlag,
 	Run: func(ctx context.Context, c *call) error {
 		if c.Flags.NArg() < 2 {
 			return c.UsageError("expected a source and a destination")
@@ -189,6 +190,7 @@ the trash count towards your quota until they are permanently deleted.
 Operators can permanently delete any account's files with "valise delete".`,
 	Examples: `
 valise rm Projects/draft.pdf 'Projects/*.tmp'`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.JSONFlag()
 		c.Flags.Bool("r", false, "ignored; a folder is always deleted with its contents")

@@ -29,7 +29,8 @@ valise members Projects/plan.odt
 
 # As a member
 valise cp "drive:Shared with me/plan.odt" .`,
-	Flags: (*call).JSONFlag,
+	RemovesAccess: true,
+	Flags:         (*call).JSONFlag,
 	Run: func(ctx context.Context, c *call) error {
 		if n := c.Flags.NArg(); n != 1 && n != 3 {
 			return c.UsageError("expected a file, optionally followed by addresses and a permission")

@@ -100,6 +100,7 @@ valise folder members Projects bob@example.org manage
 
 # Remove a member
 valise folder members Projects carl@example.org none`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.JSONFlag()
 		c.Flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before removing the last member")

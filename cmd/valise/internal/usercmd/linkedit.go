@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
@@ -67,10 +66,7 @@ valise edit-link --password-file password.txt --downloads 3 "$LINK"`,
 
 		output.Link(c.Stdout, link.LinkStatus)
 		fmt.Fprintln(c.Stdout, cmp.Or(link.URL, `The URL cannot be shown again. To create a new link, run "valise link FILE".`))
-		if len(link.Unheard) > 0 {
-			fmt.Fprintf(c.Stderr, "These unreachable nodes may apply the old settings until they reconnect: %s.\n",
-				strings.Join(link.Unheard, ", "))
-		}
+		c.WarnUnheard(link.Unheard)
 		return nil
 	},
 }

@@ -82,6 +82,7 @@ valid token is not left behind unnoticed. Use --force to delete the local copy
 anyway, and then revoke the token on the "My account" page.`,
 	Examples: `
 valise logout`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.Flags.BoolVar(&c.opt.force, "force", false,
 			"delete the local token even if it cannot be revoked on the server")

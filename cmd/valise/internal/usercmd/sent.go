@@ -87,7 +87,7 @@ func (c *call) revokeLink(ctx context.Context, client *driveapi.Client, collecti
 	}
 	fmt.Fprintf(c.Stdout, "Revoked the link to %s.\n", strings.Join(revoked.Files, ", "))
 	if unreachable := revoked.Unheard; len(unreachable) > 0 {
-		fmt.Fprintf(c.Stdout, "It may keep working on these unreachable nodes until they reconnect: %s.\n",
+		fmt.Fprintf(c.Stdout, "It may keep working on these nodes until they catch up: %s.\n",
 			strings.Join(unreachable, ", "))
 	}
 	return nil

@@ -153,7 +153,8 @@ valise trash empty --yes
 
 # Empty the trash of the shared folder Team
 valise trash empty --yes Team`,
-	Flags: func(c *call) { c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion") },
+	RemovesAccess: true,
+	Flags:         func(c *call) { c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion") },
 	Run: func(ctx context.Context, c *call) error {
 		client, err := cli.DriveClient()
 		if err != nil {

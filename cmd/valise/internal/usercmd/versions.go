@@ -37,6 +37,7 @@ valise versions --restore 3 Projects/plan.pdf
 
 # Name version 5, so that it is never pruned
 valise versions --name '5=Signed contract' Projects/plan.pdf`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.JSONFlag()
 		c.Flags.UintVar(&c.opt.version, "restore", 0, "restore the version with this `NUMBER`")
@@ -118,6 +119,7 @@ restored as "name (2)". To preview the result, use "valise ls --at TIME".`,
 valise rewind --at 7d Projects
 
 valise rewind --at '2026-12-01 14:30' Projects`,
+	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.JSONFlag()
 		atFlag(c)

@@ -87,6 +87,9 @@ func (f *Folders) updateUntilDone(ctx context.Context, batch func(tx *replicatio
 
 // view runs fn on a snapshot of this node's copy of the ledger, the replicated metadata database.
 func (f *Folders) view(ctx context.Context, fn func(tx *replication.Tx) error) error {
+	if err := f.Cluster.Ledger.CheckMissed(ctx); err != nil {
+		return err
+	}
 	return f.retryIfStale(ctx, func() error { return f.Cluster.Ledger.View(fn) })
 }
 

@@ -121,7 +121,7 @@ func (f *Folders) EndFolderLink(
 	})
 
 	if err == nil {
-		result.Unheard = f.Cluster.Unresponsive(ctx) // the nodes that may not know of the revocation yet
+		result.Unheard = f.Cluster.Unapplied(ctx) // the nodes that may not know of the revocation yet
 	}
 	return result, apiError(records.WithHint(err))
 }

@@ -122,7 +122,7 @@ func (s UserService) EditLink(
 		return apitypes.LinkDetails{}, APIError(records.WithHint(err))
 	}
 	details, err := s.Link(ctx, caller, link)
-	details.Unheard = s.Core.Cluster.Unresponsive(ctx)
+	details.Unheard = s.Core.Cluster.Unapplied(ctx)
 	return details, err
 }
 

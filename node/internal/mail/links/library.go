@@ -33,6 +33,9 @@ import (
 // grantWait is how long a request may wait for this node to catch up, if its grant or signing key is not known here.
 const grantWait = 2 * time.Second
 
+// downloadCatchUpWait is how long a download continues while this node fetches changes that it has missed.
+const downloadCatchUpWait = 500 * time.Millisecond
+
 // Library authorises and resolves requests for links, on behalf of the files server (see gateway.Library). It uses only
 // this node's copy of the ledger.
 type Library struct{ Core *Links }
@@ -125,7 +128,9 @@ func landingFile(tx authz.Reader, g *authz.Grant, f authz.GrantFile) (line linkt
 
 // Still checks during a download that the link is still valid.
 func (l Library) Still(ctx context.Context, r linktypes.Request) error {
-	if err := l.CheckFresh(); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, downloadCatchUpWait)
+	defer cancel()
+	if err := l.CheckFresh(ctx); err != nil {
 		return err
 	}
 	return l.Core.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -151,7 +156,7 @@ func (l Library) Still(ctx context.Context, r linktypes.Request) error {
 // viewFresh runs fn in a read-only transaction. If the token's grant or signing key is unknown, it waits until this
 // node's ledger is up to date and runs fn again before it denies access.
 func (l Library) viewFresh(ctx context.Context, fn func(tx *replication.Tx) error) error {
-	if err := l.CheckFresh(); err != nil {
+	if err := l.CheckFresh(ctx); err != nil {
 		return err
 	}
 
@@ -197,13 +202,16 @@ func (l Library) awaitKeys(ctx context.Context, at time.Time) error {
 }
 
 // CheckFresh fails if this node's ledger cannot be trusted to authorise a request: it has not been received yet, its
-// disk is stalled, or it is older than MaxStaleness.
-func (l Library) CheckFresh() error {
+// disk is stalled, it is known to lack changes, or it is older than MaxStaleness.
+func (l Library) CheckFresh(ctx context.Context) error {
 	if !l.Core.Cluster.HasSynced() {
 		return fmt.Errorf("%w: no copy of the ledger yet", linktypes.ErrGrantNotReplicated)
 	}
 	if d := l.Core.Cluster.Ledger.Stalled(); d > 0 {
 		return fmt.Errorf("%w: this node's disk has not responded for %s", linktypes.ErrStale, d.Round(time.Second))
+	}
+	if err := l.Core.Cluster.Ledger.CheckMissed(ctx); err != nil {
+		return fmt.Errorf("%w: %v", linktypes.ErrStale, err)
 	}
 
 	limit := l.Core.Config.MaxStaleness

@@ -25,7 +25,7 @@ const revokeBatch = 200 // grants per transaction, within the limit of 1,000 sca
 func (a Admin) Revoke(ctx context.Context, r apitypes.RevokeRequest) (apitypes.RevokeResponse, error) {
 	resp, err := a.revoke(ctx, r)
 	if err == nil {
-		resp.Unheard = a.Core.Cluster.Unresponsive(ctx)
+		resp.Unheard = a.Core.Cluster.Unapplied(ctx)
 	}
 	return resp, err
 }

@@ -2,6 +2,7 @@
 import { initialState } from './initialstate'
 import type { BatchResult, Entry, Listing, Step } from './types'
 import { t } from './format'
+import { showUnheard } from './notices'
 
 /** A failed request. The message is translated for display. Status 0 means that no response arrived. */
 export class ApiError extends Error {
@@ -57,12 +58,21 @@ export const hasStatus = (error: unknown, ...statuses: number[]) =>
 /** Sent with each request, so that the node rejects it if a different user has since logged in from another tab. */
 export const accountHeader = { 'Valise-Account': initialState.account }
 
+/** The options of a request that may take access away. The nodes that have not applied the change are shown. */
+export const removesAccess = (options: RequestInit = {}): RequestInit => ({
+  ...options,
+  headers: { ...options.headers, 'Valise-Confirm': '1' },
+})
+
 export async function request<T>(method: string, path: string, body?: object, options: RequestInit = {}) {
   const throwNetworkError = () => {
     throw new ApiError(0)
   }
   const init = { ...options, method, body: JSON.stringify(body), headers: { ...accountHeader, ...options.headers } }
   const response = await fetch(`/api/v1/${path}`, init).catch(throwNetworkError)
+  if (response.ok && 'Valise-Confirm' in init.headers) {
+    showUnheard(response.headers.get('Valise-Unheard')?.split(',').map(decodeURIComponent) ?? [])
+  }
   return parseResponse<T>(response.status, await response.text().catch(throwNetworkError))
 }
 
@@ -112,9 +122,10 @@ export const sharedFolderIdOf = (folder: Entry) => (folder.shared ? folder.id : 
  */
 export async function batchUpdate(steps: Step[], onBatch?: (result: BatchResult) => void) {
   const batchSize = 200
+  const options = steps.some(step => step.delete || (step.move && step.in)) ? removesAccess() : {}
   const entries: Entry[] = []
   for (let i = 0; i < steps.length; i += batchSize) {
-    const result = await request<BatchResult>('POST', 'drive', { steps: steps.slice(i, i + batchSize) })
+    const result = await request<BatchResult>('POST', 'drive', { steps: steps.slice(i, i + batchSize) }, options)
     entries.push(...result.entries)
     onBatch?.(result)
   }

@@ -1,5 +1,5 @@
 // The users and groups that a single file is shared with.
-import { get, request } from './api'
+import { get, removesAccess, request } from './api'
 import { askChoice } from './dialogs'
 import { describeEntries, t } from './format'
 import { accessLabels, describeAccess, isOwnAddress, memberList } from './members'
@@ -15,7 +15,7 @@ export const fileMembersOf = async (file: Entry) =>
   (await get<{ members: Member[] }>(`files/${file.id}/members`)).members
 
 export const setFileMembers = (file: Entry, members: { address: string; may: string }[]) =>
-  request<MembersChanged>('POST', `files/${file.id}/members`, { members })
+  request<MembersChanged>('POST', `files/${file.id}/members`, { members }, removesAccess())
 
 export const fileMembersSection = (file: Entry, signal: AbortSignal, editable = false) =>
   memberList(signal, {

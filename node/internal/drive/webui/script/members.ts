@@ -1,5 +1,5 @@
 // Members of shared folders and their access levels.
-import { batchUpdate, get, hasStatus, request } from './api'
+import { batchUpdate, get, hasStatus, removesAccess, request } from './api'
 import { uniqueNamer } from './operations'
 import { askChoice } from './dialogs'
 import { button, dropdown, listItem } from './dom'
@@ -24,7 +24,7 @@ export const isOwnAddress = (address: string) => initialState.senders.some(s => 
  * example through a group.
  */
 const setAccess = (folder: string, address: string, access: string) =>
-  request<MembersChanged>('POST', `shared/${folder}/members`, { address, may: access })
+  request<MembersChanged>('POST', `shared/${folder}/members`, { address, may: access }, removesAccess())
 
 const roleNames: Record<Access, string> = {
   read: t('drive.members.role.viewer'),

@@ -1,10 +1,11 @@
 // Toast notifications, the connection banner and the undo stack.
 import { button, element, setChildren, type Child } from './dom'
-import { t } from './format'
+import { formatList, t } from './format'
 
 const toast = element('div', { id: 'toast', role: 'status' })
 const bannerBox = element('div', { id: 'banner', role: 'alert' })
-const notices = element('div', { id: 'notices' }, bannerBox, toast)
+const unheardBox = element('div', { id: 'unheard', 'aria-live': 'polite' })
+const notices = element('div', { id: 'notices' }, bannerBox, unheardBox, toast)
 
 /** Moves the notices into the topmost dialog, if there is one, because everything outside it is inert. */
 export function placeNotices() {
@@ -15,6 +16,14 @@ export function placeNotices() {
 /** Sets the banner, or clears it if called without arguments. Unchanged text is not announced again. */
 export function setBanner(...children: Child[]) {
   if (element('div', {}, ...children).textContent !== bannerBox.textContent) setChildren(bannerBox, ...children)
+}
+
+/** Names the nodes that have not confirmed a change. It leaves the toast alone, which may offer Undo. */
+export function showUnheard(nodes: string[]) {
+  const clear = () => setChildren(unheardBox)
+  if (!nodes.length) return clear()
+  const text = t('drive.notice.unconfirmed', { nodes: formatList(nodes) })
+  setChildren(unheardBox, element('span', {}, text), button(t('drive.common.close'), clear, 'close', 'bare'))
 }
 
 let timer = 0

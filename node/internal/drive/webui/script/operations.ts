@@ -1,5 +1,5 @@
 // File operations (create, move, copy, delete, restore) and their undo steps.
-import { batchUpdate, listFolder, request, sharedFolderIdOf } from './api'
+import { batchUpdate, listFolder, removesAccess, request, sharedFolderIdOf } from './api'
 import { askChoice, promptName } from './dialogs'
 import { validateName } from './files'
 import { folderUrl, load, navigate } from './navigation'
@@ -81,7 +81,7 @@ export async function purge(entries: Entry[]) {
   try {
     notifySticky(t('drive.delete.progress'))
     for (const { id } of entries) {
-      await request('DELETE', `drive/${id}`)
+      await request('DELETE', `drive/${id}`, undefined, removesAccess())
     }
     notifyDone(t('drive.delete.done'))
   } finally {

@@ -1,5 +1,5 @@
 // A file's version history, with commands to preview, restore, name and delete versions.
-import { get, request } from './api'
+import { get, removesAccess, request } from './api'
 import { askChoice, menu, promptName } from './dialogs'
 import { button, element, listItem } from './dom'
 import { download } from './files'
@@ -34,7 +34,7 @@ export function versionsSection(entry: Entry) {
       const title = t('drive.versions.delete_title', { date: formatDateTime(v.created) })
       const confirmed = await askChoice(title, t('drive.common.irreversible'), t('drive.action.delete_permanently'))
       if (!confirmed) return
-      await request('DELETE', `${path}/${v.version}`, undefined, ifMatch(v)).finally(reload)
+      await request('DELETE', `${path}/${v.version}`, undefined, removesAccess(ifMatch(v))).finally(reload)
     }
     const renderVersion = (v: Version) => {
       const versionEntry = { ...entry, version: v.version, size: v.size, changed: v.created }
