@@ -18,7 +18,7 @@ import (
 const (
 	maxPolled = 8 // peers per round: all voters, and a random choice of the others
 	// bulkTakeover is how long a bulk request may be pending before another peer gets one too.
-	bulkTakeover = time.Second
+	bulkTakeover = 3 * time.Second
 )
 
 // A puller keeps a replica current while it reaches other servers but not the leader. It fetches committed entries from
@@ -177,5 +177,5 @@ func (p *puller) hearsLeader() bool {
 	if contact := p.db.raft.LastContact(); contact.After(p.appendedAt) {
 		p.leaderHeardAt = contact
 	}
-	return time.Since(p.leaderHeardAt) < 2*p.db.config.Heartbeat
+	return time.Since(p.leaderHeardAt) < p.db.extended(2*p.db.config.Heartbeat)
 }

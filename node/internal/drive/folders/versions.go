@@ -125,7 +125,7 @@ func (f *Folders) Version(
 }
 
 // accessCheckInterval is how often a download checks that the user still has access to the file.
-const accessCheckInterval = 500 * time.Millisecond
+const accessCheckInterval = 250 * time.Millisecond
 
 // A checkedReader fails once the user loses access to the file.
 type checkedReader struct {

@@ -3,11 +3,14 @@
 package permissions
 
 import (
+	"encoding/binary"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -107,6 +110,47 @@ func TestFormsAndAPINameNodesThatMissAChange(t *testing.T) {
 			}
 		}
 	}
-	expectNotice("/account/password", url.Values{"old": {"four words of mine"}, "password": {"five other words of mine"}})
+	expectNotice("/account/password", url.Values{"old": {"four words of mine"}, "new": {"five other words of mine"}})
 	expectNotice("/logout", url.Values{})
+}
+
+// A node that has learned of changes that it could not fetch grants no access until a leader confirms its ledger.
+func TestNodeThatMissedChangesGrantsNoAccess(t *testing.T) {
+	t.Parallel()
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin", "paris"}})
+	host := cluster.Host(0)
+	app := host.Config().Listen.App
+	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
+	link := clustertest.SendFile(t, ctx, cluster, 0, user, "a.bin", clustertest.RandomBytes(300_000))
+	invited, err := cluster.Node(0).Admin().InviteAccount(ctx, api.InviteAccountRequest{Account: user.Address})
+	must.OK(t, err)
+	token := clustertest.DeviceToken(t, ctx, clustertest.NewVisitor(cluster), app, invited.Link)
+
+	// Compacting a peer's log takes ten thousand entries, so write the resulting record directly.
+	cluster.Partition(0)
+	must.OK(t, cluster.Stop(0))
+	log, err := pebble.Open(host.Config().Dir+"/ledger/log", &pebble.Options{FS: host.Disk()})
+	must.OK(t, err)
+	must.OK(t, log.Set([]byte("svalise-missed"), binary.BigEndian.AppendUint64(nil, 1<<40), pebble.Sync))
+	must.OK(t, log.Close())
+	must.OK(t, cluster.Restart(ctx, 0))
+
+	if got := clustertest.Get(t, ctx, cluster, 0, link, nil); got.Status != http.StatusServiceUnavailable {
+		t.Errorf("link: got %d, want 503", got.Status)
+	}
+	for _, path := range []string{"/api/v1/files", "/remote.php/webdav/", "/links"} {
+		header := http.Header{"Authorization": {"Bearer " + token}}
+		got := clustertest.RequestURL(t, ctx, http.MethodGet, "http://"+app+path, "", header)
+		if got.Status != http.StatusServiceUnavailable {
+			t.Errorf("%s: got %d, want 503", path, got.Status)
+		}
+	}
+	err = cluster.Send(ctx, 0, user, []string{"bob@example.net"}, []byte("From: sender@example.org\r\n\r\nHello\r\n"))
+	if code := clustertest.SMTPCode(err); code != 451 && code != 454 {
+		t.Errorf("mail: got %v, want 451 or 454", err)
+	}
+
+	cluster.Heal()
+	clustertest.WaitForLink(t, ctx, cluster, link)
+	clustertest.Verify(t, ctx, cluster)
 }
