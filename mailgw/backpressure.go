@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync"
 	"time"
 )
 
@@ -24,14 +25,30 @@ func limitReceiveBuffer(conn net.Conn) {
 	}
 }
 
-// hasLeft reports whether a client that should be waiting for a reply has disconnected instead.
-func (cc *clientConn) hasLeft() bool {
+// watchForDisconnect reads, from the given time on, from a client that should be waiting for a reply. stop reports
+// whether it has disconnected instead. It is idempotent, and must be called before the next read.
+func (cc *clientConn) watchForDisconnect(from time.Time) (stop func() bool) {
 	if cc.bufStart < cc.bufEnd { // a client that has pipelined QUIT may close its side and still read the replies
-		return false
+		return func() bool { return false }
 	}
-	usualTimeout := cc.idleTimeout
-	cc.idleTimeout = 50 * time.Millisecond
-	err := cc.fill(withinMessage)
-	cc.idleTimeout = usualTimeout
-	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+	reading := make(chan struct{})
+	result := make(chan error)
+	timer := time.AfterFunc(time.Until(from), func() {
+		cc.shrink()
+		cc.grow(commandBufferSize)
+		cc.conn.SetReadDeadline(time.Time{})
+		close(reading)
+		n, err := cc.conn.Read(cc.buf)
+		cc.bufEnd = n
+		result <- err
+	})
+	return sync.OnceValue(func() bool {
+		if timer.Stop() {
+			return false
+		}
+		<-reading
+		cc.interruptRead()
+		err := <-result
+		return cc.bufEnd == 0 && err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+	})
 }

@@ -152,8 +152,9 @@ func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.R
 	}
 	releaseSlot()
 	defer t.undoIfUnsent()
-	t.clientGaveUp = func() bool {
-		return hasExtractedFiles && time.Since(started) > t.cfg.Timeouts.Copies && body.cc.hasLeft()
+	if hasExtractedFiles {
+		t.clientGaveUp = body.cc.watchForDisconnect(started.Add(t.cfg.Timeouts.Copies))
+		defer t.clientGaveUp()
 	}
 
 	if t.linkEach && hasExtractedFiles && t.canQueueCopies(timer.ctx) {
