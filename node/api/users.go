@@ -16,6 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/internal/format/filebatch"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
@@ -325,6 +326,7 @@ func (s *userServer) writeFilePages(ctx context.Context, w io.Writer, req FilesR
 
 // put stores the request body as a new file, or as a new version of an existing one.
 func (s *userServer) put(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+	r = r.WithContext(transfer.Urgent(r.Context())) // a mail client's add-on waits for this attachment
 	req := PutRequest{
 		Account: string(c.Account),
 		Name:    r.URL.Query().Get("name"),

@@ -100,6 +100,15 @@ func checkSize(file io.Seeker) error {
 	return err
 }
 
+// prefetch reads and rewinds a file, so that fetching it from another site does not count against convertTimeout.
+func prefetch(file io.ReadSeeker) error {
+	if _, err := io.Copy(io.Discard, file); err != nil {
+		return err
+	}
+	_, err := file.Seek(0, io.SeekStart)
+	return err
+}
+
 // convertedDocument is the most recently converted office document. It is kept separately because it may be too large for the
 // cache, and rendering each page needs it.
 type convertedDocument struct {
@@ -109,8 +118,11 @@ type convertedDocument struct {
 
 // asPDF returns a PDF file unchanged, and converts an office document to PDF.
 func (p *Previews) asPDF(ctx context.Context, file apitypes.Content, extension string) (io.Reader, error) {
-	if err := checkSize(file); err != nil || extension == "pdf" {
-		return file, err
+	if err := checkSize(file); err != nil {
+		return nil, err
+	}
+	if extension == "pdf" {
+		return file, prefetch(file)
 	}
 
 	key := "pdf of " + file.CID + " " + extension
@@ -119,6 +131,9 @@ func (p *Previews) asPDF(ctx context.Context, file apitypes.Content, extension s
 	}
 	// The caller already holds p.converting, so pass a semaphore that is always free.
 	pdf, err := p.cache.getOrProduce(ctx, key, make(chan struct{}, 1), func() ([]byte, error) {
+		if err := prefetch(file); err != nil {
+			return nil, err
+		}
 		return convert(ctx, file,
 			`cat >"in.$1" && soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to pdf "in.$1" `+
 				`>/dev/null && cat in.pdf`, extension)
