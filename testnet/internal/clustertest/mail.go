@@ -44,6 +44,11 @@ func Message(name string, content []byte) []byte {
 	return b.Bytes()
 }
 
+// LinkedMessage is like Message, but its sender requires a link, so a node that cannot store it must reject it.
+func LinkedMessage(name string, content []byte) []byte {
+	return append([]byte("X-Valise: link\r\n"), Message(name, content)...)
+}
+
 // LargeMessage streams a message with one attachment of size bytes.
 func LargeMessage(size int64) io.Reader {
 	r, w := io.Pipe()

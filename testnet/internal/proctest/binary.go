@@ -12,9 +12,16 @@ import (
 // FirstRelease is the commit of the oldest release that later versions must stay compatible with.
 const FirstRelease = "20fc2d8"
 
+// LatestRelease is the commit of the newest release.
+const LatestRelease = "f0bcb07d"
+
 // Binary returns the path of the valise binary built from this source. All tests share it, because linking is slow.
+// VALISE_TEST_BINARY selects another binary, for example to see whether a release has a fault.
 func Binary(t testing.TB) string {
 	t.Helper()
+	if file := os.Getenv("VALISE_TEST_BINARY"); file != "" {
+		return file
+	}
 	return mustBuild(t, currentBinary)
 }
 

@@ -48,9 +48,9 @@ type Cluster struct {
 type SiteNetwork interface {
 	// Namespace returns the name of the site's network namespace.
 	Namespace(site string) string
-	// Address returns the IP address at which other sites reach the site's nodes.
+	// Address returns the IP address that the site's nodes advertise.
 	Address(site string) string
-	// AddNode makes a node whose ports start at base reachable for the test and for the other sites.
+	// AddNode makes a node whose ports start at base reachable for the test.
 	AddNode(t testing.TB, site string, base int)
 	// ExposeMail makes the test's mail server at addr reachable from every site.
 	ExposeMail(t testing.TB, addr string)

@@ -207,7 +207,7 @@ func (s *mailStream) run(ctx context.Context, sender int) {
 		s.mu.Unlock()
 
 		via := (n + sender) % len(s.cluster.Hosts())
-		message := &killingReader{stream: s, message: bytes.NewReader(clustertest.Message(name, content))}
+		message := &killingReader{stream: s, message: bytes.NewReader(clustertest.LinkedMessage(name, content))}
 		err := s.cluster.SendFrom(ctx, via, s.user, clustertest.Recipients, message)
 		if err == nil {
 			s.mu.Lock()

@@ -28,19 +28,20 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
+	"github.com/valise-mail/valise/testnet/internal/netlab"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
 // The link between two organisations.
 const (
-	partnerRate      = 1_000_000_000 / 8 // bytes per second
+	partnerRate      = 1000 * netlab.Mbit
 	partnerRoundTrip = 50 * time.Millisecond
 )
 
 // A partnerLab has two organisations, each at one site of a lab. A third namespace holds the relay's readers, who can
 // reach nothing but the relay.
 type partnerLab struct {
-	*lab
+	*netlab.Lab
 	issuer, relay *labOrganisation
 	roots         *x509.CertPool
 	certDir       string
@@ -53,21 +54,20 @@ type labOrganisation struct {
 }
 
 func newPartnerLab(t testing.TB, ctx context.Context, nodes int) *partnerLab {
-	l := &partnerLab{lab: newLab(t, "issuer", "relay"), certDir: t.TempDir()}
-	l.setLinks(partnerRate, partnerRoundTrip/2)
+	l := &partnerLab{Lab: netlab.New(t, "issuer", "relay", "readers"), certDir: t.TempDir()}
+	l.TuneForSpeed(t)
+	l.SetLinks(t, netlab.Link{Up: partnerRate, Delay: partnerRoundTrip / 2})
 	l.writeCertificate(t)
 	l.issuer = l.startOrganisation(t, ctx, "issuer", nodes)
 	l.relay = l.startOrganisation(t, ctx, "relay", nodes)
 
-	readers, relay := l.Namespace("readers"), l.Namespace("relay")
-	l.mustRunIP(t, "netns", "add", readers)
-	t.Cleanup(func() { removeNamespace(t, readers) })
-	l.mustRunIP(t, "-n", relay, "link", "add", "office", "type", "veth", "peer", "name", "office", "netns", readers)
-	for netns, address := range map[string]string{relay: "10.79.0.1/30", readers: "10.79.0.2/30"} {
-		l.mustRunIP(t, "-n", netns, "address", "add", address, "dev", "office")
-		l.mustRunIP(t, "-n", netns, "link", "set", "dev", "office", "up")
+	l.Run(t, "readers", "ip route delete default")
+	l.Run(t, "relay", "ip link add office type veth peer name office netns %s", l.Namespace("readers"))
+	for site, address := range map[string]string{"relay": "10.79.0.1/30", "readers": "10.79.0.2/30"} {
+		l.Run(t, site, "ip address add %s dev office", address)
+		l.Run(t, site, "ip link set dev office up")
 	}
-	l.mustRunIP(t, "-n", readers, "route", "add", l.Address("relay"), "via", "10.79.0.1")
+	l.Run(t, "readers", "ip route add %s via 10.79.0.1", l.Address("relay"))
 
 	for _, pair := range [][2]*labOrganisation{{l.issuer, l.relay}, {l.relay, l.issuer}} {
 		other, err := pair[1].admin().Partners(ctx)
@@ -77,7 +77,7 @@ func newPartnerLab(t testing.TB, ctx context.Context, nodes int) *partnerLab {
 		must.OK(t, err)
 	}
 
-	_, err := l.dial(readers, strings.TrimPrefix(l.issuer.origin, "https://"), time.Second)
+	_, err := l.Dial("readers", strings.TrimPrefix(l.issuer.origin, "https://"), time.Second)
 	if !errors.Is(err, syscall.ENETUNREACH) {
 		t.Fatalf("a reader's connection to the issuer: got %v, want no route", err)
 	}
@@ -106,10 +106,9 @@ func (l *partnerLab) writeCertificate(t testing.TB) {
 
 // startOrganisation starts a cluster whose files server uses HTTPS, and can be reached from the other site.
 func (l *partnerLab) startOrganisation(t testing.TB, ctx context.Context, site string, nodes int) *labOrganisation {
-	cluster := proctest.StartWith(t, ctx, proctest.Binary(t), l.lab, slices.Repeat([]string{site}, nodes), nodes)
+	cluster := proctest.StartWith(t, ctx, proctest.Binary(t), l.Lab, slices.Repeat([]string{site}, nodes), nodes)
 	_, port, _ := net.SplitHostPort(cluster.Host(0).Config().Listen.Files)
 	o := &labOrganisation{Cluster: cluster, site: site, origin: "https://" + net.JoinHostPort(l.Address(site), port)}
-	l.exposeToOtherSites(t, site, port)
 
 	for i, daemon := range cluster.Daemons {
 		config := cluster.Host(i).Config()
@@ -152,7 +151,7 @@ func (l *partnerLab) startDownload(t testing.TB, ctx context.Context, from, link
 	t.Helper()
 	transport := &http.Transport{
 		DialContext: func(_ context.Context, _, addr string) (net.Conn, error) {
-			return l.dial(l.Namespace(from), addr, time.Minute)
+			return l.Dial(from, addr, time.Minute)
 		},
 		TLSClientConfig:   &tls.Config{RootCAs: l.roots},
 		DisableKeepAlives: true,
@@ -169,12 +168,8 @@ func (l *partnerLab) startDownload(t testing.TB, ctx context.Context, from, link
 	return resp.Body
 }
 
-// bytesBetween returns the traffic between the organisations since the last call, in both directions.
-func (l *partnerLab) bytesBetween() int64 {
-	out, _ := l.links[0][1].resetStats()
-	back, _ := l.links[1][0].resetStats()
-	return out + back
-}
+// bytesBetween returns the traffic between the organisations so far, in both directions.
+func (l *partnerLab) bytesBetween() int64 { return l.Sent("issuer") + l.Sent("relay") }
 
 // The relay itself has no route to the issuer either, and uses the proxy in HTTPS_PROXY. It is killed during a download.
 func TestPartnerLinkThroughAnHTTPProxy(t *testing.T) {
@@ -184,15 +179,15 @@ func TestPartnerLinkThroughAnHTTPProxy(t *testing.T) {
 	l := newPartnerLab(t, ctx, 1)
 
 	const proxy = "127.0.0.1:3128"
-	l.serve(t, l.Namespace("relay"), proxy, func(conn net.Conn) {
+	l.Serve(t, "relay", proxy, func(conn net.Conn) {
 		r, err := http.ReadRequest(bufio.NewReader(conn))
 		if err != nil || r.Method != http.MethodConnect || "https://"+r.Host != l.issuer.origin {
 			return
 		}
 		fmt.Fprint(conn, "HTTP/1.1 200 OK\r\n\r\n")
-		l.forwardDirectly(conn, l.Namespace("issuer"), r.Host)
+		l.Forward(conn, "issuer", r.Host)
 	})
-	l.disconnect(t, "relay")
+	l.Isolate("relay")
 	l.relay.Daemons[0].Env = append(l.relay.Daemons[0].Env, "HTTPS_PROXY=http://"+proxy)
 	l.relay.restart(t, ctx, 0)
 
@@ -248,9 +243,9 @@ func (l *partnerLab) measureDownloads(b *testing.B, ctx context.Context, size in
 	direct := speedOf("relay", remote)
 	first := speedOf("readers", l.relayed(remote))
 	speedOf("readers", local) // fills the page cache, as the first download has done for the partner's file
-	l.bytesBetween()
+	before := l.bytesBetween()
 	second := speedOf("readers", l.relayed(remote))
-	traffic := l.bytesBetween()
+	traffic := l.bytesBetween() - before
 	own := speedOf("readers", local)
 
 	b.ReportMetric(direct, "direct-MB/s")

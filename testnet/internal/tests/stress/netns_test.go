@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,11 +23,17 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
+	"github.com/valise-mail/valise/testnet/internal/netlab"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-// TestDistantSites runs four processes at three sites, each site in its own network namespace. The links between sites
-// have a round-trip time of 100 ms and carry 20 Mbit/s. The test needs root, iproute2 and, for packet loss, nftables.
+var (
+	distantSites = []string{"berlin", "paris", "rome"}
+	distantLink  = netlab.Link{Up: 20 * netlab.Mbit, Delay: 50 * time.Millisecond, Queue: 400 * time.Millisecond}
+)
+
+// TestDistantSites runs four processes at three sites, each site in its own network namespace. The round-trip time
+// between sites is 100 ms, and each has an uplink of 20 Mbit/s.
 //
 // If VALISE_CHAOS is a duration, the test repeats for that long, with a new cluster each time.
 func TestDistantSites(t *testing.T) { // not parallel: it measures latencies and needs two cores
@@ -49,7 +56,8 @@ func runDistantSites(t *testing.T) {
 	defer cancel()
 	const voters = 3
 	nodeSites := []string{"berlin", "paris", "rome", "berlin"}
-	network := newLab(t, "berlin", "paris", "rome")
+	network := netlab.New(t, distantSites...)
+	network.SetLinks(t, distantLink)
 	c := &distantCluster{
 		lab:     network,
 		Cluster: proctest.StartWith(t, ctx, proctest.Binary(t), network, nodeSites, voters),
@@ -81,7 +89,7 @@ func runDistantSites(t *testing.T) {
 	}
 
 	// The final checks do not need slow links.
-	network.setLinks(0, 0) // no rate limit, no delay
+	network.SetLinks(t, netlab.Link{})
 	start := time.Now()
 	c.mails.check(t, c.Mail.Messages()[deliveredBefore:])
 	c.checkAccounts(t, ctx)
@@ -92,10 +100,10 @@ func runDistantSites(t *testing.T) {
 		len(c.ExpectedFiles()), len(c.accounts), time.Since(start).Round(time.Second))
 }
 
-// A distantCluster is a cluster of processes in a lab, the simulated network of netns_lab_test.go.
+// A distantCluster is a cluster of processes on a simulated network.
 type distantCluster struct {
 	*proctest.Cluster
-	lab     *lab
+	lab     *netlab.Lab
 	user    testnet.User
 	mails   *mailStream // the messages sent during the steps
 	senders int         // number of senders started so far
@@ -196,8 +204,8 @@ func (c *distantCluster) saturateLinks(t *testing.T, ctx context.Context) {
 	load := &bulkLoad{distantCluster: c}
 	var writes latencies
 
-	// Reset the links' counters, and start the load on every node.
-	c.resetLinkStats()
+	var congested time.Duration
+	wg.Go(func() { congested = c.watchCongestion(loadCtx, t) })
 	start := time.Now()
 	for i := range c.Hosts() {
 		for range 3 {
@@ -218,8 +226,6 @@ func (c *distantCluster) saturateLinks(t *testing.T, ctx context.Context) {
 	victimDown.Store(false)
 	clustertest.Sleep(ctx, duration-time.Since(start))
 
-	elapsed := time.Since(start)
-	congested := c.reportUtilisation(t, elapsed)
 	stop()
 	wg.Wait()
 
@@ -265,31 +271,23 @@ func (c *distantCluster) watchLeader(ctx context.Context, t *testing.T, i int, t
 	t.Logf("maximum ledger age at %s: %.1f s", c.Host(i).Name, maxAge)
 }
 
-// resetLinkStats resets the counters of all links.
-func (c *distantCluster) resetLinkStats() {
-	for _, outgoing := range c.lab.links {
-		for _, link := range outgoing {
-			link.resetStats()
+// watchCongestion samples the traffic until ctx ends, and returns how long at least one uplink was nearly full.
+func (c *distantCluster) watchCongestion(ctx context.Context, t *testing.T) (congested time.Duration) {
+	before := map[string]int64{}
+	for ctx.Err() == nil {
+		start := time.Now()
+		for _, site := range distantSites {
+			before[site] = c.lab.Sent(site)
+		}
+		clustertest.Sleep(ctx, 250*time.Millisecond)
+		elapsed := time.Since(start)
+		nearlyFull := int64(0.8 * float64(distantLink.Up) * elapsed.Seconds())
+		if slices.ContainsFunc(distantSites, func(site string) bool { return c.lab.Sent(site)-before[site] > nearlyFull }) {
+			congested += elapsed
 		}
 	}
-}
-
-// reportUtilisation logs each link's utilisation in the time elapsed since resetLinkStats, and returns the longest
-// time that any was congested.
-func (c *distantCluster) reportUtilisation(t *testing.T, elapsed time.Duration) (longest time.Duration) {
-	for from, outgoing := range c.lab.links {
-		for to, link := range outgoing {
-			bytes, congested := link.resetStats()
-			if from == to {
-				continue
-			}
-			percent := 100 * float64(bytes) / elapsed.Seconds() / labRate
-			t.Logf("%s to %s: %.0f %% utilised, congested for %s",
-				c.lab.sites[from], c.lab.sites[to], percent, congested.Round(100*time.Millisecond))
-			longest = max(longest, congested)
-		}
-	}
-	return longest
+	t.Logf("a link was congested for %s", congested.Round(100*time.Millisecond))
+	return congested
 }
 
 // startSenders sends messages through all nodes until end is called. Deliveries are checked only at the end of the
@@ -326,8 +324,8 @@ func (c *distantCluster) disconnectLeaderSite(t *testing.T, ctx context.Context)
 // disconnectFollowerSite runs disconnectSite for a site other than the leader's.
 func (c *distantCluster) disconnectFollowerSite(t *testing.T, ctx context.Context) {
 	leader, _ := c.leader(t, ctx)
-	leaderSite := c.lab.index(c.Host(leader).Config().Site)
-	c.disconnectSite(t, ctx, c.lab.sites[(leaderSite+1)%len(c.lab.sites)])
+	leaderSite := slices.Index(distantSites, c.Host(leader).Config().Site)
+	c.disconnectSite(t, ctx, distantSites[(leaderSite+1)%len(distantSites)])
 }
 
 // disconnectSite disconnects a site while messages are being sent, and then reconnects it.
@@ -345,8 +343,8 @@ func (c *distantCluster) disconnectSite(t *testing.T, ctx context.Context, site 
 	var interruptedSend sync.WaitGroup
 	interruptedSend.Go(func() {
 		err := c.SendFrom(ctx, isolated[0], c.user, clustertest.Recipients,
-			clustertest.Halfway(clustertest.Message("half.bin", clustertest.RandomBytes(4<<20)), func() {
-				c.lab.disconnect(t, site)
+			clustertest.Halfway(clustertest.LinkedMessage("half.bin", clustertest.RandomBytes(4<<20)), func() {
+				c.lab.Isolate(site)
 				disconnectedAt = time.Now()
 				close(disconnected)
 			}))
@@ -367,7 +365,7 @@ func (c *distantCluster) disconnectSite(t *testing.T, ctx context.Context, site 
 	interruptedSend.Wait()
 
 	// After reconnecting, they catch up and accept writes again.
-	c.lab.reconnect(t, site)
+	c.lab.Heal()
 	reconnected := time.Now()
 	c.WaitReady(t, ctx)
 	t.Logf("all nodes were current %s after the site was reconnected", time.Since(reconnected).Round(time.Millisecond))
@@ -439,10 +437,10 @@ const lossTime = 8 * time.Second
 
 // losePackets checks that messages and downloads succeed with 5% packet loss.
 func (c *distantCluster) losePackets(t *testing.T, ctx context.Context) {
-	stopLoss := c.lab.dropPackets(t, 5)
-	if stopLoss == nil {
-		return
-	}
+	lossy := distantLink
+	lossy.Loss = 0.05
+	lossy.Delay = 5 * time.Millisecond // with the full delay, loss-based congestion control would take minutes
+	c.lab.SetLinks(t, lossy)
 
 	_, term := c.leader(t, ctx)
 	stopSenders := c.startSenders(t, ctx, 3)
@@ -460,7 +458,7 @@ func (c *distantCluster) losePackets(t *testing.T, ctx context.Context) {
 	}
 
 	stopSenders()
-	lost := stopLoss()
+	lost := c.lab.Lost()
 	_, termAfter := c.leader(t, ctx)
 	t.Logf("%d packets were lost, %d files downloaded; term %d before, %d after", lost, downloads, term, termAfter)
 	if lost == 0 {
