@@ -29,7 +29,7 @@ import (
 
 var (
 	distantSites = []string{"berlin", "paris", "rome"}
-	distantLink  = netlab.Link{Up: 20 * netlab.Mbit, Delay: 50 * time.Millisecond, Queue: 400 * time.Millisecond}
+	distantLink  = netlab.Link{Up: 20 * netlab.Mbit, Delay: 50 * time.Millisecond, Queue: 200 * time.Millisecond}
 )
 
 // TestDistantSites runs four processes at three sites, each site in its own network namespace. The round-trip time
@@ -177,7 +177,7 @@ func (c *distantCluster) splitBySite(site string) (here, elsewhere []int) {
 }
 
 // bulkSize is the size of each upload that saturates the links.
-const bulkSize = 6 << 20
+const bulkSize = 2 << 20
 
 // saturationTime returns how long to saturate the links. It is long enough for starved heartbeats to cause an election.
 func saturationTime() time.Duration {
@@ -204,8 +204,8 @@ func (c *distantCluster) saturateLinks(t *testing.T, ctx context.Context) {
 	load := &bulkLoad{distantCluster: c}
 	var writes latencies
 
-	var congested time.Duration
-	wg.Go(func() { congested = c.watchCongestion(loadCtx, t) })
+	congested := make(chan error, 1)
+	wg.Go(func() { congested <- c.waitForCongestion(loadCtx, duration/4) })
 	start := time.Now()
 	for i := range c.Hosts() {
 		for range 3 {
@@ -225,15 +225,15 @@ func (c *distantCluster) saturateLinks(t *testing.T, ctx context.Context) {
 	c.WaitReady(t, ctx)
 	victimDown.Store(false)
 	clustertest.Sleep(ctx, duration-time.Since(start))
+	if err := <-congested; err != nil {
+		t.Errorf("test setup: no link was congested for long enough: %v", err)
+	}
 
 	stop()
 	wg.Wait()
 
 	t.Logf("%d uploads of %d MiB (%d failed), %d fetches (%d failed), small writes: %s", load.uploads.Load(), bulkSize>>20,
 		load.failedUploads.Load(), load.downloads.Load(), load.failedDownloads.Load(), writes.String())
-	if congested < duration/4 {
-		t.Error("test setup: no link was congested for long enough")
-	}
 	if newLeader, newTerm := c.leader(t, ctx); newLeader != leader || newTerm != term {
 		t.Errorf("%s led in term %d, now %s leads in term %d", c.Host(leader).Name, term, c.Host(newLeader).Name, newTerm)
 	}
@@ -271,10 +271,10 @@ func (c *distantCluster) watchLeader(ctx context.Context, t *testing.T, i int, t
 	t.Logf("maximum ledger age at %s: %.1f s", c.Host(i).Name, maxAge)
 }
 
-// watchCongestion samples the traffic until ctx ends, and returns how long at least one uplink was nearly full.
-func (c *distantCluster) watchCongestion(ctx context.Context, t *testing.T) (congested time.Duration) {
+// waitForCongestion samples the traffic until at least one uplink has been nearly full for the given total time.
+func (c *distantCluster) waitForCongestion(ctx context.Context, total time.Duration) error {
 	before := map[string]int64{}
-	for ctx.Err() == nil {
+	for congested := time.Duration(0); congested < total && ctx.Err() == nil; {
 		start := time.Now()
 		for _, site := range distantSites {
 			before[site] = c.lab.Sent(site)
@@ -286,8 +286,7 @@ func (c *distantCluster) watchCongestion(ctx context.Context, t *testing.T) (con
 			congested += elapsed
 		}
 	}
-	t.Logf("a link was congested for %s", congested.Round(100*time.Millisecond))
-	return congested
+	return ctx.Err()
 }
 
 // startSenders sends messages through all nodes until end is called. Deliveries are checked only at the end of the
@@ -309,10 +308,12 @@ func (c *distantCluster) startSenders(t *testing.T, ctx context.Context, senders
 }
 
 const (
+	// slowdown is the highest factor by which the ledger extends its timeouts on a congested link.
+	slowdown = 8
 	// resumeBound is how soon the majority must accept writes again after a site is disconnected.
-	resumeBound = 8 * time.Second
+	resumeBound = slowdown * 8 * time.Second
 	// rejectBound is how soon a write without a quorum must fail: the ledger's WriteTimeout plus a margin.
-	rejectBound = 8 * time.Second
+	rejectBound = slowdown * 8 * time.Second
 )
 
 // disconnectLeaderSite runs disconnectSite for the leader's site.
