@@ -157,6 +157,8 @@ chaos: ## the tests with random faults, each for CHAOS; SEED repeats a run
 	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO_TEST_RACE) -tags long -count=1 -timeout 0 -p 1 -v \
 		-run '^(TestChaos|TestSharedFolderUnderNodeFailures|TestPowerCutAtAnyDiskOperation|TestDistantSites)$$' \
 		$(SUITES)/chaos $(SUITES)/stress
+	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test -tags long -count=1 -timeout 0 -v \
+		-run '^TestOfficeNetworkChaos$$' $(SUITES)/branches
 
 soak: chaos ## chaos, COUNT rounds of the other long tests, and a million operations in synced folders
 	$(GO_TEST_RACE) -tags long -count=$(COUNT) -timeout 0 -p 1 \

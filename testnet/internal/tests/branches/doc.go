@@ -1,0 +1,2 @@
+// Package branches tests real processes on office networks, whose links are slow, unreliable and behind NAT.
+package branches
