@@ -40,7 +40,7 @@ func (c *chaos) send(ctx context.Context, user *actor, i int, op operation) stri
 	}
 	user.addFile(file)
 
-	message := bytes.Replace(clustertest.Message(file.name, content), []byte("From: sender@example.org"),
+	message := bytes.Replace(clustertest.LinkedMessage(file.name, content), []byte("From: sender@example.org"),
 		[]byte("From: "+user.Address), 1)
 	err := c.cluster.Send(ctx, i, user.User, clustertest.Recipients, message)
 	// Remember the upload even if it failed, so that a later operation can store the same content again.

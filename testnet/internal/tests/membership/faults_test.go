@@ -78,7 +78,7 @@ func TestKillInTheMiddleOfAMessage(t *testing.T) {
 			killed := make(chan error, 1)
 			// Halfway calls the function when half of the message has been sent.
 			err := cluster.SendFrom(ctx, 0, user, clustertest.Recipients,
-				clustertest.Halfway(clustertest.Message("during.bin", content), func() {
+				clustertest.Halfway(clustertest.LinkedMessage("during.bin", content), func() {
 					go func() { killed <- cluster.Kill(victim) }()
 				}))
 			if killErr := <-killed; killErr != nil {
@@ -121,7 +121,7 @@ func TestPartitionDuringDataSendsNothing(t *testing.T) {
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
 
 	err := cluster.SendFrom(ctx, 0, user, clustertest.Recipients,
-		clustertest.Halfway(clustertest.Message("never.bin", clustertest.RandomBytes(4<<20)), func() {
+		clustertest.Halfway(clustertest.LinkedMessage("never.bin", clustertest.RandomBytes(4<<20)), func() {
 			cluster.Partition(0)
 		}))
 	if clustertest.SMTPCode(err) != 451 {
@@ -249,7 +249,7 @@ func TestFreeSpaceReserveRejectsAttachments(t *testing.T) {
 
 	free.Store(1 << 10)
 	err := cluster.Send(ctx, 0, user, clustertest.Recipients,
-		clustertest.Message("second.bin", clustertest.RandomBytes(400_000)))
+		clustertest.LinkedMessage("second.bin", clustertest.RandomBytes(400_000)))
 	if clustertest.SMTPCode(err) != 452 {
 		t.Errorf("got %v, want 452", err)
 	}
@@ -353,7 +353,7 @@ func TestDownloadsWorkWithoutQuorum(t *testing.T) {
 		}
 	}
 	err := cluster.Send(ctx, 0, user, clustertest.Recipients,
-		clustertest.Message("not now.bin", clustertest.RandomBytes(400_000)))
+		clustertest.LinkedMessage("not now.bin", clustertest.RandomBytes(400_000)))
 	if clustertest.SMTPCode(err) != 451 {
 		t.Errorf("send without quorum: got %v, want 451", err)
 	}
