@@ -81,7 +81,10 @@ func TestBranchCachesDownloadUntilItIsDeleted(t *testing.T) {
 	cluster.Partition(1)
 	download("cut off", blockCount)
 	cluster.Heal()
-	must.OK(t, cluster.WaitSettled(ctx))
+	must.OK(t, cluster.Wait(ctx, "the ledger to accept changes", func() (bool, error) {
+		_, err := hq.Node().Admin().Drain(ctx, api.DrainRequest{Node: branch.Name})
+		return err == nil, nil
+	}))
 
 	clustertest.DeleteFile(t, ctx, hq, user.Address, file.File)
 	must.OK(t, cluster.Wait(ctx, "the branch to confirm the erasure", func() (bool, error) {
