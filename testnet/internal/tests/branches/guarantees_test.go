@@ -17,17 +17,28 @@ import (
 // These checks run while a fault of TestOfficeNetworkChaos lasts. They derive their expectations from the state of the
 // simulated network, not from the nodes' opinion of it.
 
-// reachesMajority reports whether node i can connect to a majority of the voters, counting itself.
-func (r *round) reachesMajority(i int) bool {
-	reached := r.nodesWhere(func(j int) bool { return slices.Contains(r.voterNodes, j) && r.connected(i, j) })
-	return len(reached) > len(r.voterNodes)/2
+// votersReached returns the number of voters to which node i can connect, including itself.
+func (r *round) votersReached(i int) int {
+	return len(r.nodesWhere(func(j int) bool { return slices.Contains(r.voterNodes, j) && r.connected(i, j) }))
+}
+
+func (r *round) reachesMajority(i int) bool { return r.votersReached(i) > len(r.voterNodes)/2 }
+
+// couldLead reports whether a voter may be the leader during the fault. A full round has the time to wait until
+// leadership has moved to the voter that reaches the most others.
+func (r *round) couldLead(voter int) bool {
+	isBetter := func(other int) bool { return r.votersReached(other) > r.votersReached(voter) }
+	if r.full && slices.ContainsFunc(r.voterNodes, isBetter) {
+		return false
+	}
+	return r.reachesMajority(voter)
 }
 
 // writer returns a node that must be able to write, because it reaches every voter that could lead. It prefers the given
 // site. No fault leaves a layout without such a node.
 func (r *round) writer(site string) int {
 	writers := r.nodesWhere(func(i int) bool {
-		return !slices.ContainsFunc(r.voterNodes, func(v int) bool { return r.reachesMajority(v) && !r.connected(i, v) })
+		return !slices.ContainsFunc(r.voterNodes, func(v int) bool { return r.couldLead(v) && !r.connected(i, v) })
 	})
 	if first := slices.Index(r.nodes, site); slices.Contains(writers, first) {
 		return first
@@ -89,13 +100,13 @@ func (r *round) checkWrites(t *testing.T, site string, loseSite bool) {
 	survivors := r.nodesWhere(func(i int) bool { return r.nodes[i] != site })
 	secondSiteAvailable := slices.ContainsFunc(survivors, func(i int) bool { return r.connected(via, i) })
 
-	store := r.mail
-	if r.full {
-		store = pick(r, r.mail, r.mail, r.upload)
+	kind, store := "a message", r.mail
+	if r.full && r.rng.IntN(3) == 2 {
+		kind, store = "an upload", r.upload
 	}
 	start := time.Now()
 	f := mustStore(t, store, via, 300_000)
-	t.Logf("%s stored a file in %s", r.Host(via).Name, time.Since(start).Round(time.Millisecond))
+	t.Logf("%s accepted %s after %s", r.Host(via).Name, kind, time.Since(start).Round(time.Millisecond))
 	r.ExpectFile(f.link, f.content)
 	if !loseSite || !secondSiteAvailable {
 		return

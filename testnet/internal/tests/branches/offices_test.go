@@ -89,6 +89,9 @@ func mustStore(t testing.TB, store storeFunc, i, size int) (f file) {
 	t.Helper()
 	eventually(t, "store a file", func(ctx context.Context) (err error) {
 		f, err = store(ctx, i, clustertest.RandomBytes(size))
+		if err != nil {
+			t.Log(err)
+		}
 		return err
 	})
 	return f
