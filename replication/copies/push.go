@@ -21,8 +21,7 @@ import (
 )
 
 const (
-	retryPause   = 250 * time.Millisecond // before another push to a peer that has failed
-	briefTimeout = 500 * time.Millisecond // for a peer that is unavailable and has failed before
+	retryPause = 250 * time.Millisecond // before another push to a peer that has failed
 	// mailStreams is how many pushes of mail may be in the middle of a block with one peer.
 	mailStreams = 8
 )
@@ -81,11 +80,10 @@ func (p *push) run() {
 	defer p.cancel(nil)
 	defer p.u.shared.leave(p) // after finish, so that a substitute finds the blocks that p has not sent
 	store, err := p.attempt()
-	switch {
-	case err == nil || errors.Is(err, errSuperseded):
-	case p.ctx.Err() != nil:
+	if err != nil && p.ctx.Err() != nil {
 		err = context.Cause(p.ctx)
-	default:
+	}
+	if err != nil && !errors.Is(err, errSuperseded) && p.u.ctx.Err() == nil {
 		err = fmt.Errorf("replicate to %s: %w", p.node.ID, err)
 		if !isRejection(err) && !errors.Is(err, errNoSource) {
 			p.u.c.ranks.Failed(p.node.ID)
@@ -147,14 +145,6 @@ func (p *push) attempt() (store [16]byte, err error) {
 	}
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
-	if p.briefDial {
-		timeout := time.AfterFunc(briefTimeout, func() {
-			if !p.accepted.Load() && !c.available(p.node.ID) {
-				cancel(context.DeadlineExceeded)
-			}
-		})
-		defer timeout.Stop()
-	}
 
 	conn, err := c.dialPush(ctx, p.node.ID)
 	if err != nil {

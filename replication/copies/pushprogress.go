@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"errors"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/transfer"
@@ -11,25 +12,33 @@ import (
 
 const (
 	progressInterval = 100 * time.Millisecond
+	// briefTimeout is how long a peer may take to accept a push if it is unavailable and has failed before.
+	briefTimeout = 300 * time.Millisecond
 	// A rate is measured over at least minRateTime, and over about maxRateTime in a long push.
 	minRateTime = 3 * progressInterval
 	maxRateTime = 4 * time.Second
 
 	// A sender cannot see whether its own link or the peer's is the bottleneck. If a push will take longer than
-	// trialAfter at less than fastRate (100 Mbit/s), a trial push to another site finds out. The trial continues after
-	// trialTime only while it is twice as fast, and replaces the first push when it overtakes it.
-	fastRate      = 12.5e6
-	trialAfter    = 2 * time.Second
-	trialTime     = 4 * progressInterval
-	trialInterval = 10 * time.Second // between the trials of one upload
+	// trialAfter at less than fastRate (100 Mbit/s), a trial push to another site finds out. The trial gets trialRoundTrips
+	// to gain speed. It then continues only while it is twice as fast, and replaces the first push when it overtakes it.
+	fastRate        = 12.5e6
+	trialAfter      = 2 * time.Second
+	trialRoundTrips = 8
+	trialInterval   = 10 * time.Second // between the trials of one upload
+	// A site that was no faster is tried again after retrialAge plus the time that the link needs for retrialBytes.
+	retrialAge   = 20 * time.Second
+	retrialBytes = 10 << 20
 )
+
+var errNoResponse = errors.New("no response")
 
 // pushProgress is the state of a push at the last check. It is guarded by Upload.mu.
 type pushProgress struct {
-	position  int64     // bytes of the upload that the peer has
-	linkBytes int64     // bytes that the connection has delivered for all streams
-	idleCount int64     // push.idleCount
-	measuring bool      // linkBytes is known
+	position  int64 // bytes of the upload that the peer has
+	linkBytes int64 // bytes that the connection has delivered for all streams
+	idleCount int64 // push.idleCount
+	measuring bool  // the peer had accepted the push
+	roundTrip time.Duration
 	checkedAt time.Time // when the fields above were read
 	movedAt   time.Time // when the push last advanced, or had nothing to send
 	stalled   bool
@@ -82,14 +91,16 @@ func (p *push) observeLocked() (advanced bool) {
 	pp.idleCount = p.idleCount.Load()
 	idle := pp.idleCount%2 == 1
 
-	if flow := p.flow.Load(); flow != nil && p.accepted.Load() {
+	accepted := p.accepted.Load()
+	if flow := p.flow.Load(); flow != nil {
 		stats := flow.Stats()
 		pp.position = stats.Delivered + p.omitted.Load()
 		pp.linkBytes = stats.LinkDelivered
-		pp.measuring = true
+		pp.measuring = accepted
+		pp.roundTrip = stats.RoundTrip
 		queued := stats.Pending || p.awaitsSlot.Load()
 		advanced = pp.position > last.position || queued && pp.linkBytes > last.linkBytes
-		if advanced || idle && !queued {
+		if advanced || accepted && idle && !queued {
 			pp.movedAt = now
 		}
 
@@ -104,7 +115,19 @@ func (p *push) observeLocked() (advanced bool) {
 	if pp.stalled && !last.stalled {
 		p.u.c.speeds.Waited(p.node.ID, now.Sub(pp.movedAt))
 	}
+	if !accepted && now.Sub(pp.movedAt) > p.acceptTimeout() {
+		p.cancel(errNoResponse)
+	}
 	return advanced
+}
+
+// acceptTimeout returns how long a push may make no progress before its peer has accepted it.
+func (p *push) acceptTimeout() time.Duration {
+	c := p.u.c
+	if p.briefDial && !c.available(p.node.ID) {
+		return briefTimeout
+	}
+	return c.responseTimeout(p.node.ID)
 }
 
 func (p *push) addBusyTimeLocked(elapsed time.Duration, bytes int64) {
@@ -140,11 +163,13 @@ func (u *Upload) startTrialLocked() {
 
 	rate := slow.progress.rate()
 	for _, n := range u.candidatesLocked() {
-		known := u.c.speeds.Of(n.ID).Rate
-		if usedSites[n.Site] || n.NearlyFull && !u.assigned[n.ID] || known > 0 && known < rate*muchFaster {
+		speed := u.c.speeds.Of(n.ID)
+		isFaster := speed.Rate >= rate*muchFaster
+		isUnknown := speed.Rate == 0 || (time.Since(speed.RateAt)-retrialAge).Seconds() > retrialBytes/rate
+		if usedSites[n.Site] || n.NearlyFull && !u.assigned[n.ID] || !isFaster && !isUnknown {
 			continue
 		}
-		if known == 0 {
+		if !isFaster {
 			u.c.speeds.SetRate(n.ID, rate) // keeps concurrent uploads from making the same trial
 		}
 		u.lastTrial = time.Now()
@@ -165,7 +190,8 @@ func (p *push) isSlowLocked() bool {
 
 // judgeTrialLocked ends a trial that has been decided. planLocked cancels whichever push is behind.
 func (p *push) judgeTrialLocked() {
-	lost := p.progress.busyTime >= trialTime && p.progress.rate() < p.rateToBeat
+	pp := &p.progress
+	lost := pp.busyTime >= max(minRateTime, trialRoundTrips*pp.roundTrip) && pp.rate() < p.rateToBeat
 	if p.needed {
 		p.winTrialLocked()
 	} else if lost {

@@ -2,7 +2,6 @@ package copies
 
 import (
 	"context"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -11,20 +10,18 @@ import (
 
 // A pushStream is the stream of a push.
 type pushStream struct {
-	stream    *wire.Stream
-	c         *Copies
-	dialStart time.Time
-	stop      func() bool // stops watching the context
+	stream *wire.Stream
+	c      *Copies
+	stop   func() bool // stops watching the context
 }
 
 // dialPush opens a stream and sends the protocol version.
 func (c *Copies) dialPush(ctx context.Context, id peer.ID) (*pushStream, error) {
-	start := time.Now()
 	stream, stop, err := c.dial(ctx, id, wire.PushProtocol, wire.MessageBuffer, wire.BlockBuffer)
 	if err != nil {
 		return nil, err
 	}
-	conn := &pushStream{stream: stream, c: c, dialStart: start, stop: stop}
+	conn := &pushStream{stream: stream, c: c, stop: stop}
 	_ = stream.Out.WriteByte(wire.Version) // Flush returns any error
 	if err := stream.Out.Flush(); err != nil {
 		conn.end(err)
@@ -33,11 +30,9 @@ func (c *Copies) dialPush(ctx context.Context, id peer.ID) (*pushStream, error) 
 	return conn, nil
 }
 
-// awaitReady reads the peer's first status. The peer gets the rest of the dial timeout to respond, but at least a
-// quarter of it.
+// awaitReady reads the peer's first status. Upload.check normally gives up sooner; see push.acceptTimeout.
 func (p *pushStream) awaitReady() error {
-	timeout := p.c.responseTimeout(p.stream.Raw.Conn().RemotePeer())
-	p.stream.SetReadTimeout(max(timeout-time.Since(p.dialStart), timeout/4))
+	p.stream.SetReadTimeout(p.c.cfg.timing.idle)
 	status, err := wire.ReadStatus(p.stream.In)
 	if err != nil {
 		return err

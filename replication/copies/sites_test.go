@@ -85,12 +85,12 @@ func TestFileLeavesItsSiteOnce(t *testing.T) {
 			cl := newSites(t, replicaCount(len(tc.sites)), tc.sites...)
 			cl.writeQuorum = tc.writeQuorum
 			cl.start()
-			cl.avoid(cl.peers[2:]...)
 			for _, p := range cl.peers {
 				p.run()
 			}
 			for _, chunks := range []chunkCount{2, 8} { // repaired in a batch, and alone
 				cl.takeSent()
+				cl.avoid(cl.peers[1:]...) // prevents trials
 				f := newFile(chunks, 256<<10)
 				cl.peers[0].store(t, f)
 				for _, p := range cl.peers {

@@ -26,9 +26,10 @@ type Flow struct {
 // Stats describes the progress of a flow. On an unpaced connection, bytes count as delivered once they are written.
 type Stats struct {
 	Paced         bool
-	Pending       bool  // the flow waits for its turn, or has bytes in flight
-	Delivered     int64 // bytes of this flow that have reached the peer
-	LinkDelivered int64 // the same for all flows of the connection
+	Pending       bool          // the flow waits for its turn, or has bytes in flight
+	Delivered     int64         // bytes of this flow that have reached the peer
+	LinkDelivered int64         // the same for all flows of the connection
+	RoundTrip     time.Duration // the shortest so far; 0 if unknown
 }
 
 // Stats returns the flow's progress.
@@ -41,6 +42,7 @@ func (f *Flow) Stats() Stats {
 		Pending:       f.queued || f.sent > f.delivered,
 		Delivered:     f.delivered,
 		LinkDelivered: l.delivered,
+		RoundTrip:     l.minRTT,
 	}
 }
 

@@ -3,7 +3,6 @@ package pacing
 import (
 	"encoding/binary"
 	"io"
-	"math"
 	"sync"
 	"time"
 )
@@ -70,7 +69,7 @@ type marker struct {
 }
 
 func newLink(keepAlive time.Duration) *link {
-	return &link{keepAlive: keepAlive, start: time.Now(), window: initialWindow, minRTT: math.MaxInt64}
+	return &link{keepAlive: keepAlive, start: time.Now(), window: initialWindow}
 }
 
 // markIfDue sends a marker if a good part of the window has none. The timer of addPiece covers smaller amounts.
@@ -141,7 +140,9 @@ func (l *link) echoed(peerClock time.Duration) (expected bool) {
 	if m.isBase || delay < l.baseDelay {
 		l.baseDelay = delay
 	}
-	l.minRTT = min(l.minRTT, time.Since(l.start)-m.sentAt)
+	if rtt := time.Since(l.start) - m.sentAt; l.minRTT == 0 || rtt < l.minRTT {
+		l.minRTT = rtt
+	}
 	queued := delay - l.baseDelay
 	if m.position <= l.burstEnd { // it was sent at once, rather than over a round trip
 		queued -= l.minRTT

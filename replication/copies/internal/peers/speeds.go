@@ -13,6 +13,7 @@ const speedAge = 5 * time.Minute
 // A Speed describes uploads to one peer. Zero fields are unknown.
 type Speed struct {
 	Rate       float64 // bytes per second while the link was the bottleneck
+	RateAt     time.Time
 	AckSeconds float64 // from the last block to the acknowledgement, averaged
 }
 
@@ -33,7 +34,7 @@ type Speeds struct {
 
 type datedSpeed struct {
 	Speed
-	rateAt, ackAt time.Time
+	ackAt time.Time
 }
 
 // Of returns a peer's speed.
@@ -43,13 +44,22 @@ func (s *Speeds) Of(id peer.ID) Speed {
 	return s.current(id).Speed
 }
 
-// SetRate records a peer's rate in bytes per second.
+// SetRate records a peer's rate in bytes per second. A sharp drop shows that the network has changed, so the slow
+// rates of other peers are forgotten.
 func (s *Speeds) SetRate(id peer.ID, rate float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	speed := s.current(id)
+	const sharpDrop = 5
+	if before := speed.Rate; rate*sharpDrop < before {
+		for _, other := range s.peers {
+			if other.Rate*sharpDrop < before {
+				other.Rate = 0
+			}
+		}
+	}
 	speed.Rate = rate
-	speed.rateAt = time.Now()
+	speed.RateAt = time.Now()
 }
 
 // Waited records how long an upload waited for a peer's acknowledgement.
@@ -71,7 +81,7 @@ func (s *Speeds) current(id peer.ID) *datedSpeed {
 		speed = new(datedSpeed)
 		s.peers[id] = speed
 	}
-	if time.Since(speed.rateAt) > speedAge {
+	if time.Since(speed.RateAt) > speedAge {
 		speed.Rate = 0
 	}
 	if time.Since(speed.ackAt) > speedAge {
