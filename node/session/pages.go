@@ -10,7 +10,6 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
-	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/web"
@@ -232,8 +231,7 @@ func (pages *Pages) send(
 
 	caller, _ := pages.auth.callerFromCookie(r) // the visitor may not be logged in
 	view := web.View{Lang: lang, Title: title, Data: data, Account: string(caller.Account)}
-	view.Unheard, _ = unheard.From(r.Context()).Get()
-	body, err := render(view)
+	body, err := render(view.ForRequest(r))
 	if err != nil {
 		pages.fail(w, r, err)
 		return

@@ -3,8 +3,6 @@ package web
 import (
 	"html/template"
 	"net/http"
-
-	"github.com/valise-mail/valise/internal/base/unheard"
 )
 
 // A Framed is a page's rendered content with the data that a Frame needs.
@@ -26,7 +24,7 @@ func (theme *Theme) SetFrame(f Frame) { theme.frame = f }
 // RenderFramed is like Render, but uses the theme's Frame if the user is logged in.
 func (p *Page) RenderFramed(r *http.Request, v View) ([]byte, error) {
 	v.Zone = TimeZone(r)
-	v.Unheard, _ = unheard.From(r.Context()).Get()
+	v = v.ForRequest(r)
 	theme := p.theme
 	if theme.frame == nil {
 		return p.Render(v)

@@ -40,6 +40,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/internal/format/brand"
 )
 
@@ -139,7 +140,14 @@ type View struct {
 
 	Account string         // the account that the page's forms are for; sent back in a hidden field
 	Zone    *time.Location // the reader's time zone; set by RenderFramed
-	Unheard []string       // the nodes that have not confirmed the previous form's change; set by RenderFramed
+
+	report *unheard.Report // see ForRequest
+}
+
+// ForRequest returns the view with a warning if some nodes have not confirmed the change that led to r.
+func (v View) ForRequest(r *http.Request) View {
+	v.report = unheard.From(r.Context())
+	return v
 }
 
 // Render returns the whole page.
@@ -148,10 +156,12 @@ func (p *Page) Render(v View) ([]byte, error) { return p.execute("layout.html", 
 func (p *Page) execute(name string, v View) ([]byte, error) {
 	var b bytes.Buffer
 	v.Title = Printable(v.Title)
+	unconfirmed, _ := v.report.Get()
 	err := p.template.ExecuteTemplate(&b, name, struct {
 		View
 		Appearance
-	}{v, p.theme.appearance()})
+		Unheard []string // the nodes that have not confirmed the previous form's change
+	}{v, p.theme.appearance(), unconfirmed})
 	if err != nil {
 		return nil, fmt.Errorf("render page: %w", err)
 	}

@@ -21,13 +21,18 @@ type Slots struct {
 	reserved chan struct{} // semaphore for the reserved slots
 	dir      string
 
-	queue     transfer.Queue // a stream stores under queue.Holding once it has a slot
-	congested atomic.Int32   // blocks that are waiting, or have just waited, for a slow link
+	queue     *transfer.Queue // a stream stores under queue.Holding once it has a slot
+	congested atomic.Int32    // blocks that are waiting, or have just waited, for a slow link
 }
 
 // NewSlots returns n slots, but at least two. Spool files are created in dir.
 func NewSlots(n int, dir string) *Slots {
-	return &Slots{general: make(chan struct{}, max(1, n/2)), reserved: make(chan struct{}, max(1, n-n/2)), dir: dir}
+	return &Slots{
+		queue:    new(transfer.Queue),
+		general:  make(chan struct{}, max(1, n/2)),
+		reserved: make(chan struct{}, max(1, n-n/2)),
+		dir:      dir,
+	}
 }
 
 func (s *Slots) inUse() int { return len(s.general) + len(s.reserved) }
