@@ -11,7 +11,6 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/wire"
 )
 
@@ -148,7 +147,7 @@ func (f *batchFetch) addAll(ctx context.Context, set blockSet) error {
 // peer after any other error.
 func (f *batchFetch) addFrom(ctx context.Context, source peer.ID, want []cid.Cid) {
 	for len(want) > 0 && f.diskErr == nil {
-		n, err := f.c.fetchFrom(ctx, source, want, peers.ForBatchRepair, func(b blocks.Block) { f.add(ctx, b) })
+		n, err := f.c.fetchForBatch(ctx, source, want, func(b blocks.Block) { f.add(ctx, b) })
 		want = want[n:]
 		if err == nil {
 			continue

@@ -219,7 +219,8 @@ func (c Config) policy() (p Policy) {
 
 // A Copies uploads, serves, reads and repairs replicas on one node. It is safe for concurrent use.
 type Copies struct {
-	worker atomic.Pointer[repairWorker] // set once Run has started
+	openedAt time.Time
+	worker   atomic.Pointer[repairWorker] // set once Run has started
 
 	cfg            Config
 	db             ledger
@@ -281,6 +282,7 @@ func open(cfg Config, db ledger) (*Copies, error) {
 	cfg = cfg.withDefaults()
 	ctx, cancel := context.WithCancel(context.Background())
 	copies := &Copies{
+		openedAt:       time.Now(),
 		cfg:            cfg,
 		db:             db,
 		log:            cfg.Logger,
@@ -359,6 +361,7 @@ func (c Config) withDefaults() Config {
 type timing struct {
 	dial      time.Duration // timeout for a peer's first response on a new stream
 	progress  time.Duration // timeout for a stream that transfers nothing
+	connect   time.Duration // how long the other sites get to connect after this node has started
 	stall     time.Duration // how long a replica may make no progress before an upload starts another
 	heartbeat time.Duration // interval of "working" messages while a peer syncs
 	idle      time.Duration // how long a peer waits for an upload's next block
@@ -376,6 +379,7 @@ type timing struct {
 func (t timing) withDefaults(checkInterval time.Duration) timing {
 	t.dial = cmp.Or(t.dial, 3*time.Second)
 	t.progress = cmp.Or(t.progress, 10*time.Second)
+	t.connect = cmp.Or(t.connect, 6*time.Second)
 	t.stall = cmp.Or(t.stall, 2*time.Second)
 	t.heartbeat = cmp.Or(t.heartbeat, 2*time.Second)
 	t.idle = cmp.Or(t.idle, 10*time.Minute)

@@ -23,7 +23,7 @@ const (
 	minQuerySize   = 8 << 10 // a smaller block is not worth a query
 	maxQueryBlocks = 32
 	maxSurveyPeers = 16
-	// surveyWait is how long a push waits for other peers' responses, unless this node knows the block.
+	// surveyWait is how long a push waits for other peers' responses before it sends, unless this node knows the block.
 	surveyWait = 200 * time.Millisecond
 )
 
@@ -47,7 +47,7 @@ func (p *push) peerHas(ctx context.Context, index int, b blocks.Block, flush fun
 	}
 
 	if index == 0 && u.surveyed.CompareAndSwap(false, true) {
-		return p.survey(ctx, b.Cid(), knownHere)
+		return p.survey(ctx, b.Cid(), knownHere), context.Cause(ctx)
 	}
 	ids := append([]cid.Cid{b.Cid()}, u.shared.cids(index+1, maxQueryBlocks-1)...)
 	p.query(ctx, slices.DeleteFunc(ids, func(id cid.Cid) bool { return !isLeaf(id) }))
@@ -56,7 +56,7 @@ func (p *push) peerHas(ctx context.Context, index int, b blocks.Block, flush fun
 
 // query replaces p.answers. If it fails, as it does with earlier releases, the push sends all blocks.
 func (p *push) query(ctx context.Context, ids []cid.Cid) {
-	has, err := p.u.c.queryHave(ctx, p.node.ID, ids)
+	has, err := p.u.c.queryHave(ctx, p.node.ID, ids, renewedBlocks)
 	p.cannotQuery = err != nil
 	p.answers = make(map[cid.Cid]bool)
 	for i := range has {
@@ -65,53 +65,79 @@ func (p *push) query(ctx context.Context, ids []cid.Cid) {
 	p.mayHaveBlocks.Store(slices.Contains(has, true))
 }
 
-// survey asks the push's peer and the other candidates for the upload's first block. If only another one has it, that
-// one becomes the preferred candidate, and survey returns errSuperseded.
-func (p *push) survey(ctx context.Context, id cid.Cid, knownHere bool) (bool, error) {
+// survey asks the push's peer and the other candidates for the upload's first block, and reports whether the peer has
+// it. If only another one does, the upload moves there, even if that response arrives after survey has returned.
+func (p *push) survey(ctx context.Context, id cid.Cid, knownHere bool) bool {
 	u := p.u
 	u.mu.Lock()
 	others := slices.DeleteFunc(u.candidatesLocked(), func(n placement.Node) bool { return n.Site == u.ownSite })
 	u.mu.Unlock()
-	others = others[:min(len(others), maxSurveyPeers)]
 
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	holders := make(chan peer.ID, len(others)) // "" for a peer that lacks the block
-	for _, n := range others {
-		wg.Go(func() {
-			if has, err := u.c.queryHave(ctx, n.ID, []cid.Cid{id}); err == nil && has[0] {
-				holders <- n.ID
-			} else {
-				holders <- ""
-			}
-		})
-	}
-
+	peerHasBlock := make(chan bool, 1)
+	done := make(chan struct{})
+	u.c.start(func() {
+		defer close(done)
+		holder := u.c.findHolder(ctx, others[:min(len(others), maxSurveyPeers)], id)
+		if holder != "" && !<-peerHasBlock {
+			p.yieldTo(holder)
+		}
+	})
 	p.query(ctx, []cid.Cid{id})
+	peerHasBlock <- p.answers[id]
 	if p.answers[id] {
-		return true, nil
+		return true
 	}
+
 	wait := surveyWait
 	if knownHere {
 		wait = u.c.cfg.timing.stall / 2
 	}
-	timeout := time.AfterFunc(wait, cancel)
-	defer timeout.Stop()
-	for range others {
-		if holder := <-holders; holder != "" {
-			u.mu.Lock()
-			u.hasBlocks = holder
-			u.mu.Unlock()
-			return false, errSuperseded
-		}
+	select {
+	case <-done:
+	case <-time.After(wait):
+	case <-ctx.Done():
 	}
-	return false, nil
+	return false
 }
 
+// yieldTo ends the push in favour of a peer that probably has the blocks, unless it is too late to start another.
+func (p *push) yieldTo(holder peer.ID) {
+	p.u.mu.Lock()
+	defer p.u.mu.Unlock()
+	if !p.rootSent.Load() && !p.u.localFailed {
+		p.u.hasBlocks = holder
+		p.cancel(errSuperseded)
+	}
+}
+
+// findHolder returns the first of the nodes that lists a block in its index, or "".
+func (c *Copies) findHolder(ctx context.Context, nodes []placement.Node, id cid.Cid) (holder peer.ID) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first sync.Once
+	var wg sync.WaitGroup
+	for _, n := range nodes {
+		wg.Go(func() {
+			if has, err := c.queryHave(ctx, n.ID, []cid.Cid{id}, listedBlocks); err == nil && has[0] {
+				first.Do(func() { holder = n.ID })
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return holder
+}
+
+// A haveResponse numbers the two responses to a query.
+type haveResponse int
+
+const (
+	listedBlocks  haveResponse = 1 // from the index, without waiting for the disk
+	renewedBlocks haveResponse = 2 // see renewBlocks
+)
+
 // queryHave asks a peer which of the blocks it has.
-func (c *Copies) queryHave(ctx context.Context, id peer.ID, ids []cid.Cid) ([]bool, error) {
+func (c *Copies) queryHave(ctx context.Context, id peer.ID, ids []cid.Cid, response haveResponse) ([]bool, error) {
 	stream, stop, err := c.dial(ctx, id, wire.HaveProtocol, wire.MessageBuffer, wire.MessageBuffer)
 	if err != nil {
 		return nil, err
@@ -121,23 +147,39 @@ func (c *Copies) queryHave(ctx context.Context, id peer.ID, ids []cid.Cid) ([]bo
 	if err := wire.WriteWants(stream.Out, ids); err != nil {
 		return nil, err
 	}
+	has, err := wire.ReadHaves(stream.In, len(ids))
+	if err != nil || response == listedBlocks || !slices.Contains(has, true) {
+		return has, err
+	}
 	return wire.ReadHaves(stream.In, len(ids))
 }
 
 // serveHave responds to queryHave.
 func (c *Copies) serveHave(ctx context.Context, from peer.ID, stream *wire.Stream) {
-	ids, err := wire.ReadWants(stream.In)
-	var has []bool
-	if err == nil {
-		has, err = c.renewBlocks(ctx, from, ids)
-	}
-	if err == nil {
-		err = wire.WriteHaves(stream.Out, has)
-	}
-	if err != nil {
+	if err := c.writeHaves(ctx, from, stream); err != nil {
 		c.log.DebugContext(ctx, "query for stored blocks failed", "peer", from, "error", err)
 		_ = stream.Raw.Reset()
 	}
+}
+
+// writeHaves reads a query and writes its responses. The second is omitted if the first lists no block.
+func (c *Copies) writeHaves(ctx context.Context, from peer.ID, stream *wire.Stream) error {
+	ids, err := wire.ReadWants(stream.In)
+	if err != nil {
+		return err
+	}
+	listed := make([]bool, len(ids))
+	for i, id := range ids {
+		_, listed[i] = c.cfg.Disk.Size(id)
+	}
+	if err := wire.WriteHaves(stream.Out, listed); err != nil || !slices.Contains(listed, true) {
+		return err
+	}
+	renewed, err := c.renewBlocks(ctx, from, ids)
+	if err != nil {
+		return err
+	}
+	return wire.WriteHaves(stream.Out, renewed)
 }
 
 // rejectHave makes a busy node reset the stream.

@@ -208,11 +208,17 @@ func (u *Upload) tryDoubtfulPeersLocked(chosen selection) {
 			// During the outage of a site, every upload would otherwise wait for the whole dial timeout.
 			brief := !needsReplica && u.c.ranks.Failing(n.ID)
 			u.startPushLocked(&push{node: n, doubtful: true, briefDial: brief})
-		case !u.c.available(n.ID):
+		case !u.c.available(n.ID) && (needsReplica || !u.c.isConnecting()):
 			failure.since = time.Now()
 			failure.exhausted = false
 		case !failure.refused && !failure.exhausted:
 			u.startPushLocked(&push{node: n, doubtful: true, isRetry: true})
 		}
 	}
+}
+
+// isConnecting reports whether this node has started so recently that a site behind NAT may not have dialled it yet.
+// Such a site is awaited before an upload is acknowledged at one site.
+func (c *Copies) isConnecting() bool {
+	return c.cfg.Available != nil && time.Since(c.openedAt) < c.cfg.timing.connect
 }

@@ -19,6 +19,9 @@ import (
 const (
 	maxParents = 4096 // blocks with links in one push; each has thousands of leaves
 	maxStreams = 256  // streams served to one peer at a time, most of them idle
+
+	// slowPeerTimeouts is for how many progress timeouts a transfer waits for an available peer that delivers nothing.
+	slowPeerTimeouts = 6
 )
 
 // FetchProtocol names the protocol that serves blocks. Unlike the push protocol, a node without a ledger may open it,
@@ -36,6 +39,15 @@ func (c *Copies) responseTimeout(id peer.ID) time.Duration {
 		return max(c.cfg.timing.dial, c.cfg.timing.progress)
 	}
 	return c.cfg.timing.dial
+}
+
+// pushReadTimeout returns how long either end of a push waits for the other. On a full link, TCP's retransmissions can
+// silence a connection for longer than timing.progress. The sender gives up sooner if the peer becomes unavailable.
+func (c *Copies) pushReadTimeout() time.Duration {
+	if c.cfg.Available == nil {
+		return c.cfg.timing.progress
+	}
+	return slowPeerTimeouts * c.cfg.timing.progress
 }
 
 // dial opens a stream within responseTimeout. It resets the stream when ctx ends, until stop is called.

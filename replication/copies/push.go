@@ -24,6 +24,9 @@ const (
 	retryPause = 250 * time.Millisecond // before another push to a peer that has failed
 	// mailStreams is how many pushes of mail may be in the middle of a block with one peer.
 	mailStreams = 8
+	// smallUpload is the size up to which an upload gets the next free slot, so that saving a document does not wait
+	// for one block of every large upload.
+	smallUpload = 1 << 20
 )
 
 // A push is one attempt to stream an upload's blocks to a peer. It normally reads from a buffer that all pushes of the
@@ -78,28 +81,30 @@ func (u *Upload) startPushLocked(p *push) {
 
 func (p *push) run() {
 	defer p.cancel(nil)
-	defer p.u.shared.leave(p) // after finish, so that a substitute finds the blocks that p has not sent
+	defer p.u.shared.leave(p) // after finishLocked, so that a substitute finds the blocks that p has not sent
 	store, err := p.attempt()
 	if err != nil && p.ctx.Err() != nil {
 		err = context.Cause(p.ctx)
 	}
-	if err != nil && !errors.Is(err, errSuperseded) && p.u.ctx.Err() == nil {
-		err = fmt.Errorf("replicate to %s: %w", p.node.ID, err)
-		if !isRejection(err) && !errors.Is(err, errNoSource) {
-			p.u.c.ranks.Failed(p.node.ID)
-		}
-		if !p.isRetry {
-			p.u.c.log.WarnContext(p.ctx, "upload did not reach a node", "error", err)
-		}
-	}
-	p.finish(store, err)
+	p.u.mu.Lock()
+	defer p.u.mu.Unlock()
+	p.finishLocked(store, err)
 }
 
-// finish records the result of the push.
-func (p *push) finish(store [16]byte, err error) {
+// abandonLocked cancels a push without waiting for it. On a silent connection with full buffers, even resetting a
+// stream blocks.
+func (p *push) abandonLocked(cause error) {
+	p.cancel(cause)
+	p.finishLocked([16]byte{}, context.Cause(p.ctx))
+	p.u.shared.leave(p)
+}
+
+// finishLocked records the result of the push, unless it was abandoned.
+func (p *push) finishLocked(store [16]byte, err error) {
 	u := p.u
-	u.mu.Lock()
-	defer u.mu.Unlock()
+	if u.pushes[p.node.ID] != p {
+		return
+	}
 	delete(u.pushes, p.node.ID)
 	switch {
 	case err == nil:
@@ -110,17 +115,32 @@ func (p *push) finish(store [16]byte, err error) {
 			u.c.lastReceivers.Store(u.partition, p.node.ID)
 		}
 	case !errors.Is(err, errSuperseded):
-		failure := u.failures[p.node.ID]
-		if failure == nil || p.progress.position > failure.position {
-			failure = &peerFailure{position: p.progress.position, since: time.Now()}
-			u.failures[p.node.ID] = failure
-		}
-		failure.err = err
-		failure.refused = isFinal(err)
-		failure.exhausted = time.Since(failure.since) > 2*u.c.cfg.timing.progress
+		p.recordFailureLocked(fmt.Errorf("replicate to %s: %w", p.node.ID, err))
 	}
 	u.planLocked()
 	u.signal()
+}
+
+func (p *push) recordFailureLocked(err error) {
+	u := p.u
+	failure := u.failures[p.node.ID]
+	if failure == nil || p.progress.position > failure.position {
+		failure = &peerFailure{position: p.progress.position, since: time.Now()}
+		u.failures[p.node.ID] = failure
+	}
+	failure.err = err
+	failure.refused = isFinal(err)
+	failure.exhausted = time.Since(failure.since) > 2*u.c.cfg.timing.progress
+
+	if u.ctx.Err() != nil { // it is not the peer's fault
+		return
+	}
+	if !isRejection(err) && !errors.Is(err, errNoSource) {
+		u.c.ranks.Failed(p.node.ID)
+	}
+	if !p.isRetry && !p.briefDial {
+		u.c.log.WarnContext(p.ctx, "upload did not reach a node", "error", err)
+	}
 }
 
 // isRejection reports whether err is an error status that a peer sent, which shows that the peer is alive.
@@ -254,7 +274,13 @@ func (p *push) sendBlocks(ctx context.Context, stream *wire.Stream) error {
 // memory. Mail has its own slots, except with earlier releases, which drop a stream that gets too little of the link.
 func (p *push) sendBlock(ctx context.Context, stream *wire.Stream, b blocks.Block) error {
 	defer bufpool.Release(b)
+	if !isLeaf(b.Cid()) && len(b.RawData()) < wire.BlockBuffer { // no more than the peer buffers for any stream
+		return wire.WriteSection(stream.Out, b)
+	}
 	slots, purpose := p.u.c.uploadSlots, peers.ForUpload
+	if p.u.addedBytes.Load() <= smallUpload {
+		purpose = peers.ForReader
+	}
 	if transfer.IsUrgent(p.u.callerCtx) {
 		purpose = peers.ForReader
 		if p.flow.Load().Stats().Paced {

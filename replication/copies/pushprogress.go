@@ -67,6 +67,9 @@ func (u *Upload) check() {
 	for _, p := range u.pushes {
 		advanced = p.observeLocked() || advanced
 		p.judgeTrialLocked()
+		if p.isDeadLocked() {
+			p.abandonLocked(errNoResponse)
+		}
 	}
 	if u.committingLocal && time.Since(u.endedAt) > u.c.cfg.timing.stall {
 		u.localStalled = true
@@ -115,10 +118,15 @@ func (p *push) observeLocked() (advanced bool) {
 	if pp.stalled && !last.stalled {
 		p.u.c.speeds.Waited(p.node.ID, now.Sub(pp.movedAt))
 	}
-	if !accepted && now.Sub(pp.movedAt) > p.acceptTimeout() {
-		p.cancel(errNoResponse)
-	}
 	return advanced
+}
+
+// isDeadLocked reports whether the peer has not accepted the push in time, or has become unavailable since.
+func (p *push) isDeadLocked() bool {
+	if p.accepted.Load() {
+		return p.progress.stalled && p.u.c.unreachable(p.node.ID)
+	}
+	return time.Since(p.progress.movedAt) > p.acceptTimeout()
 }
 
 // acceptTimeout returns how long a push may make no progress before its peer has accepted it.

@@ -43,7 +43,7 @@ func (p *pushStream) awaitReady() error {
 // awaitAck returns the peer's store ID and final status, skipping its heartbeats.
 func (p *pushStream) awaitAck() ([16]byte, error) {
 	for {
-		p.stream.SetReadTimeout(p.c.cfg.timing.progress)
+		p.stream.SetReadTimeout(p.c.pushReadTimeout())
 		s, err := wire.ReadStatus(p.stream.In)
 		if err != nil {
 			return s.Store, err

@@ -22,9 +22,6 @@ import (
 
 // This file tries one node after another for a block, and decides when to give up.
 
-// slowHolderTimeouts is for how many progress timeouts a download retries available holders that deliver no block.
-const slowHolderTimeouts = 6
-
 // A search looks for a node that has the first of some blocks, and takes as many of them as that node provides.
 type search struct {
 	*blockReader
@@ -93,7 +90,7 @@ func (s *search) retrySlow(ctx context.Context) {
 	if s.purpose != peers.ForReader || s.c.cfg.Available == nil {
 		return
 	}
-	deadline := s.started.Add(slowHolderTimeouts * s.c.cfg.timing.progress)
+	deadline := s.started.Add(slowPeerTimeouts * s.c.cfg.timing.progress)
 	for s.delivered == 0 && time.Now().Before(deadline) {
 		retry := false
 		for _, id := range s.knownHolders() {

@@ -408,13 +408,13 @@ func (c *Copies) receiveBlocks(
 }
 
 // readSections reads sections until the end marker. Between blocks it uses the long idle timeout, because the sender
-// may be waiting for a slow client. Within a block it uses the progress timeout.
+// may be waiting for a slow client. Within a block it uses pushReadTimeout.
 func (c *Copies) readSections(ctx context.Context, stream *wire.Stream, share *peers.Share, out chan<- section) error {
 	size := 0
 	reserve := func(n int) error {
 		size = n
 		err := share.Reserve(ctx, n)
-		stream.SetReadTimeout(c.cfg.timing.progress) // do not count the wait for the budget
+		stream.SetReadTimeout(c.pushReadTimeout()) // do not count the wait for the budget
 		return err
 	}
 
@@ -423,7 +423,7 @@ func (c *Copies) readSections(ctx context.Context, stream *wire.Stream, share *p
 		if _, err := stream.In.Peek(1); err != nil {
 			return wire.UnexpectedEOF(err)
 		}
-		stream.SetReadTimeout(c.cfg.timing.progress)
+		stream.SetReadTimeout(c.pushReadTimeout())
 		id, data, err := wire.ReadSection(stream.In, reserve)
 		if errors.Is(err, wire.ErrEndOfBlocks) {
 			return nil

@@ -31,6 +31,7 @@ type siteCluster struct {
 func newSites(t *testing.T, wanted replicaCount, sites ...string) *siteCluster {
 	cl := &siteCluster{testCluster: newCluster(t, wanted, sites...), uplinks: make(map[*testPeer]*copiestest.Link)}
 	cl.timing = timing{dial: time.Minute, stall: time.Hour, progress: time.Minute, grace: 100 * time.Millisecond}
+	cl.timing.connect = time.Nanosecond
 	cl.available = func(id peer.ID) bool {
 		_, down := cl.unavailable.Load(id)
 		return !down
@@ -158,6 +159,61 @@ func TestMailFindsBlocksThatOnlyOtherNodesHave(t *testing.T) {
 	}
 	if sent := cl.takeSent(); sent > 4<<20/100 {
 		t.Errorf("sent %d bytes of a file that the peers have", sent)
+	}
+}
+
+// The holder responds only after the push to the other site has begun. That push would never finish.
+func TestLateHolderTakesOverTheUpload(t *testing.T) {
+	t.Parallel()
+	cl := newSites(t, replicaCount(3), "a", "b", "c")
+	cl.start()
+	local, first, holder := cl.peers[0], cl.peers[1], cl.peers[2]
+	cl.avoid(holder)
+	f := newFile(chunkCount(8), 512<<10)
+	holder.disk.putFile(f)
+	cl.uplinks[first].Rate.Store(32 << 10)
+	cl.uplinks[holder].Paused.Store(true)
+
+	u, err := local.Begin(transfer.Urgent(t.Context()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer u.Abort()
+	u.storesAll = false
+	var placed Placed
+	var wg sync.WaitGroup
+	wg.Go(func() { placed, err = addAndCommit(t.Context(), u, f) })
+	copiestest.Eventually(t, "the first push sends", func() bool { return cl.uplinks[first].Bytes.Load() > 16<<10 })
+	cl.uplinks[holder].Paused.Store(false)
+	wg.Wait()
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkAckedBy(t, placed, local, holder)
+}
+
+// A site behind NAT looks unavailable until it has dialled the node that has just started.
+func TestStartingNodeWaitsForTheSecondSite(t *testing.T) {
+	t.Parallel()
+	cl := newSites(t, replicaCount(3), "hq", "hq", "branch")
+	cl.timing.connect = time.Hour
+	cl.start()
+	local, branch := cl.peers[0], cl.peers[2]
+	cl.unavailable.Store(branch.id(), true)
+	local.net.setUnreachable(branch.id(), true)
+
+	f := newFile(chunkCount(2), 1000)
+	var placed Placed
+	var err error
+	var wg sync.WaitGroup
+	wg.Go(func() { placed, err = local.upload(t.Context(), f) })
+	copiestest.Eventually(t, "the head office has two replicas", func() bool {
+		return local.ranks.Failing(branch.id()) && cl.peers[1].disk.hasAllBlocks(f)
+	})
+	local.net.setUnreachable(branch.id(), false)
+	wg.Wait()
+	if err != nil || !slices.Contains(storingNodes(placed), branch.id()) {
+		t.Errorf("acknowledged by %v, %v, want the branch", storingNodes(placed), err)
 	}
 }
 
