@@ -73,3 +73,15 @@ func TestSlowdownFollowsRoundTrips(t *testing.T) {
 		}
 	})
 }
+
+// Requests for votes that were sent during an outage all complete when it ends.
+func TestOutageDoesNotSlowDownTheNextElection(t *testing.T) {
+	d := NewDelays(time.Second)
+	for range 3 {
+		d.record("voter", time.Now().Add(-8*time.Second))
+	}
+	d.recordHeartbeat("leader", 1)
+	if got := d.Slowdown("voter"); got != 1 {
+		t.Errorf("slowdown = %d, want 1", got)
+	}
+}

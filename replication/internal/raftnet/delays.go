@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -62,6 +63,8 @@ func (d *Delays) recordHeartbeat(leader raft.ServerID, term uint64) {
 	d.mu.Lock()
 	previous, sameTerm := d.heartbeatAt, d.heartbeatTerm == term
 	d.heartbeatAt, d.heartbeatTerm = time.Now(), term
+	// The other samples are from the last election. They may span an outage, and would slow down the next one.
+	maps.DeleteFunc(d.samples, func(id raft.ServerID, _ []delaySample) bool { return id != leader })
 	d.mu.Unlock()
 	if sameTerm {
 		d.record(leader, previous)

@@ -60,7 +60,7 @@ func TestKilledProcessesLoseNothing(t *testing.T) {
 
 // killHalfway returns a message with one attachment. Once half of it has been read, the victim nodes are killed.
 func killHalfway(cluster *proctest.Cluster, name string, content []byte, victims ...int) io.Reader {
-	return clustertest.Halfway(clustertest.Message(name, content), func() { cluster.KillNodes(victims...) })
+	return clustertest.Halfway(clustertest.LinkedMessage(name, content), func() { cluster.KillNodes(victims...) })
 }
 
 // killReceivingNode kills the node that is receiving a message. The message must not be delivered.

@@ -308,8 +308,8 @@ func (c *distantCluster) startSenders(t *testing.T, ctx context.Context, senders
 }
 
 const (
-	// slowdown is the highest factor by which the ledger extends its timeouts on a congested link.
-	slowdown = 8
+	// slowdown allows for the ledger's extended timeouts while the queues of distantLink are full.
+	slowdown = 4
 	// resumeBound is how soon the majority must accept writes again after a site is disconnected.
 	resumeBound = slowdown * 8 * time.Second
 	// rejectBound is how soon a write without a quorum must fail: the ledger's WriteTimeout plus a margin.
