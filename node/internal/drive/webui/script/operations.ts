@@ -191,7 +191,8 @@ export async function rewind(folder: Entry, at: string) {
   const title = t('drive.history.restore.title', { name: describeEntries([folder]), date: formatDateTime(at) })
   const confirmed = await askChoice(title, t('drive.history.restore.note'), t('drive.action.restore'))
   if (!confirmed) return
-  const { back: restoredCount } = await request<{ back: number }>('POST', `drive/${folder.id}/rewind`, { at })
+  const route = `drive/${folder.id}/rewind`
+  const { back: restoredCount } = await request<{ back: number }>('POST', route, { at }, removesAccess())
   await navigate(folderUrl(folder.id))
   notifyDone(t('drive.trash.restored', { name: t('drive.common.items', { count: restoredCount }) }))
 }

@@ -23,7 +23,7 @@ export function versionsSection(entry: Entry) {
     // Requests are conditional on the CID, because version numbers can be reused after a rollback.
     const ifMatch = (v: Version) => ({ headers: { 'If-Match': `"${v.cid}"` } })
     const makeNewest = (v: Version, expected: Version) =>
-      request('POST', `${path}/${v.version}/newest`, undefined, ifMatch(expected)).finally(reload)
+      request('POST', `${path}/${v.version}/newest`, undefined, removesAccess(ifMatch(expected))).finally(reload)
     const restore = async (v: Version) => {
       await makeNewest(v, newest)
       notifyDone(t('drive.versions.restored', { version: v.version, date: formatDateTime(v.created) }), () =>
