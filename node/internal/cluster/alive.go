@@ -146,8 +146,7 @@ func (c *Cluster) ProbeMembers(ctx context.Context) []time.Duration {
 	return skews
 }
 
-// Unresponsive probes the members and returns the names of the full nodes that did not respond. Those nodes may keep
-// serving a link that was just revoked.
+// Unresponsive probes the members and returns the names of the full nodes that did not respond.
 func (c *Cluster) Unresponsive(ctx context.Context) (names []string) {
 	start := time.Now()
 	c.ProbeMembers(ctx)

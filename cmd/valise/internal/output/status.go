@@ -33,10 +33,10 @@ func Status(w io.Writer, status api.Status) error {
 		status.Ledger.Applied, status.Ledger.Format, formatLedgerAge(status.Ledger.Age))
 	Sites(w, status)
 	// Copies is the replication status. Wanted is the target number of replicas, Ack is the write quorum, and Holding
-	// counts the available storage nodes.
+	// counts the storage nodes, of which Away are offline.
 	replication := status.Copies
 	fmt.Fprintf(w, "Storage: replica target %d, write quorum %d, %s available; %s, %s\n",
-		replication.Wanted, replication.Ack, Plural(replication.Holding, "storage node", "storage nodes"),
+		replication.Wanted, replication.Ack, Plural(replication.Holding-replication.Away, "storage node"),
 		Plural(replication.Files, "stored file"), formatReplication(replication))
 	if replication.Repair != nil {
 		fmt.Fprintf(w, "Repair:  %s\n", formatRepair(*replication.Repair))

@@ -117,7 +117,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	}
 	if s.Ledger.Voters == 2 {
 		findings = append(findings, subject{check: "voters", clusterWide: true}.finding(apitypes.Warning,
-			"the cluster has only two voters", "both must be up to send or change anything",
+			"the cluster has only two voters", "both must be up to send links or change anything",
 			"valise cluster invite --site NAME; with --witness, a small machine is enough"))
 	}
 

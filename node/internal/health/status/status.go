@@ -385,7 +385,7 @@ func (r *Reporter) warnRedundancy(s apitypes.Status, ledger replication.Status, 
 		warn("two nodes store replicas: both must be up to accept attachments; with a third, either can be offline")
 	}
 	if fullNodes == 2 && (s.PrimarySite == "" || s.Ledger.Voters == 2) {
-		warn("two nodes: both must be up to send or change anything; with a third, at either site, any one can be offline")
+		warn("two nodes: both must be up to send links or change anything; with a third, at either site, any one can be offline")
 	}
 	couldWaitForSecondReplica := s.Copies.Wanted > 1 && s.Copies.Holding > 1 && s.Copies.Away == 0
 	if s.Copies.Ack == 1 && couldWaitForSecondReplica {
