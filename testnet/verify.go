@@ -11,6 +11,8 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Acknowledged is a file that the cluster has acknowledged, and must therefore not lose.
@@ -66,9 +68,11 @@ func (c *Cluster) VerifyFiles(ctx context.Context) error {
 	return nil
 }
 
-// VerifyThrough downloads every acknowledged file through node i and compares its content.
+// VerifyThrough downloads every acknowledged file through node i and compares its content. It empties the node's read
+// cache first, which could hide the loss of a file.
 func (c *Cluster) VerifyThrough(ctx context.Context, i int) error {
 	name := c.Host(i).Name
+	c.Host(i).emptyReadCache()
 	for _, file := range c.ExpectedFiles() {
 		resp, data, err := c.Fetch(ctx, i, file.Link, nil)
 		if err != nil {
@@ -152,4 +156,18 @@ func (c *Cluster) isIgnored(stack string) bool {
 	return slices.ContainsFunc(c.ignoredRuns, func(runID string) bool {
 		return strings.Contains(stack, `"run":"`+runID+`"`)
 	})
+}
+
+func (h *Host) emptyReadCache() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	disk := vfs.Default
+	if h.disk != nil {
+		disk = h.disk
+	}
+	dir := disk.PathJoin(h.cfg.Dir, "store", "read-cache")
+	names, _ := disk.List(dir) // it is created on first use
+	for _, name := range names {
+		_ = disk.Remove(disk.PathJoin(dir, name)) // the node may have evicted it
+	}
 }
