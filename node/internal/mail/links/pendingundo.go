@@ -27,7 +27,7 @@ func (l *Links) OpenPublisher() {
 	l.openedAt = time.Now()
 	l.hasPendingUndo.Store(true) // an earlier run may have left some
 	l.Lifecycle.Start("unsent links", func(ctx context.Context) error {
-		for lifecycle.Sleep(ctx, pendingUndoInterval) {
+		for lifecycle.Tick(ctx, pendingUndoInterval) {
 			if !l.hasPendingUndo.Swap(false) {
 				continue
 			}

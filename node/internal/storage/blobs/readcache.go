@@ -63,7 +63,7 @@ func (c *ReadCache) prune() error {
 
 // Run frees disk space when the ledger, spools or other programs need it.
 func (c *ReadCache) Run(ctx context.Context) error {
-	for lifecycle.Sleep(ctx, lifecycle.UntilTick(cacheShrinkInterval)) {
+	for lifecycle.Tick(ctx, cacheShrinkInterval) {
 		c.Files.Shrink()
 	}
 	return nil
