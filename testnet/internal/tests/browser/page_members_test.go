@@ -63,3 +63,18 @@ func TestRemovingLastMemberNeedsConfirmation(t *testing.T) {
 	u.click("Delete")
 	u.waitForRows("Attachments")
 }
+
+func TestRemovingMemberNamesNodesThatMissTheChange(t *testing.T) {
+	t.Parallel()
+	u := newPageUser(t, testnet.Config{Sites: []string{"berlin", "berlin", "paris"}})
+	const colleague = "planning@example.org"
+	members := []api.FolderMember{{Address: colleague, May: "write"}}
+	u.post(u.drive, "shared", api.ShareFolderRequest{Name: "Team", Members: members})
+	u.resize(390)
+	u.logIn(pageAddress)
+	must.OK(t, u.cluster.Stop(2))
+
+	u.click("Actions for Team", "Share", "Remove "+colleague)
+	u.waitUntil(`$('#unheard').textContent.includes('paris-3')`)
+	u.Screenshot("members-unconfirmed")
+}

@@ -87,3 +87,22 @@ func TestFallbackObeysSharingPolicy(t *testing.T) {
 	}
 	wantSentUnchanged(t, ctx, cluster, message, 1)
 }
+
+func TestFallbackDoesNotBypassTheScanner(t *testing.T) {
+	t.Parallel()
+	var free atomic.Int64
+	free.Store(1 << 40)
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}, Adjust: func(_ int, c *node.Config) {
+		c.Store.Reserve = 1 << 20
+		c.Seams.Free = func() (int64, error) { return free.Load(), nil }
+		c.Scan.Clamd = "unix:/nonexistent/clamd.ctl"
+	}})
+	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
+	message := clustertest.Message("plan.bin", clustertest.RandomBytes(400_000))
+	free.Store(1 << 10)
+
+	if err := cluster.Send(ctx, 0, user, clustertest.Recipients, message); clustertest.SMTPCode(err) != 452 {
+		t.Errorf("got %v, want code 452", err)
+	}
+	wantSentUnchanged(t, ctx, cluster, message, 0)
+}
