@@ -158,10 +158,14 @@ func (p *Pages) showLinks(w http.ResponseWriter, r *http.Request, caller session
 		view.Older = "/links?" + next.Encode()
 	}
 
-	offlineNodes := response.Unheard
-	if names, _ := unheard.From(r.Context()).Get(); len(names) == 0 { // otherwise the layout shows them
-		view.Done = confirmation(lang, r.URL.Query().Get("done"), offlineNodes)
+	unconfirmed := response.Unheard
+	done := r.URL.Query().Get("done")
+	report := unheard.From(r.Context())
+	if names, _ := report.Get(); len(names) > 0 && done != "" {
+		unconfirmed = names
+		report.Set(nil) // the confirmation replaces the layout's general warning
 	}
+	view.Done = confirmation(lang, done, unconfirmed)
 
 	// An error is ignored, because the page also works without chats.
 	if chats, err := p.config.Links.Chats(r.Context(), api.ChatsRequest{Account: string(caller.Account)}); err == nil {
