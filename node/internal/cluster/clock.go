@@ -38,7 +38,7 @@ func (c *Cluster) Clock() time.Time {
 
 // ErrClocks means that the nodes do not agree on the current time.
 var ErrClocks = errors.New(
-	`the nodes' clocks differ, so deletion of expired data is paused: run "valise status" to see which clock is wrong`)
+	`the nodes' clocks differ or cannot be compared, so deletion of expired data is paused: see "valise status"`)
 
 // VerifiedNow is like Now, for callers that delete data by age. It probes the members first, because the local clock
 // may just have been changed. It returns ErrClocks if no majority of the clocks agrees, or if there are other full

@@ -10,6 +10,10 @@ import (
 // Sites prints each site's votes, and whether the cluster survives its loss.
 func Sites(w io.Writer, status api.Status) {
 	heading := "Sites:"
+	if len(status.Sites) > 1 && !status.Ledger.Quorum {
+		fmt.Fprintf(w, "%-8s as seen from this node, which has no quorum; other sites may still be working\n", heading)
+		heading = ""
+	}
 	for _, site := range status.Sites {
 		details := Plural(site.Voters, "vote")
 		if site.Name == status.PrimarySite {

@@ -43,7 +43,7 @@ func Status(w io.Writer, status api.Status) error {
 	}
 
 	if status.MailSentUnchanged > 0 {
-		fmt.Fprintf(w, "Mail:    %s sent unchanged since the start, because attachments could not be stored\n",
+		fmt.Fprintf(w, "Mail:    %s sent unchanged since this node started, because attachments could not be stored\n",
 			Plural(int(status.MailSentUnchanged), "message"))
 	}
 

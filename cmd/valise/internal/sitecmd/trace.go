@@ -55,8 +55,11 @@ valise trace '<20261201.4711@example.org>'`,
 			fmt.Fprintln(c.Stderr, "Missing:", m)
 		}
 		if len(events) == 0 {
-			return errhint.Add(fmt.Errorf("the audit log has no record of <%s>", id),
-				"messages without links are not recorded; check the mail server's log")
+			hint := "messages without links are not recorded; check the mail server's log"
+			if len(missing) > 0 {
+				hint = "the record may be among the missing events; run the command on the node that accepted the message"
+			}
+			return errhint.Add(fmt.Errorf("the audit log has no record of <%s>", id), hint)
 		}
 
 		for _, e := range events {

@@ -198,13 +198,13 @@ func virusScanner(problem string) apitypes.Finding {
 }
 
 func (s State) ready() apitypes.Finding {
+	const effect = "mail with attachments is deferred, or sent unchanged if the mail fallback applies"
 	subj := subject{check: "ready"}
 	if s.Unready != "" && s.Store.Free < s.Store.Reserve {
-		return subj.finding(apitypes.Failure, s.Unready, "senders who use this node are told to try again later",
-			"free up space on this node's disk")
+		return subj.finding(apitypes.Failure, s.Unready, effect, "free up space on this node's disk")
 	}
 	if s.Unready != "" {
-		return subj.finding(apitypes.Failure, s.Unready, "senders are told to try again later",
+		return subj.finding(apitypes.Failure, s.Unready, effect,
 			`"valise status" shows which nodes to start, and what to run if they are permanently lost`)
 	}
 	return subj.good("this node accepts attachments")
@@ -214,6 +214,10 @@ func (s State) member(m apitypes.MemberStatus) apitypes.Finding {
 	name := cmp.Or(m.Name, m.Node)
 	subj := subject{check: "node", target: name, clusterWide: true}
 	switch {
+	case !m.Connected && !s.Ledger.Quorum && s.Ledger.Voters > 0:
+		return subj.finding(apitypes.Warning, fmt.Sprintf("%s at site %s is unreachable", name, m.Site),
+			"this node has no quorum, so it may be the one that is cut off",
+			`check the network, and run "valise status" at another site`)
 	case !m.Connected:
 		return subj.finding(apitypes.Warning, fmt.Sprintf("%s at site %s is unreachable", name, m.Site),
 			"one more failure may stop the cluster",

@@ -19,6 +19,6 @@ func warnPrimarySite(s apitypes.Status, warn warnFunc) {
 			`upgrade any older nodes, or run "valise cluster primary-site --clear"`, s.PrimarySite, votes, s.Ledger.Voters)
 	case s.Ledger.Voters == 1 && len(s.Members) > 1:
 		warn(`one node at the primary site has the only vote: nothing can be changed while it is offline. `+
-			`"valise cluster invite --site %s" adds a second`, s.PrimarySite)
+			`A second node there gets a vote once it has caught up: see "valise cluster invite --site %s"`, s.PrimarySite)
 	}
 }
