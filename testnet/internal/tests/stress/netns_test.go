@@ -308,12 +308,11 @@ func (c *distantCluster) startSenders(t *testing.T, ctx context.Context, senders
 }
 
 const (
-	// slowdown allows for the ledger's extended timeouts while the queues of distantLink are full.
-	slowdown = 4
-	// resumeBound is how soon the majority must accept writes again after a site is disconnected.
-	resumeBound = slowdown * 8 * time.Second
-	// rejectBound is how soon a write without a quorum must fail: the ledger's WriteTimeout plus a margin.
-	rejectBound = slowdown * 8 * time.Second
+	// resumeBound is how soon the majority must accept writes again after a site is disconnected. It allows for the
+	// ledger's extended timeouts while the queues of distantLink are full.
+	resumeBound = 32 * time.Second
+	// rejectBound is how soon a write without a quorum must fail: the fully extended WriteTimeout plus a margin.
+	rejectBound = (8*6 + 4) * time.Second
 )
 
 // disconnectLeaderSite runs disconnectSite for the leader's site.
