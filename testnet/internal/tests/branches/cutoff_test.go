@@ -32,6 +32,9 @@ type cutOffSite struct {
 	plain, protected, limited, verified       string
 	revokedBefore, revokedAfter, createdAfter string
 	drive                                     *driveapi.Client
+
+	leaver      testnet.User // disabled after the cut
+	leaverDrive *driveapi.Client
 }
 
 // The manual's table of what works without a majority is correct, also after a restart.
@@ -72,6 +75,10 @@ func cutOffBranch(t *testing.T) *cutOffSite {
 	_, err := c.drive.Store(t.Context(), api.DriveTop, "notes.txt", "", strings.NewReader("notes"), 0)
 	must.OK(t, err)
 	c.drive.Site = "http://" + c.Host(cutOffNode).Config().Listen.App
+	c.leaver = c.AddUser(t, t.Context(), "leaver@example.org")
+	c.leaverDrive = c.DriveClient(t, t.Context(), c.leaver)
+	c.leaverDrive.Site = c.drive.Site
+	eventually(t, "list the drive at the branch", c.listLeaversDrive)
 	c.waitForReplicas(t, 0)
 
 	c.lab.Isolate("branch")
@@ -79,6 +86,10 @@ func cutOffBranch(t *testing.T) *cutOffSite {
 		t.Errorf("the revocation names %q, want the branch", unconfirmed)
 	}
 	c.createdAfter = mustStore(t, c.mail, 0, 300_000).link
+	eventually(t, "disable an account", func(ctx context.Context) error {
+		_, err := c.admin(0).ChangeAccount(ctx, api.ChangeAccountRequest{Account: c.leaver.Address, Status: "disabled"})
+		return err
+	})
 	return c
 }
 
@@ -101,6 +112,8 @@ func (c *cutOffSite) checkTable(t *testing.T) {
 		"Revoke links, add users, or make any other change": c.checkChanges,
 		"`valise status`, `/healthz`":                       c.endpointsReturn(http.StatusOK, "/healthz"),
 		"`/readyz`, `/freshz`":                              c.endpointsReturn(unavailable, "/readyz", "/freshz"),
+
+		"Send mail or read the drive as a user who was disabled or offboarded elsewhere after the cut": c.checkLeaver,
 	}
 	c.WaitStatus(t, t.Context(), cutOffNode, "to have no quorum", func(s api.Status) bool { return !s.Ledger.Quorum })
 
@@ -211,4 +224,15 @@ func (c *cutOffSite) checkChanges(t *testing.T) {
 	if revokeErr == nil || addErr == nil {
 		t.Errorf("got %v and %v, want two errors", revokeErr, addErr)
 	}
+}
+
+func (c *cutOffSite) listLeaversDrive(ctx context.Context) error {
+	_, err := c.leaverDrive.Lookup(ctx, api.DriveTop, "", "")
+	return err
+}
+
+func (c *cutOffSite) checkLeaver(t *testing.T) {
+	must.OK(t, c.listLeaversDrive(t.Context()))
+	message := []byte("From: " + c.leaver.Address + "\r\nSubject: test\r\n\r\ntext\r\n")
+	must.OK(t, c.Send(t.Context(), cutOffNode, c.leaver, clustertest.Recipients, message))
 }
