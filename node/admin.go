@@ -13,7 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
 	"github.com/valise-mail/valise/node/session"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/gateway"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 )
 
 // These tests cover links that require email verification. A recipient who has verified their address gets a proof,

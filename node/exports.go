@@ -13,7 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/blocksonly"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 )

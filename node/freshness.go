@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/web"
 )
 

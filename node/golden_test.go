@@ -16,7 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/replication"
 )

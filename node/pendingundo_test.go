@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/replication"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/office"
 	"github.com/valise-mail/valise/node/session"

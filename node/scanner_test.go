@@ -20,7 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
 

@@ -29,8 +29,8 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/filerequest"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
-	"github.com/valise-mail/valise/node/internal/mail/links"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/web"
 )

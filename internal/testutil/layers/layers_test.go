@@ -28,6 +28,8 @@ var layers = [][]string{
 	{"node/drive", "node/internal/cluster"},
 	{"node/internal/storage"},
 	{"node/internal/compliance"},
+	{"node/internal/mail/mailbox"},
+	{"node/internal/links"},
 	{"node/internal/mail"},
 	{"node/internal/accounts", "node/internal/drive", "node/internal/federation"},
 	{"node/internal/backups", "node/internal/directory"},

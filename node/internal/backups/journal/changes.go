@@ -8,7 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"

@@ -24,7 +24,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 )
 
 // Limits of the uploader's name and the file's name in bytes, which leave space for a number.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )

@@ -20,7 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/federation/slots"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/web"

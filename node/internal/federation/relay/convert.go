@@ -14,7 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 )
 
 // This file validates a partner's responses. Their values end up in headers, cookies, pages and archives.

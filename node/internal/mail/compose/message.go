@@ -23,7 +23,7 @@ import (
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw/message"
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 )
 
 //go:embed message.html

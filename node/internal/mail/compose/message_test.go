@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/valise-mail/valise/node/internal/mail/links"
+	"github.com/valise-mail/valise/node/internal/links"
 )
 
 // A message with a long non-ASCII subject and an overlong line must be valid for SMTP and decode to the same text.
