@@ -7,34 +7,10 @@ import (
 	"time"
 )
 
-// This file has the settings of a grant that its owner can change without changing the link.
-
-// restrictedGrantVersion is the must-understand version of a grant that has a password or is only for uploads. A release
-// that ignored those fields would give access to the files.
-const restrictedGrantVersion = 2
+// This file lets the owner of a grant change its settings without changing the link.
 
 // LockedPassword is a value of Grant.Password that no password matches.
 const LockedPassword = "!"
-
-// LinkSettings are the fields of a Grant that can be changed.
-type LinkSettings struct {
-	Expires        time.Time
-	MaxDownloads   uint32
-	Password       string
-	Notify         bool
-	MaxUploadBytes int64
-}
-
-// Settings returns the grant's current settings.
-func (g *Grant) Settings() LinkSettings {
-	return LinkSettings{
-		Expires:        g.Expires,
-		MaxDownloads:   g.MaxDownloads,
-		Password:       g.Password,
-		Notify:         g.Notify,
-		MaxUploadBytes: g.MaxUploadBytes,
-	}
-}
 
 // TokenExpiry returns the expiry that is signed into the grant's token, or zero if it has none.
 func (g *Grant) TokenExpiry() time.Time {
@@ -72,25 +48,14 @@ func EditGrant(rw ReadWriter, id GrantID, s LinkSettings, revision uint32) error
 		return err
 	}
 	g.SignedExpiry = g.TokenExpiry()
-	g.Expires = wholeSeconds(s.Expires)
+	g.setSettings(s)
 	if !g.SignedExpiry.IsZero() && (g.Expires.IsZero() || g.Expires.After(g.SignedExpiry)) {
 		return ErrNotExtendable
 	}
 
 	g.Revision = revision
-	g.MaxDownloads = s.MaxDownloads
-	g.Password = s.Password
-	g.Notify = s.Notify
-	g.MaxUploadBytes = s.MaxUploadBytes
 	g.raiseVersion()
 	return save(rw, GrantKey(id), &g)
-}
-
-// raiseVersion makes older releases reject a grant whose restrictions they do not know.
-func (g *Grant) raiseVersion() {
-	if g.Password != "" || g.UploadOnly {
-		g.Version = restrictedGrantVersion
-	}
 }
 
 // MayServeAgain reports whether a grant allows downloads, or would if its owner extended it.

@@ -323,6 +323,45 @@ type Grant struct {
 	UploadOnly     bool  `cbor:"21,keyasint,omitempty"`
 }
 
+// LinkSettings are the fields of a Grant that can be changed.
+type LinkSettings struct {
+	Expires        time.Time
+	MaxDownloads   uint32
+	Password       string
+	Notify         bool
+	MaxUploadBytes int64
+}
+
+// Settings returns the grant's current settings.
+func (g *Grant) Settings() LinkSettings {
+	return LinkSettings{
+		Expires:        g.Expires,
+		MaxDownloads:   g.MaxDownloads,
+		Password:       g.Password,
+		Notify:         g.Notify,
+		MaxUploadBytes: g.MaxUploadBytes,
+	}
+}
+
+func (g *Grant) setSettings(s LinkSettings) {
+	g.Expires = wholeSeconds(s.Expires)
+	g.MaxDownloads = s.MaxDownloads
+	g.Password = s.Password
+	g.Notify = s.Notify
+	g.MaxUploadBytes = s.MaxUploadBytes
+}
+
+// restrictedGrantVersion is the must-understand version of a grant that has a password or is only for uploads. A release
+// that ignored those fields would give access to the files.
+const restrictedGrantVersion = 2
+
+// raiseVersion makes older releases reject a grant whose restrictions they do not know.
+func (g *Grant) raiseVersion() {
+	if g.Password != "" || g.UploadOnly {
+		g.Version = restrictedGrantVersion
+	}
+}
+
 // decodeNested keeps the unknown fields of the files.
 func (g *Grant) decodeNested(fields map[int64]cbor.RawMessage) error {
 	const filesKey = 5 // the CBOR key of Grant.Files

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -15,11 +14,11 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -131,9 +130,9 @@ func (a Admin) editLink(ctx context.Context, account authz.AccountID, link strin
 	if err != nil {
 		return errhint.As(err, apitypes.ErrNotFound)
 	}
-	edit := linkEdit{LinkChange: change, now: a.Cluster.Now()}
+	edit := linkEdit{Change: linksettings.Change{LinkChange: change}, now: a.Cluster.Now()}
 	if change.Password != nil && *change.Password != "" {
-		edit.passwordHash, err = a.Core.Passwords.HashLinkPassword(ctx, *change.Password)
+		edit.PasswordHash, err = a.Core.Passwords.HashLinkPassword(ctx, *change.Password)
 		if err != nil {
 			return err
 		}
@@ -148,14 +147,14 @@ func (a Admin) editLink(ctx context.Context, account authz.AccountID, link strin
 		if err := cmp.Or(records.RequireLinkSettings(tx), checkEditable(tx, &g)); err != nil {
 			return err
 		}
-		settings := edit.apply(g.Settings())
+		settings := edit.Apply(g.Settings())
 		if settings == g.Settings() {
 			return nil
 		}
 		if err := edit.check(tx, &g, settings); err != nil {
 			return err
 		}
-		adminlog.Record(tx, event.OfGrant(g).WithDetail("%s", describeEdit(g.Settings(), settings)))
+		adminlog.Record(tx, event.OfGrant(g).WithDetail("%s", linksettings.Describe(g.Settings(), settings)))
 		return authz.EditGrant(tx, id, settings, g.NextRevision())
 	})
 	if errors.Is(err, authz.ErrNotExtendable) {
@@ -165,84 +164,36 @@ func (a Admin) editLink(ctx context.Context, account authz.AccountID, link strin
 }
 
 type linkEdit struct {
-	apitypes.LinkChange
-	passwordHash string
-	now          time.Time
-}
-
-func (e linkEdit) apply(s authz.LinkSettings) authz.LinkSettings {
-	if e.NoExpiry || !e.Expires.IsZero() {
-		s.Expires = e.Expires.UTC().Truncate(time.Second)
-	}
-	if e.Password != nil {
-		s.Password = e.passwordHash
-	}
-	if e.Downloads != nil {
-		s.MaxDownloads = *e.Downloads
-	}
-	if e.Notify != nil {
-		s.Notify = *e.Notify
-	}
-	if e.AllowReply != nil {
-		s.MaxUploadBytes = cmp.Or(s.MaxUploadBytes, apitypes.DefaultUploadLimit)
-		if !*e.AllowReply {
-			s.MaxUploadBytes = 0
-		}
-	}
-	if e.UploadLimit > 0 && s.MaxUploadBytes > 0 {
-		s.MaxUploadBytes = e.UploadLimit
-	}
-	return s
+	linksettings.Change
+	now time.Time
 }
 
 // check validates the new settings of a grant. A link that predates the sharing policy can always be restricted further.
 func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings) error {
-	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
 	switch {
 	case !e.Expires.IsZero() && !s.Expires.After(e.now):
 		return errAlreadyExpired
 	case !g.Ended(e.now).IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return lostSentVersion(tx, f) }):
 		return errhint.Add(errors.New("the link has expired, and the version that it shared has been deleted"), "create a new link")
-	case hasFolder && s.MaxDownloads > 0:
-		return errFolderTerms
-	case g.UploadOnly && s.MaxUploadBytes == 0:
-		return errhint.Add(errors.New("a file request must accept uploads"), "revoke it instead")
+	}
+	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
+	kind := linksettings.Kind{HasFolder: hasFolder, IsFileRequest: g.UploadOnly}
+	if err := cmp.Or(linksettings.RequireSupport(tx, s), linksettings.Check(s, kind)); err != nil {
+		return err
+	}
+	if !linksettings.Widens(g.Settings(), s) {
+		return nil
 	}
 
 	policy, err := policyFor(tx, g.Account)
 	if err != nil {
 		return err
 	}
-	isExtended := !g.Expires.IsZero() && (s.Expires.IsZero() || s.Expires.After(g.Expires))
-	allowsMoreDownloads := g.MaxDownloads > 0 && (s.MaxDownloads == 0 || s.MaxDownloads > g.MaxDownloads)
-	losesPassword := g.Password != "" && s.Password == ""
-	if !isExtended && !allowsMoreDownloads && !losesPassword && s.MaxUploadBytes <= g.MaxUploadBytes {
-		return nil
-	}
 	return checkGrantPolicy(policy, g, s, e.now)
 }
 
 func checkGrantPolicy(p apitypes.LinkPolicy, g *authz.Grant, s authz.LinkSettings, now time.Time) error {
 	return cmp.Or(checkExpiryPolicy(p, s.Expires, now), checkProtectionPolicy(p, len(g.Recipients) > 0, s.Password != ""))
-}
-
-// describeEdit lists the changed settings for the audit log.
-func describeEdit(before, after authz.LinkSettings) string {
-	var changes []string
-	add := func(changed, removed bool, name string, value any) {
-		if changed && removed {
-			changes = append(changes, name+" removed")
-		} else if changed {
-			changes = append(changes, fmt.Sprint(name, " ", value))
-		}
-	}
-	add(!before.Expires.Equal(after.Expires), after.Expires.IsZero(), "expiry", after.Expires.Format(time.RFC3339))
-	add(before.Password != after.Password, after.Password == "", "password", "set")
-	add(before.MaxDownloads != after.MaxDownloads, after.MaxDownloads == 0, "download limit", after.MaxDownloads)
-	add(before.Notify != after.Notify, !after.Notify, "notification", "set")
-	add(before.MaxUploadBytes != after.MaxUploadBytes, after.MaxUploadBytes == 0, "uploads",
-		"up to "+i18n.English.Size(after.MaxUploadBytes))
-	return strings.Join(changes, ", ")
 }
 
 // lostSentVersion reports whether a link would offer a version that no longer exists. Expired links do not protect theirs.

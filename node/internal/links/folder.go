@@ -36,8 +36,6 @@ func folderRoot(id authz.FileID) cid.Cid {
 	return cid.NewCidV1(cid.Raw, hash)
 }
 
-var errFolderTerms = errors.New("a link to a folder cannot be pinned or have a download limit")
-
 // shareableFolder returns a folder that the account may create links to: one of its own, or one in a shared folder that
 // it manages.
 func shareableFolder(tx authz.Reader, account authz.AccountID, id authz.FileID) (drivetree.Entry, error) {
@@ -97,8 +95,8 @@ func (s *Sharing) grantFolder(tx authz.Reader, id authz.FileID) (authz.GrantFile
 			"in a shared folder, only managers can create links to folders; every member can send its files"),
 			apitypes.ErrForbidden)
 	}
-	if err == nil && (s.Mode == authz.Pinned || s.Terms.maxDownloads > 0) {
-		err = errhint.Add(errFolderTerms, "omit --pinned and --downloads")
+	if err == nil {
+		err = s.Terms.checkForFolder(s.Mode)
 	}
 
 	return authz.GrantFile{

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -40,31 +41,21 @@ const PageSize = 100
 
 // parseTerms validates and converts the link options of a request.
 func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
+	settings, err := linksettings.New(t, l.Cluster.Now())
 	terms := Terms{
+		LinkSettings: settings,
 		Each:         t.Each,   // one link for each recipient
 		Proof:        t.Proof,  // recipients must verify their email address
 		PassOn:       t.PassOn, // recipients may reshare the link
-		maxDownloads: uint32(max(t.Downloads, 0)),
 		followNewest: t.Newest,
 		noExpiry:     t.NoExpiry,
 		password:     t.Password,
-		notify:       t.Notify,
 		reusable:     t.Reuse,
 		fileRequest:  t.FileRequest,
 		title:        strings.TrimSpace(t.Title),
 	}
-	if t.AllowReply || t.FileRequest {
-		terms.uploadLimit = cmp.Or(t.UploadLimit, apitypes.DefaultUploadLimit)
-	}
-	if err := checkCombination(t); err != nil {
+	if err := cmp.Or(checkCombination(t), err); err != nil {
 		return terms, 0, err
-	}
-	if t.Downloads < 0 {
-		return terms, 0, errhint.Add(fmt.Errorf("invalid download limit %d", t.Downloads),
-			"the limit must be at least 1; omit it for unlimited downloads")
-	}
-	if t.Expires != 0 {
-		terms.Expires = l.Cluster.Now().Add(t.Expires)
 	}
 	for _, text := range t.To {
 		a, err := authz.ParseTypedAddress(text)
@@ -86,10 +77,6 @@ func checkCombination(t apitypes.Terms) error {
 	switch {
 	case t.Reuse && !reflect.DeepEqual(t, apitypes.Terms{Reuse: true}):
 		return errors.New("a reused link keeps its own settings, so no other options can be given")
-	case t.NoExpiry && t.Expires != 0:
-		return errors.New("a link cannot both have an expiry and never expire")
-	case t.UploadLimit < 0 || t.UploadLimit > 0 && !t.AllowReply && !t.FileRequest:
-		return errors.New("an upload limit must be positive, and needs a file request or a link that allows replies")
 	case t.Title != "" && !t.FileRequest:
 		return errors.New("only a file request has a title")
 	}
@@ -271,12 +258,8 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		To:      []string{},
 		Proof:   len(g.Recipients) > 0,
 
-		Password:    g.Password != "",
-		Locked:      g.Password == authz.LockedPassword,
-		Notify:      g.Notify,
 		MaxExpiry:   g.TokenExpiry(),
 		FileRequest: g.UploadOnly,
-		UploadLimit: g.MaxUploadBytes,
 	}
 	if g.MaxUploadBytes > 0 {
 		usage := authz.LoadUploadUsage(tx, g.ID)
@@ -307,11 +290,8 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 	if err != nil {
 		return status, err
 	}
-	if !g.Expires.IsZero() {
-		status.Expires = &g.Expires
-		if end := g.Ended(now); !end.IsZero() {
-			status.State = "expired"
-		}
+	if !g.Expires.IsZero() && !g.Ended(now).IsZero() {
+		status.State = "expired"
 	}
 	if !g.RevokedAt.IsZero() {
 		status.Revoked = &g.RevokedAt
@@ -326,6 +306,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		}
 		status.Files = append(status.Files, file)
 	}
+	linksettings.Show(g.Settings(), &status)
 	return status, nil
 }
 
@@ -373,7 +354,6 @@ func describeFile(
 		Pinned:  f.Mode == authz.Pinned,
 		Revoked: !f.RevokedAt.IsZero(),
 		Folder:  f.Mode == authz.Folder,
-		Limit:   int(g.MaxDownloads),
 		Taken:   int(authz.DownloadsUsed(tx, g.ID, f.File)),
 		Uses:    []apitypes.LinkUse{},
 	}

@@ -10,32 +10,28 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/replication"
 )
 
 // Terms are the options of new links. The zero value creates one link that anyone can use and that never expires.
 type Terms struct {
+	authz.LinkSettings // the options that can be edited later
+
 	To           []authz.Address // the recipients
 	Each         bool            // create a separate link for each recipient
 	Proof        bool            // require email verification
 	viaLogin     bool            // recipients verify by logging in, because codes cannot be sent
 	PassOn       bool            // holders may derive more restricted links
-	Expires      time.Time
-	maxDownloads uint32 // download limit per file; 0: unlimited
-	followNewest bool   // serve later versions even of a file in a shared folder
+	followNewest bool            // serve later versions even of a file in a shared folder
 
 	origin   origin
 	noExpiry bool   // the default expiry does not apply
-	password string // as it was entered
-	notify   bool
+	password string // as it was entered; prepare stores its hash in Password
 	reusable bool
 
-	uploadLimit int64 // bytes; 0: the link accepts no uploads
 	fileRequest bool
 	title       string // of a file request
-
-	passwordHash string // set by prepare
 }
 
 // An origin is the way in which a link is created.
@@ -51,17 +47,8 @@ var errAlreadyExpired = errhint.Add(errors.New("the link would already have expi
 
 // newGrant returns a grant without files, recipients or a token.
 func (t Terms) newGrant(created time.Time) authz.Grant {
-	g := authz.Grant{
-		ID:             authz.NewGrantID(),
-		Created:        created,
-		Expires:        t.Expires,
-		MaxDownloads:   t.maxDownloads,
-		Password:       t.passwordHash,
-		Notify:         t.notify,
-		Reusable:       t.reusable,
-		MaxUploadBytes: t.uploadLimit,
-		UploadOnly:     t.fileRequest,
-	}
+	g := authz.Grant{ID: authz.NewGrantID(), Created: created, Reusable: t.reusable, UploadOnly: t.fileRequest}
+	linksettings.Assign(&g, t.LinkSettings)
 	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
 	// derived from it offline, and the expiry of mail is the operator's decision.
 	if !t.Expires.IsZero() && !t.PassOn && t.origin == userRequest {
@@ -125,10 +112,8 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer) ([]authz.Grant, []Is
 func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 	wantedVerification := t.Proof
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		if t.password != "" || t.notify || t.uploadLimit > 0 {
-			if err := records.RequireLinkSettings(tx); err != nil {
-				return err
-			}
+		if err := linksettings.RequireSupport(tx, t.LinkSettings); err != nil {
+			return err
 		}
 		policy, err := policyFor(tx, s.Account)
 		if err != nil || t.origin == incomingMail {
@@ -146,8 +131,8 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 		}
 		return err
 	}
-	if t.password != "" && t.passwordHash == "" {
-		t.passwordHash, err = l.Passwords.HashLinkPassword(ctx, t.password)
+	if t.Password == authz.LockedPassword {
+		t.Password, err = l.Passwords.HashLinkPassword(ctx, t.password)
 	}
 	return err
 }
@@ -165,7 +150,10 @@ func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 	if !t.Expires.IsZero() && !t.Expires.After(s.Created) {
 		return errAlreadyExpired
 	}
-	if t.notify {
+	if err := linksettings.Check(t.LinkSettings, linksettings.Kind{IsFileRequest: t.fileRequest}); err != nil {
+		return err
+	}
+	if t.Notify {
 		if _, _, err := l.Mailboxes.MailboxForCodes(ctx, s.Account, s.From); err != nil {
 			return &errhint.Summary{Text: "you cannot be notified, because no mail server is set up for your address", Err: err}
 		}
@@ -175,6 +163,15 @@ func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 		return err
 	}
 	return nil
+}
+
+// checkForFolder rejects terms that apply only to files.
+func (t Terms) checkForFolder(mode authz.Mode) error {
+	err := linksettings.Check(t.LinkSettings, linksettings.Kind{HasFolder: true, IsFileRequest: t.fileRequest})
+	if mode == authz.Pinned || errors.Is(err, linksettings.ErrFolder) {
+		return errhint.Add(linksettings.ErrFolder, "omit --pinned and --downloads")
+	}
+	return err
 }
 
 // setURLs fills in the URLs of the landing page and of the files. roots are the content hashes of the files.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
@@ -30,20 +31,20 @@ type Entry struct {
 	Index uint64 `json:"index,omitempty"`
 
 	// Events.
-	RevokedGrant   string           `json:"revoked,omitempty"`
-	File           string           `json:"file,omitempty"` // with RevokedGrant: only this file of the grant
-	Reason         string           `json:"why,omitempty"`
-	DeletedFile    string           `json:"deleted,omitempty"`
-	Account        string           `json:"account,omitempty"` // the owner of DeletedFile, or the subject of AccountState
-	DeletedAccount string           `json:"left,omitempty"`
-	ErasedPerson   string           `json:"erased,omitempty"` // a person who was erased from the audit log
-	DeletedVersion *deletedVersion  `json:"deleted_version,omitempty"`
-	DeletedFolder  authz.FileID     `json:"deleted_folder,omitempty"`
-	Restricted     *linkRestriction `json:"restricted,omitempty"`
-	Edited         *linkSettings    `json:"edited,omitempty"`
-	Downloaded     *downloadCount   `json:"downloaded,omitempty"`
-	LinkMoved      *linkMove        `json:"link_moved,omitempty"`
-	Offboarded     *offboarding     `json:"offboarded,omitempty"`
+	RevokedGrant   string               `json:"revoked,omitempty"`
+	File           string               `json:"file,omitempty"` // with RevokedGrant: only this file of the grant
+	Reason         string               `json:"why,omitempty"`
+	DeletedFile    string               `json:"deleted,omitempty"`
+	Account        string               `json:"account,omitempty"` // the owner of DeletedFile, or the subject of AccountState
+	DeletedAccount string               `json:"left,omitempty"`
+	ErasedPerson   string               `json:"erased,omitempty"` // a person who was erased from the audit log
+	DeletedVersion *deletedVersion      `json:"deleted_version,omitempty"`
+	DeletedFolder  authz.FileID         `json:"deleted_folder,omitempty"`
+	Restricted     *linkRestriction     `json:"restricted,omitempty"`
+	Edited         *linksettings.Record `json:"edited,omitempty"`
+	Downloaded     *downloadCount       `json:"downloaded,omitempty"`
+	LinkMoved      *linkMove            `json:"link_moved,omitempty"`
+	Offboarded     *offboarding         `json:"offboarded,omitempty"`
 
 	// States.
 	AccountState *accountState              `json:"member,omitempty"`

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/replication"
@@ -113,7 +114,7 @@ func grantLines(_ *replication.Tx, _, value []byte) ([]Entry, error) {
 
 	var lines []Entry
 	if g.WasEdited() {
-		lines = append(lines, Entry{Edited: settingsOf(&g)})
+		lines = append(lines, Entry{Edited: linksettings.RecordOf(&g)})
 	}
 	restriction := linkRestriction{Grant: id, Withdrawn: map[authz.FileID]time.Time{}}
 	for _, f := range g.Files {

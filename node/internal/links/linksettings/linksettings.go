@@ -1,0 +1,163 @@
+// Package linksettings defines the settings that the owner of a link can change, such as its expiry and password.
+//
+// Each setting is one row in table.go. Creation, editing, listings, the audit log and the revocation journal all work
+// from that table. A setting is enforced elsewhere, by the code that reads it from the grant.
+package linksettings
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/replication"
+)
+
+type values = authz.LinkSettings
+
+// in returns the setting's field in the struct that p points to. The structs are released or stored types, which cannot
+// embed a common one, so their fields are matched by name.
+func (row setting) in(p any) reflect.Value { return reflect.ValueOf(p).Elem().FieldByName(row.field) }
+
+func (row setting) affectsAccess() bool { return row.widens != nil }
+
+// New validates the options of a new link and returns its settings. Hashing is slow, so a password is returned as
+// authz.LockedPassword, which the caller replaces once all other checks have passed.
+func New(t apitypes.Terms, now time.Time) (authz.LinkSettings, error) {
+	var s values
+	for _, row := range table {
+		if err := row.create(&s, t, now); err != nil {
+			return values{}, err
+		}
+	}
+	return s, nil
+}
+
+// Assign copies settings to a grant that has not been stored yet.
+func Assign(g *authz.Grant, s authz.LinkSettings) {
+	for _, row := range table {
+		row.in(g).Set(row.in(&s))
+	}
+}
+
+// A Change is a request to edit a link.
+type Change struct {
+	apitypes.LinkChange
+	PasswordHash string // of the new password, if there is one
+}
+
+// Apply returns s with the requested changes.
+func (c Change) Apply(s authz.LinkSettings) authz.LinkSettings {
+	for _, row := range table {
+		row.edit(&s, c)
+	}
+	return s
+}
+
+// A Kind holds the permanent properties of a link that limit its settings.
+type Kind struct{ HasFolder, IsFileRequest bool }
+
+// Check fails if a setting does not suit the kind of link.
+func Check(s authz.LinkSettings, k Kind) error {
+	for _, row := range table {
+		if row.check == nil {
+			continue
+		}
+		if err := row.check(s, k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RequireSupport fails if s uses a setting that some node of the cluster does not know.
+func RequireSupport(tx *replication.Tx, s authz.LinkSettings) error {
+	for _, row := range table {
+		if row.requires == nil || row.in(&s).IsZero() {
+			continue
+		}
+		if err := row.requires(tx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Show adds settings to the status of a link, which must already list its files.
+func Show(s authz.LinkSettings, status *apitypes.LinkStatus) {
+	for _, row := range table {
+		row.show(s, status)
+	}
+}
+
+// Describe lists the changed settings for the audit log.
+func Describe(from, to authz.LinkSettings) string {
+	var changes []string
+	for _, row := range table {
+		text := "set"
+		switch value := row.in(&to); {
+		case value.Equal(row.in(&from)):
+			continue
+		case value.IsZero():
+			text = "removed"
+		case row.text != nil:
+			text = row.text(to)
+		}
+		changes = append(changes, row.label+" "+text)
+	}
+	return strings.Join(changes, ", ")
+}
+
+// Widens reports whether any changed setting gives more access.
+func Widens(from, to authz.LinkSettings) bool {
+	return slices.ContainsFunc(table, func(row setting) bool { return row.affectsAccess() && row.widens(from, to) })
+}
+
+// OnlyRestrictions returns next without the changes that would give more access than current.
+func OnlyRestrictions(current, next authz.LinkSettings) authz.LinkSettings {
+	for _, row := range table {
+		if row.affectsAccess() && row.widens(current, next) {
+			row.in(&next).Set(row.in(&current))
+		}
+	}
+	return next
+}
+
+// RecordOf returns the journal's record of a grant's settings.
+func RecordOf(g *authz.Grant) *Record {
+	r := &Record{Grant: g.ID.String(), Revision: g.Revision}
+	for _, row := range table {
+		if row.affectsAccess() {
+			row.in(r).Set(row.in(g))
+		}
+	}
+	r.Password = passwordID(g)
+	return r
+}
+
+// Restore returns the settings that a grant from a backup had when r was written. The journal does not have the
+// password's hash, so a link whose password was set after the backup stays locked until its owner sets one again.
+func (r *Record) Restore(g *authz.Grant) authz.LinkSettings {
+	s := g.Settings()
+	for _, row := range table {
+		if row.affectsAccess() {
+			row.in(&s).Set(row.in(r))
+		}
+	}
+	if r.Password == passwordID(g) {
+		s.Password = g.Password
+	} else if r.Password != "" {
+		s.Password = authz.LockedPassword
+	}
+	return s
+}
+
+func passwordID(g *authz.Grant) string {
+	if g.Password == "" {
+		return ""
+	}
+	return fmt.Sprintf("%x", g.PasswordID())
+}
