@@ -6,6 +6,8 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -46,7 +48,7 @@ func (c *Copies) blocks(
 		ctx, cancel := context.WithCancelCause(ctx)
 		stopWatchingClose := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
 		defer stopWatchingClose()
-		r := &blockReader{c: c, root: root, purpose: purpose}
+		r := &blockReader{c: c, root: root, purpose: purpose, startedAt: time.Now()}
 		defer r.end()
 		defer cancel(nil)
 
@@ -67,6 +69,9 @@ type blockReader struct {
 	root    cid.Cid
 	purpose peers.Purpose
 	windows []*window // started, but not completely yielded
+
+	startedAt   time.Time
+	remoteBytes atomic.Int64 // fetched from other sites
 
 	mu            sync.Mutex
 	queriedLedger bool

@@ -2,6 +2,7 @@ package copies
 
 import (
 	"context"
+	"time"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -11,6 +12,17 @@ import (
 	"github.com/valise-mail/valise/replication/copies/internal/inflight"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 )
+
+// A link of more than a gigabit is about as fast as a disk, so caching a large download would only slow it down.
+const (
+	alwaysCachedBytes = 128 << 20 // of each download
+	maxCachedRate     = 125e6     // bytes per second
+)
+
+// isWorthCaching reports whether a download that has fetched this much from other sites should keep filling the cache.
+func isWorthCaching(fetched int64, elapsed time.Duration) bool {
+	return fetched <= alwaysCachedBytes || float64(fetched) <= maxCachedRate*elapsed.Seconds()
+}
 
 // A ReadCache keeps blocks that were fetched from other sites. They never count as a replica, and are not served to
 // peers. Its methods may be called concurrently.
@@ -35,7 +47,10 @@ func (c *Copies) loadCached(ctx context.Context, e *inflight.Entry) {
 func (r *blockReader) publishFetched(e *inflight.Entry, b blocks.Block, fromThisSite bool) {
 	// The cache comes first, because a reader may overwrite the block as soon as it is published.
 	if r.c.cfg.Cache != nil && r.purpose == peers.ForReader && e.Cacheable.Load() && !fromThisSite {
-		r.c.cfg.Cache.Put(r.root, b)
+		fetched := r.remoteBytes.Add(int64(len(b.RawData())))
+		if isWorthCaching(fetched, time.Since(r.startedAt)) {
+			r.c.cfg.Cache.Put(r.root, b)
+		}
 	}
 	if r.c.cfg.CacheReads {
 		bufpool.Hold(b) // the batch may retain it

@@ -198,3 +198,20 @@ func TestBatchRepairSkipsCachedBlocks(t *testing.T) {
 	}
 	b.wantBlocksSent(len(b.file.blocks))
 }
+
+func TestOnlyLargeDownloadsOnVeryFastLinksBypassTheCache(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		fetched int64
+		elapsed time.Duration
+		want    bool
+	}{
+		"100 MiB at 8 Gbit/s": {100 << 20, 100 * time.Millisecond, true},
+		"1 GiB at 950 Mbit/s": {1 << 30, 9 * time.Second, true},
+		"1 GiB at 2 Gbit/s":   {1 << 30, 4 * time.Second, false},
+	} {
+		if got := isWorthCaching(tc.fetched, tc.elapsed); got != tc.want {
+			t.Errorf("%s: cached is %t", name, got)
+		}
+	}
+}
