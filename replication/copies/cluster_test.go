@@ -120,6 +120,9 @@ type testPeer struct {
 
 // A testCluster is a set of nodes with real libp2p hosts and a shared in-memory ledger.
 type testCluster struct {
+	unreachableFrom func(peer.ID) ([]peer.ID, bool)
+	patience        atomic.Int64
+
 	t           testing.TB
 	ledger      *memLedger
 	replicas    atomic.Int32 // Policy.Wanted
@@ -268,22 +271,25 @@ func (cl *testCluster) config(i int) Config {
 		NewBatch: p.disk.newBatch,
 		Links:    testLinks,
 		Nodes:    cl.members,
-		Policy:   func() Policy { return Policy{Wanted: int(cl.replicas.Load()), Ack: cl.writeQuorum} },
-		Leading:  func() bool { return i == 0 },
+		Policy: func() Policy {
+			return Policy{Wanted: int(cl.replicas.Load()), Ack: cl.writeQuorum, Patience: time.Duration(cl.patience.Load())}
+		},
+		Leading: func() bool { return i == 0 },
 		Announce: func(_ context.Context, root cid.Cid) error {
 			p.announced <- root
 			return nil
 		},
-		Find:       cl.find,
-		Away:       cl.offlineFor,
-		Available:  cl.available,
-		Hold:       cl.hold,
-		NoSpace:    func(err error) bool { return errors.Is(err, errDiskFull) },
-		CacheReads: cl.caching,
-		Unchecked:  p.disk.unchecked,
-		Recycle:    !cl.caching,
-		Logger:     slog.New(slog.NewTextHandler(p.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
-		timing:     cl.timing,
+		Find:            cl.find,
+		Away:            cl.offlineFor,
+		Available:       cl.available,
+		UnreachableFrom: cl.unreachableFrom,
+		Hold:            cl.hold,
+		NoSpace:         func(err error) bool { return errors.Is(err, errDiskFull) },
+		CacheReads:      cl.caching,
+		Unchecked:       p.disk.unchecked,
+		Recycle:         !cl.caching,
+		Logger:          slog.New(slog.NewTextHandler(p.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		timing:          cl.timing,
 	}
 	if cl.bitswap {
 		cfg.Host = unreliableHost{p.host, p.net}

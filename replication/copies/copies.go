@@ -128,6 +128,9 @@ type Config struct {
 	// Available reports whether another node is running and connected, however slow its link is. It must not block. nil
 	// means that a node is available unless a transfer with it has just failed.
 	Available func(id peer.ID) bool
+	// UnreachableFrom returns the full nodes that a node cannot reach. known is false unless that is this node, or an
+	// available full node. nil means never known.
+	UnreachableFrom func(id peer.ID) (unreachable []peer.ID, known bool)
 	// Away returns the time since this node last heard from another. nil means always 0.
 	Away func(id peer.ID) time.Duration
 	// BucketConfirmed returns when a node with a Bucket last confirmed that it can read its replicas, or the zero time
@@ -304,6 +307,8 @@ func open(cfg Config, db ledger) (*Copies, error) {
 	fetchHandler := copies.streamHandler(wire.MessageBuffer, wire.BlockBuffer, copies.serveFetch, rejectFetch)
 	pushHandler := copies.streamHandler(wire.BlockBuffer, wire.MessageBuffer, copies.servePush, rejectPush)
 	haveHandler := copies.streamHandler(wire.MessageBuffer, wire.MessageBuffer, copies.serveHave, rejectHave)
+	pullHandler := copies.streamHandler(wire.MessageBuffer, wire.MessageBuffer, copies.servePull, rejectHave)
+	cfg.Lane.Handle(wire.PullProtocol, pullHandler)
 	cfg.Lane.Handle(wire.EchoProtocol, copies.serveEcho)
 	cfg.Lane.Handle(wire.HaveProtocol, haveHandler)
 	cfg.Lane.Handle(wire.FetchProtocol, fetchHandler)
@@ -330,6 +335,9 @@ func (c *Copies) openBitswap() *bitswap.Exchange {
 func (c Config) withDefaults() Config {
 	if c.Away == nil {
 		c.Away = func(peer.ID) time.Duration { return 0 }
+	}
+	if c.UnreachableFrom == nil {
+		c.UnreachableFrom = func(peer.ID) ([]peer.ID, bool) { return nil, false }
 	}
 	if c.BucketConfirmed == nil {
 		c.BucketConfirmed = func(peer.ID) time.Time { return time.Now() }

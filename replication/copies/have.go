@@ -36,6 +36,14 @@ func (p *push) peerHas(ctx context.Context, index int, b blocks.Block, flush fun
 	if has, answered := p.answers[b.Cid()]; answered || len(b.RawData()) < minQuerySize {
 		return has, nil
 	}
+	if p.isFollowing() {
+		if err := flush(); err != nil {
+			return false, err
+		}
+		if p.pullFromLead(ctx, index, b.Cid()) {
+			return true, nil
+		}
+	}
 	knownHere := u.shared.wasStored(index)
 	// Mail may have been sent before through a node that this one shares no replica set with.
 	maybeElsewhere := index == 0 && transfer.IsUrgent(u.callerCtx) && !u.storesAll
@@ -49,9 +57,14 @@ func (p *push) peerHas(ctx context.Context, index int, b blocks.Block, flush fun
 	if index == 0 && u.surveyed.CompareAndSwap(false, true) {
 		return p.survey(ctx, b.Cid(), knownHere), context.Cause(ctx)
 	}
-	ids := append([]cid.Cid{b.Cid()}, u.shared.cids(index+1, maxQueryBlocks-1)...)
-	p.query(ctx, slices.DeleteFunc(ids, func(id cid.Cid) bool { return !isLeaf(id) }))
+	p.query(ctx, p.leavesFrom(index, b.Cid(), maxQueryBlocks))
 	return p.answers[b.Cid()], nil
+}
+
+// leavesFrom returns the leaves among up to n blocks, starting with first, which has the given index.
+func (p *push) leavesFrom(index int, first cid.Cid, n int) []cid.Cid {
+	ids := append([]cid.Cid{first}, p.u.shared.cids(index+1, n-1)...)
+	return slices.DeleteFunc(ids, func(id cid.Cid) bool { return !isLeaf(id) })
 }
 
 // query replaces p.answers. If it fails, as it does with earlier releases, the push sends all blocks.

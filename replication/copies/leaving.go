@@ -28,7 +28,8 @@ import (
 // A retirer runs on the leader and removes Leaving assignments once nothing depends on them.
 type retirer struct {
 	c         *Copies
-	blockedBy map[int]cid.Cid // by partition, the incomplete root found last time, which is checked first
+	blockedBy map[int]cid.Cid  // by partition, the incomplete root found last time, which is checked first
+	atSpokes  []placement.Node // these nodes cannot take over a partition on their own; see spokes.go
 
 	// A bucket must be confirmed after a change of the table, or a drain could finish before an outage is noticed.
 	epoch      uint64
@@ -97,6 +98,9 @@ func (rt *retirer) retirablePartitions(ctx context.Context, table *placement.Tab
 		replicaSet := table.Rows[partition]
 		if !slices.ContainsFunc(replicaSet, isLeaving) {
 			delete(rt.blockedBy, partition)
+			continue
+		}
+		if wantsOnly(replicaSet, rt.atSpokes) {
 			continue
 		}
 		if !allWantedHeld(replicaSet, stores) || !rt.c.bucketsAllowRelease(rule, replicaSet, rt.epochSince) {

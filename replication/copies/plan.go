@@ -86,6 +86,7 @@ func (u *Upload) planLocked() {
 			p.cancel(errSuperseded)
 		}
 	}
+	u.chooseLeadLocked(chosen)
 	u.tryDoubtfulPeersLocked(chosen)
 }
 

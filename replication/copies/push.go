@@ -44,7 +44,11 @@ type push struct {
 	// Guarded by Upload.mu.
 	needed     bool    // for the write quorum
 	rateToBeat float64 // bytes per second; 0 unless the push is a trial
+	wonTrial   bool
 	progress   pushProgress
+	follows    bool // its peer pulls the leaves from the lead's; see pull.go
+	sentBlocks int
+	durable    bool
 
 	// Shared between run and Upload.check.
 	flow          atomic.Pointer[pacing.Flow]
@@ -60,6 +64,7 @@ type push struct {
 	readAhead   []blocks.Block   // of a late push
 	answers     map[cid.Cid]bool // whether the peer has each block of the last query
 	cannotQuery bool
+	uselessLead *push // a lead from whose peer a pull has failed
 }
 
 // startPushLocked completes p, which needs only its node and its options, and starts it.
@@ -108,9 +113,10 @@ func (p *push) finishLocked(store [16]byte, err error) {
 	delete(u.pushes, p.node.ID)
 	switch {
 	case err == nil:
+		p.durable = true
 		delete(u.failures, p.node.ID)
 		u.replicas = append(u.replicas, placement.Copy{Node: p.node.ID, Store: store})
-		p.winTrialLocked()
+		p.finishTrialLocked()
 		if p.offSite {
 			u.c.lastReceivers.Store(u.partition, p.node.ID)
 		}
@@ -267,6 +273,7 @@ func (p *push) sendBlocks(ctx context.Context, stream *wire.Stream) error {
 		} else if err := p.sendBlock(ctx, stream, b); err != nil {
 			return err
 		}
+		p.noteSent(index + 1)
 	}
 }
 

@@ -200,19 +200,20 @@ func (p *push) isSlowLocked() bool {
 func (p *push) judgeTrialLocked() {
 	pp := &p.progress
 	lost := pp.busyTime >= max(minRateTime, trialRoundTrips*pp.roundTrip) && pp.rate() < p.rateToBeat
-	if p.needed {
-		p.winTrialLocked()
-	} else if lost {
+	if p.needed && p.rateToBeat > 0 {
+		p.wonTrial = true
+	}
+	if p.needed || lost {
 		p.rateToBeat = 0
 	}
 }
 
-// winTrialLocked ends a successful trial. A peer that was too quick to measure is recorded as fast.
-func (p *push) winTrialLocked() {
-	if p.rateToBeat > 0 && p.progress.rate() == 0 {
+// finishTrialLocked records the peer of a successful trial as fast if the push was too quick to measure. If that were
+// assumed before the end, the first real measurement could look like a change of the network.
+func (p *push) finishTrialLocked() {
+	if (p.wonTrial || p.rateToBeat > 0) && p.progress.rate() == 0 {
 		p.u.c.speeds.SetRate(p.node.ID, fastRate)
 	}
-	p.rateToBeat = 0
 }
 
 // detachLaggardsLocked keeps the pushes that the write quorum does not need from setting the pace. If a needed replica

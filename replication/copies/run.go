@@ -114,12 +114,13 @@ func pause(ctx context.Context, d time.Duration) {
 
 // tableLoop keeps the placement table in line with the members while this node is the leader.
 func (c *Copies) tableLoop(ctx context.Context) {
-	m := &tableMaintainer{c: c, retirer: newRetirer(c), awayCounts: make(map[peer.ID]int)}
+	m := newTableMaintainer(c)
 	for {
 		if c.cfg.Leading() {
 			m.check(ctx)
 		} else {
 			clear(m.awayCounts)
+			clear(m.spokes.cutSince)
 			m.idleIndex = 0
 		}
 		select {
@@ -134,6 +135,7 @@ func (c *Copies) tableLoop(ctx context.Context) {
 type tableMaintainer struct {
 	c          *Copies
 	retirer    *retirer
+	spokes     spokeTracker
 	awayCounts map[peer.ID]int // see membersWithAway
 	idleIndex  uint64          // ledger index at which there was nothing to do, or 0
 
@@ -143,10 +145,22 @@ type tableMaintainer struct {
 	lastReplicas int
 }
 
+func newTableMaintainer(c *Copies) *tableMaintainer {
+	return &tableMaintainer{c: c, retirer: newRetirer(c), spokes: spokeTracker{c: c}, awayCounts: make(map[peer.ID]int)}
+}
+
 // check runs maintain, unless nothing has changed since a check that left nothing to do.
 func (m *tableMaintainer) check(ctx context.Context) {
 	nodes := m.c.membersWithAway(m.awayCounts)
 	replicas := m.c.cfg.policy().Wanted
+	spokes, suspects, err := m.spokes.check(ctx, nodes)
+	if err != nil {
+		m.c.log.DebugContext(ctx, "recording the sites that cannot reach each other failed", "error", err)
+		return
+	}
+	m.retirer.atSpokes = nodesAtSpokes(nodes, suspects, replicas)
+	nodes = mergeSites(nodes, nodesAtSpokes(nodes, spokes, replicas))
+
 	index := m.c.ledgerIndex()
 	if m.idleIndex != 0 && m.idleIndex == index && !m.inputsChanged(nodes, replicas) {
 		return

@@ -75,10 +75,12 @@ func TestFileLeavesItsSiteOnce(t *testing.T) {
 		sites       []string
 		writeQuorum int
 	}{
-		"to a head office":     {[]string{"branch", "hq", "hq"}, 2},
-		"to two other sites":   {[]string{"a", "b", "c"}, 2},
-		"with a quorum of one": {[]string{"branch", "hq", "hq"}, 1},
-		"with four replicas":   {[]string{"a", "b", "c", "c"}, 2},
+		"to a head office":       {[]string{"branch", "hq", "hq"}, 2},
+		"to two other sites":     {[]string{"a", "b", "c"}, 2},
+		"with a quorum of one":   {[]string{"branch", "hq", "hq"}, 1},
+		"with a quorum of three": {[]string{"branch", "hq", "hq"}, 3},
+		"with a quorum of four":  {[]string{"a", "b", "c", "d"}, 4},
+		"with four replicas":     {[]string{"a", "b", "c", "c"}, 2},
 	}
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {

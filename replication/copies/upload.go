@@ -69,6 +69,9 @@ type Upload struct {
 	checkTimer *time.Timer
 	lastTrial  time.Time
 
+	lead        *push     // see pull.go
+	leadChanged sync.Cond // there is another lead, or it has sent a block
+
 	localPending    bool  // the local batch may still become a durable replica
 	committingLocal bool  // the local batch is being committed
 	localStalled    bool  // the local disk is taking too long
@@ -109,6 +112,7 @@ func (c *Copies) begin(ctx context.Context, preferred int, isRepair bool) (*Uplo
 		failures:           make(map[peer.ID]*peerFailure),
 		callerCtx:          ctx,
 	}
+	u.leadChanged.L = &u.mu
 	for _, n := range u.nodes {
 		u.site[n.ID] = n.Site
 	}

@@ -122,6 +122,24 @@ func (c *Cluster) addConnectivity(r *Report) {
 	}
 }
 
+// UnreachableFrom returns the full nodes that a member cannot reach, if it is this node or an available full node.
+func (c *Cluster) UnreachableFrom(id peer.ID) (unreachable []peer.ID, known bool) {
+	var report Report
+	if id == c.Identity.ID {
+		c.addConnectivity(&report)
+	} else {
+		report, known = c.Contacts.ReportOf(id)
+		_, hasLedger := report.ledgerAge()
+		if !known || !hasLedger || !c.Reaches(id) {
+			return nil, false
+		}
+	}
+	for _, other := range report.Unreachable {
+		unreachable = append(unreachable, peer.ID(other))
+	}
+	return unreachable, true
+}
+
 // isAssessing reports whether a member may lack replicas that the ledger still credits it with.
 func (c *Cluster) isAssessing(id peer.ID) bool {
 	if id == c.Identity.ID {

@@ -19,6 +19,7 @@ import (
 //	cx ‖ peer ‖ root      1; lists the roots of which a node has an extra replica
 //	cl ‖ root             1; the root had no holder, and a repair worker failed to fetch it
 //	cs ‖ root             1; the root was acknowledged with replicas at one site only
+//	cn ‖ site             1; the site cannot reach some other site
 //	co ‖ peer             uvarint; the node's garbage collection epoch
 //
 // group is one byte from '0' to '9' and 'a' to 'f', partition two bytes big-endian, root the bytes
@@ -32,6 +33,7 @@ const (
 	epochPrefix     = "co"
 	LostPrefix      = "cl"
 	OneSitePrefix   = "cs"
+	SpokePrefix     = "cn"
 )
 
 // Present is the value of the keys that only mark or list a root.
@@ -48,6 +50,9 @@ func LostKey(root cid.Cid) []byte { return append([]byte(LostPrefix), root.Bytes
 
 // OneSiteKey marks a root that was acknowledged at one site only.
 func OneSiteKey(root cid.Cid) []byte { return append([]byte(OneSitePrefix), root.Bytes()...) }
+
+// SpokeKey marks a site that cannot reach some other site.
+func SpokeKey(site string) []byte { return []byte(SpokePrefix + site) }
 
 // PartitionKeys is the prefix of the list of roots in a partition.
 func PartitionKeys(partition uint16) []byte {

@@ -10,6 +10,7 @@ import (
 	"io"
 
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 )
 
 const (
@@ -19,6 +20,8 @@ const (
 	PushProtocol = "push/1"
 	// HaveProtocol asks a peer which blocks a push can omit.
 	HaveProtocol = "have/1"
+	// PullProtocol asks a peer to fetch some blocks of a push from another node.
+	PullProtocol = "pull/1"
 	// EchoProtocol measures the queue of a connection; see package pacing.
 	EchoProtocol = "echo/1"
 	// Version is the first byte of a push and of a list of wanted blocks.
@@ -190,4 +193,29 @@ func ReadWants(r *bufio.Reader) ([]cid.Cid, error) {
 		want[i] = c
 	}
 	return want, nil
+}
+
+// WritePull writes a request of PullProtocol and flushes: version · count · CIDs · length · peer ID.
+func WritePull(w *bufio.Writer, source peer.ID, want []cid.Cid) error {
+	appendWants(w, want)
+	_ = w.WriteByte(byte(len(source)))
+	_, _ = w.WriteString(string(source))
+	return w.Flush()
+}
+
+// ReadPull reads the request that WritePull writes. It does not validate source.
+func ReadPull(r *bufio.Reader) (source peer.ID, want []cid.Cid, err error) {
+	want, err = ReadWants(r)
+	if err != nil {
+		return "", nil, err
+	}
+	length, err := r.ReadByte()
+	if err != nil {
+		return "", nil, UnexpectedEOF(err)
+	}
+	id := make([]byte, length)
+	if _, err := io.ReadFull(r, id); err != nil {
+		return "", nil, UnexpectedEOF(err)
+	}
+	return peer.ID(id), want, nil
 }

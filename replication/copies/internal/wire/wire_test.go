@@ -211,6 +211,23 @@ func FuzzWants(f *testing.F) {
 	})
 }
 
+func FuzzPull(f *testing.F) {
+	var buf bytes.Buffer
+	_, ids := randomBlocks(4, 1)
+	_ = WritePull(bufio.NewWriter(&buf), "source", ids)
+	f.Add(buf.Bytes())
+	f.Fuzz(func(t *testing.T, data []byte) {
+		source, want, err := ReadPull(bufio.NewReader(bytes.NewReader(data)))
+		if err != nil {
+			return
+		}
+		var again bytes.Buffer
+		if err := WritePull(bufio.NewWriter(&again), source, want); err != nil || !bytes.HasPrefix(data, again.Bytes()) {
+			t.Fatalf("%x was written back as %x, %v", data, again.Bytes(), err)
+		}
+	})
+}
+
 // FuzzSections reads what a peer may send: blocks, the end, a status.
 func FuzzSections(f *testing.F) {
 	list, _ := randomBlocks(3, 40)
