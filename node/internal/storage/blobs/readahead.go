@@ -22,8 +22,8 @@ const (
 	slowBlock = 500 * time.Millisecond
 )
 
-// A readAheadLimit keeps store.Seal from reading far ahead of a slow link, because a mail client has to wait for
-// everything that is buffered when its message ends. The limit grows for as long as blocks are accepted quickly.
+// A readAheadLimit keeps store.Seal from reading far ahead of a slow link. A client has to wait for everything that is
+// buffered when its upload ends, and so does a checkpoint. The limit grows for as long as blocks are accepted quickly.
 type readAheadLimit struct {
 	ctx    context.Context
 	r      io.Reader
@@ -45,15 +45,31 @@ func (l *readAheadLimit) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// sealPaced is store.Seal with a readAheadLimit, for a stream that holds one of the slots.
-func (s *Slots) sealPaced(ctx context.Context, r io.Reader, key store.ScopeKey, add emit) (store.SealedContent, error) {
+// discounting wraps skip so that the bytes read from a reused chunk do not count, since no block results from them.
+func (l *readAheadLimit) discounting(skip store.SkipFunc) store.SkipFunc {
+	if skip == nil {
+		return nil
+	}
+	return func(buffered int64) (*store.StoredChunk, error) {
+		chunk, err := skip(buffered)
+		if chunk != nil {
+			l.read -= buffered
+		}
+		return chunk, err
+	}
+}
+
+// sealPaced is store.SealReusing with a readAheadLimit, for a stream that holds one of the slots. skip may be nil.
+func (s *Slots) sealPaced(
+	ctx context.Context, r io.Reader, skip store.SkipFunc, key store.ScopeKey, add emit,
+) (store.SealedContent, error) {
 	readCtx, stopReading := context.WithCancelCause(ctx)
 	defer stopReading(nil)
 	reader := &readAheadLimit{ctx: readCtx, r: r, raised: make(chan struct{}, 1)}
 	reader.limit.Store(minReadAhead)
 
 	var added, addedQuickly int64
-	return store.Seal(ctx, reader, key, func(ctx context.Context, b blocks.Block) error {
+	return store.SealReusing(ctx, reader, reader.discounting(skip), key, func(ctx context.Context, b blocks.Block) error {
 		size := int64(len(b.RawData()))
 		added += size
 		addedQuickly += size

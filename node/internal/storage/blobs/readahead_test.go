@@ -13,6 +13,7 @@ import (
 	"time"
 
 	blocks "github.com/ipfs/go-block-format"
+	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -48,12 +49,37 @@ func TestMailIsNotReadFarAheadOfSlowLink(t *testing.T) {
 				}
 				return nil
 			}
-			_, err := NewSlots(2, t.TempDir()).sealPaced(t.Context(), io.TeeReader(source, &read), store.ScopeKey{}, slowLink)
+			_, err := NewSlots(2, t.TempDir()).sealPaced(t.Context(), io.TeeReader(source, &read), nil, store.ScopeKey{}, slowLink)
 			if !errors.Is(err, errCut) {
 				t.Errorf("%s: got %v, want %v", name, err, errCut)
 			}
 		})
 	}
+}
+
+// Every other chunk is reused after part of it was read. Those bytes must not use up the limit.
+func TestReusedChunksDoNotBlockReading(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		reusedCID := cid.NewCidV1(cid.Raw, blocks.NewBlock(nil).Cid().Hash())
+		var discarded int64
+		skip := func(buffered int64) (*store.StoredChunk, error) {
+			if buffered == 0 {
+				return nil, nil
+			}
+			discarded += buffered
+			return &store.StoredChunk{CID: reusedCID, Size: buffered}, nil
+		}
+		slowLink := func(context.Context, blocks.Block) error {
+			time.Sleep(time.Second)
+			return nil
+		}
+		source := io.LimitReader(rand.NewChaCha8([32]byte{}), 48<<20)
+		_, err := NewSlots(2, t.TempDir()).sealPaced(t.Context(), source, skip, store.ScopeKey{}, slowLink)
+		if err != nil || discarded < minReadAhead {
+			t.Errorf("discarded %d bytes: %v", discarded, err)
+		}
+	})
 }
 
 func TestWaitingForSlotBehindSlowLink(t *testing.T) {
@@ -65,7 +91,7 @@ func TestWaitingForSlotBehindSlowLink(t *testing.T) {
 			must.OK(t, err)
 			go func() {
 				defer release()
-				slots.sealPaced(slots.queue.Holding(t.Context()), r, store.ScopeKey{}, func(context.Context, blocks.Block) error {
+				slots.sealPaced(slots.queue.Holding(t.Context()), r, nil, store.ScopeKey{}, func(context.Context, blocks.Block) error {
 					time.Sleep(10 * time.Second)
 					return nil
 				})

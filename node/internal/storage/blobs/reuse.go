@@ -63,7 +63,7 @@ func (svc *Service) reuseSuspended() bool {
 }
 
 // storeReusing stores a stream that expands a delta.
-func (svc *Service) storeReusing(ctx context.Context, s stream) (PlacedContent, error) {
+func (svc *Service) storeReusing(ctx context.Context, slots *Slots, s stream) (PlacedContent, error) {
 	r := &chunkReuser{service: svc, stream: s}
 	defer r.closeSource()
 	begin := func(ctx context.Context) (_ *copies.Upload, err error) {
@@ -72,7 +72,7 @@ func (svc *Service) storeReusing(ctx context.Context, s stream) (PlacedContent, 
 	}
 	seal := func(key store.ScopeKey, add emit) (store.SealedContent, error) {
 		skip := func(buffered int64) (*store.StoredChunk, error) { return r.skipStoredChunk(ctx, key, buffered) }
-		return store.SealReusing(ctx, s, skip, key, add)
+		return slots.sealPaced(ctx, s, skip, key, add)
 	}
 
 	placed, err := svc.storeDurably(ctx, string(s.account), s.mediaType, s.scanner, begin, seal)

@@ -61,7 +61,7 @@ func (svc *Service) storeInSlot(ctx context.Context, slots *Slots, s stream) (Pl
 
 	wasSpooled := r != io.Reader(original) // the delta has then been read ahead
 	if s.delta != nil && !wasSpooled && !svc.reuseSuspended() {
-		return svc.storeReusing(ctx, s)
+		return svc.storeReusing(ctx, slots, s)
 	}
 
 	s.Reader = r
@@ -75,5 +75,7 @@ func (svc *Service) storeInSlot(ctx context.Context, slots *Slots, s stream) (Pl
 		}
 	}
 	return svc.storeDurably(ctx, string(s.account), s.mediaType, s.scanner, svc.beginIn(s.partition),
-		func(key store.ScopeKey, add emit) (store.SealedContent, error) { return store.Seal(ctx, s, key, add) })
+		func(key store.ScopeKey, add emit) (store.SealedContent, error) {
+			return slots.sealPaced(ctx, s, nil, key, add)
+		})
 }

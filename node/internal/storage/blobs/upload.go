@@ -88,6 +88,7 @@ func (svc *Service) replicationConfig() copies.Config {
 		Hold:    svc.requestReplica,
 
 		Available:       svc.Cluster.Reaches,
+		UnreachableFrom: svc.Cluster.UnreachableFrom,
 		BucketConfirmed: svc.Cluster.BucketConfirmed,
 
 		HoldBatch:  svc.requestReplicas,
@@ -200,7 +201,7 @@ func (svc *Service) StoreAhead(
 	ctx = svc.MailSlots.queue.Holding(ctx)
 	return svc.storeWith(ctx, scope, mediaType, scanner, svc.Copies.Begin,
 		func(key store.ScopeKey, add emit) (store.SealedContent, error) {
-			return svc.MailSlots.sealPaced(ctx, r, key, add)
+			return svc.MailSlots.sealPaced(ctx, r, nil, key, add)
 		})
 }
 
