@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/directory/scimserver"
 	"github.com/valise-mail/valise/node/internal/federation/partnerweb"
+	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/autoconfig"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -32,15 +33,6 @@ import (
 
 //go:embed home.html proven.html
 var appTemplates embed.FS
-
-const (
-	// bodyTimeout is how long a server waits for a request body that is unexpected or comes from an unauthenticated
-	// client.
-	bodyTimeout = 15 * time.Second
-	// responseTimeout is the app server's default write deadline. A client that does not read its response is
-	// disconnected as soon as an idle one would be.
-	responseTimeout = idleTimeout
-)
 
 // An appServer is the web server where users log in and manage their accounts and files. Requests for unknown host names get status 421.
 //
@@ -106,7 +98,7 @@ func (n *Node) serveApp(l net.Listener) error {
 		n.servers.sharedApp = a
 		return nil
 	}
-	n.servers.web.serve("app", l, n.withFreshness(withPublicHeaders(a.origin, a)), func(s *http.Server) {
+	n.servers.web.Serve("app", l, n.withFreshness(httpserver.WithPublicHeaders(a.origin, a)), func(s *http.Server) {
 		s.ConnContext = connlimit.ConnContext
 	})
 	return nil
@@ -194,7 +186,7 @@ func (a *appServer) sharePort(files http.Handler) http.Handler {
 	if a == nil {
 		return files
 	}
-	app := withPublicHeaders(a.origin, a)
+	app := httpserver.WithPublicHeaders(a.origin, a)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if a.isAppHost(r.Host) || autoconfig.Matches(r) {
 			app.ServeHTTP(w, r)
@@ -243,8 +235,8 @@ func (a *appServer) isCurrentHost(host string) bool {
 // ServeHTTP checks the host name and routes the request. Mail autoconfiguration is served under any host name.
 func (a *appServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// The error is ignored because test recorders do not support deadlines.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
-	r = web.WithBodyTimeout(w, r, bodyTimeout)
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(httpserver.ResponseTimeout))
+	r = web.WithBodyTimeout(w, r, httpserver.BodyTimeout)
 	if autoconfig.Matches(r) {
 		autoconfig.Handler(a.mailServers).ServeHTTP(w, r)
 		return
@@ -266,7 +258,7 @@ func (a *appServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Host = a.origin.Host // a proxy may have rewritten Host, and the CSRF check compares it with Origin
 	}
 	if _, pattern := a.mux.Handler(r); knownHost && pattern != "" {
-		withConfirmations(a.cluster, a.mux).ServeHTTP(w, r)
+		httpserver.WithConfirmations(a.cluster, a.mux).ServeHTTP(w, r)
 		return
 	}
 	a.serveUnrouted(w, r, knownHost)
@@ -274,7 +266,7 @@ func (a *appServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serveUnrouted handles a request that matches no route. It serves a static asset, the home page or an error.
 func (a *appServer) serveUnrouted(w http.ResponseWriter, r *http.Request, knownHost bool) {
-	web.NoBody(w, r, bodyTimeout)
+	web.NoBody(w, r, httpserver.BodyTimeout)
 	lang := web.ChooseLang(r.Header.Get("Accept-Language"), a.lang)
 	switch {
 	case !knownHost:

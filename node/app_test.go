@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/valise-mail/valise/node/internal/httpserver"
 )
 
 // doRequest sends one request and returns the response and its body.
@@ -145,7 +147,7 @@ func TestMissingRequestBodyTimesOut(t *testing.T) {
 				defer c.Close()
 				fmt.Fprintf(c, "%s HTTP/1.1\r\nHost: %s\r\nContent-Type: %s\r\nContent-Length: 100\r\n\r\n", requestLine,
 					n.servers.app, contentType)
-				_ = c.SetReadDeadline(time.Now().Add(3 * bodyTimeout))
+				_ = c.SetReadDeadline(time.Now().Add(3 * httpserver.BodyTimeout))
 				if resp, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(resp), "HTTP/1.1 ") {
 					t.Errorf("%s, %q: got %q, %v", requestLine, contentType, resp, err)
 				}
@@ -169,7 +171,7 @@ func TestUnauthenticatedResponsesHaveWriteDeadline(t *testing.T) {
 	n := newTestNode(t)
 	token := newDeviceToken(t, n, addSender(t, n)).Reveal()
 	// Find the app server: it is the one that serves /login.
-	server := slices.IndexFunc(n.servers.web.servers, func(s *http.Server) bool {
+	server := slices.IndexFunc(n.servers.web.Servers, func(s *http.Server) bool {
 		w := httptest.NewRecorder()
 		s.Handler.ServeHTTP(w, &http.Request{Method: http.MethodGet, Host: n.servers.app, URL: &url.URL{Path: "/login"}})
 		return w.Code == http.StatusOK
@@ -186,7 +188,7 @@ func TestUnauthenticatedResponsesHaveWriteDeadline(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, path, nil)
 		r.Host = n.servers.app
 		r.Header.Set("Authorization", "Bearer "+token)
-		n.servers.web.servers[server].Handler.ServeHTTP(w, r)
+		n.servers.web.Servers[server].Handler.ServeHTTP(w, r)
 		if hasDeadline := !w.deadline.IsZero(); hasDeadline != wantDeadline {
 			t.Errorf("%s: has a write deadline = %v, want %v", path, hasDeadline, wantDeadline)
 		}

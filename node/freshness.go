@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -21,8 +22,8 @@ func (n *Node) withFreshness(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
-		web.NoBody(w, r, bodyTimeout)
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(httpserver.ResponseTimeout))
+		web.NoBody(w, r, httpserver.BodyTimeout)
 		n.serveFreshness(w, r)
 	})
 }

@@ -238,6 +238,3 @@ func (noNetwork) Handle(string, func(network.Stream)) {}
 func (noNetwork) Dial(context.Context, peer.ID, string) (network.Stream, error) {
 	return nil, net.ErrClosed
 }
-
-// closeTimeout bounds each shutdown step that waits for clients or peers.
-const closeTimeout = 5 * time.Second

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -28,8 +29,8 @@ func (n *Node) serveMetrics(l net.Listener) error {
 		reason := n.status.Readiness()
 		writeHealth(w, reason == "", reason, n.status.ClockWarnings()...)
 	})
-	n.servers.web.serve("metrics", l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		web.NoBody(w, r, bodyTimeout)
+	n.servers.web.Serve("metrics", l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		web.NoBody(w, r, httpserver.BodyTimeout)
 		mux.ServeHTTP(w, r)
 	}))
 	return nil

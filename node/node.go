@@ -127,7 +127,7 @@ func newNode(c Config) (*Node, error) {
 
 	n := &Node{cfg: c, lifecycle: lifecycle.New(c.log())}
 	n.servers.budget = budgetFor(memoryLimit()).capToDescriptors(syslimits.Descriptors())
-	n.servers.web.lifecycle = n.lifecycle
+	n.servers.web.Lifecycle = n.lifecycle
 	n.lifecycle.Hint = errhint.Of
 	n.lifecycle.Expected = func(err error) bool { return errors.Is(err, cluster.ErrLeft) }
 

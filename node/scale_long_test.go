@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -31,7 +32,7 @@ func TestTenThousandWrongCodes(t *testing.T) {
 // An event stream may be idle for longer than a request body may take to arrive.
 func TestServerSentEventsAfterALongPause(t *testing.T) {
 	t.Parallel()
-	followEvents(t, bodyTimeout+2*time.Second)
+	followEvents(t, httpserver.BodyTimeout+2*time.Second)
 }
 
 // The members of a folder can still be changed when it has the maximum number of them.

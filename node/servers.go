@@ -29,6 +29,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/filerequest"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -45,7 +46,7 @@ type servers struct {
 	tls                                    *tls.Config // nil on loopback without a certificate
 	certificate                            *tlscert.Certificate
 	acme                                   *acmecert.Manager // nil unless ACME is enabled
-	web                                    webServers
+	web                                    httpserver.Group
 	mail                                   mailServer
 	composer                               *compose.Composer
 	previews                               *preview.Previews
@@ -142,7 +143,7 @@ func (n *Node) openServers(ctx context.Context) error {
 	if n.servers.acme != nil { // ACME challenges need the listeners
 		n.lifecycle.Start("acme", n.servers.acme.Run)
 	}
-	return n.serveSocket(withConfirmations(n.cluster, api.Handler(n.Admin(), n.cluster.Explain, n.cluster.Log)))
+	return n.serveSocket(httpserver.WithConfirmations(n.cluster, api.Handler(n.Admin(), n.cluster.Explain, n.cluster.Log)))
 }
 
 // bindPorts binds all ports, or none. The result has one entry for each port, which is nil if that server is disabled
@@ -200,7 +201,7 @@ func closeListeners(listeners []net.Listener) {
 
 // serveRedirects serves the plain HTTP port, which redirects to HTTPS and answers ACME challenges.
 func (n *Node) serveRedirects(l net.Listener) error {
-	n.servers.web.serve("http", l, redirectHandler(n.servers.acme, n.appOrigin(), n.filesOrigin()))
+	n.servers.web.Serve("http", l, redirectHandler(n.servers.acme, n.appOrigin(), n.filesOrigin()))
 	return nil
 }
 
@@ -262,27 +263,15 @@ func (n *Node) serveFiles(l net.Listener) error {
 		n.lifecycle.Start("codes", n.links.MailCodes)
 	}
 
-	handler := withPublicHeaders(n.filesOrigin(), n.servers.previews.Middleware(files))
+	handler := httpserver.WithPublicHeaders(n.filesOrigin(), n.servers.previews.Middleware(files))
 	// If the app server has its own port, sharedApp is nil and the handler stays unchanged.
 	handler = n.servers.sharedApp.sharePort(handler)
-	n.servers.web.serve("files", l, n.withFreshness(handler), func(s *http.Server) {
+	n.servers.web.Serve("files", l, n.withFreshness(handler), func(s *http.Server) {
 		s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 			return gateway.ConnContext(connlimit.ConnContext(ctx, c), c)
 		}
 	})
 	return nil
-}
-
-// withPublicHeaders sets the headers for browsers and proxies that every response carries.
-func withPublicHeaders(origin *url.URL, h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Otherwise nginx fills its buffer at full speed and then stalls the rest of a download.
-		w.Header().Set("X-Accel-Buffering", "no")
-		if origin.Scheme == "https" && origin.Port() == "" { // HSTS applies to all ports of a host
-			w.Header().Set("Strict-Transport-Security", "max-age=31536000")
-		}
-		h.ServeHTTP(w, r)
-	})
 }
 
 // proxies returns the networks whose X-Forwarded-For header is trusted.
@@ -321,14 +310,14 @@ func (n *Node) serveSocket(h http.Handler) error {
 		return err
 	}
 	// Allow large headers, because an upload's URL lists its recipients.
-	n.servers.web.serve("admin", l, h, func(s *http.Server) { s.MaxHeaderBytes = 64 << 10 })
+	n.servers.web.Serve("admin", l, h, func(s *http.Server) { s.MaxHeaderBytes = 64 << 10 })
 	return nil
 }
 
 // closeServers stops the servers and waits for their handlers, so that the other components can be closed safely.
 func (n *Node) closeServers() {
 	n.servers.mail.close()
-	n.servers.web.close()
+	n.servers.web.Close()
 }
 
 // openCertificate loads the TLS certificate, if one is configured, and keeps it up to date.

@@ -24,9 +24,11 @@ func TestClosingWaitsForRequests(t *testing.T) {
 	}
 
 	// The handler keeps running after its request is cancelled, until the test releases it.
+	started := make(chan struct{})
 	cancelled := make(chan struct{})
 	release := make(chan struct{})
-	n.servers.web.serve("slow", l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	n.servers.web.Serve("slow", l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		close(started)
 		<-r.Context().Done()
 		close(cancelled)
 		<-release
@@ -37,11 +39,7 @@ func TestClosingWaitsForRequests(t *testing.T) {
 		}
 	}()
 	closed := make(chan struct{})
-	eventually(t, "the request to start", func() bool {
-		n.servers.web.requests.mu.Lock()
-		defer n.servers.web.requests.mu.Unlock()
-		return n.servers.web.requests.active > 0
-	})
+	<-started
 
 	go func() {
 		n.closeServers()

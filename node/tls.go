@@ -22,6 +22,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/acmecert"
 	"github.com/valise-mail/valise/node/internal/cluster/tlscert"
+	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/mail/autoconfig"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -151,7 +152,7 @@ func (c *Config) httpClient() *http.Client {
 // redirectHandler serves plain HTTP. It answers ACME challenges and redirects to HTTPS, but only to the given origins.
 func redirectHandler(manager *acmecert.Manager, origins ...*url.URL) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		web.NoBody(w, r, bodyTimeout)
+		web.NoBody(w, r, httpserver.BodyTimeout)
 		if manager.ServeChallenge(w, r) {
 			return
 		}

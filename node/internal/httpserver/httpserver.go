@@ -1,4 +1,5 @@
-package node
+// Package httpserver runs a node's HTTP servers, with the timeouts and middleware that they share.
+package httpserver
 
 import (
 	"context"
@@ -14,39 +15,51 @@ import (
 	"github.com/valise-mail/valise/internal/netio/inflight"
 )
 
-// webServers serve HTTP until the node closes.
-type webServers struct {
-	lifecycle *lifecycle.Group
-	servers   []*http.Server
-	requests  requestTracker
+const (
+	// BodyTimeout is how long a server waits for a request body that is unexpected or comes from an unauthenticated
+	// client.
+	BodyTimeout = 15 * time.Second
+	// ResponseTimeout is the app server's default write deadline. A client that does not read its response is
+	// disconnected as soon as an idle one would be.
+	ResponseTimeout = idleTimeout
+
+	// idleTimeout is how long a connection stays open between two requests.
+	idleTimeout = 2 * time.Minute
+	// closeTimeout bounds each shutdown step that waits for clients.
+	closeTimeout = 5 * time.Second
+)
+
+// A Group serves HTTP until the node closes.
+type Group struct {
+	Lifecycle *lifecycle.Group
+	Servers   []*http.Server // those that Serve has started
+
+	requests requestTracker
 }
 
-// serve runs an HTTP server on l until the node closes. Uploads and downloads may take a long time, so only the request
+// Serve runs an HTTP server on l until the node closes. Uploads and downloads may take a long time, so only the request
 // header has a deadline here.
-func (w *webServers) serve(name string, l net.Listener, h http.Handler, adjust ...func(*http.Server)) {
+func (g *Group) Serve(name string, l net.Listener, h http.Handler, adjust ...func(*http.Server)) {
 	s := &http.Server{
-		Handler:           w.requests.track(inflight.Handler(h)),
+		Handler:           g.requests.track(inflight.Handler(h)),
 		ReadHeaderTimeout: 15 * time.Second,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    16 << 10,
-		ErrorLog:          slog.NewLogLogger(w.lifecycle.Log.Handler(), slog.LevelDebug),
+		ErrorLog:          slog.NewLogLogger(g.Lifecycle.Log.Handler(), slog.LevelDebug),
 
 		DisableGeneralOptionsHandler: true, // it would answer OPTIONS * before the host name is checked
 	}
 	for _, fn := range adjust {
 		fn(s)
 	}
-	w.servers = append(w.servers, s)
-	w.lifecycle.Start(name+" server", func(ctx context.Context) error {
+	g.Servers = append(g.Servers, s)
+	g.Lifecycle.Start(name+" server", func(ctx context.Context) error {
 		if err := s.Serve(l); err != nil && !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("%s server: %w", name, err)
 		}
 		return nil
 	})
 }
-
-// idleTimeout is how long a connection stays open between two requests.
-const idleTimeout = 2 * time.Minute
 
 // A requestTracker counts the requests in progress. It is needed because http.Server.Close does not wait for handlers
 // to return.
@@ -98,12 +111,12 @@ func (r *requestTracker) wait(d time.Duration) bool {
 	}
 }
 
-// close shuts the servers down gracefully, and closes the remaining connections after closeTimeout.
-func (w *webServers) close() {
+// Close shuts the servers down gracefully, and closes the remaining connections after closeTimeout.
+func (g *Group) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, s := range w.servers { // in parallel, so that each server gets the full timeout
+	for _, s := range g.Servers { // in parallel, so that each server gets the full timeout
 		wg.Go(func() {
 			if err := s.Shutdown(ctx); err != nil {
 				s.Close()
@@ -111,7 +124,7 @@ func (w *webServers) close() {
 		})
 	}
 	wg.Wait()
-	if !w.requests.wait(closeTimeout) {
-		w.lifecycle.Log.Warn("closing with requests still in progress")
+	if !g.requests.wait(closeTimeout) {
+		g.Lifecycle.Log.Warn("closing with requests still in progress")
 	}
 }

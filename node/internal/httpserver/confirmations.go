@@ -1,4 +1,4 @@
-package node
+package httpserver
 
 import (
 	"net/http"
@@ -17,10 +17,10 @@ const (
 	unheardCookieTTL = 60 // seconds
 )
 
-// withConfirmations adds unheard.ResponseHeader to the response to a change, if the client requests it or has submitted
+// WithConfirmations adds unheard.ResponseHeader to the response to a change, if the client requests it or has submitted
 // a form that can take access away. The paths below write the ledger only for authenticated callers, so nobody else
 // learns the names of nodes.
-func withConfirmations(c *cluster.Cluster, next http.Handler) http.Handler {
+func WithConfirmations(c *cluster.Cluster, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			next.ServeHTTP(w, takeUnheardCookie(w, r))
