@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 )
 
 // Copying the data directory of a running node can miss a file that the ledger's database refers to.
@@ -20,7 +21,7 @@ func TestMissingLedgerFileHasHint(t *testing.T) {
 	fs := c.fs()
 	var removed bool
 	for _, dir := range []string{"state", "log", ""} {
-		dir = filepath.Join(c.Dir, ledgerDir, dir)
+		dir = filepath.Join(c.Dir, datadir.Ledger, dir)
 		names, err := fs.List(dir)
 		if err != nil {
 			continue

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/syslimits"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
 
@@ -38,6 +39,19 @@ func (c *Config) keyFile() keyring.File {
 		f.ScryptWorkFactor = fastScryptWork
 	}
 	return f
+}
+
+func (c *Config) dataDir() datadir.Dir {
+	return datadir.Dir{
+		FS:           c.fs(),
+		Path:         c.Dir,
+		Key:          c.keyFile(),
+		Organisation: c.Organisation,
+		Site:         c.Site,
+		Reach:        c.Seams.Reach,
+		Clock:        c.clock(),
+		Log:          c.log(),
+	}
 }
 
 func (c *Config) log() *slog.Logger {

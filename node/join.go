@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/cluster/frame"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/replication"
@@ -33,8 +34,8 @@ func Join(ctx context.Context, c Config, ticketText string) (Config, error) {
 		return c, fmt.Errorf("ticket: %w", err) // err already has a hint
 	}
 
-	fs, err := c.createDataDir()
-	if err != nil {
+	fs := c.fs()
+	if err := c.dataDir().Create(); err != nil {
 		return c, err
 	}
 	identity, err := c.loadOrCreateIdentity(ctx)
@@ -112,11 +113,11 @@ func (c *Config) saveJoined(fs vfs.FS, ticket dht.Ticket, identity *keyring.Iden
 	}
 
 	ledgerConfig := replication.Config{
-		Dir:    fs.PathJoin(c.Dir, ledgerDir),
+		Dir:    fs.PathJoin(c.Dir, datadir.Ledger),
 		FS:     fs,
 		ID:     identity.ID,
 		Site:   c.Site,
-		Lane:   noNetwork{},
+		Lane:   datadir.NoNetwork{},
 		Logger: c.log(),
 	}
 	const bootstrap = false // the ledger's contents will come from the cluster

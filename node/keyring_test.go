@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -38,7 +39,7 @@ func initLedger(t *testing.T) (Config, *keyring.Identity, keyring.ClusterFile, *
 		t.Fatal(err)
 	}
 	db, err := replication.Open(context.WithoutCancel(t.Context()), replication.Config{
-		Dir: c.fs().PathJoin(c.Dir, ledgerDir), FS: c.fs(), ID: id.ID, Site: c.Site, Lane: noNetwork{},
+		Dir: c.fs().PathJoin(c.Dir, datadir.Ledger), FS: c.fs(), ID: id.ID, Site: c.Site, Lane: datadir.NoNetwork{},
 	})
 	if err != nil {
 		t.Fatal(err)

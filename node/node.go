@@ -29,6 +29,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
@@ -335,7 +336,7 @@ func (n *Node) runSteps(ctx context.Context, steps []step) error {
 
 // openIdentity locks the data directory and loads the node's key and cluster file.
 func (n *Node) openIdentity(ctx context.Context) error {
-	lock, err := n.cluster.FS.Lock(n.cluster.FS.PathJoin(n.cfg.Dir, "lock"))
+	lock, err := n.cluster.FS.Lock(n.cluster.FS.PathJoin(n.cfg.Dir, datadir.Lock))
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
 			return errhint.Add(fmt.Errorf("%s: %w", n.cfg.Dir, err),
@@ -376,9 +377,6 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	return nil
 }
 
-// networkDir is the subdirectory of the data directory in which package dht stores its state.
-const networkDir = "road"
-
 // openNetwork listens on the data and control networks, which package dht calls Bulk and Ledger, and loads the member
 // list.
 func (n *Node) openNetwork(ctx context.Context) error {
@@ -395,7 +393,7 @@ func (n *Node) openNetwork(ctx context.Context) error {
 		Key:          n.cluster.Identity.P2P,
 		ClusterID:    n.cluster.File.Cluster,
 		OrgKey:       n.cluster.File.OrgKey,
-		Dir:          n.cluster.FS.PathJoin(n.cfg.Dir, networkDir),
+		Dir:          n.cluster.FS.PathJoin(n.cfg.Dir, datadir.Network),
 		FS:           n.cluster.FS,
 		BlocksOnly:   n.cluster.File.BlocksOnly(),
 		BulkListen:   []multiaddr.Multiaddr{dataAddr},
@@ -438,7 +436,7 @@ func (n *Node) pullMemberList(ctx context.Context, timeout time.Duration) {
 // openLedger opens the Raft-replicated metadata database. A fatal error in it stops the node.
 func (n *Node) openLedger(ctx context.Context) (err error) {
 	c := replication.Config{
-		Dir:       n.cluster.FS.PathJoin(n.cfg.Dir, ledgerDir),
+		Dir:       n.cluster.FS.PathJoin(n.cfg.Dir, datadir.Ledger),
 		FS:        n.cluster.FS,
 		Cache:     n.cluster.Cache,
 		ID:        n.cluster.Identity.ID,
@@ -456,8 +454,8 @@ func (n *Node) openLedger(ctx context.Context) (err error) {
 	}
 
 	n.cluster.Ledger, err = replication.Open(ctx, c)
-	if isClusterMismatch(err) {
-		return errhint.Add(err, ledgerStopHint(err))
+	if datadir.IsClusterMismatch(err) {
+		return errhint.Add(err, datadir.LedgerStopHint(err))
 	}
 	if errors.Is(err, replication.ErrNoLedger) {
 		return errhint.Add(err,
@@ -465,14 +463,14 @@ func (n *Node) openLedger(ctx context.Context) (err error) {
 				"Join as a new node with a new data directory, and remove this node from the cluster")
 	}
 	if err != nil {
-		return corruptionHint(err)
+		return datadir.CorruptionHint(err)
 	}
 
 	n.lifecycle.AddCloser("ledger", n.cluster.Ledger)
 	n.lifecycle.Start("ledger watchdog", func(ctx context.Context) error {
 		select {
 		case err := <-n.cluster.Ledger.Fatal():
-			return errhint.Add(fmt.Errorf("ledger: %w", err), ledgerStopHint(err))
+			return errhint.Add(fmt.Errorf("ledger: %w", err), datadir.LedgerStopHint(err))
 		case <-ctx.Done():
 			return nil
 		}
@@ -492,7 +490,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		return err
 	}
 	n.blobs.Store, err = store.Open(ctx, store.Config{
-		Dir:      n.cluster.FS.PathJoin(n.cfg.Dir, "store"),
+		Dir:      n.cluster.FS.PathJoin(n.cfg.Dir, datadir.Store),
 		FS:       n.cluster.FS,
 		Cache:    n.cluster.Cache,
 		Reserve:  int64(n.cfg.Store.Reserve),
@@ -522,17 +520,6 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 		}
 	})
 	return nil
-}
-
-// corruptionHint adds a hint if err indicates missing or corrupt files in the data directory.
-func corruptionHint(err error) error {
-	if !errors.Is(err, pebble.ErrCorruption) && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return errhint.Add(err,
-		`if this data directory was copied while its node was running, stop that node and copy it again; `+
-			`if the disk has lost data, run "valise cluster remove --force" on another node, `+
-			`move store/ into a new data directory, and join from there with a new ticket`)
 }
 
 // Done returns a channel that is closed when the node has failed or been closed.

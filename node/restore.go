@@ -158,8 +158,8 @@ type restorer struct {
 
 // run creates the data directory and the node key, restores the blocks and then the ledger, and writes cluster.json.
 func (r *restorer) run(ctx context.Context) (err error) {
-	fs, err := r.cfg.createDataDir()
-	if err != nil {
+	fs := r.cfg.fs()
+	if err := r.cfg.dataDir().Create(); err != nil {
 		return err
 	}
 	r.identity, err = keyring.NewIdentity()
@@ -281,7 +281,7 @@ func (r *restorer) isComplete(ctx context.Context, c cid.Cid) (bool, error) {
 
 // restoreLedger creates a new ledger from the backup's records and replays the revocation journal.
 func (r *restorer) restoreLedger(ctx context.Context, fs vfs.FS) error {
-	db, err := r.cfg.newLedger(ctx, fs, r.identity)
+	db, err := r.cfg.dataDir().NewLedger(ctx, r.identity)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/store"
 )
 
@@ -19,5 +20,5 @@ func (n *Node) storeHint(err error) error {
 		return errhint.Add(err, "if this data directory was copied while its node was running, stop that node and copy "+
 			"it again; otherwise check the disk, delete store/index and start the node, which rebuilds the index")
 	}
-	return corruptionHint(err)
+	return datadir.CorruptionHint(err)
 }
