@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"encoding/json"
@@ -15,43 +15,21 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/node/internal/httpserver"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
-
-// doRequest sends one request and returns the response and its body.
-func doRequest(t *testing.T, method, addr, path, host, accept string) (*http.Response, string) {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+addr, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.URL.Opaque = path
-	r.Host = host
-	r.Header.Set("Accept", accept)
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp, string(body)
-}
 
 // The app server accepts every spelling of its public host name, and no other name.
 func TestAppServerChecksHost(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
+	c := nodetest.Config(t)
 	c.Public.App = "https://app.example.org"
-	addr := initAndStart(t, c).servers.app
+	addr := nodetest.InitAndStart(t, c).Addrs.App
 	tests := map[string]int{
 		"app.example.org": 200, "APP.Example.org": 200, "app.example.org:443": 200, "app.example.org.": 200, addr: 200,
 		"app.example.org:80": 421, "files.example.org": 421, "app.example.org.evil.example.net": 421,
 	}
 	for host, want := range tests {
-		if resp, _ := doRequest(t, http.MethodGet, addr, "/", host, "text/html"); resp.StatusCode != want {
+		if resp, _ := nodetest.DoRequest(t, http.MethodGet, addr, "/", host, "text/html"); resp.StatusCode != want {
 			t.Errorf("%s: got %d, want %d", host, resp.StatusCode, want)
 		}
 	}
@@ -60,7 +38,7 @@ func TestAppServerChecksHost(t *testing.T) {
 // The app server's errors are problem+json for API clients and a page for browsers. Neither may be cached.
 func TestAppServerErrorFormats(t *testing.T) {
 	t.Parallel()
-	addr := newTestNode(t).servers.app
+	addr := nodetest.New(t).Addrs.App
 	tests := []struct {
 		method, path, host string
 		status             int
@@ -85,7 +63,7 @@ func TestAppServerErrorFormats(t *testing.T) {
 		{method: "GET", path: "/nothing", host: addr, status: 404, title: "not found", page: "Page not found"},
 	}
 	for _, c := range tests {
-		resp, body := doRequest(t, c.method, addr, c.path, c.host, "*/*")
+		resp, body := nodetest.DoRequest(t, c.method, addr, c.path, c.host, "*/*")
 		var problem struct {
 			Title, Detail string
 			Status        int
@@ -98,10 +76,10 @@ func TestAppServerErrorFormats(t *testing.T) {
 			t.Errorf("%s %s for an API client: got %d %v\n%s", c.method, c.path, resp.StatusCode, resp.Header, body)
 		}
 
-		resp, body = doRequest(t, c.method, addr, c.path, c.host, "text/html")
+		resp, body = nodetest.DoRequest(t, c.method, addr, c.path, c.host, "text/html")
 		validHeaders = resp.Header.Get("Content-Type") == "text/html; charset=utf-8" &&
 			resp.Header.Get("Cache-Control") == "no-store"
-		if resp.StatusCode != c.status || !containsAll(body, c.page, "<h1>") || !validHeaders {
+		if resp.StatusCode != c.status || !nodetest.ContainsAll(body, c.page, "<h1>") || !validHeaders {
 			t.Errorf("%s %s for a browser: got %d %v\n%s", c.method, c.path, resp.StatusCode, resp.Header, body)
 		}
 	}
@@ -110,10 +88,10 @@ func TestAppServerErrorFormats(t *testing.T) {
 // The host check applies to every request, even OPTIONS *.
 func TestOptionsRequestChecksHost(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
-	for server, addr := range map[string]string{"app": n.servers.app, "files": n.servers.files} {
+	n := nodetest.New(t)
+	for server, addr := range map[string]string{"app": n.Addrs.App, "files": n.Addrs.Files} {
 		for host, want := range map[string]int{"evil.example.net": 421, addr: 405} {
-			if resp, _ := doRequest(t, http.MethodOptions, addr, "*", host, "*/*"); resp.StatusCode != want {
+			if resp, _ := nodetest.DoRequest(t, http.MethodOptions, addr, "*", host, "*/*"); resp.StatusCode != want {
 				t.Errorf("OPTIONS * at the %s server as %s: got %d, want %d", server, host, resp.StatusCode, want)
 			}
 		}
@@ -123,7 +101,7 @@ func TestOptionsRequestChecksHost(t *testing.T) {
 // On every route, an unauthenticated client that announces a body and never sends it is soon disconnected.
 func TestMissingRequestBodyTimesOut(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
+	n := nodetest.New(t)
 	requestLines := []string{
 		"GET /", "GET /login", "GET /account", "GET /links", "POST /", "POST /login", "POST /links", "POST /people",
 		"POST /account/password",
@@ -139,14 +117,14 @@ func TestMissingRequestBodyTimesOut(t *testing.T) {
 	for _, requestLine := range requestLines {
 		for _, contentType := range contentTypes {
 			wg.Go(func() {
-				c, err := net.Dial("tcp", n.servers.app)
+				c, err := net.Dial("tcp", n.Addrs.App)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				defer c.Close()
 				fmt.Fprintf(c, "%s HTTP/1.1\r\nHost: %s\r\nContent-Type: %s\r\nContent-Length: 100\r\n\r\n", requestLine,
-					n.servers.app, contentType)
+					n.Addrs.App, contentType)
 				_ = c.SetReadDeadline(time.Now().Add(3 * httpserver.BodyTimeout))
 				if resp, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(resp), "HTTP/1.1 ") {
 					t.Errorf("%s, %q: got %q, %v", requestLine, contentType, resp, err)
@@ -168,12 +146,12 @@ func (r *deadlineRecorder) SetWriteDeadline(at time.Time) error { r.deadline = a
 // Responses that need no login have a write deadline. Those of authenticated API calls, such as downloads, do not.
 func TestUnauthenticatedResponsesHaveWriteDeadline(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
-	token := newDeviceToken(t, n, addSender(t, n)).Reveal()
+	n := nodetest.New(t)
+	token := nodetest.NewDeviceToken(t, n, nodetest.AddSender(t, n)).Reveal()
 	// Find the app server: it is the one that serves /login.
-	server := slices.IndexFunc(n.servers.web.Servers, func(s *http.Server) bool {
+	server := slices.IndexFunc(n.WebServers().Servers, func(s *http.Server) bool {
 		w := httptest.NewRecorder()
-		s.Handler.ServeHTTP(w, &http.Request{Method: http.MethodGet, Host: n.servers.app, URL: &url.URL{Path: "/login"}})
+		s.Handler.ServeHTTP(w, &http.Request{Method: http.MethodGet, Host: n.Addrs.App, URL: &url.URL{Path: "/login"}})
 		return w.Code == http.StatusOK
 	})
 
@@ -186,9 +164,9 @@ func TestUnauthenticatedResponsesHaveWriteDeadline(t *testing.T) {
 	for path, wantDeadline := range tests {
 		w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
 		r := httptest.NewRequest(http.MethodGet, path, nil)
-		r.Host = n.servers.app
+		r.Host = n.Addrs.App
 		r.Header.Set("Authorization", "Bearer "+token)
-		n.servers.web.Servers[server].Handler.ServeHTTP(w, r)
+		n.WebServers().Servers[server].Handler.ServeHTTP(w, r)
 		if hasDeadline := !w.deadline.IsZero(); hasDeadline != wantDeadline {
 			t.Errorf("%s: has a write deadline = %v, want %v", path, hasDeadline, wantDeadline)
 		}

@@ -1,12 +1,8 @@
 package node
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/valise-mail/valise/internal/base/errhint"
 )
 
 func TestConfigRejectsInvalidBucket(t *testing.T) {
@@ -27,26 +23,5 @@ func TestReloadChangesRecallOnlyForTheSameBucket(t *testing.T) {
 		if !running.Store.S3Recall {
 			t.Errorf("the recall is off after a reload with s3-url %q", file.S3URL)
 		}
-	}
-}
-
-func TestBlocksOnlyNodeRefusesABucket(t *testing.T) {
-	t.Parallel()
-	leader, _, _ := startPair(t, nil)
-	c := initBlocksOnly(t, leader)
-	c.Store.S3URL = "s3://blocks/nas"
-	c.Store.S3Endpoint = "http://127.0.0.1:1"
-	c.Store.S3CredentialsFile = filepath.Join(t.TempDir(), "credentials")
-	credentials := "[default]\naws_access_key_id = key\naws_secret_access_key = secret\n"
-	if err := os.WriteFile(c.Store.S3CredentialsFile, []byte(credentials), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n, err := OpenBlocksOnly(t.Context(), c)
-	if err == nil {
-		closeAtEnd(t, n)
-		t.Fatal("the node started")
-	}
-	if !strings.Contains(err.Error(), "blocks-only node cannot use a bucket") || !strings.Contains(errhint.Of(err), "s3-url") {
-		t.Errorf("got %v, with the hint %q", err, errhint.Of(err))
 	}
 }

@@ -1,20 +1,23 @@
-package node
+package node_test
 
 import (
 	"runtime"
 	"testing"
 	"weak"
+
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 // No goroutine, timer or package variable keeps a closed node in memory.
 func TestAClosedNodeIsGarbageCollected(t *testing.T) {
-	var node weak.Pointer[Node]
+	var closed weak.Pointer[node.Node]
 	t.Run("use", func(t *testing.T) {
-		n, _, _ := newNodeWithLink(t)
-		node = weak.Make(n)
+		n, _, _ := nodetest.NewWithLink(t)
+		closed = weak.Make(n.Node)
 	})
-	eventually(t, "the closed node to be collected", func() bool {
+	nodetest.Eventually(t, "the closed node to be collected", func() bool {
 		runtime.GC()
-		return node.Value() == nil
+		return closed.Value() == nil
 	})
 }

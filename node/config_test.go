@@ -182,3 +182,17 @@ func TestConfigMistakesHaveHints(t *testing.T) {
 		})
 	}
 }
+
+func TestPublicNamesAreConvertedToPunycode(t *testing.T) {
+	t.Parallel()
+	tests := map[string]string{
+		"https://Bücher.example:8443": "https://xn--bcher-kva.example:8443",
+		"http://[::1]:80":             "http://[::1]:80",
+		"https://My_Host.example":     "https://My_Host.example",
+	}
+	for public, want := range tests {
+		if got := originOf(public, "", false).String(); got != want {
+			t.Errorf("%s: got %s, want %s", public, got, want)
+		}
+	}
+}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"path/filepath"
@@ -7,18 +7,19 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/internal/cluster/datadir"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 // Copying the data directory of a running node can miss a file that the ledger's database refers to.
 func TestMissingLedgerFileHasHint(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
-	c := n.cfg
+	n := nodetest.New(t)
+	c := n.Config
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 
-	fs := c.fs()
+	fs := c.Seams.FS
 	var removed bool
 	for _, dir := range []string{"state", "log", ""} {
 		dir = filepath.Join(c.Dir, datadir.Ledger, dir)
@@ -36,7 +37,7 @@ func TestMissingLedgerFileHasHint(t *testing.T) {
 		t.Fatal("found no MANIFEST file to remove")
 	}
 
-	_, err := Open(t.Context(), c)
+	_, err := nodetest.Open(t.Context(), c)
 	if err == nil || !strings.Contains(errhint.Of(err), "copied while its node was running") {
 		t.Errorf("got %v with hint %q, want a hint about copying a running node", err, errhint.Of(err))
 	}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"net/http"
@@ -6,14 +6,15 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 // Cross-site requests cannot change anything, even with valid credentials. Each request here would succeed without the
 // header that reveals its origin.
 func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
-	id := addSender(t, n)
+	n := nodetest.New(t)
+	id := nodetest.AddSender(t, n)
 	put, err := n.Admin().Put(t.Context(), api.PutRequest{Account: string(id), Name: "a.txt"}, strings.NewReader("hello"))
 	if err != nil {
 		t.Fatal(err)
@@ -22,14 +23,14 @@ func TestCrossSiteRequestsAreRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	device := newDeviceToken(t, n, id)
+	device := nodetest.NewDeviceToken(t, n, id)
 	linkID := links.Links[0].Link
 
 	// send makes a request, given as "METHOD path", with alternating header names and values. It returns the status.
 	send := func(request string, header ...string) int {
 		t.Helper()
 		method, path, _ := strings.Cut(request, " ")
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.servers.app+path,
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.Addrs.App+path,
 			strings.NewReader("link="+linkID))
 		if err != nil {
 			t.Fatal(err)

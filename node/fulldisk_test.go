@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -16,8 +16,10 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -37,11 +39,11 @@ func TestFullDiskStopsTheNodeAndLosesNothing(t *testing.T) {
 func testFullDisk(t *testing.T, dir string) {
 	disk := vfs.NewCrashableMem()
 	var full atomic.Bool
-	c := testConfig(t)
-	logs := &logBuffer{}
-	c.Logger = logs.logger()
+	c := nodetest.Config(t)
+	logs := &nodetest.LogBuffer{}
+	c.Logger = logs.Logger()
 	c.Seams.FS = disk
-	if err := Init(t.Context(), c); err != nil {
+	if err := node.Init(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
 
@@ -51,14 +53,14 @@ func testFullDisk(t *testing.T, dir string) {
 		}
 		return nil
 	}))
-	n := startNode(t, c)
-	id := addSender(t, n)
+	n := nodetest.Start(t, c)
+	id := nodetest.AddSender(t, n)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 
 	const filesBeforeFull = 5
 	acked := map[string]string{}
-	for i := 0; n.lifecycle.Context().Err() == nil; i++ {
+	for i := 0; n.Cluster.Lifecycle.Context().Err() == nil; i++ {
 		if i == filesBeforeFull {
 			full.Store(true)
 		}
@@ -75,8 +77,8 @@ func testFullDisk(t *testing.T, dir string) {
 	if err := n.Err(); err == nil || !strings.Contains(errhint.Of(err), "free space") {
 		t.Errorf("the node stopped with %v, hint %q; want a hint about free space", err, errhint.Of(err))
 	}
-	if !logs.has("level=ERROR", "node is stopping", "no space left", "hint=") {
-		t.Errorf("the log does not say why:\n%s", logs.buf.String())
+	if !logs.Has("level=ERROR", "node is stopping", "no space left", "hint=") {
+		t.Errorf("the log does not say why:\n%s", logs.Buf.String())
 	}
 	if len(acked) < filesBeforeFull {
 		t.Fatalf("%d files were acknowledged", len(acked))
@@ -86,7 +88,7 @@ func testFullDisk(t *testing.T, dir string) {
 	after := disk.CrashClone(vfs.CrashCloneCfg{})
 	n.Close()
 	c.Seams.FS = after
-	n = startNode(t, c)
+	n = nodetest.Start(t, c)
 	for name, text := range acked {
 		got, err := readAttachment(ctx, n, id, name)
 		if err != nil || got != text {
@@ -108,25 +110,25 @@ func takesSpace(k errorfs.OpKind) bool {
 }
 
 // tryPut stores and shares a file as the mail gateway does. On failure it undoes the send, which writes to the ledger.
-func tryPut(ctx context.Context, n *Node, id authz.AccountID, name, text string) (err error) {
+func tryPut(ctx context.Context, n *nodetest.Node, id authz.AccountID, name, text string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	sentRecord := authz.Sending{
 		ID:      authz.SendingID(authz.NewID()),
 		Account: id,
 		From:    "sender@example.org",
-		Created: n.cfg.now(),
+		Created: n.Now(),
 	}
 	defer func() {
 		if err != nil {
-			_ = n.links.Undo(ctx, sentRecord.ID)
+			_ = n.Links.Undo(ctx, sentRecord.ID)
 		}
 	}()
-	up, err := n.blobs.Upload(ctx, id, "text/plain", strings.NewReader(text))
+	up, err := n.Blobs.Upload(ctx, id, "text/plain", strings.NewReader(text))
 	if err != nil {
 		return err
 	}
-	_, err = n.links.Share(ctx, links.Sharing{
+	_, err = n.Links.Share(ctx, links.Sharing{
 		Mode:    authz.Following,
 		Sending: sentRecord,
 		Files:   []links.File{{Name: name, PlacedContent: up}},
@@ -135,7 +137,7 @@ func tryPut(ctx context.Context, n *Node, id authz.AccountID, name, text string)
 }
 
 // readAttachment returns the newest content of the account's attachment with that name.
-func readAttachment(ctx context.Context, n *Node, id authz.AccountID, name string) (string, error) {
+func readAttachment(ctx context.Context, n *nodetest.Node, id authz.AccountID, name string) (string, error) {
 	files, err := n.Files(string(id))
 	if err != nil {
 		return "", err
@@ -146,19 +148,19 @@ func readAttachment(ctx context.Context, n *Node, id authz.AccountID, name strin
 		}
 		var root cid.Cid
 		var key [32]byte
-		err := n.cluster.Ledger.View(func(tx *replication.Tx) error {
+		err := n.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			_, v, err := drive.Newest(tx, f.ID)
 			if err != nil {
 				return err
 			}
 			root = v.Root
-			key, err = v.RootKey(n.cluster.Keys)
+			key, err = v.RootKey(n.Cluster.Keys)
 			return err
 		})
 		if err != nil {
 			return "", err
 		}
-		r, err := n.blobs.Open(ctx, root, key)
+		r, err := n.Blobs.Open(ctx, root, key)
 		if err != nil {
 			return "", err
 		}

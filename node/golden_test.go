@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -14,10 +14,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/frame"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -197,32 +202,32 @@ func checkGoldenRecords(t *testing.T, file string, records []namedRecord) {
 func TestGoldenEncryptedNodeKey(t *testing.T) {
 	t.Parallel()
 	const passphrase = "correct horse battery"
-	c := testConfig(t)
+	c := nodetest.Config(t)
 	id, err := keyring.IdentityOf(ed25519.NewKeyFromSeed(bytes.Repeat([]byte{7}, 32)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.fs().MkdirAll(c.Dir, 0o700); err != nil {
+	if err := c.Seams.FS.MkdirAll(c.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	c.NewPassphrase = passphrase
-	if err := c.keyFile().Save(id); err != nil {
+	if err := nodetest.KeyFile(c).Save(id); err != nil {
 		t.Fatal(err)
 	}
 
 	// Replace the key file that was just saved with the golden one.
-	name := c.fs().PathJoin(c.Dir, keyring.FileName)
-	current, err := atomicfile.Read(c.fs(), name)
+	name := c.Seams.FS.PathJoin(c.Dir, keyring.FileName)
+	current, err := atomicfile.Read(c.Seams.FS, name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := atomicfile.Write(c.fs(), name, []byte(golden(t, "node.key.age", string(current)))); err != nil {
+	if err := atomicfile.Write(c.Seams.FS, name, []byte(golden(t, "node.key.age", string(current)))); err != nil {
 		t.Fatal(err)
 	}
 
 	c.NewPassphrase = ""
-	c.Passphrase = fixedPassphrase(passphrase)
-	if got, err := c.keyFile().Load(t.Context()); err != nil || got.ID != id.ID {
+	c.Passphrase = nodetest.FixedPassphrase(passphrase)
+	if got, err := nodetest.KeyFile(c).Load(t.Context()); err != nil || got.ID != id.ID {
 		t.Errorf("the stored key: %v", err)
 	}
 }
@@ -257,4 +262,85 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 		}},
 		{"group-with-id", drivetree.Group{Name: "Sales", ID: "/g", Additions: 3}},
 	})
+}
+
+// The audit log's ledger records keep their encoding.
+func TestGoldenAuditRecords(t *testing.T) {
+	t.Parallel()
+	noon := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
+	a := adminlog.NewEvent("node", noon, adminlog.LinkRevoked).Of("account", "file").WithDetail("words")
+	checkGoldenRecords(t, "trail.hex", []namedRecord{
+		{"person", auditlog.PersonRecord{Salt: []byte("salt"), Address: "bob@example.net", Created: noon}},
+		{"erased", auditlog.ErasedRecord{At: noon}},
+		{"act", a.Event},
+	})
+}
+
+// The messages between the leader and a blocks-only node, and their ledger records, keep their encoding. The golden
+// file must never change.
+func TestGoldenBlocksOnly(t *testing.T) {
+	t.Parallel()
+	noon := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
+	var lines strings.Builder
+	// The values are arbitrary. Only their encoding matters.
+	tests := []struct {
+		name string
+		data func() ([]byte, error)
+	}{
+		{"ticket", func() ([]byte, error) {
+			return replication.Marshal(cluster.TicketRecord{
+				Site:    "paris",
+				Created: noon,
+				Expires: noon.Add(time.Hour),
+				Issuer:  []byte("inviter"),
+				Class:   uint8(dht.BlocksOnly),
+			})
+		}},
+		{"dropped", func() ([]byte, error) {
+			return replication.Marshal(blobs.ErasureRecord{
+				At:    noon,
+				Store: []byte("0123456789abcdef"),
+				Epoch: 7,
+				By:    []byte("steward"),
+			})
+		}},
+		{"request", func() ([]byte, error) {
+			return frame.Encode(blobs.ManageRequest{
+				Version: blobs.ManageVersion,
+				Op:      blobs.OpCollect,
+				Root:    []byte("root"),
+				Epoch:   7,
+				From:    [][]byte{[]byte("holder")},
+				Erase:   true,
+				Store:   []byte("store"),
+			}), nil
+		}},
+		{"live", func() ([]byte, error) {
+			return frame.Encode(blobs.LiveRoots{Held: [][]byte{[]byte("held")}, Wanted: [][]byte{[]byte("wanted")}}), nil
+		}},
+		{"answer", func() ([]byte, error) {
+			return frame.Encode(blobs.ManageResponse{
+				Working: true,
+				Error:   "why",
+				Later:   true,
+				Epoch:   7,
+				Store:   []byte("store"),
+				Program: "0.1.0",
+				Bulk:    [][]byte{{4}},
+				Sealed:  true,
+				Freed:   8,
+				Dead:    9,
+			}), nil
+		}},
+	}
+	for _, r := range tests {
+		data, err := r.data()
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(&lines, "%s %x\n", r.name, data)
+	}
+	if diff := cmp.Diff(golden(t, "blocksonly.hex", lines.String()), lines.String()); diff != "" {
+		t.Errorf("the encoding changed (-golden +got):\n%s", diff)
+	}
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"net/http"
@@ -7,14 +7,17 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 // The API accepts durations, timestamps, addresses and links in the forms in which people type or paste them.
 func TestAPIAcceptsCommonInputFormats(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
-	d, _ := addUser(t, n, "ann")
+	n := nodetest.New(t)
+	d, _ := nodetest.AddUser(t, n, "ann")
 	file, err := d.Store(t.Context(), "", "plan", "", strings.NewReader("1"), 1)
 	if err != nil {
 		t.Fatal(err)
@@ -83,26 +86,12 @@ func TestAPIAcceptsCommonInputFormats(t *testing.T) {
 	}
 }
 
-func TestPublicNamesAreConvertedToPunycode(t *testing.T) {
-	t.Parallel()
-	tests := map[string]string{
-		"https://Bücher.example:8443": "https://xn--bcher-kva.example:8443",
-		"http://[::1]:80":             "http://[::1]:80",
-		"https://My_Host.example":     "https://My_Host.example",
-	}
-	for public, want := range tests {
-		if got := originOf(public, "", false).String(); got != want {
-			t.Errorf("%s: got %s, want %s", public, got, want)
-		}
-	}
-}
-
 func TestConfigWithByteOrderMark(t *testing.T) {
 	t.Parallel()
 	const text = "organisation = \"example.org\"\r\nsite = \"berlin\"\r\n[store]\r\nreserve = \"2 GB\"\r\n"
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
 	for _, saved := range []string{"\xef\xbb\xbf" + text, utf16} {
-		if c, err := ParseConfig([]byte(saved)); err != nil || c.Site != "berlin" || c.Store.Reserve != 2e9 {
+		if c, err := node.ParseConfig([]byte(saved)); err != nil || c.Site != "berlin" || c.Store.Reserve != 2e9 {
 			t.Errorf("%q: %+v, %v", saved, c.Store, err)
 		}
 	}
@@ -110,7 +99,7 @@ func TestConfigWithByteOrderMark(t *testing.T) {
 
 func TestConfigWithNoBreakSpace(t *testing.T) {
 	t.Parallel()
-	_, err := ParseConfig([]byte("\nsite =\u00a0'berlin'\n"))
+	_, err := node.ParseConfig([]byte("\nsite =\u00a0'berlin'\n"))
 	if err == nil || !strings.Contains(err.Error(), "line 2 contains a no-break space") {
 		t.Error(err)
 	}
@@ -118,10 +107,10 @@ func TestConfigWithNoBreakSpace(t *testing.T) {
 
 func TestAddressWithDisplayNameSetsAccountName(t *testing.T) {
 	t.Parallel()
-	admin := newTestNode(t).Admin()
-	added := must[api.AccountAdded](t)(admin.AddAccount(t.Context(),
+	admin := nodetest.New(t).Admin()
+	added := must.Value[api.AccountAdded](t)(admin.AddAccount(t.Context(),
 		api.AccountRequest{Address: "Partner <partner@example.org>"}))
-	got := must[api.AccountsResponse](t)(admin.Accounts(t.Context(),
+	got := must.Value[api.AccountsResponse](t)(admin.Accounts(t.Context(),
 		api.AccountsRequest{Account: added.Account})).Accounts[0]
 	if got.Name != "Partner" {
 		t.Errorf("got %+v, want the name Partner", got)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/components"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -113,3 +114,31 @@ func (n *Node) Disconnect() { n.cluster.Disconnect() }
 
 // Files lists an account's Attachments folder, sorted by name.
 func (n *Node) Files(account string) ([]drive.File, error) { return n.links.FilesOf(account) }
+
+// componentSource gives the embedded field an unexported name.
+type componentSource = components.Source
+
+func (n *Node) components() components.Set {
+	return components.Set{
+		Cluster:   n.cluster,
+		Blobs:     n.blobs,
+		AuditLog:  n.auditLog,
+		Retention: n.retention,
+		Mailboxes: n.mailboxes,
+		Links:     n.links,
+		Outbox:    n.outbox,
+		Folders:   n.folders,
+		Accounts:  n.accounts,
+		Directory: n.directoryService(),
+		Backups:   n.backups,
+		Schedule:  n.schedule,
+		Reporter:  n.status,
+		Health:    n.admin().health,
+
+		Addrs:         n.status.Config.Servers(),
+		Certificate:   n.servers.certificate,
+		Authenticator: n.authenticator,
+		UserAPI:       n.userAPI(),
+		RoleAPI:       n.roleAPI(),
+	}
+}

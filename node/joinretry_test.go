@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"io"
@@ -9,18 +9,21 @@ import (
 	manet "github.com/multiformats/go-multiaddr/net"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
 
 // The ticket points to a proxy that ignores the first connection and forwards the second to the inviter.
 func TestJoinRetriesAfterHandshakeTimeout(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
-	invited := must[api.InviteResponse](t)(n.Admin().Invite(t.Context(), api.InviteRequest{Site: "paris"}))
-	ticket := must[dht.Ticket](t)(dht.ParseTicket(invited.Ticket))
-	tcp := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
-	l := must[manet.Listener](t)(manet.WrapNetListener(tcp))
+	n := nodetest.New(t)
+	invited := must.Value[api.InviteResponse](t)(n.Admin().Invite(t.Context(), api.InviteRequest{Site: "paris"}))
+	ticket := must.Value[dht.Ticket](t)(dht.ParseTicket(invited.Ticket))
+	tcp := must.Value[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	l := must.Value[manet.Listener](t)(manet.WrapNetListener(tcp))
 	inviter := ticket.Addrs[0]
 	ticket.Addrs = append(ticket.Addrs[:0], l.Multiaddr())
 
@@ -50,9 +53,9 @@ func TestJoinRetriesAfterHandshakeTimeout(t *testing.T) {
 		forward(in, out)
 	})
 
-	c := testConfig(t)
-	id := must[*keyring.Identity](t)(keyring.NewIdentity())
-	if _, err := c.requestJoin(t.Context(), ticket, id); err != nil {
+	c := nodetest.Config(t)
+	id := must.Value[*keyring.Identity](t)(keyring.NewIdentity())
+	if _, err := node.RequestJoin(&c, t.Context(), ticket, id); err != nil {
 		t.Fatalf("join through the proxy: %v", err)
 	}
 }

@@ -1,32 +1,9 @@
-package node
+package node_test
 
 import (
-	"flag"
-	"log"
-	"os"
-	"runtime"
 	"testing"
+
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
-// ballastSize is added to the live heap so that the garbage collector runs less often while hundreds of nodes come and
-// go. Unlike a higher GOGC, it does not multiply the peak of the tests that hold large files.
-const ballastSize = 320 << 20
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if flag.Lookup("test.bench").Value.String() == "" {
-		ballast := make([]byte, ballastSize) // never written, so it occupies no physical memory
-		defer runtime.KeepAlive(ballast)
-	}
-
-	// The drive client records interrupted copies in the user's cache directory.
-	cache, err := os.MkdirTemp("", "valise-cache")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer os.RemoveAll(cache)
-	if err := os.Setenv("XDG_CACHE_HOME", cache); err != nil {
-		log.Fatal(err)
-	}
-	m.Run()
-}
+func TestMain(m *testing.M) { nodetest.Main(m) }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"net"
@@ -6,14 +6,17 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
 // addFakeMember adds a member with the given address to the ledger, without starting a node.
-func addFakeMember(t *testing.T, n *Node, addr string) {
+func addFakeMember(t *testing.T, n *nodetest.Node, addr string) {
 	t.Helper()
 	other, err := keyring.NewIdentity()
 	if err != nil {
@@ -23,7 +26,7 @@ func addFakeMember(t *testing.T, n *Node, addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = n.cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+	err = n.Cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
 		records.Put(tx, cluster.MemberKey(other.ID), cluster.MemberRecord{
 			Name:    "offline",
 			Site:    "paris",
@@ -38,8 +41,8 @@ func addFakeMember(t *testing.T, n *Node, addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the member list to include it", func() bool {
-		for _, p := range n.cluster.Net.Peers().Peers {
+	nodetest.Eventually(t, "the member list to include it", func() bool {
+		for _, p := range n.Cluster.Net.Peers().Peers {
 			if p.ID == other.ID {
 				return true
 			}
@@ -51,8 +54,8 @@ func addFakeMember(t *testing.T, n *Node, addr string) {
 // If no member responds at start-up, the log explains that the node may have been removed.
 func TestUnreachableMembersAtStartAreExplained(t *testing.T) {
 	t.Parallel()
-	c, logs := testConfig(t), &logBuffer{}
-	n := initAndStart(t, c)
+	c, logs := nodetest.Config(t), &nodetest.LogBuffer{}
+	n := nodetest.InitAndStart(t, c)
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -63,29 +66,29 @@ func TestUnreachableMembersAtStartAreExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.Logger = logs.logger()
-	again, err := Open(t.Context(), c)
+	c.Logger = logs.Logger()
+	again, err := nodetest.Open(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	if !logs.has("could not fetch a newer member list", "it was removed from the cluster") {
-		t.Errorf("the log does not explain the missing response:\n%s", logs.buf.String())
+	if !logs.Has("could not fetch a newer member list", "it was removed from the cluster") {
+		t.Errorf("the log does not explain the missing response:\n%s", logs.Buf.String())
 	}
 }
 
 // Members that accept a connection but never respond do not delay start-up beyond the timeout.
 func TestUnresponsiveMembersDoNotDelayStart(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
+	n := nodetest.New(t)
 	// A busy machine can delay one attempt, but a missing bound delays them all: a silent member takes 5 s on loopback.
 	// Each attempt needs a new member, because an address that has just failed is not dialled again.
-	eventually(t, "a pull that does not wait for a silent member", func() bool {
-		silent := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	nodetest.Eventually(t, "a pull that does not wait for a silent member", func() bool {
+		silent := must.Value[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 		defer silent.Close()
 		addFakeMember(t, n, silent.Addr().String())
 		began := time.Now()
-		n.pullMemberList(t.Context(), 100*time.Millisecond)
+		node.PullMemberList(n.Node, t.Context(), 100*time.Millisecond)
 		return time.Since(began) < 3*time.Second
 	})
 }

@@ -72,6 +72,8 @@ type Node struct {
 	lifecycle *lifecycle.Group
 
 	authenticator *session.Authenticator // set when the servers open
+
+	componentSource // for package nodetest
 }
 
 // Open starts the node whose data directory is c.Dir. If it returns an error, nothing is left running. Each component
@@ -127,6 +129,7 @@ func newNode(c Config) (*Node, error) {
 	}
 
 	n := &Node{cfg: c, lifecycle: lifecycle.New(c.log())}
+	n.componentSource = n.components
 	n.servers.budget = budgetFor(memoryLimit()).capToDescriptors(syslimits.Descriptors())
 	n.servers.web.Lifecycle = n.lifecycle
 	n.lifecycle.Hint = errhint.Of

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -6,14 +6,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 func TestRepairRateIsValidatedAndReloaded(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
+	c := nodetest.Config(t)
 	c.File = filepath.Join(t.TempDir(), "valise.toml")
-	n := initAndStart(t, c)
-	for _, step := range []struct{ configured, effective Size }{
+	n := nodetest.InitAndStart(t, c)
+	for _, step := range []struct{ configured, effective node.Size }{
 		{64 << 10, 64 << 10},
 		{63 << 10, 64 << 10},
 		{10 << 20, 10 << 20},
@@ -22,16 +26,16 @@ func TestRepairRateIsValidatedAndReloaded(t *testing.T) {
 	} {
 		c.Store.RepairRate = step.configured
 		var text bytes.Buffer
-		requireNoError(t, c.WriteTOML(&text))
-		requireNoError(t, os.WriteFile(c.File, text.Bytes(), 0o600))
+		must.OK(t, c.WriteTOML(&text))
+		must.OK(t, os.WriteFile(c.File, text.Bytes(), 0o600))
 
 		err := n.Reload()
 		if step.configured == step.effective {
-			requireNoError(t, err)
+			must.OK(t, err)
 		} else if err == nil || !strings.Contains(err.Error(), "store.repair-rate") {
 			t.Errorf("reload with %s: %v, want an error that names the key", step.configured, err)
 		}
-		if got := Size(n.blobs.Config.RepairRate()); got != step.effective {
+		if got := node.Size(n.Blobs.Config.RepairRate()); got != step.effective {
 			t.Errorf("after a reload with %s the rate is %s, want %s", step.configured, got, step.effective)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"go/ast"
@@ -11,11 +11,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 )
 
-// The restore model (restoremodel_test.go) is a randomised test: it applies operations after a backup, and checks that
+// The restore model (in internal/backups) is a randomised test: it applies operations after a backup, and checks that
 // a restore does not undo them. This file checks that the model knows every operation. An operation is named
 // "admin.Method" for the admin API, "user.Method" for the user API, "step.Field" for a field of api.DriveStep, or
 // "authz.Function" for a write that a web page makes directly.
@@ -61,7 +63,8 @@ var outsideRestoreModel = map[string]string{
 // covers it, or outsideRestoreModel explains why it need not.
 func TestRestoreModelIsComplete(t *testing.T) {
 	t.Parallel()
-	covered := operationsUsedIn(t, "restoremodel_ops_test.go", "restoremodel_directory_test.go")
+	covered := operationsUsedIn(t,
+		"internal/backups/restoremodel_ops_test.go", "internal/backups/restoremodel_directory_test.go")
 	var exempt []string
 	for _, names := range outsideRestoreModel {
 		exempt = append(exempt, strings.Fields(names)...)
@@ -83,8 +86,8 @@ func TestRestoreModelIsComplete(t *testing.T) {
 // allOperations lists the admin methods, user methods and drive steps, and the ledger writes that the web pages make.
 func allOperations(t *testing.T) (operations []string) {
 	apiTypes := map[string]reflect.Type{
-		"admin.": reflect.TypeFor[admin](),
-		"user.":  reflect.TypeFor[userAPI](),
+		"admin.": reflect.TypeFor[node.Admin](),
+		"user.":  reflect.TypeFor[node.UserAPI](),
 	}
 	for prefix, typ := range apiTypes {
 		for method := range typ.Methods() {
@@ -117,7 +120,7 @@ func allOperations(t *testing.T) (operations []string) {
 // operationsUsedIn returns the operations that source files mention.
 func operationsUsedIn(t *testing.T, patterns ...string) map[string]bool {
 	// prefixes maps the receiver of a call, as it is written in the source, to the prefix of the operation's name.
-	prefixes := map[string]string{"m.n.admin()": "admin.", "m.n.folders": "user.", "authz": "authz."}
+	prefixes := map[string]string{"m.Node.Admin()": "admin.", "m.Node.Folders": "user.", "authz": "authz."}
 	used := map[string]bool{}
 	for _, file := range parseSources(t, patterns...) {
 		for node := range ast.Preorder(file) {
@@ -139,13 +142,13 @@ func operationsUsedIn(t *testing.T, patterns ...string) map[string]bool {
 // parseSources parses the Go files that match the patterns. It includes a test file only if a pattern names it exactly.
 func parseSources(t *testing.T, patterns ...string) (files []*ast.File) {
 	for _, pattern := range patterns {
-		names := must[[]string](t)(filepath.Glob(pattern))
+		names := must.Value[[]string](t)(filepath.Glob(pattern))
 		if len(names) == 0 {
 			t.Fatalf("no file matches %s", pattern)
 		}
 		for _, name := range names {
 			if name == pattern || !strings.HasSuffix(name, "_test.go") {
-				files = append(files, must[*ast.File](t)(parser.ParseFile(token.NewFileSet(), name, nil, 0)))
+				files = append(files, must.Value[*ast.File](t)(parser.ParseFile(token.NewFileSet(), name, nil, 0)))
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"errors"
@@ -11,13 +11,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
 
 // The node's components are not closed while a handler is still running.
 func TestClosingWaitsForRequests(t *testing.T) {
 	t.Parallel()
-	n := newTestNode(t)
+	n := nodetest.New(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +29,7 @@ func TestClosingWaitsForRequests(t *testing.T) {
 	started := make(chan struct{})
 	cancelled := make(chan struct{})
 	release := make(chan struct{})
-	n.servers.web.Serve("slow", l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	n.WebServers().Serve("slow", l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(started)
 		<-r.Context().Done()
 		close(cancelled)
@@ -42,7 +44,7 @@ func TestClosingWaitsForRequests(t *testing.T) {
 	<-started
 
 	go func() {
-		n.closeServers()
+		node.CloseServers(n.Node)
 		close(closed)
 	}()
 	<-cancelled
@@ -58,8 +60,8 @@ func TestClosingWaitsForRequests(t *testing.T) {
 // A directory that cannot be inspected may belong to a node, so its ledger is not removed.
 func TestInitRemovesNothingFromUnreadableDataDir(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
-	if err := Init(t.Context(), c); err != nil {
+	c := nodetest.Config(t)
+	if err := node.Init(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
 
@@ -70,13 +72,13 @@ func TestInitRemovesNothingFromUnreadableDataDir(t *testing.T) {
 		}
 		return nil
 	}))
-	if err := Init(t.Context(), c); err == nil || errhint.Of(err) == "" {
+	if err := node.Init(t.Context(), c); err == nil || errhint.Of(err) == "" {
 		t.Errorf("got %v, want an error with a hint", err)
 	}
-	if _, err := Join(t.Context(), c, ""); err == nil {
+	if _, err := node.Join(t.Context(), c, ""); err == nil {
 		t.Error("Join succeeded")
 	}
 
 	c.Seams.FS = disk
-	startNode(t, c)
+	nodetest.Start(t, c)
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"io"
@@ -7,41 +7,36 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/netio/freeport"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
-
-func initAndStart(t testing.TB, c Config) *Node {
-	t.Helper()
-	if err := Init(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
-	return startNode(t, c)
-}
 
 // requestWithHost sends a request to addr with the given Host header.
 func requestWithHost(t *testing.T, addr, host, method, path, body string) (int, string) {
 	t.Helper()
-	r := must[*http.Request](t)(http.NewRequestWithContext(t.Context(), method, "http://"+addr+path,
+	r := must.Value[*http.Request](t)(http.NewRequestWithContext(t.Context(), method, "http://"+addr+path,
 		strings.NewReader(body)))
 	r.Host = host
 	r.Close = true
-	resp := must[*http.Response](t)(http.DefaultTransport.RoundTrip(r))
+	resp := must.Value[*http.Response](t)(http.DefaultTransport.RoundTrip(r))
 	defer resp.Body.Close()
-	return resp.StatusCode, string(must[[]byte](t)(io.ReadAll(resp.Body)))
+	return resp.StatusCode, string(must.Value[[]byte](t)(io.ReadAll(resp.Body)))
 }
 
 // If the files and app servers share a port, the Host header selects between them.
 func TestTwoHostNamesOnOnePort(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t)
-	c.Listen.Files = must[string](t)(freeport.Addr(freeport.LoopbackIP()))
+	c := nodetest.Config(t)
+	c.Listen.Files = must.Value[string](t)(freeport.Addr(freeport.LoopbackIP()))
 	c.Listen.App = c.Listen.Files
-	if err := c.Validate(); err == nil || !strings.Contains(Hint(err), "two different names") {
+	if err := c.Validate(); err == nil || !strings.Contains(node.Hint(err), "two different names") {
 		t.Errorf("without names: %v", err)
 	}
 
 	c.Public.Files = "http://files.example.org"
 	c.Public.App = "http://app.example.org"
-	initAndStart(t, c)
+	nodetest.InitAndStart(t, c)
 	tests := []struct {
 		host, path string
 		status     int

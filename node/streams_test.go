@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"crypto/tls"
@@ -6,14 +6,17 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 // HTTP/2 is not offered, so an unauthenticated connection has at most one request in progress. With a half-sent form it
 // stays within its memory budget. The test is not parallel, because it measures the whole process.
 func TestOneRequestPerConnection(t *testing.T) {
-	c := testConfig(t)
+	c := nodetest.Config(t)
 	c.TLS.SelfSigned = true
-	n := initAndStart(t, c)
+	n := nodetest.InitAndStart(t, c)
 	used := func() int {
 		var m runtime.MemStats
 		runtime.GC()
@@ -25,7 +28,7 @@ func TestOneRequestPerConnection(t *testing.T) {
 	const conns = 100
 	before := used()
 	for range conns {
-		conn, err := tls.Dial("tcp", n.servers.app,
+		conn, err := tls.Dial("tcp", n.Addrs.App,
 			&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2", "http/1.1"}})
 		if err != nil {
 			t.Fatal(err)
@@ -36,11 +39,11 @@ func TestOneRequestPerConnection(t *testing.T) {
 		}
 		fmt.Fprintf(conn,
 			"POST /login HTTP/1.1\r\nHost: %s\r\nContent-Type: application/x-www-form-urlencoded\r\n"+
-				"Content-Length: 8000\r\n\r\npassword=%s", n.servers.app, strings.Repeat("x", 7000))
+				"Content-Length: 8000\r\n\r\npassword=%s", n.Addrs.App, strings.Repeat("x", 7000))
 	}
 
 	// The factor of two allows for the client side and the race detector.
-	if perConn := (used() - before) / conns; perConn > 2*tlsConnCost {
-		t.Errorf("a connection takes %d bytes, the budget has %d", perConn, tlsConnCost)
+	if perConn := (used() - before) / conns; perConn > 2*node.TLSConnCost {
+		t.Errorf("a connection takes %d bytes, the budget has %d", perConn, node.TLSConnCost)
 	}
 }

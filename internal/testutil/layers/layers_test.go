@@ -35,9 +35,9 @@ var layers = [][]string{
 	{"node/internal/backups", "node/internal/directory"},
 	{"node/internal/health"},
 	httpServers,
-	{"node/internal/blocksonly"},
+	{"node/internal/blocksonly", "node/internal/components"},
 	{"node"},
-	{"testnet"},
+	{"testnet", "node/internal/nodetest"},
 	{"cmd"},
 }
 

@@ -12,3 +12,13 @@ func OK(t testing.TB, err error) {
 		t.Fatal(err)
 	}
 }
+
+// Value returns a function that takes the two results of a call. It returns the first, or ends the test if the error is
+// not nil.
+func Value[T any](t testing.TB) func(T, error) T {
+	return func(value T, err error) T {
+		t.Helper()
+		OK(t, err)
+		return value
+	}
+}

@@ -1,0 +1,22 @@
+package node
+
+import (
+	"github.com/valise-mail/valise/node/internal/httpserver"
+)
+
+// These names are for the tests in package node_test, which is external because the fixture imports this package.
+
+type (
+	Admin   = admin
+	UserAPI = userAPI
+)
+
+const TLSConnCost = tlsConnCost
+
+var (
+	CloseServers   = (*Node).closeServers
+	PullMemberList = (*Node).pullMemberList
+	RequestJoin    = (*Config).requestJoin
+)
+
+func (n *Node) WebServers() *httpserver.Group { return &n.servers.web }

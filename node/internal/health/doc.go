@@ -1,0 +1,2 @@
+// Package health reports on the state of a node and its cluster.
+package health

@@ -1,0 +1,90 @@
+package mail_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+// Sending from a mailbox without a mail server fails immediately and permanently. An administrator can set a server for
+// the mailbox or for its whole domain.
+func TestAMailboxWithoutAServer(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ctx, adminAPI := t.Context(), n.Admin()
+	added, err := adminAPI.AddAccount(ctx, api.AccountRequest{Address: "ann@example.org"})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	nextHop := func() (mailgw.NextHop, error) {
+		return mailbox.Directory{Mailboxes: n.Mailboxes}.Upstream(ctx,
+			mailgw.Sender{Account: added.Account, Mailbox: "ann@example.org"}, "ann@example.org")
+	}
+	lacksServer := func() bool {
+		t.Helper()
+		listed, err := adminAPI.Accounts(ctx, api.AccountsRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return listed.Accounts[0].NoServer
+	}
+
+	if _, err := nextHop(); !errors.Is(err, mailgw.ErrNoServer) || errors.Is(err, mailgw.ErrTryLater) || !lacksServer() {
+		t.Errorf("got %v, want ErrNoServer and an account that is listed without a server", err)
+	}
+
+	_, err = adminAPI.AddDomain(ctx,
+		api.DomainRequest{Domain: "example.org", NextHop: "127.0.0.1:2525", TLS: "none", Force: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if hop, err := nextHop(); err != nil || hop.Addr != "127.0.0.1:2525" || lacksServer() {
+		t.Errorf("with the domain's server: %+v, %v", hop, err)
+	}
+
+	// Rejected in turn: no port, a remote server without TLS, no password, and another user's address.
+	tests := []struct {
+		box  api.MailboxRequest
+		want error
+	}{
+		{
+			api.MailboxRequest{Address: "ann@example.org", NextHop: "smtp.example.org", TLS: "starttls"},
+			api.ErrInvalidServer,
+		},
+		{api.MailboxRequest{Address: "ann@example.org", NextHop: "smtp.example.org:25", TLS: "none"}, api.ErrInvalidServer},
+		{
+			api.MailboxRequest{Address: "ann@example.org", NextHop: "smtp.example.org:587", TLS: "starttls", User: "ann"},
+			api.ErrInvalidServer,
+		},
+		{
+			api.MailboxRequest{Address: "bob@example.org", NextHop: "smtp.example.org:587", TLS: "starttls"},
+			authz.ErrNotYours,
+		},
+		{
+			api.MailboxRequest{
+				Address:  "ann@example.org",
+				NextHop:  "smtp.example.org:587",
+				TLS:      "starttls",
+				User:     "ann",
+				Password: "secret",
+			},
+			nil,
+		},
+	}
+	for _, tt := range tests {
+		_, err := adminAPI.ChangeAccount(ctx, api.ChangeAccountRequest{Account: added.Account, Mailbox: &tt.box})
+		if !errors.Is(err, tt.want) {
+			t.Errorf("%+v: got %v, want %v", tt.box, err, tt.want)
+		}
+	}
+	hop, err := nextHop()
+	if err != nil || hop.Addr != "smtp.example.org:587" || hop.User != "ann" || hop.Password != "secret" {
+		t.Errorf("with the mailbox's own server: %+v, %v", hop, err)
+	}
+}

@@ -1,0 +1,36 @@
+package nodetest
+
+import (
+	"testing"
+
+	"github.com/valise-mail/valise/replication"
+)
+
+// ReadLedger returns the result of read on the node's ledger (its metadata database), and fails the test on an error.
+func ReadLedger[T any](t *testing.T, n *Node, read func(*replication.Tx) (T, error)) (value T) {
+	t.Helper()
+	err := n.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		value, err = read(tx)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
+
+// WriteLedger runs write in a transaction, and fails the test on an error.
+func WriteLedger(t *testing.T, n *Node, write func(*replication.Tx) error) {
+	t.Helper()
+	if err := n.Cluster.Ledger.Update(t.Context(), write); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// LedgerWritesDuring returns the number of ledger entries written while fn runs, including the node's background
+// writes.
+func LedgerWritesDuring(n *Node, fn func()) int {
+	before := n.Cluster.Ledger.Status().Last
+	fn()
+	return int(n.Cluster.Ledger.Status().Last - before)
+}

@@ -1,0 +1,66 @@
+// Package nodetest is the fixture for tests that need a running node.
+//
+// New starts a one-node cluster on an in-memory file system, and closes it when the test ends. To change a setting,
+// pass an edited Config to InitAndStart. The other files have the clients and fake servers that the tests of several
+// packages share. A helper that only one package needs belongs in that package.
+//
+// The fixture imports every component, so a component's tests use it from an external test package, such as links_test.
+package nodetest
+
+import (
+	"context"
+	"time"
+
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/components"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+)
+
+// A Node is a running node with access to its components.
+type Node struct {
+	*node.Node
+	components.Set
+	Config node.Config // as passed to Open
+}
+
+// Open is like node.Open. It does not wait for a quorum, and the caller closes the node.
+func Open(ctx context.Context, c node.Config) (*Node, error) {
+	n, err := node.Open(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return &Node{Node: n, Set: components.Of(n), Config: c}, nil
+}
+
+// Admin combines the public admin interfaces.
+type Admin interface {
+	api.Admin
+	api.DamageAdmin
+	api.DirectoryAdmin
+	api.DriveAdmin
+	api.DriveFilesAdmin
+	api.OffboardingAdmin
+	api.PartnerAdmin
+	api.RetentionAdmin
+	api.RollbackAdmin
+	api.SettingsAdmin
+	api.SiteAdmin
+}
+
+// Admin returns the operator's API.
+func (n *Node) Admin() Admin { return n.Node.Admin().(Admin) }
+
+// Operator returns the actor of the operator's commands.
+func (n *Node) Operator() operator.Operator { return operator.Operator{Cluster: n.Cluster} }
+
+// Now returns the node's time as ledger records store it, in UTC and whole seconds.
+func (n *Node) Now() time.Time { return n.Cluster.MachineClock().UTC().Truncate(time.Second) }
+
+// KeyFile describes the file with the private key of the node that c configures.
+func KeyFile(c node.Config) keyring.File {
+	return keyring.File{
+		FS: c.Seams.FS, Dir: c.Dir, Passphrase: c.Passphrase, NewPassphrase: c.NewPassphrase, ScryptWorkFactor: 10,
+	}
+}

@@ -1,0 +1,138 @@
+package nodetest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/internal/backups/journal/journaltest"
+)
+
+// A RestoreFixture is a cluster with a backup and a journal file, from which tests restore.
+type RestoreFixture struct {
+	T           *testing.T
+	Node        *Node
+	baseClock   func() time.Time
+	clockOffset atomic.Int64
+	JournalFile string
+	BackupFS    vfs.FS
+	Generation  uint64 // the one that is restored
+}
+
+func NewRestoreFixture(t *testing.T) *RestoreFixture {
+	t.Helper()
+	return NewRestoreFixtureWithClock(t, time.Now)
+}
+
+func NewRestoreFixtureWithClock(t *testing.T, clock func() time.Time) *RestoreFixture {
+	t.Helper()
+	f := &RestoreFixture{T: t, baseClock: clock, JournalFile: filepath.Join(t.TempDir(), "journal"), BackupFS: vfs.NewMem()}
+	c := f.Config()
+	c.Backup.Journal = f.JournalFile
+	f.Node = InitAndStart(t, c)
+	return f
+}
+
+// Config returns the configuration of a node that has the fixture's clock and reaches no mail server.
+func (f *RestoreFixture) Config() node.Config {
+	c := Config(f.T)
+	c.Seams.Clock = func() time.Time { return f.baseClock().Add(time.Duration(f.clockOffset.Load())) }
+	c.Seams.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no mail server") }
+	return c
+}
+
+func (f *RestoreFixture) Advance(d time.Duration) { f.clockOffset.Add(int64(d)) }
+
+func (f *RestoreFixture) Backup() {
+	f.T.Helper()
+	f.Generation = f.AddGeneration()
+}
+
+func (f *RestoreFixture) AddGeneration() uint64 {
+	f.T.Helper()
+	o := backups.Options{FS: f.BackupFS, Dir: "/backup", Retention: backup.Retention{Last: 2}}
+	return must.Value[api.BackupDone](f.T)(f.Node.Backup(f.T.Context(), o)).State
+}
+
+// Journals returns the journal that an operator exports, and the node's journal file once it has caught up.
+func (f *RestoreFixture) Journals() (exported, fromFile []byte) {
+	f.T.Helper()
+	var lagErr error
+	defer func() {
+		if lagErr != nil {
+			f.T.Log(lagErr)
+		}
+	}()
+	Eventually(f.T, "the journal file to catch up", func() bool {
+		var buffer bytes.Buffer
+		if err := f.Node.Admin().Revocations(f.T.Context(), &buffer); err != nil {
+			f.T.Fatal(err)
+		}
+		exported = buffer.Bytes()
+		fromFile, lagErr = os.ReadFile(f.JournalFile)
+		if lagErr == nil {
+			lagErr = journaltest.Lag(fromFile, exported)
+		}
+		return lagErr == nil
+	})
+	return exported, fromFile
+}
+
+// Restore starts a cluster from the backup and replays the journal in revocations. If that is nil, the cluster serves
+// no links until openLinks is called.
+func (f *RestoreFixture) Restore(revocations []byte) *Node {
+	f.T.Helper()
+	var o node.RestoreOptions
+	if revocations != nil {
+		o.Journal = bytes.NewReader(revocations)
+	}
+	return f.RestoreWith(o)
+}
+
+func (f *RestoreFixture) RestoreWith(o node.RestoreOptions) *Node {
+	f.T.Helper()
+	o.FS = f.BackupFS
+	o.From = "/backup"
+	o.At = backup.Selector{Number: f.Generation}
+	o.Keys = must.Value[api.KeysResponse](f.T)(f.Node.Admin().BackupKeys(f.T.Context())).Keys
+	c := f.Config()
+	if _, err := node.Restore(f.T.Context(), c, o); err != nil {
+		f.T.Fatalf("restore: %v", err)
+	}
+	return Start(f.T, c)
+}
+
+// BackUpAndPlaceHold returns a journal with a legal hold that the backup lacks.
+func (f *RestoreFixture) BackUpAndPlaceHold() []byte {
+	AddSender(f.T, f.Node)
+	f.Backup()
+	must.OK(f.T, f.Node.Admin().Hold(f.T.Context(), api.HoldRequest{Of: "sender@example.org", Why: "a lawsuit"}))
+	exported, _ := f.Journals()
+	f.Advance(time.Minute)
+	return exported
+}
+
+// EachRestore restores the backup twice, with the exported journal and with the node's journal file, and checks both
+// results.
+func (f *RestoreFixture) EachRestore(check func(restored *Node)) {
+	f.T.Helper()
+	exported, fromFile := f.Journals()
+	for _, revocations := range [][]byte{exported, fromFile} {
+		restored := f.Restore(revocations)
+		check(restored)
+		restored.Close()
+	}
+}
