@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -15,13 +13,11 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/accounts"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/session"
-	"github.com/valise-mail/valise/replication"
 )
 
 // failedLoginsFile is the file in the data directory that records failed logins, so that rate limits survive a restart.
@@ -44,7 +40,7 @@ func (n *Node) openAuthenticator() error {
 
 	selfService := mailbox.SelfService{Mailboxes: n.mailboxes}
 	authenticator, err := session.New(session.Config{
-		Ledger: loginLedger{c},
+		Ledger: accounts.LoginLedger{Cluster: c},
 		Sealer: keyring.Sealer{Keys: c.Keys, Now: c.Clock},
 		Origin: n.appOrigin(),
 		Source: func(r *http.Request) netip.Addr { return gateway.Client(r, proxies) },
@@ -85,45 +81,6 @@ func (n *Node) openAuthenticator() error {
 	n.accounts.LoginURLs = authenticator
 	n.links.Passwords = authenticator
 	return nil
-}
-
-// loginLedger gives the authenticator access to the ledger, the replicated metadata database.
-type loginLedger struct{ cluster *cluster.Cluster }
-
-var (
-	_ session.Ledger = loginLedger{}
-	_ session.Sealer = keyring.Sealer{}
-)
-
-// errNoLedgerYet means that this node does not know any accounts yet, so it must not reject credentials as wrong.
-var errNoLedgerYet = errors.New("this node has no copy of the ledger yet")
-
-// View runs fn on the local ledger, which may be stale. It fails until the node has synced once, and while it is
-// known to lack changes.
-func (l loginLedger) View(fn func(authz.Reader) error) error {
-	if !l.cluster.HasSynced() {
-		return errNoLedgerYet
-	}
-	if err := l.cluster.Ledger.CheckMissed(l.cluster.Lifecycle.Context()); err != nil {
-		return err
-	}
-	return l.cluster.Ledger.View(func(tx *replication.Tx) error { return fn(tx) })
-}
-
-// Fresh catches up with the leader and then runs fn. If the node could not catch up, a failed lookup may be due to a
-// stale ledger, and is reported as uncertain.
-func (l loginLedger) Fresh(ctx context.Context, fn func(authz.Reader) error) error {
-	catchUpErr := l.cluster.CatchUp(ctx)
-	err := l.View(fn)
-	if catchUpErr != nil && (errors.Is(err, authz.ErrWrongSecret) || errors.Is(err, authz.ErrNotFound)) {
-		return &cluster.StaleReadError{Missing: err}
-	}
-	return err
-}
-
-// Update runs fn in a replicated write transaction.
-func (l loginLedger) Update(ctx context.Context, fn func(authz.ReadWriter) error) error {
-	return l.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return fn(tx) })
 }
 
 // startPasswordResets returns the function that queues a reset link, or nil if there is no system mailbox to send it.

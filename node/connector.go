@@ -7,15 +7,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
-	"slices"
-	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 )
 
 // A connector is a filter for one tenant of a mail host. See docs/admin/hosted-mail.md.
@@ -35,10 +32,7 @@ const (
 	largestHostedMessage = 150 << 20
 )
 
-var (
-	tenantPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
-	secretPattern = regexp.MustCompile(`^[\w+/=-]{32,128}$`)
-)
+var tenantPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
 func (f *Filter) isConnector() bool { return f.Protocol == microsoft365 || f.Protocol == google }
 
@@ -112,43 +106,7 @@ func (c *Config) connectorDomains() map[string][]string {
 
 // Secrets reads a connector's secret file. The newest secret is last.
 func (f Filter) Secrets(c Config) (secrets []string, err error) {
-	name := c.path(f.SecretFile)
-	text, err := readTextFile(name)
-	for i, line := range strings.Split(text, "\n") {
-		line, _, _ = strings.Cut(line, "#")
-		switch line = strings.TrimSpace(line); {
-		case secretPattern.MatchString(line) && !isRepetitive(line):
-			secrets = append(secrets, line)
-		case line != "":
-			err = fmt.Errorf("%s, line %d: a secret must be 32 to 128 random letters and digits", name, i+1)
-		}
-	}
-	if err == nil && len(secrets) == 0 {
-		err = fmt.Errorf("%s has no secret", name)
-	}
-	if err != nil {
-		return nil, errhint.Add(fmt.Errorf("mail.filter secret-file: %w", err),
-			"copy the file from another node, or add a new secret: umask 077; openssl rand -hex 24 >> "+name)
-	}
-	return secrets, nil
-}
-
-// isRepetitive reports whether a secret is a placeholder such as "0000...". Attachments could contain it by chance, and
-// would then be overwritten.
-func isRepetitive(secret string) bool {
-	const minDistinct = 6
-	characters := []byte(secret)
-	slices.Sort(characters)
-	return len(slices.Compact(characters)) < minDistinct
-}
-
-// readTextFile returns a file's text without trailing white space.
-func readTextFile(name string) (string, error) {
-	data, err := os.ReadFile(name)
-	if err == nil {
-		data, err = textinput.Text(data)
-	}
-	return strings.TrimRight(string(data), " \t\r\n"), err
+	return mailserver.ReadSecrets(c.path(f.SecretFile))
 }
 
 // connectorPort converts a connector's settings into the gateway's listener configuration. serverTLS provides the node's
@@ -174,7 +132,7 @@ func (f *Filter) connectorPort(c *Config, serverTLS *tls.Config) (p mailgw.Port,
 	}
 
 	if f.PasswordFile != "" {
-		p.NextHop.Password, err = readTextFile(c.path(f.PasswordFile))
+		p.NextHop.Password, err = mailserver.ReadTextFile(c.path(f.PasswordFile))
 		if err != nil {
 			return p, errhint.Add(fmt.Errorf("mail.filter password-file: %w", err), "save the password of "+f.User+" in that file")
 		}

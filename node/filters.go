@@ -1,12 +1,10 @@
 package node
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 )
 
 // A Filter is a listener for an MTA that passes its mail through Valise. See docs/admin/mail-filters.md.
@@ -180,68 +179,23 @@ func (f *Filter) port(c *Config) (mailgw.Port, error) {
 }
 
 // loadTrustedPeers sets the networks and certificate authorities of the remote MTAs that p accepts.
-func (f *Filter) loadTrustedPeers(p *mailgw.Port, c *Config) error {
-	for _, text := range f.Peers {
-		peer, err := netip.ParsePrefix(text)
-		if err != nil {
-			return err
-		}
-		p.Peers = append(p.Peers, peer)
+func (f *Filter) loadTrustedPeers(p *mailgw.Port, c *Config) (err error) {
+	p.Peers, err = parsePrefixes(f.Peers)
+	if err != nil || f.ClientCA == "" {
+		return err
 	}
-
-	if f.ClientCA == "" {
-		return nil
-	}
-	const hint = "client-ca is the PEM file of the authority that signs the MTAs' certificates; " +
-		"a relative path is resolved against the data directory"
-	pem, err := os.ReadFile(c.path(f.ClientCA))
-	if err != nil {
-		return errhint.Add(fmt.Errorf("mail.filter client-ca: %w", err), hint)
-	}
-	p.ClientCAs = x509.NewCertPool()
-	if !p.ClientCAs.AppendCertsFromPEM(pem) {
-		return errhint.Add(fmt.Errorf("mail.filter client-ca %s has no certificate", f.ClientCA), hint)
-	}
-	return nil
+	p.ClientCAs, err = mailserver.ReadClientCAs(c.path(f.ClientCA))
+	return err
 }
 
-// listen binds the filter's address. A unix socket is accessible to its owner and group. A stale socket is replaced.
+// listen binds the filter's address.
 func (f *Filter) listen(c *Config) (net.Listener, error) {
-	path, isSocket := strings.CutPrefix(f.Listen, "unix:")
-	if !isSocket {
-		l, err := c.listen("tcp", f.Listen)
-		if err != nil {
-			return nil, listenHint(err, f.Listen)
-		}
-		return l, nil
+	if path, isSocket := strings.CutPrefix(f.Listen, "unix:"); isSocket {
+		return mailserver.ListenUnix(path)
 	}
-
-	if conn, err := net.Dial("unix", path); err == nil {
-		conn.Close()
-		return nil, errhint.Add(fmt.Errorf("listen %s: the socket is in use", f.Listen),
-			"stop the other program, or give the filter another path")
-	}
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket {
-		os.Remove(path)
-	}
-
-	l, err := listenOnGroupSocket(path)
+	l, err := c.listen("tcp", f.Listen)
 	if err != nil {
-		return nil, errhint.Add(fmt.Errorf("listen %s: %w", f.Listen, err),
-			"create the directory and make it writable for the user that runs the node")
-	}
-	return l, nil
-}
-
-// listenOnGroupSocket creates a unix socket that only its owner and group can use.
-func listenOnGroupSocket(path string) (net.Listener, error) {
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Chmod(path, 0o660); err != nil {
-		l.Close()
-		return nil, err
+		return nil, listenHint(err, f.Listen)
 	}
 	return l, nil
 }

@@ -86,7 +86,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 
 // Reload rereads the config and the certificate, and retries a failed backup or certificate renewal.
 func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
-	result, err := a.maintenance.settings.reload(a.servers.mail.gateway)
+	result, err := a.maintenance.settings.reload(a.servers.mail.Gateway)
 	if err != nil {
 		return result, fmt.Errorf("the running config is unchanged: %w", err)
 	}

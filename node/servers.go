@@ -32,6 +32,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
+	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -47,7 +48,7 @@ type servers struct {
 	certificate                            *tlscert.Certificate
 	acme                                   *acmecert.Manager // nil unless ACME is enabled
 	web                                    httpserver.Group
-	mail                                   mailServer
+	mail                                   mailserver.Server
 	composer                               *compose.Composer
 	previews                               *preview.Previews
 	sharedApp                              *appServer // set if the app server shares the files server's port
@@ -70,8 +71,8 @@ type serverPort struct {
 func (n *Node) serverPorts() []serverPort {
 	addrs, s := n.cfg.Listen, &n.servers
 	return []serverPort{
-		{addr: addrs.SMTP, boundAddr: &s.smtp, serve: s.mail.serveSubmission},
-		{addr: addrs.SMTPS, boundAddr: &s.smtps, serve: s.mail.serveSubmissionTLS},
+		{addr: addrs.SMTP, boundAddr: &s.smtp, serve: s.mail.ServeSubmission},
+		{addr: addrs.SMTPS, boundAddr: &s.smtps, serve: s.mail.ServeSubmissionTLS},
 		{addr: addrs.Files, boundAddr: &s.files, serve: n.serveFiles, useTLS: true, limitConns: true},
 		{addr: addrs.App, boundAddr: &s.app, serve: n.serveApp, useTLS: true, limitConns: true},
 		{addr: addrs.HTTP, boundAddr: &s.http, serve: n.serveRedirects, limitConns: true},
@@ -87,7 +88,7 @@ func (n *Node) openServers(ctx context.Context) error {
 	}
 	addrs := n.cfg.Listen
 	if addrs.SMTP != "" || addrs.SMTPS != "" || len(n.cfg.Mail.Filters) > 0 {
-		if err := n.cfg.checkSpool(); err != nil {
+		if err := mailserver.CheckSpool(n.cfg.spoolDir()); err != nil {
 			return err
 		}
 	}
@@ -138,7 +139,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		}
 	}
 	for _, f := range filters {
-		n.servers.mail.serve(f.listener, f.port)
+		n.servers.mail.Serve(f.listener, f.port)
 	}
 	if n.servers.acme != nil { // ACME challenges need the listeners
 		n.lifecycle.Start("acme", n.servers.acme.Run)
@@ -316,7 +317,7 @@ func (n *Node) serveSocket(h http.Handler) error {
 
 // closeServers stops the servers and waits for their handlers, so that the other components can be closed safely.
 func (n *Node) closeServers() {
-	n.servers.mail.close()
+	n.servers.mail.Close()
 	n.servers.web.Close()
 }
 
