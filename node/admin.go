@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
+	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
@@ -39,6 +40,7 @@ type admin struct {
 	foldersAdmin
 	partnersAdmin
 	directoryAdmin
+	healthAdmin
 }
 
 // These aliases give the embedded types distinct field names.
@@ -54,6 +56,7 @@ type (
 	foldersAdmin   = folders.Admin
 	partnersAdmin  = trust.Admin
 	directoryAdmin = directory.Admin
+	healthAdmin    = health.Admin
 )
 
 var _ interface {
@@ -84,6 +87,7 @@ func (n *Node) admin() admin {
 	a.journalAdmin.Service = n.backups.Journal
 	a.foldersAdmin.Folders = n.folders
 	a.directoryAdmin.Service = n.directoryService()
+	a.healthAdmin.Collector = n.health
 	a.partnersAdmin.Registry = n.federation.registry
 	return a.onBehalfOf(operator.Operator{Cluster: n.cluster})
 }

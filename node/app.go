@@ -98,7 +98,7 @@ func (n *Node) serveApp(l net.Listener) error {
 		n.servers.sharedApp = a
 		return nil
 	}
-	n.servers.web.Serve("app", l, n.withFreshness(httpserver.WithPublicHeaders(a.origin, a)), func(s *http.Server) {
+	n.servers.web.Serve("app", l, n.metrics().WithFreshness(httpserver.WithPublicHeaders(a.origin, a)), func(s *http.Server) {
 		s.ConnContext = connlimit.ConnContext
 	})
 	return nil

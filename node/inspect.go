@@ -133,7 +133,7 @@ func (n *Node) components() components.Set {
 		Backups:   n.backups,
 		Schedule:  n.schedule,
 		Reporter:  n.status,
-		Health:    n.admin().health,
+		Health:    n.health.Report,
 
 		Addrs:         n.status.Config.Servers(),
 		Certificate:   n.servers.certificate,

@@ -5,18 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"sync"
-	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/export"
-	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -28,15 +25,12 @@ type maintenance struct {
 	backups  *backups.Backups
 	schedule *backups.Schedule
 	status   *status.Reporter
-	monitor  *checks.Monitor
+	health   *health.Collector
 	settings *settings
 	resumer  *accounts.Resumer // resumes interrupted offboardings of users
 
 	exportMu *sync.Mutex // held while an export runs
 }
-
-// alertStateFile is the file that records which alerts have been sent to the administrators.
-const alertStateFile = "told"
 
 // initMaintenance creates the background tasks without starting them.
 func initMaintenance(n *Node) {
@@ -51,21 +45,7 @@ func initMaintenance(n *Node) {
 	}
 	n.backups.Plan = n.schedule.Plan
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
-	alertStatePath := n.cluster.FS.PathJoin(n.cfg.Dir, alertStateFile)
-	n.monitor = &checks.Monitor{
-		State:    func(ctx context.Context) (checks.State, error) { return n.admin().healthState(ctx) },
-		External: func(ctx context.Context) (checks.External, error) { return n.admin().externalChecks(ctx) },
-		Mail: func(ctx context.Context, subject, text string) error {
-			return n.admin().mailAdministrators(ctx, subject, text)
-		},
-		Load:  func() ([]byte, error) { return atomicfile.Read(n.cluster.FS, alertStatePath) },
-		Save:  func(data []byte) error { return atomicfile.Write(n.cluster.FS, alertStatePath, data) },
-		Every: n.cfg.Seams.CheckEvery,
-	}
-	// Check every minute, unless the test hooks in Seams say otherwise.
-	if n.monitor.Every == 0 && !n.cfg.Seams.Fast {
-		n.monitor.Every = time.Minute
-	}
+	n.wireHealth()
 }
 
 // startMaintenance starts the background tasks. It runs last, because they use all the other components.
@@ -77,9 +57,9 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.Start("journal in the backup", m.schedule.RunJournal)
 	c.Lifecycle.Start("offboardings", m.resumer.Run)
 	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
-	m.monitor.Log = c.Log
-	if m.monitor.Every > 0 {
-		c.Lifecycle.Start("checks", m.monitor.Run)
+	m.health.Monitor.Log = c.Log
+	if m.health.Monitor.Every > 0 {
+		c.Lifecycle.Start("checks", m.health.Monitor.Run)
 	}
 	return nil
 }
@@ -100,41 +80,6 @@ func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
 	loadErr := a.servers.certificate.Load()
 	renewErr := a.servers.acme.TryNow(ctx)
 	return result, errors.Join(loadErr, renewErr)
-}
-
-// Turn acquires the cluster-wide restart lock for "valise node prepare-restart", so that nodes take turns to restart.
-// The result's Wait field is the reason not to restart yet, or "". Another node may fail while the lock is being
-// acquired, so the cluster is checked both before and after.
-func (a admin) Turn(ctx context.Context) (api.RestartReadiness, error) {
-	if reason, err := a.restartBlocker(ctx); reason != "" || err != nil {
-		return api.RestartReadiness{Wait: reason}, err
-	}
-
-	lockHolder, err := a.Operator.Cluster.AcquireRestartLock(ctx)
-	if err != nil {
-		return api.RestartReadiness{}, records.WithHint(err)
-	}
-	if lockHolder != "" {
-		return api.RestartReadiness{Wait: "another node is restarting: " + lockHolder}, nil
-	}
-
-	reason, err := a.restartBlocker(ctx)
-	return api.RestartReadiness{Wait: reason}, err
-}
-
-// restartBlocker returns the reason why this node should not restart now, or "" if it may.
-func (a admin) restartBlocker(ctx context.Context) (string, error) {
-	if unreachable := a.Operator.Cluster.Unresponsive(ctx); len(unreachable) > 0 {
-		return "unreachable: " + strings.Join(unreachable, ", "), nil
-	}
-	s, err := a.Status(ctx)
-	if err != nil {
-		return "", err
-	}
-	if s.Copies.Missing > 0 {
-		return errhint.Plural(s.Copies.Missing, "replica", "replicas") + " still to be created", nil
-	}
-	return "", nil
 }
 
 // Export writes the files of one account, or of all accounts, to r.Dir. The export is recorded in the audit log before

@@ -29,6 +29,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/filerequest"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/health/metrics"
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
@@ -206,6 +207,15 @@ func (n *Node) serveRedirects(l net.Listener) error {
 	return nil
 }
 
+func (n *Node) metrics() metrics.Server {
+	return metrics.Server{Cluster: n.cluster, Blobs: n.blobs, Links: n.links, Health: n.health}
+}
+
+func (n *Node) serveMetrics(l net.Listener) error {
+	n.servers.web.Serve("metrics", l, n.metrics().Handler())
+	return nil
+}
+
 // listenHint is like portHint, but also explains a missing permission for a low port.
 func listenHint(err error, addr string) error {
 	if errors.Is(err, syscall.EACCES) {
@@ -267,7 +277,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 	handler := httpserver.WithPublicHeaders(n.filesOrigin(), n.servers.previews.Middleware(files))
 	// If the app server has its own port, sharedApp is nil and the handler stays unchanged.
 	handler = n.servers.sharedApp.sharePort(handler)
-	n.servers.web.Serve("files", l, n.withFreshness(handler), func(s *http.Server) {
+	n.servers.web.Serve("files", l, n.metrics().WithFreshness(handler), func(s *http.Server) {
 		s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 			return gateway.ConnContext(connlimit.ConnContext(ctx, c), c)
 		}

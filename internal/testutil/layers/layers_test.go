@@ -47,7 +47,7 @@ var httpServers = []string{
 	"node/internal/drive/officeedit", "node/internal/drive/preview", "node/internal/drive/webdav",
 	"node/internal/drive/webui", "node/internal/mail/autoconfig", "node/internal/drive/filerequest",
 	"node/internal/federation/issuer", "node/internal/federation/partnerweb", "node/internal/drive/nextcloud",
-	"node/internal/directory/scimserver", "node/internal/httpserver",
+	"node/internal/directory/scimserver", "node/internal/httpserver", "node/internal/health/metrics",
 }
 
 // forbidden lists imports that the order of the layers would allow.

@@ -1,4 +1,4 @@
-package node
+package metrics
 
 import (
 	"net/http"
@@ -13,9 +13,9 @@ import (
 // freshnessPath is the health endpoint for load balancers. It fails while this node's ledger is stale.
 const freshnessPath = "/freshz"
 
-// withFreshness adds freshnessPath to a public server, since a proxy in a DMZ may reach no other port. It accepts any
+// WithFreshness adds freshnessPath to a public server, since a proxy in a DMZ may reach no other port. It accepts any
 // host name, because load balancers usually check a node by its IP address.
-func (n *Node) withFreshness(next http.Handler) http.Handler {
+func (s Server) WithFreshness(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 		if r.URL.Path != freshnessPath || !isRead {
@@ -24,14 +24,14 @@ func (n *Node) withFreshness(next http.Handler) http.Handler {
 		}
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(httpserver.ResponseTimeout))
 		web.NoBody(w, r, httpserver.BodyTimeout)
-		n.serveFreshness(w, r)
+		s.serveFreshness(w, r)
 	})
 }
 
 // serveFreshness gives no details, because it responds to unauthenticated clients.
-func (n *Node) serveFreshness(w http.ResponseWriter, r *http.Request) {
-	ledger := n.cluster.Ledger.Status()
-	library := links.Library{Core: n.links}
+func (s Server) serveFreshness(w http.ResponseWriter, r *http.Request) {
+	ledger := s.Cluster.Ledger.Status()
+	library := links.Library{Core: s.Links}
 	if !ledger.Confirmed || ledger.Age > cluster.StaleAfter || library.CheckFresh(r.Context()) != nil {
 		writeHealth(w, false, "this node's copy of the ledger is stale")
 		return

@@ -1,10 +1,10 @@
-package node
+// Package metrics serves a node's Prometheus metrics, and the health endpoints for load balancers.
+package metrics
 
 import (
 	"context"
 	"encoding/json"
 	"math"
-	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -14,30 +14,41 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/httpserver"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/web"
 )
 
-// serveMetrics serves the read-only endpoints /metrics, /healthz (the process is alive) and /readyz (the node can
-// accept attachments; status 503 if not).
-func (n *Node) serveMetrics(l net.Listener) error {
-	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(n.newMetricsRegistry(), promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeHealth(w, true, "") })
-	mux.HandleFunc("GET "+freshnessPath, n.serveFreshness)
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		reason := n.status.Readiness()
-		writeHealth(w, reason == "", reason, n.status.ClockWarnings()...)
-	})
-	n.servers.web.Serve("metrics", l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		web.NoBody(w, r, httpserver.BodyTimeout)
-		mux.ServeHTTP(w, r)
-	}))
-	return nil
+// A Server serves the endpoints of one node.
+type Server struct {
+	Cluster *cluster.Cluster
+	Blobs   *blobs.Service
+	Links   *links.Links
+	Health  *health.Collector
 }
 
-// newMetricsRegistry returns a registry with all of the node's metrics.
-func (n *Node) newMetricsRegistry() *prometheus.Registry {
+// Handler serves the read-only endpoints /metrics, /healthz (the process is alive) and /readyz (the node can
+// accept attachments; status 503 if not).
+func (s Server) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(s.newRegistry(), promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) { writeHealth(w, true, "") })
+	mux.HandleFunc("GET "+freshnessPath, s.serveFreshness)
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		reason := s.Health.Reporter.Readiness()
+		writeHealth(w, reason == "", reason, s.Health.Reporter.ClockWarnings()...)
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		web.NoBody(w, r, httpserver.BodyTimeout)
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// newRegistry returns a registry with all of the node's metrics.
+func (s Server) newRegistry() *prometheus.Registry {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	gauge := func(name, help string, value func() float64) {
@@ -45,25 +56,25 @@ func (n *Node) newMetricsRegistry() *prometheus.Registry {
 	}
 
 	gauge("ledger_age_seconds", "Time since the leader last confirmed that this node's copy of the ledger was current.",
-		func() float64 { return n.cluster.Ledger.Status().Age.Seconds() })
+		func() float64 { return s.Cluster.Ledger.Status().Age.Seconds() })
 	gauge("ledger_applied_index", "Index of the last ledger entry that this node has applied.",
-		func() float64 { return float64(n.cluster.Ledger.Status().Applied) })
+		func() float64 { return float64(s.Cluster.Ledger.Status().Applied) })
 	gauge("ledger_quorum", "1 if this node can reach a majority of the voters, otherwise 0.",
-		func() float64 { return boolToFloat(n.cluster.Ledger.Status().Quorum) })
+		func() float64 { return boolToFloat(s.Cluster.Ledger.Status().Quorum) })
 	gauge("ledger_leader", "1 if this node is the leader of the ledger, otherwise 0.",
-		func() float64 { return boolToFloat(n.cluster.Ledger.Status().Leader == n.cluster.Identity.ID) })
+		func() float64 { return boolToFloat(s.Cluster.Ledger.Status().Leader == s.Cluster.Identity.ID) })
 	gauge("members", "Number of nodes in the cluster.",
-		func() float64 { return float64(len(n.cluster.Members.All())) })
+		func() float64 { return float64(len(s.Cluster.Members.All())) })
 	gauge("clock_skew_seconds", "This node's clock minus the median clock of all nodes.",
-		func() float64 { return n.cluster.Skew.Get().Seconds() })
+		func() float64 { return s.Cluster.Skew.Get().Seconds() })
 	gauge("store_free_bytes", "Free space on the file system that holds the data directory, or -1 if it is unknown.", func() float64 {
-		free, err := n.status.Config.Free()
+		free, err := s.Health.Reporter.Config.Free()
 		if err != nil {
 			return -1
 		}
 		return float64(free)
 	})
-	mover := n.blobs.Mover.Load()
+	mover := s.Blobs.Mover.Load()
 	gauge("store_bucket_bytes", "Size of the pack files that this node has moved to its S3 bucket.",
 		func() float64 { return float64(mover.Status().Bytes) })
 	gauge("store_bucket_packs", "Number of pack files that this node has moved to its S3 bucket.",
@@ -75,16 +86,16 @@ func (n *Node) newMetricsRegistry() *prometheus.Registry {
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "valise", Name: "blocks_repaired_total",
 		Help: "Number of damaged or missing blocks repaired on this node since its store was created.",
-	}, func() float64 { return float64(n.blobs.Store.Health().Repaired) }))
+	}, func() float64 { return float64(s.Blobs.Store.Health().Repaired) }))
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "valise", Name: "mail_sent_unchanged_total",
 		Help: "Number of messages that this node has sent unchanged since it started, because they could not be stored.",
-	}, func() float64 { return float64(n.links.SentUnchanged.Load()) }))
+	}, func() float64 { return float64(s.Links.SentUnchanged.Load()) }))
 
-	health := cachedHealth(n.admin().health)
+	report := cachedHealth(s.Health.Report)
 	for _, f := range healthGauges {
 		gauge(f.name, f.help, func() float64 {
-			h, err := health(n.lifecycle.Context())
+			h, err := report(s.Cluster.Lifecycle.Context())
 			if err != nil {
 				return math.NaN()
 			}

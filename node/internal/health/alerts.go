@@ -1,0 +1,44 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+)
+
+// MailAdministrators emails all active administrators. It succeeds if at least one message was sent, or if there are no
+// administrators.
+func (c *Collector) MailAdministrators(ctx context.Context, subject, text string) error {
+	listing, err := c.Accounts.Accounts(ctx, apitypes.AccountsRequest{})
+	delivered := false
+	for _, account := range listing.Accounts {
+		isAdministrator := strings.Contains(account.Office, "administrator") // Office lists the account's roles
+		if account.Status != "active" || !isAdministrator || len(account.Addresses) == 0 {
+			continue
+		}
+
+		sendCtx, cancel := context.WithTimeout(ctx, time.Minute)
+		to := authz.Address(account.Addresses[0])
+		sendErr := c.Mailboxes.Notify(sendCtx, mailbox.Notice{
+			Account: authz.AccountID(account.Account),
+			Sender:  to,
+			To:      to,
+			Lang:    i18n.English,
+			Compose: func(i18n.Lang) (string, string) { return subject, text },
+		})
+		cancel()
+		delivered = delivered || sendErr == nil
+		err = errors.Join(err, sendErr)
+	}
+
+	if delivered {
+		return nil
+	}
+	return err
+}

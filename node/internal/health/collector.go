@@ -1,0 +1,87 @@
+// Package health gathers the input of the health checks from a node's components, and reports the results.
+//
+// The checks themselves are in package checks. Local checks evaluate the node's own state. External checks test DNS
+// records, mail servers and other systems that the node depends on.
+package health
+
+import (
+	"context"
+	"errors"
+
+	"github.com/valise-mail/valise/internal/base/syslimits"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/federation/trust"
+	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/health/status"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/outbox"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/node/internal/storage/offload"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A Collector reads the state of a node's components.
+type Collector struct {
+	Cluster   *cluster.Cluster
+	Blobs     *blobs.Service
+	Mailboxes *mailbox.Mailboxes
+	Backups   *backups.Backups
+	Schedule  *backups.Schedule
+	Reporter  *status.Reporter
+	Monitor   *checks.Monitor
+	Accounts  accounts.Admin
+	Outbox    outbox.Admin
+	Partners  trust.Admin
+
+	// AddConfigState fills in the fields that come from the running config and the servers.
+	AddConfigState func(*checks.State) error
+	// CheckConfigFile compares the running config with its file.
+	CheckConfigFile func() apitypes.Finding
+}
+
+// Report runs the local checks and adds the most recent results of the external checks.
+func (c *Collector) Report(ctx context.Context) (apitypes.Health, error) {
+	s, err := c.State(ctx)
+	s.Checked = checks.Sorted(s.Evaluate(), s.PeerFindings(), c.Monitor.ExternalFindings(),
+		c.Monitor.MailFindings(), c.Blobs.Mover.Load().Findings(),
+		offload.ClusterFindings(c.Cluster))
+	return s.Health, err
+}
+
+// State collects the input of the health checks from local data, without contacting other nodes.
+func (c *Collector) State(ctx context.Context) (state checks.State, err error) {
+	state.Status, err = c.Reporter.Status(ctx)
+	if err != nil {
+		return state, err
+	}
+
+	state.Now = c.Cluster.Clock()
+	state.Memory = syslimits.Memory()
+	state.DescriptorWarning = c.Reporter.Config.DescriptorWarning
+	state.ClockWarnings = c.Reporter.ClockWarnings()
+	state.UnreachableFrom = c.Cluster.MembersNotReachingUs()
+	// Readiness returns the reason why the node cannot accept attachments, or "" if it can.
+	state.Unready = c.Reporter.Readiness()
+	state.BackupFailure = c.Schedule.Failure()
+	state.BackupRefusal = c.Backups.Refusal()
+
+	// Count the messages (Letters) that wait in the outbox. The context is cancelled in advance so that Outbox reads
+	// local data without waiting for the cluster's leader.
+	cancelled, cancel := context.WithCancel(ctx)
+	cancel()
+	queued, outboxErr := c.Outbox.Outbox(cancelled, apitypes.OutboxRequest{})
+	state.Waiting = len(queued.Letters)
+	if state.Waiting > 0 {
+		state.Oldest = queued.Letters[0].Created
+	}
+
+	partnerList, partnersErr := c.Partners.Partners(ctx)
+	state.Partners = partnerList.Partners
+
+	configErr := c.AddConfigState(&state)
+	ledgerErr := c.Cluster.Ledger.View(func(tx *replication.Tx) error { return c.addLedgerState(tx, &state) })
+	return state, errors.Join(outboxErr, partnersErr, configErr, ledgerErr)
+}

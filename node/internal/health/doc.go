@@ -1,2 +1,0 @@
-// Package health reports on the state of a node and its cluster.
-package health

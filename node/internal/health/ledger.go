@@ -1,0 +1,101 @@
+package health
+
+import (
+	"cmp"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/internal/backups/damage"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
+)
+
+// addLedgerState fills in the fields of state that come from the ledger (the replicated metadata database) and from the
+// revocation journal (the file that keeps links revoked after a restore).
+func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err error) {
+	state.KeepsJournal = c.Backups.Journal.File != ""
+	state.JournalFailure = c.Backups.Journal.Failure()
+	if err := c.addDamage(tx, state); err != nil {
+		return err
+	}
+	state.Mixed, err = mixedCluster(tx, c.Cluster.OlderMembers())
+	if err != nil {
+		return err
+	}
+	state.Unmanaged, err = unmanagedFolders(tx)
+	if err != nil {
+		return err
+	}
+	state.BackupIncomplete, err = backups.NewestIncomplete(tx)
+	if err != nil {
+		return err
+	}
+	state.BackupHasJournal, state.BackupJournalFailure = c.Schedule.JournalStatus()
+	state.BackupHistory, err = backups.LoadHistory(tx)
+	if err != nil {
+		return err
+	}
+	state.Rehearsed, err = backups.LastRestoreTest(tx)
+	if err != nil {
+		return err
+	}
+	state.KeyExportOutdated, err = backups.KeysFileOutdated(tx)
+	return err
+}
+
+// addDamage adds the details of damaged disks, lost files and currently unavailable files to s, which is the input of
+// the health checks.
+func (c *Collector) addDamage(tx *replication.Tx, s *checks.State) (err error) {
+	s.FaultyPacks = blobs.DescribeFaults(c.Blobs.Store.Health())
+	s.BlocksOnlyDisks = c.Blobs.BlocksOnlyDisks()
+	s.LostFiles, err = damage.FirstFiles(tx, c.Blobs.Copies, checks.MaxListed)
+	if err != nil {
+		return err
+	}
+
+	unavailable, err := c.Blobs.Copies.Unavailable(tx)
+	if err != nil {
+		return err
+	}
+	s.Unavailable = len(unavailable)
+	s.UnavailableFiles, err = damage.FirstFilesWith(tx, unavailable, checks.MaxListed)
+	return err
+}
+
+// mixedCluster finds the accounts that olderNodes, which still run an older release, treat incorrectly.
+func mixedCluster(tx *replication.Tx, olderNodes []string) (checks.MixedCluster, error) {
+	m := checks.MixedCluster{OlderNodes: olderNodes}
+	if len(olderNodes) == 0 {
+		return m, nil
+	}
+	for a, err := range authz.Accounts(tx) {
+		if err != nil {
+			return m, err
+		}
+		name := func() string { return cmp.Or(auditlog.AddressOf(tx, string(a.ID)), string(a.ID)) }
+		switch {
+		case a.Status == authz.Active && a.Lapsed:
+			// The user no longer matches the identity provider's rules, but older nodes still let them log in.
+			m.Suspended = append(m.Suspended, name())
+		case a.Status == authz.Disabled && a.KeepLinks:
+			// The user has left and their links should keep working, but older nodes reject the links.
+			m.LinksKept = append(m.LinksKept, name())
+		}
+	}
+	return m, nil
+}
+
+// unmanagedFolders lists the shared folders that no active user manages. A folder is Abandoned if it has no members
+// left, and Receiving if the files of a departed user are still being moved into it.
+func unmanagedFolders(tx *replication.Tx) (unmanaged []checks.UnmanagedFolder, err error) {
+	folders, err := drivetree.UnmanagedFolders(tx)
+	for _, f := range folders {
+		unmanaged = append(unmanaged, checks.UnmanagedFolder{
+			ID: string(f.Drive), Name: f.Name, Abandoned: !f.AbandonedAt.IsZero(), Receiving: drivetree.IsReceivingEntries(tx, f.Drive),
+		})
+	}
+	return unmanaged, err
+}
