@@ -3,12 +3,11 @@ package authz
 import (
 	"errors"
 	"fmt"
-	"reflect"
-	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/valise-mail/valise/internal/ledger/cborfields"
 )
 
 // This file encodes the package's records as CBOR in a way that lets different releases share one database. An older
@@ -58,35 +57,13 @@ func marshal(r record) ([]byte, error) {
 
 // marshalFields encodes a record, including its unknown fields, without setting its version.
 func marshalFields(r record) ([]byte, error) {
-	data, err := modes().enc.Marshal(r)
-	if err != nil || len(r.unknown().Fields) == 0 {
-		return data, err
-	}
-
-	merged := map[int64]cbor.RawMessage{}
-	if err := modes().strict.Unmarshal(data, &merged); err != nil {
-		return nil, err
-	}
-	for k, v := range r.unknown().Fields {
-		if _, known := merged[k]; !known {
-			merged[k] = v
-		}
-	}
-	return modes().enc.Marshal(merged)
+	return fieldCodec().Marshal(r, r.unknown().Fields)
 }
 
 // unmarshal decodes a record written by any release.
 func unmarshal(data []byte, r record) error {
-	err := unmarshalFields(data, r)
-	if err != nil {
-		// A newer release may have changed the type of a field. In that case, report the version instead.
-		var head struct {
-			Version uint64 `cbor:"0,keyasint"`
-		}
-		if modes().lax.Unmarshal(data, &head) == nil && head.Version > maxVersion(r) {
-			return fmt.Errorf("record version %d: %w", head.Version, ErrNewer)
-		}
-		return err
+	if err := unmarshalFields(data, r); err != nil {
+		return decodeError(data, r, err)
 	}
 	return checkVersion(r)
 }
@@ -94,9 +71,17 @@ func unmarshal(data []byte, r record) error {
 // unmarshalPartial decodes only the fields that r declares. The result must not be written back.
 func unmarshalPartial(data []byte, r record) error {
 	if err := modes().partial.Unmarshal(data, r); err != nil {
-		return err
+		return decodeError(data, r, err)
 	}
 	return checkVersion(r)
+}
+
+// decodeError returns ErrNewer instead of err for a newer record, in which the type of a field may have changed.
+func decodeError(data []byte, r record, err error) error {
+	if version := cborfields.Version(data); version > maxVersion(r) {
+		return fmt.Errorf("record version %d: %w", version, ErrNewer)
+	}
+	return err
 }
 
 // checkVersion rejects a missing or unsupported version, and converts the current one to its in-memory form, 0.
@@ -115,20 +100,8 @@ func checkVersion(r record) error {
 
 // unmarshalFields decodes a record and preserves its unknown fields.
 func unmarshalFields(data []byte, r record) error {
-	err := modes().strict.Unmarshal(data, r)
-	if err == nil {
-		return nil
-	}
-	if _, ok := errors.AsType[*cbor.UnknownFieldError](err); !ok {
-		return err
-	}
-
-	// The record has unknown fields. Decode it again leniently, and once more as raw fields.
-	if err := modes().lax.Unmarshal(data, r); err != nil {
-		return err
-	}
-	fields := map[int64]cbor.RawMessage{}
-	if err := modes().lax.Unmarshal(data, &fields); err != nil {
+	fields, err := fieldCodec().Unmarshal(data, r)
+	if err != nil || fields == nil {
 		return err
 	}
 	if n, ok := r.(nestedRecords); ok {
@@ -136,32 +109,13 @@ func unmarshalFields(data []byte, r record) error {
 			return err
 		}
 	}
-
-	// Keep the raw fields that the struct does not declare.
-	for _, k := range knownKeys(reflect.TypeOf(r).Elem()) {
-		delete(fields, k)
-	}
-	if len(fields) > 0 { // empty if only a nested record had unknown fields
-		r.unknown().Fields = fields
-	}
+	r.unknown().Fields = cborfields.Unknown(fields, r)
 	return nil
 }
 
-// knownKeys returns the integer keys in a record's field tags, including those of embedded structs.
-func knownKeys(t reflect.Type) []int64 {
-	var keys []int64
-	for i := range t.NumField() {
-		f := t.Field(i)
-		if f.Anonymous {
-			keys = append(keys, knownKeys(f.Type)...)
-			continue
-		}
-		tag, _, _ := strings.Cut(f.Tag.Get("cbor"), ",")
-		if k, err := strconv.ParseInt(tag, 10, 64); err == nil && tag != "-" {
-			keys = append(keys, k)
-		}
-	}
-	return keys
+func fieldCodec() cborfields.Codec[int64] {
+	m := modes()
+	return cborfields.Codec[int64]{Encoder: m.enc, Strict: m.strict, Lax: m.lax}
 }
 
 type codecModes struct {

@@ -17,6 +17,7 @@ const module = "github.com/valise-mail/valise/"
 // path. It may import its own group and any lower layer, but not another group of its own layer.
 var layers = [][]string{
 	{"internal/base"},
+	{"internal/ledger"},
 	{"authz"},
 	{"internal/format"},
 	{"internal/i18n"},

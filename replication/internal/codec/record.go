@@ -1,15 +1,12 @@
 package codec
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"maps"
 	"reflect"
-	"strconv"
-	"strings"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/valise-mail/valise/internal/ledger/cborfields"
 )
 
 // Unknown is embedded in a record to keep the fields that this release does not know, so that they survive when the
@@ -30,19 +27,19 @@ type Versioned interface {
 	RecordVersion() uint64
 }
 
-// The modes are immutable. decStrict fails on unknown fields, which sends Unmarshal to its slow path.
-var (
-	encMode = must(cbor.CoreDetEncOptions().EncMode())
-	decLax  = must(cbor.DecOptions{
+// fieldCodec is immutable.
+var fieldCodec = cborfields.Codec[uint64]{
+	Encoder: must(cbor.CoreDetEncOptions().EncMode()),
+	Lax: must(cbor.DecOptions{
 		DupMapKey:   cbor.DupMapKeyEnforcedAPF,
 		IndefLength: cbor.IndefLengthForbidden,
-	}.DecMode())
-	decStrict = must(cbor.DecOptions{
+	}.DecMode()),
+	Strict: must(cbor.DecOptions{
 		DupMapKey:         cbor.DupMapKeyEnforcedAPF,
 		IndefLength:       cbor.IndefLengthForbidden,
 		ExtraReturnErrors: cbor.ExtraDecErrorUnknownField,
-	}.DecMode())
-)
+	}.DecMode()),
+}
 
 func must[T any](v T, err error) T {
 	if err != nil {
@@ -55,26 +52,11 @@ func must[T any](v T, err error) T {
 // `cbor:"1,keyasint,omitempty"`. The encoding is deterministic. Unknown fields kept
 // by an embedded Unknown are put back. Key 0 is the must-understand version.
 func Marshal(v any) ([]byte, error) {
-	data, err := encMode.Marshal(v)
+	data, err := fieldCodec.Marshal(v, unknownOf(v))
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", v, err)
 	}
-
-	unknown := unknownOf(reflect.ValueOf(v))
-	if !unknown.IsValid() || unknown.Len() == 0 {
-		return data, nil
-	}
-
-	var fields map[uint64]cbor.RawMessage
-	if err := decLax.Unmarshal(data, &fields); err != nil {
-		return nil, fmt.Errorf("encode %T: %w", v, err)
-	}
-	merged := make(map[uint64]cbor.RawMessage)
-	for iter := unknown.MapRange(); iter.Next(); {
-		merged[iter.Key().Uint()] = bytes.Clone(iter.Value().Bytes())
-	}
-	maps.Copy(merged, fields) // known fields take precedence
-	return encMode.Marshal(merged)
+	return data, nil
 }
 
 // Unmarshal decodes a record into v, a pointer to a struct. It returns ErrNewerVersion if key 0 is higher than the
@@ -85,99 +67,40 @@ func Unmarshal(data []byte, v any) error {
 	if versioned, ok := v.(Versioned); ok {
 		maxVersion = versioned.RecordVersion()
 	}
-	if version, ok := leadingVersion(data); ok && version > maxVersion {
+	if version := cborfields.Version(data); version > maxVersion {
 		return fmt.Errorf("decode %T: version %d, known %d: %w", v, version, maxVersion, ErrNewerVersion)
 	}
 
-	err := decStrict.Unmarshal(data, v)
-	if err == nil {
-		if keeper, ok := v.(unknownKeeper); ok {
-			keeper.setUnknown(nil) // drop any from an earlier decode
-		}
-		return nil
-	}
-	if _, ok := errors.AsType[*cbor.UnknownFieldError](err); !ok {
+	fields, err := fieldCodec.Unmarshal(data, v)
+	if err != nil {
 		return fmt.Errorf("decode %T: %w", v, err)
 	}
-	return unmarshalUnknown(data, v, maxVersion)
-}
-
-// leadingVersion returns the value of key 0 if it is the map's first key, as in a deterministic encoding.
-func leadingVersion(data []byte) (uint64, bool) {
-	// The first byte of a CBOR map with 0 to 23 pairs is in this range, and its first key follows directly.
-	const emptyMap, largestShortMap = 0xa0, 0xb7
-	if len(data) < 3 {
-		return 0, false
-	}
-	isShortMap := data[0] >= emptyMap && data[0] <= largestShortMap
-	if firstKey := data[1]; !isShortMap || firstKey != 0 {
-		return 0, false
-	}
-	var version uint64
-	if _, err := decLax.UnmarshalFirst(data[2:], &version); err != nil {
-		return 0, false
-	}
-	return version, true
-}
-
-// unmarshalUnknown is the slow path of Unmarshal, for records with fields that v does not declare.
-func unmarshalUnknown(data []byte, v any, maxVersion uint64) error {
-	var fields map[uint64]cbor.RawMessage
-	if err := decLax.Unmarshal(data, &fields); err != nil {
-		return fmt.Errorf("decode %T: %w", v, err)
-	}
-	if raw, ok := fields[0]; ok {
-		var version uint64
-		if err := decLax.Unmarshal(raw, &version); err != nil {
+	if version, ok := fields[0]; ok { // a malformed version must not pass as an unknown field
+		if err := fieldCodec.Lax.Unmarshal(version, new(uint64)); err != nil {
 			return fmt.Errorf("decode %T: version: %w", v, err)
 		}
-		if version > maxVersion {
-			return fmt.Errorf("decode %T: version %d, known %d: %w", v, version, maxVersion, ErrNewerVersion)
-		}
 	}
-
-	if err := decLax.Unmarshal(data, v); err != nil {
-		return fmt.Errorf("decode %T: %w", v, err)
+	if keeper, ok := v.(unknownKeeper); ok {
+		keeper.setUnknown(cborfields.Unknown(fields, v))
 	}
-	keeper, ok := v.(unknownKeeper)
-	if !ok {
-		return nil
-	}
-	knownKeys(reflect.TypeOf(v).Elem(), func(key uint64) { delete(fields, key) })
-	keeper.setUnknown(fields)
 	return nil
 }
 
 func (u *Unknown) setUnknown(fields map[uint64]cbor.RawMessage) { u.fields = fields }
 
-// unknownOf finds the map in v's embedded Unknown.
-func unknownOf(v reflect.Value) reflect.Value {
+// unknownOf returns the fields in a record's embedded Unknown, if it has one.
+func unknownOf(record any) map[uint64]cbor.RawMessage {
+	v := reflect.ValueOf(record)
 	for v.Kind() == reflect.Pointer {
 		v = v.Elem()
 	}
 	if v.Kind() != reflect.Struct {
-		return reflect.Value{}
+		return nil
 	}
-	u := v.FieldByName("Unknown")
-	if !u.IsValid() || u.Type() != reflect.TypeFor[Unknown]() {
-		return reflect.Value{}
+	field := v.FieldByName("Unknown")
+	if !field.IsValid() {
+		return nil
 	}
-	return u.FieldByName("fields")
-}
-
-// knownKeys calls found with every integer key of t's fields, embedded ones included.
-func knownKeys(t reflect.Type, found func(uint64)) {
-	for field := range t.Fields() {
-		if field.Anonymous && field.Type.Kind() == reflect.Struct {
-			knownKeys(field.Type, found)
-			continue
-		}
-		name, options, _ := strings.Cut(field.Tag.Get("cbor"), ",")
-		if !strings.Contains(options, "keyasint") {
-			continue
-		}
-		if key, err := strconv.ParseUint(name, 10, 64); err == nil {
-			found(key)
-		}
-	}
+	unknown, _ := reflect.TypeAssert[Unknown](field)
+	return unknown.fields
 }

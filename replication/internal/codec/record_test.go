@@ -2,6 +2,8 @@ package codec
 
 import (
 	"errors"
+	"fmt"
+	"reflect"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -88,6 +90,37 @@ func TestHigherVersionIsRejected(t *testing.T) {
 	unsorted := []byte{0xa2, 0x01, 0x61, 'a', 0x00, 0x05} // CBOR {1: "a", 0: 5}
 	if err := Unmarshal(unsorted, &recordV1{}); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("unsorted keys: got %v, want ErrNewerVersion", err)
+	}
+}
+
+func TestVersionIsCheckedInRecordsOfAnySize(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{23, 24, 256} {
+		var fields []reflect.StructField
+		values := map[int]int{}
+		for key := range size {
+			tag := reflect.StructTag(fmt.Sprintf(`cbor:"%d,keyasint"`, key))
+			fields = append(fields, reflect.StructField{Name: fmt.Sprint("F", key), Type: reflect.TypeFor[int](), Tag: tag})
+			values[key] = 1
+		}
+		record := reflect.New(reflect.StructOf(fields)).Interface()
+		if err := Unmarshal(must(Marshal(values)), record); !errors.Is(err, ErrNewerVersion) {
+			t.Errorf("%d fields: got %v, want ErrNewerVersion", size, err)
+		}
+	}
+}
+
+func TestVersionIsCheckedInAnyEncoding(t *testing.T) {
+	t.Parallel()
+	for name, data := range map[string]string{
+		"version last":         "\xa2\x01\x61a\x00\x05",
+		"after a changed type": "\xa2\x01\x07\x00\x05",
+		"key in two bytes":     "\xa1\x18\x00\x05",
+		"tagged":               "\xd9\xd9\xf7\xa1\x00\x05",
+	} {
+		if err := Unmarshal([]byte(data), &versionedRecord{}); !errors.Is(err, ErrNewerVersion) {
+			t.Errorf("%s: got %v, want ErrNewerVersion", name, err)
+		}
 	}
 }
 
