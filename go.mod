@@ -49,7 +49,7 @@ require (
 	golang.org/x/sys v0.49.0 // peer credentials of the admin socket
 	golang.org/x/term v0.47.0 // passwords from the terminal
 	golang.org/x/text v0.43.0 // mail character sets and Unicode normalisation
-	golang.org/x/time v0.15.0 // rate limits for partners
+	golang.org/x/time v0.15.0 // rate limits for partners and handshakes
 )
 
 require golang.org/x/sync v0.24.0

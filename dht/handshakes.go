@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
+	"golang.org/x/time/rate"
 
 	"github.com/valise-mail/valise/internal/base/syslimits"
 )
@@ -45,8 +46,8 @@ type handshakeLimiter struct {
 	// Pending handshakes: in total, from unlisted addresses, and by address.
 	pending, pendingUnlisted int
 	pendingByIP              map[string]int
-	bucketsByIP              map[string]*tokenBucket
-	unlistedBucket           *tokenBucket
+	bucketsByIP              map[string]*rate.Limiter
+	unlistedBucket           *rate.Limiter
 }
 
 func newHandshakeLimiter(rm network.ResourceManager, g laneGate) *handshakeLimiter {
@@ -57,8 +58,8 @@ func newHandshakeLimiter(rm network.ResourceManager, g laneGate) *handshakeLimit
 		gate:            g,
 		limit:           min(maxPending, descriptorBudget),
 		pendingByIP:     make(map[string]int),
-		bucketsByIP:     make(map[string]*tokenBucket),
-		unlistedBucket:  newTokenBucket(handshakeRateUnlisted),
+		bucketsByIP:     make(map[string]*rate.Limiter),
+		unlistedBucket:  rate.NewLimiter(handshakeRateUnlisted, handshakeBurst),
 	}
 }
 
@@ -89,7 +90,6 @@ func (l *handshakeLimiter) OpenConnection(
 func (l *handshakeLimiter) beginHandshake(from multiaddr.Multiaddr) (*pendingConn, bool) {
 	ip := ipKey(from)
 	listed := ip != "" && l.gate.index.Load().listedIPs[ip]
-	now := time.Now()
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -105,17 +105,17 @@ func (l *handshakeLimiter) beginHandshake(from multiaddr.Multiaddr) (*pendingCon
 	}
 	bucket := l.bucketsByIP[ip]
 	if bucket == nil {
-		bucket = newTokenBucket(handshakeRatePerIP)
+		bucket = rate.NewLimiter(handshakeRatePerIP, handshakeBurst)
 		l.bucketsByIP[ip] = bucket
 	}
 
 	// Check the per-address rate first, so that one address cannot use up the shared rate.
-	if !bucket.take(now) {
+	if !bucket.Allow() {
 		return nil, false
 	}
-	if !listed && !l.unlistedBucket.take(now) {
+	if !listed && !l.unlistedBucket.Allow() {
 		// Refund the address's token, since no handshake takes place.
-		bucket.tokens++
+		refund(bucket)
 		return nil, false
 	}
 
@@ -134,7 +134,7 @@ type pendingConn struct {
 	limiter *handshakeLimiter
 	ip      string
 	listed  bool
-	bucket  *tokenBucket
+	bucket  *rate.Limiter
 	endOnce sync.Once
 }
 
@@ -168,33 +168,17 @@ func (p *pendingConn) endHandshake(admitted bool) {
 		}
 
 		if admitted {
-			p.bucket.tokens++
+			refund(p.bucket)
 			if !p.listed {
-				l.unlistedBucket.tokens++
+				refund(l.unlistedBucket)
 			}
 		}
 	})
 }
 
-// A tokenBucket is a rate limiter. It is guarded by handshakeLimiter.mu.
-type tokenBucket struct {
-	tokens, perSecond float64
-	refilled          time.Time
-}
-
-func newTokenBucket(perSecond float64) *tokenBucket {
-	return &tokenBucket{tokens: handshakeBurst, perSecond: perSecond, refilled: time.Now()}
-}
-
-func (b *tokenBucket) take(now time.Time) bool {
-	b.tokens = min(handshakeBurst, b.tokens+b.perSecond*now.Sub(b.refilled).Seconds())
-	b.refilled = now
-	if b.tokens < 1 {
-		return false
-	}
-	b.tokens--
-	return true
-}
+// refund returns a token to a bucket by taking a negative amount. Reservation.Cancel cannot do that once the
+// reservation's time has passed.
+func refund(bucket *rate.Limiter) { bucket.AllowN(time.Now(), -1) }
 
 // ipKey returns the rate-limiting key for an address: the whole IPv4 address, or the IPv6 /64 prefix.
 func ipKey(a multiaddr.Multiaddr) string {

@@ -21,7 +21,7 @@ import (
 	"github.com/libp2p/go-libp2p/p2p/transport/quicreuse"
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
-	"github.com/quic-go/quic-go"
+	"golang.org/x/time/rate"
 )
 
 // These tests cover the limits on connections that have not authenticated yet. Each of a node's two libp2p hosts
@@ -101,7 +101,7 @@ func TestUnadmittedPeersStayPending(t *testing.T) {
 	for peerNumber, want := range tests {
 		limiter := newTestLimiter(t)
 		// Stop the token bucket from refilling, so that its count is exact.
-		limiter.unlistedBucket.perSecond = 0
+		limiter.unlistedBucket = rate.NewLimiter(0, handshakeBurst)
 		scope, err := limiter.OpenConnection(network.DirInbound, false, multiaddr.StringCast("/ip4/203.0.113.1/udp/1/quic-v1"))
 		if err != nil {
 			t.Fatal(err)
@@ -109,9 +109,9 @@ func TestUnadmittedPeersStayPending(t *testing.T) {
 		if err := scope.SetPeer(fixedID(t, peerNumber)); err != nil {
 			t.Fatal(err)
 		}
-		if limiter.pending != want.pending || limiter.unlistedBucket.tokens != want.tokensLeft {
+		if limiter.pending != want.pending || limiter.unlistedBucket.Tokens() != want.tokensLeft {
 			t.Errorf("peer %d: %d handshakes are pending, %v tokens left, want %+v",
-				peerNumber, limiter.pending, limiter.unlistedBucket.tokens, want)
+				peerNumber, limiter.pending, limiter.unlistedBucket.Tokens(), want)
 		}
 
 		scope.Done()
@@ -173,7 +173,7 @@ func TestOneAddressDoesNotStarveOthers(t *testing.T) {
 	for attempt("203.0.113.1") {
 	}
 	// Leave the shared bucket with fewer tokens than the rejected attempts below would take from it.
-	limiter.unlistedBucket.tokens = 100
+	limiter.unlistedBucket = rate.NewLimiter(0, 100)
 	for range 10 * handshakeBurst {
 		attempt("203.0.113.1")
 	}
@@ -182,11 +182,10 @@ func TestOneAddressDoesNotStarveOthers(t *testing.T) {
 	}
 
 	// A rejection by the shared rate does not cost the address a token either.
-	limiter.unlistedBucket.tokens = 0
-	limiter.unlistedBucket.perSecond = 0
-	before := limiter.bucketsByIP["203.0.113.2"].tokens
-	if attempt("203.0.113.2") || limiter.bucketsByIP["203.0.113.2"].tokens < before {
-		t.Errorf("want a rejection that costs no token; %v tokens left of %v", limiter.bucketsByIP["203.0.113.2"].tokens, before)
+	limiter.unlistedBucket = rate.NewLimiter(0, 0)
+	before := limiter.bucketsByIP["203.0.113.2"].Tokens()
+	if attempt("203.0.113.2") || limiter.bucketsByIP["203.0.113.2"].Tokens() < before {
+		t.Errorf("want a rejection that costs no token; %v tokens left of %v", limiter.bucketsByIP["203.0.113.2"].Tokens(), before)
 	}
 }
 
