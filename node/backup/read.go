@@ -2,12 +2,14 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	blocks "github.com/ipfs/go-block-format"
@@ -107,16 +109,20 @@ func (b *Backup) Blocks(ctx context.Context, fn func(blocks.Block) error, onDama
 }
 
 // A View gives random access to the ledger entries and blocks of a backup.
+//
+// It handles read errors like a ledger transaction: after the first one, Get and Scan find nothing, Blocks fails, and
+// Backup.View returns that error.
 type View struct {
-	backup *Backup
-	index  *index
+	backup  *Backup
+	index   *index
+	readErr atomic.Pointer[error]
 
 	mu    sync.Mutex // guards the field below
 	files carCache
 }
 
 // View calls fn with a View of the backup. It builds an index in the scratch directory, which it first empties and
-// finally removes.
+// finally removes. A read error in Get or Scan takes precedence over the result of fn.
 func (b *Backup) View(k Keys, scratchFS vfs.FS, scratch string, fn func(*View) error) error {
 	return withIndex(scratchFS, scratch, func(i *index) error {
 		v := &View{backup: b, index: i, files: carCache{target: b.target}}
@@ -135,14 +141,34 @@ func (b *Backup) View(k Keys, scratchFS vfs.FS, scratch string, fn func(*View) e
 		if err != nil {
 			return err
 		}
-		return fn(v)
+		err = fn(v)
+		return cmp.Or(v.err(), err)
 	})
 }
 
-// Get returns the value of a ledger key. A read error is reported as a missing key.
+// fail records a read error, unless there already is one.
+func (v *View) fail(cause error) {
+	err := fmt.Errorf("read the index of the backup in %s: %w", v.index.dir, cause)
+	v.readErr.CompareAndSwap(nil, &err)
+}
+
+func (v *View) err() error {
+	if err := v.readErr.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Get returns the value of a ledger key.
 func (v *View) Get(key []byte) ([]byte, bool) {
 	value, ok, err := v.index.get(append([]byte{prefixLedger}, key...))
-	return value, ok && err == nil
+	if err != nil {
+		v.fail(err)
+	}
+	if v.err() != nil {
+		return nil, false
+	}
+	return value, ok
 }
 
 // Scan yields the ledger entries in [from, to) in key order. A nil to means no upper bound.
@@ -153,12 +179,15 @@ func (v *View) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 			end = append([]byte{prefixLedger}, to...)
 		}
 		stop := errors.New("stop iteration")
-		_ = v.index.each(append([]byte{prefixLedger}, from...), end, func(key, value []byte) error {
-			if !yield(key[1:], value) {
+		err := v.index.each(append([]byte{prefixLedger}, from...), end, func(key, value []byte) error {
+			if v.err() != nil || !yield(key[1:], value) {
 				return stop
 			}
 			return nil
 		})
+		if err != nil && !errors.Is(err, stop) {
+			v.fail(err)
+		}
 	}
 }
 
@@ -175,6 +204,9 @@ func (v *View) Blocks(_ context.Context, want []cid.Cid) iter.Seq2[blocks.Block,
 }
 
 func (v *View) block(c cid.Cid) (blocks.Block, error) {
+	if err := v.err(); err != nil {
+		return nil, err
+	}
 	_, loc, ok, err := v.index.block(c)
 	if err != nil {
 		return nil, err
