@@ -10,7 +10,6 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
@@ -197,12 +196,7 @@ func (k independenceCheck) isShort(rec *records.Root, replicaSet []placement.Ass
 
 // awaitList waits for each root that is listed under prefix.
 func (k independenceCheck) awaitList(ctx context.Context, prefix []byte) error {
-	for from := prefix; from != nil; {
-		var roots []cid.Cid
-		err := k.c.db.View(func(tx scanner) error {
-			roots, from = readRootKeys(tx.Scan(from, replication.PrefixEnd(prefix)), len(prefix))
-			return nil
-		})
+	for roots, err := range k.c.listedRoots(ctx, prefix) {
 		if err != nil {
 			return err
 		}

@@ -51,15 +51,7 @@ func (c *Copies) ReportDamage(
 		return 0, fmt.Errorf("interrupt repairs: %w", err)
 	}
 
-	for from := []byte(records.RootPrefix); from != nil; {
-		if err := context.Cause(ctx); err != nil {
-			return reported, err
-		}
-		var page []liveRoot
-		err := c.db.View(func(tx scanner) (err error) {
-			page, from, err = c.livePage(tx, from, replica)
-			return err
-		})
+	for page, err := range c.livePages(ctx, replica) {
 		if err != nil {
 			return reported, fmt.Errorf("list replicas: %w", err)
 		}

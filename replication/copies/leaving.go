@@ -10,6 +10,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/records"
@@ -142,30 +143,24 @@ func (rt *retirer) partitionComplete(
 	hasMissing map[peer.ID]bool,
 ) (bool, error) {
 	prefix := records.PartitionKeys(uint16(partition))
-	for from := prefix; from != nil; {
-		if ctx.Err() != nil {
-			return false, context.Cause(ctx)
+	findMissing := func(tx scanner, from []byte) (missing cid.Cid, next []byte, err error) {
+		firstPage := len(from) == len(prefix)
+		if firstPage && !anyHasMissing(tx, replicaSet, hasMissing) {
+			return cid.Undef, nil, nil
+		}
+		if root, ok := rt.blockedBy[partition]; ok && firstPage {
+			missing, err = firstMissing(tx, []cid.Cid{root}, replicaSet, stores)
+			if err != nil || missing.Defined() {
+				return missing, nil, err
+			}
 		}
 
-		missing := cid.Undef
-		err := rt.c.db.View(func(tx scanner) (err error) {
-			firstPage := len(from) == len(prefix)
-			if firstPage && !anyHasMissing(tx, replicaSet, hasMissing) {
-				from = nil // ends the scan
-				return nil
-			}
-			if root, ok := rt.blockedBy[partition]; ok && firstPage {
-				missing, err = firstMissing(tx, []cid.Cid{root}, replicaSet, stores)
-				if err != nil || missing.Defined() {
-					return err
-				}
-			}
+		roots, next := readRootKeys(tx.Scan(from, replication.PrefixEnd(prefix)), len(prefix))
+		missing, err = firstMissing(tx, roots, replicaSet, stores)
+		return missing, next, err
+	}
 
-			var roots []cid.Cid
-			roots, from = readRootKeys(tx.Scan(from, replication.PrefixEnd(prefix)), len(prefix))
-			missing, err = firstMissing(tx, roots, replicaSet, stores)
-			return err
-		})
+	for missing, err := range paging.Pages(ctx, rt.c.db.View, prefix, findMissing) {
 		if err != nil {
 			return false, err
 		}
@@ -269,17 +264,17 @@ func (c *Copies) Drained(tx scanner, id peer.ID) (left int, err error) {
 
 // countRoots counts the roots listed under prefix whose records satisfy counts.
 func countRoots(tx scanner, prefix []byte, counts func(*records.Root) bool) (n int, err error) {
-	for from := prefix; from != nil; {
-		var roots []cid.Cid
-		roots, from = readRootKeys(tx.Scan(from, replication.PrefixEnd(prefix)), len(prefix))
-		for _, root := range roots {
-			rec, err := records.GetRoot(tx, root)
-			if err != nil {
-				return 0, err
-			}
-			if counts(rec) {
-				n++
-			}
+	for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		root, err := cid.Cast(key[len(prefix):])
+		if err != nil {
+			continue // as in readRootKeys
+		}
+		rec, err := records.GetRoot(tx, root)
+		if err != nil {
+			return 0, err
+		}
+		if counts(rec) {
+			n++
 		}
 	}
 	return n, nil

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
@@ -29,16 +31,7 @@ func (c *Copies) Live(ctx context.Context, fn func(root cid.Cid) error) error {
 // LiveOf is Live for a blocks-only node. held reports whether that node is a holder or has a damaged replica, in which
 // case any absent block has been lost rather than not fetched yet.
 func (c *Copies) LiveOf(ctx context.Context, replica placement.Copy, fn func(root cid.Cid, held bool) error) error {
-	prefix := []byte(records.RootPrefix)
-	for from := prefix; from != nil; {
-		if err := context.Cause(ctx); err != nil {
-			return fmt.Errorf("list live roots: %w", err)
-		}
-		var roots []liveRoot
-		err := c.db.View(func(tx scanner) (err error) {
-			roots, from, err = c.livePage(tx, from, replica)
-			return err
-		})
+	for roots, err := range c.livePages(ctx, replica) {
 		if err != nil {
 			return fmt.Errorf("list live roots: %w", err)
 		}
@@ -56,6 +49,12 @@ type liveRoot struct {
 	id      cid.Cid
 	held    bool // the node has a complete replica according to the ledger
 	damaged bool // the node has the remains of a replica
+}
+
+// livePages yields the results of livePage for all records.
+func (c *Copies) livePages(ctx context.Context, replica placement.Copy) iter.Seq2[[]liveRoot, error] {
+	read := func(tx scanner, from []byte) ([]liveRoot, []byte, error) { return c.livePage(tx, from, replica) }
+	return paging.Pages(ctx, c.db.View, []byte(records.RootPrefix), read)
 }
 
 // livePage reads a page of records and returns the roots that are live on a node, and where the next page begins.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
 	"github.com/valise-mail/valise/replication/copies/internal/records"
 )
@@ -33,15 +34,8 @@ func (c *Copies) StoreRolledBack(s EpochStore) (behind bool, err error) {
 func (c *Copies) Recheck(
 	ctx context.Context, since uint64, complete func(context.Context, cid.Cid) bool,
 ) (lost int, err error) {
-	for from := []byte(records.RootPrefix); from != nil; {
-		if err := context.Cause(ctx); err != nil {
-			return lost, err
-		}
-		var roots []cid.Cid
-		err := c.db.View(func(tx scanner) (err error) {
-			roots, from, err = c.newlyHeld(tx, from, since)
-			return err
-		})
+	read := func(tx scanner, from []byte) ([]cid.Cid, []byte, error) { return c.newlyHeld(tx, from, since) }
+	for roots, err := range paging.Pages(ctx, c.db.View, []byte(records.RootPrefix), read) {
 		if err != nil {
 			return lost, fmt.Errorf("recheck replicas: %w", err)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
 	"github.com/valise-mail/valise/replication/copies/internal/placement"
@@ -181,15 +182,9 @@ func (w *repairWorker) forEachRoot(ctx context.Context, prefix []byte, concurren
 		}
 	}
 
-	from := prefix
-	for from != nil && ctx.Err() == nil {
-		var roots []cid.Cid
-		err := w.c.db.View(func(tx scanner) error {
-			roots, from = readRootKeys(tx.Scan(from, replication.PrefixEnd(prefix)), len(prefix))
-			return nil
-		})
+	for roots, err := range w.c.listedRoots(ctx, prefix) {
 		if err != nil {
-			return err
+			return errors.Join(append(errs, err)...)
 		}
 
 		work := make(chan cid.Cid)
@@ -209,6 +204,14 @@ func (w *repairWorker) forEachRoot(ctx context.Context, prefix []byte, concurren
 		wg.Wait()
 	}
 	return errors.Join(append(errs, context.Cause(ctx))...)
+}
+
+// listedRoots yields the roots that are listed under prefix, in pages.
+func (c *Copies) listedRoots(ctx context.Context, prefix []byte) iter.Seq2[[]cid.Cid, error] {
+	return paging.Pages(ctx, c.db.View, prefix, func(tx scanner, from []byte) ([]cid.Cid, []byte, error) {
+		roots, next := readRootKeys(tx.Scan(from, replication.PrefixEnd(prefix)), len(prefix))
+		return roots, next, nil
+	})
 }
 
 // readRootKeys reads one page of keys that end in a root. next is the first key of the next page, or nil at the end.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -161,14 +162,13 @@ func (a Admin) afterReassign(ctx context.Context, id authz.AccountID) error {
 // transactions. It also cancels the address's pending invitations to shared folders.
 func (a Admin) beforeReassign(ctx context.Context, address authz.Address) error {
 	var predecessor authz.AccountID
-	for done := false; !done; {
-		err := a.Update(ctx, func(tx *replication.Tx) (err error) {
-			predecessor, done, err = a.revokePredecessorLogins(tx, address)
-			return err
-		})
-		if err != nil {
-			return records.WithHint(err)
-		}
+	err := paging.UpdateUntilDone(ctx, a.Update, func(tx *replication.Tx) (more bool, err error) {
+		var done bool
+		predecessor, done, err = a.revokePredecessorLogins(tx, address)
+		return !done, err
+	})
+	if err != nil {
+		return records.WithHint(err)
 	}
 
 	if predecessor == "" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -274,27 +275,21 @@ func (a Admin) ChangeAccount(ctx context.Context, r apitypes.ChangeAccountReques
 // applyChange stores the settings and the audit event in one transaction. A status change may need further ones.
 func (a Admin) applyChange(ctx context.Context, id authz.AccountID, change accountChange, event adminlog.Event) error {
 	var done bool
-	statusStep := func(tx *replication.Tx) (err error) {
-		done, err = setStatus(tx, id, change.status)
-		return err
-	}
-
-	err := a.Update(ctx, func(tx *replication.Tx) error {
+	err := a.Update(ctx, func(tx *replication.Tx) (err error) {
 		adminlog.Record(tx, event)
 		if err := change.applySettings(tx, id); err != nil {
 			return err
 		}
-		return statusStep(tx)
+		done, err = setStatus(tx, id, change.status)
+		return err
 	})
-	if err != nil {
+	if err != nil || done {
 		return err
 	}
-	for !done {
-		if err := a.Update(ctx, statusStep); err != nil {
-			return err
-		}
-	}
-	return nil
+	return paging.UpdateUntilDone(ctx, a.Update, func(tx *replication.Tx) (more bool, err error) {
+		done, err := setStatus(tx, id, change.status)
+		return !done, err
+	})
 }
 
 // setStatus enables or disables an account. Call it in new transactions until it reports done.

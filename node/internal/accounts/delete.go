@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -37,23 +38,21 @@ func (d departure) deleteAccount(ctx context.Context, actor string) error {
 		return err
 	}
 
-	for done := false; !done; {
-		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			done, err = authz.EraseAccount(tx, id, blobs.DeleteBatchSize)
-			return err
-		})
-		if errors.Is(err, authz.ErrNotFound) { // a concurrent run has finished the deletion
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("erase account %s: %w", id, err)
-		}
+	err := paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		done, err := authz.EraseAccount(tx, id, blobs.DeleteBatchSize)
+		return !done, err
+	})
+	if errors.Is(err, authz.ErrNotFound) { // a concurrent run has finished the deletion
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("erase account %s: %w", id, err)
 	}
 
 	if err := blobs.DropMessages(ctx, ledger, id); err != nil {
 		return fmt.Errorf("delete messages of account %s: %w", id, err)
 	}
-	err := blobs.DeleteDrive(ctx, ledger, id, d.at, actor, func(tx *replication.Tx) error {
+	err = blobs.DeleteDrive(ctx, ledger, id, d.at, actor, func(tx *replication.Tx) error {
 		if err := provisioning.DeleteUser(tx, id); err != nil {
 			return err
 		}

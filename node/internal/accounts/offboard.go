@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -130,16 +131,8 @@ func checkUnfinished(tx authz.Reader, o drivetree.Offboarding) error {
 func (d departure) updateInBatches(
 	ctx context.Context, o drivetree.Offboarding, step func(*replication.Tx) (more bool, err error),
 ) error {
-	for more := true; more; {
-		err := d.updateOnce(ctx, o, func(tx *replication.Tx) (err error) {
-			more, err = step(tx)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	update := func(ctx context.Context, fn func(*replication.Tx) error) error { return d.updateOnce(ctx, o, fn) }
+	return paging.UpdateUntilDone(ctx, update, step)
 }
 
 // updateOnce runs a single transaction of an offboarding, unless the offboarding is already complete.

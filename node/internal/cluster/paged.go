@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"iter"
 
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -11,19 +13,27 @@ import (
 const pageKeys = 256
 
 // Paged yields the ledger entries under prefix, starting at from. It reads each page in a separate view, so that a slow
-// consumer does not pin a snapshot. If a view fails, it sets *err and stops.
+// consumer does not pin a snapshot. If a view fails, it sets *err and stops. It never clears *err, so several scans can
+// share it.
 func (c *Cluster) Paged(prefix, from []byte, err *error) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		if bytes.Compare(from, prefix) < 0 {
 			from = prefix
 		}
-		for from != nil {
-			var page []ledgerEntry
-			page, *err = c.readPage(from, replication.PrefixEnd(prefix))
+		read := func(tx *replication.Tx, from []byte) (page []ledgerEntry, next []byte, err error) {
+			for key, value := range tx.Scan(from, replication.PrefixEnd(prefix)) {
+				if len(page) == pageKeys {
+					return page, key, nil
+				}
+				page = append(page, ledgerEntry{key: key, value: value})
+			}
+			return page, nil, nil
+		}
 
-			from = nil
-			if len(page) == pageKeys {
-				from = append(bytes.Clone(page[pageKeys-1].key), 0) // the smallest key after this page
+		for page, readErr := range paging.Pages(context.Background(), c.Ledger.View, from, read) {
+			if readErr != nil {
+				*err = readErr
+				return
 			}
 			for _, kv := range page {
 				if !yield(kv.key, kv.value) {
@@ -35,17 +45,3 @@ func (c *Cluster) Paged(prefix, from []byte, err *error) iter.Seq2[[]byte, []byt
 }
 
 type ledgerEntry struct{ key, value []byte }
-
-// readPage returns up to pageKeys entries in the key range [from, end).
-func (c *Cluster) readPage(from, end []byte) (page []ledgerEntry, err error) {
-	err = c.Ledger.View(func(tx *replication.Tx) error {
-		for key, value := range tx.Scan(from, end) {
-			page = append(page, ledgerEntry{key: key, value: value})
-			if len(page) == pageKeys {
-				break
-			}
-		}
-		return nil
-	})
-	return page, err
-}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -51,20 +52,14 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 
 // revokeSecrets revokes the sessions, tokens and app passwords of an account, if it is deactivated.
 func (p Provisioner) revokeSecrets(ctx context.Context, id authz.AccountID) error {
-	for done := false; !done; {
-		err := p.Update(ctx, func(tx *replication.Tx) error {
-			done = true
-			u, err := loadUser(tx, id)
-			if err == nil && u.Account.Deactivated {
-				done, err = authz.RevokeSecrets(tx, id, blobs.DeleteBatchSize)
-			}
-			return err
-		})
-		if err != nil {
-			return err
+	return paging.UpdateUntilDone(ctx, p.Update, func(tx *replication.Tx) (more bool, err error) {
+		u, err := loadUser(tx, id)
+		if err != nil || !u.Account.Deactivated {
+			return false, err
 		}
-	}
-	return nil
+		done, err := authz.RevokeSecrets(tx, id, blobs.DeleteBatchSize)
+		return !done, err
+	})
 }
 
 // DeleteUser deactivates a user, removes them from the directory's groups, and ends their provisioning. The account and

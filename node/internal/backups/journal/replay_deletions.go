@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -251,22 +252,15 @@ func (r *replay) deleteFolder(ctx context.Context, id authz.FileID) error {
 // eraseLinksAndFolder erases a folder's links in batches. The last batch also removes the folder, if it is empty.
 func (r *replay) eraseLinksAndFolder(ctx context.Context, id authz.FileID) error {
 	at := r.deletedFolders[id]
-	more := true
-	for more {
-		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
-			erased, err := authz.EraseFile(tx, id, blobs.DeleteBatchSize, at)
-			more = erased == blobs.DeleteBatchSize
-			if err != nil || more || !isEmpty(tx, id) {
-				return err
-			}
-			drive.NoteFolderDeleted(tx, id, at)
-			return drivetree.Remove(tx, id, drivetree.Actor{At: r.now})
-		})
-		if err != nil {
-			return err
+	return paging.UpdateUntilDone(ctx, r.ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		erased, err := authz.EraseFile(tx, id, blobs.DeleteBatchSize, at)
+		more = erased == blobs.DeleteBatchSize
+		if err != nil || more || !isEmpty(tx, id) {
+			return more, err
 		}
-	}
-	return nil
+		drive.NoteFolderDeleted(tx, id, at)
+		return false, drivetree.Remove(tx, id, drivetree.Actor{At: r.now})
+	})
 }
 
 func isEmpty(tx authz.Reader, id authz.FileID) bool {

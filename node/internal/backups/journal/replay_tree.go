@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -23,22 +24,14 @@ const moveBatchSize = 30
 // finishHandovers completes the handovers that were in progress when the backup was made. A handover moves a folder's
 // contents from an account's drive to a new shared folder.
 func (r *replay) finishHandovers(ctx context.Context) error {
-	more := true
-	for more {
-		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
-			pending := drivetree.Handovers(tx)
-			more = len(pending) > 0
-			if !more {
-				return nil
-			}
-			_, err := drive.HandOver(tx, pending[0], moveBatchSize, drivetree.Actor{Account: pending[0].From, At: r.now})
-			return err
-		})
-		if err != nil {
-			return err
+	return paging.UpdateUntilDone(ctx, r.ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		pending := drivetree.Handovers(tx)
+		if len(pending) == 0 {
+			return false, nil
 		}
-	}
-	return nil
+		_, err = drive.HandOver(tx, pending[0], moveBatchSize, drivetree.Actor{Account: pending[0].From, At: r.now})
+		return true, err
+	})
 }
 
 // relocate plans the changes to the folder tree and makes them.
