@@ -2,6 +2,7 @@ package links
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -23,6 +25,13 @@ const (
 type usageBuffer struct {
 	mu      sync.Mutex
 	pending map[usedFile][]authz.Use // guarded by mu
+
+	unconfirmed *usageBatch // may already be in the ledger; used only by flushUsage
+}
+
+type usageBatch struct {
+	records.Batch
+	uses map[usedFile][]authz.Use
 }
 
 type usedFile struct {
@@ -75,33 +84,53 @@ func (l *Links) RunUsageFlusher(ctx context.Context) error {
 	return nil
 }
 
-// flushUsage writes all pending counts. After a failure, it puts the batch back for the next call.
+// flushUsage writes all pending counts. After a failure, it keeps the batch for the next call.
 func (l *Links) flushUsage(ctx context.Context) {
 	for {
-		batch := l.uses.take(usageBatchSize)
-		if len(batch) == 0 {
+		batch := l.uses.unconfirmed
+		if batch == nil {
+			batch = &usageBatch{records.NewBatch(l.Cluster.Identity.ID, "usage"), l.uses.take(usageBatchSize)}
+		}
+		if len(batch.uses) == 0 {
 			return
 		}
+
 		now := l.Cluster.Now()
-		err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-			for k, uses := range batch {
-				if err := authz.AddUses(tx, k.grant, k.file, uses...); err != nil {
-					return err
-				}
-				if err := queueDownloadNotice(tx, k, uses, now); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return batch.write(tx, now) })
 		if err != nil {
-			l.Cluster.Log.InfoContext(ctx, "writing link usage failed; retrying", "links", len(batch), "err", err)
-			for k, uses := range batch {
-				for _, u := range uses {
-					l.uses.record(k.grant, k.file, u)
-				}
-			}
+			l.Cluster.Log.InfoContext(ctx, "writing link usage failed; retrying", "links", len(batch.uses), "err", err)
+			l.uses.keep(batch, err)
 			return
+		}
+		l.uses.unconfirmed = nil
+	}
+}
+
+func (b *usageBatch) write(tx *replication.Tx, now time.Time) error {
+	if !b.Claim(tx) {
+		return nil
+	}
+	for k, uses := range b.uses {
+		if err := authz.AddUses(tx, k.grant, k.file, uses...); err != nil {
+			return err
+		}
+		if err := queueDownloadNotice(tx, k, uses, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keep retains a batch that failed with err. If any attempt may have been applied, the batch must be repeated unchanged.
+// Otherwise its counts become pending again.
+func (u *usageBuffer) keep(batch *usageBatch, err error) {
+	if batch == u.unconfirmed || errors.Is(err, replication.ErrUnknown) {
+		u.unconfirmed = batch
+		return
+	}
+	for k, uses := range batch.uses {
+		for _, use := range uses {
+			u.record(k.grant, k.file, use)
 		}
 	}
 }

@@ -1,54 +1,27 @@
 package damage
 
 import (
-	"context"
-	"net"
 	"reflect"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/network"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
+	"github.com/valise-mail/valise/node/internal/state/ledgertest"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
-// isolatedNetwork is a transport without peers for the ledger, the replicated metadata database.
-type isolatedNetwork struct{}
-
-func (isolatedNetwork) Handle(string, func(network.Stream)) {}
-
-func (isolatedNetwork) Dial(context.Context, peer.ID, string) (network.Stream, error) {
-	return nil, net.ErrClosed
-}
-
 // updateEmptyLedger runs fn in a transaction of a new single-node ledger in memory.
 func updateEmptyLedger(t *testing.T, fn func(tx *replication.Tx) error) {
 	t.Helper()
-	id := peer.ID("\x00\x04node") // an identity multihash
-	config := replication.Config{
-		Dir: "/ledger", FS: vfs.NewMem(), ID: id, Lane: isolatedNetwork{}, WriteTimeout: time.Minute,
-	}
-	const bootstrap = true
-	if err := replication.Create(config, bootstrap); err != nil {
-		t.Fatal(err)
-	}
-
-	db, err := replication.Open(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	if err := db.Update(t.Context(), fn); err != nil {
+	if err := ledgertest.Open(t).Update(t.Context(), fn); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -55,6 +55,7 @@ func (a Admin) AddPartner(ctx context.Context, r apitypes.AddPartnerRequest) (ap
 		if err != nil {
 			return err
 		}
+		event := event // the transaction may run again
 		if record.ID != c.newID {
 			event.Act = adminlog.PartnerChanged
 		}

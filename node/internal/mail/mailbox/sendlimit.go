@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -32,7 +33,10 @@ func dayKey(prefix []byte, day uint32, account string) []byte {
 // flushInterval, so sending needs no quorum. A crash loses the unflushed counts.
 type sendLimiter struct {
 	mailboxes *Mailboxes
-	mu        sync.Mutex // guards the fields below
+	// batch is the part of unflushed that is being written, and may already be in the ledger. Only Flush uses it.
+	batch sendBatch
+
+	mu sync.Mutex // guards the fields below
 	// unflushed holds the counts that are not in the ledger yet.
 	unflushed map[accountDay]sentCount
 	logged    map[accountDay]bool // a warning about the limit has been logged
@@ -165,26 +169,56 @@ func (m *Mailboxes) flushSendCounts(ctx context.Context) {
 	}
 }
 
-// Flush adds a batch of counts to the ledger and deletes old counters. After an unknown outcome, a batch may be counted
-// twice, which errs on the strict side.
+type sendBatch struct {
+	records.Batch
+	counts map[accountDay]sentCount
+}
+
+// Flush adds the counts to the ledger and deletes old counters. After a failure, the next call repeats the same batch.
+// Calls must not overlap.
 func (l *sendLimiter) Flush(ctx context.Context) error {
+	for {
+		isRetry := len(l.batch.counts) > 0
+		if !isRetry {
+			l.batch = l.nextBatch()
+		}
+		size := len(l.batch.counts)
+		if size == 0 {
+			return nil
+		}
+		if err := l.writeBatch(ctx); err != nil {
+			return err
+		}
+		if err := l.deleteBefore(ctx, l.currentDay()-1); err != nil {
+			return err
+		}
+		if !isRetry && size < maxFlushBatch {
+			return nil
+		}
+	}
+}
+
+func (l *sendLimiter) nextBatch() sendBatch {
 	l.mu.Lock()
-	batch := make(map[accountDay]sentCount)
+	defer l.mu.Unlock()
+	counts := make(map[accountDay]sentCount)
 	for key, count := range l.unflushed {
 		if count == (sentCount{}) {
 			delete(l.unflushed, key)
-		} else if len(batch) < maxFlushBatch {
-			batch[key] = count
+		} else if len(counts) < maxFlushBatch {
+			counts[key] = count
 		}
 	}
-	l.mu.Unlock()
-	if len(batch) == 0 {
-		return nil
-	}
+	return sendBatch{records.NewBatch(l.mailboxes.Cluster.Identity.ID, "sent"), counts}
+}
 
-	yesterday := l.currentDay() - 1
+// writeBatch moves the counts of l.batch from unflushed to the ledger.
+func (l *sendLimiter) writeBatch(ctx context.Context) error {
 	err := l.mailboxes.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		for key, count := range batch {
+		if !l.batch.Claim(tx) {
+			return nil
+		}
+		for key, count := range l.batch.counts {
 			tx.Add(dayKey(sentMessageKeys, key.day, key.account), count.messages)
 			tx.Add(dayKey(sentRecipientKeys, key.day, key.account), count.recipients)
 		}
@@ -195,11 +229,12 @@ func (l *sendLimiter) Flush(ctx context.Context) error {
 	}
 
 	l.mu.Lock()
-	for key, count := range batch {
+	defer l.mu.Unlock()
+	for key, count := range l.batch.counts {
 		l.unflushed[key] = l.unflushed[key].minus(count)
 	}
-	l.mu.Unlock()
-	return l.deleteBefore(ctx, yesterday)
+	l.batch = sendBatch{}
+	return nil
 }
 
 // deleteBefore deletes a batch of the counters for days before day.
