@@ -320,15 +320,19 @@ func (c *Cluster) admitBlocksOnly(
 	return c.replaceMember(tx, rotation, peer.ID(redeemed.Replaces), now)
 }
 
-// replaceMember removes the member that a new node replaces. If the cluster is too large to rotate the keys in this
-// transaction, it only marks the member, and the leader completes the removal.
+// replaceMember removes the member that a new node replaces. If rotating the keys or cancelling its tickets is too much
+// for this transaction, it only marks the member, and the leader completes the removal.
 func (c *Cluster) replaceMember(tx *replication.Tx, rotation *Rotation, id peer.ID, now time.Time) error {
 	var old MemberRecord
 	ok, err := records.Get(tx, MemberKey(id), &old)
 	if err != nil || !ok {
 		return err
 	}
-	if len(c.Members.All()) <= c.WrapBatchSize {
+	moreTickets, err := c.cancelTicketsOf(tx, id)
+	if err != nil {
+		return err
+	}
+	if !moreTickets && len(c.Members.All()) <= c.WrapBatchSize {
 		return dropMember(tx, rotation, id, now)
 	}
 	old.Removal = &RemovalRecord{RequestedAt: now, Force: true}

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -353,14 +354,17 @@ func (c *Cluster) commitRemoval(ctx context.Context, id peer.ID) error {
 		if err := c.PrepareRotation(ctx, rotation, id, now); err != nil {
 			return err
 		}
-		err := c.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		err := paging.UpdateUntilDone(ctx, c.Ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 			var m MemberRecord
 			ok, err := records.Get(tx, MemberKey(id), &m)
 			if err != nil || !ok || m.Removal == nil {
-				return err
+				return false, err
+			}
+			if more, err := c.cancelTicketsOf(tx, id); err != nil || more {
+				return more, err
 			}
 			adminlog.Record(tx, auditEvent)
-			return dropMember(tx, rotation, id, now)
+			return false, dropMember(tx, rotation, id, now)
 		})
 		if err == nil {
 			return c.Refresh()
@@ -416,15 +420,13 @@ func (c *Cluster) PrepareRotation(ctx context.Context, rotation *Rotation, remov
 	return nil
 }
 
-// dropMember deletes a member's record, its wrapped secrets and its unused tickets. If it was a full node, the secrets
-// are rotated.
+// dropMember deletes a member's record and its wrapped secrets. If it was a full node, the secrets are rotated. Call it
+// in the transaction in which cancelTicketsOf leaves no more tickets.
 func dropMember(tx *replication.Tx, rotation *Rotation, id peer.ID, now time.Time) error {
 	if err := deleteWrappedKeys(tx, id); err != nil {
 		return err
 	}
-	if err := cancelTicketsOf(tx, id); err != nil {
-		return err
-	}
+	records.ForgetBatches(tx, id)
 
 	var member MemberRecord
 	known, err := records.Get(tx, MemberKey(id), &member)
@@ -456,26 +458,5 @@ func dropMember(tx *replication.Tx, rotation *Rotation, id peer.ID, now time.Tim
 		return err
 	}
 	BumpMembers(tx)
-	return nil
-}
-
-// cancelTicketsOf revokes the unused tickets (invitations to join) that a node issued, because it could use them to
-// rejoin.
-func cancelTicketsOf(tx *replication.Tx, id peer.ID) error {
-	const maxScanned = 500 // bounds the size of the transaction
-	seen := 0
-	for k, v := range tx.Scan(TicketPrefix, replication.PrefixEnd(TicketPrefix)) {
-		seen++
-		if seen > maxScanned {
-			break
-		}
-		var t TicketRecord
-		if err := replication.Unmarshal(v, &t); err != nil {
-			return fmt.Errorf("decode ticket: %w", err)
-		}
-		if peer.ID(t.Issuer) == id && t.JoinedAs == nil {
-			tx.Delete(k)
-		}
-	}
 	return nil
 }

@@ -1,47 +1,25 @@
 package cluster
 
 import (
-	"context"
-	"net"
+	"errors"
+	"fmt"
+	"sync"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/ledger/paging"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/internal/state/ledgertest"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
-// isolatedNetwork is a transport without peers for the ledger, the replicated metadata database.
-type isolatedNetwork struct{}
-
-func (isolatedNetwork) Handle(string, func(network.Stream)) {}
-
-func (isolatedNetwork) Dial(context.Context, peer.ID, string) (network.Stream, error) {
-	return nil, net.ErrClosed
-}
-
 // updateEmptyLedger runs fn in a transaction of a new single-node ledger in memory.
 func updateEmptyLedger(t *testing.T, fn func(tx *replication.Tx) error) {
 	t.Helper()
-	id := peer.ID("\x00\x04node") // an identity multihash
-	config := replication.Config{
-		Dir: "/ledger", FS: vfs.NewMem(), ID: id, Lane: isolatedNetwork{}, WriteTimeout: time.Minute,
-	}
-	const bootstrap = true
-	if err := replication.Create(config, bootstrap); err != nil {
-		t.Fatal(err)
-	}
-	db, err := replication.Open(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	if err := db.Update(t.Context(), fn); err != nil {
-		t.Fatal(err)
-	}
+	must.OK(t, ledgertest.Open(t).Update(t.Context(), fn))
 }
 
 // A ticket is the single-use credential with which a node joins the cluster.
@@ -87,23 +65,55 @@ func TestOnlyOldTicketsAndUnusedOnesOfARemovedNodeAreDeleted(t *testing.T) {
 		"recently expired":            {TicketRecord{Expires: now.Add(-ticketRetention)}, true},
 		"long expired":                {TicketRecord{Expires: now.Add(-ticketRetention - time.Second)}, false},
 	}
-	updateEmptyLedger(t, func(tx *replication.Tx) error {
+	c := &Cluster{Ledger: ledgertest.Open(t)}
+	must.OK(t, c.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
 		for id, ticket := range tickets {
 			records.Put(tx, TicketKey(id), ticket.record)
 		}
-
-		if err := cancelTicketsOf(tx, "removed"); err != nil {
-			return err
+		// More tickets than a transaction may scan sort before those above, and more than it deletes follow them.
+		for i := range ticketBatchSize + 1 {
+			records.Put(tx, TicketKey(peer.ID(fmt.Sprint("a", i))), TicketRecord{Expires: now})
+			records.Put(tx, TicketKey(peer.ID(fmt.Sprint("z", i))), TicketRecord{Issuer: []byte("removed"), Expires: now})
 		}
-		if err := dropOldTickets(tx, now); err != nil {
-			return err
-		}
+		return nil
+	}))
 
+	must.OK(t, paging.UpdateUntilDone(t.Context(), c.Ledger.Update, func(tx *replication.Tx) (bool, error) {
+		return c.cancelTicketsOf(tx, "removed")
+	}))
+	must.OK(t, c.Ledger.Update(t.Context(), func(tx *replication.Tx) error { return c.dropOldTickets(tx, now) }))
+
+	must.OK(t, c.Ledger.View(func(tx *replication.Tx) error {
 		for id, ticket := range tickets {
 			if _, kept := tx.Get(TicketKey(id)); kept != ticket.kept {
 				t.Errorf("%s: kept = %v, want %v", string(id), kept, ticket.kept)
 			}
 		}
+		for key := range tx.Scan(TicketKey("z"), replication.PrefixEnd(TicketPrefix)) {
+			return fmt.Errorf("ticket %q of the removed node is left", key)
+		}
 		return nil
+	}))
+}
+
+func TestTicketIssuedDuringRemovalIsCancelled(t *testing.T) {
+	t.Parallel()
+	c := &Cluster{Ledger: ledgertest.Open(t)}
+	issue := sync.OnceValue(func() error {
+		return c.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+			records.Put(tx, TicketKey("late"), TicketRecord{Issuer: []byte("removed")})
+			BumpMembers(tx)
+			return nil
+		})
 	})
+	must.OK(t, c.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+		_, err := c.cancelTicketsOf(tx, "removed")
+		return errors.Join(err, issue())
+	}))
+
+	var err error
+	for key := range c.Paged(TicketPrefix, nil, &err) {
+		t.Errorf("ticket %q is left", key)
+	}
+	must.OK(t, err)
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -68,7 +69,7 @@ func (c *Cluster) Invite(ctx context.Context, request apitypes.InviteRequest) (a
 
 	event := c.requestedEvent(ctx, adminlog.TicketCreated).WithDetail("%s, for site %s", ticket.PeerID(), ticket.Site)
 	err = c.authorizedUpdate(ctx, func(tx *replication.Tx) error {
-		if err := dropOldTickets(tx, now); err != nil {
+		if err := c.dropOldTickets(tx, now); err != nil {
 			return err
 		}
 		adminlog.Record(tx, event)
@@ -125,24 +126,47 @@ func (c *Cluster) newTicket(site string, lifetime time.Duration, now time.Time) 
 	return ticket, nil
 }
 
-// dropOldTickets deletes tickets that expired more than ticketRetention ago.
-func dropOldTickets(tx *replication.Tx, now time.Time) error {
-	const maxScanned = 500 // bounds the size of the transaction
-	seen := 0
-	for k, v := range tx.Scan(TicketPrefix, replication.PrefixEnd(TicketPrefix)) {
-		seen++
-		if seen > maxScanned {
-			break
+// dropOldTickets deletes a batch of the tickets that expired more than ticketRetention ago.
+func (c *Cluster) dropOldTickets(tx *replication.Tx, now time.Time) error {
+	_, err := c.deleteTickets(tx, func(t TicketRecord) bool { return now.Sub(t.Expires) > ticketRetention })
+	return err
+}
+
+// cancelTicketsOf revokes a batch of the unused tickets that a node issued, because it could use them to rejoin.
+func (c *Cluster) cancelTicketsOf(tx *replication.Tx, id peer.ID) (more bool, err error) {
+	return c.deleteTickets(tx, func(t TicketRecord) bool { return peer.ID(t.Issuer) == id && t.JoinedAs == nil })
+}
+
+// ticketBatchSize is how many tickets one transaction deletes.
+const ticketBatchSize = 1000
+
+// deleteTickets deletes a batch of matching tickets, and reports whether more remain.
+//
+// There may be more tickets than a write transaction can scan, so it lists them outside tx. Every change of a ticket
+// rewrites membershipVersionKey, so reading that key makes tx run again if the list is outdated.
+func (c *Cluster) deleteTickets(tx *replication.Tx, matches func(TicketRecord) bool) (more bool, err error) {
+	tx.Get(membershipVersionKey)
+	deleted := 0
+	var scanErr error
+	for key, value := range c.Paged(TicketPrefix, nil, &scanErr) {
+		var ticket TicketRecord
+		if err := replication.Unmarshal(value, &ticket); err != nil {
+			return false, fmt.Errorf("decode ticket: %w", err)
 		}
-		var t TicketRecord
-		if err := replication.Unmarshal(v, &t); err != nil {
-			return fmt.Errorf("decode ticket: %w", err)
+		if !matches(ticket) {
+			continue
 		}
-		if now.Sub(t.Expires) > ticketRetention {
-			tx.Delete(k)
+		if current, _ := tx.Get(key); !bytes.Equal(current, value) { // tx itself has redeemed it
+			continue
 		}
+		if deleted == ticketBatchSize {
+			return true, nil
+		}
+		tx.Delete(key)
+		BumpMembers(tx)
+		deleted++
 	}
-	return nil
+	return false, scanErr
 }
 
 // CancelTicket revokes an unused ticket. An unknown or expired ticket is ignored.
