@@ -5,6 +5,7 @@ package journal
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -66,6 +67,11 @@ func (j *Journal) eachLine(ctx context.Context, tx *replication.Tx, fn func(Entr
 	writeEntries := func(entries []Entry, readErr error) error {
 		if readErr != nil {
 			return readErr
+		}
+		// After a read error, tx finds nothing, and only View reports why. A line that was derived in that state would
+		// tell a replay that all shared folders or legal holds are gone. The organisation's record always exists.
+		if _, readable := tx.Get(cluster.OrganisationKey); !readable {
+			return errors.New("cannot read the ledger")
 		}
 		for _, entry := range stamp(tx, now, entries) {
 			if err := fn(entry); err != nil {
