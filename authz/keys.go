@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/ledger/schema"
 )
 
 // This file lays out the package's records in the ledger, an ordered key-value store. In the table below, the left
@@ -91,16 +93,7 @@ const (
 // to logins, device requests, invitations, verification codes and the SCIM token. Such records are never
 // backed up or restored.
 func IsEphemeral(key []byte) bool {
-	ephemeralPrefixes := []string{
-		logInPrefix, logInByAccountPrefix, invitationPrefix, challengesPrefix, codeCounterPrefix, deviceRequestPrefix,
-		scimTokenKey,
-	}
-	for _, prefix := range ephemeralPrefixes {
-		if bytes.HasPrefix(key, []byte(prefix)) {
-			return true
-		}
-	}
-	return false
+	return bytes.HasPrefix(key, []byte("a")) && schema.TreatmentOf(key) == schema.Omitted
 }
 
 // AccountPrefix returns the key prefix of all accounts, for watching. DecodeAccount decodes the values.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/internal/ledger/schema"
 )
 
 // Logins are valid only in the cluster that created them, so backups exclude them.
@@ -25,11 +25,8 @@ func TestBackupsExcludeLogins(t *testing.T) {
 		"no":                           false, // organisation
 	}
 	for key, want := range tests {
-		if got := backups.IsExcluded([]byte(key)); got != want {
+		if got := schema.TreatmentOf([]byte(key)) == schema.Omitted; got != want {
 			t.Errorf("%q is excluded: got %v, want %v", key, got, want)
-		}
-		if want && survivesRestore([]byte(key)) {
-			t.Errorf("%q survives a restore", key)
 		}
 	}
 }

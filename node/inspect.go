@@ -12,6 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/components"
@@ -85,7 +86,7 @@ func (n *Node) Digest(ctx context.Context) (index uint64, sum [32]byte, err erro
 		}
 		index = tx.Index()
 		h.Sum(sum[:0])
-		return nil
+		return schema.CheckIfRequested(ctx, tx)
 	})
 	return index, sum, err
 }

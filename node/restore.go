@@ -19,23 +19,17 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
-	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/links"
-	"github.com/valise-mail/valise/node/internal/mail/outbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
-	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
-	"github.com/valise-mail/valise/node/internal/state/orgsettings"
-	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/state/records"
-	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -376,7 +370,7 @@ func (r *restorer) copyRecords(ctx context.Context) error {
 				return err
 			}
 			record.incomplete = r.incompleteBlobs[root]
-		} else if !survivesRestore(key) {
+		} else if schema.TreatmentOf(key) != schema.Restored {
 			return nil
 		}
 
@@ -430,30 +424,6 @@ func (r *restorer) putRecords(tx *replication.Tx, batch []ledgerRecord) error {
 		}
 	}
 	return nil
-}
-
-// restoredPrefixes lists the key prefixes that a restore keeps, among the keys that start with "n".
-var restoredPrefixes = [][]byte{
-	cluster.OrganisationKey, cluster.FormerPrefix, cluster.PolicyKey, retention.Key, blobs.QuotaKey, links.UndonePrefix,
-	backups.Prefix, auditlog.SegmentPrefix, auditlog.ExpiredPrefix, blobs.MessagePrefix, auditlog.PersonPrefix,
-	auditlog.AddressPrefix, auditlog.ErasedPrefix, outbox.EntryPrefix, outbox.RecipientPrefix, partners.Prefix,
-	orgsettings.Prefix,
-}
-
-// survivesRestore reports whether a restore keeps a ledger record. It drops:
-//
-//   - cluster members, the secrets wrapped for them, their disk reports, and join tickets;
-//   - logins and invitations, which backups do not contain either;
-//   - replica locations;
-//   - the drives' change feeds, because a new ledger's index restarts at 1, so new changes would sort before old ones.
-func survivesRestore(key []byte) bool {
-	switch {
-	case bytes.HasPrefix(key, []byte("n")): // records of the server's components, which are dropped unless listed
-		return slices.ContainsFunc(restoredPrefixes, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
-	case bytes.HasPrefix(key, []byte("c")), drivetree.IsLedgerSpecific(key): // replica locations, change feeds
-		return false
-	}
-	return !authz.IsEphemeral(key)
 }
 
 // writeClusterRecords writes the records that are new in the restored cluster: its only member, the secrets wrapped

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/ledger/schema"
 )
 
 // Acknowledged is a file that the cluster has acknowledged, and must therefore not lose.
@@ -88,9 +90,10 @@ func (c *Cluster) VerifyThrough(ctx context.Context, i int) error {
 	return nil
 }
 
-// VerifyLedgers waits until all nodes have applied the same log index, and compares their ledgers.
+// VerifyLedgers waits until all nodes have applied the same log index, and compares their ledgers. It also fails if
+// they have a key that the ledger's schema does not declare.
 func (c *Cluster) VerifyLedgers(ctx context.Context) error {
-	return c.compareLedgers(ctx, func(h *Host) (uint64, [32]byte, error) { return h.node.Digest(ctx) })
+	return c.compareLedgers(ctx, func(h *Host) (uint64, [32]byte, error) { return h.node.Digest(schema.WithCheck(ctx)) })
 }
 
 // compareLedgers compares the ledgers at one log index. Background jobs may still be writing, so it retries until all
@@ -102,6 +105,10 @@ func (c *Cluster) compareLedgers(ctx context.Context, digest func(*Host) (index 
 		var firstSum [32]byte
 		for i, h := range c.Hosts() {
 			index, hostSum, err := digest(h)
+			if errors.Is(err, schema.ErrViolation) {
+				mismatch = fmt.Errorf("%s: %w", h.Name, err)
+				return true, nil
+			}
 			if err != nil {
 				return false, fmt.Errorf("digest of %s: %w", h.Name, err)
 			}

@@ -137,7 +137,7 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 		return false, nil
 	}
 	records.Put(tx, orgsettings.PolicyKey, p)
-	return true, records.RequireLinkSettings(tx)
+	return true, records.RequireKind(tx, orgsettings.PolicyKey)
 }
 
 func setPublicLinks(tx authz.Reader, p *orgsettings.Policy, value string) error {

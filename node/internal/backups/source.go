@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,10 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 
-	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -69,7 +68,7 @@ func (s *source) State(ctx context.Context, sink backup.StateSink) error {
 					return err
 				}
 			}
-			if IsExcluded(key) {
+			if schema.TreatmentOf(key) == schema.Omitted {
 				continue
 			}
 			if err := sink.Entry(key, value); err != nil {
@@ -81,13 +80,6 @@ func (s *source) State(ctx context.Context, sink backup.StateSink) error {
 }
 
 var _ backup.Source = (*source)(nil)
-
-// IsExcluded reports whether a ledger key is omitted from backups. This applies to secrets (even though they are
-// encrypted), the tickets with which new nodes join, and login sessions.
-func IsExcluded(key []byte) bool {
-	return bytes.HasPrefix(key, keyring.WrappedPrefix) || bytes.HasPrefix(key, cluster.TicketPrefix) ||
-		authz.IsEphemeral(key)
-}
 
 // header returns the backup's header, and the current content secret, with which the backup is encrypted.
 func (s *source) header(tx *replication.Tx) (header backup.Header, secret []byte, err error) {

@@ -67,5 +67,5 @@ func changeSCIM(tx *replication.Tx, r apitypes.SCIMRequest, token authz.Secret, 
 		authz.RevokeSCIMToken(tx)
 	}
 	adminlog.Record(tx, event.WithDetail("token: %s, keep links: %t", tokenChange, settings.KeepLinks))
-	return records.RequireDirectory(tx)
+	return records.RequireKind(tx, provisioning.SettingsKey)
 }

@@ -27,7 +27,7 @@ func (a Admin) LoginPolicy(ctx context.Context, r apitypes.LoginPolicy) (apitype
 
 	event := a.NewEvent(adminlog.LoginPolicyChanged)
 	err := a.Update(ctx, func(tx *replication.Tx) error {
-		if err := errors.Join(records.RequireDirectory(tx), load(tx)); err != nil {
+		if err := errors.Join(records.RequireKind(tx, authz.LoginPolicyKey()), load(tx)); err != nil {
 			return err
 		}
 		if err := changePolicy(&policy, r); err != nil {

@@ -86,12 +86,6 @@ func appendChange(tx authz.ReadWriter, e Entry, kind Kind, actor Actor, before *
 // ChangePrefix returns the key prefix of all drives' changes, for watching them.
 func ChangePrefix() []byte { return slices.Clone(changeKeys) }
 
-// IsLedgerSpecific reports whether a key belongs to the change feed. Such records contain log indexes, which are
-// meaningless in another ledger.
-func IsLedgerSpecific(key []byte) bool {
-	return bytes.HasPrefix(key, changeKeys) || bytes.HasPrefix(key, lastPrunedKeys)
-}
-
 // ChangedDrive returns the drive in a change's key.
 func ChangedDrive(key []byte) authz.AccountID {
 	key = key[len(changeKeys):]

@@ -13,8 +13,6 @@ import (
 
 // Ledger keys.
 var (
-	// Prefix covers all keys of this package, and those of package provisioning ("nid").
-	Prefix      = []byte("ni")
 	PolicyKey   = []byte("nip")
 	BrandingKey = []byte("nib")
 	// LogoKey holds a PNG image. It is separate, so that rendering a page does not read it.

@@ -16,8 +16,6 @@ import (
 
 // Ledger keys.
 var (
-	// Prefix covers all keys of this package.
-	Prefix = []byte("np")
 	// RecordPrefix, followed by a partner's name, is the key of its Partner record.
 	RecordPrefix = []byte("npn")
 	// indexPrefix, followed by a partner's organisation key, is the key of its name.

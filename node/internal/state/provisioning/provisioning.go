@@ -1,5 +1,4 @@
-// Package provisioning stores the SCIM settings and the SCIM attributes of users in the ledger. Its keys are below
-// orgsettings.Prefix, which a restore keeps.
+// Package provisioning stores the SCIM settings and the SCIM attributes of users in the ledger. Its keys are:
 //
 //	n i d s                                  Settings
 //	n i d u <account>                        User

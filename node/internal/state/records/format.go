@@ -2,13 +2,24 @@ package records
 
 import (
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/replication"
 )
 
+// RequireKind fails until the ledger has the minimum format that the schema declares for a key.
+func RequireKind(tx *replication.Tx, key []byte) error {
+	kind, _ := schema.Lookup(key)
+	return requireFormat(tx, kind.MinFormat)
+}
+
 // RequireLinkSettings fails until all nodes enforce link passwords, file requests and the sharing policy.
 func RequireLinkSettings(tx *replication.Tx) error {
-	if tx.Format() < replication.FormatLinkSettings {
+	return requireFormat(tx, replication.FormatLinkSettings)
+}
+
+func requireFormat(tx *replication.Tx, format uint64) error {
+	if tx.Format() < format {
 		return errhint.Add(apitypes.ErrUpgradePending, `an operator can see each node's version with "valise status"`)
 	}
 	return nil

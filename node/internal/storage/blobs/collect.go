@@ -398,8 +398,10 @@ type ErasureRecord struct {
 
 func (d ErasureRecord) isForStore(id [16]byte) bool { return string(d.Store) == string(id[:]) }
 
+const erasurePrefix = "nd"
+
 // ErasureKey returns the ledger key of a node's ErasureRecord for a file.
 func ErasureKey(file authz.FileID, id peer.ID) []byte {
-	k := append([]byte("nd"), file...)
+	k := append([]byte(erasurePrefix), file...)
 	return append(append(k, 0), id...)
 }
