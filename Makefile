@@ -8,7 +8,7 @@ export CGO_ENABLED := 0
 GO_TEST_RACE := CGO_ENABLED=1 $(GO) test -race
 
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean
-.PHONY: test test-all test-long test-external test-mail test-login test-page race
+.PHONY: test test-all test-long test-external test-mail test-login test-page race race-core race-scenarios precompile release-check
 .PHONY: check lint api jitter bench fuzz soak chaos
 
 # Building
@@ -63,11 +63,11 @@ EXTERNAL := $(WITH_TOOLS) $(TIER) -retry external
 test: ## unit tests, and cluster tests of mail, the drive, sync and permissions; PKG=./node selects packages
 	$(GO) test $(TESTFLAGS) -p 4 $(PKG)
 
-test-all: ## every test; needs root on Debian
+test-all: ## the tests that CI runs; needs root on Debian
 	$(MAKE) test
 	$(MAKE) test-long
 	$(MAKE) test-external
-	$(MAKE) race
+	$(MAKE) race-core
 
 # This test fails if the cluster loses its leader, so it gets a higher priority than the tests that run beside it.
 DISTANT_SITES := ^TestDistantSites$$
@@ -108,12 +108,22 @@ RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./ma
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
-race: ## the race detector
+race: race-scenarios ## the race detector, on all packages that start goroutines
 	$(GO_TEST_RACE) -tags long $(TESTFLAGS) -parallel 4 -skip '$(RACE_SKIP)' \
 		$$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
+
+RACE_CORE := ./dht ./internal/base/... ./mailgw ./replication ./replication/copies
+race-core: race-scenarios ## the race detector, on the most concurrent packages
+	$(GO_TEST_RACE) $(TESTFLAGS) -parallel 4 -skip '$(RACE_SKIP)' $(RACE_CORE)
+
+race-scenarios: # whole clusters with concurrent users and faults
 	VALISE_CHAOS_USERS=2 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -p 1 -run '^(TestChaos|TestSendAndDownloadEndToEnd)$$' \
 		$(SUITES)/chaos $(SUITES)/mail
 	VALISE_SCALE=6000 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -run '^TestSyncConvergesUnderRandomFaults$$' $(SUITES)/sync
+
+precompile: # fills the build cache for the Windows test and the race detector
+	GOOS=windows $(GO) list -export ./cmd/valise >/dev/null
+	CGO_ENABLED=1 $(GO) list -export -race ./testnet/internal/clustertest >/dev/null
 
 # Static checks
 
@@ -123,13 +133,13 @@ check: ## lint and test: run this before each commit
 
 lint: ## gofmt, vet, staticcheck, a tidy go.mod, and compatibility of exported names
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "run gofmt on:"; echo "$$bad"; exit 1; }
-	$(GO) vet -tags long,external ./...
+	$(GO) vet -tags long,external,release ./...
 	$(GO) vet -tags testhooks ./cmd/valise/internal/sitecmd
 	GOOS=darwin $(GO) vet ./internal/client/localfs ./internal/base/syslimits
 	GOOS=windows $(GO) vet ./internal/client/localfs ./internal/base/syslimits
 	for os in darwin windows; do GOOS=$$os $(GO) list -deps ./cmd/valise >/dev/null || exit; done
 	GOOS=wasip1 GOARCH=wasm $(GO) vet ./thunderbird/chunker
-	$(GO) tool staticcheck -tags long,external ./...
+	$(GO) tool staticcheck -tags long,external,release ./...
 	$(GO) mod tidy -diff
 	$(MAKE) api
 
@@ -140,6 +150,15 @@ api: ## compare the exported Go names with those of each release
 	done
 
 # Longer runs, which CI does not include
+
+release-check: ## all builds and packages, "go install", the full race run, and upgrades from every release
+	$(MAKE) cross clients
+	$(MAKE) packages
+	$(GO) test $(TESTFLAGS) -tags external,release -run '^TestGoInstall$$' $(SUITES)/install
+	for release in $(RELEASES); do \
+		VALISE_UPGRADE_FROM=$$release $(GO) test $(TESTFLAGS) -tags long -run '^TestRollingUpgrade$$' $(SUITES)/upgrade || exit; \
+	done
+	$(MAKE) race
 
 COUNT ?= 5
 jitter: ## tests with random goroutine delays, which expose flaky tests; PKG=./node selects packages

@@ -9,9 +9,6 @@ import (
 	"testing"
 )
 
-// FirstRelease is the commit of the oldest release that later versions must stay compatible with.
-const FirstRelease = "20fc2d8"
-
 // LatestRelease is the commit of the newest release.
 const LatestRelease = "f0bcb07d"
 
@@ -25,12 +22,6 @@ func Binary(t testing.TB) string {
 	return mustBuild(t, currentBinary)
 }
 
-// ReleasedBinary returns the path of the valise binary built from FirstRelease.
-func ReleasedBinary(t testing.TB) string {
-	t.Helper()
-	return mustBuild(t, releasedBinary)
-}
-
 func mustBuild(t testing.TB, build func() (string, error)) string {
 	t.Helper()
 	file, err := build()
@@ -41,8 +32,6 @@ func mustBuild(t testing.TB, build func() (string, error)) string {
 }
 
 var currentBinary = sync.OnceValues(func() (string, error) { return build(SourceRoot(), "valise-tested") })
-
-var releasedBinary = sync.OnceValues(func() (string, error) { return buildRelease(FirstRelease) })
 
 // BinaryOf returns the path of the valise binary built from a released commit.
 func BinaryOf(t testing.TB, commit string) string {
@@ -61,7 +50,7 @@ func buildRelease(commit string) (string, error) {
 // build compiles the binary from a source tree into the repository's bin directory, unless it is up to date.
 func build(source, name string) (string, error) {
 	file := filepath.Join(SourceRoot(), "bin", name)
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", file, "./cmd/valise")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w", "-o", file, "./cmd/valise")
 	cmd.Dir = source
 	_, err := Output(cmd)
 	return file, err

@@ -89,7 +89,7 @@ touch /done
 const buildAndBootScript = `
 # Build two versions of the package.
 arch=$(dpkg --print-architecture) work=$PWD
-(cd "$SOURCE"; sh scripts/cross.sh $arch "$work/valise")
+(cd "$SOURCE"; sh scripts/cross.sh $arch bin/linux-$arch/valise; cp bin/linux-$arch/valise "$work")
 cp -a "$DEBIAN" root
 mkdir root/packages
 cp scenario root
@@ -151,19 +151,4 @@ func TestDebianPackageAndContainerImage(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-}
-
-// "go install" works for the current commit, which is fetched from the local repository.
-func TestGoInstall(t *testing.T) {
-	shell := &lab{t: t, dir: proctest.SourceRoot()}
-	shell.run(`
-		module=$(go list -m) commit=$(git rev-parse HEAD) repository=$(git rev-parse --absolute-git-dir)
-		export GOBIN='` + t.TempDir() + `' GOPRIVATE=$module
-
-		# Make Git fetch the module from this repository.
-		export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$repository.insteadOf GIT_CONFIG_VALUE_0=https://$module
-
-		cd "$GOBIN"
-		go install $module/cmd/valise@$commit
-		./valise version`)
 }

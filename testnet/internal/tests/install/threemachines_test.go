@@ -39,7 +39,7 @@ type scenario struct {
 	sent           [][]byte // the attachments that were acknowledged, in order
 }
 
-// Three machines are set up with the previous commit's package. While mail is being sent, they go through an upgrade, a
+// Three machines are set up with the latest release's package. While mail is being sent, they go through an upgrade, a
 // full disk, a wrong clock, a certificate renewal and the loss of a site. The test logs the output of "valise check",
 // the health page and the alert mail at each stage.
 func TestThreeMachineDeployment(t *testing.T) {
@@ -118,25 +118,21 @@ func TestThreeMachineDeployment(t *testing.T) {
 	s.verifyDownloads(paris)
 }
 
-// buildPackages builds version 1 from the previous commit, and version 2 from this source with test hooks for the
+// buildPackages builds version 1 from the latest release, and version 2 from this source with test hooks for the
 // clock.
 func buildPackages(t *testing.T) string {
 	l := &lab{t: t, dir: t.TempDir()}
 	l.run(`
 		work=$PWD arch=$(dpkg --print-architecture)
 		export SOURCE_DATE_EPOCH=0
-		build_version() {
-			sh scripts/cross.sh $arch "$work/valise"
-			PROGRAM=$work/valise NATIVE=$work/valise VERSION=$1 sh packaging/build.sh $arch "$work"
-		}
-
-		mkdir before
 		cd '` + proctest.SourceRoot() + `'
-		git archive HEAD^ | tar -x -C "$work/before"
-		(cd "$work/before"; build_version 1)
 
-		export GOFLAGS="$(go env GOFLAGS) -tags=testhooks"
-		build_version 2`)
+		released='` + proctest.BinaryOf(t, proctest.LatestRelease) + `'
+		source=$(sh scripts/released.sh ` + proctest.LatestRelease + `)
+		PROGRAM=$released NATIVE=$released VERSION=1 sh "$source/packaging/build.sh" $arch "$work"
+
+		GOFLAGS="$(go env GOFLAGS) -tags=testhooks" sh scripts/cross.sh $arch "$work/valise"
+		PROGRAM=$work/valise NATIVE=$work/valise VERSION=2 sh packaging/build.sh $arch "$work"`)
 	return l.dir
 }
 

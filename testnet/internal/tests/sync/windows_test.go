@@ -24,13 +24,13 @@ var windowsScript string
 // It is not parallel, because building for Windows and setting up Wine would starve the other tests.
 func TestWindowsClientUnderWine(t *testing.T) {
 	dir := t.TempDir()
-	for _, system := range []string{"windows", "linux"} {
-		build := exec.Command("go", "build", "-o", dir, "./cmd/valise")
-		build.Dir = proctest.SourceRoot()
-		build.Env = append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0")
-		_, err := proctest.Output(build)
-		must.OK(t, err)
-	}
+	build := exec.Command("go", "build", "-o", dir, "./cmd/valise")
+	build.Dir = proctest.SourceRoot()
+	build.Env = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0")
+	_, err := proctest.Output(build)
+	must.OK(t, err)
+	must.OK(t, exec.Command("cp", proctest.Binary(t), dir+"/valise").Run())
+
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
 	user := clustertest.AddUser(t, ctx, cluster, "you@example.org")
 	invitation, err := cluster.Node(0).Admin().InviteAccount(ctx, api.InviteAccountRequest{Account: user.Address})

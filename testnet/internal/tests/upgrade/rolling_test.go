@@ -4,9 +4,11 @@ package upgrade
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -17,17 +19,18 @@ import (
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-// A cluster of the first release is upgraded one node at a time, and mail is sent through every node after each step.
+// A cluster of the latest release is upgraded one node at a time, and mail is sent through every node after each step.
 // The format of the ledger (the replicated database) is raised only when no old node is left, after which the old
 // binary refuses to start and names the version required. If the format has not changed, a node can be downgraded
-// again.
+// again. VALISE_UPGRADE_FROM selects another release.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
 	defer cancel()
 	current := proctest.Binary(t)
 	voters := len(clustertest.ThreeNodesTwoSites)
-	cluster := proctest.StartWith(t, ctx, proctest.ReleasedBinary(t), nil, clustertest.ThreeNodesTwoSites, voters)
+	released := proctest.BinaryOf(t, cmp.Or(os.Getenv("VALISE_UPGRADE_FROM"), proctest.LatestRelease))
+	cluster := proctest.StartWith(t, ctx, released, nil, clustertest.ThreeNodesTwoSites, voters)
 	before := cluster.Status(t, ctx, 0)
 	user := cluster.AddUser(t, ctx, "sender@example.org")
 
@@ -54,16 +57,9 @@ func TestRollingUpgrade(t *testing.T) {
 		cluster.WaitReady(t, ctx)
 		if i == 1 {
 			cluster.AddNode(t, ctx, clustertest.ThreeNodesTwoSites[1], current) // a new node joins the mixed cluster
-			protected := api.PutRequest{Account: user.Address, Name: "a.txt", Terms: api.Terms{Password: "open sesame"}}
-			_, err := api.Dial(cluster.Daemons[0].Dir).Put(ctx, protected, strings.NewReader("a"), -1)
-			if !strings.Contains(fmt.Sprint(err), "until all nodes have been upgraded") {
-				t.Errorf("a link with a password that an old node would ignore: got %v", err)
-			}
 			upgraded := api.Dial(cluster.Daemons[0].Dir)
-			_, scimErr := upgraded.ConfigureSCIM(ctx, api.SCIMRequest{NewToken: true})
-			_, policyErr := upgraded.LoginPolicy(ctx, api.LoginPolicy{Require: "passkey"})
-			if strings.Count(fmt.Sprint(scimErr, policyErr), "until all nodes have been upgraded") != 2 {
-				t.Errorf("SCIM and the login policy with an old node: got %v and %v", scimErr, policyErr)
+			if before.Ledger.Format < replication.FormatLinkSettings {
+				checkNewFeaturesAreRefused(t, ctx, upgraded, user.Address, cluster.Host(2).Name)
 			}
 			setUnequalCapacities(t, ctx, upgraded, cluster.Host(2).Name)
 		}
@@ -113,13 +109,28 @@ func TestRollingUpgrade(t *testing.T) {
 	cluster.Finish(t, ctx)
 }
 
-// setUnequalCapacities gives a node of the old release a quarter of the others' capacity.
-func setUnequalCapacities(t *testing.T, ctx context.Context, admin api.CapacityAdmin, oldNode string) {
+// checkNewFeaturesAreRefused tries the features that a node from before link settings would ignore.
+func checkNewFeaturesAreRefused(t *testing.T, ctx context.Context, admin *api.Client, account, oldNode string) {
 	t.Helper()
-	err := admin.SetCapacity(ctx, api.CapacityRequest{Node: oldNode, Auto: true})
+	protected := api.PutRequest{Account: account, Name: "a.txt", Terms: api.Terms{Password: "open sesame"}}
+	_, err := admin.Put(ctx, protected, strings.NewReader("a"), -1)
+	if !strings.Contains(fmt.Sprint(err), "until all nodes have been upgraded") {
+		t.Errorf("a link with a password that an old node would ignore: got %v", err)
+	}
+	_, scimErr := admin.ConfigureSCIM(ctx, api.SCIMRequest{NewToken: true})
+	_, policyErr := admin.LoginPolicy(ctx, api.LoginPolicy{Require: "passkey"})
+	if strings.Count(fmt.Sprint(scimErr, policyErr), "until all nodes have been upgraded") != 2 {
+		t.Errorf("SCIM and the login policy with an old node: got %v and %v", scimErr, policyErr)
+	}
+	err = admin.SetCapacity(ctx, api.CapacityRequest{Node: oldNode, Auto: true})
 	if !strings.Contains(fmt.Sprint(err), "earlier release") {
 		t.Errorf("a suggested capacity for an old node: got %v", err)
 	}
+}
+
+// setUnequalCapacities gives a node of the old release a quarter of the others' capacity.
+func setUnequalCapacities(t *testing.T, ctx context.Context, admin api.CapacityAdmin, oldNode string) {
+	t.Helper()
 	for _, r := range []api.CapacityRequest{{All: true, Bytes: 1 << 40}, {Node: oldNode, Bytes: 1 << 38}} {
 		if err := admin.SetCapacity(ctx, r); err != nil {
 			t.Fatal(err)
