@@ -1,4 +1,4 @@
 package node
 
 // Version is the release version of Valise.
-const Version = "0.2.0"
+const Version = "0.3.0"
