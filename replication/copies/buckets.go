@@ -15,7 +15,7 @@ import (
 )
 
 // A node may keep its blocks in a bucket, which can be unreachable while the node is not, and which other nodes may use
-// too. This file decides how far such replicas count. See "Buckets" in DESIGN.md.
+// too. This file decides how far such replicas count. See "Buckets" in design/placement.md.
 
 // ErrAwaitingReplicas means that a file needs another replica before its blocks may move to a shared bucket.
 var ErrAwaitingReplicas = errors.New("some files do not have enough replicas outside the bucket yet")

@@ -36,7 +36,7 @@
 // For example, four equal nodes at one site with three replicas each have a target of 4096*3/4 = 3072 rows, and a step
 // is 768 rows.
 //
-// ../../DESIGN.md describes how assignments change their state.
+// ../../design/placement.md describes how assignments change their state.
 package placement
 
 import (

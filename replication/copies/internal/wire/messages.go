@@ -1,5 +1,5 @@
 // Package wire encodes the protocols that transfer blocks between nodes: requests, status messages and CAR
-// streams. Every length is checked before memory is allocated. ../../DESIGN.md describes the exchanges.
+// streams. Every length is checked before memory is allocated. ../../design/protocols.md describes the exchanges.
 package wire
 
 import (
