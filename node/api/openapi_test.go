@@ -177,11 +177,11 @@ var operations = map[string]operation{
 	},
 	"PUT /api/v1/favourites/{id}": {
 		summary:  "Adds a file or folder to the caller's favourites.",
-		response: struct{}{},
+		response: emptyResponse{},
 	},
 	"DELETE /api/v1/favourites/{id}": {
 		summary:  "Removes a file or folder from the caller's favourites.",
-		response: struct{}{},
+		response: emptyResponse{},
 	},
 	"GET /api/v1/colleagues": {
 		summary:  "Searches for other users.",

@@ -32,11 +32,13 @@ import (
 //go:embed *.html
 var templates embed.FS
 
+//go:generate go tool esbuild upload.js --bundle --minify --target=es2020 --outdir=assets --log-level=warning
+
 // The scripts only add convenience. Every page works without them.
 var (
 	//go:embed gallery.js
 	galleryScript string
-	//go:embed upload.js
+	//go:embed assets/upload.js
 	uploadScript string
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
-// /u/{token} is the page on which outsiders upload files. Its script uses tus at /u/{token}/files. Without JavaScript,
+// /u/{token} is the page on which outsiders upload files. Its script uploads to /u/{token}/files. Without JavaScript,
 // and with "curl -F", files are posted to the page as a multipart form.
 
 const maxUploaderName = 400 // bytes

@@ -1,5 +1,7 @@
-// Uploads the chosen files with tus, one after another. An upload resumes after a network failure, and after the page is
+// Uploads the chosen files one after another. An upload resumes after a network failure, and after the page is
 // reopened and the same file is chosen again. The texts come from the form's data attributes.
+import { isReadable, uploadResumably } from '../web/script/resumable'
+
 {
   const partSize = 32 << 20
   const maxRetries = 60
@@ -36,57 +38,38 @@
   }
 
   /**
-   * Sends a tus request. It rejects with the status, which is 0 after a network failure.
-   * @param {Job} job @param {string} method @param {string} url @param {Record<string, string | number>} headers
+   * Sends a request and decodes the response. It rejects with the request, whose status is 0 after a network failure.
+   * @param {Job} job @param {string} method @param {string} url @param {Record<string, string>} headers
    * @param {Blob} [body]
-   * @returns {Promise<XMLHttpRequest>}
    */
   const send = (job, method, url, headers = {}, body) =>
     new Promise((resolve, reject) => {
       const request = new XMLHttpRequest()
       request.open(method, url)
-      for (const [name, value] of Object.entries({ 'Tus-Resumable': '1.0.0', ...headers })) {
-        request.setRequestHeader(name, String(value))
-      }
+      for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value)
       request.upload.onprogress = ({ loaded }) =>
         part(job, 'progress').setAttribute('value', String((Number(headers['Upload-Offset']) + loaded) / job.file.size))
-      request.onloadend = () => (request.status >= 200 && request.status < 300 ? resolve(request) : reject(request.status))
+      request.onloadend = () => (request.status >= 200 && request.status < 300 ? resolve(request.responseText) : reject(request))
       job.stop.signal.onabort = () => request.abort()
       request.send(body)
-    })
+    }).then(json => json && JSON.parse(json))
 
-  /** Returns the response that has the upload's current offset. @param {Job} job */
-  const startOrResume = async job => {
-    if (job.id) {
-      try {
-        return await send(job, 'HEAD', `${endpoint}/${job.id}`)
-      } catch (status) {
-        if (status !== 404) throw status
-      }
-    }
-    const query = new URLSearchParams({ path: job.file.name, from: String(new FormData(form).get('from') ?? '') })
-    const response = await send(job, 'POST', `${endpoint}?${query}`, { 'Upload-Length': job.file.size })
-    remember(job, JSON.parse(response.responseText).id)
-    return response
-  }
-
-  /** @param {Job} job @param {() => void} onProgress */
-  const transfer = async (job, onProgress) => {
-    for (let response = await startOrResume(job); ; onProgress()) {
-      const offset = Number(response.getResponseHeader('Upload-Offset'))
-      if (offset >= job.file.size) return
-      part(job, 'p').textContent = text('uploading')
-      const headers = { 'Upload-Offset': offset, 'Content-Type': 'application/offset+octet-stream' }
-      response = await send(job, 'PATCH', `${endpoint}/${job.id}`, headers, job.file.slice(offset, offset + partSize))
-    }
-  }
-
-  /** A dropped folder, or a file that has changed since it was chosen, cannot be read. @param {File} file */
-  const isReadable = file =>
-    (file.size ? file.slice(0, 1) : file).arrayBuffer().then(
-      () => true,
-      () => false,
+  /** @param {Job} job @param {() => void} onFullPart */
+  const transfer = (job, onFullPart) => {
+    const query = `?${new URLSearchParams({ path: job.file.name, from: String(new FormData(form).get('from') ?? '') })}`
+    return uploadResumably(
+      { endpoint, query, size: job.file.size, maxPartBytes: partSize, id: job.id, onStart: id => remember(job, id) },
+      {
+        request: (method, url, headers) => send(job, method, url, headers),
+        async patch(url, headers, start, end) {
+          part(job, 'p').textContent = text('uploading')
+          const entry = await send(job, 'PATCH', url, headers, job.file.slice(start, end))
+          if (end - start === partSize) onFullPart()
+          return entry
+        },
+      },
     )
+  }
 
   /** Returns the name of the text that describes the result. @param {Job} job */
   const upload = async job => {
@@ -95,8 +78,9 @@
       try {
         await transfer(job, () => (failures = 0))
         return 'received'
-      } catch (status) {
-        const reason = { 401: 'denied', 403: 'denied', 413: 'large', 422: 'rejected' }[Number(status)]
+      } catch (error) {
+        const { status } = /** @type {XMLHttpRequest} */ (error)
+        const reason = { 401: 'denied', 403: 'denied', 413: 'large', 422: 'rejected' }[status]
         if (reason) return reason
       }
       part(job, 'p').textContent = text('retrying')

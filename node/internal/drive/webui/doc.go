@@ -19,6 +19,9 @@
 // assets. The bundle is committed, so that "go build" needs no other tools, and "make test-page" fails if it is out of
 // date. It targets Chromium 116, Firefox 125 and Safari 17.4, but is tested only in Chromium.
 //
+// node/web/script has the modules that the app shares with the recipients' upload page: the client for resumable
+// uploads, and the API's types, which "make page" generates from openapi.json.
+//
 // state.ts holds the displayed state, and the page's components subscribe to it. Actions only send requests. Their
 // results arrive through the change feed (live.ts), like other users' changes, so there is one path into the list.
 //

@@ -150,6 +150,40 @@ func TestFileRequestInTheBrowser(t *testing.T) {
 	})
 }
 
+// Both dialogs send a link's settings. The reply has an empty file, and one that resumes and needs several requests.
+func TestLinkSettingsAndLargeReplyInTheBrowser(t *testing.T) {
+	t.Parallel()
+	u := sharingUser{pageUser: newPageUser(t, testnet.Config{})}
+	u.logIn(pageAddress)
+	u.put(u.drive, "offer.txt", "offer")
+	u.visit("top")
+	u.command("offer.txt", "Share")
+	u.click("Let recipients reply with files")
+	u.Type("[name=downloads]", "3")
+	u.click("Copy link")
+	link := u.shownLink()
+	u.click("Copy or edit")
+	u.WaitForText("Link settings")
+	u.Type("dialog:last-of-type [name=limit]", "\ue0100") // the End key, and a zero after the default of 10 GB
+	u.click("Save")
+	u.waitUntil(`fetch('/api/v1/links').then(r => r.json()).then(({links: [l]}) => ` +
+		`l.upload_limit === 100e9 && l.files[0].limit === 3)`)
+
+	large := strings.Repeat("0123456789", 3_500_000)
+	u.Open(link)
+	u.click("Reply with files")
+	u.Type("#files", u.localFile("empty.txt", nil)+"\n"+u.localFile("large.txt", []byte(large)))
+	u.cdp("Network.enable", `{}`)
+	u.cdp("Network.setBlockedURLs", `{"urls": ["*/files/*"]}`)
+	u.click("Upload")
+	u.WaitForText("resume automatically")
+	u.cdp("Network.setBlockedURLs", `{"urls": []}`)
+	u.WaitForText("All files were uploaded")
+	u.visit("top")
+	u.waitUntil(`fetch('/api/v1/links').then(r => r.json()).then(({links: [l]}) => ` +
+		`l.uploaded_files === 2 && l.uploaded_bytes === 35e6)`)
+}
+
 func TestTablePagesAndSettings(t *testing.T) {
 	atBothWidths(t, func(u sharingUser) {
 		files := []string{u.put(u.drive, "Offer.pdf", "offer").ID, u.put(u.drive, "Prices 2027.xlsx", "prices").ID}

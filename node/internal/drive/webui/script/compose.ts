@@ -14,7 +14,7 @@ import {
 import { notifySticky } from './notices'
 import { pick } from './picker'
 import { initialState } from './initialstate'
-import type { Entry } from './types'
+import type { Entry, LetterPreview } from './types'
 import { chooseFiles, readDropped } from './upload/intake'
 import type { Job } from './upload/job'
 import { cancel, enqueue, onProgress } from './upload/queue'
@@ -160,7 +160,7 @@ export function compose(initialEntries: Entry[], fields: Record<string, string> 
   })
   const preview = async () => {
     const heading = element('h3', { dir: 'auto' }, subject.value)
-    const response = await request<{ text: string }>('POST', 'letters/preview', body())
+    const response = await request<LetterPreview>('POST', 'letters/preview', body())
     dialog(t('drive.compose.preview.title'), '', heading, element('pre', {}, response.text))
   }
   const addresses = (input: HTMLInputElement) => validateAddresses(parseRecipients(input.value))

@@ -9,7 +9,7 @@ import { membersLinksSection, membersSection } from './members'
 import { isLive, on, selection, state } from './state'
 import { coalesce } from './timing'
 import { section } from './section'
-import type { Activity, Entry } from './types'
+import type { Activities, Entry } from './types'
 import { versionsSection } from './versions'
 import { describeEntries, displayName, formatDateTime, formatSize, t } from './format'
 
@@ -19,7 +19,7 @@ const mutedText = (text: string) => element('p', { class: 'soft' }, text)
 const othersLinksNote = (entry: Entry, drive: string) =>
   section(t('drive.members.outside_access'), async () => {
     const query = new URLSearchParams([...new Set([entry.id, drive])].map(id => ['id', id]))
-    const { entries } = await get<{ entries: Activity[] }>(`activity?${query}`)
+    const { entries } = await get<Activities>(`activity?${query}`)
     const count = entries.reduce((sum, e) => sum + (e.others_links ?? 0), 0)
     return [count > 0 && element('li', {}, t('drive.members.others_links', { count }))]
   }).node

@@ -2,16 +2,8 @@
 import { get } from './api'
 import { dialog } from './dialogs'
 import { element, listItem } from './dom'
-import type { Entry } from './types'
+import type { Entry, FolderEvent, FolderEvents } from './types'
 import { describeEntries, formatRelativeDate, t } from './format'
-
-interface FolderEvent {
-  action: 'added' | 'updated' | 'renamed' | 'moved' | 'deleted' | 'restored'
-  name: string
-  old_name?: string
-  by: string
-  at: string
-}
 
 const actionText = (event: FolderEvent) =>
   ({
@@ -24,7 +16,7 @@ const actionText = (event: FolderEvent) =>
   })[event.action]
 
 export async function showFolderActivity(folder: Entry) {
-  const { events } = await get<{ events: FolderEvent[] }>(`drive/${folder.id}/activity`)
+  const { events } = await get<FolderEvents>(`drive/${folder.id}/activity`)
   const items = events.map(e => listItem(e.name, [[actionText(e), e.by, formatRelativeDate(e.at)].filter(Boolean).join(' · ')]))
   dialog(
     t('drive.activity.title', { name: describeEntries([folder]) }),

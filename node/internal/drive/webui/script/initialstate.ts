@@ -1,5 +1,5 @@
 // The data that the server embeds in the page as JSON (initialState in list.go).
-import type { SharedOverview } from './types'
+import type { LinkPolicy, SenderAddress, SharedOverview } from './types'
 
 interface InitialState {
   account: string
@@ -9,15 +9,9 @@ interface InitialState {
   previews: { viewers: Record<string, string>; thumbnails: string[]; textBytes: number }
   shared: SharedOverview
   trashDays: number
-  linkPolicy: {
-    default_expiry_days: number
-    max_expiry_days: number
-    require_verification: boolean
-    require_password: boolean
-    require_either: boolean
-  }
+  linkPolicy: LinkPolicy
   /** The user's mailboxes. `password` is true if the user must enter the mailbox's password to send. */
-  senders: { address: string; password?: boolean }[]
+  senders: SenderAddress[]
 }
 
 export const initialState: InitialState = JSON.parse(document.getElementById('start')!.textContent!)

@@ -1,14 +1,11 @@
 // The form fields for the options of a link. The API calls these "terms".
 import { dropdown, element, field } from './dom'
 import { dayMs, initialState, now } from './initialstate'
+import { changedValues, checkbox, checkboxField, linkControls } from './linkcontrols'
 import type { Entry } from './types'
 import { formatRelativeDate, t } from './format'
 
 const policy = initialState.linkPolicy
-
-export const checkbox = (name: string, checked = false) => element('input', { type: 'checkbox', name, checked })
-
-export const checkboxField = (label: string, control: HTMLInputElement) => element('label', {}, control, label)
 
 /** Returns the local date of a time, as a date input has it. */
 export const dateValue = (time: number) =>
@@ -20,14 +17,6 @@ export const endOfDay = (date: string) => new Date(`${date}T23:59:59`).toISOStri
 /** The password is visible, because its owner has to pass it on. It has no name, so that drafts do not store it. */
 export const passwordInput = () =>
   element('input', { id: 'link-password', minlength: 8, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' })
-
-export const downloadLimitInput = (value?: number) =>
-  element('input', { type: 'number', name: 'downloads', min: 1, max: 1e9, value, placeholder: t('drive.link.unlimited') })
-
-export const uploadLimitInput = (bytes = 10e9) =>
-  element('input', { type: 'number', name: 'limit', min: 1e-9, max: 1e6, step: 'any', required: true, value: bytes / 1e9 })
-
-export const bytesOf = (gigabytes: HTMLInputElement) => Math.round(gigabytes.valueAsNumber * 1e9)
 
 /** Creates a choice of the lifetimes that the sharing policy allows, or of a date. */
 export function expiryFields() {
@@ -84,19 +73,16 @@ export function linkOptionFields(entries: () => Entry[]) {
   const versionField = field(t('drive.common.version'), version)
   const verification = checkbox('proof', policy.require_verification)
   const password = passwordInput()
-  const downloads = downloadLimitInput()
-  const downloadsField = field(t('drive.link.download_limit'), downloads)
-  const notify = checkbox('notify')
-  const reply = checkbox('reply')
   const hasFolder = () => entries().some(e => e.folder)
+  const controls = linkControls(hasFolder)
+  const { downloads, ...otherControls } = controls
   const node = element(
     'div',
     {},
     element('div', { class: 'pair' }, ...expiry.nodes, versionField),
-    element('div', { class: 'pair' }, field(t('drive.link.password'), password), downloadsField),
+    element('div', { class: 'pair' }, field(t('drive.link.password'), password), downloads.node),
     checkboxField(t('drive.link.require_verification'), verification),
-    checkboxField(t('drive.link.notify'), notify),
-    checkboxField(t('drive.link.allow_reply'), reply),
+    ...Object.values(otherControls).map(control => control.node),
   )
   // A draft remembers that there was a password, so that it is not sent without one after a reload.
   const hadPassword = node.appendChild(element('input', { type: 'hidden', name: 'protected' }))
@@ -123,7 +109,7 @@ export function linkOptionFields(entries: () => Entry[]) {
       password.required = !node.hidden && entries().length > 0 && (policy.require_password || !!hadPassword.value)
       password.placeholder = password.required ? t('drive.link.required') : t('drive.link.optional')
       versionField.hidden = hasFolder()
-      downloadsField.hidden = hasFolder()
+      for (const control of Object.values(controls)) control.node.hidden = !control.applies()
       // Pin files in shared folders by default, so that a colleague's later edits do not reach outside recipients.
       if (!version.name) version.value = entries().some(e => e.drive) ? 'pinned' : 'newest'
       const versionNote = version.value === 'pinned' ? t('drive.link.pinned_note') : t('drive.link.latest_note')
@@ -137,9 +123,8 @@ export function linkOptionFields(entries: () => Entry[]) {
       ...expiry.value(),
       proof: verification.checked,
       password: password.value || undefined,
-      notify: notify.checked || undefined,
-      allow_reply: reply.checked || undefined,
-      ...(hasFolder() ? {} : { [version.value]: true, downloads: Number(downloads.value) }),
+      ...changedValues(controls),
+      ...(hasFolder() ? {} : { [version.value]: true }),
     }),
   }
 }

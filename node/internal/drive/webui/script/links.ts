@@ -6,7 +6,7 @@ import { linkSettings } from './linksettings'
 import { notifyDone, notifySticky } from './notices'
 import { section } from './section'
 import { emit, on } from './state'
-import type { Entry, Link, LinkUsage } from './types'
+import type { Entry, Link, LinkUsage, LinksAnswer, Revoked } from './types'
 import { formatList, formatRelativeDate, t } from './format'
 
 const recipientsText = (link: Link) => formatList(link.to) || t('drive.links.anyone')
@@ -40,7 +40,7 @@ function revokeOwnLink(link: Link) {
 export async function revokeLink(route: string, warning: string) {
   if (!(await askChoice(t('drive.links.revoke.title'), warning, t('drive.links.revoke.confirm')))) return
   // Unreachable nodes may keep serving the link until they reconnect.
-  const { unheard: pendingNodes } = await request<{ unheard?: string[] }>('DELETE', route)
+  const { unheard: pendingNodes } = await request<Revoked>('DELETE', route)
   if (pendingNodes) {
     notifySticky(t('drive.links.revoke.pending', { nodes: formatList(pendingNodes) }))
   } else {
@@ -51,7 +51,7 @@ export async function revokeLink(route: string, warning: string) {
 
 export function linksSection(entry: Entry, signal: AbortSignal) {
   const { node, reload } = section(t('drive.links.title'), async () => {
-    const { links, more } = await get<{ links: Link[]; more: boolean }>(`files/${entry.id}/links`)
+    const { links, more } = await get<LinksAnswer>(`files/${entry.id}/links`)
     const items = links.map(link => {
       const uses = link.files
         .filter(f => f.file === entry.id)

@@ -3,16 +3,8 @@ import { get, request } from './api'
 import { formDialog } from './dialogs'
 import { button, element, field } from './dom'
 import { now } from './initialstate'
-import {
-  bytesOf,
-  checkbox,
-  checkboxField,
-  dateValue,
-  downloadLimitInput,
-  endOfDay,
-  passwordInput,
-  uploadLimitInput,
-} from './linkoptions'
+import { changedValues, checkbox, checkboxField, linkControls } from './linkcontrols'
+import { dateValue, endOfDay, passwordInput } from './linkoptions'
 import { notifyDone, notifySticky } from './notices'
 import { emit } from './state'
 import type { LinkDetails } from './types'
@@ -85,24 +77,13 @@ export async function linkSettings(id: string) {
   if (!link.editable) throw new Error(t('drive.link_settings.not_editable'))
   const expiry = expiryField(link)
   const password = passwordFields(link)
-  const downloads = downloadLimitInput(link.files[0]?.limit)
-  const uploadLimit = uploadLimitInput(link.upload_limit)
-  const notify = checkbox('notify', link.notify)
-  const reply = checkbox('reply', !!link.upload_limit)
+  const controls = linkControls(() => link.files.some(f => f.folder), link)
 
-  // Only changed fields are sent, so that a dialog that stayed open does not undo a later change.
-  const ifChanged = <T>(input: HTMLInputElement, value: T) =>
-    (input.type === 'checkbox' ? input.checked !== input.defaultChecked : input.value !== input.defaultValue)
-      ? value
-      : undefined
   const submit = async () => {
     const { unheard: pendingNodes } = await request<LinkDetails>('PATCH', route, {
       ...expiry.change(),
       ...password.change(),
-      downloads: ifChanged(downloads, Number(downloads.value)),
-      upload_limit: ifChanged(uploadLimit, bytesOf(uploadLimit)),
-      notify: ifChanged(notify, notify.checked),
-      allow_reply: ifChanged(reply, reply.checked),
+      ...changedValues(controls),
     })
     if (pendingNodes) {
       notifySticky(t('drive.link_settings.pending', { nodes: formatList(pendingNodes) }))
@@ -123,10 +104,7 @@ export async function linkSettings(id: string) {
       expiry.node,
       link.max_expiry && newLinkOffer(link, t('drive.link_settings.max_expiry', { date: formatDateTime(link.max_expiry) })),
       ...password.nodes,
-      !link.files.some(f => f.folder) && field(t('drive.link.download_limit'), downloads),
-      !link.file_request && checkboxField(t('drive.link_settings.notify'), notify),
-      !link.file_request && checkboxField(t('drive.link.allow_reply'), reply),
-      !!link.upload_limit && field(t('drive.request.limit'), uploadLimit),
+      ...Object.values(controls).map(control => control.applies() && control.node),
     ],
   }).closed
 }

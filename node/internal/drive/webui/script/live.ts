@@ -7,7 +7,7 @@ import { setBanner } from './notices'
 import { initialState } from './initialstate'
 import { emit, isLive, on, refreshShared, state } from './state'
 import { coalesce, sleep } from './timing'
-import type { Activity, Changes, Entry } from './types'
+import type { Activities, Changes, Entry } from './types'
 import { t } from './format'
 
 const longPollSeconds = 25
@@ -76,7 +76,7 @@ const refreshActivity = coalesce(
       .slice(0, 200)
       .map(e => `id=${e.id}`)
     if (!ids.length || !isLive() || document.hidden) return
-    const { entries } = await get<{ entries: Activity[] }>(`activity?${ids.join('&')}`)
+    const { entries } = await get<Activities>(`activity?${ids.join('&')}`)
     for (const activity of entries) {
       state.activity.set(activity.id, activity)
     }

@@ -6,7 +6,7 @@ import { notifyDone, notifySticky } from './notices'
 import { initialState } from './initialstate'
 import { emit } from './state'
 import { coalesce, requestSequence } from './timing'
-import type { Link, SendResult } from './types'
+import type { Colleagues, LinksAnswer, SendResult } from './types'
 import { formatList, t } from './format'
 
 /** Splits typed or pasted text into distinct email addresses and group names. It accepts "Name <address>". */
@@ -38,17 +38,12 @@ export const addressInput = (name: string) =>
 /** The addresses that a search has shown to belong to colleagues. */
 export const knownColleagues = new Set<string>()
 
-interface Colleagues {
-  enabled: boolean
-  users: { name?: string; address: string }[]
-}
-
 /** Returns a datalist that completes the last recipient in input with colleagues, groups and recent recipients. */
 export function suggestions(input: HTMLInputElement, groups: string[] = []) {
   const list = element('datalist', { id: `known-${input.name}` })
   input.setAttribute('list', list.id)
   // The input also works without suggestions, so errors are ignored.
-  const recent = Promise.all([get<{ links: Link[] }>('links', { all: 1 }), colleagues()]).then(
+  const recent = Promise.all([get<LinksAnswer>('links', { all: 1 }), colleagues()]).then(
     ([{ links }, members]) => [...new Set([...links.flatMap(link => link.to).slice(0, 200), ...members])].slice(0, 300),
     () => [],
   )

@@ -8,7 +8,7 @@ import { notifyDone, notifySticky } from './notices'
 import { section } from './section'
 import { initialState } from './initialstate'
 import { accessTo, emit, on, refreshShared, state } from './state'
-import type { Access, BatchResult, Entry, FolderLink, Member, MembersChanged, RemainingAccess } from './types'
+import type { Access, BatchResult, Entry, FolderLinks, Member, MembersChanged, RemainingAccess } from './types'
 import { describeEntries, formatList, formatRelativeDate, t } from './format'
 
 export const accessLabels: Record<Access, string> = {
@@ -87,7 +87,7 @@ export async function leaveSharedFolder(folder: Entry) {
 /** Lists the links that other members created. Links stay valid after their sender leaves. */
 export function membersLinksSection(folder: string) {
   return section(t('drive.members.links'), async reload => {
-    const { links } = await get<{ links: FolderLink[] }>(`shared/${folder}/links`)
+    const { links } = await get<FolderLinks>(`shared/${folder}/links`)
     const othersLinks = links.filter(link => !isOwnAddress(link.sender))
     return othersLinks.map(({ link, sender, created, path, file_request }) => {
       const revoke = () => revokeLink(`shared/${folder}/links/${link}`, t('drive.common.irreversible')).then(reload)

@@ -5,7 +5,7 @@ import { validateName } from './files'
 import { folderUrl, load, navigate } from './navigation'
 import { notify, notifyDone, notifySticky } from './notices'
 import { emit, refreshShared, state } from './state'
-import type { BatchResult, Entry, Step } from './types'
+import type { BatchResult, Entry, Rewound, Step } from './types'
 import { describeEntries, displayName, foldName, formatDateTime, formatList, t } from './format'
 
 export async function newFolder(parent: Entry) {
@@ -192,7 +192,7 @@ export async function rewind(folder: Entry, at: string) {
   const confirmed = await askChoice(title, t('drive.history.restore.note'), t('drive.action.restore'))
   if (!confirmed) return
   const route = `drive/${folder.id}/rewind`
-  const { back: restoredCount } = await request<{ back: number }>('POST', route, { at }, removesAccess())
+  const { back: restoredCount } = await request<Rewound>('POST', route, { at }, removesAccess())
   await navigate(folderUrl(folder.id))
   notifyDone(t('drive.trash.restored', { name: t('drive.common.items', { count: restoredCount }) }))
 }

@@ -21,7 +21,7 @@ import { folderUrl, navigate } from './navigation'
 import { notifyDone, notifySticky } from './notices'
 import { initialState } from './initialstate'
 import { accessToEntry, emit, on, refreshShared } from './state'
-import type { Access, Entry, MembersChanged, NewLinks } from './types'
+import type { Access, ChatStatus, Entry, GroupNames, MembersChanged, NewLinks } from './types'
 import { isUploading } from './upload/queue'
 import { describeEntries, foldName, formatList, t } from './format'
 
@@ -103,8 +103,8 @@ function publicLinkControls(
  */
 export async function share(entry: Entry) {
   const [{ groups }, { chats }] = await Promise.all([
-    get<{ groups: string[] }>('groups'),
-    get<{ chats: { name: string }[] | null }>('chats'),
+    get<GroupNames>('groups'),
+    get<{ chats: ChatStatus[] | null }>('chats'),
   ])
   const canHaveMembers = entry.folder ? !entry.drive : accessToEntry(entry) === 'manage'
   const labels = entry.folder ? accessLabels : fileAccessLabels()

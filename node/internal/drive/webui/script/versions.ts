@@ -7,7 +7,7 @@ import { isOwnAddress } from './members'
 import { notifyDone } from './notices'
 import { section } from './section'
 import { accessToEntry, canEdit, canReplace } from './state'
-import type { Entry, Version } from './types'
+import type { Entry, FileVersions, Version } from './types'
 import { openViewer } from './viewer'
 import { formatDateTime, formatSize, t } from './format'
 
@@ -18,7 +18,7 @@ export function versionsSection(entry: Entry) {
   const editable = canReplace(entry)
   let limit = initialLimit
   return section(t('drive.versions.title'), async reload => {
-    const { versions } = await get<{ versions: Version[] }>(path)
+    const { versions } = await get<FileVersions>(path)
     const newest = versions[0]!
     // Requests are conditional on the CID, because version numbers can be reused after a rollback.
     const ifMatch = (v: Version) => ({ headers: { 'If-Match': `"${v.cid}"` } })

@@ -1,5 +1,5 @@
 // Uploads many small files with one request. A file that fails here is uploaded separately, which handles its error.
-import type { Entry } from '../types'
+import type { UploadResults } from '../types'
 import type { Job } from './job'
 import { attributesOf, destinationOf, sendBody } from './transfer'
 
@@ -48,7 +48,7 @@ export async function sendBatch(batch: Job[], signal: AbortSignal) {
   const headers = { 'Content-Type': 'application/vnd.valise.batch' }
   try {
     const request = { method: 'POST', path: 'batch/upload', headers, body, isLast: true, onProgress }
-    const { files } = await sendBody<{ files: { entry?: Entry }[] }>(request, signal)
+    const { files } = await sendBody<UploadResults>(request, signal)
     return files.map(result => result.entry)
   } catch {
     if (!signal.aborted) pausedUntil = performance.now() + pauseMs

@@ -1,8 +1,9 @@
 // Uploads one file. Every attempt is safe to retry: it never stores a file twice, and never overwrites a version that
 // the user has not seen.
+import { isReadable, uploadResumably } from '../../../../../web/script/resumable'
 import { accountHeader, ApiError, getEntry, hasStatus, parseResponse, queryString, request } from '../api'
 import { fileUrl } from '../files'
-import type { Entry, UploadState } from '../types'
+import type { Entry } from '../types'
 import { t } from '../format'
 import type { Job } from './job'
 import { savePlans } from './storage'
@@ -126,35 +127,28 @@ async function sendWhole(job: Job, signal: AbortSignal) {
   }
 }
 
-async function sendResumably(job: Job, signal: AbortSignal) {
+function sendResumably(job: Job, signal: AbortSignal) {
   const options = { signal: AbortSignal.any([signal, AbortSignal.timeout(4 * stallTimeoutMs)]) }
-  const getUpload = () => request<UploadState>('GET', `uploads/${job.upload}`, undefined, options).catch(ignoreNotFound)
-  const createUpload = () => {
-    const headers: Record<string, string> = { 'Upload-Length': String(job.size), 'Upload-Complete': '?0' }
-    if (job.base) headers['If-Match'] = `"${job.base.cid}"`
-    const query = queryString({ ...destinationOf(job), ...attributesOf(job) })
-    return request<UploadState>('POST', `uploads${query}`, undefined, { ...options, headers })
+  const upload = {
+    endpoint: 'uploads',
+    query: queryString({ ...destinationOf(job), ...attributesOf(job) }),
+    headers: job.base && { 'If-Match': `"${job.base.cid}"` },
+    size: job.size,
+    id: job.upload,
+    onStart(id: string) {
+      job.upload = id
+      if (job.size > maxSingleRequestBytes && !signal.aborted) void savePlans([job])
+    },
   }
-  const existing = job.upload && (await getUpload())
-  const upload = existing || (await createUpload())
-  if (upload.entry) return upload.entry
-  job.upload = upload.id
-  job.sent = upload.offset
-  if (job.size > maxSingleRequestBytes && !signal.aborted) void savePlans([job])
-  const append = async (end: number) => {
-    const headers = {
-      'Content-Type': 'application/partial-upload',
-      'Upload-Offset': String(job.sent),
-      'Upload-Complete': end === job.size ? '?1' : '?0',
-    }
-    const entry = await send(job, 'PATCH', `uploads/${upload.id}`, headers, end, signal)
-    job.sent = end
-    return entry
-  }
-  // If the node rejects a request in the middle of a long body, the browser reports only a network error. When
-  // resuming, send a short piece first, so that an error response can be read.
-  if (existing && job.size - job.sent > maxSingleRequestBytes) await append(job.sent + 1024)
-  return append(job.size)
+  return uploadResumably(upload, {
+    request: (method, path, headers) => request(method, path, undefined, { ...options, headers }),
+    async patch(path, headers, start, end) {
+      job.sent = start
+      const entry = await send(job, 'PATCH', path, headers, end, signal)
+      job.sent = end
+      return entry
+    },
+  })
 }
 
 /** Frees the storage that an unfinished upload uses. If the request fails, the node frees it after a week. */
@@ -162,15 +156,6 @@ export function discardUpload(job: Job) {
   if (job.upload) request('DELETE', `uploads/${job.upload}`).catch(() => {})
   job.upload = undefined
 }
-
-const isReadable = (file: File) =>
-  file
-    .slice(0, 1)
-    .arrayBuffer()
-    .then(
-      () => true,
-      () => false,
-    )
 
 export async function transfer(job: Job, signal: AbortSignal): Promise<Entry> {
   try {

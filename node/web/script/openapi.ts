@@ -1,0 +1,1131 @@
+// Code generated from openapi.json by "make page". DO NOT EDIT.
+
+/** AccountInvited is an invitation. Keep it secret: anyone who opens the link can set the account's password. */
+export type AccountInvited = {
+  account: string
+  expires: string
+  link: string
+  send_error?: string
+  /** If the invitation was to be emailed, one of these is set. */
+  sent_to?: string
+}
+
+/** AccountRequest adds an account with its first address. */
+export type AccountRequest = {
+  address: string
+  name?: string
+  /** HTTP API only: also email the invitation */
+  send?: boolean
+  /** Successor reassigns the address from the account that currently has it. The old account keeps its files and links. If this was its last address, nobody can log in to it any more. */
+  successor?: boolean
+}
+
+/** AccountStatus describes an account. */
+export type AccountStatus = {
+  account: string
+  /** each mailbox address, followed by its aliases */
+  addresses: string[]
+  app_passwords: number
+  created: string
+  /** disabled by the directory, through SCIM */
+  deactivated?: boolean
+  /** addresses that were reassigned to another account */
+  former?: string[]
+  /** language of the text around links; empty: that of each message */
+  language?: string
+  /** with a browser */
+  last_login?: string
+  /** the links of an offboarded or deactivated account still work */
+  links_kept?: boolean
+  logins: number
+  /** set only if a single account was requested */
+  mailboxes?: MailboxStatus[]
+  name?: string
+  /** one of its mailboxes has no next hop */
+  no_server?: boolean
+  /** it is disabled because its user has left */
+  offboarded?: boolean
+  /** the role: administrator, auditor, both separated by a comma, or none */
+  office: string
+  passkeys: number
+  /** whether a login password is set */
+  password: boolean
+  /** bytes; 0: unlimited */
+  quota?: number
+  /** active, suspended, disabled, leaving */
+  status: string
+  /** bytes */
+  stored: number
+  /** unreachable nodes that may not know yet that the account is disabled */
+  unheard?: string[]
+}
+
+/** AccountsResponse lists accounts, sorted by their first address. */
+export type AccountsAnswer = {
+  accounts: AccountStatus[]
+}
+
+/** Activities reports the activity on several drive entries. */
+export type Activities = {
+  entries: EntryActivity[]
+}
+
+/** BatchResult holds the resulting entry for each step of a batch update. */
+export type Arranged = {
+  entries: DriveEntry[]
+  /** Links is the number of links that no longer serve the deleted files. To lists the recipients to whom the caller had sent them. */
+  links?: number
+  /** users and groups who had access as members */
+  members?: string[]
+  /** there may be more, because only 10,000 files were checked */
+  more_links?: boolean
+  /** the recipients to whom the caller had sent those links */
+  to?: string[]
+}
+
+/** ChangeAccountRequest updates an account. Empty fields are left unchanged. */
+export type ChangeAccountRequest = {
+  /** an address or id */
+  account: string
+  /** Language is "en", "de", "zh-CN", or "message" to use the language of each message. */
+  language?: string
+  /** Mailbox sets the mail servers of one of the account's mailboxes. Its Account field is ignored. */
+  mailbox?: MailboxRequest
+  /** the role, as in AccountStatus */
+  office?: string
+  /** a size such as 20GiB, "none" for unlimited, or "default" */
+  quota?: string
+  /** active or disabled */
+  status?: string
+}
+
+/** ChatRequest configures a chat that links can be posted to. The meaning of the fields after Kind depends on Kind. */
+export type ChatRequest = {
+  /** the owner; empty: the whole organisation */
+  account?: string
+  /** ejabberd: the JID that posts */
+  from?: string
+  /** the chat service, such as "slack" */
+  kind: string
+  name: string
+  /** Matrix: the room id; ejabberd: the JID of a user or room */
+  room?: string
+  /** a signing secret, a Matrix access token or an ejabberd password */
+  secret?: string
+  /** the incoming webhook, the Matrix homeserver or ejabberd's HTTP API */
+  url: string
+}
+
+/** ChatStatus describes a chat. It omits the URL, because anyone who knows the URL can post to the chat. */
+export type ChatStatus = {
+  /** the chat service, such as "slack" */
+  kind: string
+  name: string
+  /** the chat belongs to the account, not the organisation */
+  own?: boolean
+}
+
+/** ChatsResponse lists chats by name, with the account's own chats first. */
+export type ChatsAnswer = {
+  chats: ChatStatus[]
+}
+
+/** A Chunk is a byte range of a version. */
+export type Chunk = {
+  name: string
+  size: number
+}
+
+/** ChunkKeys are the keys with which a client splits files into chunks and computes the chunks' names for one drive. See package node/store. */
+export type ChunkKeys = {
+  /** key that determines the chunk boundaries */
+  cut: string
+  /** key for computing chunk names */
+  name: string
+}
+
+/** ChunkNames lists the chunks of a file on the client. */
+export type ChunkNames = {
+  /** 16 bytes each */
+  names: string[]
+}
+
+/** A Colleague is another user of the organisation. */
+export type Colleague = {
+  address: string
+  name?: string
+}
+
+/** Colleagues is the result of a search for users. */
+export type Colleagues = {
+  /** false if an administrator has turned suggestions off */
+  enabled: boolean
+  /** up to 20 */
+  users: Colleague[]
+}
+
+/** CopyRequest describes the destination of a copy. Existing folders are reused, and existing files with the same content are skipped. */
+export type CopyRequest = {
+  /** copy the source as it was at this time */
+  at?: string
+  /** id of a folder; absent: the root folder */
+  in?: string
+  /** move to another drive: the source goes to the trash with its versions and links */
+  move?: boolean
+  /** absent: the source's name */
+  name?: string
+  /** add a version to existing files that differ, instead of failing */
+  replace?: boolean
+  /** for a single file; absent: the newest */
+  version?: number
+}
+
+/** A DownloadRequest lists the files of a batch download. */
+export type DownloadRequest = {
+  files: WantedVersion[]
+}
+
+/** A DriveChange is an entry as it was right after the change. */
+export type DriveChange = {
+  at: string
+  /** account */
+  by: string
+  changed?: string
+  /** identifies the newest version in If-Match */
+  cid?: string
+  created?: string
+  /** when it or an ancestor was moved to the trash */
+  deleted?: string
+  /** id of the enclosing shared folder; set together with Path */
+  drive?: string
+  executable?: boolean
+  folder?: boolean
+  /** never changes */
+  id: string
+  /** in "Shared with me": the caller's right, read or write */
+  may?: string
+  /** according to the client's clock */
+  modified?: string
+  name: string
+  /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
+  owner?: string
+  /** id of the parent folder */
+  parent?: string
+  /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
+  path?: string
+  /** the entry is a shared folder */
+  shared?: boolean
+  /** bytes of the newest version */
+  size: number
+  /** newest version number, starting at 1 */
+  version?: number
+  /** Was is the entry's location before the change. Only the history has it, and not for a new, restored or deleted entry. */
+  was?: DriveLocation
+  /** What is "changed" if the entry was created, restored, renamed, moved or updated, and "gone" if it was deleted with its contents. A client that mirrors the drive must list each folder that is new to it, and ignore changes inside folders that it does not know. */
+  what: string
+}
+
+/** DriveChanges is a page of the change feed. Each change appears once, in order. */
+export type DriveChanges = {
+  /** Anew is set if the client must list the drive again. It is "old" if the cursor has expired, or "restored" if the cluster was reset to an earlier state, in which case missing entries may never have been deleted. Before deleting its copy of a missing entry, the client must look the entry up by id. */
+  anew?: string
+  changes: DriveChange[]
+  /** position after these changes; valid on every node */
+  cursor: string
+  more?: boolean
+}
+
+/** A DriveEntry is a file or folder. */
+export type DriveEntry = {
+  changed?: string
+  /** identifies the newest version in If-Match */
+  cid?: string
+  created?: string
+  /** when it or an ancestor was moved to the trash */
+  deleted?: string
+  /** id of the enclosing shared folder; set together with Path */
+  drive?: string
+  executable?: boolean
+  folder?: boolean
+  /** never changes */
+  id: string
+  /** in "Shared with me": the caller's right, read or write */
+  may?: string
+  /** according to the client's clock */
+  modified?: string
+  name: string
+  /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
+  owner?: string
+  /** id of the parent folder */
+  parent?: string
+  /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
+  path?: string
+  /** the entry is a shared folder */
+  shared?: boolean
+  /** bytes of the newest version */
+  size: number
+  /** newest version number, starting at 1 */
+  version?: number
+}
+
+/** A DriveLocation is a name in a folder. */
+export type DriveLocation = {
+  name: string
+  /** id of the folder */
+  parent: string
+}
+
+/** A DriveStep is one operation of a batch update. Exactly one of Make, Move, Copy, Delete, Undelete and Touch is set. */
+export type DriveStep = {
+  /** id of a file whose newest version is copied to a new file */
+  copy?: string
+  /** id of an entry to move to the trash, with its contents */
+  delete?: string
+  /** with Move, Delete and Touch: fail unless the file has this CID */
+  if?: string
+  /** with Make, Move and Copy: id of the destination folder */
+  in?: string
+  /** folder path to create, such as "2026/June"; existing folders are reused */
+  make?: string
+  /** with Touch: the new modification time */
+  modified?: string
+  /** id of an entry to move or rename */
+  move?: string
+  /** with Move and Copy */
+  name?: string
+  /** with Make: fail if the folder exists */
+  new?: boolean
+  /** with Delete: fail if the folder has changed since this cursor */
+  since?: string
+  /** id of a file whose newest version gets another modification time */
+  touch?: string
+  /** id of an entry to restore from the trash */
+  undelete?: string
+  /** with Copy: the version to copy; the file may be in the trash */
+  version?: number
+}
+
+/** EntryActivity holds the details of an entry that are too expensive to include in a folder listing. Request it only for the entries that are on screen. */
+export type EntryActivity = {
+  /** address of the newest version's author, unless that is the caller */
+  by?: string
+  /** the file is shared with the caller for writing */
+  editor?: boolean
+  favourite?: boolean
+  id: string
+  /** number of the caller's active links, up to 100 */
+  links?: number
+  /** number of users and groups that a file is shared with */
+  members?: number
+  /** other users who have the file open */
+  open?: string[]
+  /** number of active links that other members have created */
+  others_links?: number
+}
+
+/** Favourites lists the files and folders that a user has marked. */
+export type Favourites = {
+  entries: DriveEntry[]
+}
+
+/** A FileMembersChange sets the rights of some members of a file to read, write or none. */
+export type FileMembersChange = {
+  members: FolderMember[]
+}
+
+/** FileStatus describes a file. */
+export type FileStatus = {
+  changed: string
+  created: string
+  file: string
+  /** mailboxes that the file was sent from, if requested */
+  from?: string[]
+  name: string
+  /** newest version number, starting at 1 */
+  version: number
+}
+
+/** A FileVersion describes one version of a file. */
+export type FileVersion = {
+  /** the author's address */
+  by: string
+  cid: string
+  created: string
+  /** the modification time that the storing device reported */
+  modified?: string
+  /** optional label; named versions are not pruned */
+  name?: string
+  size: number
+  version: number
+  /** label of the author's device */
+  with?: string
+}
+
+/** FileVersions are the versions of a file. */
+export type FileVersions = {
+  versions: FileVersion[]
+}
+
+/** FilesResponse lists files, sorted by name. */
+export type FilesAnswer = {
+  files: FileStatus[]
+  /** cursor for the next page; only on the admin socket */
+  next?: string
+  /** bytes; 0: unlimited */
+  quota?: number
+  /** bytes */
+  stored: number
+}
+
+/** A FolderEvent is a change to a file or folder. */
+export type FolderEvent = {
+  /** added, updated, renamed, moved, deleted or restored */
+  action: string
+  at: string
+  /** the user's name or address; empty for an automatic change */
+  by: string
+  id: string
+  name: string
+  old_name?: string
+}
+
+/** FolderEvents lists up to 100 changes in a folder, newest first. */
+export type FolderEvents = {
+  events: FolderEvent[]
+}
+
+/** A FolderLink describes a link into a shared folder. It omits the recipients, which only the sender may see. */
+export type FolderLink = {
+  created: string
+  /** its holders can only upload */
+  file_request?: boolean
+  /** its id */
+  link: string
+  /** relative to the shared folder; empty for the folder itself */
+  path: string
+  sender: string
+}
+
+/** FolderLinks lists the links to a shared folder's contents, newest first. */
+export type FolderLinks = {
+  links: FolderLink[]
+}
+
+/** A FolderMember is a user or group with access to a shared folder. */
+export type FolderMember = {
+  /** or the name of a group */
+  address: string
+  /** Former marks, in a response, a member whose address has since been reassigned. The address's current owner gets no access from this entry. */
+  former?: boolean
+  /** May is the access right: read, write, or manage, which includes changing the members. In a request, "none" removes the member. */
+  may: string
+  /** in a response: the user's display name */
+  name?: string
+  /** in a response: the address has no account; never set if suggestions are off */
+  pending?: boolean
+}
+
+/** FolderMembers lists the members of a shared folder or file, including addresses that have no account yet. */
+export type FolderMembers = {
+  members: FolderMember[]
+  /** Remaining, in the response to a change, is the member's access that exceeds the right that was set. */
+  remaining?: RemainingAccess[]
+  /** RemainingFiles, after a user was removed from a folder, has the paths of its files that are still shared with them. */
+  remaining_files?: string[]
+}
+
+/** SearchResult lists the matching entries with their paths. */
+export type Found = {
+  entries: DriveEntry[]
+  more?: boolean
+}
+
+/** GroupNames are names of groups. */
+export type GroupNames = {
+  groups: string[]
+}
+
+/** A KnownChunk locates a chunk's bytes in the drive. */
+export type KnownChunk = {
+  file: string
+  name: string
+  offset: number
+  version: number
+}
+
+/** KnownChunks lists the chunks that the drive already has, and that need not be uploaded. */
+export type KnownChunks = {
+  chunks: KnownChunk[]
+}
+
+/** Message is an email to send, with links to files in the drive. */
+export type Letter = {
+  bcc?: string[]
+  cc?: string[]
+  /** ids of files and folders */
+  files?: string[]
+  /** one of the account's addresses; empty: the first */
+  from?: string
+  /** the mailbox's password, if the server does not store it */
+  password?: string
+  subject?: string
+  /** link options; the recipients are those of the message */
+  terms?: Terms
+  text?: string
+  /** such as "Anna <anna@example.net>" */
+  to: string[]
+}
+
+/** MessagePreview is the body that a message's recipients would get. */
+export type LetterPreview = {
+  text: string
+}
+
+/** SendResult is the result of sending a Message. */
+export type LetterSent = {
+  message_id: string
+  refused?: RefusedRecipient[]
+}
+
+/** A LinkChange changes the settings of a link whose fields are present. */
+export type LinkChange = {
+  allow_reply?: boolean
+  /** download limit per file; 0: unlimited */
+  downloads?: number
+  expires?: string
+  no_expiry?: boolean
+  /** email the owner about the next download */
+  notify?: boolean
+  /** empty: remove it */
+  password?: string
+  /** bytes, for a link that accepts uploads */
+  upload_limit?: number
+}
+
+/** LinkDetails describes one link for its owner. */
+export type LinkDetails = {
+  created: string
+  /** false if it is revoked, or its owner can no longer share its files */
+  editable: boolean
+  expires?: string
+  file_request?: boolean
+  files: LinkFile[]
+  /** recipients whose access was revoked */
+  former?: string[]
+  /** the grant's id, as accepted by "valise revoke" */
+  link: string
+  /** The password was lost in a restore from a backup. Nobody can open the link until its owner sets one. */
+  locked?: boolean
+  /** the link cannot be extended beyond this time */
+  max_expiry?: string
+  /** Message-ID of the message that carried the link */
+  message_id?: string
+  /** the owner will be emailed about the next download */
+  notify?: boolean
+  /** the original message is available */
+  original?: boolean
+  /** a password is required */
+  password?: boolean
+  /** email verification is required */
+  proof?: boolean
+  revoked?: string
+  sender: string
+  /** Open, expired, revoked, disabled (until its account is enabled), or unavailable (see its files). */
+  state: string
+  /** of the message; only in the owner's list of links */
+  subject?: string
+  to: string[]
+  /** after a change: unreachable nodes, which may apply the old settings until they reconnect */
+  unheard?: string[]
+  /** bytes; 0 if the link accepts no uploads */
+  upload_limit?: number
+  /** includes unfinished uploads */
+  uploaded_bytes?: number
+  uploaded_files?: number
+  /** absent unless the link is editable, and for a reshareable link */
+  url?: string
+  /** the reason for the revocation */
+  why?: string
+  /** the external sender, for attachments of incoming mail */
+  writer?: string
+}
+
+/** LinkFile is one file of a link. */
+export type LinkFile = {
+  /** other mailboxes that the same file was sent from */
+  also?: string[]
+  file: string
+  /** the link serves the current contents of a folder */
+  folder?: boolean
+  /** download limit; 0: none */
+  limit?: number
+  name: string
+  pinned?: boolean
+  revoked?: boolean
+  /** downloads counted against Limit */
+  taken?: number
+  /** why the link does not currently serve the file */
+  unavailable?: string
+  uses: LinkUse[]
+}
+
+/** LinkPolicy is the sharing policy as it applies to one user. */
+export type LinkPolicy = {
+  /** 0: links do not expire by default */
+  default_expiry_days: number
+  /** 0: no limit */
+  max_expiry_days: number
+  /** email verification or a password */
+  require_either: boolean
+  require_password: boolean
+  require_verification: boolean
+}
+
+/** LinkStatus describes a link's grant and its usage. */
+export type LinkStatus = {
+  created: string
+  expires?: string
+  file_request?: boolean
+  files: LinkFile[]
+  /** recipients whose access was revoked */
+  former?: string[]
+  /** the grant's id, as accepted by "valise revoke" */
+  link: string
+  /** The password was lost in a restore from a backup. Nobody can open the link until its owner sets one. */
+  locked?: boolean
+  /** the link cannot be extended beyond this time */
+  max_expiry?: string
+  /** Message-ID of the message that carried the link */
+  message_id?: string
+  /** the owner will be emailed about the next download */
+  notify?: boolean
+  /** the original message is available */
+  original?: boolean
+  /** a password is required */
+  password?: boolean
+  /** email verification is required */
+  proof?: boolean
+  revoked?: string
+  sender: string
+  /** Open, expired, revoked, disabled (until its account is enabled), or unavailable (see its files). */
+  state: string
+  /** of the message; only in the owner's list of links */
+  subject?: string
+  to: string[]
+  /** bytes; 0 if the link accepts no uploads */
+  upload_limit?: number
+  /** includes unfinished uploads */
+  uploaded_bytes?: number
+  uploaded_files?: number
+  /** the reason for the revocation */
+  why?: string
+  /** the external sender, for attachments of incoming mail */
+  writer?: string
+}
+
+/** LinkUse counts one recipient's accesses to a file. Downloads started with the button on the link's page are counted separately from direct fetches of the URL, which include those by link scanners. */
+export type LinkUse = {
+  downloaded: number
+  /** when the last download completed */
+  downloaded_at?: string
+  /** number of completed direct fetches */
+  fetched?: number
+  /** when the last fetch completed */
+  fetched_at?: string
+  opened: number
+  /** when the link was last opened */
+  opened_at: string
+  /** the partner organisation that served the file, if any */
+  through?: string
+  /** views of the link's page, which may include those by link scanners */
+  viewed?: number
+  viewed_at?: string
+  /** the verified email address; empty: anonymous */
+  who: string
+}
+
+/** LinksResponse lists links, newest first. */
+export type LinksAnswer = {
+  links: LinkStatus[]
+  /** there are older ones */
+  more: boolean
+  /** with More: the value of Before for the next page */
+  next?: string
+  /** unreachable nodes, which may serve revoked links until they reconnect */
+  unheard?: string[]
+}
+
+/** Listing is an entry and its children, sorted by name, ignoring case. The trash is sorted by deletion time, newest first. */
+export type Looked = {
+  entries: DriveEntry[]
+  entry: DriveEntry
+  /** cursor for the next page, if any */
+  next?: string
+}
+
+/** MailboxRequest adds a mailbox to an account, or changes its mail servers. */
+export type MailboxRequest = {
+  /** an address or id of the account */
+  account: string
+  address: string
+  /** host:port of the server for copies of sent messages; empty: no copies */
+  imap?: string
+  /** same values as TLS; empty: implicit */
+  imap_tls?: string
+  /** host:port */
+  next_hop: string
+  password?: string
+  /** IMAP folder for the copies; empty: the server's Sent folder */
+  sent?: string
+  /** starttls, implicit, none (loopback only) */
+  tls: string
+  /** OAuth 2.0 settings, used instead of Password */
+  tokens?: TokenAccess
+  user?: string
+}
+
+/** MailboxStatus describes a mailbox and its mail servers. */
+export type MailboxStatus = {
+  account?: string
+  address: string
+  aliases?: string[]
+  /** the connector that serves its domain, if any: microsoft365 or google */
+  connector?: string
+  /** host:port of the server that stores copies of sent messages */
+  imap?: string
+  /** host:port; if empty, app passwords cannot send mail */
+  next_hop?: string
+  /** next hop for logins with the mailbox's own password; empty: not allowed */
+  own?: string
+  /** who verified the address: administrator or server */
+  proven?: string
+  /** IMAP folder for the copies; empty: the server's Sent folder */
+  sent?: string
+  /** as in MailboxRequest */
+  tls?: string
+  user?: string
+}
+
+/** MyShared lists the shared folders of the caller's account. */
+export type MyShared = {
+  /** the account's id */
+  account: string
+  folders: MySharedFolder[]
+  /** the account's quota in bytes; absent: unlimited */
+  quota?: number
+  /** bytes in the account's own drive; 0 for a folder-scoped token */
+  stored: number
+}
+
+/** MySharedFolder is a shared folder as one member sees it. */
+export type MySharedFolder = {
+  changed?: string
+  /** identifies the newest version in If-Match */
+  cid?: string
+  created?: string
+  /** when it or an ancestor was moved to the trash */
+  deleted?: string
+  /** id of the enclosing shared folder; set together with Path */
+  drive?: string
+  executable?: boolean
+  folder?: boolean
+  /** never changes */
+  id: string
+  /** read, write or manage */
+  may: string
+  /** according to the client's clock */
+  modified?: string
+  name: string
+  /** the member has not marked the folder as seen yet */
+  new?: boolean
+  /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
+  owner?: string
+  /** id of the parent folder */
+  parent?: string
+  /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
+  path?: string
+  /** bytes; absent: unlimited */
+  quota?: number
+  /** the entry is a shared folder */
+  shared?: boolean
+  /** bytes of the newest version */
+  size: number
+  /** bytes, with versions and trash */
+  stored: number
+  /** newest version number, starting at 1 */
+  version?: number
+}
+
+/** A Problem is an RFC 9457 error response, extended with a hint on what to do next. */
+export type Problem = {
+  detail: string
+  hint?: string
+  status: number
+  title: string
+}
+
+/** PutDone describes the stored file. Link is empty for a new version, because the existing links serve it. */
+export type PutDone = {
+  /** AsSent reports that the version that was sent is still available alongside the new one. RevokeRequest.AsSent withdraws it. */
+  as_sent?: boolean
+  cid: string
+  file: string
+  link?: string
+  /** all links, if each recipient has their own */
+  links?: SharedLink[]
+  /** Others is, for a new version, the number of other messages and links that carried the same content. They keep serving their version unless PutRequest.Everywhere is set. */
+  others?: number
+  size: number
+  version: number
+}
+
+/** A Receipt reports the progress of a file's deletion at the time of issue. A later receipt may include confirmations from more nodes. */
+export type Receipt = {
+  account: string
+  /** backups from before the deletion, which may still contain the file */
+  backups: ReceiptBackup[]
+  /** a hash of the organisation's public key */
+  cluster: string
+  /** CIDs that are no longer referenced */
+  contents: string[]
+  deleted_at: string
+  deleted_by: string
+  file: string
+  /** 0 once the keys are gone */
+  grants_left: number
+  issued_at: string
+  /** false while the deletion is still under way */
+  keys_gone: boolean
+  name: string
+  nodes: ReceiptNode[]
+  organisation: string
+  /** Versions whose keys were destroyed, making Contents unreadable. */
+  versions_without_key: number
+}
+
+/** ReceiptResponse holds the current deletion receipt of a file. */
+export type ReceiptAnswer = {
+  /** Also lists other files in which the same content was sent. DeleteRequest.Everywhere deletes them too. */
+  also?: string[]
+  /** after a deletion by link: messages and links that still serve the content */
+  others?: number
+  receipt: Receipt
+  /** the receipt as a compact JWS (RFC 7515), signed by the organisation */
+  signed: string
+}
+
+/** A ReceiptBackup is a backup that may still contain a deleted file's content and keys. The organisation's secrets can decrypt them. */
+export type ReceiptBackup = {
+  at: string
+  /** random id of the backup directory */
+  backup: string
+  /** the backup lacks blocks */
+  incomplete?: boolean
+  /** the node that wrote the backup */
+  node: string
+  /** PruneAt is set instead of Until for one of several generations. It estimates when the generation is removed, assuming daily backups. The generation is listed until its removal is confirmed, even after that time. */
+  prune_at?: string
+  /** sequence number of the backup in its directory */
+  state: number
+  /** end of its retention period; nil: none */
+  until?: string
+}
+
+/** A ReceiptNode is one node's part of a Receipt. */
+export type ReceiptNode = {
+  /** for a blocks-only node: the full node that recorded its confirmation */
+  asked_by?: string
+  dropped_at?: string
+  name: string
+  node: string
+  site: string
+  /** dropped (no blocks left), waiting (for garbage collection), or unreachable */
+  state: string
+}
+
+/** RejectedRecipient is a recipient to whom the message could not be sent. */
+export type RefusedRecipient = {
+  address: string
+  why: string
+}
+
+/** RemainingAccess is one source of access to a shared folder that a change did not affect. */
+export type RemainingAccess = {
+  /** the user; or the name of a changed group, meaning some of its members */
+  address: string
+  /** the id of the shared folder or file */
+  folder: string
+  /** the group that gives the access; absent: it was given to the user directly */
+  group?: string
+  /** read, write or manage */
+  may: string
+  /** the name it was created with */
+  name: string
+}
+
+/** RevokeResponse reports what was revoked. */
+export type Revoked = {
+  files?: string[]
+  /** id of the link's grant */
+  grant?: string
+  /** number of revoked links */
+  links: number
+  /** known recipients who keep access, if only one was removed and Links is 0 */
+  still?: string[]
+  /** links that served only the withdrawn version */
+  unavailable?: string[]
+  /** unreachable nodes, which may serve the links until they reconnect */
+  unheard?: string[]
+}
+
+/** RewindResult reports how many files and folders were restored. */
+export type Rewound = {
+  /** number of restored files and folders */
+  back: number
+}
+
+/** A SenderAddress is an address that an account can send from. */
+export type SenderAddress = {
+  address: string
+  /** each message needs the mailbox's password */
+  password?: boolean
+}
+
+/** Senders lists the addresses that an account can send from. */
+export type Senders = {
+  senders: SenderAddress[]
+}
+
+/** Settings are the organisation's sharing policy and branding. */
+export type Settings = {
+  /** #rrggbb; empty: the default */
+  accent_colour: string
+  /** 0: links do not expire by default */
+  default_expiry_days: number
+  /** empty: the name from the configuration */
+  display_name: string
+  has_logo: boolean
+  /** mail is sent unchanged if its attachments cannot be stored and nothing requires a link */
+  mail_fallback: boolean
+  /** 0: no limit */
+  max_expiry_days: number
+  /** who may create links without email verification: everyone, nobody or group:NAME */
+  public_links: string
+  /** none, verification, password or either */
+  require: string
+  /** users can search for colleagues by name */
+  suggest_colleagues: boolean
+}
+
+/** A SettingsChange changes the Settings whose fields are present. */
+export type SettingsChange = {
+  accent_colour?: string
+  default_expiry_days?: number
+  display_name?: string
+  /** a PNG, JPEG, GIF or WebP image */
+  logo?: string
+  mail_fallback?: boolean
+  max_expiry_days?: number
+  public_links?: string
+  remove_logo?: boolean
+  require?: string
+  suggest_colleagues?: boolean
+}
+
+/** ShareFolderRequest creates a shared folder. */
+export type ShareFolderRequest = {
+  /** instead of Name: id of a private folder to convert, keeping ids, versions and links */
+  folder?: string
+  /** in addition to the caller, who becomes a manager */
+  members?: FolderMember[]
+  name?: string
+}
+
+/** ShareFolderResponse is a folder that was shared. */
+export type ShareFolderResponse = {
+  changed?: string
+  /** identifies the newest version in If-Match */
+  cid?: string
+  created?: string
+  /** when it or an ancestor was moved to the trash */
+  deleted?: string
+  /** id of the enclosing shared folder; set together with Path */
+  drive?: string
+  executable?: boolean
+  folder?: boolean
+  /** never changes */
+  id: string
+  /** in "Shared with me": the caller's right, read or write */
+  may?: string
+  /** according to the client's clock */
+  modified?: string
+  name: string
+  /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
+  owner?: string
+  /** id of the parent folder */
+  parent?: string
+  /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
+  path?: string
+  /** Remaining is the access of the requested members that exceeds the rights that were set. */
+  remaining?: RemainingAccess[]
+  /** the entry is a shared folder */
+  shared?: boolean
+  /** bytes of the newest version */
+  size: number
+  /** newest version number, starting at 1 */
+  version?: number
+}
+
+/** ShareResponse holds the newly created links. */
+export type Shared = {
+  file: string
+  links: SharedLink[]
+}
+
+/** SharedLink is a newly created link. */
+export type SharedLink = {
+  expires?: string
+  id?: string
+  link: string
+  /** the link existed already */
+  reused?: boolean
+  /** the recipient, if the link is for only one */
+  to?: string
+}
+
+/** Terms are the options for sharing a file. The zero value creates one link that anyone can use, that serves the newest version and that never expires, unless the organisation's sharing policy says otherwise. */
+export type Terms = {
+  /** holders of the link may send files back */
+  allow_reply?: boolean
+  /** download limit per file; 0: unlimited */
+  downloads?: number
+  /** create a separate link for each recipient */
+  each?: boolean
+  /** nanoseconds; lifetime; 0: the default. The HTTP API also accepts "30d" or an RFC 3339 time */
+  expires?: number
+  /** for a folder: holders may upload to it, and see nothing */
+  file_request?: boolean
+  /** serve later versions even in a shared folder, where links are pinned by default */
+  newest?: boolean
+  /** ignore the organisation's default expiry */
+  no_expiry?: boolean
+  /** email the owner about the first download */
+  notify?: boolean
+  /** holders of the link may derive more restricted links */
+  pass_on?: boolean
+  /** at least 8 characters */
+  password?: string
+  /** always serve the current version, never a later one */
+  pinned?: boolean
+  /** require email verification */
+  proof?: boolean
+  /** Return the link that an earlier request with this option created, with its own settings, unless it has stopped working or is pinned to an older version. It cannot be combined with other options. */
+  reuse?: boolean
+  /** of a file request; default: the folder's name */
+  title?: string
+  /** the recipients' email addresses */
+  to?: string[]
+  /** total bytes that may be uploaded; 0: 10 GB */
+  upload_limit?: number
+}
+
+/** TokenAccess holds the OAuth 2.0 settings for refreshing a mailbox's access token (RFC 6749, section 6). */
+export type TokenAccess = {
+  /** Valise's client ID at the provider */
+  client_id: string
+  client_secret?: string
+  refresh_token: string
+  /** the token endpoint; must be https except on loopback */
+  url: string
+}
+
+/** An UploadResult has either the stored file or the error that a single upload would have returned. */
+export type UploadResult = {
+  entry?: DriveEntry
+  error?: Problem
+}
+
+/** UploadResults has one result for each file of a batch upload, in the same order. */
+export type UploadResults = {
+  files: UploadResult[]
+}
+
+/** UploadState reports the progress of a resumable upload. */
+export type UploadState = {
+  /** the file, once the upload is complete */
+  entry?: DriveEntry
+  expires: string
+  id: string
+  /** bytes that have been received and stored durably */
+  offset: number
+  /** negative: not known yet */
+  size: number
+}
+
+/** VersionChunks lists a version's chunks, so that a client can download only those that it lacks. Keys do not reproduce the chunk names of content that was stored under an older key or copied from another drive. */
+export type VersionChunks = {
+  /** in order, from the first */
+  chunks: Chunk[]
+  cid: string
+  keys: ChunkKeys
+}
+
+/** A WantedVersion is one file of a DownloadRequest. */
+export type WantedVersion = {
+  /** if set, the version must have this CID */
+  cid?: string
+  id: string
+  /** 0: the newest */
+  version?: number
+}
+
+export type moments = {
+  at: string
+}
+
+export type named = {
+  name: string
+}
+
+export type nothing = Record<string, never>
+
+export type sharing = {
+  /** holders of the link may send files back */
+  allow_reply?: boolean
+  /** download limit per file; 0: unlimited */
+  downloads?: number
+  /** create a separate link for each recipient */
+  each?: boolean
+  /** nanoseconds; lifetime; 0: the default. The HTTP API also accepts "30d" or an RFC 3339 time */
+  expires?: number
+  /** for a folder: holders may upload to it, and see nothing */
+  file_request?: boolean
+  /** serve later versions even in a shared folder, where links are pinned by default */
+  newest?: boolean
+  /** ignore the organisation's default expiry */
+  no_expiry?: boolean
+  note?: string
+  /** email the owner about the first download */
+  notify?: boolean
+  /** holders of the link may derive more restricted links */
+  pass_on?: boolean
+  /** at least 8 characters */
+  password?: string
+  /** always serve the current version, never a later one */
+  pinned?: boolean
+  /** require email verification */
+  proof?: boolean
+  /** Return the link that an earlier request with this option created, with its own settings, unless it has stopped working or is pinned to an older version. It cannot be combined with other options. */
+  reuse?: boolean
+  share_to?: string
+  /** of a file request; default: the folder's name */
+  title?: string
+  /** the recipients' email addresses */
+  to?: string[]
+  /** total bytes that may be uploaded; 0: 10 GB */
+  upload_limit?: number
+}
+
+export type steps = {
+  steps: DriveStep[]
+}
