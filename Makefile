@@ -33,8 +33,10 @@ addon: ## the Thunderbird add-on, bin/valise.xpi
 	mkdir -p bin
 	$(GO) run ./thunderbird bin/valise.xpi
 
-page: ## bundle the web app's script and styles; commit the result
-	$(GO) generate ./node/internal/drive/webui
+page: ## generate openapi.json and its TypeScript types, and bundle the scripts and styles; commit the result
+	$(GO) test -vet=off ./node/api -run '^TestOpenAPI$$' -update
+	$(GO) run ./node/web/internal/tsgen node/api/openapi.json node/web/script/openapi.ts
+	$(GO) generate ./node/internal/drive/webui ./node/gateway
 
 reference: ## the command, configuration and metrics references in docs/reference
 	$(GO) test ./cmd/valise -run TestReferenceIsCurrent -update
@@ -91,13 +93,14 @@ OTHER_EXTERNAL = $$($(GO) list -tags external ./... | grep -vE '/mailgw|/tests/(
 test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters and the mount
 	$(EXTERNAL) $(OTHER_EXTERNAL) -- $(TESTFLAGS) -p 2 -parallel 2
 
-WEB_ASSETS := node/internal/drive/webui/assets/*
-test-page: ## the scripts' types, the committed bundle, all pages in Chromium, and the add-on in Thunderbird
+WEB_ASSETS := node/internal/drive/webui/assets/* node/gateway/assets/* node/api/openapi.json node/web/script/openapi.ts
+test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chromium, and the add-on in Thunderbird
+	$(WITH_TOOLS) sh -c '"$$VALISE_BIOME" lint --error-on-warnings'
 	for project in node/internal/drive/webui thunderbird node/session node/gateway; do \
 		$(WITH_TOOLS) sh -c '"$$VALISE_TSC" -p "$$0"' $$project || exit; \
 	done
 	@before=$$(cksum $(WEB_ASSETS)); $(MAKE) -s page && test "$$before" = "$$(cksum $(WEB_ASSETS))" || \
-		{ echo "the bundle was out of date: commit the new one"; exit 1; }
+		{ echo "generated files were out of date: commit the new ones"; exit 1; }
 	$(EXTERNAL) $(SUITES)/browser -- $(TESTFLAGS) -parallel 3
 
 # The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only

@@ -1,13 +1,13 @@
 #!/bin/sh
 # install-test-tools.sh [COMMAND...] installs the third-party programs that the tests use: Debian packages, Dex and
-# Pebble from their Go modules, axe-core, tus-js-client and TypeScript from npm, SeaweedFS from conda-forge, and minimal
-# root file systems of Debian stable and unstable.
+# Pebble from their Go modules, axe-core, tus-js-client, TypeScript and Biome from npm, SeaweedFS from conda-forge, and
+# minimal root file systems of Debian stable and unstable.
 # Without root on Debian, it only lists the missing packages.
 #
 # It then runs COMMAND. VALISE_* variables give the paths of the programs that are not Debian packages.
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
-dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1 typescript=6.0.3 pebble=v2.10.1 seaweedfs=4.18
+dex=v0.0.0-20260303133905-11d2eeb52b42 axe=4.14.1 tus=4.3.1 typescript=6.0.3 biome=2.6.12 pebble=v2.10.1 seaweedfs=4.18
 want=
 need() { # PACKAGE PROGRAM
 	command -v "$2" >/dev/null 2>&1 || want="$want $1"
@@ -116,6 +116,9 @@ fetch_tus() {
 fetch_typescript() {
 	npm install --silent --ignore-scripts --prefix result "typescript@$typescript"
 }
+fetch_biome() {
+	npm install --silent --ignore-scripts --prefix result "@biomejs/biome@$biome"
+}
 fetch_seaweedfs() {
 	command -v micromamba >/dev/null 2>&1 || { echo "please install: micromamba" >&2; return 1; }
 	micromamba create -q -y -p "$PWD/env" -c conda-forge "seaweedfs=$seaweedfs" && mv env/bin/weed result
@@ -135,6 +138,8 @@ once "$cache/valise-tus-$tus" fetch_tus
 export VALISE_TUS="$cache/valise-tus-$tus/node_modules/tus-js-client"
 once "$cache/valise-typescript-$typescript" fetch_typescript
 export VALISE_TSC="$cache/valise-typescript-$typescript/node_modules/typescript/bin/tsc"
+once "$cache/valise-biome-$biome" fetch_biome
+export VALISE_BIOME="$cache/valise-biome-$biome/node_modules/@biomejs/biome/bin/biome"
 export VALISE_SEAWEEDFS="$cache/valise-seaweedfs-$seaweedfs"
 once "$VALISE_SEAWEEDFS" fetch_seaweedfs
 [ $# = 0 ] || exec "$@"
