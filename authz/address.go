@@ -101,6 +101,7 @@ func parseAddress(s string) (Address, error) {
 type addressError string
 
 func (e addressError) Error() string { return string(e) }
+func (e addressError) Unwrap() error { return errkind.Invalid }
 
 // printable reports whether r may appear in an address. RFC 5321 forbids control characters, even if quoted. Format
 // characters (joiners, bidi controls) are rejected because they make different addresses look alike.

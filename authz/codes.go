@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // This file rate-limits and checks email verification codes. The caller generates and sends the codes; only counters
@@ -51,7 +53,7 @@ const (
 )
 
 // ErrNoSuchCode means that a code has expired, has no attempts left or was never issued.
-var ErrNoSuchCode = errors.New("the code is no longer valid")
+var ErrNoSuchCode = errkind.Invalidf("the code is no longer valid")
 
 // A Challenge records one request for a short code.
 type Challenge struct {

@@ -40,11 +40,11 @@ type Identity struct {
 // Errors from a user's first login through a provider.
 var (
 	// ErrNotAdmitted means that none of the provider's admission rules matches the user.
-	ErrNotAdmitted = errors.New("no admission rule matches this user")
+	ErrNotAdmitted = errkind.Invalidf("no admission rule matches this user")
 	// ErrAddressHasAccount means that the address verified by the provider belongs to an existing account. The owner
 	// must log in to that account and link the identity there. Linking automatically would let the next holder of a
 	// reassigned address take over the account.
-	ErrAddressHasAccount = errors.New("an account with that address already exists")
+	ErrAddressHasAccount = errkind.Errorf(errkind.Duplicate, "an account with that address already exists")
 )
 
 // maxIdentities is the maximum number of identities per account.

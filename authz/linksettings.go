@@ -2,9 +2,10 @@ package authz
 
 import (
 	"crypto/sha256"
-	"errors"
 	"slices"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // This file lets the owner of a grant change its settings without changing the link.
@@ -39,7 +40,7 @@ func (g *Grant) PasswordID() PasswordID {
 }
 
 // ErrNotExtendable means that a grant would outlast the expiry that is signed into its token.
-var ErrNotExtendable = errors.New("this link cannot be extended beyond its original expiry")
+var ErrNotExtendable = errkind.Invalidf("this link cannot be extended beyond its original expiry")
 
 // EditGrant replaces a grant's settings and sets its revision.
 func EditGrant(rw ReadWriter, id GrantID, s LinkSettings, revision uint32) error {

@@ -1,9 +1,10 @@
 package authz
 
 import (
-	"errors"
 	"fmt"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // A LoginPolicy restricts how users log in with a browser. If Provider or Passkey is set, only the methods that are set
@@ -17,9 +18,9 @@ type LoginPolicy struct {
 
 // Errors for a login method that the LoginPolicy does not allow.
 var (
-	ErrProviderRequired          = errors.New("the login policy requires an identity provider")
-	ErrPasskeyRequired           = errors.New("the login policy requires a passkey")
-	ErrProviderOrPasskeyRequired = errors.New("the login policy requires an identity provider or a passkey")
+	ErrProviderRequired          = errkind.Invalidf("the login policy requires an identity provider")
+	ErrPasskeyRequired           = errkind.Invalidf("the login policy requires a passkey")
+	ErrProviderOrPasskeyRequired = errkind.Invalidf("the login policy requires an identity provider or a passkey")
 )
 
 // enrolmentPeriod is how long a session from an invitation is exempt from the policy, so that its user can add a

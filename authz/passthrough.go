@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // This file supports pass-through logins, in which a mail client logs in to Valise with the mailbox's own password and
@@ -11,7 +13,7 @@ import (
 // Mailbox.ProvenHow records how the ownership of the address was verified.
 
 // ErrNoAccount means that no account has the address, and none was created for it.
-var ErrNoAccount = errors.New("no account has that address")
+var ErrNoAccount = errkind.Invalidf("no account has that address")
 
 // ServerOf returns the domain whose mail server verifies pass-through logins for an address, or ErrNotFound.
 //

@@ -1,15 +1,16 @@
 package authz
 
 import (
-	"errors"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // resetInterval is the least time between two password reset links for one account.
 const resetInterval = 15 * time.Minute
 
 // ErrNoReset means that no password reset link is to be sent.
-var ErrNoReset = errors.New("the password cannot be reset by email")
+var ErrNoReset = errkind.Invalidf("the password cannot be reset by email")
 
 // checkResettable fails unless a password is the account's only login method, and to is its first address. Otherwise,
 // access to a mailbox would bypass a passkey or an identity provider.

@@ -11,6 +11,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -23,9 +24,9 @@ import (
 // replies.
 var (
 	// ErrNotDurable means that too few replicas could be stored. Sending the message again is safe.
-	ErrNotDurable = errors.New("not enough durable replicas")
+	ErrNotDurable = errkind.Errorf(errkind.Unavailable, "not enough durable replicas")
 	// ErrNoQuorum means that the ledger cannot be written at the moment. Sending the message again is safe.
-	ErrNoQuorum = errors.New("the ledger has no quorum")
+	ErrNoQuorum = errkind.Errorf(errkind.Unavailable, "the ledger has no quorum")
 	// ErrNotGranted means that a failed Grant definitely had no effect, so no Undo is needed. It is joined with the
 	// error that determines the reply.
 	ErrNotGranted = errors.New("no grant was created")
@@ -34,22 +35,22 @@ var (
 	// ErrHoldExpired means that held copies were not released in time and have been discarded.
 	ErrHoldExpired = errors.New("the held copies have expired")
 	// ErrTooManyLinks means that a message has too many recipients to give each separate links.
-	ErrTooManyLinks = errors.New("too many recipients for per-recipient links")
+	ErrTooManyLinks = errkind.Invalidf("too many recipients for per-recipient links")
 	// ErrTooManyFiles means that a message's attachments and recipients do not fit into one ledger transaction.
-	ErrTooManyFiles = errors.New("too many attachments for so many recipients")
+	ErrTooManyFiles = errkind.Invalidf("too many attachments for so many recipients")
 	// ErrNoSpace means that the store is full.
-	ErrNoSpace = errors.New("no space left in the store")
+	ErrNoSpace = errkind.Errorf(errkind.Full, "no space left in the store")
 	// ErrSendLimit means that the account has reached its sending limit.
-	ErrSendLimit = errors.New("the account has reached its daily sending limit")
+	ErrSendLimit = errkind.Invalidf("the account has reached its daily sending limit")
 	// ErrNotYours means that an address does not belong to the account.
 	ErrNotYours = authz.ErrNotYours
 	// ErrBadCredentials means that the user is unknown or the password is wrong. The two are deliberately
 	// indistinguishable.
-	ErrBadCredentials = errors.New("bad credentials")
+	ErrBadCredentials = errkind.Invalidf("bad credentials")
 	// ErrNoAccount means that a pass-through login succeeded for an address without an account.
 	ErrNoAccount = authz.ErrNoAccount
 	// ErrNoServer means that no next hop is configured for a mailbox.
-	ErrNoServer = errors.New("the mailbox has no mail server")
+	ErrNoServer = errkind.Invalidf("the mailbox has no mail server")
 )
 
 // Errors that the gateway detects itself.

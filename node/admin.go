@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -124,6 +122,7 @@ func (n *Node) userAPI() userAPI {
 			// Sensitive operations require that the caller has logged in recently.
 			AuthenticatedRecently: func(c session.Caller) bool { return n.authenticator.AuthenticatedRecently(c) },
 		},
+		Attachments:   folders.Attachments{Folders: n.folders},
 		Drive:         n.folders,
 		Uploads:       n.folders,
 		BatchUploads:  n.folders,
@@ -138,6 +137,7 @@ func (n *Node) userAPI() userAPI {
 // userAPI combines the components that serve users' clients.
 type userAPI struct {
 	links.UserService
+	folders.Attachments
 	api.Drive
 	api.Uploads
 	api.BatchUploads
@@ -146,9 +146,4 @@ type userAPI struct {
 	api.Workspace
 	api.Composer
 	folders *folders.Folders
-}
-
-// Content implements api.UserService. Unlike the embedded method, it also finds files in shared folders.
-func (u userAPI) Content(ctx context.Context, account, file string) (api.Content, error) {
-	return u.folders.Content(ctx, account, file)
 }

@@ -114,7 +114,7 @@ func (n *Node) OrganisationKey() ed25519.PublicKey {
 func (n *Node) Disconnect() { n.cluster.Disconnect() }
 
 // Files lists an account's Attachments folder, sorted by name.
-func (n *Node) Files(account string) ([]drive.File, error) { return n.links.FilesOf(account) }
+func (n *Node) Files(account string) ([]drive.File, error) { return n.folders.FilesOf(account) }
 
 // componentSource gives the embedded field an unexported name.
 type componentSource = components.Source

@@ -26,7 +26,7 @@ var (
 	_ api.RollbackAdmin   = folders.Admin{}
 
 	_ api.Composer      = (*compose.Composer)(nil)
-	_ api.UserService   = links.UserService{}
+	_ api.UserService   = userAPI{}
 	_ gateway.Library   = links.Library{}
 	_ session.Mailboxes = mailbox.SelfService{}
 )

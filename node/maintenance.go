@@ -3,12 +3,12 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -68,7 +68,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
 	result, err := a.maintenance.settings.reload(a.servers.mail.Gateway)
 	if err != nil {
-		return result, fmt.Errorf("the running config is unchanged: %w", err)
+		return result, errkind.Invalidf("the running config is unchanged: %w", err)
 	}
 
 	a.Operator.Cluster.Log.InfoContext(ctx, "config reloaded", "changed", result.Changed, "after a restart", result.Restart)
@@ -90,7 +90,7 @@ func (a admin) Export(
 	ctx, cancel := a.Operator.Cluster.Lifecycle.UntilStopped(ctx)
 	defer cancel()
 	if !a.maintenance.exportMu.TryLock() {
-		return result, errhint.Add(errors.New("an export is already running on this node"), "wait until it has finished")
+		return result, errhint.Add(errkind.Errorf(errkind.Unavailable, "an export is already running on this node"), "wait until it has finished")
 	}
 	defer a.maintenance.exportMu.Unlock()
 

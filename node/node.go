@@ -239,8 +239,6 @@ func (n *Node) wireUserServices(c Config) {
 		Mailboxes: n.mailboxes,
 		Lifecycle: n.lifecycle,
 		Origin:    n.filesOrigin,
-		// Deletion receipts list the backups that may still contain the deleted file.
-		Backups: backups.MayContain,
 		// Codes is the queue of verification codes to email to recipients.
 		Codes: make(chan links.CodeRequest, links.CodeQueueSize),
 		Config: links.Config{
@@ -260,6 +258,8 @@ func (n *Node) wireUserServices(c Config) {
 		AuditLog:  n.auditLog,
 		Lifecycle: n.lifecycle,
 		App:       n.appOrigin,
+		// Deletion receipts list the backups that may still contain the deleted file.
+		Backups: backups.MayContain,
 	}
 
 	n.servers.composer = &compose.Composer{Cluster: n.cluster, Links: n.links, Mailboxes: n.mailboxes}

@@ -42,7 +42,7 @@ func (ra roleAPI) LinkID(link string) (string, error) {
 
 // Accounts lists the accounts.
 func (ra roleAPI) Accounts(ctx context.Context, r api.AccountsRequest) (api.AccountsResponse, error) {
-	return links.WithAPIError(ra.admin.Accounts(ctx, r))
+	return ra.admin.Accounts(ctx, r)
 }
 
 // adminFor returns an admin that acts for c. It requires a recent login, because each of these actions could give
@@ -68,10 +68,10 @@ func (ra roleAPI) adminForOther(ctx context.Context, c session.Caller, account s
 	}
 	id, err := a.Account(ctx, account)
 	if err != nil {
-		return a, links.APIError(err)
+		return a, err
 	}
 	if id == c.Account {
-		return a, links.APIError(api.ErrOwnAccount)
+		return a, api.ErrOwnAccount
 	}
 	return a, nil
 }
@@ -150,7 +150,7 @@ func (ra roleAPI) ReadMessage(ctx context.Context, c session.Caller, sentID stri
 		return nil
 	})
 	if err != nil {
-		return nil, links.APIError(err)
+		return nil, err
 	}
 	return a.linksAdmin.Core.OpenOriginal(ctx, original)
 }
@@ -185,5 +185,5 @@ func (ra roleAPI) ChangeSettings(ctx context.Context, c session.Caller, change a
 	if err != nil {
 		return api.Settings{}, err
 	}
-	return links.WithAPIError(a.ChangeSettings(ctx, change))
+	return a.ChangeSettings(ctx, change)
 }

@@ -1,12 +1,13 @@
 package i18n
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"golang.org/x/text/language"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // A Lang is a language of the catalogue, as a BCP 47 tag. Its methods treat an unsupported language as English.
@@ -45,7 +46,7 @@ func ParseLang(s string) (Lang, error) {
 		tags = append(tags, string(l))
 	}
 	last := len(tags) - 1
-	return "", fmt.Errorf("language %q: expected %s or %s", s, strings.Join(tags[:last], ", "), tags[last])
+	return "", errkind.Invalidf("language %q: expected %s or %s", s, strings.Join(tags[:last], ", "), tags[last])
 }
 
 // Match returns the supported language with exactly this tag, or else the first with the same base language.

@@ -2,10 +2,10 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -39,7 +39,7 @@ func (s *userServer) activityRoutes(a Activity) map[string]route {
 			handle: func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 				ids := r.URL.Query()["id"]
 				if len(ids) > maxActivities {
-					return fmt.Errorf("too many ids: got %d, the limit is %d", len(ids), maxActivities)
+					return errkind.Invalidf("too many ids: got %d, the limit is %d", len(ids), maxActivities)
 				}
 				result, err := a.ActivityOf(r.Context(), c, ids)
 				return s.writeJSON(w, result, err)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/valise-mail/valise/internal/base/batchwriter"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 // AuditAdmin is the part of Admin that reads and verifies the audit log.
@@ -68,7 +69,7 @@ func (s *server) sendAudit(
 	})
 
 	if err != nil && !started {
-		s.problem(w, r, http.StatusUnprocessableEntity, err)
+		s.problem(w, r, apitypes.HTTPStatus(err), err)
 		return
 	}
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 // BackupAdmin is the part of Admin that creates and restores backups.
@@ -44,7 +46,7 @@ func (s *server) backupRoutes(mux *http.ServeMux) {
 		err := s.admin.Revocations(r.Context(), out)
 		switch {
 		case err != nil && !out.started:
-			s.problem(w, r, http.StatusUnprocessableEntity, err)
+			s.problem(w, r, apitypes.HTTPStatus(err), err)
 		case err != nil:
 			s.log.WarnContext(r.Context(), "sending the revocation journal failed", "err", err)
 			panic(http.ErrAbortHandler) // the client must not mistake a truncated journal for a complete one
@@ -151,7 +153,7 @@ func (s *server) decodeAdminRequest(w http.ResponseWriter, r *http.Request, maxB
 func (s *server) streamProblem(r *http.Request, err error) *Problem {
 	s.log.InfoContext(r.Context(), "API request failed", "request", r.Pattern, "err", err)
 	detail, hint := s.explain(err)
-	const status = http.StatusUnprocessableEntity
+	status := apitypes.HTTPStatus(err)
 	return &Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}
 }
 

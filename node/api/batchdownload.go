@@ -103,7 +103,7 @@ func (h driveHandler) loadFile(ctx context.Context, c session.Caller, want apity
 	want.ID = want.ID[:min(len(want.ID), maxEchoed)]
 	content, cid, err := h.readSmallFile(ctx, c, want)
 	if err != nil {
-		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.newProblem(statusOf(err), err)}, err: err}
+		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.newProblem(apitypes.HTTPStatus(err), err)}, err: err}
 	}
 	sum := sha256.Sum256(content)
 	header := apitypes.DownloadHeader{Size: int64(len(content)), ID: want.ID, CID: cid, SHA256: sum[:]}

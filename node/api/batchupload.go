@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filebatch"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -32,7 +33,7 @@ type BatchUploads interface {
 	) ([]StoreResult, error)
 }
 
-var errTooManyFiles = fmt.Errorf("a batch can have at most %d files", apitypes.MaxBatchFiles)
+var errTooManyFiles = errkind.Errorf(errkind.TooLarge, "a batch can have at most %d files", apitypes.MaxBatchFiles)
 
 var errHeadersTooLarge = errhint.As(
 	fmt.Errorf("the headers of a batch can total at most %d bytes", apitypes.MaxBatchHeaderBytes), errRequestTooLarge)
@@ -95,7 +96,7 @@ func (s *userServer) uploadResults(r *http.Request, stored []StoreResult) apityp
 	var errs []error
 	for i := range stored {
 		if err := stored[i].Err; err != nil {
-			results[i].Error = s.newProblem(statusOf(err), err)
+			results[i].Error = s.newProblem(apitypes.HTTPStatus(err), err)
 			errs = append(errs, err)
 		} else {
 			results[i].Entry = &stored[i].Entry

@@ -7,11 +7,11 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -36,7 +36,7 @@ func (h driveHandler) knownChunks(w http.ResponseWriter, r *http.Request, c sess
 		return err
 	}
 	if len(req.Names) > MaxChunkNames {
-		return fmt.Errorf("too many chunk names: got %d, the limit is %d", len(req.Names), MaxChunkNames)
+		return errkind.Invalidf("too many chunk names: got %d, the limit is %d", len(req.Names), MaxChunkNames)
 	}
 	result, err := h.drive.KnownChunks(r.Context(), c, r.PathValue("id"), req)
 	return h.writeJSON(w, result, err)

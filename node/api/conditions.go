@@ -1,10 +1,11 @@
 package api
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // parseCondition parses If-Match and If-None-Match. It returns nil if both are absent.
@@ -41,4 +42,4 @@ func requireWholeBody(r *http.Request) error {
 	return fmt.Errorf("%w: Content-Range %q", errPartialBody, part)
 }
 
-var errPartialBody = errors.New("partial uploads are not supported here; send the whole file")
+var errPartialBody = errkind.Errorf(errkind.Malformed, "partial uploads are not supported here; send the whole file")

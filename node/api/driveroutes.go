@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"mime"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -67,7 +67,7 @@ func queryInt(r *http.Request, name string, limit int) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 || n > limit {
-		return 0, fmt.Errorf("%s=%q: expected a number from 1 to %d", name, text, limit)
+		return 0, errkind.Invalidf("%s=%q: expected a number from 1 to %d", name, text, limit)
 	}
 	return n, nil
 }
@@ -110,13 +110,13 @@ func parseAttributes(q url.Values) (attrs Attributes, err error) {
 func checkAttributes(attrs Attributes) error {
 	if attrs.Modified.IsZero() {
 		if attrs.Executable {
-			return errors.New(`the "executable" parameter requires "modified"`)
+			return errkind.Invalidf(`the "executable" parameter requires "modified"`)
 		}
 		return nil
 	}
 	fitsUnixNano := attrs.Modified.Equal(time.Unix(0, attrs.Modified.UnixNano()))
 	if !fitsUnixNano {
-		return errors.New(`"modified" must be between the years 1678 and 2261`)
+		return errkind.Invalidf(`"modified" must be between the years 1678 and 2261`)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (h driveHandler) batchUpdate(w http.ResponseWriter, r *http.Request, c sess
 		return err
 	}
 	if len(req.Steps) > MaxSteps {
-		return fmt.Errorf("too many steps: got %d, the limit is %d", len(req.Steps), MaxSteps)
+		return errkind.Invalidf("too many steps: got %d, the limit is %d", len(req.Steps), MaxSteps)
 	}
 	result, err := h.drive.Arrange(r.Context(), c, req.Steps)
 	return h.writeJSON(w, result, err)
@@ -185,7 +185,7 @@ func parseTime(text string) (t time.Time, err error) {
 	}
 	t, err = time.Parse(time.RFC3339, text)
 	if err != nil {
-		err = fmt.Errorf("%q: expected a time such as 2026-12-20T18:00:00Z", text)
+		err = errkind.Invalidf("%q: expected a time such as 2026-12-20T18:00:00Z", text)
 	}
 	return t, err
 }
@@ -203,7 +203,7 @@ func (h driveHandler) rewind(w http.ResponseWriter, r *http.Request, c session.C
 		return err
 	}
 	if at.IsZero() {
-		return errors.New(`a time is required, for example {"at": "2026-12-20T18:00:00Z"}`)
+		return errkind.Invalidf(`a time is required, for example {"at": "2026-12-20T18:00:00Z"}`)
 	}
 	result, err := h.drive.Rewind(r.Context(), c, r.PathValue("id"), at)
 	return h.writeJSON(w, result, err)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -23,7 +24,7 @@ func (s *server) original(w http.ResponseWriter, r *http.Request) {
 	m, err := s.admin.Original(r.Context(), r.Body)
 	if err != nil {
 		_, _ = io.Copy(io.Discard, r.Body) // the client sends the whole body before it reads the response
-		s.problem(w, r, http.StatusUnprocessableEntity, err)
+		s.problem(w, r, apitypes.HTTPStatus(err), err)
 		return
 	}
 	defer m.Close()

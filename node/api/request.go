@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/units"
 )
 
 var (
-	errJSON            = errors.New("malformed request")        // 400
-	errRequestTooLarge = errors.New("the request is too large") // 413
+	errJSON            = errkind.Errorf(errkind.Malformed, "malformed request")
+	errRequestTooLarge = errkind.Errorf(errkind.TooLarge, "the request is too large")
 )
 
 // decode parses a JSON request. It rejects unknown fields, so that a misspelt field is not silently ignored.
@@ -64,7 +65,7 @@ func (e *expiry) parse(text string) error {
 		return fmt.Errorf("expires %q: %w", text, err)
 	}
 	if span == 0 { // zero would mean that the link never expires
-		return fmt.Errorf("expires %q: %w", text, errors.New("the duration must not be zero"))
+		return fmt.Errorf("expires %q: %w", text, errkind.Invalidf("the duration must not be zero"))
 	}
 	return nil
 }

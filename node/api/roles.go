@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -62,7 +63,7 @@ func parseTimeOrDate(text string, dayOffset time.Duration) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {
-		return t, fmt.Errorf("invalid time %q: use the form 2026-12-01 or 2026-12-01T08:00:00Z", text)
+		return t, errkind.Invalidf("invalid time %q: use the form 2026-12-01 or 2026-12-01T08:00:00Z", text)
 	}
 	return t, nil
 }
@@ -84,7 +85,7 @@ func (s *userServer) audit(w http.ResponseWriter, r *http.Request, _ session.Cal
 	query := r.URL.Query()
 	for name := range query {
 		if query.Get(name) == "" { // probably an unset script variable, not a request for the whole log
-			return fmt.Errorf("%s is empty: omit the parameter to disable the filter", name)
+			return errkind.Invalidf("%s is empty: omit the parameter to disable the filter", name)
 		}
 	}
 

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 const (
@@ -92,7 +94,7 @@ func handle[Req, Resp any](s *server, fn func(context.Context, Req) (Resp, error
 func (s *server) respond(w http.ResponseWriter, r *http.Request, fn func(context.Context) (any, error)) {
 	v, err := fn(r.Context())
 	if err != nil {
-		s.problem(w, r, http.StatusUnprocessableEntity, err)
+		s.problem(w, r, apitypes.HTTPStatus(err), err)
 		return
 	}
 
@@ -112,6 +114,9 @@ func (s *server) problem(w http.ResponseWriter, r *http.Request, status int, err
 // problemAt sends a problem response and logs it at the given level. It logs the route instead of the path, which can
 // be arbitrarily long and may contain a token.
 func (s *server) problemAt(level slog.Level, w http.ResponseWriter, r *http.Request, status int, err error) {
+	if status == http.StatusInternalServerError {
+		level = slog.LevelError
+	}
 	s.log.Log(r.Context(), level, "API request failed", "request", r.Pattern, "err", err)
 	w.Header().Set("Content-Type", problemType)
 	if status == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
@@ -145,7 +150,7 @@ func (s *server) put(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	s.respond(w, r, func(ctx context.Context) (any, error) { return s.admin.Put(ctx, req, r.Body) })
+	s.respond(w, r, func(ctx context.Context) (any, error) { return s.admin.Put(ctx, req, errkind.InputReader(r.Body)) })
 }
 
 // decodeProblem converts an error response into an error.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/node/session"
@@ -115,10 +116,10 @@ func negotiateTus(w http.ResponseWriter, r *http.Request) (bool, error) {
 }
 
 // errProtocol results in status 412, as tus requires.
-var errProtocol = errors.New("unsupported protocol version")
+var errProtocol = errkind.Errorf(errkind.Changed, "unsupported protocol version")
 
 // errMediaType results in status 415.
-var errMediaType = errors.New("unsupported content type")
+var errMediaType = errkind.Errorf(errkind.Unsupported, "unsupported content type")
 
 func (h uploadHandler) options(w http.ResponseWriter, _ *http.Request, _ session.Caller) error {
 	header := w.Header()
@@ -140,7 +141,7 @@ func (h uploadHandler) begin(w http.ResponseWriter, r *http.Request, c session.C
 	}
 	meta := r.Header.Get("Upload-Metadata")
 	if len(meta) > maxMetadata {
-		return fmt.Errorf("Upload-Metadata is %d bytes long, the limit is %d", len(meta), maxMetadata)
+		return errkind.Invalidf("Upload-Metadata is %d bytes long, the limit is %d", len(meta), maxMetadata)
 	}
 	attributes, err := parseAttributes(r.URL.Query())
 	if err != nil {
@@ -275,7 +276,7 @@ func sizeHeader(r *http.Request, name string, required bool) (int64, error) {
 }
 
 // errHeader results in status 400.
-var errHeader = errors.New("missing or invalid header")
+var errHeader = errkind.Errorf(errkind.Malformed, "missing or invalid header")
 
 // metadataValue returns a decoded value from the tus Upload-Metadata header.
 func metadataValue(list, name string) string {

@@ -16,11 +16,11 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/transfer"
-	"github.com/valise-mail/valise/internal/format/delta"
-	"github.com/valise-mail/valise/internal/format/filebatch"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/netio/authwatch"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -218,7 +218,7 @@ func allowedMethods(routes map[string]route) map[string]string {
 
 // writeError sends a problem response with the status that corresponds to err.
 func (s *userServer) writeError(w http.ResponseWriter, r *http.Request, err error) {
-	level, status := slog.LevelInfo, statusOf(err)
+	level, status := slog.LevelInfo, apitypes.HTTPStatus(err)
 	switch {
 	case status == http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="valise", Basic realm="valise", charset="UTF-8"`)
@@ -232,39 +232,6 @@ func (s *userServer) writeError(w http.ResponseWriter, r *http.Request, err erro
 		w.Header().Set("Retry-After", "60")
 	}
 	s.problemAt(level, w, r, status, err)
-}
-
-// statusOf returns the HTTP status for an error.
-func statusOf(err error) int {
-	isAny := func(kinds ...error) bool {
-		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
-	}
-	switch {
-	case isAny(session.ErrUnauthenticated):
-		return http.StatusUnauthorized
-	case isAny(ErrNotFound):
-		return http.StatusNotFound
-	case isAny(errJSON, errPartialBody, errHeader, ErrLength, httpdigest.ErrMismatch, httpdigest.ErrSyntax,
-		delta.ErrSyntax, filebatch.ErrSyntax):
-		return http.StatusBadRequest
-	case isAny(ErrGone):
-		return http.StatusGone
-	case isAny(errMediaType):
-		return http.StatusUnsupportedMediaType
-	case isAny(ErrChanged, errProtocol):
-		return http.StatusPreconditionFailed
-	case isAny(ErrNameTaken, ErrInvalidLocation, ErrOffset):
-		return http.StatusConflict
-	case isAny(ErrTooLarge, errRequestTooLarge, errTooManyFiles):
-		return http.StatusRequestEntityTooLarge
-	case isAny(ErrFull):
-		return http.StatusInsufficientStorage
-	case isAny(ErrUnavailable, os.ErrDeadlineExceeded): // clients treat a 4xx as final and would discard a stalled upload
-		return http.StatusServiceUnavailable
-	case isAny(ErrForbidden, session.ErrReauthRequired, ErrOwnAccount):
-		return http.StatusForbidden
-	}
-	return http.StatusUnprocessableEntity
 }
 
 // writeJSON sends v as the response if err is nil. Otherwise it returns err.
@@ -334,7 +301,7 @@ func (s *userServer) put(w http.ResponseWriter, r *http.Request, c session.Calle
 		If:      parseCondition(r),
 	}
 	if req.Replace == "" && req.Name == "" {
-		return errors.New("a new file needs a name: ?name=report.pdf")
+		return errkind.Invalidf("a new file needs a name: ?name=report.pdf")
 	}
 	if req.Replace == "" {
 		// If.Is holds the entity tags of the If-Match header.
@@ -439,7 +406,7 @@ func (s *userServer) links(w http.ResponseWriter, r *http.Request, c session.Cal
 func (s *userServer) revoke(w http.ResponseWriter, r *http.Request, c session.Caller) error {
 	// An empty value would revoke the link for everyone.
 	if q := r.URL.Query(); q.Has("recipient") && strings.TrimSpace(q.Get("recipient")) == "" {
-		return errors.New("recipient is empty: omit it to revoke the link for everyone")
+		return errkind.Invalidf("recipient is empty: omit it to revoke the link for everyone")
 	}
 	result, err := s.service.Revoke(r.Context(), c, RevokeRequest{
 		Account:   string(c.Account),

@@ -6,10 +6,12 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // ErrNoGeneration means that a target has generations, but not the selected one.
-var ErrNoGeneration = errors.New("no such backup generation")
+var ErrNoGeneration = errkind.Invalidf("no such backup generation")
 
 // A Selector selects the newest generation that meets its conditions. The zero value selects the newest of all.
 type Selector struct {

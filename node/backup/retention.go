@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // Retention selects the generations that pruning keeps. A generation is kept if any rule selects it, and the newest
@@ -45,7 +47,7 @@ func (r Retention) keepsHistory() bool { return !r.IsZero() && r != Retention{La
 func (r Retention) Validate() error {
 	for _, rule := range r.rules() {
 		if rule.count < 0 || rule.count > maxRetentionCount {
-			return fmt.Errorf("keep-%s must be between 0 and %d, not %d", rule.name, maxRetentionCount, rule.count)
+			return errkind.Invalidf("keep-%s must be between 0 and %d, not %d", rule.name, maxRetentionCount, rule.count)
 		}
 	}
 	return nil

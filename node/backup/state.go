@@ -20,30 +20,32 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 var (
 	// ErrNone means that a folder holds no finished state.
-	ErrNone = errors.New("no backup")
+	ErrNone = errkind.Invalidf("no backup")
 	// ErrDamaged means that the data in the folder differs from what was written.
 	ErrDamaged = errors.New("the backup is damaged")
 	// ErrUnavailable marks a Source's error for a block that the cluster cannot supply. Write continues
 	// without that block. Any other error of the Source fails the run.
-	ErrUnavailable = errors.New("the cluster cannot supply a block")
+	ErrUnavailable = errkind.Errorf(errkind.Unavailable, "the cluster cannot supply a block")
 	// ErrIncomplete means that a state lacks blocks that the cluster could not supply when it was written.
 	ErrIncomplete = errors.New("the backup is incomplete")
 	// ErrVanished means that a folder that must hold a state is empty or absent.
-	ErrVanished = errors.New("the folder held this cluster's backup, but no longer does")
+	ErrVanished = errkind.Invalidf("the folder held this cluster's backup, but no longer does")
 	// ErrNewer means that a file was written by a newer release.
-	ErrNewer = errors.New("written by a newer valise")
+	ErrNewer = errkind.Invalidf("written by a newer valise")
 	// ErrForeign means that a folder holds the backup of another cluster.
-	ErrForeign = errors.New("the folder holds the backup of another cluster")
+	ErrForeign = errkind.Invalidf("the folder holds the backup of another cluster")
 	// ErrDiverged means that a restored cluster and its original are both running and using the folder.
-	ErrDiverged = errors.New("both a restored cluster and its original back up to this folder")
+	ErrDiverged = errkind.Invalidf("both a restored cluster and its original back up to this folder")
 	// ErrConcurrent means that another writer changed the target first. The operation can be repeated.
-	ErrConcurrent = errors.New("another process is writing to the backup")
+	ErrConcurrent = errkind.Errorf(errkind.Unavailable, "another process is writing to the backup")
 	// ErrKeys means that the given keys cannot decrypt the state.
-	ErrKeys = errors.New("these keys cannot decrypt the backup")
+	ErrKeys = errkind.Invalidf("these keys cannot decrypt the backup")
 )
 
 // A ledger file consists of the magic string, a version byte and records. Integers are unsigned varints.

@@ -2,12 +2,12 @@ package chat
 
 import (
 	"cmp"
-	"errors"
 	"net/url"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 )
 
@@ -45,7 +45,7 @@ type card struct {
 func newCard(m Message) (card, error) {
 	if !isLink(m.Link) {
 		// Links are secret, so the error does not quote it.
-		return card{}, errors.New("the link is invalid or too long for a chat")
+		return card{}, errkind.Invalidf("the link is invalid or too long for a chat")
 	}
 
 	sender := cmp.Or(sanitize(m.Who), "?")

@@ -6,22 +6,23 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 var (
 	// ErrRefused means that the service rejected the message, for example because of a deleted webhook, an unknown room
 	// or a bad signature. Retrying will not help.
-	ErrRefused = errors.New("the chat refused the message")
+	ErrRefused = errkind.Invalidf("the chat refused the message")
 	// ErrUnavailable means that the service did not respond or reported a temporary failure. The message may have been
 	// posted anyway, so a retry can duplicate it.
-	ErrUnavailable = errors.New("the chat is temporarily unavailable")
+	ErrUnavailable = errkind.Errorf(errkind.Unconfirmed, "the chat is temporarily unavailable")
 )
 
 // A Poster posts messages. It is safe for concurrent use; each call uses its own connection.

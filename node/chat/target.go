@@ -25,7 +25,6 @@
 package chat
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -33,6 +32,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // A Target is a channel or room to post links to. Printing or logging it shows only its kind.
@@ -67,7 +68,7 @@ func (t Target) Validate(orgWide bool) error {
 func (t Target) parse(orgWide bool) (*service, *url.URL, error) {
 	svc := serviceOf(t.Kind)
 	if svc == nil {
-		return nil, nil, fmt.Errorf("unknown kind of chat: expected one of %s", strings.Join(Kinds(), ", "))
+		return nil, nil, errkind.Invalidf("unknown kind of chat: expected one of %s", strings.Join(Kinds(), ", "))
 	}
 
 	u, err := svc.checkTarget(t, orgWide)
@@ -80,25 +81,25 @@ func (t Target) parse(orgWide bool) (*service, *url.URL, error) {
 // checkTarget applies the rules that Validate describes, and returns the parsed URL.
 func (svc *service) checkTarget(t Target, orgWide bool) (*url.URL, error) {
 	if !orgWide && len(svc.hosts) == 0 {
-		return nil, errors.New("only an administrator can add a self-hosted chat")
+		return nil, errkind.Invalidf("only an administrator can add a self-hosted chat")
 	}
 
 	u, err := url.Parse(t.URL)
 	if err != nil || !isPlainAbsoluteURL(u) {
 		// The error from url.Parse is dropped, because it would quote the URL.
-		return nil, errors.New("the URL must be absolute, without a user name or a fragment")
+		return nil, errkind.Invalidf("the URL must be absolute, without a user name or a fragment")
 	}
 	isPublicWebhook := u.Scheme == "https" && slices.Contains(svc.hosts, strings.ToLower(u.Host))
 	if !orgWide && !isPublicWebhook {
-		return nil, fmt.Errorf("the webhook URL must begin with https://%s/", svc.hosts[0])
+		return nil, errkind.Invalidf("the webhook URL must begin with https://%s/", svc.hosts[0])
 	}
 	isLocalHTTP := u.Scheme == "http" && isLoopback(u.Hostname())
 	if u.Scheme != "https" && !isLocalHTTP {
-		return nil, errors.New("the URL must begin with https://; http:// is only allowed on loopback")
+		return nil, errkind.Invalidf("the URL must begin with https://; http:// is only allowed on loopback")
 	}
 
 	if strings.ContainsFunc(t.Secret, unicode.IsControl) {
-		return nil, errors.New("the secret contains a line break or another control character")
+		return nil, errkind.Invalidf("the secret contains a line break or another control character")
 	}
 	if svc.check != nil {
 		if err := svc.check(t); err != nil {
@@ -152,10 +153,10 @@ func (t Target) safeName() string {
 
 func checkMatrixTarget(t Target) error {
 	if t.Secret == "" {
-		return errors.New("an access token is needed")
+		return errkind.Invalidf("an access token is needed")
 	}
 	if !strings.HasPrefix(t.Room, "!") {
-		return errors.New(
+		return errkind.Invalidf(
 			"the room must be a room ID, which begins with an exclamation mark and is shown in the room's settings")
 	}
 	return nil
@@ -163,10 +164,10 @@ func checkMatrixTarget(t Target) error {
 
 func checkEjabberdTarget(t Target) error {
 	if t.Secret == "" {
-		return errors.New("the sender's password is required")
+		return errkind.Invalidf("the sender's password is required")
 	}
 	if !isJID(t.From) || !isJID(t.Room) {
-		return errors.New("the sender and the recipient must be JIDs, such as room@conference.example.org")
+		return errkind.Invalidf("the sender and the recipient must be JIDs, such as room@conference.example.org")
 	}
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/base32"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -23,6 +22,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
@@ -34,9 +34,9 @@ const Attachments = "Attachments"
 
 var (
 	// ErrNoFile means that a file does not exist, or does not belong to the account.
-	ErrNoFile = errors.New("no such file")
+	ErrNoFile = errkind.Errorf(errkind.NotFound, "no such file")
 	// ErrNoVersion means that a file does not have the requested version.
-	ErrNoVersion = errors.New("no such version")
+	ErrNoVersion = errkind.Errorf(errkind.NotFound, "no such version")
 )
 
 // Keys wraps root keys for the ledger.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -35,7 +36,7 @@ type holdRecord struct {
 }
 
 // ErrHeld means that a legal hold or a retention period prevents permanent deletion.
-var ErrHeld = errors.New("permanent deletion is blocked")
+var ErrHeld = errkind.Errorf(errkind.Blocked, "permanent deletion is blocked")
 
 func holdKey(drive authz.AccountID) []byte { return append(slices.Clone(holdKeys), drive...) }
 

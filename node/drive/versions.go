@@ -56,7 +56,7 @@ func (v Version) content() Content {
 }
 
 // ErrNewest is returned for an attempt to delete only the newest version of a file.
-var ErrNewest = errors.New("the newest version cannot be deleted")
+var ErrNewest = errkind.Errorf(errkind.Blocked, "the newest version cannot be deleted")
 
 // NameVersion labels a version, which exempts it from pruning. An empty name removes the label.
 func NameVersion(tx authz.ReadWriter, id authz.FileID, number uint32, name string) error {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -94,7 +95,7 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 	status := http.StatusOK
 	if err != nil {
 		p.config.Logger.InfoContext(r.Context(), "audit log query failed", "err", err)
-		status = http.StatusUnprocessableEntity
+		status = apitypes.HTTPStatus(err)
 		view.Problem = lang.T("audit.search.failed", "error", web.Printable(err.Error()))
 	}
 	view.CSVURL = "/api/v1/audit.csv?" + query.Encode()

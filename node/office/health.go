@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -105,7 +107,7 @@ func (p *Pages) handleClusterAction(w http.ResponseWriter, r *http.Request, call
 		errors.Is(err, api.ErrNotFound):
 		p.fail(w, r, lang, err)
 	case err != nil:
-		p.sendHealth(w, r, http.StatusUnprocessableEntity, caller, lang, healthView{
+		p.sendHealth(w, r, apitypes.HTTPStatus(err), caller, lang, healthView{
 			Problem: strings.TrimSuffix(err.Error()+". "+errhint.Of(err), " "),
 		})
 	case view.Ticket != nil:
@@ -135,7 +137,7 @@ func (v *healthView) apply(ctx context.Context, control ClusterControl, action s
 		target, _ := strconv.Atoi(field("wanted"))
 		writeQuorum, _ := strconv.Atoi(field("ack"))
 		if target < 1 || writeQuorum < 1 {
-			return errors.New("the replica target and the write quorum must both be at least 1")
+			return errkind.Invalidf("the replica target and the write quorum must both be at least 1")
 		}
 		_, err = control.Copies(ctx, api.ReplicationRequest{Wanted: target, Ack: writeQuorum})
 	case action == "quota" && field("account") != "":

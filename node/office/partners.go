@@ -3,13 +3,14 @@ package office
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/unheard"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -73,7 +74,7 @@ func (p *Pages) handlePartnerAction(w http.ResponseWriter, r *http.Request, call
 		p.fail(w, r, lang, err)
 	case err != nil:
 		view.Problem = strings.TrimSuffix(err.Error()+". "+errhint.Of(err), " ")
-		p.sendPartners(w, r, http.StatusUnprocessableEntity, caller, lang, view)
+		p.sendPartners(w, r, apitypes.HTTPStatus(err), caller, lang, view)
 	case changed:
 		http.Redirect(w, r, partnersPath+"?done=1", http.StatusSeeOther)
 	default:
@@ -108,7 +109,7 @@ func (v *partnersView) apply(ctx context.Context, admin api.PartnerAdmin, form u
 			return false, err
 		}
 		if result.Problem != "" {
-			return false, errhint.Add(fmt.Errorf("%s: %s", result.Name, result.Problem), result.Hint)
+			return false, errhint.Add(errkind.Invalidf("%s: %s", result.Name, result.Problem), result.Hint)
 		}
 		v.Notice = lang.T("partners.test.ok", "partner", result.Name)
 		return false, nil

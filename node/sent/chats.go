@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -139,7 +140,7 @@ func (p *Pages) changeChats(w http.ResponseWriter, r *http.Request, caller sessi
 		if lang != web.English { // errors are in English, so add a translated introduction
 			problem = lang.T("chats.add.invalid", "error", problem)
 		}
-		p.sendChats(w, r, caller, http.StatusUnprocessableEntity, chatsView{
+		p.sendChats(w, r, caller, apitypes.HTTPStatus(err), chatsView{
 			Problem: problem,
 			Name:    name,
 			Kind:    r.PostFormValue("kind"),

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"strings"
 	"time"
@@ -28,7 +27,7 @@ var linkRule = rule{tag: 'l', free: 100, decay: time.Minute}
 func (auth *Authenticator) HashLinkPassword(ctx context.Context, password string) (string, error) {
 	text, err := normalizePassword(strings.TrimSpace(password))
 	if err != nil || utf8.RuneCountInString(text) < minLinkPasswordLength {
-		return "", fmt.Errorf("a link's password must have at least %d characters and at most %d bytes, on one line",
+		return "", errkind.Invalidf("a link's password must have at least %d characters and at most %d bytes, on one line",
 			minLinkPasswordLength, maxPasswordBytes)
 	}
 	hash, err := auth.hasher.hash(ctx, text, true /* knownBrowser */)

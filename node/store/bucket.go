@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // Objects reads and writes the objects under one prefix of a bucket. Keys are relative to the prefix.
@@ -59,7 +61,7 @@ type BucketConfig struct {
 var (
 	// ErrUnavailable means that the bucket did not complete a request. It is no evidence of damage, and it is safe to
 	// retry.
-	ErrUnavailable = errors.New("bucket is unavailable")
+	ErrUnavailable = errkind.Errorf(errkind.Unavailable, "bucket is unavailable")
 	// ErrNotOwner means that the prefix is not this store's: another store or a copy of this one uses it, it contains
 	// other data, or it is not the prefix to which the packs were moved.
 	ErrNotOwner = errors.New("bucket prefix does not belong to this store")

@@ -1,6 +1,10 @@
 package store
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+)
 
 var (
 	// ErrNotFound means that the store or Source does not have the block.
@@ -10,15 +14,15 @@ var (
 	ErrCorrupt = errors.New("block is corrupt")
 	// ErrNoSpace means that a block was rejected because the disk is full or only the reserve is left. The store stays
 	// usable, and it is safe to retry once space is available.
-	ErrNoSpace = errors.New("no space left for blocks")
+	ErrNoSpace = errkind.Errorf(errkind.Full, "no space left for blocks")
 	// ErrClosed means that the store, batch or file was closed before or during the call.
-	ErrClosed = errors.New("store is closed")
+	ErrClosed = errkind.Errorf(errkind.Unavailable, "store is closed")
 	// ErrInUse means that another process has the store open.
 	ErrInUse = errors.New("store is in use by another process")
 	// ErrTooLarge means that a block is larger than MaxBlock.
 	ErrTooLarge = errors.New("block is too large")
 	// ErrTooManyChunks means that a file needs more than MaxChunks chunks.
-	ErrTooManyChunks = errors.New("file has too many chunks")
+	ErrTooManyChunks = errkind.Invalidf("file has too many chunks")
 	// ErrWrongKey means that a manifest was not sealed with the given key.
 	ErrWrongKey = errors.New("manifest cannot be decrypted with this key")
 	// ErrManifest means that a block is not a manifest that this release can read.

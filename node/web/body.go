@@ -4,6 +4,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // WithBodyTimeout returns a request whose whole body must arrive within wait, whether or not the handler reads it;
@@ -68,5 +70,5 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	if err == io.EOF {
 		b.setDeadline(time.Time{})
 	}
-	return n, err
+	return n, errkind.InInput(err)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/libp2p/go-libp2p/core/protocol"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies/internal/bitswap"
 	"github.com/valise-mail/valise/replication/copies/internal/inflight"
@@ -36,7 +37,7 @@ import (
 
 var (
 	// ErrNotDurable means that too few nodes have the blocks on disk. Nothing was recorded, and it is safe to retry.
-	ErrNotDurable = errors.New("too few durable replicas")
+	ErrNotDurable = errkind.Errorf(errkind.Unavailable, "too few durable replicas")
 	// ErrNoSpace is returned instead of ErrNotDurable if nodes are out of disk space. It is safe to retry.
 	ErrNoSpace = wire.ErrNoSpace
 	// ErrNotFound means that no node provided the block. It is safe to retry.
@@ -46,7 +47,7 @@ var (
 	// ErrWanted means that this node must not release its replica of a root.
 	ErrWanted = errors.New("replica is still needed on this node")
 	// ErrClosed is returned after Close.
-	ErrClosed = errors.New("block replication is closed")
+	ErrClosed = errkind.Errorf(errkind.Unavailable, "block replication is closed")
 )
 
 // The values for the argument of Config.NewBatch.

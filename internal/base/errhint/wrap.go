@@ -16,7 +16,7 @@ type Kind struct {
 	kind error
 }
 
-func (e *Kind) Unwrap() []error { return []error{e.error, e.kind} }
+func (e *Kind) Unwrap() []error { return []error{e.kind, e.error} }
 
 // As wraps err so that errors.Is also matches kind.
 func As(err, kind error) error { return &Kind{err, kind} }

@@ -1,3 +1,3 @@
-// Package errkind declares the error kinds that storage and the cluster return and that more than one server reports.
-// The SMTP, link and API servers each translate them into their own status codes.
+// Package errkind classifies errors. An error declares its [Kind] where it is created, and each protocol has one table
+// from kind to status. The package also has the errors of storage and the cluster that several servers report.
 package errkind

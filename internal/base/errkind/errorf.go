@@ -3,7 +3,8 @@ package errkind
 import "fmt"
 
 // Errorf is like fmt.Errorf, but errors.Is also matches the result against kind. Use it instead of %w when the text of
-// kind would add nothing to the message, as in "a port is required: invalid".
+// kind would add nothing to the message, as in "a port is required: invalid". kind is a Kind or a sentinel
+// error, and overrides the kinds of the arguments.
 func Errorf(kind error, format string, args ...any) error {
 	return &kindError{err: fmt.Errorf(format, args...), kind: kind}
 }
@@ -14,4 +15,4 @@ type kindError struct {
 }
 
 func (e *kindError) Error() string   { return e.err.Error() }
-func (e *kindError) Unwrap() []error { return []error{e.err, e.kind} }
+func (e *kindError) Unwrap() []error { return []error{e.kind, e.err} }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // prefetchSize is the number of bytes that Prepare reads before the response header is sent.
@@ -41,7 +43,7 @@ var (
 	// ErrClosed is returned by Read after Close.
 	ErrClosed = errors.New("the transfer has ended")
 	// ErrBusy means that no slot became free in time to open the file for the first time.
-	ErrBusy = errors.New("too many files are being read now")
+	ErrBusy = errkind.Errorf(errkind.Unavailable, "too many files are being read now")
 )
 
 // File returns a File of the given size. It calls open on first use and again after each eviction.

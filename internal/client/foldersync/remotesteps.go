@@ -31,7 +31,9 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 	e.feed.aheadOfCursor = true
 	e.hasUnsavedStep = true
 
-	if (isClientError(err) || isRejected(err)) && len(steps) > 1 {
+	// A single step may be the cause, and must not hold up the others.
+	isServerFault := driveapi.Status(err) == http.StatusInternalServerError
+	if (isClientError(err) || isRejected(err) || isServerFault) && len(steps) > 1 {
 		e.applyRemoteSteps(ctx, steps[:len(steps)/2])
 		e.applyRemoteSteps(ctx, steps[len(steps)/2:])
 		return

@@ -2,9 +2,10 @@ package brand
 
 import (
 	"encoding/hex"
-	"errors"
 	"math"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // DefaultAccent is Valise's own accent colour.
@@ -14,7 +15,7 @@ const DefaultAccent = "#7a4a1d"
 const minContrast = 4.5
 
 // ErrColour means that a text is not a hexadecimal colour.
-var ErrColour = errors.New("expected a hexadecimal colour, such as #0057b8")
+var ErrColour = errkind.Invalidf("expected a hexadecimal colour, such as #0057b8")
 
 // A Colour has red, green and blue components in sRGB.
 type Colour [3]uint8

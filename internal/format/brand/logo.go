@@ -3,7 +3,6 @@ package brand
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"image"
 	_ "image/gif"  // a format of logos
@@ -13,6 +12,8 @@ import (
 
 	"golang.org/x/image/draw"
 	_ "golang.org/x/image/webp" // a format of logos
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // Limits of an uploaded logo.
@@ -25,7 +26,7 @@ const (
 const maxLogoWidth, maxLogoHeight = 400, 96
 
 // ErrLogo means that a file cannot be used as a logo.
-var ErrLogo = errors.New("the logo must be a PNG, JPEG, GIF or WebP image of up to 10 MB and 16 megapixels; " +
+var ErrLogo = errkind.Invalidf("the logo must be a PNG, JPEG, GIF or WebP image of up to 10 MB and 16 megapixels; " +
 	"SVG is not supported, because mail clients do not show it")
 
 // PrepareLogo scales an image down for pages and mail, and returns it as a PNG file without metadata.

@@ -8,17 +8,18 @@ package delta
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // MediaType is the Content-Type of a delta.
 const MediaType = "application/vnd.valise.delta"
 
 // ErrSyntax means that a delta is malformed.
-var ErrSyntax = errors.New("malformed delta")
+var ErrSyntax = errkind.Errorf(errkind.Malformed, "malformed delta")
 
 // A Source is a version of a file.
 type Source struct {

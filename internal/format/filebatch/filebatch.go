@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"io"
 	"unicode/utf8"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // MediaType is the Content-Type of a batch.
@@ -21,7 +23,7 @@ const MediaType = "application/vnd.valise.batch"
 const MaxHeader = 16 << 10
 
 // ErrSyntax means that a batch is malformed or incomplete.
-var ErrSyntax = errors.New("malformed batch")
+var ErrSyntax = errkind.Errorf(errkind.Malformed, "malformed batch")
 
 // A Header is the JSON object that precedes a file.
 type Header interface {

@@ -2,7 +2,6 @@
 package filename
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,6 +10,8 @@ import (
 
 	"golang.org/x/text/cases"
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 )
 
 // ErrInvalid means that a name is not allowed.
-var ErrInvalid = errors.New("invalid file or folder name")
+var ErrInvalid = errkind.Errorf(errkind.InvalidName, "invalid file or folder name")
 
 // Check returns an error wrapping ErrInvalid if name is not allowed. It accepts any UTF-8 name that a file system can
 // store, unless it has characters that would make it display misleadingly.

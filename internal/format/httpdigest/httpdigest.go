@@ -8,19 +8,20 @@ import (
 	"crypto/sha256"
 	"crypto/sha512"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"hash"
 	"io"
 	"net/http"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 var (
 	// ErrMismatch means that the body does not match its checksum.
-	ErrMismatch = errors.New("the received data does not match the checksum")
+	ErrMismatch = errkind.Errorf(errkind.Malformed, "the received data does not match the checksum")
 	// ErrSyntax means that a checksum field is malformed.
-	ErrSyntax = errors.New("malformed checksum")
+	ErrSyntax = errkind.Errorf(errkind.Malformed, "malformed checksum")
 )
 
 // Algorithms lists the supported algorithms in the syntax of the tus protocol.

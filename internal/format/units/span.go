@@ -1,11 +1,12 @@
 package units
 
 import (
-	"errors"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 const (
@@ -32,7 +33,7 @@ var (
 		"y":      365 * day,
 		"year":   365 * day,
 	}
-	errSpan = errors.New("expected a duration such as 8h, 90d, 12w or 1y")
+	errSpan = errkind.Invalidf("expected a duration such as 8h, 90d, 12w or 1y")
 )
 
 // ParseSpan parses a duration such as "1h30m", "30d", "2 weeks" or ISO 8601's "P30D".
@@ -63,7 +64,7 @@ func ParseSpan(text string) (time.Duration, error) {
 		}
 		number, _ := strconv.ParseFloat(part[1], 64) // the syntax is valid; an overflow yields +Inf
 		if name == "month" {
-			return 0, errors.New("months are not supported; use days, such as 30d")
+			return 0, errkind.Invalidf("months are not supported; use days, such as 30d")
 		}
 		if spanUnits[name] == 0 {
 			return 0, errSpan
@@ -73,7 +74,7 @@ func ParseSpan(text string) (time.Duration, error) {
 	}
 
 	if sum > float64(maxSpan) {
-		return 0, errors.New("the maximum is 292 years")
+		return 0, errkind.Invalidf("the maximum is 292 years")
 	}
 	return time.Duration(sum), nil
 }

@@ -2,12 +2,13 @@
 package units
 
 import (
-	"fmt"
 	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // A Size is a number of bytes, written as "256KiB", "1.5 GiB" or a plain number. GB is decimal; G alone means GiB, as
@@ -24,7 +25,7 @@ var sizePattern = regexp.MustCompile(`^(\d+)(?:[.,](\d+))?[\s\p{Zs}]*(?:([kmgt])
 
 // UnmarshalText parses a size.
 func (s *Size) UnmarshalText(text []byte) error {
-	errInvalid := fmt.Errorf("%q is not a valid size; use a value such as 256KiB, 25MiB, 1GiB", text)
+	errInvalid := errkind.Invalidf("%q is not a valid size; use a value such as 256KiB, 25MiB, 1GiB", text)
 	parts := sizePattern.FindStringSubmatch(strings.ToLower(strings.TrimSpace(string(text))))
 	if parts == nil {
 		return errInvalid
@@ -35,7 +36,7 @@ func (s *Size) UnmarshalText(text []byte) error {
 	prefix := parts[3]
 	// "1,500" and "1.500" are ambiguous: either mark can be a thousands separator.
 	if len(fraction) == 3 && whole != "0" {
-		return fmt.Errorf("%q may be %s or %[2]s%s: write it without a thousands separator, or with fewer decimals",
+		return errkind.Invalidf("%q may be %s or %[2]s%s: write it without a thousands separator, or with fewer decimals",
 			text, whole, fraction)
 	}
 
@@ -84,7 +85,7 @@ func (d *Duration) UnmarshalText(text []byte) error {
 		v, err = ParseSpan(string(text))
 	}
 	if err != nil || v < 0 {
-		return fmt.Errorf("%q is not a valid duration; use a value such as 30s or 5m", text)
+		return errkind.Invalidf("%q is not a valid duration; use a value such as 30s or 5m", text)
 	}
 	*d = Duration(v)
 	return nil

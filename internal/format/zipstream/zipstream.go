@@ -13,13 +13,15 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // MaxEntries limits the number of entries, because the central directory is kept in memory until the end.
 const MaxEntries = 100_000
 
 // ErrTooManyEntries means that an archive would exceed MaxEntries.
-var ErrTooManyEntries = fmt.Errorf(
+var ErrTooManyEntries = errkind.Invalidf(
 	"an archive cannot hold more than %d files and folders; download the subfolders separately", MaxEntries)
 
 // An Entry is a file, or a folder.

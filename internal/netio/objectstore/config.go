@@ -19,6 +19,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 const scheme = "s3://"
@@ -36,15 +38,15 @@ func IsURL(s string) bool { return strings.HasPrefix(s, scheme) }
 func Parse(s string) (Location, error) {
 	rest, ok := strings.CutPrefix(s, scheme)
 	if !ok || strings.ContainsAny(rest, "@?#") {
-		return Location{}, errors.New("an S3 location must have the form s3://BUCKET/PREFIX, without credentials or options")
+		return Location{}, errkind.Invalidf("an S3 location must have the form s3://BUCKET/PREFIX, without credentials or options")
 	}
 	bucket, prefix, _ := strings.Cut(rest, "/")
 	if err := s3utils.CheckValidBucketNameStrict(bucket); err != nil {
-		return Location{}, fmt.Errorf("invalid S3 location: %w", err)
+		return Location{}, errkind.Invalidf("invalid S3 location: %w", err)
 	}
 	prefix = strings.TrimSuffix(prefix, "/")
 	if prefix == "." || prefix != "" && !fs.ValidPath(prefix) {
-		return Location{}, errors.New(`invalid S3 location: the prefix has an empty, "." or ".." element`)
+		return Location{}, errkind.Invalidf(`invalid S3 location: the prefix has an empty, "." or ".." element`)
 	}
 	return Location{Bucket: bucket, Prefix: prefix}, nil
 }

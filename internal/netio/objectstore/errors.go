@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 var (
@@ -25,7 +27,7 @@ var (
 	// ErrRejected means that the server rejected the request for another reason, such as a range beyond the object.
 	ErrRejected = errors.New("request rejected")
 	// ErrUnavailable means that every attempt failed. The operation may have happened anyway, and can be retried.
-	ErrUnavailable = errors.New("object store unavailable")
+	ErrUnavailable = errkind.Errorf(errkind.Unavailable, "object store unavailable")
 )
 
 const maxRetryDelay = 10 * time.Second

@@ -1,8 +1,9 @@
 package apitypes
 
 import (
-	"errors"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // BackupRequest names the backup directory and the backup's retention period.
@@ -33,7 +34,7 @@ type BackupSelector struct {
 
 // ErrPartial marks the error of a backup or a file restore that completed except for the files that the error
 // names. The result that is returned with it is valid.
-var ErrPartial = errors.New("some files were skipped")
+var ErrPartial = errkind.Invalidf("some files were skipped")
 
 // BackupProgress reports the progress of a backup or restore: Contents out of Of blobs are done.
 type BackupProgress struct {
@@ -154,13 +155,13 @@ func (r RestoreFileRequest) Validate() error {
 	hasSharedFolder := r.SharedFolder != ""
 	switch {
 	case selectors != 1:
-		return errors.New("exactly one of --path, --file, --all and --damaged is needed")
+		return errkind.Invalidf("exactly one of --path, --file, --all and --damaged is needed")
 	case r.Damaged && (hasAccount || hasSharedFolder):
-		return errors.New("--damaged applies to the whole cluster: omit --account and --shared-folder")
+		return errkind.Invalidf("--damaged applies to the whole cluster: omit --account and --shared-folder")
 	case r.Damaged && r.IncludeDeleted:
-		return errors.New("--damaged only repairs existing files: omit --include-deleted")
+		return errkind.Invalidf("--damaged only repairs existing files: omit --include-deleted")
 	case !r.Damaged && hasAccount == hasSharedFolder:
-		return errors.New("either --account or --shared-folder is needed")
+		return errkind.Invalidf("either --account or --shared-folder is needed")
 	}
 	return nil
 }

@@ -1,12 +1,13 @@
 package apitypes
 
 import (
-	"errors"
 	"slices"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // ErrChanged is returned if a Condition is not met (status 412).
-var ErrChanged = errors.New("the file has changed")
+var ErrChanged error = errkind.Changed
 
 // A Condition is a precondition on the newest version of a file (RFC 9110, section 13.1). Versions are identified by
 // CID, and "*" matches any version.

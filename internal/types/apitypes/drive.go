@@ -1,9 +1,9 @@
 package apitypes
 
 import (
-	"errors"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 )
 
@@ -23,9 +23,9 @@ const (
 
 // Errors of drive operations, with their HTTP status codes.
 var (
-	ErrNameTaken       = errors.New("another item already has that name") // 409
-	ErrInvalidLocation = errors.New("invalid location")                   // 409
-	ErrGone            = errors.New("the file was permanently deleted")   // 410
+	ErrNameTaken             = errkind.Errorf(errkind.Conflict, "another item already has that name") // 409
+	ErrInvalidLocation error = errkind.Blocked                                                        // 409
+	ErrGone            error = errkind.Gone                                                           // 410
 )
 
 // A DriveEntry is a file or folder.

@@ -1,16 +1,16 @@
 package apitypes
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // ErrDamaged means that no node has a complete replica of a file. Its status is 503, because the file may be repaired.
-var ErrDamaged = errors.New("the file is damaged: no node has a complete replica of it")
+var ErrDamaged = errkind.Errorf(errkind.Unavailable, "the file is damaged: no node has a complete replica of it")
 
 // TitleDamaged is the title of the Problem for ErrDamaged. It tells a client that retrying does not help.
 const TitleDamaged = "file is damaged"

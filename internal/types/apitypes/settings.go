@@ -1,14 +1,12 @@
 package apitypes
 
-import (
-	"errors"
-)
+import "github.com/valise-mail/valise/internal/base/errkind"
 
 // ErrPolicy means that a link's options violate the organisation's sharing policy (status 422).
-var ErrPolicy = errors.New("the organisation's sharing policy does not allow this link")
+var ErrPolicy = errkind.Invalidf("the organisation's sharing policy does not allow this link")
 
 // ErrUpgradePending means that a feature cannot be used until all nodes run a release that has it (status 422).
-var ErrUpgradePending = errors.New("this feature is not available until all nodes have been upgraded")
+var ErrUpgradePending = errkind.Invalidf("this feature is not available until all nodes have been upgraded")
 
 // A Protection is what a sharing policy requires of every link.
 type Protection string

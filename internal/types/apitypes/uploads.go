@@ -1,15 +1,16 @@
 package apitypes
 
 import (
-	"errors"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // ErrLength is returned if an upload's length contradicts the one that was declared (status 400).
-var ErrLength = errors.New("the file's length differs from the declared length")
+var ErrLength = errkind.Errorf(errkind.Malformed, "the file's length differs from the declared length")
 
 // ErrOffset is returned if a request does not continue at the upload's current offset (status 409).
-var ErrOffset = errors.New("wrong upload offset")
+var ErrOffset = errkind.Errorf(errkind.Conflict, "wrong upload offset")
 
 // An UploadRequest starts a resumable upload.
 type UploadRequest struct {

@@ -1,8 +1,6 @@
 package authtypes
 
-import (
-	"errors"
-)
+import "github.com/valise-mail/valise/internal/base/errkind"
 
 // ErrReauthRequired is returned if an operation requires a more recent login.
-var ErrReauthRequired = errors.New("this operation requires a recent login")
+var ErrReauthRequired = errkind.Errorf(errkind.Forbidden, "this operation requires a recent login")

@@ -1,16 +1,14 @@
 package authtypes
 
-import (
-	"errors"
-)
+import "github.com/valise-mail/valise/internal/base/errkind"
 
 // Errors of adding, verifying and removing a mailbox.
 var (
-	ErrNoCodes           = errors.New("no mailbox is configured for sending verification codes")
-	ErrCodesUsedUp       = errors.New("the daily limit of verification codes was reached")
-	ErrNotMailed         = errors.New("the verification code could not be sent")
-	ErrNoServer          = errors.New("the mailbox's domain has no server")
-	ErrServerUnreachable = errors.New("the mailbox's server is unreachable")
-	ErrLogInRefused      = errors.New("the mailbox's server rejected the user name or password")
-	ErrLastMailbox       = errors.New("cannot remove the only mailbox of an account")
+	ErrNoCodes           = errkind.Invalidf("no mailbox is configured for sending verification codes")
+	ErrCodesUsedUp       = errkind.Invalidf("the daily limit of verification codes was reached")
+	ErrNotMailed         = errkind.Errorf(errkind.Unavailable, "the verification code could not be sent")
+	ErrNoServer          = errkind.Invalidf("the mailbox's domain has no server")
+	ErrServerUnreachable = errkind.Errorf(errkind.Unavailable, "the mailbox's server is unreachable")
+	ErrLogInRefused      = errkind.Invalidf("the mailbox's server rejected the user name or password")
+	ErrLastMailbox       = errkind.Invalidf("cannot remove the only mailbox of an account")
 )

@@ -1,11 +1,11 @@
 package authtypes
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // Folders translates between the paths and ids of folders in an account's drive. It is safe for concurrent use.
@@ -17,12 +17,12 @@ type Folders interface {
 }
 
 // ErrNoFolder is returned if a folder does not exist in a drive.
-var ErrNoFolder = errors.New("there is no such folder")
+var ErrNoFolder = errkind.Invalidf("there is no such folder")
 
 // ErrUnauthenticated means that a request has no valid credential: it is missing, wrong, expired or revoked, or its
 // account is disabled. The wrapping error gives the reason for the log, while the client is only asked to log in. Any
 // other authentication error is a server fault, and must result in status 503 rather than 401.
-var ErrUnauthenticated = errors.New("not logged in")
+var ErrUnauthenticated = errkind.Errorf(errkind.Unauthenticated, "not logged in")
 
 // A Caller is the authenticated identity behind a request.
 type Caller struct {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/fdpool"
 )
 
@@ -22,16 +23,16 @@ import (
 var (
 	// ErrGrantNotReplicated means that the token is genuine, but its grant did not reach this node's copy of the ledger
 	// in time.
-	ErrGrantNotReplicated = errors.New("the grant has not been replicated to this node yet")
+	ErrGrantNotReplicated = errkind.Errorf(errkind.Unavailable, "the grant has not been replicated to this node yet")
 	// ErrBusy means that too many downloads are in progress, and that no read slot became free in time.
 	ErrBusy = fdpool.ErrBusy
 	// ErrStale means that this copy of the ledger is older than max-staleness allows.
-	ErrStale = errors.New("this node's ledger is too stale to authorise the request")
+	ErrStale = errkind.Errorf(errkind.Unavailable, "this node's ledger is too stale to authorise the request")
 	// ErrRestoring means that the cluster was restored from a backup. It serves no links until it knows which ones were
 	// revoked after the backup.
-	ErrRestoring = errors.New("links are disabled until the restore is complete")
+	ErrRestoring = errkind.Errorf(errkind.Unavailable, "links are disabled until the restore is complete")
 	// ErrNoMail means that verification codes cannot be sent at the moment.
-	ErrNoMail = errors.New("no mail can be sent now")
+	ErrNoMail = errkind.Errorf(errkind.Unavailable, "no mail can be sent now")
 )
 
 // Errors for genuine links that need an action from the recipient, or that no longer work.
@@ -52,10 +53,10 @@ var (
 	ErrWrongPassword    = errors.New("incorrect password")
 	ErrTooManyAttempts  = errors.New("too many incorrect passwords")
 
-	ErrUploadRejected = errors.New("the virus scanner has rejected the file")
+	ErrUploadRejected = errkind.Invalidf("the virus scanner has rejected the file")
 
 	// ErrNoPreview means that a file cannot be shown in the requested form.
-	ErrNoPreview = errors.New("no preview available")
+	ErrNoPreview = errkind.Errorf(errkind.NotFound, "no preview available")
 )
 
 // Errors of opening the link of a partner organisation.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -142,7 +142,7 @@ func statusOf(tx *replication.Tx, account authz.Account) (apitypes.AccountStatus
 	if err != nil {
 		return status, err
 	}
-	status.Space, err = links.SpaceOf(tx, account.ID)
+	status.Space, err = blobs.SpaceOf(tx, account.ID)
 	return status, err
 }
 
@@ -168,7 +168,7 @@ func parseAccountChange(r apitypes.ChangeAccountRequest) (accountChange, error) 
 	case authz.Disabled.String():
 		change.status = authz.Disabled
 	default:
-		return change, fmt.Errorf("status %q: expected active or disabled", r.Status)
+		return change, errkind.Invalidf("status %q: expected active or disabled", r.Status)
 	}
 
 	if r.Office != "" {
@@ -200,7 +200,7 @@ func parseLanguage(name string) (string, error) {
 		return "", nil
 	}
 	if !slices.Contains(mailgw.Languages(), name) {
-		return "", errhint.Add(fmt.Errorf("unsupported language %q", name),
+		return "", errhint.Add(errkind.Invalidf("unsupported language %q", name),
 			`use "message" to follow each message's language, or one of `+strings.Join(mailgw.Languages(), ", "))
 	}
 	return name, nil
@@ -332,7 +332,7 @@ const invitationTTL = 24 * time.Hour
 func (a Admin) InviteAccount(ctx context.Context, r apitypes.InviteAccountRequest) (apitypes.AccountInvited, error) {
 	if a.Service.Config.HasNoPages() {
 		return apitypes.AccountInvited{},
-			errhint.Add(errors.New("cannot create an invitation: this node has no app server"),
+			errhint.Add(errkind.Invalidf("cannot create an invitation: this node has no app server"),
 				"run it on a node with [listen] app, or set public.app")
 	}
 	id, err := a.Account(ctx, r.Account)
@@ -412,7 +412,7 @@ func (a Admin) Credentials(ctx context.Context, r apitypes.CredentialsRequest) (
 	}
 	list := listers[r.Kind]
 	if list == nil {
-		return response, fmt.Errorf("credentials of kind %q: expected app-passwords or logins", r.Kind)
+		return response, errkind.Invalidf("credentials of kind %q: expected app-passwords or logins", r.Kind)
 	}
 	id, err := a.Account(ctx, r.Account)
 	if err != nil {
@@ -482,12 +482,12 @@ func selectByIDPrefix(credentials []credential, prefixes []string) (selected []c
 		}
 		switch len(found) {
 		case 0:
-			return nil, errhint.Add(fmt.Errorf("the account has no credential %q", prefix),
+			return nil, errhint.Add(errkind.Invalidf("the account has no credential %q", prefix),
 				"run the command without that option to list the IDs")
 		case 1:
 			selected = append(selected, found[0])
 		default:
-			return nil, errhint.Add(fmt.Errorf("%d credential IDs begin with %q", len(found), prefix), "give a longer prefix")
+			return nil, errhint.Add(errkind.Invalidf("%d credential IDs begin with %q", len(found), prefix), "give a longer prefix")
 		}
 	}
 	return selected, nil

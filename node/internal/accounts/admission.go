@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/replication"
@@ -28,7 +29,7 @@ func stateOf(a authz.Account) string {
 }
 
 func suspendedError(name string) error {
-	return errhint.Add(fmt.Errorf("account %s is suspended: its identity provider's --admit rules no longer match", name),
+	return errhint.Add(errkind.Invalidf("account %s is suspended: its identity provider's --admit rules no longer match", name),
 		`restore the user's access at the provider and have them log in, `+
 			`or revoke the provider login with "valise account logins"`)
 }

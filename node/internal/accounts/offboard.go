@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -75,7 +76,7 @@ func beginOffboarding(tx authz.ReadWriter, o drivetree.Offboarding) (drivetree.O
 func checkNotOffboarding(tx authz.Reader, id authz.AccountID) error {
 	unfinished, err := drivetree.UnfinishedOffboardings(tx, id)
 	if len(unfinished) > 0 {
-		return errhint.Add(fmt.Errorf("the offboarding of account %s is not complete", id),
+		return errhint.Add(errkind.Invalidf("the offboarding of account %s is not complete", id),
 			`run the same "valise account offboard" command again to complete it`)
 	}
 	return err
@@ -116,7 +117,7 @@ func (d departure) finishOffboarding(ctx context.Context, o drivetree.Offboardin
 
 // errAlreadyFinished stops a run if a concurrent one has completed the offboarding. The account may be in use again by
 // then.
-var errAlreadyFinished = errors.New("the offboarding is complete")
+var errAlreadyFinished = errkind.Invalidf("the offboarding is complete")
 
 // checkUnfinished returns errAlreadyFinished if the ledger records the offboarding as complete.
 func checkUnfinished(tx authz.Reader, o drivetree.Offboarding) error {

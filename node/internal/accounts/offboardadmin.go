@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -63,7 +64,7 @@ func (a Admin) Offboard(ctx context.Context, r apitypes.OffboardRequest) (apityp
 // requestedOffboarding resolves the names in a request.
 func (a Admin) requestedOffboarding(ctx context.Context, r apitypes.OffboardRequest) (drivetree.Offboarding, error) {
 	if r.Links != apitypes.KeepLinks && r.Links != apitypes.RevokeLinks {
-		return drivetree.Offboarding{}, fmt.Errorf("links %q: expected %s or %s",
+		return drivetree.Offboarding{}, errkind.Invalidf("links %q: expected %s or %s",
 			r.Links, apitypes.KeepLinks, apitypes.RevokeLinks)
 	}
 
@@ -97,7 +98,7 @@ func checkOffboarding(tx authz.Reader, requested drivetree.Offboarding) (drivetr
 		return requested, errhint.Add(drivetree.ErrNotEnabled, "upgrade the nodes first")
 	}
 	if requested.To == requested.Account {
-		return requested, errhint.Add(errors.New("an account cannot be handed over to itself"),
+		return requested, errhint.Add(errkind.Invalidf("an account cannot be handed over to itself"),
 			"name a colleague with --to")
 	}
 
@@ -138,7 +139,7 @@ func checkColleague(tx authz.Reader, id authz.AccountID) error {
 		return err
 	}
 	if left || !colleague.CanLogIn() {
-		return errhint.Add(fmt.Errorf("the colleague's account %s is disabled or no longer in use", colleague.ID),
+		return errhint.Add(errkind.Invalidf("the colleague's account %s is disabled or no longer in use", colleague.ID),
 			`name an active account with --to; "valise account list" shows the state of each`)
 	}
 	return nil
@@ -152,11 +153,11 @@ func repeatedOffboarding(tx authz.Reader, last, requested drivetree.Offboarding)
 		if err != nil || address == "" {
 			address = authz.Address(last.To)
 		}
-		return last, errhint.Add(fmt.Errorf("the account was already handed over to %s", address),
+		return last, errhint.Add(errkind.Invalidf("the account was already handed over to %s", address),
 			`"valise cluster folders FOLDER ADDRESS" gives a shared folder to another user`)
 	}
 	if requested.KeepLinks && !last.KeepLinks {
-		return last, errhint.Add(errors.New("the account's links were already revoked"),
+		return last, errhint.Add(errkind.Invalidf("the account's links were already revoked"),
 			"revoked links cannot be restored; the colleague can send new ones")
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -152,7 +153,7 @@ func (a Admin) AddProvider(ctx context.Context, r apitypes.ProviderRequest) (api
 
 	client, err := login.New(a.Service.loginConfig(p, r.ClientSecret))
 	if err != nil {
-		return apitypes.ProviderStatus{}, errhint.Add(err,
+		return apitypes.ProviderStatus{}, errhint.Add(errkind.InInput(err),
 			`"valise provider add -h" lists the options that each kind needs`)
 	}
 	p.Tenant, err = client.StableTenant(ctx)
@@ -202,14 +203,14 @@ func checkDirectoryOptions(tx *replication.Tx, p authz.Provider) error {
 		return nil
 	}
 	if len(p.SyncGroups) > maxSyncGroups {
-		return fmt.Errorf("a provider can synchronise at most %d groups", maxSyncGroups)
+		return errkind.Invalidf("a provider can synchronise at most %d groups", maxSyncGroups)
 	}
 	for _, name := range p.SyncGroups {
 		if err := drivetree.CheckGroupName(name); err != nil {
 			return errhint.Add(err, "choose a name for the group with --sync-group CLAIM=NAME")
 		}
 		if drivetree.IsSCIMGroup(tx, name) {
-			return fmt.Errorf("the group %q is already provisioned through SCIM", name)
+			return errkind.Invalidf("the group %q is already provisioned through SCIM", name)
 		}
 	}
 	return records.RequireDirectory(tx)

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -27,8 +28,8 @@ const (
 
 // Errors of ChangeSettings.
 var (
-	ErrExpiryDays  = errors.New("an expiry must be between 1 and 36,500 days, and the default must not exceed the maximum")
-	errDisplayName = fmt.Errorf("the display name must not have more than %d characters", maxDisplayNameLength)
+	ErrExpiryDays  = errkind.Invalidf("an expiry must be between 1 and 36,500 days, and the default must not exceed the maximum")
+	errDisplayName = errkind.Invalidf("the display name must not have more than %d characters", maxDisplayNameLength)
 )
 
 // Settings returns the organisation's sharing policy and branding.
@@ -127,7 +128,7 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 		p.Require = ""
 	case apitypes.ProtectionVerification, apitypes.ProtectionPassword, apitypes.ProtectionEither:
 	default:
-		return false, fmt.Errorf("require %q: expected none, verification, password or either", p.Require)
+		return false, errkind.Invalidf("require %q: expected none, verification, password or either", p.Require)
 	}
 	limit := cmp.Or(p.MaxExpiryDays, maxExpiryDays)
 	if p.DefaultExpiryDays < 0 || p.DefaultExpiryDays > limit || limit > maxExpiryDays {
@@ -148,7 +149,7 @@ func setPublicLinks(tx authz.Reader, p *orgsettings.Policy, value string) error 
 	}
 	group, isGroup := strings.CutPrefix(value, apitypes.PublicLinksGroup)
 	if !isGroup {
-		return fmt.Errorf("public links %q: expected everyone, nobody or group:NAME", value)
+		return errkind.Invalidf("public links %q: expected everyone, nobody or group:NAME", value)
 	}
 	p.PublicLinksGroup = drivetree.GroupRef(tx, strings.TrimSpace(group))
 	return drivetree.CheckGroup(tx, p.PublicLinksGroup)

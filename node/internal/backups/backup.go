@@ -21,6 +21,7 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -87,7 +88,7 @@ const ScratchDir = "scratch" // subdirectory of the data directory for a backup'
 // names the affected files and matches apitypes.ErrPartial.
 func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone, error) {
 	if !b.busy.TryLock() {
-		return apitypes.BackupDone{}, errhint.Add(errors.New("this node is already busy with a backup"),
+		return apitypes.BackupDone{}, errhint.Add(errkind.Errorf(errkind.Unavailable, "this node is already busy with a backup"),
 			"wait for it to finish")
 	}
 	defer b.busy.Unlock()
@@ -158,7 +159,7 @@ func CheckLocation(location string) error {
 	}
 	// Other programs use forms such as s3:HOST/BUCKET, which must not silently become a local directory.
 	if strings.HasPrefix(strings.ToLower(location), "s3:") || strings.Contains(location, "://") {
-		return errors.New("a backup target must be a directory or s3://BUCKET/PREFIX")
+		return errkind.Invalidf("a backup target must be a directory or s3://BUCKET/PREFIX")
 	}
 	return nil
 }
@@ -226,6 +227,12 @@ func summaryToAPI(summary backup.Summary) apitypes.BackupDone {
 
 // Hint adds advice for the operator to a backup or restore error, unless it already has some.
 func Hint(err error) error {
+	for _, badTarget := range []error{os.ErrNotExist, os.ErrPermission, syscall.ENOTDIR, objectstore.ErrDenied, objectstore.ErrNoBucket} {
+		if errors.Is(err, badTarget) {
+			err = errkind.InInput(err)
+		}
+	}
+
 	switch {
 	case err == nil:
 		return nil
@@ -310,12 +317,12 @@ func (a Admin) Backup(
 	ctx context.Context, r apitypes.BackupRequest, progress func(apitypes.BackupProgress),
 ) (apitypes.BackupDone, error) {
 	if !filepath.IsAbs(r.Dir) && !objectstore.IsURL(r.Dir) {
-		return apitypes.BackupDone{}, fmt.Errorf("backup folder %q is not absolute", r.Dir)
+		return apitypes.BackupDone{}, errkind.Invalidf("backup folder %q is not absolute", r.Dir)
 	}
 	dataDir, err := filepath.Abs(a.Service.Cluster.Dir)
 	if err == nil && (r.Dir == dataDir || strings.HasPrefix(r.Dir, dataDir+string(filepath.Separator))) {
 		return apitypes.BackupDone{},
-			errhint.Add(fmt.Errorf("backup folder %s is inside the node's data directory", r.Dir),
+			errhint.Add(errkind.Invalidf("backup folder %s is inside the node's data directory", r.Dir),
 				"store backups on another disk, at another location")
 	}
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/audit"
@@ -53,7 +54,7 @@ func (a Admin) RestoreFile(
 	ctx context.Context, r apitypes.RestoreFileRequest, progress func(apitypes.BackupProgress),
 ) (apitypes.RestoreFileDone, error) {
 	if !filepath.IsAbs(r.Dir) && !objectstore.IsURL(r.Dir) {
-		return apitypes.RestoreFileDone{}, fmt.Errorf("backup folder %q is not absolute", r.Dir)
+		return apitypes.RestoreFileDone{}, errkind.Invalidf("backup folder %q is not absolute", r.Dir)
 	}
 	return a.Service.RestoreFile(ctx, vfs.Default, r, progress)
 }
@@ -72,7 +73,7 @@ func (b *Backups) RestoreFile(
 	}
 
 	if !b.busy.TryLock() {
-		return result, errhint.Add(errors.New("this node is busy with a backup"), "wait for it to finish")
+		return result, errhint.Add(errkind.Errorf(errkind.Unavailable, "this node is busy with a backup"), "wait for it to finish")
 	}
 	defer b.busy.Unlock()
 	ctx, cancel := b.Lifecycle.UntilStopped(ctx)
@@ -458,7 +459,7 @@ func (f *fileRestorer) storeAndRecord(
 		return err
 	})
 	if err != nil && !errors.Is(err, errNothingToWrite) {
-		return apitypes.RestoredFile{}, f.backups.Links.PutError(err)
+		return apitypes.RestoredFile{}, f.backups.Blobs.UploadError(err)
 	}
 
 	switch plan.Did {
@@ -484,7 +485,7 @@ func (f *fileRestorer) store(ctx context.Context, v drive.Version) (blobs.Placed
 
 	stored, err := f.backups.Blobs.StoreTrusted(ctx, f.targetDrive, v.MediaType, content)
 	if err != nil {
-		return stored, f.backups.Links.PutError(err)
+		return stored, f.backups.Blobs.UploadError(err)
 	}
 	stored.Content.Attributes = v.Attributes
 	return stored, nil

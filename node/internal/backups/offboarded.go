@@ -6,6 +6,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
@@ -26,7 +27,7 @@ func (s *selector) followOffboarding() error {
 	var earlierFolder authz.AccountID // the folder of the last offboarding before the backup
 	for _, offboarding := range offboardings {
 		if !offboarding.Done {
-			return errhint.Add(fmt.Errorf("the offboarding of account %s is not complete", offboarding.Account),
+			return errhint.Add(errkind.Invalidf("the offboarding of account %s is not complete", offboarding.Account),
 				`run the same "valise account offboard" command again to complete it`)
 		}
 		if !isSharedFolder(s.live, offboarding.Folder) { // the account had no files, or the folder has been deleted
@@ -142,7 +143,7 @@ func checkCanReceive(tx authz.Reader, id authz.AccountID) error {
 	case account.Status == authz.Leaving || account.Status == authz.Gone:
 		return fmt.Errorf("account %s: %w", id, authz.ErrGone)
 	case account.Offboarded:
-		return errhint.Add(fmt.Errorf("account %s is offboarded, and no shared folder has its files", id),
+		return errhint.Add(errkind.Invalidf("account %s is offboarded, and no shared folder has its files", id),
 			`run "valise account enable", restore the files, and offboard the account again`)
 	}
 	return nil

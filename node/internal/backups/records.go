@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/drive"
@@ -172,7 +173,7 @@ func (a Admin) BackupGone(ctx context.Context, r apitypes.ForgetBackupRequest) e
 	err := a.Service.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		adminlog.Record(tx, event)
 		if _, ok := tx.Get(Key(r.Backup)); !ok || r.Backup == "" {
-			return errhint.Add(fmt.Errorf("unknown backup %q", r.Backup), `run "valise backup list" to see the IDs`)
+			return errhint.Add(errkind.Invalidf("unknown backup %q", r.Backup), `run "valise backup list" to see the IDs`)
 		}
 		tx.Delete(Key(r.Backup))
 		return nil

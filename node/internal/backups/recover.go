@@ -2,13 +2,13 @@ package backups
 
 import (
 	"errors"
-	"fmt"
 	"path"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -39,7 +39,7 @@ func (f *fileRestorer) checkNoLinkAbove(tx *replication.Tx, folderPath string) e
 			}
 			for _, linked := range grant.Files {
 				if linked.File == id && grant.RevokedAt.IsZero() && linked.RevokedAt.IsZero() {
-					return errhint.Add(fmt.Errorf("link %s would serve the files recovered to %q", grant.ID, folderPath),
+					return errhint.Add(errkind.Invalidf("link %s would serve the files recovered to %q", grant.ID, folderPath),
 						`revoke that link with "valise revoke", and run the command again`)
 				}
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -101,7 +102,7 @@ func (s *selector) useAccount(id authz.AccountID, name string) error {
 		return err
 	}
 
-	errAbsent := fmt.Errorf("the backup has no account %q", name)
+	errAbsent := errkind.Invalidf("the backup has no account %q", name)
 	address, err := authz.ParseTypedAddress(name)
 	if err != nil {
 		return errhint.Add(errAbsent, "the account was created after the backup")
@@ -124,7 +125,7 @@ func (s *selector) useAccount(id authz.AccountID, name string) error {
 			return err
 		}
 		return errhint.Add(
-			fmt.Errorf("at the time of the backup, %s belonged to another account, %s", address, savedMailbox.Account), advice)
+			errkind.Invalidf("at the time of the backup, %s belonged to another account, %s", address, savedMailbox.Account), advice)
 	}
 	s.sourceDrive = savedMailbox.Account
 	return nil
@@ -162,11 +163,11 @@ func (s *selector) useSharedFolderByName(name string) error {
 
 	switch len(ids) {
 	case 0:
-		return errhint.Add(fmt.Errorf("there is no shared folder %q", name), `"valise cluster folders" lists them`)
+		return errhint.Add(errkind.Invalidf("there is no shared folder %q", name), `"valise cluster folders" lists them`)
 	case 1:
 		return s.useSharedFolder(authz.AccountID(ids[0]))
 	default:
-		return errhint.Add(fmt.Errorf("%d shared folders are named %q", len(ids), name),
+		return errhint.Add(errkind.Invalidf("%d shared folders are named %q", len(ids), name),
 			"use one of their ids: "+strings.Join(ids, ", "))
 	}
 }
@@ -176,7 +177,7 @@ func (s *selector) useSharedFolder(id authz.AccountID) error {
 	s.useDrive(id)
 	_, err := drivetree.LoadShared(s.live, id)
 	if errors.Is(err, drivetree.ErrNotFound) {
-		return errhint.Add(fmt.Errorf("shared folder %s no longer exists", id),
+		return errhint.Add(errkind.Invalidf("shared folder %s no longer exists", id),
 			"permanently deleted files are not restored")
 	}
 	if err != nil {
@@ -194,7 +195,7 @@ func (s *selector) useSharedFolder(id authz.AccountID) error {
 
 	private, err := drivetree.FindAny(s.saved, drivetree.SharedTop(id))
 	if err != nil {
-		return errhint.Add(fmt.Errorf("the backup has no shared folder %s", id), "it was created after the backup")
+		return errhint.Add(errkind.Invalidf("the backup has no shared folder %s", id), "it was created after the backup")
 	}
 	privatePath, err := drivetree.Path(s.saved, private)
 	if err != nil {
@@ -212,6 +213,8 @@ type privateFolderError struct {
 func (e privateFolderError) Error() string {
 	return fmt.Sprintf("folder %q was private at the time of the backup", e.folder.Name)
 }
+
+func (e privateFolderError) Unwrap() error { return errkind.Invalid }
 
 // selectFromPrivateFolder handles a request for a shared folder that was still private in the backup. It only accepts a
 // single file that the shared folder has now. Any other file in the backup may have been moved out before the folder
@@ -283,7 +286,7 @@ func (s *selector) selectByPath(savedPath string) error {
 		walked = strings.TrimPrefix(walked+"/"+name, "/")
 		next, err := s.child(entry.ID, name)
 		if errors.Is(err, drivetree.ErrNotFound) {
-			return errhint.Add(fmt.Errorf("the backup has no file or folder %q", walked),
+			return errhint.Add(errkind.Invalidf("the backup has no file or folder %q", walked),
 				"give the path as it was at the time of the backup, from the top of the drive or shared folder")
 		}
 		if err != nil {
@@ -379,7 +382,7 @@ func (s *selector) checkNoHandover() error {
 	const advice = "use another backup, or select single files with --file"
 	for _, h := range drivetree.Handovers(s.saved) {
 		if h.To == s.sourceDrive {
-			return errhint.Add(errors.New("the backup was made while this folder was being shared"), advice)
+			return errhint.Add(errkind.Invalidf("the backup was made while this folder was being shared"), advice)
 		}
 	}
 
@@ -387,7 +390,7 @@ func (s *selector) checkNoHandover() error {
 	offboardings, err := drivetree.Offboardings(s.saved, "")
 	for _, o := range offboardings {
 		if !o.Done && (o.Account == s.sourceDrive || o.Folder == s.sourceDrive) {
-			return errhint.Add(errors.New("the backup was made while the owner of these files was being offboarded"),
+			return errhint.Add(errkind.Invalidf("the backup was made while the owner of these files was being offboarded"),
 				advice)
 		}
 	}

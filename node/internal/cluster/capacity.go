@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -21,7 +21,7 @@ const minCapacity = 1 << 20
 // intermediate state.
 func (c *Cluster) SetCapacity(ctx context.Context, r apitypes.CapacityRequest) error {
 	if r.All && r.Node != "" || r.Auto && r.Bytes != 0 {
-		return errors.New("set capacity: give either a node or all nodes, and either a size or the suggested size")
+		return errkind.Invalidf("set capacity: give either a node or all nodes, and either a size or the suggested size")
 	}
 	members, err := c.membersToResize(ctx, r)
 	if err != nil {
@@ -81,7 +81,7 @@ func (c *Cluster) membersToResize(ctx context.Context, r apitypes.CapacityReques
 func (c *Cluster) requestedCapacity(m Member, r apitypes.CapacityRequest) (int64, error) {
 	if !r.Auto {
 		if r.Bytes != 0 && r.Bytes < minCapacity {
-			return 0, errhint.Add(fmt.Errorf("a capacity of %d bytes is too small", r.Bytes),
+			return 0, errhint.Add(errkind.Invalidf("a capacity of %d bytes is too small", r.Bytes),
 				`give a size with its unit, such as "4TiB"; "valise node drain" makes a node store nothing`)
 		}
 		return r.Bytes, nil
@@ -92,12 +92,12 @@ func (c *Cluster) requestedCapacity(m Member, r apitypes.CapacityRequest) (int64
 		if r.All && m.Weight > 0 {
 			return m.Weight, nil
 		}
-		return 0, errhint.Add(fmt.Errorf("cannot suggest a capacity for %s: it uses a bucket", name), hint)
+		return 0, errhint.Add(errkind.Invalidf("cannot suggest a capacity for %s: it uses a bucket", name), hint)
 	}
 	suggested := c.Members.SpaceOf(m).Suggested
 	if suggested < minCapacity || c.IsUnreachable(m.ID) {
 		return 0, errhint.Add(
-			fmt.Errorf("cannot suggest a capacity for %s: it is unreachable, has no space or runs an earlier release", name),
+			errkind.Invalidf("cannot suggest a capacity for %s: it is unreachable, has no space or runs an earlier release", name),
 			hint)
 	}
 	return suggested, nil

@@ -2,13 +2,14 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // MaxSkew is the clock difference between nodes that token expiry tolerates.
@@ -37,7 +38,7 @@ func (c *Cluster) Clock() time.Time {
 }
 
 // ErrClocks means that the nodes do not agree on the current time.
-var ErrClocks = errors.New(
+var ErrClocks = errkind.Errorf(errkind.Unavailable,
 	`the nodes' clocks differ or cannot be compared, so deletion of expired data is paused: see "valise status"`)
 
 // VerifiedNow is like Now, for callers that delete data by age. It probes the members first, because the local clock

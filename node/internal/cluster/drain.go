@@ -2,13 +2,13 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -64,7 +64,7 @@ func (c *Cluster) Witness(ctx context.Context, r apitypes.WitnessRequest) (apity
 	}
 	if !m.HasLedger() {
 		return apitypes.WitnessResponse{},
-			errhint.Add(fmt.Errorf("%s is a blocks-only node: it has no ledger and cannot vote", c.Members.Label(m.ID)),
+			errhint.Add(errkind.Invalidf("%s is a blocks-only node: it has no ledger and cannot vote", c.Members.Label(m.ID)),
 				`run "valise node drain" to move its replicas to other nodes`)
 	}
 
@@ -83,7 +83,7 @@ func (c *Cluster) changeStorageRole(
 		return m, 0, err
 	}
 	if givesUpReplicas && c.countStorageNodes(m.ID) == 0 {
-		return m, 0, errhint.Add(fmt.Errorf("no other node can take the replicas on %s", c.Members.Label(m.ID)),
+		return m, 0, errhint.Add(errkind.Invalidf("no other node can take the replicas on %s", c.Members.Label(m.ID)),
 			`add another node first, or let one store replicas again ("valise node undrain", "valise node witness NAME off")`)
 	}
 
@@ -105,7 +105,7 @@ func (c *Cluster) changeStorageRole(
 	return m, remaining, err
 }
 
-var errBeingRemoved = errhint.Add(errors.New("the node is being removed"), `run "valise status" to see the progress`)
+var errBeingRemoved = errhint.Add(errkind.Invalidf("the node is being removed"), `run "valise status" to see the progress`)
 
 // Move changes the site in a node's record.
 func (c *Cluster) Move(ctx context.Context, r apitypes.MoveRequest) (apitypes.MoveResponse, error) {

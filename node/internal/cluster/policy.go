@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -40,7 +41,7 @@ func DefaultPolicy() PolicyRecord {
 // Check validates the policy. Test clusters set allowShortDelay, which accepts any positive repair delay.
 func (r PolicyRecord) Check(allowShortDelay bool) error {
 	if r.WriteQuorum < 1 || r.WriteQuorum > r.Replicas || r.Replicas > maxReplicas {
-		return errhint.Add(fmt.Errorf("invalid replication policy: target %d, write quorum %d", r.Replicas, r.WriteQuorum),
+		return errhint.Add(errkind.Invalidf("invalid replication policy: target %d, write quorum %d", r.Replicas, r.WriteQuorum),
 			fmt.Sprintf("set --replicas and --write-quorum so that 1 <= write quorum <= replicas <= %d", maxReplicas))
 	}
 	tooShort := r.RepairDelay < minRepairDelay
@@ -48,7 +49,7 @@ func (r PolicyRecord) Check(allowShortDelay bool) error {
 		tooShort = r.RepairDelay <= 0
 	}
 	if tooShort {
-		return errhint.Add(fmt.Errorf("a repair delay of %s is too short", r.RepairDelay),
+		return errhint.Add(errkind.Invalidf("a repair delay of %s is too short", r.RepairDelay),
 			`use at least "10s", and preferably "10m", so that a restart does not move replicas`)
 	}
 	return nil

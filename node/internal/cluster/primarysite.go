@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -70,11 +70,11 @@ func (c *Cluster) checkPrimarySite(tx *replication.Tx, site string) error {
 
 	if !slices.Contains(sites, site) {
 		slices.Sort(sites)
-		return errhint.Add(fmt.Errorf("site %q has no node that can vote", site),
+		return errhint.Add(errkind.Invalidf("site %q has no node that can vote", site),
 			"choose a site with a full node that is not drained: "+strings.Join(slices.Compact(sites), ", "))
 	}
 	if len(older) > 0 {
-		return errhint.Add(fmt.Errorf("the release on %s does not support a primary site", strings.Join(older, ", ")),
+		return errhint.Add(errkind.Invalidf("the release on %s does not support a primary site", strings.Join(older, ", ")),
 			"upgrade all full nodes first")
 	}
 	return nil

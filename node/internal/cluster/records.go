@@ -17,7 +17,6 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
-	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -162,9 +161,9 @@ func (e *StaleReadError) Hint() string {
 	return `run "valise status" to see which nodes are offline; use a node that has a quorum, or try again later`
 }
 
-// Is matches the retryable errors. It deliberately does not match e.Missing.
-func (e *StaleReadError) Is(target error) bool {
-	return target == replication.ErrNoQuorum || target == errkind.ErrTryLater || target == apitypes.ErrUnavailable
+// Unwrap returns the retryable errors. It deliberately omits e.Missing.
+func (e *StaleReadError) Unwrap() []error {
+	return []error{replication.ErrNoQuorum, errkind.ErrTryLater}
 }
 
 // ViewFresh reads a record that another node may just have created. If fn fails with missing, ViewFresh catches up with

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -40,11 +41,11 @@ const (
 
 var (
 	// ErrLeft stops a node whose removal was requested on that node itself.
-	ErrLeft = errors.New("this node has left the cluster")
+	ErrLeft = errkind.Invalidf("this node has left the cluster")
 
 	// ErrMembersChanged means that a prepared key rotation is out of date and must be repeated.
-	ErrMembersChanged    = errors.New("the membership changed during the operation")
-	errRemovalInProgress = errors.New("the removal is still in progress")
+	ErrMembersChanged    = errkind.Errorf(errkind.Unavailable, "the membership changed during the operation")
+	errRemovalInProgress = errkind.Errorf(errkind.Unavailable, "the removal is still in progress")
 )
 
 // Remove removes a member from the cluster, or only reports the consequences if request.Plan is set. Repeating the
@@ -119,7 +120,7 @@ func (c *Cluster) MemberNamed(ctx context.Context, text string) (Member, error) 
 	err := c.ViewFresh(ctx, errNoMember, find)
 	switch {
 	case errors.Is(err, errNoMember):
-		return Member{}, errhint.Add(fmt.Errorf("node %q is not a member of this cluster", text),
+		return Member{}, errhint.Add(errkind.Invalidf("node %q is not a member of this cluster", text),
 			`run "valise status" to list the nodes; add --json for their IDs`)
 	case err != nil:
 		return Member{}, err
@@ -128,13 +129,13 @@ func (c *Cluster) MemberNamed(ctx context.Context, text string) (Member, error) 
 		for _, m := range found {
 			names = append(names, c.Members.Label(m.ID))
 		}
-		return Member{}, errhint.Add(fmt.Errorf("%d nodes are named %q", len(found), text),
+		return Member{}, errhint.Add(errkind.Invalidf("%d nodes are named %q", len(found), text),
 			"specify one of them: "+strings.Join(names, " or "))
 	}
 	return found[0], nil
 }
 
-var errNoMember = errors.New("no such member")
+var errNoMember = errkind.Invalidf("no such member")
 
 // PlanRemoval computes the consequences of removing a member. It first catches up with the cluster, because recently
 // committed content may be stored only on that member.
@@ -198,29 +199,29 @@ func (c *Cluster) checkRemoval(m Member, plan apitypes.Removal, force bool) erro
 
 	switch {
 	case m.HasLedger() && c.Members.CountFullNodes() < 2:
-		return errhint.Add(errors.New("it is the only node of the cluster"),
+		return errhint.Add(errkind.Invalidf("it is the only node of the cluster"),
 			"no other node can take over its files and its ledger: "+
 				"stop it, and delete its data directory if you no longer need the data")
 	case plan.VotersAfter == 0 && m.Site == c.Members.PrimarySite():
-		return errhint.Add(fmt.Errorf("%s is the only voter, because its site is the primary site", label),
+		return errhint.Add(errkind.Invalidf("%s is the only voter, because its site is the primary site", label),
 			`run "valise cluster primary-site --clear" first`)
 	case losesQuorum:
-		return errhint.Add(fmt.Errorf("without %s, only %d of %d voters would be reachable: "+
+		return errhint.Add(errkind.Invalidf("without %s, only %d of %d voters would be reachable: "+
 			"the cluster would have no majority and could not accept changes", label, plan.VotersReached, plan.VotersAfter),
 			`start the offline nodes, or first remove those that are permanently lost; "valise status" lists them`)
 	case essentialWitness && needlessForce:
 		// Needless force suggests that the operator named the wrong node. It is refused only for a witness, because any
 		// other node holds files, and must be removable at once if it is stolen.
-		return errhint.Add(fmt.Errorf("%s is reachable, and without it the cluster could not survive a node failure: "+
+		return errhint.Add(errkind.Invalidf("%s is reachable, and without it the cluster could not survive a node failure: "+
 			"--force is for a node that is lost", label), "check the name; if it is correct, omit --force")
 	case plan.Sole > 0 && !force && plan.Reached:
-		return errhint.Add(fmt.Errorf("%s has the only replica of %s",
+		return errhint.Add(errkind.Invalidf("%s has the only replica of %s",
 			label, errhint.Plural(plan.Sole, "stored file", "stored files")),
 			fmt.Sprintf(
 				`run "valise node drain %s" first to copy them to other nodes; "valise status" shows how many are left`,
 				label))
 	case plan.Sole > 0 && !force:
-		return errhint.Add(fmt.Errorf("%s has the only replica of %s, and is unreachable",
+		return errhint.Add(errkind.Invalidf("%s has the only replica of %s, and is unreachable",
 			label, errhint.Plural(plan.Sole, "stored file", "stored files")),
 			"start the node so that they can be copied. If it is permanently lost, --force gives them up, "+
 				"and their links will report that the file is not available")
@@ -237,7 +238,7 @@ func (c *Cluster) planReplacement(ctx context.Context, m Member, force bool) (ap
 	case m.Removal != nil:
 		return plan, errBeingRemoved
 	case plan.Reached:
-		return plan, errhint.Add(fmt.Errorf("%s is reachable: only a permanently lost node can be replaced", plan.Name),
+		return plan, errhint.Add(errkind.Invalidf("%s is reachable: only a permanently lost node can be replaced", plan.Name),
 			`invite the new node without --replace, then "valise node drain" and "valise cluster remove" the old one`)
 	}
 	return plan, c.checkRemoval(m, plan, force)
@@ -332,7 +333,7 @@ func (c *Cluster) FinishRemoval(ctx context.Context, m Member) error {
 			return err
 		}
 		if onlyReplicas > 0 {
-			return errhint.Add(fmt.Errorf("the node has the only replica of %s",
+			return errhint.Add(errkind.Invalidf("the node has the only replica of %s",
 				errhint.Plural(onlyReplicas, "stored file", "stored files")),
 				`keep it running until other nodes have copied them, or give them up with "valise cluster remove --force"`)
 		}

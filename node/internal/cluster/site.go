@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // Site returns the name of this node's physical location. The member record takes precedence over the config, so that a
@@ -27,7 +28,7 @@ func CheckSite(site string) error {
 	const asciiDelete = 0x7f
 	isForbidden := func(r rune) bool { return r <= ' ' || r == '/' || r == asciiDelete }
 	if site == "" || len(site) > MaxSite || strings.ContainsFunc(site, isForbidden) {
-		return errhint.Add(fmt.Errorf("invalid site name %q", site),
+		return errhint.Add(errkind.Invalidf("invalid site name %q", site),
 			fmt.Sprintf(`use a short word, such as "berlin", of at most %d bytes`, MaxSite))
 	}
 	return nil

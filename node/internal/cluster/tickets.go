@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -50,7 +50,7 @@ func (c *Cluster) Invite(ctx context.Context, request apitypes.InviteRequest) (a
 
 	if request.Witness && request.BlocksOnly {
 		return out,
-			errhint.Add(errors.New("a node cannot be both a witness, which votes but stores no replicas, "+
+			errhint.Add(errkind.Invalidf("a node cannot be both a witness, which votes but stores no replicas, "+
 				"and blocks-only, which stores replicas but does not vote"), "choose one of the two")
 	}
 	if err := CheckSite(request.Site); err != nil {
@@ -173,7 +173,7 @@ func (c *Cluster) deleteTickets(tx *replication.Tx, matches func(TicketRecord) b
 func (c *Cluster) CancelTicket(ctx context.Context, request apitypes.CancelRequest) error {
 	ticket, err := dht.ParseTicket(request.Ticket)
 	if err != nil {
-		return fmt.Errorf("ticket: %w", err)
+		return errkind.Invalidf("ticket: %w", err)
 	}
 
 	now := c.Now()
@@ -187,7 +187,7 @@ func (c *Cluster) CancelTicket(ctx context.Context, request apitypes.CancelReque
 		case !ok || now.After(known.Expires):
 			return nil
 		case known.JoinedAs != nil:
-			return errhint.Add(errors.New("the ticket has already been used"),
+			return errhint.Add(errkind.Invalidf("the ticket has already been used"),
 				`run "valise status" to see which node joined`)
 		}
 		tx.Delete(TicketKey(ticket.PeerID()))

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -23,7 +24,7 @@ type Admin struct {
 func (a Admin) ConfigureSCIM(ctx context.Context, r apitypes.SCIMRequest) (apitypes.SCIMStatus, error) {
 	status := apitypes.SCIMStatus{URL: a.Service.SCIMURL()}
 	if r.NewToken && r.RevokeToken {
-		return status, errors.New("either create a token or revoke it; a new token replaces the previous one")
+		return status, errkind.Invalidf("either create a token or revoke it; a new token replaces the previous one")
 	}
 	if r != (apitypes.SCIMRequest{}) {
 		token := authz.NewSecret()

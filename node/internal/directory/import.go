@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -30,7 +31,7 @@ type importedAccount struct {
 // result lists errors, nothing was changed.
 func (a Admin) ImportAccounts(ctx context.Context, r apitypes.ImportRequest) (result apitypes.ImportResult, err error) {
 	if len(r.Accounts) > apitypes.MaxImportBatch {
-		return result, fmt.Errorf("one request can import at most %d accounts", apitypes.MaxImportBatch)
+		return result, errkind.Invalidf("one request can import at most %d accounts", apitypes.MaxImportBatch)
 	}
 	if err := a.Cluster.CatchUp(ctx); err != nil {
 		return result, records.WithHint(err)
@@ -83,13 +84,13 @@ func planImport(tx authz.Reader, line apitypes.ImportAccount) (importedAccount, 
 		return imported, err
 	}
 	if mailbox.Address != address {
-		return imported, fmt.Errorf("%s is an alias of %s", address, mailbox.Address)
+		return imported, errkind.Invalidf("%s is an alias of %s", address, mailbox.Address)
 	}
 
 	imported.exists = true
 	imported.account, err = authz.LoadAccount(tx, mailbox.Account)
 	if err == nil && imported.account.Status != authz.Active {
-		err = fmt.Errorf("%s belongs to a disabled account; %s", address, successorHint)
+		err = errkind.Invalidf("%s belongs to a disabled account; %s", address, successorHint)
 	}
 	return imported, err
 }

@@ -3,10 +3,10 @@ package directory
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -34,7 +34,7 @@ func (a Admin) LoginPolicy(ctx context.Context, r apitypes.LoginPolicy) (apitype
 			return err
 		}
 		if policy.Provider && !policy.Passkey && !hasProvider(tx) {
-			return errhint.Add(errors.New("cannot require provider login: there is no identity provider"),
+			return errhint.Add(errkind.Invalidf("cannot require provider login: there is no identity provider"),
 				`run "valise provider add" first`)
 		}
 		described := describePolicy(policy)
@@ -58,14 +58,14 @@ func changePolicy(p *authz.LoginPolicy, r apitypes.LoginPolicy) error {
 		p.Provider = r.Require == "provider" || r.Require == "either"
 		p.Passkey = r.Require == "passkey" || r.Require == "either"
 	default:
-		return fmt.Errorf("require %q: expected none, provider, passkey or either", r.Require)
+		return errkind.Invalidf("require %q: expected none, provider, passkey or either", r.Require)
 	}
 	switch r.For {
 	case "":
 	case "everyone", "administrators":
 		p.AdministratorsOnly = r.For == "administrators"
 	default:
-		return fmt.Errorf("for %q: expected everyone or administrators", r.For)
+		return errkind.Invalidf("for %q: expected everyone or administrators", r.For)
 	}
 	return nil
 }

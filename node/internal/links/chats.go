@@ -205,10 +205,10 @@ func (s UserService) AddChat(ctx context.Context, caller authtypes.Caller, r api
 	if !s.AuthenticatedRecently(caller) { // the chat will receive links to the user's files
 		return authtypes.ErrReauthRequired
 	}
-	return APIError(s.adminFor(caller).AddChat(ctx, r))
+	return s.adminFor(caller).AddChat(ctx, r)
 }
 
 // RemoveChat removes a personal chat.
 func (s UserService) RemoveChat(ctx context.Context, caller authtypes.Caller, r apitypes.ChatName) error {
-	return APIError(s.adminFor(caller).RemoveChat(ctx, r))
+	return s.adminFor(caller).RemoveChat(ctx, r)
 }

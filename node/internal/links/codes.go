@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
@@ -43,7 +44,7 @@ const (
 	codeRequestIDLength = 16 // bytes
 )
 
-var errPanic = errors.New("panic")
+var errPanic = errkind.Errorf(errkind.Internal, "panic")
 
 // AskCode queues a verification code for the address in input, and returns the cookie that TryCode needs. Neither its
 // result nor its timing depends on the address.
@@ -100,7 +101,7 @@ func (l *Links) MailCodes(ctx context.Context) error {
 
 // errNotRecipient means that verifying an address would not give access: the link is for other recipients, or needs no
 // verification.
-var errNotRecipient = errors.New("verifying this address does not give access")
+var errNotRecipient = errkind.Invalidf("verifying this address does not give access")
 
 // decideIfVerified returns the access that verifying address a would give, or errNotRecipient.
 func (l Library) decideIfVerified(tx *replication.Tx, t authz.Token, forOriginal bool, a authz.Address) (authz.Landing, error) {

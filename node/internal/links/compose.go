@@ -2,10 +2,10 @@ package links
 
 import (
 	"context"
-	"errors"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -25,7 +25,7 @@ func (l *Links) ForMessage(
 	ctx context.Context, s authz.Sending, ids []string, t apitypes.Terms, check operator.SessionCheck,
 ) (issued []Issued, files []FileSummary, err error) {
 	if t.FileRequest {
-		return nil, nil, errhint.Add(errors.New("a message cannot create a file request"), "create it first, and send its link")
+		return nil, nil, errhint.Add(errkind.Invalidf("a message cannot create a file request"), "create it first, and send its link")
 	}
 	terms, mode, err := l.parseTerms(t)
 	if err != nil {

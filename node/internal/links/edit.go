@@ -46,7 +46,7 @@ func (s UserService) Link(ctx context.Context, caller authtypes.Caller, link str
 		}
 		return err
 	})
-	return details, APIError(err)
+	return details, err
 }
 
 func ownGrant(tx authz.Reader, account authz.AccountID, id authz.GrantID) (authz.Grant, error) {
@@ -61,7 +61,7 @@ func ownGrant(tx authz.Reader, account authz.AccountID, id authz.GrantID) (authz
 // folder could read its files through their old links, or extend those.
 func checkEditable(tx authz.Reader, g *authz.Grant) error {
 	if !g.RevokedAt.IsZero() {
-		return errhint.Add(errors.New("the link has been revoked"), "create a new link")
+		return errhint.Add(errkind.Invalidf("the link has been revoked"), "create a new link")
 	}
 	for _, f := range g.Files {
 		if f.RevokedAt.IsZero() && !mayShare(tx, g.Account, f) {
@@ -118,7 +118,7 @@ func (s UserService) EditLink(
 	ctx context.Context, caller authtypes.Caller, link string, change apitypes.LinkChange,
 ) (apitypes.LinkDetails, error) {
 	if err := s.adminFor(caller).editLink(ctx, caller.Account, link, change); err != nil {
-		return apitypes.LinkDetails{}, APIError(records.WithHint(err))
+		return apitypes.LinkDetails{}, records.WithHint(err)
 	}
 	details, err := s.Link(ctx, caller, link)
 	details.Unheard = s.Core.Cluster.Unapplied(ctx)
@@ -174,7 +174,7 @@ func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings
 	case !e.Expires.IsZero() && !s.Expires.After(e.now):
 		return errAlreadyExpired
 	case !g.Ended(e.now).IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return lostSentVersion(tx, f) }):
-		return errhint.Add(errors.New("the link has expired, and the version that it shared has been deleted"), "create a new link")
+		return errhint.Add(errkind.Invalidf("the link has expired, and the version that it shared has been deleted"), "create a new link")
 	}
 	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
 	kind := linksettings.Kind{HasFolder: hasFolder, IsFileRequest: g.UploadOnly}

@@ -10,14 +10,11 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
-	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
-	"github.com/valise-mail/valise/replication"
 )
 
 // Links holds the state and dependencies that the package's services share.
@@ -34,8 +31,6 @@ type Links struct {
 	// App returns the base URL of the web app.
 	App       func() *url.URL
 	Passwords Passwords
-	// Backups returns the backups that may still contain a deleted file.
-	Backups func(tx *replication.Tx, b drive.Deletion, now time.Time) ([]apitypes.ReceiptBackup, error)
 
 	uses              usageBuffer
 	Codes             chan CodeRequest // queue of verification codes to send
@@ -56,7 +51,7 @@ type Config struct {
 	ShortIntervals bool // shortens delays, for tests
 }
 
-// Admin implements the operator's commands for files, links and chats.
+// Admin implements the operator's commands for links and chats.
 type Admin struct {
 	operator.Operator
 	Core *Links

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -76,9 +77,9 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 func checkCombination(t apitypes.Terms) error {
 	switch {
 	case t.Reuse && !reflect.DeepEqual(t, apitypes.Terms{Reuse: true}):
-		return errors.New("a reused link keeps its own settings, so no other options can be given")
+		return errkind.Invalidf("a reused link keeps its own settings, so no other options can be given")
 	case t.Title != "" && !t.FileRequest:
-		return errors.New("only a file request has a title")
+		return errkind.Invalidf("only a file request has a title")
 	}
 	return nil
 }
@@ -126,7 +127,7 @@ func (a Admin) Share(ctx context.Context, r apitypes.ShareRequest) (apitypes.Sha
 		},
 	})
 	if err != nil {
-		return apitypes.ShareResponse{}, records.WithHint(a.withNoFileHint(err, r.Account, id))
+		return apitypes.ShareResponse{}, records.WithHint(WithNoFileHint(err, a.Operator, r.Account, id))
 	}
 	return apitypes.ShareResponse{File: string(id), Links: links.apiLinks()}, nil
 }
@@ -357,7 +358,7 @@ func describeFile(
 		Taken:   int(authz.DownloadsUsed(tx, g.ID, f.File)),
 		Uses:    []apitypes.LinkUse{},
 	}
-	senders, err := sentFrom(tx, f.File)
+	senders, err := SentFrom(tx, f.File)
 	if err != nil {
 		return apitypes.LinkFile{}, err
 	}
@@ -387,11 +388,11 @@ func describeFile(
 	return file, nil
 }
 
-// maxSenderScan limits the grants that sentFrom reads per file, to keep file listings cheap.
+// maxSenderScan limits the grants that SentFrom reads per file, to keep file listings cheap.
 const maxSenderScan = 50
 
-// sentFrom returns the sorted addresses that a file was sent from.
-func sentFrom(tx *replication.Tx, id authz.FileID) (senders []string, err error) {
+// SentFrom returns the sorted addresses that a file was sent from.
+func SentFrom(tx *replication.Tx, id authz.FileID) (senders []string, err error) {
 	seen := 0
 	for g, err := range authz.GrantsOfFile(tx, id) {
 		if err != nil {

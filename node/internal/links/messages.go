@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -46,9 +47,9 @@ func (l *Links) recordMessage(tx *replication.Tx, sent authz.Sending, m SentMess
 }
 
 var (
-	errNotStored = errors.New("the original message is not stored")
+	errNotStored = errkind.Errorf(errkind.NotFound, "the original message is not stored")
 	// ErrPartGone means that one of a message's attachments was permanently deleted.
-	ErrPartGone = errors.New("the original message cannot be restored")
+	ErrPartGone = errkind.Invalidf("the original message cannot be restored")
 )
 
 // A SentOriginal holds the roots and keys that are needed to reassemble an original message.

@@ -49,10 +49,10 @@ func (a Admin) Original(ctx context.Context, rewritten io.Reader) (io.ReadSeekCl
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read the message: %w", err)
+		return nil, errkind.Invalidf("read the message: %w", err)
 	}
 	if len(links) == 0 {
-		return nil, errhint.Add(errors.New("the message contains no links from this organisation"),
+		return nil, errhint.Add(errkind.Invalidf("the message contains no links from this organisation"),
 			"pass the whole message as a mail client saves it (.eml); changes made in transit do not matter")
 	}
 
@@ -104,7 +104,7 @@ func (s UserService) Message(ctx context.Context, account, link string) (io.Read
 		return err
 	})
 	if err != nil {
-		return nil, APIError(err)
+		return nil, err
 	}
 	return s.Core.OpenOriginal(ctx, original)
 }
@@ -262,7 +262,7 @@ func (s *traceSkipper) Seek(offset int64, whence int) (int64, error) {
 func originalHint(err error) error {
 	switch {
 	case errors.Is(err, authz.ErrNotFound):
-		return errhint.Add(errors.New(
+		return errhint.Add(errkind.Invalidf(
 			"the original message cannot be restored, because all of its files and links were permanently deleted"),
 			`"valise audit list --message-id ID" shows who deleted them, and when`)
 	case errors.Is(err, ErrPartGone):

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -75,14 +76,14 @@ func (p Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.S
 	for _, f := range files {
 		uploaded, ok := f.ID.(*blobs.PlacedContent)
 		if !ok {
-			return mailgw.Links{}, fmt.Errorf("stored file of type %T", f.ID)
+			return mailgw.Links{}, errkind.Errorf(errkind.Internal, "stored file of type %T", f.ID)
 		}
 		sharing.Files = append(sharing.Files, File{Name: f.Name, PlacedContent: *uploaded})
 	}
 	if o := s.Original; o != nil {
 		uploaded, ok := o.ID.(*blobs.PlacedContent)
 		if !ok {
-			return mailgw.Links{}, fmt.Errorf("stored message of type %T", o.ID)
+			return mailgw.Links{}, errkind.Errorf(errkind.Internal, "stored message of type %T", o.ID)
 		}
 		sharing.Message = &SentMessage{PlacedContent: *uploaded, Octets: o.Octets, private: o.Private, traceBytes: o.Trace}
 	}

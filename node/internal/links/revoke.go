@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -45,7 +46,7 @@ func (a Admin) revoke(ctx context.Context, r apitypes.RevokeRequest) (apitypes.R
 			return a.NewEvent(adminlog.LinkRevoked).WithDetail("all links to a file").Of("", id)
 		}
 		return a.revokeInBatches(ctx, newEvent, func(tx *replication.Tx, from []byte) ([]authz.GrantID, []byte, error) {
-			return authz.RevokeFile(tx, id, from, revokeBatch, now, "administrator")
+			return authz.RevokeFile(tx, id, from, revokeBatch, now, a.Title())
 		})
 	case r.Mailbox != "":
 		address, err := authz.ParseTypedAddress(r.Mailbox)
@@ -64,10 +65,10 @@ func (a Admin) revoke(ctx context.Context, r apitypes.RevokeRequest) (apitypes.R
 			if err != nil {
 				return nil, nil, err
 			}
-			return authz.RevokeMailbox(tx, box, from, revokeBatch, now, "administrator")
+			return authz.RevokeMailbox(tx, box, from, revokeBatch, now, a.Title())
 		})
 	}
-	return apitypes.RevokeResponse{}, errhint.Add(errors.New("nothing to revoke was specified"),
+	return apitypes.RevokeResponse{}, errhint.Add(errkind.Invalidf("nothing to revoke was specified"),
 		"name a link, a file or a mailbox")
 }
 
@@ -111,13 +112,13 @@ func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now tim
 		event := baseEvent.OfGrant(g)
 		if to == "" {
 			adminlog.Record(tx, event)
-			return authz.RevokeGrant(tx, id, now, "administrator")
+			return authz.RevokeGrant(tx, id, now, a.Title())
 		}
 
 		event.Outcome = "one recipient"
 		event.Persons = auditlog.PersonOf(tx, to)
 		adminlog.Record(tx, event)
-		if err := authz.RevokeRecipient(tx, id, to, now, "administrator"); err != nil {
+		if err := authz.RevokeRecipient(tx, id, to, now, a.Title()); err != nil {
 			return err
 		}
 		g, err = authz.LoadGrant(tx, id)
@@ -132,7 +133,7 @@ func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now tim
 
 	if to != "" && errors.Is(err, authz.ErrNotFound) {
 		return resp,
-			errhint.Add(fmt.Errorf("cannot revoke the link for %s alone: it is not a personal link, "+
+			errhint.Add(errkind.Invalidf("cannot revoke the link for %s alone: it is not a personal link, "+
 				"and does not require %s to verify the address", to, to),
 				"revoke the whole link, and share the file again with the other recipients")
 	}

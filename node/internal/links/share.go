@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -12,12 +11,12 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
-	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -70,7 +69,10 @@ func (l *Links) Share(ctx context.Context, s Sharing) (result Shared, err error)
 		}
 	}
 
-	for i := range s.Files {
+	for i, f := range s.Files {
+		if f.existingID == "" && !f.Content.Root.Defined() {
+			return result, errkind.Invalidf("the ID of a file is empty")
+		}
 		if err := l.Blobs.AwaitScan(ctx, s.Sending, i+1, s.Files[i].Name, &s.Files[i].PlacedContent); err != nil {
 			return result, err
 		}
@@ -241,7 +243,7 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 	}
 
 	if s.Terms.fileRequest {
-		return grantedEntry{}, errors.New("a file request needs a folder, not a file")
+		return grantedEntry{}, errkind.Invalidf("a file request needs a folder, not a file")
 	}
 	mode := s.Mode
 	if file.Account != s.Sending.Account { // it must be in one of the sender's shared folders
@@ -296,7 +298,7 @@ func (l *Links) attach(tx *replication.Tx, newID authz.FileID, sent authz.Sendin
 }
 
 // ErrUndone means that Undo was called for the message before Share committed.
-var ErrUndone = errors.New("the message was cancelled")
+var ErrUndone = errkind.Invalidf("the message was cancelled")
 
 // Undo reverts Share for a message that was not sent. It keeps files that existed before or that another grant refers
 // to. It is idempotent.
@@ -367,85 +369,6 @@ func (l *Links) removeUnsentAttachment(tx *replication.Tx, id authz.FileID) erro
 		}
 	}
 	return nil
-}
-
-// Replace stores r as the newest version of one of the account's files. The checks run in the final transaction,
-// because reading r can take a long time.
-func (l *Links) Replace(
-	ctx context.Context,
-	account authz.AccountID,
-	id authz.FileID,
-	mediaType string,
-	r io.Reader,
-	checks ...operator.SessionCheck,
-) (drive.File, blobs.PlacedContent, error) {
-	var f drive.File
-	err := l.Cluster.ViewFresh(ctx, drive.ErrNoFile, func(tx *replication.Tx) (err error) {
-		f, _, err = drive.Newest(tx, id)
-		if err == nil && f.Account != account {
-			err = fmt.Errorf("file %s: %w", id, drive.ErrNoFile)
-		}
-		return err
-	})
-	if err != nil {
-		return drive.File{}, blobs.PlacedContent{}, err // rejected before reading r
-	}
-
-	uploaded, err := l.Blobs.Upload(ctx, account, mediaType, r)
-	if err != nil {
-		return drive.File{}, blobs.PlacedContent{}, err
-	}
-	// The virus scan treats the file as the first attachment of a message from the account.
-	if err := l.Blobs.AwaitScan(ctx, authz.Sending{Account: account}, 1, f.Name, &uploaded); err != nil {
-		return drive.File{}, blobs.PlacedContent{}, err
-	}
-	return l.AddVersion(ctx, account, id, uploaded, checks...)
-}
-
-// AddVersion makes uploaded content the newest version of one of the account's files, if the checks pass.
-func (l *Links) AddVersion(
-	ctx context.Context,
-	account authz.AccountID,
-	id authz.FileID,
-	uploaded blobs.PlacedContent,
-	checks ...operator.SessionCheck,
-) (drive.File, blobs.PlacedContent, error) {
-	f, uploaded, err := l.newVersion(ctx, account, id, uploaded, checks...)
-	if err == nil {
-		l.Blobs.CountUnrecorded(account, -uploaded.Content.Size)
-	}
-	return f, uploaded, err
-}
-
-// newVersion is like AddVersion, but leaves the count of unrecorded upload bytes alone, so that one upload can be added
-// to several files.
-func (l *Links) newVersion(
-	ctx context.Context,
-	account authz.AccountID,
-	id authz.FileID,
-	uploaded blobs.PlacedContent,
-	checks ...operator.SessionCheck,
-) (f drive.File, _ blobs.PlacedContent, err error) {
-	now := l.Cluster.Now()
-	err = l.Blobs.RecordContent(ctx, &uploaded, func(tx *replication.Tx) (err error) {
-		for _, s := range checks {
-			if err := s.Check(tx); err != nil {
-				return err
-			}
-		}
-		if !uploaded.QuotaExempt && !drive.Stores(tx, account, uploaded.Content.Root) {
-			if err := blobs.EnforceQuota(tx, account); err != nil {
-				return err
-			}
-		}
-		f, err = drive.Replace(tx, account, id, uploaded.Content, now)
-		return err
-	})
-	err = blobs.QuotaError(err)
-	if err == nil {
-		l.AuditLog.RecordVersion(adminlog.FileReplaced, account, id, uploaded.Content)
-	}
-	return f, uploaded, err
 }
 
 // UndonePrefix, followed by the ID of a sent message, is the key of an UndoneRecord.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/base32"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -257,8 +257,8 @@ func MoveLink(tx *replication.Tx, id authz.GrantID, from, to authz.FileID) error
 	return nil
 }
 
-// servesOlderVersion reports whether any link to a file still serves a version other than newest.
-func (l *Links) servesOlderVersion(file authz.FileID, newest cid.Cid) (serves bool, err error) {
+// ServesOlderVersion reports whether any link to a file still serves a version other than newest.
+func (l *Links) ServesOlderVersion(file authz.FileID, newest cid.Cid) (serves bool, err error) {
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for g, err := range authz.GrantsOfFile(tx, file) {
 			if err != nil {
@@ -286,7 +286,7 @@ func (a Admin) withdrawSent(
 	ctx context.Context, link authz.GrantID, r apitypes.RevokeRequest, now time.Time,
 ) (resp apitypes.RevokeResponse, err error) {
 	if r.Recipient != "" {
-		return resp, errhint.Add(errors.New("a version can only be withdrawn from all recipients of the message"),
+		return resp, errhint.Add(errkind.Invalidf("a version can only be withdrawn from all recipients of the message"),
 			"omit the recipient, or omit --as-sent to revoke that recipient's link")
 	}
 
@@ -321,7 +321,7 @@ func (a Admin) withdrawSent(
 	}
 	if len(affected) == 0 {
 		return resp, errhint.Add(
-			errors.New("the version that was sent is the newest, or the only one that the link serves"),
+			errkind.Invalidf("the version that was sent is the newest, or the only one that the link serves"),
 			`upload a newer version first with "valise put --replace LINK", or revoke the link with "valise revoke LINK"`)
 	}
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
@@ -43,7 +44,7 @@ const (
 	incomingMail        // for the organisation's own user, so the sharing policy does not apply
 )
 
-var errAlreadyExpired = errhint.Add(errors.New("the link would already have expired"), "choose an expiry in the future")
+var errAlreadyExpired = errhint.Add(errkind.Invalidf("the link would already have expired"), "choose an expiry in the future")
 
 // newGrant returns a grant without files, recipients or a token.
 func (t Terms) newGrant(created time.Time) authz.Grant {
@@ -140,11 +141,11 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 // check rejects terms under which nobody could open the link.
 func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 	if t.Proof && len(t.To) == 0 {
-		return errhint.Add(errors.New("email verification requires at least one recipient"),
+		return errhint.Add(errkind.Invalidf("email verification requires at least one recipient"),
 			"name the recipients with --to")
 	}
 	if t.Proof && t.PassOn {
-		return errhint.Add(errors.New("a link that requires email verification cannot be reshared"),
+		return errhint.Add(errkind.Invalidf("a link that requires email verification cannot be reshared"),
 			"omit either --verify-email or --allow-reshare")
 	}
 	if !t.Expires.IsZero() && !t.Expires.After(s.Created) {

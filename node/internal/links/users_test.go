@@ -14,7 +14,7 @@ import (
 func TestTransientErrorsAreRetryable(t *testing.T) {
 	t.Parallel()
 	for _, err := range []error{replication.ErrUnknown, copies.ErrNotDurable, copies.ErrLapsed} {
-		if got := APIError(fmt.Errorf("put: %w", err)); !errors.Is(got, apitypes.ErrUnavailable) {
+		if got := fmt.Errorf("put: %w", err); !errors.Is(got, apitypes.ErrUnavailable) {
 			t.Errorf("%v does not match ErrUnavailable", got)
 		}
 	}

@@ -5,10 +5,11 @@ package raftnet
 
 import (
 	"context"
-	"errors"
 
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // A Lane is the network that carries the ledger's streams, and is implemented by *dht.Port. It admits only cluster
@@ -21,4 +22,4 @@ type Lane interface {
 }
 
 // ErrClosed means that the local ledger has been closed.
-var ErrClosed = errors.New("ledger closed")
+var ErrClosed = errkind.Errorf(errkind.Unavailable, "ledger closed")

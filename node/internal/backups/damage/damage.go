@@ -8,6 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -30,7 +31,7 @@ func List(tx *replication.Tx, replicas *copies.Copies, r apitypes.LostRequest) (
 	if r.After != "" {
 		after, err = cid.Decode(r.After)
 		if err != nil {
-			return page, fmt.Errorf("list lost files after %q: %w", r.After, err)
+			return page, errkind.Invalidf("list lost files after %q: %w", r.After, err)
 		}
 	}
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // The journal is a text file that is only appended to. Each line is a CRC-32C in eight hexadecimal digits, a space,
@@ -53,7 +54,7 @@ func readLines(r io.Reader, cluster string, fn func(Entry) error) (size int64, e
 		text, err := readLine(buffered)
 		switch {
 		case errors.Is(err, io.EOF) && number == 1:
-			return 0, errhint.Add(errors.New("the revocation journal is empty"),
+			return 0, errhint.Add(errkind.Invalidf("the revocation journal is empty"),
 				"use another copy of it; if there is none, --revocations-lost confirms that it is lost")
 		case errors.Is(err, io.EOF):
 			return size, nil
@@ -93,7 +94,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 		part, err := r.ReadSlice('\n')
 		line = append(line, part...)
 		if len(line) > maxLine {
-			return nil, errhint.Add(fmt.Errorf("longer than %d bytes", maxLine), damagedHint)
+			return nil, errhint.Add(errkind.Invalidf("longer than %d bytes", maxLine), damagedHint)
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return line, err
@@ -105,7 +106,7 @@ func parseLine(text string) (Entry, error) {
 	var e Entry
 	sum, data, ok := strings.Cut(text, " ")
 	if !ok || fmt.Sprintf("%08x", crc32.Checksum([]byte(data), castagnoli)) != sum {
-		return e, errors.New("checksum mismatch")
+		return e, errkind.Invalidf("checksum mismatch")
 	}
 	err := json.Unmarshal([]byte(data), &e)
 	return e, err
@@ -113,12 +114,12 @@ func parseLine(text string) (Entry, error) {
 
 func checkHeader(e Entry, cluster string) error {
 	if e.Version > Version {
-		return errhint.Add(fmt.Errorf("the revocation journal has format version %d; this release reads up to %d",
+		return errhint.Add(errkind.Invalidf("the revocation journal has format version %d; this release reads up to %d",
 			e.Version, Version),
 			"use the release of Valise that wrote the journal, or a newer one")
 	}
 	if e.Version < 1 || e.Cluster != cluster {
-		return errhint.Add(fmt.Errorf("the revocation journal belongs to cluster %q, not %q", e.Cluster, cluster),
+		return errhint.Add(errkind.Invalidf("the revocation journal belongs to cluster %q, not %q", e.Cluster, cluster),
 			"use the journal of this organisation's cluster")
 	}
 	return nil

@@ -2,11 +2,11 @@ package journal
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -152,10 +152,10 @@ func OpenLinks(
 func (a Admin) OpenLinks(ctx context.Context, r apitypes.OpenRequest, journal io.Reader) (apitypes.ReplayResult, error) {
 	hasJournal := journal != nil
 	if (hasJournal && r.Lost) || (!hasJournal && !r.Lost) {
-		return apitypes.ReplayResult{}, errors.New("either send a revocation journal or confirm that it is lost")
+		return apitypes.ReplayResult{}, errkind.Invalidf("either send a revocation journal or confirm that it is lost")
 	}
 	if !a.Service.Links.AreClosed() && r.Lost {
-		return apitypes.ReplayResult{}, errors.New("links are open already")
+		return apitypes.ReplayResult{}, errkind.Invalidf("links are open already")
 	}
 
 	c := a.Service.Cluster

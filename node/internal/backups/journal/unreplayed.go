@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/replication"
@@ -12,7 +13,7 @@ import (
 
 // ErrNotReplayed means that a journal would delete data that the cluster has, because the cluster was restored without
 // that journal or with an outdated copy.
-var ErrNotReplayed = errors.New("its revocation journal lists files or accounts of this restored cluster as deleted")
+var ErrNotReplayed = errkind.Invalidf("its revocation journal lists files or accounts of this restored cluster as deleted")
 
 // CheckReplayed returns ErrNotReplayed if the journal in a backup target would delete data from a new backup.
 func (j *Journal) CheckReplayed(ctx context.Context, stored *backup.Journal) error {

@@ -1,13 +1,13 @@
 package operator
 
 import (
-	"errors"
 	"fmt"
 	"net/url"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 )
@@ -18,7 +18,7 @@ func (o Operator) GrantNamed(text string) (authz.GrantID, error) {
 	if !strings.Contains(text, "/") {
 		id, err := authz.ParseGrantID(textinput.Link(text))
 		if err != nil {
-			return id, errhint.Add(errors.New("not a Valise link"),
+			return id, errhint.Add(errkind.Invalidf("not a Valise link"),
 				`give the whole link or its ID; users list the IDs with "valise sent", and operators with "valise links"`)
 		}
 		return id, nil
@@ -49,5 +49,5 @@ func TokenOf(link string) (authz.Token, error) {
 			return authz.Token(parts[2]), nil
 		}
 	}
-	return "", errhint.Add(errors.New("not a Valise link"), "copy the whole link from the message: .../a/... or .../m/...")
+	return "", errhint.Add(errkind.Invalidf("not a Valise link"), "copy the whole link from the message: .../a/... or .../m/...")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/replication"
@@ -21,6 +22,20 @@ type Operator struct {
 	Cluster *cluster.Cluster
 	By      authz.AccountID // the calling account; empty for the admin socket
 	Session SessionCheck
+}
+
+// ForCaller returns the Operator for a user's request. Its transactions fail once the login is no longer valid.
+func ForCaller(c *cluster.Cluster, caller authtypes.Caller) Operator {
+	return Operator{Cluster: c, By: caller.Account, Session: caller.Check}
+}
+
+// Title names the caller in the record of a deleted file or a revoked link. Only the admin socket can do either for
+// another account.
+func (o Operator) Title() string {
+	if o.By == "" {
+		return "administrator"
+	}
+	return "its owner"
 }
 
 // SessionCheck verifies inside a transaction that the caller's login is still valid, because a request can outlast
@@ -71,7 +86,7 @@ func (o Operator) Account(ctx context.Context, text string) (authz.AccountID, er
 }
 
 // ErrNoAccount means that no account has the given address or ID. Its text follows the account's name.
-var ErrNoAccount = errors.New("does not exist")
+var ErrNoAccount = errkind.Errorf(errkind.NotFound, "does not exist")
 
 // ActingFor is like Account, for operations on an account's behalf. It fails unless the account's own user may perform
 // op.
@@ -111,7 +126,7 @@ func (o Operator) FirstAddress(id authz.AccountID, named string) (authz.Address,
 			first = account.Former[len(account.Former)-1]
 			return nil
 		}
-		return errhint.Add(fmt.Errorf("account %s has no mailbox", id), `run "valise mailbox add" to add one`)
+		return errhint.Add(errkind.Invalidf("account %s has no mailbox", id), `run "valise mailbox add" to add one`)
 	})
 	return first, err
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/audit"
@@ -79,7 +80,7 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 	if request.MessageID != "" {
 		q.MessageDigest = audit.MessageDigest(request.MessageID)
 		if q.MessageDigest == nil {
-			return q, errhint.Add(fmt.Errorf("message-id %q is empty", request.MessageID),
+			return q, errhint.Add(errkind.Invalidf("message-id %q is empty", request.MessageID),
 				"copy the text between < and > from the message's Message-ID header")
 		}
 	}

@@ -3,12 +3,12 @@ package auditlog
 import (
 	"crypto/rand"
 	"crypto/sha256"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -22,7 +22,7 @@ var (
 	AddressPrefix = []byte("naa") // n a a <hash of the address, 16 bytes>: the pseudonym
 	ErasedPrefix  = []byte("nax") // n a x <person>: time of erasure, for the revocation journal
 
-	ErrNoPerson = errors.New("no such person")
+	ErrNoPerson = errkind.Invalidf("no such person")
 )
 
 // maxPersonText is the maximum length in bytes of a stored address that could not be parsed.

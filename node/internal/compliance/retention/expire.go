@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -128,7 +129,7 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 }
 
 // errPolicyChanged aborts a deletion that was planned under other retention periods.
-var errPolicyChanged = errors.New("the retention periods were changed during the scan")
+var errPolicyChanged = errkind.Errorf(errkind.Unavailable, "the retention periods were changed during the scan")
 
 // LastScan returns the result of the last scan, or nil. It requests a new scan if that result is more than a minute old.
 func (r *Retention) LastScan() *apitypes.RetentionStatus {

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -98,7 +99,7 @@ func (p *policy) apply(req apitypes.RetentionRequest, allowShort bool) error {
 		case period.requested == apitypes.Forever:
 			*period.stored = 0
 		case period.requested < shortest:
-			return errhint.Add(fmt.Errorf("%s: a retention period of %.3g days is too short",
+			return errhint.Add(errkind.Invalidf("%s: a retention period of %.3g days is too short",
 				period.name, period.requested.Hours()/24), `use at least 30d, or "forever"`)
 		default:
 			*period.stored = period.requested

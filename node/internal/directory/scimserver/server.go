@@ -16,8 +16,8 @@ import (
 	"github.com/elimity-com/scim/schema"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/directory"
-	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
 const (
@@ -114,18 +114,12 @@ func writeError(w http.ResponseWriter, status int, kind scimerrors.ScimType, det
 	_ = json.NewEncoder(w).Encode(scimerrors.ScimError{Status: status, ScimType: kind, Detail: detail})
 }
 
-var errorStatuses = []struct {
-	err    error
-	status int
-	kind   scimerrors.ScimType
-}{
-	{authz.ErrBadCredentials, http.StatusUnauthorized, ""},
-	{authz.ErrNotFound, http.StatusNotFound, ""},
-	{drivetree.ErrNoGroup, http.StatusNotFound, ""},
-	{authz.ErrExists, http.StatusConflict, scimerrors.ScimTypeUniqueness},
-	{authz.ErrAddressTaken, http.StatusConflict, scimerrors.ScimTypeUniqueness},
-	{authz.ErrInvalid, http.StatusBadRequest, scimerrors.ScimTypeInvalidValue},
-	{authz.ErrTooMany, http.StatusBadRequest, scimerrors.ScimTypeInvalidValue},
+var errorStatuses = map[errkind.Kind]scimerrors.ScimError{
+	errkind.Invalid:         {Status: http.StatusBadRequest, ScimType: scimerrors.ScimTypeInvalidValue},
+	errkind.InvalidName:     {Status: http.StatusBadRequest, ScimType: scimerrors.ScimTypeInvalidValue},
+	errkind.Unauthenticated: {Status: http.StatusUnauthorized},
+	errkind.NotFound:        {Status: http.StatusNotFound},
+	errkind.Duplicate:       {Status: http.StatusConflict, ScimType: scimerrors.ScimTypeUniqueness},
 }
 
 // protocolError converts an error, which may be nil, for the client.
@@ -133,10 +127,9 @@ func protocolError(r *http.Request, err error) error {
 	if err == nil {
 		return nil
 	}
-	for _, known := range errorStatuses {
-		if errors.Is(err, known.err) {
-			return scimerrors.ScimError{Status: known.status, ScimType: known.kind, Detail: err.Error()}
-		}
+	if known, ok := errorStatuses[errkind.Of(err)]; ok {
+		known.Detail = err.Error()
+		return known
 	}
 	callOf(r).log.WarnContext(r.Context(), "SCIM request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 	return scimerrors.ScimError{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -29,7 +30,7 @@ func (f *Folders) AccessBeyond(
 ) ([]apitypes.RemainingAccess, error) {
 	requested, err := parseMembers(members)
 	if err != nil {
-		return nil, apiError(err)
+		return nil, err
 	}
 
 	var access []apitypes.RemainingAccess
@@ -54,7 +55,7 @@ func (f *Folders) AccessBeyond(
 		}
 		return nil
 	})
-	return access, apiError(err)
+	return access, err
 }
 
 // remainingAccess returns the sources that give a user, or members of a group, more than member.Right. For a group it
@@ -155,7 +156,7 @@ func groupOnlyAccessError(tx authz.Reader, folder, account authz.AccountID, addr
 	for _, g := range shares {
 		groups = append(groups, fmt.Sprintf("%q (%s)", drivetree.GroupName(tx, g.Ref), g.Right))
 	}
-	err = fmt.Errorf("%s has access only through groups: %s", address, strings.Join(groups, ", "))
-	return errhint.Add(errhint.As(err, drivetree.ErrByGroup),
+	err = errkind.Errorf(drivetree.ErrByGroup, "%s has access only through groups: %s", address, strings.Join(groups, ", "))
+	return errhint.Add(err,
 		"a manager can remove the group from the folder, or an operator can remove the user from the group")
 }

@@ -39,7 +39,7 @@ func (f *Folders) ActivityOf(
 		}
 		return nil
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // activityOf returns the activity of one entry. It counts links by their grants, the records that authorise them.
@@ -131,7 +131,7 @@ func (f *Folders) LinksTo(ctx context.Context, caller authtypes.Caller, id strin
 		}
 		return nil
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // SetOpen records whether the caller has a file open, so that its other users can see that.
@@ -140,7 +140,7 @@ func (f *Folders) SetOpen(ctx context.Context, caller authtypes.Caller, file str
 	if open {
 		until = f.Cluster.Now().Add(drivetree.OpenMarkTTL)
 	}
-	return apiError(f.update(ctx, caller, func(tx *replication.Tx) error {
+	return f.update(ctx, caller, func(tx *replication.Tx) error {
 		owner, err := checkReadable(tx, caller, file)
 		if err != nil {
 			return err
@@ -150,7 +150,7 @@ func (f *Folders) SetOpen(ctx context.Context, caller authtypes.Caller, file str
 			drivetree.SetOpen(tx, authz.FileID(file), caller.Account, until)
 		}
 		return err
-	}))
+	})
 }
 
 // deleteExpiredOpenMarks deletes the expired marks that SetOpen wrote, and also expired editing sessions and locks. It

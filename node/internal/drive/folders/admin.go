@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -20,8 +20,8 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Admin implements the operator's commands for shared folders, groups and legal holds. A shared folder has a drive of
-// its own, so it is identified by an account ID.
+// Admin implements the operator's commands for files, shared folders, groups and legal holds. A shared folder has a
+// drive of its own, so it is identified by an account ID.
 type Admin struct {
 	operator.Operator
 	Folders *Folders
@@ -148,7 +148,7 @@ func (a Admin) GiveShared(ctx context.Context, r apitypes.AssignFolderRequest) e
 func checkNotOffboarded(tx authz.Reader, id authz.AccountID, name string) error {
 	left, err := authz.HasLeft(tx, id)
 	if left {
-		return errhint.Add(fmt.Errorf("%s has left the organisation", name), "name an account that is in use")
+		return errhint.Add(errkind.Invalidf("%s has left the organisation", name), "name an account that is in use")
 	}
 	return err
 }
@@ -305,7 +305,7 @@ func (a Admin) resolveGroupChange(ctx context.Context, r apitypes.GroupRequest) 
 			if lookupErr != nil {
 				return nil, lookupErr
 			}
-			return nil, errhint.Add(fmt.Errorf("%s is not in the group %q", name, r.Name),
+			return nil, errhint.Add(errkind.Invalidf("%s is not in the group %q", name, r.Name),
 				`"valise group NAME" lists its members`)
 		}
 		for _, id := range named {

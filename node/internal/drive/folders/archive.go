@@ -2,10 +2,10 @@ package folders
 
 import (
 	"context"
-	"errors"
 	"io"
 	"path"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -19,7 +19,7 @@ func (f *Folders) Archive(
 	ctx context.Context, caller authtypes.Caller, ids []string,
 ) (name string, entries []zipstream.Entry, err error) {
 	if len(ids) == 0 {
-		return "", nil, errors.New("an archive needs the id of at least one file or folder")
+		return "", nil, errkind.Invalidf("an archive needs the id of at least one file or folder")
 	}
 
 	err = f.view(ctx, func(tx *replication.Tx) error {
@@ -50,7 +50,7 @@ func (f *Folders) Archive(
 		}
 		return nil
 	})
-	return name + ".zip", entries, apiError(err)
+	return name + ".zip", entries, err
 }
 
 // addToArchive appends an entry and its descendants to entries, including the contents of shared folders.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -57,9 +58,9 @@ func (f *Folders) Arrange(
 	})
 
 	if err == nil && len(deleted) > 0 {
-		err = apiError(f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			return reportDeletionImpact(tx, caller, &result, deleted, f.Cluster.Now())
-		}))
+		})
 	}
 	return result, err
 }
@@ -201,11 +202,11 @@ func stepDestination(v view, s apitypes.DriveStep, target viewEntry) (authz.Acco
 // touch sets the modification time of a file's newest version. It creates no version.
 func touch(tx *replication.Tx, file viewEntry, modified time.Time, actor drivetree.Actor) (drivetree.Entry, error) {
 	if file.Folder {
-		return drivetree.Entry{}, fmt.Errorf("touch %q: only a file has a modification time", file.Name)
+		return drivetree.Entry{}, errkind.Invalidf("touch %q: only a file has a modification time", file.Name)
 	}
 	// The time must be representable in Unix nanoseconds.
 	if !modified.Equal(time.Unix(0, modified.UnixNano())) {
-		return drivetree.Entry{}, fmt.Errorf("touch %q: modified must be a time in the years 1678 to 2261", file.Name)
+		return drivetree.Entry{}, errkind.Invalidf("touch %q: modified must be a time in the years 1678 to 2261", file.Name)
 	}
 	attributes := attributesOf(apitypes.Attributes{Modified: modified, Executable: file.Executable})
 	if err := drive.SetAttributes(tx, file.ID, attributes, actor); err != nil {

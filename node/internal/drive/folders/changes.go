@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -28,7 +29,7 @@ import (
 func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (result apitypes.DriveChanges, err error) {
 	// Fresh asks for every change that was committed before this request.
 	if r.Fresh && !f.catchUp(ctx) {
-		return result, apiError(replication.ErrNoQuorum)
+		return result, replication.ErrNoQuorum
 	}
 	if r.Limit == 0 {
 		r.Limit = defaultPageSize
@@ -58,7 +59,7 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 			unsubscribe()
 			caughtUp = f.catchUp(ctx)
 			if !caughtUp {
-				return result, apiError(replication.ErrNoQuorum)
+				return result, replication.ErrNoQuorum
 			}
 			continue
 		}
@@ -67,7 +68,7 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 		mayWait := r.Since != "" && r.Wait != 0
 		if err != nil || hasNews || !mayWait {
 			unsubscribe()
-			return result, apiError(err)
+			return result, err
 		}
 		select {
 		case <-wake:
@@ -83,7 +84,7 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 }
 
 // errCursorAhead means that a cursor can only be checked once this node has caught up with the cluster.
-var errCursorAhead = errors.New("the cursor is ahead of this node")
+var errCursorAhead = errkind.Errorf(errkind.Unavailable, "the cursor is ahead of this node")
 
 // readChanges reads one page of changes from a ledger snapshot. caughtUp is true if the snapshot includes everything
 // that was committed before the request arrived.

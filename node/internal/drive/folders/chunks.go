@@ -2,12 +2,12 @@ package folders
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -44,7 +44,7 @@ func (f *Folders) ChunkKeys(ctx context.Context, caller authtypes.Caller, id str
 		result, err = f.chunkKeys(owner)
 		return err
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // A similarVersion is a version that may contain some of the requested chunks.
@@ -62,7 +62,7 @@ func (f *Folders) KnownChunks(
 	missing := map[store.ChunkName]bool{}
 	for _, name := range q.Names {
 		if len(name) != len(store.ChunkName{}) {
-			return result, fmt.Errorf("a chunk name must be 16 bytes long, not %d", len(name))
+			return result, errkind.Invalidf("a chunk name must be 16 bytes long, not %d", len(name))
 		}
 		missing[store.ChunkName(name)] = true
 	}
@@ -73,7 +73,7 @@ func (f *Folders) KnownChunks(
 		return err
 	})
 	if err != nil {
-		return result, apiError(err)
+		return result, err
 	}
 
 	checker := f.Blobs.NewChunkChecker()
@@ -219,19 +219,19 @@ func (f *Folders) ChunksOf(
 	})
 	result.Chunks = []apitypes.Chunk{}
 	if err != nil || !v.Root.Defined() {
-		return result, apiError(err)
+		return result, err
 	}
 
 	file, err := f.openVersion(ctx, v)
 	if err != nil {
-		return result, apiError(err)
+		return result, err
 	}
 	defer file.Close()
 
 	result.CID = v.Root.String()
 	for c, err := range file.Chunks() {
 		if err != nil || len(result.Chunks) == apitypes.MaxListedChunks {
-			return result, apiError(err)
+			return result, err
 		}
 		result.Chunks = append(result.Chunks, apitypes.Chunk{Name: c.Name[:], Size: c.Size})
 	}

@@ -39,7 +39,7 @@ func (f *Folders) Colleagues(ctx context.Context, caller authtypes.Caller, text 
 		}
 		return nil
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // memberName returns an account's display name. It returns "" if suggestions are turned off, because a user could

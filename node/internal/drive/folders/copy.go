@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -27,7 +28,7 @@ import (
 // maxCopyEntries limits the size of a copy, because its list of entries is held in memory.
 const maxCopyEntries = 200_000
 
-var errCopyTooLarge = errhint.Add(errors.New("a copy is limited to 200,000 files and folders"),
+var errCopyTooLarge = errhint.Add(errkind.Invalidf("a copy is limited to 200,000 files and folders"),
 	"nothing was copied: copy the folders in it one by one")
 
 // A copyJob copies one file or folder, with a batch of entries in each transaction. An entry is a file or folder, and a
@@ -77,7 +78,7 @@ func (f *Folders) CopyReplacing(
 	_, err = f.runCopy(ctx, job)
 	// After ErrUnavailable the outcome is unknown. The source of a move may be in the trash already, so the copy must
 	// stay.
-	if err == nil || errors.Is(err, apitypes.ErrUnavailable) {
+	if err == nil || errkind.Of(err) == errkind.Unavailable {
 		return err
 	}
 	if undoErr := f.undoCopy(ctx, job, replacedID); undoErr != nil {
@@ -114,7 +115,7 @@ func (f *Folders) planCopy(
 	ctx context.Context, caller authtypes.Caller, id string, r apitypes.CopyRequest, replacing bool,
 ) (*copyJob, error) {
 	if r.Move && (!r.At.IsZero() || r.Version > 0) {
-		return nil, errors.New("a past state or an older version can be copied, but not moved")
+		return nil, errkind.Invalidf("a past state or an older version can be copied, but not moved")
 	}
 
 	job := &copyJob{CopyRequest: r, sourceID: id, caller: caller, now: f.Cluster.Now(), copyOf: map[authz.FileID]authz.FileID{}}
@@ -126,7 +127,7 @@ func (f *Folders) planCopy(
 		}
 		return job.check(tx, replacing)
 	})
-	return job, apiError(records.WithHint(err))
+	return job, records.WithHint(err)
 }
 
 // runCopy copies the planned entries in batches. For a move, it then moves the source to the trash.
@@ -136,7 +137,7 @@ func (f *Folders) runCopy(ctx context.Context, job *copyJob) (result apitypes.Ba
 		result, err = f.deleteCopied(ctx, job)
 	}
 	result.Entries = []apitypes.DriveEntry{created}
-	return result, apiError(records.WithHint(err))
+	return result, records.WithHint(err)
 }
 
 // copyInBatches copies all entries of a job and writes the audit event. It returns the copy of the topmost entry.

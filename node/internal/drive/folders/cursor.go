@@ -5,12 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -50,7 +50,7 @@ func (c cursor) String() string {
 	return strings.ToLower(cursorEncoding.EncodeToString(append(c.ledgerName[:], c.taggedPosition[:]...)))
 }
 
-var errCursor = errors.New("invalid cursor: use the one from the previous response, or none to start")
+var errCursor = errkind.Invalidf("invalid cursor: use the one from the previous response, or none to start")
 
 func parseCursor(text string) (c cursor, err error) {
 	b, err := cursorEncoding.DecodeString(strings.ToUpper(text))

@@ -16,7 +16,6 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/store"
@@ -49,7 +48,7 @@ func TestDeletionEvictsCachedBlocks(t *testing.T) {
 		t.Errorf("evicted although nothing was deleted: %v", err)
 	}
 
-	if _, err := (links.Admin{Operator: n.Operator(), Core: n.Links}).DeleteFile(t.Context(), id, shared.IDs[0], "test"); err != nil {
+	if err := n.Folders.DeleteFile(t.Context(), n.Operator(), id, shared.IDs[0]); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Blobs.Collector.Collect(t.Context()); err != nil {
@@ -81,7 +80,7 @@ func TestDeleteFileSpansTransactions(t *testing.T) {
 		}
 	}
 	for i := range blobs.DeleteBatchSize + 5 {
-		if _, _, err := n.Links.Replace(t.Context(), id, shared.IDs[0], "", strings.NewReader(fmt.Sprint(i))); err != nil {
+		if _, _, err := n.Folders.Replace(t.Context(), n.Operator(), id, shared.IDs[0], "", strings.NewReader(fmt.Sprint(i))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -118,14 +117,14 @@ func TestInterruptedFileDeletionIsFinished(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The receipt must not claim that the keys are destroyed while grants remain.
-	if r, _, err := n.Links.Receipt(shared.IDs[0]); err != nil || r.KeysGone && r.Grants > 0 {
+	if r, _, err := n.Folders.Receipt(shared.IDs[0]); err != nil || r.KeysGone && r.Grants > 0 {
 		t.Errorf("receipt of a deletion under way: %+v, %v", r, err)
 	}
 
 	if err := n.Blobs.Collector.FinishDeletions(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := n.Links.Receipt(shared.IDs[0]); err != nil || !r.KeysGone || r.Grants != 0 {
+	if r, _, err := n.Folders.Receipt(shared.IDs[0]); err != nil || !r.KeysGone || r.Grants != 0 {
 		t.Errorf("receipt = %+v, %v; want the keys destroyed and no grants left", r, err)
 	}
 }

@@ -3,11 +3,11 @@ package folders
 import (
 	"context"
 	"encoding/hex"
-	"fmt"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -26,7 +26,7 @@ func (a Admin) DriveFiles(ctx context.Context, r apitypes.DriveFilesRequest) (ap
 	}
 	after, err := hex.DecodeString(r.After)
 	if err != nil {
-		return apitypes.DriveFiles{}, fmt.Errorf("after: %w", err)
+		return apitypes.DriveFiles{}, errkind.Invalidf("after: %w", err)
 	}
 
 	result := apitypes.DriveFiles{Files: []apitypes.DriveFile{}}
@@ -51,7 +51,7 @@ func (a Admin) DriveFiles(ctx context.Context, r apitypes.DriveFilesRequest) (ap
 			})
 		}
 
-		result.Space, err = links.SpaceOf(tx, id)
+		result.Space, err = blobs.SpaceOf(tx, id)
 		return err
 	})
 	return result, err

@@ -31,8 +31,8 @@ func TestErrorsMapToAPIKindsAndOnlyStateErrorsAreRetried(t *testing.T) {
 	}
 	for _, c := range tests {
 		err := stepError(1, 2, c.cause)
-		if got := apiError(err); !errors.Is(got, c.kind) || !errors.Is(got, c.cause) {
-			t.Errorf("%q does not match both its cause and %q", got, c.kind)
+		if !errors.Is(err, c.kind) || !errors.Is(err, c.cause) {
+			t.Errorf("%q does not match both its cause and %q", err, c.kind)
 		}
 		if got := isStateError(err); got != c.retried {
 			t.Errorf("%q: retried = %v, want %v", c.cause, got, c.retried)
@@ -41,7 +41,7 @@ func TestErrorsMapToAPIKindsAndOnlyStateErrorsAreRetried(t *testing.T) {
 }
 
 func TestFullDiskErrorHidesStorageDetailsFromUsers(t *testing.T) {
-	err := apiError(fmt.Errorf("write pack-0042: %w", copies.ErrNoSpace))
+	err := hideFullDisk(fmt.Errorf("write pack-0042: %w", copies.ErrNoSpace))
 	if strings.Contains(err.Error(), "pack-0042") {
 		t.Errorf("the error names the pack file: %v", err)
 	}

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -50,7 +50,7 @@ func (f *Folders) Favourites(ctx context.Context, caller authtypes.Caller) (resu
 		}
 		return err
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // SetFavourite adds an entry to the caller's favourites, or removes it.
@@ -79,7 +79,7 @@ func (tx *Tx) SetFavourite(id string, favourite bool) error {
 		})
 	}
 	if len(ids) > maxFavourites {
-		return fmt.Errorf("you can have up to %d favourites, including those in the trash", maxFavourites)
+		return errkind.Invalidf("you can have up to %d favourites, including those in the trash", maxFavourites)
 	}
 	return authz.SetFavourites(tx, caller.Account, ids)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -21,7 +22,7 @@ import (
 
 // This file lists and changes the members of single files: the users and groups that a file is shared with.
 
-var errTooManyFileMembers = fmt.Errorf("a file can have at most %d members; a group counts as one", drivetree.MaxFileGrantees)
+var errTooManyFileMembers = errkind.Invalidf("a file can have at most %d members; a group counts as one", drivetree.MaxFileGrantees)
 
 // FileMembers lists the members of a file that the caller may read.
 func (f *Folders) FileMembers(ctx context.Context, caller authtypes.Caller, file string) (result apitypes.FolderMembers, err error) {
@@ -33,7 +34,7 @@ func (f *Folders) FileMembers(ctx context.Context, caller authtypes.Caller, file
 		result = describeMembers(tx, grantees)
 		return err
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // ChangeFileMembers atomically sets the rights of the given members, and leaves the others unchanged. Any member may
@@ -43,7 +44,7 @@ func (f *Folders) ChangeFileMembers(
 ) (result apitypes.FolderMembers, err error) {
 	requested, err := parseFileMembers(members)
 	if err != nil {
-		return result, apiError(err)
+		return result, err
 	}
 
 	var change *fileMemberChange
@@ -62,7 +63,7 @@ func (f *Folders) ChangeFileMembers(
 		return err
 	})
 	if err != nil {
-		return result, apiError(records.WithHint(err))
+		return result, records.WithHint(err)
 	}
 
 	for _, g := range change.lowered {
@@ -78,14 +79,14 @@ func (f *Folders) ChangeFileMembers(
 
 func parseFileMembers(members []apitypes.FolderMember) (requested []drivetree.Invitation, err error) {
 	if len(members) == 0 {
-		return nil, errors.New("the request has no members")
+		return nil, errkind.Invalidf("the request has no members")
 	}
 	if len(members) > drivetree.MaxFileGrantees {
 		return nil, errTooManyFileMembers
 	}
 	for _, m := range members {
 		if !slices.Contains([]string{"read", "write", "none"}, m.May) {
-			return nil, fmt.Errorf("invalid permission %q for a file: expected read, write or none", m.May)
+			return nil, errkind.Invalidf("invalid permission %q for a file: expected read, write or none", m.May)
 		}
 		member, err := parseMemberOrRemoval(m)
 		if err != nil {
@@ -166,7 +167,7 @@ func (c *fileMemberChange) set(tx authz.ReadWriter, g drivetree.Grantee) error {
 		return err
 	}
 	if g.Account == c.actor.Account {
-		return fmt.Errorf("%s is your own address", g.Name)
+		return errkind.Invalidf("%s is your own address", g.Name)
 	}
 	if g.Group {
 		if err := checkGroup(tx, g.Name); err != nil {
@@ -180,7 +181,7 @@ func (c *fileMemberChange) set(tx authz.ReadWriter, g drivetree.Grantee) error {
 	}
 	for _, old := range existing {
 		if old.Account != "" && old.Account != g.Account {
-			return fmt.Errorf("the file is shared with the former owner of %s: remove that member first", g.Name)
+			return errkind.Invalidf("the file is shared with the former owner of %s: remove that member first", g.Name)
 		}
 		if old.Right > g.Right {
 			c.lowered = append(c.lowered, old)

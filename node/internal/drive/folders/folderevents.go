@@ -40,7 +40,7 @@ func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, i
 		}
 		return nil
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // A subtree decides which folders are now in one folder, or were deleted from it.

@@ -17,13 +17,11 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
-	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
-	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -39,6 +37,8 @@ type Folders struct {
 
 	// App returns the URL of the app server. The function or its result is nil if the URL is unknown.
 	App func() *url.URL
+	// Backups returns the backups that may still contain a deleted file.
+	Backups func(tx *replication.Tx, d drive.Deletion, now time.Time) ([]apitypes.ReceiptBackup, error)
 
 	notifier        notifier
 	writers         writers
@@ -61,7 +61,7 @@ func (f *Folders) Open(context.Context) error {
 
 // update runs fn in a write transaction that fails if the caller's login is no longer valid.
 func (f *Folders) update(ctx context.Context, caller authtypes.Caller, fn func(tx *replication.Tx) error) error {
-	return f.retryIfStale(ctx, func() error {
+	err := f.retryIfStale(ctx, func() error {
 		return f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			if err := caller.Check(tx); err != nil {
 				return err
@@ -69,6 +69,7 @@ func (f *Folders) update(ctx context.Context, caller authtypes.Caller, fn func(t
 			return fn(tx)
 		})
 	})
+	return blobs.QuotaError(err)
 }
 
 // updateUntilDone runs batch in one write transaction after another, until it fails or has no more work.
@@ -106,7 +107,7 @@ func retryAfterCatchUp(catchUp func() bool, op func() error) error {
 	if err == nil || !isStateError(err) {
 		return err
 	}
-	if !catchUp() && errors.Is(apiError(err), apitypes.ErrNotFound) {
+	if !catchUp() && errors.Is(err, apitypes.ErrNotFound) {
 		return &cluster.StaleReadError{Missing: err}
 	}
 	return op()
@@ -119,7 +120,7 @@ func isStateError(err error) bool {
 		apitypes.ErrChanged, apitypes.ErrOffset,
 	}
 	for _, kind := range stateErrors {
-		if errors.Is(apiError(err), kind) {
+		if errors.Is(err, kind) {
 			return true
 		}
 	}
@@ -154,54 +155,16 @@ func (f *Folders) quotaError(writer, owner authz.AccountID, err error) error {
 	return err
 }
 
-// apiError wraps err so that it also matches the corresponding error in apitypes.
-func apiError(err error) error {
-	err = blobs.QuotaError(err)
-	if errors.Is(err, copies.ErrNoSpace) { // users need not know which block and disk failed
-		err = &errhint.Summary{Text: "the server is out of disk space: contact its operator, and try again later", Err: err}
-	}
+// uploadError rewrites the error of an upload for its user, who need not know which block, disk or node failed.
+func (f *Folders) uploadError(err error) error {
+	return hideFullDisk(blobs.QuotaError(f.Blobs.UploadError(err)))
+}
 
-	kinds := []struct{ internal, public error }{
-		{drivetree.ErrNotFound, apitypes.ErrNotFound},
-		{drive.ErrNoFile, apitypes.ErrNotFound},
-		{drive.ErrNoVersion, apitypes.ErrNotFound},
-		{drivetree.ErrNameTaken, apitypes.ErrNameTaken},
-		{drivetree.ErrCycle, apitypes.ErrInvalidLocation},
-		{drivetree.ErrDeep, apitypes.ErrInvalidLocation},
-		{drivetree.ErrBuiltinFolder, apitypes.ErrInvalidLocation},
-		{drivetree.ErrFilesOnly, apitypes.ErrInvalidLocation},
-		{drivetree.ErrShared, apitypes.ErrInvalidLocation},
-		{drive.ErrNewest, apitypes.ErrInvalidLocation},
-		{drive.ErrHeld, apitypes.ErrInvalidLocation},
-		{drivetree.ErrByGroup, apitypes.ErrInvalidLocation},
-		{drivetree.ErrNoGroup, apitypes.ErrNotFound},
-		{errVersionLinked, apitypes.ErrInvalidLocation},
-		{errReadOnly, apitypes.ErrForbidden},
-		{errFileReadOnly, apitypes.ErrForbidden},
-		{errNotOwner, apitypes.ErrForbidden},
-		{errNotManager, apitypes.ErrForbidden},
-		{drivetree.ErrNotEnabled, apitypes.ErrUnavailable},
-		{drivetree.ErrHandover, apitypes.ErrUnavailable},
-		{replication.ErrNoQuorum, apitypes.ErrUnavailable},
-		{replication.ErrUnknown, apitypes.ErrUnavailable},
-		{errkind.ErrNotScanned, apitypes.ErrUnavailable},
-		{blobs.ErrBeyondQuota, apitypes.ErrTooLarge},
-		{errkind.ErrQuota, apitypes.ErrFull},
-		{copies.ErrNoSpace, apitypes.ErrFull},
-		{copies.ErrNotDurable, apitypes.ErrUnavailable},
-		{copies.ErrLapsed, apitypes.ErrUnavailable},
-		{errkind.ErrUnavailable, apitypes.ErrUnavailable},
-		{linktypes.ErrBusy, apitypes.ErrUnavailable},
-		{keyring.ErrNoKey, apitypes.ErrUnavailable},
-		{replication.ErrClosed, apitypes.ErrUnavailable},
-		{context.Canceled, apitypes.ErrUnavailable},
+func hideFullDisk(err error) error {
+	if !errors.Is(err, copies.ErrNoSpace) {
+		return err
 	}
-	for _, k := range kinds {
-		if errors.Is(err, k.internal) {
-			return errhint.As(err, k.public)
-		}
-	}
-	return err
+	return &errhint.Summary{Text: "the server is out of disk space: contact its operator, and try again later", Err: err}
 }
 
 // folderID converts a folder ID from a request, where an empty ID means the root folder.
@@ -212,7 +175,7 @@ func folderID(id string) authz.FileID {
 	return authz.FileID(id)
 }
 
-var errStep = errors.New("a step must have exactly one of make, move, copy, delete, undelete and touch")
+var errStep = errkind.Invalidf("a step must have exactly one of make, move, copy, delete, undelete and touch")
 
 // stepError adds the number of the failed step to err if the batch has several steps.
 func stepError(i, total int, err error) error {

@@ -57,7 +57,7 @@ func (f *Folders) UpdateGroup(ctx context.Context, by operator.Operator, u Group
 	return cmp.Or(err, f.syncFoldersOfGroup(ctx, u, drivetree.Actor{Account: by.By, At: f.Cluster.Now()}))
 }
 
-var errRecount = errors.New("concurrent updates may have filled the group")
+var errRecount = errkind.Errorf(errkind.Unavailable, "concurrent updates may have filled the group")
 
 func (f *Folders) tryUpdateGroup(ctx context.Context, by operator.Operator, u GroupUpdate) error {
 	var plan groupPlan

@@ -2,11 +2,11 @@ package folders
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -26,7 +26,7 @@ func (f *Folders) convertToShared(
 	ctx context.Context, caller authtypes.Caller, folder string, members []drivetree.Invitation,
 ) (apitypes.DriveEntry, error) {
 	if err := f.handOverAndShare(ctx, caller, authz.AccountID(folder), members); err != nil {
-		return apitypes.DriveEntry{}, apiError(records.WithHint(err))
+		return apitypes.DriveEntry{}, records.WithHint(err)
 	}
 	listing, err := f.Look(ctx, apitypes.LookupRequest{By: caller, In: folder, Limit: 1})
 	return listing.Entry, err
@@ -108,15 +108,15 @@ func (v view) findShareable(id authz.FileID, shared []authz.AccountID) (viewEntr
 		return folder, err
 	}
 	if !folder.Folder || folder.Drive != v.account {
-		err := fmt.Errorf("%q cannot become a shared folder, because it is a file or is already inside one", folder.Name)
-		return folder, errhint.As(err, apitypes.ErrInvalidLocation)
+		err := errkind.Errorf(errkind.Blocked, "%q cannot become a shared folder, because it is a file or is already inside one", folder.Name)
+		return folder, err
 	}
 
 	v.scope = folder.ID // from here on, v finds only entries inside the folder
 	for _, other := range shared {
 		if inner, err := v.find(drivetree.SharedTop(other)); err == nil {
-			err := fmt.Errorf("the shared folder %q is inside %q", inner.Name, folder.Name)
-			return folder, errhint.Add(errhint.As(err, apitypes.ErrInvalidLocation), "move it out first")
+			err := errkind.Errorf(errkind.Blocked, "the shared folder %q is inside %q", inner.Name, folder.Name)
+			return folder, errhint.Add(err, "move it out first")
 		}
 	}
 	return folder, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -144,7 +145,7 @@ func checkHoldNotOnPredecessor(tx authz.Reader, id authz.AccountID, name string)
 			return err
 		}
 		if held {
-			return errhint.Add(fmt.Errorf("the hold is on the account that had %s before its successor", address),
+			return errhint.Add(errkind.Invalidf("the hold is on the account that had %s before its successor", address),
 				fmt.Sprintf(`release it with "valise hold --release %s"`, predecessor))
 		}
 	}

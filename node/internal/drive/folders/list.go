@@ -26,7 +26,7 @@ const afterAttachments = "/"
 // first.
 func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result apitypes.Listing, err error) {
 	if r.Fresh && !f.catchUp(ctx) {
-		return result, apiError(replication.ErrNoQuorum)
+		return result, replication.ErrNoQuorum
 	}
 	if !r.At.IsZero() {
 		return f.lookupPast(ctx, r)
@@ -71,7 +71,7 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 			return drivetree.List(tx, drive, folder, after)
 		})
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // permanentlyDeleted distinguishes a file that was deleted from one of the account's drives from one that is merely

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -41,7 +42,7 @@ func (f *Folders) FolderMembers(
 		result, err = listMembers(tx, authz.AccountID(folder))
 		return err
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // findShared returns one of the caller's shared folders, or drivetree.ErrNotFound.
@@ -108,12 +109,12 @@ func (f *Folders) ChangeFolderMember(
 ) (result apitypes.FolderMembers, err error) {
 	member, err := parseMemberOrRemoval(m)
 	if err != nil {
-		return result, apiError(err)
+		return result, err
 	}
 
 	id := authz.AccountID(folder)
 	if err := f.changeMembers(ctx, caller, id, []drivetree.Invitation{member}); err != nil {
-		return result, apiError(records.WithHint(err))
+		return result, records.WithHint(err)
 	}
 
 	err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -127,7 +128,7 @@ func (f *Folders) ChangeFolderMember(
 		}
 		return err
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // parseMemberOrRemoval is like parseMember, but also accepts the right "none".
@@ -307,7 +308,7 @@ func planChanges(
 	}
 
 	if len(added) > 0 && len(grantees)+len(added) > maxMembers {
-		return nil, fmt.Errorf("a folder can have at most %d members; a group counts as one", maxMembers)
+		return nil, errkind.Invalidf("a folder can have at most %d members; a group counts as one", maxMembers)
 	}
 	if demotesLastManager(grantees, changes) {
 		return nil, errhint.Add(errhint.As(errors.New("nobody would manage the folder"), apitypes.ErrInvalidLocation),

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -27,7 +28,7 @@ type pastView struct {
 	drives map[authz.AccountID]drivetree.PastState // the cache of driveState
 }
 
-var errPastUnavailable = errors.New("the state at that time is not available")
+var errPastUnavailable = errkind.Invalidf("the state at that time is not available")
 
 // at returns the view at an earlier time. The time must be recent enough that the trash and the change feed still cover
 // everything since.
@@ -231,5 +232,5 @@ func (f *Folders) lookupPast(ctx context.Context, r apitypes.LookupRequest) (res
 			return pv.list(entry, after)
 		})
 	})
-	return result, apiError(err)
+	return result, err
 }

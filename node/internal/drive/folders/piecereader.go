@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/delta"
 )
 
@@ -33,7 +34,7 @@ type pieceReader struct {
 	deadline   time.Time
 }
 
-var errBodyTooLong = errors.New("the upload is longer than its declared length")
+var errBodyTooLong = errkind.Invalidf("the upload is longer than its declared length")
 
 // waitForData blocks until data is available or the body ends, and reports whether data is available.
 func (pr *pieceReader) waitForData() bool {

@@ -37,7 +37,7 @@ func (f *Folders) Rewind(
 		return err
 	})
 	if err != nil {
-		return result, apiError(records.WithHint(err))
+		return result, records.WithHint(err)
 	}
 
 	result.Back, err = f.applyRewind(ctx, caller, changed, now)
@@ -50,7 +50,7 @@ func (f *Folders) Rewind(
 			Files:   []string{string(folderID(folder))},
 		})
 	}
-	return result, apiError(records.WithHint(err))
+	return result, records.WithHint(err)
 }
 
 // applyRewind restores entries to the given past states, and returns their number even if it fails halfway. It takes

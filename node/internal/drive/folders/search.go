@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -42,7 +42,7 @@ func parseQuery(r apitypes.SearchRequest) (q drivetree.Query, err error) {
 	if r.Kind != "" && !q.Folders {
 		list, known := extensionsByKind[r.Kind]
 		if !known {
-			return q, fmt.Errorf("kind %q: expected one of %s, %s",
+			return q, errkind.Invalidf("kind %q: expected one of %s, %s",
 				r.Kind, folderKind, strings.Join(slices.Sorted(maps.Keys(extensionsByKind)), ", "))
 		}
 		q.Extensions = map[string]bool{}
@@ -55,7 +55,7 @@ func parseQuery(r apitypes.SearchRequest) (q drivetree.Query, err error) {
 	filtersByTime := !r.Since.IsZero() || !r.Until.IsZero()
 	hasFilter := r.Kind != "" || filtersBySharing || filtersByTime
 	if len(q.Words) == 0 && !hasFilter {
-		err = errors.New("a search needs at least one word or filter")
+		err = errkind.Invalidf("a search needs at least one word or filter")
 	}
 	return q, err
 }
@@ -102,7 +102,7 @@ func (f *Folders) Search(_ context.Context, r apitypes.SearchRequest) (result ap
 		}
 		return nil
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // searchSpace returns the whole drives and the single entries that a request covers.

@@ -3,12 +3,12 @@ package folders
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -37,13 +37,13 @@ func (f *Folders) ShareFolder(
 	id := authz.AccountID(drive.NewFileID())
 	members, err := parseMembers(r.Members)
 	if err != nil {
-		return result, apiError(err)
+		return result, err
 	}
 	if r.Folder != "" {
 		return f.convertToShared(ctx, caller, r.Folder, members)
 	}
 	if err := filename.Check(r.Name); err != nil {
-		return result, apiError(err)
+		return result, err
 	}
 
 	entryIDs := newIDs(len(members) + 1) // the first is the creator's
@@ -89,7 +89,7 @@ func (f *Folders) ShareFolder(
 		defer cancel()
 		err = f.syncGroupMembers(ctx, id, drivetree.Actor{Account: caller.Account, At: now})
 	}
-	return result, apiError(records.WithHint(err))
+	return result, records.WithHint(err)
 }
 
 // createShared stores a new shared folder with its creator's quota. It returns the creator's member record, which the
@@ -147,7 +147,7 @@ func newIDs(n int) (ids []authz.FileID) {
 
 func parseMembers(members []apitypes.FolderMember) (result []drivetree.Invitation, err error) {
 	if len(members) >= maxMembers {
-		return nil, fmt.Errorf("too many members (%d): a folder can have at most %d, including its creator",
+		return nil, errkind.Invalidf("too many members (%d): a folder can have at most %d, including its creator",
 			len(members), maxMembers)
 	}
 	for _, m := range members {
@@ -348,14 +348,14 @@ func (f *Folders) MyShared(ctx context.Context, caller authtypes.Caller) (result
 	})
 
 	slices.SortFunc(result.Folders, func(a, b apitypes.MySharedFolder) int { return strings.Compare(a.Path, b.Path) })
-	return result, apiError(err)
+	return result, err
 }
 
 // MarkSeen records that the caller has seen a shared folder, so that it is no longer listed as new.
 func (f *Folders) MarkSeen(ctx context.Context, caller authtypes.Caller, folder string) error {
-	return apiError(f.update(ctx, caller, func(tx *replication.Tx) error {
+	return f.update(ctx, caller, func(tx *replication.Tx) error {
 		return drivetree.MarkSeen(tx, authz.AccountID(folder), caller.Account)
-	}))
+	})
 }
 
 // tryAcceptInvitations is like acceptPendingInvitations, but only logs errors, so that reads keep working while the

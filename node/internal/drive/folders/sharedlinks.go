@@ -54,7 +54,7 @@ func (f *Folders) FolderLinks(
 	})
 
 	slices.SortStableFunc(result.Links, func(a, b apitypes.FolderLink) int { return b.Created.Compare(a.Created) })
-	return result, apiError(err)
+	return result, err
 }
 
 // addActiveLinks appends the active links to an entry to result.
@@ -123,5 +123,5 @@ func (f *Folders) EndFolderLink(
 	if err == nil {
 		result.Unheard = f.Cluster.Unapplied(ctx) // the nodes that may not know of the revocation yet
 	}
-	return result, apiError(records.WithHint(err))
+	return result, records.WithHint(err)
 }

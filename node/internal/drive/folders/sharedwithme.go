@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -21,7 +22,7 @@ import (
 
 const sharedWithMeID authz.FileID = apitypes.DriveSharedWithMe
 
-var errNotOwner = errors.New(`files in "Shared with me" can be renamed, moved, deleted or shared only by their owners`)
+var errNotOwner = errkind.Errorf(errkind.Forbidden, `files in "Shared with me" can be renamed, moved, deleted or shared only by their owners`)
 
 // sharedWithMe returns the folder. Its name is numbered if the account has a real entry of that name.
 func (v view) sharedWithMe() viewEntry {
@@ -155,4 +156,4 @@ func (v view) requireEditor(file viewEntry) error {
 	return errReadOnly
 }
 
-var errFileReadOnly = errors.New("you have read-only access to this file")
+var errFileReadOnly = errkind.Errorf(errkind.Forbidden, "you have read-only access to this file")

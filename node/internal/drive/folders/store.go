@@ -165,7 +165,7 @@ func (f *Folders) StoreGuarded(
 ) (result apitypes.DriveEntry, err error) {
 	result, err = f.store(ctx, caller, g, content)
 	if err != nil {
-		return result, apiError(f.Links.PutError(err))
+		return result, f.uploadError(err)
 	}
 	return result, nil
 }
@@ -195,7 +195,7 @@ func (f *Folders) localTarget(caller authtypes.Caller, g Guard) (t target, err e
 	return t, err
 }
 
-// store implements StoreGuarded, without converting errors for the API.
+// store implements StoreGuarded, without rewriting errors for the user.
 func (f *Folders) store(
 	ctx context.Context, caller authtypes.Caller, g Guard, content io.Reader,
 ) (apitypes.DriveEntry, error) {
@@ -204,23 +204,47 @@ func (f *Folders) store(
 		return apitypes.DriveEntry{}, err
 	}
 
-	uploaded, err := f.Blobs.UploadVersion(ctx, t.driveID, mime.TypeByExtension(path.Ext(t.name)), content, t.currentRoot())
+	uploaded, err := f.receive(ctx, caller.Account, t, mediaTypeOf(t.name), content)
 	if err != nil {
-		return apitypes.DriveEntry{}, f.quotaError(caller.Account, t.driveID, err)
+		return apitypes.DriveEntry{}, err
 	}
-	// The virus scan treats the file as the first attachment of a message from the caller.
-	if err := f.Blobs.AwaitScan(ctx, authz.Sending{Account: caller.Account}, 1, t.name, &uploaded); err != nil {
-		return apitypes.DriveEntry{}, f.quotaError(caller.Account, t.driveID, err)
-	}
-
 	version := f.newVersion(caller, g, t.driveID, &uploaded)
-	err = f.retryIfStale(ctx, func() error { return f.Blobs.RecordContent(ctx, &uploaded, version.commit) })
-	if err != nil {
-		return apitypes.DriveEntry{}, f.quotaError(caller.Account, t.driveID, err)
+	if err := f.record(ctx, caller.Account, t.driveID, &uploaded, version.commit); err != nil {
+		return apitypes.DriveEntry{}, err
 	}
 
 	f.afterStore(version)
 	return version.entry, nil
+}
+
+func mediaTypeOf(name string) string { return mime.TypeByExtension(path.Ext(name)) }
+
+// receive uploads the content of a target, and waits for its virus scan.
+func (f *Folders) receive(
+	ctx context.Context, writer authz.AccountID, t target, mediaType string, content io.Reader,
+) (blobs.PlacedContent, error) {
+	uploaded, err := f.Blobs.UploadVersion(ctx, t.driveID, mediaType, content, t.currentRoot())
+	if err == nil {
+		// The virus scan treats the file as the first attachment of a message from the writer.
+		err = f.Blobs.AwaitScan(ctx, authz.Sending{Account: writer}, 1, t.name, &uploaded)
+	}
+	return uploaded, f.quotaError(writer, t.driveID, err)
+}
+
+// record runs commit in the transaction that records the replicas of uploaded content.
+func (f *Folders) record(
+	ctx context.Context, writer, owner authz.AccountID, uploaded *blobs.PlacedContent, commit func(*replication.Tx) error,
+) error {
+	err := f.retryIfStale(ctx, func() error { return f.Blobs.RecordContent(ctx, uploaded, commit) })
+	return f.quotaError(writer, owner, err)
+}
+
+// chargeQuota makes tx fail if it takes a drive over its quota. Content that the drive already stores is free.
+func chargeQuota(tx *replication.Tx, owner authz.AccountID, root cid.Cid) error {
+	if drive.Stores(tx, owner, root) {
+		return nil
+	}
+	return blobs.EnforceQuota(tx, owner)
 }
 
 // afterStore logs a committed version, whose bytes are now part of the recorded usage.
@@ -262,11 +286,8 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 	if t.driveID != nv.driveID {
 		return fmt.Errorf("%q: %w: its folder is now in a different drive", r.Path, apitypes.ErrChanged)
 	}
-	// Root is the hash of the content. Content that the drive already stores needs no more quota.
-	if !drive.Stores(tx, t.driveID, nv.uploaded.Content.Root) {
-		if err := blobs.EnforceQuota(tx, t.driveID); err != nil {
-			return err
-		}
+	if err := chargeQuota(tx, t.driveID, nv.uploaded.Content.Root); err != nil {
+		return err
 	}
 
 	actor := actorOf(tx, nv.caller, nv.Now)

@@ -42,14 +42,14 @@ func (f *Folders) StoreGuardedBatch(
 ) ([]apitypes.StoreResult, error) {
 	b := &UploadBatch{folders: f, caller: caller, catchUp: sync.OnceValue(func() bool { return f.catchUp(ctx) })}
 	if err := b.receive(ctx, body, split); err != nil {
-		return nil, apiError(err)
+		return nil, err
 	}
 	b.record(ctx)
 
 	results := make([]apitypes.StoreResult, len(b.files))
 	for i, file := range b.files {
 		if file.err != nil {
-			results[i].Err = apiError(f.Links.PutError(f.quotaError(caller.Account, file.target.driveID, file.err)))
+			results[i].Err = f.uploadError(f.quotaError(caller.Account, file.target.driveID, file.err))
 			continue
 		}
 		f.afterStore(file.version)

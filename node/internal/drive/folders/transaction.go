@@ -60,13 +60,13 @@ func (tx Tx) withLedger(ledgerTx *replication.Tx) *Tx {
 // explain, View catches up and retries once.
 func (f *Folders) View(ctx context.Context, caller authtypes.Caller, fn func(*Tx) error) error {
 	f.tryAcceptInvitations(ctx, caller.Account)
-	return apiError(f.view(ctx, func(tx *replication.Tx) error { return fn(f.begin(caller).withLedger(tx)) }))
+	return f.view(ctx, func(tx *replication.Tx) error { return fn(f.begin(caller).withLedger(tx)) })
 }
 
 // CatchUp waits until this node has applied everything committed so far, so that the next View includes it.
 func (f *Folders) CatchUp(ctx context.Context) error {
 	if !f.catchUp(ctx) {
-		return apiError(replication.ErrNoQuorum)
+		return replication.ErrNoQuorum
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*
 		return nil
 	})
 	if err != nil {
-		return apiError(err)
+		return err
 	}
 
 	var tx *Tx
@@ -109,7 +109,7 @@ func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*
 	if tx != nil && len(slices.Compact(tx.quotaDrives)) == 1 {
 		err = f.quotaError(caller.Account, tx.quotaDrives[0], err)
 	}
-	return apiError(records.WithHint(err))
+	return records.WithHint(err)
 }
 
 // audit logs the deletions and replacements of a committed transaction.

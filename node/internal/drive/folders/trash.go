@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -71,19 +72,18 @@ func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, ent
 // Purge permanently deletes an entry in the trash. Given the ID of the trash or of a shared folder, it empties that
 // trash.
 func (f *Folders) Purge(ctx context.Context, caller authtypes.Caller, id string) error {
-	updater := operator.Operator{Cluster: f.Cluster, By: caller.Account, Session: caller.Check}
+	updater := operator.ForCaller(f.Cluster, caller)
 	var e drivetree.Entry
 	err := f.view(ctx, func(tx *replication.Tx) (err error) {
 		e, err = findPurgeable(tx, caller, authz.FileID(id))
 		return err
 	})
 	if err != nil {
-		return apiError(records.WithHint(err))
+		return records.WithHint(err)
 	}
 
-	const deletedBy = "its owner"
-	err = f.purge(ctx, updater, e, deletedBy)
-	return apiError(records.WithHint(err))
+	err = f.purge(ctx, updater, e, updater.Title())
+	return records.WithHint(err)
 }
 
 // findPurgeable returns the trash, or an entry in it, if the caller may permanently delete it.
@@ -114,7 +114,7 @@ func findPurgeable(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (d
 }
 
 // errRestored means that an entry was restored from the trash while it was being permanently deleted.
-var errRestored = errors.New("the entry is no longer in the trash")
+var errRestored = errkind.Invalidf("the entry is no longer in the trash")
 
 // checkStillTrashed fails unless the operator is still logged in and the entry is in the trash. It returns
 // drive.ErrNoFile if the entry has been deleted already.
@@ -251,8 +251,8 @@ func (v view) checkSharedNotTrashed(shared []authz.AccountID) error {
 			return err
 		}
 		if !live {
-			err := fmt.Errorf("the shared folder %q is inside a folder that would be deleted", mount.Name)
-			return errhint.Add(errhint.As(err, apitypes.ErrInvalidLocation),
+			err := errkind.Errorf(errkind.Blocked, "the shared folder %q is inside a folder that would be deleted", mount.Name)
+			return errhint.Add(err,
 				"move the shared folder elsewhere, or leave it first")
 		}
 	}

@@ -58,7 +58,7 @@ func (f *Folders) FinishUnplaced(
 	defer release()
 
 	fail := func(err error) (apitypes.DriveEntry, error) {
-		return apitypes.DriveEntry{}, apiError(f.Links.PutError(err))
+		return apitypes.DriveEntry{}, f.uploadError(err)
 	}
 
 	f.catchUp(ctx)

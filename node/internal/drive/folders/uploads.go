@@ -88,7 +88,7 @@ func (f *Folders) BeginUpload(
 		drive.PutIncoming(tx, upload)
 		return nil
 	})
-	return uploadState(upload), apiError(records.WithHint(err))
+	return uploadState(upload), records.WithHint(err)
 }
 
 // checkDeclaredSize refuses an upload whose size exceeds the maximum or the free quota.
@@ -128,13 +128,13 @@ func (f *Folders) UploadState(ctx context.Context, caller authtypes.Caller, id s
 	defer release()
 
 	if !f.catchUp(ctx) { // another node may have received more, and the offset must never decrease
-		return apitypes.UploadState{}, apiError(records.WithHint(replication.ErrNoQuorum))
+		return apitypes.UploadState{}, records.WithHint(replication.ErrNoQuorum)
 	}
 	upload, state, err := f.loadUpload(ctx, caller, id)
 	if err == nil && upload.Done == "" && upload.Offset == upload.Size { // the last request ended before it created the file
 		state, err = f.finish(ctx, caller, upload)
 	}
-	return state, apiError(f.Links.PutError(err))
+	return state, f.uploadError(err)
 }
 
 // loadUpload returns an upload's record and the state to report for it.
@@ -192,7 +192,7 @@ func (f *Folders) Append(
 		upload, state, err = f.loadUpload(ctx, caller, part.ID)
 	}
 	if err != nil || upload.Done != "" {
-		return state, apiError(err)
+		return state, err
 	}
 	if part.Offset != upload.Offset {
 		return state, fmt.Errorf("%w: the upload is at %d bytes, not %d", apitypes.ErrOffset, upload.Offset, part.Offset)
@@ -203,7 +203,7 @@ func (f *Folders) Append(
 	if err == nil && upload.Offset == upload.Size {
 		state, err = f.finish(ctx, caller, upload)
 	}
-	return state, apiError(f.Links.PutError(err))
+	return state, f.uploadError(err)
 }
 
 // receivePart stores the body of one request as pieces, and updates upload after each.
@@ -490,11 +490,11 @@ func (f *Folders) CancelUpload(ctx context.Context, caller authtypes.Caller, id 
 
 	if caller.IsOutsider() {
 		if _, _, err := f.loadUpload(ctx, caller, id); err != nil { // it may belong to another link
-			return apiError(err)
+			return err
 		}
 	}
-	updater := operator.Operator{Cluster: f.Cluster, By: caller.Account, Session: caller.Check}
-	return apiError(records.WithHint(blobs.DropUpload(ctx, updater, f.Cluster.Ledger, caller.Account, authz.FileID(id))))
+	updater := operator.ForCaller(f.Cluster, caller)
+	return records.WithHint(blobs.DropUpload(ctx, updater, f.Cluster.Ledger, caller.Account, authz.FileID(id)))
 }
 
 // cancelDeniedUploads cancels an account's unfinished uploads into shared folders that it can no longer write to. They

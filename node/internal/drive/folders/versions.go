@@ -3,7 +3,6 @@ package folders
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -57,7 +57,7 @@ func (f *Folders) Versions(
 		slices.Reverse(result.Versions)
 		return nil
 	})
-	return result, apiError(err)
+	return result, err
 }
 
 // checkReadable checks that the caller may read a file, which may be in the trash, and returns the file's drive.
@@ -74,11 +74,6 @@ func checkReadable(tx authz.Reader, caller authtypes.Caller, file string) (owner
 		_, err = viewOf(tx, caller).find(id)
 	}
 	return record.Account, err
-}
-
-// Content opens the newest version of a file that an account may read.
-func (f *Folders) Content(ctx context.Context, account, file string) (apitypes.Content, error) {
-	return f.Version(ctx, authtypes.Caller{Account: authz.AccountID(account)}, file, 0)
 }
 
 // Version opens a version of a file for reading. Number 0 selects the newest. Reads fail once the caller loses access.
@@ -103,12 +98,12 @@ func (f *Folders) Version(
 		return err
 	})
 	if err != nil {
-		return apitypes.Content{}, apiError(err)
+		return apitypes.Content{}, err
 	}
 
 	content, err := f.Blobs.Download(ctx, v, key)
 	if err != nil {
-		return apitypes.Content{}, apiError(err)
+		return apitypes.Content{}, err
 	}
 
 	checkAccess := func() error {
@@ -187,16 +182,16 @@ func (f *Folders) Restore(
 		root, _ := cid.Decode(result.CID)
 		f.auditReplaced(caller.Account, id, root, result.Size)
 	}
-	return result, apiError(records.WithHint(err))
+	return result, records.WithHint(err)
 }
 
 // NameVersion labels a version, which exempts it from pruning.
 func (f *Folders) NameVersion(ctx context.Context, caller authtypes.Caller, file string, number uint32, name string) error {
 	if len(name) > maxVersionName {
-		return fmt.Errorf("the name is %d bytes long, but the limit is %d", len(name), maxVersionName)
+		return errkind.Invalidf("the name is %d bytes long, but the limit is %d", len(name), maxVersionName)
 	}
 	if i18n.Printable(name) != name {
-		return fmt.Errorf("%q: the name contains non-printable characters", name)
+		return errkind.Invalidf("%q: the name contains non-printable characters", name)
 	}
 	err := f.update(ctx, caller, func(tx *replication.Tx) error {
 		e, err := findWritableFile(tx, caller, file)
@@ -209,12 +204,12 @@ func (f *Folders) NameVersion(ctx context.Context, caller authtypes.Caller, file
 		}
 		return drive.NameVersion(tx, authz.FileID(file), number, name)
 	})
-	return apiError(records.WithHint(err))
+	return records.WithHint(err)
 }
 
 const maxVersionName = 200 // bytes
 
-var errVersionLinked = errors.New("an active link serves this version")
+var errVersionLinked = errkind.Errorf(errkind.Blocked, "an active link serves this version")
 
 // DeleteVersion permanently deletes an older version, unless an active link serves it.
 func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, file string, number uint32) error {
@@ -246,10 +241,10 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		return checkNotLinked(tx, id, root, now)
 	})
 	if err != nil {
-		return apiError(records.WithHint(err))
+		return records.WithHint(err)
 	}
 	if err := f.deleteVersion(ctx, id, number, authorize); err != nil {
-		return apiError(records.WithHint(err))
+		return records.WithHint(err)
 	}
 
 	f.AuditLog.Record(audit.Event{

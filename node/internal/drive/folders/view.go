@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -37,7 +38,7 @@ type viewEntry struct {
 	right drivetree.Right
 }
 
-var errReadOnly = errors.New("you have read-only access to this folder")
+var errReadOnly = errkind.Errorf(errkind.Forbidden, "you have read-only access to this folder")
 
 // childLocation returns the drive and the parent id under which a folder's children are stored.
 func (e viewEntry) childLocation() (drive authz.AccountID, folder authz.FileID) {
@@ -353,5 +354,5 @@ func (v view) drives() []authz.AccountID {
 	return append([]authz.AccountID{v.account}, drivetree.SharedWith(v.tx, v.account)...)
 }
 
-var errNotManager = errhint.Add(errors.New("only a manager of this folder can do that"),
+var errNotManager = errhint.Add(errkind.Errorf(errkind.Forbidden, "only a manager of this folder can do that"),
 	`"valise folder members" lists the managers; if there are none, an operator can add one with "valise cluster folders"`)

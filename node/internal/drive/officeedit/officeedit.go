@@ -18,6 +18,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -39,7 +40,7 @@ type Handler struct {
 	Drive   api.Drive
 }
 
-var errLocked = errors.New("another user has locked or changed this file")
+var errLocked = errkind.Errorf(errkind.Locked, "another user has locked or changed this file")
 
 // Begin starts an editing session and returns the path of its secret URL.
 func (h Handler) Begin(ctx context.Context, caller authtypes.Caller, file string) (string, error) {

@@ -1,10 +1,7 @@
 package officeedit
 
 import (
-	"encoding/xml"
-	"errors"
 	"fmt"
-	"html"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,18 +9,16 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/webdav"
 	"github.com/valise-mail/valise/node/web"
 )
 
 // This file implements the subset of RFC 4918 that office applications need for a single file. It parses no XML,
 // because each method has only one possible response.
 
-const (
-	methods    = "OPTIONS, GET, HEAD, PUT, PROPFIND, LOCK, UNLOCK"
-	writeLocks = "<D:lockscope><D:exclusive/></D:lockscope><D:locktype><D:write/></D:locktype>"
-)
+const methods = "OPTIONS, GET, HEAD, PUT, PROPFIND, LOCK, UNLOCK"
 
 // ServeHTTP serves one WebDAV request for /edit/SECRET/NAME.
 func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +47,7 @@ func (h Handler) route(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if name == "" && r.Method == "PROPFIND" { // LibreOffice saves only into a folder
-		writeProperties(w, r, "<D:resourcetype><D:collection/></D:resourcetype>")
+		webdav.WriteProperties(w, webdav.Response{Href: r.URL.EscapedPath(), Properties: webdav.FolderXML})
 		return nil
 	}
 	if name != e.record.Name { // the application's temporary and lock files must not replace the file
@@ -62,25 +57,22 @@ func (h Handler) route(w http.ResponseWriter, r *http.Request) error {
 	return e.serve(w, r)
 }
 
+// statusOf returns WebDAV's status for an error, with two exceptions.
 func statusOf(err error) int {
-	switch {
-	case errors.Is(err, apitypes.ErrNotFound), errors.Is(err, apitypes.ErrGone),
-		errors.Is(err, authtypes.ErrUnauthenticated):
+	switch errkind.Of(err) {
+	case errkind.Unauthenticated: // the URL is the only credential, so the application must not ask for a password
 		return http.StatusNotFound
-	case errors.Is(err, errLocked), errors.Is(err, apitypes.ErrChanged):
+	case errkind.Changed: // the application has sent no precondition
 		return http.StatusLocked
-	case errors.Is(err, apitypes.ErrForbidden):
-		return http.StatusForbidden
-	case errors.Is(err, apitypes.ErrFull), errors.Is(err, apitypes.ErrTooLarge):
-		return http.StatusInsufficientStorage
 	}
-	return http.StatusServiceUnavailable
+	status, _ := webdav.Explain(err)
+	return status
 }
 
 // serve handles a request for the session's file. If it returns an error, it has not written a response.
 func (e *edit) serve(w http.ResponseWriter, r *http.Request) error {
 	ctx := r.Context()
-	href := html.EscapeString(r.URL.EscapedPath())
+	href := r.URL.EscapedPath()
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
 		return e.send(w, r)
@@ -95,22 +87,17 @@ func (e *edit) serve(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("ETag", `"`+e.file.CID+`"`)
 		w.WriteHeader(http.StatusNoContent)
 	case "PROPFIND":
-		const format = `<D:resourcetype/><D:getcontentlength>%d</D:getcontentlength>` +
-			`<D:getlastmodified>%s</D:getlastmodified><D:getetag>"%s"</D:getetag>` +
-			`<D:supportedlock><D:lockentry>%s</D:lockentry></D:supportedlock>`
-		modified := e.file.Changed.Format(http.TimeFormat)
-		writeProperties(w, r, fmt.Sprintf(format, e.file.Size, modified, e.file.CID, writeLocks))
+		properties := webdav.FileXML(e.file.Size) + fmt.Sprintf(
+			`<d:getlastmodified>%s</d:getlastmodified><d:getetag>"%s"</d:getetag><d:supportedlock>%s</d:supportedlock>`,
+			e.file.Changed.UTC().Format(http.TimeFormat), e.file.CID, webdav.LockEntryXML("exclusive"))
+		webdav.WriteProperties(w, webdav.Response{Href: href, Properties: properties})
 	case "LOCK":
 		if err := e.lock(ctx); err != nil {
 			return err
 		}
-		token := e.lockOn(e.record.File).Token
-		w.Header().Set("Lock-Token", "<"+token+">")
-		writeXML(w, http.StatusOK,
-			`<D:prop xmlns:D="DAV:"><D:lockdiscovery><D:activelock>%s<D:depth>0</D:depth><D:timeout>Second-%.0f</D:timeout>`+
-				`<D:locktoken><D:href>%s</D:href></D:locktoken><D:lockroot><D:href>%s</D:href></D:lockroot>`+
-				`</D:activelock></D:lockdiscovery></D:prop>`,
-			writeLocks, lockTTL.Seconds(), token, href)
+		lock := e.lockOn(e.record.File)
+		w.Header().Set("Lock-Token", "<"+lock.Token+">")
+		webdav.WriteLock(w, http.StatusOK, href, lock, lockTTL)
 	case "UNLOCK":
 		if err := e.unlock(ctx); err != nil {
 			return err
@@ -120,19 +107,6 @@ func (e *edit) serve(w http.ResponseWriter, r *http.Request) error {
 		w.WriteHeader(http.StatusMethodNotAllowed)
 	}
 	return nil
-}
-
-func writeProperties(w http.ResponseWriter, r *http.Request, properties string) {
-	writeXML(w, http.StatusMultiStatus,
-		`<D:multistatus xmlns:D="DAV:"><D:response><D:href>%s</D:href><D:propstat><D:prop>%s</D:prop>`+
-			`<D:status>HTTP/1.1 200 OK</D:status></D:propstat></D:response></D:multistatus>`,
-		html.EscapeString(r.URL.EscapedPath()), properties)
-}
-
-func writeXML(w http.ResponseWriter, status int, format string, values ...any) {
-	w.Header().Set("Content-Type", "application/xml; charset=utf-8")
-	w.WriteHeader(status)
-	fmt.Fprintf(w, xml.Header+format, values...)
 }
 
 func (e *edit) send(w http.ResponseWriter, r *http.Request) error {

@@ -1,6 +1,7 @@
 package officeedit
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 )
@@ -29,6 +31,8 @@ func TestShortNameFitsOfficeLimitsAndKeepsTheExtension(t *testing.T) {
 func TestErrorsMapToWebDAVStatuses(t *testing.T) {
 	tests := map[error]int{
 		authtypes.ErrUnauthenticated: http.StatusNotFound,
+		errors.New("disk failed"):    http.StatusInternalServerError,
+		&errkind.FileError{}:         http.StatusUnprocessableEntity,
 		apitypes.ErrChanged:          http.StatusLocked,
 		apitypes.ErrForbidden:        http.StatusForbidden,
 		apitypes.ErrFull:             http.StatusInsufficientStorage,

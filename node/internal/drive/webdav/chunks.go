@@ -3,7 +3,6 @@ package webdav
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -113,17 +112,12 @@ func (r *request) listChunks() error {
 		return errChunkPath
 	}
 
-	const response = "<d:response><d:href>%s</d:href><d:propstat><d:prop>%s</d:prop><d:status>HTTP/1.1 200 " +
-		"OK</d:status></d:propstat></d:response>"
-	r.beginXML(http.StatusMultiStatus)
-	folderURL := escape(r.loc.href(true /* folder */))
-	fmt.Fprintf(r.w, beginMultistatus+response, folderURL, "<d:resourcetype><d:collection/></d:resourcetype>")
+	responses := []Response{{Href: r.loc.href(true /* folder */), Properties: FolderXML}}
 	if state.Offset > 0 {
-		chunkURL := escape(r.loc.child(progressOf(state).listedName).href(false /* folder */))
-		properties := fmt.Sprintf("<d:resourcetype/><d:getcontentlength>%d</d:getcontentlength>", state.Offset)
-		fmt.Fprintf(r.w, response, chunkURL, properties)
+		chunk := r.loc.child(progressOf(state).listedName)
+		responses = append(responses, Response{Href: chunk.href(false /* folder */), Properties: FileXML(state.Offset)})
 	}
-	fmt.Fprint(r.w, endMultistatus)
+	WriteProperties(r.w, responses...)
 	return nil
 }
 

@@ -1,19 +1,17 @@
 package webdav
 
 import (
-	"encoding/xml"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/format/filename"
-	"github.com/valise-mail/valise/internal/format/httpdigest"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -50,7 +48,15 @@ func notFound(name string) error {
 	return drivetree.ErrNotFound
 }
 
-var errAuthUnavailable = errors.New("the password could not be checked")
+var errAuthUnavailable = errkind.Errorf(errkind.Unavailable, "the password could not be checked")
+
+// statuses lists the kinds for which WebDAV clients expect another status than the HTTP API returns.
+var statuses = map[errkind.Kind]int{
+	errkind.InvalidName: http.StatusBadRequest,
+	errkind.TooLarge:    http.StatusInsufficientStorage,
+	errkind.Gone:        http.StatusNotFound,
+	errkind.Blocked:     http.StatusForbidden,
+}
 
 // toStatusError chooses the HTTP status for an error, and appends the error's hint, if any, to its text.
 func toStatusError(err error) *statusError {
@@ -58,32 +64,10 @@ func toStatusError(err error) *statusError {
 		return statusErr
 	}
 
-	statusErr := &statusError{text: strings.TrimSuffix(err.Error()+"; "+errhint.Of(err), "; ")}
-	kinds := []struct {
-		status int
-		errors []error
-	}{
-		{http.StatusUnauthorized, []error{authtypes.ErrUnauthenticated}},
-		{http.StatusServiceUnavailable, []error{errAuthUnavailable, apitypes.ErrUnavailable, os.ErrDeadlineExceeded}},
-		{http.StatusNotFound, []error{apitypes.ErrNotFound}},
-		{
-			http.StatusBadRequest,
-			[]error{filename.ErrInvalid, httpdigest.ErrMismatch, httpdigest.ErrSyntax, apitypes.ErrLength},
-		},
-		{http.StatusForbidden, []error{apitypes.ErrForbidden, apitypes.ErrInvalidLocation}},
-		{http.StatusConflict, []error{apitypes.ErrNameTaken, apitypes.ErrOffset}},
-		{http.StatusPreconditionFailed, []error{apitypes.ErrChanged}},
-		{http.StatusLocked, []error{drivetree.ErrManyLocks}},
-		{http.StatusInsufficientStorage, []error{apitypes.ErrFull, apitypes.ErrTooLarge}},
+	return &statusError{
+		status: cmp.Or(statuses[errkind.Of(err)], apitypes.HTTPStatus(err)),
+		text:   strings.TrimSuffix(err.Error()+"; "+errhint.Of(err), "; "),
 	}
-	for _, kind := range kinds {
-		if slices.ContainsFunc(kind.errors, func(target error) bool { return errors.Is(err, target) }) {
-			statusErr.status = kind.status
-			return statusErr
-		}
-	}
-	statusErr.status = http.StatusUnprocessableEntity // as in the HTTP API, for example for a virus
-	return statusErr
 }
 
 // writeError sends an error response, with the message in the element that ownCloud clients, rclone and Cyberduck
@@ -103,6 +87,8 @@ func (r *request) writeError(err error) {
 		if r.isDesktopSync() { // the app reads no response until it has sent the whole chunk
 			_, _ = io.CopyN(io.Discard, r.Body, MaxChunkSize)
 		}
+	case http.StatusInternalServerError:
+		level = slog.LevelError
 	case http.StatusMethodNotAllowed:
 		r.w.Header().Set("Allow", allowedMethods)
 	case http.StatusServiceUnavailable:
@@ -114,13 +100,7 @@ func (r *request) writeError(err error) {
 	}
 
 	r.Log.Log(r.ctx, level, "WebDAV request rejected", "method", r.Method, "status", statusErr.status, "err", err)
-	r.beginXML(statusErr.status)
+	beginXML(r.w, statusErr.status)
 	fmt.Fprintf(r.w, `<d:error xmlns:d="DAV:" xmlns:s="http://sabredav.org/ns">%s<s:message>%s</s:message></d:error>`,
 		statusErr.condition, escape(statusErr.text))
-}
-
-func (r *request) beginXML(status int) {
-	r.w.Header().Set("Content-Type", "application/xml; charset=utf-8")
-	r.w.WriteHeader(status)
-	fmt.Fprint(r.w, xml.Header)
 }

@@ -93,7 +93,7 @@ func (s *Server) WriteResults(w http.ResponseWriter, in *http.Request, caller au
 		return err
 	}
 
-	r.beginXML(http.StatusMultiStatus)
+	beginXML(r.w, http.StatusMultiStatus)
 	fmt.Fprint(w, beginMultistatus)
 	for items := results.Items; len(items) > 0; {
 		err := s.Folders.View(r.ctx, caller, func(tx *folders.Tx) error {

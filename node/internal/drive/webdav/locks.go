@@ -76,7 +76,7 @@ func lockedError(tx *folders.Tx, res resource, l drivetree.Lock, condition strin
 
 // lockRootHref returns the escaped URL path of the resource that l was placed on, which is l.Up levels above res.
 func lockRootHref(res resource, l drivetree.Lock) string {
-	return escape(res.loc.up(l.Up).href(res.Folder || l.Up > 0))
+	return res.loc.up(l.Up).href(res.Folder || l.Up > 0)
 }
 
 // locksBelow returns the locks inside a folder that is about to be moved or deleted. They are read in advance, because
@@ -349,25 +349,5 @@ func (r *request) unlock() error {
 }
 
 func (r *request) sendLock(status int, res resource, l drivetree.Lock) {
-	r.beginXML(status)
-	fmt.Fprintf(r.w, `<d:prop xmlns:d="DAV:"><d:lockdiscovery>%s</d:lockdiscovery></d:prop>`,
-		activeLockXML(res, l, r.lockTimeout()))
-}
-
-func activeLockXML(res resource, l drivetree.Lock, left time.Duration) string {
-	scope, depth := "exclusive", "0"
-	if l.Shared {
-		scope = "shared"
-	}
-	if l.Deep {
-		depth = infinity
-	}
-	const format = "<d:activelock>%s<d:depth>%s</d:depth>%s<d:timeout>Second-%.0f</d:timeout>" +
-		"<d:locktoken><d:href>%s</d:href></d:locktoken>" +
-		"<d:lockroot><d:href>%s</d:href></d:lockroot></d:activelock>"
-	return fmt.Sprintf(format, writeLockXML(scope), depth, l.Owner, left.Seconds(), l.Token, lockRootHref(res, l))
-}
-
-func writeLockXML(scope string) string {
-	return "<d:lockscope><d:" + scope + "/></d:lockscope><d:locktype><d:write/></d:locktype>"
+	WriteLock(r.w, status, lockRootHref(res, l), l, r.lockTimeout())
 }

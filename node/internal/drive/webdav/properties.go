@@ -125,8 +125,7 @@ func (pr *propReader) davProperty(local string) (content string, has bool) {
 	case "getetag":
 		return etagOf(pr.tx, pr.Item), true
 	case "supportedlock":
-		return "<d:lockentry>" + writeLockXML("exclusive") + "</d:lockentry><d:lockentry>" + writeLockXML("shared") +
-			"</d:lockentry>", true
+		return LockEntryXML("exclusive") + LockEntryXML("shared"), true
 	case "lockdiscovery":
 		return pr.locks(), true
 	case "quota-used-bytes", "quota-available-bytes": // RFC 4331
@@ -151,7 +150,7 @@ func (pr *propReader) locks() (content string) {
 	}
 
 	for _, l := range locks {
-		content += activeLockXML(pr.resource, l, l.Until.Sub(pr.tx.Now))
+		content += activeLockXML(lockRootHref(pr.resource, l), l, l.Until.Sub(pr.tx.Now))
 	}
 	return content
 }

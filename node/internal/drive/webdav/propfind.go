@@ -72,7 +72,7 @@ func (r *request) propfind() error {
 		return err
 	}
 
-	r.beginXML(http.StatusMultiStatus)
+	beginXML(r.w, http.StatusMultiStatus)
 	fmt.Fprint(r.w, beginMultistatus)
 	for {
 		_, writeErr := l.page.WriteTo(r.w)
@@ -218,12 +218,4 @@ func (l *listing) addResource(props *propReader, res resource) error {
 	}
 	l.page.WriteString("</d:response>")
 	return props.err
-}
-
-func writePropstat(b *bytes.Buffer, properties []string, status int, errorXML string) {
-	b.WriteString("<d:propstat><d:prop>")
-	for _, p := range properties {
-		b.WriteString(p)
-	}
-	fmt.Fprintf(b, "</d:prop><d:status>HTTP/1.1 %d %s</d:status>%s</d:propstat>", status, http.StatusText(status), errorXML)
 }

@@ -105,7 +105,7 @@ func (r *request) proppatch() error {
 		return err
 	}
 
-	r.beginXML(http.StatusMultiStatus)
+	beginXML(r.w, http.StatusMultiStatus)
 	fmt.Fprintf(r.w, "%s<d:response><d:href>%s</d:href>%s</d:response>%s", beginMultistatus, escape(href),
 		p.results(instructions), endMultistatus)
 	return nil

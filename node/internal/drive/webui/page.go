@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -167,12 +168,12 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request, caller authtypes.C
 func (p *Page) storeFormFiles(r *http.Request, caller authtypes.Caller) (ids []string, err error) {
 	parts, err := r.MultipartReader()
 	if err != nil {
-		return nil, err
+		return nil, errkind.InInput(err)
 	}
 	for {
 		part, err := parts.NextPart()
 		if err != nil {
-			return ids, err
+			return ids, errkind.InInput(err)
 		}
 		if part.FileName() == "" {
 			continue
@@ -183,7 +184,7 @@ func (p *Page) storeFormFiles(r *http.Request, caller authtypes.Caller) (ids []s
 			Path:   authz.CleanName(part.FileName()),
 			Beside: true, // use the next free name if this one is taken
 		}
-		entry, err := p.config.Drive.Store(r.Context(), caller, dest, part)
+		entry, err := p.config.Drive.Store(r.Context(), caller, dest, errkind.InputReader(part))
 		if len(ids) < rowsPerPage {
 			ids = append(ids, entry.ID)
 		}

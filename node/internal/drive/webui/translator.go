@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -24,17 +25,17 @@ func (t translator) NameOf(e apitypes.DriveEntry) string {
 
 // explain returns the HTTP status and the translated message for an error.
 func (t translator) explain(err error) (status int, text string) {
-	switch {
-	case errors.Is(err, apitypes.ErrDamaged):
-		return http.StatusServiceUnavailable, t.T("drive.error.unexpected", "error", err.Error())
-	case errors.Is(err, apitypes.ErrUnavailable):
-		return http.StatusServiceUnavailable, t.T("drive.error.try_later")
-	case errors.Is(err, apitypes.ErrNotFound), errors.Is(err, apitypes.ErrGone):
+	switch errkind.Of(err) {
+	case errkind.Unavailable:
+		if !errors.Is(err, apitypes.ErrDamaged) { // waiting does not help with that
+			return http.StatusServiceUnavailable, t.T("drive.error.try_later")
+		}
+	case errkind.NotFound, errkind.Gone:
 		return http.StatusNotFound, t.T("drive.error.not_found")
-	case errors.Is(err, apitypes.ErrForbidden):
+	case errkind.Forbidden:
 		return http.StatusForbidden, t.T("drive.error.forbidden")
-	case errors.Is(err, apitypes.ErrFull), errors.Is(err, apitypes.ErrTooLarge):
+	case errkind.Full, errkind.TooLarge:
 		return http.StatusInsufficientStorage, t.T("drive.error.quota_exceeded")
 	}
-	return http.StatusUnprocessableEntity, t.T("drive.error.unexpected", "error", err.Error())
+	return apitypes.HTTPStatus(err), t.T("drive.error.unexpected", "error", err.Error())
 }

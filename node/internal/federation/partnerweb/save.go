@@ -107,7 +107,8 @@ func (p *pages) saveToDrive(v visit) {
 	case errors.Is(err, api.ErrFull), errors.Is(err, api.ErrTooLarge):
 		s.view.Problem = v.lang.T("partner_link.save.no_space")
 		p.send(v, http.StatusInsufficientStorage, p.save, title, s.view)
-	case errors.Is(err, api.ErrUnavailable):
+	case errors.Is(err, api.ErrUnavailable) && gateway.RefusalFor(err, v.lang).Status == http.StatusInternalServerError:
+		// The pages of links have no text for this failure of the drive.
 		p.reject(v, web.Refusal{
 			Lang: v.lang, Status: http.StatusServiceUnavailable, Title: "not available", Retry: 10,
 		}.WithText("error.unavailable"))

@@ -6,13 +6,13 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -28,7 +28,7 @@ const maxPartners = 1000
 // has no fingerprint, it changes nothing and returns the partner as it would be added.
 func (a Admin) AddPartner(ctx context.Context, r apitypes.AddPartnerRequest) (apitypes.Partner, error) {
 	if a.Registry.Restoring() {
-		return apitypes.Partner{}, errhint.Add(errors.New("partners cannot be added until the restore is complete"),
+		return apitypes.Partner{}, errhint.Add(errkind.Invalidf("partners cannot be added until the restore is complete"),
 			`"valise status" shows how to complete it`)
 	}
 	c, err := a.Registry.fetchCandidate(ctx, r)
@@ -45,7 +45,7 @@ func (a Admin) AddPartner(ctx context.Context, r apitypes.AddPartnerRequest) (ap
 		return describe(record), err
 	}
 	if !protocol.MatchesFingerprint(c.document.OrganisationKey, r.Fingerprint) {
-		return apitypes.Partner{}, errhint.Add(fmt.Errorf("the key at %s does not have that fingerprint", c.origin),
+		return apitypes.Partner{}, errhint.Add(errkind.Invalidf("the key at %s does not have that fingerprint", c.origin),
 			`check the URL, and ask the partner's administrator for the fingerprint that "valise partner list" shows`)
 	}
 
@@ -92,20 +92,20 @@ func (r *Registry) fetchCandidate(ctx context.Context, request apitypes.AddPartn
 	defer client.Transport.CloseIdleConnections()
 	document, published, err := client.KeyDocument(ctx)
 	if errors.Is(err, protocol.ErrNotFederated) {
-		return nil, errhint.Add(fmt.Errorf("%s: %w", origin, err),
+		return nil, errhint.Add(errkind.Invalidf("%s: %w", origin, err),
 			"use the host name from the partner's links, not the address at which its users log in")
 	}
 	if err != nil {
-		return nil, errhint.Add(fmt.Errorf("fetch the key document from %s: %w", origin, err),
+		return nil, errhint.Add(errkind.Invalidf("fetch the key document from %s: %w", origin, err),
 			`use the URL that "valise partner list" shows at the partner; `+networkHint)
 	}
 
 	if bytes.Equal(document.OrganisationKey, r.Cluster.File.OrgKey) {
-		return nil, errhint.Add(fmt.Errorf("%s belongs to your own cluster", origin), "use the partner's URL")
+		return nil, errhint.Add(errkind.Invalidf("%s belongs to your own cluster", origin), "use the partner's URL")
 	}
 	// Without this check, anyone could republish a document to receive the requests that are meant for its owner.
 	if declared, _ := ParseOrigin(document.Origin); declared != origin {
-		return nil, errhint.Add(fmt.Errorf("the key document at %s belongs to %s", origin, document.Origin),
+		return nil, errhint.Add(errkind.Invalidf("the key document at %s belongs to %s", origin, document.Origin),
 			"use that URL if it is your partner's")
 	}
 	return &candidate{
@@ -146,7 +146,7 @@ func (c *candidate) checkSamePartner(record partners.Partner) error {
 	if name := cmp.Or(normaliseName(c.request.Name), record.Name); name == record.Name && c.origin == record.Origin {
 		return nil
 	}
-	return errhint.Add(fmt.Errorf("this organisation is already the partner %s at %s", record.Name, record.Origin),
+	return errhint.Add(errkind.Invalidf("this organisation is already the partner %s at %s", record.Name, record.Origin),
 		`to change its name or URL, first run "valise partner remove `+record.Name+`"`)
 }
 
@@ -159,7 +159,7 @@ func (c *candidate) newRecord(tx *replication.Tx, formerName string) (partners.P
 	}
 	current = slices.DeleteFunc(current, partners.Partner.HasEnded)
 	if len(current) >= maxPartners {
-		return partners.Partner{}, fmt.Errorf("the limit of %d partners is reached", maxPartners)
+		return partners.Partner{}, errkind.Invalidf("the limit of %d partners is reached", maxPartners)
 	}
 
 	// An organisation chooses its own name, so the name is only a claim to a domain.
@@ -187,11 +187,11 @@ func (c *candidate) newRecord(tx *replication.Tx, formerName string) (partners.P
 // not pass to an unrelated organisation.
 func (c *candidate) checkName(tx *replication.Tx, name string) error {
 	if !partners.ValidName(name) {
-		return errhint.Add(fmt.Errorf("%q cannot be the name of a partner", cmp.Or(name, c.document.Organisation)),
+		return errhint.Add(errkind.Invalidf("%q cannot be the name of a partner", cmp.Or(name, c.document.Organisation)),
 			"choose a name with --name: up to 63 letters, digits, dots and hyphens, such as example.net")
 	}
 	if c.isOwnDomain(name) {
-		return errhint.Add(fmt.Errorf("the name %s belongs to your own organisation", name),
+		return errhint.Add(errkind.Invalidf("the name %s belongs to your own organisation", name),
 			"if the partner is another cluster of your organisation, choose a name with --name")
 	}
 
@@ -206,7 +206,7 @@ func (c *candidate) checkName(tx *replication.Tx, name string) error {
 	if holder.State == partners.Forgotten || holder.HasEnded() && sameOrganisation {
 		return nil
 	}
-	return errhint.Add(fmt.Errorf("the name %s belongs to a partner with another key, at %s", name, holder.Origin),
+	return errhint.Add(errkind.Invalidf("the name %s belongs to a partner with another key, at %s", name, holder.Origin),
 		`choose another name with --name, or free this one with "valise partner remove --forget `+name+`"`)
 }
 
@@ -214,11 +214,11 @@ func (c *candidate) checkName(tx *replication.Tx, name string) error {
 func (c *candidate) checkClaimedDomain(domain string, current []partners.Partner) error {
 	const hint = "list the partner's mail domains with --domains"
 	if c.isOwnDomain(domain) {
-		return errhint.Add(fmt.Errorf("the partner claims your own domain %s", domain), hint)
+		return errhint.Add(errkind.Invalidf("the partner claims your own domain %s", domain), hint)
 	}
 	for _, other := range current {
 		if slices.Contains(other.Domains, domain) {
-			return errhint.Add(fmt.Errorf("the partner claims %s, a domain of the partner %s", domain, other.Name), hint)
+			return errhint.Add(errkind.Invalidf("the partner claims %s, a domain of the partner %s", domain, other.Name), hint)
 		}
 	}
 	return nil

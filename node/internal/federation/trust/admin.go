@@ -55,7 +55,7 @@ func (a Admin) TestPartner(ctx context.Context, r apitypes.PartnerName) (apitype
 	problem := peer.Sync(ctx)
 	if problem == nil {
 		if err := peer.notify(ctx); err != nil {
-			problem = errhint.Add(errors.New("the partner is reachable, but could not contact your files server"),
+			problem = errhint.Add(errkind.Invalidf("the partner is reachable, but could not contact your files server"),
 				`ask its administrator to run "valise partner test", which shows the cause`)
 		}
 	}

@@ -2,8 +2,6 @@ package trust
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"net/url"
@@ -15,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
@@ -28,7 +27,7 @@ func ParseOrigin(typed string) (string, error) {
 	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
-	errInvalid := errhint.Add(fmt.Errorf("%q is not the URL of a server", textinput.Truncate(typed, 80)), hint)
+	errInvalid := errhint.Add(errkind.Invalidf("%q is not the URL of a server", textinput.Truncate(typed, 80)), hint)
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || u.User != nil {
 		return "", errInvalid
@@ -48,7 +47,7 @@ func ParseOrigin(typed string) (string, error) {
 	hostPort := net.JoinHostPort(host, cmp.Or(u.Port(), defaultPort))
 	isLocalTrial := u.Scheme == "http" && netaddr.IsLoopback(hostPort)
 	if u.Scheme != "https" && !isLocalTrial {
-		return "", errhint.Add(errors.New("a partner must be reached over HTTPS"), hint)
+		return "", errhint.Add(errkind.Invalidf("a partner must be reached over HTTPS"), hint)
 	}
 	return u.Scheme + "://" + strings.TrimSuffix(hostPort, ":"+defaultPort), nil
 }
@@ -69,7 +68,7 @@ func parseDomains(typed []string) ([]string, error) {
 	slices.Sort(domains)
 	domains = slices.Compact(domains)
 	if len(domains) > protocol.MaxDomains {
-		return nil, fmt.Errorf("a partner can have at most %d domains", protocol.MaxDomains)
+		return nil, errkind.Invalidf("a partner can have at most %d domains", protocol.MaxDomains)
 	}
 	return domains, nil
 }

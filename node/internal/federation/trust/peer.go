@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -162,7 +163,7 @@ func (p *Peer) applyStatus(ctx context.Context, before partners.Partner, status 
 		return nil
 	}
 	if before.State == partners.Active && p.statusWrites.Tokens() < 1 {
-		return errhint.Add(errors.New("the partner has changed its settings too often"), "try again in an hour")
+		return errhint.Add(errkind.Errorf(errkind.Internal, "the partner has changed its settings too often"), "try again in an hour")
 	}
 
 	event := p.registry.Cluster.NewEvent(adminlog.PartnerConfirmed).WithDetail("%s", p.Name)

@@ -2,13 +2,13 @@ package linksettings
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -48,7 +48,7 @@ var table = []setting{
 		label: "expiry",
 		create: func(s *values, t apitypes.Terms, now time.Time) error {
 			if t.NoExpiry && t.Expires != 0 {
-				return errors.New("a link cannot both have an expiry and never expire")
+				return errkind.Invalidf("a link cannot both have an expiry and never expire")
 			}
 			if t.Expires != 0 {
 				s.Expires = now.Add(t.Expires)
@@ -96,7 +96,7 @@ var table = []setting{
 		label: "download limit",
 		create: func(s *values, t apitypes.Terms, _ time.Time) error {
 			if t.Downloads < 0 {
-				return errhint.Add(fmt.Errorf("invalid download limit %d", t.Downloads),
+				return errhint.Add(errkind.Invalidf("invalid download limit %d", t.Downloads),
 					"the limit must be at least 1; omit it for unlimited downloads")
 			}
 			s.MaxDownloads = uint32(min(int64(t.Downloads), math.MaxUint32))
@@ -136,7 +136,7 @@ var table = []setting{
 		create: func(s *values, t apitypes.Terms, _ time.Time) error {
 			acceptsUploads := t.AllowReply || t.FileRequest
 			if t.UploadLimit < 0 || t.UploadLimit > 0 && !acceptsUploads {
-				return errors.New("an upload limit must be positive, and needs a file request or a link that allows replies")
+				return errkind.Invalidf("an upload limit must be positive, and needs a file request or a link that allows replies")
 			}
 			if acceptsUploads {
 				s.MaxUploadBytes = cmp.Or(t.UploadLimit, apitypes.DefaultUploadLimit)
@@ -156,7 +156,7 @@ var table = []setting{
 		widens: func(from, to values) bool { return to.MaxUploadBytes > from.MaxUploadBytes },
 		check: func(s values, k Kind) error {
 			if k.IsFileRequest && s.MaxUploadBytes == 0 {
-				return errhint.Add(errors.New("a file request must accept uploads"), "revoke it instead")
+				return errhint.Add(errkind.Invalidf("a file request must accept uploads"), "revoke it instead")
 			}
 			return nil
 		},
@@ -165,4 +165,4 @@ var table = []setting{
 }
 
 // ErrFolder rejects options that apply only to files.
-var ErrFolder = errors.New("a link to a folder cannot be pinned or have a download limit")
+var ErrFolder = errkind.Invalidf("a link to a folder cannot be pinned or have a download limit")

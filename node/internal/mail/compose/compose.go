@@ -24,6 +24,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -109,7 +110,7 @@ func (c *Composer) Send(
 		}
 		linkSets, msg.files, err = c.Links.ForMessage(ctx, sentRecord, r.Files, r.Terms, caller.Check)
 		if err != nil {
-			return result, links.APIError(records.WithHint(err))
+			return result, records.WithHint(err)
 		}
 	}
 
@@ -224,7 +225,7 @@ func (c *Composer) prepare(
 		for _, text := range addresses {
 			a, err := mail.ParseAddress(text)
 			if err != nil {
-				return fmt.Errorf("recipient %q: expected an address such as anna@example.net", text)
+				return errkind.Invalidf("recipient %q: expected an address such as anna@example.net", text)
 			}
 			address, err := authz.ParseAddress(a.Address)
 			if err != nil {
@@ -246,13 +247,13 @@ func (c *Composer) prepare(
 
 	switch {
 	case len(recipients) == 0:
-		return nil, nil, errors.New("a message needs a recipient")
+		return nil, nil, errkind.Invalidf("a message needs a recipient")
 	case len(recipients) > maxRecipients:
-		return nil, nil, fmt.Errorf("%d recipients: the limit is %d", len(recipients), maxRecipients)
+		return nil, nil, errkind.Invalidf("%d recipients: the limit is %d", len(recipients), maxRecipients)
 	case len(msg.subject) > maxSubject:
-		return nil, nil, fmt.Errorf("the subject has %d bytes: the limit is %d", len(msg.subject), maxSubject)
+		return nil, nil, errkind.Invalidf("the subject has %d bytes: the limit is %d", len(msg.subject), maxSubject)
 	case len(r.Files) > maxFiles:
-		return nil, nil, errhint.Add(fmt.Errorf("%d files: the limit is %d", len(r.Files), maxFiles),
+		return nil, nil, errhint.Add(errkind.Invalidf("%d files: the limit is %d", len(r.Files), maxFiles),
 			"send a folder instead, which counts as one file")
 	}
 
@@ -287,7 +288,7 @@ func chooseSender(tx *replication.Tx, id authz.AccountID, r apitypes.Message) (f
 			return from, err
 		}
 		if needsPassword && r.Password == "" {
-			return from, errhint.Add(fmt.Errorf("the password of %s is needed: Valise does not store it", box.Address),
+			return from, errhint.Add(errkind.Invalidf("the password of %s is needed: Valise does not store it", box.Address),
 				"the password is sent only to your mail server")
 		}
 		return from, nil
@@ -296,12 +297,12 @@ func chooseSender(tx *replication.Tx, id authz.AccountID, r apitypes.Message) (f
 		"the sender must be one of the account's mailboxes")
 }
 
-var errNoRecipients = errors.New("no recipient was accepted")
+var errNoRecipients = errkind.Invalidf("no recipient was accepted")
 
 // An outcomeUnknownError means that the message may have been sent.
 type outcomeUnknownError struct{ error }
 
-func (e *outcomeUnknownError) Unwrap() error { return e.error }
+func (e *outcomeUnknownError) Unwrap() []error { return []error{errkind.Unconfirmed, e.error} }
 
 // submit sends a message through the mail gateway, like a mail client.
 func (c *Composer) submit(
@@ -388,5 +389,5 @@ func replyError(err error) error {
 	if !ok || stage.Err != nil {
 		return err
 	}
-	return &errhint.Summary{Text: stage.Reply.Text(), Err: err}
+	return &errhint.Summary{Text: stage.Reply.Text(), Err: errhint.As(err, errkind.Invalid)}
 }

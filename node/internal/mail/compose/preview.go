@@ -2,9 +2,9 @@ package compose
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -16,7 +16,7 @@ func (c *Composer) Preview(
 	ctx context.Context, caller authtypes.Caller, r apitypes.Message,
 ) (out apitypes.MessagePreview, err error) {
 	if len(r.Files) > maxFiles {
-		return out, fmt.Errorf("%d files: the limit is %d", len(r.Files), maxFiles)
+		return out, errkind.Invalidf("%d files: the limit is %d", len(r.Files), maxFiles)
 	}
 
 	msg := c.newMessage(ctx, caller.Account, r)
@@ -26,7 +26,7 @@ func (c *Composer) Preview(
 	})
 	msg.files, err = c.Links.FileSummaries(caller.Account, r.Files)
 	if err != nil {
-		return out, links.APIError(err)
+		return out, err
 	}
 
 	const placeholder = "https://…"

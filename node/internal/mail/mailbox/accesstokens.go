@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -44,10 +45,10 @@ type refreshSecret struct {
 // SealableToken validates OAuth settings and returns their secret part, encoded for storage as a password.
 func SealableToken(t apitypes.TokenAccess) (string, error) {
 	if !isSecureURL(t.URL) {
-		return "", errhint.Add(fmt.Errorf("invalid token endpoint %q", t.URL), "the URL must begin with https://")
+		return "", errhint.Add(errkind.Invalidf("invalid token endpoint %q", t.URL), "the URL must begin with https://")
 	}
 	if t.ClientID == "" || t.RefreshToken == "" {
-		return "", errors.New("access tokens need a client id and a refresh token")
+		return "", errkind.Invalidf("access tokens need a client id and a refresh token")
 	}
 	secret, err := json.Marshal(refreshSecret{RefreshToken: t.RefreshToken, ClientSecret: t.ClientSecret})
 	return string(secret), err
@@ -171,7 +172,7 @@ func (m *Mailboxes) refreshAccessToken(ctx context.Context, mailbox authz.Mailbo
 		if reason == "" {
 			reason = denial.Response.Status
 		}
-		return nil, errhint.Add(fmt.Errorf("%s denied an access token for %s: %q", denial.Response.Request.URL.Host,
+		return nil, errhint.Add(errkind.Invalidf("%s denied an access token for %s: %q", denial.Response.Request.URL.Host,
 			mailbox.Address, reason), `run "valise mailbox add --oauth" to authorise access again`)
 	}
 	return token, err
@@ -213,7 +214,7 @@ func (m *Mailboxes) replaceRefreshSecret(
 			return err
 		}
 		if !bytes.Equal(current.Password.Box, mailbox.Password.Box) {
-			return errors.New("the stored refresh token changed concurrently")
+			return errkind.Errorf(errkind.Unavailable, "the stored refresh token changed concurrently")
 		}
 		return storePassword(tx, current, sealed)
 	})

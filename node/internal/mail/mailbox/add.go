@@ -3,7 +3,6 @@ package mailbox
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -42,7 +42,7 @@ func (a Admin) AddMailbox(ctx context.Context, req apitypes.MailboxRequest) erro
 		}
 	}
 	if (req.User == "") != (req.Password == "") {
-		return errhint.Add(errors.New("user and password must be given together"),
+		return errhint.Add(errkind.Invalidf("user and password must be given together"),
 			"pass --user and enter the password on the terminal or stdin, or omit both")
 	}
 	sentFolder, err := SentFolderOf(req)
@@ -137,11 +137,11 @@ func checkNextHop(nextHop, tls string) (authz.TLSMode, error) {
 			"use --tls starttls (port 587), implicit (port 465), or none for a server on this machine")
 	}
 	if !isNextHop(nextHop) {
-		return 0, errhint.Add(fmt.Errorf("next hop %q is not a host:port", nextHop),
+		return 0, errhint.Add(errkind.Invalidf("next hop %q is not a host:port", nextHop),
 			`use the mailbox's own submission server, such as "smtp.example.org:587"`)
 	}
 	if mode == authz.NoTLS && !netaddr.IsLoopback(nextHop) {
-		return 0, errhint.Add(fmt.Errorf("next hop %s without TLS", nextHop),
+		return 0, errhint.Add(errkind.Invalidf("next hop %s without TLS", nextHop),
 			"TLS is required unless the server has a loopback address")
 	}
 	return mode, nil

@@ -75,7 +75,7 @@ func (d Directory) checkStaleness() error {
 }
 
 // errNoNextHop means that this node's ledger names no outgoing mail server for a mailbox.
-var errNoNextHop = errors.New("no next hop")
+var errNoNextHop = errkind.Invalidf("no next hop")
 
 // Upstream returns the mail server and the credentials with which sender sends from the address from.
 func (d Directory) Upstream(ctx context.Context, sender mailgw.Sender, from string) (mailgw.NextHop, error) {

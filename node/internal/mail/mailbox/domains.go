@@ -3,11 +3,11 @@ package mailbox
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -39,7 +39,7 @@ func (a Admin) AddDomain(ctx context.Context, req apitypes.DomainRequest) (apity
 
 	probed, err := a.Service.probe(ctx, mailgw.NextHop{Addr: req.NextHop, TLS: mode})
 	if err != nil && !req.Force {
-		return apitypes.DomainStatus{}, errhint.Add(fmt.Errorf("%s: %w", req.NextHop, err),
+		return apitypes.DomainStatus{}, errhint.Add(errkind.Invalidf("%s: %w", req.NextHop, err),
 			joinHints(probeHint(mailgw.NextHop{Addr: req.NextHop}, err), "use --force to save it anyway"))
 	}
 

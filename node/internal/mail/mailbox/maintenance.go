@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -74,7 +75,7 @@ func (a Admin) findMailbox(ctx context.Context, text string) (box authz.Mailbox,
 		return err
 	})
 	if errors.Is(err, authz.ErrNotFound) {
-		err = errhint.Add(fmt.Errorf("mailbox %s does not exist", address), `run "valise mailbox list" to see the mailboxes`)
+		err = errhint.Add(errkind.Invalidf("mailbox %s does not exist", address), `run "valise mailbox list" to see the mailboxes`)
 	}
 	return box, err
 }
@@ -147,7 +148,7 @@ func (a Admin) RemoveMailbox(ctx context.Context, r apitypes.RemoveMailboxReques
 func checkNotLastMailbox(tx *replication.Tx, box authz.Mailbox) error {
 	n, err := operator.Count(authz.Mailboxes(tx, box.Account), nil)
 	if err == nil && n == 1 {
-		err = errhint.Add(fmt.Errorf("%s is the only mailbox of its account", box.Address),
+		err = errhint.Add(errkind.Invalidf("%s is the only mailbox of its account", box.Address),
 			`add another first with "valise mailbox add --account", or delete the account with "valise account delete"`)
 	}
 	return err
@@ -173,11 +174,11 @@ func (a Admin) TestMailbox(ctx context.Context, r apitypes.MailboxName) (apitype
 	if err != nil || folder.Addr == "" {
 		return server, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, errors.New("timed out"))
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, errkind.Errorf(errkind.Unavailable, "timed out"))
 	defer cancel()
 	server.Sent, err = a.Service.Filer.Find(ctx, folder)
 	if err != nil {
-		err = fmt.Errorf("%s accepts the login, but copies cannot be saved in the Sent folder: IMAP server %s: %w",
+		err = errkind.Invalidf("%s accepts the login, but copies cannot be saved in the Sent folder: IMAP server %s: %w",
 			hop.Addr, folder.Addr, err)
 		return server, errhint.Add(err, "check --imap, --imap-tls and --sent; sending mail is not affected")
 	}
@@ -191,11 +192,11 @@ func (a Admin) RotatePassword(ctx context.Context, r apitypes.RotateRequest) (ap
 		return apitypes.MailServer{}, err
 	}
 	if box.TokenURL != "" {
-		return apitypes.MailServer{}, errhint.Add(fmt.Errorf("%s logs in with access tokens", box.Address),
+		return apitypes.MailServer{}, errhint.Add(errkind.Invalidf("%s logs in with access tokens", box.Address),
 			`run "valise mailbox add --oauth" to authorise access again`)
 	}
 	if box.User == "" || r.Password == "" {
-		return apitypes.MailServer{}, errhint.Add(fmt.Errorf("%s has no stored mail server password", box.Address),
+		return apitypes.MailServer{}, errhint.Add(errkind.Invalidf("%s has no stored mail server password", box.Address),
 			`set its login with "valise mailbox add --user"`)
 	}
 
@@ -218,7 +219,7 @@ func (a Admin) replacePassword(ctx context.Context, box authz.Mailbox, password 
 	event := a.NewEvent(adminlog.MailboxChanged).WithDetail("password")
 	return a.changeMailbox(ctx, box.Key(), event, func(tx *replication.Tx, current authz.Mailbox) error {
 		if current.Account != box.Account || current.User != box.User || current.NextHop != box.NextHop {
-			return errors.New("the mailbox was changed concurrently: check it and try again")
+			return errkind.Errorf(errkind.Conflict, "the mailbox was changed concurrently: check it and try again")
 		}
 		return storePassword(tx, current, authz.Sealed{Epoch: epoch, Box: ciphertext})
 	})
@@ -232,7 +233,7 @@ func (a Admin) tryServer(ctx context.Context, hop mailgw.NextHop) (apitypes.Mail
 		if hint == "" {
 			hint = probeHint(hop, err)
 		}
-		return apitypes.MailServer{}, errhint.Add(fmt.Errorf("%s: %w", hop.Addr, err), hint)
+		return apitypes.MailServer{}, errhint.Add(errkind.Invalidf("%s: %w", hop.Addr, err), hint)
 	}
 	return *serverStatus(hop.Addr, server), nil
 }

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 	"unicode"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -66,7 +66,7 @@ func (s SelfService) mailCode(
 	}
 	from, systemAccount, hop, err := s.Mailboxes.systemMailbox(ctx)
 	if err == nil && systemAccount == caller.Account {
-		err = errors.New("mail.system belongs to the requesting account")
+		err = errkind.Invalidf("mail.system belongs to the requesting account")
 	}
 	if err != nil {
 		s.Mailboxes.Cluster.Log.WarnContext(ctx, "no mailbox is available to send a verification code", "err", err,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -26,7 +27,7 @@ import (
 func SentFolderOf(req apitypes.MailboxRequest) (folder sentfolder.Mailbox, err error) {
 	if req.IMAP == "" {
 		if req.Sent != "" {
-			return folder, errhint.Add(errors.New("a Sent folder requires an IMAP server"), "name the server with --imap")
+			return folder, errhint.Add(errkind.Invalidf("a Sent folder requires an IMAP server"), "name the server with --imap")
 		}
 		return folder, nil
 	}
@@ -42,17 +43,17 @@ func SentFolderOf(req apitypes.MailboxRequest) (folder sentfolder.Mailbox, err e
 
 	switch {
 	case !isNextHop(req.IMAP):
-		return folder, errhint.Add(fmt.Errorf("IMAP server %q is not a host:port", req.IMAP),
+		return folder, errhint.Add(errkind.Invalidf("IMAP server %q is not a host:port", req.IMAP),
 			`use the mailbox's IMAP server, such as "imap.example.org:993"`)
 	case folder.TLS == authz.NoTLS && !netaddr.IsLoopback(req.IMAP):
-		return folder, errhint.Add(fmt.Errorf("IMAP server %s without TLS", req.IMAP),
+		return folder, errhint.Add(errkind.Invalidf("IMAP server %s without TLS", req.IMAP),
 			"TLS is required unless the server has a loopback address")
 	case req.Tokens != nil:
 		return folder, errhint.Add(
-			errors.New("saving sent messages requires a password, but this mailbox uses access tokens"),
+			errkind.Invalidf("saving sent messages requires a password, but this mailbox uses access tokens"),
 			"omit --imap: Google and Microsoft save a copy of every submitted message themselves")
 	case req.User == "":
-		return folder, errhint.Add(errors.New("an IMAP server requires a user"),
+		return folder, errhint.Add(errkind.Invalidf("an IMAP server requires a user"),
 			"pass --user; its password is used for both SMTP and IMAP")
 	}
 	return folder, nil

@@ -2,8 +2,6 @@ package outbox
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -127,7 +126,7 @@ func (a Admin) ChangeOutbox(ctx context.Context, req apitypes.OutboxChange) (res
 		return resp, err
 	}
 	if req.Letter == "" && req.Drop {
-		return resp, errhint.Add(errors.New("no message ID was given"),
+		return resp, errhint.Add(errkind.Invalidf("no message ID was given"),
 			`run "valise outbox" to list the IDs, then "valise outbox drop ID"`)
 	}
 
@@ -173,9 +172,9 @@ func (a Admin) findReleased(idPrefix string) (map[EntryID]Entry, error) {
 
 	const hint = `run "valise outbox" to list the queued messages`
 	if len(found) == 0 {
-		return nil, errhint.Add(fmt.Errorf("no queued message has the ID %q", idPrefix), hint)
+		return nil, errhint.Add(errkind.Invalidf("no queued message has the ID %q", idPrefix), hint)
 	}
-	return nil, errhint.Add(fmt.Errorf("%d messages have an ID that begins with %q", len(found), idPrefix), hint)
+	return nil, errhint.Add(errkind.Invalidf("%d messages have an ID that begins with %q", len(found), idPrefix), hint)
 }
 
 // retryNow schedules an entry for immediate delivery by this node, unless a node is already working on it.

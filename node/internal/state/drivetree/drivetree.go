@@ -19,7 +19,9 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -41,23 +43,23 @@ const MaxDepth = 200
 
 var (
 	// ErrNotFound means that an entry does not exist.
-	ErrNotFound = errors.New("no such file or folder")
+	ErrNotFound = errkind.Errorf(errkind.NotFound, "no such file or folder")
 	// ErrNameTaken means that the folder has an entry with that name, or with one that some file systems treat as the
 	// same.
 	// The web app matches "has that name" in this text (webui/script/api.ts).
-	ErrNameTaken = errors.New("another item already has that name")
+	ErrNameTaken = apitypes.ErrNameTaken
 	// ErrCycle means that a folder would become its own ancestor.
-	ErrCycle = errors.New("a folder cannot be moved into itself")
+	ErrCycle = errkind.Errorf(errkind.Blocked, "a folder cannot be moved into itself")
 	// ErrDeep reports that an operation would exceed MaxDepth.
-	ErrDeep = fmt.Errorf("folders cannot be nested more than %d levels deep", MaxDepth)
+	ErrDeep = errkind.Errorf(errkind.Blocked, "folders cannot be nested more than %d levels deep", MaxDepth)
 	// ErrBuiltinFolder is returned for an attempt to change a built-in folder.
-	ErrBuiltinFolder = errors.New("this folder cannot be moved, renamed or deleted")
+	ErrBuiltinFolder = errkind.Errorf(errkind.Blocked, "this folder cannot be moved, renamed or deleted")
 	// ErrFilesOnly is returned for an attempt to put a folder into Attachments.
-	ErrFilesOnly = errors.New("the Attachments folder cannot contain folders")
+	ErrFilesOnly = errkind.Errorf(errkind.Blocked, "the Attachments folder cannot contain folders")
 	// ErrShared is returned if a member tries to delete a shared folder.
-	ErrShared = errors.New("a shared folder cannot be deleted: leave it instead, and the other members keep it")
+	ErrShared = errkind.Errorf(errkind.Blocked, "a shared folder cannot be deleted: leave it instead, and the other members keep it")
 	// ErrNotEnabled means that a node of the cluster runs a release without folders.
-	ErrNotEnabled = errors.New("folders are available once every node has been upgraded")
+	ErrNotEnabled = errkind.Errorf(errkind.Unavailable, "folders are available once every node has been upgraded")
 )
 
 // An Entry is a file or folder, with its location.

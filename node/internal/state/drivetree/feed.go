@@ -3,7 +3,6 @@ package drivetree
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -107,7 +107,7 @@ func PositionAfter(index uint64) (p Position) {
 }
 
 // ErrChangesPruned means that some changes after a position are no longer stored.
-var ErrChangesPruned = errors.New("the changes since then are no longer available")
+var ErrChangesPruned = errkind.Invalidf("the changes since then are no longer available")
 
 // Changes returns up to limit changes of a drive after a position, and the position to continue from. index is the last
 // log entry that tx includes. After ErrChangesPruned, the client must list the drive again.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -82,7 +83,7 @@ func IsSCIMGroup(tx authz.Reader, name string) bool {
 // CheckGroupName returns an error unless name is valid for a group.
 func CheckGroupName(name string) error {
 	if strings.ContainsAny(name, "@,") {
-		return fmt.Errorf(`%q: a group name must not contain "@" or ",", because it is used in address lists`, name)
+		return errkind.Invalidf(`%q: a group name must not contain "@" or ",", because it is used in address lists`, name)
 	}
 	return filename.Check(name)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/replication"
 )
@@ -43,7 +44,7 @@ func groupFolderKey(group string, drive authz.AccountID) []byte {
 }
 
 // ErrNoGroup means that a group does not exist.
-var ErrNoGroup = errors.New("there is no such group")
+var ErrNoGroup = errkind.Errorf(errkind.NotFound, "there is no such group")
 
 // Groups returns the names of all groups, in their original spelling.
 func Groups(tx authz.Reader) (names []string, err error) {
@@ -242,7 +243,7 @@ func UnsyncedMembers(tx authz.Reader, drive authz.AccountID) (unsynced []authz.A
 }
 
 // ErrByGroup is returned for an attempt to remove a member who has access only through a group.
-var ErrByGroup = errors.New("the user has access through a group")
+var ErrByGroup = errkind.Errorf(errkind.Blocked, "the user has access through a group")
 
 // RemoveDirectRight removes the right that an account was given directly. Rights through groups remain.
 func RemoveDirectRight(tx authz.ReadWriter, drive, account authz.AccountID, actor Actor) error {

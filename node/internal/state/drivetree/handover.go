@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -21,7 +22,7 @@ import (
 // transfer of a file with many versions can resume.
 
 // ErrHandover means that a handover is in progress.
-var ErrHandover = errors.New("a folder is being shared: try again in a moment")
+var ErrHandover = errkind.Errorf(errkind.Unavailable, "a folder is being shared: try again in a moment")
 
 var (
 	handoverKeys = []byte("tx")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -81,7 +82,7 @@ func (r Resource) lockPrefix() []byte { return append(r.key(lockKeys), 0) }
 const maxLocks = 100 // on one resource
 
 // ErrManyLocks means that a resource has the maximum number of shared locks.
-var ErrManyLocks = fmt.Errorf("the resource already has %d locks", maxLocks)
+var ErrManyLocks = errkind.Errorf(errkind.Locked, "the resource already has %d locks", maxLocks)
 
 // PutLock creates or renews a lock, and deletes the resource's expired locks.
 func PutLock(tx authz.ReadWriter, l Lock, now time.Time) error {

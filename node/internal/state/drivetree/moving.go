@@ -1,10 +1,10 @@
 package drivetree
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // A handover moves entries from a personal drive to a shared folder, in many transactions. It happens when a user
@@ -12,7 +12,7 @@ import (
 // moves before the entries in it, so until the handover is complete, a walk of either drive can miss files.
 
 // ErrMoving means that a drive's entries are split between two drives for the moment.
-var ErrMoving = errors.New("files are still being moved to a shared folder")
+var ErrMoving = errkind.Errorf(errkind.Unavailable, "files are still being moved to a shared folder")
 
 // IsReceivingEntries reports whether a handover is still moving entries into a shared folder.
 func IsReceivingEntries(tx authz.Reader, drive authz.AccountID) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -45,7 +46,7 @@ func ParseRight(s string) (Right, error) {
 			return r, nil
 		}
 	}
-	return 0, fmt.Errorf("invalid permission %q: expected read, write or manage", s)
+	return 0, errkind.Invalidf("invalid permission %q: expected read, write or manage", s)
 }
 
 // A SharedFolder holds the metadata of a shared folder.

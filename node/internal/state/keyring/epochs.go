@@ -2,13 +2,13 @@ package keyring
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -41,7 +41,7 @@ func WrappedKey(kind string, epoch uint32, id peer.ID) []byte {
 
 // ErrChanged means that the keys were rotated after something was sealed or signed. The operation should be retried
 // with the new keys.
-var ErrChanged = errors.New("the organisation's keys have just changed")
+var ErrChanged = errkind.Errorf(errkind.Unavailable, "the organisation's keys have just changed")
 
 // An EpochsRecord holds the current epoch of each kind of secret. Wrapped secrets of a later epoch may already be in
 // the ledger, but are ignored.

@@ -9,7 +9,6 @@ import (
 	"crypto/hpke"
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/zeebo/blake3"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 )
@@ -48,7 +48,7 @@ const (
 var Kinds = []string{Organisation, Signing, Content, Mail, Cookie}
 
 // ErrNoKey means that this node does not have the secret of an epoch, or has not loaded it yet.
-var ErrNoKey = errors.New("this node does not have that key")
+var ErrNoKey = errkind.Errorf(errkind.Unavailable, "this node does not have that key")
 
 // A Secret is the value of one kind of secret in one epoch.
 type Secret struct {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 // This file protects the node's private key file with an optional passphrase, using the age format.
@@ -30,16 +31,16 @@ const (
 )
 
 // ErrPassphrase means that a passphrase does not decrypt the node's key.
-var ErrPassphrase = errors.New("wrong passphrase")
+var ErrPassphrase = errkind.Invalidf("wrong passphrase")
 
 // CheckPassphrase checks that text is acceptable as a passphrase.
 func CheckPassphrase(text string) error {
 	if len(text) < minPassphraseLength {
-		return errhint.Add(fmt.Errorf("the passphrase is too short: %d bytes, the minimum is %d", len(text),
+		return errhint.Add(errkind.Invalidf("the passphrase is too short: %d bytes, the minimum is %d", len(text),
 			minPassphraseLength), "use several words: an attacker who has the disk can try millions of passphrases")
 	}
 	if strings.ContainsAny(text, "\r\n\x00") {
-		return errhint.Add(errors.New("the passphrase has more than one line"), "use one line of text")
+		return errhint.Add(errkind.Invalidf("the passphrase has more than one line"), "use one line of text")
 	}
 	return nil
 }
@@ -107,7 +108,7 @@ func (f File) passphrase(ctx context.Context) (string, error) {
 		return f.NewPassphrase, nil
 	}
 	if f.Passphrase == nil {
-		return "", errors.New("no passphrase was provided")
+		return "", errkind.Invalidf("no passphrase was provided")
 	}
 	return f.Passphrase(ctx)
 }

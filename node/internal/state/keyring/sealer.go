@@ -3,10 +3,10 @@ package keyring
 import (
 	"encoding/base64"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -29,7 +29,7 @@ const (
 const MaxText = 4 << 10
 
 // ErrNotGenuine means that a text was not sealed by this cluster for this purpose, or is no longer valid.
-var ErrNotGenuine = errors.New("invalid or expired")
+var ErrNotGenuine = errkind.Invalidf("invalid or expired")
 
 type sealedText struct {
 	Until time.Time `cbor:"1,keyasint"`

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -23,7 +24,7 @@ var (
 )
 
 // ErrNotFound means that an organisation is not a current or former partner.
-var ErrNotFound = errors.New("no such partner")
+var ErrNotFound = errkind.Invalidf("no such partner")
 
 // A State is the stage of a partnership. The values are stored in the ledger.
 type State string

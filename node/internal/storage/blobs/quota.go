@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -97,7 +98,7 @@ func QuotaErrorFor(tx authz.Reader, id authz.AccountID, err error) error {
 
 // ErrBeyondQuota means that a single file is larger than the account's whole quota.
 var ErrBeyondQuota = errhint.Add(
-	&errhint.Summary{Text: "the file is larger than the account's quota", Err: errkind.ErrQuota},
+	&errhint.Summary{Text: "the file is larger than the account's quota", Err: errhint.As(errkind.ErrQuota, errkind.TooLarge)},
 	`an operator can raise the quota with "valise account quota"`)
 
 // ParseQuota parses a size, "none" or "default".
@@ -111,11 +112,18 @@ func ParseQuota(text string) (int64, error) {
 	var s units.Size
 	err := s.UnmarshalText([]byte(text))
 	if err == nil && s == 0 {
-		err = errors.New("the size must not be 0")
+		err = errkind.Invalidf("the size must not be 0")
 	}
 	if err != nil {
 		return 0, errhint.Add(fmt.Errorf("invalid quota: %w", err),
 			`use a size such as 20GiB, "none" for unlimited, or "default" for the default quota`)
 	}
 	return int64(s), nil
+}
+
+// SpaceOf returns an account's storage usage and quota.
+func SpaceOf(tx *replication.Tx, id authz.AccountID) (s apitypes.Space, err error) {
+	s.Stored = drive.Space(tx, id)
+	s.Quota, err = QuotaOf(tx, id)
+	return s, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/store"
@@ -136,7 +137,7 @@ func (svc *Service) rewrite(ctx context.Context, root cid.Cid, produce func(emit
 	return nil
 }
 
-var errRepairPending = errhint.Add(errors.New("the blocks were written, but no node has confirmed a complete replica"),
+var errRepairPending = errhint.Add(errkind.Errorf(errkind.Unavailable, "the blocks were written, but no node has confirmed a complete replica"),
 	`"valise status" shows which nodes are unreachable; repeat the command when they are back`)
 
 // awaitHolder polls until a root has a holder. It returns errRepairPending once wait has passed.

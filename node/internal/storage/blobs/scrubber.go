@@ -2,12 +2,12 @@ package blobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/store"
@@ -125,7 +125,7 @@ func (s *Scrubber) Scrub(
 	return result, err
 }
 
-var errScrubStopped = errhint.Add(errors.New("the node stopped during the scrub"),
+var errScrubStopped = errhint.Add(errkind.Errorf(errkind.Unavailable, "the node stopped during the scrub"),
 	`start the node, then run "valise scrub" again: it resumes where it stopped`)
 
 func (s *Scrubber) scrubAndRepair(

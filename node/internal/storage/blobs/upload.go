@@ -149,11 +149,10 @@ func (svc *Service) timeSinceContact(since time.Time) func(peer.ID) time.Duratio
 
 // A PlacedContent is a blob that is durable on a write quorum of nodes, but that no ledger record refers to yet.
 type PlacedContent struct {
-	Content     drive.Content
-	Placed      copies.Placed
-	scan        *scanJob // must finish before the blob is recorded; nil if no scan is needed
-	QuotaExempt bool     // set by StoreTrusted
-	NewFile     bool     // the caller knows that it replaces no version, which saves a lookup
+	Content drive.Content
+	Placed  copies.Placed
+	scan    *scanJob // must finish before the blob is recorded; nil if no scan is needed
+	NewFile bool     // the caller knows that it replaces no version, which saves a lookup
 }
 
 // anyPartition leaves the choice of the nodes that hold an upload to package copies.
@@ -183,9 +182,7 @@ func (svc *Service) StoreTrusted(
 	ctx context.Context, account authz.AccountID, mediaType string, r io.Reader,
 ) (PlacedContent, error) {
 	s := stream{Reader: r, account: account, mediaType: mediaType, partition: anyPartition}
-	placed, err := svc.storeStream(ctx, svc.MailSlots, s)
-	placed.QuotaExempt = true
-	return placed, err
+	return svc.storeStream(ctx, svc.MailSlots, s)
 }
 
 // StoreAhead stores r without waiting for the write quorum, so that the caller can receive the next file meanwhile.

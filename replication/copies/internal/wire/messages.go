@@ -11,6 +11,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 const (
@@ -35,7 +37,7 @@ const (
 
 var (
 	// ErrNoSpace matches a StatusError with CodeNoSpace.
-	ErrNoSpace = errors.New("no space for replicas")
+	ErrNoSpace = errkind.Errorf(errkind.Full, "no space for replicas")
 	// ErrNotFound matches a StatusError with CodeNotFound.
 	ErrNotFound = errors.New("no replica found")
 )

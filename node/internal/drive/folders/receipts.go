@@ -1,4 +1,4 @@
-package links
+package folders
 
 import (
 	"context"
@@ -15,70 +15,19 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file permanently deletes files, and issues deletion receipts: signed statements of what was deleted, and of
-// which nodes and backups may still have its blocks.
-
-// DeleteFile permanently deletes one of the account's files. When it returns, the file, its grants and the keys of its
-// versions are gone. Garbage collection removes the blocks later, as the receipt reports. The leader completes an
-// interrupted deletion, and repeating the call is safe.
-func (a Admin) DeleteFile(
-	ctx context.Context, account authz.AccountID, id authz.FileID, deletedBy string,
-) (drive.Deletion, error) {
-	return a.Core.Blobs.DeleteFile(ctx, a, a.NewEvent(adminlog.FileDeleted), account, id, deletedBy)
-}
-
-// Delete permanently deletes a file and returns its deletion receipt. With r.Everywhere, it also deletes the other
-// files in which the same content was sent.
-func (a Admin) Delete(ctx context.Context, r apitypes.DeleteRequest) (apitypes.ReceiptResponse, error) {
-	account, target, err := a.resolveDeletion(ctx, r)
-	id := target.file
-	if err != nil {
-		return apitypes.ReceiptResponse{}, records.WithHint(a.withNoFileHint(err, r.Account, id))
-	}
-	a, err = a.withCondition(ctx, id, r.If)
-	if err != nil {
-		return apitypes.ReceiptResponse{}, err
-	}
-
-	_, err = a.DeleteFile(ctx, account, id, "administrator")
-	isOperator := a.By == ""
-	if errors.Is(err, drive.ErrHeld) && isOperator {
-		err = errhint.Add(err,
-			`"valise hold" lists the legal holds, and "valise cluster retention" shows the retention period`)
-	}
-	if err != nil {
-		return apitypes.ReceiptResponse{}, records.WithHint(a.withNoFileHint(err, r.Account, id))
-	}
-	if r.Everywhere {
-		for _, other := range target.sameContentFiles {
-			_, err := a.DeleteFile(ctx, account, other, "administrator")
-			if err != nil && !errors.Is(err, drive.ErrNoFile) {
-				return apitypes.ReceiptResponse{}, records.WithHint(err)
-			}
-		}
-	}
-
-	result, err := a.Receipt(ctx, apitypes.ReceiptRequest{File: string(id)})
-	if !r.Everywhere {
-		result.Others = target.otherSendCount
-	}
-	for _, other := range target.sameContentFiles {
-		result.Also = append(result.Also, string(other))
-	}
-	return result, err
-}
+// A deletion receipt is a signed statement of what was deleted, and of which nodes and backups may still have its
+// blocks.
 
 // Receipt returns the current deletion receipt of a file.
 func (a Admin) Receipt(ctx context.Context, r apitypes.ReceiptRequest) (apitypes.ReceiptResponse, error) {
 	// Catch up even if the deletion is known here, to include other nodes' latest confirmations.
-	_ = a.Core.Cluster.CatchUp(ctx)
-	result, signed, err := a.Core.Receipt(authz.FileID(r.File))
+	_ = a.Cluster.CatchUp(ctx)
+	result, signed, err := a.Folders.Receipt(authz.FileID(r.File))
 	if errors.Is(err, drive.ErrNoFile) {
 		return apitypes.ReceiptResponse{}, errhint.Add(err, `pass the file's id, as "valise delete" printed it`)
 	}
@@ -87,20 +36,20 @@ func (a Admin) Receipt(ctx context.Context, r apitypes.ReceiptRequest) (apitypes
 
 // Receipt returns a deleted file's receipt, and the same signed with the organisation's key. The signed form is a
 // compact JWS (RFC 7515) with EdDSA (RFC 8037), which standard tools can verify with the public key.
-func (l *Links) Receipt(id authz.FileID) (r apitypes.Receipt, signed string, err error) {
-	key, err := l.Cluster.Keys.OrganisationKey()
+func (f *Folders) Receipt(id authz.FileID) (r apitypes.Receipt, signed string, err error) {
+	key, err := f.Cluster.Keys.OrganisationKey()
 	if err != nil {
 		return r, "", err
 	}
 
-	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		deletion, err := drive.LoadDeletion(tx, id)
 		if err != nil {
 			return err
 		}
 		r = apitypes.Receipt{
-			Organisation: l.Cluster.File.Organisation,
-			Cluster:      l.Cluster.File.Cluster,
+			Organisation: f.Cluster.File.Organisation,
+			Cluster:      f.Cluster.File.Cluster,
 			File:         string(id),
 			Name:         deletion.Name,
 			Account:      string(deletion.Account),
@@ -110,7 +59,7 @@ func (l *Links) Receipt(id authz.FileID) (r apitypes.Receipt, signed string, err
 			KeysGone:     deletion.Done,
 			Contents:     []string{},
 			Nodes:        []apitypes.ReceiptNode{},
-			Issued:       l.Cluster.Now().UTC(),
+			Issued:       f.Cluster.Now().UTC(),
 		}
 
 		// List the hashes of the content that no other file uses, and count the links (grants) that still name the
@@ -127,11 +76,11 @@ func (l *Links) Receipt(id authz.FileID) (r apitypes.Receipt, signed string, err
 			}
 			r.Grants++
 		}
-		r.Backups, err = l.Backups(tx, deletion, r.Issued)
+		r.Backups, err = f.Backups(tx, deletion, r.Issued)
 		if err != nil {
 			return err
 		}
-		return l.receiptNodes(tx, &r)
+		return f.receiptNodes(tx, &r)
 	})
 	if err != nil {
 		return r, "", err
@@ -142,7 +91,7 @@ func (l *Links) Receipt(id authz.FileID) (r apitypes.Receipt, signed string, err
 }
 
 // receiptNodes adds to r, for each node, whether it has confirmed that the file's blocks are gone.
-func (l *Links) receiptNodes(tx *replication.Tx, r *apitypes.Receipt) error {
+func (f *Folders) receiptNodes(tx *replication.Tx, r *apitypes.Receipt) error {
 	members, err := cluster.MembersIn(tx)
 	if err != nil {
 		return err
@@ -167,7 +116,7 @@ func (l *Links) receiptNodes(tx *replication.Tx, r *apitypes.Receipt) error {
 			if len(erasure.By) > 0 {
 				node.AskedBy = peer.ID(erasure.By).String()
 			}
-		case m.ID != l.Cluster.Identity.ID && !l.Cluster.Reaches(m.ID):
+		case m.ID != f.Cluster.Identity.ID && !f.Cluster.Reaches(m.ID):
 			node.State = "unreachable"
 		}
 		r.Nodes = append(r.Nodes, node)

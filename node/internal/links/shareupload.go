@@ -1,0 +1,51 @@
+package links
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+)
+
+// ShareUpload creates links to a new file, with the options in r.Terms. It calls upload only if the options are valid.
+// The links get a sent-message record (authz.Sending), although no mail is sent.
+func (l *Links) ShareUpload(
+	ctx context.Context, actor operator.Operator, account authz.AccountID, r apitypes.PutRequest,
+	upload func() (blobs.PlacedContent, error),
+) (apitypes.PutDone, error) {
+	from, err := actor.FirstAddress(account, r.Account)
+	if err != nil {
+		return apitypes.PutDone{}, err
+	}
+	terms, mode, err := l.parseTerms(r.Terms)
+	if err != nil {
+		return apitypes.PutDone{}, err
+	}
+	sent := authz.Sending{ID: authz.SendingID(authz.NewID()), Account: account, From: from, Created: l.Cluster.Now()}
+	if err := terms.prepare(ctx, l, sent); err != nil {
+		return apitypes.PutDone{}, err
+	}
+
+	uploaded, err := upload()
+	if err != nil {
+		return apitypes.PutDone{}, err
+	}
+	sent.Created = l.Cluster.Now()
+	shared, err := l.Share(ctx, Sharing{
+		Mode: mode, Terms: terms, sessionCheck: actor.Session, Sending: sent,
+		Files: []File{{Name: authz.CleanName(r.Name), PlacedContent: uploaded}},
+	})
+	if err != nil {
+		return apitypes.PutDone{}, err
+	}
+	return apitypes.PutDone{
+		File:    string(shared.IDs[0]),
+		Version: shared.versions[0],
+		CID:     uploaded.Content.Root.String(),
+		Size:    uploaded.Content.Size,
+		Link:    shared.Files[0],
+		Links:   shared.apiLinks(),
+	}, nil
+}
