@@ -8,12 +8,12 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/blocksonly"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 )
@@ -62,7 +62,7 @@ type BlocksOnlyNode = blocksonly.Node
 //
 // NarrowLink works offline, so it does not check whether the link is still valid.
 func NarrowLink(link string, expires time.Time, to []string, allowReshare bool) (string, error) {
-	return links.NarrowLink(link, expires, to, allowReshare)
+	return linktoken.Narrow(link, expires, to, allowReshare)
 }
 
 // BackupOptions specify where a backup is written.

@@ -1,4 +1,6 @@
 package node
 
+import "github.com/valise-mail/valise/internal/base/release"
+
 // Version is the release version of Valise.
-const Version = "0.3.0"
+const Version = release.Version

@@ -4,7 +4,8 @@
 //
 //   - cli is the framework: command lookup, flags, help, prompts, errors and exit codes.
 //   - usercmd has the commands for users. They use the HTTP API, and run on every operating system.
-//   - admincmd, nodecmd and sitecmd have the commands for operators. Most use the node's admin socket.
+//   - admincmd, nodecmd and sitecmd have the commands for operators. Most use the node's admin socket. Only the
+//     Linux binary contains them, so cli, usercmd and output must not import package node.
 //   - output formats a node's responses, and reference generates man pages and shell completion.
 //
 // # Adding a command

@@ -51,6 +51,9 @@ var httpServers = []string{
 	"node/internal/directory/scimserver", "node/internal/httpserver", "node/internal/health/metrics",
 }
 
+// serverLibraries implement the ledger, the block store and the peer network.
+var serverLibraries = []string{"github.com/hashicorp/raft", "github.com/cockroachdb/pebble", "github.com/libp2p"}
+
 // forbidden lists imports that the order of the layers would allow.
 var forbidden = []struct {
 	reason   string
@@ -61,7 +64,7 @@ var forbidden = []struct {
 	{
 		reason:   "clients run on users' computers, without a ledger, a block store or a peer network",
 		packages: []string{"internal/client", "thunderbird"},
-		imports:  []string{"github.com/hashicorp/raft", "github.com/cockroachdb/pebble", "github.com/libp2p"},
+		imports:  serverLibraries,
 		indirect: true,
 	},
 	{
@@ -108,6 +111,25 @@ func TestForbiddenImports(t *testing.T) {
 		}
 		if matched == 0 {
 			t.Errorf("no package is under %v", rule.packages)
+		}
+	}
+}
+
+func TestClientBinariesContainNoServerLibraries(t *testing.T) {
+	t.Parallel()
+	for system, arch := range map[string]string{"windows": "amd64", "darwin": "arm64"} {
+		cmd := exec.Command("go", "list", "-deps", module+"cmd/valise")
+		cmd.Env = append(cmd.Environ(), "GOOS="+system, "GOARCH="+arch)
+		cmd.Stderr = t.Output()
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("go list for %s: %v", system, err)
+		}
+		for path := range strings.FieldsSeq(string(out)) {
+			if underAny(path, serverLibraries) {
+				t.Errorf("the client for %s contains %s", system, path)
+				break
+			}
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -101,7 +102,7 @@ func (l *Links) FileAndLink(ctx context.Context, text string) (id authz.FileID, 
 		return authz.FileID(text), grantID, nil
 	}
 
-	token, err := operator.TokenOf(text)
+	token, err := linktoken.Of(text)
 	if err != nil {
 		return "", grantID, err
 	}
@@ -140,7 +141,7 @@ func (l *Links) IsOwnLink(link string) bool {
 		return false
 	}
 
-	token, err := operator.TokenOf(link)
+	token, err := linktoken.Of(link)
 	if err != nil {
 		return false
 	}

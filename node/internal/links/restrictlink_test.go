@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -34,7 +35,7 @@ func TestRestrictedLinks(t *testing.T) {
 	narrow := func(link string, to ...string) string {
 		t.Helper()
 		const allowReshare = false
-		narrowed, err := links.NarrowLink(link, time.Now().Add(time.Hour), to, allowReshare)
+		narrowed, err := linktoken.Narrow(link, time.Now().Add(time.Hour), to, allowReshare)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
-	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -133,7 +133,7 @@ func TestASuccessorInheritsNothing(t *testing.T) {
 	}
 
 	// The predecessor's link still works, but their credentials do not.
-	token, err := operator.TokenOf("<" + put.Link + ">")
+	token, err := linktoken.Of("<" + put.Link + ">")
 	if err != nil {
 		t.Fatal(err)
 	}

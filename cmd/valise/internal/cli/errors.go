@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/credentials"
-	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -21,7 +21,7 @@ var ErrUnchecked = errors.New("part of the audit log could not be checked")
 
 // UsageError returns an error that matches ErrUsage, with a hint that points to the command's help.
 func (c *Call) UsageError(format string, args ...any) error {
-	return &node.HintError{Err: fmt.Errorf("%w: %w", ErrUsage, fmt.Errorf(format, args...)), Hint: c.usageHint()}
+	return &errhint.Error{Err: fmt.Errorf("%w: %w", ErrUsage, fmt.Errorf(format, args...)), Hint: c.usageHint()}
 }
 
 func (c *Call) usageHint() string {
@@ -44,7 +44,7 @@ func HintOf(err error) string {
 		return "check its log for the cause, restart it, and run the command again; " +
 			"only operations that it confirmed are known to be complete"
 	}
-	return node.Hint(err)
+	return errhint.Of(err)
 }
 
 // hintFor is like HintOf, but adapts the hint to a user who is not an operator, and so cannot run an operator's

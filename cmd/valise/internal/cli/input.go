@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
-	"github.com/valise-mail/valise/node"
 )
 
 // Lines returns a buffered reader of standard input that all prompts share.
@@ -49,7 +49,7 @@ func (c *Call) ReadSecret(ctx context.Context, file, prompt string) (string, err
 		err = nil
 	}
 	if errors.Is(err, io.EOF) {
-		err = &node.HintError{
+		err = &errhint.Error{
 			Err:  errors.New("standard input is empty"),
 			Hint: "redirect a file to standard input, or run the command in a terminal",
 		}
@@ -117,7 +117,7 @@ func (c *Call) KeyPassphraseFromFile() (text string, ok bool, err error) {
 func ReadPassphraseFile(name string) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return "", &node.HintError{
+		return "", &errhint.Error{
 			Err: err,
 			Hint: "the file must contain the passphrase on a single line, " +
 				"and should be readable only by the user that runs the node",

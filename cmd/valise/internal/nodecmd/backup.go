@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/backupflags"
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
@@ -280,7 +281,7 @@ blocks again, but only for the new generation.`,
 valise backup verify /mnt/backup/valise`,
 	Flags: func(c *call) {
 		c.DirFlag()
-		c.GenerationFlag(&c.opt.backup.at)
+		backupflags.Generation(c.Call, &c.opt.backup.at)
 	},
 	Run: func(ctx context.Context, c *call) error {
 		target, err := c.openTarget(ctx)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/backupflags"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
@@ -27,7 +28,7 @@ func (c *call) openTarget(ctx context.Context) (*backup.Target, error) {
 	if c.Flags.NArg() != 1 {
 		return nil, c.UsageError("expected one backup directory or s3://BUCKET/PREFIX")
 	}
-	s3, err := c.BackupS3(c.Flags.Arg(0))
+	s3, err := backupflags.S3(c.Call, c.Flags.Arg(0))
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +50,7 @@ valise backup list
 valise backup list --at 2026-12-01 s3://backups/valise`,
 	Flags: func(c *call) {
 		c.DirFlag()
-		c.GenerationFlag(&c.opt.backup.at)
+		backupflags.Generation(c.Call, &c.opt.backup.at)
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/backupflags"
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
@@ -324,7 +325,7 @@ func (c *call) printReplayedLinks(links []api.ReplayedLink, heading string) {
 
 func backupSourceFlags(c *call) {
 	c.Flags.StringVar(&c.opt.backup.from, "from", "", "the backup `TARGET`: a directory or s3://BUCKET/PREFIX")
-	c.GenerationFlag(&c.opt.backup.at)
+	backupflags.Generation(c.Call, &c.opt.backup.at)
 	c.Flags.StringVar(&c.opt.backup.keysFile, "keys", "", "the keys `FILE` written by \"valise backup keys\"")
 	passphraseFlag(c)
 }

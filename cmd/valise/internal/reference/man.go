@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
-	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/internal/base/release"
 )
 
 // ManPages returns the man pages of a program by file name. An alias gets the page of its command.
@@ -27,7 +27,7 @@ func roff(line string) string {
 }
 
 func writeManHeader(b *strings.Builder, title, summary, synopsis string) {
-	fmt.Fprintf(b, ".TH %s 1 \"\" \"Valise %s\"\n.nh\n.ad l\n", strings.ToUpper(title), node.Version)
+	fmt.Fprintf(b, ".TH %s 1 \"\" \"Valise %s\"\n.nh\n.ad l\n", strings.ToUpper(title), release.Version)
 	fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s.SH DESCRIPTION\n", title, summary, roff(synopsis))
 }
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/backupflags"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -113,7 +114,7 @@ recorded on the node in --dir, which shows it on the health page.`,
 valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 	Flags: func(c *call) {
 		c.DirFlag()
-		c.GenerationFlag(&c.opt.generation)
+		backupflags.Generation(c.Call, &c.opt.generation)
 		c.Flags.StringVar(&c.opt.keys, "keys", "", "the keys `FILE` written by \"valise backup keys\"")
 		c.Flags.StringVar(&c.opt.passphrase, "passphrase", "",
 			"read the keys file's passphrase from this `FILE` (default: the terminal or standard input)")
@@ -136,7 +137,7 @@ valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 
 		bar := progress.New(c.Stderr.Writer, 0)
 		o := node.RestoreOptions{From: c.Flags.Arg(0), At: c.opt.generation, Progress: fileProgress(bar)}
-		o.S3, err = c.BackupS3(o.From)
+		o.S3, err = backupflags.S3(c.Call, o.From)
 		if err != nil {
 			return err
 		}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/credentials"
-	"github.com/valise-mail/valise/node"
 )
 
 var loginCommand = command{
@@ -97,7 +97,7 @@ valise logout`,
 			err = site.RevokeToken(ctx, login.Secret)
 		}
 		if err != nil && !c.opt.force {
-			return &node.HintError{
+			return &errhint.Error{
 				Err:  err,
 				Hint: `try again later, or use --force and revoke the token on the "My account" page`,
 			}

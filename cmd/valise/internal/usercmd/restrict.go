@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
-	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/internal/types/linktoken"
 )
 
 // restrictOptions are the flags of restrict.
@@ -53,7 +53,7 @@ valise restrict --expires 7d --to carl@example.com "$LINK"`,
 			expires = time.Now().Add(span)
 		}
 
-		link, err := node.NarrowLink(c.Flags.Arg(0), expires, c.opt.restrict.to, c.opt.restrict.allowReshare)
+		link, err := linktoken.Narrow(c.Flags.Arg(0), expires, c.opt.restrict.to, c.opt.restrict.allowReshare)
 		if err != nil {
 			return err
 		}

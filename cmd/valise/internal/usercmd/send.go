@@ -11,8 +11,8 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/driveapi"
-	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -119,7 +119,7 @@ func (c *call) mailboxPassword(ctx context.Context, client *driveapi.Client, fro
 			return "", nil
 		}
 		if !c.StdinIsTerminal() {
-			return "", &node.HintError{
+			return "", &errhint.Error{
 				Err: fmt.Errorf("the password for %s is required, but standard input is not a terminal", s.Address),
 				Hint: "run the command in a terminal, " +
 					`or ask an operator to store the password with "valise mailbox add"`,
@@ -150,7 +150,7 @@ func (c *call) filesToSend(ctx context.Context, client *driveapi.Client) (ids []
 			return nil, err
 		}
 		if info.IsDir() {
-			return nil, &node.HintError{
+			return nil, &errhint.Error{
 				Err:  fmt.Errorf("%s is a folder", arg),
 				Hint: fmt.Sprintf(`upload it with "valise cp -r %s drive:", and then send it from the drive`, arg),
 			}

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/driveapi"
-	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -45,7 +45,7 @@ func findInTrash(trash []api.DriveEntry, arg string) (string, error) {
 		i = slices.IndexFunc(trash, func(e api.DriveEntry) bool { return strings.EqualFold(e.Name, wanted) })
 	}
 	if i < 0 {
-		return "", &node.HintError{
+		return "", &errhint.Error{
 			Err:  fmt.Errorf("%q is not in the trash", arg),
 			Hint: `"valise trash" lists the trash; to restore a file from a deleted folder, restore the folder`,
 		}

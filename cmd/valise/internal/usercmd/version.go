@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
-	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/internal/base/release"
 )
 
 var versionCommand = command{
@@ -18,7 +18,7 @@ Go module version and the commit that the binary was built from.`,
 valise version`,
 	Run: func(_ context.Context, c *call) error {
 		info, _ := debug.ReadBuildInfo() // nil if there is none
-		_, err := fmt.Fprintln(c.Stdout, "valise", node.Version+output.Build(info))
+		_, err := fmt.Fprintln(c.Stdout, "valise", release.Version+output.Build(info))
 		return err
 	},
 }

@@ -2,14 +2,13 @@ package operator
 
 import (
 	"fmt"
-	"net/url"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textinput"
-	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/internal/types/linktoken"
 )
 
 // GrantNamed returns the ID of a grant, the record behind a download link. text is either the link, which may have
@@ -24,7 +23,7 @@ func (o Operator) GrantNamed(text string) (authz.GrantID, error) {
 		return id, nil
 	}
 
-	token, err := TokenOf(text)
+	token, err := linktoken.Of(text)
 	if err != nil {
 		return authz.GrantID{}, err
 	}
@@ -33,21 +32,4 @@ func (o Operator) GrantNamed(text string) (authz.GrantID, error) {
 		return authz.GrantID{}, errhint.Add(fmt.Errorf("link: %w", err), "copy the whole link from the message")
 	}
 	return claims.Grant, nil
-}
-
-// TokenOf extracts the token from a link of the form /a/{cid}/{token}/{name} or /m/{token}, with or without the
-// prefix that it has at a partner.
-func TokenOf(link string) (authz.Token, error) {
-	u, err := url.Parse(textinput.Link(link))
-	if err == nil {
-		_, linkPath := linktypes.CutPartner(u.EscapedPath())
-		parts := strings.Split(strings.TrimPrefix(linkPath, "/"), "/")
-		switch {
-		case (parts[0] == "m" || parts[0] == "u") && len(parts) == 2:
-			return authz.Token(parts[1]), nil
-		case parts[0] == "a" && len(parts) == 4:
-			return authz.Token(parts[2]), nil
-		}
-	}
-	return "", errhint.Add(errkind.Invalidf("not a Valise link"), "copy the whole link from the message: .../a/... or .../m/...")
 }

@@ -1,4 +1,4 @@
-package links
+package linktoken
 
 import (
 	"errors"
@@ -9,14 +9,13 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
-	"github.com/valise-mail/valise/node/internal/cluster/operator"
 )
 
-// NarrowLink derives a more restricted link from one that may be reshared. The new link expires at the given time,
+// Narrow derives a more restricted link from one that may be reshared. The new link expires at the given time,
 // unless that is zero, and is limited to the addresses in to, if there are any. If reshareable is set, further links
-// can be derived from it. NarrowLink works offline, so it does not know whether the link is still active.
-func NarrowLink(link string, expires time.Time, to []string, reshareable bool) (string, error) {
-	token, err := operator.TokenOf(link)
+// can be derived from it. Narrow works offline, so it does not know whether the link is still active.
+func Narrow(link string, expires time.Time, to []string, reshareable bool) (string, error) {
+	token, err := Of(link)
 	if err != nil {
 		return "", err
 	}

@@ -1,4 +1,4 @@
-package operator
+package linktoken
 
 import (
 	"testing"
@@ -14,14 +14,14 @@ func TestTokenIsFoundInAPastedLink(t *testing.T) {
 		"https://files.example.org/a/cid/t0ken/a%2Fb.pdf",
 	}
 	for _, link := range links {
-		if got, err := TokenOf(link); err != nil || got != "t0ken" {
-			t.Errorf(`TokenOf(%q) = %q, %v; want "t0ken"`, link, string(got), err)
+		if got, err := Of(link); err != nil || got != "t0ken" {
+			t.Errorf(`Of(%q) = %q, %v; want "t0ken"`, link, string(got), err)
 		}
 	}
 
 	for _, link := range []string{"", "https://example.org/", "https://example.org/a/cid", "https://example.org/x/t0ken"} {
-		if _, err := TokenOf(link); errhint.Of(err) == "" {
-			t.Errorf("TokenOf(%q) = %v, want an error with a hint", link, err)
+		if _, err := Of(link); errhint.Of(err) == "" {
+			t.Errorf("Of(%q) = %v, want an error with a hint", link, err)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-package cli
+// Package backupflags selects the backup that a command reads: its generation, and the settings for its bucket.
+package backupflags
 
 import (
 	"errors"
@@ -7,13 +8,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/backup"
 )
 
-// GenerationFlag defines --at, which selects a backup generation.
-func (c *Call) GenerationFlag(at *backup.Selector) {
+// Generation defines --at, which selects a backup generation.
+func Generation(c *cli.Call, at *backup.Selector) {
 	c.Flags.Func("at",
 		"select a `GENERATION`: its number, or the last one up to a date, a time or an age such as 3d",
 		func(text string) (err error) {
@@ -30,7 +32,7 @@ func parseGeneration(text string, now time.Time) (backup.Selector, error) {
 	var at backup.Selector
 	if number, err := strconv.ParseUint(text, 10, 64); err == nil {
 		at.Number = number
-	} else if limit, err := ParseTime("--at", text, now); err == nil {
+	} else if limit, err := cli.ParseTime("--at", text, now); err == nil {
 		at.Time = limit
 	}
 	if at.Number == 0 && at.Time.IsZero() {
@@ -39,9 +41,9 @@ func parseGeneration(text string, now time.Time) (backup.Selector, error) {
 	return at, nil
 }
 
-// BackupS3 returns the settings with which a command reaches the bucket at location: those of the node in --dir if
+// S3 returns the settings with which a command reaches the bucket at location: those of the node in --dir if
 // there is one, and otherwise none, so that the AWS environment variables apply.
-func (c *Call) BackupS3(location string) (backup.S3Options, error) {
+func S3(c *cli.Call, location string) (backup.S3Options, error) {
 	if !objectstore.IsURL(location) {
 		return backup.S3Options{}, nil
 	}

@@ -1,0 +1,5 @@
+// Package release identifies this release, for nodes and clients alike.
+package release
+
+// Version is the release version of Valise.
+const Version = "0.3.0"
