@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -23,7 +24,6 @@ import (
 type admin struct {
 	api.ClusterAdmin
 	api.CapacityAdmin
-	api.PrimarySiteAdmin
 	operator.Operator
 	maintenance *maintenance
 	servers     *servers
@@ -57,8 +57,12 @@ type (
 	healthAdmin    = health.Admin
 )
 
+// Programs that embed a Node find these interfaces by type assertion on the result of Node.Admin.
 var _ interface {
+	adminapi.Provider
 	api.Admin
+	api.CapacityAdmin
+	api.Scrubber
 	api.RetentionAdmin
 	api.DriveAdmin
 	api.SiteAdmin
@@ -74,7 +78,6 @@ var _ interface {
 // admin returns the admin API for the operator. It points each embedded admin type at the component that it manages.
 func (n *Node) admin() admin {
 	a := admin{ClusterAdmin: n.cluster, CapacityAdmin: n.cluster, maintenance: &n.maintenance, servers: &n.servers}
-	a.PrimarySiteAdmin = n.cluster
 	a.mailboxAdmin.Service = n.mailboxes
 	a.linksAdmin.Core = n.links
 	a.outboxAdmin.Service = n.outbox

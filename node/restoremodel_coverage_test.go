@@ -30,7 +30,7 @@ var outsideRestoreModel = map[string]string{
 		admin.AccountStatus admin.Accounts admin.AllShared admin.AuditHeads admin.AuditList admin.AuditVerify admin.Backups
 		admin.Chats admin.Check admin.Domains admin.DriveFiles admin.Export admin.Files admin.Groups
 		admin.Holds admin.Links admin.LostFiles admin.Mailboxes admin.MailboxesOf admin.Original admin.Outbox
-		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox
+		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox admin.Operations
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		user.Message user.MyShared user.Original user.Preview user.Receipt user.Search user.Senders user.UploadState
@@ -94,6 +94,12 @@ func allOperations(t *testing.T) (operations []string) {
 			if _, isHelper := reflect.TypeFor[operator.Operator]().MethodByName(method.Name); !isHelper {
 				operations = append(operations, prefix+method.Name)
 			}
+		}
+	}
+	// An operation may also be bound directly to a method of a component.
+	for node := range ast.Preorder(parseSources(t, "operations.go")[0]) {
+		if call, ok := node.(*ast.CallExpr); ok && strings.HasSuffix(types.ExprString(call.Fun), ".Bind") {
+			operations = append(operations, "admin."+call.Args[0].(*ast.SelectorExpr).Sel.Name)
 		}
 	}
 	for field := range reflect.TypeFor[api.DriveStep]().Fields() {

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/netio/proxyproto"
@@ -145,7 +146,8 @@ func (n *Node) openServers(ctx context.Context) error {
 	if n.servers.acme != nil { // ACME challenges need the listeners
 		n.lifecycle.Start("acme", n.servers.acme.Run)
 	}
-	return n.serveSocket(httpserver.WithConfirmations(n.cluster, api.Handler(n.Admin(), n.cluster.Explain, n.cluster.Log)))
+	handler := n.admin().Operations().Handler(httpapi.Responder{Explain: n.cluster.Explain, Log: n.cluster.Log})
+	return n.serveSocket(httpserver.WithConfirmations(n.cluster, handler))
 }
 
 // bindPorts binds all ports, or none. The result has one entry for each port, which is nil if that server is disabled

@@ -291,3 +291,10 @@ const (
 	PartnerEnded   = apitypes.PartnerEnded
 	PartnerPending = apitypes.PartnerPending
 )
+
+type (
+	// CapacityRequest sets the disk space that a node offers for replicas.
+	CapacityRequest = apitypes.CapacityRequest
+	// NodeSpace describes a node's space for replicas.
+	NodeSpace = apitypes.NodeSpace
+)

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // fakeAdmin is an Admin whose behaviour is set by its fields.
@@ -176,25 +175,6 @@ func TestClientReportsNodeNotRunning(t *testing.T) {
 	t.Parallel()
 	if _, err := Dial(filepath.Join(t.TempDir(), "nowhere")).Status(t.Context()); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("got %v, want ErrNotRunning", err)
-	}
-}
-
-// A hung node still has its connections accepted by the kernel, but never responds.
-func TestClientTimesOutOnHungNode(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	l, err := Listen(dir) // Accept is never called
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-
-	c := Dial(dir)
-	c.timeout = 50 * time.Millisecond
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if _, err := c.Status(ctx); !errors.Is(err, ErrTimeout) {
-		t.Errorf("got %v, want ErrTimeout", err)
 	}
 }
 

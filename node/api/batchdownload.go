@@ -88,7 +88,7 @@ func (h driveHandler) downloadBatch(w http.ResponseWriter, r *http.Request, c se
 		}
 		bufpool.Put(file.content)
 		if file.err != nil && !logged {
-			h.log.InfoContext(ctx, "files of a batch download failed", "first", file.err)
+			h.Log.InfoContext(ctx, "files of a batch download failed", "first", file.err)
 			logged = true
 		}
 	}
@@ -103,7 +103,7 @@ func (h driveHandler) loadFile(ctx context.Context, c session.Caller, want apity
 	want.ID = want.ID[:min(len(want.ID), maxEchoed)]
 	content, cid, err := h.readSmallFile(ctx, c, want)
 	if err != nil {
-		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.newProblem(apitypes.HTTPStatus(err), err)}, err: err}
+		return loadedFile{header: apitypes.DownloadHeader{ID: want.ID, Error: h.NewProblem(apitypes.HTTPStatus(err), err)}, err: err}
 	}
 	sum := sha256.Sum256(content)
 	header := apitypes.DownloadHeader{Size: int64(len(content)), ID: want.ID, CID: cid, SHA256: sum[:]}

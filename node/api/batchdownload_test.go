@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -33,7 +34,7 @@ func (c stalledClient) Write(p []byte) (int, error) {
 func TestStalledBatchDownloadsAreLimitedPerAccount(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &userServer{server: server{log: slog.New(slog.DiscardHandler)}}
+		s := &userServer{Responder: httpapi.Responder{Log: slog.New(slog.DiscardHandler)}}
 		handle := s.driveRoutes(echoDrive{})["POST /api/v1/batch/download"].handle
 		download := func(w http.ResponseWriter, account authz.AccountID) error {
 			r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"files":[{"id":"a"}]}`))

@@ -96,14 +96,14 @@ func (s *userServer) uploadResults(r *http.Request, stored []StoreResult) apityp
 	var errs []error
 	for i := range stored {
 		if err := stored[i].Err; err != nil {
-			results[i].Error = s.newProblem(apitypes.HTTPStatus(err), err)
+			results[i].Error = s.NewProblem(apitypes.HTTPStatus(err), err)
 			errs = append(errs, err)
 		} else {
 			results[i].Entry = &stored[i].Entry
 		}
 	}
 	if len(errs) > 0 {
-		s.log.InfoContext(r.Context(), "files of a batch upload failed", "count", len(errs), "first", errs[0])
+		s.Log.InfoContext(r.Context(), "files of a batch upload failed", "count", len(errs), "first", errs[0])
 	}
 	return apitypes.UploadResults{Files: results}
 }

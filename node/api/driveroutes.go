@@ -274,7 +274,7 @@ func (h driveHandler) streamChanges(w http.ResponseWriter, r *http.Request, req 
 		req.Wait = heartbeat
 		result, err = h.drive.Changes(r.Context(), req)
 		if err != nil {
-			h.log.DebugContext(r.Context(), "change stream ended", "err", err)
+			h.Log.DebugContext(r.Context(), "change stream ended", "err", err)
 			return nil // the client reconnects and gets the error then
 		}
 	}
@@ -343,7 +343,7 @@ func (h driveHandler) archive(w http.ResponseWriter, r *http.Request, c session.
 		return nil
 	}
 	if err := zipstream.Write(r.Context(), w, entries); err != nil {
-		h.log.InfoContext(r.Context(), "archive download aborted", "err", err)
+		h.Log.InfoContext(r.Context(), "archive download aborted", "err", err)
 		panic(http.ErrAbortHandler)
 	}
 	return nil

@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/valise-mail/valise/internal/format/filebatch"
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -650,7 +651,7 @@ func (g *generator) responses(op operation) object {
 		response := object{"description": strings.ToLower(http.StatusText(status))}
 		switch {
 		case status >= 400 && status != http.StatusRequestedRangeNotSatisfiable:
-			response["content"] = object{problemType: object{"schema": g.schema(reflect.TypeFor[Problem]())}}
+			response["content"] = object{httpapi.ProblemType: object{"schema": g.schema(reflect.TypeFor[Problem]())}}
 		case status == http.StatusCreated:
 			response["content"] = g.body(UploadState{})
 		case status == http.StatusPartialContent:

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/httpapi"
 )
 
 var (
@@ -19,7 +20,7 @@ var (
 
 // decode parses a JSON request. It rejects unknown fields, so that a misspelt field is not silently ignored.
 func decode(w http.ResponseWriter, r *http.Request, v any) error {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
+	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, httpapi.MaxRequest))
 	d.DisallowUnknownFields()
 	err := d.Decode(v)
 	if _, tooLong := errors.AsType[*http.MaxBytesError](err); tooLong {

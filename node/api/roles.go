@@ -96,7 +96,7 @@ func (s *userServer) audit(w http.ResponseWriter, r *http.Request, _ session.Cal
 	if r.URL.Path == "/api/v1/audit.csv" {
 		return s.sendAuditCSV(w, r, req)
 	}
-	s.sendAudit(w, r, req, s.roles.AuditList)
+	s.SendAudit(w, r, req, s.roles.AuditList)
 	return nil
 }
 

@@ -8,27 +8,11 @@ import (
 	"github.com/valise-mail/valise/node/session"
 )
 
-// SettingsAdmin manages the organisation's sharing policy and branding. A node implements it in addition to Admin.
-type SettingsAdmin interface {
-	Settings(ctx context.Context) (Settings, error)
-	ChangeSettings(ctx context.Context, change SettingsChange) (Settings, error)
-}
-
 // SettingsService is like SettingsAdmin, for a user with the administrator role. If a RoleService also implements it,
 // /api/v1/settings is served.
 type SettingsService interface {
 	Settings(ctx context.Context) (Settings, error)
 	ChangeSettings(ctx context.Context, caller session.Caller, change SettingsChange) (Settings, error)
-}
-
-// Settings returns the organisation's sharing policy and branding.
-func (c *Client) Settings(ctx context.Context) (Settings, error) {
-	return callSettings.invoke(ctx, c, struct{}{})
-}
-
-// ChangeSettings changes the organisation's sharing policy or branding.
-func (c *Client) ChangeSettings(ctx context.Context, change SettingsChange) (Settings, error) {
-	return callChangeSettings.invoke(ctx, c, change)
 }
 
 func (s *userServer) settingsRoutes(service SettingsService) map[string]route {

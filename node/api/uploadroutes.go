@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -67,7 +68,8 @@ type uploadHandler struct {
 // link. It sends the texts of errors to them unchanged, and logs nothing.
 func LinkUploadHandler(base string, uploads Uploads, authenticate func(*http.Request) (session.Caller, error)) http.Handler {
 	explain := func(err error) (detail, hint string) { return err.Error(), "" }
-	s := &userServer{server: server{explain: explain, log: slog.New(slog.DiscardHandler)}, authenticate: authenticate}
+	responder := httpapi.Responder{Explain: explain, Log: slog.New(slog.DiscardHandler)}
+	s := &userServer{Responder: responder, authenticate: authenticate}
 	mux := http.NewServeMux()
 	for pattern, route := range s.uploadRoutes(uploads) {
 		pattern = strings.Replace(pattern, uploadsPath, base, 1)

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/internal/netio/authwatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/session"
@@ -82,7 +83,7 @@ func (s *userServer) routes() map[string]route {
 
 // userServer serves the HTTP API for users.
 type userServer struct {
-	server
+	httpapi.Responder
 	service      UserService
 	roles        RoleService
 	authenticate func(*http.Request) (session.Caller, error)
@@ -97,7 +98,12 @@ func UserHandler(
 	explain func(error) (detail, hint string),
 	log *slog.Logger,
 ) http.Handler {
-	s := &userServer{server: server{explain: explain, log: log}, service: service, roles: roles, authenticate: authenticate}
+	s := &userServer{
+		Responder:    httpapi.Responder{Explain: explain, Log: log},
+		service:      service,
+		roles:        roles,
+		authenticate: authenticate,
+	}
 	mux := http.NewServeMux()
 
 	routes := s.supportedRoutes()
@@ -109,12 +115,12 @@ func UserHandler(
 	for path, allow := range allowedMethods(routes) { // all other methods get status 405
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Allow", allow)
-			s.problemAt(slog.LevelDebug, w, r, http.StatusMethodNotAllowed,
+			s.ProblemAt(slog.LevelDebug, w, r, http.StatusMethodNotAllowed,
 				fmt.Errorf("method %s is not allowed; allowed methods: %s", r.Method, allow))
 		})
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		s.problemAt(slog.LevelDebug, w, r, http.StatusNotFound, ErrNotFound)
+		s.ProblemAt(slog.LevelDebug, w, r, http.StatusNotFound, ErrNotFound)
 	})
 	return normaliseTus(http.NewCrossOriginProtection().Handler(mux))
 }
@@ -163,7 +169,7 @@ func (s *userServer) serveRoute(w http.ResponseWriter, r *http.Request, route ro
 		return
 	}
 	if err != nil {
-		s.problemAt(slog.LevelDebug, w, r, http.StatusServiceUnavailable, err)
+		s.ProblemAt(slog.LevelDebug, w, r, http.StatusServiceUnavailable, err)
 		return
 	}
 	if err := route.admit(r, caller); err != nil {
@@ -231,7 +237,7 @@ func (s *userServer) writeError(w http.ResponseWriter, r *http.Request, err erro
 	case status == http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "60")
 	}
-	s.problemAt(level, w, r, status, err)
+	s.ProblemAt(level, w, r, status, err)
 }
 
 // writeJSON sends v as the response if err is nil. Otherwise it returns err.

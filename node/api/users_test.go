@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -37,7 +38,7 @@ func TestWrongMethodListsAllowedMethods(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(tt.method, tt.path, nil))
 		allow := w.Header().Get("Allow")
-		if w.Code != tt.status || allow != tt.allow || w.Header().Get("Content-Type") != problemType {
+		if w.Code != tt.status || allow != tt.allow || w.Header().Get("Content-Type") != httpapi.ProblemType {
 			t.Errorf("%s %s: got %d, Allow %q, body %s; want %d, Allow %q and a problem document",
 				tt.method, tt.path, w.Code, allow, w.Body, tt.status, tt.allow)
 		}

@@ -14,10 +14,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -197,8 +198,8 @@ func (n *Node) retryLostBlocks(ctx context.Context) error {
 func (n *Node) Handler() http.Handler {
 	unsupported := errhint.Add(errors.New("this is a blocks-only node: it has no accounts, files or ledger"),
 		`run the command on a full node; to remove this node, run "valise cluster remove NODE" there`)
-	statusHandler := api.StatusHandler(n.Status, unsupported, n.Explain, n.Cluster.Log)
-	return api.WithScrub(statusHandler, n, n.Explain, n.Cluster.Log)
+	operations := adminapi.Table{adminapi.Status.Bind(n.Status), adminapi.Scrub.Bind(n.Scrub)}
+	return operations.PartialHandler(httpapi.Responder{Explain: n.Explain, Log: n.Cluster.Log}, unsupported)
 }
 
 // Scrub reads all blocks to find and repair damage. Without a ledger, this node counts unrepaired blocks instead of

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -33,7 +34,7 @@ func awaitStatus(t *testing.T, n *nodetest.Node, desc string, cond func(api.Stat
 // makeOnlyVoter makes a node's site, which must have no other node, the primary site.
 func makeOnlyVoter(t *testing.T, n, other *nodetest.Node) {
 	t.Helper()
-	must.OK(t, other.Cluster.SetPrimarySite(t.Context(), api.PrimarySiteRequest{Site: n.Cluster.Site()}))
+	must.OK(t, other.Cluster.SetPrimarySite(t.Context(), apitypes.PrimarySiteRequest{Site: n.Cluster.Site()}))
 	must.OK(t, n.Cluster.Ledger.ReadIndex(t.Context()))
 	for _, observer := range []*nodetest.Node{n, other} {
 		awaitStatus(t, observer, "a single voter", func(s api.Status) bool {
@@ -71,7 +72,7 @@ func TestPrimarySiteRequiresUpgradedNodes(t *testing.T) {
 		_ = s.Close()
 	})
 	nodetest.Eventually(t, "paris to appear older", func() bool { return len(berlin.Cluster.OlderMembers()) > 0 })
-	err := berlin.Cluster.SetPrimarySite(t.Context(), api.PrimarySiteRequest{Site: "berlin"})
+	err := berlin.Cluster.SetPrimarySite(t.Context(), apitypes.PrimarySiteRequest{Site: "berlin"})
 	if !strings.Contains(errhint.Of(err), "upgrade") {
 		t.Errorf("got %v, want a hint to upgrade", err)
 	}

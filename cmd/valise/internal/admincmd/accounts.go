@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -33,7 +34,7 @@ usage and name.`,
 valise account list`,
 	Flags: (*call).DirAndJSONFlags,
 	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().Accounts(ctx, api.AccountsRequest{})
+		resp, err := adminapi.Accounts.On(c.Client())(ctx, api.AccountsRequest{})
 		if err != nil {
 			return err
 		}
@@ -102,7 +103,7 @@ valise account show ann@example.org`,
 		if err != nil {
 			return err
 		}
-		resp, err := c.Client().Accounts(ctx, api.AccountsRequest{Account: account})
+		resp, err := adminapi.Accounts.On(c.Client())(ctx, api.AccountsRequest{Account: account})
 		if err != nil {
 			return err
 		}
@@ -184,7 +185,7 @@ valise account quota ann@example.org 100GiB`,
 
 // runDefaultQuota sets the default quota, unless size is empty, and prints it.
 func (c *call) runDefaultQuota(ctx context.Context, size string) error {
-	resp, err := c.Client().Quota(ctx, api.QuotaRequest{Quota: size})
+	resp, err := adminapi.Quota.On(c.Client())(ctx, api.QuotaRequest{Quota: size})
 	if err != nil {
 		return err
 	}
@@ -204,7 +205,7 @@ func (c *call) runDefaultQuota(ctx context.Context, size string) error {
 
 // runAccountQuota sets an account's quota, unless size is empty, and prints its storage usage.
 func (c *call) runAccountQuota(ctx context.Context, account, size string) error {
-	status, err := c.Client().ChangeAccount(ctx, api.ChangeAccountRequest{Account: account, Quota: size})
+	status, err := adminapi.ChangeAccount.On(c.Client())(ctx, api.ChangeAccountRequest{Account: account, Quota: size})
 	if err != nil {
 		return err
 	}
@@ -289,7 +290,7 @@ func (c *call) setStatus(ctx context.Context, status, explanation string) error 
 	if err != nil {
 		return err
 	}
-	s, err := c.Client().ChangeAccount(ctx, api.ChangeAccountRequest{Account: account, Status: status})
+	s, err := adminapi.ChangeAccount.On(c.Client())(ctx, api.ChangeAccountRequest{Account: account, Status: status})
 	if err != nil {
 		return err
 	}
@@ -319,7 +320,8 @@ valise account language ann@example.org de`,
 		if c.Flags.NArg() != 2 {
 			return c.UsageError("expected an address and a language")
 		}
-		s, err := c.Client().ChangeAccount(ctx, api.ChangeAccountRequest{Account: c.Flags.Arg(0), Language: c.Flags.Arg(1)})
+		request := api.ChangeAccountRequest{Account: c.Flags.Arg(0), Language: c.Flags.Arg(1)}
+		s, err := adminapi.ChangeAccount.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -349,7 +351,8 @@ valise account role ann@example.org administrator`,
 		if c.Flags.NArg() != 2 {
 			return c.UsageError("expected an address and a role")
 		}
-		s, err := c.Client().ChangeAccount(ctx, api.ChangeAccountRequest{Account: c.Flags.Arg(0), Office: c.Flags.Arg(1)})
+		request := api.ChangeAccountRequest{Account: c.Flags.Arg(0), Office: c.Flags.Arg(1)}
+		s, err := adminapi.ChangeAccount.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -377,7 +380,7 @@ valise account invite ann@example.org`,
 		if err != nil {
 			return err
 		}
-		resp, err := c.Client().InviteAccount(ctx, api.InviteAccountRequest{Account: account})
+		resp, err := adminapi.InviteAccount.On(c.Client())(ctx, api.InviteAccountRequest{Account: account})
 		if err != nil {
 			return err
 		}
@@ -418,7 +421,8 @@ valise account delete --yes ann@example.org`,
 		}
 
 		// With Plan, the request only reports what would be deleted.
-		deletion, err := c.Client().DeleteAccount(ctx, api.DeleteAccountRequest{Account: account, Plan: true})
+		request := api.DeleteAccountRequest{Account: account, Plan: true}
+		deletion, err := adminapi.DeleteAccount.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -452,7 +456,7 @@ func (c *call) finishDeletion(ctx context.Context, deletion api.AccountDeletion)
 	previousFiles := -1
 	for !deletion.Done {
 		var err error
-		deletion, err = c.Client().DeleteAccount(ctx, api.DeleteAccountRequest{Account: deletion.Account})
+		deletion, err = adminapi.DeleteAccount.On(c.Client())(ctx, api.DeleteAccountRequest{Account: deletion.Account})
 		if err != nil {
 			return deletion, err
 		}
@@ -527,7 +531,7 @@ func (c *call) revokeAndListCredentials(ctx context.Context, kind string) error 
 	if c.opt.revokeID != "" && !r.EndAll {
 		r.End = []string{c.opt.revokeID}
 	}
-	resp, err := c.Client().Credentials(ctx, r)
+	resp, err := adminapi.Credentials.On(c.Client())(ctx, r)
 	if err != nil {
 		return err
 	}

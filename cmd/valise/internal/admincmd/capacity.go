@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -38,7 +39,7 @@ valise node capacity paris 4TiB`,
 				return err
 			}
 		}
-		status, err := c.Client().Status(ctx)
+		status, err := adminapi.Status.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}
@@ -71,5 +72,5 @@ func (c *call) setCapacity(ctx context.Context) error {
 		}
 		r.Bytes = int64(size)
 	}
-	return c.Client().SetCapacity(ctx, r)
+	return adminapi.SetCapacity.On(c.Client())(ctx, r)
 }

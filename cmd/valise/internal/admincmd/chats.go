@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -62,7 +63,7 @@ valise chat add --kind slack --url-file webhook.txt team`,
 			}
 		}
 
-		if err := c.Client().AddChat(ctx, r); err != nil {
+		if err := adminapi.AddChat.On(c.Client())(ctx, r); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.Stdout, "Added the chat %s. To try it, run: valise link --share-to %s FILE\n", r.Name, r.Name)
@@ -82,7 +83,7 @@ valise chat list`,
 		c.Flags.StringVar(&c.opt.chat.Account, "account", "", "also list the chats that belong to this `ACCOUNT`")
 	},
 	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().Chats(ctx, api.ChatsRequest{Account: c.opt.chat.Account})
+		resp, err := adminapi.Chats.On(c.Client())(ctx, api.ChatsRequest{Account: c.opt.chat.Account})
 		if err != nil {
 			return err
 		}
@@ -120,7 +121,8 @@ valise chat remove team`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one chat name")
 		}
-		if err := c.Client().RemoveChat(ctx, api.ChatName{Name: c.Flags.Arg(0), Account: c.opt.chat.Account}); err != nil {
+		request := api.ChatName{Name: c.Flags.Arg(0), Account: c.opt.chat.Account}
+		if err := adminapi.RemoveChat.On(c.Client())(ctx, request); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.Stdout, "Removed the chat %s.\n", c.Flags.Arg(0))

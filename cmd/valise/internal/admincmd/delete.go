@@ -7,6 +7,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -52,7 +53,7 @@ valise delete --account ann@example.org --yes FILE-ID`,
 			return c.UsageError("permanent deletion cannot be undone; confirm with --yes")
 		}
 
-		resp, err := c.Client().Delete(ctx, api.DeleteRequest{
+		resp, err := adminapi.Delete.On(c.Client())(ctx, api.DeleteRequest{
 			Account:    owner,
 			File:       c.Flags.Arg(0),
 			Everywhere: c.opt.everywhere,
@@ -93,7 +94,7 @@ valise receipt --signed FILE-ID > receipt.jws`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the ID of one deleted file")
 		}
-		resp, err := c.Client().Receipt(ctx, api.ReceiptRequest{File: c.Flags.Arg(0)})
+		resp, err := adminapi.Receipt.On(c.Client())(ctx, api.ReceiptRequest{File: c.Flags.Arg(0)})
 		if err != nil {
 			return err
 		}

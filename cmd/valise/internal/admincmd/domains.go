@@ -8,6 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -62,7 +63,7 @@ valise domain add --next-hop smtp.example.org:587 --imap imap.example.org:993 \
 		r.Domain = c.Flags.Arg(0)
 		r.NextHop = c.opt.nextHop
 		r.TLS = c.opt.tls
-		domain, err := c.Client().AddDomain(ctx, r)
+		domain, err := adminapi.AddDomain.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -119,7 +120,7 @@ in with their mailbox's own password.`,
 valise domain list`,
 	Flags: (*call).DirAndJSONFlags,
 	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().Domains(ctx)
+		resp, err := adminapi.Domains.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}
@@ -151,7 +152,7 @@ valise domain remove example.org`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one domain")
 		}
-		if err := c.Client().RemoveDomain(ctx, api.DomainName{Domain: c.Flags.Arg(0)}); err != nil {
+		if err := adminapi.RemoveDomain.On(c.Client())(ctx, api.DomainName{Domain: c.Flags.Arg(0)}); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.Stdout, "Removed the mail server of %s.\n", c.Flags.Arg(0))

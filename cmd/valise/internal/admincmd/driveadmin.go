@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -40,11 +41,11 @@ valise group --add ann@example.org,bob@example.org Sales`,
 			return c.UsageError("expected one group name")
 		}
 
-		resp, err := c.Client().Groups(ctx)
+		resp, err := adminapi.Groups.On(c.Client())(ctx)
 		// After a change, show only the changed group.
 		if changesMembers {
 			var g api.GroupStatus
-			g, err = c.Client().ChangeGroup(ctx, r)
+			g, err = adminapi.ChangeGroup.On(c.Client())(ctx, r)
 			resp.Groups = []api.GroupStatus{g}
 			c.WarnOfRemainingAccess(g.Remaining)
 			for _, id := range g.Abandoned {
@@ -100,7 +101,7 @@ valise hold --release ann@example.org`,
 			return c.changeHold(ctx, c.opt.hold)
 		}
 
-		resp, err := c.Client().Holds(ctx)
+		resp, err := adminapi.Holds.On(c.Client())(ctx)
 		if err != nil || c.JSON {
 			return c.PrintResult(resp, err)
 		}
@@ -123,14 +124,14 @@ valise hold --release ann@example.org`,
 
 // changeHold places a hold on r.Of, or releases it if r.End is set. It prints every hold that changed as a result.
 func (c *call) changeHold(ctx context.Context, r api.HoldRequest) error {
-	before, err := c.Client().Holds(ctx)
+	before, err := adminapi.Holds.On(c.Client())(ctx)
 	if err != nil {
 		return err
 	}
-	if err := c.Client().Hold(ctx, r); err != nil || c.JSON {
+	if err := adminapi.Hold.On(c.Client())(ctx, r); err != nil || c.JSON {
 		return err
 	}
-	after, err := c.Client().Holds(ctx)
+	after, err := adminapi.Holds.On(c.Client())(ctx)
 	if err != nil {
 		return fmt.Errorf("the hold was changed, but listing the holds failed: %w", err)
 	}
@@ -199,7 +200,7 @@ valise cluster folders --quota 200GiB FOLDER-ID`,
 			return c.UsageError("expected no arguments, or a folder ID and an address")
 		}
 
-		resp, err := c.Client().AllShared(ctx)
+		resp, err := adminapi.AllShared.On(c.Client())(ctx)
 		if err != nil || c.JSON {
 			return c.PrintResult(resp, err)
 		}
@@ -224,7 +225,7 @@ valise cluster folders --quota 200GiB FOLDER-ID`,
 }
 
 func (c *call) setFolderQuota(ctx context.Context, id string) error {
-	err := c.Client().SharedQuota(ctx, api.SharedQuotaRequest{Folder: id, Quota: c.opt.quota})
+	err := adminapi.SharedQuota.On(c.Client())(ctx, api.SharedQuotaRequest{Folder: id, Quota: c.opt.quota})
 	if err == nil && !c.JSON {
 		fmt.Fprintf(c.Stdout, "Set the quota of the shared folder %s to %s.\n", id, c.opt.quota)
 	}
@@ -232,7 +233,7 @@ func (c *call) setFolderQuota(ctx context.Context, id string) error {
 }
 
 func (c *call) addFolderManager(ctx context.Context, id, address string) error {
-	err := c.Client().GiveShared(ctx, api.AssignFolderRequest{Folder: id, Address: address})
+	err := adminapi.AssignFolder.On(c.Client())(ctx, api.AssignFolderRequest{Folder: id, Address: address})
 	if err == nil && !c.JSON {
 		fmt.Fprintf(c.Stdout, "%s is now a manager of the shared folder %s.\n", address, id)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -44,7 +45,7 @@ valise share --account ann@example.org --to carl@example.com --verify-email \
 		if c.Flags.NArg() != 1 || c.opt.account == "" {
 			return c.UsageError("expected one file and --account")
 		}
-		resp, err := c.Client().Share(ctx, api.ShareRequest{
+		resp, err := adminapi.Share.On(c.Client())(ctx, api.ShareRequest{
 			Account: c.opt.account,
 			File:    c.Flags.Arg(0),
 			Terms:   c.opt.terms,
@@ -84,7 +85,7 @@ valise links --account ann@example.org --all`,
 		if c.opt.account == "" {
 			return c.UsageError("--account is required")
 		}
-		resp, err := c.Client().Links(ctx, api.LinksRequest{
+		resp, err := adminapi.Links.On(c.Client())(ctx, api.LinksRequest{
 			Account: c.opt.account,
 			All:     c.opt.all,
 			Limit:   c.opt.limit,
@@ -151,7 +152,7 @@ valise revoke --mailbox ann@example.org`,
 		}
 
 		r.Link = c.Flags.Arg(0)
-		resp, err := c.Client().Revoke(ctx, r)
+		resp, err := adminapi.Revoke.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -205,7 +206,7 @@ valise keys rotate`,
 	RemovesAccess: true,
 	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().RotateKeys(ctx)
+		resp, err := adminapi.RotateKeys.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,8 @@ package admincmd
 import (
 	"context"
 	"fmt"
+
+	"github.com/valise-mail/valise/internal/adminapi"
 )
 
 var loginPolicyCommand = command{
@@ -24,7 +26,7 @@ valise account login-policy --require passkey --for administrators`,
 		c.Flags.StringVar(&c.opt.loginPolicy.For, "for", "", "the `USERS` that the policy applies to: everyone or administrators")
 	},
 	Run: func(ctx context.Context, c *call) error {
-		policy, err := c.Client().LoginPolicy(ctx, c.opt.loginPolicy)
+		policy, err := adminapi.LoginPolicy.On(c.Client())(ctx, c.opt.loginPolicy)
 		if err != nil || c.JSON {
 			return c.PrintResult(policy, err)
 		}

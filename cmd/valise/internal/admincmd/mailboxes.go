@@ -7,6 +7,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -31,7 +32,7 @@ valise mailbox list --account ann@example.org`,
 			"list only the mailboxes of this `ACCOUNT`: one of its addresses, or its ID")
 	},
 	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().Mailboxes(ctx, api.MailboxesRequest{Account: c.opt.account})
+		resp, err := adminapi.Mailboxes.On(c.Client())(ctx, api.MailboxesRequest{Account: c.opt.account})
 		if err != nil {
 			return err
 		}
@@ -79,7 +80,7 @@ valise mailbox test ann@example.org`,
 		if err != nil {
 			return err
 		}
-		s, err := c.Client().TestMailbox(ctx, api.MailboxName{Address: address})
+		s, err := adminapi.TestMailbox.On(c.Client())(ctx, api.MailboxName{Address: address})
 		if err != nil {
 			return err
 		}
@@ -121,7 +122,7 @@ valise mailbox rotate ann@example.org`,
 			return fmt.Errorf("read password: %w", err)
 		}
 
-		s, err := c.Client().RotatePassword(ctx, api.RotateRequest{Address: address, Password: password})
+		s, err := adminapi.RotatePassword.On(c.Client())(ctx, api.RotateRequest{Address: address, Password: password})
 		if err != nil {
 			return err
 		}
@@ -146,7 +147,7 @@ valise mailbox alias ann@example.org ann.lee@example.org sales@example.org`,
 			return c.UsageError("expected an address")
 		}
 		r := api.AliasesRequest{Address: c.Flags.Arg(0), Aliases: c.Flags.Args()[1:]}
-		if err := c.Client().SetAliases(ctx, r); err != nil {
+		if err := adminapi.SetAliases.On(c.Client())(ctx, r); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintf(c.Stdout, "%s has %s.\n", r.Address, output.Plural(len(r.Aliases), "alias", "aliases"))
@@ -173,7 +174,8 @@ valise mailbox remove --yes ann.old@example.org`,
 			return err
 		}
 		// With Plan, the node only checks whether the mailbox can be removed.
-		if err := c.Client().RemoveMailbox(ctx, api.RemoveMailboxRequest{Address: address, Plan: !c.opt.yes}); err != nil {
+		request := api.RemoveMailboxRequest{Address: address, Plan: !c.opt.yes}
+		if err := adminapi.RemoveMailbox.On(c.Client())(ctx, request); err != nil {
 			return err
 		}
 		if !c.opt.yes {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -50,7 +51,7 @@ valise cluster remove paris`,
 
 		// First request only the plan, and show its consequences.
 		r := api.RemoveRequest{Node: c.Flags.Arg(0), Force: c.opt.force, Plan: true}
-		plan, err := c.Client().Remove(ctx, r)
+		plan, err := adminapi.Remove.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -64,7 +65,7 @@ valise cluster remove paris`,
 
 		if !c.opt.dryRun {
 			r.Plan = false
-			plan, err = c.Client().Remove(ctx, r)
+			plan, err = adminapi.Remove.On(c.Client())(ctx, r)
 			if err != nil {
 				return err
 			}
@@ -125,7 +126,7 @@ func (c *call) drain(ctx context.Context, undo bool) error {
 		return c.UsageError("expected at most one node")
 	}
 
-	resp, err := c.Client().Drain(ctx, api.DrainRequest{Node: c.Flags.Arg(0), Undo: undo})
+	resp, err := adminapi.Drain.On(c.Client())(ctx, api.DrainRequest{Node: c.Flags.Arg(0), Undo: undo})
 	switch {
 	case err != nil:
 		return err
@@ -169,7 +170,7 @@ valise node witness oslo on`,
 		}
 
 		r := api.WitnessRequest{Node: nodeName, Undo: setting == "off"}
-		resp, err := c.Client().Witness(ctx, r)
+		resp, err := adminapi.Witness.On(c.Client())(ctx, r)
 		switch {
 		case err != nil:
 			return err
@@ -199,7 +200,7 @@ member, run "valise node undrain".`,
 valise node leave`,
 	Flags: (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
-		plan, err := c.Client().Remove(ctx, api.RemoveRequest{Plan: true})
+		plan, err := adminapi.Remove.On(c.Client())(ctx, api.RemoveRequest{Plan: true})
 		if err != nil {
 			return err
 		}
@@ -208,14 +209,14 @@ valise node leave`,
 			return &node.HintError{Err: errors.New(plan.Refused), Hint: plan.Hint}
 		}
 
-		if _, err := c.Client().Drain(ctx, api.DrainRequest{}); err != nil {
+		if _, err := adminapi.Drain.On(c.Client())(ctx, api.DrainRequest{}); err != nil {
 			return err
 		}
 		if err := c.awaitDrained(ctx); err != nil {
 			return err
 		}
 
-		plan, err = c.Client().Remove(ctx, api.RemoveRequest{})
+		plan, err = adminapi.Remove.On(c.Client())(ctx, api.RemoveRequest{})
 		if err != nil {
 			return err
 		}
@@ -237,7 +238,7 @@ func (c *call) awaitDrained(ctx context.Context) error {
 	lastProgress, stallExplained := time.Now(), false
 	previousRemaining := -1
 	for {
-		status, err := c.Client().Status(ctx)
+		status, err := adminapi.Status.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}
@@ -299,7 +300,7 @@ valise node move --site paris berlin-2`,
 		if c.Flags.NArg() > 1 || c.opt.site == "" {
 			return c.UsageError("expected --site and at most one node")
 		}
-		resp, err := c.Client().Move(ctx, api.MoveRequest{Node: c.Flags.Arg(0), Site: c.opt.site})
+		resp, err := adminapi.Move.On(c.Client())(ctx, api.MoveRequest{Node: c.Flags.Arg(0), Site: c.opt.site})
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -63,7 +64,7 @@ func runOffboard(ctx context.Context, c *call) error {
 
 	r.Account = account
 	r.DryRun = true
-	plan, err := c.Client().Offboard(ctx, r)
+	plan, err := adminapi.Offboard.On(c.Client())(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -95,7 +96,7 @@ func (c *call) applyOffboarding(ctx context.Context, account string, request api
 	var state api.Offboarding
 	for !state.Done {
 		var err error
-		state, err = c.Client().Offboard(ctx, request)
+		state, err = adminapi.Offboard.On(c.Client())(ctx, request)
 		if err != nil {
 			fmt.Fprintln(c.Stderr, "The offboarding may be incomplete. It is safe to run the same command again.")
 			return err
@@ -162,7 +163,8 @@ func printOffboardingPlan(w io.Writer, r api.OffboardRequest, plan api.Offboardi
 // warnIfStillInUse is called after an address was moved away from the account id. It warns if that account has other
 // addresses, and so keeps its login and its memberships.
 func (c *call) warnIfStillInUse(ctx context.Context, id string) {
-	found, _ := c.Client().Accounts(ctx, api.AccountsRequest{Account: id}) // a failure only omits the warning
+	request := api.AccountsRequest{Account: id}
+	found, _ := adminapi.Accounts.On(c.Client())(ctx, request) // a failure only omits the warning
 	for _, s := range found.Accounts {
 		if s.Status == "active" && len(s.Addresses) > 0 {
 			fmt.Fprintf(c.Stderr,

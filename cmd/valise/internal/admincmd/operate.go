@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -60,7 +61,7 @@ valise cluster invite --replace berlin-2 > ticket.txt`,
 			return c.UsageError("--site is required")
 		}
 
-		resp, err := c.Client().Invite(ctx, api.InviteRequest{
+		resp, err := adminapi.Invite.On(c.Client())(ctx, api.InviteRequest{
 			Site:       c.opt.site,
 			Replace:    c.opt.replaces,
 			Force:      c.opt.force,
@@ -105,7 +106,7 @@ valise cluster revoke-ticket --ticket ticket.txt`,
 		if err != nil {
 			return fmt.Errorf("read ticket: %w", err)
 		}
-		if err := c.Client().CancelTicket(ctx, api.CancelRequest{Ticket: ticket}); err != nil {
+		if err := adminapi.CancelTicket.On(c.Client())(ctx, api.CancelRequest{Ticket: ticket}); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.Stdout, "Revoked the ticket.")
@@ -132,7 +133,8 @@ valise account password --name "Thunderbird on laptop" ann@example.org`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one address")
 		}
-		resp, err := c.Client().AddPassword(ctx, api.PasswordRequest{Account: c.Flags.Arg(0), Label: c.opt.name})
+		request := api.PasswordRequest{Account: c.Flags.Arg(0), Label: c.opt.name}
+		resp, err := adminapi.AddPassword.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -172,9 +174,10 @@ valise account add --name "Ann Lee" ann@example.org`,
 
 		var previous api.AccountsResponse
 		if c.opt.successor {
-			previous, _ = c.Client().Accounts(ctx, api.AccountsRequest{Account: c.Flags.Arg(0)}) // the address may be free
+			// The address may be free.
+			previous, _ = adminapi.Accounts.On(c.Client())(ctx, api.AccountsRequest{Account: c.Flags.Arg(0)})
 		}
-		resp, err := c.Client().AddAccount(ctx, api.AccountRequest{
+		resp, err := adminapi.AddAccount.On(c.Client())(ctx, api.AccountRequest{
 			Address:   c.Flags.Arg(0),
 			Name:      c.opt.name,
 			Successor: c.opt.successor,
@@ -194,7 +197,7 @@ valise account add --name "Ann Lee" ann@example.org`,
 		fmt.Fprintln(c.Stdout, "The app password is shown only once.")
 
 		// Suggest the next steps.
-		s, err := c.Client().Accounts(ctx, api.AccountsRequest{Account: resp.Account})
+		s, err := adminapi.Accounts.On(c.Client())(ctx, api.AccountsRequest{Account: resp.Account})
 		hasConnector := func(m api.MailboxStatus) bool { return m.Connector != "" }
 		if err != nil || len(s.Accounts) != 1 || s.Accounts[0].NoServer && !slices.ContainsFunc(s.Accounts[0].Mailboxes, hasConnector) {
 			fmt.Fprintf(c.Stdout,
@@ -278,14 +281,14 @@ valise mailbox add --account ann@example.org --oauth google \
 		if err := c.fillMailboxCredentials(ctx, &r); err != nil {
 			return err
 		}
-		if err := c.Client().AddMailbox(ctx, r); err != nil {
+		if err := adminapi.AddMailbox.On(c.Client())(ctx, r); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.Stdout, "Mail from %s is submitted to %s.\n",
 			r.Address, cmp.Or(r.NextHop, "the domain's mail server"))
 
 		// The mailbox is kept if the test fails, because the server may be down only briefly.
-		if _, err := c.Client().TestMailbox(ctx, api.MailboxName{Address: r.Address}); err != nil {
+		if _, err := adminapi.TestMailbox.On(c.Client())(ctx, api.MailboxName{Address: r.Address}); err != nil {
 			hint := cli.HintOf(err)
 			if hint == "" {
 				hint = `run "valise mailbox test" to test it again`
@@ -381,7 +384,7 @@ valise put --account ann@example.org --replace "$LINK" report-fixed.pdf`,
 			Terms:      c.opt.terms, // the link's recipients, expiry and other options
 		}
 		bar := progress.New(c.Stderr.Writer, info.Size())
-		resp, err := c.Client().Put(ctx, request, bar.WrapFile(f), info.Size())
+		resp, err := adminapi.Put.On(c.Client())(ctx, request, bar.WrapFile(f), info.Size())
 		bar.End()
 		if err != nil {
 			return err
@@ -452,7 +455,7 @@ func (c *call) listAttachments(ctx context.Context) error {
 	// From requests the mailboxes that each file was sent from.
 	request := api.FilesRequest{Account: c.opt.account, From: true}
 	if c.JSON {
-		files, err := c.Client().Files(ctx, request)
+		files, err := adminapi.Files.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -464,7 +467,7 @@ func (c *call) listAttachments(ctx context.Context) error {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "FILE\tVERSION\tCHANGED\tNAME\tSENT FROM")
 	for {
-		page, err := c.Client().Files(ctx, request)
+		page, err := adminapi.Files.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -31,7 +32,7 @@ valise outbox --account ann@example.org`,
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {
-		resp, err := c.Client().Outbox(ctx, api.OutboxRequest{Account: c.opt.account})
+		resp, err := adminapi.Outbox.On(c.Client())(ctx, api.OutboxRequest{Account: c.opt.account})
 		if err != nil {
 			return err
 		}
@@ -99,7 +100,7 @@ valise outbox retry`,
 		if c.Flags.NArg() > 1 {
 			return c.UsageError("expected at most one message ID")
 		}
-		resp, err := c.Client().ChangeOutbox(ctx, api.OutboxChange{Letter: c.Flags.Arg(0)})
+		resp, err := adminapi.ChangeOutbox.On(c.Client())(ctx, api.OutboxChange{Letter: c.Flags.Arg(0)})
 		if err != nil {
 			return err
 		}
@@ -125,7 +126,8 @@ valise outbox drop ID`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one message ID")
 		}
-		if _, err := c.Client().ChangeOutbox(ctx, api.OutboxChange{Letter: c.Flags.Arg(0), Drop: true}); err != nil {
+		request := api.OutboxChange{Letter: c.Flags.Arg(0), Drop: true}
+		if _, err := adminapi.ChangeOutbox.On(c.Client())(ctx, request); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.Stdout, "Removed the message from the outbox. No more copies will be sent.")

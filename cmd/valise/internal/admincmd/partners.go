@@ -11,6 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -66,7 +67,7 @@ valise partner add --rewrite-links files.example.net`,
 		}
 		request := c.opt.partner
 		request.URL = c.Flags.Arg(0)
-		list, err := c.Client().Partners(ctx)
+		list, err := adminapi.Partners.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}
@@ -77,7 +78,7 @@ valise partner add --rewrite-links files.example.net`,
 			}
 		}
 
-		partner, err := c.Client().AddPartner(ctx, request)
+		partner, err := adminapi.AddPartner.On(c.Client())(ctx, request)
 		if err != nil || c.JSON {
 			return c.PrintResult(partner, err)
 		}
@@ -89,7 +90,7 @@ valise partner add --rewrite-links files.example.net`,
 // confirmFingerprint returns the fingerprint of the key at the requested URL, if it is already pinned or the
 // administrator confirms it.
 func confirmFingerprint(ctx context.Context, c *call, r api.AddPartnerRequest, list api.PartnerList) (string, error) {
-	preview, err := c.Client().AddPartner(ctx, r)
+	preview, err := adminapi.AddPartner.On(c.Client())(ctx, r)
 	if err != nil {
 		return "", err
 	}
@@ -160,7 +161,7 @@ each other, then "active", and "ended" once either side has removed it.`,
 valise partner list`,
 	Flags: func(c *call) { c.DirAndJSONFlags() },
 	Run: func(ctx context.Context, c *call) error {
-		list, err := c.Client().Partners(ctx)
+		list, err := adminapi.Partners.On(c.Client())(ctx)
 		if err != nil || c.JSON {
 			return c.PrintResult(list, err)
 		}
@@ -198,7 +199,7 @@ valise partner test example.net`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the name of a partner")
 		}
-		p, err := c.Client().TestPartner(ctx, api.PartnerName{Name: c.Flags.Arg(0)})
+		p, err := adminapi.TestPartner.On(c.Client())(ctx, api.PartnerName{Name: c.Flags.Arg(0)})
 		if err == nil && c.JSON {
 			err = c.PrintJSON(p)
 		}
@@ -237,7 +238,7 @@ valise partner remove example.net`,
 			return c.UsageError("expected the name of a partner")
 		}
 		request := api.RemovePartnerRequest{Name: c.Flags.Arg(0), Forget: c.opt.forgetPartner}
-		removed, err := c.Client().RemovePartner(ctx, request)
+		removed, err := adminapi.RemovePartner.On(c.Client())(ctx, request)
 		if err != nil || c.JSON {
 			return c.PrintResult(removed, err)
 		}

@@ -6,7 +6,8 @@ import (
 	"fmt"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
-	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 var primarySiteCommand = command{
@@ -37,12 +38,12 @@ valise cluster primary-site --clear`,
 		}
 		changes := site != "" || c.opt.clearPrimary
 		if changes {
-			if err := c.Client().SetPrimarySite(ctx, api.PrimarySiteRequest{Site: site}); err != nil {
+			if err := adminapi.SetPrimarySite.On(c.Client())(ctx, apitypes.PrimarySiteRequest{Site: site}); err != nil {
 				return err
 			}
 		}
 
-		status, err := c.Client().Status(ctx)
+		status, err := adminapi.Status.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -62,7 +63,7 @@ valise cluster replication --replicas 3 --write-quorum 2 --repair-delay 30m`,
 		}
 
 		// Copies applies any changes, and returns the resulting policy.
-		policy, err := c.Client().Copies(ctx, r)
+		policy, err := adminapi.Replication.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -75,7 +76,7 @@ valise cluster retention --audit-log 2y --versions 180d --yes`,
 		r.Plan = !c.opt.yes
 
 		// Keep sets the periods, or only previews them if Plan is set.
-		retention, err := c.Client().Keep(ctx, r)
+		retention, err := adminapi.Retention.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,8 @@ package admincmd
 import (
 	"context"
 	"fmt"
+
+	"github.com/valise-mail/valise/internal/adminapi"
 )
 
 var rolledBackCommand = command{
@@ -21,7 +23,7 @@ It is not needed for a single node that catches up with the rest of its cluster.
 valise cluster rolled-back`,
 	Flags: (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {
-		if err := c.Client().DeclareRollback(ctx); err != nil {
+		if err := adminapi.DeclareRollback.On(c.Client())(ctx); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.Stdout, "Clients will compare their files with the drive when they next connect.")

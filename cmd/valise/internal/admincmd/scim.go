@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 )
 
 var scimCommand = command{
@@ -32,7 +33,7 @@ valise scim --keep-links`,
 			cli.Optional(&r.KeepLinks, strconv.ParseBool))
 	},
 	Run: func(ctx context.Context, c *call) error {
-		s, err := c.Client().ConfigureSCIM(ctx, c.opt.scim)
+		s, err := adminapi.ConfigureSCIM.On(c.Client())(ctx, c.opt.scim)
 		if err != nil || c.JSON {
 			return c.PrintResult(s, err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
@@ -109,9 +110,9 @@ valise branding --logo ""`,
 // applySettings only reads the settings if no flag changes them, which works without a quorum.
 func (c *call) applySettings(ctx context.Context) (api.Settings, error) {
 	if reflect.ValueOf(c.opt.settings).IsZero() {
-		return c.Client().Settings(ctx)
+		return adminapi.Settings.On(c.Client())(ctx)
 	}
-	return c.Client().ChangeSettings(ctx, c.opt.settings)
+	return adminapi.ChangeSettings.On(c.Client())(ctx, c.opt.settings)
 }
 
 // readLogo scales the image down, so that it fits into a request.

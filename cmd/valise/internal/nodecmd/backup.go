@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -95,7 +96,7 @@ valise backup s3://backups/valise`,
 		bar := progress.New(c.Stderr.Writer, 0)
 		request := api.BackupRequest{Dir: dir, Keep: keep, StartOver: c.opt.backup.startOver}
 		request.Retention = api.BackupRetention(c.opt.backup.retention)
-		resp, err := c.Client().Backup(ctx, request, func(p api.BackupProgress) {
+		resp, err := adminapi.Backup.On(c.Client())(ctx, request, func(p api.BackupProgress) {
 			warn()
 			cli.BackupProgress(bar)(p)
 		})
@@ -194,7 +195,7 @@ valise backup keys valise-keys.age`,
 			return err
 		}
 
-		resp, err := c.Client().BackupKeys(ctx)
+		resp, err := adminapi.BackupKeys.On(c.Client())(ctx)
 		if err != nil {
 			return err
 		}
@@ -328,7 +329,8 @@ valise backup forget BACKUP-ID`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the ID of one backup")
 		}
-		if err := c.Client().BackupGone(ctx, api.ForgetBackupRequest{Backup: c.Flags.Arg(0)}); err != nil {
+		request := api.ForgetBackupRequest{Backup: c.Flags.Arg(0)}
+		if err := adminapi.ForgetBackup.On(c.Client())(ctx, request); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.Stdout, "Forgot the backup. Deletion receipts no longer list it.")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/backupflags"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -73,7 +74,7 @@ valise backup list --at 2026-12-01 s3://backups/valise`,
 
 func (c *call) listGenerations(ctx context.Context) (api.BackupsResponse, error) {
 	if c.Flags.NArg() == 0 {
-		return c.Client().Backups(ctx)
+		return adminapi.Backups.On(c.Client())(ctx)
 	}
 	target, err := c.openTarget(ctx)
 	if err != nil {

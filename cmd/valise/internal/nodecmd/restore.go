@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -178,7 +179,8 @@ func restoreMessage(ctx context.Context, c *call) error {
 	}
 
 	var input, original headerBuffer
-	if err := c.Client().Original(ctx, io.TeeReader(c.Stdin, &input), io.MultiWriter(out, &original)); err != nil {
+	rewritten := io.TeeReader(c.Stdin, &input)
+	if err := adminapi.Original.On(c.Client())(ctx, rewritten, io.MultiWriter(out, &original)); err != nil {
 		return err
 	}
 	inputID, originalID := input.messageID(), original.messageID()
@@ -369,7 +371,8 @@ valise revocations /mnt/journal/revocations.log`,
 			return c.UsageError("expected one file")
 		}
 		name := c.Flags.Arg(0)
-		if err := writeFileAtomically(name, func(w io.Writer) error { return c.Client().Revocations(ctx, w) }); err != nil {
+		write := func(w io.Writer) error { return adminapi.Revocations.On(c.Client())(ctx, w) }
+		if err := writeFileAtomically(name, write); err != nil {
 			return err
 		}
 		fmt.Fprintf(c.Stdout, "Wrote the revocation journal to %s. Keep it apart from the backup.\n", name)
@@ -408,7 +411,7 @@ valise links open --revocations /mnt/journal/revocations.log`,
 			journal = f
 		}
 
-		resp, err := c.Client().OpenLinks(ctx, api.OpenRequest{Lost: opts.journalLost}, journal)
+		resp, err := adminapi.OpenLinks.On(c.Client())(ctx, api.OpenRequest{Lost: opts.journalLost}, journal)
 		if err != nil {
 			return err
 		}
@@ -491,7 +494,7 @@ valise restore-file --from /mnt/backup/valise --keys valise-keys.age \
 		}
 
 		bar := progress.New(c.Stderr.Writer, 0)
-		resp, err := c.Client().RestoreFile(ctx, r, cli.BackupProgress(bar))
+		resp, err := adminapi.RestoreFile.On(c.Client())(ctx, r, cli.BackupProgress(bar))
 		bar.End()
 		// ErrPartial comes with a result, which is still printed.
 		if err != nil && !errors.Is(err, api.ErrPartial) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
@@ -32,7 +33,7 @@ it recovers.`,
 valise check`,
 	Flags: (*call).DirAndJSONFlags,
 	Run: func(ctx context.Context, c *call) error {
-		report, err := c.Client().Check(ctx)
+		report, err := adminapi.Check.On(c.Client())(ctx)
 		if errors.Is(err, api.ErrNotRunning) {
 			report, err = node.Check(ctx, c.configFile()), nil
 		}
@@ -76,7 +77,7 @@ is invalid, nothing changes.`,
 valise reload`,
 	Flags: (*call).DirAndJSONFlags,
 	Run: func(ctx context.Context, c *call) error {
-		r, err := c.Client().Reload(ctx)
+		r, err := adminapi.Reload.On(c.Client())(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -108,7 +109,7 @@ valise node prepare-restart && systemctl restart valise`,
 		lastReason := ""
 		for {
 			// Turn requests the restart lock. Wait is the reason why it was not granted.
-			lock, err := c.Client().Turn(ctx)
+			lock, err := adminapi.PrepareRestart.On(c.Client())(ctx)
 			problem, isProblem := errors.AsType[*api.Problem](err)
 			switch {
 			case errors.Is(err, api.ErrNotRunning):
@@ -136,6 +137,6 @@ valise node prepare-restart && systemctl restart valise`,
 }
 
 func (c *call) isBlocksOnly(ctx context.Context) bool {
-	s, err := c.Client().Status(ctx)
+	s, err := adminapi.Status.On(c.Client())(ctx)
 	return err == nil && s.Class == "blocks-only"
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/configgen"
 	"github.com/valise-mail/valise/cmd/valise/internal/nodedir"
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -297,15 +298,6 @@ func (s *setup) save(before node.Config) (changed []string, err error) {
 	return changed, atomicfile.Write(vfs.Default, s.configFile(), text.Bytes())
 }
 
-// adminAPI changes the cluster-wide settings, which are stored in the ledger and not in valise.toml.
-type adminAPI interface {
-	Domains(context.Context) (api.DomainsResponse, error)
-	AddDomain(context.Context, api.DomainRequest) (api.DomainStatus, error)
-	Accounts(context.Context, api.AccountsRequest) (api.AccountsResponse, error)
-	AddAccount(context.Context, api.AccountRequest) (api.AccountAdded, error)
-	ChangeAccount(context.Context, api.ChangeAccountRequest) (api.AccountStatus, error)
-}
-
 // configureCluster adds the mail server and the administrator. If the node is not running, it is opened temporarily
 // without its web and mail listeners.
 func (s *setup) configureCluster(ctx context.Context, chosen answers) (running bool, err error) {
@@ -317,9 +309,9 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 		admin = ""
 	}
 
-	var client adminAPI = s.Client()
+	var client adminapi.Target = s.Client()
 	if s.nodeExists {
-		_, err := s.Client().Status(ctx)
+		_, err := adminapi.Status.On(s.Client())(ctx)
 		running = err == nil
 	}
 	if mailServer == "" && admin == "" {
@@ -336,7 +328,7 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 			return false, err
 		}
 		defer n.Close()
-		client = n.Admin()
+		client = n.Admin().(adminapi.Provider).Operations()
 	}
 
 	if mailServer != "" {
@@ -351,7 +343,7 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 }
 
 // addDomain sets the mail server of the organisation's domain, unless it already has the requested settings.
-func addDomain(ctx context.Context, client adminAPI, chosen answers) error {
+func addDomain(ctx context.Context, client adminapi.Target, chosen answers) error {
 	ownPasswords := chosen["own-passwords"] == "yes"
 	r := api.DomainRequest{
 		Domain:      chosen["org"],
@@ -364,7 +356,7 @@ func addDomain(ctx context.Context, client adminAPI, chosen answers) error {
 		r.IMAP, r.IMAPTLS = chosen["imap"], tlsModeFor(chosen["imap"])
 	}
 
-	known, err := client.Domains(ctx)
+	known, err := adminapi.Domains.On(client)(ctx)
 	if err != nil {
 		return err
 	}
@@ -376,13 +368,13 @@ func addDomain(ctx context.Context, client adminAPI, chosen answers) error {
 			return nil
 		}
 	}
-	_, err = client.AddDomain(ctx, r)
+	_, err = adminapi.AddDomain.On(client)(ctx, r)
 	return err
 }
 
 // addAdministrator creates the account if necessary, and adds "administrator" to its roles (Office in the API).
-func (s *setup) addAdministrator(ctx context.Context, client adminAPI, address string) error {
-	known, err := client.Accounts(ctx, api.AccountsRequest{})
+func (s *setup) addAdministrator(ctx context.Context, client adminapi.Target, address string) error {
+	known, err := adminapi.Accounts.On(client)(ctx, api.AccountsRequest{})
 	if err != nil {
 		return err
 	}
@@ -393,7 +385,7 @@ func (s *setup) addAdministrator(ctx context.Context, client adminAPI, address s
 	})
 	switch {
 	case i < 0:
-		added, err := client.AddAccount(ctx, api.AccountRequest{Address: address})
+		added, err := adminapi.AddAccount.On(client)(ctx, api.AccountRequest{Address: address})
 		if err != nil {
 			return err
 		}
@@ -403,7 +395,7 @@ func (s *setup) addAdministrator(ctx context.Context, client adminAPI, address s
 	case known.Accounts[i].Office == "auditor":
 		role += ",auditor"
 	}
-	_, err = client.ChangeAccount(ctx, api.ChangeAccountRequest{Account: address, Office: role})
+	_, err = adminapi.ChangeAccount.On(client)(ctx, api.ChangeAccountRequest{Account: address, Office: role})
 	return err
 }
 

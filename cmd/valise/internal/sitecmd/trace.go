@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
@@ -85,7 +86,7 @@ valise trace '<20261201.4711@example.org>'`,
 // printPendingRecipients lists the recipients for whom a message is still in the outbox. In the API, Letters
 // holds the pending messages, and Answer is the mail server's last reply.
 func (c *call) printPendingRecipients(ctx context.Context, messageID string) error {
-	outbox, err := c.Client().Outbox(ctx, api.OutboxRequest{})
+	outbox, err := adminapi.Outbox.On(c.Client())(ctx, api.OutboxRequest{})
 	for _, msg := range outbox.Letters {
 		if strings.Trim(msg.MessageID, "<>") != messageID {
 			continue
@@ -101,12 +102,12 @@ func (c *call) printPendingRecipients(ctx context.Context, messageID string) err
 // messageEvents reads the audit log twice: first to find the links of a message, and then to collect the events of
 // both. Events of links do not include the Message-ID.
 func messageEvents(
-	ctx context.Context, client *api.Client, id string,
+	ctx context.Context, client *adminapi.Client, id string,
 ) (events []api.AuditEvent, missing []string, err error) {
 	var since time.Time
 	links := map[string]bool{}
 	sentUnchanged := map[string]bool{}
-	listed, err := client.AuditList(ctx, api.AuditRequest{MessageID: id}, func(e api.AuditEvent) error {
+	listed, err := adminapi.AuditList.On(client)(ctx, api.AuditRequest{MessageID: id}, func(e api.AuditEvent) error {
 		if since.IsZero() {
 			since = e.At
 		}
@@ -125,7 +126,8 @@ func messageEvents(
 	}
 
 	// Start an hour early, to allow for clock skew.
-	listed, err = client.AuditList(ctx, api.AuditRequest{Since: since.Add(-time.Hour)}, func(e api.AuditEvent) error {
+	request := api.AuditRequest{Since: since.Add(-time.Hour)}
+	listed, err = adminapi.AuditList.On(client)(ctx, request, func(e api.AuditEvent) error {
 		concernsLink := slices.ContainsFunc(linkIDs(e), func(link string) bool { return links[link] })
 		if e.Act == "mail.undone" && sentUnchanged[e.Sending] { // its links were never used, but it was sent
 			return nil

@@ -9,7 +9,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit"
@@ -100,7 +102,8 @@ func TestAdminActionsAreAuditedAtomically(t *testing.T) {
 			return adminAPI.CancelTicket(ctx, api.CancelRequest{Ticket: ticket.Ticket})
 		}},
 		{adminlog.PrimarySiteChanged, func() error {
-			return adminAPI.(api.PrimarySiteAdmin).SetPrimarySite(ctx, api.PrimarySiteRequest{Site: "berlin"})
+			operations := adminAPI.(adminapi.Provider).Operations()
+			return adminapi.SetPrimarySite.On(operations)(ctx, apitypes.PrimarySiteRequest{Site: "berlin"})
 		}},
 		{adminlog.ReplicationChanged, func() error {
 			_, err := adminAPI.Copies(ctx, api.ReplicationRequest{Wanted: 2})

@@ -17,7 +17,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
@@ -59,8 +61,9 @@ func TestRestoreRecoversWholeCluster(t *testing.T) {
 	})
 	fs := vfs.NewCrashableMem()
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
-	primary := api.PrimarySiteRequest{Site: "berlin"}
-	if err := cluster.Node(0).Admin().(api.PrimarySiteAdmin).SetPrimarySite(ctx, primary); err != nil {
+	primary := apitypes.PrimarySiteRequest{Site: "berlin"}
+	operations := cluster.Node(0).Admin().(adminapi.Provider).Operations()
+	if err := adminapi.SetPrimarySite.On(operations)(ctx, primary); err != nil {
 		t.Fatal(err)
 	}
 	put := func(cluster *testnet.Cluster, r api.PutRequest, content []byte) api.PutDone {

@@ -1,4 +1,4 @@
-package api
+package adminapi
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/httpapi"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 // newTestClient returns a client whose requests reach handler.
@@ -45,7 +47,8 @@ func TestBackupReportsClosedConnection(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		})
 
-		if _, err := c.Backup(t.Context(), BackupRequest{}, func(BackupProgress) {}); !errors.Is(err, ErrConnectionClosed) {
+		_, err := Backup.On(c)(t.Context(), apitypes.BackupRequest{}, func(apitypes.BackupProgress) {})
+		if !errors.Is(err, ErrConnectionClosed) {
 			t.Errorf("%s: got %v, want ErrConnectionClosed", name, err)
 		}
 	}
@@ -54,22 +57,20 @@ func TestBackupReportsClosedConnection(t *testing.T) {
 // A backup that skipped some files delivers both its result and ErrPartial to the client.
 func TestPartialBackupReturnsResultAndError(t *testing.T) {
 	t.Parallel()
-	s := &server{
-		log:     slog.New(slog.DiscardHandler),
-		explain: func(err error) (string, string) { return err.Error(), "a hint" },
+	responder := httpapi.Responder{
+		Log:     slog.New(slog.DiscardHandler),
+		Explain: func(err error) (string, string) { return err.Error(), "a hint" },
 	}
-	c := newTestClient(t, func(w http.ResponseWriter, r *http.Request) {
-		const maxRequestSize = 1 << 10
-		stream(s, w, r, maxRequestSize, func(context.Context, BackupRequest, func(BackupProgress)) (BackupDone, error) {
-			return BackupDone{Contents: 5, Incomplete: 1}, ErrPartial
-		})
-	})
+	backup := func(context.Context, apitypes.BackupRequest, progressFunc) (apitypes.BackupDone, error) {
+		return apitypes.BackupDone{Contents: 5, Incomplete: 1}, apitypes.ErrPartial
+	}
+	c := newTestClient(t, Table{Backup.Bind(backup)}.Handler(responder).ServeHTTP)
 
-	done, err := c.Backup(t.Context(), BackupRequest{}, func(BackupProgress) {})
-	if !errors.Is(err, ErrPartial) {
+	done, err := Backup.On(c)(t.Context(), apitypes.BackupRequest{}, func(apitypes.BackupProgress) {})
+	if !errors.Is(err, apitypes.ErrPartial) {
 		t.Errorf("got %v, want ErrPartial", err)
 	}
-	var problem *Problem
+	var problem *apitypes.Problem
 	if !errors.As(err, &problem) || problem.Hint != "a hint" {
 		t.Errorf("got %v, want a Problem with the server's hint", err)
 	}
@@ -84,11 +85,30 @@ func TestUnknownRouteNamesAnEarlierRelease(t *testing.T) {
 	c := newTestClient(t, http.NotFound)
 	c.timeout = time.Minute
 
-	_, scrubErr := c.Scrub(t.Context(), ScrubRequest{}, func(int) {})
-	_, listErr := c.LostFiles(t.Context(), LostRequest{})
+	_, scrubErr := Scrub.On(c)(t.Context(), apitypes.ScrubRequest{}, func(int) {})
+	_, listErr := LostFiles.On(c)(t.Context(), apitypes.LostRequest{})
 	for _, err := range []error{scrubErr, listErr} {
 		if hint := errhint.Of(err); !strings.Contains(hint, "earlier release") {
 			t.Errorf("%v has the hint %q, want it to mention an earlier release", err, hint)
 		}
+	}
+}
+
+// A hung node still has its connections accepted by the kernel, but never responds.
+func TestClientTimesOutOnHungNode(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	l, err := Listen(dir) // Accept is never called
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+
+	c := Dial(dir)
+	c.timeout = 50 * time.Millisecond
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := Status.On(c)(ctx); !errors.Is(err, ErrTimeout) {
+		t.Errorf("got %v, want ErrTimeout", err)
 	}
 }

@@ -1,4 +1,4 @@
-package api
+package adminapi
 
 import (
 	"net"
@@ -10,7 +10,7 @@ import (
 // sendfile sends up to n bytes from the file's current offset with sendfile(2), and returns the number sent. It stops
 // silently at any error: the caller then copies the rest with Read and Write, which hit the same error and show which
 // side failed.
-func sendfile(to net.Conn, file countedFile, n int64) (sent int64) {
+func sendfile(to net.Conn, file CountedFile, n int64) (sent int64) {
 	socket, ok := to.(syscall.Conn)
 	if !ok {
 		return 0

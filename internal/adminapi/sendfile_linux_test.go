@@ -1,4 +1,4 @@
-package api
+package adminapi
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 // A countingFile records how many bytes were sent with sendfile(2).
@@ -58,7 +60,7 @@ func TestPutUsesSendfile(t *testing.T) {
 		}
 		_, _ = f.Seek(10, io.SeekStart)
 		body := &countingFile{File: f}
-		_, err = Dial(dir).Put(context.Background(), PutRequest{}, body, int64(len(content)-10+missing))
+		_, err = Put.On(Dial(dir))(context.Background(), apitypes.PutRequest{}, body, int64(len(content)-10+missing))
 
 		if want := len(content) - 10; body.counted != want {
 			t.Errorf("%d bytes missing: sendfile sent %d bytes, want %d", missing, body.counted, want)

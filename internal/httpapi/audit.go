@@ -1,0 +1,52 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/valise-mail/valise/internal/base/batchwriter"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// An AuditLine is one line of a list of audit events. The last line has Done or Problem instead of Event.
+type AuditLine struct {
+	Event   *apitypes.AuditEvent  `json:"event,omitempty"`
+	Done    *apitypes.AuditListed `json:"done,omitempty"`
+	Problem *apitypes.Problem     `json:"problem,omitempty"`
+}
+
+// SendAudit streams one line for each event. An error before the first event gets an ordinary problem response.
+func (s Responder) SendAudit(
+	w http.ResponseWriter,
+	r *http.Request,
+	req apitypes.AuditRequest,
+	list func(context.Context, apitypes.AuditRequest, func(apitypes.AuditEvent) error) (apitypes.AuditListed, error),
+) {
+	out := batchwriter.New(w)
+	defer func() { _ = out.Flush() }()
+
+	enc := json.NewEncoder(out)
+	started := false
+	done, err := list(r.Context(), req, func(e apitypes.AuditEvent) error {
+		if !started {
+			started = true
+			w.Header().Set("Content-Type", "application/x-ndjson")
+		}
+		return enc.Encode(AuditLine{Event: &e})
+	})
+
+	if err != nil && !started {
+		s.Problem(w, r, apitypes.HTTPStatus(err), err)
+		return
+	}
+	if err != nil {
+		_ = enc.Encode(AuditLine{Problem: s.StreamProblem(r, err)})
+		return
+	}
+
+	if !started {
+		w.Header().Set("Content-Type", "application/x-ndjson")
+	}
+	_ = enc.Encode(AuditLine{Done: &done})
+}
