@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
@@ -394,7 +395,12 @@ valise account invite ann@example.org`,
 	},
 }
 
-var accountDeleteCommand = command{
+type accountDeleteCall struct {
+	call
+	yes bool
+}
+
+var accountDeleteCommand = cli.Spec[*accountDeleteCall]{
 	Name: "account delete", Args: "ADDRESS", Short: "permanently delete an account with its files and links",
 	Long: `
 Shows what the account contains and, with --yes, deletes it. Its logins and links
@@ -410,11 +416,11 @@ can also run the command again. To transfer the files to a colleague, run
 valise account delete ann@example.org
 valise account delete --yes ann@example.org`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *accountDeleteCall) {
 		c.DirAndJSONFlags()
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion")
+		c.Flags.BoolVar(&c.yes, "yes", false, "confirm the permanent deletion")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *accountDeleteCall) error {
 		account, err := c.accountArg()
 		if err != nil {
 			return err
@@ -429,7 +435,7 @@ valise account delete --yes ann@example.org`,
 		if !c.JSON {
 			printDeletion(c.Stdout, deletion)
 		}
-		if !c.opt.yes {
+		if !c.yes {
 			if c.JSON {
 				return c.PrintJSON(deletion)
 			}
@@ -479,7 +485,12 @@ func printDeletion(w io.Writer, d api.AccountDeletion) {
 		output.Plural(d.LogIns, "login"), output.Plural(d.AppPasswords, "app password"))
 }
 
-var accountPasswordsCommand = command{
+type credentialsCall struct {
+	call
+	revokeID string
+}
+
+var accountPasswordsCommand = cli.Spec[*credentialsCall]{
 	Name: "account passwords", Args: "ADDRESS", Short: "list or revoke an account's app passwords",
 	Long: `
 Lists the app passwords of an account with their ID, creation time and label. To
@@ -488,16 +499,16 @@ create another one, use "valise account password".`,
 valise account passwords ann@example.org
 valise account passwords --revoke all ann@example.org`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *credentialsCall) {
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the app password with this `ID`, or \"all\"")
+		c.Flags.StringVar(&c.revokeID, "revoke", "", "revoke the app password with this `ID`, or \"all\"")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *credentialsCall) error {
 		return c.revokeAndListCredentials(ctx, "app-passwords")
 	},
 }
 
-var accountLoginsCommand = command{
+var accountLoginsCommand = cli.Spec[*credentialsCall]{
 	Name: "account logins", Args: "ADDRESS", Short: "list or revoke an account's sessions and passkeys",
 	Long: `
 Lists the browsers and apps that are logged in to an account, its passkeys, and its
@@ -509,27 +520,27 @@ valise account logins ann@example.org
 # Log the user out everywhere, and revoke everything in the list
 valise account logins --revoke all ann@example.org`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *credentialsCall) {
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the list entry with this `ID`, or \"all\"")
+		c.Flags.StringVar(&c.revokeID, "revoke", "", "revoke the list entry with this `ID`, or \"all\"")
 		c.FlagAlias("end", "revoke")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *credentialsCall) error {
 		return c.revokeAndListCredentials(ctx, "logins")
 	},
 }
 
 // revokeAndListCredentials lists an account's credentials of one kind, after revoking those that --revoke selects. The
 // API calls revoking "ending", hence End, EndAll and Ended.
-func (c *call) revokeAndListCredentials(ctx context.Context, kind string) error {
+func (c *credentialsCall) revokeAndListCredentials(ctx context.Context, kind string) error {
 	account, err := c.accountArg()
 	if err != nil {
 		return err
 	}
 
-	r := api.CredentialsRequest{Account: account, Kind: kind, EndAll: c.opt.revokeID == "all"}
-	if c.opt.revokeID != "" && !r.EndAll {
-		r.End = []string{c.opt.revokeID}
+	r := api.CredentialsRequest{Account: account, Kind: kind, EndAll: c.revokeID == "all"}
+	if c.revokeID != "" && !r.EndAll {
+		r.End = []string{c.revokeID}
 	}
 	resp, err := adminapi.Credentials.On(c.Client())(ctx, r)
 	if err != nil {
@@ -539,7 +550,7 @@ func (c *call) revokeAndListCredentials(ctx context.Context, kind string) error 
 		return c.PrintJSON(resp)
 	}
 
-	if c.opt.revokeID != "" {
+	if c.revokeID != "" {
 		fmt.Fprintf(c.Stdout, "%d revoked.\n", resp.Ended)
 	}
 

@@ -23,15 +23,14 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-// auditOptions are the flags of the commands in this file.
-type auditOptions struct {
-	request   api.AuditRequest
-	since     string
-	until     string
-	headsFile string
+type auditListCall struct {
+	call
+	request api.AuditRequest
+	since   string
+	until   string
 }
 
-var auditListCommand = command{
+var auditListCommand = cli.Spec[*auditListCall]{
 	Name: "audit list", Short: "show the audit log",
 	Long: `
 Shows the audit log, oldest first. It records files that were shared, downloaded,
@@ -51,9 +50,9 @@ are omitted if their records have been deleted (see "valise help audit erase").`
 	Examples: `
 valise audit list --account ann@example.org --since 7d
 valise audit list --to carl@example.com --json`,
-	Flags: func(c *call) {
+	Flags: func(c *auditListCall) {
 		c.DirFlag()
-		r := &c.opt.audit.request
+		r := &c.request
 		c.Flags.StringVar(&r.File, "file", "", "only events for this `FILE`: its ID, or part of its name")
 		c.Flags.StringVar(&r.Account, "account", "",
 			"only events for this `ACCOUNT`: one of its addresses, or its ID; a deleted account has only an ID")
@@ -61,25 +60,25 @@ valise audit list --to carl@example.com --json`,
 		c.Flags.StringVar(&r.MessageID, "message-id", "", "only events for the message with this Message-`ID`")
 		c.Flags.StringVar(&r.Recipient, "to", "",
 			"only events for this `ADDRESS`, either a recipient or an invitee without an account")
-		c.Flags.StringVar(&c.opt.audit.since, "since", "",
+		c.Flags.StringVar(&c.since, "since", "",
 			"only events since this `TIME`: a date such as 2026-12-01, an RFC 3339 time, or an age such as "+
 				"36h or 7d")
-		c.Flags.StringVar(&c.opt.audit.until, "until", "",
+		c.Flags.StringVar(&c.until, "until", "",
 			"only events up to this `TIME`, in the same formats; a date includes that whole day")
 		c.Flags.BoolVar(&c.JSON, "json", false, "print one line of JSON for each event")
 	},
-	Run: func(ctx context.Context, c *call) (err error) {
-		r := c.opt.audit.request
-		r.Since, err = cli.ParseTime("--since", c.opt.audit.since, time.Now())
+	Run: func(ctx context.Context, c *auditListCall) (err error) {
+		r := c.request
+		r.Since, err = cli.ParseTime("--since", c.since, time.Now())
 		if err != nil {
 			return c.UsageError("%v", err)
 		}
-		r.Until, err = cli.ParseTime("--until", c.opt.audit.until, time.Now())
+		r.Until, err = cli.ParseTime("--until", c.until, time.Now())
 		if err != nil {
 			return c.UsageError("%v", err)
 		}
 		// A date without a time includes that whole day.
-		if _, err := time.Parse(time.DateOnly, c.opt.audit.until); err == nil {
+		if _, err := time.Parse(time.DateOnly, c.until); err == nil {
 			r.Until = r.Until.AddDate(0, 0, 1).Add(-time.Microsecond)
 		}
 
@@ -145,7 +144,12 @@ valise audit head > heads.txt`,
 	},
 }
 
-var auditVerifyCommand = command{
+type auditVerifyCall struct {
+	call
+	headsFile string
+}
+
+var auditVerifyCommand = cli.Spec[*auditVerifyCall]{
 	Name: "audit verify", Short: "verify that the audit log has not been tampered with",
 	Long: `
 Reads each node's audit log from the beginning, and verifies that no entry was
@@ -160,16 +164,16 @@ The exit status is 1 if verification fails. It is 3 if no problem was found, but
 entries stored only on an unreachable node could not be checked.`,
 	Examples: `
 valise audit verify --head heads.txt`,
-	Flags: func(c *call) {
+	Flags: func(c *auditVerifyCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.audit.headsFile, "head", "", "also verify the saved heads in this `FILE`")
+		c.Flags.StringVar(&c.headsFile, "head", "", "also verify the saved heads in this `FILE`")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *auditVerifyCall) error {
 		var r api.AuditVerifyRequest
-		if c.opt.audit.headsFile != "" {
+		if c.headsFile != "" {
 			var err error
-			r.Heads, err = readHeads(c.opt.audit.headsFile)
+			r.Heads, err = readHeads(c.headsFile)
 			if err != nil {
 				return err
 			}
@@ -186,7 +190,7 @@ valise audit verify --head heads.txt`,
 		if c.JSON {
 			err = c.PrintJSON(resp)
 		} else {
-			err = printVerified(c.Stdout, resp, c.opt.audit.headsFile != "")
+			err = printVerified(c.Stdout, resp, c.headsFile != "")
 		}
 		if err != nil {
 			return err
@@ -279,7 +283,12 @@ func printVerified(w io.Writer, resp api.AuditVerified, hasHeadsFile bool) error
 	return nil
 }
 
-var auditEraseCommand = command{
+type auditEraseCall struct {
+	call
+	yes bool
+}
+
+var auditEraseCommand = cli.Spec[*auditEraseCall]{
 	Name: "audit erase", Args: "ADDRESS", Short: "erase an external person's identity from the audit log",
 	Long: `
 Erases the record that connects entries in the audit log to the email address of a
@@ -290,15 +299,15 @@ Earlier backups still contain the record. A restore erases it again when it repl
 the revocation journal.`,
 	Examples: `
 valise audit erase --yes carl@example.com`,
-	Flags: func(c *call) {
+	Flags: func(c *auditEraseCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the erasure, which cannot be undone")
+		c.Flags.BoolVar(&c.yes, "yes", false, "confirm the erasure, which cannot be undone")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *auditEraseCall) error {
 		switch {
 		case c.Flags.NArg() != 1:
 			return c.UsageError("expected one address")
-		case !c.opt.yes:
+		case !c.yes:
 			return c.UsageError("erasure cannot be undone; confirm with --yes")
 		}
 

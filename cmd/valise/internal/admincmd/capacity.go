@@ -5,13 +5,19 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var capacityCommand = command{
+type capacityCall struct {
+	call
+	all bool
+}
+
+var capacityCommand = cli.Spec[*capacityCall]{
 	Name: "node capacity", Args: "[[NODE] SIZE|auto|none]", Short: "show or set the disk space that nodes offer",
 	Long: `
 Without arguments, shows each storage node's capacity, the space that its replicas
@@ -28,13 +34,13 @@ receives new replicas only if no other node can take them.`,
 valise node capacity
 valise node capacity --all auto
 valise node capacity paris 4TiB`,
-	Flags: func(c *call) {
+	Flags: func(c *capacityCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.all, "all", false, "change all storage nodes together")
+		c.Flags.BoolVar(&c.all, "all", false, "change all storage nodes together")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.opt.all || c.Flags.NArg() > 0 {
+	Run: func(ctx context.Context, c *capacityCall) error {
+		if c.all || c.Flags.NArg() > 0 {
 			if err := c.setCapacity(ctx); err != nil {
 				return err
 			}
@@ -54,8 +60,8 @@ valise node capacity paris 4TiB`,
 	},
 }
 
-func (c *call) setCapacity(ctx context.Context) error {
-	r := api.CapacityRequest{All: c.opt.all}
+func (c *capacityCall) setCapacity(ctx context.Context) error {
+	r := api.CapacityRequest{All: c.all}
 	switch {
 	case c.Flags.NArg() == 2 && !r.All:
 		r.Node = c.Flags.Arg(0)

@@ -5,12 +5,20 @@ import (
 	"fmt"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var chatAddCommand = command{
+type chatAddCall struct {
+	call
+	chat       api.ChatRequest
+	urlFile    string
+	secretFile string
+}
+
+var chatAddCommand = cli.Spec[*chatAddCall]{
 	Name: "chat add", Args: "NAME", Short: "add a chat channel or room that links can be posted to",
 	Long: `
 Adds a chat channel or room. Users can then post links to it from the "Sent files"
@@ -33,31 +41,31 @@ account must also be in mod_muc's access_admin.
 The URL is read from a file because anyone who knows a webhook URL can post to it.`,
 	Examples: `
 valise chat add --kind slack --url-file webhook.txt team`,
-	Flags: func(c *call) {
+	Flags: func(c *chatAddCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.chat.Kind, "kind", "", "the `KIND` of chat service")
-		c.Flags.StringVar(&c.opt.chat.Account, "account", "",
+		c.Flags.StringVar(&c.chat.Kind, "kind", "", "the `KIND` of chat service")
+		c.Flags.StringVar(&c.chat.Account, "account", "",
 			"make the chat available only to this `ACCOUNT` (default: all users)")
-		c.Flags.StringVar(&c.opt.chatURLFile, "url-file", "", "read the webhook or server URL from this `FILE`")
-		c.Flags.StringVar(&c.opt.chatSecretFile, "secret-file", "",
+		c.Flags.StringVar(&c.urlFile, "url-file", "", "read the webhook or server URL from this `FILE`")
+		c.Flags.StringVar(&c.secretFile, "secret-file", "",
 			"read the secret, token or password from this `FILE`")
-		c.Flags.StringVar(&c.opt.chat.Room, "room", "", "the `ROOM` to post to, for matrix and ejabberd")
-		c.Flags.StringVar(&c.opt.chat.From, "from", "", "the `JID` that posts, for ejabberd")
+		c.Flags.StringVar(&c.chat.Room, "room", "", "the `ROOM` to post to, for matrix and ejabberd")
+		c.Flags.StringVar(&c.chat.From, "from", "", "the `JID` that posts, for ejabberd")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 || c.opt.chat.Kind == "" || c.opt.chatURLFile == "" {
+	Run: func(ctx context.Context, c *chatAddCall) error {
+		if c.Flags.NArg() != 1 || c.chat.Kind == "" || c.urlFile == "" {
 			return c.UsageError("expected a name, --kind and --url-file")
 		}
 
-		r := c.opt.chat
+		r := c.chat
 		r.Name = c.Flags.Arg(0)
 		var err error
-		r.URL, err = textinput.Line(c.opt.chatURLFile)
+		r.URL, err = textinput.Line(c.urlFile)
 		if err != nil {
 			return err
 		}
-		if c.opt.chatSecretFile != "" {
-			r.Secret, err = textinput.Line(c.opt.chatSecretFile)
+		if c.secretFile != "" {
+			r.Secret, err = textinput.Line(c.secretFile)
 			if err != nil {
 				return err
 			}
@@ -71,19 +79,24 @@ valise chat add --kind slack --url-file webhook.txt team`,
 	},
 }
 
-var chatListCommand = command{
+type chatListCall struct {
+	call
+	account string
+}
+
+var chatListCommand = cli.Spec[*chatListCall]{
 	Name: "chat list", Short: "list the chats that links can be posted to",
 	Long: `
 Lists the channels and rooms that are available to all users. With --account, it
 also lists that account's own channels.`,
 	Examples: `
 valise chat list`,
-	Flags: func(c *call) {
+	Flags: func(c *chatListCall) {
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&c.opt.chat.Account, "account", "", "also list the chats that belong to this `ACCOUNT`")
+		c.Flags.StringVar(&c.account, "account", "", "also list the chats that belong to this `ACCOUNT`")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		resp, err := adminapi.Chats.On(c.Client())(ctx, api.ChatsRequest{Account: c.opt.chat.Account})
+	Run: func(ctx context.Context, c *chatListCall) error {
+		resp, err := adminapi.Chats.On(c.Client())(ctx, api.ChatsRequest{Account: c.account})
 		if err != nil {
 			return err
 		}
@@ -96,7 +109,7 @@ valise chat list`,
 		for _, chat := range resp.Chats {
 			availableTo := "all users"
 			if chat.Own {
-				availableTo = c.opt.chat.Account
+				availableTo = c.account
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s\n", chat.Name, chat.Kind, availableTo)
 		}
@@ -104,7 +117,12 @@ valise chat list`,
 	},
 }
 
-var chatRemoveCommand = command{
+type chatRemoveCall struct {
+	call
+	account string
+}
+
+var chatRemoveCommand = cli.Spec[*chatRemoveCall]{
 	Name: "chat remove", Args: "NAME", Short: "remove a chat channel or room",
 	Long: `
 Removes a chat, so that no more links can be posted to it. Links that were already
@@ -112,16 +130,16 @@ posted keep working. You can list them with "valise links", and revoke them with
 "valise revoke".`,
 	Examples: `
 valise chat remove team`,
-	Flags: func(c *call) {
+	Flags: func(c *chatRemoveCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.chat.Account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"remove a chat that belongs to this `ACCOUNT` (default: a chat that is available to all users)")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *chatRemoveCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one chat name")
 		}
-		request := api.ChatName{Name: c.Flags.Arg(0), Account: c.opt.chat.Account}
+		request := api.ChatName{Name: c.Flags.Arg(0), Account: c.account}
 		if err := adminapi.RemoveChat.On(c.Client())(ctx, request); err != nil {
 			return err
 		}

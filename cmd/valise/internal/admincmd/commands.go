@@ -3,144 +3,106 @@
 package admincmd
 
 import (
+	"slices"
+
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
-	"github.com/valise-mail/valise/cmd/valise/internal/mailoauth"
-	"github.com/valise-mail/valise/node/api"
 )
 
 // Commands returns the commands of this package.
 func Commands() []cli.Command {
-	return cli.Commands(
-		func(c *cli.Call) *call { return &call{Call: c} },
-		inviteCommand,
-		revokeTicketCommand,
-		removeCommand,
-		rolledBackCommand,
-		drainCommand,
-		undrainCommand,
-		capacityCommand,
-		witnessCommand,
-		leaveCommand,
-		moveCommand,
-		replicationCommand,
-		primarySiteCommand,
-		retentionCommand,
-		foldersCommand,
-		groupCommand,
-		holdCommand,
-		accountAddCommand,
-		accountListCommand,
-		accountShowCommand,
-		accountInviteCommand,
-		accountPasswordCommand,
-		accountPasswordsCommand,
-		accountLoginsCommand,
-		accountRoleCommand,
-		accountQuotaCommand,
-		accountLanguageCommand,
-		accountDisableCommand,
-		accountEnableCommand,
-		accountOffboardCommand,
-		accountDeleteCommand,
-		accountImportCommand,
-		loginPolicyCommand,
-		scimCommand,
-		domainAddCommand,
-		domainListCommand,
-		domainRemoveCommand,
-		providerAddCommand,
-		providerListCommand,
-		providerRemoveCommand,
-		partnerAddCommand,
-		partnerListCommand,
-		partnerTestCommand,
-		partnerRemoveCommand,
-		policyCommand,
-		brandingCommand,
-		chatAddCommand,
-		chatListCommand,
-		chatRemoveCommand,
-		outboxRetryCommand,
-		outboxDropCommand,
-		outboxCommand,
-		mailboxAddCommand,
-		mailboxListCommand,
-		mailboxTestCommand,
-		mailboxRotateCommand,
-		mailboxAliasCommand,
-		mailboxRemoveCommand,
-		putCommand,
-		filesCommand,
-		shareCommand,
-		linksCommand,
-		revokeCommand,
-		deleteCommand,
-		receiptCommand,
-		keysRotateCommand,
-		auditListCommand,
-		auditHeadCommand,
-		auditVerifyCommand,
-		auditEraseCommand,
+	return slices.Concat(
+		declare(inviteCommand),
+		declare(revokeTicketCommand),
+		declare(removeCommand),
+		declare(rolledBackCommand),
+		declare(drainCommand),
+		declare(undrainCommand),
+		declare(capacityCommand),
+		declare(witnessCommand),
+		declare(leaveCommand),
+		declare(moveCommand),
+		declare(replicationCommand),
+		declare(primarySiteCommand),
+		declare(retentionCommand),
+		declare(foldersCommand),
+		declare(groupCommand),
+		declare(holdCommand),
+		declare(accountAddCommand),
+		declare(accountListCommand),
+		declare(accountShowCommand),
+		declare(accountInviteCommand),
+		declare(accountPasswordCommand),
+		declare(accountPasswordsCommand),
+		declare(accountLoginsCommand),
+		declare(accountRoleCommand),
+		declare(accountQuotaCommand),
+		declare(accountLanguageCommand),
+		declare(accountDisableCommand),
+		declare(accountEnableCommand),
+		declare(accountOffboardCommand),
+		declare(accountDeleteCommand),
+		declare(accountImportCommand),
+		declare(loginPolicyCommand),
+		declare(scimCommand),
+		declare(domainAddCommand),
+		declare(domainListCommand),
+		declare(domainRemoveCommand),
+		declare(providerAddCommand),
+		declare(providerListCommand),
+		declare(providerRemoveCommand),
+		declare(partnerAddCommand),
+		declare(partnerListCommand),
+		declare(partnerTestCommand),
+		declare(partnerRemoveCommand),
+		declare(policyCommand),
+		declare(brandingCommand),
+		declare(chatAddCommand),
+		declare(chatListCommand),
+		declare(chatRemoveCommand),
+		declare(outboxRetryCommand),
+		declare(outboxDropCommand),
+		declare(outboxCommand),
+		declare(mailboxAddCommand),
+		declare(mailboxListCommand),
+		declare(mailboxTestCommand),
+		declare(mailboxRotateCommand),
+		declare(mailboxAliasCommand),
+		declare(mailboxRemoveCommand),
+		declare(putCommand),
+		declare(filesCommand),
+		declare(shareCommand),
+		declare(linksCommand),
+		declare(revokeCommand),
+		declare(deleteCommand),
+		declare(receiptCommand),
+		declare(keysRotateCommand),
+		declare(auditListCommand),
+		declare(auditHeadCommand),
+		declare(auditVerifyCommand),
+		declare(auditEraseCommand),
 	)
 }
 
+// A call is one invocation of a command. A command with flags of its own embeds it in a struct that holds their values.
+type call struct{ *cli.Call }
+
+func (c *call) attach(base *cli.Call) { c.Call = base }
+
+// A command has no flags of its own.
 type command = cli.Spec[*call]
 
-// A call is one invocation of a command of this package.
-type call struct {
-	*cli.Call
-	opt options
+// A callPointer points to a call, or to a struct that embeds one.
+type callPointer[T any] interface {
+	*T
+	attach(*cli.Call)
 }
 
-// options holds the flag values of all commands in this package. Each command binds only the fields that it uses, and
-// documents them in its Flags function.
-type options struct {
-	site           string
-	name           string
-	ticket         string
-	replaces       string
-	yes            bool
-	signed         bool
-	successor      bool
-	force          bool
-	dryRun         bool
-	witness        bool
-	blocksOnly     bool
-	account        string
-	replace        string
-	everywhere     bool
-	revokeID       string
-	nextHop        string
-	tls            string
-	user           string
-	domain         api.DomainRequest
-	imap           string
-	imapTLS        string
-	sent           string
-	oauth          mailoauth.Request
-	provider       api.ProviderRequest
-	chat           api.ChatRequest
-	partner        api.AddPartnerRequest
-	forgetPartner  bool
-	settings       api.SettingsChange
-	logoFile       *string
-	chatURLFile    string
-	chatSecretFile string
-	audit          auditOptions
-	replication    api.ReplicationRequest
-	clearPrimary   bool
-	retention      retentionOptions
-	terms          api.Terms
-	revoke         api.RevokeRequest
-	all            bool
-	limit          int
-	before         string
-	group          api.GroupRequest
-	hold           api.HoldRequest
-	offboard       api.OffboardRequest
-	scim           api.SCIMRequest
-	loginPolicy    api.LoginPolicy
-	encoding       string
-	sharedFolder   string // the ID of a shared folder
-	quota          string // the quota of a shared folder
+// declare returns the command and its alias. Each invocation gets a new T.
+func declare[T any, C callPointer[T]](spec cli.Spec[C]) []cli.Command {
+	newCall := func(base *cli.Call) C {
+		c := C(new(T))
+		c.attach(base)
+		return c
+	}
+	return cli.Commands(newCall, spec)
 }

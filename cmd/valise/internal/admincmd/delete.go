@@ -6,12 +6,19 @@ import (
 	"io"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var deleteCommand = command{
+type deleteCall struct {
+	driveCall
+	yes        bool
+	everywhere bool
+}
+
+var deleteCommand = cli.Spec[*deleteCall]{
 	Name: "delete", Args: "FILE|LINK", Short: "permanently delete a file in any account",
 	Long: `
 Permanently deletes a file with all its versions and links. When the command
@@ -32,31 +39,31 @@ to the trash with "valise rm".`,
 	Examples: `
 valise delete --account ann@example.org --yes FILE-ID`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *deleteCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"the `ACCOUNT` that owns the file: one of its addresses, or its ID")
-		folderFlag(c)
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion")
-		c.Flags.BoolVar(&c.opt.everywhere, "everywhere", false,
+		c.folderFlag()
+		c.Flags.BoolVar(&c.yes, "yes", false, "confirm the permanent deletion")
+		c.Flags.BoolVar(&c.everywhere, "everywhere", false,
 			"with a link, also delete the same content from all other messages")
 		c.Flags.BoolVar(&c.JSON, "json", false, "print the current state of the deletion receipt as JSON")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *deleteCall) error {
 		owner, err := c.accountOrFolder()
 		switch {
 		case err != nil:
 			return err
 		case c.Flags.NArg() != 1:
 			return c.UsageError("expected one file")
-		case !c.opt.yes:
+		case !c.yes:
 			return c.UsageError("permanent deletion cannot be undone; confirm with --yes")
 		}
 
 		resp, err := adminapi.Delete.On(c.Client())(ctx, api.DeleteRequest{
 			Account:    owner,
 			File:       c.Flags.Arg(0),
-			Everywhere: c.opt.everywhere,
+			Everywhere: c.everywhere,
 		})
 		if err != nil {
 			return err
@@ -68,14 +75,19 @@ valise delete --account ann@example.org --yes FILE-ID`,
 				output.Plural(resp.Others, "other message"))
 			sameContentFiles := resp.Also
 			for _, file := range sameContentFiles {
-				fmt.Fprintf(c.Stderr, "    valise delete --dir %s --account %s --yes %s\n", c.Dir, c.opt.account, file)
+				fmt.Fprintf(c.Stderr, "    valise delete --dir %s --account %s --yes %s\n", c.Dir, c.account, file)
 			}
 		}
 		return c.printReceipt(resp)
 	},
 }
 
-var receiptCommand = command{
+type receiptCall struct {
+	call
+	signed bool
+}
+
+var receiptCommand = cli.Spec[*receiptCall]{
 	Name: "receipt", Args: "FILE-ID", Short: "show the deletion receipt for a file",
 	Long: `
 Shows the state of a permanently deleted file: when its keys were destroyed, which
@@ -85,12 +97,12 @@ With --signed, it prints the receipt as a JSON Web Signature (RFC 7515), signed
 with the organisation's key. Any JWS tool can verify it.`,
 	Examples: `
 valise receipt --signed FILE-ID > receipt.jws`,
-	Flags: func(c *call) {
+	Flags: func(c *receiptCall) {
 		c.DirFlag()
 		c.JSONFlag()
-		c.Flags.BoolVar(&c.opt.signed, "signed", false, "print only the signed receipt")
+		c.Flags.BoolVar(&c.signed, "signed", false, "print only the signed receipt")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *receiptCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the ID of one deleted file")
 		}
@@ -98,7 +110,7 @@ valise receipt --signed FILE-ID > receipt.jws`,
 		if err != nil {
 			return err
 		}
-		if c.opt.signed {
+		if c.signed {
 			_, err := fmt.Fprintln(c.Stdout, resp.Signed)
 			return err
 		}

@@ -8,12 +8,20 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var domainAddCommand = command{
+type domainAddCall struct {
+	call
+	domain  api.DomainRequest
+	nextHop string
+	tls     string
+}
+
+var domainAddCommand = cli.Spec[*domainAddCall]{
 	Name: "domain add", Args: "DOMAIN", Short: "set the outgoing mail server for a domain",
 	Long: `
 Sets or replaces the SMTP submission server for a domain. Mail clients can then log
@@ -35,34 +43,34 @@ domain.`,
 	Examples: `
 valise domain add --next-hop smtp.example.org:587 --imap imap.example.org:993 \
     --create-accounts example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *domainAddCall) {
 		c.DirAndJSONFlags()
 		serverFlags(c)
-		c.Flags.BoolVar(&c.opt.domain.PassThrough, "pass-through", true,
+		c.Flags.BoolVar(&c.domain.PassThrough, "pass-through", true,
 			"allow mail clients to log in with the mailbox's own password (default); set it to false to "+
 				"require app passwords")
-		c.Flags.BoolVar(&c.opt.domain.Create, "create-accounts", false,
+		c.Flags.BoolVar(&c.domain.Create, "create-accounts", false,
 			"create an account when a user first logs in with the mailbox's own password")
-		c.Flags.BoolVar(&c.opt.domain.LocalUsers, "local-users", false,
+		c.Flags.BoolVar(&c.domain.LocalUsers, "local-users", false,
 			"the server's user names are the part before the @; users still log in to Valise with the full address")
-		c.Flags.StringVar(&c.opt.domain.IMAP, "imap", "",
+		c.Flags.StringVar(&c.domain.IMAP, "imap", "",
 			"the `HOST:PORT` of the IMAP server that gets copies of sent messages (default: save no copies)")
-		c.Flags.StringVar(&c.opt.domain.IMAPTLS, "imap-tls", "implicit",
+		c.Flags.StringVar(&c.domain.IMAPTLS, "imap-tls", "implicit",
 			"the TLS `MODE` for the IMAP server: implicit (default), starttls or none")
-		c.Flags.StringVar(&c.opt.domain.Sent, "sent", "",
+		c.Flags.StringVar(&c.domain.Sent, "sent", "",
 			"the IMAP `FOLDER` for the copies (default: the one that the server marks as Sent)")
-		c.Flags.BoolVar(&c.opt.domain.Force, "force", false,
+		c.Flags.BoolVar(&c.domain.Force, "force", false,
 			"save the settings even if the server is unreachable; login with OAuth tokens is then not offered")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 || c.opt.nextHop == "" {
+	Run: func(ctx context.Context, c *domainAddCall) error {
+		if c.Flags.NArg() != 1 || c.nextHop == "" {
 			return c.UsageError("expected one domain and --next-hop")
 		}
 
-		r := c.opt.domain
+		r := c.domain
 		r.Domain = c.Flags.Arg(0)
-		r.NextHop = c.opt.nextHop
-		r.TLS = c.opt.tls
+		r.NextHop = c.nextHop
+		r.TLS = c.tls
 		domain, err := adminapi.AddDomain.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
@@ -88,9 +96,9 @@ valise domain add --next-hop smtp.example.org:587 --imap imap.example.org:993 \
 }
 
 // serverFlags declares the flags that specify a mail server.
-func serverFlags(c *call) {
-	c.Flags.StringVar(&c.opt.nextHop, "next-hop", "", "the `HOST:PORT` of the domain's SMTP submission server")
-	c.Flags.StringVar(&c.opt.tls, "tls", "starttls",
+func serverFlags(c *domainAddCall) {
+	c.Flags.StringVar(&c.nextHop, "next-hop", "", "the `HOST:PORT` of the domain's SMTP submission server")
+	c.Flags.StringVar(&c.tls, "tls", "starttls",
 		"the TLS `MODE`: starttls (default), implicit, or none for a server on this machine")
 }
 

@@ -11,7 +11,12 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-var groupCommand = command{
+type groupCall struct {
+	call
+	group api.GroupRequest
+}
+
+var groupCommand = cli.Spec[*groupCall]{
 	Name: "group", Args: "[NAME]", Short: "list groups or change their members",
 	Long: `
 Lists all groups, or the group NAME. With --add or --remove, it changes the group's
@@ -25,16 +30,16 @@ of the group's folders, the command prints where that access comes from.`,
 valise group
 valise group --add ann@example.org,bob@example.org Sales`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *groupCall) {
 		c.DirFlag()
 		c.Flags.Func("add",
-			"add the accounts with these `ADDRESSES`, separated by commas", cli.ListFlag(&c.opt.group.Add))
+			"add the accounts with these `ADDRESSES`, separated by commas", cli.ListFlag(&c.group.Add))
 		c.Flags.Func("remove",
-			"remove the accounts with these `ADDRESSES`, separated by commas", cli.ListFlag(&c.opt.group.Remove))
+			"remove the accounts with these `ADDRESSES`, separated by commas", cli.ListFlag(&c.group.Remove))
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		r := c.opt.group
+	Run: func(ctx context.Context, c *groupCall) error {
+		r := c.group
 		r.Name = c.Flags.Arg(0)
 		changesMembers := len(r.Add) > 0 || len(r.Remove) > 0
 		if c.Flags.NArg() > 1 || (changesMembers && r.Name == "") {
@@ -68,7 +73,12 @@ valise group --add ann@example.org,bob@example.org Sales`,
 	},
 }
 
-var holdCommand = command{
+type holdCall struct {
+	call
+	hold api.HoldRequest
+}
+
+var holdCommand = cli.Spec[*holdCall]{
 	Name: "hold", Args: "[ADDRESS|FOLDER]", Short: "place, release or list legal holds",
 	Long: `
 Places a legal hold on an account or shared folder. Until the hold is released,
@@ -83,22 +93,22 @@ releases those too, but not a hold that was placed on the folder itself.`,
 	Examples: `
 valise hold --reason "Case 2026-114" ann@example.org
 valise hold --release ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *holdCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.hold.Why, "reason", "",
+		c.Flags.StringVar(&c.hold.Why, "reason", "",
 			"the `REASON` for the hold, shown in the list and the audit log")
 		c.FlagAlias("why", "reason")
-		c.Flags.BoolVar(&c.opt.hold.End, "release", false, "release the hold")
+		c.Flags.BoolVar(&c.hold.End, "release", false, "release the hold")
 		c.FlagAlias("end", "release")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *holdCall) error {
 		if c.Flags.NArg() > 1 {
 			return c.UsageError("expected at most one account or folder")
 		}
-		c.opt.hold.Of = c.Flags.Arg(0) // the account or folder that the hold applies to
-		if c.opt.hold.Of != "" {
-			return c.changeHold(ctx, c.opt.hold)
+		c.hold.Of = c.Flags.Arg(0) // the account or folder that the hold applies to
+		if c.hold.Of != "" {
+			return c.changeHold(ctx, c.hold)
 		}
 
 		resp, err := adminapi.Holds.On(c.Client())(ctx)
@@ -166,7 +176,12 @@ func subtractHolds(a, b api.HoldsResponse) (owners []string) {
 	return owners
 }
 
-var foldersCommand = command{
+type foldersCall struct {
+	call
+	quota string
+}
+
+var foldersCommand = cli.Spec[*foldersCall]{
 	Name: "cluster folders", Args: "[FOLDER [ADDRESS]]",
 	Short: "list all shared folders, or set a quota or manager",
 	Long: `
@@ -181,18 +196,18 @@ valise cluster folders
 valise cluster folders FOLDER-ID bob@example.org
 valise cluster folders --quota 200GiB FOLDER-ID`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
-		c.Flags.StringVar(&c.opt.quota, "quota", "",
+	Flags: func(c *foldersCall) {
+		c.Flags.StringVar(&c.quota, "quota", "",
 			"set the folder's quota to this `SIZE`, such as 200GiB; \"none\" is unlimited, and \"default\" is "+
 				"the default account quota")
 		c.DirFlag()
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *foldersCall) error {
 		switch {
-		case c.opt.quota != "" && c.Flags.NArg() != 1:
+		case c.quota != "" && c.Flags.NArg() != 1:
 			return c.UsageError("--quota requires the ID of one folder")
-		case c.opt.quota != "":
+		case c.quota != "":
 			return c.setFolderQuota(ctx, c.Flags.Arg(0))
 		case c.Flags.NArg() == 2:
 			return c.addFolderManager(ctx, c.Flags.Arg(0), c.Flags.Arg(1))
@@ -224,10 +239,10 @@ valise cluster folders --quota 200GiB FOLDER-ID`,
 	},
 }
 
-func (c *call) setFolderQuota(ctx context.Context, id string) error {
-	err := adminapi.SharedQuota.On(c.Client())(ctx, api.SharedQuotaRequest{Folder: id, Quota: c.opt.quota})
+func (c *foldersCall) setFolderQuota(ctx context.Context, id string) error {
+	err := adminapi.SharedQuota.On(c.Client())(ctx, api.SharedQuotaRequest{Folder: id, Quota: c.quota})
 	if err == nil && !c.JSON {
-		fmt.Fprintf(c.Stdout, "Set the quota of the shared folder %s to %s.\n", id, c.opt.quota)
+		fmt.Fprintf(c.Stdout, "Set the quota of the shared folder %s to %s.\n", id, c.quota)
 	}
 	return err
 }

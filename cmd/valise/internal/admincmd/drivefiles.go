@@ -13,17 +13,24 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-func folderFlag(c *call) {
-	c.Flags.StringVar(&c.opt.sharedFolder, "folder", "",
+// A driveCall is an invocation of a command that works on an account's drive or on a shared folder.
+type driveCall struct {
+	call
+	account      string
+	sharedFolder string
+}
+
+func (c *driveCall) folderFlag() {
+	c.Flags.StringVar(&c.sharedFolder, "folder", "",
 		"the `ID` of a shared folder, from \"valise cluster folders\"")
 }
 
 // accountOrFolder returns the value of --account or --folder, whichever was given.
-func (c *call) accountOrFolder() (string, error) {
-	if (c.opt.account == "") == (c.opt.sharedFolder == "") {
+func (c *driveCall) accountOrFolder() (string, error) {
+	if (c.account == "") == (c.sharedFolder == "") {
 		return "", c.UsageError("exactly one of --account and --folder is required")
 	}
-	return cmp.Or(c.opt.account, c.opt.sharedFolder), nil
+	return cmp.Or(c.account, c.sharedFolder), nil
 }
 
 // listDriveFiles prints all files of owner, which is an account or a shared folder. The table is printed page by page,

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/accountcsv"
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -16,7 +17,13 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-var accountImportCommand = command{
+type accountImportCall struct {
+	call
+	dryRun   bool
+	encoding string
+}
+
+var accountImportCommand = cli.Spec[*accountImportCall]{
 	Name: "account import", Args: "FILE", Short: "create accounts from a CSV file",
 	Long: `
 Creates an account for each row of a CSV file. The header row names the columns:
@@ -30,16 +37,16 @@ you have run "valise provider add --link-by-email".`,
 valise account import --dry-run staff.csv
 valise account import --encoding windows-1252 staff.csv`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *accountImportCall) {
 		c.DirAndJSONFlags()
-		c.Flags.BoolVar(&c.opt.dryRun, "dry-run", false, "check the file and list the new accounts, without changing anything")
-		c.Flags.StringVar(&c.opt.encoding, "encoding", "", "the file's `ENCODING`, if it is neither UTF-8 nor UTF-16")
+		c.Flags.BoolVar(&c.dryRun, "dry-run", false, "check the file and list the new accounts, without changing anything")
+		c.Flags.StringVar(&c.encoding, "encoding", "", "the file's `ENCODING`, if it is neither UTF-8 nor UTF-16")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *accountImportCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one CSV file")
 		}
-		list, err := readAccountList(c.Flags.Arg(0), c.opt.encoding)
+		list, err := readAccountList(c.Flags.Arg(0), c.encoding)
 		if err != nil {
 			return err
 		}
@@ -55,7 +62,7 @@ valise account import --encoding windows-1252 staff.csv`,
 		if len(result.Errors) > 0 {
 			return c.reportImportErrors(result.Errors)
 		}
-		if !c.opt.dryRun {
+		if !c.dryRun {
 			result, err = c.importAccounts(ctx, api.ImportRequest{Accounts: list.Accounts})
 			if err != nil {
 				return errhint.Add(err, "some accounts may have been created; run the command again to import the rest")
@@ -112,12 +119,12 @@ func (c *call) reportImportErrors(invalid []api.ImportError) error {
 	return failure
 }
 
-func (c *call) printImport(result api.ImportResult) error {
+func (c *accountImportCall) printImport(result api.ImportResult) error {
 	if c.JSON {
 		return c.PrintJSON(result)
 	}
 	verb := "Created"
-	if c.opt.dryRun {
+	if c.dryRun {
 		verb = "Would create"
 		for _, a := range result.New {
 			fmt.Fprintf(c.Stdout, "%s %q, role: %s, quota: %s, groups: %s\n", a.Address, a.Name,

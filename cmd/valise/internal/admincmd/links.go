@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
@@ -22,7 +23,13 @@ func printLinks(w io.Writer, links []api.SharedLink) {
 	}
 }
 
-var shareCommand = command{
+type shareCall struct {
+	call
+	account string
+	terms   api.Terms
+}
+
+var shareCommand = cli.Spec[*shareCall]{
 	Name: "share", Args: "FILE", Short: "create a link to a file in any account",
 	Long: `
 Prints a new link to a stored file. FILE is the file's ID (see "valise files") or
@@ -34,21 +41,21 @@ folders with "valise folder share".`,
 	Examples: `
 valise share --account ann@example.org --to carl@example.com --verify-email \
     --expires 7d FILE-ID`,
-	Flags: func(c *call) {
+	Flags: func(c *shareCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"the `ACCOUNT` that owns the file: one of its addresses, or its ID")
-		c.TermsFlags(&c.opt.terms)
+		c.TermsFlags(&c.terms)
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 || c.opt.account == "" {
+	Run: func(ctx context.Context, c *shareCall) error {
+		if c.Flags.NArg() != 1 || c.account == "" {
 			return c.UsageError("expected one file and --account")
 		}
 		resp, err := adminapi.Share.On(c.Client())(ctx, api.ShareRequest{
-			Account: c.opt.account,
+			Account: c.account,
 			File:    c.Flags.Arg(0),
-			Terms:   c.opt.terms,
+			Terms:   c.terms,
 		})
 		if err != nil {
 			return err
@@ -61,7 +68,15 @@ valise share --account ann@example.org --to carl@example.com --verify-email \
 	},
 }
 
-var linksCommand = command{
+type linksCall struct {
+	call
+	account string
+	all     bool
+	limit   int
+	before  string
+}
+
+var linksCommand = cli.Spec[*linksCall]{
 	Name: "links", Short: "list the links of any account, with their downloads",
 	Long: `
 Lists an account's links, newest first. Each entry shows the recipients, which of
@@ -72,24 +87,24 @@ separately, because they may come from a tool such as curl or from a link scanne
 This is an operator command; users list their own links with "valise sent".`,
 	Examples: `
 valise links --account ann@example.org --all`,
-	Flags: func(c *call) {
+	Flags: func(c *linksCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.account, "account", "", "the `ACCOUNT` to list: one of its addresses, or its ID")
-		c.Flags.BoolVar(&c.opt.all, "all", false, "include revoked and expired links")
-		c.Flags.IntVar(&c.opt.limit, "limit", 100, "maximum `NUMBER` of links (default: 100)")
-		c.Flags.StringVar(&c.opt.before, "before", "",
+		c.Flags.StringVar(&c.account, "account", "", "the `ACCOUNT` to list: one of its addresses, or its ID")
+		c.Flags.BoolVar(&c.all, "all", false, "include revoked and expired links")
+		c.Flags.IntVar(&c.limit, "limit", 100, "maximum `NUMBER` of links (default: 100)")
+		c.Flags.StringVar(&c.before, "before", "",
 			"continue from the `CURSOR` in the last line of the previous output")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.opt.account == "" {
+	Run: func(ctx context.Context, c *linksCall) error {
+		if c.account == "" {
 			return c.UsageError("--account is required")
 		}
 		resp, err := adminapi.Links.On(c.Client())(ctx, api.LinksRequest{
-			Account: c.opt.account,
-			All:     c.opt.all,
-			Limit:   c.opt.limit,
-			Before:  c.opt.before,
+			Account: c.account,
+			All:     c.all,
+			Limit:   c.limit,
+			Before:  c.before,
 		})
 		if err != nil {
 			return err
@@ -108,7 +123,12 @@ valise links --account ann@example.org --all`,
 	},
 }
 
-var revokeCommand = command{
+type revokeCall struct {
+	call
+	revoke api.RevokeRequest
+}
+
+var revokeCommand = cli.Spec[*revokeCall]{
 	Name: "revoke", Args: "[LINK]", Short: "revoke a link, or all links to a file or from a mailbox",
 	Long: `
 Revokes a link, given as its URL or its ID (see "valise links"). All links in that
@@ -126,18 +146,18 @@ This is an operator command; users revoke their own links with
 valise revoke "$LINK"
 valise revoke --recipient carl@example.com "$LINK"
 valise revoke --mailbox ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *revokeCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.revoke.Recipient, "recipient", "",
+		c.Flags.StringVar(&c.revoke.Recipient, "recipient", "",
 			"revoke the link only for the recipient with this `ADDRESS`")
-		c.Flags.BoolVar(&c.opt.revoke.AsSent, "as-sent", false,
+		c.Flags.BoolVar(&c.revoke.AsSent, "as-sent", false,
 			"withdraw only the version that was sent, from all links of that message or shared file")
-		c.Flags.StringVar(&c.opt.revoke.File, "file", "",
+		c.Flags.StringVar(&c.revoke.File, "file", "",
 			"revoke all links to this `FILE`, given by its ID or by a link to it")
-		c.Flags.StringVar(&c.opt.revoke.Mailbox, "mailbox", "", "revoke all links that were sent from this `ADDRESS`")
+		c.Flags.StringVar(&c.revoke.Mailbox, "mailbox", "", "revoke all links that were sent from this `ADDRESS`")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		r := c.opt.revoke
+	Run: func(ctx context.Context, c *revokeCall) error {
+		r := c.revoke
 		targets := c.Flags.NArg()
 		if r.File != "" {
 			targets++

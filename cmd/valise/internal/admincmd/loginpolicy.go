@@ -4,10 +4,17 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/node/api"
 )
 
-var loginPolicyCommand = command{
+type loginPolicyCall struct {
+	call
+	loginPolicy api.LoginPolicy
+}
+
+var loginPolicyCommand = cli.Spec[*loginPolicyCall]{
 	Name: "account login-policy", Short: "require single sign-on or a passkey",
 	Long: `
 Shows the login policy, after applying any changes. Browser sessions that began with
@@ -20,13 +27,13 @@ lift the policy with --require none.`,
 valise account login-policy --require provider --for everyone
 valise account login-policy --require passkey --for administrators`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *loginPolicyCall) {
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&c.opt.loginPolicy.Require, "require", "", "the required `METHOD`: none, provider, passkey or either")
-		c.Flags.StringVar(&c.opt.loginPolicy.For, "for", "", "the `USERS` that the policy applies to: everyone or administrators")
+		c.Flags.StringVar(&c.loginPolicy.Require, "require", "", "the required `METHOD`: none, provider, passkey or either")
+		c.Flags.StringVar(&c.loginPolicy.For, "for", "", "the `USERS` that the policy applies to: everyone or administrators")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		policy, err := adminapi.LoginPolicy.On(c.Client())(ctx, c.opt.loginPolicy)
+	Run: func(ctx context.Context, c *loginPolicyCall) error {
+		policy, err := adminapi.LoginPolicy.On(c.Client())(ctx, c.loginPolicy)
 		if err != nil || c.JSON {
 			return c.PrintResult(policy, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
@@ -19,20 +20,25 @@ func (c *call) addressArg() (string, error) {
 	return c.Flags.Arg(0), nil
 }
 
-var mailboxListCommand = command{
+type mailboxListCall struct {
+	call
+	account string
+}
+
+var mailboxListCommand = cli.Spec[*mailboxListCall]{
 	Name: "mailbox list", Short: "list mailboxes and their mail servers",
 	Long: `
 Lists all mailboxes, or those of one account, with their submission server, user
 name and account. Passwords are never shown.`,
 	Examples: `
 valise mailbox list --account ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *mailboxListCall) {
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&c.opt.account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"list only the mailboxes of this `ACCOUNT`: one of its addresses, or its ID")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		resp, err := adminapi.Mailboxes.On(c.Client())(ctx, api.MailboxesRequest{Account: c.opt.account})
+	Run: func(ctx context.Context, c *mailboxListCall) error {
+		resp, err := adminapi.Mailboxes.On(c.Client())(ctx, api.MailboxesRequest{Account: c.account})
 		if err != nil {
 			return err
 		}
@@ -155,7 +161,12 @@ valise mailbox alias ann@example.org ann.lee@example.org sales@example.org`,
 	},
 }
 
-var mailboxRemoveCommand = command{
+type mailboxRemoveCall struct {
+	call
+	yes bool
+}
+
+var mailboxRemoveCommand = cli.Spec[*mailboxRemoveCall]{
 	Name: "mailbox remove", Args: "ADDRESS", Short: "remove a mailbox from its account",
 	Long: `
 Removes a mailbox from its account, together with its aliases and its stored
@@ -164,21 +175,21 @@ account again. The files are kept. You cannot remove an account's last mailbox.`
 	Examples: `
 valise mailbox remove --yes ann.old@example.org`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *mailboxRemoveCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm that the links sent from this mailbox will stop working")
+		c.Flags.BoolVar(&c.yes, "yes", false, "confirm that the links sent from this mailbox will stop working")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *mailboxRemoveCall) error {
 		address, err := c.addressArg()
 		if err != nil {
 			return err
 		}
 		// With Plan, the node only checks whether the mailbox can be removed.
-		request := api.RemoveMailboxRequest{Address: address, Plan: !c.opt.yes}
+		request := api.RemoveMailboxRequest{Address: address, Plan: !c.yes}
 		if err := adminapi.RemoveMailbox.On(c.Client())(ctx, request); err != nil {
 			return err
 		}
-		if !c.opt.yes {
+		if !c.yes {
 			return c.UsageError("links that were sent from %s will stop working; confirm with --yes", address)
 		}
 		_, err = fmt.Fprintf(c.Stdout, "Removed the mailbox %s.\n", address)

@@ -8,13 +8,20 @@ import (
 	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var removeCommand = command{
+type removeCall struct {
+	call
+	force  bool
+	dryRun bool
+}
+
+var removeCommand = cli.Spec[*removeCall]{
 	Name: "cluster remove", Args: "NODE", Short: "permanently remove a node from the cluster",
 	Long: `
 Permanently removes a node, given by name or ID, after printing the consequences.
@@ -37,20 +44,20 @@ Change them on their mail servers, and then update them with
 valise cluster remove --dry-run paris
 valise cluster remove paris`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *removeCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.force, "force", false,
+		c.Flags.BoolVar(&c.force, "force", false,
 			"remove a failed node even if it holds the only replica of some data")
-		c.Flags.BoolVar(&c.opt.dryRun, "dry-run", false, "only print the consequences")
+		c.Flags.BoolVar(&c.dryRun, "dry-run", false, "only print the consequences")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *removeCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the name or ID of one node")
 		}
 
 		// First request only the plan, and show its consequences.
-		r := api.RemoveRequest{Node: c.Flags.Arg(0), Force: c.opt.force, Plan: true}
+		r := api.RemoveRequest{Node: c.Flags.Arg(0), Force: c.force, Plan: true}
 		plan, err := adminapi.Remove.On(c.Client())(ctx, r)
 		if err != nil {
 			return err
@@ -63,7 +70,7 @@ valise cluster remove paris`,
 			return &node.HintError{Err: errors.New(plan.Refused), Hint: plan.Hint}
 		}
 
-		if !c.opt.dryRun {
+		if !c.dryRun {
 			r.Plan = false
 			plan, err = adminapi.Remove.On(c.Client())(ctx, r)
 			if err != nil {
@@ -280,7 +287,12 @@ func (c *call) awaitDrained(ctx context.Context) error {
 	}
 }
 
-var moveCommand = command{
+type moveCall struct {
+	call
+	site string
+}
+
+var moveCommand = cli.Spec[*moveCall]{
 	Name: "node move", Args: "[NODE]", Short: "assign a node to a different site",
 	Long: `
 Changes the site of a node in the ledger. Replicas and votes are then redistributed
@@ -292,15 +304,15 @@ difference. Then restart the node, because it uses the new site for acknowledgin
 writes only after a restart.`,
 	Examples: `
 valise node move --site paris berlin-2`,
-	Flags: func(c *call) {
+	Flags: func(c *moveCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.site, "site", "", "the node's new `SITE`")
+		c.Flags.StringVar(&c.site, "site", "", "the node's new `SITE`")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() > 1 || c.opt.site == "" {
+	Run: func(ctx context.Context, c *moveCall) error {
+		if c.Flags.NArg() > 1 || c.site == "" {
 			return c.UsageError("expected --site and at most one node")
 		}
-		resp, err := adminapi.Move.On(c.Client())(ctx, api.MoveRequest{Node: c.Flags.Arg(0), Site: c.opt.site})
+		resp, err := adminapi.Move.On(c.Client())(ctx, api.MoveRequest{Node: c.Flags.Arg(0), Site: c.site})
 		if err != nil {
 			return err
 		}

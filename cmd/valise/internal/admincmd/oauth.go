@@ -7,17 +7,17 @@ import (
 )
 
 // oauthFlags declares the flags with which "valise mailbox add" logs in to a mail server through OAuth.
-func oauthFlags(c *call) {
-	c.Flags.StringVar(&c.opt.oauth.Provider, "oauth", "",
+func oauthFlags(c *mailboxAddCall) {
+	c.Flags.StringVar(&c.oauth.Provider, "oauth", "",
 		"log in to the mail server with OAuth; `PROVIDER` is google, microsoft, or the URL of an OpenID "+
 			"provider")
-	c.Flags.StringVar(&c.opt.oauth.Client, "client-id", "",
+	c.Flags.StringVar(&c.oauth.Client, "client-id", "",
 		"with --oauth, the client `ID` under which Valise is registered with the provider")
-	c.Flags.StringVar(&c.opt.oauth.SecretFile, "client-secret-file", "",
+	c.Flags.StringVar(&c.oauth.SecretFile, "client-secret-file", "",
 		"with --oauth, read the client secret, if there is one, from this `FILE`")
-	c.Flags.StringVar(&c.opt.oauth.Tenant, "tenant", "",
+	c.Flags.StringVar(&c.oauth.Tenant, "tenant", "",
 		"with --oauth microsoft, your organisation's `TENANT` (default: any)")
-	c.Flags.StringVar(&c.opt.oauth.Scope, "scope", "",
+	c.Flags.StringVar(&c.oauth.Scope, "scope", "",
 		"with --oauth, the `SCOPE` to request (default: the scope for sending mail, if it is known)")
 }
 

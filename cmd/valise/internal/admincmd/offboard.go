@@ -6,12 +6,20 @@ import (
 	"io"
 	"strings"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var accountOffboardCommand = command{
+type accountOffboardCall struct {
+	call
+	offboard api.OffboardRequest
+	dryRun   bool
+	yes      bool
+}
+
+var accountOffboardCommand = cli.Spec[*accountOffboardCall]{
 	Name: "account offboard", Args: "ADDRESS", Short: "disable a departing user and transfer their files",
 	Long: `
 Offboards a user who is leaving the organisation. The command prints its plan and,
@@ -37,24 +45,24 @@ Offboard the user before you reassign the address with
 revokes the links that were kept, but leaves the files with the colleague.`,
 	Examples: `
 valise account offboard --to bob@example.org --links keep --yes ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *accountOffboardCall) {
 		c.DirAndJSONFlags()
-		c.Flags.StringVar(&c.opt.offboard.To, "to", "", "the `ADDRESS` of the colleague who receives the files")
-		c.Flags.StringVar(&c.opt.offboard.Links, "links", "",
+		c.Flags.StringVar(&c.offboard.To, "to", "", "the `ADDRESS` of the colleague who receives the files")
+		c.Flags.StringVar(&c.offboard.Links, "links", "",
 			"what to do with the links that the user has sent: `keep|revoke`")
-		c.Flags.BoolVar(&c.opt.dryRun, "dry-run", false, "only print the plan")
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the offboarding; the files cannot be moved back")
+		c.Flags.BoolVar(&c.dryRun, "dry-run", false, "only print the plan")
+		c.Flags.BoolVar(&c.yes, "yes", false, "confirm the offboarding; the files cannot be moved back")
 	},
 	Run: runOffboard,
 }
 
 // runOffboard prints the plan for an offboarding, and carries it out if the operator confirmed it.
-func runOffboard(ctx context.Context, c *call) error {
+func runOffboard(ctx context.Context, c *accountOffboardCall) error {
 	account, err := c.accountArg()
 	if err != nil {
 		return err
 	}
-	r := c.opt.offboard
+	r := c.offboard
 	switch {
 	case r.To == "":
 		return c.UsageError("--to is required: the colleague who receives the files")
@@ -76,12 +84,12 @@ func runOffboard(ctx context.Context, c *call) error {
 	}
 
 	switch {
-	case c.opt.dryRun && c.JSON:
+	case c.dryRun && c.JSON:
 		return c.PrintJSON(plan)
-	case c.opt.dryRun:
+	case c.dryRun:
 		fmt.Fprintln(c.Stdout, "\nDry run: nothing was changed.")
 		return nil
-	case !c.opt.yes:
+	case !c.yes:
 		return c.UsageError("nothing was changed: confirm with --yes")
 	}
 

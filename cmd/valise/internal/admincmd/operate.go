@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/mailoauth"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/adminapi"
@@ -22,7 +23,16 @@ import (
 // This file has the commands for routine operation: inviting nodes, adding accounts and mailboxes, and uploading and
 // listing files.
 
-var inviteCommand = command{
+type inviteCall struct {
+	call
+	witness    bool
+	blocksOnly bool
+	site       string
+	replaces   string
+	force      bool
+}
+
+var inviteCommand = cli.Spec[*inviteCall]{
 	Name: "cluster invite", Short: "create a join ticket for a new node",
 	Long: `
 Prints a ticket that lets one new node join the cluster at the given site. The
@@ -46,27 +56,27 @@ valise cluster invite --site paris > ticket.txt
 
 # Replace a failed node
 valise cluster invite --replace berlin-2 > ticket.txt`,
-	Flags: func(c *call) {
+	Flags: func(c *inviteCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.witness, "witness", false, "the new node votes but holds no replicas")
-		c.Flags.BoolVar(&c.opt.blocksOnly, "blocks-only", false, "the new node stores only encrypted blocks")
-		c.Flags.StringVar(&c.opt.site, "site", "",
+		c.Flags.BoolVar(&c.witness, "witness", false, "the new node votes but holds no replicas")
+		c.Flags.BoolVar(&c.blocksOnly, "blocks-only", false, "the new node stores only encrypted blocks")
+		c.Flags.StringVar(&c.site, "site", "",
 			"the `SITE` (physical location) of the new node (default with --replace: the old node's site)")
-		c.Flags.StringVar(&c.opt.replaces, "replace", "", "the name or ID of a permanently failed `NODE` to replace")
-		c.Flags.BoolVar(&c.opt.force, "force", false,
+		c.Flags.StringVar(&c.replaces, "replace", "", "the name or ID of a permanently failed `NODE` to replace")
+		c.Flags.BoolVar(&c.force, "force", false,
 			"with --replace, proceed even if the old node holds the only replica of some data")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.opt.site == "" && c.opt.replaces == "" {
+	Run: func(ctx context.Context, c *inviteCall) error {
+		if c.site == "" && c.replaces == "" {
 			return c.UsageError("--site is required")
 		}
 
 		resp, err := adminapi.Invite.On(c.Client())(ctx, api.InviteRequest{
-			Site:       c.opt.site,
-			Replace:    c.opt.replaces,
-			Force:      c.opt.force,
-			Witness:    c.opt.witness,
-			BlocksOnly: c.opt.blocksOnly,
+			Site:       c.site,
+			Replace:    c.replaces,
+			Force:      c.force,
+			Witness:    c.witness,
+			BlocksOnly: c.blocksOnly,
 		})
 		if err != nil {
 			return err
@@ -88,7 +98,12 @@ valise cluster invite --replace berlin-2 > ticket.txt`,
 	},
 }
 
-var revokeTicketCommand = command{
+type revokeTicketCall struct {
+	call
+	ticket string
+}
+
+var revokeTicketCommand = cli.Spec[*revokeTicketCall]{
 	Name: "cluster revoke-ticket", Alias: "cluster cancel", Short: "revoke an unused join ticket",
 	Long: `
 Revokes a join ticket that has not been used yet. The ticket is read from a file
@@ -96,13 +111,13 @@ or from standard input.`,
 	Examples: `
 valise cluster revoke-ticket --ticket ticket.txt`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *revokeTicketCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.ticket, "ticket", "",
+		c.Flags.StringVar(&c.ticket, "ticket", "",
 			"read the join ticket from this `FILE` (default: the terminal or standard input)")
 	},
-	Run: func(ctx context.Context, c *call) error {
-		ticket, err := c.ReadSecret(ctx, c.opt.ticket, "Ticket: ")
+	Run: func(ctx context.Context, c *revokeTicketCall) error {
+		ticket, err := c.ReadSecret(ctx, c.ticket, "Ticket: ")
 		if err != nil {
 			return fmt.Errorf("read ticket: %w", err)
 		}
@@ -114,7 +129,12 @@ valise cluster revoke-ticket --ticket ticket.txt`,
 	},
 }
 
-var accountPasswordCommand = command{
+type accountPasswordCall struct {
+	call
+	name string
+}
+
+var accountPasswordCommand = cli.Spec[*accountPasswordCall]{
 	Name: "account password", Args: "ADDRESS", Short: "create an app password for an account",
 	Long: `
 Creates an additional app password for a mail client, and prints it. The password
@@ -124,16 +144,16 @@ passwords keep working.
 To reset the password for logging in with a browser, use "valise account invite".`,
 	Examples: `
 valise account password --name "Thunderbird on laptop" ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *accountPasswordCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.name, "name", "", "a `LABEL` for the app or device that uses the password")
+		c.Flags.StringVar(&c.name, "name", "", "a `LABEL` for the app or device that uses the password")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *accountPasswordCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one address")
 		}
-		request := api.PasswordRequest{Account: c.Flags.Arg(0), Label: c.opt.name}
+		request := api.PasswordRequest{Account: c.Flags.Arg(0), Label: c.name}
 		resp, err := adminapi.AddPassword.On(c.Client())(ctx, request)
 		if err != nil {
 			return err
@@ -146,7 +166,13 @@ valise account password --name "Thunderbird on laptop" ann@example.org`,
 	},
 }
 
-var accountAddCommand = command{
+type accountAddCall struct {
+	call
+	successor bool
+	name      string
+}
+
+var accountAddCommand = cli.Spec[*accountAddCall]{
 	Name: "account add", Args: "ADDRESS", Short: "create an account",
 	Long: `
 Creates an account with ADDRESS as its first email address, and prints an app
@@ -160,27 +186,27 @@ removed from all groups and shared folders. It keeps its own files and the links
 them. To transfer those to a colleague, run "valise account offboard" first.`,
 	Examples: `
 valise account add --name "Ann Lee" ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *accountAddCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.successor, "successor", false,
+		c.Flags.BoolVar(&c.successor, "successor", false,
 			"take the address from the account that currently has it")
-		c.Flags.StringVar(&c.opt.name, "name", "", "the display `NAME` of the person or service")
+		c.Flags.StringVar(&c.name, "name", "", "the display `NAME` of the person or service")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *accountAddCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one address")
 		}
 
 		var previous api.AccountsResponse
-		if c.opt.successor {
+		if c.successor {
 			// The address may be free.
 			previous, _ = adminapi.Accounts.On(c.Client())(ctx, api.AccountsRequest{Account: c.Flags.Arg(0)})
 		}
 		resp, err := adminapi.AddAccount.On(c.Client())(ctx, api.AccountRequest{
 			Address:   c.Flags.Arg(0),
-			Name:      c.opt.name,
-			Successor: c.opt.successor,
+			Name:      c.name,
+			Successor: c.successor,
 		})
 		if err != nil {
 			return err
@@ -212,7 +238,19 @@ valise account add --name "Ann Lee" ann@example.org`,
 	},
 }
 
-var mailboxAddCommand = command{
+type mailboxAddCall struct {
+	call
+	oauth   mailoauth.Request
+	account string
+	nextHop string
+	tls     string
+	user    string
+	imap    string
+	imapTLS string
+	sent    string
+}
+
+var mailboxAddCommand = cli.Spec[*mailboxAddCall]{
 	Name: "mailbox add", Args: "ADDRESS", Short: "add a mailbox or change its outgoing mail server",
 	Long: `
 Adds a mailbox to an account, or replaces the server settings of an existing
@@ -241,38 +279,38 @@ valise mailbox add --next-hop smtp.example.org:587 --user ann ann@example.org
 # Add a Gmail mailbox to an existing account
 valise mailbox add --account ann@example.org --oauth google \
     --client-id "$CLIENT_ID" --client-secret-file secret.txt ann.lee@gmail.com`,
-	Flags: func(c *call) {
+	Flags: func(c *mailboxAddCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"the `ACCOUNT` that gets the mailbox: one of its addresses, or its ID (default: ADDRESS)")
-		c.Flags.StringVar(&c.opt.nextHop, "next-hop", "",
+		c.Flags.StringVar(&c.nextHop, "next-hop", "",
 			"the `HOST:PORT` of the mailbox's SMTP submission server (default: the domain's server)")
-		c.Flags.StringVar(&c.opt.tls, "tls", "starttls",
+		c.Flags.StringVar(&c.tls, "tls", "starttls",
 			"the TLS `MODE`: starttls (default), implicit, or none for a server on this machine")
-		c.Flags.StringVar(&c.opt.user, "user", "",
+		c.Flags.StringVar(&c.user, "user", "",
 			"the user `NAME` on that server; without it, no password is requested")
-		c.Flags.StringVar(&c.opt.imap, "imap", "",
+		c.Flags.StringVar(&c.imap, "imap", "",
 			"the `HOST:PORT` of the IMAP server that gets copies of sent messages (default: save no copies)")
-		c.Flags.StringVar(&c.opt.imapTLS, "imap-tls", "implicit",
+		c.Flags.StringVar(&c.imapTLS, "imap-tls", "implicit",
 			"the TLS `MODE` for the IMAP server: implicit (default), starttls or none")
-		c.Flags.StringVar(&c.opt.sent, "sent", "",
+		c.Flags.StringVar(&c.sent, "sent", "",
 			"the IMAP `FOLDER` for the copies (default: the one that the server marks as Sent)")
 		oauthFlags(c)
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *mailboxAddCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one address")
 		}
 
 		r := api.MailboxRequest{
-			Account: c.opt.account,
+			Account: c.account,
 			Address: c.Flags.Arg(0),
-			NextHop: c.opt.nextHop,
-			TLS:     c.opt.tls,
-			User:    c.opt.user,
-			IMAP:    c.opt.imap,
-			IMAPTLS: c.opt.imapTLS,
-			Sent:    c.opt.sent,
+			NextHop: c.nextHop,
+			TLS:     c.tls,
+			User:    c.user,
+			IMAP:    c.imap,
+			IMAPTLS: c.imapTLS,
+			Sent:    c.sent,
 		}
 		if r.Account == "" {
 			r.Account = r.Address
@@ -303,12 +341,12 @@ valise mailbox add --account ann@example.org --oauth google \
 
 // fillMailboxCredentials asks the operator for the mail server's credentials, and stores them in r. They are
 // OAuth tokens with --oauth, a password with --user, and otherwise none.
-func (c *call) fillMailboxCredentials(ctx context.Context, r *api.MailboxRequest) error {
+func (c *mailboxAddCall) fillMailboxCredentials(ctx context.Context, r *api.MailboxRequest) error {
 	switch {
-	case c.opt.oauth.Provider != "":
+	case c.oauth.Provider != "":
 		r.User = cmp.Or(r.User, r.Address)
-		r.NextHop = cmp.Or(r.NextHop, providerSubmissionServers[c.opt.oauth.Provider])
-		tokens, err := c.opt.oauth.Authorize(ctx, c.oauthPrompter(ctx))
+		r.NextHop = cmp.Or(r.NextHop, providerSubmissionServers[c.oauth.Provider])
+		tokens, err := c.oauth.Authorize(ctx, c.oauthPrompter(ctx))
 		if err != nil {
 			return err
 		}
@@ -324,7 +362,16 @@ func (c *call) fillMailboxCredentials(ctx context.Context, r *api.MailboxRequest
 	return nil
 }
 
-var putCommand = command{
+type putCall struct {
+	call
+	account    string
+	replace    string
+	everywhere bool
+	name       string
+	terms      api.Terms
+}
+
+var putCommand = cli.Spec[*putCall]{
 	Name: "put", Args: "PATH", Short: "upload a file to any account and create a link",
 	Long: `
 Uploads a local file to an account, and prints the file's ID and a link to it. This
@@ -342,20 +389,20 @@ valise put --account ann@example.org --expires 30d report.pdf
 
 # Correct an attachment after it was sent
 valise put --account ann@example.org --replace "$LINK" report-fixed.pdf`,
-	Flags: func(c *call) {
+	Flags: func(c *putCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"the `ACCOUNT` that owns the file: one of its addresses, or its ID")
-		c.Flags.StringVar(&c.opt.replace, "replace", "",
+		c.Flags.StringVar(&c.replace, "replace", "",
 			"add a new version to this `FILE`, given by its ID or by a link to it")
-		c.Flags.BoolVar(&c.opt.everywhere, "everywhere", false,
+		c.Flags.BoolVar(&c.everywhere, "everywhere", false,
 			"with --replace and a link, also replace the same content in all other messages")
-		c.Flags.StringVar(&c.opt.name, "name", "", "the `NAME` of the stored file (default: the last element of PATH)")
-		c.TermsFlags(&c.opt.terms)
+		c.Flags.StringVar(&c.name, "name", "", "the `NAME` of the stored file (default: the last element of PATH)")
+		c.TermsFlags(&c.terms)
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 || c.opt.account == "" {
+	Run: func(ctx context.Context, c *putCall) error {
+		if c.Flags.NArg() != 1 || c.account == "" {
 			return c.UsageError("expected one file and --account")
 		}
 
@@ -371,17 +418,17 @@ valise put --account ann@example.org --replace "$LINK" report-fixed.pdf`,
 		if info.IsDir() {
 			return fmt.Errorf("%s is a folder", f.Name())
 		}
-		name := c.opt.name
+		name := c.name
 		if name == "" {
 			name = filepath.Base(f.Name())
 		}
 
 		request := api.PutRequest{
-			Account:    c.opt.account,
+			Account:    c.account,
 			Name:       name,
-			Replace:    c.opt.replace,
-			Everywhere: c.opt.everywhere,
-			Terms:      c.opt.terms, // the link's recipients, expiry and other options
+			Replace:    c.replace,
+			Everywhere: c.everywhere,
+			Terms:      c.terms, // the link's recipients, expiry and other options
 		}
 		bar := progress.New(c.Stderr.Writer, info.Size())
 		resp, err := adminapi.Put.On(c.Client())(ctx, request, bar.WrapFile(f), info.Size())
@@ -394,7 +441,7 @@ valise put --account ann@example.org --replace "$LINK" report-fixed.pdf`,
 }
 
 // printUploadedFile prints the result of "valise put", and where a replaced version is still available.
-func (c *call) printUploadedFile(resp api.PutDone) error {
+func (c *putCall) printUploadedFile(resp api.PutDone) error {
 	if c.JSON {
 		return c.PrintJSON(resp)
 	}
@@ -402,7 +449,7 @@ func (c *call) printUploadedFile(resp api.PutDone) error {
 	printLinks(c.Stdout, resp.Links)
 	if resp.Others > 0 {
 		outcome := ". Those were not changed; add --everywhere to replace it there too"
-		if c.opt.everywhere {
+		if c.everywhere {
 			outcome = ", whose links now also serve the new version"
 		}
 		fmt.Fprintf(c.Stderr, "The same file was sent in %s%s.\n", output.Plural(resp.Others, "other message"), outcome)
@@ -415,7 +462,12 @@ func (c *call) printUploadedFile(resp api.PutDone) error {
 	return nil
 }
 
-var filesCommand = command{
+type filesCall struct {
+	driveCall
+	all bool
+}
+
+var filesCommand = cli.Spec[*filesCall]{
 	Name: "files", Short: "list the files of any account or shared folder",
 	Long: `
 Lists an account's attachments with their ID, newest version, modification time,
@@ -428,19 +480,19 @@ With --all, it lists the account's whole drive by path, including the trash. Wit
 This is an operator command; users list their own files with "valise ls".`,
 	Examples: `
 valise files --account ann@example.org --all`,
-	Flags: func(c *call) {
+	Flags: func(c *filesCall) {
 		c.DirFlag()
-		folderFlag(c)
-		c.Flags.BoolVar(&c.opt.all, "all", false, "list the account's whole drive, not only its attachments")
-		c.Flags.StringVar(&c.opt.account, "account", "", "the `ACCOUNT` to list: one of its addresses, or its ID")
+		c.folderFlag()
+		c.Flags.BoolVar(&c.all, "all", false, "list the account's whole drive, not only its attachments")
+		c.Flags.StringVar(&c.account, "account", "", "the `ACCOUNT` to list: one of its addresses, or its ID")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *filesCall) error {
 		owner, err := c.accountOrFolder()
 		if err != nil {
 			return err
 		}
-		if c.opt.all || c.opt.sharedFolder != "" {
+		if c.all || c.sharedFolder != "" {
 			return c.listDriveFiles(ctx, owner)
 		}
 		return c.listAttachments(ctx)
@@ -451,9 +503,9 @@ valise files --account ann@example.org --all`,
 const attachmentsPageSize = 2000
 
 // listAttachments prints the attachments of --account, with the mailboxes that they were sent from.
-func (c *call) listAttachments(ctx context.Context) error {
+func (c *filesCall) listAttachments(ctx context.Context) error {
 	// From requests the mailboxes that each file was sent from.
-	request := api.FilesRequest{Account: c.opt.account, From: true}
+	request := api.FilesRequest{Account: c.account, From: true}
 	if c.JSON {
 		files, err := adminapi.Files.On(c.Client())(ctx, request)
 		if err != nil {

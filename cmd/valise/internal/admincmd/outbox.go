@@ -6,12 +6,18 @@ import (
 	"io"
 	"time"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var outboxCommand = command{
+type outboxCall struct {
+	call
+	account string
+}
+
+var outboxCommand = cli.Spec[*outboxCall]{
 	Name: "outbox", Short: "list messages that are still waiting for delivery",
 	Long: `
 Lists the messages that have not reached all their recipients yet. The outbox is
@@ -25,14 +31,14 @@ and the time of the next attempt. A message leaves the outbox when it has reache
 all recipients, or when the sender has been told which ones it did not reach.`,
 	Examples: `
 valise outbox --account ann@example.org`,
-	Flags: func(c *call) {
+	Flags: func(c *outboxCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.account, "account", "",
+		c.Flags.StringVar(&c.account, "account", "",
 			"list only messages from this `ACCOUNT`: one of its addresses, or its ID")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		resp, err := adminapi.Outbox.On(c.Client())(ctx, api.OutboxRequest{Account: c.opt.account})
+	Run: func(ctx context.Context, c *outboxCall) error {
+		resp, err := adminapi.Outbox.On(c.Client())(ctx, api.OutboxRequest{Account: c.account})
 		if err != nil {
 			return err
 		}

@@ -11,12 +11,18 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var partnerAddCommand = command{
+type partnerAddCall struct {
+	call
+	partner api.AddPartnerRequest
+}
+
+var partnerAddCommand = cli.Spec[*partnerAddCall]{
 	Name: "partner add", Args: "URL", Short: "add a partner organisation, or change its settings",
 	Long: `
 Adds another organisation that runs Valise as a partner. Each organisation's users
@@ -41,8 +47,8 @@ valise partner add https://files.example.net
 valise partner add --domains example.net,lab.example.net files.example.net
 valise partner add --rewrite-links files.example.net`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
-		r := &c.opt.partner
+	Flags: func(c *partnerAddCall) {
+		r := &c.partner
 		c.DirAndJSONFlags()
 		c.Flags.StringVar(&r.Fingerprint, "fingerprint", "",
 			"do not ask, but require the partner's key to have this `FINGERPRINT`")
@@ -61,11 +67,11 @@ valise partner add --rewrite-links files.example.net`,
 				return err
 			})
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *partnerAddCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the URL of the partner's files server")
 		}
-		request := c.opt.partner
+		request := c.partner
 		request.URL = c.Flags.Arg(0)
 		list, err := adminapi.Partners.On(c.Client())(ctx)
 		if err != nil {
@@ -89,7 +95,7 @@ valise partner add --rewrite-links files.example.net`,
 
 // confirmFingerprint returns the fingerprint of the key at the requested URL, if it is already pinned or the
 // administrator confirms it.
-func confirmFingerprint(ctx context.Context, c *call, r api.AddPartnerRequest, list api.PartnerList) (string, error) {
+func confirmFingerprint(ctx context.Context, c *partnerAddCall, r api.AddPartnerRequest, list api.PartnerList) (string, error) {
 	preview, err := adminapi.AddPartner.On(c.Client())(ctx, r)
 	if err != nil {
 		return "", err
@@ -111,7 +117,7 @@ func confirmFingerprint(ctx context.Context, c *call, r api.AddPartnerRequest, l
 	return preview.Fingerprint, nil
 }
 
-func printAddedPartner(c *call, p api.Partner, own api.PartnerList) {
+func printAddedPartner(c *partnerAddCall, p api.Partner, own api.PartnerList) {
 	if p.State == api.PartnerActive {
 		fmt.Fprintf(c.Stdout, "The partnership with %s is active.\n\n", p.Name)
 		printPartnerSettings(c.Stdout, p)
@@ -217,7 +223,12 @@ valise partner test example.net`,
 	},
 }
 
-var partnerRemoveCommand = command{
+type partnerRemoveCall struct {
+	call
+	forget bool
+}
+
+var partnerRemoveCommand = cli.Spec[*partnerRemoveCall]{
 	Name: "partner remove", Args: "NAME", Short: "end a partnership",
 	Long: `
 Ends a partnership immediately, for both organisations. Running downloads stop, and
@@ -228,23 +239,23 @@ to the former partner. Use --forget if you no longer trust the server at its URL
 	Examples: `
 valise partner remove example.net`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *partnerRemoveCall) {
 		c.DirAndJSONFlags()
-		c.Flags.BoolVar(&c.opt.forgetPartner, "forget", false,
+		c.Flags.BoolVar(&c.forget, "forget", false,
 			"do not redirect readers to the former partner, and free its name")
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *partnerRemoveCall) error {
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected the name of a partner")
 		}
-		request := api.RemovePartnerRequest{Name: c.Flags.Arg(0), Forget: c.opt.forgetPartner}
+		request := api.RemovePartnerRequest{Name: c.Flags.Arg(0), Forget: c.forget}
 		removed, err := adminapi.RemovePartner.On(c.Client())(ctx, request)
 		if err != nil || c.JSON {
 			return c.PrintResult(removed, err)
 		}
 
 		fmt.Fprintf(c.Stdout, "The partnership with %s has ended.\n", removed.Name)
-		if c.opt.forgetPartner {
+		if c.forget {
 			fmt.Fprintln(c.Stdout, "Its links no longer open on your files server.")
 		} else {
 			fmt.Fprintf(c.Stdout, "Its links now redirect to %s, and are no longer scanned for viruses here.\n", removed.URL)

@@ -5,12 +5,18 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
-var primarySiteCommand = command{
+type primarySiteCall struct {
+	call
+	clearPrimary bool
+}
+
+var primarySiteCommand = cli.Spec[*primarySiteCall]{
 	Name: "cluster primary-site", Args: "[SITE]", Short: "show or set the site that holds the majority of the votes",
 	Long: `
 By default, votes are spread over the sites, so that with three or more sites any
@@ -26,17 +32,17 @@ voter. Without arguments, the command shows the setting and each site's votes.`,
 valise cluster primary-site
 valise cluster primary-site berlin
 valise cluster primary-site --clear`,
-	Flags: func(c *call) {
+	Flags: func(c *primarySiteCall) {
 		c.DirFlag()
-		c.Flags.BoolVar(&c.opt.clearPrimary, "clear", false, "spread the votes over the sites again")
+		c.Flags.BoolVar(&c.clearPrimary, "clear", false, "spread the votes over the sites again")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
+	Run: func(ctx context.Context, c *primarySiteCall) error {
 		site := c.Flags.Arg(0)
-		if c.Flags.NArg() > 1 || site != "" && c.opt.clearPrimary {
+		if c.Flags.NArg() > 1 || site != "" && c.clearPrimary {
 			return c.UsageError("expected either one site or --clear")
 		}
-		changes := site != "" || c.opt.clearPrimary
+		changes := site != "" || c.clearPrimary
 		if changes {
 			if err := adminapi.SetPrimarySite.On(c.Client())(ctx, apitypes.PrimarySiteRequest{Site: site}); err != nil {
 				return err

@@ -13,7 +13,13 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-var providerAddCommand = command{
+type providerAddCall struct {
+	call
+	provider   api.ProviderRequest
+	secretFile string
+}
+
+var providerAddCommand = cli.Spec[*providerAddCall]{
 	Name: "provider add", Args: "NAME", Short: "add a single sign-on provider",
 	Long: `
 Adds a button to the login page that lets users log in through another service,
@@ -56,15 +62,15 @@ valise provider add --issuer https://sso.example.org/realms/staff \
     --client-id valise --client-secret-file secret.txt \
     --label "Company login" --admit domain=example.org sso`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
+	Flags: func(c *providerAddCall) {
 		c.DirAndJSONFlags()
-		p := &c.opt.provider
+		p := &c.provider
 		c.Flags.StringVar(&p.Kind, "kind", "oidc", "the `KIND` of service (default: oidc)")
 		c.Flags.StringVar(&p.Label, "label", "", "the `TEXT` on the login button (default: NAME)")
 		c.Flags.StringVar(&p.Issuer, "issuer", "", "the `URL` of an OpenID Connect issuer or a self-hosted service")
 		c.Flags.StringVar(&p.ClientID, "client-id", "",
 			"the client `ID` under which Valise is registered with the provider")
-		c.Flags.StringVar(&c.opt.oauth.SecretFile, "client-secret-file", "", "read the client secret from this `FILE`")
+		c.Flags.StringVar(&c.secretFile, "client-secret-file", "", "read the client secret from this `FILE`")
 		c.Flags.StringVar(&p.Tenant, "tenant", "", "only allow members of this `TENANT` (workspace or corporation)")
 		c.Flags.Func("scopes",
 			"additional `SCOPES` to request, such as groups, separated by commas", func(s string) error {
@@ -81,18 +87,18 @@ valise provider add --issuer https://sso.example.org/realms/staff \
 				return err
 			})
 	},
-	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 || c.opt.provider.ClientID == "" {
+	Run: func(ctx context.Context, c *providerAddCall) error {
+		if c.Flags.NArg() != 1 || c.provider.ClientID == "" {
 			return c.UsageError("expected a name and --client-id")
 		}
 
-		r := c.opt.provider
+		r := c.provider
 		r.Name = c.Flags.Arg(0)
 		if r.Label == "" {
 			r.Label = r.Name
 		}
-		if c.opt.oauth.SecretFile != "" {
-			secret, err := textinput.Line(c.opt.oauth.SecretFile)
+		if c.secretFile != "" {
+			secret, err := textinput.Line(c.secretFile)
 			if err != nil {
 				return err
 			}

@@ -8,12 +8,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
-var replicationCommand = command{
+type replicationCall struct {
+	call
+	replication api.ReplicationRequest
+}
+
+var replicationCommand = cli.Spec[*replicationCall]{
 	Name: "cluster replication", Alias: "cluster copies", Short: "show or set the number of replicas of each file",
 	Long: `
 Shows the replication policy, or sets it for the whole cluster. If the cluster has
@@ -36,21 +42,21 @@ on other nodes.`,
 	Examples: `
 valise cluster replication
 valise cluster replication --replicas 3 --write-quorum 2 --repair-delay 30m`,
-	Flags: func(c *call) {
+	Flags: func(c *replicationCall) {
 		c.DirFlag()
 		// The request's fields Wanted, Ack and Patience are named after the flags' older spellings.
-		c.Flags.IntVar(&c.opt.replication.Wanted, "replicas", 0, "the `NUMBER` of nodes that store each file")
+		c.Flags.IntVar(&c.replication.Wanted, "replicas", 0, "the `NUMBER` of nodes that store each file")
 		c.FlagAlias("wanted", "replicas")
-		c.Flags.IntVar(&c.opt.replication.Ack, "write-quorum", 0,
+		c.Flags.IntVar(&c.replication.Ack, "write-quorum", 0,
 			"the `NUMBER` of replicas on disk before a write is acknowledged")
 		c.FlagAlias("ack", "write-quorum")
-		c.Flags.DurationVar(&c.opt.replication.Patience, "repair-delay", 0,
+		c.Flags.DurationVar(&c.replication.Patience, "repair-delay", 0,
 			"recreate a node's replicas when it has been offline for this `DURATION`, such as 10m")
 		c.FlagAlias("patience", "repair-delay")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		r := c.opt.replication
+	Run: func(ctx context.Context, c *replicationCall) error {
+		r := c.replication
 		values := map[string]int64{
 			"replicas":     int64(r.Wanted),
 			"write-quorum": int64(r.Ack),

@@ -14,7 +14,13 @@ import (
 // retentionOptions holds the retention periods as they were given on the command line.
 type retentionOptions struct{ auditLog, links, files, deleted, originals, versions string }
 
-var retentionCommand = command{
+type retentionCall struct {
+	call
+	retention retentionOptions
+	yes       bool
+}
+
+var retentionCommand = cli.Spec[*retentionCall]{
 	Name: "cluster retention", Alias: "cluster keep", Short: "show or set retention periods",
 	Long: `
 Shows each retention period and how much data it covers, or sets periods for the
@@ -53,27 +59,27 @@ valise cluster retention
 # Preview a change, then apply it
 valise cluster retention --audit-log 2y --versions 180d
 valise cluster retention --audit-log 2y --versions 180d --yes`,
-	Flags: func(c *call) {
+	Flags: func(c *retentionCall) {
 		c.DirFlag()
-		c.Flags.StringVar(&c.opt.retention.auditLog, "audit-log", "", "retention `PERIOD` for the audit log, such as 2y")
+		c.Flags.StringVar(&c.retention.auditLog, "audit-log", "", "retention `PERIOD` for the audit log, such as 2y")
 		c.FlagAlias("trail", "audit-log")
-		c.Flags.StringVar(&c.opt.retention.links, "links", "",
+		c.Flags.StringVar(&c.retention.links, "links", "",
 			"retention `PERIOD` for revoked and expired links, such as 1y")
-		c.Flags.StringVar(&c.opt.retention.files, "files", "", "retention `PERIOD` for unmodified files, such as 3y")
-		c.Flags.StringVar(&c.opt.retention.deleted, "deleted", "", "retention `PERIOD` for deleted files, such as 10y")
-		c.Flags.StringVar(&c.opt.retention.originals, "originals", "",
+		c.Flags.StringVar(&c.retention.files, "files", "", "retention `PERIOD` for unmodified files, such as 3y")
+		c.Flags.StringVar(&c.retention.deleted, "deleted", "", "retention `PERIOD` for deleted files, such as 10y")
+		c.Flags.StringVar(&c.retention.originals, "originals", "",
 			"retention `PERIOD` for original messages, such as 1y")
-		c.Flags.StringVar(&c.opt.retention.versions, "versions", "", "retention `PERIOD` for older versions, such as 180d")
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "apply the change, and permanently delete any older data")
+		c.Flags.StringVar(&c.retention.versions, "versions", "", "retention `PERIOD` for older versions, such as 180d")
+		c.Flags.BoolVar(&c.yes, "yes", false, "apply the change, and permanently delete any older data")
 		c.JSONFlag()
 	},
-	Run: func(ctx context.Context, c *call) error {
-		r, err := c.opt.retention.parse()
+	Run: func(ctx context.Context, c *retentionCall) error {
+		r, err := c.retention.parse()
 		if err != nil {
 			return err
 		}
 		hasChanges := r != api.RetentionRequest{}
-		r.Plan = !c.opt.yes
+		r.Plan = !c.yes
 
 		// Keep sets the periods, or only previews them if Plan is set.
 		retention, err := adminapi.Retention.On(c.Client())(ctx, r)

@@ -9,9 +9,15 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/node/api"
 )
 
-var scimCommand = command{
+type scimCall struct {
+	call
+	scim api.SCIMRequest
+}
+
+var scimCommand = cli.Spec[*scimCall]{
 	Name: "scim", Short: "show or set up user provisioning through SCIM",
 	Long: `
 Shows the SCIM settings, after applying any changes. With the URL and a token, a
@@ -24,16 +30,16 @@ changes that for later deactivations. SCIM never deletes or transfers files.`,
 valise scim --new-token
 valise scim --keep-links`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
-		r := &c.opt.scim
+	Flags: func(c *scimCall) {
+		r := &c.scim
 		c.DirAndJSONFlags()
 		c.Flags.BoolVar(&r.NewToken, "new-token", false, "create a token, and revoke the previous one")
 		c.Flags.BoolVar(&r.RevokeToken, "revoke-token", false, "revoke the token, which turns SCIM off")
 		c.Flags.BoolFunc("keep-links", "keep the links of deactivated users working; add =false to turn that off",
 			cli.Optional(&r.KeepLinks, strconv.ParseBool))
 	},
-	Run: func(ctx context.Context, c *call) error {
-		s, err := adminapi.ConfigureSCIM.On(c.Client())(ctx, c.opt.scim)
+	Run: func(ctx context.Context, c *scimCall) error {
+		s, err := adminapi.ConfigureSCIM.On(c.Client())(ctx, c.scim)
 		if err != nil || c.JSON {
 			return c.PrintResult(s, err)
 		}

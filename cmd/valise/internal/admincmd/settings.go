@@ -19,7 +19,12 @@ import (
 	"github.com/valise-mail/valise/node/api"
 )
 
-var policyCommand = command{
+type policyCall struct {
+	call
+	settings api.SettingsChange
+}
+
+var policyCommand = cli.Spec[*policyCall]{
 	Name: "sharing policy", Short: "show or set the rules for new links",
 	Long: `
 Shows the organisation's sharing policy, after applying any changes. It applies to
@@ -36,8 +41,8 @@ A maximum expiry, required protection and a virus scanner all require links.`,
 valise sharing policy --default-expiry 30d --max-expiry 90d
 valise sharing policy --require either --public-links group:Marketing`,
 	RemovesAccess: true,
-	Flags: func(c *call) {
-		change := &c.opt.settings
+	Flags: func(c *policyCall) {
+		change := &c.settings
 		c.DirAndJSONFlags()
 		c.Flags.Func("default-expiry", "the `DAYS` after which a link expires by default, such as 30d, or \"never\"",
 			cli.Optional(&change.DefaultExpiryDays, parseDays))
@@ -52,8 +57,8 @@ valise sharing policy --require either --public-links group:Marketing`,
 		c.Flags.BoolFunc("mail-fallback", "send mail unchanged if it cannot be stored; add =false to turn that off",
 			cli.Optional(&change.MailFallback, strconv.ParseBool))
 	},
-	Run: func(ctx context.Context, c *call) error {
-		s, err := c.applySettings(ctx)
+	Run: func(ctx context.Context, c *policyCall) error {
+		s, err := c.applySettings(ctx, c.settings)
 		if err != nil || c.JSON {
 			return c.PrintResult(s, err)
 		}
@@ -71,7 +76,13 @@ valise sharing policy --require either --public-links group:Marketing`,
 	},
 }
 
-var brandingCommand = command{
+type brandingCall struct {
+	call
+	settings api.SettingsChange
+	logoFile *string
+}
+
+var brandingCommand = cli.Spec[*brandingCall]{
 	Name: "branding", Short: "show or set the organisation's name, logo and colour",
 	Long: `
 Shows the branding of the recipients' pages, the web app and mail, after applying
@@ -80,24 +91,24 @@ lightened where text would be hard to read.`,
 	Examples: `
 valise branding --name "Example Ltd" --logo logo.png --colour 0057b8
 valise branding --logo ""`,
-	Flags: func(c *call) {
-		change := &c.opt.settings
+	Flags: func(c *brandingCall) {
+		change := &c.settings
 		c.DirAndJSONFlags()
 		c.Flags.Func("name", "the display `NAME`", cli.Optional(&change.DisplayName, asText[string]))
 		c.Flags.Func("colour", "the accent `COLOUR`, in hexadecimal", cli.Optional(&change.AccentColour, asText[string]))
 		c.FlagAlias("color", "colour")
-		c.Flags.Func("logo", "a PNG, JPEG, GIF or WebP `FILE` of up to 10 MB", cli.Optional(&c.opt.logoFile, asText[string]))
+		c.Flags.Func("logo", "a PNG, JPEG, GIF or WebP `FILE` of up to 10 MB", cli.Optional(&c.logoFile, asText[string]))
 	},
-	Run: func(ctx context.Context, c *call) (err error) {
-		if file := c.opt.logoFile; file != nil && *file == "" {
-			c.opt.settings.RemoveLogo = true
+	Run: func(ctx context.Context, c *brandingCall) (err error) {
+		if file := c.logoFile; file != nil && *file == "" {
+			c.settings.RemoveLogo = true
 		} else if file != nil {
-			c.opt.settings.Logo, err = readLogo(*file)
+			c.settings.Logo, err = readLogo(*file)
 			if err != nil {
 				return err
 			}
 		}
-		s, err := c.applySettings(ctx)
+		s, err := c.applySettings(ctx, c.settings)
 		if err != nil || c.JSON {
 			return c.PrintResult(s, err)
 		}
@@ -108,11 +119,11 @@ valise branding --logo ""`,
 }
 
 // applySettings only reads the settings if no flag changes them, which works without a quorum.
-func (c *call) applySettings(ctx context.Context) (api.Settings, error) {
-	if reflect.ValueOf(c.opt.settings).IsZero() {
+func (c *call) applySettings(ctx context.Context, change api.SettingsChange) (api.Settings, error) {
+	if reflect.ValueOf(change).IsZero() {
 		return adminapi.Settings.On(c.Client())(ctx)
 	}
-	return adminapi.ChangeSettings.On(c.Client())(ctx, c.opt.settings)
+	return adminapi.ChangeSettings.On(c.Client())(ctx, change)
 }
 
 // readLogo scales the image down, so that it fits into a request.
