@@ -156,3 +156,9 @@ func must[T any](v T, err error) T {
 	}
 	return v
 }
+
+var (
+	_ nestedRecords = (*Grant)(nil)
+	_ nestedRecords = (*Uses)(nil)
+	_ nestedRecords = (*challenges)(nil)
+)

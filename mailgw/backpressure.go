@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/valise-mail/valise/internal/netio/connlimit"
 )
 
 // nearReceiveBuffer is enough for the full speed of a local network.
@@ -16,7 +18,7 @@ const nearReceiveBuffer = 256 << 10
 // buffer that the kernel sizes for its round-trip time.
 func limitReceiveBuffer(conn net.Conn) {
 	switch c := conn.(type) {
-	case interface{ NetConn() net.Conn }:
+	case connlimit.Wrapper:
 		limitReceiveBuffer(c.NetConn())
 	case *net.TCPConn:
 		if addr, ok := c.RemoteAddr().(*net.TCPAddr); ok && (addr.IP.IsLoopback() || addr.IP.IsPrivate()) {

@@ -1,32 +1,34 @@
 package node
 
 import (
+	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/format/delta"
+	"github.com/valise-mail/valise/internal/types/storetypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
-	"github.com/valise-mail/valise/node/internal/accounts"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/federation/relay"
 	"github.com/valise-mail/valise/node/internal/links"
-	"github.com/valise-mail/valise/node/internal/mail/compose"
-	"github.com/valise-mail/valise/node/internal/mail/mailbox"
-	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/store"
 )
 
-// The HTTP packages declare the interfaces that they need, and find the optional ones by type assertion. The domain
-// packages do not import them, so this is where the compiler checks that the two sides match.
+// Released interfaces cannot gain methods, so their users find later features by type assertion. These declarations
+// name the types that the node passes to them, so that a changed signature fails the build instead of turning a feature
+// off.
 var (
-	_ api.OffboardingAdmin = accounts.Admin{}
+	_ api.Activity        = userAPI{}
+	_ api.BatchUploads    = userAPI{}
+	_ api.Composer        = userAPI{}
+	_ api.Drive           = userAPI{}
+	_ api.LinkEditor      = userAPI{}
+	_ api.SharedFolders   = userAPI{}
+	_ api.Uploads         = userAPI{}
+	_ api.Workspace       = userAPI{}
+	_ api.SettingsService = roleAPI{}
 
-	_ api.Drive           = (*folders.Folders)(nil)
-	_ api.AccessReporter  = (*folders.Folders)(nil)
-	_ api.Activity        = (*folders.Folders)(nil)
-	_ api.SharedFolders   = (*folders.Folders)(nil)
-	_ api.Uploads         = (*folders.Folders)(nil)
-	_ api.DriveAdmin      = folders.Admin{}
-	_ api.DriveFilesAdmin = folders.Admin{}
-	_ api.RollbackAdmin   = folders.Admin{}
+	_ gateway.Unlocker = links.Library{}
+	_ gateway.Unlocker = (*relay.Library)(nil)
 
-	_ api.Composer      = (*compose.Composer)(nil)
-	_ api.UserService   = userAPI{}
-	_ gateway.Library   = links.Library{}
-	_ session.Mailboxes = mailbox.SelfService{}
+	_ delta.Skipper         = (*delta.Reader)(nil)
+	_ store.Scratch         = bufpool.ScratchBlock{}
+	_ storetypes.BucketDisk = (*store.Store)(nil)
 )

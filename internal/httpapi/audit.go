@@ -23,7 +23,7 @@ func (s Responder) SendAudit(
 	req apitypes.AuditRequest,
 	list func(context.Context, apitypes.AuditRequest, func(apitypes.AuditEvent) error) (apitypes.AuditListed, error),
 ) {
-	out := batchwriter.New(w)
+	out := batchwriter.New(flushingWriter{w})
 	defer func() { _ = out.Flush() }()
 
 	enc := json.NewEncoder(out)
@@ -49,4 +49,15 @@ func (s Responder) SendAudit(
 		w.Header().Set("Content-Type", "application/x-ndjson")
 	}
 	_ = enc.Encode(AuditLine{Done: &done})
+}
+
+// A flushingWriter sends each write to the client at once, through any wrappers of the response.
+type flushingWriter struct{ response http.ResponseWriter }
+
+func (w flushingWriter) Write(p []byte) (int, error) {
+	n, err := w.response.Write(p)
+	if err == nil {
+		_ = http.NewResponseController(w.response).Flush() // a broken connection also fails the next write
+	}
+	return n, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/httpapi"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -46,7 +47,7 @@ func TestStalledBatchDownloadsAreLimitedPerAccount(t *testing.T) {
 			go download(stalledClient{httptest.NewRecorder(), resume}, "ann")
 		}
 		synctest.Wait()
-		if err := download(httptest.NewRecorder(), "ann"); statusOf(err) != http.StatusServiceUnavailable {
+		if err := download(httptest.NewRecorder(), "ann"); apitypes.HTTPStatus(err) != http.StatusServiceUnavailable {
 			t.Errorf("the account with stalled downloads: got %v, want status 503", err)
 		}
 		if err := download(httptest.NewRecorder(), "bob"); err != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/fdpool"
+	"github.com/valise-mail/valise/internal/netio/connlimit"
 )
 
 // Downloads are copied in steps of largeBufferSize bytes, each of which the client must read within Config.Stall. Beyond
@@ -222,7 +223,7 @@ func (t *transfer) abort() {
 	if s, ok := c.(*tls.Conn); ok {
 		c = s.NetConn() // skip the TLS close_notify, which could block
 	}
-	if l, ok := c.(interface{ SetLinger(sec int) error }); ok {
+	if l, ok := c.(connlimit.Lingerer); ok {
 		_ = l.SetLinger(0)
 	}
 	_ = c.Close()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/types/storetypes"
 )
 
 // This file handles blocks that this node has moved to its bucket.
@@ -13,14 +15,8 @@ import (
 // outageLogInterval is the shortest time between two log messages about an unreadable bucket.
 const outageLogInterval = 10 * time.Minute
 
-// A bucketDisk is a Disk that keeps some of its blocks in a bucket.
-type bucketDisk interface {
-	// InBucket reports whether a permanent block is only in the bucket, and whether it is believed to be readable.
-	InBucket(c cid.Cid) (remote, readable bool)
-}
-
 func (c *Copies) inBucket(id cid.Cid) bool {
-	disk, ok := c.cfg.Disk.(bucketDisk)
+	disk, ok := c.cfg.Disk.(storetypes.BucketDisk)
 	if !ok {
 		return false
 	}

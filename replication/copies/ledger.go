@@ -24,6 +24,14 @@ type ledgerTx interface {
 	Scan(from, to []byte) iter.Seq2[[]byte, []byte]
 }
 
+// An indexedTx knows the ledger's log indexes. The transactions of a blocks-only node do not.
+type indexedTx interface {
+	Index() uint64
+	ChangeIndex(key []byte) uint64
+}
+
+var _ indexedTx = (*replication.Tx)(nil)
+
 // A ledger is the part of *replication.DB, the replicated metadata store, that this package uses.
 type ledger interface {
 	View(fn func(tx scanner) error) error

@@ -58,7 +58,7 @@ func (c *Copies) Recheck(
 func (c *Copies) newlyHeld(tx scanner, from []byte, since uint64) (roots []cid.Cid, next []byte, err error) {
 	// Every key counts as changed, unless the transaction can tell when it was last written.
 	changed := func([]byte) bool { return true }
-	if indexed, ok := tx.(interface{ ChangeIndex(key []byte) uint64 }); ok && since > 0 {
+	if indexed, ok := tx.(indexedTx); ok && since > 0 {
 		changed = func(key []byte) bool { return indexed.ChangeIndex(key) > since }
 	}
 	var groupChanged [placement.TableKeys]bool

@@ -239,7 +239,7 @@ func (c *Copies) isLongOffline(id peer.ID) bool {
 // ledgerIndex returns the local ledger's applied index, or 0 if it is unknown.
 func (c *Copies) ledgerIndex() (index uint64) {
 	_ = c.db.View(func(tx scanner) error { // on error, index 0 forces a check of the table
-		if indexed, ok := tx.(interface{ Index() uint64 }); ok {
+		if indexed, ok := tx.(indexedTx); ok {
 			index = indexed.Index()
 		}
 		return nil

@@ -12,19 +12,14 @@ const maxDelay = 50 * time.Millisecond
 
 // A Writer buffers data and writes it out when the buffer is full or after a short delay.
 type Writer struct {
-	lock            chan struct{} // guards the fields below; also held during writes to the underlying writer
-	buffer          *bufio.Writer
-	timer           *time.Timer // nil if no flush is pending
-	flushUnderlying func()
+	lock   chan struct{} // guards the fields below; also held during writes to the underlying writer
+	buffer *bufio.Writer
+	timer  *time.Timer // nil if no flush is pending
 }
 
-// New returns a Writer that writes to w. If w has a Flush method, as an HTTP response does, the Writer flushes w too.
+// New returns a Writer that writes to w.
 func New(w io.Writer) *Writer {
-	b := &Writer{lock: make(chan struct{}, 1), buffer: bufio.NewWriterSize(w, 64<<10), flushUnderlying: func() {}}
-	if f, ok := w.(interface{ Flush() }); ok {
-		b.flushUnderlying = f.Flush
-	}
-	return b
+	return &Writer{lock: make(chan struct{}, 1), buffer: bufio.NewWriterSize(w, 64<<10)}
 }
 
 // Write implements io.Writer. It may return the error of an earlier buffered write.
@@ -46,6 +41,5 @@ func (b *Writer) Flush() error {
 	}
 	b.timer.Stop()
 	b.timer = nil
-	defer b.flushUnderlying()
 	return b.buffer.Flush()
 }

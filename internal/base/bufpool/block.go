@@ -35,7 +35,7 @@ func (b *Block) Loggable() map[string]any { return map[string]any{"block": b.id.
 
 // asBlock returns the *Block behind b, or nil if b is of another type.
 func asBlock(b blocks.Block) *Block {
-	if s, ok := b.(scratch); ok {
+	if s, ok := b.(ScratchBlock); ok {
 		return s.Block
 	}
 	block, _ := b.(*Block)
@@ -63,11 +63,13 @@ func Release(b blocks.Block) {
 // reference. Block does not implement store.Scratch itself, because a Block may be shared among many readers.
 func Scratch(b blocks.Block) blocks.Block {
 	if block := asBlock(b); block != nil {
-		return scratch{block}
+		return ScratchBlock{block}
 	}
 	return b
 }
 
-type scratch struct{ *Block }
+// A ScratchBlock is the result of Scratch.
+type ScratchBlock struct{ *Block }
 
-func (s scratch) Release() { Release(s.Block) }
+// Release drops the reader's reference.
+func (s ScratchBlock) Release() { Release(s.Block) }

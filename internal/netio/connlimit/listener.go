@@ -124,9 +124,17 @@ func AssignToUser(ctx context.Context, user string) bool {
 	return true
 }
 
+// A Wrapper is a connection that gives access to the one beneath it, as a *tls.Conn does.
+type Wrapper interface{ NetConn() net.Conn }
+
+// A Lingerer is a connection that can discard its unsent data. Every wrapper of a web server's connections must be one.
+type Lingerer interface{ SetLinger(sec int) error }
+
+var _ Lingerer = (*conn)(nil)
+
 // SetLinger lets the server abort a transfer and discard the data in the kernel's buffers.
 func (c *conn) SetLinger(sec int) error {
-	if l, ok := c.Conn.(interface{ SetLinger(sec int) error }); ok {
+	if l, ok := c.Conn.(Lingerer); ok {
 		return l.SetLinger(sec)
 	}
 	return nil

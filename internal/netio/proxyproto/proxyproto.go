@@ -134,6 +134,11 @@ type conn struct {
 	client net.Addr
 }
 
+var (
+	_ connlimit.Lingerer = (*conn)(nil)
+	_ connlimit.Wrapper  = (*conn)(nil)
+)
+
 // NetConn returns the connection to the load balancer.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
@@ -159,7 +164,7 @@ func (c *conn) RemoteAddr() net.Addr { return c.client }
 
 // SetLinger lets the server abort a revoked download immediately.
 func (c *conn) SetLinger(sec int) error {
-	if l, ok := c.Conn.(interface{ SetLinger(sec int) error }); ok {
+	if l, ok := c.Conn.(connlimit.Lingerer); ok {
 		return l.SetLinger(sec)
 	}
 	return nil

@@ -104,3 +104,5 @@ func unknownOf(record any) map[uint64]cbor.RawMessage {
 	unknown, _ := reflect.TypeAssert[Unknown](field)
 	return unknown.fields
 }
+
+var _ unknownKeeper = (*Unknown)(nil)

@@ -54,6 +54,8 @@ type source struct {
 	own    *feed      // the last feed that this source opened, or nil
 }
 
+var _ store.Refetcher = (*source)(nil)
+
 // A manifest lists the children of the root block or of one of its leaves.
 type manifest struct {
 	leaf     *int // its index in the root; nil for the root itself

@@ -59,6 +59,8 @@ type appender interface {
 	Append(prefix, value []byte)
 }
 
+var _ appender = (*replication.Tx)(nil)
+
 // Enabled reports whether every node of the cluster supports folders. Until then, no tree records are written.
 func Enabled(tx authz.Reader) bool {
 	a, ok := tx.(appender)

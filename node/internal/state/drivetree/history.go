@@ -49,6 +49,8 @@ type historyWriter interface {
 	HasAppended(prefix []byte) bool
 }
 
+var _ historyWriter = (*replication.Tx)(nil)
+
 // markHistory appends the transaction's history mark, unless it already has one.
 func markHistory(tx authz.ReadWriter, change []byte, at time.Time) {
 	if ledger, ok := tx.(historyWriter); ok && !ledger.HasAppended(markKeys) {
