@@ -44,6 +44,7 @@ var table = map[string][]Kind{
 	"replication/copies/internal/records": {
 		{"cl", 1, Dropped, Unwatched, "lost blob"},
 		{"cm", 1, Dropped, Unwatched, "blobs that a node lacks"},
+		{"cn", 1, Dropped, Unwatched, "site that cannot reach all others"},
 		{"co", 1, Dropped, Unwatched, "garbage collection epoch"},
 		{"cp", 1, Dropped, Unwatched, "blobs by partition"},
 		{"cr", 1, Rebuilt, Unwatched, "replicas of a blob"},
