@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -307,14 +308,11 @@ var ErrUndone = errkind.Invalidf("the message was cancelled")
 // record, it therefore writes a tombstone that makes that Share fail.
 func (l *Links) Undo(ctx context.Context, id authz.SendingID) error {
 	// A message can have more grants than one transaction can remove, so remove the excess in batches first.
-	for more := true; more; {
-		err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			more, err = authz.TrimGrants(tx, id)
-			return err
-		})
-		if err != nil {
-			return err
-		}
+	err := paging.UpdateUntilDone(ctx, l.Cluster.Ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		return authz.TrimGrants(tx, id)
+	})
+	if err != nil {
+		return err
 	}
 
 	now := l.Cluster.Now()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -127,7 +128,7 @@ func (f *Folders) checkCursor(tx *replication.Tx, c cursor) cursorState {
 
 // pruneHistory deletes the history marks, from which tags are computed, that are older than a time.
 func (f *Folders) pruneHistory(ctx context.Context, before time.Time) error {
-	return f.updateUntilDone(ctx, func(tx *replication.Tx) (more bool, err error) {
+	return paging.UpdateUntilDone(ctx, f.Cluster.Ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 		return drivetree.PruneHistory(tx, before, batchSize)
 	})
 }

@@ -72,20 +72,6 @@ func (f *Folders) update(ctx context.Context, caller authtypes.Caller, fn func(t
 	return blobs.QuotaError(err)
 }
 
-// updateUntilDone runs batch in one write transaction after another, until it fails or has no more work.
-func (f *Folders) updateUntilDone(ctx context.Context, batch func(tx *replication.Tx) (more bool, err error)) error {
-	for {
-		var more bool
-		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			more, err = batch(tx)
-			return err
-		})
-		if err != nil || !more {
-			return err
-		}
-	}
-}
-
 // view runs fn on a snapshot of this node's copy of the ledger, the replicated metadata database.
 func (f *Folders) view(ctx context.Context, fn func(tx *replication.Tx) error) error {
 	if err := f.Cluster.Ledger.CheckMissed(ctx); err != nil {

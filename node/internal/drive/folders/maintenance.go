@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -133,10 +134,13 @@ func (f *Folders) watchAttachments(ctx context.Context) error {
 func (f *Folders) placeQueuedAttachments(ctx context.Context) error {
 	for {
 		var files []authz.FileID
-		_ = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			files = drivetree.QueuedAttachments(tx, batchSize)
 			return nil
 		})
+		if err != nil {
+			return err
+		}
 		if err := f.placeAttachments(ctx, files); err != nil {
 			return err
 		}
@@ -200,7 +204,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 }
 
 func (f *Folders) pruneChanges(ctx context.Context, owner authz.AccountID, before time.Time) error {
-	return f.updateUntilDone(ctx, func(tx *replication.Tx) (more bool, err error) {
+	return paging.UpdateUntilDone(ctx, f.Cluster.Ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 		return drivetree.PruneChanges(tx, owner, before, batchSize)
 	})
 }

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -114,24 +114,19 @@ func (svc *Service) FinishDeletion(ctx context.Context, id authz.FileID) (drive.
 // FinishDeletion removes the remaining records of a deleted file in batches: first its grants, so that no link works,
 // and then its versions with their keys.
 func FinishDeletion(ctx context.Context, ledger *replication.DB, id authz.FileID) (deletion drive.Deletion, err error) {
-	for more := true; more; {
-		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			more, err = eraseGrants(tx, id, DeleteBatchSize)
-			return err
-		})
-		if err != nil {
-			return deletion, fmt.Errorf("erase grants of %s: %w", id, err)
-		}
+	err = paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		return eraseGrants(tx, id, DeleteBatchSize)
+	})
+	if err != nil {
+		return deletion, fmt.Errorf("erase grants of %s: %w", id, err)
 	}
 
-	for !deletion.Done {
-		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			deletion, err = clearVersions(tx, id, DeleteBatchSize)
-			return err
-		})
-		if err != nil {
-			return deletion, fmt.Errorf("clear versions of %s: %w", id, err)
-		}
+	err = paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		deletion, err = clearVersions(tx, id, DeleteBatchSize)
+		return !deletion.Done, err
+	})
+	if err != nil {
+		return deletion, fmt.Errorf("clear versions of %s: %w", id, err)
 	}
 	return deletion, nil
 }
@@ -226,14 +221,11 @@ func deleteDriveFiles(
 
 // deleteFolders deletes a drive's folders and change records in batches.
 func deleteFolders(ctx context.Context, ledger *replication.DB, owner authz.AccountID) error {
-	for more := true; more; {
-		err := ledger.Update(ctx, func(tx *replication.Tx) error {
-			more = drivetree.Erase(tx, owner, folderBatchSize)
-			return nil
-		})
-		if err != nil {
-			return fmt.Errorf("delete folders of %s: %w", owner, err)
-		}
+	err := paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		return drivetree.Erase(tx, owner, folderBatchSize), nil
+	})
+	if err != nil {
+		return fmt.Errorf("delete folders of %s: %w", owner, err)
 	}
 	return nil
 }
@@ -257,18 +249,15 @@ func nextFiles(ledger *replication.DB, owner authz.AccountID) (files []authz.Fil
 
 // DropPieces deletes the pieces of a resumable upload.
 func DropPieces(ctx context.Context, ledger *replication.DB, id authz.FileID) error {
-	for more := true; more; {
-		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			var orphans []cid.Cid
-			orphans, more, err = drive.DropPieces(tx, id, DeleteBatchSize)
-			for _, root := range orphans {
-				err = errors.Join(err, copies.Forget(tx, root))
-			}
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("drop pieces of %s: %w", id, err)
+	err := paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		orphans, more, err := drive.DropPieces(tx, id, DeleteBatchSize)
+		for _, root := range orphans {
+			err = errors.Join(err, copies.Forget(tx, root))
 		}
+		return more, err
+	})
+	if err != nil {
+		return fmt.Errorf("drop pieces of %s: %w", id, err)
 	}
 	return nil
 }

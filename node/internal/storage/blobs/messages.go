@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -81,16 +82,9 @@ func DropMessage(tx *replication.Tx, key []byte) error {
 
 // DropMessages calls DropMessage for all messages of an account, in batches.
 func DropMessages(ctx context.Context, ledger *replication.DB, account authz.AccountID) error {
-	for more := true; more; {
-		err := ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-			more, err = dropMessageBatch(tx, account)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		return dropMessageBatch(tx, account)
+	})
 }
 
 // dropMessageBatch drops one batch of an account's messages, and reports whether more may remain.
