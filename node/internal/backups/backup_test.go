@@ -95,6 +95,7 @@ func TestDeletionReceiptListsBackups(t *testing.T) {
 func TestRestoreCopiesLargeLedgerInBatches(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
+	n.AllowUndeclaredKeys = true
 	want := map[string]string{}
 	// Write six groups of 300 records. Record 200 of each is so large that it needs its own transaction.
 	const largeRecord = 200
@@ -137,6 +138,7 @@ func TestRestoreCopiesLargeLedgerInBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodetest.CloseAtEnd(t, restored)
+	restored.AllowUndeclaredKeys = true
 
 	got := map[string]string{}
 	err = restored.Cluster.Ledger.View(func(tx *replication.Tx) error {

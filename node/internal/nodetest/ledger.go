@@ -1,8 +1,10 @@
 package nodetest
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -33,4 +35,15 @@ func LedgerWritesDuring(n *Node, fn func()) int {
 	before := n.Cluster.Ledger.Status().Last
 	fn()
 	return int(n.Cluster.Ledger.Status().Last - before)
+}
+
+// Close closes the node. It also fails, on every call, if the ledger had a key that the schema does not declare.
+func (n *Node) Close() error {
+	n.schemaCheck.Do(func() {
+		err := n.Cluster.Ledger.View(func(tx *replication.Tx) error { return schema.Check(tx) })
+		if errors.Is(err, schema.ErrViolation) && !n.AllowUndeclaredKeys { // a test may have broken the ledger on purpose
+			n.schemaErr = err
+		}
+	})
+	return errors.Join(n.schemaErr, n.Node.Close())
 }

@@ -9,6 +9,7 @@ package nodetest
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/node"
@@ -23,6 +24,11 @@ type Node struct {
 	*node.Node
 	components.Set
 	Config node.Config // as passed to Open
+
+	// AllowUndeclaredKeys is for tests that write the records of a newer release.
+	AllowUndeclaredKeys bool
+	schemaCheck         sync.Once
+	schemaErr           error
 }
 
 // Open is like node.Open. It does not wait for a quorum, and the caller closes the node.

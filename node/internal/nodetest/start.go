@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
@@ -161,9 +162,12 @@ func JoinNode(t *testing.T, inviter *Node, adjust func(*node.Config)) *Node {
 
 // CloseAtEnd closes c when the test ends and then drops the reference. The testing package keeps the cleanup functions
 // of parallel tests until the process exits, and with them every node that they refer to.
+// An undeclared ledger key fails the test.
 func CloseAtEnd(t testing.TB, c io.Closer) {
 	t.Cleanup(func() {
-		c.Close()
+		if err := c.Close(); errors.Is(err, schema.ErrViolation) {
+			t.Error(err)
+		}
 		c = nil
 	})
 }
