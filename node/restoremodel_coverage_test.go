@@ -33,7 +33,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox admin.Operations
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
-		user.Message user.MyShared user.Original user.Preview user.Receipt user.Search user.Senders user.UploadState
+		user.Message user.MyShared user.Original user.Preview user.Search user.Senders user.UploadState
 		admin.SendInvitation user.Colleagues user.Favourites user.FileMembers user.FolderActivity
 		user.Link user.LinkPolicy user.Version user.Versions
 		step.If step.New step.Since`,
@@ -47,7 +47,7 @@ var outsideRestoreModel = map[string]string{
 		admin.RestoreFile admin.Revocations admin.Scrub admin.SetCapacity admin.SetPrimarySite admin.Turn admin.Witness
 		authz.RevokeLogIn authz.RevokeVerifications authz.ApproveDevice authz.PutDeviceRequest authz.DenyDevice`,
 	"runs the same code as an operation that the model covers": `
-		admin.AddAccountWith admin.DeleteFile user.Delete user.DeleteFile user.Put user.Revoke user.RotateKeys user.Share
+		admin.AddAccountWith user.Delete user.Put user.Revoke user.RotateKeys user.Share
 		user.StoreBatch`,
 	"the tests of the audit log restore it": `
 		admin.AuditErase`,

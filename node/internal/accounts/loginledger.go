@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/replication"
 )
@@ -13,7 +14,7 @@ import (
 type LoginLedger struct{ Cluster *cluster.Cluster }
 
 // errNoLedgerYet means that this node does not know any accounts yet, so it must not reject credentials as wrong.
-var errNoLedgerYet = errors.New("this node has no copy of the ledger yet")
+var errNoLedgerYet = errkind.Errorf(errkind.Unavailable, "this node has no copy of the ledger yet")
 
 // View runs fn on the local ledger, which may be stale. It fails until the node has synced once, and while it is
 // known to lack changes.
