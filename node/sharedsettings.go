@@ -12,7 +12,6 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/valise-mail/valise/dht"
-	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/replication"
@@ -89,26 +88,6 @@ func (c *Config) inherit(settings string) error {
 	}
 	c.Mail, c.Scan = inherited.Mail, inherited.Scan
 	return nil
-}
-
-// inheritFromBackup applies the settings of the node that wrote a backup or, if those are the defaults, of another node.
-func (c *Config) inheritFromBackup(b *backup.Backup, keys backup.Keys) error {
-	var chosen string
-	err := b.Ledger(keys, func(key, value []byte) error {
-		if !bytes.HasPrefix(key, cluster.SettingsPrefix) {
-			return nil
-		}
-		var record cluster.SettingsRecord
-		err := replication.Unmarshal(value, &record)
-		if record.TOML != "" && (chosen == "" || record.Node == b.Header.Node) {
-			chosen = record.TOML
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return c.inherit(chosen)
 }
 
 // SetupNotes lists what the operator must still set up on a node that has just joined or been restored. Only the Config

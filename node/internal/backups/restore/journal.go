@@ -1,6 +1,7 @@
-package node
+package restore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
 
 // This file chooses the revocation journal of a restore. The journal in the backup is never replayed by default: it
@@ -17,7 +19,7 @@ import (
 // savedJournalName is the file in the data directory that receives the decrypted journal from the backup.
 const savedJournalName = "revocations-from-backup"
 
-func (o RestoreOptions) decidesOnJournal() bool {
+func (o Options) decidesOnJournal() bool {
 	return o.Journal != nil || o.JournalFromBackup || o.Lost
 }
 
@@ -65,7 +67,7 @@ func (r *restorer) saveJournal(fs vfs.FS) error {
 	if err != nil || stored.IsEmpty() {
 		return err
 	}
-	path := fs.PathJoin(r.cfg.Dir, savedJournalName)
+	path := r.to.Join(savedJournalName)
 	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
@@ -76,4 +78,20 @@ func (r *restorer) saveJournal(fs vfs.FS) error {
 	}
 	r.result.SavedJournal = path
 	return nil
+}
+
+// replayJournal applies the revocation journal and opens the links. It does nothing if the journal was neither given
+// nor declared lost.
+func (r *restorer) replayJournal(ctx context.Context) (err error) {
+	r.result.Closed = !r.opts.decidesOnJournal()
+	if r.result.Closed {
+		return nil
+	}
+	revocations, err := r.openJournal()
+	if err != nil {
+		return err
+	}
+	r.result.Replayed, err = journal.OpenLinks(ctx, r.db, r.keys.Cluster, revocations,
+		adminlog.NewEvent(r.identity.ID, r.to.Clock(), adminlog.LinksOpened))
+	return err
 }

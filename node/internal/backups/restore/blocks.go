@@ -1,0 +1,152 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	blocks "github.com/ipfs/go-block-format"
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication"
+)
+
+// commitBytes is the amount of block data after which a batch is committed.
+const commitBytes = 64 << 20
+
+// restoreBlocks copies the backup's blocks into the store.
+func (r *restorer) restoreBlocks(ctx context.Context) error {
+	// store.Kept stores the blocks durably, rather than in the cache.
+	batch, batchBytes := r.store.NewBatch(store.Kept), 0
+	defer func() { batch.Abort() }()
+
+	addBlock := func(b blocks.Block) error {
+		if err := batch.Add(ctx, b); err != nil {
+			return err
+		}
+		r.result.Blocks++
+		r.result.Bytes += int64(len(b.RawData()))
+		if r.opts.Progress != nil {
+			r.opts.Progress(apitypes.BackupProgress{Blocks: r.result.Blocks, Bytes: r.result.Bytes})
+		}
+
+		batchBytes += len(b.RawData())
+		if batchBytes < commitBytes {
+			return nil
+		}
+		if err := batch.Commit(ctx); err != nil {
+			return err
+		}
+		batch, batchBytes = r.store.NewBatch(store.Kept), 0
+		return nil
+	}
+	recordDamage := func(blockErr error) error {
+		r.result.Damaged = append(r.result.Damaged, blockErr)
+		return nil
+	}
+	if err := r.backup.Blocks(ctx, addBlock, recordDamage); err != nil {
+		return err
+	}
+
+	if err := batch.Commit(ctx); err != nil {
+		return err
+	}
+	if len(r.result.Damaged) > 0 && !r.opts.Damaged {
+		return errhint.Add(errors.Join(r.result.Damaged...),
+			"another copy of the backup may have these blocks. --damaged restores everything else, "+
+				"and leaves the affected files unreadable")
+	}
+	return nil
+}
+
+// isComplete reports whether c and all blocks below it are in the store.
+func (r *restorer) isComplete(ctx context.Context, c cid.Cid) (bool, error) {
+	if !r.store.Has(c) {
+		return false, nil
+	}
+	if c.Type() == cid.Raw { // a leaf
+		return true, nil
+	}
+	b, err := r.store.Block(ctx, c)
+	if err != nil {
+		return false, err
+	}
+	children, err := store.Links(b)
+	if err != nil {
+		return false, err
+	}
+	for _, child := range children {
+		if ok, err := r.isComplete(ctx, child); !ok || err != nil {
+			return ok, err
+		}
+	}
+	return true, nil
+}
+
+// checkBlob counts a blob in the result and records whether it is incomplete. An incomplete blob is an error unless
+// the options allow damage.
+func (r *restorer) checkBlob(ctx context.Context, root cid.Cid) error {
+	r.result.Contents++
+	complete, err := r.isComplete(ctx, root)
+	if err != nil {
+		return fmt.Errorf("content %s: %w", root, err)
+	}
+	if complete {
+		return nil
+	}
+
+	r.result.Lacking++
+	r.incompleteBlobs[root] = true
+	if !r.opts.Damaged {
+		return fmt.Errorf("content %s is incomplete in the backup: %w", root, backup.ErrDamaged)
+	}
+	return nil
+}
+
+// listUnreadable adds every file version with missing blocks to the result.
+func (r *restorer) listUnreadable(tx *replication.Tx) error {
+	for a, err := range authz.Accounts(tx) {
+		if err != nil {
+			return err
+		}
+		// Name the owner by the address of their first mailbox, if they have one.
+		owner := cmp.Or(a.Name, string(a.ID))
+		for m := range authz.Mailboxes(tx, a.ID) {
+			owner = cmp.Or(string(m.Address), owner)
+			break
+		}
+		for f, err := range drive.Files(tx, a.ID) {
+			if err != nil {
+				return err
+			}
+			for v, err := range drive.Versions(tx, f.ID) {
+				if err != nil {
+					return err
+				}
+				if r.incompleteBlobs[v.Root] {
+					r.result.Unreadable = append(r.result.Unreadable,
+						fmt.Sprintf("%s: %q (%s, file %s), version %d of %d",
+							owner, f.Name, f.Container, f.ID, v.Number, f.Newest))
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// DamageError describes what a restore had to leave out.
+func DamageError(r Result) error {
+	lost := errhint.Plural(r.Lacking, "stored file", "stored files") + " cannot be restored"
+	for _, file := range r.Unreadable {
+		lost += "\n  " + file
+	}
+	return backups.Hint(errors.Join(append(r.Damaged, errors.New(lost))...))
+}

@@ -1,0 +1,157 @@
+// Package restore creates a new cluster from a backup. A restore has three inputs:
+//   - The backup holds the records of the ledger (the replicated metadata database) and the blocks of all blobs. A blob
+//     is the content of a stored file. It is identified by its root, the CID of its top block.
+//   - The keys file holds the organisation's secrets. The epoch of a secret counts its rotations.
+//   - The revocation journal lists what was revoked or deleted after the backup. Until it has been replayed, all links
+//     are closed: they do not work, because some of them may have been revoked.
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Options specify the backup that Restore creates a cluster from.
+type Options struct {
+	FS   vfs.FS // file system of From; nil means the real one
+	From string // the backup directory, or s3://BUCKET/PREFIX
+	Keys []byte // the output of UnsealKeys
+
+	At backup.Selector // the generation; an older one needs Journal, JournalFromBackup or Lost
+	S3 backup.S3Options
+
+	// Journal is the revocation journal, with the revocations and deletions since the backup. Lost confirms that no
+	// journal is available. If neither is set, links stay closed until OpenLinks.
+	Journal io.ReadSeeker
+	Lost    bool
+	// JournalFromBackup replays the journal that is stored with the backup, instead of Journal.
+	JournalFromBackup bool
+
+	// Damaged skips damaged blocks instead of failing. The files that contain them will be unreadable.
+	Damaged  bool
+	Progress func(apitypes.BackupProgress)
+}
+
+// Result describes what was restored.
+type Result struct {
+	At         time.Time // time of the backup
+	Node       string    // the node that wrote the backup
+	Entries    int       // ledger records
+	Contents   int       // blobs
+	Blocks     int
+	Bytes      int64
+	Damaged    []error  // one error for each skipped block
+	Lacking    int      // number of blobs that are incomplete as a result
+	Unreadable []string // descriptions of the affected file versions
+	Closed     bool     // links are closed until OpenLinks
+	Replayed   apitypes.ReplayResult
+
+	SavedJournal string // if links are closed: a file with the journal from the backup, if that has one
+}
+
+// A Destination describes the node that a restore creates.
+type Destination struct {
+	datadir.Dir
+	Name                   string
+	PublicFiles, PublicApp string                                     // the public URLs
+	Addrs                  func() (data, control [][]byte, err error) // the addresses that other nodes dial
+	Reserve                int64                                      // disk space to keep free, in bytes
+	Free                   func() (int64, error)                      // free disk space, in bytes
+	SaveConfig             func(vfs.FS) error                         // writes the config file
+}
+
+// Restore creates the first node of a new cluster. An interrupted restore can be run again.
+func (s *Source) Restore(ctx context.Context, to Destination) (Result, error) {
+	inventory, err := s.target.Inventory()
+	if err != nil {
+		return Result{}, err
+	}
+	r := &restorer{Source: s, to: to, inventory: inventory}
+	if err := r.checkJournal(); err != nil {
+		return Result{}, err
+	}
+	r.result.At = s.Header().At
+	r.result.Node = s.Header().Node
+	err = r.run(ctx)
+	return r.result, err
+}
+
+// A restorer holds the state of one restore.
+type restorer struct {
+	*Source
+	to        Destination
+	inventory backup.Inventory
+	identity  *keyring.Identity
+	store     *store.Store
+	db        *replication.DB
+	result    Result
+
+	incompleteBlobs map[cid.Cid]bool // the roots of the blobs with missing blocks
+
+	previousRestore links.RestoredRecord // set if the backup is of a cluster that was itself restored
+}
+
+// run creates the data directory and the node key, restores the blocks and then the ledger, and writes cluster.json.
+func (r *restorer) run(ctx context.Context) (err error) {
+	fs := r.to.FS
+	if err := r.to.Create(); err != nil {
+		return err
+	}
+	r.identity, err = keyring.NewIdentity()
+	if err != nil {
+		return err
+	}
+	if err := r.to.Key.Save(r.identity); err != nil {
+		return fmt.Errorf("save node key: %w", err)
+	}
+	if err := r.to.SaveConfig(fs); err != nil {
+		return err
+	}
+
+	r.store, err = store.Open(ctx, store.Config{
+		Dir:     r.to.Join(datadir.Store),
+		FS:      fs,
+		Reserve: r.to.Reserve,
+		Free:    r.to.Free,
+		Logger:  r.to.Log,
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.store.Close()) }()
+
+	if err := r.restoreBlocks(ctx); err != nil {
+		return err
+	}
+	if err := r.restoreLedger(ctx); err != nil {
+		return fmt.Errorf("restore ledger: %w", err)
+	}
+	if r.result.Closed {
+		if err := r.saveJournal(fs); err != nil { // the operator may have another journal
+			r.to.Log.WarnContext(ctx, "cannot copy the revocation journal from the backup", "err", err)
+		}
+	}
+
+	clusterFile := keyring.ClusterFile{
+		Version:      1,
+		Cluster:      r.keys.Cluster,
+		Organisation: r.to.Organisation,
+		OrgKey:       r.keys.OrgKey,
+		Node:         r.identity.ID.String(),
+	}
+	return clusterFile.Save(fs, r.to.Path)
+}

@@ -1,0 +1,82 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"io"
+
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A Source is one generation of a backup, with the keys that decrypt it.
+type Source struct {
+	opts   Options
+	target *backup.Target
+	backup *backup.Backup
+	keys   backup.Keys
+}
+
+// Open opens the generation that o selects, and checks that the keys belong to it.
+func Open(ctx context.Context, o Options) (*Source, error) {
+	target, err := backup.OpenTarget(ctx, o.FS, o.From, o.S3)
+	if err != nil {
+		return nil, err
+	}
+	s := &Source{opts: o, target: target}
+	if err := s.openGeneration(); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Source) openGeneration() (err error) {
+	s.backup, err = s.target.Open(s.opts.At)
+	if err != nil {
+		return err
+	}
+	s.keys, err = backup.DecodeKeys(s.opts.Keys)
+	if err != nil {
+		return err
+	}
+	return s.backup.Check(s.keys)
+}
+
+// Close releases the backup's directory or bucket.
+func (s *Source) Close() { s.target.Close() }
+
+// Header describes the generation.
+func (s *Source) Header() backup.Header { return s.backup.Header }
+
+// SharedSettings returns the settings of the node that wrote the backup or, if those are the defaults, of another node.
+func (s *Source) SharedSettings() (toml string, err error) {
+	err = s.backup.Ledger(s.keys, func(key, value []byte) error {
+		if !bytes.HasPrefix(key, cluster.SettingsPrefix) {
+			return nil
+		}
+		var record cluster.SettingsRecord
+		err := replication.Unmarshal(value, &record)
+		if record.TOML != "" && (toml == "" || record.Node == s.backup.Header.Node) {
+			toml = record.TOML
+		}
+		return err
+	})
+	return toml, err
+}
+
+// Inspect returns the header of the selected generation, and verifies the journal in the backup.
+func Inspect(ctx context.Context, o Options) (backup.Header, error) {
+	s, err := Open(ctx, o)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	defer s.Close()
+	stored, err := s.target.Journal(s.keys)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	_, err = io.Copy(io.Discard, stored)
+	return s.Header(), err
+}
