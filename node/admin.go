@@ -5,6 +5,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/internal/backups/export"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -39,6 +40,7 @@ type admin struct {
 	partnersAdmin
 	directoryAdmin
 	healthAdmin
+	exportAdmin
 }
 
 // These aliases give the embedded types distinct field names.
@@ -55,6 +57,7 @@ type (
 	partnersAdmin  = trust.Admin
 	directoryAdmin = directory.Admin
 	healthAdmin    = health.Admin
+	exportAdmin    = export.Admin
 )
 
 // Programs that embed a Node find these interfaces by type assertion on the result of Node.Admin.
@@ -88,6 +91,7 @@ func (n *Node) admin() admin {
 	a.journalAdmin.Service = n.backups.Journal
 	a.foldersAdmin.Folders = n.folders
 	a.directoryAdmin.Service = n.directoryService()
+	a.exportAdmin.Service = n.exports
 	a.healthAdmin.Collector = n.health
 	a.partnersAdmin.Registry = n.federation.registry
 	return a.onBehalfOf(operator.Operator{Cluster: n.cluster})
@@ -111,6 +115,7 @@ func (a admin) onBehalfOf(actor operator.Operator) admin {
 	a.foldersAdmin.Operator = actor
 	a.partnersAdmin.Operator = actor
 	a.directoryAdmin.Operator = actor
+	a.exportAdmin.Operator = actor
 	return a
 }
 

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -142,4 +145,28 @@ func (c Config) values() (map[string]any, error) {
 		}
 	}
 	return byKey, nil
+}
+
+// Reload rereads the config and the certificate, and retries a failed backup or certificate renewal.
+func (a admin) Reload(ctx context.Context) (api.Reloaded, error) {
+	result, err := a.maintenance.settings.reload(a.servers.mail.Gateway)
+	if err != nil {
+		return result, errkind.Invalidf("the running config is unchanged: %w", err)
+	}
+
+	a.Operator.Cluster.Log.InfoContext(ctx, "config reloaded", "changed", result.Changed, "after a restart", result.Restart)
+	a.maintenance.schedule.TryNow()
+	a.maintenance.status.Blobs.Mover.Load().Reload()
+	if a.servers.certificate == nil {
+		return result, nil
+	}
+	loadErr := a.servers.certificate.Load()
+	renewErr := a.servers.acme.TryNow(ctx)
+	return result, errors.Join(loadErr, renewErr)
+}
+
+// Reload rereads the config and the certificate and logs what has changed. See api.SiteAdmin.
+func (n *Node) Reload() error {
+	_, err := n.admin().Reload(n.lifecycle.Context())
+	return err
 }

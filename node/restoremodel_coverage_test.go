@@ -47,7 +47,7 @@ var outsideRestoreModel = map[string]string{
 		admin.RestoreFile admin.Revocations admin.Scrub admin.SetCapacity admin.SetPrimarySite admin.Turn admin.Witness
 		authz.RevokeLogIn authz.RevokeVerifications authz.ApproveDevice authz.PutDeviceRequest authz.DenyDevice`,
 	"runs the same code as an operation that the model covers": `
-		admin.AddAccountWith user.Delete user.Put user.Revoke user.RotateKeys user.Share
+		admin.AddInvitedAccount user.Delete user.Put user.Revoke user.RotateKeys user.Share
 		user.StoreBatch`,
 	"the tests of the audit log restore it": `
 		admin.AuditErase`,

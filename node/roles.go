@@ -5,15 +5,11 @@ import (
 	"errors"
 	"io"
 
-	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/links"
-	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/office"
 	"github.com/valise-mail/valise/node/session"
-	"github.com/valise-mail/valise/replication"
 )
 
 // roleAPI serves users who have the administrator or auditor role. It runs the operator's commands and records them in
@@ -82,22 +78,11 @@ func (ra roleAPI) AddAccount(ctx context.Context, c session.Caller, r api.Accoun
 	if err != nil {
 		return api.AccountInvited{}, err
 	}
-
-	id := authz.AccountID(authz.NewID())
-	invitation, resp := a.Invitation(id)
-	added := a.NewEvent(adminlog.AccountAdded).Of(id)
-	invited := a.NewEvent(adminlog.AccountInvited).Of(id)
-	_, err = a.AddAccountWith(ctx, added, r, func(tx *replication.Tx) error {
-		adminlog.Record(tx, invited)
-		return authz.PutInvitation(tx, invitation)
-	})
-	if err != nil {
-		return api.AccountInvited{}, err
-	}
-	if r.Send {
+	resp, err := a.AddInvitedAccount(ctx, r)
+	if err == nil && r.Send {
 		resp = a.SendInvitation(ctx, resp, a.linksAdmin.Core.Config.Language)
 	}
-	return resp, nil
+	return resp, err
 }
 
 // ChangeAccount changes an account other than the caller's own.
@@ -132,27 +117,7 @@ func (ra roleAPI) ReadMessage(ctx context.Context, c session.Caller, sentID stri
 	if err != nil {
 		return nil, err
 	}
-
-	var original *links.SentOriginal
-	readEvent := a.NewEvent(adminlog.MailRead)
-	err = a.Update(ctx, func(tx *replication.Tx) error {
-		sentRecord, err := authz.LoadSending(tx, authz.SendingID(sentID))
-		if err != nil {
-			return err
-		}
-		original, err = a.linksAdmin.Core.Original(tx, sentRecord.Account, sentRecord.ID)
-		if err != nil {
-			return err
-		}
-		event := readEvent.Of(sentRecord.Account)
-		event.Sending = sentID
-		adminlog.Record(tx, event)
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return a.linksAdmin.Core.OpenOriginal(ctx, original)
+	return a.linksAdmin.Core.ReadMessage(ctx, a.Operator, sentID)
 }
 
 // Health returns the node's health report and the default quota.

@@ -352,12 +352,6 @@ func (n *Node) openCertificate() error {
 	return nil
 }
 
-// Reload rereads the config and the certificate and logs what has changed. See api.SiteAdmin.
-func (n *Node) Reload() error {
-	_, err := n.admin().Reload(n.lifecycle.Context())
-	return err
-}
-
 // certificateWarning describes a problem with the certificate or its renewal, or returns "".
 func (s *servers) certificateWarning() string {
 	warning := s.certificate.Warning()

@@ -55,7 +55,7 @@ func (a Admin) AddAccount(ctx context.Context, r apitypes.AccountRequest) (apity
 	id := authz.AccountID(authz.NewID())
 	password := authz.NewAppPassword()
 	now := a.Service.Cluster.Now()
-	added, err := a.AddAccountWith(ctx, a.NewEvent(adminlog.AccountAdded).Of(id), r, func(tx *replication.Tx) error {
+	added, err := a.addAccountWith(ctx, a.NewEvent(adminlog.AccountAdded).Of(id), r, func(tx *replication.Tx) error {
 		return authz.PutAppPassword(tx, authz.AppPassword{Hash: password.Hash(), Account: id, Label: "first", Created: now})
 	})
 	if err != nil {
@@ -65,9 +65,25 @@ func (a Admin) AddAccount(ctx context.Context, r apitypes.AccountRequest) (apity
 	return added, nil
 }
 
-// AddAccountWith creates the account whose ID is in the given audit event. It calls addCredential in the same
+// AddInvitedAccount creates an account and its invitation in one transaction.
+func (a Admin) AddInvitedAccount(ctx context.Context, r apitypes.AccountRequest) (apitypes.AccountInvited, error) {
+	id := authz.AccountID(authz.NewID())
+	invitation, resp := a.Invitation(id)
+	added := a.NewEvent(adminlog.AccountAdded).Of(id)
+	invited := a.NewEvent(adminlog.AccountInvited).Of(id)
+	_, err := a.addAccountWith(ctx, added, r, func(tx *replication.Tx) error {
+		adminlog.Record(tx, invited)
+		return authz.PutInvitation(tx, invitation)
+	})
+	if err != nil {
+		return apitypes.AccountInvited{}, err
+	}
+	return resp, nil
+}
+
+// addAccountWith creates the account whose ID is in the given audit event. It calls addCredential in the same
 // transaction to store the first credential.
-func (a Admin) AddAccountWith(
+func (a Admin) addAccountWith(
 	ctx context.Context, event adminlog.Event, r apitypes.AccountRequest, addCredential func(*replication.Tx) error,
 ) (apitypes.AccountAdded, error) {
 	address, err := authz.ParseTypedAddress(r.Address)
