@@ -154,7 +154,8 @@ func TestEvery401HasWWWAuthenticate(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
 	for _, path := range []string{"/api/v1/files", "/userinfo", "/dav/", "/links", "/account", "/drive"} {
-		r := must.Value[*http.Request](t)(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Addrs.App+path, nil))
+		r := must.Value[*http.Request](t)(http.NewRequestWithContext(t.Context(), http.MethodGet,
+			"http://"+n.Addrs.App+path, nil))
 		resp := must.Value[*http.Response](t)(http.DefaultClient.Do(r))
 		resp.Body.Close()
 		if resp.StatusCode != http.StatusUnauthorized || resp.Header.Get("WWW-Authenticate") == "" {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/storage/blockcache"
 )
 
@@ -10,7 +11,7 @@ const readCacheMargin = 512 << 20
 func (c *Config) readCacheConfig() blockcache.Config {
 	return blockcache.Config{
 		FS:      c.fs(),
-		Dir:     c.fs().PathJoin(c.Dir, "store", "read-cache"),
+		Dir:     c.fs().PathJoin(c.Dir, datadir.Store, "read-cache"),
 		MaxSize: int64(c.Store.CacheSize),
 		LowOnSpace: func() bool {
 			free, err := c.freeSpace()

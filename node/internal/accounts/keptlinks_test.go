@@ -12,9 +12,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
-// An employee (see leavers_test.go) is a test user. Its method apply makes one change to the drive, and
-// save(folder, name, text) stores a file.
-
 // Ann is offboarded: her files go to Bob, and her links are kept. Her folder link must serve only the files that were
 // in the folder at that time, even if Bob moves or undeletes others into it.
 func TestKeptLinksDoNotServeWhatTheColleagueMovesIn(t *testing.T) {
@@ -93,7 +90,8 @@ func TestWithdrawingAVersionSparesLinksToOtherVersions(t *testing.T) {
 	ann.Save("", "offer.txt", "corrected")
 	later := ann.NewLink(file, api.Terms{Pinned: true})
 
-	done := must.Value[api.RevokeResponse](t)(n.Admin().Revoke(t.Context(), api.RevokeRequest{Link: following, AsSent: true}))
+	done := must.Value[api.RevokeResponse](t)(n.Admin().Revoke(t.Context(),
+		api.RevokeRequest{Link: following, AsSent: true}))
 	if done.Links != 2 || len(done.Unavailable) != 1 {
 		t.Errorf("got %+v, want 2 affected links, 1 of them unavailable", done)
 	}

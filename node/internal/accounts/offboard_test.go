@@ -27,7 +27,7 @@ import (
 // Offboarding disables the account of a user who leaves (the leaver), and hands their files over to a colleague in a
 // new shared folder. The leaver's links are either kept or revoked.
 //
-// The fixtures are in leavers_test.go. An employee is a test user. In newTeamWithLeaver, Ann has the file own.txt,
+// In newTeamWithLeaver (see leavers_test.go), Ann has the file own.txt,
 // manages the shared folders Team (with Bob) and Solo, is in the group Sales, and has three links.
 
 // Ann is offboarded with her links kept. She loses all access, and Carol receives her files, with versions and trash,
@@ -72,7 +72,8 @@ func TestOffboardingHandsEverythingToTheColleague(t *testing.T) {
 	if _, err := n.Admin().AddPassword(ctx, api.PasswordRequest{Account: ann.Address}); !errors.Is(err, authz.ErrDisabled) {
 		t.Errorf("a new app password for the leaver: %v", err)
 	}
-	status := must.Value[api.AccountsResponse](t)(n.Admin().Accounts(ctx, api.AccountsRequest{Account: ann.Address})).Accounts[0]
+	status := must.Value[api.AccountsResponse](t)(n.Admin().Accounts(ctx,
+		api.AccountsRequest{Account: ann.Address})).Accounts[0]
 	if status.Status != "disabled" || status.Office != "none" {
 		t.Errorf("the leaver's account = %+v, want it disabled and without a role", status)
 	}
@@ -81,7 +82,8 @@ func TestOffboardingHandsEverythingToTheColleague(t *testing.T) {
 	}
 
 	// Carol has Ann's files in a new shared folder.
-	diff := cmp.Diff([]string{"Attachments", "Files of ann@example.org", "Solo", "Team"}, nodetest.ListNames(t, carol.Client, ""))
+	diff := cmp.Diff([]string{"Attachments", "Files of ann@example.org", "Solo", "Team"},
+		nodetest.ListNames(t, carol.Client, ""))
 	if diff != "" {
 		t.Errorf("the colleague's drive: %s", diff)
 	}

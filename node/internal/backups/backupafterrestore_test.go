@@ -51,7 +51,8 @@ func TestBackupRefusesTargetWhoseJournalWouldDeleteRestoredData(t *testing.T) {
 
 func wantReplayedHold(t *testing.T, n *nodetest.Node, revocations []byte) {
 	t.Helper()
-	result := must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{}, bytes.NewReader(revocations)))
+	result := must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{},
+		bytes.NewReader(revocations)))
 	if result.Holds != 1 {
 		t.Errorf("the replay placed %d legal holds, want 1", result.Holds)
 	}
@@ -78,7 +79,8 @@ func TestJournalFileIsNotWrittenBeforeItsReplay(t *testing.T) {
 
 	c := r.Config()
 	c.Backup.Journal = r.JournalFile
-	must.Value[node.Restored](t)(node.Restore(t.Context(), c, node.RestoreOptions{FS: r.BackupFS, From: "/backup", Keys: keys}))
+	must.Value[node.Restored](t)(node.Restore(t.Context(), c,
+		node.RestoreOptions{FS: r.BackupFS, From: "/backup", Keys: keys}))
 	n := nodetest.Start(t, c)
 	caughtUp := func() bool {
 		var exported bytes.Buffer
@@ -86,7 +88,8 @@ func TestJournalFileIsNotWrittenBeforeItsReplay(t *testing.T) {
 		text := readJournal()
 		return len(text) > size && journaltest.Lag(text, exported.Bytes()) == nil
 	}
-	nodetest.Eventually(t, "the node to wait or to write", func() bool { return n.Backups.Journal.Failure() != nil || caughtUp() })
+	nodetest.Eventually(t, "the node to wait or to write",
+		func() bool { return n.Backups.Journal.Failure() != nil || caughtUp() })
 	wantReplayedHold(t, n, readJournal())
 	nodetest.Eventually(t, "the journal to resume", func() bool { return n.Backups.Journal.Failure() == nil && caughtUp() })
 }

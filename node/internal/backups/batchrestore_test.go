@@ -14,7 +14,8 @@ import (
 func TestFilesOfABatchStayIndependentThroughARestore(t *testing.T) {
 	t.Parallel()
 	f, ctx := nodetest.NewRestoreFixture(t), t.Context()
-	ann, bob, carol := nodetest.NewEmployee(t, f.Node, "ann"), nodetest.NewEmployee(t, f.Node, "bob"), nodetest.NewEmployee(t, f.Node, "carol")
+	ann, bob, carol := nodetest.NewEmployee(t, f.Node, "ann"), nodetest.NewEmployee(t, f.Node,
+		"bob"), nodetest.NewEmployee(t, f.Node, "carol")
 	ann.NewSharedFolder("Team", bob.Address, "write")
 	drafts := ann.Apply(api.DriveStep{Make: "Drafts"})
 	ids := nodetest.UploadBatch(t, ann.Client,
@@ -22,7 +23,8 @@ func TestFilesOfABatchStayIndependentThroughARestore(t *testing.T) {
 		nodetest.BatchFile{Path: "withdrawn", Text: "offer", Want: "withdrawn"},
 		nodetest.BatchFile{Path: "Drafts/draft", Text: "draft", Want: "draft"},
 		nodetest.BatchFile{Path: "Team/plan", Text: "draft", Want: "plan"})
-	ids = append(ids, nodetest.UploadBatch(t, bob.Client, nodetest.BatchFile{Path: "notes", Text: "notes", Want: "notes"})...)
+	ids = append(ids, nodetest.UploadBatch(t, bob.Client,
+		nodetest.BatchFile{Path: "notes", Text: "notes", Want: "notes"})...)
 	keptLink := ann.NewLink(ids[0], api.Terms{To: []string{"xavier@example.net"}})
 	withdrawnLink := ann.NewLink(ids[1], api.Terms{To: []string{"yvonne@example.com"}})
 	nodetest.WantServed(t, withdrawnLink, "offer")
@@ -31,8 +33,10 @@ func TestFilesOfABatchStayIndependentThroughARestore(t *testing.T) {
 
 	// Bob leaves. Carol gets his files, and a successor gets his address.
 	nodetest.Offboard(t, bob, carol, api.RevokeLinks)
-	added := must.Value[api.AccountAdded](t)(f.Node.Admin().AddAccount(ctx, api.AccountRequest{Address: bob.Address, Successor: true}))
-	nodetest.WantBatchDownload(t, nodetest.DriveOf(t, f.Node, authz.AccountID(added.Account)), ids, "404", "404", "404", "404", "404")
+	added := must.Value[api.AccountAdded](t)(f.Node.Admin().AddAccount(ctx,
+		api.AccountRequest{Address: bob.Address, Successor: true}))
+	nodetest.WantBatchDownload(t, nodetest.DriveOf(t, f.Node, authz.AccountID(added.Account)), ids, "404", "404",
+		"404", "404", "404")
 
 	// Ann can empty her trash only after a legal hold has ended.
 	ann.Apply(api.DriveStep{Delete: ids[1]})

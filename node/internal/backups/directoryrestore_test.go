@@ -47,7 +47,8 @@ func TestRestoreKeepsDirectoryRestrictions(t *testing.T) {
 		nodetest.WantEqual(t, "Bob can be reactivated", c.SetActive(bob, true), false)
 		nodetest.WantGroups(t, n, "later[carol] Sales[ann]")
 		c.Do(200, "GET "+later, "")
-		nodetest.WantEqual(t, "policy", must.Value[api.LoginPolicy](t)(n.Admin().LoginPolicy(ctx, api.LoginPolicy{})), policy)
+		nodetest.WantEqual(t, "policy", must.Value[api.LoginPolicy](t)(n.Admin().LoginPolicy(ctx, api.LoginPolicy{})),
+			policy)
 		p := must.Value[api.ProvidersResponse](t)(n.Admin().Providers(ctx)).Providers[0]
 		nodetest.WantEqual(t, "provider options", fmt.Sprint(p.LinkByEmail, p.SyncGroups), "false map[a:A]")
 	})
@@ -58,14 +59,16 @@ func TestRestoreRemembersFirstLogins(t *testing.T) {
 	f := nodetest.NewRestoreFixture(t)
 	nodetest.AddLinkingProvider(t, f.Node, "staff")
 	for _, name := range []string{"ann", "bob", "carol"} {
-		must.Value[api.AccountAdded](t)(f.Node.Admin().AddAccount(t.Context(), api.AccountRequest{Address: name + "@example.org"}))
+		must.Value[api.AccountAdded](t)(f.Node.Admin().AddAccount(t.Context(),
+			api.AccountRequest{Address: name + "@example.org"}))
 	}
 	f.Backup()
 	nodetest.WantEqual(t, "first login", nodetest.IsAdmitted(t, f.Node, "ann", "ann@example.org"), true)
 	nodetest.AcceptInvitation(t, f.Node, "bob@example.org")
 
 	f.EachRestore(func(n *nodetest.Node) {
-		nodetest.WantEqual(t, "another person with the address", nodetest.IsAdmitted(t, n, "other", "ann@example.org"), false)
+		nodetest.WantEqual(t, "another person with the address", nodetest.IsAdmitted(t, n, "other", "ann@example.org"),
+			false)
 		nodetest.WantEqual(t, "the same person", nodetest.IsAdmitted(t, n, "ann", "ann@example.org"), true)
 		nodetest.WantEqual(t, "account that had a password", nodetest.IsAdmitted(t, n, "bob", "bob@example.org"), false)
 		nodetest.WantEqual(t, "unused account", nodetest.IsAdmitted(t, n, "carol", "carol@example.org"), true)
@@ -106,7 +109,8 @@ func TestLateJournalTightensPolicies(t *testing.T) {
 				return must.Value[api.LoginPolicy](t)(n.Admin().LoginPolicy(ctx, api.LoginPolicy{Require: method})).Require
 			}
 			keepLinks := func(n *nodetest.Node, keep *bool) bool {
-				return must.Value[api.SCIMStatus](t)(n.Admin().ConfigureSCIM(ctx, api.SCIMRequest{KeepLinks: keep})).KeepLinks
+				return must.Value[api.SCIMStatus](t)(n.Admin().ConfigureSCIM(ctx,
+					api.SCIMRequest{KeepLinks: keep})).KeepLinks
 			}
 			nodetest.AddLinkingProvider(t, f.Node, "removed")
 			require(f.Node, test.atBackup)

@@ -45,7 +45,8 @@ func TestRestoreReplaysLargeChanges(t *testing.T) {
 		Members: []api.FolderMember{{Address: bob.Address, May: "write"}},
 	})
 	nodetest.Eventually(t, "the folder to be shared", func() bool {
-		return nodetest.ReadLedger(t, f.Node, func(tx *replication.Tx) (bool, error) { return len(drivetree.Handovers(tx)) == 0, nil })
+		return nodetest.ReadLedger(t, f.Node,
+			func(tx *replication.Tx) (bool, error) { return len(drivetree.Handovers(tx)) == 0, nil })
 	})
 	ann.DeleteAndPurge(deleted.ID)
 	nodetest.DeleteAccountOf(t, ann)

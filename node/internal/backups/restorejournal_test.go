@@ -24,7 +24,7 @@ import (
 
 // The revocation journal records deletions and losses of access, so that restoring an older backup does not undo them.
 // The tests in this file make a backup, change something, and check that replaying the journal repeats the change in
-// the restored cluster. An employee (see leavers_test.go) is a test user with a logged-in client.
+// the restored cluster. A nodetest.Employee is a test user with a logged-in client.
 
 // asVersion1 converts a journal to format 1, by removing the fields and entries that were added in format 2.
 func asVersion1(t *testing.T, n *nodetest.Node, revocations []byte) []byte {
@@ -387,7 +387,8 @@ func TestRestoreDeletesAnAttachmentForOneMessageOnly(t *testing.T) {
 	first, second := send(), send()
 	f.Backup()
 
-	must.Value[api.ReceiptResponse](t)(f.Node.Admin().Delete(t.Context(), api.DeleteRequest{Account: ann.Address, File: first}))
+	must.Value[api.ReceiptResponse](t)(f.Node.Admin().Delete(t.Context(),
+		api.DeleteRequest{Account: ann.Address, File: first}))
 
 	f.EachRestore(func(n *nodetest.Node) {
 		nodetest.WantServed(t, linkOn(n, first), nodetest.LinkForbidden)

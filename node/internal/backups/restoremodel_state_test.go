@@ -248,7 +248,8 @@ func (m *model) observeLinks(n *nodetest.Node, s *modelState) {
 		m.observeLink(n, s, l.name, l.request)
 		for _, address := range l.terms.To {
 			r := l.request
-			r.Proof = must.Value[string](m.T)(links.Library{Core: n.Links}.IssueProof(gateway.Request{}, authz.Address(address)))
+			r.Proof = must.Value[string](m.T)(links.Library{Core: n.Links}.IssueProof(gateway.Request{},
+				authz.Address(address)))
 			m.observeLink(n, s, l.name+" for "+address, r)
 		}
 	}

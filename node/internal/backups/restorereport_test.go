@@ -35,7 +35,8 @@ func TestRestoreNamesRevokedLinksAndOffboardedUsers(t *testing.T) {
 
 	n := f.Restore(nil) // without a journal
 	replay := func() api.ReplayResult {
-		return must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{}, bytes.NewReader(exported)))
+		return must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{},
+			bytes.NewReader(exported)))
 	}
 	got := replay()
 	unsafe := map[string]bool{}

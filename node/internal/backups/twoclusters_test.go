@@ -25,7 +25,8 @@ func TestForkedClustersCannotShareBackup(t *testing.T) {
 		must.Value[api.BackupDone](t)(old.Backup(ctx, folder))
 		c := nodetest.Config(t)
 		keys := must.Value[api.KeysResponse](t)(old.Admin().BackupKeys(ctx))
-		must.Value[node.Restored](t)(node.Restore(ctx, c, node.RestoreOptions{FS: folder.FS, From: folder.Dir, Keys: keys.Keys, Lost: true}))
+		must.Value[node.Restored](t)(node.Restore(ctx, c,
+			node.RestoreOptions{FS: folder.FS, From: folder.Dir, Keys: keys.Keys, Lost: true}))
 		restoredAt := time.Now().Truncate(time.Second)
 		restored := nodetest.Start(t, c)
 		nodetest.Eventually(t, "the next second", func() bool { return time.Since(restoredAt) > time.Second })

@@ -86,7 +86,8 @@ func TestBlocksOnlyNodeStoresNoSecrets(t *testing.T) {
 	leader, _, _ := nodetest.StartPair(t, nil)
 	c := initBlocksOnly(t, leader)
 	blocksOnlyNode := startBlocksOnly(t, c)
-	nodetest.Eventually(t, "the blocks-only node to be a holder", func() bool { return canStoreReplicas(leader, blocksOnlyNode.ID()) })
+	nodetest.Eventually(t, "the blocks-only node to be a holder",
+		func() bool { return canStoreReplicas(leader, blocksOnlyNode.ID()) })
 
 	if _, err := leader.Admin().AddAccount(t.Context(), api.AccountRequest{Address: "sender@example.org"}); err != nil {
 		t.Fatal(err)
@@ -224,7 +225,8 @@ func TestRemovingBlocksOnlyNodeKeepsKeys(t *testing.T) {
 	blocksOnlyNode := joinBlocksOnly(t, n)
 	// contentKeyEpoch returns a number that increases with each rotation of the content key.
 	contentKeyEpoch := func() uint32 {
-		epochs := nodetest.ReadLedger(t, n, func(tx *replication.Tx) (keyring.EpochsRecord, error) { return keyring.LoadEpochs(tx) })
+		epochs := nodetest.ReadLedger(t, n,
+			func(tx *replication.Tx) (keyring.EpochsRecord, error) { return keyring.LoadEpochs(tx) })
 		return epochs.Of(keyring.Content)
 	}
 	before := contentKeyEpoch()

@@ -39,7 +39,8 @@ func TestFormerHostNamesKeepWorking(t *testing.T) {
 	// get requests the URL address from the listener at server.
 	get := func(server, address string, header http.Header) *http.Response {
 		u := must.Value[*url.URL](t)(url.Parse(address))
-		r := must.Value[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+server+u.RequestURI(), nil))
+		r := must.Value[*http.Request](t)(http.NewRequestWithContext(ctx, http.MethodGet,
+			"http://"+server+u.RequestURI(), nil))
 		r.Host = u.Host
 		r.Header = header
 		resp := must.Value[*http.Response](t)(http.DefaultTransport.RoundTrip(r))

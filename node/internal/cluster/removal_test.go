@@ -55,7 +55,8 @@ func TestRemovalWaitsForSoleReplicas(t *testing.T) {
 	oneReplica(&first)
 	berlin := nodetest.InitAndStart(t, first)
 	paris := nodetest.JoinNode(t, berlin, oneReplica)
-	shared, err := paris.Links.Share(t.Context(), nodetest.PrepareShare(t, paris, nodetest.AddSender(t, berlin), "a.txt", "hello"))
+	shared, err := paris.Links.Share(t.Context(),
+		nodetest.PrepareShare(t, paris, nodetest.AddSender(t, berlin), "a.txt", "hello"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,7 +82,8 @@ func TestPrimarySiteRequiresUpgradedNodes(t *testing.T) {
 func TestNonVoterBehindNATReconnects(t *testing.T) {
 	t.Parallel()
 	var outage atomic.Bool
-	berlin, paris, _ := nodetest.StartPair(t, func(c *node.Config) { c.Seams.Reach = func(peer.ID) bool { return !outage.Load() } })
+	berlin, paris, _ := nodetest.StartPair(t,
+		func(c *node.Config) { c.Seams.Reach = func(peer.ID) bool { return !outage.Load() } })
 	makeOnlyVoter(t, berlin, paris)
 	lanes := []*dht.Lane{paris.Cluster.Net.Bulk(), paris.Cluster.Net.Ledger()}
 
@@ -95,7 +96,8 @@ func TestNonVoterBehindNATReconnects(t *testing.T) {
 	berlin.Cluster.Net.Ledger().Host().Peerstore().ClearAddrs(paris.ID())
 	outage.Store(false)
 
-	nodetest.Eventually(t, "paris to follow the ledger", func() bool { return paris.Cluster.Ledger.ReadIndex(t.Context()) == nil })
+	nodetest.Eventually(t, "paris to follow the ledger",
+		func() bool { return paris.Cluster.Ledger.ReadIndex(t.Context()) == nil })
 	for _, lane := range lanes {
 		nodetest.Eventually(t, "both networks to be connected", func() bool { return lane.Connected(berlin.ID()) })
 	}

@@ -14,7 +14,8 @@ import (
 )
 
 func passwordLogin(t *testing.T, n *nodetest.Node, address string) *nodetest.Tab {
-	return nodetest.NewTab(t, n).Do(http.MethodPost, "/login", url.Values{"address": {address}, "password": {nodetest.InvitedPassword}})
+	return nodetest.NewTab(t, n).Do(http.MethodPost, "/login",
+		url.Values{"address": {address}, "password": {nodetest.InvitedPassword}})
 }
 
 func TestFirstProviderLoginLinksAPreparedAccount(t *testing.T) {
@@ -57,7 +58,8 @@ func TestSendersCanLinkTheirAccounts(t *testing.T) {
 		must.OK(t, f.Node.Admin().AddMailbox(ctx, mailbox))
 	}
 	nodetest.WantEqual(t, "second mailbox", nodetest.IsAdmitted(t, f.Node, "colleague", "team@example.org"), false)
-	nodetest.WantEqual(t, "first mailbox after its server was set", nodetest.IsAdmitted(t, f.Node, "bob", "bob@example.org"), true)
+	nodetest.WantEqual(t, "first mailbox after its server was set",
+		nodetest.IsAdmitted(t, f.Node, "bob", "bob@example.org"), true)
 }
 
 func TestProviderGroupsAreSynchronisedAtLogin(t *testing.T) {
@@ -106,7 +108,8 @@ func TestLoginPolicyAppliesToNewAndExistingSessions(t *testing.T) {
 
 	setPolicy("passkey", "everyone")
 	provider.LogIn("root", "groups", []string{"it"}).WantText("log in with a passkey.")
-	nodetest.WantEqual(t, "recovery with an invitation", nodetest.IsAdministrator(nodetest.AcceptInvitation(t, n, ann.Address)), true)
+	nodetest.WantEqual(t, "recovery with an invitation",
+		nodetest.IsAdministrator(nodetest.AcceptInvitation(t, n, ann.Address)), true)
 	setPolicy("none", "")
 	nodetest.WantEqual(t, "password without a policy", passwordLogin(t, n, ann.Address).IsLoggedIn(), true)
 }

@@ -71,7 +71,10 @@ func TestConcurrentUpdatesRespectTheGroupLimit(t *testing.T) {
 		})
 	}
 	updates.Wait()
-	members := nodetest.ReadLedger(t, n, func(tx *replication.Tx) ([]authz.AccountID, error) { return drivetree.GroupMembers(tx, "Staff") })
+	members := nodetest.ReadLedger(t, n, func(tx *replication.Tx) ([]authz.AccountID,
+		error) {
+		return drivetree.GroupMembers(tx, "Staff")
+	})
 	nodetest.WantEqual(t, "members", len(members), folders.MaxGroupSize)
 }
 
@@ -99,7 +102,8 @@ func checkLargeGroup(t *testing.T, size int) {
 	f.Backup()
 
 	_, before := f.Journals()
-	must.Value[api.GroupStatus](t)(f.Node.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "Staff", Remove: []string{string(ids[0])}}))
+	must.Value[api.GroupStatus](t)(f.Node.Admin().ChangeGroup(t.Context(),
+		api.GroupRequest{Name: "Staff", Remove: []string{string(ids[0])}}))
 	nodetest.WantEqual(t, "access after the removal", canOpen(f.Node, ids[0]), false)
 	if _, after := f.Journals(); len(after)-len(before) > 2000 {
 		t.Errorf("one removal added %d bytes to the journal", len(after)-len(before))

@@ -79,7 +79,8 @@ func TestSCIMDialects(t *testing.T) {
 				c.Patch(200, ann.SCIMPath(), dialect.update)
 			}
 			user := c.Do(200, "GET "+ann.SCIMPath(), "")
-			nodetest.WantEqual(t, "user", fmt.Sprint(user.Name.(map[string]any)["familyName"], user.Emails), "Taylor[{taylor@example.org}]")
+			nodetest.WantEqual(t, "user", fmt.Sprint(user.Name.(map[string]any)["familyName"], user.Emails),
+				"Taylor[{taylor@example.org}]")
 			nodetest.WantEqual(t, "link from the previous address", nodetest.FetchLink(t, link), "text")
 
 			group := c.AddGroup("Sales")
@@ -152,14 +153,16 @@ func TestSCIMDoesNotOverruleTheOperator(t *testing.T) {
 		nodetest.WantEqual(t, e.Address+" is active", c.SetActive(e, true), false)
 	}
 
-	must.Value[api.GroupStatus](t)(n.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "Board", Add: []string{ann.Address}}))
+	must.Value[api.GroupStatus](t)(n.Admin().ChangeGroup(t.Context(),
+		api.GroupRequest{Name: "Board", Add: []string{ann.Address}}))
 	c.AddGroup("Board", carol, dave)
 	c.AddGroup("R/D, Berlin")
 	nodetest.WantGroups(t, n, "Board[ann] Board (2)[dave] R D Berlin[]")
 
 	nodetest.DeleteAccountOf(t, dave)
 	c.Do(404, "GET "+dave.SCIMPath(), "")
-	nodetest.WantEqual(t, "stored users", must.Value[api.SCIMStatus](t)(n.Admin().ConfigureSCIM(t.Context(), api.SCIMRequest{})).Users, 3)
+	nodetest.WantEqual(t, "stored users", must.Value[api.SCIMStatus](t)(n.Admin().ConfigureSCIM(t.Context(),
+		api.SCIMRequest{})).Users, 3)
 }
 
 func TestSCIMSuccessorInheritsNothing(t *testing.T) {
@@ -181,7 +184,8 @@ func TestSCIMSuccessorInheritsNothing(t *testing.T) {
 	c.SetActive(ann, true)
 	nodetest.WantEqual(t, "login to the predecessor", provider.LogInByEmail("new", ann.Address, true).IsLoggedIn(), false)
 
-	added := must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: ann.Address, Successor: true}))
+	added := must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(),
+		api.AccountRequest{Address: ann.Address, Successor: true}))
 	c.Do(404, "GET "+ann.SCIMPath(), "")
 	nodetest.WantEqual(t, "adopted account", c.Do(201, "POST /Users", successor).ID, added.Account)
 	provider.LogInByEmail("new", ann.Address, true)
@@ -193,9 +197,11 @@ func TestSCIMSuccessorInheritsNothing(t *testing.T) {
 
 	// The directory never reported that Bob had left.
 	bob := c.Do(201, "POST /Users", nodetest.SCIMUser("bob", "first")).ID
-	must.Value[api.PutDone](t)(n.Admin().Put(t.Context(), api.PutRequest{Account: bob, Name: "a.txt"}, strings.NewReader("private")))
+	must.Value[api.PutDone](t)(n.Admin().Put(t.Context(), api.PutRequest{Account: bob, Name: "a.txt"},
+		strings.NewReader("private")))
 	c.Do(200, "PUT /Users/"+bob, nodetest.SCIMUser("bob", "second"))
-	nodetest.WantEqual(t, "login after a new externalId", provider.LogInByEmail("bob", "bob@example.org", true).IsLoggedIn(), false)
+	nodetest.WantEqual(t, "login after a new externalId",
+		provider.LogInByEmail("bob", "bob@example.org", true).IsLoggedIn(), false)
 }
 
 func TestSCIMNeverSchedulesAFolderForDeletion(t *testing.T) {
@@ -290,7 +296,8 @@ func TestSCIMDeactivationOfADisabledAccountDistrustsItsAddress(t *testing.T) {
 	c := nodetest.NewSCIMClient(t, n)
 	ann := nodetest.Employee{T: t, ID: authz.AccountID(c.Do(201, "POST /Users", nodetest.SCIMUser("ann", "a")).ID)}
 	setStatus := func(status string) {
-		must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: string(ann.ID), Status: status}))
+		must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(t.Context(),
+			api.ChangeAccountRequest{Account: string(ann.ID), Status: status}))
 	}
 	setStatus("disabled")
 	c.SetActive(ann, false)
@@ -306,8 +313,10 @@ func TestExportIncludesSCIMAttributes(t *testing.T) {
 	id := nodetest.NewSCIMClient(t, n).Do(201, "POST /Users", "{"+nodetest.SCIMUserSchema+","+attributes).ID
 	nodetest.NewEmployee(t, n, "local")
 
-	result := must.Value[api.Exported](t)(n.Admin().Export(t.Context(), api.ExportRequest{Dir: dir}, func(api.BackupProgress) {}))
+	result := must.Value[api.Exported](t)(n.Admin().Export(t.Context(), api.ExportRequest{Dir: dir},
+		func(api.BackupProgress) {}))
 	nodetest.WantEqual(t, "failures", result.Failed, 0)
 	data := must.Value[[]byte](t)(os.ReadFile(filepath.Join(dir, "accounts", "ann@example.org "+id, "scim.json")))
-	nodetest.WantEqual(t, "scim.json", strings.Join(strings.Fields(string(data)), ""), fmt.Sprintf(`{%s,"id":%q,%s`, nodetest.SCIMUserSchema, id, attributes))
+	nodetest.WantEqual(t, "scim.json", strings.Join(strings.Fields(string(data)), ""),
+		fmt.Sprintf(`{%s,"id":%q,%s`, nodetest.SCIMUserSchema, id, attributes))
 }

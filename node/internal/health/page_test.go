@@ -25,7 +25,7 @@ func TestHealthPageManagesCluster(t *testing.T) {
 	page := nodetest.NewTab(t, berlin).LogInAsAdmin("boss@example.org").Open("/health")
 	page.WantText("Site paris").WantText("<on-call team>").WantText("backup: no backup has been made")
 
-	// submit posts the form with that action, given pairs of a field name and a value. The field "wanted" is the
+	// Submit posts the form with that action, given pairs of a field name and a value. The field "wanted" is the
 	// number of replicas, and "ack" is the write quorum, which must not be larger.
 	page.Submit("/health/copies", "wanted", "2", "ack", "3").WantText(`role="alert"`)
 	page.Submit("/health/copies", "wanted", "2", "ack", "1").WantText("Your changes have been saved")

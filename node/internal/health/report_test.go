@@ -56,7 +56,8 @@ func TestStatusWarnsOfStaleVoter(t *testing.T) {
 		_, _ = s.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
 		_ = s.Close()
 	})
-	nodetest.Eventually(t, "the warning to disappear without a report", func() bool { return !strings.Contains(warnings(), want) })
+	nodetest.Eventually(t, "the warning to disappear without a report",
+		func() bool { return !strings.Contains(warnings(), want) })
 }
 
 func TestNodeIsNotReadyWithoutFreeSpace(t *testing.T) {

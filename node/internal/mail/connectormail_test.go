@@ -139,7 +139,8 @@ func TestConnectorPresentsTheCurrentACMECertificate(t *testing.T) {
 	})
 
 	h.denyRelay.Store(true)
-	nodetest.Eventually(t, "a hint about the key usage", func() bool { return strings.Contains(h.finding("connector").Mend, "clientAuth") })
+	nodetest.Eventually(t, "a hint about the key usage",
+		func() bool { return strings.Contains(h.finding("connector").Mend, "clientAuth") })
 }
 
 func TestConnectorFindsTheOwnerOfAliasesAndSharedMailboxes(t *testing.T) {
@@ -161,7 +162,8 @@ func TestConnectorFindsTheOwnerOfAliasesAndSharedMailboxes(t *testing.T) {
 		{"unknown+tag@example.org", "", ""},
 	} {
 		nodetest.WantEqual(t, "sending as "+m.from, h.send(connectorSecret, connectorTenant, m.from, m.header), nil)
-		nodetest.WantEqual(t, "a link for "+m.from, strings.Contains(*h.returned.Load(), "available for download"), m.owner != "")
+		nodetest.WantEqual(t, "a link for "+m.from, strings.Contains(*h.returned.Load(), "available for download"),
+			m.owner != "")
 		for _, account := range must.Value[api.AccountsResponse](t)(admin.Accounts(ctx, api.AccountsRequest{})).Accounts {
 			address := account.Addresses[0]
 			nodetest.WantEqual(t, address+" owns the file of "+m.from, account.Stored > stored[address], address == m.owner)

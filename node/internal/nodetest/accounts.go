@@ -82,6 +82,7 @@ func Offboard(t *testing.T, leaver, colleague Employee, linkPolicy string) (stat
 	return state
 }
 
+// DeleteAccountOf deletes a user's account.
 func DeleteAccountOf(t *testing.T, e Employee) {
 	t.Helper()
 	for done := false; !done; {
@@ -108,6 +109,7 @@ func UsageOf(t *testing.T, n *Node, id authz.AccountID) api.Space {
 	return a.Space
 }
 
+// SetQuota sets a storage quota.
 func SetQuota(t *testing.T, n *Node, id authz.AccountID, quota string) {
 	t.Helper()
 	_, err := n.Admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: string(id), Quota: quota})
@@ -125,11 +127,14 @@ func WantNoMiscounts(t *testing.T, n *Node) {
 	}
 }
 
+// InvitedPassword is the password that AcceptInvitation sets.
 const InvitedPassword = "correct horse battery staple"
 
+// AcceptInvitation invites a user and sets their password in a browser tab.
 func AcceptInvitation(t *testing.T, n *Node, address string) *Tab {
 	t.Helper()
-	invited := must.Value[api.AccountInvited](t)(n.Admin().InviteAccount(t.Context(), api.InviteAccountRequest{Account: address}))
+	invited := must.Value[api.AccountInvited](t)(n.Admin().InviteAccount(t.Context(),
+		api.InviteAccountRequest{Account: address}))
 	path := must.Value[*url.URL](t)(url.Parse(invited.Link)).Path
 	browser := NewTab(t, n).Do(http.MethodPost, path, url.Values{"password": {InvitedPassword}})
 	WantEqual(t, "login with an invitation", browser.IsLoggedIn(), true)

@@ -45,6 +45,7 @@ type FakeCA struct {
 	Issued        [][]byte
 }
 
+// NewFakeCA starts an ACME server.
 func NewFakeCA(t *testing.T) *FakeCA {
 	t.Helper()
 	ca := &FakeCA{

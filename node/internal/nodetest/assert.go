@@ -27,6 +27,7 @@ func Eventually(t testing.TB, what string, done func() bool) {
 	}
 }
 
+// WantEqual fails the test if the two values differ.
 func WantEqual[T comparable](t *testing.T, what string, got, want T) {
 	t.Helper()
 	if got != want {

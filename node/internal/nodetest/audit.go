@@ -20,6 +20,7 @@ func AuditEvents(t *testing.T, n *Node, r api.AuditRequest) (events []api.AuditE
 	return events
 }
 
+// ActionsOf lists the actions of audit events.
 func ActionsOf(events []api.AuditEvent) (actions []string) {
 	for _, e := range events {
 		actions = append(actions, e.Act)

@@ -25,6 +25,7 @@ type Tab struct {
 	Page     string
 }
 
+// NewTab returns a tab for the node's app server, without a login.
 func NewTab(t *testing.T, n *Node) *Tab {
 	return &Tab{
 		t:        t,

@@ -77,6 +77,7 @@ func SpecCheckingClient(t *testing.T) *http.Client {
 	}
 }
 
+// ListNames returns the names in a folder.
 func ListNames(t *testing.T, client *driveapi.Client, folder string) (names []string) {
 	t.Helper()
 	for e, err := range client.List(t.Context(), folder) {
@@ -94,7 +95,8 @@ var apiChecker = sync.OnceValues(func() (*openapicheck.Checker, error) { return 
 // AddUser creates an account and returns a logged-in client for it.
 func AddUser(t *testing.T, n *Node, name string) (*driveapi.Client, authz.AccountID) {
 	t.Helper()
-	added := must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: name + "@example.org"}))
+	added := must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(),
+		api.AccountRequest{Address: name + "@example.org"}))
 	id := authz.AccountID(added.Account)
 	return DriveOf(t, n, id), id
 }
@@ -121,6 +123,7 @@ func ApplyStep(t *testing.T, d *driveapi.Client, step api.DriveStep) api.DriveEn
 	return must.Value[api.BatchResult](t)(d.BatchUpdate(t.Context(), step)).Entries[0]
 }
 
+// SetMember changes a member's right in a shared folder.
 func SetMember(t *testing.T, d *driveapi.Client, folder, address, right string) {
 	t.Helper()
 	if _, status := TrySetMember(t, d, folder, address, right); status != 0 {
@@ -177,6 +180,7 @@ func ScopedClient(t *testing.T, n *Node, id authz.AccountID, scope authz.Scope, 
 	return &driveapi.Client{Site: "http://" + n.Addrs.App, Token: secret.Reveal(), HTTP: SpecCheckingClient(t)}
 }
 
+// ShareFolder shares a folder, and ends the test if that fails.
 func ShareFolder(t *testing.T, d *driveapi.Client, r api.ShareFolderRequest) api.DriveEntry {
 	t.Helper()
 	var e api.DriveEntry

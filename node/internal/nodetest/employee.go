@@ -27,6 +27,7 @@ type Employee struct {
 	Address string
 }
 
+// NewEmployee creates the account name@example.org.
 func NewEmployee(t *testing.T, n *Node, name string) Employee {
 	t.Helper()
 	added := must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(),

@@ -35,6 +35,7 @@ func DoRequest(t *testing.T, method, addr, path, host, accept string) (*http.Res
 	return resp, string(body)
 }
 
+// NoRedirectClient returns redirects instead of following them.
 var NoRedirectClient = &http.Client{
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }

@@ -21,6 +21,7 @@ type FakeMailServer struct {
 	Mails []string
 }
 
+// NewFakeMailServer starts an SMTP server on loopback.
 func NewFakeMailServer(t *testing.T) *FakeMailServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

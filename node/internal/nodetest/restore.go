@@ -32,6 +32,7 @@ type RestoreFixture struct {
 	Generation  uint64 // the one that is restored
 }
 
+// NewRestoreFixture starts the node that is to be backed up.
 func NewRestoreFixture(t *testing.T) *RestoreFixture {
 	t.Helper()
 	return NewRestoreFixtureWithClock(t, time.Now)

@@ -21,6 +21,7 @@ type SCIMClient struct {
 	Token string
 }
 
+// NewSCIMClient enables SCIM and returns the directory's client.
 func NewSCIMClient(t *testing.T, n *Node) SCIMClient {
 	t.Helper()
 	status := must.Value[api.SCIMStatus](t)(n.Admin().ConfigureSCIM(t.Context(), api.SCIMRequest{NewToken: true}))

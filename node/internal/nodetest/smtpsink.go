@@ -19,6 +19,7 @@ type SMTPSink struct {
 	Commands []string
 }
 
+// NewSMTPSink starts a sink on loopback.
 func NewSMTPSink(t *testing.T, acceptLogin func(mech, secret string) bool) *SMTPSink {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

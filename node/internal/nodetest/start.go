@@ -63,6 +63,7 @@ func NewWithClock(t *testing.T) (n *Node, advance func(time.Duration) time.Time)
 	}
 }
 
+// InitAndStart creates a one-node cluster from c and starts it.
 func InitAndStart(t testing.TB, c node.Config) *Node {
 	t.Helper()
 	if err := node.Init(t.Context(), c); err != nil {

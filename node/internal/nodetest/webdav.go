@@ -23,6 +23,7 @@ type DAVClient struct {
 	Address string
 }
 
+// DAVUser creates an account and returns its WebDAV client.
 func DAVUser(t *testing.T, n *Node, name string) (DAVClient, authz.AccountID) {
 	d, id := AddUser(t, n, name)
 	return DAVClient{Client: d, T: t, Address: name + "@example.org"}, id
@@ -46,7 +47,8 @@ func (c DAVClient) Do(status int, format string, values ...any) DAVResponse {
 		path = "/dav/" + path
 	}
 
-	r := must.Value[*http.Request](c.T)(http.NewRequestWithContext(c.T.Context(), method, c.Site+path, strings.NewReader(body)))
+	r := must.Value[*http.Request](c.T)(http.NewRequestWithContext(c.T.Context(), method, c.Site+path,
+		strings.NewReader(body)))
 	r.SetBasicAuth(c.Address, c.Token)
 	for _, line := range lines[1:] {
 		name, value, _ := strings.Cut(line, ": ")

@@ -46,7 +46,7 @@ func (d Dir) Join(name string) string { return d.FS.PathJoin(d.Path, name) }
 // Create creates the data directory, or removes the ledger from an incomplete one. It fails if the directory
 // already belongs to a node.
 func (d Dir) Create() error {
-	if err := d.CheckUnused(); err != nil {
+	if err := d.checkUnused(); err != nil {
 		return err
 	}
 
@@ -60,8 +60,8 @@ func (d Dir) Create() error {
 	return atomicfile.SyncDir(d.FS, d.FS.PathDir(d.Path))
 }
 
-// CheckUnused returns an error unless it is certain that the data directory belongs to no node.
-func (d Dir) CheckUnused() error {
+// checkUnused returns an error unless it is certain that the data directory belongs to no node.
+func (d Dir) checkUnused() error {
 	// Either of these files shows that the directory is in use.
 	markers := []struct {
 		name        string

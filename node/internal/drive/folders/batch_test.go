@@ -35,7 +35,8 @@ func TestBatchIsScannedFileByFile(t *testing.T) {
 		nodetest.BatchFile{Path: "last", Text: "another virus", Want: "422"})
 	for _, action := range []string{adminlog.FileInfected, adminlog.FileStored} {
 		want := map[string]int{adminlog.FileInfected: 3, adminlog.FileStored: 4}[action]
-		nodetest.Eventually(t, "the audit events "+action, func() bool { return nodetest.CountAuditEvents(t, n, ann.ID, action) == want })
+		nodetest.Eventually(t, "the audit events "+action,
+			func() bool { return nodetest.CountAuditEvents(t, n, ann.ID, action) == want })
 	}
 
 	clamd.Close()
@@ -78,7 +79,8 @@ func TestScanOfAnUploadDoesNotWaitForAWholeBatch(t *testing.T) {
 			received.Store(true)
 		})
 	})
-	nodetest.Eventually(t, "the batch to reach the scanner", func() bool { return received.Load() && clamd.Scans.Load() > 0 })
+	nodetest.Eventually(t, "the batch to reach the scanner",
+		func() bool { return received.Load() && clamd.Scans.Load() > 0 })
 	_, err := n.Blobs.Upload(t.Context(), sender, "", strings.NewReader("a virus"))
 	must.OK(t, err)
 	permits <- struct{}{}

@@ -102,7 +102,8 @@ func TestUploadFailsIfFileChanges(t *testing.T) {
 	}
 
 	if got := nodetest.ListNames(t, d, ""); len(got) != 1 || nodetest.UsageOf(t, n, id).Stored != 0 {
-		t.Errorf("the drive has %q and %d bytes, want only the empty Attachments folder", got, nodetest.UsageOf(t, n, id).Stored)
+		t.Errorf("the drive has %q and %d bytes, want only the empty Attachments folder", got,
+			nodetest.UsageOf(t, n, id).Stored)
 	}
 }
 

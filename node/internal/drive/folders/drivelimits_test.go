@@ -21,8 +21,8 @@ import (
 	"github.com/valise-mail/valise/node/session"
 )
 
-// In these tests, newTeamFolder creates a shared folder named "Team". A davUser has both an API client and a WebDAV
-// client. Its method do(status, "METHOD path\nHeader: value") sends a WebDAV request and checks the status.
+// In these tests, NewTeamFolder creates a shared folder named "Team". A DAVUser has both an API client and a WebDAV
+// client. Its method Do(status, "METHOD path\nHeader: value") sends a WebDAV request and checks the status.
 
 func setFolderQuota(t *testing.T, n *nodetest.Node, folder, quota string) {
 	t.Helper()
@@ -45,7 +45,8 @@ func TestRejectedFolderTransferChangesNothing(t *testing.T) {
 	ann, _ := nodetest.DAVUser(t, n, "ann")
 	team := nodetest.NewTeamFolder(t, ann.Client)
 	setFolderQuota(t, n, team.ID, "1KiB")
-	nodetest.StoreText(t, ann.Client, nodetest.ApplyStep(t, ann.Client, api.DriveStep{Make: "Team/target"}).ID, "old", "", "old")
+	nodetest.StoreText(t, ann.Client, nodetest.ApplyStep(t, ann.Client, api.DriveStep{Make: "Team/target"}).ID, "old",
+		"", "old")
 	nodetest.StoreText(t, ann.Client, team.ID, "file", "", "file")
 
 	// Fill the source with 100 folders, so that the files that do not fit come after the first transaction of a copy.

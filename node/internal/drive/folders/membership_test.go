@@ -22,7 +22,7 @@ import (
 )
 
 // A member of a shared folder is a user or a group. Its right, which the API calls May, is "read", "write" or "manage";
-// "none" removes the member. newTeamFolder creates the shared folder "Team" from pairs of a member and a right.
+// "none" removes the member. NewTeamFolder creates the shared folder "Team" from pairs of a member and a right.
 // trySetMember returns the status 0 on success.
 
 func addToGroup(t *testing.T, n *nodetest.Node, group string, addresses ...string) {
@@ -221,7 +221,8 @@ func TestAuditEventsNameMemberAndRight(t *testing.T) {
 		seen = len(lines)
 	}
 
-	folder := nodetest.NewTeamFolder(t, ann, "bob@example.org", "write", "guest@example.net", "read", "carol@example.org", "write")
+	folder := nodetest.NewTeamFolder(t, ann, "bob@example.org", "write", "guest@example.net", "read",
+		"carol@example.org", "write")
 	expect("Team ann@example.org: none -> manage", "Team bob@example.org: none -> write",
 		"Team guest@example.net: none -> read", "Team carol@example.org: none -> write")
 	carol, _ := nodetest.AddUser(t, n, "carol")

@@ -59,7 +59,7 @@ func newVMSnapshot(t *testing.T) *vmSnapshot {
 	return s
 }
 
-// resume starts a node from a copy of the snapshot, and returns it with Ann's client. The client's method do sends a
+// resume starts a node from a copy of the snapshot, and returns it with Ann's client. The client's method Do sends a
 // raw WebDAV request and checks its status, and propfind fetches properties.
 func (s *vmSnapshot) resume() (*nodetest.Node, nodetest.DAVClient) {
 	s.t.Helper()
@@ -230,7 +230,8 @@ func TestRollbackIgnoresIfModifiedSince(t *testing.T) {
 	n, ann := s.resume()
 	caller := session.Caller{Account: s.ann, LogIn: authz.ParseSecret(s.token).Hash()}
 	doc := ann.Entry("d/doc")
-	editPath := must.Value[string](t)(officeedit.Handler{Cluster: n.Cluster, Drive: n.Folders}.Begin(t.Context(), caller, doc.ID))
+	editPath := must.Value[string](t)(officeedit.Handler{Cluster: n.Cluster, Drive: n.Folders}.Begin(t.Context(),
+		caller, doc.ID))
 	futureDate := time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)
 	ann.Do(200, "GET d/doc\nIf-Modified-Since: %s", futureDate)
 	for _, path := range []string{editPath, "/api/v1/files/" + doc.ID + "/versions/1"} {

@@ -132,7 +132,8 @@ func TestUploadResumesAfterQuotaError(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodetest.New(t), t.Context()
 	d, id := nodetest.AddUser(t, n, "ann")
-	must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: string(id), Quota: "3MiB"}))
+	must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx,
+		api.ChangeAccountRequest{Account: string(id), Quota: "3MiB"}))
 	tus := tusClient{t, d}
 	content := string(randomBytes(3_000_000, 4))
 	location := tus.begin("large", "Upload-Length", "3000000")

@@ -323,7 +323,8 @@ func TestInvalidUploadRequests(t *testing.T) {
 		t.Errorf("%d bytes are counted for a cancelled upload", s)
 	}
 
-	must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: string(id), Quota: "1MiB"}))
+	must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx,
+		api.ChangeAccountRequest{Account: string(id), Quota: "1MiB"}))
 	resp := rawRequest(t, ctx, d, http.MethodPost, "/api/v1/uploads?path=big.bin",
 		map[string]string{"Upload-Length": "2000000"}, nil)
 	if resp.StatusCode != http.StatusRequestEntityTooLarge {
