@@ -42,7 +42,7 @@ type operation struct {
 // commonErrors are the error statuses that any request can get.
 var commonErrors = []int{
 	http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnauthorized, http.StatusForbidden,
-	http.StatusNotFound, http.StatusUnprocessableEntity, http.StatusServiceUnavailable,
+	http.StatusNotFound, http.StatusUnprocessableEntity, http.StatusInternalServerError, http.StatusServiceUnavailable,
 }
 
 // Additional error statuses of some requests.

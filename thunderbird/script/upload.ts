@@ -106,7 +106,7 @@ export async function upload(login: Login, name: string, data: Blob, signal: Abo
       throw new Error(t('addon.error.file_changed'))
     } catch (error) {
       // A 404 means that the source of a "copy" instruction was deleted. The next attempt builds a new delta.
-      const retryable = error instanceof ApiError && [0, 404, 502, 503, 504].includes(error.status)
+      const retryable = error instanceof ApiError && [0, 404, 500, 502, 503, 504].includes(error.status)
       if (attempt === maxAttempts || !retryable) throw error
       await sleep(attempt ** 2)
     }

@@ -70,6 +70,7 @@ async function runBatch(batch: Job[], signal: AbortSignal) {
 
 async function run(job: Job, signal: AbortSignal) {
   let conflicts = 0
+  let faults = 0
   for (let failures = 0; !signal.aborted; failures++) {
     try {
       job.error = undefined
@@ -81,7 +82,9 @@ async function run(job: Job, signal: AbortSignal) {
       const wrongOffset = hasStatus(error, 409) && !!job.upload
       if (wrongOffset) conflicts++
       const retryable = (error instanceof ApiError && error.retryable) || (wrongOffset && conflicts <= 5)
-      if (!retryable) {
+      // A server fault may be permanent, so it gets only a few attempts.
+      const isEarlyFault = hasStatus(error, 500) && ++faults <= 3
+      if (!retryable && !isEarlyFault) {
         job.status = 'failed'
         return deleteSaved(job)
       }
