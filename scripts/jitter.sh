@@ -13,6 +13,6 @@ skip='MaximumSize|Corpus|Memory|Overload|ExhaustDescriptors|FitOnSmallNode|Dista
 result=0
 for kind in ${VALISE_JITTER:-short medium long}; do
 	echo "$kind pauses"
-	VALISE_JITTER=$kind $GO test "$@" -tags long -count=1 -skip "$skip" ${PKG:-./cmd/valise ./dht ./mailgw ./node ./replication/... ./testnet/...} || result=1
+	VALISE_JITTER=$kind $GO test "$@" -tags long -count=1 -skip "$skip" ${PKG:-./cmd/valise ./dht ./mailgw ./node/... ./replication/... ./testnet/...} || result=1
 done
 exit $result
