@@ -108,7 +108,8 @@ func (v view) findShareable(id authz.FileID, shared []authz.AccountID) (viewEntr
 		return folder, err
 	}
 	if !folder.Folder || folder.Drive != v.account {
-		err := errkind.Errorf(errkind.Blocked, "%q cannot become a shared folder, because it is a file or is already inside one", folder.Name)
+		err := errkind.Errorf(errkind.Blocked,
+			"%q cannot become a shared folder, because it is a file or is already inside one", folder.Name)
 		return folder, err
 	}
 

@@ -22,7 +22,8 @@ import (
 
 const sharedWithMeID authz.FileID = apitypes.DriveSharedWithMe
 
-var errNotOwner = errkind.Errorf(errkind.Forbidden, `files in "Shared with me" can be renamed, moved, deleted or shared only by their owners`)
+var errNotOwner = errkind.Errorf(errkind.Forbidden,
+	`files in "Shared with me" can be renamed, moved, deleted or shared only by their owners`)
 
 // sharedWithMe returns the folder. Its name is numbered if the account has a real entry of that name.
 func (v view) sharedWithMe() viewEntry {

@@ -137,7 +137,8 @@ func (svc *Service) rewrite(ctx context.Context, root cid.Cid, produce func(emit
 	return nil
 }
 
-var errRepairPending = errhint.Add(errkind.Errorf(errkind.Unavailable, "the blocks were written, but no node has confirmed a complete replica"),
+var errRepairPending = errhint.Add(errkind.Errorf(errkind.Unavailable,
+	"the blocks were written, but no node has confirmed a complete replica"),
 	`"valise status" shows which nodes are unreachable; repeat the command when they are back`)
 
 // awaitHolder polls until a root has a holder. It returns errRepairPending once wait has passed.
