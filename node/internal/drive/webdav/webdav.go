@@ -2,6 +2,7 @@ package webdav
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -156,6 +157,8 @@ func (r *request) authenticate(m method) (authtypes.Caller, error) {
 	}
 	caller, err := r.Authenticate(r.Request)
 	switch {
+	case errors.Is(err, authtypes.ErrUnauthenticated):
+		return caller, err
 	case err != nil:
 		return caller, fmt.Errorf("%w: %w", errAuthUnavailable, err)
 	case caller.Role != authz.Member:
