@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -305,7 +306,7 @@ func (v view) entryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
 
 	// For a restricted token, make the path relative to its folder.
 	if inside, err := v.inScope(e); err != nil || !inside { // in case the calling code did not check
-		return apitypes.DriveEntry{}, errors.Join(err, fmt.Errorf("%s: %w", e.ID, drivetree.ErrNotFound))
+		return apitypes.DriveEntry{}, cmp.Or(err, fmt.Errorf("%s: %w", e.ID, drivetree.ErrNotFound))
 	}
 	scopeFolder, err := v.findUnscoped(v.scope)
 	if err != nil {
