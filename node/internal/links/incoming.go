@@ -2,6 +2,7 @@ package links
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -53,7 +54,7 @@ func (l *Links) incomingTerms(ctx context.Context, account authz.AccountID, box 
 	restricted := Terms{To: []authz.Address{box}, Proof: true} // Proof requires the address to be verified
 	_, _, codeErr := l.Mailboxes.MailboxForCodes(ctx, account, box)
 	if codeErr != nil { // no verification code can be sent
-		if !l.canLogIn(account) {
+		if l.hasNoLogin(account) {
 			l.UnverifiedWarning.record(box, codeErr)
 			return Terms{}
 		}
@@ -63,20 +64,22 @@ func (l *Links) incomingTerms(ctx context.Context, account authz.AccountID, box 
 	return restricted
 }
 
-// canLogIn reports whether an account has a password, a passkey or a provider identity.
-func (l *Links) canLogIn(account authz.AccountID) (ok bool) {
-	_ = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+// hasNoLogin reports whether an account certainly has no password, passkey or provider identity. A read error must not
+// result in unrestricted links.
+func (l *Links) hasNoLogin(account authz.AccountID) bool {
+	var none bool
+	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for range authz.Passkeys(tx, account) {
+			return nil
+		}
+		for range authz.Identities(tx, account) {
+			return nil
+		}
 		_, err := authz.LoadPassword(tx, account)
-		ok = err == nil
-		for _, err := range authz.Passkeys(tx, account) {
-			ok = ok || err == nil
-		}
-		for _, err := range authz.Identities(tx, account) {
-			ok = ok || err == nil
-		}
+		none = errors.Is(err, authz.ErrNotFound)
 		return nil
 	})
-	return ok
+	return none && err == nil
 }
 
 // LoggedIn exchanges a login token from the app server for a proof, the cookie that lists a browser's verified
