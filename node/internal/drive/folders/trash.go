@@ -82,7 +82,11 @@ func (f *Folders) Purge(ctx context.Context, caller authtypes.Caller, id string)
 		return records.WithHint(err)
 	}
 
-	err = f.purge(ctx, updater, e, updater.Title())
+	deletedBy := updater.Title()
+	if e.Drive != caller.Account {
+		deletedBy = "a manager of its shared folder"
+	}
+	err = f.purge(ctx, updater, e, deletedBy)
 	return records.WithHint(err)
 }
 

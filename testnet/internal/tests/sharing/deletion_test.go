@@ -17,7 +17,15 @@ func TestReceiptNamesWhoDeletedTheFile(t *testing.T) {
 	_, err := s.admin().Delete(s.ctx, api.DeleteRequest{Account: s.ann.Address, File: byOperator})
 	must.OK(t, err)
 
-	for file, want := range map[string]string{direct: "its owner", trashed: "its owner", byOperator: "administrator"} {
+	manager := s.addUser("ben@example.org")
+	s.ann.sharedFolder("Team", manager, "manage")
+	shared := s.ann.put("Team/d", "4")
+	manager.step(api.DriveStep{Delete: shared})
+	manager.call("DELETE drive/"+shared, nil).want(http.StatusOK)
+
+	for file, want := range map[string]string{
+		direct: "its owner", trashed: "its owner", byOperator: "administrator", shared: "a manager of its shared folder",
+	} {
 		r, err := s.admin().Receipt(s.ctx, api.ReceiptRequest{File: file})
 		must.OK(t, err)
 		if r.Receipt.DeletedBy != want {
