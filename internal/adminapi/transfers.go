@@ -103,7 +103,7 @@ func journalUpload(path string) Op[journalFunc] {
 		req := apitypes.OpenRequest{Lost: r.URL.Query().Get("lost") == "true"}
 		var journal io.Reader
 		if !req.Lost {
-			journal = r.Body
+			journal = errkind.InputReader(r.Body)
 		}
 		result, err := fn(r.Context(), req, journal)
 		if err != nil { // the client sends the whole body before it reads the response
@@ -163,7 +163,7 @@ func (t *trackingWriter) Write(p []byte) (int, error) {
 // messageExchange declares an operation whose request and response are both mail messages.
 func messageExchange(path string) SocketOp[messageFunc, exchangeFunc] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn messageFunc) {
-		m, err := fn(r.Context(), r.Body)
+		m, err := fn(r.Context(), errkind.InputReader(r.Body))
 		if err != nil {
 			_, _ = io.Copy(io.Discard, r.Body) // the client sends the whole body before it reads the response
 			s.fail(w, r, err)
