@@ -152,6 +152,8 @@ func TestGoldenRecords(t *testing.T) {
 	})
 	checkGoldenRecords(t, "policy.hex", []namedRecord{
 		{"copies", cluster.PolicyRecord{Replicas: 3, WriteQuorum: 2, RepairDelay: 10 * time.Minute}},
+	})
+	checkGoldenRecords(t, "primarysite.hex", []namedRecord{
 		{"primary-site", cluster.PolicyRecord{Replicas: 3, WriteQuorum: 2, RepairDelay: 10 * time.Minute, PrimarySite: "hq"}},
 	})
 }
