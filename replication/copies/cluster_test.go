@@ -121,7 +121,7 @@ type testPeer struct {
 // A testCluster is a set of nodes with real libp2p hosts and a shared in-memory ledger.
 type testCluster struct {
 	unreachableFrom func(peer.ID) ([]peer.ID, bool)
-	patience        atomic.Int64
+	repairDelay     atomic.Int64
 
 	t           testing.TB
 	ledger      *memLedger
@@ -272,7 +272,7 @@ func (cl *testCluster) config(i int) Config {
 		Links:    testLinks,
 		Nodes:    cl.members,
 		Policy: func() Policy {
-			return Policy{Wanted: int(cl.replicas.Load()), Ack: cl.writeQuorum, Patience: time.Duration(cl.patience.Load())}
+			return Policy{Wanted: int(cl.replicas.Load()), Ack: cl.writeQuorum, Patience: time.Duration(cl.repairDelay.Load())}
 		},
 		Leading: func() bool { return i == 0 },
 		Announce: func(_ context.Context, root cid.Cid) error {

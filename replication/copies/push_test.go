@@ -1,17 +1,22 @@
 package copies
 
 import (
+	"bufio"
 	"context"
+	"errors"
+	"net"
+	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	blocks "github.com/ipfs/go-block-format"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/replication/copies/internal/copiestest"
 	"github.com/valise-mail/valise/replication/copies/internal/peers"
+	"github.com/valise-mail/valise/replication/copies/internal/wire"
 )
 
 func takeAllSlots(local, remote *testPeer) {
@@ -79,19 +84,32 @@ func TestUploadDoesNotWaitForAPushThatCannotBeCancelled(t *testing.T) {
 	checkAckedBy(t, placed, local, cl.peers[1])
 }
 
+// A pipeStream reads from an in-memory connection, whose deadlines follow the clock of package synctest.
+type pipeStream struct {
+	network.Stream
+	conn net.Conn
+}
+
+func (s pipeStream) Read(p []byte) (int, error) { return s.conn.Read(p) }
+
+func (s pipeStream) SetReadDeadline(t time.Time) error { return s.conn.SetReadDeadline(t) }
+
 // The peer sends nothing for longer than the progress timeout, as it does when TCP backs off on a full link.
 func TestPushOutlastsSilenceOfAnAvailablePeer(t *testing.T) {
 	t.Parallel()
-	cl := newSites(t, replicaCount(2), "a", "b")
-	cl.timing.progress = 3 * time.Second
-	cl.timing.heartbeat = time.Hour
-	cl.start()
-	local, remote := cl.peers[0], cl.peers[1]
-	silence := sync.OnceFunc(func() { time.Sleep(cl.timing.progress * 5 / 4) })
-	remote.disk.set(func(d *memDisk) { d.onAdd = func(blocks.Block) { silence() } })
+	for silence, want := range map[time.Duration]error{59 * time.Second: nil, 61 * time.Second: os.ErrDeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &Copies{cfg: Config{Available: func(peer.ID) bool { return true }}.withDefaults()}
+			local, remote := net.Pipe()
+			defer local.Close()
+			ack := time.AfterFunc(silence, func() { _ = wire.WriteStatus(bufio.NewWriter(remote), wire.Status{}) })
+			defer ack.Stop()
 
-	checkAckedBy(t, local.store(t, newFile(chunkCount(1), 1000)), local, remote)
-	if local.log.contains("upload did not reach a node") {
-		t.Error("the first push was given up")
+			stream := wire.NewStream(pipeStream{conn: local}, c.cfg.timing.progress, wire.MessageBuffer, wire.MessageBuffer)
+			conn := &pushStream{stream: stream, c: c}
+			if _, err := conn.awaitAck(); !errors.Is(err, want) {
+				t.Errorf("after %s of silence: got %v, want %v", silence, err, want)
+			}
+		})
 	}
 }

@@ -71,7 +71,7 @@ func (t *spokeTracker) check(ctx context.Context, nodes []placement.Node) (spoke
 	return spokes, slices.AppendSeq(slices.Clone(spokes), maps.Keys(t.cutSince)), err
 }
 
-// next returns the spokes in sorted order. A site becomes one when a link has been missing for Policy.Patience, and
+// next returns the spokes in sorted order. A site becomes one when a link has been missing for the repair delay, and
 // remains one until it is seen to reach all the others.
 func (t *spokeTracker) next(recorded []string, nodes []placement.Node) (spokes []string) {
 	links := t.c.observeSiteLinks(nodes)

@@ -63,10 +63,10 @@ func TestEveryReplicaSetIncludesASiteThatAllReach(t *testing.T) {
 	}
 
 	expect("during a short cut", false)
-	cl.patience.Store(int64(time.Nanosecond))
+	cl.repairDelay.Store(int64(time.Nanosecond))
 	expect("after the repair delay", true)
 
-	cl.patience.Store(int64(time.Hour))
+	cl.repairDelay.Store(int64(time.Hour))
 	cl.silent.Store(true)
 	leader = cl.newLeader()
 	expect("after a restart, without reports", true)
