@@ -36,7 +36,8 @@ type Admin struct {
 var fileIDPattern = regexp.MustCompile(`^[2-7a-z]{26}$`)
 
 // nameMatcher returns a function that reports whether a file's current name contains text. The audit log stores no
-// names, so a permanently deleted file never matches.
+// names, so a permanently deleted file never matches. A file whose name cannot be read always does, so that a search
+// omits no event unnoticed.
 func (a Admin) nameMatcher(text string) func(file string) bool {
 	var cache sync.Map
 	return func(file string) bool {
@@ -44,10 +45,13 @@ func (a Admin) nameMatcher(text string) func(file string) bool {
 			return matches.(bool)
 		}
 		var name string
-		_ = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			name = fileName(tx, file)
 			return nil
 		})
+		if err != nil {
+			return true
+		}
 		matches := strings.Contains(filename.Fold(name), filename.Fold(text))
 		cache.Store(file, matches)
 		return matches
