@@ -5,9 +5,13 @@ import (
 	"errors"
 	"io"
 
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/office"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -21,7 +25,30 @@ type roleAPI struct {
 
 func (n *Node) roleAPI() roleAPI { return roleAPI{n.admin(), n.userAPI().AuthenticatedRecently} }
 
-var _ api.RoleService = roleAPI{}
+var (
+	_ api.RoleService = roleAPI{}
+	_ console.Backend = roleAPI{}
+)
+
+// Read implements console.Backend. Some operations read or change a setting depending on their request, so it is not
+// enough to leave out those that always change something.
+func (ra roleAPI) Read(ctx context.Context) (context.Context, adminapi.Table) {
+	refuse := func(authz.Reader) error { return errkind.Errorf(errkind.Forbidden, "only a form can make changes") }
+	reader := ra.admin.onBehalfOf(operator.Operator{Cluster: ra.admin.Operator.Cluster, Session: refuse})
+	return cluster.WithRequester(ctx, "", refuse), console.Reading(reader.Operations())
+}
+
+// Act implements console.Backend.
+func (ra roleAPI) Act(ctx context.Context, c session.Caller) (context.Context, adminapi.Table, error) {
+	a, err := ra.adminFor(c)
+	if err != nil {
+		return ctx, nil, err
+	}
+	return cluster.WithRequester(ctx, c.Account, c.Check), console.Acting(a.Operations()), nil
+}
+
+// IsRecentLogin implements console.Backend.
+func (ra roleAPI) IsRecentLogin(c session.Caller) bool { return ra.isRecentLogin(c) }
 
 // AuditList calls each for every audit event that matches r.
 func (ra roleAPI) AuditList(

@@ -63,6 +63,20 @@ func BindAll(bindings ...Binding) Table {
 	return t
 }
 
+// An Operation is any declared operation.
+type Operation interface{ routePattern() string }
+
+func (rt route[F]) routePattern() string { return rt.pattern }
+
+// Only returns a table with just the given operations.
+func (t Table) Only(ops ...Operation) Table {
+	subset := make(Table, len(ops))
+	for i, op := range ops {
+		subset[i] = t.find(op.routePattern())
+	}
+	return subset
+}
+
 func (t Table) find(pattern string) Binding {
 	for _, b := range t {
 		if b.pattern == pattern {

@@ -4,16 +4,14 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -26,11 +24,15 @@ const (
 	defaultAuditSort = "-time"
 )
 
+func (p *Pages) auditRoutes() []route {
+	log := page("/audit", showAudit).allow(authz.Get, authz.AuditLog)
+	return []route{log, log.action("/audit/message", serveMessage).allow(authz.Get, authz.Messages).keeping("message-id")}
+}
+
 // An auditView is the data of the audit page. Missing lists the nodes whose events could not be fetched.
 type auditView struct {
 	Filters                map[string]string // current values of the search form
 	Filtered               bool              // at least one filter is set
-	Problem                string
 	Entries                []entry
 	Missing                []string
 	NextPageURL, ExportURL string // URLs of the next page and of the JSON export
@@ -55,11 +57,12 @@ type detail struct{ Label, Text, FilterURL string }
 var filterNames = []string{"account", "file", "link", "message-id", "to", "since", "until"}
 
 // showAudit searches the audit log with the filters in the query, and shows one page of events, newest first.
-func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
+func showAudit(r *request) error {
+	lang := r.lang
 	filters := url.Values{}
 	view := auditView{Filters: map[string]string{}}
 	for _, name := range filterNames {
-		if text := strings.TrimSpace(r.URL.Query().Get(name)); text != "" {
+		if text := r.query(name); text != "" {
 			filters.Set(name, text)
 			view.Filters[name] = text
 			view.Filtered = true
@@ -68,35 +71,31 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 
 	// Replace a pasted link with its ID, so that this page's URL grants no access.
 	if link := filters.Get("link"); strings.Contains(link, "/") {
-		id, err := p.config.Offices.LinkID(link)
+		id, err := r.config.Offices.LinkID(link)
 		if err == nil {
 			filters.Set("link", id)
-			http.Redirect(w, r, "/audit?"+filters.Encode(), http.StatusSeeOther)
-			return
+			return r.redirect("/audit?" + filters.Encode())
 		}
 	}
 	if _, err := time.Parse(time.DateOnly, view.Filters["until"]); err != nil {
 		delete(view.Filters, "until") // a pagination cursor, which a new search should not keep
 	}
 
-	zone := web.TimeZone(r)
+	zone := r.zone()
 	query := localizeDates(filters, zone)
 	sort := cmp.Or(r.URL.Query().Get("sort"), defaultAuditSort)
 	limit := eventsPerPage
 	if sort != defaultAuditSort {
 		limit = maxSortedEvents
 	}
-	events, missingNodes, err := p.searchAudit(r.Context(), query, limit)
+	events, missingNodes, err := r.pages.searchAudit(r.Context(), query, limit)
 	view.Missing = missingNodes
 	if r.Context().Err() != nil {
-		return // the client has disconnected
+		return nil // the client has disconnected
 	}
 
-	status := http.StatusOK
 	if err != nil {
-		p.config.Logger.InfoContext(r.Context(), "audit log query failed", "err", err)
-		status = apitypes.HTTPStatus(err)
-		view.Problem = lang.T("audit.search.failed", "error", web.Printable(err.Error()))
+		r.report(err)
 	}
 	view.CSVURL = "/api/v1/audit.csv?" + query.Encode()
 	view.ExportURL = "/api/v1/audit?" + query.Encode()
@@ -110,7 +109,7 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 	for _, e := range events {
 		view.Entries = append(view.Entries, entryOf(lang, zone, &e))
 	}
-	view.Headings = web.SortTable(r, view.Entries, defaultAuditSort,
+	view.Headings = web.SortTable(r.Request, view.Entries, defaultAuditSort,
 		web.NumberColumn("time", lang.T("audit.field.time"), func(e entry) int64 { return e.at.UnixMicro() }),
 		web.TextColumn("event", lang.T("audit.field.event"), func(e entry) string { return e.What }),
 		web.TextColumn("account", lang.T("audit.column.account"), func(e entry) string { return e.Account.Text }),
@@ -118,7 +117,7 @@ func (p *Pages) showAudit(w http.ResponseWriter, r *http.Request, caller session
 	if sort != defaultAuditSort {
 		view.keepRequestedPage(r.URL.Query(), lang)
 	}
-	p.send(w, r, status, caller, p.audit, lang, lang.T("audit.title"), view)
+	return r.render("audit.html", lang.T("audit.title"), view)
 }
 
 // keepRequestedPage reduces the sorted entries to the page that starts at the query's offset.
@@ -283,14 +282,14 @@ func rightChange(lang web.Lang, action string, m api.AuditMember) string {
 }
 
 // serveMessage serves an original message. It requires a POST, because the access is audited.
-func (p *Pages) serveMessage(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	m, err := p.config.Offices.ReadMessage(r.Context(), caller, r.PostForm.Get("sending"))
+func serveMessage(r *request) error {
+	m, err := r.config.Offices.ReadMessage(r.Context(), r.caller, r.field("sending"))
 	if err != nil {
-		p.fail(w, r, lang, err)
-		return
+		return err
 	}
 	defer m.Close()
-	api.SendMessage(w, r, m)
+	api.SendMessage(r.w, r.Request, m)
+	return nil
 }
 
 func firstNonEmpty(values ...string) string {

@@ -1,4 +1,4 @@
-// Package office serves the pages for administrators and auditors: /audit, /people, /health, /partners and /settings.
+// Package office serves the administration console: the pages for administrators and auditors.
 // The API calls each of these two roles an "office" (authz.Office).
 //
 // The package makes no access decisions. Package session identifies the caller, authz checks the role, and the backends
@@ -10,7 +10,7 @@
 //     removed by accident.
 //   - An auditor can read a sent message with its files. This is audited before the first byte is sent. No role gives
 //     access to any other file.
-//   - Reading a message and changing accounts or the cluster require a login within the last hour, or a token, so that
+//   - Reading a message and making any change require a login within the last hour, or a token, so that
 //     an unattended browser does not give lasting access.
 //   - Accounts can only be deleted with a command on a node, because that deletes their files.
 //
@@ -21,24 +21,27 @@
 //
 // The health page works without other nodes. Removing a node shows the plan first, and is only forced if the node is
 // unreachable.
+//
+// # Adding a page
+//
+// Files are named after their section, and settings.go is a short example. Each section lists its routes (routes.go),
+// which gives them the permission check, the recent login, protection against cross-site requests and a row in the
+// permission tests. A handler calls the admin operations that package console allows, and holds no rules of its own. If
+// an action returns an error, its form is shown again, and the field that package errfield names is marked.
+//
+// A page's file defines the template "page", and uses those in shared_parts.html. Templates and the files in the folder
+// style need no registration. The sections under /admin exist only if Config.Offices is a node's own backend.
 package office
 
 import (
-	"embed"
-	"errors"
 	"log/slog"
 	"net/http"
-	"net/url"
-	"strings"
 
-	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
-
-//go:embed audit.html people.html person.html invited.html health.html partners.html settings.html
-var templates embed.FS
 
 // Config holds the dependencies of the pages.
 type Config struct {
@@ -60,181 +63,41 @@ type Config struct {
 
 // Pages are mounted on the app server.
 type Pages struct {
-	config                                                     Config
-	audit, people, person, invited, health, partners, settings *web.Page
+	config  Config
+	backend console.Backend // nil if Config.Offices is not one
+	*tables                 // a pointer keeps Pages comparable
+	legacyPages
+}
+
+// tables holds what New prepares. It does not change afterwards.
+type tables struct {
+	routes    []route
+	templates map[string]*web.Page // by file name
+	style     styleSheet
 }
 
 // New parses the templates and returns the pages.
 func New(c Config) (*Pages, error) {
-	p := &Pages{config: c}
-	pages := map[string]**web.Page{
-		"audit.html":    &p.audit,
-		"people.html":   &p.people,
-		"person.html":   &p.person,
-		"invited.html":  &p.invited,
-		"health.html":   &p.health,
-		"partners.html": &p.partners,
-		"settings.html": &p.settings,
+	templates, err := parseTemplates(c.Look)
+	if err != nil {
+		return nil, err
 	}
-	for name, page := range pages {
-		var err error
-		*page, err = c.Look.Page(templates, name)
-		if err != nil {
-			return nil, err
-		}
+	style, err := loadStyleSheet()
+	if err != nil {
+		return nil, err
 	}
+	p := &Pages{config: c, tables: &tables{templates: templates, style: style}}
+	p.legacyPages = legacyPages{"people.html", "person.html", "invited.html", "health.html"}
+	p.backend, _ = c.Offices.(console.Backend)
+	p.routes = p.allRoutes()
 	return p, nil
 }
 
 // Mount registers the pages' routes.
 func (p *Pages) Mount(mux *http.ServeMux) {
 	csrf := http.NewCrossOriginProtection()
-	page := func(pattern string, op authz.Op, object authz.Object, serve handler) {
-		mux.Handle(pattern, p.requirePermission(op, object, serve))
+	for _, rt := range p.routes {
+		mux.Handle(rt.method+" "+rt.path, csrf.Handler(p.handler(rt)))
 	}
-	form := func(pattern string, op authz.Op, object authz.Object, serve handler) {
-		mux.Handle(pattern, csrf.Handler(p.requirePermission(op, object, p.withForm(serve))))
-	}
-
-	page("GET /audit", authz.Get, authz.AuditLog, p.showAudit)
-	form("POST /audit/message", authz.Get, authz.Messages, p.serveMessage)
-	page("GET /people", authz.List, authz.AllAccounts, p.showPeople)
-	page("GET /people/{id}", authz.List, authz.AllAccounts, p.showPerson)
-	form("POST /people", authz.Put, authz.AllAccounts, p.handleAddUser)
-	form("POST /people/{id}", authz.Change, authz.AllAccounts, p.handleChangeUser)
-	form("POST /people/{id}/invitation", authz.Change, authz.AllAccounts, p.handleInvite)
-	if p.config.Site != nil {
-		page("GET /health", authz.List, authz.Nodes, p.showHealth)
-		form("POST /health/{what}", authz.Change, authz.Nodes, p.handleClusterAction)
-	}
-	if p.config.Settings != nil {
-		page("GET "+settingsPath, authz.List, authz.Nodes, p.showSettings)
-		form("POST "+settingsPath+"/policy", authz.Change, authz.Nodes, p.handlePolicy)
-		mux.Handle("POST "+settingsPath+"/branding", csrf.Handler(p.requirePermission(authz.Change, authz.Nodes, p.handleBranding)))
-	}
-	if p.config.Partners != nil {
-		page("GET "+partnersPath, authz.List, authz.Nodes, p.showPartners)
-		form("POST "+partnersPath, authz.Change, authz.Nodes, p.handlePartnerAction)
-	}
-}
-
-// isHealthForm reports whether r submits a form of the health page. Only those have the path parameter "what".
-func isHealthForm(r *http.Request) bool { return r.PathValue("what") != "" }
-
-// A handler serves an authorised request.
-type handler func(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang)
-
-// requirePermission calls next if the caller may perform op on object. Other users get status 404.
-func (p *Pages) requirePermission(op authz.Op, object authz.Object, next handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller, err := p.config.Who(r)
-		// caller.Role is the kind of login, not the office. Member is a full login.
-		if err == nil && caller.Role != authz.Member {
-			err = session.ErrUnauthenticated // app passwords are not valid for pages
-		}
-		lang := web.ChooseLang(r.Header.Get("Accept-Language"), p.config.Language)
-		switch {
-		case err != nil:
-			p.config.AskLogIn(w, r, err)
-		case !caller.May(op, object):
-			p.fail(w, r, lang, api.ErrNotFound)
-		default:
-			web.RelaxDeadlines(w, r) // searching the audit log can be slow
-			next(w, r, caller, lang)
-		}
-	})
-}
-
-const maxForm = 16 << 10
-
-// withForm parses and checks the form before calling next. A form that has already been processed is redirected
-// instead.
-func (p *Pages) withForm(next handler) handler {
-	return func(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		if err := r.ParseForm(); err != nil {
-			p.reject(w, r, web.Refusal{
-				Lang: lang, Status: http.StatusBadRequest, Title: "bad request",
-			}.WithText("error.bad_form"))
-			return
-		}
-
-		err := caller.CheckForm(r)
-		switch {
-		case err != nil:
-			p.config.AskLogIn(w, r, err)
-		case web.WasDone(r) && isHealthForm(r):
-			http.Redirect(w, r, "/health", http.StatusSeeOther)
-		case web.WasDone(r):
-			http.Redirect(w, r, "/people?done=before", http.StatusSeeOther)
-		default:
-			next(w, r, caller, lang)
-		}
-	}
-}
-
-// send renders a page inside the app's navigation frame.
-func (p *Pages) send(
-	w http.ResponseWriter,
-	r *http.Request,
-	status int,
-	caller session.Caller,
-	page *web.Page,
-	lang web.Lang,
-	title string,
-	data any,
-) {
-	body, err := page.RenderFramed(r, web.View{Lang: lang, Title: title, Data: data, Account: string(caller.Account)})
-	if err != nil {
-		p.fail(w, r, lang, err)
-		return
-	}
-	web.Headers(w.Header(), lang)
-	web.AllowForms(w.Header(), "")
-	web.Send(w, r, status, body)
-}
-
-// fail handles errors that the user cannot fix on the current page.
-func (p *Pages) fail(w http.ResponseWriter, r *http.Request, lang web.Lang, err error) {
-	switch {
-	case errors.Is(err, session.ErrUnauthenticated): // the login has just been revoked
-		p.config.AskLogIn(w, r, err)
-	case errors.Is(err, session.ErrReauthRequired):
-		http.Redirect(w, r, "/login?again=1&next="+url.QueryEscape(pageOfForm(r)), http.StatusSeeOther)
-	case errors.Is(err, api.ErrNotFound):
-		p.reject(w, r, web.Refusal{
-			Lang: lang, Status: http.StatusNotFound, Title: "not found",
-		}.WithText("error.not_found"))
-	default:
-		p.config.Logger.WarnContext(r.Context(), "admin page failed", "err", err)
-		p.reject(w, r, web.Refusal{
-			Lang: lang, Status: http.StatusServiceUnavailable, Title: "not available", Retry: 10,
-		}.WithText("error.unavailable"))
-	}
-}
-
-// pageOfForm returns the URL of the page whose form r submits, to which the user returns after logging in again.
-func pageOfForm(r *http.Request) string {
-	switch {
-	case r.URL.Path == "/audit/message":
-		return "/audit?message-id=" + url.QueryEscape(r.PostForm.Get("message-id"))
-	case strings.HasPrefix(r.URL.Path, settingsPath):
-		return settingsPath
-	case r.URL.Path == partnersPath:
-		return partnersPath
-	case isHealthForm(r):
-		return "/health"
-	case r.PathValue("id") != "":
-		return "/people/" + url.PathEscape(r.PathValue("id"))
-	default:
-		return "/people"
-	}
-}
-
-// reject renders an error page.
-func (p *Pages) reject(w http.ResponseWriter, r *http.Request, refusal web.Refusal) {
-	refusal.Home = true
-	if err := p.config.Look.Refuse(w, r, refusal); err != nil {
-		p.config.Logger.ErrorContext(r.Context(), "render error page", "err", err)
-	}
+	mux.Handle("GET "+stylePath, p.style)
 }

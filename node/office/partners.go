@@ -2,18 +2,12 @@ package office
 
 import (
 	"context"
-	"errors"
-	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/base/unheard"
-	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
-	"github.com/valise-mail/valise/node/web"
 )
 
 // PartnerService is the backend of the page for partner organisations.
@@ -26,102 +20,123 @@ type PartnerService interface {
 
 const partnersPath = "/partners"
 
+func (p *Pages) partnersRoutes() []route {
+	if p.config.Partners == nil {
+		return nil
+	}
+	list := page(partnersPath, showPartners)
+	return []route{list, list.action(partnersPath, changePartner)}
+}
+
 // A partnersView is the data of the page for partner organisations.
 type partnersView struct {
-	api.PartnerList
-	Form       url.Values   // the submitted form, to show it again after an error
-	Adding     *api.Partner // awaits the confirmation of its fingerprint
-	Removing   string       // the name of a partner whose removal awaits confirmation
-	Forgetting string       // likewise, for a former partner
-	Notice     string
-	Problem    string
+	URL, Fingerprint string // of this organisation
+	Partners         []partnerView
+	Pager            pager
 }
 
-func (p *Pages) showPartners(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	var view partnersView
-	if r.URL.Query().Get("done") != "" {
-		if names, _ := unheard.From(r.Context()).Get(); len(names) == 0 { // otherwise the layout shows them
-			view.Notice = lang.T("common.saved")
-		}
-	}
-	p.sendPartners(w, r, http.StatusOK, caller, lang, view)
-}
+type partnerView struct{ api.Partner }
 
-func (p *Pages) sendPartners(
-	w http.ResponseWriter, r *http.Request, status int, caller session.Caller, lang web.Lang, view partnersView,
-) {
-	var err error
-	view.PartnerList, err = p.config.Partners.Partners(r.Context())
+// DomainList returns the partner's mail domains as they are typed into a form.
+func (v partnerView) DomainList() string { return strings.Join(v.Domains, ", ") }
+
+func showPartners(r *request) error {
+	list, err := r.config.Partners.Partners(r.Context())
 	if err != nil {
-		p.fail(w, r, lang, err)
-		return
+		return err
 	}
-	p.send(w, r, status, caller, p.partners, lang, lang.T("partners.title"), view)
+	view := partnersView{URL: list.URL, Fingerprint: list.Fingerprint}
+	for _, partner := range list.Partners {
+		view.Partners = append(view.Partners, partnerView{partner})
+	}
+	view.Partners, view.Pager = paginate(r, view.Partners)
+	return r.render("partners.html", r.T("partners.title"), view)
 }
 
-// handlePartnerAction executes a form of the page. Like the health page, it shows errors and hints untranslated.
-func (p *Pages) handlePartnerAction(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	admin, err := p.config.Partners.ManagePartners(caller)
+// changePartner performs the step that the field "do" names.
+func changePartner(r *request) error {
+	admin, err := r.config.Partners.ManagePartners(r.caller)
 	if err != nil {
-		p.fail(w, r, lang, err)
-		return
+		return err
 	}
+	name := r.field("name")
+	removalTitle := r.T("partners.remove.title", "partner", name)
 
-	var view partnersView
-	changed, err := view.apply(r.Context(), admin, r.PostForm, lang)
-	switch {
-	case errors.Is(err, session.ErrUnauthenticated), errors.Is(err, api.ErrNotFound):
-		p.fail(w, r, lang, err)
-	case err != nil:
-		view.Problem = strings.TrimSuffix(err.Error()+". "+errhint.Of(err), " ")
-		p.sendPartners(w, r, apitypes.HTTPStatus(err), caller, lang, view)
-	case changed:
-		http.Redirect(w, r, partnersPath+"?done=1", http.StatusSeeOther)
-	default:
-		p.sendPartners(w, r, http.StatusOK, caller, lang, view)
-	}
-}
-
-// apply runs the command that a form requests, and reports whether it is one that changes a partner.
-func (v *partnersView) apply(ctx context.Context, admin api.PartnerAdmin, form url.Values, lang web.Lang) (bool, error) {
-	name := form.Get("name")
-	request := api.AddPartnerRequest{URL: form.Get("url"), Name: name, Domains: []string{form.Get("domains")}}
-
-	switch form.Get("do") {
+	switch r.field("do") {
 	case "preview":
-		v.Form = form
-		if strings.TrimSpace(form.Get("domains")) == "" {
-			request.Domains = nil // use the default
-		}
-		preview, err := admin.AddPartner(ctx, request)
-		if err == nil {
-			v.Adding = &preview
-		}
-		return false, err
+		return previewPartner(r, admin)
 	case "save":
-		request.Fingerprint = form.Get("fingerprint")
-		request.RewriteLinks = new(form.Get("rewrite") != "")
-		_, err := admin.AddPartner(ctx, request)
-		return request.Fingerprint != "", err
+		return savePartner(r, admin)
 	case "test":
-		result, err := admin.TestPartner(ctx, api.PartnerName{Name: name})
-		if err != nil {
-			return false, err
-		}
-		if result.Problem != "" {
-			return false, errhint.Add(errkind.Invalidf("%s: %s", result.Name, result.Problem), result.Hint)
-		}
-		v.Notice = lang.T("partners.test.ok", "partner", result.Name)
-		return false, nil
+		return testPartner(r, admin)
 	case "confirm-removal":
-		v.Removing = name
-		return false, nil
+		return r.render("partners_remove.html", removalTitle, name)
 	case "confirm-forget":
-		v.Forgetting = name
-		return false, nil
+		r.PostForm.Set("do", "remove")
+		r.PostForm.Set("forget", "1")
+		return r.confirm(confirmation{
+			Title:   removalTitle,
+			Effects: []string{r.T("partners.forget.warning")},
+			Button:  r.T("partners.forget.submit"),
+		})
 	case "remove":
-		_, err := admin.RemovePartner(ctx, api.RemovePartnerRequest{Name: name, Forget: form.Get("forget") != ""})
-		return true, err
+		_, err := admin.RemovePartner(r.Context(), api.RemovePartnerRequest{Name: name, Forget: r.field("forget") != ""})
+		if err != nil {
+			return err
+		}
+		return r.done(partnersPath)
 	}
-	return false, api.ErrNotFound
+	return api.ErrNotFound
+}
+
+// previewPartner fetches the fingerprint of a new partner.
+func previewPartner(r *request, admin api.PartnerAdmin) error {
+	add := api.AddPartnerRequest{URL: r.field("url"), Name: r.field("name")}
+	if domains := r.field("domains"); domains != "" { // otherwise the default applies
+		add.Domains = []string{domains}
+	}
+	partner, err := admin.AddPartner(r.Context(), add)
+	if err != nil {
+		return err
+	}
+	return showFingerprint(r, partner)
+}
+
+func showFingerprint(r *request, partner api.Partner) error {
+	return r.render("partners_add.html", r.T("partners.confirm.title", "partner", partner.Name), partnerView{partner})
+}
+
+// savePartner adds a partner whose fingerprint has been compared, or changes an existing one.
+func savePartner(r *request, admin api.PartnerAdmin) error {
+	add := api.AddPartnerRequest{
+		URL:          r.field("url"),
+		Name:         r.field("name"),
+		Domains:      []string{r.field("domains")},
+		Fingerprint:  r.field("fingerprint"),
+		RewriteLinks: new(r.field("rewrite") != ""),
+	}
+	if add.Fingerprint == "" {
+		return previewPartner(r, admin)
+	}
+	_, err := admin.AddPartner(r.Context(), add)
+	switch {
+	case err == nil:
+		return r.done(partnersPath)
+	case r.field("compared") != "" && belongsOnForm(err): // the form of a new partner is not on the list page
+		r.report(err)
+		return showFingerprint(r, api.Partner{URL: add.URL, Name: add.Name, Fingerprint: add.Fingerprint})
+	}
+	return err
+}
+
+func testPartner(r *request, admin api.PartnerAdmin) error {
+	result, err := admin.TestPartner(r.Context(), api.PartnerName{Name: r.field("name")})
+	if err != nil {
+		return err
+	}
+	if result.Problem != "" {
+		return errhint.Add(errkind.Invalidf("%s: %s", result.Name, result.Problem), result.Hint)
+	}
+	r.notice = r.T("partners.test.ok", "partner", result.Name)
+	return showPartners(r)
 }

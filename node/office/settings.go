@@ -1,104 +1,99 @@
 package office
 
 import (
-	"cmp"
-	"io"
-	"net/http"
-	"strconv"
+	"errors"
 	"strings"
 
-	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/session"
-	"github.com/valise-mail/valise/node/web"
+	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
 const settingsPath = "/settings"
 
+func (p *Pages) settingsRoutes() []route {
+	if p.config.Settings == nil {
+		return nil
+	}
+	settings := page(settingsPath, showSettings)
+	return []route{
+		settings,
+		settings.action(settingsPath+"/policy", savePolicy),
+		settings.action(settingsPath+"/branding", saveBranding).withUpload(brand.MaxLogoSize),
+	}
+}
+
 // A settingsView is the data of the page for the sharing policy and the branding.
 type settingsView struct {
 	api.Settings
-	Group     string // that may create public links
-	MayChange bool
-	Done      bool
-	Problem   string
-
+	Group        string // that may create public links; cut from PublicLinks
 	MailProblems []api.Finding
 }
 
-func (p *Pages) showSettings(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	p.sendSettings(w, r, http.StatusOK, caller, lang, settingsView{Done: r.URL.Query().Has("done")})
-}
-
-func (p *Pages) sendSettings(w http.ResponseWriter, r *http.Request, status int, caller session.Caller, lang web.Lang, v settingsView) {
-	var err error
-	v.Settings, err = p.config.Settings.Settings(r.Context())
+func showSettings(r *request) error {
+	settings, err := r.config.Settings.Settings(r.Context())
 	if err != nil {
-		p.fail(w, r, lang, err)
-		return
+		return err
 	}
-	_, v.Group, _ = strings.Cut(v.PublicLinks, apitypes.PublicLinksGroup)
-	v.MailProblems = p.mailProblems(r.Context())
-	v.MayChange = caller.May(authz.Change, authz.Nodes)
-	p.send(w, r, status, caller, p.settings, lang, lang.T("settings.title"), v)
+	view := settingsView{Settings: settings, MailProblems: r.pages.mailProblems(r.Context())}
+	if group, ok := strings.CutPrefix(settings.PublicLinks, apitypes.PublicLinksGroup); ok {
+		view.PublicLinks = apitypes.PublicLinksGroup
+		view.Group = group
+	}
+	return r.render("settings.html", r.T("settings.title"), view)
 }
 
-func (p *Pages) handlePolicy(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	form := r.PostForm
-	days := func(name string) *int {
-		n, err := strconv.Atoi(cmp.Or(form.Get(name), "0"))
-		if err != nil {
-			n = -1 // rejected like any other invalid number
-		}
-		return &n
+func savePolicy(r *request) error {
+	defaultDays, err := r.number("default")
+	if err != nil {
+		return err
 	}
-	publicLinks := form.Get("public")
+	maxDays, err := r.number("max")
+	if err != nil {
+		return err
+	}
+	publicLinks := r.field("public")
 	if publicLinks == apitypes.PublicLinksGroup {
-		publicLinks += form.Get("group")
+		publicLinks += r.field("group")
 	}
-	p.changeSettings(w, r, caller, lang, api.SettingsChange{
-		DefaultExpiryDays: days("default"),
-		MaxExpiryDays:     days("max"),
-		Require:           new(api.Protection(form.Get("require"))),
+	return changeSettings(r, api.SettingsChange{
+		DefaultExpiryDays: &defaultDays,
+		MaxExpiryDays:     &maxDays,
+		Require:           new(api.Protection(r.field("require"))),
 		PublicLinks:       &publicLinks,
-		SuggestColleagues: new(form.Has("suggest")),
+		SuggestColleagues: new(r.PostForm.Has("suggest")),
 	})
 }
 
-func (p *Pages) handleBranding(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	const limit = brand.MaxLogoSize + maxForm
-	r.Body = http.MaxBytesReader(w, r.Body, limit)
-	if r.ParseMultipartForm(limit) != nil {
-		p.sendSettings(w, r, http.StatusUnprocessableEntity, caller, lang, settingsView{Problem: lang.T("settings.error.logo")})
-		return
-	}
-	if err := caller.CheckForm(r); err != nil {
-		p.config.AskLogIn(w, r, err)
-		return
-	}
-	change := api.SettingsChange{
-		DisplayName:  new(r.PostForm.Get("name")),
-		AccentColour: new(strings.TrimSpace(r.PostForm.Get("colour"))),
+func saveBranding(r *request) error {
+	return changeSettings(r, api.SettingsChange{
+		DisplayName:  new(r.field("name")),
+		AccentColour: new(r.field("colour")),
+		Logo:         r.uploads["logo"],
 		RemoveLogo:   r.PostForm.Has("remove-logo"),
-	}
-	if file, _, err := r.FormFile("logo"); err == nil {
-		defer file.Close()
-		change.Logo, _ = io.ReadAll(file) // it is in memory
-	}
-	p.changeSettings(w, r, caller, lang, change)
+	})
 }
 
-func (p *Pages) changeSettings(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang, c api.SettingsChange) {
-	_, err := p.config.Settings.ChangeSettings(r.Context(), caller, c)
-	problem := userMessage(lang, err)
+func changeSettings(r *request, change api.SettingsChange) error {
+	_, err := r.config.Settings.ChangeSettings(r.Context(), r.caller, change)
 	switch {
-	case problem != "":
-		p.sendSettings(w, r, http.StatusUnprocessableEntity, caller, lang, settingsView{Problem: problem})
-	case err != nil:
-		p.fail(w, r, lang, err)
-	default:
-		http.Redirect(w, r, settingsPath+"?done=1", http.StatusSeeOther)
+	case err == nil:
+		return r.done(settingsPath)
+	case errors.Is(err, brand.ErrLogo):
+		return invalid("logo", r.T("settings.error.logo"))
+	case errors.Is(err, brand.ErrColour):
+		return invalid("colour", r.T("settings.error.colour"))
+	case errfield.Of(err) == "max_expiry_days":
+		return invalid("max", r.T("settings.error.expiry"))
+	case errors.Is(err, accounts.ErrExpiryDays):
+		return invalid("default", r.T("settings.error.expiry"))
+	case errors.Is(err, drivetree.ErrNoGroup):
+		return invalid("group", r.T("settings.error.group"))
+	case errors.Is(err, api.ErrUpgradePending):
+		return translatedError(r.T("settings.error.upgrade"))
 	}
+	return errfield.Rename(err, "display_name", "name")
 }

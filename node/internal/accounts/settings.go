@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
@@ -131,7 +132,10 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 		return false, errkind.Invalidf("require %q: expected none, verification, password or either", p.Require)
 	}
 	limit := cmp.Or(p.MaxExpiryDays, maxExpiryDays)
-	if p.DefaultExpiryDays < 0 || p.DefaultExpiryDays > limit || limit > maxExpiryDays {
+	if limit > maxExpiryDays {
+		return false, errfield.Add(ErrExpiryDays, "max_expiry_days")
+	}
+	if p.DefaultExpiryDays < 0 || p.DefaultExpiryDays > limit {
 		return false, ErrExpiryDays
 	}
 	if reflect.DeepEqual(p, before) {
@@ -164,7 +168,7 @@ func changeBranding(tx *replication.Tx, change apitypes.SettingsChange) (changed
 	setIfPresent(&b.Name, change.DisplayName)
 	b.Name = i18n.Printable(strings.Join(strings.Fields(b.Name), " "))
 	if utf8.RuneCountInString(b.Name) > maxDisplayNameLength {
-		return false, errDisplayName
+		return false, errfield.Add(errDisplayName, "display_name")
 	}
 	setIfPresent(&b.Accent, change.AccentColour)
 	if b.Accent != "" {

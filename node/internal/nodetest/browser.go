@@ -1,8 +1,10 @@
 package nodetest
 
 import (
+	"bytes"
 	"html"
 	"io"
+	"mime/multipart"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -38,12 +40,17 @@ func NewTab(t *testing.T, n *Node) *Tab {
 // Do sends a request, follows redirects and returns the resulting page as a new tab with the same cookies.
 func (b *Tab) Do(method, target string, form url.Values) *Tab {
 	b.t.Helper()
+	return b.send(method, target, "application/x-www-form-urlencoded", strings.NewReader(form.Encode()))
+}
+
+func (b *Tab) send(method, target, contentType string, content io.Reader) *Tab {
+	b.t.Helper()
 	targetURL := must.Value[*url.URL](b.t)(b.Location.Parse(target))
-	r, err := http.NewRequestWithContext(b.t.Context(), method, targetURL.String(), strings.NewReader(form.Encode()))
+	r, err := http.NewRequestWithContext(b.t.Context(), method, targetURL.String(), content)
 	must.OK(b.t, err)
 	r.Header = http.Header{
 		"Accept":       {"text/html"},
-		"Content-Type": {"application/x-www-form-urlencoded"},
+		"Content-Type": {contentType},
 		"Referer":      {b.Location.String()},
 	}
 	resp := must.Value[*http.Response](b.t)(b.client.Do(r))
@@ -61,9 +68,35 @@ func (b *Tab) Open(target string) *Tab { return b.Do(http.MethodGet, target, nil
 // Submit submits the page's first form with the given action. values are pairs of a field name and its input.
 func (b *Tab) Submit(action string, values ...string) *Tab {
 	b.t.Helper()
+	return b.Do(http.MethodPost, action, b.fields(action, values))
+}
+
+// Upload is like Submit, for a form with a file in the named field.
+func (b *Tab) Upload(action, field string, content []byte, values ...string) *Tab {
+	b.t.Helper()
+	var body bytes.Buffer
+	parts := multipart.NewWriter(&body)
+	file := must.Value[io.Writer](b.t)(parts.CreateFormFile(field, "upload"))
+	must.Value[int](b.t)(file.Write(content))
+	fields := b.fields(action, values)
+	for name := range fields {
+		must.OK(b.t, parts.WriteField(name, fields.Get(name)))
+	}
+	must.OK(b.t, parts.Close())
+	return b.send(http.MethodPost, action, parts.FormDataContentType(), &body)
+}
+
+// WantInvalid checks that a page of the console marks the named field as the cause of an error.
+func (b *Tab) WantInvalid(field string) *Tab {
+	b.t.Helper()
+	return b.WantText(`name="` + field + `" aria-invalid="true"`)
+}
+
+func (b *Tab) fields(action string, values []string) url.Values {
+	b.t.Helper()
 	for _, form := range PostedForm.FindAllStringSubmatch(b.Page, -1) {
 		if form[1] == action {
-			return b.Do(http.MethodPost, action, FieldsOf(form[0], values...))
+			return FieldsOf(form[0], values...)
 		}
 	}
 	b.t.Fatalf("no form to %s:\n%s", action, b.Page)

@@ -7,14 +7,12 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/web"
 )
 
 // A navLink is an item of the navigation bar.
-type navLink struct {
-	Path, Icon, Name string
-	IsCurrent        bool // the current page
-}
+type navLink = console.Link
 
 // A frameView is the data for the template frame.html.
 type frameView struct {
@@ -25,6 +23,7 @@ type frameView struct {
 	Query            string
 	Places, Settings []navLink // the drive's sections; the administration and settings pages
 	Shared           apitypes.MyShared
+	Console          *console.Frame // set on the pages of the administration console
 }
 
 // renderFrame renders the navigation around a page. It returns nil if the user is not logged in with a browser.
@@ -40,6 +39,10 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 		Style:      assetPath("drive.css"),
 		IsDrive:    strings.HasPrefix(r.URL.Path, "/drive"),
 		Query:      r.URL.Query().Get("q"),
+		Console:    console.FrameOf(r.Context()),
+	}
+	if v.Console != nil {
+		return p.executeFrame(v)
 	}
 
 	link := func(path, icon, name string) navLink {
@@ -58,15 +61,9 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 	if p.config.HasPartners != nil && p.config.HasPartners() {
 		v.Settings = append(v.Settings, link("/open", "link", v.T("nav.open_link")))
 	}
-	if caller.May(authz.List, authz.AllAccounts) {
-		v.Settings = append(v.Settings, link("/people", "people", v.T("nav.users")))
-	}
 	if caller.May(authz.List, authz.Nodes) {
-		v.Settings = append(v.Settings, link("/health", "check", v.T("nav.health")))
-		v.Settings = append(v.Settings, link("/partners", "people", v.T("partners.title")))
-		v.Settings = append(v.Settings, link("/settings", "pen", v.T("settings.title")))
-	}
-	if caller.May(authz.Get, authz.AuditLog) {
+		v.Settings = append(v.Settings, link("/health", "sliders", v.T("nav.administration")))
+	} else if caller.May(authz.Get, authz.AuditLog) {
 		v.Settings = append(v.Settings, link("/audit", "list", v.T("nav.audit")))
 	}
 	v.Settings = append(v.Settings, link("/mail-settings", "info", v.T("nav.mail_settings")))
@@ -75,7 +72,11 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return p.executeFrame(v)
+}
+
+func (p *Page) executeFrame(v frameView) ([]byte, error) {
 	var b bytes.Buffer
-	err = p.frame.Execute(&b, v)
+	err := p.frame.Execute(&b, v)
 	return b.Bytes(), err
 }

@@ -1,0 +1,47 @@
+// Package console connects the administration console (package office) to the node and to the web app's frame. It also
+// lists the admin operations that the console's pages may call.
+package console
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+)
+
+// A Backend provides the admin operations of the console. It does not check the caller's role. Operations must be
+// called with the returned context.
+type Backend interface {
+	// Read returns the operations in Reading. Their ledger transactions fail, so they cannot change a setting.
+	Read(ctx context.Context) (context.Context, adminapi.Table)
+	// Act returns the operations in Acting, or authtypes.ErrReauthRequired unless the caller has logged in recently.
+	// They are audited under the caller's name, and fail once the login or the role is revoked.
+	Act(ctx context.Context, caller authtypes.Caller) (context.Context, adminapi.Table, error)
+	// IsRecentLogin reports whether Act would accept the caller.
+	IsRecentLogin(caller authtypes.Caller) bool
+}
+
+// A Link is an item of the navigation.
+type Link struct {
+	Path, Icon, Name string
+	IsCurrent        bool
+}
+
+// A Frame has what the web app's frame shows around a page of the console, in place of the drive's navigation.
+type Frame struct {
+	Sections []Link
+	Style    string // URL of the console's style sheet
+}
+
+type frameKey struct{}
+
+// WithFrame marks a request's context as that of a console page.
+func WithFrame(ctx context.Context, frame *Frame) context.Context {
+	return context.WithValue(ctx, frameKey{}, frame)
+}
+
+// FrameOf returns the value passed to WithFrame, or nil.
+func FrameOf(ctx context.Context) *Frame {
+	frame, _ := ctx.Value(frameKey{}).(*Frame)
+	return frame
+}

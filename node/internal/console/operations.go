@@ -1,0 +1,42 @@
+package console
+
+import (
+	"slices"
+
+	"github.com/valise-mail/valise/internal/adminapi"
+)
+
+// An administrator has fewer rights than the operator. Never list an operation here that returns keys, credentials,
+// link tokens or the content of files or mail, or that reads or writes a path named in its request.
+
+// Reading returns the operations of all that a page may call.
+func Reading(all adminapi.Table) adminapi.Table { return all.Only(reading...) }
+
+// Acting returns the operations of all that a submitted form may call.
+func Acting(all adminapi.Table) adminapi.Table { return all.Only(slices.Concat(reading, changing)...) }
+
+var reading = []adminapi.Operation{
+	// Overview and cluster
+	adminapi.Status,
+
+	// Mail
+	adminapi.Domains,
+
+	// Users and groups
+	adminapi.Groups,
+
+	// Links and backups
+	adminapi.Backups,
+}
+
+var changing = []adminapi.Operation{
+	// Overview and cluster
+
+	// Mail
+	adminapi.AddDomain,
+
+	// Users and groups
+	adminapi.ChangeGroup,
+
+	// Links and backups
+}

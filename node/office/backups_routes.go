@@ -1,0 +1,5 @@
+package office
+
+func (p *Pages) backupsRoutes() []route {
+	return nil
+}

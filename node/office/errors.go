@@ -1,0 +1,94 @@
+package office
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errfield"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/web"
+)
+
+// A problem is an error as a page shows it.
+type problem struct {
+	Text, Hint string
+	Lang       web.Lang // of Text and Hint
+	Field      *field   // set when the template renders the field that is at fault
+	fieldName  string
+}
+
+// A translatedError describes bad input in the caller's language.
+type translatedError string
+
+func (e translatedError) Error() string { return string(e) }
+func (translatedError) Unwrap() error   { return errkind.Invalid }
+
+// invalid returns the error for bad input in a field. The text has been translated.
+func invalid(field, text string) error { return errfield.Add(translatedError(text), field) }
+
+// belongsOnForm reports whether an action's error is shown with its form, rather than handled by fail.
+func belongsOnForm(err error) bool {
+	if errors.Is(err, session.ErrUnauthenticated) || errors.Is(err, session.ErrReauthRequired) || errors.Is(err, errBadForm) {
+		return false
+	}
+	return err != api.ErrNotFound // an error that wraps it names what is missing, which may be a typing mistake
+}
+
+// report makes the page that is rendered next show err.
+func (r *request) report(err error) {
+	p := &problem{Lang: r.lang, fieldName: errfield.Of(err)}
+	if text, ok := errors.AsType[translatedError](err); ok {
+		p.Text = string(text)
+	} else if r.route.explain != nil {
+		p.Text = r.route.explain(r.lang, err)
+	}
+
+	r.status = apitypes.HTTPStatus(err)
+	switch {
+	case p.Text != "":
+		r.status = http.StatusUnprocessableEntity
+	case errkind.Of(err) == errkind.Internal: // its text may name paths on the server, or users' files
+		r.config.Logger.WarnContext(r.Context(), "admin form failed", "route", r.route.path, "err", err)
+		r.status = http.StatusServiceUnavailable
+		p.Text = r.T("console.form.unavailable")
+	default:
+		p.Lang = web.English
+		p.Text = strings.ReplaceAll(err.Error(), "\n", "; ")
+		p.Hint = web.Printable(errhint.Of(err))
+	}
+	p.Text = web.Printable(p.Text)
+	r.problem = p
+	r.notice = ""
+}
+
+// fail responds to an error that the user cannot fix on the current page.
+func (r *request) fail(err error) {
+	switch {
+	case errors.Is(err, session.ErrUnauthenticated): // the login has just been revoked
+		r.config.AskLogIn(r.w, r.Request, err)
+	case errors.Is(err, session.ErrReauthRequired):
+		http.Redirect(r.w, r.Request, r.loginURL(), http.StatusSeeOther)
+	case errors.Is(err, errBadForm):
+		r.reject(web.Refusal{Lang: r.lang, Status: http.StatusBadRequest, Title: "bad request"}.WithText("error.bad_form"))
+	case errors.Is(err, errkind.NotFound), errors.Is(err, errkind.Gone):
+		r.reject(web.Refusal{Lang: r.lang, Status: http.StatusNotFound, Title: "not found"}.WithText("error.not_found"))
+	default:
+		r.config.Logger.WarnContext(r.Context(), "admin page failed", "route", r.route.path, "err", err)
+		r.reject(web.Refusal{
+			Lang: r.lang, Status: http.StatusServiceUnavailable, Title: "not available", Retry: 10,
+		}.WithText("error.unavailable"))
+	}
+}
+
+// reject renders an error page.
+func (r *request) reject(refusal web.Refusal) {
+	refusal.Home = true
+	if err := r.config.Look.Refuse(r.w, r.Request, refusal); err != nil {
+		r.config.Logger.ErrorContext(r.Context(), "render error page", "err", err)
+	}
+}

@@ -1,0 +1,5 @@
+package office
+
+func (p *Pages) groupsRoutes() []route {
+	return nil
+}

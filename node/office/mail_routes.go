@@ -1,0 +1,5 @@
+package office
+
+func (p *Pages) mailRoutes() []route {
+	return nil
+}
