@@ -47,7 +47,7 @@ func (t *Target) assess(inventory *Inventory, cars map[uint64][]uint64) error {
 	known.forget(inventory.lacks)
 	inventory.Condition = known.summary()
 	for i, h := range inventory.Generations {
-		inventory.Generations[i].Damaged = inventory.Condition.affects(h.State) || slices.Contains(known.GivenUp, h.State)
+		inventory.Generations[i].damaged = inventory.Condition.affects(h.State) || slices.Contains(known.GivenUp, h.State)
 	}
 	return nil
 }
@@ -97,56 +97,6 @@ func (t *Target) presentCARs() (map[uint64]bool, error) {
 		present[file.number] = true
 	}
 	return present, err
-}
-
-// findLostStates returns the generations that have a ledger file, and those that have lost it. A generation is lost
-// if the last run kept it, or if its refs file remains.
-func (t *Target) findLostStates(c *conditionFile) (existing, lost []uint64, err error) {
-	files, err := t.list(statePrefix)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, file := range files {
-		if number, ok := parseStateName(file.name); ok {
-			existing = append(existing, number)
-		}
-	}
-	// A later run that is unfinished, or that of an older release, may have pruned without updating the condition.
-	if !slices.ContainsFunc(existing, func(n uint64) bool { return n > c.Newest }) {
-		lost = slices.DeleteFunc(slices.Clone(c.Kept), func(n uint64) bool { return slices.Contains(existing, n) })
-	}
-	for _, file := range files {
-		number, isRefs := parseRefsName(file.name)
-		if !isRefs || slices.Contains(existing, number) {
-			continue
-		}
-		// A listing is not atomic, so confirm it.
-		again, err := t.list(statePrefix)
-		if err != nil {
-			return nil, nil, err
-		}
-		hasLedger := slices.ContainsFunc(again, func(f fileInfo) bool { return f.name == stateName(number) })
-		if !hasLedger && slices.Contains(again, file) {
-			lost = append(lost, number)
-		}
-	}
-	return existing, lost, nil
-}
-
-// announceRemoval takes the generations that are about to be pruned off the list of kept ones.
-func (t *Target) announceRemoval(inventory Inventory, kept map[uint64]bool) {
-	if _, isDryRun := t.storage.(dryRun); isDryRun {
-		return
-	}
-	// A full disk must not prevent pruning, which updates the list again afterwards.
-	_ = t.updateCondition(func(c *conditionFile) {
-		if inventory.Newest().State > c.Newest { // the list does not count
-			return
-		}
-		c.Kept = slices.DeleteFunc(c.Kept, func(n uint64) bool {
-			return !kept[n] && slices.ContainsFunc(inventory.Generations, func(h Header) bool { return h.State == n })
-		})
-	})
 }
 
 // removeGeneration removes the refs file first, because one without its ledger file is evidence of a loss.

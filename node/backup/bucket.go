@@ -69,7 +69,7 @@ func (b bucket) list(prefix string) (files []fileInfo, err error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, fileInfo{name: object.Key, size: object.Size})
+		files = append(files, fileInfo{name: object.Key, size: object.Size, modified: object.Modified})
 	}
 	return files, nil
 }
@@ -105,6 +105,14 @@ func (b bucket) remove(name string) error {
 		return fmt.Errorf("%w: %w", errProtected, err)
 	}
 	return err
+}
+
+// hide makes a file invisible, even under an object lock. It does nothing if the credentials cannot delete.
+func (b bucket) hide(name string) error {
+	if err := b.objects.Delete(b.ctx, name); !errors.Is(err, objectstore.ErrDenied) && !errors.Is(err, objectstore.ErrRejected) {
+		return err
+	}
+	return nil
 }
 
 // removeVersions deletes each version by its ID, oldest first. A plain deletion would only hide the data in a
@@ -149,9 +157,9 @@ func (u *upload) publish() error {
 	if err != nil {
 		return err
 	}
-	options := objectstore.PutOptions{IfNoneMatch: true, CheckFirst: true}
+	options := objectstore.PutOptions{IfNoneMatch: true, Probe: true}
 	err = u.bucket.objects.Put(u.bucket.ctx, u.name, u.File, info.Size(), options)
-	if errors.Is(err, objectstore.ErrExists) {
+	if errors.Is(err, objectstore.ErrExists) || errors.Is(err, objectstore.ErrContended) {
 		return fmt.Errorf("%w: %w", err, ErrConcurrent)
 	}
 	return err

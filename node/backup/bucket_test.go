@@ -40,6 +40,9 @@ func TestBucket(t *testing.T) {
 	run("locks are extended", server.NewLockedBucket, func(t *testing.T, remote *s3test.Bucket, target *Target) {
 		testLocksAreExtended(t, server, remote, target)
 	})
+	run("unreadable locks", server.NewVersionedBucket, testUnreadableLocks)
+	run("stricter pruning", server.NewVersionedBucket, testStricterPruningIsNoLoss)
+	run("hidden journal with misleading times", server.NewVersionedBucket, testHiddenJournalWithMisleadingTimes)
 	run("hidden journal", server.NewLockedBucket, testHiddenJournal)
 	run("hidden generation", server.NewLockedBucket, testHiddenGeneration)
 	run("no conditional writes", server.NewVersionedBucket, func(t *testing.T, remote *s3test.Bucket, target *Target) {
@@ -197,4 +200,22 @@ func testBucketObjectLock(t *testing.T, _ *s3test.Bucket, target *Target) {
 	if hidden := must(target.Inventory()).Unreadable; !slices.Equal(hidden, []uint64{1}) {
 		t.Errorf("generations behind a delete marker: %v", hidden)
 	}
+}
+
+func testStricterPruningIsNoLoss(t *testing.T, remote *s3test.Bucket, target *Target) {
+	h := twoGenerations(t, target)
+	remote.SetFaults(func(r *http.Request) s3test.Fault {
+		if r.Method == http.MethodPut {
+			return s3test.Denied
+		}
+		return s3test.None
+	})
+	must(elsewhere(target).Prune(PruneOptions{Retention: Retention{Last: 1}}))
+	remote.SetFaults(nil)
+	wantVerify(t, target, nil)
+
+	must(writeTo(t, target, h.at(3), Retention{}))
+	wantVerify(t, target, nil)
+	wantError(t, target.removeGeneration(2), nil)
+	wantVerify(t, target, ErrDamaged)
 }

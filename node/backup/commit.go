@@ -44,11 +44,13 @@ func (w *writer) commit(ctx context.Context) error {
 	}
 
 	w.cars.close()
-	pruned, err := w.target.prune(Retention{})
+	lockErr := w.extendLocks()
+	pruned, err := w.prune()
 	if err != nil {
 		return fmt.Errorf("generation %d was written, but pruning failed: %w", h.State, err)
 	}
-	healErr := w.heal(ctx, &pruned.Remaining)
+	healErr := w.completeOlder(ctx, &pruned)
+	healErr = errors.Join(healErr, w.heal(ctx, &pruned))
 	w.summary.Pruned = pruned
 	w.summary.Dropped = pruned.Bytes
 	if w.cfg.Record != nil {
@@ -59,7 +61,7 @@ func (w *writer) commit(ctx context.Context) error {
 	if healErr != nil {
 		healErr = fmt.Errorf("generation %d was written, but the check for damage failed: %w", h.State, healErr)
 	}
-	return errors.Join(w.src.Noted(ctx, h, true), healErr, w.extendLocks())
+	return errors.Join(w.src.Noted(ctx, h, true), healErr, lockErr)
 }
 
 // publish makes the ledger file visible, unless another run has added a generation. Pruning may then have removed
@@ -112,19 +114,22 @@ func (w *writer) writeLocations() error {
 		return err
 	}
 
-	// Write the block records, with a CAR record before the first block of each file.
-	car, started := uint64(0), false
-	err := w.index.eachLocation(func(loc location, id []byte) error {
-		if !started || loc.car != car {
-			car, started = loc.car, true
-			if err := w.metadata.addCAR(car); err != nil {
-				return err
-			}
-		}
-		return w.metadata.addLocation(loc, id)
-	})
-	if err != nil {
+	if err := w.eachByCAR(w.metadata.addCAR, w.metadata.addLocation); err != nil {
 		return err
 	}
 	return w.metadata.finish()
+}
+
+// eachByCAR is like index.eachLocation, and also calls onCAR before the first block of each file.
+func (w *writer) eachByCAR(onCAR func(uint64) error, onBlock func(loc location, id []byte) error) error {
+	car, started := uint64(0), false
+	return w.index.eachLocation(func(loc location, id []byte) error {
+		if !started || loc.car != car {
+			car, started = loc.car, true
+			if err := onCAR(car); err != nil {
+				return err
+			}
+		}
+		return onBlock(loc, id)
+	})
 }

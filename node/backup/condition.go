@@ -28,6 +28,7 @@ type Condition struct {
 	Faults   []Fault              // damage that has been neither repaired nor given up, ordered by file
 	GivenUp  []uint64             // generations whose damage the operator has accepted
 	Verified map[uint64]time.Time // when each generation was last read in full without damage
+	Unlocked bool                 // the last run could not read or extend the object locks
 }
 
 // A Fault is a missing or damaged file of a target.
@@ -53,7 +54,7 @@ type conditionFile struct {
 	Rotation rotation             `json:"rotation,omitzero"`
 	Locks    lockRecord           `json:"locks,omitzero"`
 
-	// What the last run left behind, so that a loss is noticed. In a bucket, Kept has only the newest generation.
+	// What the last run left behind, so that a loss is noticed. See kept.go.
 	Kept       []uint64 `json:"kept,omitempty"`
 	Newest     uint64   `json:"newest,omitempty"`
 	JournalEnd uint64   `json:"journal_end,omitempty"`
@@ -138,7 +139,7 @@ func (c *conditionFile) openFaults() []storedFault {
 }
 
 func (c *conditionFile) summary() Condition {
-	summary := Condition{GivenUp: c.GivenUp, Verified: c.Verified}
+	summary := Condition{GivenUp: c.GivenUp, Verified: c.Verified, Unlocked: c.Locks.Failed}
 	for _, f := range c.openFaults() {
 		summary.Faults = append(summary.Faults, f.Fault)
 	}

@@ -61,3 +61,12 @@ func TestRestoreMarksItsGenerationAsVerified(t *testing.T) {
 		t.Errorf("verified: %v", got)
 	}
 }
+
+func TestGoldenLocks(t *testing.T) {
+	t.Parallel()
+	golden := withChecksum(`{"version":1,"locks":{"generation":3,"until":"2026-11-02T12:00:00Z","failed":true}}`)
+	c := must(decodeCondition(golden))
+	if c.Locks.Generation != 3 || !c.Locks.Until.Equal(noon) || !c.summary().Unlocked || !bytes.Equal(c.encode(), golden) {
+		t.Errorf("decoded as %+v, and encoded as %s", c.Locks, c.encode())
+	}
+}

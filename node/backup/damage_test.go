@@ -260,10 +260,17 @@ func TestEvidenceFromAReadOnlyTargetReachesTheNode(t *testing.T) {
 	damageContent(t, target, "file3 3")
 
 	readOnly := failing(fs, syscall.EROFS, func(op errorfs.Op) bool { return op.Kind == errorfs.OpCreate })
-	readOnly.ReportTo(dataDir, "/")
-	result, err := readOnly.Verify(t.Context(), Selector{})
+	unreported := elsewhere(readOnly)
+	_, err := unreported.Verify(t.Context(), Selector{})
 	wantError(t, err, ErrDamaged)
-	wantError(t, result.NotStored, syscall.EROFS)
+	if err := unreported.StoreEvidence(); !strings.Contains(fmt.Sprint(err), syscall.EROFS.Error()) {
+		t.Errorf("without a data directory: %v", err)
+	}
+
+	readOnly.ReportTo(dataDir, "/")
+	_, err = readOnly.Verify(t.Context(), Selector{})
+	wantError(t, err, ErrDamaged)
+	wantError(t, readOnly.StoreEvidence(), nil)
 	if !must(target.Condition()).affects(2) {
 		t.Error("the node does not see the damage")
 	}

@@ -214,17 +214,29 @@ func (t *Target) saveReport(faults []storedFault) bool {
 	return err == nil && reports.writeFile(stem+rand.Text(), (&conditionFile{Faults: faults}).encode()) == nil
 }
 
-// storeNotes records the noted faults, if there are any.
-func (t *Target) storeNotes() {
-	notes := t.takeNotes()
-	if len(notes) == 0 {
-		return
+// StoreEvidence stores the evidence of damage that was found while reading, as Close does. If that reaches neither the
+// target nor the directory of ReportTo, it returns an error that tells the operator what to do.
+func (t *Target) StoreEvidence() error {
+	if !t.hasNotes() {
+		return nil
 	}
-	t.note(notes...)
 	// The survey finds the generations of each fault. If it cannot reach the target, the notes are not reliable.
-	if inventory, _, err := t.survey(); err == nil || len(inventory.Unreadable) > 0 {
-		_ = t.record(func(*conditionFile) {}) // the reader has already returned the damage to its caller
+	if inventory, _, err := t.survey(); err != nil && len(inventory.Unreadable) == 0 {
+		return nil
 	}
+	err := t.record(func(*conditionFile) {})
+	if err == nil || !t.hasNotes() {
+		return nil
+	}
+	return fmt.Errorf(`the damage could not be recorded (%v), so "valise check" does not report it and backups do not `+
+		`repair it: run "valise backup verify --dir DIRECTORY TARGET" on the node that makes this backup`, err)
+}
+
+func (t *Target) hasNotes() bool {
+	e := t.evidence()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.found.Faults) > 0
 }
 
 // storeVerified records a successful restore or restore test. It leaves the target of an older release untouched.

@@ -44,7 +44,7 @@ func (f folder) list(prefix string) (files []fileInfo, err error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, fileInfo{name: dir + name, size: info.Size()})
+		files = append(files, fileInfo{name: dir + name, size: info.Size(), modified: info.ModTime()})
 	}
 	return files, nil
 }

@@ -223,7 +223,11 @@ func dumpGenerations(t *testing.T, h history, policy Retention) (text []byte) {
 		must(writeTo(t, target, h.at(number), policy))
 	}
 	wantError(t, must(target.Journal(testKeys)).Append([]byte("golden\n")), nil)
-	for _, prefix := range []string{statePrefix, blocksDir + "/", journalDir + "/"} {
+	return dumpFiles(target, statePrefix, blocksDir+"/", journalDir+"/")
+}
+
+func dumpFiles(target *Target, prefixes ...string) (text []byte) {
+	for _, prefix := range prefixes {
 		for _, file := range must(target.list(prefix)) {
 			text = fmt.Appendf(text, "%s %x\n", file.name, must(target.readFile(file.name)))
 		}

@@ -65,16 +65,12 @@ func (t *Target) reexamine(ctx context.Context, faults []storedFault) (*examinat
 
 // heal records the new generation in the condition, repairs the generations that remain after pruning, and updates
 // their inventory.
-func (w *writer) heal(ctx context.Context, remaining *Inventory) error {
+func (w *writer) heal(ctx context.Context, pruned *Pruned) error {
+	remaining := &pruned.Remaining
 	t, h := w.target, w.summary.Header
 	segments, _, err := t.listSegments()
 	if err != nil {
 		return err
-	}
-	// A bucket may be pruned with credentials that cannot update the list.
-	kept := []uint64{h.State}
-	if !t.remote {
-		kept = remaining.numbers()
 	}
 	if err := t.uncover(segments); err != nil {
 		return err
@@ -84,7 +80,7 @@ func (w *writer) heal(ctx context.Context, remaining *Inventory) error {
 		c.forget(remaining.lacks)
 		if h.State >= c.Newest {
 			c.Newest = h.State
-			c.Kept = kept
+			c.Kept = w.kept(*pruned)
 			c.Header = &h
 		}
 		c.JournalEnd = max(c.JournalEnd, lastRecord(segments))

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"time"
 
@@ -63,9 +65,8 @@ func (f versionedFile) follows(deleted time.Time) bool {
 	return f.created.After(deleted) || f.replaced && f.created.Equal(deleted)
 }
 
-// hiddenInSeries returns the hidden ones among files that are written in the order of their numbers. It leaves out a
-// file if all its visible predecessors follow its deletion: the operator has then deleted the series to start again.
-func hiddenInSeries(files []versionedFile, parse func(string) (uint64, bool)) (hidden []versionedFile) {
+// inSeries returns the files whose names parse accepts, ordered by their numbers.
+func inSeries(files []versionedFile, parse func(string) (uint64, bool)) []versionedFile {
 	var series []versionedFile
 	for _, f := range files {
 		if number, ok := parse(f.name); ok {
@@ -74,8 +75,14 @@ func hiddenInSeries(files []versionedFile, parse func(string) (uint64, bool)) (h
 		}
 	}
 	slices.SortStableFunc(series, func(a, b versionedFile) int { return cmp.Compare(a.number, b.number) })
+	return series
+}
+
+// hiddenInSeries returns the hidden ones among files that are written in the order of their numbers. It leaves out a
+// file if all its visible predecessors follow its deletion: the operator has then deleted the series to start again.
+func hiddenInSeries(files []versionedFile, parse func(string) (uint64, bool)) (hidden []versionedFile) {
 	var oldest *versionedFile // of the visible predecessors
-	for _, f := range series {
+	for _, f := range inSeries(files, parse) {
 		switch {
 		case !f.isHidden() && (oldest == nil || f.created.Before(oldest.created)):
 			oldest = &f
@@ -165,14 +172,46 @@ func parseSegmentEnd(name string) (last uint64, ok bool) {
 func (b bucket) hiddenSegments() ([]versionedFile, error) {
 	files, err := b.listVersioned(journalDir + "/")
 	hidden := hiddenInSeries(files, parseSegmentEnd)
-	if len(hidden) == 0 || slices.ContainsFunc(files, func(f versionedFile) bool { return !f.isHidden() }) {
-		return hidden, err
+	if slices.ContainsFunc(files, func(f versionedFile) bool { return !f.isHidden() }) {
+		return b.addContinuation(files, hidden)
+	}
+	if len(hidden) == 0 {
+		return nil, err
 	}
 	// The whole journal is hidden. If no generation has survived that, the prefix was emptied for a new backup.
 	states, err := b.listVersioned(statePrefix)
 	survived := func(f versionedFile) bool { return !f.isHidden() && !f.follows(hidden[0].hiddenAt) }
 	if !slices.ContainsFunc(states, survived) {
 		return nil, err
+	}
+	return hidden, nil
+}
+
+// addContinuation adds to hidden the segments that follow the end of the journal and have its ID. Their times can make
+// them look like an earlier journal, if the visible segments were uploaded again or the server's clock was wrong.
+func (b bucket) addContinuation(files, hidden []versionedFile) ([]versionedFile, error) {
+	series := inSeries(files, parseSegmentEnd)
+	end := len(series) - 1
+	for end >= 0 && series[end].isHidden() && !slices.Contains(hidden, series[end]) {
+		end--
+	}
+	if end < 0 || end == len(series)-1 {
+		return hidden, nil
+	}
+	var want []byte
+	for i, f := range series[end:] {
+		id, err := (&Target{storage: b}).journalID(f.name)
+		if err != nil && !errors.Is(err, objectstore.ErrDenied) && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+		switch {
+		case id == nil || i > 0 && !bytes.Equal(id, want):
+			return hidden, nil
+		case i == 0:
+			want = id
+		default:
+			hidden = append(hidden, f)
+		}
 	}
 	return hidden, nil
 }

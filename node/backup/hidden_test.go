@@ -46,6 +46,19 @@ func testHiddenJournal(t *testing.T, remote *s3test.Bucket, target *Target) {
 	wantJournal(t, target, text+appendLines(t, must(target.Journal(testKeys)), 1))
 }
 
+func testHiddenJournalWithMisleadingTimes(t *testing.T, _ *s3test.Bucket, target *Target) {
+	text := appendLines(t, must(target.Journal(testKeys)), 2) + appendLines(t, must(target.Journal(testKeys)), 1)
+	hide(t, target, segment{first: 2, last: 2}.name())
+	hide(t, target, segment{first: 3, last: 3}.name())
+	for len(hiddenInSeries(must(target.storage.(bucket).listVersioned(journalDir+"/")), parseSegmentEnd)) > 0 {
+		alter(t, target, segment{first: 1, last: 1}.name(), slices.Clone)
+	}
+	wantJournal(t, target, text)
+
+	hide(t, target, "")
+	wantJournal(t, target, appendLines(t, must(target.Journal(testKeys)), 1))
+}
+
 func testHiddenGeneration(t *testing.T, _ *s3test.Bucket, target *Target) {
 	h := writeTwoProtected(t, target)
 	for _, prefix := range []string{stateName(2), refsName(2), conditionPrefix} {

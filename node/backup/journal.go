@@ -20,6 +20,10 @@ const (
 	segmentFormat  = journalDir + "/%016x-%016x"
 	journalVersion = 1
 
+	// journalIDSize bytes at the start of each salt repeat those of the previous record. They tell this journal from an
+	// earlier one in the same place. Older releases write salts that are entirely random.
+	journalIDSize = 8
+
 	mergeFactor    = 64       // segments that are merged into one
 	maxMergedBytes = 16 << 20 // larger segments are not worth merging
 )
@@ -83,6 +87,7 @@ type Journal struct {
 
 	mu       sync.Mutex
 	segments []segment
+	id       []byte // see journalIDSize; nil until the first append to an existing journal
 
 	// The position of Read.
 	nextSegment int
@@ -153,6 +158,7 @@ func (j *Journal) decrypt(s segment) (text []byte, err error) {
 func (j *Journal) seal(number uint64, text []byte) ([]byte, error) {
 	salt := make([]byte, saltSize)
 	rand.Read(salt)
+	copy(salt, j.id)
 	aead, err := j.cipher(salt)
 	if err != nil {
 		return nil, err
@@ -190,12 +196,12 @@ func (j *Journal) Append(text []byte) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
+	if err := j.prepareAppend(); err != nil {
+		return err
+	}
 	number := lastRecord(j.segments) + 1
 	data, err := j.seal(number, text)
 	if err != nil {
-		return err
-	}
-	if err := j.prepareAppend(); err != nil {
 		return err
 	}
 
@@ -226,10 +232,27 @@ func (j *Journal) prepareAppend() error {
 	}
 	last := j.segments[len(j.segments)-1]
 	files, err := j.target.list(last.name())
-	if err == nil && !slices.Contains(files, fileInfo{name: last.name(), size: last.size}) {
+	if err == nil && !hasFile(files, fileInfo{name: last.name(), size: last.size}) {
 		return j.changedError()
 	}
+	if err == nil && j.id == nil {
+		j.id, err = j.target.journalID(last.name())
+	}
 	return err
+}
+
+// journalID returns the ID in the last record of a segment, or nil if that is damaged.
+func (t *Target) journalID(name string) ([]byte, error) {
+	data, err := t.readFile(name)
+	var record []byte
+	for ok := true; ok && len(data) > 0; {
+		record, data, ok = cutBytes(data)
+	}
+	number, _ := parseSegmentEnd(name)
+	if body, _, damage := decodeRecord(number, record); damage == nil {
+		return slices.Clone(body[:journalIDSize]), err
+	}
+	return nil, err
 }
 
 func (j *Journal) changedError() error {

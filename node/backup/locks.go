@@ -23,6 +23,7 @@ const (
 type lockRecord struct {
 	Generation uint64    `json:"generation"`
 	Until      time.Time `json:"until"`
+	Failed     bool      `json:"failed,omitempty"` // the last run could not read or extend the locks
 }
 
 // extendLocks runs after the new generation has been published.
@@ -31,12 +32,14 @@ func (w *writer) extendLocks() error {
 	if !ok {
 		return nil
 	}
-	ledger, err := b.objects.Stat(b.ctx, stateName(w.summary.Header.State))
+	ledger, err := b.objects.StatLock(b.ctx, stateName(w.summary.Header.State))
+	isUnknown := errors.Is(err, objectstore.ErrDenied)
 	if err == nil && !ledger.RetainUntil.IsZero() {
 		err = w.lockLike(b, ledger)
 	}
-	if err == nil {
-		return nil
+	recordErr := w.target.updateCondition(func(c *conditionFile) { c.Locks.Failed = err != nil })
+	if err == nil || isUnknown { // the bucket may have no object lock, so that is only a warning
+		return recordErr
 	}
 	err = fmt.Errorf("generation %d was written, but its older files may not be locked: %w", w.summary.Header.State, err)
 	if errors.Is(err, objectstore.ErrDenied) {

@@ -65,3 +65,14 @@ func testLocksAreExtended(t *testing.T, server *s3test.Server, remote *s3test.Bu
 	remote.SetFaults(nil)
 	wantLocked(6)
 }
+
+// To credentials that may not read locks, a locked bucket looks like this versioned one.
+func testUnreadableLocks(t *testing.T, remote *s3test.Bucket, target *Target) {
+	for _, rule := range []func(*http.Request) s3test.Fault{denyQuery("retention"), nil} {
+		remote.SetFaults(rule)
+		summary := must(writeTo(t, target, goldenSource(), Retention{}))
+		if got := summary.Pruned.Remaining.Condition.Unlocked; got != (rule != nil) {
+			t.Errorf("generation %d: Unlocked is %t", summary.Header.State, got)
+		}
+	}
+}

@@ -241,13 +241,34 @@ func TestDamagedPiecesAreFoundAndNotInherited(t *testing.T) {
 	}
 }
 
-// A run does not read a large ledger back from a bucket, so it learns of damage from verification.
-func TestVerifyStopsTheSharingOfDamagedPieces(t *testing.T) {
-	t.Parallel()
-	fs, src := vfs.NewMem(), newFakeSource()
+func sourceWithLargeLedger() *fakeSource {
+	src := newFakeSource()
 	for i := range maxReadBack/pieceSize + 1 {
 		src.entries[fmt.Sprint(i)] = strings.Repeat("x", pieceSize)
 	}
+	return src
+}
+
+func TestLargeLedgerInABucketDoesNotPassOnDamage(t *testing.T) {
+	t.Parallel()
+	fs, src := vfs.NewMem(), sourceWithLargeLedger()
+	target, _ := meteredBucket(fs, backupDir)
+	must(writeTo(t, target, src, keepShared(5)))
+	flipPiece(t, fs, piecesOf(t, target, 1, recLedgerPiece)[7])
+	must(writeTo(t, target, src, Retention{}))
+	wantError(t, checkGeneration(elsewhere(target), 2, src), nil)
+
+	flipPiece(t, fs, piecesOf(t, target, 2, recLedgerPiece)[7])
+	alter(t, target, stateName(2), slices.Clone) // now the times do not reveal the change
+	cfg := Config{Target: target, ScratchFS: vfs.NewMem(), Scratch: "/scratch", Cluster: "cluster"}
+	must(Write(t.Context(), cfg, timedSource{fakeSource: src, at: noon.AddDate(0, 0, 1)}))
+	wantVerify(t, target, nil)
+}
+
+// Most runs do not read a large ledger back from a bucket.
+func TestVerifyStopsTheSharingOfDamagedPieces(t *testing.T) {
+	t.Parallel()
+	fs, src := vfs.NewMem(), sourceWithLargeLedger()
 	target, traffic := meteredBucket(fs, backupDir)
 	must(writeTo(t, target, src, keepShared(5)))
 	must(writeTo(t, target, src, Retention{}))
@@ -332,10 +353,12 @@ func TestSharedMetadataOfRestartedAndIncompleteRuns(t *testing.T) {
 
 const goldenShared = "testdata/generations-3.hex"
 
-func loadGoldenShared(t testing.TB) *Target {
+func loadGoldenShared(t testing.TB) *Target { return loadGolden(t, goldenShared) }
+
+func loadGolden(t testing.TB, path string) *Target {
 	target := Folder(vfs.NewMem(), backupDir)
-	err := errors.Join(target.makeDir(blocksDir), target.makeDir(journalDir))
-	for file := range slices.Chunk(strings.Fields(string(must(os.ReadFile(goldenShared)))), 2) {
+	err := errors.Join(target.makeDir(blocksDir), target.makeDir(journalDir), target.makeDir(repairsDir))
+	for file := range slices.Chunk(strings.Fields(string(must(os.ReadFile(path)))), 2) {
 		err = errors.Join(err, target.writeFile(file[0], must(hex.DecodeString(file[1]))))
 	}
 	if err != nil {

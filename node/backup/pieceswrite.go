@@ -29,7 +29,7 @@ const (
 	sharingPeriod = 7 * 24 * time.Hour
 	// maxPieceFiles bounds the CAR files with the pieces of one generation, because a reader buffers a part of each.
 	maxPieceFiles = 200
-	// maxReadBack is the size up to which a ledger in a bucket is checked before it is shared. In a folder, all are.
+	// maxReadBack is the size up to which a ledger in a bucket is checked by every run that shares it.
 	maxReadBack = 8 << 20
 )
 
@@ -37,6 +37,7 @@ const (
 type previousPieces struct {
 	generation  *Backup
 	files       map[uint64]bool
+	untouched   map[uint64]bool // CAR files that have not been written since its ledger file
 	ledgerSize  int64
 	seedsLoaded bool
 }
@@ -61,11 +62,10 @@ func (w *writer) loadSeeds(secret []byte) error {
 		return nil
 	}
 	w.pieces.seedsLoaded = true
-	readBack := !w.target.remote || w.pieces.ledgerSize <= maxReadBack
 	files := w.target.pieceFiles()
 	defer files.close()
 	err := w.pieces.generation.eachSeed(secret, func(p piece, fingerprint, seed []byte) error {
-		if readBack && w.canShareFrom(p.loc.car) {
+		if w.mustReadBack(p.loc.car) && w.canShareFrom(p.loc.car) {
 			_, err := files.read(p.loc, p.id)
 			if errors.Is(err, ErrDamaged) {
 				err = w.distrustPieces(p, err)
@@ -82,10 +82,34 @@ func (w *writer) loadSeeds(secret []byte) error {
 	return err
 }
 
+// mustReadBack reports whether the pieces in a CAR file are checked before they are shared. Downloading a large ledger
+// every hour would cost too much. An object that was overwritten has a new time, and so only decay inside the object
+// store has to wait for the first run of the next day.
+func (w *writer) mustReadBack(car uint64) bool {
+	return !w.target.remote || w.pieces.ledgerSize <= maxReadBack || !w.pieces.untouched[car] || w.isFirstOf(24*time.Hour)
+}
+
+// findUntouched sets w.pieces.untouched.
+func (w *writer) findUntouched(generation uint64, cars []fileInfo) error {
+	ledger, err := w.target.list(stateName(generation))
+	if len(ledger) == 0 {
+		return err
+	}
+	w.pieces.untouched = map[uint64]bool{}
+	for _, car := range cars {
+		w.pieces.untouched[car.number] = !car.modified.IsZero() && !car.modified.After(ledger[0].modified)
+	}
+	return nil
+}
+
+// isFirstOf reports whether the previous generation belongs to another day or week (UTC).
+func (w *writer) isFirstOf(period time.Duration) bool {
+	return !w.previous.At.Truncate(period).Equal(w.summary.Header.At.Truncate(period))
+}
+
 func (w *writer) canShareFrom(car uint64) bool {
 	_, exists := w.carSizes[car]
-	samePeriod := w.previous.At.Truncate(sharingPeriod).Equal(w.summary.Header.At.Truncate(sharingPeriod))
-	return exists && !w.resized[car] && samePeriod && len(w.pieces.files) < maxPieceFiles
+	return exists && !w.resized[car] && !w.isFirstOf(sharingPeriod) && len(w.pieces.files) < maxPieceFiles
 }
 
 // A metadataWriter writes the ledger and the block locations of one snapshot. It creates the ledger file once it knows
@@ -113,7 +137,7 @@ func (m *metadataWriter) discard() {
 
 func (m *metadataWriter) createLedgerFile(version byte) (err error) {
 	w := m.w
-	w.ledgerFile, err = w.target.createState(w.summary.Header.State, version, w.spool())
+	w.ledgerFile, err = w.target.createState(stateName(w.summary.Header.State), version, w.spool())
 	if err != nil {
 		return err
 	}

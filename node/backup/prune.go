@@ -29,7 +29,7 @@ func (t *Target) Prune(opts PruneOptions) (result Pruned, err error) {
 		return result, err
 	}
 	if opts.DryRun {
-		return (&Target{storage: dryRun{t.storage}, name: t.name}).prune(opts.Retention)
+		return (&Target{storage: dryRun{t.storage}, name: t.name, remote: t.remote}).prune(opts.Retention)
 	}
 	lock, err := t.lock()
 	if err != nil {
@@ -60,6 +60,9 @@ func (t *Target) prune(policy Retention) (result Pruned, err error) {
 
 	kept := result.Retention.keep(inventory.Generations)
 	t.announceRemoval(inventory, kept)
+	if err := t.withdrawKept(inventory.Generations, kept); err != nil {
+		return result, err
+	}
 	for _, h := range inventory.Generations {
 		if kept[h.State] {
 			continue
@@ -75,6 +78,9 @@ func (t *Target) prune(policy Retention) (result Pruned, err error) {
 			delete(cars, h.State)
 		}
 	}
+	if err := t.withdrawKept(inventory.Generations, kept); err != nil { // a run may have ended meanwhile
+		return result, err
+	}
 	inventory.Generations = slices.DeleteFunc(inventory.Generations, func(h Header) bool { return !kept[h.State] })
 	givenUp, err := t.pruneGivenUp(&inventory)
 	if err != nil {
@@ -88,10 +94,10 @@ func (t *Target) prune(policy Retention) (result Pruned, err error) {
 
 	newest := inventory.Newest().State
 	// If the newest generation is damaged, a run in progress may have started from an older one.
-	if len(inventory.Unreadable) == 0 && !inventory.Newest().Damaged {
+	if len(inventory.Unreadable) == 0 && !inventory.Newest().damaged {
 		result.Bytes, err = t.pruneCARs(newest, cars)
 	}
-	return result, errors.Join(err, t.pruneRefs(newest, kept), t.pruneJournal(), t.pruneConditions())
+	return result, errors.Join(err, t.pruneCompanions(newest, kept), t.pruneJournal(), t.pruneConditions())
 }
 
 // pruneCARs removes the CAR files that no generation uses, and returns their size. It spares the files that were
@@ -115,11 +121,17 @@ func (t *Target) pruneCARs(newest uint64, cars map[uint64][]uint64) (int64, erro
 	return t.removeExcept(files, func(f fileInfo) bool { return used[f.number] || f.number >= firstCARAfter(newest) })
 }
 
-func (t *Target) pruneRefs(newest uint64, kept map[uint64]bool) error {
+// pruneCompanions removes the refs files and supplements of the generations that are gone.
+func (t *Target) pruneCompanions(newest uint64, kept map[uint64]bool) error {
 	files, err := t.listNumbered(statePrefix, parseRefsName)
 	if err != nil {
 		return err
 	}
+	supplements, err := t.listNumbered(supplementPrefix, parseSupplementName)
+	if err != nil {
+		return err
+	}
+	files = append(files, supplements...)
 	_, err = t.removeExcept(files, func(f fileInfo) bool { return kept[f.number] || f.number > newest })
 	return err
 }

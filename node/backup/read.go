@@ -33,6 +33,9 @@ func Open(fs vfs.FS, dir string) (*Backup, error) { return Folder(fs, dir).Open(
 // ErrNoGeneration if no generation matches.
 func (t *Target) Open(at Selector) (*Backup, error) {
 	found, err := t.findUnlessHidden(at)
+	if err == nil && at == (Selector{}) {
+		err = t.checkNewestNotLost(found.State)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +47,7 @@ func (t *Target) Open(at Selector) (*Backup, error) {
 			return nil
 		},
 		version: func(version byte) { b.version = version },
-		missing: func() { b.Header.MissingBlocks++ },
+		missing: func(cid.Cid) { b.Header.MissingBlocks++ },
 	})
 	if err != nil {
 		return nil, err

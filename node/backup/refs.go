@@ -2,10 +2,13 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/ipfs/go-cid"
 )
 
 // A refs file caches what listing and pruning need from a ledger file, which can have gigabytes. It is a line of JSON
@@ -56,21 +59,30 @@ func (t *Target) readRefs(state fileInfo, rawHeader []byte) (r refs, ok bool) {
 // describe returns a generation's verified header and its CAR files, from the refs file if possible.
 func (t *Target) describe(state fileInfo) (h Header, cars []uint64, err error) {
 	var r refs
+	addCAR := func(number uint64, _ int64) error {
+		r.CARs = append(r.CARs, number)
+		return nil
+	}
 	err = t.visitState(state.number, visitor{
 		skimSize: state.size,
 		header: func(header Header, raw []byte) error {
 			h = header
-			if cached, ok := t.readRefs(state, raw); ok {
-				r = cached
+			cached, ok := t.readRefs(state, raw)
+			if !ok {
+				return nil
+			}
+			r = cached
+			if r.MissingBlocks == 0 {
 				return errSkipRecords
 			}
-			return nil
+			complete, err := t.visitSupplement(state.number, raw, visitor{car: addCAR})
+			if complete {
+				r.MissingBlocks = 0
+			}
+			return cmp.Or(err, errSkipRecords)
 		},
-		car: func(number uint64, _ int64) error {
-			r.CARs = append(r.CARs, number)
-			return nil
-		},
-		missing: func() { r.MissingBlocks++ },
+		car:     addCAR,
+		missing: func(cid.Cid) { r.MissingBlocks++ },
 	})
 	h.MissingBlocks = r.MissingBlocks
 	return h, r.CARs, err

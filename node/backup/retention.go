@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -76,7 +77,7 @@ func (r Retention) keep(generations []Header) map[uint64]bool {
 	// the only history of all other files, so the rules apply once with them and once without.
 	complete := slices.DeleteFunc(slices.Clone(generations), func(h Header) bool { return h.MissingBlocks > 0 })
 	// The same holds for damaged generations. Even without a policy, the newest of each kind is kept.
-	intact := slices.DeleteFunc(slices.Clone(complete), func(h Header) bool { return h.Damaged })
+	intact := slices.DeleteFunc(slices.Clone(complete), func(h Header) bool { return h.damaged })
 	r.Last = max(r.Last, 1)
 	for _, rule := range r.rules() {
 		rule.mark(generations, kept)
@@ -84,6 +85,10 @@ func (r Retention) keep(generations []Header) map[uint64]bool {
 		rule.mark(intact, kept)
 	}
 	r.keepAbandoned(generations, kept)
+	regular := slices.DeleteFunc(slices.Clone(generations), func(h Header) bool { return h.Extra })
+	if len(regular) > 0 && len(regular) < len(generations) {
+		maps.Copy(kept, r.keep(regular))
+	}
 	return kept
 }
 

@@ -106,12 +106,14 @@ type Header struct {
 	Retention Retention `json:"retention,omitzero"`
 	// KeepEarlier is the time until which new generations displace none from before Restored.
 	KeepEarlier time.Time `json:"keep_earlier,omitzero"`
+	// Extra marks a generation that displaces no regular one, because its requester must not shorten the history.
+	Extra bool `json:"extra,omitempty"`
 
 	// MissingBlocks is 0 for a complete state. It is counted from the block records, because the header is
 	// written before any block is read. The count omits blocks below a missing manifest.
 	MissingBlocks int `json:"-"`
-	// Damaged is set in an Inventory if the generation has known damage, even if it was given up.
-	Damaged bool `json:"-"`
+	// damaged is set in an Inventory if the generation has known damage, even if it was given up.
+	damaged bool
 }
 
 // A SecretCheck is a fingerprint that identifies a secret without revealing it.
@@ -142,8 +144,8 @@ type stateWriter struct {
 	err  error
 }
 
-func (t *Target) createState(number uint64, version byte, spool folder) (*stateWriter, error) {
-	f, err := t.create(stateName(number), spool)
+func (t *Target) createState(name string, version byte, spool folder) (*stateWriter, error) {
+	f, err := t.create(name, spool)
 	if err != nil {
 		return nil, err
 	}

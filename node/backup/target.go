@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // A Target is a folder or a bucket that holds the generations of a backup.
@@ -21,7 +22,7 @@ func (t *Target) String() string { return t.name }
 
 // Close stores the evidence of any damage that was found while reading, and releases the target's connections.
 func (t *Target) Close() {
-	t.storeNotes()
+	_ = t.StoreEvidence() // the reader has already returned the damage to its caller
 	t.storeVerified()
 	t.disconnect()
 }
@@ -61,10 +62,16 @@ type pendingFile interface {
 }
 
 type fileInfo struct {
-	name   string
-	size   int64
-	number uint64 // set by listNumbered
-	hidden bool   // by a delete marker; set by listJournal
+	name     string
+	size     int64
+	modified time.Time // by the clock of the storage; zero if unknown
+	number   uint64    // set by listNumbered
+	hidden   bool      // by a delete marker; set by listJournal
+}
+
+// hasFile reports whether files has one with the name and size of want.
+func hasFile(files []fileInfo, want fileInfo) bool {
+	return slices.ContainsFunc(files, func(f fileInfo) bool { return f.name == want.name && f.size == want.size })
 }
 
 // listNumbered returns the files whose names parse accepts, in ascending order.

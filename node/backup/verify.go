@@ -21,7 +21,6 @@ type Verification struct {
 	GivenUp   []uint64 // damaged or incomplete generations that do not count as a failure
 	Blocks    int      // read; a block that generations share is read once
 	Unchecked int      // journal records of older releases, which only the keys can verify
-	NotStored error    // why the result could not be stored in the target
 }
 
 // Verify reads everything that a restore of the selected generation reads, including the journal, and stores the result
@@ -45,7 +44,8 @@ func (t *Target) Verify(ctx context.Context, at Selector) (Verification, error) 
 		x.generations = []uint64{at.Number}
 	}
 	err = x.run(ctx)
-	result := Verification{Blocks: x.blocksRead, Unchecked: x.unchecked, NotStored: t.record(x.apply)}
+	result := Verification{Blocks: x.blocksRead, Unchecked: x.unchecked}
+	_ = t.record(x.apply) // verification needs no permission to write, and StoreEvidence reports a failure
 	if err != nil {
 		return result, err
 	}

@@ -20,7 +20,7 @@ type visitor struct {
 	car    func(number uint64, size int64) error
 	block  func(loc location, c cid.Cid) error
 
-	missing func() // called instead of block for each block that the state lacks
+	missing func(cid.Cid) // called instead of block for each block that the state lacks
 
 	version func(byte)
 	piece   func(piece) error // called for each piece of metadata, which is not read for that
@@ -63,13 +63,15 @@ func (t *Target) visitState(number uint64, v visitor) (err error) {
 		}
 	}
 
-	pieces := &pieceVisit{visitor: v, state: s, files: t.pieceFiles(), scanned: map[uint64]bool{}}
-	defer pieces.files.close()
-	return v.visitRecords(s, pieces)
+	return v.visitRecords(s, func() (bool, error) { return t.visitSupplement(number, raw, v) })
 }
 
-// visitRecords handles all records that follow the header.
-func (v visitor) visitRecords(s *stateReader, pieces *pieceVisit) error {
+// visitRecords handles all records that follow the header. It calls supplement, if that is set, before a list of
+// missing blocks, and skips the list if the result is true.
+func (v visitor) visitRecords(s *stateReader, supplement func() (bool, error)) error {
+	pieces := &pieceVisit{visitor: v, state: s, files: s.target.pieceFiles(), scanned: map[uint64]bool{}}
+	defer pieces.files.close()
+
 	var pendingPiece []byte // held back until the next record shows whether it is the last piece
 	var currentCAR uint64   // the CAR file to which block records refer
 	for {
@@ -95,6 +97,13 @@ func (v visitor) visitRecords(s *stateReader, pieces *pieceVisit) error {
 			pendingPiece = body
 		case recCAR:
 			currentCAR, err = v.visitCAR(s, body)
+			if currentCAR == missingCAR && supplement != nil {
+				var complete bool
+				complete, err = supplement()
+				if complete {
+					v.missing = nil
+				}
+			}
 		case recBlock:
 			err = v.visitBlock(s, body, currentCAR)
 		case recLedgerPiece, recLocationPiece:
@@ -133,7 +142,7 @@ func (v visitor) visitBlock(s *stateReader, body []byte, car uint64) error {
 
 	if car == missingCAR { // the placeholder under which missing blocks are listed
 		if v.missing != nil {
-			v.missing()
+			v.missing(c)
 		}
 		return nil
 	}

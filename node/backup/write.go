@@ -103,7 +103,7 @@ type Summary struct {
 
 	Incomplete []cid.Cid // roots that lack blocks
 	Pruned     Pruned
-	Repaired   int // bad blocks of older generations that got an intact copy
+	Repaired   int // bad or missing blocks of older generations that got an intact copy
 }
 
 // maxSnapshots limits how often a run restarts with a new snapshot because content was deleted.
@@ -191,6 +191,8 @@ type writer struct {
 	metadata   *metadataWriter
 	pieces     previousPieces
 	rootCount  int
+
+	foundIncomplete bool // the last snapshot lacked blocks
 }
 
 func (w *writer) spool() folder { return folder{w.cfg.ScratchFS, w.cfg.Scratch} }
@@ -286,6 +288,9 @@ const unusedGen = 0
 // fetched again. If a file's size has changed, it keeps the blocks that still verify, because the cluster may have lost
 // them.
 func (w *writer) indexPreviousState(generation uint64, files []fileInfo) error {
+	if err := w.findUntouched(generation, files); err != nil {
+		return err
+	}
 	sizes := map[uint64]int64{}
 	for _, file := range files {
 		sizes[file.number] = file.size
@@ -368,6 +373,10 @@ func (w *writer) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		w.foundIncomplete = len(w.summary.Incomplete) > 0
+		if !w.metadata.shared && w.excludesOlderReleases() { // the ledger file needs another version
+			continue
+		}
 
 		if err := w.commit(ctx); err != nil {
 			return err
@@ -395,7 +404,8 @@ func (w *writer) writeSnapshot(ctx context.Context) error {
 	w.summary.Contents = 0
 	w.summary.Blocks = 0
 	w.summary.Bytes = 0
-	for _, prefix := range []byte{prefixRoot, prefixIncompleteRoot, prefixIncompleteManifest} {
+	w.summary.Incomplete = nil
+	for _, prefix := range []byte{prefixRoot, prefixIncompleteRoot, prefixIncompleteManifest, prefixMissing} {
 		if err := w.index.clear(prefix); err != nil {
 			return err
 		}
@@ -431,11 +441,19 @@ func (s sink) Begin(h Header, secret []byte) error {
 	w.summary.Header = h
 	w.rawHeader = raw
 	w.metadata = &metadataWriter{w: w, secret: bytes.Clone(secret)}
-	// Older releases would prune without these rules, so they must refuse the target.
-	if h.Retention.Hourly > 0 || !h.KeepEarlier.IsZero() {
+	if w.excludesOlderReleases() {
 		return w.metadata.startSharing()
 	}
 	return nil
+}
+
+// excludesOlderReleases reports whether they would prune generations that this release keeps, and so must refuse the
+// target. They know neither damage nor repairs, and without a policy they keep only the newest generation.
+func (w *writer) excludesOlderReleases() bool {
+	h := w.summary.Header
+	hasDamagedHistory := len(w.damaged) > 0 && h.Retention.keepsHistory()
+	wouldDisplaceComplete := w.foundIncomplete && h.Retention.IsZero() && w.previous.State > 0
+	return h.Retention.Hourly > 0 || h.Extra || !h.KeepEarlier.IsZero() || hasDamagedHistory || wouldDisplaceComplete
 }
 
 func (s sink) Entry(key, value []byte) error {

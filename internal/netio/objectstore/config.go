@@ -88,7 +88,9 @@ type Bucket struct {
 	retryDelay time.Duration
 	partSize   int64
 
-	rejectsCondition atomic.Bool // the server does not implement If-None-Match
+	lacksCondition atomic.Bool // the server rejects or ignores If-None-Match
+	lacksParts     atomic.Bool // multipart uploads cannot replace that condition
+	probed         atomic.Bool // see probeCondition
 }
 
 // Open validates cfg. It sends no request.

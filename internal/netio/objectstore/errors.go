@@ -20,6 +20,8 @@ var (
 	ErrNoBucket = errors.New("no such bucket")
 	// ErrExists means that a conditional Put found an object with other contents.
 	ErrExists = errors.New("object already exists")
+	// ErrContended means that a conditional Put stored its object, but that another writer may yet replace it.
+	ErrContended = errors.New("another upload of the object is in progress or was interrupted")
 	// ErrDenied means that the credentials are missing, wrong or insufficient, or that the object is locked.
 	ErrDenied = errors.New("access denied")
 	// ErrUnsupported means that the server does not implement the operation.

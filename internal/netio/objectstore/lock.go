@@ -2,6 +2,7 @@ package objectstore
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -23,4 +24,26 @@ func (b *Bucket) ExtendLock(ctx context.Context, key, mode string, until time.Ti
 	return b.retry("extend the lock of", key).do(ctx, func() error {
 		return b.client.PutObjectRetention(ctx, b.location.Bucket, b.prefix+key, options)
 	})
+}
+
+// StatLock is like Stat, but returns ErrDenied if the object may have a lock that the credentials cannot read. Servers
+// omit such a lock from the response to Stat without an error.
+func (b *Bucket) StatLock(ctx context.Context, key string) (Object, error) {
+	object, err := b.Stat(ctx, key)
+	isVersioned := object.VersionID != "" && object.VersionID != "null" // object lock requires versioning
+	if err != nil || !isVersioned || !object.RetainUntil.IsZero() {
+		return object, err
+	}
+	err = b.retry("read the lock of", key).do(ctx, func() error {
+		mode, until, err := b.client.GetObjectRetention(ctx, b.location.Bucket, b.prefix+key, object.VersionID)
+		if err == nil && mode != nil && until != nil {
+			object.LockMode = string(*mode)
+			object.RetainUntil = *until
+		}
+		return err
+	})
+	if isRefusal(err) || errors.Is(err, ErrNotFound) { // servers report the absence of a lock in various ways
+		return object, nil
+	}
+	return object, err
 }

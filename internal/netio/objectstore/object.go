@@ -41,8 +41,8 @@ type PutOptions struct {
 	// because an attempt whose response was lost may have stored them. It also works on servers that reject the
 	// condition, but some servers ignore it.
 	IfNoneMatch bool
-	// CheckFirst also tests that condition with a request of its own, for the servers that ignore it.
-	CheckFirst bool
+	// Probe makes IfNoneMatch work on those too. It leaves one small object, write-probe, under the prefix.
+	Probe bool
 
 	excludeOthers bool // see exclusive.go
 }
@@ -82,11 +82,6 @@ func (b *Bucket) Put(ctx context.Context, key string, r io.ReaderAt, size int64,
 }
 
 func (b *Bucket) put(ctx context.Context, key string, data *io.SectionReader, opts PutOptions) error {
-	if opts.CheckFirst {
-		if err := b.checkFree(ctx, key); err != nil {
-			return err
-		}
-	}
 	if data.Size() > b.partSize {
 		return b.putParts(ctx, key, data, opts)
 	}

@@ -54,6 +54,7 @@ func TestAgainstSeaweedFS(t *testing.T) {
 	t.Run("locked multipart", func(t *testing.T) { testLockedMultipart(t, server.NewLockedBucket(t)) })
 	t.Run("no conditional writes", func(t *testing.T) { testWithoutCondition(t, server.NewLockedBucket(t)) })
 	t.Run("race without conditional writes", func(t *testing.T) { testRaceWithoutCondition(t, server.NewBucket(t)) })
+	t.Run("race with an ignored condition", func(t *testing.T) { testRaceWithIgnoredCondition(t, server.NewBucket(t)) })
 	t.Run("object lock", func(t *testing.T) { testObjectLock(t, server.NewLockedBucket(t)) })
 }
 

@@ -21,17 +21,18 @@ import (
 // A Fault is the proxy's treatment of one request.
 type Fault int
 
-// The faults. The server executes the request only with None, LoseResponse, Truncate and StallBody.
+// The faults. The server executes the request only with None, LoseResponse, Truncate, StallBody and IgnoreCondition.
 const (
-	None         Fault = iota
-	Unavailable        // responds with 503
-	Denied             // responds with 403, as for credentials that lack a permission
-	Disconnect         // closes the connection
-	Stall              // never responds
-	LoseResponse       // closes the connection instead of sending the response
-	Truncate           // closes the connection after half of the response body
-	StallBody          // sends nothing after half of the response body
-	Unsupported        // responds with 501
+	None            Fault = iota
+	Unavailable           // responds with 503
+	Denied                // responds with 403, as for credentials that lack a permission
+	Disconnect            // closes the connection
+	Stall                 // never responds
+	LoseResponse          // closes the connection instead of sending the response
+	Truncate              // closes the connection after half of the response body
+	StallBody             // sends nothing after half of the response body
+	Unsupported           // responds with 501
+	IgnoreCondition       // executes the request without its If-None-Match header
 )
 
 // RejectConditions is a rule for SetFaults that imitates a server without conditional writes.
@@ -206,6 +207,11 @@ func (b *Bucket) forward(w http.ResponseWriter, r *http.Request, fault Fault) {
 		query.Set("max-keys", strconv.FormatInt(size, 10))
 		out.URL.RawQuery = query.Encode()
 		out = signer.SignV4(*out, AccessKey, SecretKey, "", Region)
+	}
+	if fault == IgnoreCondition {
+		out.Header.Del("If-None-Match")
+		out = signer.SignV4(*out, AccessKey, SecretKey, "", Region)
+		fault = None
 	}
 	resp, err := b.transport.RoundTrip(out)
 	if err != nil {

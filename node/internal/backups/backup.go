@@ -83,6 +83,7 @@ type Options struct {
 	Retention backup.Retention
 
 	scheduled bool // started by a Schedule, not by an operator
+	extra     bool // see backup.Header.Extra
 }
 
 const ScratchDir = "scratch" // subdirectory of the data directory for a backup's temporary index
@@ -127,7 +128,7 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 
 	// The audit log is stored in segments. Close the unfinished ones, so that the backup has the whole log.
 	b.Cluster.FlushAuditLogs(ctx, b.Cluster.Members.All()...)
-	src := &source{backups: b, target: cfg.Target, retention: opts.Keep, dir: dir}
+	src := &source{backups: b, target: cfg.Target, retention: opts.Keep, dir: dir, extra: opts.extra}
 	summary, err := backup.Write(ctx, cfg, src)
 	if errors.Is(err, backup.ErrVanished) {
 		return apitypes.BackupDone{}, b.refuse(ctx, dir, opts.scheduled)
@@ -138,6 +139,9 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 
 	b.Cluster.Log.InfoContext(ctx, "backup done", "folder", summary.Header.Folder, "state", summary.Header.State,
 		"contents", summary.Contents, "blocks", summary.Blocks, "new", summary.New, "bytes", summary.NewBytes)
+	if summary.Pruned.Remaining.Condition.Unlocked {
+		b.Cluster.Log.WarnContext(ctx, "cannot extend object locks without the permission s3:GetObjectRetention", "target", dir)
+	}
 	if !opts.scheduled {
 		b.clearRefusals(ctx)
 	}

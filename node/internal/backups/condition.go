@@ -34,12 +34,14 @@ type Condition struct {
 	// because they would outlive a permanent deletion.
 	Blocks []string `cbor:"7,keyasint,omitempty"`
 	Roots  []string `cbor:"8,keyasint,omitempty"`
+
+	Unlocked bool `cbor:"9,keyasint,omitempty"`
 	replication.Unknown
 }
 
 // set replaces c with the condition that was read from the target.
 func (c *Condition) set(found backup.Condition) {
-	next := Condition{GivenUp: found.GivenUp, FileCount: len(found.Faults), Unknown: c.Unknown}
+	next := Condition{GivenUp: found.GivenUp, FileCount: len(found.Faults), Unlocked: found.Unlocked, Unknown: c.Unknown}
 	if len(found.Verified) > 0 {
 		next.Verified = found.Verified
 	}

@@ -94,6 +94,7 @@ type History struct {
 	Overdue     int // generations that were due for pruning at their target's last backup, and still existed
 	SameDay     int // overdue generations that follow another one of the same day
 	Unreadable  int
+	Unlocked    bool // the last backup to a bucket could not read or extend the object locks
 }
 
 // LoadHistory reads the History from the ledger.
@@ -104,6 +105,7 @@ func LoadHistory(tx *replication.Tx) (h History, err error) {
 			return h, fmt.Errorf("backup %q: %w", k, err)
 		}
 		h.HasPolicy = h.HasPolicy || r.HasPolicy
+		h.Unlocked = h.Unlocked || r.Condition.Unlocked
 		h.Generations += len(r.States)
 		h.Unreadable += len(r.Unreadable)
 		var lastDay time.Time

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -27,6 +28,16 @@ func TestGoldenRecordWithCondition(t *testing.T) {
 		Files: []string{"f"}, FileCount: 1, Location: "/b", Blocks: []string{"b"}, Roots: []string{"r"},
 	}})
 	if got := hex.EncodeToString(data); err != nil || got != golden {
+		t.Errorf("encoded as %s (%v)", got, err)
+	}
+}
+
+func TestGoldenConditionWithoutLocks(t *testing.T) {
+	t.Parallel()
+	var c Condition
+	c.set(backup.Condition{Unlocked: true})
+	data, err := replication.Marshal(c)
+	if got := hex.EncodeToString(data); err != nil || got != "a109f5" {
 		t.Errorf("encoded as %s (%v)", got, err)
 	}
 }

@@ -33,6 +33,7 @@ type source struct {
 	target    *backup.Target
 	retention time.Duration
 	dir       string // canonical location of the target
+	extra     bool
 
 	gaveUpAt   time.Time // when the retries for a block last ran out
 	journalErr error     // why the journal in the target was not updated
@@ -110,6 +111,7 @@ func (s *source) header(tx *replication.Tx) (header backup.Header, secret []byte
 		Secrets:      neededChecks(b.exportKeys()),
 		PublicFiles:  org.PublicFiles,
 		PublicApp:    org.PublicApp,
+		Extra:        s.extra,
 	}
 	header.Restored, err = links.Restored(tx)
 	if err != nil {

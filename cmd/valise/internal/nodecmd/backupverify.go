@@ -36,14 +36,9 @@ valise backup verify /mnt/backup/valise`,
 		if err != nil {
 			return err
 		}
-		defer target.Close()
+		defer c.closeTarget(target)
 
 		result, err := target.Verify(ctx, c.opt.backup.at)
-		if err != nil && result.NotStored != nil {
-			fmt.Fprintf(c.Stderr, "The result cannot be stored in the target (%v). "+
-				"It reaches \"valise check\" only if --dir is the data directory of the node that makes this backup.\n",
-				result.NotStored)
-		}
 		if err != nil {
 			return node.WithBackupHint(err)
 		}

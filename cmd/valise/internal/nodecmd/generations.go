@@ -40,8 +40,16 @@ func (c *call) openTarget(ctx context.Context) (*backup.Target, error) {
 	if err != nil {
 		return nil, node.WithBackupHint(err)
 	}
-	target.ReportTo(nil, c.Dir)
+	target.ReportTo(nil, backupflags.ReportDir(c.Call))
 	return target, nil
+}
+
+// closeTarget closes a target, and warns if the node will not learn of damage that the command has found.
+func (c *call) closeTarget(target *backup.Target) {
+	if err := target.StoreEvidence(); err != nil {
+		fmt.Fprintf(c.Stderr, "Warning: %v.\n", err)
+	}
+	target.Close()
 }
 
 var backupListCommand = command{
@@ -88,7 +96,7 @@ func (c *call) listGenerations(ctx context.Context) (api.BackupsResponse, error)
 	if err != nil {
 		return api.BackupsResponse{}, err
 	}
-	defer target.Close()
+	defer c.closeTarget(target)
 	inventory, err := target.Inventory()
 	if err != nil {
 		return api.BackupsResponse{}, node.WithBackupHint(err)
@@ -174,7 +182,7 @@ valise backup prune --keep-daily 7 --keep-weekly 4 --dry-run s3://backups/valise
 		if err != nil {
 			return err
 		}
-		defer target.Close()
+		defer c.closeTarget(target)
 		pruned, err := target.Prune(backup.PruneOptions{Retention: opts.retention, DryRun: opts.dryRun})
 		if err != nil {
 			return node.WithBackupHint(err)

@@ -18,6 +18,10 @@ func (s State) backupHistory() apitypes.Finding {
 		return subj.finding(apitypes.Warning,
 			errhint.Plural(h.Unreadable, "generation is", "generations are")+" damaged or hidden by a delete marker",
 			"such a generation cannot be restored, and pruning frees no space", `"valise backup list TARGET" names the files`)
+	case h.Unlocked:
+		return subj.finding(apitypes.Warning, "the last backup could not read or extend the object locks in its bucket",
+			"if the bucket has object lock, an intruder can delete old data that locked generations need",
+			"grant the node's credentials s3:GetObjectRetention and, with object lock, s3:PutObjectRetention; then back up")
 	case h.Overdue-h.SameDay > maxOverdueGenerations:
 		return subj.finding(apitypes.Warning, errhint.Plural(h.Overdue, "generation is", "generations are")+" due for pruning",
 			"they use space and contain deleted files", `run "valise backup prune TARGET" with credentials that can delete`)

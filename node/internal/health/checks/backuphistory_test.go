@@ -14,6 +14,7 @@ func TestBackupHistory(t *testing.T) {
 		"9 generations are kept":   {HasPolicy: true, Generations: 9, Overdue: 2},
 		"767 generations are kept": {HasPolicy: true, Generations: 767, Overdue: 720, SameDay: 690},
 		"are due for pruning":      {HasPolicy: true, Overdue: maxOverdueGenerations + 1},
+		"extend the object locks":  {HasPolicy: true, Unlocked: true},
 		"1 generation is damaged":  {HasPolicy: true, Unreadable: 1},
 	} {
 		if got := (State{BackupHistory: history}).backupHistory(); !strings.Contains(got.What, want) {
