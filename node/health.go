@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/health/growth"
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/replication"
 )
@@ -39,9 +40,15 @@ func (n *Node) wireHealth() {
 		Accounts:  admin.accountsAdmin,
 		Outbox:    admin.outboxAdmin,
 		Partners:  admin.partnersAdmin,
+		MailStats: n.mailStats,
+		History:   growth.History{Cluster: n.cluster, Reporter: n.status},
 
 		AddConfigState:  n.addConfigState,
 		CheckConfigFile: n.checkConfigFile,
+		MailProblems: func() ([]api.Finding, error) {
+			config, _ := n.settings.get()
+			return config.mailProblems(n.links)
+		},
 	}
 
 	alertStatePath := n.cluster.FS.PathJoin(n.cfg.Dir, alertStateFile)
@@ -81,12 +88,6 @@ func (n *Node) addConfigState(state *checks.State) error {
 	if config.Scan.Clamd != "" {
 		state.ScannerProblem = new(n.blobs.Scanner.Warning())
 	}
-
-	problems, err := config.mailProblems(n.links)
-	if err != nil {
-		return err
-	}
-	state.MailProblems = problems
 
 	return n.cluster.Ledger.View(func(tx *replication.Tx) error { return config.compareSettings(tx, n.cluster, state) })
 }

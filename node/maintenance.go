@@ -47,8 +47,10 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.Start("condition of backups", m.backups.WatchConditions)
 	c.Lifecycle.Start("offboardings", m.resumer.Run)
 	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
+	c.Lifecycle.Start("storage history", m.health.History.Run)
 	m.health.Monitor.Log = c.Log
 	if m.health.Monitor.Every > 0 {
+		c.Lifecycle.Start("first survey", m.health.Prepare)
 		c.Lifecycle.Start("checks", m.health.Monitor.Run)
 	}
 	return nil

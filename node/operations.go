@@ -7,6 +7,8 @@ import "github.com/valise-mail/valise/internal/adminapi"
 func (a admin) Operations() adminapi.Table {
 	return adminapi.BindAll(
 		adminapi.Status.Bind(a.Status),
+		adminapi.Overview.Bind(a.Overview),
+		adminapi.SiteConnections.Bind(a.Operator.Cluster.SiteConnections),
 		adminapi.Check.Bind(a.Check),
 		adminapi.MailProblems.Bind(a.MailProblems),
 		adminapi.Reload.Bind(a.Reload),

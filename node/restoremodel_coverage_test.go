@@ -33,6 +33,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox admin.Operations
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
+		admin.Overview admin.SiteConnections
 		user.Message user.MyShared user.Original user.Preview user.Search user.Senders user.UploadState
 		admin.SendInvitation user.Colleagues user.Favourites user.FileMembers user.FolderActivity
 		user.Link user.LinkPolicy user.Version user.Versions admin.MailDecisions admin.MailStats

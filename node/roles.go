@@ -149,7 +149,7 @@ func (ra roleAPI) ReadMessage(ctx context.Context, c session.Caller, sentID stri
 
 // Health returns the node's health report and the default quota.
 func (ra roleAPI) Health(ctx context.Context) (api.Health, int64, error) {
-	h, err := ra.admin.maintenance.health.Report(ctx)
+	h, err := ra.admin.maintenance.health.ConsoleReport(ctx)
 	quota, quotaErr := ra.admin.Quota(ctx, api.QuotaRequest{})
 	return h, quota.Quota, errors.Join(err, quotaErr)
 }

@@ -10,6 +10,10 @@ var (
 	Status = get[apitypes.Status]("/v1/status")
 	// Check runs all health checks on the node.
 	Check = query[apitypes.Checked]("/v1/check")
+	// Overview returns the setup progress, and the figures for mail and storage.
+	Overview = call[apitypes.OverviewRequest, apitypes.Overview]("/v1/overview")
+	// SiteConnections returns the state of the network between each pair of sites.
+	SiteConnections = query[[]apitypes.SiteConnection]("/v1/sites/connections")
 	// MailProblems lists the settings that stop mail. Unlike Check, it contacts nothing.
 	MailProblems = query[apitypes.Checked]("/v1/check/mail")
 	// Reload reloads the node's configuration file.

@@ -111,6 +111,9 @@ var table = map[string][]Kind{
 	"node/internal/drive/folders": {
 		{"ng", 1, Dropped, Unwatched, "warning about expiring files"},
 	},
+	"node/internal/health/growth": {
+		{"niv", 1, Restored, Unwatched, "daily storage usage"},
+	},
 	"node/internal/links": {
 		{"nj", 1, Dropped, Unwatched, "pending link notification"},
 		{"nr", 1, Rebuilt, Unwatched, "restore marker"},

@@ -71,6 +71,12 @@ func (l *MemberList) diskOf(id peer.ID) (disk diskState, known bool) {
 	return disk, known
 }
 
+// CurrentDiskUsage returns the usage of a member, if it is reachable and has reported any.
+func (c *Cluster) CurrentDiskUsage(id peer.ID) (DiskUsage, bool) {
+	disk, known := c.Members.diskOf(id)
+	return disk.DiskUsage, known && !c.IsUnreachable(id)
+}
+
 // SpaceOf returns a member's capacity and the usage that it last reported.
 func (l *MemberList) SpaceOf(m Member) apitypes.NodeSpace {
 	disk, _ := l.diskOf(m.ID)

@@ -68,12 +68,16 @@ func (c *Cluster) Sites(status replication.Status) []apitypes.SiteStatus {
 	return c.topology(status).sites(c.Members.Policy())
 }
 
-func (t topology) sites(policy copies.Policy) (sites []apitypes.SiteStatus) {
+func (t topology) siteNames() []string {
 	names := map[string]bool{}
 	for _, n := range t {
 		names[n.Site] = true
 	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
+	return slices.Sorted(maps.Keys(names))
+}
+
+func (t topology) sites(policy copies.Policy) (sites []apitypes.SiteStatus) {
+	for _, name := range t.siteNames() {
 		reason := t.effectOfLosing(name, policy)
 		sites = append(sites, apitypes.SiteStatus{
 			Name:         name,
@@ -101,13 +105,15 @@ func (t topology) effectOfLosing(site string, policy copies.Policy) string {
 
 	switch {
 	case rest.count(stores) == 0, policy.Wanted == 1 && rest.count(stores) < t.count(stores):
-		return "files are stored only there"
+		return apitypes.LossOfFiles
+	case rest.count(func(n topologyNode) bool { return n.HasLedger() }) == 0:
+		return apitypes.LossOfLedger
 	case rest.count(func(n topologyNode) bool { return n.voter && t.isUp(n) }) < majority:
-		return "too few voters would remain"
+		return apitypes.LossOfMajority
 	case rest.count(electable) == 0:
-		return "the remaining voters cannot reach each other"
+		return apitypes.LossOfConnection
 	case rest.count(func(n topologyNode) bool { return stores(n) && t.isUp(n) }) < writeQuorum:
-		return "too few storage nodes would remain for the write quorum"
+		return apitypes.LossOfWriteQuorum
 	}
 	return ""
 }

@@ -92,3 +92,36 @@ func TestSurvivableSiteLosses(t *testing.T) {
 		t.Error("survives the loss of a site with one replica per file")
 	}
 }
+
+func TestConnectionsBetweenSites(t *testing.T) {
+	t.Parallel()
+	check := func(nodes topology, want string) {
+		t.Helper()
+		var got []string
+		for _, c := range nodes.connections(nodes[0].ID) {
+			got = append(got, c.A+c.B+":"+string(c.State))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	check(layout{voters: "h1 h2 h3"}.topology(), "")
+	check(layout{voters: "h1 p1 r1", nat: "p1 r1"}.topology(), "hp:up hr:up pr:down")
+	check(layout{voters: "h1 p1 r1", noRaft: "p1 r1"}.topology(), "hp:up hr:up pr:partial")
+	check(layout{voters: "h1 p1 r1", down: "p1 r1"}.topology(), "hp:down hr:down pr:unknown")
+	check(layout{voters: "h1 p1 p2", down: "p2"}.topology(), "hp:partial")
+
+	withBlocksOnly := layout{voters: "h1 p1", nonVoters: "r1"}.topology()
+	withBlocksOnly[2].Class = uint8(dht.BlocksOnly)
+	withBlocksOnly[2].report = nil
+	check(withBlocksOnly, "hp:up hr:up pr:unknown")
+}
+
+func TestBlocksOnlySiteDoesNotSaveTheLedger(t *testing.T) {
+	t.Parallel()
+	nodes := layout{voters: "h1", nonVoters: "p1"}.topology()
+	nodes[1].Class = uint8(dht.BlocksOnly)
+	if got := nodes.effectOfLosing("h", copies.Policy{Wanted: 2, Ack: 1}); !strings.Contains(got, "keys") {
+		t.Errorf("got %q, want the loss of the keys", got)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/valise-mail/valise/internal/base/slowcache"
 	"github.com/valise-mail/valise/internal/base/syslimits"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/accounts"
@@ -15,8 +16,10 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/health/growth"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/internal/storage/offload"
@@ -35,24 +38,53 @@ type Collector struct {
 	Accounts  accounts.Admin
 	Outbox    outbox.Admin
 	Partners  trust.Admin
+	MailStats *mailstats.Service
+	History   growth.History
 
 	// AddConfigState fills in the fields that come from the running config and the servers.
 	AddConfigState func(*checks.State) error
 	// CheckConfigFile compares the running config with its file.
 	CheckConfigFile func() apitypes.Finding
+	// MailProblems lists the running settings that stop mail. It reads every account.
+	MailProblems func() ([]apitypes.Finding, error)
+
+	lastSurvey slowcache.Value[*survey]
 }
 
 // Report runs the local checks and adds the most recent results of the external checks.
 func (c *Collector) Report(ctx context.Context) (apitypes.Health, error) {
 	s, err := c.State(ctx)
+	return c.evaluate(s), err
+}
+
+// ConsoleReport is like Report, but names no files of users, and does not wait for a slow survey of all accounts.
+func (c *Collector) ConsoleReport(ctx context.Context) (apitypes.Health, error) {
+	const withFiles = false
+	accounts, surveyErr := c.lastSurvey.Get(c.takeSurvey)
+	s, err := c.collect(ctx, accounts, withFiles)
+	return c.evaluate(s.WithoutFileNames()), errors.Join(surveyErr, err)
+}
+
+func (c *Collector) evaluate(s checks.State) apitypes.Health {
 	s.Checked = checks.Sorted(s.Evaluate(), s.PeerFindings(), c.Monitor.ExternalFindings(),
 		c.Monitor.MailFindings(), c.Blobs.Mover.Load().Findings(),
 		offload.ClusterFindings(c.Cluster))
-	return s.Health, err
+	return s.Health
 }
 
 // State collects the input of the health checks from local data, without contacting other nodes.
-func (c *Collector) State(ctx context.Context) (state checks.State, err error) {
+func (c *Collector) State(ctx context.Context) (checks.State, error) {
+	const withFiles = true
+	accounts, surveyErr := c.lastSurvey.Refresh(c.takeSurvey)
+	s, err := c.collect(ctx, accounts, withFiles)
+	return s, errors.Join(surveyErr, err)
+}
+
+// collect adds the current state to a survey. withFiles looks up the files that damage affects.
+func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles bool) (state checks.State, err error) {
+	state.MailProblems = accounts.mailProblems
+	state.Mixed = accounts.mixed
+	state.Unmanaged = accounts.unmanaged
 	state.Status, err = c.Reporter.Status(ctx)
 	if err != nil {
 		return state, err
@@ -82,6 +114,8 @@ func (c *Collector) State(ctx context.Context) (state checks.State, err error) {
 	state.Partners = partnerList.Partners
 
 	configErr := c.AddConfigState(&state)
-	ledgerErr := c.Cluster.Ledger.View(func(tx *replication.Tx) error { return c.addLedgerState(tx, &state) })
+	ledgerErr := c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		return errors.Join(c.addDamage(tx, &state, withFiles), c.addLedgerState(tx, &state))
+	})
 	return state, errors.Join(outboxErr, partnersErr, configErr, ledgerErr)
 }

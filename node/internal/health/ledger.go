@@ -21,23 +21,12 @@ import (
 func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err error) {
 	state.KeepsJournal = c.Backups.Journal.File != ""
 	state.JournalFailure = c.Backups.Journal.Failure()
-	if err := c.addDamage(tx, state); err != nil {
-		return err
-	}
-	state.Mixed, err = mixedCluster(tx, c.Cluster.OlderMembers())
-	if err != nil {
-		return err
-	}
 	rules, err := orgsettings.LoadMailRules(tx)
 	if err != nil {
 		return err
 	}
 	_, state.HasMailRules = tx.Get(orgsettings.MailRulesKey)
 	state.MailRuleProblems = mailrules.Problems(tx, rules, c.Cluster.MembersBefore03())
-	state.Unmanaged, err = unmanagedFolders(tx)
-	if err != nil {
-		return err
-	}
 	state.BackupIncomplete, err = backups.NewestIncomplete(tx)
 	if err != nil {
 		return err
@@ -65,19 +54,22 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 
 // addDamage adds the details of damaged disks, lost files and currently unavailable files to s, which is the input of
 // the health checks.
-func (c *Collector) addDamage(tx *replication.Tx, s *checks.State) (err error) {
+func (c *Collector) addDamage(tx *replication.Tx, s *checks.State, withFiles bool) (err error) {
 	s.FaultyPacks = blobs.DescribeFaults(c.Blobs.Store.Health())
 	s.BlocksOnlyDisks = c.Blobs.BlocksOnlyDisks()
-	s.LostFiles, err = damage.FirstFiles(tx, c.Blobs.Copies, checks.MaxListed)
-	if err != nil {
-		return err
-	}
-
 	unavailable, err := c.Blobs.Copies.Unavailable(tx)
 	if err != nil {
 		return err
 	}
 	s.Unavailable = len(unavailable)
+	if !withFiles {
+		return nil
+	}
+
+	s.LostFiles, err = damage.FirstFiles(tx, c.Blobs.Copies, checks.MaxListed)
+	if err != nil {
+		return err
+	}
 	s.UnavailableFiles, err = damage.FirstFilesWith(tx, unavailable, checks.MaxListed)
 	return err
 }

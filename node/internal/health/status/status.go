@@ -27,6 +27,7 @@ import (
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/slowcache"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -59,8 +60,9 @@ type Reporter struct {
 	Retention *retention.Retention
 	Config    Config
 
-	counts sync.Map // *cachedCount, keyed by what is counted
-	repair repairTracker
+	counts    sync.Map // *slowcache.Value[int], keyed by what is counted
+	soleSites slowcache.Value[*map[string]int]
+	repair    repairTracker
 }
 
 // Config holds the parts of the node's configuration that the status needs.
@@ -136,7 +138,11 @@ func (r *Reporter) Status(ctx context.Context) (apitypes.Status, error) {
 	}
 
 	s.PrimarySite = r.Cluster.Members.PrimarySite()
-	s.Sites = r.Cluster.Sites(ledger)
+	var err error
+	s.Sites, err = r.sites(ledger)
+	if err != nil {
+		return s, err
+	}
 
 	if err := r.countReplicas(&s.Copies); err != nil {
 		return s, err
@@ -144,7 +150,6 @@ func (r *Reporter) Status(ctx context.Context) (apitypes.Status, error) {
 
 	s.Store.Reserve = r.Config.Reserve
 	s.Store.DiskHealth = blobs.DiskHealth(r.Blobs.Store.Health())
-	var err error
 	s.Store.Free, err = r.Config.Free()
 	if err != nil {
 		return s, err
@@ -248,8 +253,8 @@ func (r *Reporter) countReplicas(c *apitypes.ReplicationStatus) (err error) {
 
 // count computes a number from the ledger, through the cache entry for key.
 func (r *Reporter) count(key any, read func(*replication.Tx) (int, error)) (int, error) {
-	cached, _ := r.counts.LoadOrStore(key, new(cachedCount))
-	return cached.(*cachedCount).get(func() (n int, err error) {
+	cached, _ := r.counts.LoadOrStore(key, new(slowcache.Value[int]))
+	return cached.(*slowcache.Value[int]).Get(func() (n int, err error) {
 		err = r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 			n, err = read(tx)
 			return err

@@ -97,6 +97,14 @@ func (c counts) toAPI() apitypes.MailCounts {
 	return result
 }
 
+// HasRecords reports whether the ledger has counted any message.
+func HasRecords(tx *replication.Tx) bool {
+	for range tx.Scan(dayPrefix, replication.PrefixEnd(dayPrefix)) {
+		return true
+	}
+	return false
+}
+
 // days holds records of one node.
 type days map[date]dayRecord
 

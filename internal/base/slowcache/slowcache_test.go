@@ -1,4 +1,4 @@
-package status
+package slowcache
 
 import (
 	"sync/atomic"
@@ -10,15 +10,15 @@ import (
 // A slow count blocks only its first caller, is refreshed occasionally, and never returns a cached zero.
 func TestSlowCountIsCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var cache cachedCount
+		var cache Value[int]
 		var trueValue, counts atomic.Int64
-		// check sets the true value to actual, and checks what get returns and how long it blocks. Counting takes one
+		// check sets the true value to actual, and checks what Get returns and how long it blocks. Counting takes one
 		// second.
 		check := func(actual, want int, wantDelay time.Duration) {
 			t.Helper()
 			trueValue.Store(int64(actual))
 			start := time.Now()
-			got, err := cache.get(func() (int, error) {
+			got, err := cache.Get(func() (int, error) {
 				counts.Add(1)
 				time.Sleep(time.Second)
 				return int(trueValue.Load()), nil

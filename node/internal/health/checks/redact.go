@@ -1,0 +1,29 @@
+package checks
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// WithoutFileNames returns a State whose findings name no file or folder of a user.
+func (s State) WithoutFileNames() State {
+	s.LostFiles = nil
+	s.UnavailableFiles = nil
+	s.BackupDamage = slices.Clone(s.BackupDamage)
+	for i := range s.BackupDamage {
+		s.BackupDamage[i].Affected = nil
+	}
+	s.Unmanaged = slices.Clone(s.Unmanaged)
+	for i := range s.Unmanaged {
+		s.Unmanaged[i].Name = "folder"
+	}
+	if errors.Is(s.BackupFailure, apitypes.ErrPartial) { // the lines after the first are the skipped files
+		summary, _, _ := strings.Cut(s.BackupFailure.Error(), "\n")
+		s.BackupFailure = errhint.Add(errors.New(summary+" see the node's log"), errhint.Of(s.BackupFailure))
+	}
+	return s
+}

@@ -1,0 +1,84 @@
+package health
+
+import (
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/mail/mailstats"
+	"github.com/valise-mail/valise/replication"
+)
+
+// setupProgress derives the state of the setup from the ledger, and from recent mail that it may not record yet.
+func (c *Collector) setupProgress(recent apitypes.MailStats) (p apitypes.SetupProgress, err error) {
+	p.SecondSite = c.Cluster.ReplicationPolicy().Sites > 1
+	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		p.Message = len(recent.Days) > 0 || mailstats.HasRecords(tx)
+		newest, err := backups.NewestComplete(tx)
+		if err != nil {
+			return err
+		}
+		p.Backup = !newest.IsZero()
+		p.KeysExported, err = backups.KeysWereExported(tx)
+		if err != nil {
+			return err
+		}
+		p.Users, err = hasSeveralAccounts(tx)
+		if err != nil {
+			return err
+		}
+		p.MailServer, err = c.hasSharedMailServer(tx)
+		return err
+	})
+	if err != nil || p.MailServer {
+		return p, err
+	}
+	s, err := c.lastSurvey.Get(c.takeSurvey)
+	p.MailServer = s.hasMailServer
+	return p, err
+}
+
+func hasSeveralAccounts(tx *replication.Tx) (bool, error) {
+	active := 0
+	for account, err := range authz.Accounts(tx) {
+		if err != nil {
+			return false, err
+		}
+		if account.CanLogIn() {
+			active++
+		}
+		if active > 1 {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// hasSharedMailServer reports whether a domain has a server, or any node is a filter for outgoing mail.
+func (c *Collector) hasSharedMailServer(tx *replication.Tx) (bool, error) {
+	for domain, err := range authz.Domains(tx) {
+		if err != nil || domain.NextHop != "" {
+			return err == nil, err
+		}
+	}
+	for _, m := range c.Cluster.Members.All() {
+		if settings, err := cluster.SettingsOf(tx, m.ID); err != nil || settings.HasFilter {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+func anyMailboxHasServer(tx *replication.Tx) (bool, error) {
+	for account, err := range authz.Accounts(tx) {
+		if err != nil {
+			return false, err
+		}
+		for box, err := range authz.Mailboxes(tx, account.ID) {
+			if err != nil || box.NextHop != "" {
+				return err == nil, err
+			}
+		}
+	}
+	return false, nil
+}
