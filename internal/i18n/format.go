@@ -24,12 +24,17 @@ func (l Lang) Quota(n int64) string {
 
 // Bytes formats n exactly: "4,194,304 bytes", in German "4.194.304 Byte".
 func (l Lang) Bytes(n int64) string {
+	return Number(l, n) + " " + l.T("format.byte_unit", "count", n)
+}
+
+// Number formats a count: "4,096", in German "4.096".
+func Number(l Lang, n int64) string {
 	s := strconv.FormatInt(n, 10)
 	separator := l.T("format.group_separator")
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + separator + s[i:]
 	}
-	return s + " " + l.T("format.byte_unit", "count", n)
+	return s
 }
 
 // Wait formats a waiting time, rounded up: "40 seconds", "12 minutes".
@@ -56,6 +61,11 @@ func (l Lang) ExactTimeIn(t time.Time, zone *time.Location) string {
 
 // Day formats the UTC date of t: "2 Mar 2026", in German "2. März 2026".
 func (l Lang) Day(t time.Time) string { return l.date(t.UTC()) }
+
+// Month formats the month of t: "Mar 2026".
+func Month(l Lang, t time.Time) string {
+	return l.T("format.month_year", "year", t.Format("2006"), "month", l.T(months[t.Month()-1]))
+}
 
 var months = [12]Key{
 	"format.month.01", "format.month.02", "format.month.03", "format.month.04", "format.month.05", "format.month.06",

@@ -4,6 +4,6 @@ func (p *Pages) overviewRoutes() []route {
 	if p.config.Site == nil {
 		return nil
 	}
-	health := page("/health", legacy(p.showHealth))
-	return []route{health, health.action("/health/{what}", legacy(p.handleClusterAction))}
+	overview := page(overviewPath, showOverview)
+	return []route{overview, overview.action("/health/quota", withControl(changeAnyQuota))}
 }

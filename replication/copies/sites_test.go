@@ -61,6 +61,17 @@ func (p *testPeer) countAtOneSite(t *testing.T) (n int) {
 	t.Helper()
 	err := p.db.View(func(tx scanner) (err error) {
 		n, err = p.CountAtOneSite(tx)
+		if err != nil {
+			return err
+		}
+		bySite, err := p.CountBySoleSite(tx)
+		sum := 0
+		for _, count := range bySite {
+			sum += count
+		}
+		if sum != n {
+			t.Errorf("%d roots are marked as being at one site, but the counts by site are %v", n, bySite)
+		}
 		return err
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -41,7 +42,12 @@ func DefaultPolicy() PolicyRecord {
 // Check validates the policy. Test clusters set allowShortDelay, which accepts any positive repair delay.
 func (r PolicyRecord) Check(allowShortDelay bool) error {
 	if r.WriteQuorum < 1 || r.WriteQuorum > r.Replicas || r.Replicas > maxReplicas {
-		return errhint.Add(errkind.Invalidf("invalid replication policy: target %d, write quorum %d", r.Replicas, r.WriteQuorum),
+		field := "ack"
+		if r.Replicas > maxReplicas {
+			field = "wanted"
+		}
+		err := errkind.Invalidf("invalid replication policy: target %d, write quorum %d", r.Replicas, r.WriteQuorum)
+		return errhint.Add(errfield.Add(err, field),
 			fmt.Sprintf("set --replicas and --write-quorum so that 1 <= write quorum <= replicas <= %d", maxReplicas))
 	}
 	tooShort := r.RepairDelay < minRepairDelay

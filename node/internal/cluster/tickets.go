@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -54,7 +55,7 @@ func (c *Cluster) Invite(ctx context.Context, request apitypes.InviteRequest) (a
 				"and blocks-only, which stores replicas but does not vote"), "choose one of the two")
 	}
 	if err := CheckSite(request.Site); err != nil {
-		return out, err
+		return out, errfield.Add(err, "site")
 	}
 
 	now := c.Now()

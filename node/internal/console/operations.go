@@ -18,6 +18,8 @@ func Acting(all adminapi.Table) adminapi.Table { return all.Only(slices.Concat(r
 var reading = []adminapi.Operation{
 	// Overview and cluster
 	adminapi.Status,
+	adminapi.Overview,
+	adminapi.SiteConnections,
 
 	// Mail
 	adminapi.Domains,

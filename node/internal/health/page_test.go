@@ -23,21 +23,25 @@ func TestHealthPageManagesCluster(t *testing.T) {
 	paris := nodetest.JoinNode(t, berlin, nil)
 	admin, ctx := berlin.Admin(), t.Context()
 	page := nodetest.NewTab(t, berlin).LogInAsAdmin("boss@example.org").Open("/health")
-	page.WantText("Site paris").WantText("<on-call team>").WantText("backup: no backup has been made")
+	page.WantText("<on-call team>").WantText("backup: no backup has been made")
+	page = page.Open("/admin/cluster").WantText("Site paris")
 
 	// Submit posts the form with that action, given pairs of a field name and a value. The field "wanted" is the
 	// number of replicas, and "ack" is the write quorum, which must not be larger.
-	page.Submit("/health/copies", "wanted", "2", "ack", "3").WantText(`role="alert"`)
+	page.Submit("/health/copies", "wanted", "2", "ack", "3").WantText(`role="alert"`).WantInvalid("ack")
+	page.Submit("/health/copies", "wanted", "1", "ack", "1").WantText("drops from 2 to 1")
 	page.Submit("/health/copies", "wanted", "2", "ack", "1").WantText("Your changes have been saved")
-	page.Submit("/health/quota", "quota", "20 GiB").WantText("default quota is 20 GiB")
-	page.Submit("/health/quota", "quota", "much").WantText(`role="alert"`)
-	invited := page.Submit("/health/invite", "site", "rome", "kind", "witness").WantText("Copy this now")
+	rejected := page.Do(http.MethodPost, "/health/quota", nodetest.FieldsOf(page.Page, "quota", "much"))
+	rejected.WantText(`role="alert"`).Submit("/health/quota", "quota", "20 GiB").WantText("default quota is 20 GiB")
+	page.Open("/admin/cluster/new").Submit("/health/invite", "site", "no/site").WantInvalid("site")
+	invited := page.Open("/admin/cluster/new").Submit("/health/invite", "site", "rome", "kind", "witness").WantText("Copy this now")
 	if !regexp.MustCompile(`class="secret">\S{100}`).MatchString(invited.Page) {
 		t.Errorf("no ticket in\n%s", invited.Page)
 	}
 
 	other := paris.ID().String()
-	page.Submit("/health/drain", "node", other).WantText("drained;")
+	page.Submit("/health/drain", "node", other).WantText("Drain paris?").WantText("drops from 2 to 1").
+		WantText("a single site").Submit("/health/drain").WantText("drained;")
 	if unnamed := page.Submit("/health/plan", "node", ""); unnamed.Status != http.StatusNotFound {
 		t.Errorf("a form without a node: %d", unnamed.Status)
 	}
@@ -60,7 +64,7 @@ func TestHealthPageManagesCluster(t *testing.T) {
 func TestTheHealthPageIsForAdministrators(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
-	page := nodetest.NewTab(t, n).LogInAsAdmin("boss@example.org").Open("/health")
+	page := nodetest.NewTab(t, n).LogInAsAdmin("boss@example.org").Open("/admin/cluster/new")
 	// Demote the user to an auditor while the page is open.
 	must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(t.Context(),
 		api.ChangeAccountRequest{Account: "boss@example.org", Office: "auditor"}))

@@ -1,0 +1,73 @@
+package office
+
+import (
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// setupDays is how long an unfinished checklist stays open. An organisation that skips a step for longer, for example
+// because it uses only the drive, probably means to.
+const setupDays = 30
+
+type checklist struct {
+	Steps []setupStep
+	Done  int
+	Open  bool
+}
+
+// A setupStep leads to a page, or gives the command if it needs a shell.
+type setupStep struct {
+	Done, Optional bool
+	Title, Text    i18n.Key
+	Page, Command  string
+}
+
+// newChecklist returns nil once only optional steps remain.
+func newChecklist(o apitypes.Overview) *checklist {
+	c := &checklist{Open: o.Today.Before(o.Storage.Since.AddDate(0, 0, setupDays))}
+	c.Steps = []setupStep{{
+		Done:  o.Setup.MailServer,
+		Title: i18n.Key("console.overview.setup.server"),
+		Text:  i18n.Key("console.overview.setup.server_text"),
+		Page:  "/admin/mail/new",
+	}, {
+		Done:  o.Setup.Message,
+		Title: i18n.Key("console.overview.setup.message"),
+		Text:  i18n.Key("console.overview.setup.message_text"),
+		Page:  "/admin/mail/test",
+	}, {
+		Done:  o.Setup.Users,
+		Title: i18n.Key("console.overview.setup.users"),
+		Text:  i18n.Key("console.overview.setup.users_text"),
+		Page:  "/people",
+	}, {
+		Done:  o.Setup.Backup,
+		Title: i18n.Key("console.overview.setup.backup"),
+		Text:  i18n.Key("console.overview.setup.backup_text"),
+		Page:  "/admin/backups",
+	}, {
+		Done:    o.Setup.KeysExported,
+		Title:   i18n.Key("console.overview.setup.keys"),
+		Text:    i18n.Key("console.overview.setup.keys_text"),
+		Command: "valise backup keys FILE",
+	}, {
+		Done:     o.Setup.SecondSite,
+		Optional: true,
+		Title:    i18n.Key("console.overview.setup.site"),
+		Text:     i18n.Key("console.overview.setup.site_text"),
+		Page:     addNodePath,
+	}}
+
+	finished := true
+	for _, step := range c.Steps {
+		if step.Done {
+			c.Done++
+		} else if !step.Optional {
+			finished = false
+		}
+	}
+	if finished {
+		return nil
+	}
+	return c
+}
