@@ -1,10 +1,12 @@
 package node
 
 import (
+	"context"
 	"os"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -78,4 +80,9 @@ func (n *Node) openMail() error {
 	n.mailboxes.Filer.Dial = n.cfg.dial
 	n.lifecycle.AddCloser("Sent folders", &n.mailboxes.Filer)
 	return n.servers.mail.ServeSubmission(n.servers.composer.Listener())
+}
+
+// SendTestMessage implements adminapi.SendTestMessage.
+func (a admin) SendTestMessage(ctx context.Context, r apitypes.TestMessageRequest) (apitypes.SendResult, error) {
+	return a.servers.composer.SendTest(ctx, a.Operator, r)
 }

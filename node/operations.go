@@ -49,6 +49,8 @@ func (a admin) Operations() adminapi.Table {
 
 		adminapi.Domains.Bind(a.Domains),
 		adminapi.AddDomain.Bind(a.AddDomain),
+		adminapi.TestDomain.Bind(a.TestDomain),
+		adminapi.SendTestMessage.Bind(a.SendTestMessage),
 		adminapi.RemoveDomain.Bind(a.RemoveDomain),
 		adminapi.Mailboxes.Bind(a.Mailboxes),
 		adminapi.AddMailbox.Bind(a.AddMailbox),

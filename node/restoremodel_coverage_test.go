@@ -31,6 +31,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Chats admin.Check admin.MailProblems admin.Domains admin.DriveFiles admin.Export admin.Files admin.FindDuplicate admin.Groups
 		admin.Holds admin.Links admin.LostFiles admin.Mailboxes admin.MailboxesOf admin.Original admin.Outbox
 		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox admin.Operations
+		admin.TestDomain
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		admin.Overview admin.SiteConnections
@@ -42,7 +43,7 @@ var outsideRestoreModel = map[string]string{
 	"a restore loses the change, which opens nothing and destroys nothing": `
 		admin.AddChat admin.Quota admin.RemoveChat admin.RotatePassword admin.SetServer admin.SharedQuota
 		user.AddChat user.Append user.BeginUpload user.CancelUpload user.MarkSeen user.NameVersion user.RemoveChat
-		user.Send user.SetFavourite user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
+		admin.SendTestMessage user.Send user.SetFavourite user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
 	"concerns nodes, backups or sessions, which a restore replaces": `
 		admin.Backup admin.BackupGone admin.BackupKeys admin.CancelTicket admin.Copies admin.DeclareRollback admin.Drain
 		admin.GiveUpGenerations

@@ -98,6 +98,10 @@ var (
 	Domains = query[apitypes.DomainsResponse]("/v1/domains/list")
 	// AddDomain sets a domain's next hop.
 	AddDomain = call[apitypes.DomainRequest, apitypes.DomainStatus]("/v1/domains")
+	// TestDomain validates a domain's settings and tests its next hop, without storing them.
+	TestDomain = call[apitypes.DomainRequest, apitypes.MailServer]("/v1/domains/test")
+	// SendTestMessage sends a message with a small attachment through the gateway.
+	SendTestMessage = call[apitypes.TestMessageRequest, apitypes.SendResult]("/v1/mail/test")
 	// RemoveDomain removes a domain.
 	RemoveDomain = action[apitypes.DomainName]("/v1/domains/remove")
 	// Mailboxes lists mailboxes.

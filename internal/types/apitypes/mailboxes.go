@@ -25,6 +25,8 @@ type DomainStatus struct {
 	LocalUsers  bool   `json:"local_users"`
 	Tokens      bool   `json:"tokens"`         // its server accepts OAuth 2.0 access tokens
 	IMAP        string `json:"imap,omitempty"` // host:port of the server that stores copies of sent messages
+	IMAPTLS     string `json:"imap_tls,omitempty"`
+	Sent        string `json:"sent,omitempty"`
 
 	Server *MailServer `json:"server,omitempty"` // as probed when the domain was added
 }

@@ -7,12 +7,19 @@ import (
 // OutboxRequest lists the messages in the outbox.
 type OutboxRequest struct {
 	Account string `json:"account,omitempty"` // an address or id; empty: all accounts
+
+	// Nodes of earlier releases ignore these fields.
+	Letter    string `json:"letter,omitempty"`     // only the message with this id
+	MessageID string `json:"message_id,omitempty"` // without angle brackets
+	Offset    int    `json:"offset,omitempty"`
+	Limit     int    `json:"limit,omitempty"` // 0: the maximum
 }
 
 // OutboxResponse lists up to 1,000 queued messages, oldest first.
 type OutboxResponse struct {
 	Letters []OutboxMessage `json:"letters"` // the queued messages
 	More    bool            `json:"more,omitempty"`
+	Total   int             `json:"total,omitempty"` // the number of matching messages
 }
 
 // OutboxMessage is a message that has not been delivered to all of its recipients yet.

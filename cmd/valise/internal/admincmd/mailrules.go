@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -135,14 +136,9 @@ func setText(into *string) func(string) error {
 	}
 }
 
-// commaList does not split at spaces, which the names of groups and files may contain.
 func commaList(into *[]string) func(string) error {
 	return func(text string) error {
-		for entry := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == ';' || r == '\n' }) {
-			if entry = strings.TrimSpace(entry); entry != "" {
-				*into = append(*into, entry)
-			}
-		}
+		*into = append(*into, textinput.Entries(text)...)
 		return nil
 	}
 }

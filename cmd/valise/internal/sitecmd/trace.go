@@ -8,14 +8,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/mailtrace"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -44,42 +43,34 @@ valise trace '<20261201.4711@example.org>'`,
 			return c.UsageError("expected one Message-ID")
 		}
 
-		// Accept a whole header field, such as "Message-ID: <id>".
-		id := c.Flags.Arg(0)
-		if _, afterBracket, ok := strings.Cut(id, "<"); ok {
-			id = afterBracket
-		}
-		id = strings.Trim(id, "<> \r\n")
+		id := mailtrace.ParseID(c.Flags.Arg(0))
 		if id == "" {
 			return c.UsageError("the Message-ID is empty")
 		}
 
-		events, missing, err := messageEvents(ctx, c.Client(), id)
+		trace, err := mailtrace.Collect(ctx, c.Client(), id, time.Time{})
 		if err != nil {
 			return err
 		}
-		decisions, missingDecisions := decisionEvents(ctx, c.Client(), id)
-		events = append(events, decisions...)
-		slices.SortStableFunc(events, func(a, b api.AuditEvent) int { return a.At.Compare(b.At) })
-		missing = append(missing, missingDecisions...)
-		for _, m := range missing {
+		for _, m := range trace.Missing {
 			fmt.Fprintln(c.Stderr, "Missing:", m)
 		}
-		if len(events) == 0 {
+		if len(trace.Steps) == 0 {
 			hint := "give the value of the Message-ID header; rejected messages are not recorded, " +
 				"and records of messages without links expire after 30 days"
-			if len(missing) > 0 {
+			if len(trace.Missing) > 0 {
 				hint = "the record may be among the missing events; run the command on the node that accepted the message"
 			}
 			return errhint.Add(fmt.Errorf("the audit log has no record of <%s>", id), hint)
 		}
 
+		events := eventsOf(trace)
 		for _, e := range events {
 			c.printLine("%s  at %s: %s", e.At.Local().Format(time.DateTime), cmp.Or(e.NodeName, e.Node), describeEvent(e))
 		}
 
-		if err := c.printPendingRecipients(ctx, id); err != nil {
-			return err
+		for _, recipient := range trace.Pending {
+			c.printLine("Still pending for %s: %s", recipient.To, cmp.Or(recipient.Answer, "not tried yet"))
 		}
 		if c.opt.collector == "" {
 			return nil
@@ -93,67 +84,6 @@ valise trace '<20261201.4711@example.org>'`,
 		return nil
 	},
 }
-
-// printPendingRecipients lists the recipients for whom a message is still in the outbox. In the API, Letters
-// holds the pending messages, and Answer is the mail server's last reply.
-func (c *call) printPendingRecipients(ctx context.Context, messageID string) error {
-	outbox, err := adminapi.Outbox.On(c.Client())(ctx, api.OutboxRequest{})
-	for _, msg := range outbox.Letters {
-		if strings.Trim(msg.MessageID, "<>") != messageID {
-			continue
-		}
-		for _, recipient := range msg.To {
-			reply := cmp.Or(recipient.Answer, msg.Answer, "not tried yet")
-			c.printLine("Still pending for %s: %s", recipient.To, reply)
-		}
-	}
-	return err
-}
-
-// messageEvents reads the audit log twice: first to find the links of a message, and then to collect the events of
-// both. Events of links do not include the Message-ID.
-func messageEvents(
-	ctx context.Context, client *adminapi.Client, id string,
-) (events []api.AuditEvent, missing []string, err error) {
-	var since time.Time
-	links := map[string]bool{}
-	sentUnchanged := map[string]bool{}
-	listed, err := adminapi.AuditList.On(client)(ctx, api.AuditRequest{MessageID: id}, func(e api.AuditEvent) error {
-		if since.IsZero() {
-			since = e.At
-		}
-		if e.Act == "mail.unchanged" {
-			sentUnchanged[e.Sending] = true
-		}
-		for _, link := range linkIDs(e) {
-			if link != "" {
-				links[link] = true
-			}
-		}
-		return nil
-	})
-	if err != nil || since.IsZero() {
-		return nil, listed.Missing, err
-	}
-
-	// Start an hour early, to allow for clock skew.
-	request := api.AuditRequest{Since: since.Add(-time.Hour)}
-	listed, err = adminapi.AuditList.On(client)(ctx, request, func(e api.AuditEvent) error {
-		concernsLink := slices.ContainsFunc(linkIDs(e), func(link string) bool { return links[link] })
-		if e.Act == "mail.undone" && sentUnchanged[e.Sending] { // its links were never used, but it was sent
-			return nil
-		}
-		if strings.Trim(e.MessageID, "<>") == id || concernsLink {
-			events = append(events, e)
-		}
-		return nil
-	})
-	return events, listed.Missing, err
-}
-
-// linkIDs returns the IDs by which an event refers to links: those of several links (Grants), of one link
-// (Grant), and of the record of the sent message (Sending). Some may be empty.
-func linkIDs(e api.AuditEvent) []string { return append(e.Grants, e.Grant, e.Sending) }
 
 // describeEvent returns a sentence for an event, or the name of its action (Act) if it has none.
 func describeEvent(e api.AuditEvent) string {

@@ -2,13 +2,12 @@ package sitecmd
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
-	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/mailtrace"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/node/api"
@@ -18,19 +17,17 @@ import (
 // description, which is not exported to a collector.
 const decisionAction = "mail.decided"
 
-// decisionEvents returns the decisions about a message as events. A failure counts as missing data, since the running
-// node may be from a release without a decision log.
-func decisionEvents(ctx context.Context, client *adminapi.Client, id string) (events []api.AuditEvent, missing []string) {
-	found, err := adminapi.MailDecisions.On(client)(ctx, apitypes.MailDecisionsRequest{MessageID: id})
-	if err != nil {
-		return nil, []string{"the decisions: " + err.Error()}
+// eventsOf returns all steps of a trace as events.
+func eventsOf(trace mailtrace.Trace) (events []api.AuditEvent) {
+	for _, step := range trace.Steps {
+		if d := step.Decision; d != nil {
+			step.Act = decisionAction
+			step.Outcome = d.Reason
+			step.About = describeDecision(*d)
+		}
+		events = append(events, step.AuditEvent)
 	}
-	for _, d := range found.Decisions {
-		events = append(events, api.AuditEvent{
-			At: d.At, Node: d.Node, Act: decisionAction, Outcome: d.Reason, About: describeDecision(d),
-		})
-	}
-	return events, found.Missing
+	return events
 }
 
 // describeDecision returns a summary, followed by a line for each attachment.

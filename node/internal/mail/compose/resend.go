@@ -174,6 +174,9 @@ func (r *Resendable) submission(account authz.AccountID, request ResendRequest) 
 	return s, nil
 }
 
+// relayedField marks a message that has already passed through Valise.
+const relayedField = mailgw.MarkerField + ": true\r\n"
+
 // extraFields puts the message into the thread of the first one, and stops a mail host from routing it to Valise.
 func (r *Resendable) extraFields() (fields string) {
 	id := r.Sending.MessageID
@@ -182,7 +185,7 @@ func (r *Resendable) extraFields() (fields string) {
 		fields = "In-Reply-To: <" + id + ">\r\nReferences: <" + id + ">\r\n"
 	}
 	if r.route == mailbox.ThroughRelay {
-		fields += mailgw.MarkerField + ": true\r\n"
+		fields += relayedField
 	}
 	return fields
 }

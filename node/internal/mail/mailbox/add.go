@@ -151,7 +151,7 @@ func checkNextHop(nextHop, tls string) (authz.TLSMode, error) {
 // isNextHop reports whether text is a syntactically valid host:port.
 func isNextHop(text string) bool {
 	host, port, err := net.SplitHostPort(text)
-	if err != nil {
+	if err != nil || host == "unix" { // the SMTP client would take the port for the path of a socket
 		return false
 	}
 	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {

@@ -3,9 +3,11 @@ package mailbox
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
@@ -16,51 +18,32 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// AddDomain tests a domain's mail server and stores its settings, replacing any earlier ones.
+// AddDomain tests a domain's mail server and stores its settings, replacing any earlier ones. Only the operator can
+// force a new server that fails the test. Administrators can change the other settings while the server is down.
 func (a Admin) AddDomain(ctx context.Context, req apitypes.DomainRequest) (apitypes.DomainStatus, error) {
-	name, err := authz.ParseDomain(req.Domain)
-	if err != nil {
-		return apitypes.DomainStatus{}, errhint.Add(err,
-			`give the part of the addresses after the @, such as "example.org"`)
-	}
-	mode, err := checkNextHop(req.NextHop, req.TLS)
-	if err != nil {
-		return apitypes.DomainStatus{}, err
-	}
-	sentFolder, err := SentFolderOf(apitypes.MailboxRequest{
-		User:    "everybody", // a placeholder: SentFolderOf requires a user, but a domain has none
-		IMAP:    req.IMAP,
-		IMAPTLS: req.IMAPTLS,
-		Sent:    req.Sent,
-	})
+	domain, current, err := a.checkDomain(req)
 	if err != nil {
 		return apitypes.DomainStatus{}, err
 	}
 
-	probed, err := a.Service.probe(ctx, mailgw.NextHop{Addr: req.NextHop, TLS: mode})
-	if err != nil && !req.Force {
-		return apitypes.DomainStatus{}, errhint.Add(errkind.Invalidf("%s: %w", req.NextHop, err),
-			joinHints(probeHint(mailgw.NextHop{Addr: req.NextHop}, err), "use --force to save it anyway"))
+	probed, err := a.probeDomain(ctx, domain)
+	switch {
+	case err == nil:
+		domain.Tokens = probed.TakesTokens()
+	case a.By != "" && domain.NextHop == current.NextHop && domain.TLS == current.TLS:
+		domain.Tokens = current.Tokens
+	case a.By != "":
+		return apitypes.DomainStatus{}, err
+	case !req.Force:
+		return apitypes.DomainStatus{}, errhint.Add(err, joinHints(errhint.Of(err), "use --force to save it anyway"))
 	}
 
-	domain := authz.Domain{
-		Name:        name,
-		NextHop:     req.NextHop,
-		TLS:         mode,
-		PassThrough: req.PassThrough,
-		Create:      req.PassThrough && req.Create,
-		Tokens:      probed.TakesTokens(),
-		LocalUsers:  req.LocalUsers,
-		IMAP:        sentFolder.Addr,
-		IMAPTLS:     sentFolder.TLS,
-		SentFolder:  sentFolder.Folder,
-	}
-
-	event := a.NewEvent(adminlog.DomainChanged).WithDetail("%s", name)
-	err = a.Service.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		adminlog.Record(tx, event)
-		if old, err := authz.LoadDomain(tx, name); err == nil {
-			domain.Unknown = old.Unknown // fields written by a newer version
+	events := []adminlog.Event{a.NewEvent(adminlog.DomainChanged), a.NewEvent(adminlog.DomainChanged)}
+	err = a.Update(ctx, func(tx *replication.Tx) error {
+		old, _ := authz.LoadDomain(tx, domain.Name) // an unreadable record is replaced
+		domain.Unknown = old.Unknown                // fields written by a newer version
+		for i, detail := range auditDetails(old, domain) {
+			adminlog.Record(tx, events[i].WithDetail("%s", detail))
 		}
 		return authz.PutDomain(tx, domain)
 	})
@@ -71,6 +54,105 @@ func (a Admin) AddDomain(ctx context.Context, req apitypes.DomainRequest) (apity
 	s := domainStatus(domain)
 	s.Server = serverStatus(req.NextHop, probed)
 	return s, nil
+}
+
+// TestDomain validates a domain's settings and tests its mail server, without logging in or storing anything.
+func (a Admin) TestDomain(ctx context.Context, req apitypes.DomainRequest) (apitypes.MailServer, error) {
+	domain, _, err := a.checkDomain(req)
+	if err != nil {
+		return apitypes.MailServer{}, err
+	}
+	probed, err := a.probeDomain(ctx, domain)
+	return *serverStatus(req.NextHop, probed), err
+}
+
+// checkDomain validates a request. It returns the requested record, and the current one if there is any.
+func (a Admin) checkDomain(req apitypes.DomainRequest) (requested, current authz.Domain, err error) {
+	requested, err = parseDomain(req)
+	if err != nil {
+		return requested, current, err
+	}
+	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		current, _ = authz.LoadDomain(tx, requested.Name)
+		if a.By == "" {
+			return nil
+		}
+		return checkAdministratorsChange(tx, current, requested)
+	})
+	return requested, current, err
+}
+
+func parseDomain(req apitypes.DomainRequest) (authz.Domain, error) {
+	name, err := authz.ParseDomain(req.Domain)
+	if err != nil {
+		return authz.Domain{}, errhint.Add(errfield.Add(err, "domain"),
+			`give the part of the addresses after the @, such as "example.org"`)
+	}
+	mode, err := checkNextHop(req.NextHop, req.TLS)
+	if err != nil {
+		return authz.Domain{}, errfield.Add(err, "next_hop")
+	}
+	sentFolder, err := SentFolderOf(apitypes.MailboxRequest{
+		User:    "everybody", // a placeholder: SentFolderOf requires a user, but a domain has none
+		IMAP:    req.IMAP,
+		IMAPTLS: req.IMAPTLS,
+		Sent:    req.Sent,
+	})
+	if err != nil {
+		return authz.Domain{}, errfield.Add(err, "imap")
+	}
+	return authz.Domain{
+		Name:        name,
+		NextHop:     req.NextHop,
+		TLS:         mode,
+		PassThrough: req.PassThrough,
+		Create:      req.PassThrough && req.Create,
+		LocalUsers:  req.LocalUsers,
+		IMAP:        sentFolder.Addr,
+		IMAPTLS:     sentFolder.TLS,
+		SentFolder:  sentFolder.Folder,
+	}, nil
+}
+
+// probeDomain tests a domain's server. An administrator gets only the category of a failure, and the log has the rest.
+func (a Admin) probeDomain(ctx context.Context, d authz.Domain) (mailgw.ProbeResult, error) {
+	hop := mailgw.NextHop{Addr: d.NextHop, TLS: d.TLS}
+	probed, err := a.Service.probe(ctx, hop)
+	if a.By != "" {
+		a.Cluster.Log.InfoContext(ctx, "an administrator tested a mail server", "by", a.By, "server", hop.Addr, "err", err)
+		return probed, errfield.Add(probeCategory(err), "next_hop")
+	}
+	if err != nil {
+		return probed, errhint.Add(errkind.Invalidf("%s: %w", hop.Addr, err), probeHint(hop, err))
+	}
+	return probed, nil
+}
+
+// auditDetails describes a change, in two events if one would be truncated. old is zero for a new domain.
+func auditDetails(old, d authz.Domain) []string {
+	now := d.Name + ": " + describeServers(d)
+	if old.NextHop == "" {
+		return []string{now}
+	}
+	was := "was " + describeServers(old)
+	if both := now + "; " + was; len(both) <= adminlog.MaxDetailLength {
+		return []string{both}
+	}
+	return []string{d.Name + ": " + was, now}
+}
+
+func describeServers(d authz.Domain) string {
+	text := fmt.Sprintf("%s (%s)", d.NextHop, d.TLS)
+	if d.IMAP != "" {
+		text += ", IMAP " + d.IMAP
+	}
+	if d.PassThrough {
+		text += ", pass-through"
+	}
+	if d.Create {
+		text += ", creates accounts"
+	}
+	return text
 }
 
 // Domains lists the configured domains.
@@ -94,12 +176,13 @@ func (a Admin) RemoveDomain(ctx context.Context, req apitypes.DomainName) error 
 	if err != nil {
 		return err
 	}
-	event := a.NewEvent(adminlog.DomainChanged).WithDetail("%s, removed", name)
-	err = a.Service.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		if _, err := authz.LoadDomain(tx, name); err != nil {
+	event := a.NewEvent(adminlog.DomainChanged)
+	err = a.Update(ctx, func(tx *replication.Tx) error {
+		old, err := authz.LoadDomain(tx, name)
+		if err != nil {
 			return err
 		}
-		adminlog.Record(tx, event)
+		adminlog.Record(tx, event.WithDetail("%s, removed; was %s", name, describeServers(old)))
 		authz.RemoveDomain(tx, name)
 		return nil
 	})
@@ -110,7 +193,7 @@ func (a Admin) RemoveDomain(ctx context.Context, req apitypes.DomainName) error 
 }
 
 func domainStatus(d authz.Domain) apitypes.DomainStatus {
-	return apitypes.DomainStatus{
+	status := apitypes.DomainStatus{
 		Domain:      d.Name,
 		NextHop:     d.NextHop,
 		TLS:         d.TLS.String(),
@@ -119,7 +202,12 @@ func domainStatus(d authz.Domain) apitypes.DomainStatus {
 		LocalUsers:  d.LocalUsers,
 		Tokens:      d.Tokens,
 		IMAP:        d.IMAP,
+		Sent:        d.SentFolder,
 	}
+	if d.IMAP != "" {
+		status.IMAPTLS = d.IMAPTLS.String()
+	}
+	return status
 }
 
 // probeTimeout is short because an operator is waiting.

@@ -34,20 +34,30 @@ func (m *Mailboxes) Servers(limit int) (domains map[string]bool, hops map[string
 			}
 			add(d.Name, d.NextHop, d.TLS)
 		}
-		for a, err := range authz.Accounts(tx) {
+		return eachMailbox(tx, func(box authz.Mailbox) error {
+			add(box.Address.Domain(), box.NextHop, box.TLS)
+			return nil
+		})
+	})
+	return domains, hops, err
+}
+
+// eachMailbox visits the mailboxes of all accounts, and stops at the first error.
+func eachMailbox(tx authz.Reader, visit func(authz.Mailbox) error) error {
+	for a, err := range authz.Accounts(tx) {
+		if err != nil {
+			return err
+		}
+		for box, err := range authz.Mailboxes(tx, a.ID) {
 			if err != nil {
 				return err
 			}
-			for box, err := range authz.Mailboxes(tx, a.ID) {
-				if err != nil {
-					return err
-				}
-				add(box.Address.Domain(), box.NextHop, box.TLS)
+			if err := visit(box); err != nil {
+				return err
 			}
 		}
-		return nil
-	})
-	return domains, hops, err
+	}
+	return nil
 }
 
 // CheckSystem returns the reason why a value of mail.system cannot send codes, or nil. It contacts no server.

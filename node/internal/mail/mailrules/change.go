@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -48,11 +49,11 @@ func (e *editor) apply(c apitypes.MailRulesChange) (string, error) {
 
 func (e *editor) add(r apitypes.MailRule, before string) (string, error) {
 	if !validName.MatchString(r.Name) {
-		return "", errhint.Add(errkind.Invalidf("%.80q is not a valid name for a rule", r.Name),
+		return "", errhint.Add(errfield.Add(errkind.Invalidf("%.80q is not a valid name for a rule", r.Name), "name"),
 			"use up to 64 letters and digits, with spaces, dots, hyphens or underscores between them")
 	}
 	if _, err := e.find(r.Name); err == nil {
-		return "", errhint.Add(fmt.Errorf("mail rule %q: %w", r.Name, authz.ErrExists),
+		return "", errhint.Add(errfield.Add(fmt.Errorf("mail rule %q: %w", r.Name, authz.ErrExists), "name"),
 			`change it with "valise mail rules edit", or choose another name`)
 	}
 	rule := orgsettings.MailRule{Name: r.Name}
@@ -134,7 +135,7 @@ func (e *editor) setFields(rule *orgsettings.MailRule, source apitypes.MailRule,
 			err = errkind.Invalidf("a mail rule has no field %.80q", field)
 		}
 		if err != nil {
-			return err
+			return errfield.Add(err, field)
 		}
 	}
 	return validate(*rule)
@@ -163,7 +164,7 @@ func validate(r orgsettings.MailRule) error {
 func checkPatterns(field string, patterns []string, check func(string) error) error {
 	for _, pattern := range patterns {
 		if err := check(pattern); err != nil {
-			return errkind.Invalidf("%s: %.80q is %w", field, pattern, err)
+			return errfield.Add(errkind.Invalidf("%s: %.80q is %w", field, pattern, err), field)
 		}
 	}
 	return nil

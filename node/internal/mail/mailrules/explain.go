@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textinput"
@@ -21,7 +22,7 @@ func (a Admin) ExplainMail(
 ) (result apitypes.MailExplanation, err error) {
 	header, content, err := openSaved(ctx, file)
 	if err != nil {
-		return result, err
+		return result, errfield.Add(err, "message")
 	}
 	envelope, err = completeEnvelope(envelope, header)
 	if err != nil {
@@ -55,7 +56,7 @@ func completeEnvelope(given apitypes.MailEnvelope, h *message.Header) (envelope 
 		field, _ := h.Responsible()
 		senders := addressesIn(field)
 		if len(senders) == 0 {
-			return envelope, errhint.Add(errkind.Invalidf("the message names no sender"), "give one with --from")
+			return envelope, errhint.Add(errfield.Add(errkind.Invalidf("the message names no sender"), "from"), "give one with --from")
 		}
 		given.From = senders[0]
 	}
@@ -66,15 +67,17 @@ func completeEnvelope(given apitypes.MailEnvelope, h *message.Header) (envelope 
 		given.To = recipientsIn(h, "")
 	}
 	if len(given.To) == 0 {
-		return envelope, errhint.Add(errkind.Invalidf("the message names no recipient"), "give one with --to")
+		return envelope, errhint.Add(errfield.Add(errkind.Invalidf("the message names no recipient"), "to"), "give one with --to")
 	}
 
 	var addresses []string
+	field := "from"
 	for _, text := range append([]string{given.From}, given.To...) {
 		address, err := authz.ParseTypedAddress(text)
 		if err != nil {
-			return envelope, errkind.Invalidf("%.80q is not an address such as anna@example.org", text)
+			return envelope, errfield.Add(errkind.Invalidf("%.80q is not an address such as anna@example.org", text), field)
 		}
+		field = "to"
 		addresses = append(addresses, string(address))
 	}
 	return apitypes.MailEnvelope{From: addresses[0], To: addresses[1:]}, nil

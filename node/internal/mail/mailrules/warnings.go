@@ -36,7 +36,7 @@ func warnings(tx authz.Reader, stored orgsettings.MailRules, local Local, olderN
 		if j := slices.IndexFunc(stored.Rules[:i], func(earlier orgsettings.MailRule) bool { return hides(earlier, r) }); j >= 0 {
 			list = append(list, fmt.Sprintf("rule %q always overrides rule %q", stored.Rules[j].Name, r.Name))
 		} else if j := slices.IndexFunc(stored.Rules[:i], selectsBySenderOnly); j >= 0 && isRecipientException(r) {
-			list = append(list, fmt.Sprintf("for its senders, rule %q overrides rule %q; use --before to change the order",
+			list = append(list, fmt.Sprintf("for its senders, rule %q overrides rule %q; change their order to prevent that",
 				stored.Rules[j].Name, r.Name))
 		}
 		if matchesAll(r) && selectsAttachments(r) && len(local.Rules) > 0 {

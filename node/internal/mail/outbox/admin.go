@@ -41,15 +41,14 @@ func (a Admin) Outbox(ctx context.Context, req apitypes.OutboxRequest) (apitypes
 	_ = a.Service.cluster.CatchUp(ctx) // stale data is better than none
 	resp := apitypes.OutboxResponse{Letters: []apitypes.OutboxMessage{}}
 	err := a.Service.cluster.Ledger.View(func(tx *replication.Tx) error {
-		for id, entry := range entries(tx, EntryPrefix) {
-			if account != "" && drivetree.CurrentAccount(tx, authz.AccountID(entry.Account)) != account {
-				continue
-			}
-			if len(resp.Letters) == maxListedEntries {
+		found := findEntries(tx, account, req)
+		resp.Total = len(found)
+		for _, e := range found[min(max(req.Offset, 0), len(found)):] {
+			if len(resp.Letters) == maxListedEntries || req.Limit > 0 && len(resp.Letters) == req.Limit {
 				resp.More = true
 				break
 			}
-			status, err := a.Service.entryStatus(tx, id, &entry)
+			status, err := a.Service.entryStatus(tx, e.id, e.Entry)
 			if err != nil {
 				return err
 			}
@@ -57,9 +56,25 @@ func (a Admin) Outbox(ctx context.Context, req apitypes.OutboxRequest) (apitypes
 		}
 		return nil
 	})
-
-	slices.SortStableFunc(resp.Letters, func(a, b apitypes.OutboxMessage) int { return a.Created.Compare(b.Created) })
 	return resp, err
+}
+
+type foundEntry struct {
+	id EntryID
+	*Entry
+}
+
+// findEntries returns all entries that match a request, oldest first. An empty account matches all.
+func findEntries(tx *replication.Tx, account authz.AccountID, req apitypes.OutboxRequest) (found []foundEntry) {
+	for id, entry := range entries(tx, EntryPrefix) {
+		if (account == "" || account == drivetree.CurrentAccount(tx, authz.AccountID(entry.Account))) &&
+			(req.Letter == "" || req.Letter == entry.Sending) &&
+			(req.MessageID == "" || req.MessageID == strings.Trim(entry.MessageID, "<>")) {
+			found = append(found, foundEntry{id, &entry})
+		}
+	}
+	slices.SortStableFunc(found, func(a, b foundEntry) int { return a.Created.Compare(b.Created) })
+	return found
 }
 
 // entries yields the entries with a key prefix. It skips those that it cannot decode, which a newer version may have
@@ -137,12 +152,13 @@ func (a Admin) ChangeOutbox(ctx context.Context, req apitypes.OutboxChange) (res
 				sendingID: entry.Sending,
 				revoke:    true,
 				reason:    "administrator",
+				session:   a.Session,
 				auditEvent: func() adminlog.Event {
 					return a.NewEvent(adminlog.LinkRevoked).WithDetail("dropped from the outbox")
 				},
 			})
 		} else {
-			err = a.Service.retryNow(ctx, id)
+			err = a.retryNow(ctx, id)
 		}
 		if err != nil {
 			return resp, records.WithHint(err)
@@ -179,9 +195,10 @@ func (a Admin) findReleased(idPrefix string) (map[EntryID]Entry, error) {
 }
 
 // retryNow schedules an entry for immediate delivery by this node, unless a node is already working on it.
-func (o *Outbox) retryNow(ctx context.Context, id EntryID) error {
+func (a Admin) retryNow(ctx context.Context, id EntryID) error {
+	o := a.Service
 	now := o.cluster.Now()
-	err := o.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	err := a.Update(ctx, func(tx *replication.Tx) error {
 		var entry Entry
 		if ok, err := records.Get(tx, EntryKey(id), &entry); err != nil || !ok || len(entry.Node) > 0 {
 			return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -22,6 +23,7 @@ type discardOptions struct {
 	onlyIfHeld bool   // discard only an unreleased entry; the caller may have seen a stale ledger
 	revoke     bool   // revoke the recipients' links, unless their copies may have been sent
 	reason     string
+	session    operator.SessionCheck
 	auditEvent func() adminlog.Event // if not nil, creates the audit event for each batch
 }
 
@@ -34,6 +36,9 @@ func (o *Outbox) discard(ctx context.Context, id EntryID, opts discardOptions) e
 			event = opts.auditEvent()
 		}
 		err := o.cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
+			if err := opts.session.Check(tx); err != nil {
+				return err
+			}
 			done, err = o.discardNextBatch(tx, id, opts, event, now)
 			return err
 		})
@@ -88,6 +93,8 @@ func (o *Outbox) discardNextBatch(
 			return false, err
 		}
 		adminlog.Record(tx, event)
+	} else if opts.auditEvent != nil && len(recipients) > 0 {
+		adminlog.Record(tx, event.Of(authz.AccountID(entry.Account)).WithDetail("%s; its links were kept", event.About))
 	}
 
 	if len(recipients) == discardBatch {
