@@ -23,6 +23,11 @@ var reading = []adminapi.Operation{
 
 	// Mail
 	adminapi.Domains,
+	adminapi.Mailboxes,
+	adminapi.MailRules,
+	adminapi.MailDecisions,
+	adminapi.Outbox,    // pages show only the status codes of replies
+	adminapi.AuditList, // for traces, which omit file names
 
 	// Users and groups
 	adminapi.Groups,
@@ -36,6 +41,12 @@ var changing = []adminapi.Operation{
 
 	// Mail
 	adminapi.AddDomain,
+	adminapi.TestDomain,
+	adminapi.RemoveDomain,
+	adminapi.SendTestMessage,
+	adminapi.ChangeMailRules,
+	adminapi.ExplainMail,
+	adminapi.ChangeOutbox,
 
 	// Users and groups
 	adminapi.ChangeGroup,

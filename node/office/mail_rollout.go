@@ -1,0 +1,103 @@
+package office
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/base/errfield"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// This file has the short forms for the two rules that most rollouts need.
+
+const (
+	senderGroup     = "group:" // precedes a group's name in a rule's senders
+	maxPilotChoices = 200      // with more groups, the name is typed
+)
+
+type pilotView struct {
+	Groups []option
+	Total  int
+}
+
+func showPilot(r *request) error {
+	found, err := adminapi.Groups.On(r.ops)(r.Context())
+	if err != nil {
+		return err
+	}
+	v := pilotView{Total: len(found.Groups)}
+	for _, group := range found.Groups[:min(v.Total, maxPilotChoices)] {
+		v.Groups = append(v.Groups, option{Value: group.Name, Label: group.Name})
+	}
+	return r.render("mail_pilot.html", r.T("console.mail.pilot.title"), v)
+}
+
+// startPilot adds the rule before it sets the mode, so that an unknown group changes nothing.
+func startPilot(r *request) error {
+	rules, err := adminapi.MailRules.On(r.ops)(r.Context())
+	if err != nil {
+		return err
+	}
+	pilot := apitypes.MailRule{
+		Name: r.T("console.mail.pilot.name"), From: []string{senderGroup + r.field("group")}, Observe: new(false),
+	}
+	err = changeMailRules(r, ensureRule(rules, pilot), apitypes.MailRulesChange{Observe: new(true)})
+	return errfield.Rename(err, "from", "group")
+}
+
+func showExemption(r *request) error {
+	return r.render("mail_exempt.html", r.T("console.mail.exempt.title"), struct{}{})
+}
+
+// addExemption puts its rule first, where no other rule overrides it.
+func addExemption(r *request) error {
+	addresses := textinput.List(r.field("address"))
+	if len(addresses) == 0 { // the rule would match all mail
+		return invalid("address", r.T("console.mail.error.no_address"))
+	}
+	for i, text := range addresses {
+		if address, err := authz.ParseTypedAddress(text); err == nil { // it may have been pasted with a name
+			addresses[i] = string(address)
+		} else if !strings.Contains(text, ".") {
+			return invalid("address", r.T("console.mail.error.no_address"))
+		}
+	}
+
+	rule := apitypes.MailRule{Name: r.T("console.mail.exempt.name"), Never: []string{"*"}}
+	if r.field("direction") == "to" {
+		rule.Recipients = addresses
+	} else {
+		rule.From = addresses
+	}
+
+	rules, err := adminapi.MailRules.On(r.ops)(r.Context())
+	if err != nil {
+		return err
+	}
+	change := ensureRule(rules, rule)
+	if len(rules.Rules) > 0 {
+		change.Before = rules.Rules[0].Name
+	}
+	err = errfield.Rename(changeMailRules(r, change), "from", "address")
+	return errfield.Rename(err, "recipients", "address")
+}
+
+// ensureRule returns the change that adds a rule under a free name. If an equal rule exists, the change only resolves
+// its senders again, because a group may have been deleted and recreated.
+func ensureRule(rules apitypes.MailRules, rule apitypes.MailRule) apitypes.MailRulesChange {
+	for _, existing := range rules.Rules {
+		if existing.Conditions() == rule.Conditions() && existing.Settings() == rule.Settings() {
+			return apitypes.MailRulesChange{Edit: &existing, Fields: []string{"from"}}
+		}
+	}
+	base := rule.Name
+	for number := 2; ; number++ {
+		if _, taken := ruleNamed(rules, rule.Name); !taken {
+			return apitypes.MailRulesChange{Add: &rule}
+		}
+		rule.Name = fmt.Sprintf("%s %d", base, number)
+	}
+}

@@ -1,0 +1,86 @@
+package office
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/valise-mail/valise/internal/mailtrace"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/web"
+)
+
+// traceDays is the period that a trace covers unless the whole audit log is requested.
+const traceDays = 7
+
+// A traceView holds only the parts of a trace that an administrator may see.
+type traceView struct {
+	ID        string
+	Days      int
+	AllTime   bool
+	Steps     []traceStep
+	Pager     pager
+	Decisions []decisionView // those among Steps
+	Pending   []pendingCopy
+	Missing   []string
+}
+
+type traceStep struct {
+	At                  time.Time
+	Node, Title, People string
+	Times               int64
+}
+
+func showTrace(r *request) error {
+	v := traceView{ID: mailtrace.ParseID(r.query("id")), Days: traceDays, AllTime: r.query("all") != ""}
+	if v.ID != "" {
+		if err := v.load(r); err != nil {
+			return err
+		}
+	}
+	return r.render("mail_trace.html", r.T("console.mail.title"), v)
+}
+
+func (v *traceView) load(r *request) error {
+	var earliest time.Time
+	if !v.AllTime {
+		earliest = time.Now().AddDate(0, 0, -traceDays)
+	}
+	trace, err := mailtrace.Collect(r.Context(), r.ops, v.ID, earliest)
+	if err != nil {
+		return err
+	}
+	v.Missing = trace.Missing
+	v.Pending = pendingCopies(r, trace.Pending, "")
+
+	// An auditor may be investigating the administrator.
+	steps := slices.DeleteFunc(trace.Steps, func(s mailtrace.Step) bool { return s.Act == "mail.read" })
+	steps, v.Pager = paginate(r, steps)
+	for _, s := range steps {
+		var people []string
+		for _, person := range s.Persons {
+			people = append(people, cmp.Or(person.Address, "?"))
+		}
+		title := eventTitle(r.lang, s.Act, s.Outcome)
+		if s.Decision != nil {
+			title = r.T("console.mail.trace.decided")
+			if s.Decision.Unconfirmed {
+				title = r.T("audit.event.mail.unknown")
+			}
+			v.Decisions = append(v.Decisions, loggedDecision(r.lang, s.Decision))
+		}
+		v.Steps = append(v.Steps, traceStep{s.At, cmp.Or(s.NodeName, s.Node), title, abridge(people), s.Times})
+	}
+	return nil
+}
+
+func loggedDecision(lang web.Lang, d *apitypes.MailDecision) decisionView {
+	v := decisionView{
+		Lang: lang, Linked: d.Linked, Observed: d.Observed, Reason: reasonText(lang, d.Reason),
+		Rule: d.Rule, ModeRule: d.ModeRule, MoreParts: d.MoreParts,
+	}
+	for _, part := range d.Parts {
+		v.Parts = append(v.Parts, decisionPart{part.MediaType, reasonText(lang, part.Reason), part.Size, part.Linked})
+	}
+	return v
+}
