@@ -380,3 +380,16 @@ func take[T any](seq iter.Seq2[T, error], remaining *int) ([]T, error) {
 
 // GrantPrefix returns the key prefix of all grants, for watching or scanning. DecodeGrant decodes the values.
 func GrantPrefix() []byte { return []byte(grantPrefix) }
+
+// SendingPrefix returns the key prefix of all sent-message records, for watching. The record's ID follows it.
+func SendingPrefix() []byte { return []byte(sendingPrefix) }
+
+// DecodeSending decodes a value under SendingPrefix.
+func DecodeSending(data []byte) (Sending, error) {
+	var s Sending
+	if err := unmarshal(data, &s); err != nil {
+		return Sending{}, fmt.Errorf("read sent message: %w", err)
+	}
+	s.Created = utc(s.Created)
+	return s, nil
+}

@@ -45,6 +45,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.Start("scheduled backups", m.schedule.Run)
 	c.Lifecycle.Start("journal in the backup", m.schedule.RunJournal)
 	c.Lifecycle.Start("condition of backups", m.backups.WatchConditions)
+	c.Lifecycle.Start("link index", m.backups.Links.RunIndex)
 	c.Lifecycle.Start("offboardings", m.resumer.Run)
 	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
 	c.Lifecycle.Start("storage history", m.health.History.Run)

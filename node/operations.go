@@ -1,6 +1,9 @@
 package node
 
-import "github.com/valise-mail/valise/internal/adminapi"
+import (
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/node/internal/links"
+)
 
 // Operations binds each admin operation to the method that performs it. They act for a.Operator, except that those of
 // the cluster take their actor from the context (see cluster.WithRequester).
@@ -79,6 +82,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.AssignFolder.Bind(a.GiveShared),
 		adminapi.SharedQuota.Bind(a.SharedQuota),
 		adminapi.Links.Bind(a.Links),
+		adminapi.SearchLinks.Bind(links.Finder(a.linksAdmin).SearchLinks),
 		adminapi.Share.Bind(a.Share),
 		adminapi.Revoke.Bind(a.Revoke),
 		adminapi.Settings.Bind(a.Settings),

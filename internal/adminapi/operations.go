@@ -160,6 +160,8 @@ var (
 	SharedQuota = action[apitypes.SharedQuotaRequest]("/v1/shared/quota")
 	// Links lists an account's links.
 	Links = call[apitypes.LinksRequest, apitypes.LinksResponse]("/v1/links/list")
+	// SearchLinks returns one page of the links of all accounts that match a search.
+	SearchLinks = call[apitypes.LinkSearch, apitypes.FoundLinks]("/v1/links/search")
 	// Share creates links to an existing file.
 	Share = call[apitypes.ShareRequest, apitypes.ShareResponse]("/v1/links")
 	// Revoke revokes links.

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkindex"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 )
@@ -32,6 +33,7 @@ type Links struct {
 	App       func() *url.URL
 	Passwords Passwords
 
+	index             linkindex.Index
 	uses              usageBuffer
 	Codes             chan CodeRequest // queue of verification codes to send
 	UnverifiedWarning UnverifiedWarning

@@ -269,10 +269,11 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		}
 	}
 
-	addressOf, err := describeRecipients(tx, g, sent, &status)
+	sentTo, err := addressesOf(tx, sent)
 	if err != nil {
 		return status, err
 	}
+	addressOf := describeRecipients(g, sentTo, &status)
 
 	status.Original, err = blobs.HasOriginal(tx, g.Account, g.Sending)
 	if err != nil {
@@ -298,32 +299,36 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 
 // describeRecipients adds a link's current and former recipients to status. The grant stores only their hashes, so it
 // matches those against the recipients of the message. It returns the address for each hash.
-func describeRecipients(
-	tx *replication.Tx, g *authz.Grant, sent authz.Sending, status *apitypes.LinkStatus,
-) (map[[32]byte]string, error) {
+func describeRecipients(g *authz.Grant, sentTo []string, status *apitypes.LinkStatus) map[[32]byte]string {
 	isPersonalLink := g.Given != [32]byte{} // Given is the hash of its only recipient
 	addressOf := map[[32]byte]string{}
+	for _, address := range sentTo {
+		hash := authz.RecipientHash(g.ID, authz.Address(address))
+		addressOf[hash] = address
+		switch {
+		case isPersonalLink && g.Given != hash: // this recipient has a different link
+		case len(g.Recipients) > 0 && !slices.Contains(g.Recipients, hash):
+			status.Former = append(status.Former, address)
+		default:
+			status.To = append(status.To, address)
+		}
+	}
+	return addressOf
+}
+
+// addressesOf returns the recipients of a message, except for those that were erased.
+func addressesOf(tx authz.Reader, sent authz.Sending) (addresses []string, err error) {
 	for _, id := range sent.To {
 		var person auditlog.PersonRecord
 		found, err := records.Get(tx, auditlog.PersonKey(id), &person)
 		if err != nil {
 			return nil, err
 		}
-		if !found {
-			continue // erased
-		}
-
-		hash := authz.RecipientHash(g.ID, authz.Address(person.Address))
-		addressOf[hash] = person.Address
-		switch {
-		case isPersonalLink && g.Given != hash: // this recipient has a different link
-		case len(g.Recipients) > 0 && !slices.Contains(g.Recipients, hash):
-			status.Former = append(status.Former, person.Address)
-		default:
-			status.To = append(status.To, person.Address)
+		if found {
+			addresses = append(addresses, person.Address)
 		}
 	}
-	return addressOf, nil
+	return addresses, nil
 }
 
 // describeFile describes one file of a link, with its access counts and the other addresses that it was sent from.

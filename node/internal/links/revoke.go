@@ -112,13 +112,13 @@ func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now tim
 		event := baseEvent.OfGrant(g)
 		if to == "" {
 			adminlog.Record(tx, event)
-			return authz.RevokeGrant(tx, id, now, a.Title())
+			return authz.RevokeGrant(tx, id, now, a.titleFor(g))
 		}
 
 		event.Outcome = "one recipient"
 		event.Persons = auditlog.PersonOf(tx, to)
 		adminlog.Record(tx, event)
-		if err := authz.RevokeRecipient(tx, id, to, now, a.Title()); err != nil {
+		if err := authz.RevokeRecipient(tx, id, to, now, a.titleFor(g)); err != nil {
 			return err
 		}
 		g, err = authz.LoadGrant(tx, id)
@@ -138,6 +138,14 @@ func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now tim
 				"revoke the whole link, and share the file again with the other recipients")
 	}
 	return resp, records.WithHint(err)
+}
+
+// titleFor names the caller in the record of a revoked link.
+func (a Admin) titleFor(g authz.Grant) string {
+	if a.By != g.Account {
+		return "administrator"
+	}
+	return a.Title()
 }
 
 // revokeInBatches calls step until it is done, and records an audit event for each batch of revoked grants. Repeating

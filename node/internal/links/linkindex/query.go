@@ -1,0 +1,151 @@
+package linkindex
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// ErrBuilding means that the index does not cover all links yet.
+var ErrBuilding = errkind.Errorf(errkind.Unavailable, "this node is still indexing the links")
+
+// A Query selects links. A zero field sets no condition.
+type Query struct {
+	Owner             authz.AccountID
+	From, Until       time.Time // inclusive bounds of the creation time
+	Protection, State string    // as in apitypes.LinkSearch
+	Now               time.Time // decides which links have expired
+
+	Domain  string        // of a recipient
+	Address authz.Address // of a recipient, instead of Domain
+	Person  []byte        // the pseudonym of Address
+}
+
+// Matches reports whether a grant meets all conditions except those about recipients.
+func (q *Query) Matches(g *authz.Grant) bool {
+	r := summarise(g)
+	return (q.Owner == "" || q.Owner == g.Account) && q.matchesRow(&r)
+}
+
+func (q *Query) matchesRow(r *row) bool {
+	inPeriod := r.created >= seconds(q.From) && (q.Until.IsZero() || r.created <= seconds(q.Until))
+	return inPeriod && r.hasProtection(q.Protection) && (q.State == "" || q.State == r.state(q.Now))
+}
+
+func (r *row) hasProtection(protection string) bool {
+	switch protection {
+	case apitypes.LinksUnprotected:
+		return r.flags&(hasPassword|needsVerification) == 0
+	case apitypes.LinksWithPassword:
+		return r.flags&hasPassword != 0
+	case apitypes.LinksWithVerification:
+		return r.flags&needsVerification != 0
+	case apitypes.LinksWithoutExpiry:
+		return r.expires == 0
+	}
+	return true
+}
+
+func (r *row) state(now time.Time) string {
+	if r.flags&isRevoked != 0 {
+		return apitypes.LinksRevoked
+	}
+	if r.expires != 0 {
+		g := authz.Grant{Expires: time.Unix(int64(r.expires), 0)}
+		if !g.Ended(now).IsZero() {
+			return apitypes.LinksExpired
+		}
+	}
+	return apitypes.LinksActive
+}
+
+// isForAnother reports whether the row is a personal link of another recipient than q.Address.
+func (q *Query) isForAnother(r *row) bool {
+	return q.Address != "" && r.given != 0 && r.given != startOf(authz.RecipientHash(r.id, q.Address))
+}
+
+// A Position is a link's place in the results: newest first, and by ID within a second.
+type Position struct {
+	Created int64 // Unix time
+	ID      authz.GrantID
+}
+
+func (p Position) compare(other Position) int {
+	if p.Created != other.Created {
+		return cmp.Compare(other.Created, p.Created)
+	}
+	return bytes.Compare(p.ID[:], other.ID[:])
+}
+
+// Candidates returns the first limit links that may match q and follow after, which is nil for the first page. The
+// caller must check them against the ledger. unreadable counts the records that could not be indexed.
+func (x *Index) Candidates(q *Query, after *Position, limit int) (found []Position, unreadable int, err error) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for _, state := range x.feeds {
+		if !state.synced {
+			return nil, 0, ErrBuilding
+		}
+		unreadable += len(state.unreadable)
+	}
+
+	owner := shortHash(q.Owner)
+	messages := x.messagesFor(q)
+	first := firstPositions{limit: limit}
+	for _, shard := range &x.grants {
+		for i := range shard {
+			r := &shard[i]
+			if q.Owner != "" && r.owner != owner || messages != nil && !messages.has(r.sending) {
+				continue
+			}
+			p := Position{Created: int64(r.created), ID: r.id}
+			if first.admits(p) && (after == nil || p.compare(*after) > 0) && q.matchesRow(r) && !q.isForAnother(r) {
+				first.add(p)
+			}
+		}
+	}
+	first.trim()
+	return first.list, unreadable, nil
+}
+
+// messagesFor returns the messages that were sent to q's recipient, or nil if it names none.
+func (x *Index) messagesFor(q *Query) *hashSet {
+	equals := func(want uint32) func(uint32) bool {
+		return func(h uint32) bool { return h == want }
+	}
+	switch {
+	case q.Address != "":
+		return x.recipients.containing(equals(shortHash(q.Person)))
+	case q.Domain != "":
+		persons := x.domains.containing(equals(shortHash(q.Domain)))
+		return x.recipients.containing(persons.has)
+	}
+	return nil
+}
+
+// firstPositions selects the first positions of an unordered sequence, in bounded memory.
+type firstPositions struct {
+	limit int
+	list  []Position
+	full  bool // list[:limit] is sorted
+}
+
+func (f *firstPositions) admits(p Position) bool { return !f.full || p.compare(f.list[f.limit-1]) < 0 }
+
+func (f *firstPositions) add(p Position) {
+	f.list = append(f.list, p)
+	if len(f.list) == 2*f.limit {
+		f.trim()
+	}
+}
+
+func (f *firstPositions) trim() {
+	slices.SortFunc(f.list, Position.compare)
+	f.list = f.list[:min(len(f.list), f.limit)]
+	f.full = len(f.list) == f.limit
+}
