@@ -43,6 +43,8 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	// Release the restart lock, in case this node acquired it with Turn before it restarted.
 	c.Lifecycle.Start("turn", c.ReleaseRestartLock)
 	c.Lifecycle.Start("scheduled backups", m.schedule.Run)
+	c.Lifecycle.Start("requested backups", m.schedule.RunRequested)
+	c.Lifecycle.Start("progress of backups", m.schedule.PublishRuns)
 	c.Lifecycle.Start("journal in the backup", m.schedule.RunJournal)
 	c.Lifecycle.Start("condition of backups", m.backups.WatchConditions)
 	c.Lifecycle.Start("link index", m.backups.Links.RunIndex)

@@ -95,6 +95,8 @@ func (a admin) Operations() adminapi.Table {
 
 		adminapi.Backup.Bind(a.Backup),
 		adminapi.Backups.Bind(a.Backups),
+		adminapi.BackupStatus.Bind(a.BackupStatus),
+		adminapi.StartBackup.Bind(a.StartBackup),
 		adminapi.BackupKeys.Bind(a.BackupKeys),
 		adminapi.ForgetBackup.Bind(a.BackupGone),
 		adminapi.GiveUpGenerations.Bind(a.GiveUpGenerations),

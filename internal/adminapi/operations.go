@@ -190,6 +190,10 @@ var (
 	Backup = job[apitypes.BackupRequest, apitypes.BackupDone]("/v1/backups")
 	// Backups lists the backups that the cluster knows of.
 	Backups = query[apitypes.BackupsResponse]("/v1/backups/list")
+	// BackupStatus returns the configured targets, their latest runs and the generations, without contacting anything.
+	BackupStatus = query[apitypes.BackupStatus]("/v1/backups/status")
+	// StartBackup requests a backup to the configured target from the node that has it, and does not wait.
+	StartBackup = trigger("/v1/backups/start")
 	// BackupKeys returns the organisation's secrets.
 	BackupKeys = query[apitypes.KeysResponse]("/v1/backups/keys")
 	// ForgetBackup records that a backup's directory was deleted.

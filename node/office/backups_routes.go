@@ -1,5 +1,8 @@
 package office
 
+const backupsPath = "/admin/backups"
+
 func (p *Pages) backupsRoutes() []route {
-	return nil
+	list := page(backupsPath, showBackups)
+	return []route{list, list.action(backupsPath+"/start", startBackup)}
 }

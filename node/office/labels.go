@@ -86,6 +86,7 @@ var eventMessages = map[string]i18n.Key{
 	"keys.exported":            "audit.event.keys.exported",
 	"keys.rotated":             "audit.event.keys.rotated",
 	"backup.made":              "audit.event.backup.made",
+	"backup.requested":         "audit.event.backup.requested",
 	"backup.given_up":          "audit.event.backup.given_up",
 	"backup.gone":              "audit.event.backup.gone",
 	"cluster.rollback":         "audit.event.cluster.rollback",

@@ -1,5 +1,8 @@
 package office
 
+const linksPath = "/admin/links"
+
 func (p *Pages) linksRoutes() []route {
-	return nil
+	list := page(linksPath, showLinks)
+	return []route{list, list.action(linksPath+"/find", findPastedLink), list.action(linksPath+"/revoke", revokeLinks)}
 }

@@ -77,6 +77,7 @@ var table = map[string][]Kind{
 	"node/internal/backups": {
 		{"nb", 1, Restored, Unwatched, "generations in a backup target"},
 		{"nsb", 1, Dropped, Unwatched, "last keys file and restore test"},
+		{"nsp", 1, Dropped, Unwatched, "backup schedule and latest run of a node"},
 	},
 	"node/internal/backups/journal": {
 		{"nsj", 1, Dropped, Unwatched, "marks in a target's journal"},

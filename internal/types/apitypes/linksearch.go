@@ -1,6 +1,13 @@
 package apitypes
 
-import "time"
+import (
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+)
+
+// ErrIndexingLinks means that a search did not run, because the node's index does not cover all links yet.
+var ErrIndexingLinks = errkind.Errorf(errkind.Unavailable, "this node is still indexing the links")
 
 // The values of LinkSearch.State.
 const (

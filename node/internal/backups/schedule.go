@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
 )
 
@@ -36,6 +37,7 @@ type Schedule struct {
 	Backups *Backups
 	Plan    func() Plan
 
+	runs    runTracker
 	failure atomic.Pointer[error] // result of the last attempt
 	retryAt atomic.Int64          // Unix time before which a failed backup is not retried
 
@@ -90,19 +92,23 @@ func (s *Schedule) isDue(plan Plan, now time.Time) bool {
 // backUp writes one backup and records its success in lastScheduledFile.
 func (s *Schedule) backUp(ctx context.Context, plan Plan, now time.Time) error {
 	cl := s.Backups.Cluster
-
-	// Do not create the folder: if its disk is not mounted, the backup would fill the parent file system.
-	if !objectstore.IsURL(plan.Dir) {
-		if _, err := cl.FS.Stat(plan.Dir); err != nil {
-			return errhint.Add(err, "mount the backup disk, or create the folder and give it to the user that runs the node")
-		}
-	}
-	if _, err := s.Backups.Write(ctx, Options{FS: cl.FS, Dir: plan.Dir, Keep: plan.Keep, scheduled: true}); err != nil {
+	if err := s.runTracked(ctx, plan, ""); err != nil {
 		return err
 	}
 
 	record := fmt.Appendf(nil, "%d %q\n", now.Unix(), plan.Dir)
 	return atomicfile.Write(cl.FS, cl.FS.PathJoin(cl.Dir, lastScheduledFile), record)
+}
+
+// writeIfMounted does not create the folder: if its disk is not mounted, the backup would fill the parent file system.
+func (s *Schedule) writeIfMounted(ctx context.Context, opts Options) (apitypes.BackupDone, error) {
+	if !objectstore.IsURL(opts.Dir) {
+		if _, err := opts.FS.Stat(opts.Dir); err != nil {
+			return apitypes.BackupDone{},
+				errhint.Add(err, "mount the backup disk, or create the folder and give it to the user that runs the node")
+		}
+	}
+	return s.Backups.Write(ctx, opts)
 }
 
 // lastScheduled returns when the last successful scheduled backup began and where it went; zero values if unknown.

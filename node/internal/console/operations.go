@@ -33,7 +33,8 @@ var reading = []adminapi.Operation{
 	adminapi.Groups,
 
 	// Links and backups
-	adminapi.Backups,
+	adminapi.SearchLinks,
+	adminapi.BackupStatus,
 }
 
 var changing = []adminapi.Operation{
@@ -52,4 +53,6 @@ var changing = []adminapi.Operation{
 	adminapi.ChangeGroup,
 
 	// Links and backups
+	adminapi.Revoke,
+	adminapi.StartBackup,
 }

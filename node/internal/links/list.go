@@ -269,11 +269,10 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		}
 	}
 
-	sentTo, err := addressesOf(tx, sent)
+	addressOf, err := describeRecipients(tx, g, sent, &status)
 	if err != nil {
 		return status, err
 	}
-	addressOf := describeRecipients(g, sentTo, &status)
 
 	status.Original, err = blobs.HasOriginal(tx, g.Account, g.Sending)
 	if err != nil {
@@ -299,7 +298,15 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 
 // describeRecipients adds a link's current and former recipients to status. The grant stores only their hashes, so it
 // matches those against the recipients of the message. It returns the address for each hash.
-func describeRecipients(g *authz.Grant, sentTo []string, status *apitypes.LinkStatus) map[[32]byte]string {
+func describeRecipients(
+	tx *replication.Tx, g *authz.Grant, sent authz.Sending, status *apitypes.LinkStatus,
+) (map[[32]byte]string, error) {
+	sentTo, err := addressesOf(tx, sent)
+	return addRecipients(g, sentTo, status), err
+}
+
+// addRecipients is like describeRecipients, for the given recipients of the message.
+func addRecipients(g *authz.Grant, sentTo []string, status *apitypes.LinkStatus) map[[32]byte]string {
 	isPersonalLink := g.Given != [32]byte{} // Given is the hash of its only recipient
 	addressOf := map[[32]byte]string{}
 	for _, address := range sentTo {

@@ -40,12 +40,11 @@ func (l *Links) RunIndex(ctx context.Context) error {
 	}
 }
 
-// SearchLinks returns one page of the links that match r. It needs no quorum. It returns linkindex.ErrBuilding for a
+// SearchLinks returns one page of the links that match r. It needs no quorum. It returns apitypes.ErrIndexingLinks for a
 // while after the node starts, unless r names one link.
 func (a Finder) SearchLinks(ctx context.Context, r apitypes.LinkSearch) (apitypes.FoundLinks, error) {
 	if r.Link != "" {
-		found, err := a.findLink(ctx, r.Link)
-		return found, errfield.Add(err, "link")
+		return a.findLink(ctx, r.Link)
 	}
 	found := apitypes.FoundLinks{Links: []apitypes.FoundLink{}, Stale: a.Cluster.Ledger.Status().Leader == ""}
 	query, err := a.parseSearch(ctx, r)
@@ -113,7 +112,7 @@ func (l *Links) searchCandidates(
 func (a Finder) findLink(ctx context.Context, text string) (found apitypes.FoundLinks, err error) {
 	id, err := a.GrantNamed(text)
 	if err != nil {
-		return found, errkind.InInput(err)
+		return found, errfield.Add(errkind.InInput(err), "link")
 	}
 	err = a.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) error {
 		if _, err := authz.LoadGrant(tx, id); err != nil {
@@ -243,11 +242,11 @@ func (s *search) recipients(g *authz.Grant) (to []string, matches bool, err erro
 		}
 	}
 	var status apitypes.LinkStatus
-	describeRecipients(g, wanted, &status)
+	addRecipients(g, wanted, &status)
 	if len(status.To) == 0 && (s.query.Address != "" || s.query.Domain != "") {
 		return nil, false, nil
 	}
-	describeRecipients(g, others, &status)
+	addRecipients(g, others, &status)
 	return status.To, true, nil
 }
 

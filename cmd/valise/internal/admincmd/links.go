@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/losttext"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -76,10 +77,11 @@ valise share --account ann@example.org --to carl@example.com --verify-email \
 
 type linksCall struct {
 	call
-	account string
-	all     bool
-	limit   int
-	before  string
+	account   string
+	recipient string
+	all       bool
+	limit     int
+	before    string
 }
 
 var linksCommand = cli.Spec[*linksCall]{
@@ -90,12 +92,17 @@ them have had access revoked, and the expiry date. For each file, it shows who
 opened it and who completed the download. Direct requests by programs are listed
 separately, because they may come from a tool such as curl or from a link scanner.
 
+With --recipient, it searches the links of all accounts, unless --account names
+one. It then prints one line for each link, without files and downloads.
+
 This is an operator command; users list their own links with "valise sent".`,
 	Examples: `
-valise links --account ann@example.org --all`,
+valise links --account ann@example.org --all
+valise links --recipient example.com`,
 	Flags: func(c *linksCall) {
 		c.DirFlag()
 		c.Flags.StringVar(&c.account, "account", "", "the `ACCOUNT` to list: one of its addresses, or its ID")
+		c.Flags.StringVar(&c.recipient, "recipient", "", "find the links that were sent to this `ADDRESS` or domain")
 		c.Flags.BoolVar(&c.all, "all", false, "include revoked and expired links")
 		c.Flags.IntVar(&c.limit, "limit", 100, "maximum `NUMBER` of links (default: 100)")
 		c.Flags.StringVar(&c.before, "before", "",
@@ -103,8 +110,11 @@ valise links --account ann@example.org --all`,
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *linksCall) error {
+		if c.recipient != "" {
+			return c.search(ctx)
+		}
 		if c.account == "" {
-			return c.UsageError("--account is required")
+			return c.UsageError("--account is required, unless --recipient is given")
 		}
 		resp, err := adminapi.Links.On(c.Client())(ctx, api.LinksRequest{
 			Account: c.account,
@@ -130,6 +140,36 @@ valise links --account ann@example.org --all`,
 		}
 		return nil
 	},
+}
+
+// search prints one page of the links to c.recipient.
+func (c *linksCall) search(ctx context.Context) error {
+	search := apitypes.LinkSearch{Owner: c.account, Recipient: c.recipient, Limit: c.limit, Before: c.before}
+	if !c.all {
+		search.State = apitypes.LinksActive
+	}
+	found, err := adminapi.SearchLinks.On(c.Client())(ctx, search)
+	if err != nil {
+		return err
+	}
+	if found.Stale {
+		fmt.Fprintln(c.Stderr, "warning: recent links may be missing, because this node cannot reach the leader")
+	}
+	if found.Unreadable > 0 {
+		fmt.Fprintln(c.Stderr, "warning: links may be missing, because this node cannot read some records")
+	}
+	if c.JSON {
+		return c.PrintJSON(found)
+	}
+
+	for _, l := range found.Links {
+		fmt.Fprintf(c.Stdout, "%s  %s  from %s to %s: %s\n",
+			l.ID, i18n.English.TimeIn(l.Created, time.Local), l.Sender, strings.Join(l.To, ", "), l.State)
+	}
+	if found.Next != "" {
+		fmt.Fprintf(c.Stdout, "To search older links, add --before %s\n", found.Next)
+	}
+	return nil
 }
 
 type revokeCall struct {

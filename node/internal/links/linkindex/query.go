@@ -7,12 +7,8 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
-
-// ErrBuilding means that the index does not cover all links yet.
-var ErrBuilding = errkind.Errorf(errkind.Unavailable, "this node is still indexing the links")
 
 // A Query selects links. A zero field sets no condition.
 type Query struct {
@@ -89,7 +85,7 @@ func (x *Index) Candidates(q *Query, after *Position, limit int) (found []Positi
 	defer x.mu.RUnlock()
 	for _, state := range x.feeds {
 		if !state.synced {
-			return nil, 0, ErrBuilding
+			return nil, 0, apitypes.ErrIndexingLinks
 		}
 		unreadable += len(state.unreadable)
 	}

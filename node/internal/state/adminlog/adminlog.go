@@ -60,6 +60,7 @@ const (
 	KeysExported       = "keys.exported"
 	FilesExported      = "files.exported" // as plain files, of one account or of all
 	KeysRotated        = "keys.rotated"
+	BackupRequested    = "backup.requested"
 	BackupCreated      = "backup.made"
 	BackupForgotten    = "backup.gone"
 	BackupGivenUp      = "backup.given_up"

@@ -1,0 +1,197 @@
+package backups
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Only the node with a Plan can reach its target, but every node serves the console. That node therefore publishes its
+// plan and its runs in the ledger, and takes requests from there.
+
+// planPrefix is followed by a peer ID. A node without a Plan has no record.
+var planPrefix = []byte("nsp")
+
+const maxErrorLength = 1000 // bytes
+
+type planRecord struct {
+	Location  string           `cbor:"1,keyasint"`
+	Every     time.Duration    `cbor:"2,keyasint"`
+	Retention backup.Retention `cbor:"3,keyasint,omitzero"`
+	Request   string           `cbor:"4,keyasint,omitempty"` // random ID of a request whose run has not started
+	Run       run              `cbor:"5,keyasint,omitzero"`
+	replication.Unknown
+}
+
+// A run is the stored form of apitypes.BackupRun. It is always replaced as a whole.
+type run struct {
+	State      string    `cbor:"1,keyasint"`
+	Started    time.Time `cbor:"2,keyasint"`
+	Contents   int       `cbor:"3,keyasint,omitempty"`
+	Of         int       `cbor:"4,keyasint,omitempty"`
+	Bytes      int64     `cbor:"5,keyasint,omitempty"`
+	Generation uint64    `cbor:"6,keyasint,omitempty"`
+	Error      string    `cbor:"7,keyasint,omitempty"`
+	Hint       string    `cbor:"8,keyasint,omitempty"`
+}
+
+func planKey(node peer.ID) []byte { return append(slices.Clone(planPrefix), node...) }
+
+// A runTracker holds the last run since this node started.
+type runTracker struct {
+	running sync.Mutex // makes scheduled and requested runs wait for each other
+
+	mu      sync.Mutex // guards the fields below
+	last    run
+	request string // the last one whose run has started
+}
+
+func (t *runTracker) update(change func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change()
+}
+
+func (t *runTracker) get() (last run, request string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.last, t.request
+}
+
+// runTracked writes a backup, and keeps its progress and result for PublishRuns. request is empty for a scheduled run.
+func (s *Schedule) runTracked(ctx context.Context, plan Plan, request string) error {
+	t := &s.runs
+	t.running.Lock()
+	defer t.running.Unlock()
+	t.update(func() {
+		t.last = run{State: apitypes.RunRunning, Started: s.Backups.Cluster.Now()}
+		t.request = cmp.Or(request, t.request)
+	})
+
+	opts := Options{FS: s.Backups.Cluster.FS, Dir: plan.Dir, Keep: plan.Keep, scheduled: request == "", extra: request != ""}
+	opts.Progress = func(p apitypes.BackupProgress) {
+		t.update(func() { t.last.setProgress(p) })
+	}
+	done, err := s.writeIfMounted(ctx, opts)
+	if err == nil || ctx.Err() == nil {
+		t.update(func() { t.last.finish(done, err) })
+	}
+	return err
+}
+
+func (r *run) setProgress(p apitypes.BackupProgress) {
+	r.Contents = p.Contents
+	r.Of = p.Of
+	r.Bytes = p.Bytes
+}
+
+func (r *run) finish(done apitypes.BackupDone, err error) {
+	r.Generation = done.State
+	r.Bytes = done.NewBytes
+	switch {
+	case err == nil:
+		r.State = apitypes.RunSucceeded
+	case errors.Is(err, apitypes.ErrPartial) || done.Incomplete > 0: // the error names users' files
+		r.State = apitypes.RunIncomplete
+	default:
+		r.State = apitypes.RunFailed
+		r.Error = textinput.Truncate(strings.ToValidUTF8(err.Error(), "?"), maxErrorLength)
+		r.Hint = errhint.Of(err)
+	}
+}
+
+func (s *Schedule) runsInterval() time.Duration {
+	if s.Backups.Cluster.ShortIntervals {
+		return 200 * time.Millisecond
+	}
+	return 2 * time.Second
+}
+
+// RunRequested performs the backups that StartBackup requests from this node, until ctx is done.
+func (s *Schedule) RunRequested(ctx context.Context) error {
+	cl := s.Backups.Cluster
+	for lifecycle.Tick(ctx, s.runsInterval()) {
+		plan := s.Plan()
+		var r planRecord
+		_ = cl.Ledger.View(func(tx *replication.Tx) error { // PublishRuns logs the same error
+			_, err := records.Get(tx, planKey(cl.Identity.ID), &r)
+			return err
+		})
+		if _, started := s.runs.get(); plan.Dir == "" || r.Request == "" || r.Request == started {
+			continue
+		}
+
+		if err := s.runTracked(ctx, plan, r.Request); err == nil {
+			s.TryNow() // the cause of an earlier failure is gone
+		} else if ctx.Err() == nil {
+			cl.Log.WarnContext(ctx, "requested backup failed", "err", err, "hint", errhint.Of(err))
+		}
+	}
+	return nil
+}
+
+// PublishRuns keeps this node's planRecord up to date until ctx is done. A backup never waits for it.
+func (s *Schedule) PublishRuns(ctx context.Context) error {
+	cl := s.Backups.Cluster
+	for lifecycle.Tick(ctx, s.runsInterval()) {
+		var changed bool
+		publish := func(tx *replication.Tx) (err error) {
+			changed, err = s.publish(tx)
+			return err
+		}
+		err := cl.Ledger.View(func(tx *replication.Tx) error { return tx.DryRun(publish) })
+		if err == nil && changed {
+			err = cl.Ledger.Update(ctx, publish)
+		}
+		if err != nil {
+			cl.Log.DebugContext(ctx, "cannot publish the state of scheduled backups", "err", err)
+		}
+	}
+	return nil
+}
+
+func (s *Schedule) publish(tx *replication.Tx) (changed bool, err error) {
+	key := planKey(s.Backups.Cluster.Identity.ID)
+	before, exists := tx.Get(key)
+	plan := s.Plan()
+	if plan.Dir == "" {
+		tx.Delete(key)
+		return exists, nil
+	}
+
+	var r planRecord
+	if _, err := records.Get(tx, key, &r); err != nil {
+		return false, err
+	}
+	r.Location = plan.Dir
+	r.Every = plan.Every
+	r.Retention = plan.Retention
+	last, started := s.runs.get()
+	if r.Request == started {
+		r.Request = ""
+	}
+	switch {
+	case last.State != "":
+		r.Run = last
+	case r.Run.State == apitypes.RunRunning:
+		r.Run.State = apitypes.RunInterrupted
+	}
+	records.Put(tx, key, r)
+	after, _ := tx.Get(key)
+	return !bytes.Equal(before, after), nil
+}

@@ -1,0 +1,133 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// This file implements the operations of the console, which work on any node and take no path.
+
+// BackupStatus reads this node's copy of the ledger. Unlike Backups, it contacts neither a target nor another node.
+func (a Admin) BackupStatus(context.Context) (status apitypes.BackupStatus, err error) {
+	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		plans, err := a.publishedPlans(tx)
+		for _, p := range plans {
+			status.Targets = append(status.Targets, p.toAPI())
+		}
+		return errors.Join(err, addGenerations(tx, &status), addReadiness(tx, &status))
+	})
+	return status, err
+}
+
+func addGenerations(tx *replication.Tx, status *apitypes.BackupStatus) (err error) {
+	var list apitypes.BackupsResponse
+	for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
+		var r Record
+		if err := replication.Unmarshal(v, &r); err != nil {
+			return fmt.Errorf("backup %q: %w", k, err)
+		}
+		addToList(&list, k, r)
+		status.Damaged = status.Damaged || r.Condition.FileCount > 0
+	}
+	status.Generations = list.Backups
+	slices.SortStableFunc(status.Generations, func(a, b apitypes.ReceiptBackup) int {
+		return cmp.Or(b.At.Compare(a.At), cmp.Compare(b.State, a.State))
+	})
+	for _, g := range status.Generations {
+		if g.Verified != nil && g.Verified.After(status.LastVerified) {
+			status.LastVerified = *g.Verified
+		}
+	}
+	status.LastComplete, err = NewestComplete(tx)
+	return err
+}
+
+func addReadiness(tx *replication.Tx, status *apitypes.BackupStatus) (err error) {
+	var r readinessRecord
+	if _, err := records.Get(tx, readinessKey, &r); err != nil {
+		return err
+	}
+	status.RestoreTested = r.LastRestoreTest
+	status.KeysExported = r.KeysEpoch > 0
+	status.KeysOutdated, err = KeysFileOutdated(tx)
+	return err
+}
+
+// StartBackup requests an extra backup from each reachable node that has a target, and does not wait for it. It skips
+// a node whose backup is already requested or running.
+func (a Admin) StartBackup(ctx context.Context) error {
+	request := authz.NewID()
+	event := a.NewEvent(adminlog.BackupRequested)
+	return records.WithHint(a.Update(ctx, func(tx *replication.Tx) error {
+		plans, err := a.publishedPlans(tx)
+		if err != nil {
+			return err
+		}
+		if len(plans) == 0 {
+			return errhint.Add(errkind.Invalidf("no node has a backup target"),
+				`set dir under [backup] on one node, then run "valise reload"`)
+		}
+		if !slices.ContainsFunc(plans, func(p publishedPlan) bool { return !p.unreachable }) {
+			return errhint.Add(errkind.Errorf(errkind.Unavailable, "%s has the backup target, but is unreachable", plans[0].node),
+				"start that node, or check its connection")
+		}
+
+		for _, p := range plans {
+			if p.unreachable || p.toAPI().Run.InProgress() {
+				continue
+			}
+			p.Request = request
+			records.Put(tx, p.key, p.planRecord)
+			adminlog.Record(tx, event)
+		}
+		return nil
+	}))
+}
+
+// A publishedPlan is the planRecord of a current member.
+type publishedPlan struct {
+	planRecord
+	key         []byte
+	node        string
+	unreachable bool
+}
+
+func (a Admin) publishedPlans(tx *replication.Tx) (plans []publishedPlan, err error) {
+	for _, m := range a.Cluster.Members.All() {
+		p := publishedPlan{key: planKey(m.ID), node: a.Cluster.Members.Label(m.ID), unreachable: a.Cluster.IsUnreachable(m.ID)}
+		exists, err := records.Get(tx, p.key, &p.planRecord)
+		if err != nil {
+			return nil, err
+		}
+		if exists {
+			plans = append(plans, p)
+		}
+	}
+	return plans, nil
+}
+
+func (p publishedPlan) toAPI() apitypes.BackupTarget {
+	target := apitypes.BackupTarget{
+		Node: p.node, Unreachable: p.unreachable,
+		Location: p.Location, Every: p.Every, Retention: apitypes.BackupRetention(p.Retention),
+		Run: apitypes.BackupRun{
+			State: p.Run.State, Started: p.Run.Started, Generation: p.Run.Generation, Error: p.Run.Error, Hint: p.Run.Hint,
+			Progress: apitypes.BackupProgress{Contents: p.Run.Contents, Of: p.Run.Of, Bytes: p.Run.Bytes},
+		},
+	}
+	if p.Request != "" && p.Run.State != apitypes.RunRunning {
+		target.Run = apitypes.BackupRun{State: apitypes.RunWaiting}
+	}
+	return target
+}
