@@ -67,7 +67,7 @@ type DemoAttachment struct {
 type Demo struct {
 	// The demo embeds its cluster. Village is an older name for the type Cluster.
 	*Village
-	Person User // the demo's only user
+	Person User // the user who sends the demo's message
 	cfg    DemoConfig
 	links  []string // in the message that Run sent
 }
@@ -186,15 +186,21 @@ func (d *Demo) sendMessage(ctx context.Context) (original, delivered []byte, err
 		original = SampleMessage(demoSender, demoRecipient, time.Now())
 	}
 
+	delivered, err = d.deliver(ctx, 0, d.Person, original)
+	return original, delivered, err
+}
+
+// deliver sends a message through node i, and returns it as the recipient's server received it.
+func (d *Demo) deliver(ctx context.Context, i int, sender User, data []byte) ([]byte, error) {
 	earlierMessages := len(d.Mail.Messages())
-	if err := d.Send(ctx, 0, d.Person, []string{demoRecipient}, original); err != nil {
-		return nil, nil, fmt.Errorf("send through %s: %w", d.Host(0).Name, err)
+	if err := d.Send(ctx, i, sender, []string{demoRecipient}, data); err != nil {
+		return nil, fmt.Errorf("send through %s: %w", d.Host(i).Name, err)
 	}
 	received, err := d.Mail.Next(ctx, earlierMessages)
 	if err != nil {
-		return nil, nil, fmt.Errorf("wait for the message: %w", err)
+		return nil, fmt.Errorf("wait for the message: %w", err)
 	}
-	return original, received.Data, nil
+	return received.Data, nil
 }
 
 func (d *Demo) printf(format string, args ...any) { fmt.Fprintf(d.cfg.Out, format, args...) }

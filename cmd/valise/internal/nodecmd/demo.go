@@ -17,9 +17,10 @@ Starts three nodes at two sites in a temporary directory, and sends an email wit
 attachments through the first node. It reports what the recipient's mail server
 received, and downloads each attachment through a node that has no replica of it.
 
-It then prints a link to a drive with sample files, and the settings for a mail
-client, and keeps running until you press Ctrl-C. The nodes listen only on this
-machine, no mail leaves it, and all data is deleted on exit.
+It then prints a login for a drive with sample files and for the administration
+console, and the settings for a mail client. It keeps running until you press
+Ctrl-C. The nodes listen only on this machine, no mail leaves it, and all data is
+deleted on exit.
 
 With --partner, it also starts the recipient's organisation, and makes the two
 partners. It downloads the attachments there, and then revokes the link.`,
@@ -91,12 +92,17 @@ func runDemo(ctx context.Context, c *call) error {
 
 // exploreDemo prints what to try, and shows incoming mail until ctx ends. partner may be nil.
 func exploreDemo(ctx context.Context, c *call, demo, partner *testnet.Demo) error {
+	consoleURL, err := demo.AddSampleOrganisation(ctx)
+	if err != nil {
+		return err
+	}
 	login, err := demo.AddSampleFiles(ctx)
 	if err != nil {
 		return err
 	}
 	fmt.Fprint(c.Stdout, "\nWhat to try:\n\n  Open the drive, which has some sample files:\n")
 	fmt.Fprintf(c.Stdout, "    %s\n    Email:    %s\n    Password: %s\n", login.URL, login.Email, login.Password)
+	fmt.Fprintf(c.Stdout, "\n  This login is an administrator's. See the mail that the demo has sent in the console:\n    %s\n", consoleURL)
 	if partner != nil {
 		instructions, err := demo.InviteToPartner(ctx, partner)
 		if err != nil {

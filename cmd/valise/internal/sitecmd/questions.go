@@ -141,7 +141,7 @@ var questions = []question{
 	{flag: "admin",
 		usage:        "the administrator's email `ADDRESS` (default: none)",
 		text:         `The administrator's email address, or "none"`,
-		explanation:  "The administrator can see the health page, and is emailed when a check fails.",
+		explanation:  "The administrator manages Valise in the browser, and is emailed when a check fails.",
 		defaultValue: constant(none),
 		check: func(_ context.Context, _ answers, input string) (string, string, error) {
 			if input == none {

@@ -442,12 +442,16 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 	}
 	if admin := cmp.Or(chosen["admin"], none); admin != none {
 		s.printLine("\nTo get a login link for the administrator, run:\n\n    valise account invite%s %s", dirFlag, admin)
+		s.printLine("\nThe link leads to the administration console, where a checklist shows what is left to set up.")
 		if mailServer := cmp.Or(chosen["next-hop"], none); mailServer != none {
 			s.printLine(
 				"\nIf %s requires a login, store the mailbox's password. "+
 					"The node needs it to email warnings, and to forward mail that is sent with the app password:\n", mailServer)
 			s.printLine("    valise mailbox add%s --next-hop %s --tls %s --user %s %[4]s", dirFlag, mailServer, tlsModeFor(mailServer), admin)
 		}
+	} else if !s.nodeExists && s.ticket == "" {
+		s.printLine("\nTo continue with a checklist in the browser, create an administrator:\n")
+		s.printLine("    valise setup%s --admin ADDRESS", dirFlag)
 	}
 	return nil
 }

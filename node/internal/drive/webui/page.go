@@ -75,13 +75,23 @@ func New(c Config) (p *Page, err error) {
 
 // Mount registers the routes under /drive.
 func (p *Page) Mount(mux *http.ServeMux) {
-	mux.Handle("GET /drive", p.requireLogin(p.show))
+	mux.Handle("GET /drive", p.requireLogin(p.showHome))
 	mux.Handle("GET /drive/{id}", p.requireLogin(p.show))
 	mux.Handle("POST /drive/{id}", http.NewCrossOriginProtection().Handler(p.requireLogin(p.upload)))
 	mux.Handle("POST /drive/{id}/edit", http.NewCrossOriginProtection().Handler(http.HandlerFunc(p.edit)))
 	mux.Handle("GET /drive/{id}/{version}/{form}", p.requireLogin(p.redirectToPreview))
 	mux.HandleFunc("GET /-/drive/{name}", serveAsset)
 	mux.HandleFunc("GET /-/drive/drive.js", p.serveScript)
+}
+
+// showHome shows the user's top-level folder. An administrator who has just accepted an invitation starts in the console
+// instead, which has the setup checklist.
+func (p *Page) showHome(w http.ResponseWriter, r *http.Request, caller authtypes.Caller) error {
+	if r.URL.Query().Get("done") == "welcome" && caller.May(authz.List, authz.Nodes) {
+		http.Redirect(w, r, "/health?done=welcome", http.StatusSeeOther)
+		return nil
+	}
+	return p.show(w, r, caller)
 }
 
 // browserCaller authenticates a browser login. It rejects tokens and app passwords, because only the API enforces their
