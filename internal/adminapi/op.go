@@ -64,15 +64,16 @@ func BindAll(bindings ...Binding) Table {
 }
 
 // An Operation is any declared operation.
-type Operation interface{ routePattern() string }
+type Operation interface{ Pattern() string }
 
-func (rt route[F]) routePattern() string { return rt.pattern }
+// Pattern returns the method and path that identify the operation.
+func (rt route[F]) Pattern() string { return rt.pattern }
 
 // Only returns a table with just the given operations.
 func (t Table) Only(ops ...Operation) Table {
 	subset := make(Table, len(ops))
 	for i, op := range ops {
-		subset[i] = t.find(op.routePattern())
+		subset[i] = t.find(op.Pattern())
 	}
 	return subset
 }

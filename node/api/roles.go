@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -43,12 +44,12 @@ func ParseAuditRequest(q url.Values) (r AuditRequest, err error) {
 	}
 	r.Since, err = parseTimeOrDate(q.Get("since"), 0)
 	if err != nil {
-		return r, fmt.Errorf("since: %w", err)
+		return r, errfield.Add(fmt.Errorf("since: %w", err), "since")
 	}
 	const endOfDay = 24*time.Hour - time.Microsecond
 	r.Until, err = parseTimeOrDate(q.Get("until"), endOfDay)
 	if err != nil {
-		return r, fmt.Errorf("until: %w", err)
+		return r, errfield.Add(fmt.Errorf("until: %w", err), "until")
 	}
 	return r, nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -95,7 +96,8 @@ func showAudit(r *request) error {
 	}
 
 	if err != nil {
-		r.report(err)
+		err = errfield.Rename(err, "recipient", "to")
+		r.report(errfield.Rename(err, "message_id", "message-id"))
 	}
 	view.CSVURL = "/api/v1/audit.csv?" + query.Encode()
 	view.ExportURL = "/api/v1/audit?" + query.Encode()

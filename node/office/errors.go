@@ -59,11 +59,21 @@ func (r *request) report(err error) {
 	default:
 		p.Lang = web.English
 		p.Text = strings.ReplaceAll(err.Error(), "\n", "; ")
-		p.Hint = web.Printable(errhint.Of(err))
+		p.Hint = hintOf(err)
 	}
 	p.Text = web.Printable(p.Text)
 	r.problem = p
 	r.notice = ""
+}
+
+// hintOf returns an error's hint. If the error can be corrected in a field, it omits advice on commands and flags.
+func hintOf(err error) string {
+	hint := errhint.Of(err)
+	namesCommand := strings.Contains(hint, " --") || strings.Contains(hint, `"valise `)
+	if namesCommand && errfield.Of(err) != "" {
+		return ""
+	}
+	return web.Printable(hint)
 }
 
 // fail responds to an error that the user cannot fix on the current page.
@@ -72,7 +82,11 @@ func (r *request) fail(err error) {
 	case errors.Is(err, session.ErrUnauthenticated): // the login has just been revoked
 		r.config.AskLogIn(r.w, r.Request, err)
 	case errors.Is(err, session.ErrReauthRequired):
-		http.Redirect(r.w, r.Request, r.loginURL(), http.StatusSeeOther)
+		target := r.loginURL()
+		if r.PostForm.Has("once") { // a page's form was submitted, and is not repeated after the login
+			target += "&undone=1"
+		}
+		http.Redirect(r.w, r.Request, target, http.StatusSeeOther)
 	case errors.Is(err, errBadForm):
 		r.reject(web.Refusal{Lang: r.lang, Status: http.StatusBadRequest, Title: "bad request"}.WithText("error.bad_form"))
 	case errors.Is(err, errkind.NotFound), errors.Is(err, errkind.Gone):

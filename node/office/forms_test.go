@@ -2,10 +2,14 @@ package office_test
 
 import (
 	"net/http"
+	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/valise-mail/valise/internal/format/brand"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
@@ -34,4 +38,28 @@ func TestRejectedFormKeepsItsContentAndNamesTheField(t *testing.T) {
 	}
 	settings.Open("/settings").WantText(`value="Stored name"`)
 	settings.Open("/partners").WantText("has no partners")
+}
+
+func TestAuditSearchAndPartnerFormNameTheField(t *testing.T) {
+	t.Parallel()
+	tab := nodetest.NewTab(t, nodetest.New(t)).LogInAsAdmin("ann@example.org")
+	for _, field := range []string{"account", "link", "to", "since", "until"} {
+		tab.Open("/audit?file=plan&" + field + "=nonsense").WantInvalid(field).WantText(`value="plan"`)
+	}
+	tab.Open("/partners").Submit("/partners", "url", "ftp://", "name", "typed").WantInvalid("url").WantText(`value="typed"`)
+}
+
+func TestNewAdministratorStartsOnTheOverview(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	for role, want := range map[string]string{"administrator": "/health", "none": "/drive"} {
+		address := role + "@example.org"
+		must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: address}))
+		must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: address, Office: role}))
+		invited := must.Value[api.AccountInvited](t)(n.Admin().InviteAccount(t.Context(), api.InviteAccountRequest{Account: address}))
+		form := nodetest.NewTab(t, n).Open(invited.Link)
+		appPassword := regexp.MustCompile(`name="keep" value="(.*?)"`).FindStringSubmatch(form.Page)[1]
+		page := form.Do(http.MethodPost, invited.Link, url.Values{"password": {nodetest.InvitedPassword}, "keep": {appPassword}})
+		nodetest.WantEqual(t, "first page", page.Location.Path, want)
+	}
 }

@@ -37,6 +37,7 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/valise-mail/valise/internal/base/slowcache"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/session"
@@ -67,6 +68,8 @@ type Pages struct {
 	backend console.Backend // nil if Config.Offices is not one
 	*tables                 // a pointer keeps Pages comparable
 	legacyPages
+
+	mailCheck *slowcache.Value[*api.Checked]
 }
 
 // tables holds what New prepares. It does not change afterwards.
@@ -88,6 +91,7 @@ func New(c Config) (*Pages, error) {
 	}
 	p := &Pages{config: c, tables: &tables{templates: templates, style: style}}
 	p.legacyPages = legacyPages{"people.html", "person.html", "invited.html", "health.html"}
+	p.mailCheck = new(slowcache.Value[*api.Checked])
 	p.backend, _ = c.Offices.(console.Backend)
 	p.routes = p.allRoutes()
 	return p, nil

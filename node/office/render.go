@@ -68,6 +68,8 @@ func (r *request) noticeText() string {
 		return r.notice
 	case r.query("done") == doneBefore:
 		return r.T("secret.already_shown")
+	case r.query("done") == doneWelcome:
+		return r.T("account.done.password_set")
 	case r.query("done") != "" && len(unconfirmed) == 0: // otherwise the layout names those nodes
 		return r.T("common.saved")
 	}

@@ -177,8 +177,9 @@ func (r *request) redirect(target string) error {
 
 // Values of the query parameter "done".
 const (
-	doneNow    = "1"
-	doneBefore = "before" // a page that showed a secret was reloaded
+	doneNow     = "1"
+	doneBefore  = "before"  // a page that showed a secret was reloaded
+	doneWelcome = "welcome" // an administrator has accepted an invitation
 )
 
 // done ends an action by redirecting to a page, which reports that the change was saved.

@@ -38,7 +38,12 @@ func showSettings(r *request) error {
 	if err != nil {
 		return err
 	}
-	view := settingsView{Settings: settings, MailProblems: r.pages.mailProblems(r.Context())}
+	view := settingsView{Settings: settings}
+	if r.query("done") != "" {
+		view.MailProblems = r.pages.mailProblems(r.Context())
+	} else {
+		view.MailProblems = r.pages.knownMailProblems(r.Context())
+	}
 	if group, ok := strings.CutPrefix(settings.PublicLinks, apitypes.PublicLinksGroup); ok {
 		view.PublicLinks = apitypes.PublicLinksGroup
 		view.Group = group

@@ -29,7 +29,7 @@ func WithConfirmations(c *cluster.Cluster, next http.Handler) http.Handler {
 
 		var isForm, isRequested bool
 		switch section, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/"); section {
-		case "account", "logout", "links", "people", "partners", "settings", "health":
+		case "account", "logout", "links", "people", "partners", "settings", "health", "admin":
 			isForm = true
 		case "api", "revoke", "v1": // the last is the admin socket
 			isRequested = r.Header.Get(unheard.RequestHeader) != ""

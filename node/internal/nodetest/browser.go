@@ -76,12 +76,12 @@ func (b *Tab) Upload(action, field string, content []byte, values ...string) *Ta
 	b.t.Helper()
 	var body bytes.Buffer
 	parts := multipart.NewWriter(&body)
-	file := must.Value[io.Writer](b.t)(parts.CreateFormFile(field, "upload"))
-	must.Value[int](b.t)(file.Write(content))
 	fields := b.fields(action, values)
 	for name := range fields {
 		must.OK(b.t, parts.WriteField(name, fields.Get(name)))
 	}
+	file := must.Value[io.Writer](b.t)(parts.CreateFormFile(field, "upload"))
+	must.Value[int](b.t)(file.Write(content))
 	must.OK(b.t, parts.Close())
 	return b.send(http.MethodPost, action, parts.FormDataContentType(), &body)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
@@ -77,7 +78,7 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 	if request.Account != "" {
 		account, err := a.accountIncludingDeleted(ctx, request.Account)
 		if err != nil {
-			return q, err
+			return q, errfield.Add(err, "account")
 		}
 		q.Account = string(account)
 		err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
@@ -92,7 +93,7 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 	if request.MessageID != "" {
 		q.MessageDigest = audit.MessageDigest(request.MessageID)
 		if q.MessageDigest == nil {
-			return q, errhint.Add(errkind.Invalidf("message-id %q is empty", request.MessageID),
+			return q, errhint.Add(errfield.Add(errkind.Invalidf("message-id %q is empty", request.MessageID), "message_id"),
 				"copy the text between < and > from the message's Message-ID header")
 		}
 	}
@@ -101,7 +102,7 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 		// A grant is the record behind a link. Events of the message that carried the link match, too.
 		id, err := a.GrantNamed(request.Link)
 		if err != nil {
-			return q, err
+			return q, errfield.Add(err, "link")
 		}
 		q.Grant = id[:]
 		_ = a.Cluster.Ledger.View(func(tx *replication.Tx) error { // the grant may have been deleted
@@ -114,7 +115,7 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 	if request.Recipient != "" {
 		q.Person, err = a.pseudonymOf(ctx, request.Recipient)
 	}
-	return q, err
+	return q, errfield.Add(err, "recipient")
 }
 
 // accountIncludingDeleted resolves an address or an account ID. A deleted account's events remain in the log.

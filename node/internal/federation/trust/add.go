@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -33,7 +34,7 @@ func (a Admin) AddPartner(ctx context.Context, r apitypes.AddPartnerRequest) (ap
 	}
 	c, err := a.Registry.fetchCandidate(ctx, r)
 	if err != nil {
-		return apitypes.Partner{}, err
+		return apitypes.Partner{}, errfield.Add(err, "url")
 	}
 
 	var record partners.Partner
@@ -138,7 +139,7 @@ func (c *candidate) record(tx *replication.Tx) (partners.Partner, error) {
 	if c.request.Domains != nil {
 		record.Domains, err = parseDomains(c.request.Domains)
 	}
-	return record, err
+	return record, errfield.Add(err, "domains")
 }
 
 // checkSamePartner rejects the changes that require a new partnership.
@@ -174,13 +175,13 @@ func (c *candidate) newRecord(tx *replication.Tx, formerName string) (partners.P
 		KeyDocument:     c.published,
 	}
 	if err := c.checkName(tx, record.Name); err != nil {
-		return record, err
+		return record, errfield.Add(err, "name")
 	}
 	if c.request.Domains != nil || claimedDomain == "" {
 		return record, nil
 	}
 	record.Domains = []string{claimedDomain}
-	return record, c.checkClaimedDomain(claimedDomain, current)
+	return record, errfield.Add(c.checkClaimedDomain(claimedDomain, current), "domains")
 }
 
 // checkName checks that a name is valid and free. Links in old mail contain the name of a former partner, so it does

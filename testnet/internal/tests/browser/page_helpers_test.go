@@ -40,13 +40,20 @@ const pageAddress = "you@example.org"
 // newPageUser starts a cluster, and a browser that is not logged in yet.
 func newPageUser(t testing.TB, c testnet.Config) *pageUser {
 	t.Helper()
+	u := newPageVisitor(t, c)
+	u.drive = u.addUser(pageAddress)
+	return u
+}
+
+// newPageVisitor is like newPageUser, but creates no account.
+func newPageVisitor(t testing.TB, c testnet.Config) *pageUser {
+	t.Helper()
 	if c.Sites == nil {
 		c.Sites = []string{"berlin"}
 	}
 	u := &pageUser{}
 	u.cluster, u.ctx = clustertest.Start(t, c)
 	u.Browser = apptest.StartChromeDriver(t).Window(t, "en", map[string]any{})
-	u.drive = u.addUser(pageAddress)
 	u.site = u.cluster.Node(0).AppOrigin()
 	u.cdp("Page.setInterceptFileChooserDialog", `{"enabled": true}`)
 	u.resize(1280)
