@@ -131,7 +131,11 @@ func (b *Bucket) createWithIntent(ctx context.Context, key string, data *io.Sect
 	}
 	taken := b.checkFree(ctx, key)
 	if taken == nil {
-		if err := b.put(ctx, key, data, PutOptions{}); err != nil {
+		err := b.put(ctx, key, data, PutOptions{})
+		if isRefusal(err) && data.Size() > b.partSize {
+			err = b.putWhole(ctx, key, data, PutOptions{})
+		}
+		if err != nil {
 			return err // the upload may still arrive, so its intent stays
 		}
 	}
