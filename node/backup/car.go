@@ -190,9 +190,12 @@ func (c *carCache) readOriginal(loc location, id cid.Cid) (blocks.Block, error) 
 // readBlock reads and verifies one block of an open CAR file.
 func readBlock(f io.ReaderAt, loc location, c cid.Cid) (blocks.Block, error) {
 	data := make([]byte, loc.length)
-	_, err := f.ReadAt(data, loc.offset)
+	n, err := f.ReadAt(data, loc.offset)
 	if isUnreachable(err) {
 		return nil, err
+	}
+	if n < len(data) && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) {
+		err = errors.New("the file is too short")
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s, offset %d, block %s: %w: %w", carName(loc.car), loc.offset, c, err, ErrDamaged)

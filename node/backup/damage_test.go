@@ -394,3 +394,17 @@ func TestBackupsContinueIfTheOnlyLedgerFileIsUnreadable(t *testing.T) {
 	}
 	h.want(t, target, 2)
 }
+
+// A wrong index or time would look like a rollback of the cluster.
+func TestFindRejectsAChangedHeader(t *testing.T) {
+	t.Parallel()
+	target := Folder(vfs.NewMem(), backupDir)
+	twoGenerations(t, target)
+	alter(t, target, refsName(1), flipLastBit)
+	alter(t, target, stateName(2), func(data []byte) []byte {
+		return bytes.Replace(data, []byte(`"index":7`), []byte(`"index":9`), 1)
+	})
+	_, err := target.Find(Selector{})
+	wantError(t, err, ErrDamaged)
+	must(target.Find(Selector{Number: 1}))
+}

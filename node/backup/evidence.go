@@ -148,7 +148,7 @@ func (t *Target) reportStem() (string, error) {
 		return "", err
 	}
 	for _, file := range slices.Backward(states) {
-		if h, err := t.readHeader(file); err == nil {
+		if h, _, err := t.readHeader(file); err == nil {
 			return fmt.Sprintf("%s%.8x-", reportPrefix, sha256.Sum256([]byte(h.Folder))), nil
 		}
 	}

@@ -25,7 +25,7 @@ func (s Selector) Matches(number uint64, taken time.Time) bool {
 }
 
 // Find returns the header of the selected generation, without MissingBlocks. It reads only the start of ledger files,
-// and so verifies no checksum. It returns ErrNone if the target is empty.
+// and verifies the header if it has a refs file. It returns ErrNone if the target is empty.
 func (t *Target) Find(at Selector) (Header, error) {
 	states, err := t.listStates()
 	if err != nil {
@@ -38,20 +38,24 @@ func (t *Target) Find(at Selector) (Header, error) {
 		if at.Number != 0 && at.Number != file.number { // damage to other generations must not matter
 			continue
 		}
-		h, err := t.readHeader(file)
-		if err != nil || at.Matches(h.State, h.At) {
+		h, raw, err := t.readHeader(file)
+		if err != nil {
 			return h, err
+		}
+		if at.Matches(h.State, h.At) {
+			return h, t.checkHeader(file, raw)
 		}
 	}
 	return Header{}, fmt.Errorf("%s: %w", t, ErrNoGeneration)
 }
 
-func (t *Target) readHeader(file fileInfo) (h Header, err error) {
-	err = t.visitState(file.number, visitor{skimSize: file.size, header: func(header Header, _ []byte) error {
+func (t *Target) readHeader(file fileInfo) (h Header, raw []byte, err error) {
+	err = t.visitState(file.number, visitor{skimSize: file.size, header: func(header Header, data []byte) error {
 		h = header
+		raw = data
 		return errSkipRecords
 	}})
-	return h, err
+	return h, raw, err
 }
 
 // An Inventory lists the generations in a target.

@@ -119,18 +119,19 @@ func (t *Target) withdrawKept(generations []Header, kept map[uint64]bool) error 
 	return nil
 }
 
-// checkNewestNotLost returns ErrDamaged if a generation after found has been lost and not given up.
-func (t *Target) checkNewestNotLost(found uint64) error {
+// checkNotLost returns ErrDamaged if the wanted generation is lost. If wanted is 0, that is any generation after found
+// that has not been given up.
+func (t *Target) checkNotLost(wanted, found uint64) error {
 	c, _, err := t.loadCondition()
 	if err != nil { // a restore does not depend on the condition
 		c = newCondition()
 	}
 	_, lost, err := t.findLostStates(c)
 	for _, number := range lost {
-		if number > found && !slices.Contains(c.GivenUp, number) {
+		if number == wanted || wanted == 0 && number > found && !slices.Contains(c.GivenUp, number) {
 			t.note(missingFile(stateName(number), number))
 			return errhint.Add(fmt.Errorf("generation %d (%s) is missing: %w", number, stateName(number), ErrDamaged),
-				fmt.Sprintf("to use the newest generation that remains, pass --at %d", found))
+				`select another generation from "valise backup list TARGET" with --at`)
 		}
 	}
 	return err

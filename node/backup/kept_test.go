@@ -31,6 +31,7 @@ func TestRestoreDoesNotPassOverALostGeneration(t *testing.T) {
 	h := twoGenerations(t, target)
 	wantError(t, target.removeGeneration(2), nil)
 	wantError(t, checkGeneration(target, 0, h.at(1)), ErrDamaged)
+	wantError(t, checkGeneration(target, 2, h.at(2)), ErrDamaged)
 	wantError(t, checkGeneration(target, 1, h.at(1)), nil)
 }
 

@@ -421,3 +421,17 @@ func FuzzSharedState(f *testing.F) {
 		_ = b.Blocks(t.Context(), func(blocks.Block) error { return nil }, func(error) error { return nil })
 	})
 }
+
+func TestPiecesInAMisnamedFileAreNotTakenForContent(t *testing.T) {
+	t.Parallel()
+	target := Folder(vfs.NewMem(), backupDir)
+	must(writeTo(t, target, goldenSource(), keepShared(1)))
+	files := must(target.listCARs())
+	first, second := must(target.readFile(files[0].name)), must(target.readFile(files[1].name))
+	alter(t, target, files[0].name, func([]byte) []byte { return second })
+	alter(t, target, files[1].name, func([]byte) []byte { return first })
+	err := must(target.Open(Selector{})).Blocks(t.Context(),
+		func(b blocks.Block) error { return fmt.Errorf("got the block %s", b.Cid()) },
+		func(error) error { return nil })
+	wantError(t, err, nil)
+}

@@ -78,7 +78,7 @@ func (pv *pieceVisit) scan(car uint64) error {
 	pv.scanned[car] = true
 	var visitErr error // scanFile would ignore one that reports damage
 	_, err := pv.files.target.scanFile(carPath(car), func(c cid.Cid, offset int64, length int) error {
-		if car == pv.visited.car && offset <= pv.visited.offset {
+		if isPiece(c) || car == pv.visited.car && offset <= pv.visited.offset {
 			return nil
 		}
 		visitErr = pv.visitor.block(location{car: car, offset: offset, length: length}, c)

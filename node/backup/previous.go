@@ -71,7 +71,7 @@ func (w *writer) openOlder(known *conditionFile, cause error) (*Backup, error) {
 		w.previous = *known.Header
 	} else if len(inventory.Generations) > 0 {
 		w.previous = inventory.Newest()
-	} else if w.previous, err = t.Find(Selector{}); err != nil || w.previous.Cluster != w.cfg.Cluster {
+	} else if w.previous, _, err = t.readHeader(fileInfo{number: highest}); err != nil || w.previous.Cluster != w.cfg.Cluster {
 		return nil, errhint.Add(fmt.Errorf("no generation shows whose backup this is: %w", cause),
 			`back up to a new directory or prefix, and run "valise backup forget" once this one no longer exists`)
 	}

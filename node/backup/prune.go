@@ -25,7 +25,8 @@ type Pruned struct {
 // It needs no keys, and can be interrupted at any point. In a bucket it can run during a backup; in a folder it fails
 // if one is running. While a generation is unreadable, no CAR file is removed.
 func (t *Target) Prune(opts PruneOptions) (result Pruned, err error) {
-	if _, err := t.Find(Selector{}); err != nil { // do not create a lock file in an unrelated folder
+	// Do not create a lock file in an unrelated folder.
+	if _, err := t.Find(Selector{}); err != nil && !errors.Is(err, ErrDamaged) {
 		return result, err
 	}
 	if opts.DryRun {

@@ -33,8 +33,8 @@ func Open(fs vfs.FS, dir string) (*Backup, error) { return Folder(fs, dir).Open(
 // ErrNoGeneration if no generation matches.
 func (t *Target) Open(at Selector) (*Backup, error) {
 	found, err := t.findUnlessHidden(at)
-	if err == nil && at == (Selector{}) {
-		err = t.checkNewestNotLost(found.State)
+	if err == nil && at == (Selector{}) || errors.Is(err, ErrNoGeneration) && at.Number != 0 {
+		err = cmp.Or(t.checkNotLost(at.Number, found.State), err)
 	}
 	if err != nil {
 		return nil, err

@@ -56,6 +56,17 @@ func (t *Target) readRefs(state fileInfo, rawHeader []byte) (r refs, ok bool) {
 	return r, true
 }
 
+// checkHeader reads the whole ledger file if it does not match its refs file, to find out which of them is damaged.
+func (t *Target) checkHeader(state fileInfo, rawHeader []byte) error {
+	if _, ok := t.readRefs(state, rawHeader); ok {
+		return nil
+	}
+	if _, err := t.readFile(refsName(state.number)); err != nil { // the file is optional
+		return nil
+	}
+	return t.visitState(state.number, visitor{})
+}
+
 // describe returns a generation's verified header and its CAR files, from the refs file if possible.
 func (t *Target) describe(state fileInfo) (h Header, cars []uint64, err error) {
 	var r refs

@@ -85,7 +85,11 @@ func damageError(faults []storedFault, incomplete []error) error {
 	for _, err := range incomplete {
 		lines = append(lines, err.Error())
 	}
-	return fmt.Errorf("%w:\n  %s", ErrDamaged, strings.Join(lines, "\n  "))
+	err := fmt.Errorf("%w:\n  %s", ErrDamaged, strings.Join(lines, "\n  "))
+	if len(lines) == 1 && faults[0].File == journalDir {
+		return errhint.As(err, ErrJournalDamaged)
+	}
+	return err
 }
 
 // GiveUp accepts that generations cannot be restored completely. Their intact files stay restorable until they are

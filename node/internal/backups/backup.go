@@ -260,7 +260,7 @@ func Hint(err error) error {
 				"this folder holds the other cluster's backup")
 	case errors.Is(err, backup.ErrIncomplete):
 		return errhint.Add(err, incompleteHint)
-	case errors.Is(err, backup.ErrDamaged):
+	case errors.Is(err, backup.ErrDamaged) && !errors.Is(err, backup.ErrJournalDamaged):
 		return errhint.Add(err, damagedHint)
 	case errors.Is(err, backup.ErrNone):
 		return errhint.Add(err, `specify the folder that "valise backup" wrote to`)

@@ -173,6 +173,13 @@ func (b *Backups) followJournal(ctx context.Context, plan Plan, onWrite func()) 
 // checkOwnTarget fails unless this cluster, and not its original or a restored copy, wrote the newest generation.
 func (b *Backups) checkOwnTarget(target *backup.Target) error {
 	newest, err := target.Find(backup.Selector{})
+	if errors.Is(err, backup.ErrDamaged) { // the older generations still need the journal
+		var inventory backup.Inventory
+		inventory, err = target.Inventory()
+		if err == nil {
+			newest = inventory.Newest()
+		}
+	}
 	if errors.Is(err, backup.ErrNone) {
 		return vanishedError(target.String())
 	}
