@@ -99,6 +99,12 @@ func IsEphemeral(key []byte) bool {
 // AccountPrefix returns the key prefix of all accounts, for watching. DecodeAccount decodes the values.
 func AccountPrefix() []byte { return []byte(accountPrefix) }
 
+// MailboxPrefix returns the key prefix of all mailboxes, for watching. It is followed by the MailboxKey.
+func MailboxPrefix() []byte { return []byte(mailboxPrefix) }
+
+// LastLogInPrefix returns the key prefix of the values of LastLogIn, for watching. It is followed by the account's ID.
+func LastLogInPrefix() []byte { return []byte(lastLogInPrefix) }
+
 // SigningKeyPrefix returns the key prefix to watch in order to keep a Keyring current. SigningKeys reads the records.
 func SigningKeyPrefix() []byte { return []byte(signingKeyPrefix) }
 

@@ -49,6 +49,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.Start("condition of backups", m.backups.WatchConditions)
 	c.Lifecycle.Start("link index", m.backups.Links.RunIndex)
 	c.Lifecycle.Start("offboardings", m.resumer.Run)
+	c.Lifecycle.Start("user index", m.resumer.Accounts.RunIndex)
 	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
 	c.Lifecycle.Start("storage history", m.health.History.Run)
 	m.health.Monitor.Log = c.Log

@@ -62,6 +62,12 @@ var outsideRestoreModel = map[string]string{
 		admin.ChangeOutbox`,
 	"TestRestoreKeepsLinkEditsAndThePolicy restores it": `
 		admin.ChangeSettings user.EditLink`,
+	"reads users and groups, or sets a name that grants no access": `
+		admin.FindAccounts admin.AccountDetails admin.FindGroups admin.DescribeGroup admin.RenameAccount`,
+	"makes the same changes as ImportAccounts": `
+		admin.ImportFile`,
+	"TestRestoreFollowsGroupChanges restores it": `
+		admin.CreateGroup admin.RenameGroup admin.DeleteGroup`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"needs other organisations, so TestRestoreKeepsPartnersUpToDate restores it": `

@@ -357,6 +357,22 @@ func (db *DB) Touched(ctx context.Context, prefix []byte) iter.Seq2[[]byte, erro
 	}
 }
 
+// Track records the keys under prefix that change, for as long as the ledger is open. Each call of take returns those
+// since the previous call, including the keys of every Update and barrier that has returned. If all is true, any key may
+// have changed. That is so at the first call, and whenever Watch would yield Reset. Read the values after take returns.
+func (db *DB) Track(prefix []byte) (take func() (keys []string, all bool)) {
+	w := &watcher{prefix: bytes.Clone(prefix), reset: true}
+	db.watchers.add(w)
+	return func() ([]string, bool) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		keys, all := w.order, w.reset
+		w.startOver()
+		w.reset = false
+		return keys, all
+	}
+}
+
 // Lineage returns the ID of this replica's recovery generation. It changes with each recovery, and is "" before the
 // first.
 func (db *DB) Lineage() string { return db.generation.current().ID }

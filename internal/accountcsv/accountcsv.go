@@ -76,6 +76,14 @@ func Read(r io.Reader, encoding string) (List, error) {
 	}
 }
 
+// CheckNotEmpty fails if the file had only a header.
+func (l *List) CheckNotEmpty() error {
+	if len(l.Accounts)+len(l.Errors)+l.Skipped == 0 {
+		return errors.New("there are no rows below the header")
+	}
+	return nil
+}
+
 func (l *List) warn(format string, args ...any) {
 	l.Warnings = append(l.Warnings, fmt.Sprintf(format, args...))
 }

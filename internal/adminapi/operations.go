@@ -56,6 +56,14 @@ var (
 var (
 	// Accounts lists accounts.
 	Accounts = call[apitypes.AccountsRequest, apitypes.AccountsResponse]("/v1/accounts/list")
+	// FindAccounts returns a page of the accounts that match a query.
+	FindAccounts = call[apitypes.AccountQuery, apitypes.AccountPage]("/v1/accounts/find")
+	// AccountDetails returns an account's groups and the state of its offboarding.
+	AccountDetails = call[apitypes.AccountsRequest, apitypes.AccountDetails]("/v1/accounts/details")
+	// RenameAccount sets a user's name.
+	RenameAccount = action[apitypes.RenameAccountRequest]("/v1/accounts/rename")
+	// ImportFile starts or continues the import of a CSV file.
+	ImportFile = call[apitypes.ImportFileRequest, apitypes.ImportPlan]("/v1/accounts/import-file")
 	// AddAccount adds an account.
 	AddAccount = call[apitypes.AccountRequest, apitypes.AccountAdded]("/v1/accounts")
 	// ChangeAccount changes an account's status, role, quota or language.
@@ -78,6 +86,16 @@ var (
 	Credentials = call[apitypes.CredentialsRequest, apitypes.CredentialsResponse]("/v1/accounts/credentials")
 	// Groups lists the groups and their members.
 	Groups = query[apitypes.GroupsResponse]("/v1/groups/list")
+	// FindGroups returns a page of groups, without their members.
+	FindGroups = call[apitypes.GroupQuery, apitypes.GroupPage]("/v1/groups/find")
+	// DescribeGroup returns the size and the uses of a group.
+	DescribeGroup = call[apitypes.GroupName, apitypes.GroupSummary]("/v1/groups/describe")
+	// CreateGroup creates a group that is kept even without members.
+	CreateGroup = action[apitypes.GroupRequest]("/v1/groups/create")
+	// RenameGroup renames a group.
+	RenameGroup = action[apitypes.RenameGroupRequest]("/v1/groups/rename")
+	// DeleteGroup removes a group with its memberships and shares.
+	DeleteGroup = action[apitypes.GroupName]("/v1/groups/delete")
 	// ChangeGroup creates a group or changes its members.
 	ChangeGroup = call[apitypes.GroupRequest, apitypes.GroupStatus]("/v1/groups")
 	// Providers lists the identity providers.

@@ -5,9 +5,11 @@ import (
 	"context"
 	"net"
 	"net/url"
+	"sync"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/internal/accounts/userindex"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -24,6 +26,9 @@ type Accounts struct {
 
 	LoginURLs LoginURLs // set once the app server has an address
 	providers providerCache
+
+	indexOnce sync.Once
+	index     *userindex.Index // see userIndex
 }
 
 // LoginURLs builds the addresses of the login pages.

@@ -441,7 +441,7 @@ func (a Admin) revokeCredentials(
 	ctx context.Context, id authz.AccountID, list credentialLister, r apitypes.CredentialsRequest,
 ) (count int, err error) {
 	event := a.NewEvent(adminlog.CredentialRevoked).Of(id)
-	err = a.Service.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	err = a.Update(ctx, func(tx *replication.Tx) error {
 		credentials, err := list(tx, id)
 		if err != nil {
 			return err

@@ -65,7 +65,11 @@ func offboardingEvent(event adminlog.Event, o drivetree.Offboarding) adminlog.Ev
 	if o.KeepLinks {
 		linkOutcome = "kept"
 	}
-	return event.Of(o.Account, authz.FileID(o.Folder)).WithDetail("to account %s, links %s", o.To, linkOutcome)
+	colleague := string(o.To)
+	if colleague == event.By {
+		colleague += " (the administrator's own)"
+	}
+	return event.Of(o.Account, authz.FileID(o.Folder)).WithDetail("to account %s, links %s", colleague, linkOutcome)
 }
 
 // beginOffboarding records an offboarding, disables the account, and returns the record. If the record already exists,

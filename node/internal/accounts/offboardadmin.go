@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -65,8 +66,8 @@ func (a Admin) Offboard(ctx context.Context, r apitypes.OffboardRequest) (apityp
 // requestedOffboarding resolves the names in a request.
 func (a Admin) requestedOffboarding(ctx context.Context, r apitypes.OffboardRequest) (drivetree.Offboarding, error) {
 	if r.Links != apitypes.KeepLinks && r.Links != apitypes.RevokeLinks {
-		return drivetree.Offboarding{}, errkind.Invalidf("links %q: expected %s or %s",
-			r.Links, apitypes.KeepLinks, apitypes.RevokeLinks)
+		return drivetree.Offboarding{}, errfield.Add(errkind.Invalidf("links %q: expected %s or %s",
+			r.Links, apitypes.KeepLinks, apitypes.RevokeLinks), "links")
 	}
 
 	// Wait for the cluster's latest changes, because another node may have just given the address to a new user.
@@ -77,9 +78,12 @@ func (a Admin) requestedOffboarding(ctx context.Context, r apitypes.OffboardRequ
 	if err != nil {
 		return drivetree.Offboarding{}, err
 	}
+	if leaver == a.By {
+		return drivetree.Offboarding{}, apitypes.ErrOwnAccount
+	}
 	colleague, err := a.Account(ctx, r.To)
 	if err != nil {
-		return drivetree.Offboarding{}, err
+		return drivetree.Offboarding{}, errfield.Add(err, "to")
 	}
 
 	return drivetree.Offboarding{
@@ -102,8 +106,8 @@ func checkOffboarding(tx authz.Reader, requested drivetree.Offboarding) (drivetr
 		return requested, drivetree.ErrMerging
 	}
 	if requested.To == requested.Account {
-		return requested, errhint.Add(errkind.Invalidf("an account cannot be handed over to itself"),
-			"name a colleague with --to")
+		err := errhint.Add(errkind.Invalidf("an account cannot be handed over to itself"), "name a colleague with --to")
+		return requested, errfield.Add(err, "to")
 	}
 
 	account, err := authz.LoadAccount(tx, requested.Account)
@@ -129,7 +133,7 @@ func checkOffboarding(tx authz.Reader, requested drivetree.Offboarding) (drivetr
 		}
 	}
 
-	return requested, checkColleague(tx, requested.To)
+	return requested, errfield.Add(checkColleague(tx, requested.To), "to")
 }
 
 // checkColleague checks that the account that is to receive the files is in use.

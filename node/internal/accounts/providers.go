@@ -209,6 +209,9 @@ func checkDirectoryOptions(tx *replication.Tx, p authz.Provider) error {
 		if err := drivetree.CheckGroupName(name); err != nil {
 			return errhint.Add(err, "choose a name for the group with --sync-group CLAIM=NAME")
 		}
+		if err := drivetree.CheckNotFormerName(tx, name); err != nil {
+			return err
+		}
 		if drivetree.IsSCIMGroup(tx, name) {
 			return errkind.Invalidf("the group %q is already provisioned through SCIM", name)
 		}

@@ -209,20 +209,15 @@ func freeGroupName(tx authz.Reader, g drivetree.Group) (string, error) {
 		return "", errkind.Errorf(authz.ErrInvalid, "displayName: %v", err)
 	}
 
-	reserved := map[string]bool{}
-	for provider, err := range authz.Providers(tx) {
-		if err != nil {
-			return "", err
-		}
-		for _, name := range provider.SyncGroups {
-			reserved[filename.Fold(name)] = true
-		}
+	reserved, err := drivetree.ProviderGroups(tx)
+	if err != nil {
+		return "", err
 	}
 	isTaken := func(name string) bool {
 		return drivetree.CheckGroup(tx, name) == nil && drivetree.GroupRef(tx, name) != g.ID
 	}
 	name := base
-	for n := 2; reserved[filename.Fold(name)] || isTaken(name); n++ {
+	for n := 2; reserved[filename.Fold(name)] != "" || isTaken(name); n++ {
 		name = fmt.Sprintf("%s (%d)", base, n)
 	}
 	return name, nil

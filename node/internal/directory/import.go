@@ -1,14 +1,19 @@
 package directory
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/accountcsv"
+	"github.com/valise-mail/valise/internal/base/errfield"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
@@ -19,12 +24,21 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
+// importTimeout is how long one request works on a file. The client then repeats the request.
+const importTimeout = 15 * time.Second
+
 // An importedAccount is a validated line of an import.
 type importedAccount struct {
 	account authz.Account
 	address authz.Address
-	groups  []string
 	exists  bool
+}
+
+// An importPlan lists the changes that an import still has to make.
+type importPlan struct {
+	result   apitypes.ImportResult
+	accounts []importedAccount
+	joins    map[string]map[authz.AccountID]bool // by group
 }
 
 // ImportAccounts creates accounts without credentials in one transaction, and then adds them to their groups. If the
@@ -33,46 +47,111 @@ func (a Admin) ImportAccounts(ctx context.Context, r apitypes.ImportRequest) (re
 	if len(r.Accounts) > apitypes.MaxImportBatch {
 		return result, errkind.Invalidf("one request can import at most %d accounts", apitypes.MaxImportBatch)
 	}
-	if err := a.Cluster.CatchUp(ctx); err != nil {
-		return result, records.WithHint(err)
+	plan, err := a.planImport(ctx, r.Accounts)
+	if err != nil || r.DryRun || len(plan.result.Errors) > 0 {
+		return plan.result, err
+	}
+	return plan.result, records.WithHint(a.applyImport(ctx, plan, func() bool { return false }))
+}
+
+// ImportFile imports a CSV file for about importTimeout, and reports the work that remains. The progress is derived from
+// the ledger, so any node can continue.
+func (a Admin) ImportFile(ctx context.Context, r apitypes.ImportFileRequest) (apitypes.ImportPlan, error) {
+	return a.importFile(ctx, r, importTimeout)
+}
+
+func (a Admin) importFile(ctx context.Context, r apitypes.ImportFileRequest, timeout time.Duration) (apitypes.ImportPlan, error) {
+	list, err := accountcsv.Read(bytes.NewReader(r.File), r.Encoding)
+	if err := cmp.Or(err, list.CheckNotEmpty()); err != nil {
+		return apitypes.ImportPlan{}, errfield.Add(errkind.Invalidf("%w", err), "file")
+	}
+	plan, err := a.planImport(ctx, list.Accounts)
+	if err == nil && !r.DryRun && len(plan.result.Errors)+len(list.Errors) == 0 {
+		start := time.Now()
+		if err := a.applyImport(ctx, plan, func() bool { return time.Since(start) >= timeout }); err != nil {
+			return apitypes.ImportPlan{}, errhint.Add(err, "some accounts may have been created; import the file again to add the rest")
+		}
+		plan, err = a.planImport(ctx, list.Accounts)
 	}
 
-	var plan []importedAccount
-	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		for _, line := range r.Accounts {
-			imported, err := planImport(tx, line)
-			switch {
-			case err != nil:
-				result.Errors = append(result.Errors, apitypes.ImportError{Line: line.Line, Message: err.Error()})
-			case imported.exists:
-				result.Existing = append(result.Existing, line)
-			default:
-				result.New = append(result.New, line)
+	report := apitypes.ImportPlan{ImportResult: plan.result, Warnings: list.Warnings, Joins: map[string]int{}}
+	report.Errors = append(report.Errors, list.Errors...)
+	slices.SortFunc(report.Errors, func(a, b apitypes.ImportError) int { return a.Line - b.Line })
+	for name, members := range plan.joins {
+		report.Joins[name] = len(members)
+	}
+	return report, err
+}
+
+func (a Admin) planImport(ctx context.Context, lines []apitypes.ImportAccount) (importPlan, error) {
+	plan := importPlan{joins: map[string]map[authz.AccountID]bool{}}
+	if err := a.Cluster.CatchUp(ctx); err != nil {
+		return plan, records.WithHint(err)
+	}
+	lineOf := map[authz.Address]int{}
+	for _, line := range lines {
+		lineOf[authz.Address(line.Address)] = line.Line
+	}
+
+	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		validGroups := map[string]bool{}
+		for _, line := range lines {
+			imported, err := planAccount(tx, line)
+			if base, tagged := imported.address.Tagged(); tagged && !imported.exists && lineOf[base] > 0 {
+				err = errkind.Invalidf("%s is an alias of %s on line %d", imported.address, base, lineOf[base])
 			}
-			plan = append(plan, imported)
+			if err := cmp.Or(err, a.checkGroups(tx, line.Groups, validGroups)); err != nil {
+				plan.result.Errors = append(plan.result.Errors, apitypes.ImportError{Line: line.Line, Message: err.Error()})
+				continue
+			}
+			plan.add(tx, line, imported)
 		}
 		return nil
 	})
-	if err != nil || r.DryRun || len(result.Errors) > 0 {
-		return result, err
-	}
-	return result, records.WithHint(a.applyImport(ctx, plan))
+	return plan, err
 }
 
-func planImport(tx authz.Reader, line apitypes.ImportAccount) (importedAccount, error) {
+// checkGroups checks the groups that are not in valid yet, and adds them to it.
+func (a Admin) checkGroups(tx authz.Reader, names []string, valid map[string]bool) error {
+	for _, name := range names {
+		if valid[name] {
+			continue
+		}
+		if err := folders.CheckGroupChange(tx, a.Operator, name); err != nil {
+			return fmt.Errorf("group: %w", err)
+		}
+		valid[name] = true
+	}
+	return nil
+}
+
+func (p *importPlan) add(tx authz.Reader, line apitypes.ImportAccount, imported importedAccount) {
+	if imported.exists {
+		p.result.Existing = append(p.result.Existing, line)
+	} else {
+		p.result.New = append(p.result.New, line)
+		p.accounts = append(p.accounts, imported)
+	}
+	for _, name := range line.Groups {
+		if imported.exists && drivetree.IsInGroup(tx, name, imported.account.ID) {
+			continue
+		}
+		if p.joins[name] == nil {
+			p.joins[name] = map[authz.AccountID]bool{}
+		}
+		p.joins[name][imported.account.ID] = true
+	}
+}
+
+func planAccount(tx authz.Reader, line apitypes.ImportAccount) (importedAccount, error) {
 	address, addressErr := authz.ParseTypedAddress(line.Address)
 	roles, rolesErr := authz.ParseOffice(cmp.Or(line.Role, "none"))
 	quota, quotaErr := blobs.ParseQuota(cmp.Or(line.Quota, "default"))
 	if err := cmp.Or(addressErr, rolesErr, quotaErr, checkAttributes(line.Name)); err != nil {
 		return importedAccount{}, err
 	}
-	for _, group := range line.Groups {
-		if err := drivetree.CheckGroupName(group); err != nil {
-			return importedAccount{}, fmt.Errorf("group: %w", err)
-		}
-	}
 
-	imported := importedAccount{address: address, groups: line.Groups}
+	imported := importedAccount{address: address}
 	mailbox, err := authz.FindMailbox(tx, address)
 	if errors.Is(err, authz.ErrNotFound) {
 		imported.account = authz.Account{
@@ -95,26 +174,34 @@ func planImport(tx authz.Reader, line apitypes.ImportAccount) (importedAccount, 
 	return imported, err
 }
 
-func (a Admin) applyImport(ctx context.Context, plan []importedAccount) error {
-	now := a.Cluster.Clock()
-	events := make([]adminlog.Event, len(plan))
-	groups := map[string]map[authz.AccountID]bool{}
-	for i, imported := range plan {
-		events[i] = a.NewEvent(adminlog.AccountAdded).Of(imported.account.ID).
-			WithDetail("imported, roles: %s", imported.account.Office)
-		for _, name := range imported.groups {
-			if groups[name] == nil {
-				groups[name] = map[authz.AccountID]bool{}
-			}
-			groups[name][imported.account.ID] = true
+// applyImport creates the accounts, and then adds them to their groups. After each step, it returns if paused is true.
+func (a Admin) applyImport(ctx context.Context, plan importPlan, paused func() bool) error {
+	for batch := range slices.Chunk(plan.accounts, apitypes.MaxImportBatch) {
+		if err := a.createAccounts(ctx, batch); err != nil || paused() {
+			return err
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(plan.joins)) {
+		update := folders.GroupUpdate{Name: name, Members: plan.joins[name]}
+		if err := a.Service.Folders.UpdateGroup(ctx, a.Operator, update); err != nil {
+			return fmt.Errorf("add accounts to group %q: %w", name, err)
+		}
+		if paused() {
+			break
+		}
+	}
+	return nil
+}
 
-	err := a.Update(ctx, func(tx *replication.Tx) error {
-		for i, imported := range plan {
-			if imported.exists {
-				continue
-			}
+func (a Admin) createAccounts(ctx context.Context, batch []importedAccount) error {
+	now := a.Cluster.Clock()
+	events := make([]adminlog.Event, len(batch))
+	for i, imported := range batch {
+		events[i] = a.NewEvent(adminlog.AccountAdded).Of(imported.account.ID).
+			WithDetail("imported, roles: %s", imported.account.Office)
+	}
+	return a.Update(ctx, func(tx *replication.Tx) error {
+		for i, imported := range batch {
 			adminlog.Record(tx, events[i])
 			if err := createAccount(tx, imported.account, imported.address, now); err != nil {
 				return err
@@ -122,15 +209,4 @@ func (a Admin) applyImport(ctx context.Context, plan []importedAccount) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		update := folders.GroupUpdate{Name: name, Members: groups[name]}
-		if err := a.Service.Folders.UpdateGroup(ctx, a.Operator, update); err != nil {
-			return fmt.Errorf("add accounts to group %q: %w", name, err)
-		}
-	}
-	return nil
 }

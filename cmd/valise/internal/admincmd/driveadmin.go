@@ -7,21 +7,26 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 )
 
 type groupCall struct {
 	call
 	group api.GroupRequest
+	rename string
+	delete, yes bool
 }
 
 var groupCommand = cli.Spec[*groupCall]{
-	Name: "group", Args: "[NAME]", Short: "list groups or change their members",
+	Name: "group", Args: "[NAME]", Short: "list, change, rename or delete groups",
 	Long: `
 Lists all groups, or the group NAME. With --add or --remove, it changes the group's
 members. A group is created when you add its first member, and disappears when it
-has no members and no folder is shared with it.
+has no members and no folder is shared with it. A group that was renamed, or created
+in the console, stays until it is deleted.
 
 Folders can be shared with a group. All its members have access, and lose it as
 soon as they are removed from the group. If a removed user still has access to one
@@ -36,14 +41,28 @@ valise group --add ann@example.org,bob@example.org Sales`,
 			"add the accounts with these `ADDRESSES`, separated by commas", cli.ListFlag(&c.group.Add))
 		c.Flags.Func("remove",
 			"remove the accounts with these `ADDRESSES`, separated by commas", cli.ListFlag(&c.group.Remove))
+		c.Flags.StringVar(&c.rename, "rename", "", "give the group this `NAME`; its shares and mail rules follow")
+		c.Flags.BoolVar(&c.delete, "delete", false, "delete the group, and revoke the access that it gives")
+		c.Flags.BoolVar(&c.yes, "yes", false, "confirm the deletion")
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *groupCall) error {
 		r := c.group
 		r.Name = c.Flags.Arg(0)
 		changesMembers := len(r.Add) > 0 || len(r.Remove) > 0
-		if c.Flags.NArg() > 1 || (changesMembers && r.Name == "") {
+		if c.Flags.NArg() > 1 || ((changesMembers || c.delete || c.rename != "") && r.Name == "") {
 			return c.UsageError("expected one group name")
+		}
+		switch {
+		case c.delete && (changesMembers || c.rename != ""):
+			return c.UsageError("--delete cannot be combined with other changes")
+		case c.delete:
+			return c.deleteGroup(ctx, apitypes.GroupName{Name: r.Name})
+		case c.rename != "":
+			if err := adminapi.RenameGroup.On(c.Client())(ctx, apitypes.RenameGroupRequest{Name: r.Name, To: c.rename}); err != nil {
+				return err
+			}
+			r.Name = c.rename
 		}
 
 		resp, err := adminapi.Groups.On(c.Client())(ctx)
@@ -74,6 +93,27 @@ valise group --add ann@example.org,bob@example.org Sales`,
 		}
 		return nil
 	},
+}
+
+// deleteGroup prints the effect of deleting a group, and deletes it if the operator confirmed that.
+func (c *groupCall) deleteGroup(ctx context.Context, name apitypes.GroupName) error {
+	g, err := adminapi.DescribeGroup.On(c.Client())(ctx, name)
+	if err != nil {
+		return err
+	}
+	c.Noticef("%s gives %s access to %s and %s. It is used by %s.", g.Name, output.Plural(g.Members, "user"),
+		output.Plural(g.Folders, "folder"), output.Plural(g.Files, "file"), output.Plural(len(g.MailRules), "mail rule"))
+	if g.PublicLinks {
+		c.Noticef("Without it, nobody can create public links.")
+	}
+	if !c.yes {
+		return c.UsageError("nothing was changed: confirm with --yes")
+	}
+	if err := adminapi.DeleteGroup.On(c.Client())(ctx, name); err != nil || c.JSON {
+		return c.PrintResult(g, err)
+	}
+	fmt.Fprintf(c.Stdout, "Deleted the group %s.\n", g.Name)
+	return nil
 }
 
 type holdCall struct {

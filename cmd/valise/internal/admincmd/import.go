@@ -83,11 +83,8 @@ func readAccountList(name, encoding string) (accountcsv.List, error) {
 	defer f.Close()
 
 	list, err := accountcsv.Read(f, encoding)
-	if err != nil {
+	if err := cmp.Or(err, list.CheckNotEmpty()); err != nil {
 		return list, fmt.Errorf("%s: %w", name, err)
-	}
-	if len(list.Accounts)+len(list.Errors)+list.Skipped == 0 {
-		return list, fmt.Errorf("%s: there are no rows below the header", name)
 	}
 	return list, nil
 }

@@ -70,6 +70,8 @@ type Entry struct {
 
 	GroupName string              `json:"group_name,omitempty"` // of Group
 	SCIMGroup drivetree.SCIMGroup `json:"scim,omitzero"`        // of Group
+	// PermanentID is the ID of Group, if that is kept even without members.
+	PermanentID string `json:"permanent_id,omitempty"`
 	// GroupDelta occurs only in the file. Read turns it into a Group line.
 	GroupDelta *groupDelta `json:"group_delta,omitempty"`
 

@@ -35,8 +35,11 @@ func (g largeGroups) track(e Entry) bool {
 func deltaLine(previous, next Entry) (Entry, bool) {
 	delta := &groupDelta{Group: next.Group, Added: membersOnlyIn(next, previous), Removed: membersOnlyIn(previous, next)}
 	changed := len(delta.Added)+len(delta.Removed) > 0 || previous.SCIMGroup != next.SCIMGroup ||
-		previous.GroupName != next.GroupName
-	return Entry{At: next.At, Index: next.Index, GroupName: next.GroupName, SCIMGroup: next.SCIMGroup, GroupDelta: delta}, changed
+		previous.GroupName != next.GroupName || previous.PermanentID != next.PermanentID
+	return Entry{
+		At: next.At, Index: next.Index, GroupDelta: delta,
+		GroupName: next.GroupName, SCIMGroup: next.SCIMGroup, PermanentID: next.PermanentID,
+	}, changed
 }
 
 func membersOnlyIn(e, other Entry) (members []string) {

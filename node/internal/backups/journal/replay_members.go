@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -222,12 +223,13 @@ func (r *replay) restoreGroupRecord(ctx context.Context, grantees granteeIndex, 
 		group = before
 		group.Name = cmp.Or(line.GroupName, before.Name, line.Group)
 		group.SCIM = line.SCIMGroup
-		if drivetree.IsGroupID(line.Group) {
-			group.ID = line.Group
+		group.Permanent = line.PermanentID != ""
+		if group.Permanent || drivetree.IsGroupID(line.Group) || filename.Fold(group.Name) != line.Group {
+			group.ID = cmp.Or(line.PermanentID, before.Ref(), line.Group)
 			group.FromDirectory = true
 		}
-		created = missing && (len(line.Members) > 0 || line.SCIMGroup.ID != "")
-		changed := !missing && (group.Name != before.Name || group.SCIM != before.SCIM)
+		created = missing && (len(line.Members) > 0 || line.SCIMGroup.ID != "" || group.Permanent)
+		changed := !missing && (group.Name != before.Name || group.SCIM != before.SCIM || group.Permanent != before.Permanent)
 		if created || changed {
 			drivetree.SaveGroup(tx, group)
 		}

@@ -232,6 +232,9 @@ func groupLines(tx *replication.Tx, key, _ []byte) ([]Entry, error) {
 	}
 	e.GroupName = group.Name
 	e.SCIMGroup = group.SCIM
+	if group.Permanent {
+		e.PermanentID = group.ID
+	}
 
 	accounts, err := drivetree.GroupMembers(tx, e.Group)
 	for _, id := range accounts {

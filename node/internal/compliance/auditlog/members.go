@@ -95,7 +95,7 @@ func auditMember(tx *replication.Tx, change drivetree.MemberChange, at time.Time
 	// event with both the account and the pseudonym would identify the person even after their record was erased.
 	mailbox, err := authz.FindMailbox(tx, change.Address)
 	if errors.Is(err, authz.ErrNotFound) {
-		member.Person = recordPerson(tx, string(change.Address), at)
+		member.Person = RecordPerson(tx, string(change.Address), at)
 		return member, nil
 	}
 	member.Account = string(mailbox.Account)
@@ -115,8 +115,8 @@ func mergeMember(members []audit.Member, m audit.Member) []audit.Member {
 	return members
 }
 
-// recordPerson returns the pseudonym of an address, and creates its erasable record if there is none.
-func recordPerson(tx *replication.Tx, text string, at time.Time) []byte {
+// RecordPerson returns the pseudonym of an address, and creates its erasable record if there is none.
+func RecordPerson(tx *replication.Tx, text string, at time.Time) []byte {
 	address := PersonAddress(text)
 	if id, ok := tx.Get(AddressKey(address)); ok {
 		return id

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -213,15 +214,13 @@ func groupStatus(tx authz.Reader, name string) (g apitypes.GroupStatus, err erro
 // ChangeGroup adds users to a group or removes them, and creates the group if necessary. It updates the members of the
 // group's folders before it returns, removals first.
 func (a Admin) ChangeGroup(ctx context.Context, r apitypes.GroupRequest) (result apitypes.GroupStatus, err error) {
-	if err := drivetree.CheckGroupName(r.Name); err != nil {
-		return result, err
-	}
 	inGroup, err := a.resolveGroupChange(ctx, r)
 	if err != nil {
 		return result, err
 	}
 
-	warnings, err := a.updateGroupWithWarnings(ctx, GroupUpdate{Name: r.Name, Members: inGroup})
+	// An administrator cannot see the folders or name a manager, so must not cause their deletion.
+	warnings, err := a.updateGroupWithWarnings(ctx, GroupUpdate{Name: r.Name, Members: inGroup, FromDirectory: a.By != ""})
 	if err != nil {
 		return result, records.WithHint(err)
 	}
@@ -272,6 +271,10 @@ func (a Admin) resolveGroupChange(ctx context.Context, r apitypes.GroupRequest) 
 	if err := a.Cluster.CatchUp(ctx); err != nil { // another node may have just changed the group
 		return nil, records.WithHint(err)
 	}
+	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error { return CheckGroupChange(tx, a.Operator, r.Name) })
+	if err != nil {
+		return nil, errfield.Add(err, "name")
+	}
 
 	var leavers map[authz.Address][]authz.AccountID
 	if len(r.Remove) > 0 {
@@ -317,11 +320,11 @@ func (a Admin) resolveGroupChange(ctx context.Context, r apitypes.GroupRequest) 
 	for _, name := range r.Add {
 		id, err := a.Account(ctx, name)
 		if err != nil {
-			return nil, err
+			return nil, errfield.Add(err, "add")
 		}
 		err = a.Cluster.Ledger.View(func(tx *replication.Tx) error { return checkNotOffboarded(tx, id, name) })
 		if err != nil {
-			return nil, err
+			return nil, errfield.Add(err, "add")
 		}
 		inGroup[id] = true
 	}

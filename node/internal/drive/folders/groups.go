@@ -30,6 +30,11 @@ func (f *Folders) outliveRequest(ctx context.Context) (context.Context, context.
 
 // syncGroupMembers updates a shared folder's member records to match the current members of its groups.
 func (f *Folders) syncGroupMembers(ctx context.Context, folder authz.AccountID, actor drivetree.Actor) error {
+	return f.syncMembers(ctx, folder, actor, maxNotified)
+}
+
+// syncMembers is like syncGroupMembers. It notifies nobody if more than maxNotices members change.
+func (f *Folders) syncMembers(ctx context.Context, folder authz.AccountID, actor drivetree.Actor, maxNotices int) error {
 	var accounts []authz.AccountID
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		accounts, err = drivetree.UnsyncedMembers(tx, folder)
@@ -40,7 +45,7 @@ func (f *Folders) syncGroupMembers(ctx context.Context, folder authz.AccountID, 
 	}
 
 	for batch := range slices.Chunk(accounts, memberSyncBatch) {
-		if err := f.syncMemberBatch(ctx, folder, batch, actor, len(accounts) <= maxNotified); err != nil {
+		if err := f.syncMemberBatch(ctx, folder, batch, actor, len(accounts) <= maxNotices); err != nil {
 			return err
 		}
 	}

@@ -29,8 +29,17 @@ type GroupUpdate struct {
 	Name    string
 	Members map[authz.AccountID]bool // true adds an account, and false removes it
 	Replace bool                     // also remove all accounts that Members does not list
-	// FromDirectory marks an automatic update. A folder that loses its last member through it is not deleted.
+	// FromDirectory keeps a folder that loses its last member through the update from being deleted.
 	FromDirectory bool
+}
+
+// CheckGroupChange checks that by may change the members of the group with a name, which need not exist yet. Only an
+// operator can override the directory.
+func CheckGroupChange(tx authz.Reader, by operator.Operator, name string) error {
+	if err := cmp.Or(drivetree.CheckGroupName(name), drivetree.CheckNotFormerName(tx, name)); err != nil || by.By == "" {
+		return err
+	}
+	return drivetree.CheckLocalGroup(tx, name)
 }
 
 // UpdateGroup applies an update, removals first, and then updates the group's folders. It creates the group if
@@ -71,7 +80,14 @@ func (f *Folders) tryUpdateGroup(ctx context.Context, by operator.Operator, u Gr
 
 	for batch := range slices.Chunk(plan.accounts, groupBatch) {
 		event := by.NewEvent(adminlog.GroupChanged)
-		apply := func(tx authz.ReadWriter) error { return u.apply(tx, batch, plan.maxAdditions) }
+		apply := func(tx authz.ReadWriter) error {
+			if by.By != "" {
+				if err := drivetree.CheckLocalGroup(tx, u.Name); err != nil {
+					return err
+				}
+			}
+			return u.apply(tx, batch, plan.maxAdditions)
+		}
 		err := by.Update(ctx, func(tx *replication.Tx) error { return auditlog.RecordMembers(tx, event, apply) })
 		if err != nil {
 			return err
@@ -153,6 +169,7 @@ func (u GroupUpdate) apply(tx authz.ReadWriter, accounts []authz.AccountID, maxA
 }
 
 // syncFoldersOfGroup updates the member records of the group's folders. A small update does not read the other members.
+// Nobody is notified, because the email would name the folder and be sent from the administrator's mailbox.
 func (f *Folders) syncFoldersOfGroup(ctx context.Context, u GroupUpdate, actor drivetree.Actor) error {
 	ctx, cancel := f.outliveRequest(ctx)
 	defer cancel()
@@ -168,9 +185,9 @@ func (f *Folders) syncFoldersOfGroup(ctx context.Context, u GroupUpdate, actor d
 
 	for _, folder := range shared {
 		if u.Replace || len(u.Members) > memberSyncBatch {
-			err = f.syncGroupMembers(ctx, folder, actor)
+			err = f.syncMembers(ctx, folder, actor, 0)
 		} else {
-			err = f.syncMemberBatch(ctx, folder, slices.Sorted(maps.Keys(u.Members)), actor, true)
+			err = f.syncMemberBatch(ctx, folder, slices.Sorted(maps.Keys(u.Members)), actor, false)
 		}
 		if err != nil {
 			return err

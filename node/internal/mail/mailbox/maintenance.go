@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -87,7 +88,7 @@ func (a Admin) changeMailbox(
 	event adminlog.Event,
 	fn func(tx *replication.Tx, box authz.Mailbox) error,
 ) error {
-	return records.WithHint(a.Service.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	return records.WithHint(a.Update(ctx, func(tx *replication.Tx) error {
 		box, err := authz.LoadMailbox(tx, key)
 		if err != nil {
 			return err
@@ -97,7 +98,8 @@ func (a Admin) changeMailbox(
 	}))
 }
 
-// SetAliases replaces the aliases of a mailbox.
+// SetAliases replaces the aliases of a mailbox. An alias passes the email verification of the links that were sent to it,
+// so the audit event names the new ones, and administrators cannot change their own.
 func (a Admin) SetAliases(ctx context.Context, r apitypes.AliasesRequest) error {
 	box, err := a.findMailbox(ctx, r.Address)
 	if err != nil {
@@ -115,11 +117,25 @@ func (a Admin) SetAliases(ctx context.Context, r apitypes.AliasesRequest) error 
 		}
 	}
 
-	err = a.changeMailbox(ctx, box.Key(), a.NewEvent(adminlog.MailboxChanged).WithDetail("aliases"),
-		func(tx *replication.Tx, box authz.Mailbox) error {
-			box.Aliases = aliases
-			return authz.ReplaceMailbox(tx, box)
-		})
+	template := a.NewEvent(adminlog.MailboxChanged).WithDetail("aliases")
+	err = records.WithHint(a.Update(ctx, func(tx *replication.Tx) error {
+		current, err := authz.LoadMailbox(tx, box.Key())
+		if err != nil {
+			return err
+		}
+		if current.Account == a.By {
+			return apitypes.ErrOwnAccount
+		}
+		event := template.Of(current.Account)
+		for _, alias := range aliases {
+			if !slices.Contains(current.Aliases, alias) {
+				event.Persons = append(event.Persons, auditlog.RecordPerson(tx, string(alias), event.Time()))
+			}
+		}
+		adminlog.Record(tx, event)
+		current.Aliases = aliases
+		return authz.ReplaceMailbox(tx, current)
+	}))
 	if errors.Is(err, authz.ErrAddressTaken) {
 		return errhint.Add(err, a.Service.aliasTakenHint(box.Account, aliases))
 	}

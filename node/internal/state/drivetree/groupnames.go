@@ -6,12 +6,16 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 )
 
 // Memberships and shares identify a group by its reference. For most groups, that is the name. A group that can be
 // renamed has a permanent ID as its reference instead, and an index maps its current name to that ID. Unless they state
 // otherwise, functions that take a group's name also accept its reference.
+//
+// When a group without an ID is renamed, its first name becomes its ID, so nothing that refers to it has to change. No
+// other group can have that name while the group exists.
 
 // groupIDPrefix distinguishes IDs from names, which cannot contain it.
 const groupIDPrefix = "/"
@@ -19,7 +23,7 @@ const groupIDPrefix = "/"
 // NewGroupID returns a random value for Group.ID.
 func NewGroupID() string { return filename.Fold(groupIDPrefix + authz.NewID()) }
 
-// IsGroupID reports whether a reference is an ID rather than a name.
+// IsGroupID reports whether a reference is a generated ID rather than a name.
 func IsGroupID(ref string) bool { return strings.HasPrefix(ref, groupIDPrefix) }
 
 // Ref returns the group's reference, which remains valid if the group is renamed.
@@ -40,11 +44,20 @@ func GroupRef(tx authz.Reader, name string) string {
 
 // GroupName returns the current name for a reference, or "" for the ID of a deleted group.
 func GroupName(tx authz.Reader, ref string) string {
-	if !IsGroupID(ref) {
+	g, _ := LoadGroup(tx, ref)
+	if g.ID == "" && !IsGroupID(ref) {
 		return ref
 	}
-	g, _ := LoadGroup(tx, ref)
 	return g.Name
+}
+
+// CheckNotFormerName fails for the first name of a renamed group. A request to create a group of that name would
+// otherwise give its members the access of the renamed one.
+func CheckNotFormerName(tx authz.Reader, name string) error {
+	if current := GroupName(tx, name); filename.Fold(current) != filename.Fold(name) {
+		return errkind.Errorf(errkind.Duplicate, "the group %q was renamed to %q, and its first name stays reserved", name, current)
+	}
+	return nil
 }
 
 // foldedRef returns a group's reference as it appears in keys.
@@ -57,7 +70,7 @@ func groupNameKey(name string) []byte {
 // releaseGroupName removes a group's current name from the index, unless a replay has given it to another group.
 func releaseGroupName(tx authz.ReadWriter, ref string) {
 	key := groupNameKey(GroupName(tx, ref))
-	if id, ok := tx.Get(key); ok && string(id) == ref {
+	if id, ok := tx.Get(key); ok && filename.Fold(string(id)) == filename.Fold(ref) {
 		tx.Delete(key)
 	}
 }
@@ -67,9 +80,12 @@ func (g Grantee) Ref() string { return cmp.Or(g.GroupID, g.Name) }
 
 // withCurrentName converts a stored grantee, whose Name is a reference if it is a group.
 func (g Grantee) withCurrentName(tx authz.Reader) Grantee {
-	if g.Group && IsGroupID(g.Name) {
+	if !g.Group {
+		return g
+	}
+	if current := GroupName(tx, g.Name); current != g.Name {
 		g.GroupID = g.Name
-		g.Name = cmp.Or(GroupName(tx, g.GroupID), g.GroupID)
+		g.Name = cmp.Or(current, g.GroupID)
 	}
 	return g
 }

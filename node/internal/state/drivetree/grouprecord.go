@@ -16,12 +16,15 @@ import (
 type Group struct {
 	Name string    `cbor:"2,keyasint"`
 	SCIM SCIMGroup `cbor:"40,keyasint,omitzero"` // zero unless a directory provisions the group
-	// FromDirectory is set once SCIM or an identity provider has changed the members.
+	// FromDirectory is set once a directory or the console has changed the members. A folder that loses its last member
+	// through the group is then not deleted.
 	FromDirectory bool `cbor:"41,keyasint,omitempty"`
-	// ID is set if the group can be renamed. It never changes.
+	// ID is the reference of a group whose name can differ from it. It never changes.
 	ID string `cbor:"42,keyasint,omitempty"`
 	// Additions counts the accounts that updates have added, including those that were removed again.
 	Additions int64 `cbor:"43,keyasint,omitempty"`
+	// Permanent keeps a group that was created or renamed explicitly, even without members and shares.
+	Permanent bool `cbor:"44,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -78,6 +81,33 @@ func PutGroup(tx authz.ReadWriter, name string) {
 func IsSCIMGroup(tx authz.Reader, name string) bool {
 	g, err := LoadGroup(tx, name)
 	return err == nil && g.SCIM.ID != ""
+}
+
+// ProviderGroups maps the folded names of the groups that identity providers synchronise to their providers.
+func ProviderGroups(tx authz.Reader) (map[string]string, error) {
+	providers := map[string]string{}
+	for provider, err := range authz.Providers(tx) {
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range provider.SyncGroups {
+			providers[filename.Fold(name)] = provider.Name
+		}
+	}
+	return providers, nil
+}
+
+// ErrDirectoryGroup is returned for a change to a group that SCIM or an identity provider manages.
+var ErrDirectoryGroup = errkind.Errorf(errkind.Forbidden, "the directory manages this group, so change it there")
+
+// CheckLocalGroup returns ErrDirectoryGroup if a directory manages the group, or will create it at a user's next login.
+func CheckLocalGroup(tx authz.Reader, name string) error {
+	providers, err := ProviderGroups(tx)
+	name = GroupName(tx, name)
+	if IsSCIMGroup(tx, name) || providers[filename.Fold(name)] != "" {
+		return fmt.Errorf("%q: %w", name, ErrDirectoryGroup)
+	}
+	return err
 }
 
 // CheckGroupName returns an error unless name is valid for a group.

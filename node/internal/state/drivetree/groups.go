@@ -71,6 +71,18 @@ func GroupMembers(tx authz.Reader, name string) ([]authz.AccountID, error) {
 	return idsWithPrefix(tx, groupIndexPrefix(groupAccountKeys, foldedRef(tx, name))), nil
 }
 
+// CountGroupMembers returns the number of accounts in a group, but at most limit.
+func CountGroupMembers(tx authz.Reader, name string, limit int) (count int) {
+	prefix := groupIndexPrefix(groupAccountKeys, foldedRef(tx, name))
+	for range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		if count == limit {
+			break
+		}
+		count++
+	}
+	return count
+}
+
 // idsWithPrefix returns the remainder of every key that starts with prefix.
 func idsWithPrefix(tx authz.Reader, prefix []byte) (ids []authz.AccountID) {
 	for k := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
@@ -277,4 +289,19 @@ func IsInGroup(tx authz.Reader, name string, account authz.AccountID) bool {
 func GroupHasShares(tx authz.Reader, name string) bool {
 	return hasKeyWithPrefix(tx, groupIndexPrefix(groupFoldersKeys, foldedRef(tx, name))) ||
 		HasSharedFiles(tx, Grantee{Name: GroupRef(tx, name), Group: true})
+}
+
+// DropGroupShare removes a group, which must have no members, from one of its folders or files.
+func DropGroupShare(tx authz.ReadWriter, ref string) error {
+	prefix := groupIndexPrefix(groupFoldersKeys, filename.Fold(ref))
+	for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		ShareWithGroup(tx, authz.AccountID(key[len(prefix):]), ref, 0)
+		return nil
+	}
+	g := Grantee{Name: ref, Group: true}
+	for key := range tx.Scan(g.indexPrefix(), replication.PrefixEnd(g.indexPrefix())) {
+		tx.Delete(key) // even if the file's record is gone
+		return SetFileGrantee(tx, indexedFile(key), g)
+	}
+	return nil
 }

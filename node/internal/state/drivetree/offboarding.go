@@ -149,9 +149,9 @@ func GroupRefsOf(tx authz.Reader, account authz.AccountID) (refs []string) {
 	return refs
 }
 
-// DropUnusedGroup deletes a group if it has no members and no shares, unless a directory provisions it.
+// DropUnusedGroup deletes a group if it has no members and no shares, unless it is permanent or provisioned.
 func DropUnusedGroup(tx authz.ReadWriter, name string) {
-	if IsSCIMGroup(tx, name) {
+	if g, _ := LoadGroup(tx, name); g.Permanent || g.SCIM.ID != "" {
 		return
 	}
 	if !hasKeyWithPrefix(tx, groupIndexPrefix(groupAccountKeys, foldedRef(tx, name))) && !GroupHasShares(tx, name) {

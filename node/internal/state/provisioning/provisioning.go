@@ -75,6 +75,12 @@ func LoadUser(tx authz.Reader, id authz.AccountID) (u User, err error) {
 	return u, err
 }
 
+// HasUser reports whether the directory manages an account.
+func HasUser(tx authz.Reader, id authz.AccountID) bool {
+	_, exists := tx.Get(UserKey(id))
+	return exists
+}
+
 // PutUser creates or replaces an account's attributes.
 func PutUser(tx *replication.Tx, id authz.AccountID, u User) error {
 	if err := DeleteUser(tx, id); err != nil {

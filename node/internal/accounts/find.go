@@ -1,0 +1,92 @@
+package accounts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/accounts/userindex"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/replication"
+)
+
+func (a *Accounts) userIndex() *userindex.Index {
+	a.indexOnce.Do(func() { a.index = userindex.New(a.Cluster.Ledger) })
+	return a.index
+}
+
+// RunIndex refreshes the user index until ctx ends, so that a search has few changes to read.
+func (a *Accounts) RunIndex(ctx context.Context) error {
+	for lifecycle.Tick(ctx, resumeInterval) {
+		_ = a.userIndex().Refresh() // the next search tries again, and reports the error
+	}
+	return nil
+}
+
+// FindAccounts returns a page of the accounts that match a query. It reads only that page's accounts from the ledger.
+func (a Admin) FindAccounts(ctx context.Context, q apitypes.AccountQuery) (page apitypes.AccountPage, err error) {
+	quota, quotaErr := a.Quota(ctx, apitypes.QuotaRequest{})
+	members, membersErr := a.memberSet(q.Group)
+	if err := cmp.Or(quotaErr, membersErr); err != nil {
+		return page, err
+	}
+	ids, err := a.Service.userIndex().Find(q, members, quota.Quota)
+	if err != nil {
+		return page, err
+	}
+
+	page.Total = len(ids)
+	for _, id := range apitypes.Page(ids, q.Offset, q.Limit) {
+		status, err := a.AccountStatus(id)
+		if err != nil {
+			return page, err
+		}
+		page.Accounts = append(page.Accounts, status)
+	}
+	return page, nil
+}
+
+// memberSet returns the members of a group, or nil if the name is empty.
+func (a Admin) memberSet(group string) (set map[authz.AccountID]bool, err error) {
+	if group == "" {
+		return nil, nil
+	}
+	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		members, err := drivetree.GroupMembers(tx, group)
+		set = make(map[authz.AccountID]bool, len(members))
+		for _, id := range members {
+			set[id] = true
+		}
+		return err
+	})
+	return set, err
+}
+
+// AccountDetails returns an account's groups, the origin of its settings and the state of its offboarding.
+func (a Admin) AccountDetails(ctx context.Context, r apitypes.AccountsRequest) (d apitypes.AccountDetails, err error) {
+	id, err := a.Account(ctx, r.Account)
+	if err != nil {
+		return d, err
+	}
+	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		account, accountErr := authz.LoadAccount(tx, id)
+		groups, groupsErr := drivetree.GroupsOf(tx, id)
+		offboardings, offboardingsErr := drivetree.Offboardings(tx, id)
+		slices.SortFunc(groups, filename.Compare)
+		d = apitypes.AccountDetails{Groups: groups, Provisioned: provisioning.HasUser(tx, id), DefaultQuota: account.Quota == 0}
+		if len(offboardings) > 0 && account.Status == authz.Disabled && account.Offboarded {
+			last := offboardings[len(offboardings)-1]
+			d.HandedTo = cmp.Or(auditlog.AddressOf(tx, string(last.To)), string(last.To))
+			d.HandingOver = !last.Done
+		}
+		return errors.Join(accountErr, groupsErr, offboardingsErr)
+	})
+	return d, err
+}
