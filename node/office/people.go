@@ -4,44 +4,43 @@ import (
 	"cmp"
 	"errors"
 	"math"
-	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/format/brand"
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/base/errfield"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/accounts"
-	"github.com/valise-mail/valise/node/internal/state/drivetree"
-	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/web"
 )
 
-// This file serves the pages on which administrators list, add, invite and change users. The API calls a role
-// (administrator or auditor) an "office", and Config.Offices performs the operations that need one.
-
-// maxUsersListed limits the user list. Further users can be found by searching.
-const maxUsersListed = 200
+// This file serves the list of users. The API calls a role (administrator or auditor) an "office", and Config.Offices
+// performs the operations that need one.
 
 // A peopleView is the data of the user list.
 type peopleView struct {
-	Find          string // the search text
-	People        []person
-	More          bool // the list was cut off at maxUsersListed
-	MayAdd        bool
-	Resubmitted   bool // the page of an invitation was reloaded
-	Problem       string
-	Address, Name string // form values to show again after an error
-	Taken         bool   // the address belongs to another account
-	Filter        string // "role" or "inactive", or empty for all users
-	Headings      []web.Heading
+	userList
+	Headings     []web.Heading
+	MayAdd       bool
+	Adding       bool // the form for a new user is open
+	Taken        bool // its address may belong to another account
+	Manages      bool // see managesUsers
+	DefaultQuota int64
+}
+
+// A userList is one page of users.
+type userList struct {
+	Find, Filter string // see apitypes.AccountQuery
+	People       []person
+	Pager        pager
 }
 
 // A person is an account formatted for display.
 type person struct {
 	ID, Name, Address string
-	OtherAddresses    string
 	FormerAddresses   string
 	Office            string // translated role; empty for ordinary users
 	Disabled          bool
@@ -59,7 +58,6 @@ func personOf(lang web.Lang, s api.AccountStatus) person {
 	}
 	if len(s.Addresses) > 0 {
 		p.Address = web.Printable(s.Addresses[0])
-		p.OtherAddresses = web.Printable(strings.Join(s.Addresses[1:], ", "))
 	}
 	p.FormerAddresses = web.Printable(strings.Join(s.Former, ", "))
 	for _, role := range roles[1:] { // roles[0] is that of ordinary users
@@ -70,200 +68,147 @@ func personOf(lang web.Lang, s api.AccountStatus) person {
 	return p
 }
 
-func (p *Pages) showPeople(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	p.sendPeople(w, r, http.StatusOK, caller, lang, peopleView{
-		Find:        strings.TrimSpace(r.URL.Query().Get("find")),
-		Filter:      r.URL.Query().Get("filter"),
-		Resubmitted: r.URL.Query().Get("done") == "before",
+// managesUsers reports whether the caller can use the forms that need the admin operations.
+func managesUsers(r *request) bool {
+	return r.ops != nil && r.caller.May(authz.Change, authz.AllAccounts)
+}
+
+func showPeople(r *request) error {
+	list, err := findUsers(r, "")
+	if err != nil {
+		return err
+	}
+	view := peopleView{
+		userList: list,
+		Headings: sortUsers(r, nil),
+		MayAdd:   r.caller.May(authz.Put, authz.AllAccounts),
+		Adding:   r.query("add") != "",
+		Taken:    r.problem != nil && r.problem.Text == r.T("users.error.email_taken"),
+		Manages:  managesUsers(r),
+	}
+	if view.Manages {
+		quota, err := adminapi.Quota.On(r.ops)(r.Context(), api.QuotaRequest{})
+		if err != nil {
+			return err
+		}
+		view.DefaultQuota = quota.Quota
+	}
+	return r.render("people.html", r.T("users.title"), view)
+}
+
+// findUsers returns the requested page of a group's members, or of all users if group is empty.
+func findUsers(r *request, group string) (userList, error) {
+	list := userList{Find: r.query("find"), Filter: r.query("filter")}
+	if r.ops == nil {
+		return filterAllUsers(r, list)
+	}
+	found, err := adminapi.FindAccounts.On(r.ops)(r.Context(), apitypes.AccountQuery{
+		Find: list.Find, Filter: list.Filter, Group: group, Sort: r.query("sort"), Offset: r.offset(), Limit: pageSize,
 	})
+	for _, account := range found.Accounts {
+		list.People = append(list.People, personOf(r.lang, account))
+	}
+	list.Pager = r.offsetPager(found.Total)
+	return list, err
 }
 
-// sendPeople renders the list of users whose name or address contains view.Find.
-func (p *Pages) sendPeople(
-	w http.ResponseWriter, r *http.Request, status int, caller session.Caller, lang web.Lang, view peopleView,
-) {
-	response, err := p.config.Offices.Accounts(r.Context(), api.AccountsRequest{})
-	if err != nil {
-		p.fail(w, r, lang, err)
-		return
-	}
-
-	searchText := strings.ToLower(view.Find)
+// filterAllUsers is findUsers for a program that provides only Config.Offices, which cannot search.
+func filterAllUsers(r *request, list userList) (userList, error) {
+	response, err := r.config.Offices.Accounts(r.Context(), api.AccountsRequest{})
 	for _, account := range response.Accounts {
-		if !strings.Contains(strings.ToLower(account.Name+" "+strings.Join(account.Addresses, " ")), searchText) {
-			continue
+		text := strings.ToLower(account.Name + " " + strings.Join(account.Addresses, " "))
+		hidden := list.Filter == "role" && account.Office == "none" || list.Filter == "inactive" && account.Status == "active"
+		if !hidden && strings.Contains(text, strings.ToLower(list.Find)) {
+			list.People = append(list.People, personOf(r.lang, account))
 		}
-		if view.Filter == "role" && account.Office == "none" || view.Filter == "inactive" && account.Status == "active" {
-			continue
-		}
-		view.People = append(view.People, personOf(lang, account))
 	}
-	view.Headings = web.SortTable(r, view.People, "name",
-		web.TextColumn("name", lang.T("drive.list.column.name"), func(p person) string { return cmp.Or(p.Name, p.Address) }),
-		web.TextColumn("role", lang.T("user.role.title"), func(p person) string { return p.Office }),
-		web.NumberColumn("stored", lang.T("users.storage"), func(p person) int64 { return p.Stored }),
-		web.NumberColumn("quota", lang.T("users.quota"), func(p person) int64 { return cmp.Or(p.Quota, math.MaxInt64) }),
-		web.NumberColumn("login", lang.T("users.last_login"), func(p person) int64 { return p.LastLogIn.Unix() }),
+	sortUsers(r, list.People)
+	list.People, list.Pager = paginate(r, list.People)
+	return list, err
+}
+
+// sortUsers sorts people as requested, and returns the table's headings.
+func sortUsers(r *request, people []person) []web.Heading {
+	return web.SortTable(r.Request, people, "name",
+		web.TextColumn("name", r.T("drive.list.column.name"), func(p person) string { return cmp.Or(p.Name, p.Address) }),
+		web.TextColumn("role", r.T("user.role.title"), func(p person) string { return p.Office }),
+		web.NumberColumn("stored", r.T("users.storage"), func(p person) int64 { return p.Stored }),
+		web.NumberColumn("quota", r.T("users.quota"), func(p person) int64 { return cmp.Or(p.Quota, math.MaxInt64) }),
+		web.NumberColumn("login", r.T("users.last_login"), func(p person) int64 { return p.LastLogIn.Unix() }),
 	)
-	view.More = len(view.People) > maxUsersListed
-	view.People = view.People[:min(len(view.People), maxUsersListed)]
-
-	view.MayAdd = caller.May(authz.Put, authz.AllAccounts)
-	p.send(w, r, status, caller, p.people, lang, lang.T("users.title"), view)
 }
 
-// A personView is the data of one user's page. Own means that it is the caller's account, and Offices lists the roles
-// to choose from.
-type personView struct {
-	person
-	MayChange bool
-	Own       bool
-	Done      bool // the last change succeeded
-	Problem   string
-	Offices   []choice
-
-	MailProblems []api.Finding // after a change
-}
-
-// A choice is an option in the role selector.
-type choice struct {
-	Office, Label string
-	Selected      bool
-}
-
-func (p *Pages) showPerson(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	p.sendPerson(w, r, http.StatusOK, caller, lang, personView{Done: r.URL.Query().Get("done") != ""})
-}
-
-func (p *Pages) sendPerson(
-	w http.ResponseWriter, r *http.Request, status int, caller session.Caller, lang web.Lang, view personView,
-) {
-	response, err := p.config.Offices.Accounts(r.Context(), api.AccountsRequest{Account: r.PathValue("id")})
-	if err == nil && len(response.Accounts) != 1 {
-		err = api.ErrNotFound
+// checkQuotaUnit rejects a bare number. It would mean bytes, and stop all uploads.
+func checkQuotaUnit(r *request) error {
+	if strings.Trim(r.field("quota"), "0123456789") == "" {
+		return invalid("quota", r.T("console.users.quota.unit"))
 	}
-	if err != nil {
-		p.fail(w, r, lang, err)
-		return
-	}
-
-	view.person = personOf(lang, response.Accounts[0])
-	if view.Done {
-		view.MailProblems = p.mailProblems(r.Context())
-	}
-	view.Own = view.ID == string(caller.Account)
-	view.MayChange = caller.May(authz.Change, authz.AllAccounts) && !view.Own && !view.Leaving
-	for _, role := range roles {
-		view.Offices = append(view.Offices, choice{
-			Office:   role.Office,
-			Label:    lang.T(role.name),
-			Selected: role.Office == view.AccountStatus.Office,
-		})
-	}
-	p.send(w, r, status, caller, p.person, lang, firstNonEmpty(view.Name, view.Address, lang.T("user.unnamed")), view)
+	return nil
 }
 
-type invitedView struct{ ID, Address, Link, Until, SentTo, SendError string }
+func setDefaultQuota(r *request) error {
+	if err := checkQuotaUnit(r); err != nil {
+		return err
+	}
+	if _, err := adminapi.Quota.On(r.ops)(r.Context(), api.QuotaRequest{Quota: r.field("quota")}); err != nil {
+		return blame(err, "quota")
+	}
+	return r.done("/people")
+}
 
-// handleAddUser creates an account and shows its invitation link.
-func (p *Pages) handleAddUser(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	request := api.AccountRequest{
-		Address: strings.TrimSpace(r.PostForm.Get("address")),
-		Name:    strings.TrimSpace(web.Printable(r.PostForm.Get("name"))),
+// blame attributes an error to a field, if it is about bad input.
+func blame(err error, field string) error {
+	switch errkind.Of(err) {
+	case errkind.Invalid, errkind.InvalidName, errkind.Duplicate, errkind.NotFound:
+		return errfield.Add(err, field)
+	}
+	return err
+}
+
+// addUser creates an account and shows its invitation link.
+func addUser(r *request) error {
+	invitation, err := r.config.Offices.AddAccount(r.Context(), r.caller, api.AccountRequest{
+		Address: r.field("address"),
+		Name:    strings.TrimSpace(web.Printable(r.field("name"))),
 		// A successor takes the address over from the account that had it before.
-		Successor: r.PostForm.Get("successor") != "",
+		Successor: r.field("successor") != "",
 		Send:      r.PostForm.Has("send"),
-	}
-	invitation, err := p.config.Offices.AddAccount(r.Context(), caller, request)
-	if problem := userMessage(lang, err); problem != "" {
-		p.sendPeople(w, r, http.StatusUnprocessableEntity, caller, lang, peopleView{
-			Problem: problem,
-			Address: request.Address,
-			Name:    request.Name,
-			Taken:   errors.Is(err, authz.ErrAddressTaken),
-		})
-		return
-	}
-	p.sendInvited(w, r, caller, lang, request.Address, invitation, err)
-}
-
-func (p *Pages) handleInvite(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	request := api.InviteAccountRequest{Account: r.PathValue("id"), Send: r.PostForm.Has("send")}
-	invitation, err := p.config.Offices.InviteAccount(r.Context(), caller, request)
-	if problem := userMessage(lang, err); problem != "" {
-		p.sendPerson(w, r, http.StatusUnprocessableEntity, caller, lang, personView{Problem: problem})
-		return
-	}
-	p.sendInvited(w, r, caller, lang, r.PostForm.Get("address"), invitation, err)
-}
-
-// sendInvited shows an invitation link or, if creating it failed with err, an error page. Reloading the page does not
-// show the link again.
-func (p *Pages) sendInvited(
-	w http.ResponseWriter,
-	r *http.Request,
-	caller session.Caller,
-	lang web.Lang,
-	address string,
-	invitation api.AccountInvited,
-	err error,
-) {
+	})
 	if err != nil {
-		p.fail(w, r, lang, err)
-		return
+		return blame(err, "address")
 	}
-	web.MarkDone(w, r)
-	p.send(w, r, http.StatusOK, caller, p.invited, lang, lang.T("secret.title"),
-		invitedView{
-			ID:        invitation.Account,
-			Address:   address,
-			Link:      invitation.Link,
-			SentTo:    invitation.SentTo,
-			SendError: invitation.SendError,
-			Until:     lang.TimeIn(invitation.Expires, web.TimeZone(r)),
-		})
+	return showInvitation(r, invitation)
 }
 
-// handleChangeUser changes an account's status, roles or mail server.
-func (p *Pages) handleChangeUser(w http.ResponseWriter, r *http.Request, caller session.Caller, lang web.Lang) {
-	request := api.ChangeAccountRequest{
-		Account: r.PathValue("id"),
-		Status:  r.PostForm.Get("status"),
-		Office:  r.PostForm.Get("office"),
-	}
-	if box := r.PostForm.Get("mailbox"); box != "" {
-		request.Mailbox = &api.MailboxRequest{
-			Address:  box,
-			NextHop:  strings.TrimSpace(r.PostForm.Get("server")),
-			TLS:      r.PostForm.Get("tls"),
-			User:     strings.TrimSpace(r.PostForm.Get("user")),
-			Password: r.PostForm.Get("password"),
+type invitedView struct {
+	api.AccountInvited
+	Address string
+}
+
+func showInvitation(r *request, invitation api.AccountInvited) error {
+	return r.renderOnce("invited.html", r.T("secret.title"), invitedView{invitation, r.field("address")})
+}
+
+// A translation is the message for an error that the user can fix.
+type translation struct {
+	err error
+	key i18n.Key
+}
+
+// translate returns the first message that applies to err, or "".
+func translate(lang web.Lang, err error, messages []translation) string {
+	for _, known := range messages {
+		if errors.Is(err, known.err) {
+			return lang.T(known.key)
 		}
 	}
-
-	_, err := p.config.Offices.ChangeAccount(r.Context(), caller, request)
-	problem := userMessage(lang, err)
-	switch {
-	case problem != "":
-		p.sendPerson(w, r, http.StatusUnprocessableEntity, caller, lang, personView{Problem: problem})
-	case err != nil:
-		p.fail(w, r, lang, err)
-	default:
-		http.Redirect(w, r, "/people/"+url.PathEscape(request.Account)+"?done=1", http.StatusSeeOther)
-	}
+	return ""
 }
 
 // userMessage translates an error that the user can fix. It returns "" for any other.
 func userMessage(lang web.Lang, err error) string {
-	messages := []struct {
-		err error
-		key i18n.Key
-	}{
-		{brand.ErrLogo, "settings.error.logo"},
-		{brand.ErrColour, "settings.error.colour"},
-		{accounts.ErrExpiryDays, "settings.error.expiry"},
-		{drivetree.ErrNoGroup, "settings.error.group"},
-		{api.ErrUpgradePending, "settings.error.upgrade"},
+	return translate(lang, err, []translation{
+		{operator.ErrNoAccount, "console.users.error.unknown"},
 		{api.ErrOwnAccount, "users.error.own_account"},
 		{api.ErrInvalidServer, "users.error.invalid_server"},
 		{api.ErrNoAddress, "users.error.no_email"},
@@ -271,11 +216,5 @@ func userMessage(lang web.Lang, err error) string {
 		{authz.ErrDisabled, "users.error.disabled"},
 		{authz.ErrGone, "users.error.being_deleted"},
 		{authz.ErrInvalid, "users.error.invalid_email"},
-	}
-	for _, known := range messages {
-		if errors.Is(err, known.err) {
-			return lang.T(known.key)
-		}
-	}
-	return ""
+	})
 }

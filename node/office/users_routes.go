@@ -1,15 +1,36 @@
 package office
 
-import "github.com/valise-mail/valise/authz"
+import (
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/accountcsv"
+)
 
 func (p *Pages) usersRoutes() []route {
-	list := page("/people", legacy(p.showPeople)).allow(authz.List, authz.AllAccounts).explainedBy(userMessage)
-	user := page("/people/{id}", legacy(p.showPerson)).allow(authz.List, authz.AllAccounts).explainedBy(userMessage)
-	return []route{
+	list := page("/people", showPeople).allow(authz.List, authz.AllAccounts).explainedBy(userMessage)
+	user := page("/people/{id}", showPerson).allow(authz.List, authz.AllAccounts).explainedBy(userMessage)
+	offboarding := formPage("/people/{id}/offboard", showOffboarding).explainedBy(userMessage)
+	upload := formPage("/people/import", showImport)
+	basic := []route{
 		list,
-		list.action("/people", legacy(p.handleAddUser)).allow(authz.Put, authz.AllAccounts),
+		list.action("/people", addUser).allow(authz.Put, authz.AllAccounts),
 		user,
-		user.action("/people/{id}", legacy(p.handleChangeUser)).allow(authz.Change, authz.AllAccounts),
-		user.action("/people/{id}/invitation", legacy(p.handleInvite)).allow(authz.Change, authz.AllAccounts),
+		user.action("/people/{id}", changeUser).allow(authz.Change, authz.AllAccounts),
+		user.action("/people/{id}/invitation", inviteUser).allow(authz.Change, authz.AllAccounts),
 	}
+	if p.backend == nil {
+		return basic
+	}
+	return append(basic,
+		list.action("/people/quota", setDefaultQuota),
+		user.action("/people/{id}/name", renameUser),
+		user.action("/people/{id}/quota", setUserQuota),
+		user.action("/people/{id}/aliases", setAliases),
+		user.action("/people/{id}/groups", joinGroup).explainedBy(groupMessage),
+		user.action("/people/{id}/revoke", revokeDevice),
+		offboarding,
+		offboarding.action(offboarding.path, offboardUser),
+		upload,
+		upload.action(upload.path, previewImport).withUpload(accountcsv.MaxSize),
+		upload.action(upload.path+"/run", runImport).withUpload(maxPackedFile),
+	)
 }

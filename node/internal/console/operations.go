@@ -31,6 +31,12 @@ var reading = []adminapi.Operation{
 
 	// Users and groups
 	adminapi.Groups,
+	adminapi.FindGroups,
+	adminapi.DescribeGroup,
+	adminapi.FindAccounts,
+	adminapi.AccountDetails,
+	adminapi.Quota,
+	adminapi.Credentials,
 
 	// Links and backups
 	adminapi.SearchLinks,
@@ -51,6 +57,13 @@ var changing = []adminapi.Operation{
 
 	// Users and groups
 	adminapi.ChangeGroup,
+	adminapi.CreateGroup,
+	adminapi.RenameGroup,
+	adminapi.DeleteGroup,
+	adminapi.RenameAccount,
+	adminapi.SetAliases,
+	adminapi.Offboard,
+	adminapi.ImportFile,
 
 	// Links and backups
 	adminapi.Revoke,

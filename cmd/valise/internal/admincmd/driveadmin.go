@@ -15,8 +15,8 @@ import (
 
 type groupCall struct {
 	call
-	group api.GroupRequest
-	rename string
+	group       api.GroupRequest
+	rename      string
 	delete, yes bool
 }
 

@@ -317,8 +317,17 @@ func (a Admin) resolveGroupChange(ctx context.Context, r apitypes.GroupRequest) 
 		}
 	}
 
+	const maxUnknown = 10 // addresses that one error names
+	var unknown []error
 	for _, name := range r.Add {
 		id, err := a.Account(ctx, name)
+		if errors.Is(err, operator.ErrNoAccount) {
+			unknown = append(unknown, err)
+			if len(unknown) == maxUnknown {
+				break
+			}
+			continue
+		}
 		if err != nil {
 			return nil, errfield.Add(err, "add")
 		}
@@ -328,7 +337,7 @@ func (a Admin) resolveGroupChange(ctx context.Context, r apitypes.GroupRequest) 
 		}
 		inGroup[id] = true
 	}
-	return inGroup, nil
+	return inGroup, errfield.Add(errors.Join(unknown...), "add")
 }
 
 // leaversInGroup returns the members of a group who have left the organisation, by their former addresses.

@@ -1,0 +1,4 @@
+package directory
+
+// ImportFileFor is ImportFile with another timeout.
+var ImportFileFor = Admin.importFile
