@@ -160,7 +160,7 @@ func TestOffboardingStatesItsEffectFirst(t *testing.T) {
 	t.Parallel()
 	n, root := startWithRoot(t)
 	ann := nodetest.NewEmployee(t, n, "ann")
-	file := ann.Save("root", "diagnosis.txt", "private")
+	file := ann.Save("top", "diagnosis.txt", "private")
 	ann.NewLink(file.ID, api.Terms{})
 	ann.NewSharedFolder("Takeover")
 	action := "/people/" + string(ann.ID) + "/offboard"
@@ -185,7 +185,7 @@ func TestUnfinishedOffboardingIsShownUntilTheClusterCompletesIt(t *testing.T) {
 	t.Parallel()
 	n, root := startWithRoot(t)
 	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
-	file := ann.Save("root", "plan.txt", "plan")
+	file := ann.Save("top", "plan.txt", "plan")
 	begun := drivetree.Offboarding{Account: ann.ID, To: bob.ID, Folder: authz.AccountID(drive.NewFileID()), At: n.Now()}
 	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error {
 		return errors.Join(authz.Offboard(tx, ann.ID, false), drivetree.PutOffboarding(tx, begun))

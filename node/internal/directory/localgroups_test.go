@@ -47,7 +47,7 @@ func TestSharesAndSettingsFollowARenamedGroup(t *testing.T) {
 		groups := localGroups{t, operationsOf(n)}
 		ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
 		must.OK(t, create(groups, "Straße", ann.Address))
-		folder, file := ann.ShareWithGroup("Offers", "Straße"), ann.Save("root", "a.txt", "a").ID
+		folder, file := ann.ShareWithGroup("Offers", "Straße"), ann.Save("top", "a.txt", "a").ID
 		ann.ShareFile(file, nodetest.Employee{Address: "Straße"}, "read")
 		rule := apitypes.MailRule{Name: "pilot", From: []string{"group:Straße"}, Observe: new(false)}
 		_, ruleErr := adminapi.ChangeMailRules.On(groups.Table)(ctx, apitypes.MailRulesChange{Add: &rule})

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -130,6 +131,7 @@ func TestGoldenJournal(t *testing.T) {
 	}{
 		{"journal-1.txt", 1, version1Sample},
 		{"journal-2.txt", 2, version2Sample()},
+		{"journal-2-groups.txt", 2, []Entry{{At: directorySample()[0].At, Index: 100, Group: "sales", GroupName: "Trade", PermanentID: "Sales"}}},
 		{"journal-2-directory.txt", 2, directorySample()},
 		{"journal-2-versions.txt", 2, versionsSample()},
 	} {

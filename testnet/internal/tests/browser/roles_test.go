@@ -45,6 +45,7 @@ func TestAdministratorAndAuditorPages(t *testing.T) {
 
 	// Ada creates an account. The HTML in its name must be shown as text.
 	ada.Click(`main a[href="/people"]`)
+	ada.Click(`.page-header a.main`)
 	ada.Type("#address", "eve@example.org")
 	ada.Type("#name", "Eve <b>Example</b>\n")
 	ada.WaitForText("Copy this now")
@@ -72,8 +73,10 @@ func TestAdministratorAndAuditorPages(t *testing.T) {
 	ada.WaitForText("not set, so this mailbox cannot send")
 	ada.Screenshot("person")
 
+	ada.Click("#mail-server-0 summary")
 	ada.Type("#server-0", "smtp.example.org\n")
 	ada.WaitForText("Enter the server and port")
+	ada.Run(`document.querySelector("#server-0").value = ""`) // the form has kept the rejected value
 	ada.Type("#server-0", "smtp.example.org:587\n")
 	ada.WaitForText("Your changes have been saved on all nodes")
 	ada.WaitForText("smtp.example.org:587")
