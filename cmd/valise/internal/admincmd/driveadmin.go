@@ -101,10 +101,10 @@ func (c *groupCall) deleteGroup(ctx context.Context, name apitypes.GroupName) er
 	if err != nil {
 		return err
 	}
-	c.Noticef("%s gives %s access to %s and %s. It is used by %s.", g.Name, output.Plural(g.Members, "user"),
+	fmt.Fprintf(c.Stderr, "%s gives %s access to %s and %s. It is used by %s.\n", g.Name, output.Plural(g.Members, "user"),
 		output.Plural(g.Folders, "folder"), output.Plural(g.Files, "file"), output.Plural(len(g.MailRules), "mail rule"))
 	if g.PublicLinks {
-		c.Noticef("Without it, nobody can create public links.")
+		fmt.Fprintln(c.Stderr, "Without it, nobody can create public links.")
 	}
 	if !c.yes {
 		return c.UsageError("nothing was changed: confirm with --yes")
