@@ -31,7 +31,6 @@ type siteView struct {
 	apitypes.SiteStatus
 	Nodes       []nodeView
 	Loss        siteLoss
-	OtherVotes  int
 	Connections []connectionGroup
 }
 
@@ -116,7 +115,7 @@ func newSiteView(s api.Status, name string, connections []apitypes.SiteConnectio
 	site.Name = name
 	for _, status := range s.Sites {
 		if status.Name == name {
-			site = siteView{SiteStatus: status, Loss: siteLosses[status.Reason], OtherVotes: s.Ledger.Voters - status.Voters}
+			site = siteView{SiteStatus: status, Loss: siteLosses[status.Reason]}
 		}
 	}
 	for _, style := range connectionStyles {

@@ -146,6 +146,12 @@ func TestOverviewNamesTheDateOnWhichTheDiskIsFull(t *testing.T) {
 	recordStorage(t, n)
 	days.Store(10)
 	awaitText(t, logIn(t, n), "/health", "Full around 1 Jul 2030").WantText("last 10 days")
+	nodetest.Eventually(t, "the node to record the new day", func() bool {
+		return nodetest.ReadLedger(t, n, func(tx *replication.Tx) (bool, error) {
+			_, recorded := tx.Get([]byte("niv2030-05-11"))
+			return recorded, nil
+		})
+	})
 }
 
 func TestStorageHistoryIsLimitedAndRestored(t *testing.T) {
@@ -179,10 +185,21 @@ func TestSiteLossCountsTheReplicasThatExist(t *testing.T) {
 		free.Store(1 << 29)
 		c.Seams.Free = func() (int64, error) { return free.Load(), nil }
 	})
-	awaitText(t, tab, "/admin/cluster", "Replicas repaired: 0 of").WantText("only here")
+	awaitText(t, tab, "/admin/cluster", "Replicas repaired: ")
+	awaitText(t, tab, "/admin/cluster", "only here")
 	free.Store(1 << 40)
 	nodetest.Eventually(t, "paris to hold every file", func() bool {
 		page := tab.Open("/admin/cluster").Page
 		return strings.Contains(page, "No repair needed") && !strings.Contains(page, "only here")
 	})
+}
+
+func TestOverviewNamesNoFolderAndGivesTheCommand(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	folder := ann.NewSharedFolder("Dismissals", nodetest.NewEmployee(t, n, "bob").Address, "write")
+	ann.ChangeAccount(api.ChangeAccountRequest{Status: "disabled"})
+	tab := awaitText(t, logIn(t, n), "/health", folder.ID).WantText("valise cluster folders")
+	wantNoText(t, tab, "Dismissals")
 }

@@ -2,15 +2,20 @@ package health_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/office"
+	"github.com/valise-mail/valise/node/session"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // An administrator changes the replication policy and the quota, invites a node, and drains and removes another. Each
@@ -77,5 +82,29 @@ func TestTheHealthPageIsForAdministrators(t *testing.T) {
 	got := nodetest.NewTab(t, n).Do(http.MethodPost, "/health/invite", url.Values{"site": {"rome"}})
 	if strings.Contains(got.Page, "Copy this now") {
 		t.Error("an unauthenticated client got a ticket")
+	}
+}
+
+// A program that supplies its own backends has no cluster page.
+func TestHealthPageKeepsAllFormsWithoutTheConsole(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	caller := session.Caller{Account: "boss", Role: authz.Member, Office: authz.Administrator}
+	mux := http.NewServeMux()
+	must.Value[*office.Pages](t)(office.New(office.Config{
+		Offices:  struct{ api.RoleService }{n.RoleAPI},
+		Site:     n.RoleAPI.(office.Site),
+		Who:      func(*http.Request) (session.Caller, error) { return caller, nil },
+		Look:     must.Value[*web.Theme](t)(web.New("Example")),
+		Language: web.English,
+		Logger:   n.Cluster.Log,
+	})).Mount(mux)
+
+	w := httptest.NewRecorder()
+	mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/health", nil))
+	page := w.Body.String()
+	hasForms := nodetest.ContainsAll(page, "/health/invite", "/health/copies", "/health/quota", "/health/drain", "/health/plan")
+	if !hasForms || strings.Contains(page, `<a href="/admin/`) {
+		t.Errorf("status %d:\n%s", w.Code, page)
 	}
 }

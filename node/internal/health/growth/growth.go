@@ -32,9 +32,19 @@ type History struct {
 	Reporter *status.Reporter
 }
 
-// Run calls Record until ctx is done.
+// Run calls Record when the date changes, and every hour for the nodes that were unreachable then, until ctx is done.
 func (h History) Run(ctx context.Context) error {
-	for lifecycle.Sleep(ctx, recordInterval) {
+	poll := time.Minute
+	if h.Cluster.ShortIntervals {
+		poll = time.Second
+	}
+	last := h.Cluster.Now()
+	for lifecycle.Tick(ctx, poll) {
+		now := h.Cluster.Now()
+		if now.Truncate(day).Equal(last.Truncate(day)) && now.Sub(last) < recordInterval {
+			continue
+		}
+		last = now
 		if err := h.Record(ctx); err != nil && ctx.Err() == nil {
 			h.Cluster.Log.InfoContext(ctx, "cannot record the storage usage yet", "err", err)
 		}
