@@ -80,12 +80,12 @@ var table = map[string][]Kind{
 		{"nsp", 1, Dropped, Unwatched, "backup schedule and latest run of a node"},
 	},
 	"node/internal/backups/journal": {
-		{"nsj", 1, Dropped, Unwatched, "marks in a target's journal"},
+		{"nsj", 1, Dropped, Unwatched, "marks in a journal"},
 	},
 	"node/internal/cluster": {
 		{"nM", 1, Dropped, Unwatched, "settings that a node published"},
 		{"nc", 1, Restored, Unwatched, "replication policy"},
-		{"nf", 1, Restored, Unwatched, "former member"},
+		{"nf", 1, Restored, Watched, "former member"},
 		{"nm", 1, Dropped, Unwatched, "member"},
 		{"no", 1, Restored, Unwatched, "organisation"},
 		{"nst", 1, Dropped, Unwatched, "restart lock"},
@@ -178,7 +178,7 @@ var table = map[string][]Kind{
 		{"tz", 3, Restored, Watched, "offboarding"},
 	},
 	"node/internal/state/keyring": {
-		{"ne", 1, Dropped, Unwatched, "current key epochs"},
+		{"ne", 1, Dropped, Watched, "current key epochs"},
 		{"nk", 1, Omitted, Unwatched, "secret, wrapped for a node"},
 	},
 	"node/internal/state/orgsettings": {

@@ -22,7 +22,7 @@ func (l LoginLedger) View(fn func(authz.Reader) error) error {
 	if !l.Cluster.HasSynced() {
 		return errNoLedgerYet
 	}
-	if err := l.Cluster.Ledger.CheckMissed(l.Cluster.Lifecycle.Context()); err != nil {
+	if err := l.Cluster.CheckCurrent(l.Cluster.Lifecycle.Context()); err != nil {
 		return err
 	}
 	return l.Cluster.Ledger.View(func(tx *replication.Tx) error { return fn(tx) })

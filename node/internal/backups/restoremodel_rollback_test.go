@@ -23,6 +23,9 @@ func TestRestoreModelWithRollbacks(t *testing.T) {
 			t.Parallel()
 			m := newModel(t, slices.Concat(modelOperations, directoryOperations, mergeOperations), seed)
 			m.BackupFS = m.Node.Config.Seams.FS
+			if seed%4 != 2 { // otherwise the journal file reveals the rollback
+				m.Node.Config.Backup.Journal = ""
+			}
 			m.play(20+m.random.IntN(40), buildPhaseWeight)
 			m.AddGeneration()
 			for range 1 + seed%2 {
@@ -58,14 +61,18 @@ func (m *model) checkRollback(keep bool) {
 	m.play(20+m.random.IntN(40), changePhaseWeight)
 	m.maintainAndNoteThinning()
 	end := m.observe(m.Node)
-	m.AddGeneration()
+	if m.Node.Config.Backup.Journal == "" {
+		m.AddGeneration()
+	} else {
+		m.Journals()
+	}
 
 	m.history = append(m.history, "=== ROLLBACK ===")
 	m.RollBack(snapshot)
 	awaitRollback(m.T, m.Node)
 	if keep && m.Node.Links.AreClosed() {
 		must.Value[api.ReplayResult](m.T)(m.Node.Admin().OpenLinks(m.T.Context(), api.OpenRequest{Lost: true}, nil))
-		m.checkReadable("rollback that keeps deleted data", m.Node, m.observe(m.Node))
+		m.checkKept(end)
 	} else {
 		confirmDeletions(m.T, m.Node)
 		m.check("rollback", m.Node, end)
@@ -74,4 +81,33 @@ func (m *model) checkRollback(keep bool) {
 	m.maintainAndNoteThinning()
 	maps.Copy(m.servedEarlier, m.everRead)
 	m.atBackup = nil
+}
+
+// checkKept checks that a rollback which keeps deleted data loses nothing, and that only users regain access, and only to
+// that data.
+func (m *model) checkKept(end *modelState) {
+	const scenario = "rollback that keeps deleted data"
+	unlockLinks(m.T, m.Node)
+	got := m.observe(m.Node)
+	m.checkReadable(scenario, m.Node, got)
+	regained := map[readAccess]bool{}
+	for id, f := range m.atBackup.files {
+		if !f.expiring && (!got.has(id) || !end.has(id) && got.files[id].expiring) {
+			m.T.Errorf("%s: %s is not kept", scenario, f.path)
+		}
+	}
+	for id, f := range got.files {
+		for _, root := range f.roots {
+			for _, u := range m.users {
+				if !slices.Contains(end.files[id].roots, root) {
+					regained[readAccess{u.name, root}] = true
+				}
+			}
+		}
+	}
+	for r := range got.readable {
+		if !end.readable[r] && !regained[r] && !m.isOlderVersion(r, end) {
+			m.T.Errorf("%s: %s reads %q again", scenario, r.reader, m.texts[r.root])
+		}
+	}
 }

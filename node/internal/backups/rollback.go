@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -27,14 +30,32 @@ import (
 // abandonedJournalName is the file in the data directory with the journal that revealed the last rollback.
 const abandonedJournalName = "revocations-before-rollback"
 
-// A comparison holds what was read from a target before the ledger is consulted.
+// A verdict is an operator's decision about a target to which another copy of the cluster has written.
+type verdict int
+
+const (
+	undecided  verdict = iota
+	rolledBack         // this cluster replaces the copy, and repeats its revocations
+	original           // the copy was a trial, whose changes do not count
+)
+
+// A comparison holds what was read from a target or the journal file before the ledger is consulted.
 type comparison struct {
-	target  *backup.Target
-	newest  backup.Header // zero if it is unreadable
+	verdict verdict
+	gate    *cluster.RollbackGate // receives the progress; may be nil
+
+	target  *backup.Target // nil for the journal file
+	newest  backup.Header  // zero if it is unreadable
 	journal *backup.Journal
 	tail    journal.Tail
 
 	journalErr error
+}
+
+func (c comparison) report(state cluster.Comparison) {
+	if c.gate != nil {
+		c.gate.SetProgress(state, nil)
+	}
 }
 
 func (b *Backups) loadRestored() (marker links.RestoredRecord, err error) {
@@ -50,8 +71,12 @@ var errJournalUnread = errors.New("cannot read the revocation journal")
 
 // prepareHistory checks that the cluster may continue the target, and describes its history in cfg.
 func (b *Backups) prepareHistory(ctx context.Context, cfg *backup.Config) error {
+	c := comparison{target: cfg.Target}
+	if b.startsOver(cfg) {
+		c.verdict = original
+	}
 	// A fault of the journal does not prevent a backup. The append repeats the check, and reports it.
-	if err := b.checkHistory(ctx, cfg.Target, false); err != nil && !errors.Is(err, errJournalUnread) {
+	if err := b.compareTarget(ctx, c); err != nil && !errors.Is(err, errJournalUnread) {
 		return err
 	}
 	marker, err := b.loadRestored()
@@ -64,14 +89,31 @@ func (b *Backups) prepareHistory(ctx context.Context, cfg *backup.Config) error 
 	return b.checkJournalReplayed(ctx, cfg.Target)
 }
 
+// startsOver reports whether Options.StartOver has waived the backup that this node expects in the target.
+func (b *Backups) startsOver(cfg *backup.Config) bool {
+	location, err := CanonicalLocation(cfg.Target.String())
+	if err != nil || cfg.RequireState || cfg.Scheduled {
+		return false
+	}
+	expected, _ := b.expectsBackup(location)
+	return expected
+}
+
 // checkHistory handles a rollback that a target reveals. It must precede every write to the target. declared means that
 // the operator vouches for this cluster, even if a copy of it has written to the target.
-func (b *Backups) checkHistory(ctx context.Context, target *backup.Target, declared bool) (err error) {
+func (b *Backups) checkHistory(ctx context.Context, target *backup.Target, declared bool) error {
+	c := comparison{target: target}
+	if declared {
+		c.verdict = rolledBack
+	}
+	return b.compareTarget(ctx, c)
+}
+
+func (b *Backups) compareTarget(ctx context.Context, c comparison) (err error) {
 	if b.Links.AreClosed() { // no journal is written meanwhile, so the evidence remains
 		return nil
 	}
-	c := comparison{target: target}
-	c.newest, err = target.Find(backup.Selector{})
+	c.newest, err = c.target.Find(backup.Selector{})
 	switch {
 	case errors.Is(err, backup.ErrNone) || errors.Is(err, backup.ErrDamaged): // the journal may still be there
 	case err != nil:
@@ -79,14 +121,55 @@ func (b *Backups) checkHistory(ctx context.Context, target *backup.Target, decla
 	case c.newest.Cluster != b.Cluster.File.Cluster:
 		return nil
 	}
-	c.journal, c.journalErr = target.Journal(b.exportKeys())
+	c.report(cluster.ComparisonReading)
+	c.journal, c.journalErr = c.target.Journal(b.exportKeys())
 	if c.journalErr == nil {
 		c.tail, c.journalErr = journal.ReadTail(c.journal)
 	}
+	if b.Cluster.RollbackGate().IsVerified() && c.verdict != rolledBack {
+		c.tail = c.tail.WithoutDamage()
+	}
 
+	// The newest journal comes first, because a second replay takes the changes of the first for the work of users.
+	if file := b.readFile(c); file.journalErr == nil && file.tail.IsNewerThan(c.tail) {
+		if err := b.resolve(ctx, file); err != nil {
+			return err
+		}
+	}
+	return b.resolve(ctx, c)
+}
+
+// readFile returns the comparison for the journal file.
+func (b *Backups) readFile(base comparison) comparison {
+	c := comparison{gate: base.gate}
+	if base.verdict == rolledBack { // the other verdict concerns one target
+		c.verdict = rolledBack
+	}
+	if b.Journal.File == "" {
+		return c
+	}
+	c.tail, c.journalErr = b.Journal.ReadFileTail()
+	if errors.Is(c.journalErr, os.ErrNotExist) { // it is new, unless its disk is missing
+		_, c.journalErr = os.Stat(filepath.Dir(b.Journal.File))
+	}
+	return c
+}
+
+// resolve records and replays the rollback that a comparison shows, if any.
+func (b *Backups) resolve(ctx context.Context, c comparison) error {
 	if behind, err := b.isBehind(c); err != nil || !behind {
 		return err
 	}
+	if err := b.confirmAndReplay(ctx, c); err != nil {
+		return errhint.As(err, errUnresolved)
+	}
+	return nil
+}
+
+// errUnresolved marks an error that followed signs of a rollback.
+var errUnresolved = errors.New("the cluster may have been rolled back")
+
+func (b *Backups) confirmAndReplay(ctx context.Context, c comparison) error {
 	if err := b.Cluster.Ledger.ReadIndex(ctx); err != nil { // perhaps only this node is behind
 		return err
 	}
@@ -96,7 +179,8 @@ func (b *Backups) checkHistory(ctx context.Context, target *backup.Target, decla
 		return err
 	}
 	b.rollbackFound.Store(true)
-	if err := b.recordRollback(ctx, c, declared); err != nil {
+	c.report(cluster.ComparisonBehind)
+	if err := b.recordRollback(ctx, c); err != nil {
 		return err
 	}
 	return b.replayRollback(b.Lifecycle.Context()) // links must not stay closed because a command was interrupted
@@ -110,6 +194,9 @@ func (b *Backups) isBehind(c comparison) (behind bool, err error) {
 		behind = lines || generation
 		return errors.Join(linesErr, err)
 	})
+	if behind && c.tail.Index() > b.Cluster.Ledger.Status().Last { // a crash alone does not shorten the log
+		c.report(cluster.ComparisonBehind)
+	}
 	if err == nil && !behind && c.journalErr != nil {
 		return false, fmt.Errorf("%w: %w", errJournalUnread, c.journalErr)
 	}
@@ -136,10 +223,13 @@ func hasAbandoned(tx *replication.Tx, generations ...backup.Header) (bool, error
 	return false, nil
 }
 
-// recordRollback saves the target's journal in the data directory, and begins a new history.
-func (b *Backups) recordRollback(ctx context.Context, c comparison, declared bool) error {
+// recordRollback saves the journal in the data directory, and begins a new history.
+func (b *Backups) recordRollback(ctx context.Context, c comparison) (err error) {
 	cl := b.Cluster
-	inventory, err := c.target.Inventory()
+	var inventory backup.Inventory
+	if c.target != nil {
+		inventory, err = c.target.Inventory()
+	}
 	if err != nil && !errors.Is(err, backup.ErrNone) && !errors.Is(err, backup.ErrDamaged) {
 		return err
 	}
@@ -153,19 +243,28 @@ func (b *Backups) recordRollback(ctx context.Context, c comparison, declared boo
 	marker := fork.Marker(cl.Now(), b.starts, c.newest)
 	marker.Rollback.Node = cl.Name
 	marker.Rollback.Journal = b.abandonedJournalPath()
-	event := cl.NewEvent(adminlog.ClusterRestored).WithDetail("rolled back to a snapshot, according to backup %s", c.newest.Folder)
+	source := "the journal file"
+	if c.target != nil {
+		source = "backup " + c.newest.Folder
+	}
+	event := cl.NewEvent(adminlog.ClusterRestored)
+	gate := cl.RollbackGate()
+	ranMeanwhile := gate.IsVerified() && fork.IsWithin(gate.Since, cl.Clock().Add(cluster.MaxSkew))
 
 	return cl.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		lostGeneration, err := hasAbandoned(tx, inventory.Generations...)
+		byCopy := ranMeanwhile || fork.IsTakenOver() && !lostGeneration
 		switch {
 		case err != nil:
-		case fork.IsTakenOver() && !lostGeneration && !declared:
-			err = errhint.Add(fmt.Errorf("%w: another snapshot of this cluster has written to it", backup.ErrDiverged),
-				`make sure that only this copy of the cluster runs, and then run "valise cluster rolled-back"`)
+		case byCopy && c.verdict == undecided:
+			err = b.takenOverError(c)
+		case byCopy && c.verdict == original:
+			adminlog.Record(tx, event.WithDetail("took %s back from a copy of the cluster; no data was changed", source))
+			err = fork.Begin(tx, reclaimed(marker))
 		case fork.IsReplayed() && !lostGeneration:
 			err = fork.Acknowledge(tx)
 		default:
-			adminlog.Record(tx, event)
+			adminlog.Record(tx, event.WithDetail("rolled back to a snapshot, according to %s", source))
 			err = fork.Begin(tx, marker)
 		}
 		if err != nil || len(inventory.Generations) == 0 {
@@ -173,6 +272,23 @@ func (b *Backups) recordRollback(ctx context.Context, c comparison, declared boo
 		}
 		return RecordInventory(tx, inventory) // deletion receipts must list the abandoned generations
 	})
+}
+
+func (b *Backups) takenOverError(c comparison) error {
+	remedy := "move " + b.Journal.File + " away and restart the node"
+	if c.target != nil {
+		remedy = fmt.Sprintf(`run "valise backup --start-over %s", which keeps the generations`, c.target)
+	}
+	return errhint.Add(fmt.Errorf("%w: another snapshot of this cluster has written to it", backup.ErrDiverged),
+		"stop that copy. If it was a trial, "+remedy+`. If it was in real use, run "valise cluster rolled-back"`)
+}
+
+// reclaimed turns the marker of a rollback into that of a history which needs no replay.
+func reclaimed(marker links.RestoredRecord) links.RestoredRecord {
+	marker.Opened = marker.At
+	marker.Rollback = new(*marker.Rollback)
+	marker.Rollback.Reclaimed = true
+	return marker
 }
 
 func (b *Backups) abandonedJournalPath() string {
@@ -184,7 +300,12 @@ func (b *Backups) saveAbandonedJournal(c comparison) (journal.Fork, error) {
 	if err != nil {
 		return journal.Fork{}, err
 	}
-	fork, err := b.Journal.ReadFork(c.journal, c.tail, f)
+	var fork journal.Fork
+	if c.target == nil {
+		fork, err = b.Journal.ReadFileFork(c.tail, f)
+	} else {
+		fork, err = b.Journal.ReadFork(c.journal, c.tail, f)
+	}
 	return fork, errors.Join(err, f.Sync(), f.Close(), atomicfile.SyncDir(b.Cluster.FS, b.Cluster.Dir))
 }
 
@@ -209,7 +330,7 @@ func (b *Backups) replayRollback(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("repeat the revocations after a rollback: %w", err)
 	}
-	b.Cluster.Log.WarnContext(ctx, "the cluster was rolled back; the revocations in the backup's journal apply again",
+	b.Cluster.Log.WarnContext(ctx, "the cluster was rolled back; the revocations in the journal apply again",
 		"until", rollback.Until, "links", result.Revoked, "logins_and_rights", result.Ended,
 		"offboarded", len(result.Details.Offboarded), "links_closed", b.Links.AreClosed(), "hint", `run "valise check"`)
 	return nil

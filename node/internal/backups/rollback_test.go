@@ -5,7 +5,10 @@ import (
 	"errors"
 	"io"
 	"net/url"
+	"os"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/backups/journal/journaltest"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -33,6 +37,7 @@ type rollbackFixture struct {
 func newRollbackFixture(t *testing.T) rollbackFixture {
 	f := nodetest.NewRestoreFixture(t)
 	f.BackupFS = f.Node.Config.Seams.FS
+	f.Node.Config.Backup.Journal = "" // from the next start, so that only the target reveals a rollback
 	return rollbackFixture{f, nodetest.NewEmployee(t, f.Node, "ann")}
 }
 
@@ -67,9 +72,14 @@ func (f rollbackFixture) wantServed(want bool, urls ...string) {
 // wantFinding checks the level of the finding about a rollback, which is "" if there is none.
 func (f rollbackFixture) wantFinding(want string) {
 	f.T.Helper()
+	f.wantLevel("rollback", want)
+}
+
+func (f rollbackFixture) wantLevel(check, want string) {
+	f.T.Helper()
 	var got api.Finding
 	for _, finding := range must.Value[api.Checked](f.T)(f.Node.Admin().Check(f.T.Context())).Findings {
-		if finding.Check == "rollback" {
+		if finding.Check == check {
 			got = finding
 		}
 	}
@@ -256,6 +266,7 @@ func TestOperatorDecidesOnDeletionsAfterRollback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newRollbackFixture(t)
+			f.Node.Config.Backup.Journal = f.JournalFile
 			plan, revoked := f.ann().Save("", "plan", "plan"), f.link("revoked")
 			bob := nodetest.NewEmployee(t, f.Node, "bob")
 			f.Backup()
@@ -263,6 +274,7 @@ func TestOperatorDecidesOnDeletionsAfterRollback(t *testing.T) {
 			f.ann().DeleteAndPurge(plan.ID)
 			f.revoke(revoked)
 			nodetest.Offboard(t, bob.On(f.Node), f.ann(), api.RevokeLinks)
+			f.Journals()
 			f.AddGeneration()
 
 			f.rollBack(snapshot)
@@ -315,6 +327,8 @@ func TestLateReplayKeepsWorkSinceRollback(t *testing.T) {
 	must.OK(t, f.Node.Close())
 	must.OK(t, f.BackupFS.Rename("/backup", "/unmounted"))
 	f.RollBack(snapshot)
+	nodetest.Eventually(t, "the node to stop waiting", func() bool { return f.Node.Cluster.RollbackGate().IsOpen() })
+	f.wantLevel("rollback detection", apitypes.Warning)
 	changeGroup([]string{dave.Address}, []string{carol.Address})
 	f.ann().Save("", "plan", "new")
 	f.ann().Save(private.ID, "diary", "diary")
@@ -413,4 +427,194 @@ func TestRollbackWithDamagedJournalKeepsLinksClosed(t *testing.T) {
 	f.rollBack(snapshot)
 	f.wantServed(false, link)
 	f.wantFinding(apitypes.Failure)
+}
+
+// A slowJournalFS blocks the reading of a target's journal until ready is closed.
+type slowJournalFS struct {
+	vfs.FS
+	ready chan struct{}
+}
+
+func (fs slowJournalFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if strings.HasPrefix(name, "/backup/journal/") {
+		<-fs.ready
+	}
+	return fs.FS.Open(name, opts...)
+}
+
+func TestNothingIsServedWhileASlowTargetIsCompared(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	revoked, open := f.link("revoked"), f.link("open")
+	f.Backup()
+	snapshot := f.Snapshot()
+	f.revoke(revoked)
+	f.AddGeneration()
+
+	slow := slowJournalFS{f.BackupFS, make(chan struct{})}
+	release := sync.OnceFunc(func() { close(slow.ready) })
+	defer release()
+	f.Node.Config.Seams.FS = slow
+	f.RollBack(snapshot)
+	f.wantServed(false, revoked)
+	release()
+	nodetest.Eventually(t, "links to work", func() bool { return serves(t, f.Node, open) })
+	f.wantServed(false, revoked)
+	f.wantLevel("rollback detection", "")
+}
+
+func TestJournalFileRevealsRollback(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	f.Node.Config.Backup.Journal = f.JournalFile
+	first, second := f.link("first"), f.link("second")
+	snapshot := f.Snapshot()
+	f.revoke(first)
+	f.Journals()
+	f.wantFinding("")
+	f.rollBack(snapshot)
+	f.wantServed(false, first)
+	f.wantServed(true, second)
+
+	f.revoke(second)
+	_, text := f.Journals()
+	must.OK(t, f.Node.Close())
+	must.OK(t, os.WriteFile(f.JournalFile, bytes.ReplaceAll(text, []byte(`"revoked"`), []byte("damaged")), 0o600))
+	f.rollBack(snapshot)
+	f.wantServed(false, first, second)
+	f.wantFinding(apitypes.Failure)
+}
+
+func TestDamagedEndOfJournalHidesNoRollback(t *testing.T) {
+	t.Parallel()
+	for _, rollBack := range []bool{false, true} {
+		f := newRollbackFixture(t)
+		link := f.link("plan")
+		f.schedule()
+		snapshot := vfs.NewMem()
+		var before []string
+		f.Restart(func() {
+			nodetest.CopyDir(t, f.BackupFS, snapshot, f.Node.Config.Dir)
+			before = must.Value[[]string](t)(f.BackupFS.List("/backup/journal"))
+		})
+		f.revoke(link)
+		f.awaitJournal()
+		must.OK(t, f.Node.Close())
+		for _, name := range must.Value[[]string](t)(f.BackupFS.List("/backup/journal")) {
+			if !slices.Contains(before, name) {
+				must.OK(t, atomicfile.Write(f.BackupFS, "/backup/journal/"+name, []byte("damaged")))
+			}
+		}
+
+		want := ""
+		if rollBack {
+			f.rollBack(snapshot)
+			f.wantServed(false, link)
+			must.Value[api.ReplayResult](t)(f.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil))
+			want = apitypes.Warning
+		}
+		f.Restart(func() {})
+		f.awaitJournal()
+		f.wantFinding(want)
+	}
+}
+
+func TestKeepingDeletedFilesExposesNothing(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	bob := nodetest.NewEmployee(t, f.Node, "bob")
+	ann := f.ann()
+	public, private := ann.Apply(api.DriveStep{Make: "Public"}), ann.Apply(api.DriveStep{Make: "Private"})
+	ann.NewLink(public.ID, api.Terms{})
+	moved, deleted := ann.Save(public.ID, "moved", "1"), ann.Save(public.ID, "deleted", "2")
+	link := ann.NewLink(deleted.ID, api.Terms{})
+	ann.ShareFile(deleted.ID, bob, "read")
+	taken := ann.Save(ann.NewSharedFolder("Team", bob.Address, "read").ID, "taken", "3")
+	f.Backup()
+	snapshot := f.Snapshot()
+	f.ann().Apply(api.DriveStep{Move: moved.ID, In: private.ID})
+	f.ann().Apply(api.DriveStep{Copy: taken.ID, In: private.ID})
+	f.ann().DeleteAndPurge(taken.ID)
+	f.ann().DeleteAndPurge(deleted.ID)
+	f.AddGeneration()
+
+	f.rollBack(snapshot)
+	must.Value[api.ReplayResult](t)(f.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil))
+	f.ann().WantDrive("deleted: 2", "Private/", "Private/moved: 1", "Private/taken: 3", "Public/", "Team/")
+	f.wantServed(false, link)
+	if bob = bob.On(f.Node); bob.CanOpen(deleted.ID) || bob.CanOpen(taken.ID) {
+		t.Error("a former reader can open a kept file")
+	}
+}
+
+// The repeated rotation reuses the epoch number of the abandoned generation, with other secrets.
+func TestUndoneKeyRotationFailsCheck(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	f.link("plan")
+	f.Backup()
+	snapshot := f.Snapshot()
+	must.Value[api.KeysRotated](t)(f.Node.Admin().RotateKeys(t.Context()))
+	keys := map[uint64][]byte{f.AddGeneration(): must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys}
+
+	f.rollBack(snapshot)
+	f.wantLevel("rollback keys", apitypes.Failure)
+	keys[f.AddGeneration()] = nil
+	must.Value[api.KeysRotated](t)(f.Node.Admin().RotateKeys(t.Context()))
+	f.wantLevel("rollback keys", "")
+	keys[f.AddGeneration()] = nil
+	for f.Generation = range keys {
+		f.owner.On(f.RestoreWith(node.RestoreOptions{JournalFromBackup: true, Keys: keys[f.Generation]})).WantDrive("plan: plan")
+	}
+}
+
+func TestOriginalTakesTargetBackFromTrialCopy(t *testing.T) {
+	t.Parallel()
+	for _, copyIsOutdated := range []bool{false, true} {
+		f := newRollbackFixture(t)
+		link, plan := f.link("linked"), f.ann().Save("", "plan", "plan")
+		f.Backup()
+		c := f.Config()
+		c.Seams.FS = f.Snapshot()
+		if copyIsOutdated {
+			f.Backup()
+		}
+		f.Advance(time.Minute)
+		original := f.Node
+		f.Node = nodetest.Start(t, c)
+		f.AddGeneration()
+		f.revoke(link)
+		f.ann().DeleteAndPurge(plan.ID)
+		f.AddGeneration()
+		must.OK(t, f.Node.Close())
+
+		f.Node = original
+		if err := f.backUpTo("/backup"); !strings.Contains(node.Hint(err), "valise backup --start-over /backup") {
+			t.Fatalf("got %v, want the remedy", err)
+		}
+		must.Value[api.BackupDone](t)(f.Node.Backup(t.Context(), node.BackupOptions{FS: f.BackupFS, Dir: "/backup", StartOver: true}))
+		f.wantFinding("")
+		f.wantServed(true, link)
+		if copyIsOutdated {
+			f.owner.On(f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})).WantDrive("linked: linked", "plan: plan")
+		}
+		f.Backup()
+		f.Node = f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})
+		f.ann().WantDrive("linked: linked", "plan: plan")
+		f.wantServed(true, link)
+	}
+}
+
+func TestReceiptAfterRestoreNamesTheDeleter(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	plan := f.ann().Save("", "plan", "plan")
+	f.Backup()
+	f.ann().DeleteAndPurge(plan.ID)
+	exported, _ := f.Journals()
+	deletion := nodetest.ReadLedger(t, f.Restore(exported),
+		func(tx *replication.Tx) (drive.Deletion, error) { return drive.LoadDeletion(tx, authz.FileID(plan.ID)) })
+	if deletion.By != "its owner" {
+		t.Errorf("deleted by %q", deletion.By)
+	}
 }

@@ -14,39 +14,36 @@ import (
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/replication"
 )
 
-// This file compares the ledger with all of this node's targets: when the node starts, and when an operator declares a
-// rollback.
+// This file compares the ledger with all of this node's targets and its journal file: after a start or a pause, and when
+// an operator declares a rollback. The cluster.RollbackGate keeps clients waiting meanwhile.
 
 const (
-	// A starting node waits this long for its targets and a quorum. An outage of either must not stop it from serving.
+	// A starting node delays its background tasks this long for the comparison.
 	startTimeout = 5 * time.Second
 	// It waits this much longer for the replay after a rollback.
-	startReplayTimeout = 45 * time.Second
-	maxStarts          = 100 // that are remembered
+	startReplayTimeout  = 45 * time.Second
+	maxOutstandingDelay = 10 * time.Second // between attempts that the gate waits for
+	maxStarts           = 100              // that are remembered
 )
 
-// WatchForRollback compares the ledger with each target once, retrying in the background. It returns when the first
-// attempt has ended or takes too long. It must run before the node serves clients or writes a backup.
+// WatchForRollback starts the comparisons. It returns when the first attempt has ended or takes too long. It must run
+// before the node serves clients or writes a backup.
 func (b *Backups) WatchForRollback(ctx context.Context) {
-	pending := b.knownTargets()
-	b.recordStart(ctx, len(pending) > 0)
+	b.recordStart(ctx, len(b.knownTargets()) > 0 || b.Journal.File != "")
 	attempted := make(chan struct{})
+	b.Lifecycle.Start("rollback gate", func(ctx context.Context) error {
+		return b.Cluster.WatchRollbackGate(ctx, b.writers)
+	})
 	b.Lifecycle.Start("rollback detection", func(ctx context.Context) error {
 		notify := sync.OnceFunc(func() { close(attempted) })
-		retry := backoff.Policy{First: time.Second, Max: time.Hour}
-		for delay := retry.First; ; delay = retry.Next(delay) {
-			var err error
-			pending, err = b.checkTargets(ctx, pending, false)
-			notify()
-			if err != nil && delay == retry.First && ctx.Err() == nil {
-				b.Cluster.Log.WarnContext(ctx, "cannot check the backup for signs of a rollback; retrying", "err", err)
-			}
-			if err == nil && len(pending) == 0 || !lifecycle.Sleep(ctx, delay) {
-				return nil
-			}
+		for ctx.Err() == nil {
+			b.compareWhileCurrent(ctx, b.Cluster.RollbackGate(), notify)
 		}
+		return nil
 	})
 
 	for _, timeout := range []time.Duration{startTimeout, startReplayTimeout} {
@@ -59,6 +56,72 @@ func (b *Backups) WatchForRollback(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// compareWhileCurrent compares each target once, with retries. It returns when the gate is replaced or ctx is done.
+func (b *Backups) compareWhileCurrent(ctx context.Context, gate *cluster.RollbackGate, attempted func()) {
+	pending := b.knownTargets()
+	if !slices.Contains(b.writers(), b.Cluster.Name) { // a target that never got a backup must not cause an outage
+		defer time.AfterFunc(startTimeout, func() {
+			if !b.rollbackFound.Load() {
+				gate.Finish(0)
+			}
+		}).Stop()
+	}
+	retry := backoff.Policy{First: time.Second, Max: 10 * time.Minute}
+	delay := retry.First
+	var due time.Time
+	for finished := false; b.Cluster.RollbackGate() == gate; {
+		if (!finished || len(pending) > 0 || b.Journal.FileIsAhead()) && time.Now().After(due) {
+			result := b.compareAll(ctx, pending, comparison{gate: gate})
+			if result.err != nil && due.IsZero() && ctx.Err() == nil {
+				b.Cluster.Log.WarnContext(ctx, "cannot check the backup for signs of a rollback; retrying", "err", result.err)
+			}
+			pending = result.pending
+			finished = result.outstanding == nil
+			b.updateGate(gate, result.outstanding)
+			attempted()
+
+			if b.Links.AreClosed() { // no target is read meanwhile
+				delay = retry.First
+			} else if !finished {
+				delay = min(delay, maxOutstandingDelay)
+			}
+			due = time.Now().Add(delay)
+			delay = retry.Next(delay)
+		}
+		if !lifecycle.Sleep(ctx, time.Second) {
+			return
+		}
+	}
+}
+
+func (b *Backups) updateGate(gate *cluster.RollbackGate, outstanding error) {
+	switch {
+	case outstanding != nil:
+		gate.SetProgress(cluster.ComparisonPending, outstanding)
+	case b.rollbackFound.Load() && !gate.IsVerified():
+		gate.Finish(b.Cluster.Ledger.Status().Applied)
+	default:
+		gate.Finish(0)
+	}
+	b.Cluster.UpdateRollbackGate(gate, b.writers())
+}
+
+// writers returns the names of the nodes that have written a journal file or a recorded generation.
+func (b *Backups) writers() (names []string) {
+	_ = b.Cluster.Ledger.View(func(tx *replication.Tx) (err error) { // "valise check" reports unreadable records
+		names, err = journal.FileWriters(tx)
+		for _, value := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
+			var r Record
+			err = errors.Join(err, replication.Unmarshal(value, &r))
+			for _, s := range r.States {
+				names = append(names, s.Node)
+			}
+		}
+		return err
+	})
+	return slices.Compact(names)
 }
 
 // recordStart adds this start to b.starts. Without the earlier ones, a late replay is only more cautious.
@@ -99,25 +162,71 @@ func (b *Backups) resumeRollback(ctx context.Context) error {
 	return b.replayRollback(ctx)
 }
 
-// checkTargets calls checkHistory for each target, and returns those that must be tried again.
-func (b *Backups) checkTargets(ctx context.Context, locations []string, declared bool) (pending []string, err error) {
-	err = b.resumeRollback(ctx)
+// comparisons is the result of compareAll.
+type comparisons struct {
+	pending     []string // the targets to try again
+	err         error
+	outstanding error // the reason why clients should still wait
+}
+
+// add records the result of one comparison. An operator must resolve ErrDiverged, so nothing waits for that.
+func (r *comparisons) add(err error, required bool) (retry bool) {
+	r.err = errors.Join(r.err, err)
+	retry = err != nil && !errors.Is(err, backup.ErrDiverged)
+	if retry && required {
+		r.outstanding = err
+	}
+	return retry
+}
+
+// compareAll compares the ledger with targets and the journal file. Clients do not wait for an unreachable target without
+// a schedule, because such a disk is often stored elsewhere.
+func (b *Backups) compareAll(ctx context.Context, locations []string, base comparison) (r comparisons) {
+	r.add(b.awaitReplay(ctx, base), true)
+	file := b.readFile(base)
+	_, _ = b.isBehind(file) // reports to the gate, which must not time out while a target is tried
+
+	scheduled, _ := CanonicalLocation(b.Plan().Dir)
 	for _, location := range locations {
-		if b.Links.AreClosed() || b.isUnmounted(location) {
-			pending = append(pending, location)
-			continue
+		expected, _ := b.expectsBackup(location)
+		required := expected && location == scheduled
+		retry := true
+		switch {
+		case b.Links.AreClosed():
+		case !b.isUnmounted(location):
+			err := b.compareLocation(ctx, location, base)
+			retry = r.add(err, required || errors.Is(err, errUnresolved))
+		case required:
+			r.outstanding = fmt.Errorf("%s is empty or not mounted", location)
 		}
-		target, targetErr := backup.OpenTarget(ctx, b.Cluster.FS, location, b.Plan().S3)
-		if targetErr == nil {
-			targetErr = b.checkHistory(ctx, target, declared)
-			target.Close()
-		}
-		if targetErr != nil {
-			pending = append(pending, location)
-			err = errors.Join(err, fmt.Errorf("compare the cluster with %s: %w", location, targetErr))
+		if retry {
+			r.pending = append(r.pending, location)
 		}
 	}
-	return pending, err
+	r.add(b.resolve(ctx, file), file.journalErr == nil || !b.Links.AreClosed() && slices.Contains(b.writers(), b.Cluster.Name))
+	r.add(b.awaitReplay(ctx, base), true) // a backup may have found the rollback first
+	return r
+}
+
+// awaitReplay returns once this node has no replay to finish.
+func (b *Backups) awaitReplay(ctx context.Context, c comparison) error {
+	if b.Links.AreClosedByRollback() {
+		c.report(cluster.ComparisonBehind)
+	}
+	return b.resumeRollback(ctx)
+}
+
+func (b *Backups) compareLocation(ctx context.Context, location string, c comparison) (err error) {
+	defer c.report(cluster.ComparisonPending)
+	c.target, err = backup.OpenTarget(ctx, b.Cluster.FS, location, b.Plan().S3)
+	if err == nil {
+		defer c.target.Close()
+		err = b.compareTarget(ctx, c)
+	}
+	if err != nil {
+		return fmt.Errorf("compare the cluster with %s: %w", location, err)
+	}
+	return nil
 }
 
 func (b *Backups) isUnmounted(location string) bool {
@@ -132,7 +241,7 @@ func (b *Backups) isUnmounted(location string) bool {
 func (b *Backups) DeclareRollback(ctx context.Context) error {
 	ctx, cancel := b.Lifecycle.UntilStopped(ctx)
 	defer cancel()
-	if _, err := b.checkTargets(ctx, b.knownTargets(), true); err != nil {
+	if err := b.compareAll(ctx, b.knownTargets(), comparison{verdict: rolledBack}).err; err != nil {
 		return Hint(fmt.Errorf("clients are notified, but revocations since the snapshot may not be in force: %w", err))
 	}
 	return b.Links.RecordDeclaredRollback(ctx, b.starts[len(b.starts)-1].At)

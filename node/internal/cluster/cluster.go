@@ -48,6 +48,7 @@ type Cluster struct {
 	leaving       atomic.Bool // this node's removal was requested on this node
 	WrapBatchSize int         // maximum number of nodes for which one transaction wraps new secrets
 
+	rollback       currentGate
 	sharedSettings atomic.Value // the last argument of PublishSettings, which may not be in the ledger yet
 }
 

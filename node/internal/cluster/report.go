@@ -31,6 +31,10 @@ type Report struct {
 	DataOnly         [][]byte `cbor:"14,keyasint,omitempty"` // the full nodes that it reaches only on the data network
 	KnowsPrimarySite bool     `cbor:"15,keyasint,omitempty"` // as the leader, it applies PolicyRecord.PrimarySite
 	KnowsMailRules   bool     `cbor:"16,keyasint,omitempty"` // it applies the cluster's mail rules
+
+	// See RollbackGate.
+	Comparison      Comparison `cbor:"20,keyasint,omitempty"`
+	ComparisonIndex uint64     `cbor:"21,keyasint,omitempty"`
 }
 
 // currentLevel is the version of the access rules that this release enforces. Unlike a ledger format version, it does
@@ -120,6 +124,7 @@ func (c *Cluster) addFullNodeStatus(r *Report) {
 	}
 	r.KnowsPrimarySite = true
 	r.KnowsMailRules = true
+	r.Comparison, r.ComparisonIndex = c.RollbackGate().report()
 	c.addConnectivity(r)
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/damage"
+	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -37,6 +38,12 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 		return err
 	}
 	state.Restored, err = links.LoadRestored(tx)
+	if err != nil {
+		return err
+	}
+	gate := c.Cluster.RollbackGate()
+	state.Rollback = checks.Rollback{Outstanding: gate.Outstanding(), Serving: gate.IsOpen()}
+	state.Rollback.RetiredKeys, state.Rollback.RemovedNodes, err = journal.Unrepeated(tx)
 	if err != nil {
 		return err
 	}

@@ -203,7 +203,7 @@ func (l Library) CheckFresh(ctx context.Context) error {
 	if d := l.Core.Cluster.Ledger.Stalled(); d > 0 {
 		return fmt.Errorf("%w: this node's disk has not responded for %s", linktypes.ErrStale, d.Round(time.Second))
 	}
-	if err := l.Core.Cluster.Ledger.CheckMissed(ctx); err != nil {
+	if err := l.Core.Cluster.CheckCurrent(ctx); err != nil {
 		return fmt.Errorf("%w: %v", linktypes.ErrStale, err)
 	}
 

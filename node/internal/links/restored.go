@@ -44,6 +44,11 @@ type Rollback struct {
 	Replaying  bool      `cbor:"8,keyasint,omitempty"`  // all changes after RestoredRecord.Index are those of a replay
 	Waiting    bool      `cbor:"9,keyasint,omitempty"`  // the revocations are replayed, and the rest is up to an operator
 	Deletions  int       `cbor:"10,keyasint,omitempty"` // the files, versions and accounts that the rest would delete
+
+	RetiredEpoch uint32   `cbor:"11,keyasint,omitempty"` // a content key epoch that the abandoned history had replaced
+	RemovedNodes []string `cbor:"12,keyasint,omitempty"` // the peer IDs of members that it had removed
+	// Reclaimed means that the abandoned history is that of a copy of the cluster, so nothing was lost or replayed.
+	Reclaimed bool `cbor:"13,keyasint,omitempty"`
 	replication.Unknown
 }
 

@@ -3,6 +3,7 @@ package admincmd
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/valise-mail/valise/internal/adminapi"
 )
@@ -36,7 +37,7 @@ valise cluster rolled-back`,
 			return err
 		}
 		for _, f := range checked.Findings {
-			if f.Check == "rollback" {
+			if strings.HasPrefix(f.Check, "rollback") && f.Check != "rollback detection" {
 				fmt.Fprintf(c.Stdout, "According to the backup, %s.\n  Effect: %s.\n  Next: %s.\n", f.What, f.Why, f.Mend)
 			}
 		}

@@ -40,6 +40,9 @@ type changes struct {
 	reading         history // of the line that is being read
 	since           newHistory
 	onlyRevocations bool // the replay grants nothing, although the cluster awaits its journal
+	// undeleted has the entries with deleted content that the replay keeps. The value is false if only older versions
+	// were deleted.
+	undeleted map[authz.FileID]bool
 
 	missing missingLinks
 
@@ -74,6 +77,7 @@ func newChanges(restored links.RestoredRecord, since newHistory) *changes {
 		restored:           restored,
 		awaitingJournal:    restored.AwaitsJournal(),
 		since:              since,
+		undeleted:          map[authz.FileID]bool{},
 		linkEvents:         map[string]Entry{},
 		offboardings:       map[string]drivetree.Offboarding{},
 		merges:             map[authz.AccountID]drivetree.Merge{},

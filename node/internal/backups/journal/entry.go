@@ -34,7 +34,7 @@ type Entry struct {
 	// Events.
 	RevokedGrant   string               `json:"revoked,omitempty"`
 	File           string               `json:"file,omitempty"` // with RevokedGrant: only this file of the grant
-	Reason         string               `json:"why,omitempty"`
+	Reason         string               `json:"why,omitempty"`  // with DeletedFile: the role of the deleter
 	DeletedFile    string               `json:"deleted,omitempty"`
 	Account        string               `json:"account,omitempty"` // the owner of DeletedFile, or the subject of AccountState
 	DeletedAccount string               `json:"left,omitempty"`

@@ -14,6 +14,8 @@ import (
 type journalFile struct {
 	osFile *os.File
 	lines  *lineFilter
+	// markFor returns the header line that precedes an append. It may be nil.
+	markFor func(text []byte, index uint64) (Entry, error)
 }
 
 // openJournalFile opens the file for appending, or creates it. It removes a last line that was cut short.
@@ -75,6 +77,14 @@ func (j *journalFile) append(entries []Entry) error {
 	if len(text) == 0 {
 		return nil
 	}
+	if j.markFor != nil {
+		header, err := j.markFor(text, entries[len(entries)-1].Index)
+		if err != nil {
+			return err
+		}
+		j.lines.noteMark(header)
+		text = append(EncodeLine(header), text...)
+	}
 
 	if _, err := j.osFile.Write(text); err != nil {
 		return err
@@ -102,6 +112,16 @@ func (j *journalFile) checkNotReplaced() error {
 		return fmt.Errorf("%s: %w", j.osFile.Name(), errReplaced)
 	}
 	return nil
+}
+
+// checkAtEnd keeps a machine that was resumed from a snapshot from overwriting the later lines.
+func (j *journalFile) checkAtEnd() error {
+	offset, seekErr := j.osFile.Seek(0, io.SeekCurrent)
+	end, err := j.osFile.Seek(0, io.SeekEnd)
+	if err := errors.Join(seekErr, err); err != nil || offset == end {
+		return err
+	}
+	return fmt.Errorf("%s: %w", j.osFile.Name(), errReplaced)
 }
 
 func (j *journalFile) close() error { return j.osFile.Close() }

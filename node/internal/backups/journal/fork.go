@@ -1,9 +1,11 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/valise-mail/valise/node/backup"
@@ -13,31 +15,13 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file finds the point at which a rolled-back ledger and the journal in a target part, and turns the ledger into
+// This file finds the point at which a rolled-back ledger and a journal part, and turns the ledger into
 // that of a restored cluster which waits for its journal.
-
-// A Tail is the end of the journal in a target.
-type Tail struct{ line Entry }
-
-// ReadTail reads as little of a journal as is needed to detect a rollback.
-func ReadTail(stored *backup.Journal) (Tail, error) {
-	line, err := lastMark(stored)
-	return Tail{line}, err
-}
-
-// IsAbandoned reports whether the journal continues a state that the ledger has lost. Only a snapshot that a read index
-// confirmed after ReadTail is proof of that.
-func (t Tail) IsAbandoned(tx *replication.Tx) (bool, error) {
-	restored, err := links.LoadRestored(tx)
-	if err != nil || t.line.Mark == nil {
-		return false, err
-	}
-	return t.line.Mark.isAbandoned(tx, historyOf(restored))
-}
 
 // A Fork describes the part of a journal that a ledger has lost.
 type Fork struct {
 	before links.RestoredRecord
+	tail   Tail
 	// The mark lines around the fork: the last that the ledger knows, and the first and last that it does not.
 	known, first, last Entry
 	firstIndex         uint64    // of the first abandoned line
@@ -46,7 +30,8 @@ type Fork struct {
 }
 
 // ReadFork compares a whole journal with the ledger, and copies its text to w.
-func (j *Journal) ReadFork(stored *backup.Journal, tail Tail, w io.Writer) (f Fork, err error) {
+func (j *Journal) ReadFork(stored io.Reader, tail Tail, w io.Writer) (f Fork, err error) {
+	f.tail = tail
 	if _, err := w.Write(EncodeLine(Entry{Version: Version, Cluster: j.Cluster.File.Cluster})); err != nil {
 		return f, err
 	}
@@ -62,6 +47,23 @@ func (j *Journal) ReadFork(stored *backup.Journal, tail Tail, w io.Writer) (f Fo
 		}
 		return err
 	})
+	return f, err
+}
+
+// ReadFileFork is ReadFork for the journal file.
+func (j *Journal) ReadFileFork(tail Tail, w io.Writer) (Fork, error) {
+	file, err := os.Open(j.File)
+	if err != nil {
+		return Fork{}, err
+	}
+	defer file.Close()
+	intact, damage := Read(file, j.Cluster.File.Cluster, func(Entry) error { return nil })
+	f, err := j.ReadFork(io.NewSectionReader(file, 0, intact), tail, w)
+	if err != nil || damage == nil {
+		return f, err
+	}
+	f.damaged = true
+	err = j.Cluster.Ledger.View(func(tx *replication.Tx) error { return f.add(tx, tail.line) })
 	return f, err
 }
 
@@ -96,19 +98,29 @@ func (f *Fork) add(tx *replication.Tx, e Entry) error {
 // cluster that was started from a snapshot, and may still be running.
 func (f Fork) IsTakenOver() bool { return f.first.Mark != nil && f.first.Mark.Start.After(f.before.At) }
 
-// IsReplayed reports whether the last rollback has covered the abandoned lines, with the journal of another target.
+// IsWithin reports whether all unknown lines were written in a period.
+func (f Fork) IsWithin(from, to time.Time) bool {
+	return f.first.At.After(from) && f.last.At.Before(to)
+}
+
+// maxWriterLag is how much later than one journal another may get the same lines.
+const maxWriterLag = time.Minute
+
+// IsReplayed reports whether the last rollback has covered the abandoned lines, with another journal.
 func (f Fork) IsReplayed() bool {
 	rollback := f.before.Rollback
-	return rollback != nil && f.last.Mark != nil && f.last.Mark.Start.Equal(f.before.BackupRestored) &&
-		f.last.Index <= rollback.UntilIndex && !f.last.At.Truncate(time.Second).After(rollback.Until)
+	return rollback != nil && !rollback.Damaged && !rollback.Reclaimed &&
+		f.last.Mark != nil && f.last.Mark.Start.Equal(f.before.BackupRestored) &&
+		f.last.Index <= rollback.UntilIndex && f.last.At.Sub(rollback.Until) < maxWriterLag
 }
 
 // Acknowledge records that the abandoned lines have been dealt with.
 func (f Fork) Acknowledge(tx *replication.Tx) error {
-	if f.last.Mark == nil {
+	last := cmp.Or(f.last.Mark, new(f.tail.mark()))
+	if last.Number == 0 && f.tail.damagedEnd == 0 {
 		return nil
 	}
-	_, err := f.last.Mark.acknowledge(tx, "")
+	_, err := last.acknowledge(tx, "", position{record: f.tail.damagedEnd})
 	return err
 }
 
@@ -153,6 +165,13 @@ func (f Fork) Marker(now time.Time, starts []Start, newest backup.Header) links.
 			marker.Index = min(marker.Index, f.last.Index)
 		}
 	}
+	if f.tail.damagedEnd > 0 { // the end is unknown
+		marker.Rollback.Until = now
+	}
+	if previous := f.before.Rollback; previous != nil {
+		marker.Rollback.RetiredEpoch = previous.RetiredEpoch
+		marker.Rollback.RemovedNodes = previous.RemovedNodes
+	}
 	if f.known.Mark != nil {
 		marker.Backup = f.known.At
 	}
@@ -168,12 +187,14 @@ func (f Fork) Marker(now time.Time, starts []Start, newest backup.Header) links.
 	return marker
 }
 
-// Begin starts the new history. It closes all links and pauses permanent deletion, as a restore does.
+// Begin starts the new history. While the marker closes links, permanent deletion is paused, as after a restore.
 func (f Fork) Begin(tx *replication.Tx, marker links.RestoredRecord) error {
 	if err := historyOf(f.before).checkCurrent(tx); err != nil {
 		return fmt.Errorf("another node was first: %w", err)
 	}
 	records.Put(tx, links.RestoredKey, marker)
-	drive.PauseDeletion(tx)
+	if marker.AwaitsJournal() {
+		drive.PauseDeletion(tx)
+	}
 	return f.Acknowledge(tx)
 }

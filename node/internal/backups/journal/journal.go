@@ -25,6 +25,7 @@ type Journal struct {
 	File    string // the file that Run appends to; empty for none
 
 	failure   atomic.Pointer[error] // the last error of Run
+	fileAhead atomic.Bool           // see FileIsAhead
 	replaying sync.Mutex            // held during a replay on this node
 }
 

@@ -2,7 +2,7 @@ package journal
 
 import (
 	"bufio"
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -17,7 +17,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Each append to the journal in a target starts with a mark, which the writer first commits to the ledger. A ledger that
+// Each append to a journal starts with a mark, which the writer first commits to the ledger. A ledger that
 // does not know one of its own marks has therefore lost committed entries. Ledger indexes and times cannot show this,
 // because both repeat after a rollback.
 
@@ -60,7 +60,36 @@ var marksPrefix = []byte("nsj")
 type marksRecord struct {
 	Seen    uint64   `cbor:"1,keyasint,omitempty"` // all marks up to this number
 	Pending []string `cbor:"2,keyasint,omitempty"` // the nonces of the attempts to write the next one
+	End     uint64   `cbor:"3,keyasint,omitempty"` // in a target: the highest record number that a writer has used
+	Node    string   `cbor:"4,keyasint,omitempty"` // for a journal file: the node that writes it
 	replication.Unknown
+}
+
+func eachMarksRecord(tx *replication.Tx, prefix []byte, fn func(marksRecord)) error {
+	for _, value := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		var r marksRecord
+		if err := replication.Unmarshal(value, &r); err != nil {
+			return err
+		}
+		fn(r)
+	}
+	return nil
+}
+
+// FileWriters returns the names of the nodes that have written a journal file.
+func FileWriters(tx *replication.Tx) (names []string, err error) {
+	err = eachMarksRecord(tx, marksPrefix, func(r marksRecord) {
+		if r.Node != "" {
+			names = append(names, r.Node)
+		}
+	})
+	return names, err
+}
+
+// A position is the place of an append: a record in a target, or the file of a node.
+type position struct {
+	record uint64
+	node   string
 }
 
 // maxPending limits the attempts that are remembered while a target rejects writes.
@@ -80,7 +109,7 @@ func (m mark) isAbandoned(tx *replication.Tx, ours history) (bool, error) {
 
 // acknowledge makes m and all earlier marks known. If next is not empty, it is the nonce of a mark that will follow, and
 // acknowledge returns that mark's number.
-func (m mark) acknowledge(tx *replication.Tx, next string) (uint64, error) {
+func (m mark) acknowledge(tx *replication.Tx, next string, at position) (uint64, error) {
 	var r marksRecord
 	_, err := records.Get(tx, m.key(), &r)
 	if m.Number > r.Seen {
@@ -90,6 +119,8 @@ func (m mark) acknowledge(tx *replication.Tx, next string) (uint64, error) {
 	if next != "" {
 		r.Pending = append(r.Pending[max(0, len(r.Pending)+1-maxPending):], next)
 	}
+	r.End = max(r.End, at.record)
+	r.Node = cmp.Or(at.node, r.Node)
 	records.Put(tx, m.key(), r)
 	return r.Seen + 1, err
 }
@@ -107,7 +138,7 @@ func (h history) checkCurrent(tx *replication.Tx) error {
 }
 
 // commitMark returns the mark for text, which is about to be appended after the mark last.
-func (j *Journal) commitMark(ctx context.Context, ours history, last mark, text []byte) (mark, error) {
+func (j *Journal) commitMark(ctx context.Context, ours history, last mark, text []byte, at position) (mark, error) {
 	if last.Journal == "" {
 		last.Journal = digest(rand.Text())
 	}
@@ -121,7 +152,7 @@ func (j *Journal) commitMark(ctx context.Context, ours history, last mark, text 
 		if err := errors.Join(err, ours.checkCurrent(tx)); err != nil {
 			return err
 		}
-		next.Number, err = last.acknowledge(tx, next.Nonce)
+		next.Number, err = last.acknowledge(tx, next.Nonce, at)
 		return err
 	})
 	return next, err
@@ -129,25 +160,6 @@ func (j *Journal) commitMark(ctx context.Context, ours history, last mark, text 
 
 func (j *Journal) markLine(m mark, index uint64) Entry {
 	return Entry{Version: Version, Cluster: j.Cluster.File.Cluster, At: j.Cluster.Clock().UTC(), Index: index, Mark: &m}
-}
-
-// lastMark returns the line with the last readable committed mark. Its Mark is nil if there is none.
-func lastMark(stored *backup.Journal) (last Entry, err error) {
-	for text, err := range stored.Backward() {
-		if err != nil && !errors.Is(err, backup.ErrJournalDamaged) {
-			return last, err
-		}
-		err = scanLines(bytes.NewReader(text), func(e Entry) error {
-			if e.hasCommittedMark() {
-				last = e
-			}
-			return nil
-		})
-		if err != nil || last.Mark != nil {
-			return last, err
-		}
-	}
-	return last, nil
 }
 
 // scanLines calls fn for the valid lines in a part of a journal. It does not expand group deltas.

@@ -17,7 +17,9 @@ func TestGoldenRollbackRecords(t *testing.T) {
 		Damaged: true, Replaying: true, Waiting: true, Deletions: 2,
 	}
 	for golden, record := range map[string]any{
-		"a2010702816178": marksRecord{Seen: 7, Pending: []string{"x"}},
+		"a2030904616e":       marksRecord{End: 9, Node: "n"},
+		"a30b020c8161700df5": links.Rollback{RetiredEpoch: 2, RemovedNodes: []string{"p"}, Reclaimed: true},
+		"a2010702816178":     marksRecord{Seen: 7, Pending: []string{"x"}},
 		"a4011a6b49d200021a6b49d200036009aa011a6b49d200021a6b49d2000303041a6b49d20005616e06616a07f508f509f50a02": links.RestoredRecord{
 			At: at, Backup: at, Rollback: &rollback,
 		},

@@ -76,7 +76,7 @@ type planner struct {
 	plan
 
 	becomesShared map[authz.FileID]bool // folders in the ledger that become shared folders
-	revertedFiles map[authz.FileID]bool // files that fall back to an older version, which no link may serve
+	revertedFiles map[authz.FileID]bool // entries with an older or deleted version, which no link may serve
 
 	// Memoised results, by folder or drive.
 	folderHasLink         map[authz.FileID]bool
@@ -109,6 +109,12 @@ func newPlanner(tx *replication.Tx, c *changes, now time.Time) *planner {
 func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 	p := newPlanner(tx, c, now)
 	copiedVersions := p.findDeletedVersions()
+	for id, isNewest := range c.undeleted {
+		p.revertedFiles[id] = isNewest
+		if e, found := p.findEntry(id); found && !e.Folder {
+			p.olderFiles[id] = e.Drive
+		}
+	}
 	treeMayChange := len(p.locations) > 0 || len(p.becomesShared) > 0 ||
 		len(p.revertedFiles) > 0 || len(p.deletedFolders) > 0
 	if treeMayChange {

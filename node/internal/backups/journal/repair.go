@@ -18,8 +18,9 @@ func (j *Journal) openOrRepair(ctx context.Context, tx *replication.Tx, stored *
 	if !errors.Is(damage, backup.ErrJournalDamaged) {
 		return t, damage
 	}
+	_, end := stored.End()
 	repair := func(tx *replication.Tx) error {
-		return stored.Repair(func(intact []byte) ([]byte, error) { return j.rewrite(ctx, tx, intact, ours) })
+		return stored.Repair(func(intact []byte) ([]byte, error) { return j.rewrite(ctx, tx, intact, ours, end) })
 	}
 	var err error
 	if tx != nil {
@@ -35,8 +36,8 @@ func (j *Journal) openOrRepair(ctx context.Context, tx *replication.Tx, stored *
 }
 
 // rewrite returns the intact lines, followed by all lines of a snapshot. None of the latter is omitted as already
-// written, because a lost line may have superseded it.
-func (j *Journal) rewrite(ctx context.Context, tx *replication.Tx, intact []byte, ours history) ([]byte, error) {
+// written, because a lost line may have superseded it. end is the number of the record that will hold the text.
+func (j *Journal) rewrite(ctx context.Context, tx *replication.Tx, intact []byte, ours history, end uint64) ([]byte, error) {
 	text := EncodeLine(Entry{Version: Version, Cluster: j.Cluster.File.Cluster})
 	lines := newLineFilter()
 	for line := range bytes.Lines(intact) {
@@ -62,7 +63,7 @@ func (j *Journal) rewrite(ctx context.Context, tx *replication.Tx, intact []byte
 	if err != nil {
 		return nil, err
 	}
-	m, err := j.commitMark(ctx, ours, lines.lastMark, snapshot)
+	m, err := j.commitMark(ctx, ours, lines.lastMark, snapshot, position{record: end})
 	m.Complete = true
 	text = append(text, EncodeLine(j.markLine(m, tx.Index()))...)
 	return append(text, snapshot...), err

@@ -28,8 +28,9 @@ type replay struct {
 	now    time.Time
 	result apitypes.ReplayResult
 
-	startIndex uint64           // the ledger index before the first change
-	detached   []detachedFolder // private folders that became shared folders
+	keepDeleted bool             // see cancelDeletions
+	startIndex  uint64           // the ledger index before the first change
+	detached    []detachedFolder // private folders that became shared folders
 
 	olderFiles    map[authz.FileID]authz.AccountID // see plan
 	outdatedLinks map[string][]authz.FileID        // by grant, the entries that it follows and that changed after the backup
@@ -41,6 +42,11 @@ func Replay(
 	ctx context.Context, ledger *replication.DB, cluster string, journal io.Reader, now time.Time,
 ) (apitypes.ReplayResult, error) {
 	r := &replay{ledger: ledger, now: now}
+	return r.run(ctx, cluster, journal)
+}
+
+func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (apitypes.ReplayResult, error) {
+	ledger := r.ledger
 	if err := beginRollbackReplay(ctx, ledger); err != nil {
 		return r.result, err
 	}
@@ -77,6 +83,7 @@ func Replay(
 		{"empty deleted groups", r.emptyRemovedGroups},
 		{"offboard users", r.offboard},
 		{"merge accounts", r.mergeAccounts},
+		{"keep deleted data", r.cancelDeletions},
 		{"move files and folders", r.relocate},
 		{"restore legal holds of shared folders", r.restoreHolds},
 		{"withhold older content from new members", r.withholdMembers},
@@ -92,6 +99,7 @@ func Replay(
 		{"delete shared folders", r.deleteSharedFolders},
 		{"delete accounts", r.deleteAccounts},
 		{"erase people from the audit log", r.erasePeople},
+		{"record retired keys and removed nodes", r.noteKeysAndNodes},
 		{"record lost links", r.recordLostLinks},
 		{"lock links to replaced files", r.lockReplacedLinks},
 		{"list links to changed files", r.listOutdated},
@@ -179,6 +187,10 @@ func (a Admin) OpenLinks(ctx context.Context, r apitypes.OpenRequest, journal io
 
 	a.Service.replaying.Lock()
 	defer a.Service.replaying.Unlock()
+	if r.Lost && a.Service.Links.AreClosedByRollback() {
+		result, err := a.Service.openKeepingDeleted(ctx)
+		return result, records.WithHint(err)
+	}
 	c := a.Service.Cluster
 	result, err := OpenLinks(ctx, c.Ledger, c.File.Cluster, journal, c.NewEvent(adminlog.LinksOpened))
 	return result, records.WithHint(err)

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -177,7 +178,7 @@ func (r *replay) deleteFiles(ctx context.Context) error {
 		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
 			for _, id := range batch {
 				e := r.deletedFiles[id]
-				drive.NoteFileDeleted(tx, authz.AccountID(e.Account), id, e.At, replayReason)
+				drive.NoteFileDeleted(tx, authz.AccountID(e.Account), id, e.At, cmp.Or(e.Reason, replayReason))
 			}
 			return nil
 		})
@@ -195,7 +196,7 @@ func (r *replay) deleteFile(ctx context.Context, id authz.FileID, e Entry) (foun
 		if err != nil {
 			return err
 		}
-		_, err = drive.Delete(tx, f.Account, id, e.At, replayReason)
+		_, err = drive.Delete(tx, f.Account, id, e.At, cmp.Or(e.Reason, replayReason))
 		return err
 	})
 	if errors.Is(err, drive.ErrNoFile) {

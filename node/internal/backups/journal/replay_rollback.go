@@ -4,9 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
+	"os"
+	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -56,6 +62,44 @@ func (j *Journal) ReplayRollback(ctx context.Context, journal io.ReadSeeker) (ap
 		rollback.Waiting = true
 		rollback.Deletions = deletions
 	})
+}
+
+// openKeepingDeleted replays the saved journal of a rollback without its deletions, and opens the links. If that copy
+// is lost too, it only opens them.
+func (j *Journal) openKeepingDeleted(ctx context.Context) (result apitypes.ReplayResult, err error) {
+	c := j.Cluster
+	var marker links.RestoredRecord
+	err = c.Ledger.View(func(tx *replication.Tx) (err error) {
+		marker, err = links.LoadRestored(tx)
+		return err
+	})
+	if err != nil {
+		return result, err
+	}
+	holder := marker.Rollback.Node
+	isHolder := func(m cluster.Member) bool { return m.Name == holder }
+	if holder != c.Name && slices.ContainsFunc(c.Members.All(), isHolder) {
+		return result, errhint.Add(errkind.Invalidf("node %s has the journal from before the rollback", holder),
+			"run the command on that node, or remove it from the cluster if it is lost")
+	}
+
+	event := c.NewEvent(adminlog.LinksOpened)
+	saved, err := c.FS.Open(marker.Rollback.Journal)
+	if err == nil {
+		defer saved.Close()
+	}
+	if holder != c.Name || errors.Is(err, os.ErrNotExist) {
+		return OpenLinks(ctx, c.Ledger, c.File.Cluster, nil, event)
+	}
+	if err != nil {
+		return result, err
+	}
+	r := &replay{ledger: c.Ledger, now: c.Now(), keepDeleted: true}
+	result, err = r.run(ctx, c.File.Cluster, io.NewSectionReader(saved, 0, math.MaxInt64))
+	if err != nil {
+		return result, err
+	}
+	return result, markOpened(ctx, c.Ledger, "journal replayed without deletions", event)
 }
 
 // beginRollbackReplay keeps the changes of a replay from being mistaken for the work of users when it is repeated. That
@@ -136,7 +180,7 @@ func (r *replay) repeatRevocations(ctx context.Context) error {
 		r.removeLoginSources, r.restrictProviders, r.restorePartners,
 		r.findOutdatedLinks, r.restoreLinkSettings, r.pinStoppedLinks, r.closeFullRequests, r.moveLinks, r.restrictLinks,
 		r.removeReassignedRecipients, r.setMembers, r.keepEmptiedFolders, r.restrictAccounts, r.listRevoked,
-		r.recordLostLinks,
+		r.recordLostLinks, r.noteKeysAndNodes,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -149,7 +193,8 @@ func (r *replay) repeatRevocations(ctx context.Context) error {
 // allowed to add the successors. "valise check" reports them.
 func (r *replay) keepEmptiedFolders(ctx context.Context) error {
 	for id, line := range r.sharedFolderStates {
-		if r.restored.Rollback == nil && !r.onlyRevocations || r.mayGrantAccess(line) {
+		isKept := r.keepDeleted && r.wasRemoved(sharedFolders, string(id))
+		if r.restored.Rollback == nil && !r.onlyRevocations || r.mayGrantAccess(line) && !isKept {
 			continue
 		}
 		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {

@@ -22,6 +22,7 @@ const (
 	retryDelay = 10 * time.Second
 	// fileCheckInterval is how often Run checks that the file has not been removed or replaced.
 	fileCheckInterval = time.Second
+	fileMarkTimeout   = 2 * time.Second
 	maxBatch          = 4096 // lines that share one sync
 )
 
@@ -75,6 +76,10 @@ func (j *Journal) waitForReplay(ctx context.Context) bool {
 
 // Failure returns the error that keeps the file from being written, or nil.
 func (j *Journal) Failure() error {
+	if j.FileIsAhead() {
+		return errhint.Add(errors.New("it has changes that this node lacks"),
+			`wait for a quorum. If this persists, run "valise cluster rolled-back"`)
+	}
 	if err := j.failure.Load(); err != nil {
 		return *err
 	}
@@ -100,9 +105,16 @@ func (j *Journal) followFile(ctx context.Context) error {
 		return err
 	}
 	defer file.close() // every line is synced when it is written
+	if err := j.waitUntilKnown(ctx, file.lines.lastMark, ours); err != nil {
+		return err
+	}
+	file.markFor = func(text []byte, index uint64) (Entry, error) {
+		m, err := j.nextFileMark(ctx, ours, file.lines.lastMark, text)
+		return j.markLine(m, index), err
+	}
 
 	write := func(entries []Entry) error {
-		if err := j.Cluster.Ledger.View(ours.checkCurrent); err != nil {
+		if err := errors.Join(j.Cluster.Ledger.View(ours.checkCurrent), file.checkAtEnd()); err != nil {
 			return err
 		}
 		if file.lines.lacksStartOf(ours) {
@@ -118,6 +130,39 @@ func (j *Journal) followFile(ctx context.Context) error {
 	}
 	check := func() error { return errors.Join(file.checkNotReplaced(), j.Cluster.Ledger.View(ours.checkCurrent)) }
 	return j.follow(ctx, write, check, fileCheckInterval)
+}
+
+// waitUntilKnown waits until the ledger has caught up with the file's last mark, or the rollback has been handled.
+// Outdated states must not supersede the file's lines.
+func (j *Journal) waitUntilKnown(ctx context.Context, last mark, ours history) error {
+	defer j.fileAhead.Store(false)
+	for {
+		err := j.Cluster.Ledger.View(func(tx *replication.Tx) error {
+			ahead, err := last.isAbandoned(tx, ours)
+			j.fileAhead.Store(ahead)
+			return errors.Join(err, ours.checkCurrent(tx))
+		})
+		if err != nil || !j.FileIsAhead() {
+			return err
+		}
+		if !lifecycle.Sleep(ctx, fileCheckInterval) {
+			return ctx.Err()
+		}
+	}
+}
+
+// FileIsAhead reports whether the file is not being written because it has changes that the ledger lacks.
+func (j *Journal) FileIsAhead() bool { return j.fileAhead.Load() }
+
+// nextFileMark commits a mark if it can do so quickly. The lines matter most when the cluster is failing.
+func (j *Journal) nextFileMark(ctx context.Context, ours history, last mark, text []byte) (mark, error) {
+	ctx, cancel := context.WithTimeout(ctx, fileMarkTimeout)
+	defer cancel()
+	m, err := j.commitMark(ctx, ours, last, text, position{node: j.Cluster.Name})
+	if err != nil && !errors.Is(err, errHistoryChanged) {
+		return mark{history: ours}, nil
+	}
+	return m, err
 }
 
 // follow watches all sources and writes their lines, until ctx ends, the ledger closes or an error occurs. It calls

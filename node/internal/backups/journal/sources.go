@@ -9,10 +9,12 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/replication"
 )
@@ -60,6 +62,8 @@ func sources() []source {
 		{prefix: auditlog.ErasedPrefix, recordLines: erasureLines},
 		{prefix: partners.RecordPrefix, recordLines: partnerLines},
 		{prefix: authz.GrantPrefix(), recordLines: linkLines, withDeleted: true},
+		{prefix: keyring.EpochsKey, recordLines: settingKind{name: keyEpochsSetting}.lines},
+		{prefix: cluster.FormerPrefix, recordLines: removedNodeLines},
 	}
 
 	for _, s := range settings() {
@@ -273,7 +277,7 @@ func deletedFolderLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
 
 func deletedFileLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
 	d, err := drive.DecodeDeletion(key, value)
-	return []Entry{{At: d.At, DeletedFile: string(d.File), Account: string(d.Account)}}, err
+	return []Entry{{At: d.At, DeletedFile: string(d.File), Account: string(d.Account), Reason: d.By}}, err
 }
 
 func accountLines(tx *replication.Tx, _, value []byte) ([]Entry, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file writes the journal to a backup target. The text is that of the journal file, plus marks.
+// This file writes the journal to a backup target. The text is that of the journal file.
 
 const (
 	// targetWriteInterval is the pause after a write, during which lines accumulate. Each write creates a file.
@@ -79,7 +79,8 @@ func (t *targetJournal) nextMark(ctx context.Context, text []byte) (mark, error)
 		ctx, cancel = context.WithTimeout(ctx, markTimeout)
 		defer cancel()
 	}
-	m, err := t.journal.commitMark(ctx, t.history, t.lines.lastMark, text)
+	end, _ := t.stored.End()
+	m, err := t.journal.commitMark(ctx, t.history, t.lines.lastMark, text, position{record: end + 1})
 	if err != nil && t.verified && !errors.Is(err, errHistoryChanged) {
 		return mark{history: t.history}, nil
 	}

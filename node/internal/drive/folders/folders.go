@@ -76,7 +76,7 @@ func (f *Folders) update(ctx context.Context, caller authtypes.Caller, fn func(t
 
 // view runs fn on a snapshot of this node's copy of the ledger, the replicated metadata database.
 func (f *Folders) view(ctx context.Context, fn func(tx *replication.Tx) error) error {
-	if err := f.Cluster.Ledger.CheckMissed(ctx); err != nil {
+	if err := f.Cluster.CheckCurrent(ctx); err != nil {
 		return err
 	}
 	return f.retryIfStale(ctx, func() error { return f.Cluster.Ledger.View(fn) })

@@ -165,7 +165,7 @@ func (l *Library) Unlock(ctx context.Context, r linktypes.Request, password stri
 // linkIfTokenValid is like wireLink, but first checks the token's signature and expiry. Forged and expired tokens, and
 // those of other organisations, are therefore never sent to the partner.
 func (l *Library) linkIfTokenValid(ctx context.Context, r linktypes.Request) (protocol.Link, error) {
-	if err := l.relay.cluster.Ledger.CheckMissed(ctx); err != nil { // the partner or the reader may have been removed
+	if err := l.relay.cluster.CheckCurrent(ctx); err != nil { // the partner or the reader may have been removed
 		return protocol.Link{}, fmt.Errorf("%w: %v", linktypes.ErrStale, err)
 	}
 	link, err := l.wireLink(r)

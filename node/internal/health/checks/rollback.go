@@ -2,6 +2,7 @@ package checks
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -10,12 +11,45 @@ import (
 // rollbackWarningFor is how long a completed rollback is reported.
 const rollbackWarningFor = 24 * time.Hour
 
-// rollback reports a rollback of the whole cluster that a backup target has revealed.
+// Rollback describes the remaining work to rule out a rollback of the whole cluster, or to recover from one.
+type Rollback struct {
+	Outstanding  error    // why the cluster has not been compared with its backups
+	Serving      bool     // this node serves links and logins
+	RetiredKeys  bool     // keys that were rotated after the snapshot are in use
+	RemovedNodes []string // members that were removed after the snapshot
+}
+
 func (s State) rollback() []apitypes.Finding {
-	r := s.Restored.Rollback
+	findings := s.rollbackReplay()
+	const exportKeys = `, and then "valise backup keys" with a new file. Keep the previous file for the earlier generations`
+	if nodes := s.Rollback.RemovedNodes; len(nodes) > 0 {
+		findings = append(findings, subject{check: "rollback nodes", clusterWide: true}.finding(apitypes.Failure,
+			"the rollback undid the removal of "+strings.Join(nodes, ", "), "a removed node can connect and read all data",
+			fmt.Sprintf(`run "valise cluster remove %s" (with --force if it is offline)`, nodes[0])+exportKeys))
+	} else if s.Rollback.RetiredKeys {
+		findings = append(findings, subject{check: "rollback keys", clusterWide: true}.finding(apitypes.Failure,
+			"the rollback undid a key rotation", "retired keys protect new files and links",
+			`run "valise keys rotate"`+exportKeys))
+	}
+
+	if err := s.Rollback.Outstanding; err != nil {
+		effect := "links, logins and mail get a temporary error meanwhile"
+		if s.Rollback.Serving {
+			effect = "if the cluster was rolled back to a snapshot, revoked links and logins work again"
+		}
+		findings = append(findings, subject{check: "rollback detection"}.finding(apitypes.Warning,
+			"the comparison of the cluster with its backups is outstanding: "+err.Error(), effect,
+			"start the node that writes the backups, and make sure that it reaches its target and a quorum"))
+	}
+	return findings
+}
+
+// rollbackReplay reports a rollback that a journal or a backup target has revealed.
+func (s State) rollbackReplay() []apitypes.Finding {
 	subj := subject{check: "rollback", clusterWide: true}
+	r := s.Restored.Rollback
 	switch {
-	case r == nil || !s.Restored.AwaitsJournal() && s.Now.Sub(s.Restored.Opened) > rollbackWarningFor:
+	case r == nil || r.Reclaimed || !s.Restored.AwaitsJournal() && s.Now.Sub(s.Restored.Opened) > rollbackWarningFor:
 		return nil
 	case !s.Restored.AwaitsJournal():
 		return []apitypes.Finding{subj.finding(apitypes.Warning,
@@ -29,13 +63,12 @@ func (s State) rollback() []apitypes.Finding {
 	fix := fmt.Sprintf(`on node %s, run "valise links open --revocations %s"`, r.Node, r.Journal)
 	switch {
 	case r.Damaged:
-		problem = "the revocation journal in the backup is damaged"
+		problem = "the revocation journal is damaged"
 		fix += " to apply its readable part, or pass another copy of the journal"
 	case r.Waiting:
 		problem = fmt.Sprintf("permanently deleted files, versions or accounts are back (%d)", r.Deletions)
-		fix += ` to delete them again, or "valise links open --revocations-lost" to keep them. With the latter, ` +
-			`files that were deleted, trashed, moved or replaced since the snapshot can be read again through their ` +
-			`old links and folders, and offboarded users stay disabled but their files are not handed over`
+		fix += ` to delete them again, or "valise links open --revocations-lost" to return them to their owners, ` +
+			`without their links`
 	}
 	return []apitypes.Finding{subj.finding(apitypes.Failure, "the cluster was rolled back to a snapshot, and "+problem,
 		"all links are closed", fix)}

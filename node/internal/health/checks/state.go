@@ -60,6 +60,7 @@ type State struct {
 	BackupHasJournal     bool // this node writes the revocation journal to its backup target
 	BackupJournalFailure error
 	Restored             links.RestoredRecord
+	Rollback             Rollback
 
 	LostFiles []apitypes.LostFile // the first MaxListed of them
 	// Items that are damaged on this node, and that no reachable node provides.

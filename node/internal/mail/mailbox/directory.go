@@ -63,7 +63,7 @@ func (d Directory) Authenticate(ctx context.Context, login mailgw.Login) (mailgw
 // checkStaleness defers mail if this node's ledger is known to lack changes or is older than max-staleness, because the
 // sender may have been disabled since.
 func (d Directory) checkStaleness() error {
-	if err := d.Mailboxes.Cluster.Ledger.CheckMissed(d.Mailboxes.Cluster.Lifecycle.Context()); err != nil {
+	if err := d.Mailboxes.Cluster.CheckCurrent(d.Mailboxes.Cluster.Lifecycle.Context()); err != nil {
 		return fmt.Errorf("%w: %v", mailgw.ErrTryLater, err)
 	}
 	limit := d.Mailboxes.Config.MaxStaleness

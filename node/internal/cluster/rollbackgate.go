@@ -1,0 +1,241 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/replication"
+)
+
+// After a start or a pause, a node cannot tell whether the whole cluster was rolled back to a snapshot. This file delays
+// access decisions until a peer rules that out, or the nodes that write backups have compared them with the ledger.
+
+const (
+	gateTimeout        = 2 * time.Minute  // for a node or a backup target that does not respond
+	gateReadingTimeout = 15 * time.Minute // for a target that does
+	gateRequestTimeout = 5 * time.Second  // how long one request waits
+	minPause           = 30 * time.Second // a longer gap in the wall clock may be a resumed snapshot
+)
+
+// A Comparison is a node's progress in comparing the ledger with its backups. Older releases report 0.
+type Comparison int
+
+const (
+	ComparisonPending  Comparison = 1 // a target has not responded
+	ComparisonReading  Comparison = 2
+	ComparisonBehind   Comparison = 3 // the ledger is known to lack changes, so no timeout applies
+	ComparisonDone     Comparison = 4
+	comparisonVerified Comparison = 5 // done on all nodes that write backups
+)
+
+var errNotCompared = errkind.Errorf(replication.ErrNoQuorum,
+	"the cluster has just started, and is checking its backups for revocations; try again shortly")
+
+// A RollbackGate covers one uninterrupted period of a node's run. Once open, it stays open.
+type RollbackGate struct {
+	Since time.Time // by Cluster.Clock
+
+	began  time.Time
+	opened chan struct{}
+	open   func()
+
+	mu       sync.Mutex
+	own      Comparison
+	ownErr   error
+	index    uint64 // at which the ledger has the replayed revocations; 0 without a rollback
+	verified bool
+	awaited  []string
+}
+
+type currentGate struct {
+	mu       sync.Mutex
+	gate     *RollbackGate
+	lastUsed time.Time // wall clock, because the monotonic one may stop during a pause
+}
+
+// RollbackGate returns the current gate, which is a new one after a pause.
+func (c *Cluster) RollbackGate() *RollbackGate {
+	current := &c.rollback
+	current.mu.Lock()
+	defer current.mu.Unlock()
+	now := time.Now()
+	if current.gate == nil || now.Sub(current.lastUsed).Abs() > minPause {
+		g := &RollbackGate{Since: c.Clock(), began: now, opened: make(chan struct{}), own: ComparisonPending}
+		g.open = sync.OnceFunc(func() { close(g.opened) })
+		current.gate = g
+	}
+	current.lastUsed = now.Round(0)
+	return current.gate
+}
+
+// CheckCurrent must precede an access decision. It returns an error that matches replication.ErrNoQuorum if the ledger
+// is known to lack changes or may have been rolled back, and that does not change within some seconds.
+func (c *Cluster) CheckCurrent(ctx context.Context) error {
+	if g := c.RollbackGate(); !g.IsOpen() {
+		select {
+		case <-g.opened:
+		case <-ctx.Done():
+			return errNotCompared
+		case <-time.After(gateRequestTimeout):
+			return errNotCompared
+		}
+	}
+	return c.Ledger.CheckMissed(ctx)
+}
+
+// IsOpen reports whether the node makes access decisions.
+func (g *RollbackGate) IsOpen() bool {
+	select {
+	case <-g.opened:
+		return true
+	default:
+		return false
+	}
+}
+
+// IsVerified reports whether a rollback before g.Since has been ruled out or handled.
+func (g *RollbackGate) IsVerified() bool {
+	state, _ := g.report()
+	return state == comparisonVerified
+}
+
+// SetProgress records the state of this node's unfinished comparison, and its last error unless that is nil.
+func (g *RollbackGate) SetProgress(state Comparison, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.own < ComparisonBehind {
+		g.own = state
+	}
+	if err != nil {
+		g.ownErr = err
+	}
+}
+
+// Finish ends this node's comparison. Other nodes must apply the ledger up to index before they rely on it.
+func (g *RollbackGate) Finish(index uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.own = ComparisonDone
+	g.ownErr = nil
+	g.index = max(g.index, index)
+}
+
+// Outstanding returns the reason why the gate is not verified, or nil.
+func (g *RollbackGate) Outstanding() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.verified || len(g.awaited) == 0:
+		return nil
+	case g.ownErr != nil:
+		return g.ownErr
+	}
+	return fmt.Errorf("waiting for node %s", g.awaited[0])
+}
+
+func (g *RollbackGate) report() (Comparison, uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.verified {
+		return comparisonVerified, g.index
+	}
+	return g.own, g.index
+}
+
+// A nodeComparison is the progress of one full node.
+type nodeComparison struct {
+	name     string
+	isWriter bool
+	state    Comparison
+	index    uint64
+}
+
+// update opens the gate if the nodes' progress or the timeout allows it. applied is the local ledger's index.
+func (g *RollbackGate) update(nodes []nodeComparison, applied uint64, timeout time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.awaited = nil
+	furthest := ComparisonPending
+	for _, n := range nodes {
+		if n.state >= ComparisonDone && n.index > applied {
+			n.state = ComparisonReading
+			n.isWriter = true
+		}
+		if n.state >= ComparisonDone {
+			g.index = max(g.index, n.index)
+			g.verified = g.verified || n.state == comparisonVerified
+		} else if n.isWriter {
+			g.awaited = append(g.awaited, n.name)
+			furthest = max(furthest, n.state)
+		}
+	}
+	g.verified = g.verified || len(g.awaited) == 0
+
+	if furthest == ComparisonReading {
+		timeout = gateReadingTimeout
+	}
+	if g.verified || furthest != ComparisonBehind && time.Since(g.began) > timeout {
+		g.open()
+	}
+}
+
+// UpdateRollbackGate applies the latest reports to g. writers names the nodes that write backups or a journal file.
+func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers []string) {
+	own := nodeComparison{name: c.Name, isWriter: true}
+	own.state, own.index = g.report()
+	nodes := []nodeComparison{own}
+	for _, m := range c.Members.All() {
+		if !c.isOtherFullNode(m) {
+			continue
+		}
+		n := nodeComparison{name: m.Name, isWriter: slices.Contains(writers, m.Name), state: ComparisonPending}
+		if report, ok := c.Contacts.reportSince(m.ID, g.began); ok && c.Reaches(m.ID) {
+			n.state = cmp.Or(report.Comparison, ComparisonDone)
+			n.index = report.ComparisonIndex
+		}
+		nodes = append(nodes, n)
+	}
+	timeout := gateTimeout
+	if c.ShortIntervals {
+		timeout = 3 * time.Second
+	}
+	g.update(nodes, c.Ledger.Status().Applied, timeout)
+}
+
+func (c *Contacts) reportSince(id peer.ID, since time.Time) (Report, bool) {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	return c.reports[id], c.LastResponse[id].After(since)
+}
+
+// WatchRollbackGate updates the current gate until ctx is done.
+func (c *Cluster) WatchRollbackGate(ctx context.Context, writers func() []string) error {
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	for {
+		g := c.RollbackGate()
+		if !g.IsVerified() {
+			names := writers()
+			c.UpdateRollbackGate(g, names)
+			probes.Go(func() { // the regular probes would delay a restart
+				for !g.IsOpen() && c.RollbackGate() == g && lifecycle.Sleep(ctx, ProbeInterval/10) {
+					c.ProbeMembers(ctx)
+				}
+			})
+			for !g.IsOpen() && c.RollbackGate() == g && lifecycle.Sleep(ctx, ProbeInterval/100) {
+				c.UpdateRollbackGate(g, names)
+			}
+		}
+		if !lifecycle.Sleep(ctx, time.Second) {
+			return nil
+		}
+	}
+}
