@@ -618,3 +618,24 @@ func TestReceiptAfterRestoreNamesTheDeleter(t *testing.T) {
 		t.Errorf("deleted by %q", deletion.By)
 	}
 }
+
+func TestUndoneNodeRemovalFailsCheck(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	other := nodetest.JoinNode(t, f.Node, func(*node.Config) {})
+	f.Backup()
+	must.OK(t, other.Close())
+	remove := func() {
+		must.Value[api.Removal](t)(f.Node.Admin().Remove(t.Context(), api.RemoveRequest{Node: other.Cluster.Identity.ID.String(), Force: true}))
+		nodetest.Eventually(t, "the removal", func() bool { return len(f.Node.Cluster.Members.All()) == 1 })
+	}
+	snapshot := f.Snapshot()
+	remove()
+	f.AddGeneration()
+
+	f.rollBack(snapshot)
+	f.wantLevel("rollback nodes", apitypes.Failure)
+	remove()
+	f.wantLevel("rollback nodes", "")
+	f.wantLevel("rollback keys", "")
+}
