@@ -40,9 +40,11 @@ type mailConsole struct {
 }
 
 // newMailConsole starts a node that can dial only loopback addresses.
-func newMailConsole(t *testing.T) mailConsole {
+func newMailConsole(t *testing.T, filters ...node.Filter) mailConsole {
 	t.Helper()
 	c := nodetest.Config(t)
+	c.Mail.Filters = filters
+	c.Mail.Threshold = 1 << 20
 	c.Mail.Rules = []node.MailRule{{Recipients: []string{"fax.example.org"}, Never: []string{"*.tif"}}}
 	c.Seams.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if !strings.HasPrefix(addr, "127.0.0.1:") {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -17,13 +18,13 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// explain uploads a message with an attachment of about 12 MB.
+// explain uploads a message with an attachment of about 2 MB.
 func (c mailConsole) explain(values ...string) *nodetest.Tab {
 	c.t.Helper()
 	const header = "\ufeffFrom: ann@example.org\nTo: bob@example.net\nMIME-Version: 1.0\n" +
 		"Content-Type: multipart/mixed; boundary=b\n\n--b\n\nHello\n" +
 		"--b\nContent-Type: video/mp4; name=film.mp4\nContent-Transfer-Encoding: base64\n\n"
-	message := header + strings.Repeat(strings.Repeat("QUJD", 19)+"\n", 210_000) + "--b--\n"
+	message := header + strings.Repeat(strings.Repeat("QUJD", 19)+"\n", 35_000) + "--b--\n"
 	return c.Open("/admin/mail/explain").Upload("/admin/mail/explain", "message", []byte(message), values...)
 }
 
@@ -70,6 +71,22 @@ func TestMailTestMessageIsSentAndTraced(t *testing.T) {
 	})
 	c.wantHidden(trace, "valise-test", "Test message from", link[1][len(link[1])-16:])
 	c.Open("/admin/mail/trace?all=1&id=unknown").WantText("No record")
+}
+
+func TestMailTestMessageUsesTheRelayOfAFilter(t *testing.T) {
+	t.Parallel()
+	relay := nodetest.NewFakeMailServer(t)
+	c := newMailConsole(t,
+		node.Filter{Listen: "127.0.0.1:0", Protocol: "smtp", Direction: "out", Login: "received", NextHop: relay.Addr})
+	c.fill("/admin/mail/test", "from", mailAdmin, "to", mailAdmin).WantText("accepted the test message")
+	nodetest.Eventually(t, "the checklist counts the server and the message", func() bool {
+		return strings.Contains(c.Open("/health").Page, "2 of 6 done")
+	})
+	relay.Mu.Lock()
+	defer relay.Mu.Unlock()
+	if len(relay.Mails) != 1 || !nodetest.ContainsAll(relay.Mails[0], "<http", mailgw.MarkerField+": true") {
+		t.Errorf("got %q, want one marked message with a link", relay.Mails)
+	}
 }
 
 // queue adds deferred messages to the outbox. m0000 is the oldest.

@@ -18,6 +18,7 @@ import (
 func TestConsoleMailPages(t *testing.T) {
 	t.Parallel()
 	u := newAdministrator(t, testnet.Config{Adjust: func(_ int, c *node.Config) { c.Mail.Links = "each" }})
+	u.ctx = t.Context() // checking all pages can outlast the default deadline
 	submit := func() { u.Click("form.form button") }
 	for _, name := range []string{"", "/pilot", "/trace", "/outbox"} {
 		u.checkPage("mail-empty"+strings.ReplaceAll(name, "/", "-"), "/admin/mail"+name)
