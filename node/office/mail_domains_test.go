@@ -171,6 +171,7 @@ func TestMailDomainSendsNoStoredPasswordToAnotherHost(t *testing.T) {
 
 	otherIMAP := []string{"imap", "other.test:993", "confirmed", "1"}
 	c.fillDomain(domainForm, otherIMAP...).WantInvalid("imap").WantText("Only the operator")
+	c.fillDomain(newDomainForm, append(otherIMAP, "domain", "alias.test")...).WantInvalid("imap")
 
 	// With another next hop, the password is not used at all.
 	second := nodetest.NewFakeMailServer(t).Addr

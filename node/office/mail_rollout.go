@@ -24,12 +24,12 @@ type pilotView struct {
 }
 
 func showPilot(r *request) error {
-	found, err := adminapi.Groups.On(r.ops)(r.Context())
+	found, err := adminapi.FindGroups.On(r.ops)(r.Context(), apitypes.GroupQuery{Limit: maxPilotChoices})
 	if err != nil {
 		return err
 	}
-	v := pilotView{Total: len(found.Groups)}
-	for _, group := range found.Groups[:min(v.Total, maxPilotChoices)] {
+	v := pilotView{Total: found.Total}
+	for _, group := range found.Groups {
 		v.Groups = append(v.Groups, option{Value: group.Name, Label: group.Name})
 	}
 	return r.render("mail_pilot.html", r.T("console.mail.pilot.title"), v)

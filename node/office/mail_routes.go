@@ -1,11 +1,6 @@
 package office
 
 import (
-	"errors"
-	"strings"
-
-	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -51,37 +46,18 @@ func (p *Pages) mailRoutes() []route {
 		outbox.action(outboxPath+"/drop", dropFromOutbox),
 	}
 	for i, rt := range routes {
-		rt.serve = withoutCommandHints(rt.serve)
 		routes[i] = rt.explainedBy(mailErrorText)
 	}
 	return routes
 }
 
-var mailErrors = map[error]i18n.Key{
-	apitypes.ErrNoMailServer:      "console.mail.error.no_response",
-	apitypes.ErrServerTLSMode:     "console.mail.error.tls_mode",
-	apitypes.ErrServerCertificate: "console.mail.error.certificate",
-	apitypes.ErrStoredPasswords:   "console.mail.error.stored_passwords",
-	apitypes.ErrSenderHasNoServer: "console.mail.error.no_server",
-	apitypes.ErrMailboxPassword:   "console.mail.error.password",
-}
-
 func mailErrorText(lang web.Lang, err error) string {
-	for known, key := range mailErrors {
-		if errors.Is(err, known) {
-			return lang.T(key)
-		}
-	}
-	return ""
-}
-
-// withoutCommandHints removes a handler's hints about commands and their flags. The fields have their own hints.
-func withoutCommandHints(serve func(*request) error) func(*request) error {
-	return func(r *request) error {
-		err := serve(r)
-		if hint := errhint.Of(err); strings.Contains(hint, " --") || strings.Contains(hint, `"valise `) {
-			return errhint.Add(err, "")
-		}
-		return err
-	}
+	return translate(lang, err, []translation{
+		{apitypes.ErrNoMailServer, "console.mail.error.no_response"},
+		{apitypes.ErrServerTLSMode, "console.mail.error.tls_mode"},
+		{apitypes.ErrServerCertificate, "console.mail.error.certificate"},
+		{apitypes.ErrStoredPasswords, "console.mail.error.stored_passwords"},
+		{apitypes.ErrSenderHasNoServer, "console.mail.error.no_server"},
+		{apitypes.ErrMailboxPassword, "console.mail.error.password"},
+	})
 }

@@ -36,6 +36,9 @@ func showMailRules(r *request) error {
 	}
 	v := mailRulesView{MailRules: rules, Piloting: rules.Observe && slices.ContainsFunc(rules.Rules, isPilot)}
 	rules.Defaults.Name = r.T("console.mail.rules.defaults")
+	// An empty list is worth showing only where it overrides a default.
+	rules.Defaults.Never = append([]string(nil), rules.Defaults.Never...)
+	rules.Defaults.Always = append([]string(nil), rules.Defaults.Always...)
 	for i, rule := range slices.Concat(rules.Rules, rules.NodeRules, []apitypes.MailRule{rules.Defaults}) {
 		row := mailRuleRow{
 			Name:       rule.Name,

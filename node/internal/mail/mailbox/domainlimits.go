@@ -3,7 +3,6 @@ package mailbox
 import (
 	"crypto/tls"
 	"errors"
-	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errfield"
@@ -28,10 +27,9 @@ func checkAdministratorsChange(tx authz.Reader, current, d authz.Domain) error {
 	if d.IMAP == "" || alreadyPaired || sameHost(d.IMAP, d.NextHop) {
 		return nil
 	}
-	inDomain := func(a authz.Address) bool { return a.Domain() == d.Name }
+	// Mailboxes of other domains count too, because they can be given an alias in this one.
 	return eachMailbox(tx, func(box authz.Mailbox) error {
-		sendsPassword := box.Password.Box != nil && box.TokenURL == "" && box.NextHop == d.NextHop && box.IMAP == ""
-		if sendsPassword && (inDomain(box.Address) || slices.ContainsFunc(box.Aliases, inDomain)) {
+		if box.Password.Box != nil && box.TokenURL == "" && box.NextHop == d.NextHop && box.IMAP == "" {
 			return errfield.Add(apitypes.ErrStoredPasswords, "imap")
 		}
 		return nil
