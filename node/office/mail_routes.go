@@ -1,6 +1,7 @@
 package office
 
 import (
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -53,11 +54,11 @@ func (p *Pages) mailRoutes() []route {
 
 func mailErrorText(lang web.Lang, err error) string {
 	return translate(lang, err, []translation{
-		{apitypes.ErrNoMailServer, "console.mail.error.no_response"},
-		{apitypes.ErrServerTLSMode, "console.mail.error.tls_mode"},
-		{apitypes.ErrServerCertificate, "console.mail.error.certificate"},
-		{apitypes.ErrStoredPasswords, "console.mail.error.stored_passwords"},
-		{apitypes.ErrSenderHasNoServer, "console.mail.error.no_server"},
-		{apitypes.ErrMailboxPassword, "console.mail.error.password"},
+		{apitypes.ErrNoMailServer, i18n.Key("console.mail.error.no_response")},
+		{apitypes.ErrServerTLSMode, i18n.Key("console.mail.error.tls_mode")},
+		{apitypes.ErrServerCertificate, i18n.Key("console.mail.error.certificate")},
+		{apitypes.ErrStoredPasswords, i18n.Key("console.mail.error.stored_passwords")},
+		{apitypes.ErrSenderHasNoServer, i18n.Key("console.mail.error.no_server")},
+		{apitypes.ErrMailboxPassword, i18n.Key("console.mail.error.password")},
 	})
 }
