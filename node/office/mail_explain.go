@@ -19,7 +19,7 @@ type decisionView struct {
 	Linked                 int
 	Observed               bool
 	Reason, Rule, ModeRule string
-	Parts                  []decisionPart
+	Attachments            []decisionPart
 	MoreParts              int
 }
 
@@ -57,11 +57,11 @@ func explainMessage(r *request) error {
 	for _, part := range e.Parts {
 		switch {
 		case part.Reason == mailreport.Text:
-		case len(d.Parts) == maxExplainedParts:
+		case len(d.Attachments) == maxExplainedParts:
 			d.MoreParts++
 		default:
 			name := web.Printable(cmp.Or(part.Name, part.MediaType))
-			d.Parts = append(d.Parts, decisionPart{name, reasonText(r.lang, part.Reason), part.Size, part.Linked})
+			d.Attachments = append(d.Attachments, decisionPart{name, reasonText(r.lang, part.Reason), part.Size, part.Linked})
 		}
 	}
 	return r.render("mail_explain.html", r.T("console.mail.title"), explainView{Result: &e, To: abridge(e.To), Decision: d})

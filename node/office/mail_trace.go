@@ -80,7 +80,7 @@ func loggedDecision(lang web.Lang, d *apitypes.MailDecision) decisionView {
 		Rule: d.Rule, ModeRule: d.ModeRule, MoreParts: d.MoreParts,
 	}
 	for _, part := range d.Parts {
-		v.Parts = append(v.Parts, decisionPart{part.MediaType, reasonText(lang, part.Reason), part.Size, part.Linked})
+		v.Attachments = append(v.Attachments, decisionPart{part.MediaType, reasonText(lang, part.Reason), part.Size, part.Linked})
 	}
 	return v
 }
