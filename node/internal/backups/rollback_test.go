@@ -622,11 +622,13 @@ func TestReceiptAfterRestoreNamesTheDeleter(t *testing.T) {
 func TestUndoneNodeRemovalFailsCheck(t *testing.T) {
 	t.Parallel()
 	f := newRollbackFixture(t)
-	other := nodetest.JoinNode(t, f.Node, func(*node.Config) {})
+	invite := must.Value[api.InviteResponse](t)(f.Node.Admin().Invite(t.Context(), api.InviteRequest{Site: "paris"}))
+	other := nodetest.Config(t)
+	other.Name = "paris"
+	must.Value[node.Config](t)(node.Join(t.Context(), other, invite.Ticket)) // it never starts, so it gets no vote
 	f.Backup()
-	must.OK(t, other.Close())
 	remove := func() {
-		must.Value[api.Removal](t)(f.Node.Admin().Remove(t.Context(), api.RemoveRequest{Node: other.Cluster.Identity.ID.String(), Force: true}))
+		must.Value[api.Removal](t)(f.Node.Admin().Remove(t.Context(), api.RemoveRequest{Node: other.Name, Force: true}))
 		nodetest.Eventually(t, "the removal", func() bool { return len(f.Node.Cluster.Members.All()) == 1 })
 	}
 	snapshot := f.Snapshot()
