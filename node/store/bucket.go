@@ -47,7 +47,7 @@ type BucketConfig struct {
 	Bucket Bucket
 	// CacheSize limits the local cache of blocks that were read from the bucket, in bytes. Zero disables it.
 	CacheSize int64
-	// ReadTimeout limits the wait for one block; zero means 8 seconds.
+	// ReadTimeout limits the wait for each 32 KiB of a block; zero means 8 seconds.
 	ReadTimeout time.Duration
 	// Adopt is the key of a claim in the bucket. If that claim exists, Open replaces it, which takes over the prefix, and
 	// rebuilds the index from the bucket's catalogs and the local packs. It therefore has an effect only once. While it

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -15,6 +16,8 @@ import (
 
 const (
 	defaultReadTimeout = 8 * time.Second
+	// minProgress is the number of bytes that must arrive within each read timeout.
+	minProgress = 32 << 10
 	// outageBackoff is how long reads fail immediately after a failed read, so that readers use other replicas.
 	outageBackoff = 5 * time.Second
 	// maxRangeGap is the most unwanted data between two blocks that share a request, in bytes.
@@ -128,11 +131,7 @@ func (s *Store) fetch(ctx context.Context, r *rangeReader, p remotePack, loc loc
 	}
 
 	timeout := cmp.Or(s.bucket.ReadTimeout, defaultReadTimeout)
-	timer := time.AfterFunc(timeout, r.cancel)
-	err = r.read(requestCtx, s.bucket.Bucket, loc.offset, data)
-	if !timer.Stop() {
-		err = fmt.Errorf("no block received within %v", timeout)
-	}
+	err = r.readUnlessStalled(requestCtx, s.bucket.Bucket, loc.offset, data, timeout)
 	if err != nil {
 		r.close()
 	}
@@ -151,6 +150,24 @@ func (s *Store) fetch(ctx context.Context, r *rangeReader, p remotePack, loc loc
 		s.bucket.readFailedAt = now
 	}
 	return err
+}
+
+// readUnlessStalled applies the timeout to each part of a block, because a whole one takes longer on a slow link.
+func (r *rangeReader) readUnlessStalled(
+	ctx context.Context, objects Objects, offset int64, data []byte, timeout time.Duration,
+) error {
+	for part := range slices.Chunk(data, minProgress) {
+		timer := time.AfterFunc(timeout, r.cancel)
+		err := r.read(ctx, objects, offset, part)
+		if !timer.Stop() {
+			return fmt.Errorf("the download stalled for %v", timeout)
+		}
+		if err != nil {
+			return err
+		}
+		offset += int64(len(part))
+	}
+	return nil
 }
 
 func (r *rangeReader) read(ctx context.Context, objects Objects, offset int64, data []byte) error {

@@ -2,8 +2,11 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -45,4 +48,40 @@ func TestLongReadRejectsCorruptRemoteBlock(t *testing.T) {
 	if !bytes.HasPrefix(data, got) {
 		t.Error("wrong bytes were returned")
 	}
+}
+
+// A slowBucket serves endless objects at a fixed rate.
+type slowBucket struct {
+	Bucket
+	bytesPerSecond int
+}
+
+func (b slowBucket) Get(ctx context.Context, _ string, _, _ int64) (io.ReadCloser, error) {
+	r, w := io.Pipe()
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				w.CloseWithError(ctx.Err())
+				return
+			case <-time.After(time.Second):
+				_, _ = w.Write(make([]byte, b.bytesPerSecond))
+			}
+		}
+	}()
+	return r, nil
+}
+
+func TestSlowBucketIsNoOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for rate, want := range map[int]error{125_000: nil, 100: ErrUnavailable} {
+			config := BucketConfig{Bucket: slowBucket{bytesPerSecond: rate}}
+			s := &Store{now: time.Now, bucket: &bucketState{BucketConfig: config}}
+			var r rangeReader
+			err := s.fetch(t.Context(), &r, remotePack{}, location{length: MaxBlock}, make([]byte, MaxBlock))
+			r.close()
+			wantErrorIs(t, err, want)
+		}
+	})
 }
