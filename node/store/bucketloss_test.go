@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -130,4 +131,43 @@ func TestEmptiedPrefixCanBeAbandoned(t *testing.T) {
 			return
 		}
 	}
+}
+
+func TestRollbackToBeforeRecallReportsTheLoss(t *testing.T) {
+	t.Parallel()
+	for _, prefixReused := range []bool{false, true} {
+		original, blks := offloadedStore(t)
+		snapshot := original.copyDisk()
+		noError(t, original.Recall(t.Context()))
+		if prefixReused {
+			noError(t, original.withBucket(func() error { return original.renewClaim(t.Context()) }))
+		}
+
+		f := openWithBucket(t, snapshot, original.remote)
+		wantErrorIs(t, f.FindLostPacks(t.Context()), ErrNotOwner)
+		if f.Recall(t.Context()) == nil {
+			t.Error("a second recall reports success without the blocks")
+		}
+		if prefixReused {
+			noError(t, f.Close())
+			f.Store = adoptFrom(t, snapshot, f.remote)
+		}
+		checkStored(t, f.Store, false, "rolled back", blks...)
+		if f.PendingAssessment() == 0 {
+			t.Error("the store's owner does not learn of the loss")
+		}
+		noError(t, addBlocks(t.Context(), f.Store, Kept, blks...))
+		checkStored(t, f.Store, true, "repaired", blks...)
+	}
+}
+
+func TestGoldenLostPackRecord(t *testing.T) {
+	t.Parallel()
+	f, _ := offloadedStore(t)
+	p := f.remotePacks()[0]
+	delete(f.remote.objects, p.key(packSuffix))
+	noError(t, f.FindLostPacks(t.Context()))
+	value, _, err := f.index.get(packKey(Kept, p.id))
+	noError(t, err)
+	checkGolden(t, "lostpack.txt", fmt.Appendf(nil, "%x %x\n", packKey(Kept, p.id), value))
 }

@@ -86,8 +86,8 @@ func (s *Store) listClaims(ctx context.Context, r claimRecord) (map[string]int64
 		err = errClaimMissing
 	}
 	if !holdsClaim && r.held != "" {
-		err = errhint.Add(err, "check store.s3-url; if the prefix was emptied, put its objects back, or give up the "+
-			"missing ones: "+adoptHint(r.held))
+		err = errhint.Add(err, "check store.s3-url; if the node was rolled back to before store.s3-recall, return to its "+
+			"newer disk; if the prefix was emptied, put its objects back, or give up the missing ones: "+adoptHint(r.held))
 	}
 	var foreign string
 	for key := range keys {

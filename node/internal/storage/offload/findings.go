@@ -43,8 +43,8 @@ func describe(status store.BucketStatus, last round, recalling bool) apitypes.Fi
 	switch {
 	case last.recalled:
 		f.What = "all pack files are back on the disk"
-		f.Why = "the bucket is still configured, but is no longer needed"
-		f.Mend = "remove store.s3-url and store.s3-recall from the config file, and restart the node"
+		f.Why = "the bucket is still configured, but is no longer needed, and older snapshots of this node lack its data"
+		f.Mend = "remove store.s3-url and store.s3-recall from the config file, and restart the node; then take a new snapshot"
 	case status.Outage != nil:
 		f.Level = apitypes.Failure
 		f.What = status.Outage.Error()
