@@ -215,9 +215,9 @@ func checkNextHop(ctx context.Context, a answers, input string) (string, string,
 //
 // existing holds the settings of a node that is already set up. They are not validated again, and those for which
 // isFixed is true cannot be changed.
-func (c *call) collectAnswers(ctx context.Context, existing answers, isFixed func(flag string) bool) (answers, error) {
+func (s *setup) collectAnswers(ctx context.Context, existing answers) (answers, error) {
 	fromFlags := answers{}
-	c.Flags.Visit(func(f *flag.Flag) { fromFlags[f.Name] = strings.TrimSpace(f.Value.String()) })
+	s.Flags.Visit(func(f *flag.Flag) { fromFlags[f.Name] = strings.TrimSpace(f.Value.String()) })
 	interactive := true
 	for _, q := range questions {
 		if _, given := fromFlags[q.flag]; given {
@@ -225,7 +225,7 @@ func (c *call) collectAnswers(ctx context.Context, existing answers, isFixed fun
 		}
 	}
 	if interactive && len(existing) > 0 {
-		c.printLine(
+		s.printLine(
 			"This node is already set up. Press Enter to keep a value. " +
 				`"none" leaves the mail server, the administrators and the backups unchanged.`)
 	}
@@ -236,13 +236,13 @@ func (c *call) collectAnswers(ctx context.Context, existing answers, isFixed fun
 		if q.skip != nil && q.skip(result) {
 			continue
 		}
-		if isFixed(q.flag) {
+		if s.isFixed(q.flag) {
 			result[q.flag] = defaultValue
 			if q.optional && cmp.Or(fromFlags[q.flag], none) != none {
-				return nil, c.UsageError("--%s cannot be used with --ticket; run setup again after joining", q.flag)
+				return nil, s.UsageError("--%s cannot be used with --ticket; run setup again after joining", q.flag)
 			}
 			if !q.optional && fromFlags[q.flag] != "" && fromFlags[q.flag] != defaultValue {
-				return nil, c.UsageError("--%s cannot be changed with setup; it is %s", q.flag, defaultValue)
+				return nil, s.UsageError("--%s cannot be changed with setup; it is %s", q.flag, defaultValue)
 			}
 			continue
 		}
@@ -252,12 +252,15 @@ func (c *call) collectAnswers(ctx context.Context, existing answers, isFixed fun
 			defaultValue = q.defaultValue(result)
 		}
 
+		if q.flag == backupQuestion.flag {
+			q.check = s.checkBackupTarget
+		}
 		validate := func(input string) (string, error) {
-			return c.validateAnswer(ctx, q, input, existing[q.flag], result)
+			return s.validateAnswer(ctx, q, input, existing[q.flag], result)
 		}
 		var err error
 		if interactive {
-			result[q.flag], err = c.askUntilValid(ctx, q, defaultValue, validate)
+			result[q.flag], err = s.askUntilValid(ctx, q, defaultValue, validate)
 			if err != nil {
 				return nil, err
 			}
@@ -265,7 +268,7 @@ func (c *call) collectAnswers(ctx context.Context, existing answers, isFixed fun
 		}
 		result[q.flag], err = validate(cmp.Or(fromFlags[q.flag], defaultValue))
 		if err != nil {
-			return nil, c.UsageError("--%s: %v", q.flag, err)
+			return nil, s.UsageError("--%s: %v", q.flag, err)
 		}
 	}
 	return result, nil

@@ -77,6 +77,7 @@ type setup struct {
 	ticket     string // the secret for joining a cluster; empty without --ticket
 	config     node.Config
 	nodeExists bool
+	backup     node.BackupConfig // for a newly chosen backup target
 }
 
 // run collects the answers, creates, joins or updates the node, and prints the next steps.
@@ -97,7 +98,7 @@ func (s *setup) run(ctx context.Context) (err error) {
 
 	s.config.Dir = s.Dir
 	s.config.Passphrase = s.KeyPassphrase
-	chosen, err := s.collectAnswers(ctx, existing, s.isFixed)
+	chosen, err := s.collectAnswers(ctx, existing)
 	if err != nil {
 		return err
 	}
@@ -230,7 +231,7 @@ func (s *setup) applyAnswers(chosen, existing answers) {
 	c := &s.config
 	differs := func(flag string) bool { return chosen[flag] != "" && chosen[flag] != existing[flag] }
 	if differs("backup") && chosen["backup"] != none {
-		scheduleBackups(&c.Backup, chosen["backup"])
+		c.Backup = s.backup
 	}
 	if differs("advertise") && chosen["advertise"] != none {
 		c.Advertise = []string{chosen["advertise"]}
