@@ -93,8 +93,8 @@ func (c *Config) inheritFromBackup(source *restore.Source) error {
 	return backups.Hint(c.inherit(shared))
 }
 
-// RunRestoreTest restores a backup into scratch, a directory that it creates and removes again. It verifies every block,
-// and opens every file and message with its key, but stores only the metadata and a sample of the content. It returns the
+// RunRestoreTest restores a backup into scratch, a directory that it creates and removes again. It decrypts all content
+// and replays the backup's journal, but stores only the metadata and a sample of the content. It returns the
 // time of the backup and the amount checked. The temporary node has no servers and no network access, so mail in the
 // backup's outbox is not sent.
 func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (backupTime time.Time, read api.Exported, err error) {
@@ -125,7 +125,7 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 	}
 
 	o.At = backup.Selector{Number: header.State}
-	o.Lost = o.Journal == nil && !o.JournalFromBackup // without a revocation journal, open the links anyway
+	o.Lost = o.Lost && o.Journal == nil && !o.JournalFromBackup
 	if o.Progress == nil {
 		o.Progress = func(api.BackupProgress) {}
 	}
@@ -154,5 +154,18 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 	if err == nil && read.Failed > 0 {
 		err = fmt.Errorf("%d could not be read; the first is %s", read.Failed, read.Problems[0])
 	}
+	if err == nil && restored.SavedJournal != "" { // last, because it deletes files
+		err = n.replaySavedJournal(ctx, restored.SavedJournal)
+	}
 	return header.At, read, err
+}
+
+func (n *Node) replaySavedJournal(ctx context.Context, path string) error {
+	journal, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer journal.Close()
+	_, err = n.Admin().OpenLinks(ctx, api.OpenRequest{}, journal)
+	return err
 }

@@ -28,13 +28,18 @@ type largeBackup struct {
 	reads         atomic.Int64
 }
 
-func newLargeBackup(t *testing.T) *largeBackup {
+// newLargeBackup applies the changes before it backs up.
+func newLargeBackup(t *testing.T, changes ...func(b *largeBackup, owner nodetest.Employee, file string)) *largeBackup {
 	t.Helper()
 	data := make([]byte, largeBackupSize)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 	b := &largeBackup{RestoreFixture: nodetest.NewRestoreFixture(t), content: string(data)}
 	ann := nodetest.NewEmployee(t, b.Node, "ann")
-	b.link = ann.NewLink(ann.Save("", "large.bin", b.content).ID, api.Terms{})
+	file := ann.Save("", "large.bin", b.content).ID
+	b.link = ann.NewLink(file, api.Terms{})
+	for _, change := range changes {
+		change(b, ann, file)
+	}
 	b.Backup()
 
 	counting := errorfs.Wrap(b.BackupFS, errorfs.InjectorFunc(func(op errorfs.Op) error {

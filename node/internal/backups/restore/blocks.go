@@ -45,9 +45,11 @@ func (r *restorer) restoreBlocks(ctx context.Context) error {
 	}
 	addBlock := func(b blocks.Block) error {
 		r.countBlock(len(b.RawData()))
-		if r.to.Trial && b.Cid().Type() == cid.Raw && r.result.Bytes > sampleBytes {
-			r.omitted.add(b.Cid())
-			return nil
+		if r.to.Trial {
+			r.trial.decrypt(b)
+			if b.Cid().Type() == cid.Raw && r.result.Bytes > sampleBytes {
+				return nil
+			}
 		}
 		if err := batch.Add(ctx, b); err != nil {
 			return err
@@ -66,7 +68,13 @@ func (r *restorer) restoreBlocks(ctx context.Context) error {
 	if err := r.offload(ctx); err != nil { // an interrupted restore may have filled the disk
 		return err
 	}
-	if err := r.backup.BlocksExcept(ctx, have, addBlock, recordDamage); err != nil {
+	var err error
+	if r.to.Trial {
+		err = r.backup.BlocksWhenReady(ctx, r.trial.isReady, addBlock, recordDamage)
+	} else {
+		err = r.backup.BlocksExcept(ctx, have, addBlock, recordDamage)
+	}
+	if err != nil {
 		return err
 	}
 	if err := commit(); err != nil {
@@ -100,7 +108,7 @@ func (r *restorer) isIntact(ctx context.Context, c cid.Cid) bool {
 // isComplete reports whether c and all blocks below it are in the store.
 func (r *restorer) isComplete(ctx context.Context, c cid.Cid) (bool, error) {
 	if !r.store.Has(c) {
-		return r.omitted.has(c), nil
+		return r.to.Trial && r.trial.read.has(c), nil
 	}
 	if remote, readable := r.store.InBucket(c); remote && !readable {
 		return false, nil
@@ -131,6 +139,12 @@ func (r *restorer) checkBlob(ctx context.Context, root cid.Cid) error {
 	complete, err := r.isComplete(ctx, root)
 	if err != nil {
 		return fmt.Errorf("content %s: %w", root, err)
+	}
+	if complete && r.to.Trial {
+		if err := r.trial.checkDecrypted(ctx, root, r.store); err != nil {
+			complete = false
+			r.result.Damaged = append(r.result.Damaged, fmt.Errorf("decrypt content %s: %w", root, err))
+		}
 	}
 	if complete {
 		return nil

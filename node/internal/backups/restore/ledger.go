@@ -24,6 +24,11 @@ func (r *restorer) restoreLedger(ctx context.Context) error {
 	if err := r.copyRecords(ctx); err != nil {
 		return err
 	}
+	if r.to.Trial {
+		if err := db.View(func(tx *replication.Tx) error { return r.tryBlocks(ctx, tx) }); err != nil {
+			return err
+		}
+	}
 	if err := r.writeClusterRecords(ctx); err != nil {
 		return err
 	}
@@ -68,13 +73,15 @@ func (r *restorer) copyRecords(ctx context.Context) error {
 			return replication.Unmarshal(value, &r.previousRestore)
 		}
 		record := ledgerRecord{key: bytes.Clone(key), value: bytes.Clone(value)}
-		if root, ok := copies.RecordedRoot(record.key); ok {
+		root, isRoot := copies.RecordedRoot(record.key)
+		if !isRoot && schema.TreatmentOf(key) != schema.Restored {
+			return nil
+		}
+		if isRoot && !r.to.Trial {
 			if err := r.checkBlob(ctx, root); err != nil {
 				return err
 			}
 			record.incomplete = r.incompleteBlobs[root]
-		} else if schema.TreatmentOf(key) != schema.Restored {
-			return nil
 		}
 
 		r.result.Entries++

@@ -80,7 +80,7 @@ type Destination struct {
 	PackSize  int64        // as in store.Config
 	Bucket    store.Bucket // receives the finished packs; may be nil
 	BucketURL string       // its location
-	Trial     bool         // store only a sample of the content
+	Trial     bool         // decrypt all content, and store only a sample
 }
 
 // Restore creates the first node of a new cluster. It resumes an interrupted restore in the same directory.
@@ -110,7 +110,7 @@ type restorer struct {
 	result    Result
 
 	incompleteBlobs map[cid.Cid]bool // the roots of the blobs with missing blocks
-	omitted         omittedBlocks
+	trial           *trial           // set while a trial reads the blocks
 
 	previousRestore links.RestoredRecord // set if the backup is of a cluster that was itself restored
 }
@@ -143,8 +143,10 @@ func (r *restorer) run(ctx context.Context) (err error) {
 		return err
 	}
 
-	if err := r.restoreBlocks(ctx); err != nil {
-		return err
+	if !r.to.Trial { // a trial needs the ledger first
+		if err := r.restoreBlocks(ctx); err != nil {
+			return err
+		}
 	}
 	if err := r.confirmBucket(ctx, absent); err != nil {
 		return err
@@ -153,7 +155,11 @@ func (r *restorer) run(ctx context.Context) (err error) {
 		return fmt.Errorf("restore ledger: %w", err)
 	}
 	if r.result.Closed {
-		if err := r.saveJournal(fs); err != nil { // the operator may have another journal
+		err := r.saveJournal(fs)
+		if err != nil && r.to.Trial {
+			return err
+		}
+		if err != nil { // the operator may have another journal
 			r.to.Log.WarnContext(ctx, "cannot copy the revocation journal from the backup", "err", err)
 		}
 	}

@@ -1,45 +1,125 @@
 package restore
 
 import (
-	"bytes"
+	"context"
+	"fmt"
 	"slices"
 
+	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
-)
 
-// A trial restore downloads and verifies every block, like a real one. It stores the manifests, but only a sample of the
-// content.
+	"github.com/valise-mail/valise/internal/format/chunking"
+	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication"
+	"github.com/valise-mail/valise/replication/copies"
+)
 
 // sampleBytes is the amount of content that a trial stores.
 const sampleBytes = 16 << 20
 
-// A blockKey is the end of a block's SHA-256. Among a billion keys, a missing block matches one with a chance of 2^-34.
-type blockKey [8]byte
+// A trial is the state of a restore test, which decrypts each block as it arrives. It stores the manifests, but only a
+// sample of the content.
+type trial struct {
+	tx       *replication.Tx
+	rootKeys *backups.BlobKeys
 
-func keyOf(c cid.Cid) (key blockKey) {
-	text := c.KeyString()
-	copy(key[:], text[max(0, len(text)-len(key)):])
-	return key
+	expected  map[cid.Cid][][32]byte // the keys from the manifests so far; a block has one, unless a manifest is wrong
+	read      *fingerprints[cid.Cid]
+	decrypted *fingerprints[decryptedChunk]
 }
 
-func compareKeys(a, b blockKey) int { return bytes.Compare(a[:], b[:]) }
-
-// omittedBlocks is the set of blocks that a trial has verified and not stored.
-type omittedBlocks struct {
-	keys   []blockKey
-	sorted bool
+type decryptedChunk struct {
+	block cid.Cid
+	name  store.ChunkName // identifies the key
+	size  int64
 }
 
-func (o *omittedBlocks) add(c cid.Cid) {
-	o.keys = append(o.keys, keyOf(c))
-	o.sorted = false
-}
-
-func (o *omittedBlocks) has(c cid.Cid) bool {
-	if !o.sorted {
-		slices.SortFunc(o.keys, compareKeys)
-		o.sorted = true
+// tryBlocks reads the blocks of a trial and checks every blob. tx is the restored ledger, which has their keys.
+func (r *restorer) tryBlocks(ctx context.Context, tx *replication.Tx) error {
+	rootKeys, err := backups.NewBlobKeys(tx, r.keys)
+	if err != nil {
+		return err
 	}
-	_, found := slices.BinarySearchFunc(o.keys, keyOf(c), compareKeys)
-	return found
+	r.trial = &trial{
+		tx:        tx,
+		rootKeys:  rootKeys,
+		expected:  map[cid.Cid][][32]byte{},
+		read:      newFingerprints[cid.Cid](),
+		decrypted: newFingerprints[decryptedChunk](),
+	}
+	if err := r.restoreBlocks(ctx); err != nil {
+		return err
+	}
+	for key := range tx.Scan(nil, nil) {
+		if root, ok := copies.RecordedRoot(key); ok {
+			if err := r.checkBlob(ctx, root); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isReady reports whether a block is a root, or a manifest that lists it has been read.
+func (t *trial) isReady(c cid.Cid) bool {
+	_, listed := t.expected[c]
+	return listed || c.Type() != cid.Raw && copies.Recorded(t.tx, c)
+}
+
+// decrypt records the keys that open a block. It ignores failures, which checkDecrypted reports for each affected blob.
+func (t *trial) decrypt(b blocks.Block) {
+	c := b.Cid()
+	t.read.add(c)
+	keys := t.expected[c]
+	delete(t.expected, c)
+	if c.Type() != cid.Raw {
+		if key, found, _ := t.rootKeys.Of(c); found {
+			keys = append(keys, key)
+		}
+	}
+
+	links, _ := store.Links(b)
+	for _, key := range keys {
+		size, linkKeys, err := store.Authenticate(b, key)
+		if err != nil {
+			continue
+		}
+		t.decrypted.add(decryptedChunk{c, chunking.Name(key), size})
+		for i, link := range links {
+			if !slices.Contains(t.expected[link], linkKeys[i]) {
+				t.expected[link] = append(t.expected[link], linkKeys[i])
+			}
+		}
+	}
+}
+
+// checkDecrypted opens a blob as a download does, and verifies that each chunk was decrypted with the key, and to the
+// size, that its manifest gives.
+func (t *trial) checkDecrypted(ctx context.Context, root cid.Cid, manifests store.Source) error {
+	key, found, err := t.rootKeys.Of(root)
+	if !found {
+		return err
+	}
+	f, err := store.OpenFile(ctx, root, key, manifests)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	number := 0
+	for chunk, err := range f.Chunks() {
+		if err != nil {
+			return err
+		}
+		c, err := f.ChunkCID(number)
+		if err != nil {
+			return err
+		}
+		if !t.decrypted.has(decryptedChunk{c, chunk.Name, chunk.Size}) {
+			return fmt.Errorf("chunk %d does not match the key or the size in its manifest", number)
+		}
+		number++
+	}
+	return nil
 }
