@@ -113,6 +113,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.RestoreFile.Bind(a.RestoreFile),
 		adminapi.Revocations.Bind(a.Revocations),
 		adminapi.OpenLinks.Bind(a.OpenLinks),
+		adminapi.UnlockLink.Bind(a.UnlockLink),
 
 		adminapi.AuditList.Bind(a.AuditList),
 		adminapi.AuditHeads.Bind(a.AuditHeads),

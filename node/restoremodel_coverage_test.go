@@ -68,6 +68,8 @@ var outsideRestoreModel = map[string]string{
 		admin.ImportFile`,
 	"TestRestoreFollowsGroupChanges restores it": `
 		admin.CreateGroup admin.RenameGroup admin.DeleteGroup`,
+	"writes the same record as user.EditLink": `
+		admin.UnlockLink`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"needs other organisations, so TestRestoreKeepsPartnersUpToDate restores it": `

@@ -226,6 +226,8 @@ var (
 	Revocations = download("/v1/revocations")
 	// OpenLinks completes a restore: it replays the revocation journal and enables links again.
 	OpenLinks = journalUpload("/v1/links/open")
+	// UnlockLink unlocks a link that a restore has locked.
+	UnlockLink = action[apitypes.UnlockRequest]("/v1/links/unlock")
 )
 
 // The audit log, retention and legal holds.

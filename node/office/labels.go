@@ -52,6 +52,7 @@ var eventMessages = map[string]i18n.Key{
 	"mailbox.asked":            "audit.event.mailbox.asked",
 	"domain.changed":           "audit.event.domain.changed",
 	"password.reset_requested": "audit.event.password.reset_requested",
+	"link.lost":                "audit.event.link.lost",
 	"link.changed":             "audit.event.link.changed",
 	"policy.changed":           "audit.event.policy.changed",
 	"mail.rules_changed":       "audit.event.mail.rules_changed",

@@ -128,6 +128,12 @@ type ReplayDetails struct {
 	Undeleted []string `json:"undeleted,omitempty"` // files and accounts whose permanent deletion was not repeated
 }
 
+// UnlockRequest unlocks a link that a restore has locked.
+type UnlockRequest struct {
+	Link     string `json:"link"`               // its URL or ID
+	Password string `json:"password,omitempty"` // empty for none
+}
+
 // A ReplayedLink is a link that a replay revoked, or that its owner should check.
 type ReplayedLink struct {
 	Link   string   `json:"link"` // its id

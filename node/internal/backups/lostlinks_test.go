@@ -2,6 +2,8 @@ package backups_test
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -185,4 +187,35 @@ func TestEachSenderLearnsOnlyOfOwnLostMessages(t *testing.T) {
 			return true, nil
 		})
 	})
+}
+
+func TestLostLinksAreAuditedAndExported(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	ann, bob := nodetest.NewEmployee(t, f.Node, "ann"), nodetest.NewEmployee(t, f.Node, "bob")
+	f.Backup()
+	sendWithMessageID(ann, "ann")
+	sendWithMessageID(nodetest.NewEmployee(t, f.Node, "new"), "new")
+	_, journal := f.Journals()
+	n := f.Restore(journal)
+	must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{}, bytes.NewReader(journal)))
+
+	nodetest.WantEqual(t, "ann's events", nodetest.CountAuditEvents(t, n, ann.ID, "link.lost"), 1)
+	var untold []string
+	for _, e := range nodetest.AuditEvents(t, n, api.AuditRequest{}) {
+		if _, id, ok := strings.Cut(e.About, "sender not told, Message-ID "); ok {
+			untold = append(untold, id)
+		}
+	}
+	nodetest.WantEqual(t, "messages of unknown senders", strings.Join(untold, " "), "<new@client.test>")
+
+	nodetest.Offboard(t, ann.On(n), bob.On(n), api.KeepLinks)
+	nodetest.WantEqual(t, "the offboarded user's list", lostMessageIDs(t, n, ann), "<ann@client.test>")
+	nodetest.WantEqual(t, "the colleague's list", lostMessageIDs(t, n, bob), "")
+	dir := t.TempDir()
+	must.Value[api.Exported](t)(n.Admin().Export(t.Context(), api.ExportRequest{Dir: dir}, func(api.BackupProgress) {}))
+	lists := must.Value[[]string](t)(filepath.Glob(filepath.Join(dir, "accounts", "*", "lost-links.json")))
+	if len(lists) != 1 || !bytes.Contains(must.Value[[]byte](t)(os.ReadFile(lists[0])), []byte("ann@client.test")) {
+		t.Errorf("exported %q, want only ann's list", lists)
+	}
 }

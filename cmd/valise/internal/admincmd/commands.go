@@ -80,6 +80,7 @@ func Commands() []cli.Command {
 		declare(filesCommand),
 		declare(shareCommand),
 		declare(linksCommand),
+		declare(linksUnlockCommand),
 		declare(revokeCommand),
 		declare(deleteCommand),
 		declare(receiptCommand),

@@ -331,6 +331,7 @@ func (c *call) printReplayed(r api.ReplayResult) {
 	if r.Details.LostSenders > 0 {
 		fmt.Fprintf(c.Stdout, "%s cannot be told, because accounts from after the backup are lost too.\n",
 			output.Plural(r.Details.LostSenders, "sender"))
+		fmt.Fprintln(c.Stdout, `Search your mail server's log for the Message-IDs of the link.lost events in "valise audit list".`)
 	}
 	if len(r.Details.Undeleted) > 0 {
 		fmt.Fprintf(c.Stdout, "These permanent deletions were undone. Repeat any that were intended:\n  %s\n",
@@ -355,7 +356,7 @@ func (c *call) printReplayed(r api.ReplayResult) {
 	c.printReplayedLinks(r.Details.Outdated, "These links now have older content, because their files changed after the backup:")
 	c.printReplayedLinks(r.Details.Stricter,
 		`These links are locked, or stricter than before the restore. Their owners should check the files, and then run
-"valise edit-link". Setting or removing the password unlocks a link:`)
+"valise edit-link". Setting or removing the password unlocks a link, and so does "valise links unlock":`)
 	if len(r.Details.Unshared) > 0 {
 		fmt.Fprintf(c.Stdout, `Not granted again, because the backup has content that was later changed or removed:
   %s

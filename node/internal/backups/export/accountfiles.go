@@ -8,6 +8,7 @@ import (
 	"path"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/links/lostlinks"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
@@ -90,4 +91,16 @@ func encodeAttachList(_ authz.Reader, account authz.Account) ([]byte, error) {
 		return nil, authz.ErrNotFound
 	}
 	return []byte(account.AttachFor + "\n"), nil
+}
+
+func encodeLostLinks(tx authz.Reader, account authz.Account) ([]byte, error) {
+	messages, err := lostlinks.Messages(tx, account.ID)
+	if err != nil {
+		return nil, err
+	}
+	if len(messages) == 0 {
+		return nil, authz.ErrNotFound
+	}
+	data, err := json.MarshalIndent(messages, "", "  ")
+	return append(data, '\n'), err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -95,12 +96,28 @@ func Record(tx *replication.Tx, id authz.GrantID, s Sent, now time.Time) (hasSen
 		return hasSender, err
 	}
 	records.Put(tx, linkKey(id), lostLink{Expires: s.Expires})
+	adminlog.Record(tx, s.auditEvent(id, hasSender, now))
 	if !hasSender {
 		return false, nil
 	}
 	s.Recorded = now
 	records.Put(tx, slices.Concat(sentPrefix, senderKey(s.Account, s.Sender), id[:]), s)
 	return true, queueNotice(tx, s, now)
+}
+
+// auditEvent describes the loss of a link. If its sender cannot be told, the Message-ID lets an operator find them.
+func (s Sent) auditEvent(id authz.GrantID, hasSender bool, now time.Time) adminlog.Event {
+	detail := "created " + s.Created.UTC().Format(time.RFC3339)
+	if !hasSender {
+		detail += ", sender not told"
+	}
+	if !hasSender && s.MessageID != "" {
+		detail += ", Message-ID " + s.MessageID
+	}
+	// A repeated transaction discards the event together with its random key.
+	event := adminlog.NewEvent("", now, adminlog.LinkLost).Of(s.Account, s.Files...).WithDetail("%s", detail)
+	event.Grant = id[:]
+	return event
 }
 
 // ownerOf returns an account, or the one into which it was merged.
@@ -113,7 +130,7 @@ func ownerOf(tx authz.Reader, id authz.AccountID) (owner authz.Account, exists b
 }
 
 // Messages lists an account's messages whose links were lost, oldest first. It needs a read-only transaction.
-func Messages(tx *replication.Tx, account authz.AccountID) (all []apitypes.LostSending, err error) {
+func Messages(tx authz.Reader, account authz.AccountID) (all []apitypes.LostSending, err error) {
 	for _, id := range append(drivetree.MergedInto(tx, account), account) {
 		messages, err := messagesUnder(tx, append([]byte(id), 0), time.Time{})
 		if err != nil {
@@ -130,7 +147,7 @@ func oldestFirst(a, b apitypes.LostSending) int {
 }
 
 // messagesUnder lists the messages that were recorded since a time, and whose senderKey starts with owner.
-func messagesUnder(tx *replication.Tx, owner []byte, since time.Time) (messages []apitypes.LostSending, err error) {
+func messagesUnder(tx authz.Reader, owner []byte, since time.Time) (messages []apitypes.LostSending, err error) {
 	listed := map[authz.SendingID]bool{} // a message can have a link for each recipient
 	prefix := slices.Concat(sentPrefix, owner)
 	for key, value := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
@@ -153,7 +170,7 @@ func messagesUnder(tx *replication.Tx, owner []byte, since time.Time) (messages 
 }
 
 // message adds the addresses and file names that the ledger has.
-func (s Sent) message(tx *replication.Tx) (apitypes.LostSending, error) {
+func (s Sent) message(tx authz.Reader) (apitypes.LostSending, error) {
 	m := apitypes.LostSending{
 		Created:    s.Created.UTC(),
 		MessageID:  s.MessageID,
