@@ -45,7 +45,7 @@ func (c Config) restore(ctx context.Context, o RestoreOptions, trial bool) (Rest
 	}
 	defer source.Close()
 	if err := c.inheritFromBackup(source); err != nil {
-		return Restored{}, err
+		return Restored{}, source.RecordFailure(err)
 	}
 	if err := c.Validate(); err != nil {
 		return Restored{}, err
@@ -73,7 +73,10 @@ func (c Config) restore(ctx context.Context, o RestoreOptions, trial bool) (Rest
 		to.BucketURL = client.Location().String()
 	}
 	restored, err := source.Restore(ctx, to)
-	return restored, backups.Hint(err)
+	if err == nil && trial && (len(restored.Damaged) > 0 || restored.Lacking > 0) {
+		err = restore.DamageError(restored)
+	}
+	return restored, backups.Hint(source.RecordFailure(err))
 }
 
 // inheritFromBackup applies the backup's shared settings, and its public URLs unless c has its own.
@@ -129,13 +132,10 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 	if o.Progress == nil {
 		o.Progress = func(api.BackupProgress) {}
 	}
-	o.Damaged = true // so that the error below can name the affected files
+	o.Damaged = true // so that the error can name the affected files
 	restored, err := c.restore(ctx, o, true)
 	if err != nil {
 		return backupTime, read, err
-	}
-	if len(restored.Damaged) > 0 || restored.Lacking > 0 {
-		return backupTime, read, restore.DamageError(restored)
 	}
 
 	n, err := Open(ctx, c)

@@ -105,8 +105,8 @@ var testRestoreCommand = command{
 	Name: "backup test-restore", Alias: "backup rehearse", Args: "TARGET",
 	Short: "test that a backup can be restored",
 	Long: `
-Restores a backup into a temporary directory, verifies all content, opens every
-file and message, and then removes the directory. This proves that the backup, the
+Restores a backup into a temporary directory, decrypts all content, replays the
+revocation journal, and then removes the directory. This proves that the backup, the
 keys file and the passphrase work together. It needs free space for the metadata,
 but not for the content.
 
@@ -139,7 +139,7 @@ valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 
 		bar := progress.New(c.Stderr.Writer, 0)
 		o := node.RestoreOptions{From: c.Flags.Arg(0), At: c.opt.generation, Progress: fileProgress(bar)}
-		o.ReportDir = c.Dir
+		o.ReportDir = backupflags.ReportDir(c.Call)
 		o.S3, err = backupflags.S3(c.Call, o.From)
 		if err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -81,7 +82,7 @@ func (r *restorer) restoreBlocks(ctx context.Context) error {
 		return err
 	}
 	if len(r.result.Damaged) > 0 && !r.opts.Damaged {
-		return errhint.Add(errors.Join(r.result.Damaged...),
+		return errhint.Add(joinDamage(r.result.Damaged),
 			"another copy of the backup may have these blocks. --damaged restores everything else, "+
 				"and leaves the affected files unreadable")
 	}
@@ -195,5 +196,15 @@ func DamageError(r Result) error {
 	for _, file := range r.Unreadable {
 		lost += "\n  " + file
 	}
-	return backups.Hint(errors.Join(append(r.Damaged, errors.New(lost))...))
+	return backups.Hint(errors.Join(joinDamage(r.Damaged), errors.New(lost)))
+}
+
+// joinDamage joins the first distinct errors. A missing file causes the same error for each of its blocks.
+func joinDamage(all []error) error {
+	const maxListed = 10
+	distinct := slices.CompactFunc(slices.Clone(all), func(a, b error) bool { return a.Error() == b.Error() })
+	if more := len(distinct) - maxListed; more > 0 {
+		distinct = append(distinct[:maxListed], fmt.Errorf("and %d more", more))
+	}
+	return errors.Join(distinct...)
 }

@@ -3,6 +3,7 @@ package restore
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/valise-mail/valise/node/backup"
@@ -27,8 +28,8 @@ func Open(ctx context.Context, o Options) (*Source, error) {
 	target.ReportTo(nil, o.ReportDir)
 	s := &Source{opts: o, target: target}
 	if err := s.openGeneration(); err != nil {
-		s.Close()
-		return nil, err
+		defer s.Close()
+		return nil, s.RecordFailure(err)
 	}
 	return s, nil
 }
@@ -47,6 +48,17 @@ func (s *Source) openGeneration() (err error) {
 
 // Close releases the backup's directory or bucket.
 func (s *Source) Close() { s.target.Close() }
+
+// RecordFailure stores the evidence of any damage behind err. It returns err, with a warning if that is not possible.
+func (s *Source) RecordFailure(err error) error {
+	if err == nil {
+		return nil
+	}
+	if unrecorded := s.target.StoreEvidence(); unrecorded != nil {
+		return fmt.Errorf("%w\n%v", err, unrecorded)
+	}
+	return err
+}
 
 // Header describes the generation.
 func (s *Source) Header() backup.Header { return s.backup.Header }
@@ -75,9 +87,8 @@ func Inspect(ctx context.Context, o Options) (backup.Header, error) {
 	}
 	defer s.Close()
 	stored, err := s.target.Journal(s.keys)
-	if err != nil {
-		return backup.Header{}, err
+	if err == nil {
+		_, err = io.Copy(io.Discard, stored)
 	}
-	_, err = io.Copy(io.Discard, stored)
-	return s.Header(), err
+	return s.Header(), s.RecordFailure(err)
 }
