@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"runtime/debug"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -76,6 +77,7 @@ func SealKeys(keys []byte, passphrase string, work int) ([]byte, error) {
 
 // UnsealKeys decrypts the output of SealKeys.
 func UnsealKeys(sealed []byte, passphrase string) ([]byte, error) {
+	defer debug.FreeOSMemory() // the heap of a restore would otherwise grow to twice the 256 MiB of scrypt
 	return backups.UnsealKeys(sealed, passphrase)
 }
 
