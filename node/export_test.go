@@ -16,6 +16,7 @@ const TLSConnCost = tlsConnCost
 var (
 	CloseServers   = (*Node).closeServers
 	PullMemberList = (*Node).pullMemberList
+	RoleAPI        = (*Node).roleAPI
 	RequestJoin    = (*Config).requestJoin
 )
 

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
 )
 
 // startDemo runs "valise demo" until the test ends. The returned function reads its output up to the next line that
@@ -75,6 +77,16 @@ func TestDemoInstructionsWork(t *testing.T) {
 	page, err := io.ReadAll(resp.Body)
 	if err != nil || !strings.Contains(string(page), "Welcome.txt") {
 		t.Errorf("the drive does not list the sample files: %s, %v\n%s", resp.Status, err, page)
+	}
+
+	// The same login opens the console, which lists the links of the mail that the demo has sent.
+	for target, want := range map[string]string{valueAfter("in the console:"): "Overview", origin + "/admin/links": "ann@example.org"} {
+		resp := must.Value[*http.Response](t)(browser.Get(target))
+		page := must.Value[[]byte](t)(io.ReadAll(resp.Body))
+		resp.Body.Close()
+		if !strings.Contains(string(page), want) {
+			t.Errorf("%s does not show %q: %s\n%s", target, want, resp.Status, page)
+		}
 	}
 
 	// Send a message with the printed SMTP settings. The demo reports it in its output.

@@ -67,7 +67,6 @@ type Pages struct {
 	config  Config
 	backend console.Backend // nil if Config.Offices is not one
 	*tables                 // a pointer keeps Pages comparable
-	legacyPages
 
 	mailCheck *slowcache.Value[*api.Checked]
 }
@@ -90,7 +89,6 @@ func New(c Config) (*Pages, error) {
 		return nil, err
 	}
 	p := &Pages{config: c, tables: &tables{templates: templates, style: style}}
-	p.legacyPages = legacyPages{"people.html", "person.html", "invited.html", "health.html"}
 	p.mailCheck = new(slowcache.Value[*api.Checked])
 	p.backend, _ = c.Offices.(console.Backend)
 	p.routes = p.allRoutes()
