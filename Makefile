@@ -43,7 +43,7 @@ reference: ## the command, configuration and metrics references in docs/referenc
 
 screenshots: ## the README's screenshots in docs/images, from Chromium
 	VALISE_PICTURES=$(CURDIR)/docs/images $(WITH_TOOLS) $(GO) test -vet=off -count=1 -tags external \
-		-run '^TestScreenshots$$' $(SUITES)/browser
+		-run '^TestScreenshots' $(SUITES)/browser
 
 demo: build ## start three nodes at two sites and send a message through them; Ctrl-C stops it
 	./bin/valise demo

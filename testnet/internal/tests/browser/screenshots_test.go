@@ -3,13 +3,21 @@
 package browser
 
 import (
+	"math/rand/v2"
+	"os"
 	"path"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
 
 // sampleFiles are shown in the manual's screenshots. The pages show only their names and sizes.
@@ -73,4 +81,41 @@ func TestScreenshots(t *testing.T) {
 	u.WaitForText("Design proposal.pdf")
 	u.WaitForText("Floor plans.zip")
 	u.Screenshot("recipient")
+}
+
+// The figures in the README's overview come from mail that is sent while the nodes' clocks run through a month.
+func TestScreenshotsOfConsole(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("VALISE_PICTURES") == "" {
+		t.Skip(`only "make screenshots" needs this picture`)
+	}
+	u := newPageUser(t, testnet.Config{Sites: []string{"berlin", "paris", "rome"}})
+	u.ctx = t.Context() // the usual timeout is too short
+	u.setRoles("administrator,auditor")
+	sender := clustertest.AddUser(t, u.ctx, u.cluster, "sales@example.org")
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 30 {
+		clustertest.AdvanceClocks(u.cluster, 24*time.Hour)
+		messages := 5 + random.IntN(6)
+		if day := time.Now().Add(u.cluster.Host(0).ClockSkew()).UTC().Weekday(); day == time.Saturday || day == time.Sunday {
+			messages = 1
+		}
+		for range messages {
+			must.OK(t, u.sendFile(sender, "client@example.net", clustertest.RandomBytes(1+random.IntN(600_000))))
+		}
+		clustertest.Sleep(u.ctx, 2*time.Second) // for the daily storage measurement; a missed day only leaves a gap
+	}
+
+	operations := u.cluster.Node(0).Admin().(adminapi.Provider).Operations()
+	_, err := u.cluster.Node(0).Backup(u.ctx, node.BackupOptions{FS: vfs.NewMem(), Dir: "/backup"})
+	must.OK(t, err)
+	must.Value[api.KeysResponse](t)(adminapi.BackupKeys.On(operations)(u.ctx))
+	must.OK(t, adminapi.RestoreTested.On(operations)(u.ctx))
+
+	u.logIn(pageAddress)
+	u.Open(u.site + "/health")
+	u.WaitForText("Kept out of mailboxes")
+	height := u.Run(`return Math.round(document.querySelector('.charts').getBoundingClientRect().bottom) + 15`)
+	u.cdp("Emulation.setDeviceMetricsOverride", `{"width": 1280, "height": %v, "deviceScaleFactor": 1, "mobile": false}`, height)
+	u.Screenshot("console")
 }
