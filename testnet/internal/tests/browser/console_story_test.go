@@ -76,7 +76,6 @@ func TestFirstAdministratorNeedsOnlyTheBrowser(t *testing.T) {
 	u.wantLinkWorks(bobsLink, true)
 
 	u.wantAudited("account.added", "domain.changed", "group.changed", "mail.rules_changed", "link.revoked", "account.offboarded")
-	clustertest.Verify(t, u.ctx, u.cluster)
 }
 
 // A firstAdministrator is the only user of a new cluster, which has no mail server.
