@@ -34,20 +34,20 @@ type generationRow struct {
 }
 
 var generationBadges = map[string]stateBadge{
-	apitypes.BackupVerified:   {"console.backups.state.verified", "good"},
-	apitypes.BackupUnverified: {"console.backups.state.unverified", ""},
-	apitypes.BackupIncomplete: {"console.backups.state.incomplete", "warn"},
-	apitypes.BackupDamaged:    {"console.backups.state.damaged", "bad"},
-	apitypes.BackupGivenUp:    {"console.backups.state.given_up", ""},
+	apitypes.BackupVerified:   {i18n.Key("console.backups.state.verified"), "good"},
+	apitypes.BackupUnverified: {i18n.Key("console.backups.state.unverified"), ""},
+	apitypes.BackupIncomplete: {i18n.Key("console.backups.state.incomplete"), "warn"},
+	apitypes.BackupDamaged:    {i18n.Key("console.backups.state.damaged"), "bad"},
+	apitypes.BackupGivenUp:    {i18n.Key("console.backups.state.given_up"), ""},
 }
 
 var backupRunBadges = map[string]stateBadge{
-	apitypes.RunWaiting:     {"console.backups.state.waiting", ""},
-	apitypes.RunRunning:     {"console.backups.state.running", ""},
-	apitypes.RunSucceeded:   {"console.backups.state.succeeded", "good"},
-	apitypes.RunIncomplete:  {"console.backups.state.incomplete", "warn"},
-	apitypes.RunFailed:      {"console.backups.state.failed", "bad"},
-	apitypes.RunInterrupted: {"console.backups.state.interrupted", "warn"},
+	apitypes.RunWaiting:     {i18n.Key("console.backups.state.waiting"), ""},
+	apitypes.RunRunning:     {i18n.Key("console.backups.state.running"), ""},
+	apitypes.RunSucceeded:   {i18n.Key("console.backups.state.succeeded"), "good"},
+	apitypes.RunIncomplete:  {i18n.Key("console.backups.state.incomplete"), "warn"},
+	apitypes.RunFailed:      {i18n.Key("console.backups.state.failed"), "bad"},
+	apitypes.RunInterrupted: {i18n.Key("console.backups.state.interrupted"), "warn"},
 }
 
 func showBackups(r *request) error {
@@ -102,15 +102,15 @@ func backupInterval(r *request, every time.Duration) string {
 
 func backupRetention(r *request, policy apitypes.BackupRetention) string {
 	var rules []string
-	add := func(key i18n.Key, count int) {
+	add := func(count int, text string) {
 		if count > 0 {
-			rules = append(rules, r.T(key, "count", count))
+			rules = append(rules, text)
 		}
 	}
-	add("console.backups.keep.last", policy.Last)
-	add("console.backups.keep.hourly", policy.Hourly)
-	add("console.backups.keep.daily", policy.Daily)
-	add("console.backups.keep.weekly", policy.Weekly)
-	add("console.backups.keep.monthly", policy.Monthly)
+	add(policy.Last, r.T("console.backups.keep.last", "count", policy.Last))
+	add(policy.Hourly, r.T("console.backups.keep.hourly", "count", policy.Hourly))
+	add(policy.Daily, r.T("console.backups.keep.daily", "count", policy.Daily))
+	add(policy.Weekly, r.T("console.backups.keep.weekly", "count", policy.Weekly))
+	add(policy.Monthly, r.T("console.backups.keep.monthly", "count", policy.Monthly))
 	return strings.Join(rules, r.T("format.separator"))
 }

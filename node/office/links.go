@@ -48,12 +48,15 @@ type stateBadge struct {
 	Tone  string
 }
 
+// Text translates the label.
+func (b stateBadge) Text(lang web.Lang) string { return lang.T(b.Label) }
+
 var linkBadges = map[string]stateBadge{
-	"open":                {"console.links.state.active", "good"},
-	"disabled":            {"console.links.state.disabled", "warn"},
-	"unavailable":         {"console.links.state.unavailable", "warn"},
-	apitypes.LinksExpired: {"console.links.state.expired", ""},
-	apitypes.LinksRevoked: {"console.links.state.revoked", "bad"},
+	"open":                {i18n.Key("console.links.state.active"), "good"},
+	"disabled":            {i18n.Key("console.links.state.disabled"), "warn"},
+	"unavailable":         {i18n.Key("console.links.state.unavailable"), "warn"},
+	apitypes.LinksExpired: {i18n.Key("console.links.state.expired"), ""},
+	apitypes.LinksRevoked: {i18n.Key("console.links.state.revoked"), "bad"},
 }
 
 func showLinks(r *request) error {

@@ -96,11 +96,11 @@ func (x *Index) Candidates(q *Query, after *Position, limit int) (found []Positi
 	for _, shard := range &x.grants {
 		for i := range shard {
 			r := &shard[i]
-			if q.Owner != "" && r.owner != owner || messages != nil && !messages.has(r.sending) {
+			p := Position{Created: int64(r.created), ID: r.id}
+			if !first.admits(p) || q.Owner != "" && r.owner != owner || messages != nil && !messages.has(r.sending) {
 				continue
 			}
-			p := Position{Created: int64(r.created), ID: r.id}
-			if first.admits(p) && (after == nil || p.compare(*after) > 0) && q.matchesRow(r) && !q.isForAnother(r) {
+			if (after == nil || p.compare(*after) > 0) && q.matchesRow(r) && !q.isForAnother(r) {
 				first.add(p)
 			}
 		}
