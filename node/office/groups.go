@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -207,9 +208,9 @@ func groupMessage(lang web.Lang, err error) string {
 		return lang.T("console.groups.error.unknown", "error", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
 	return translate(lang, err, []translation{
-		{drivetree.ErrNoGroup, "settings.error.group"},
-		{drivetree.ErrDirectoryGroup, "console.groups.read_only"},
-		{folders.ErrGroupExists, "console.groups.error.exists"},
-		{api.ErrUpgradePending, "settings.error.upgrade"},
+		{drivetree.ErrNoGroup, i18n.Key("settings.error.group")},
+		{drivetree.ErrDirectoryGroup, i18n.Key("console.groups.read_only")},
+		{folders.ErrGroupExists, i18n.Key("console.groups.error.exists")},
+		{api.ErrUpgradePending, i18n.Key("settings.error.upgrade")},
 	})
 }

@@ -208,13 +208,13 @@ func translate(lang web.Lang, err error, messages []translation) string {
 // userMessage translates an error that the user can fix. It returns "" for any other.
 func userMessage(lang web.Lang, err error) string {
 	return translate(lang, err, []translation{
-		{operator.ErrNoAccount, "console.users.error.unknown"},
-		{api.ErrOwnAccount, "users.error.own_account"},
-		{api.ErrInvalidServer, "users.error.invalid_server"},
-		{api.ErrNoAddress, "users.error.no_email"},
-		{authz.ErrAddressTaken, "users.error.email_taken"},
-		{authz.ErrDisabled, "users.error.disabled"},
-		{authz.ErrGone, "users.error.being_deleted"},
-		{authz.ErrInvalid, "users.error.invalid_email"},
+		{operator.ErrNoAccount, i18n.Key("console.users.error.unknown")},
+		{api.ErrOwnAccount, i18n.Key("users.error.own_account")},
+		{api.ErrInvalidServer, i18n.Key("users.error.invalid_server")},
+		{api.ErrNoAddress, i18n.Key("users.error.no_email")},
+		{authz.ErrAddressTaken, i18n.Key("users.error.email_taken")},
+		{authz.ErrDisabled, i18n.Key("users.error.disabled")},
+		{authz.ErrGone, i18n.Key("users.error.being_deleted")},
+		{authz.ErrInvalid, i18n.Key("users.error.invalid_email")},
 	})
 }
