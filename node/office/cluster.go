@@ -46,6 +46,9 @@ type connectionStyle struct {
 	Class string
 }
 
+// Describe names the state.
+func (s connectionStyle) Describe(l web.Lang) string { return l.T(s.Label) }
+
 var connectionStyles = []connectionStyle{
 	{apitypes.ConnectionUp, i18n.Key("console.cluster.connection.up"), "good"},
 	{apitypes.ConnectionPartial, i18n.Key("console.cluster.connection.partial"), "warn"},
@@ -58,6 +61,9 @@ type siteLoss struct {
 	Text  i18n.Key
 	Class string
 }
+
+// Describe states the effect.
+func (s siteLoss) Describe(l web.Lang) string { return l.T(s.Text) }
 
 // siteLosses is keyed by SiteStatus.Reason.
 var siteLosses = map[string]siteLoss{

@@ -51,7 +51,7 @@ func showAddNode(r *request) error {
 func inviteNode(ctx context.Context, r *request, control ClusterControl) error {
 	kind := r.field("kind")
 	if !slices.Contains([]string{"", "witness", "blocks-only"}, kind) {
-		return invalid("kind", r.T("error.bad_form"))
+		return errBadForm
 	}
 	ticket, err := control.Invite(ctx, api.InviteRequest{
 		Site: r.field("site"), Witness: kind == "witness", BlocksOnly: kind == "blocks-only",

@@ -27,13 +27,14 @@ func showOverview(r *request) error {
 	if err != nil {
 		return err
 	}
-	view := overviewView{Health: health, Problems: problemsOf(health.Checked), Quota: quota, Year: r.query("period") == "year"}
+	view := overviewView{Health: health, Problems: problemsOf(r.lang, health.Checked), Quota: quota}
+	view.Year = r.query("period") == "year"
 	if r.ops == nil {
 		view.Cluster = newClusterView(r.lang, health.Status, nil)
 	} else if o, err := adminapi.Overview.On(r.ops)(r.Context(), apitypes.OverviewRequest{Year: view.Year}); err != nil {
 		r.config.Logger.WarnContext(r.Context(), "cannot read the overview's figures", "err", err) // still show the problems
 	} else {
-		view.Checklist = newChecklist(o)
+		view.Checklist = newChecklist(r.lang, o)
 		view.Observe = o.Observe
 		view.Charts = overviewCharts{Overview: o, monthly: view.Year, lang: r.lang}.all()
 	}

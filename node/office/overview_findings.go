@@ -3,8 +3,8 @@ package office
 import (
 	"strings"
 
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // A findingView is a problem with its remedy. The node words findings in English, as for "valise check".
@@ -17,37 +17,37 @@ type findingView struct {
 // A remedy is the page on which an administrator deals with a problem.
 type remedy struct {
 	Page  string
-	Label i18n.Key
+	Label string
 }
 
-func remedyFor(check string) remedy {
+func remedyFor(l web.Lang, check string) remedy {
 	switch check {
 	case "voters":
-		return remedy{addNodePath, i18n.Key("health.add_node.title")}
+		return remedy{addNodePath, l.T("health.add_node.title")}
 	case "ready", "node", "copies", "capacity", "disk", "disk health", "kept links":
-		return remedy{clusterPath, i18n.Key("console.overview.remedy.cluster")}
+		return remedy{clusterPath, l.T("console.overview.remedy.cluster")}
 	case "backup", "backup history", "backup integrity", "backup journal", "rehearsal", "rollback", "data":
-		return remedy{"/admin/backups", i18n.Key("console.overview.remedy.backups")}
+		return remedy{"/admin/backups", l.T("console.overview.remedy.backups")}
 	case "next hop", "mail to administrators":
-		return remedy{"/admin/mail", i18n.Key("console.overview.remedy.mail")}
+		return remedy{"/admin/mail", l.T("console.overview.remedy.mail")}
 	case "cluster mail rules":
-		return remedy{"/admin/mail/rules", i18n.Key("console.overview.remedy.rules")}
+		return remedy{"/admin/mail/rules", l.T("console.overview.remedy.rules")}
 	case "outbox":
-		return remedy{"/admin/mail/outbox", i18n.Key("console.overview.remedy.outbox")}
+		return remedy{"/admin/mail/outbox", l.T("console.overview.remedy.outbox")}
 	case "quota", "quota notice", "suspended accounts":
-		return remedy{"/people", i18n.Key("console.overview.remedy.users")}
+		return remedy{"/people", l.T("console.overview.remedy.users")}
 	case "partner":
-		return remedy{partnersPath, i18n.Key("console.overview.remedy.partners")}
+		return remedy{partnersPath, l.T("console.overview.remedy.partners")}
 	}
 	return remedy{}
 }
 
 // problemsOf returns the findings that need attention.
-func problemsOf(checked api.Checked) (problems []findingView) {
+func problemsOf(l web.Lang, checked api.Checked) (problems []findingView) {
 	for _, f := range checked.Findings {
 		if f.Level != api.Good {
 			summary, details, _ := strings.Cut(f.What, "\n")
-			problems = append(problems, findingView{Finding: f, Summary: summary, Details: details, Remedy: remedyFor(f.Check)})
+			problems = append(problems, findingView{Finding: f, Summary: summary, Details: details, Remedy: remedyFor(l, f.Check)})
 		}
 	}
 	return problems

@@ -1,8 +1,8 @@
 package office
 
 import (
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // setupDays is how long an unfinished checklist stays open. An organisation that skips a step for longer, for example
@@ -18,43 +18,43 @@ type checklist struct {
 // A setupStep leads to a page, or gives the command if it needs a shell.
 type setupStep struct {
 	Done, Optional bool
-	Title, Text    i18n.Key
+	Title, Text    string
 	Page, Command  string
 }
 
 // newChecklist returns nil once only optional steps remain.
-func newChecklist(o apitypes.Overview) *checklist {
+func newChecklist(l web.Lang, o apitypes.Overview) *checklist {
 	c := &checklist{Open: o.Today.Before(o.Storage.Since.AddDate(0, 0, setupDays))}
 	c.Steps = []setupStep{{
 		Done:  o.Setup.MailServer,
-		Title: i18n.Key("console.overview.setup.server"),
-		Text:  i18n.Key("console.overview.setup.server_text"),
+		Title: l.T("console.overview.setup.server"),
+		Text:  l.T("console.overview.setup.server_text"),
 		Page:  "/admin/mail/new",
 	}, {
 		Done:  o.Setup.Message,
-		Title: i18n.Key("console.overview.setup.message"),
-		Text:  i18n.Key("console.overview.setup.message_text"),
+		Title: l.T("console.overview.setup.message"),
+		Text:  l.T("console.overview.setup.message_text"),
 		Page:  "/admin/mail/test",
 	}, {
 		Done:  o.Setup.Users,
-		Title: i18n.Key("console.overview.setup.users"),
-		Text:  i18n.Key("console.overview.setup.users_text"),
+		Title: l.T("console.overview.setup.users"),
+		Text:  l.T("console.overview.setup.users_text"),
 		Page:  "/people",
 	}, {
 		Done:  o.Setup.Backup,
-		Title: i18n.Key("console.overview.setup.backup"),
-		Text:  i18n.Key("console.overview.setup.backup_text"),
+		Title: l.T("console.overview.setup.backup"),
+		Text:  l.T("console.overview.setup.backup_text"),
 		Page:  "/admin/backups",
 	}, {
 		Done:    o.Setup.KeysExported,
-		Title:   i18n.Key("console.overview.setup.keys"),
-		Text:    i18n.Key("console.overview.setup.keys_text"),
+		Title:   l.T("console.overview.setup.keys"),
+		Text:    l.T("console.overview.setup.keys_text"),
 		Command: "valise backup keys FILE",
 	}, {
 		Done:     o.Setup.SecondSite,
 		Optional: true,
-		Title:    i18n.Key("console.overview.setup.site"),
-		Text:     i18n.Key("console.overview.setup.site_text"),
+		Title:    l.T("console.overview.setup.site"),
+		Text:     l.T("console.overview.setup.site_text"),
 		Page:     addNodePath,
 	}}
 
