@@ -47,8 +47,8 @@ func (r *restorer) restoreBlocks(ctx context.Context) error {
 	addBlock := func(b blocks.Block) error {
 		r.countBlock(len(b.RawData()))
 		if r.to.Trial {
-			r.trial.decrypt(b)
-			if b.Cid().Type() == cid.Raw && r.result.Bytes > sampleBytes {
+			failed := r.trial.decrypt(b)
+			if !failed && b.Cid().Type() == cid.Raw && r.result.Bytes > sampleBytes {
 				return nil
 			}
 		}

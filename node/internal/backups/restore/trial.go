@@ -67,8 +67,9 @@ func (t *trial) isReady(c cid.Cid) bool {
 	return listed || c.Type() != cid.Raw && copies.Recorded(t.tx, c)
 }
 
-// decrypt records the keys that open a block. It ignores failures, which checkDecrypted reports for each affected blob.
-func (t *trial) decrypt(b blocks.Block) {
+// decrypt records the keys that open a block. If one fails, the caller must store the block, because a later manifest may
+// have the right key. checkDecrypted reports the affected blobs.
+func (t *trial) decrypt(b blocks.Block) (failed bool) {
 	c := b.Cid()
 	t.read.add(c)
 	keys := t.expected[c]
@@ -83,6 +84,7 @@ func (t *trial) decrypt(b blocks.Block) {
 	for _, key := range keys {
 		size, linkKeys, err := store.Authenticate(b, key)
 		if err != nil {
+			failed = true
 			continue
 		}
 		t.decrypted.add(decryptedChunk{c, chunking.Name(key), size})
@@ -92,16 +94,17 @@ func (t *trial) decrypt(b blocks.Block) {
 			}
 		}
 	}
+	return failed
 }
 
 // checkDecrypted opens a blob as a download does, and verifies that each chunk was decrypted with the key, and to the
 // size, that its manifest gives.
-func (t *trial) checkDecrypted(ctx context.Context, root cid.Cid, manifests store.Source) error {
+func (t *trial) checkDecrypted(ctx context.Context, root cid.Cid, stored store.Source) error {
 	key, found, err := t.rootKeys.Of(root)
 	if !found {
 		return err
 	}
-	f, err := store.OpenFile(ctx, root, key, manifests)
+	f, err := store.OpenFile(ctx, root, key, stored)
 	if err != nil {
 		return err
 	}
@@ -117,7 +120,9 @@ func (t *trial) checkDecrypted(ctx context.Context, root cid.Cid, manifests stor
 			return err
 		}
 		if !t.decrypted.has(decryptedChunk{c, chunk.Name, chunk.Size}) {
-			return fmt.Errorf("chunk %d does not match the key or the size in its manifest", number)
+			if _, err := f.ReadAt(make([]byte, 1), chunk.Offset); err != nil {
+				return fmt.Errorf("chunk %d does not match the key or the size in its manifest", number)
+			}
 		}
 		number++
 	}
