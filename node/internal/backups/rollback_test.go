@@ -547,6 +547,33 @@ func TestKeepingDeletedFilesExposesNothing(t *testing.T) {
 	}
 }
 
+func TestLinksStayClosedIfTheSavedJournalIsMissing(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	link := f.link("plan")
+	deleted := f.ann().Save(f.ann().Apply(api.DriveStep{Make: "Drafts"}).ID, "deleted", "1")
+	f.Backup()
+	snapshot := f.Snapshot()
+	f.ann().DeleteAndPurge(deleted.ID)
+	f.AddGeneration()
+	f.rollBack(snapshot)
+	f.wantServed(false, link)
+
+	c := f.Node.Cluster
+	saved := c.FS.PathJoin(c.Dir, "revocations-before-rollback")
+	must.OK(t, c.FS.Remove(saved))
+	if _, err := f.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil); err == nil {
+		t.Fatal("the links were opened without the journal")
+	}
+	f.wantServed(false, link)
+
+	empty, err := c.FS.Create(saved, "")
+	must.OK(t, err)
+	must.OK(t, empty.Close())
+	must.Value[api.ReplayResult](t)(f.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil))
+	f.wantServed(true, link)
+}
+
 // The repeated rotation reuses the epoch number of the abandoned generation, with other secrets.
 func TestUndoneKeyRotationFailsCheck(t *testing.T) {
 	t.Parallel()

@@ -51,7 +51,8 @@ the command fails. The backup counts as incomplete until a later run succeeds.
 
 If the directory used to hold this node's backup and is now empty or missing, the
 command refuses to run, because the disk is probably not mounted. Use --start-over
-to begin a new backup there.
+to begin a new backup there. That flag also takes a target back from a trial copy of
+this node, and keeps its generations.
 
 A generation consists of one ledger file and shared CAR (content-addressable archive)
 files, which any CAR tool can read. All of it is encrypted, and IT DOES NOT CONTAIN

@@ -442,6 +442,9 @@ Enables the links of a cluster that was restored without its revocation journal.
 With --revocations, the revocations and deletions in the journal are applied first.
 --revocations-lost confirms that there is no journal. One of the two is required.
 
+After a rollback to a snapshot, --revocations-lost keeps the permanently deleted data
+that came back, without its links. All other changes in the journal are applied.
+
 Until you run this command, nothing can be permanently deleted.`,
 	Examples: `
 valise links open --revocations /mnt/journal/revocations.log`,

@@ -64,8 +64,8 @@ func (j *Journal) ReplayRollback(ctx context.Context, journal io.ReadSeeker) (ap
 	})
 }
 
-// openKeepingDeleted replays the saved journal of a rollback without its deletions, and opens the links. If that copy
-// is lost too, it only opens them.
+// openKeepingDeleted replays the saved journal of a rollback without its deletions, and opens the links. If an
+// operator has replaced a lost copy with an empty file, it only opens them.
 func (j *Journal) openKeepingDeleted(ctx context.Context) (result apitypes.ReplayResult, err error) {
 	c := j.Cluster
 	var marker links.RestoredRecord
@@ -84,16 +84,21 @@ func (j *Journal) openKeepingDeleted(ctx context.Context) (result apitypes.Repla
 	}
 
 	event := c.NewEvent(adminlog.LinksOpened)
-	saved, err := c.FS.Open(marker.Rollback.Journal)
-	if err == nil {
-		defer saved.Close()
-	}
-	if holder != c.Name || errors.Is(err, os.ErrNotExist) {
-		return OpenLinks(ctx, c.Ledger, c.File.Cluster, nil, event)
+	path := c.FS.PathJoin(c.Dir, c.FS.PathBase(marker.Rollback.Journal))
+	saved, err := c.FS.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return result, errhint.Add(errkind.Invalidf("the journal from before the rollback is missing: %s", path),
+			"put a copy of the journal there. If there is none, create an empty file; old links then serve the files "+
+				"that were moved, replaced or deleted since the snapshot")
 	}
 	if err != nil {
 		return result, err
 	}
+	defer saved.Close()
+	if info, err := saved.Stat(); err == nil && info.Size() == 0 {
+		return OpenLinks(ctx, c.Ledger, c.File.Cluster, nil, event)
+	}
+
 	r := &replay{ledger: c.Ledger, now: c.Now(), keepDeleted: true}
 	result, err = r.run(ctx, c.File.Cluster, io.NewSectionReader(saved, 0, math.MaxInt64))
 	if err != nil {
