@@ -51,7 +51,7 @@ type Config struct {
 	Store  StoreConfig  `toml:"store" comment:"How this node uses its disk and memory."`
 	Ledger LedgerConfig `toml:"ledger" comment:"This node's copy of the ledger, the metadata database that all full nodes share."`
 	Backup BackupConfig `toml:"backup" comment:"Scheduled backups and the revocation journal."`
-	Check  CheckConfig  `toml:"check" comment:"Settings for \"valise check\", the health page, and the alerts that are emailed to administrators."`
+	Check  CheckConfig  `toml:"check" comment:"Settings for \"valise check\", the console, and the alerts that are emailed to administrators."`
 
 	FoundAt map[string]string `toml:"found-at,omitempty" commented:"true" comment:"The new addresses of other nodes, by node name, for example paris = '192.0.2.7'. Use this if all nodes have changed their addresses at once and cannot find each other. The ports stay the same. You can remove it once the nodes have reconnected."`
 
@@ -176,7 +176,7 @@ type BackupConfig struct {
 	S3CredentialsFile string `toml:"s3-credentials-file" comment:"A file in the format of ~/.aws/credentials. Relative paths are resolved against the data directory. If empty, the standard AWS credential sources are used."`
 }
 
-// CheckConfig configures "valise check", the health page, and the alerts sent to administrators.
+// CheckConfig configures "valise check", the console, and the alerts sent to administrators.
 type CheckConfig struct {
 	Contact       string `toml:"contact" comment:"The person to contact about this node, including a phone number."`
 	DKIMSelectors string `toml:"dkim-selectors" comment:"The DKIM selectors that your mail servers sign with, separated by commas. If empty, some common selectors are tried."`

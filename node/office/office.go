@@ -19,7 +19,7 @@
 // is incomplete unless it ends with a "done" line. The page and the export both name any unreachable nodes, whose
 // recent events are missing.
 //
-// The health page works without other nodes. Removing a node shows the plan first, and is only forced if the node is
+// The overview works without other nodes. Removing a node shows the plan first, and is only forced if the node is
 // unreachable.
 //
 // # Adding a page
@@ -48,7 +48,7 @@ import (
 type Config struct {
 	// Offices performs the operations of administrators and auditors.
 	Offices api.RoleService
-	Site    Site // the backend of the health page; nil disables that page
+	Site    Site // the backend of the overview and the cluster page; nil disables them
 	// Partners is the backend of the page for partner organisations; nil disables that page.
 	Partners PartnerService
 	// Settings is the backend of the page for the sharing policy and the branding; nil disables that page.

@@ -30,7 +30,6 @@ var reading = []adminapi.Operation{
 	adminapi.AuditList, // for traces, which omit file names
 
 	// Users and groups
-	adminapi.Groups,
 	adminapi.FindGroups,
 	adminapi.DescribeGroup,
 	adminapi.FindAccounts,

@@ -111,7 +111,7 @@ keys file and the passphrase work together. It needs free space for the metadata
 but not for the content.
 
 The test sends no mail and does not modify the backup. A successful test is
-recorded on the node in --dir, which shows it on the health page.`,
+recorded on the node in --dir, which shows it in the console.`,
 	Examples: `
 valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 	Flags: func(c *call) {
@@ -159,7 +159,7 @@ valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 			backupTime.Local().Format(time.DateTime), formatExportCounts(counts))
 		// Record the successful test on the node.
 		if err = adminapi.RestoreTested.On(c.Client())(ctx); errors.Is(err, api.ErrNotRunning) {
-			c.printLine("No node is running in %s, so the test was not recorded for the health page.", c.Dir)
+			c.printLine("No node is running in %s, so the test was not recorded for the console.", c.Dir)
 			return nil
 		}
 		return err
