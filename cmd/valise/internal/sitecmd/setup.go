@@ -432,7 +432,15 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 		dirFlag = " --dir " + s.Dir
 		startCommand = "valise serve" + dirFlag + " &"
 	}
-	s.printLine("\nThen run:\n")
+	needsRestart := slices.ContainsFunc(changed, func(key string) bool { return !strings.HasPrefix(key, "backup.") })
+	intro := "Then run"
+	switch {
+	case running && !needsRestart:
+		startCommand = "valise reload" + dirFlag
+	case running && s.Dir != nodedir.Packaged:
+		intro = "Then stop the node, and run"
+	}
+	s.printLine("\n%s:\n", intro)
 	if !running || len(changed) > 0 {
 		s.printLine("    %s", startCommand)
 	}
