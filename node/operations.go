@@ -91,7 +91,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.AssignFolder.Bind(a.GiveShared),
 		adminapi.SharedQuota.Bind(a.SharedQuota),
 		adminapi.Links.Bind(a.Links),
-		adminapi.SearchLinks.Bind(links.Finder(a.linksAdmin).SearchLinks),
+		adminapi.SearchLinks.Bind(links.OrgAdmin(a.linksAdmin).SearchLinks),
 		adminapi.Share.Bind(a.Share),
 		adminapi.Revoke.Bind(a.Revoke),
 		adminapi.Settings.Bind(a.Settings),
@@ -113,7 +113,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.RestoreFile.Bind(a.RestoreFile),
 		adminapi.Revocations.Bind(a.Revocations),
 		adminapi.OpenLinks.Bind(a.OpenLinks),
-		adminapi.UnlockLink.Bind(a.UnlockLink),
+		adminapi.UnlockLink.Bind(links.OrgAdmin(a.linksAdmin).UnlockLink),
 
 		adminapi.AuditList.Bind(a.AuditList),
 		adminapi.AuditHeads.Bind(a.AuditHeads),

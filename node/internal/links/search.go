@@ -21,8 +21,8 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// A Finder searches the links of all accounts. It is separate from Admin, whose methods UserService inherits.
-type Finder Admin
+// An OrgAdmin acts on the links of all accounts. It is separate from Admin, whose methods UserService inherits.
+type OrgAdmin Admin
 
 const (
 	maxSearchReads = 5000            // records after which a page ends early
@@ -42,7 +42,7 @@ func (l *Links) RunIndex(ctx context.Context) error {
 
 // SearchLinks returns one page of the links that match r. It needs no quorum. It returns apitypes.ErrIndexingLinks for a
 // while after the node starts, unless r names one link.
-func (a Finder) SearchLinks(ctx context.Context, r apitypes.LinkSearch) (apitypes.FoundLinks, error) {
+func (a OrgAdmin) SearchLinks(ctx context.Context, r apitypes.LinkSearch) (apitypes.FoundLinks, error) {
 	if r.Link != "" {
 		return a.findLink(ctx, r.Link)
 	}
@@ -109,7 +109,7 @@ func (l *Links) searchCandidates(
 }
 
 // findLink looks up a link by its URL or ID.
-func (a Finder) findLink(ctx context.Context, text string) (found apitypes.FoundLinks, err error) {
+func (a OrgAdmin) findLink(ctx context.Context, text string) (found apitypes.FoundLinks, err error) {
 	id, err := a.GrantNamed(text)
 	if err != nil {
 		return found, errfield.Add(errkind.InInput(err), "link")
@@ -128,7 +128,7 @@ func (a Finder) findLink(ctx context.Context, text string) (found apitypes.Found
 	return found, err
 }
 
-func (a Finder) parseSearch(ctx context.Context, r apitypes.LinkSearch) (q linkindex.Query, err error) {
+func (a OrgAdmin) parseSearch(ctx context.Context, r apitypes.LinkSearch) (q linkindex.Query, err error) {
 	q = linkindex.Query{Protection: r.Protection, State: r.State, Now: a.Cluster.Now()}
 	err = cmp.Or(
 		checkChoice("state", r.State, apitypes.LinksActive, apitypes.LinksExpired, apitypes.LinksRevoked),

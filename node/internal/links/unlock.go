@@ -16,7 +16,7 @@ import (
 )
 
 // UnlockLink sets or removes the password of a link that a restore has locked, under the same rules as for its owner.
-func (a Admin) UnlockLink(ctx context.Context, r apitypes.UnlockRequest) error {
+func (a OrgAdmin) UnlockLink(ctx context.Context, r apitypes.UnlockRequest) error {
 	id, err := a.GrantNamed(r.Link)
 	if err != nil {
 		return err

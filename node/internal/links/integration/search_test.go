@@ -18,8 +18,8 @@ import (
 
 type linkSearch = apitypes.LinkSearch
 
-func finderOf(n *nodetest.Node) links.Finder {
-	return links.Finder{Operator: n.Operator(), Core: n.Links}
+func finderOf(n *nodetest.Node) links.OrgAdmin {
+	return links.OrgAdmin{Operator: n.Operator(), Core: n.Links}
 }
 
 // wantFound waits until the pages of a search list exactly the links with the given IDs, and returns their number.
