@@ -86,15 +86,16 @@ func TestScreenshots(t *testing.T) {
 // The figures in the README's overview come from mail that is sent while the nodes' clocks run through a month.
 func TestScreenshotsOfConsole(t *testing.T) {
 	t.Parallel()
+	days := 30
 	if os.Getenv("VALISE_PICTURES") == "" {
-		t.Skip(`only "make screenshots" needs this picture`)
+		days = 1
 	}
 	u := newPageUser(t, testnet.Config{Sites: []string{"berlin", "paris", "rome"}})
 	u.ctx = t.Context() // the usual timeout is too short
 	u.setRoles("administrator,auditor")
 	sender := clustertest.AddUser(t, u.ctx, u.cluster, "sales@example.org")
 	random := rand.New(rand.NewPCG(1, 2))
-	for range 30 {
+	for range days {
 		clustertest.AdvanceClocks(u.cluster, 24*time.Hour)
 		messages := 5 + random.IntN(6)
 		if day := time.Now().Add(u.cluster.Host(0).ClockSkew()).UTC().Weekday(); day == time.Saturday || day == time.Sunday {
