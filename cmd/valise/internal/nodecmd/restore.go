@@ -270,7 +270,7 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	if c.opt.backup.revocationsOnly {
 		fmt.Fprintln(c.Stdout, "Back up to a new target, because the journal in the old one has the intruder's changes.")
 	}
-	fmt.Fprintln(c.Stdout, "Links from after the backup are lost. Senders are told only of those that a journal lists.")
+	fmt.Fprintln(c.Stdout, "Links from after the backup are lost. Senders are notified only about those recorded in the journal.")
 
 	fmt.Fprintln(c.Stdout, "All users must log in again. The nodes of the old cluster must not be started again.")
 	fmt.Fprintln(c.Stdout, "Only mail rules and scanner settings were restored to valise.toml.")

@@ -301,7 +301,7 @@ func (s State) backup() apitypes.Finding {
 			`it starts within a minute; "valise backup keys FILE" exports the keys that are needed to restore it`)
 	case s.Backup.IsZero():
 		return subj.finding(apitypes.Warning, "no backup has been made", why,
-			`set dir under [backup], then run "valise reload" and "valise backup keys FILE"`)
+			`run "valise setup --backup DIR", and then "valise reload" and "valise backup keys FILE"`)
 	case s.KeyExportOutdated:
 		return subj.finding(apitypes.Failure, "the keys have changed since they were exported",
 			"the exported keys cannot decrypt new backups", "valise backup keys FILE")
