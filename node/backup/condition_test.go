@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"testing"
 
@@ -68,5 +69,13 @@ func TestGoldenLocks(t *testing.T) {
 	c := must(decodeCondition(golden))
 	if c.Locks.Generation != 3 || !c.Locks.Until.Equal(noon) || !c.summary().Unlocked || !bytes.Equal(c.encode(), golden) {
 		t.Errorf("decoded as %+v, and encoded as %s", c.Locks, c.encode())
+	}
+}
+
+func TestGoldenExtraGeneration(t *testing.T) {
+	t.Parallel()
+	var h Header
+	if err := json.Unmarshal([]byte(`{"extra":true}`), &h); err != nil || !h.Extra {
+		t.Errorf("decoded as %+v: %v", h, err)
 	}
 }
