@@ -94,6 +94,11 @@ func writeProbe(ctx context.Context, url string, s3 backup.S3Options) error {
 		return err
 	}
 	defer bucket.Close()
+	for _, err := range bucket.List(ctx, name) { // on SeaweedFS, an upload would create a misspelt bucket
+		if err != nil {
+			return err
+		}
+	}
 	if err := bucket.Put(ctx, name, strings.NewReader(name), int64(len(name)), objectstore.PutOptions{}); err != nil {
 		return err
 	}
