@@ -197,9 +197,12 @@ func TestTablePagesAndSettings(t *testing.T) {
 
 		u.Open(u.site + "/account")
 		u.check("account", "App passwords")
-		for _, page := range [][2]string{{"Users", "Last login"}, {"Audit log", "Export all as CSV"}, {"Organisation", "Sharing policy"}} {
+		for _, page := range [][2]string{
+			{"Administration", "Kept out of mailboxes"}, {"Users", "Last login"}, {"Audit log", "Export all as CSV"},
+			{"Settings", "Sharing policy"},
+		} {
 			if u.Run(`return innerWidth < 768`) == true {
-				u.click("More pages")
+				u.Click("#more-pages summary")
 			}
 			u.click(page[0])
 			u.check(strings.Fields(page[0])[0], page[1])
