@@ -202,17 +202,24 @@ func TestUnfinishedOffboardingIsShownUntilTheClusterCompletesIt(t *testing.T) {
 func TestImportIsPreviewedOnOneNodeAndRunOnAnother(t *testing.T) {
 	t.Parallel()
 	berlin, root := startWithRoot(t)
-	paris := nodetest.JoinNode(t, berlin, func(*node.Config) {})
 	text := "\ufeffStaff list\r\nE-Mail;Name;Role;Groups\r\nann@example.org;Ann Müller;auditor;Sales\r\n;;;\r\n"
 	file := must.Value[[]byte](t)(binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(text))))
 	preview := previewFile(root, file).WantText("Ann Müller").WantText("1 new user gets")
 	nodetest.WantGroups(t, berlin, "")
 
+	paris := nodetest.JoinNode(t, berlin, func(*node.Config) {})
 	preview.Location.Host = paris.Addrs.App
-	for range 2 {
-		preview.Submit("/people/import/run").WantText("The import is complete")
+	retrying := func(request func() *nodetest.Tab) (page *nodetest.Tab) {
+		nodetest.Eventually(t, "the cluster after the join", func() bool {
+			page = request()
+			return page.Status != http.StatusServiceUnavailable
+		})
+		return page
 	}
-	previewFile(root, file).WantText("nothing new")
+	for range 2 {
+		retrying(func() *nodetest.Tab { return preview.Submit("/people/import/run") }).WantText("The import is complete")
+	}
+	retrying(func() *nodetest.Tab { return previewFile(root, file) }).WantText("nothing new")
 	nodetest.WantGroups(t, berlin, "Sales[ann]")
 	wantAuditedAsRoot(t, berlin, "account.added", "imported")
 }

@@ -499,9 +499,13 @@ func TestDamagedEndOfJournalHidesNoRollback(t *testing.T) {
 		})
 		f.revoke(link)
 		f.awaitJournal()
+		marked := must.Value[[]string](t)(f.BackupFS.List("/backup/journal"))
 		must.OK(t, f.Node.Close())
 		for _, name := range must.Value[[]string](t)(f.BackupFS.List("/backup/journal")) {
-			if !slices.Contains(before, name) {
+			// A stopping node may append without a committed mark. Damage to that record is treated as a rollback.
+			if !slices.Contains(marked, name) {
+				must.OK(t, f.BackupFS.Remove("/backup/journal/"+name))
+			} else if !slices.Contains(before, name) {
 				must.OK(t, atomicfile.Write(f.BackupFS, "/backup/journal/"+name, []byte("damaged")))
 			}
 		}
