@@ -2,108 +2,41 @@ package sentfolder
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/emersion/go-imap/v2"
-	"github.com/emersion/go-imap/v2/imapclient"
-	"github.com/emersion/go-sasl"
 
-	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/netio/imapconn"
 )
 
 // A conn is an authenticated IMAP connection with the Sent folder selected.
 type conn struct {
-	net    net.Conn
-	client *imapclient.Client
+	client *imapconn.Conn
 	folder string
 }
 
 // open connects, logs in and selects the folder.
 func (f *Filer) open(ctx context.Context, m Mailbox) (*conn, error) {
-	dial := f.Dial
-	if dial == nil {
-		dial = new(net.Dialer).DialContext
-	}
-	raw, err := dial(ctx, "tcp", m.Addr)
+	client, err := imapconn.Open(ctx, imapconn.Config{
+		Addr: m.Addr, TLS: m.TLS, User: m.User, Password: m.Password, Dial: f.Dial, RootCAs: f.RootCAs,
+	})
 	if err != nil {
 		return nil, err
 	}
 
-	stopWatching := context.AfterFunc(ctx, func() { raw.Close() })
-	c := &conn{net: raw}
-	err = c.setUp(ctx, m, f.RootCAs)
+	c := &conn{client: client}
+	stopWatching := context.AfterFunc(ctx, c.abort)
+	err = c.selectFolder(m.Folder)
 	cancelled := !stopWatching()
 	if cancelled || err != nil {
 		c.abort()
 		return nil, errors.Join(err, ctx.Err())
 	}
 	return c, nil
-}
-
-// setUp takes a new connection through the greeting, the login and the selection of the folder.
-func (c *conn) setUp(ctx context.Context, m Mailbox, roots *x509.CertPool) error {
-	if err := c.greet(ctx, m, roots); err != nil {
-		return err
-	}
-	if err := c.logIn(m); err != nil {
-		return err
-	}
-	return c.selectFolder(m.Folder)
-}
-
-// greet sets up TLS as configured and waits for the server's greeting.
-func (c *conn) greet(ctx context.Context, m Mailbox, roots *x509.CertPool) error {
-	host, _, err := net.SplitHostPort(m.Addr)
-	if err != nil {
-		return err
-	}
-	tlsConfig := &tls.Config{ServerName: host, RootCAs: roots, MinVersion: tls.VersionTLS12}
-	switch m.TLS {
-	case authz.StartTLS:
-		c.client, err = imapclient.NewStartTLS(c.net, &imapclient.Options{TLSConfig: tlsConfig})
-		if err != nil {
-			return fmt.Errorf("STARTTLS: %w", err)
-		}
-	case authz.NoTLS:
-		addr, err := netip.ParseAddrPort(c.net.RemoteAddr().String())
-		if err == nil && !addr.Addr().Unmap().IsLoopback() {
-			return errors.New("a server without TLS must have a loopback address")
-		}
-		c.client = imapclient.New(c.net, nil)
-	default:
-		t := tls.Client(c.net, tlsConfig)
-		if err := t.HandshakeContext(ctx); err != nil {
-			return fmt.Errorf("TLS: %w", err)
-		}
-		c.client = imapclient.New(t, nil)
-	}
-	return c.client.WaitGreeting()
-}
-
-func (c *conn) logIn(m Mailbox) error {
-	var err error
-	if c.client.Caps().Has(imap.AuthCap(sasl.Plain)) { // unlike LOGIN, it supports non-ASCII passwords
-		err = c.client.Authenticate(sasl.NewPlainClient("", m.User, m.Password))
-	} else {
-		err = c.client.Login(m.User, m.Password).Wait()
-	}
-	if err != nil {
-		return fmt.Errorf("log in as %s: %w", m.User, err)
-	}
-
-	if c.client.Caps().Has(imap.CapID) { // NetEase (163.com, 126.com, yeah.net) requires ID before SELECT
-		// The command is harmless on other servers (RFC 2971, section 3.1).
-		_, _ = c.client.ID(&imap.IDData{Name: "Valise", Vendor: "Valise"}).Wait()
-	}
-	return nil
 }
 
 // commonNames are the names to try, in order of preference, if no folder has the \Sent attribute.
@@ -196,4 +129,4 @@ func (c *conn) appendMessage(messageID string, size int64, write func(io.Writer)
 }
 
 // abort closes the connection. It may be called at any time.
-func (c *conn) abort() { c.net.Close() }
+func (c *conn) abort() { c.client.Abort() }

@@ -18,9 +18,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/emersion/go-imap/v2"
-
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/netio/imapconn"
 )
 
 // ErrRefused means that the server rejected the login, the folder or the message. It should not be retried; all other
@@ -112,8 +111,7 @@ func classifyError(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	imapErr, ok := errors.AsType[*imap.Error](err)
-	if ok && imapErr.Type != imap.StatusResponseTypeBye && imapErr.Code != imap.ResponseCodeUnavailable {
+	if imapconn.Refused(err) {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return err
