@@ -91,6 +91,7 @@ test-mail: ## Postfix, Dovecot, OpenDKIM, clamd and Python's MIME parser
 
 OTHER_EXTERNAL = $$($(GO) list -tags external ./... | grep -vE '/mailgw|/tests/(mail|mailservers|browser|install)$$')
 test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters and the mount
+	sh scripts/install-mail-servers.sh
 	$(EXTERNAL) $(OTHER_EXTERNAL) -- $(TESTFLAGS) -p 2 -parallel 2
 
 WEB_ASSETS := node/internal/drive/webui/assets/* node/gateway/assets/* node/api/openapi.json node/web/script/openapi.ts

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/testnet"
 )
 
@@ -138,7 +139,7 @@ func benchmarkFilter(b *testing.B, heading string) {
 	// startPostfixWith starts a Postfix that accepts mail at submissionAddr, passes it to filterAddr, and takes it back
 	// at reinjectAddr. replacements are further old, new pairs to apply to the manual's configuration.
 	startPostfixWith := func(filterAddr, reinjectAddr string, replacements ...string) (submissionAddr string, config docConfig) {
-		submissionAddr = freeAddr(b)
+		submissionAddr = daemon.FreeAddr(b)
 		replacements = append(replacements,
 			"submission inet", submissionAddr+" inet",
 			docFilterAddr, filterAddr,
@@ -149,11 +150,11 @@ func benchmarkFilter(b *testing.B, heading string) {
 		return submissionAddr, config
 	}
 
-	submissionAddr, config := startPostfixWith(freeAddr(b), freeAddr(b))
+	submissionAddr, config := startPostfixWith(daemon.FreeAddr(b), daemon.FreeAddr(b))
 	toValise := startSource(b, submissionAddr, clients, sender)
 
 	// The baseline's filter is a TCP proxy. It cannot translate LMTP to SMTP, so switch the transport to SMTP.
-	proxyAddr, reinjectAddr := freeAddr(b), freeAddr(b)
+	proxyAddr, reinjectAddr := daemon.FreeAddr(b), daemon.FreeAddr(b)
 	proxyHost, proxyPort, _ := strings.Cut(proxyAddr, ":")
 	submissionAddr, _ = startPostfixWith(proxyAddr, reinjectAddr,
 		"inet:"+docFilterAddr, "["+proxyHost+"]:"+proxyPort,

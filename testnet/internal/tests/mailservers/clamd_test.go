@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 )
 
 // A clamd is a running ClamAV daemon that detects only the test virus, in streams of up to 8 MiB.
@@ -28,13 +30,13 @@ const (
 // startClamd starts a private clamd with a single signature.
 func startClamd(t testing.TB) *clamd {
 	t.Helper()
-	program := requireProgram(t, "clamav-daemon", "clamd")
-	dir := sharedTempDir(t)
+	program := daemon.Program(t, "clamav-daemon", "clamd")
+	dir := daemon.TempDir(t)
 	// The signature matches the text in any type of file (0), at any offset (*).
 	signature := fmt.Appendf(nil, "Valise.Test:0:*:%s\n", hex.EncodeToString([]byte(virus)))
 	check(t, os.WriteFile(filepath.Join(dir, "test.ndb"), signature, 0o644))
 
-	c := &clamd{Addr: freeAddr(t)}
+	c := &clamd{Addr: daemon.FreeAddr(t)}
 	host, port, _ := net.SplitHostPort(c.Addr)
 	conf := filepath.Join(dir, "clamd.conf")
 	settings := fmt.Appendf(nil, `Foreground yes
@@ -46,7 +48,7 @@ StreamMaxLength 8M
 `, dir, dir, host, port)
 	check(t, os.WriteFile(conf, settings, 0o644))
 
-	serve(t, []string{c.Addr}, program, "--config-file="+conf)
+	daemon.Serve(t, []string{c.Addr}, program, "--config-file="+conf)
 	return c
 }
 

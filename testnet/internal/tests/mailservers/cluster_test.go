@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/netio/freeport"
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -57,7 +58,7 @@ func startCluster(t testing.TB, ctx context.Context, nodes int, config string) *
 		cfg, err := node.LoadConfig(filepath.Join(dataDir, node.ConfigName))
 		check(t, err)
 
-		c.pids = append(c.pids, serve(t, []string{cfg.Listen.SMTP}, c.binary, "serve", "--dir", dataDir))
+		c.pids = append(c.pids, daemon.Serve(t, []string{cfg.Listen.SMTP}, c.binary, "serve", "--dir", dataDir))
 		if i == 0 {
 			c.smtp = cfg.Listen.SMTP
 		}

@@ -9,7 +9,7 @@
 //	sender := addUser(t, ctx, v, "sender@example.org", p.Addr)          // submits through Valise to Postfix
 //	c := startClamd(t)                                                  // detects the test virus at c.Addr
 //
-// Further Postfix settings go into postfixConfig.Main and Master, in the syntax of main.cf and master.cf. freeAddr
-// reserves an address that must be known before its listener starts. Each start function returns when the program
-// responds, copies its log to the test's output, and stops it when the test ends.
+// Further Postfix settings go into postfixConfig.Main and Master, in the syntax of main.cf and master.cf.
+// daemon.FreeAddr reserves an address that must be known before its listener starts. Each start function returns when
+// the program responds, copies its log to the test's output, and stops it when the test ends.
 package mailservers

@@ -9,83 +9,18 @@ import (
 	"io"
 	"net"
 	"net/textproto"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/imaptest"
 )
 
-// A dovecot is a running Dovecot that accepts mail for any address.
-type dovecot struct {
-	LMTP, POP3, IMAP string // host:port, without TLS
-	Auth             string // the SASL service for Postfix
-	Password         string // for all users, who log in with their address
-}
+// A dovecot is a running Dovecot, with methods that read its mailboxes.
+type dovecot struct{ *imaptest.Dovecot }
 
-// startDovecot starts a private Dovecot. more is appended to its configuration.
 func startDovecot(t testing.TB, more ...string) *dovecot {
 	t.Helper()
-	program := requireProgram(t, "dovecot-imapd dovecot-pop3d dovecot-lmtpd", "dovecot")
-	d := &dovecot{LMTP: freeAddr(t), POP3: freeAddr(t), IMAP: freeAddr(t), Auth: freeAddr(t), Password: "everybody"}
-	dir := sharedTempDir(t)
-	mail := filepath.Join(dir, "mail")
-	check(t, os.Mkdir(mail, 0o700))
-	const nobody = 65534
-	check(t, os.Chown(mail, nobody, nobody))
-
-	listener := func(name, addr string) string {
-		host, port, _ := net.SplitHostPort(addr)
-		return fmt.Sprintf("inet_listener %s {\n address = %s\n port = %s\n }", name, host, port)
-	}
-	conf := filepath.Join(dir, "dovecot.conf")
-	check(t, os.WriteFile(conf, fmt.Appendf(nil, `
-base_dir = %[1]s/run
-state_dir = %[1]s/state
-log_path = /dev/stderr
-protocols = imap pop3 lmtp
-ssl = no
-disable_plaintext_auth = no
-mail_location = maildir:~/Maildir
-first_valid_gid = 0
-passdb {
- driver = static
- args = password=%[2]s
-}
-userdb {
- driver = static
- args = uid=%[3]d gid=%[3]d home=%[1]s/mail/%%u allow_all_users=yes
-}
-namespace inbox {
- inbox = yes
- mailbox Sent {
-  special_use = \Sent
-  auto = subscribe
- }
-}
-service lmtp {
- %[4]s
-}
-service pop3-login {
- %[5]s
- inet_listener pop3s {
-  port = 0
- }
-}
-service auth {
- %[7]s
-}
-service imap-login {
- %[6]s
- inet_listener imaps {
-  port = 0
- }
-}
-%[8]s
-`, dir, d.Password, nobody, listener("lmtp", d.LMTP), listener("pop3", d.POP3), listener("imap", d.IMAP),
-		listener("auth", d.Auth), strings.Join(more, "\n")), 0o644))
-
-	serve(t, []string{d.LMTP, d.POP3, d.IMAP, d.Auth}, program, "-F", "-c", conf)
-	return d
+	return &dovecot{imaptest.StartDovecot(t, more...)}
 }
 
 // pop3 reads all messages of a mailbox, in order.

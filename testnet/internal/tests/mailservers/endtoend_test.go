@@ -23,6 +23,7 @@ import (
 	gosmtp "github.com/emersion/go-smtp"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/testnet"
 )
 
@@ -166,7 +167,7 @@ func sendSwaks(t *testing.T, ctx context.Context, cluster *testnet.Cluster, send
 		check(t, os.WriteFile(file, content, 0o600))
 		args = append(args, "--attach-type", "application/octet-stream", "--attach-name", name, "--attach", "@"+file)
 	}
-	if out, err := exec.CommandContext(ctx, requireProgram(t, "swaks", "swaks"), args...).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, daemon.Program(t, "swaks", "swaks"), args...).CombinedOutput(); err != nil {
 		t.Fatalf("swaks: %v\n%s", err, strings.TrimSpace(string(out)))
 	}
 }

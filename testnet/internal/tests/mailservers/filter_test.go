@@ -23,6 +23,7 @@ import (
 	gosmtp "github.com/emersion/go-smtp"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 
 	"github.com/valise-mail/valise/node"
@@ -121,8 +122,8 @@ type outgoingSetup struct {
 // instead.
 func startOutgoing(t *testing.T, heading string, dovecot *dovecot, extraLines ...string) *outgoingSetup {
 	t.Helper()
-	setup := &outgoingSetup{submissionAddr: freeAddr(t)}
-	filterAddr, reinjectAddr := freeAddr(t), freeAddr(t)
+	setup := &outgoingSetup{submissionAddr: daemon.FreeAddr(t)}
+	filterAddr, reinjectAddr := daemon.FreeAddr(t), daemon.FreeAddr(t)
 	config := readDocConfig(t, heading,
 		"submission inet", setup.submissionAddr+" inet",
 		docFilterAddr, filterAddr,
@@ -237,18 +238,18 @@ func testOutgoingFilter(t *testing.T, heading string, extraMain []string) {
 // With the directory permissions from the manual, only Postfix's group can use the socket.
 func TestFilterOnUnixSocket(t *testing.T) {
 	t.Parallel()
-	requireProgram(t, "postfix", "postfix")
+	daemon.Program(t, "postfix", "postfix")
 	group, err := user.LookupGroup("postfix")
 	check(t, err)
 	gid, err := strconv.Atoi(group.Gid)
 	check(t, err)
-	dir := filepath.Join(sharedTempDir(t), "valise")
+	dir := filepath.Join(daemon.TempDir(t), "valise")
 	check(t, os.Mkdir(dir, 0o750))
 	check(t, os.Chown(dir, -1, gid))
 	check(t, os.Chmod(dir, 0o750|os.ModeSetgid))
 	socket := filepath.Join(dir, "out")
-	submissionAddr := freeAddr(t)
-	reinjectAddr := freeAddr(t)
+	submissionAddr := daemon.FreeAddr(t)
+	reinjectAddr := daemon.FreeAddr(t)
 
 	dovecot := startDovecot(t)
 	config := readDocConfig(t, "After the queue",
@@ -281,10 +282,10 @@ func TestFilterOnUnixSocket(t *testing.T) {
 // Dovecot's submission service reports the login with XCLIENT.
 func TestFilterBehindDovecotSubmission(t *testing.T) {
 	t.Parallel()
-	requireProgram(t, "dovecot-submissiond", "/usr/lib/dovecot/submission")
-	filterAddr := freeAddr(t)
-	reinjectAddr := freeAddr(t)
-	submissionAddr := freeAddr(t)
+	daemon.Program(t, "dovecot-submissiond", "/usr/lib/dovecot/submission")
+	filterAddr := daemon.FreeAddr(t)
+	reinjectAddr := daemon.FreeAddr(t)
+	submissionAddr := daemon.FreeAddr(t)
 
 	// Point the manual's configuration at this test's addresses.
 	host, portNumber, _ := strings.Cut(filterAddr, ":")
@@ -383,7 +384,7 @@ func (d *dovecot) verifyEmail(
 func TestIncomingFilterDeliversToDovecot(t *testing.T) {
 	t.Parallel()
 	dovecot := startDovecot(t)
-	filterAddr := freeAddr(t)
+	filterAddr := daemon.FreeAddr(t)
 	config := readDocConfig(t, "Incoming mail", "127.0.0.1:10024", filterAddr, "unix:/run/dovecot/lmtp", dovecot.LMTP)
 	cluster, ctx := config.startValise(t)
 	mta := startPostfix(t, config.postfix("error", "virtual_mailbox_domains = example.org",

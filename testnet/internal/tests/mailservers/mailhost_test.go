@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
@@ -41,13 +42,13 @@ type mailHost struct {
 func startMailHost(t *testing.T, kind string) *mailHost {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	h := &mailHost{Cluster: proctest.Start(t, ctx, []string{"berlin"}), t: t, ctx: ctx, ourAddr: freeAddr(t), theirAddr: freeAddr(t)}
+	h := &mailHost{Cluster: proctest.Start(t, ctx, []string{"berlin"}), t: t, ctx: ctx, ourAddr: daemon.FreeAddr(t), theirAddr: daemon.FreeAddr(t)}
 	h.dir = h.Daemons[0].Dir
-	connectorAddr, returnAddr := freeAddr(t), freeAddr(t)
+	connectorAddr, returnAddr := daemon.FreeAddr(t), daemon.FreeAddr(t)
 	h.toValise, h.toHost = startTripwire(t, connectorAddr), startTripwire(t, returnAddr)
 
 	// The host's certificate is not marked for client use. Postfix requires that of the node's.
-	certs := sharedTempDir(t)
+	certs := daemon.TempDir(t)
 	for file, name := range map[string]string{"node": "valise.example.org", "host": "mail.protection.outlook.com"} {
 		usage := "extendedKeyUsage=serverAuth"
 		if file == "node" {
@@ -151,7 +152,7 @@ func (h *mailHost) retryUntilDelivered() {
 }
 
 func (h *mailHost) postqueue(flag string) string {
-	return run(h.t, h.ctx, "", requireProgram(h.t, "postfix", "postqueue"), "-c", filepath.Join(h.postfix.dir, "conf"), flag)
+	return run(h.t, h.ctx, "", daemon.Program(h.t, "postfix", "postqueue"), "-c", filepath.Join(h.postfix.dir, "conf"), flag)
 }
 
 // next returns the next message that leaves the host.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/testnet"
@@ -38,7 +39,7 @@ func TestPostfixMilterRewritesCorpus(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	milterAddr, plainAddr := freeAddr(t), freeAddr(t)
+	milterAddr, plainAddr := daemon.FreeAddr(t), daemon.FreeAddr(t)
 	serveMilter(t, milterAddr)
 	dovecot := startDovecot(t)
 	mailSink, err := testnet.NewMailSink()
@@ -82,7 +83,7 @@ func TestPostfixMilterRewritesCorpus(t *testing.T) {
 // When the milter rejects an invalid X-Valise field, its error text reaches the SMTP client.
 func TestPostfixRelaysMilterRejection(t *testing.T) {
 	t.Parallel()
-	milterAddr := freeAddr(t)
+	milterAddr := daemon.FreeAddr(t)
 	serveMilter(t, milterAddr)
 	dovecot := startDovecot(t)
 	mta := startPostfix(t, postfixConfig{Next: "discard", Main: milterMain(milterAddr, dovecot)})

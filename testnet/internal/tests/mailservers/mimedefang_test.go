@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 )
 
 // mimedefangFilter replaces attachments with links, using MIMEDefang's built-in action.
@@ -30,10 +32,10 @@ sub filter_end { }
 // startMIMEDefang starts MIMEDefang and returns its milter address in Postfix's syntax.
 func startMIMEDefang(t testing.TB, workers int) (milter string) {
 	t.Helper()
-	mimedefang := requireProgram(t, "mimedefang libnet-dns-perl", "mimedefang")
-	multiplexor := requireProgram(t, "mimedefang libnet-dns-perl", "mimedefang-multiplexor")
+	mimedefang := daemon.Program(t, "mimedefang libnet-dns-perl", "mimedefang")
+	multiplexor := daemon.Program(t, "mimedefang libnet-dns-perl", "mimedefang-multiplexor")
 
-	dir := sharedTempDir(t)
+	dir := daemon.TempDir(t)
 	defang, err := user.Lookup("defang")
 	check(t, err)
 	uid, err := strconv.Atoi(defang.Uid)
@@ -51,7 +53,7 @@ func startMIMEDefang(t testing.TB, workers int) (milter string) {
 	check(t, os.WriteFile(worker, fmt.Appendf(nil, "#!/bin/sh\nexec %s.pl -f %s \"$@\"\n", mimedefang, script), 0o755))
 
 	// Start the multiplexor, which manages the Perl workers, in the foreground with a fixed number of workers.
-	serve(t, nil, multiplexor, "-D", "-U", "defang",
+	daemon.Serve(t, nil, multiplexor, "-D", "-U", "defang",
 		"-m", strconv.Itoa(workers), "-x", strconv.Itoa(workers), // minimum and maximum
 		"-z", spool, "-s", socket, "-f", worker,
 		"-b", "600", // seconds that a worker may stay busy
@@ -65,9 +67,9 @@ func startMIMEDefang(t testing.TB, workers int) (milter string) {
 	})
 
 	// Start the milter, which passes messages to the multiplexor.
-	addr := freeAddr(t)
+	addr := daemon.FreeAddr(t)
 	host, port, _ := net.SplitHostPort(addr)
-	serve(t, []string{addr}, mimedefang, "-D", "-U", "defang", "-m", socket, "-z", spool, "-p",
+	daemon.Serve(t, []string{addr}, mimedefang, "-D", "-U", "defang", "-m", socket, "-z", spool, "-p",
 		"inet:"+port+"@"+host, "-X", "-q")
 	return "inet:" + addr
 }

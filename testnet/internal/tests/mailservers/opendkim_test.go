@@ -18,17 +18,19 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 )
 
 // startOpenDKIM starts a milter that signs mail for example.org, and returns its address in Postfix's syntax.
 func startOpenDKIM(t *testing.T) string {
 	t.Helper()
-	program := requireProgram(t, "opendkim", "opendkim")
+	program := daemon.Program(t, "opendkim", "opendkim")
 	dir, err := os.MkdirTemp("/run", "valise-mail-") // OpenDKIM rejects keys under a world-writable directory
 	check(t, err)
 	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
 
-	addr := freeAddr(t)
+	addr := daemon.FreeAddr(t)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	check(t, err)
 	file := filepath.Join(dir, "key.pem")
@@ -43,7 +45,7 @@ func startOpenDKIM(t *testing.T) string {
 			"Domain example.org\nSelector test\nKeyFile %s\nSocket inet:%s@%s\nMode s\n"+
 				"Canonicalization relaxed/simple\nInternalHosts 127.0.0.0/8\n",
 			file, port, host), 0o644))
-	serve(t, []string{addr}, program, "-f", "-x", conf)
+	daemon.Serve(t, []string{addr}, program, "-f", "-x", conf)
 	return "inet:" + addr
 }
 

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 )
 
 // A postfixConfig holds a test's changes to the default Postfix configuration.
@@ -89,12 +91,12 @@ postlog unix-dgram n - n - 1 postlogd
 // startPostfix starts a private Postfix instance.
 func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	t.Helper()
-	control := requireProgram(t, "postfix", "postfix")
+	control := daemon.Program(t, "postfix", "postfix")
 	if os.Getuid() != 0 {
 		t.Fatal("Postfix must be started as root")
 	}
 
-	mta := &postfix{Addr: freeAddr(t), dir: sharedTempDir(t)}
+	mta := &postfix{Addr: daemon.FreeAddr(t), dir: daemon.TempDir(t)}
 	data := filepath.Join(mta.dir, "data")
 	for _, dir := range []string{"conf", "queue", "data"} {
 		check(t, os.Mkdir(filepath.Join(mta.dir, dir), 0o755))
@@ -137,7 +139,7 @@ func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	}
 
 	// The daemon loses its parent-death signal, so -e limits its lifetime in seconds.
-	daemon := filepath.Join(strings.TrimSpace(string(daemonDir)), "master")
-	mta.pid = serve(t, addrs, daemon, "-s", "-e", "1200", "-c", conf)
+	program := filepath.Join(strings.TrimSpace(string(daemonDir)), "master")
+	mta.pid = daemon.Serve(t, addrs, program, "-s", "-e", "1200", "-c", conf)
 	return mta
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 
 	"github.com/valise-mail/valise/node"
@@ -21,14 +22,14 @@ import (
 // mail.
 func TestGeneratedFilterConfigWorks(t *testing.T) {
 	t.Parallel()
-	submissionAddr := freeAddr(t)
-	socket := filepath.Join(sharedTempDir(t), "lmtp")
+	submissionAddr := daemon.FreeAddr(t)
+	socket := filepath.Join(daemon.TempDir(t), "lmtp")
 	// Replace the default addresses in the output with this test's.
 	addresses := strings.NewReplacer(
 		"submission inet", submissionAddr+" inet",
-		"127.0.0.1:10024", freeAddr(t),
-		"127.0.0.1:10025", freeAddr(t),
-		"127.0.0.1:10026", freeAddr(t),
+		"127.0.0.1:10024", daemon.FreeAddr(t),
+		"127.0.0.1:10025", daemon.FreeAddr(t),
+		"127.0.0.1:10026", daemon.FreeAddr(t),
 		"/run/dovecot/lmtp", socket,
 		"unix_listener lmtp", "unix_listener "+socket)
 
