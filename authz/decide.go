@@ -146,11 +146,33 @@ func decideGrant(r Reader, keys *Keyring, req Request, now time.Time) (Claims, G
 
 	// Ignore verified addresses that changed owner after the link was sent.
 	changedOwner := func(a Address) bool { return !SentToCurrentOwner(r, a, g.Created) }
+	if g.Archived {
+		g.Recipients = ownerRecipients(r, &g)
+		changedOwner = func(a Address) bool {
+			_, err := MailboxOf(r, g.Account, a)
+			return err != nil
+		}
+	}
 	req.Proven = slices.DeleteFunc(slices.Clone(req.Proven), changedOwner)
 	if err := checkRecipient(&g, token.claims, req, now); err != nil { // S303
 		return Claims{}, Grant{}, err
 	}
 	return token.claims, g, nil
+}
+
+// ownerRecipients returns the recipients of an archived grant. Once the account no longer has the mailbox from which
+// the files were taken, they include its current mailboxes.
+func ownerRecipients(r Reader, g *Grant) [][32]byte {
+	recipients := [][32]byte{RecipientHash(g.ID, g.Sender)}
+	if m, err := MailboxOf(r, g.Account, g.Sender); err == nil {
+		return append(recipients, RecipientHash(g.ID, m.Address))
+	}
+	for m, err := range Mailboxes(r, g.Account) {
+		if err == nil {
+			recipients = append(recipients, RecipientHash(g.ID, m.Address))
+		}
+	}
+	return recipients
 }
 
 // grantOf loads the grant of a token whose signature is valid. A missing grant may just not have been replicated to
@@ -204,7 +226,7 @@ func CheckSender(r Reader, g *Grant) error {
 		return fmt.Errorf("read account %s: %w", g.Account, err)
 	}
 
-	if !ownsAddress && !a.hadAddress(g.Sender) {
+	if !ownsAddress && !a.hadAddress(g.Sender) && !g.Archived {
 		return denied("S302", ErrUnknownSender)
 	}
 	linksKept := a.Status == Disabled && a.KeepLinks

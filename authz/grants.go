@@ -180,8 +180,8 @@ func hasMailbox(r Reader, id AccountID) bool {
 	return false
 }
 
-// ListGrants yields an account's grants, newest first, including revoked and expired ones. It stops after the first
-// error.
+// ListGrants yields an account's grants, newest first, including revoked and expired ones. Archived grants come
+// last. It stops after the first error.
 func ListGrants(r Reader, id AccountID) iter.Seq2[Grant, error] {
 	return listGrants(r, ownedPrefix(grantByAccountPrefix, id))
 }

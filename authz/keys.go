@@ -133,7 +133,11 @@ func localPrefix(domain, local string) []byte {
 
 func grantByAccountKey(g *Grant) []byte {
 	k := ownedPrefix(grantByAccountPrefix, g.Account)
-	k = binary.BigEndian.AppendUint64(k, ^uint64(g.Created.Unix()))
+	created := g.Created.Unix()
+	if g.Archived {
+		created = 0 // sorts last, so that listing the sent links need not read a whole mailbox's
+	}
+	k = binary.BigEndian.AppendUint64(k, ^uint64(created))
 	return append(k, g.ID[:]...)
 }
 

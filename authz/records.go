@@ -325,6 +325,10 @@ type Grant struct {
 	// the grant's only folder, and nothing can be read.
 	MaxUploadBytes int64 `cbor:"20,keyasint,omitempty"`
 	UploadOnly     bool  `cbor:"21,keyasint,omitempty"`
+
+	// Archived marks the link to attachments that were taken from an existing mailbox. It shares nothing: it opens only
+	// for its own account, whichever address that has now.
+	Archived bool `cbor:"22,keyasint,omitempty"`
 }
 
 // LinkSettings are the fields of a Grant that can be changed.

@@ -136,7 +136,7 @@ func (g *Grant) givesAccessTo(id FileID, now time.Time) bool {
 }
 
 // RevokeMailbox revokes the grants sent from a mailbox's address, aliases or +tags, and returns those that were still
-// valid. It works in batches like RevokeFile.
+// valid. It skips archived grants, which were not sent, and works in batches like RevokeFile.
 func RevokeMailbox(
 	rw ReadWriter, m Mailbox, from []byte, limit int, at time.Time, reason string,
 ) (revoked []GrantID, next []byte, err error) {
@@ -146,7 +146,7 @@ func RevokeMailbox(
 	}
 
 	for _, g := range grants {
-		if !g.RevokedAt.IsZero() || !m.Has(g.Sender) {
+		if !g.RevokedAt.IsZero() || !m.Has(g.Sender) || g.Archived {
 			continue
 		}
 		if err := revoke(rw, &g, at, reason); err != nil {

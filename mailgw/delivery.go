@@ -250,7 +250,7 @@ func (d *delivery) checkHeader(ctx context.Context, h *message.Header, opts *mes
 		return errTooManyHops
 	}
 	if id, ok := h.First("Message-ID"); ok && len(id.Raw) < 1000 {
-		d.sending.MessageID = strings.Trim(id.Value(), "<>")
+		d.sending.MessageID = strings.ToValidUTF8(strings.Trim(id.Value(), "<>"), "\ufffd") // the ledger stores only UTF-8
 	}
 	// The Message field is a digest that identifies the message.
 	d.sending.Message = h.Digest()

@@ -56,13 +56,16 @@ func (b *Block) language() i18n.Lang {
 
 // intro returns the line above the link.
 func (b *Block) intro(lang i18n.Lang) string {
-	if custom := b.Intro[string(lang)]; custom != "" && CheckIntro(custom) == nil && !b.Incoming {
+	if custom := b.Intro[string(lang)]; custom != "" && CheckIntro(custom) == nil && !b.Incoming && !b.Archived {
 		return b.expandIntro(custom, lang)
 	}
 	return b.defaultIntro(lang)
 }
 
 func (b *Block) defaultIntro(lang i18n.Lang) string {
+	if b.Archived {
+		return lang.T("mail.links.intro_archived", "count", len(b.Files))
+	}
 	if b.Incoming {
 		return lang.T("mail.links.intro_incoming", "count", len(b.Files))
 	}

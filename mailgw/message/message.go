@@ -65,6 +65,9 @@ type Options struct {
 	// Resigned means that the message will be signed again. Its DKIM and ARC signatures then do not prevent extraction,
 	// and WriteRewritten omits them if anything was extracted.
 	Resigned bool
+	// Delivered means that the message is already in a mailbox, where no server verifies it again. Its DKIM and ARC
+	// signatures then do not prevent extraction, and stay in the header.
+	Delivered bool
 	// OwnLink, if not nil, reports whether a URL is one of this organisation's links. An attachment that is a
 	// placeholder for such a link is left in place, regardless of Wish. See also Message.OwnLinks.
 	OwnLink func(url string) bool
@@ -104,6 +107,8 @@ type Block struct {
 	Intro map[string]string
 	// Incoming means that the recipient's organisation stores the files, not the sender's. Intro is then ignored.
 	Incoming bool
+	// Archived means that the files were moved from a mailbox to its owner's drive. Intro is then ignored.
+	Archived bool
 	// Until is when the links expire. Zero means never.
 	Until time.Time
 	// Files has one entry for each part of Message.Taken, in the same order.

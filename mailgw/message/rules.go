@@ -160,7 +160,7 @@ func messageVeto(h *Header, root *node, o *Options) (mailreport.Reason, string) 
 		return mailreport.Encrypted, "encrypted"
 	}
 	// Rewriting would break a DKIM signature, which is harmless only if it will be replaced or has been verified.
-	if !o.Resigned && !signaturesChecked(h, o.AuthServID) {
+	if !o.Resigned && !o.Delivered && !signaturesChecked(h, o.AuthServID) {
 		return mailreport.DKIM, "DKIM-signed"
 	}
 	if root.ambiguous {

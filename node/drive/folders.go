@@ -311,7 +311,7 @@ func EnsureTreeEntry(tx authz.ReadWriter, id authz.FileID, now time.Time) error 
 		ID:      id,
 		Drive:   f.Account,
 		Name:    f.Name,
-		Newest:  drivetree.Newest{Version: f.Newest, Size: newest.Size, Root: newest.Root.Bytes()},
+		Newest:  drivetree.Newest{Version: f.Newest, Size: newest.Size, Root: newest.Root.Bytes(), Attributes: newest.Attributes},
 		Created: f.Created,
 		Changed: f.Changed,
 	}, drivetree.Actor{Account: f.Account, At: now})

@@ -63,6 +63,9 @@ func checkEditable(tx authz.Reader, g *authz.Grant) error {
 	if !g.RevokedAt.IsZero() {
 		return errhint.Add(errkind.Invalidf("the link has been revoked"), "create a new link")
 	}
+	if g.Archived {
+		return errhint.Add(errkind.Invalidf("the link of a slimmed message cannot be changed"), "share the file from the drive")
+	}
 	for _, f := range g.Files {
 		if f.RevokedAt.IsZero() && !mayShare(tx, g.Account, f) {
 			return errkind.Errorf(apitypes.ErrForbidden, "you can no longer share %q, so you can only revoke this link", f.Name)
@@ -83,9 +86,16 @@ func mayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool 
 // urlOf returns the URL of a link, or "" if its token cannot be reproduced.
 func (l *Links) urlOf(g *authz.Grant) string {
 	token, ok := l.tokenOf(g)
+	if !ok {
+		return ""
+	}
+	return l.urlWith(g, token)
+}
+
+func (l *Links) urlWith(g *authz.Grant, token authz.Token) string {
 	root, err := cid.Cast(g.Files[0].Root)
 	switch {
-	case !ok || err != nil:
+	case err != nil:
 		return ""
 	case g.UploadOnly:
 		return linktypes.UploadURL(l.Origin(), token)

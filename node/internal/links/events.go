@@ -39,6 +39,9 @@ func (l *Links) auditShared(s Sharing, shared Shared) {
 		if s.Terms.fileRequest {
 			e.About = "file request"
 		}
+		if s.archived != nil {
+			e.About = "archived mail, owner only"
+		}
 		for _, id := range shared.IDs {
 			e.Files = append(e.Files, string(id))
 		}

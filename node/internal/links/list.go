@@ -191,6 +191,9 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 			if err != nil {
 				return err
 			}
+			if g.Archived {
+				break // these come last, and were sent to nobody
+			}
 			if !g.Ended(now).IsZero() && !r.All {
 				continue
 			}

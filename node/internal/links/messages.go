@@ -31,16 +31,26 @@ type SentMessage struct {
 }
 
 // recordMessage records a message in the transaction that grants its files.
-func (l *Links) recordMessage(tx *replication.Tx, sent authz.Sending, m SentMessage, files []authz.GrantFile) error {
-	// Fail if the key that encrypted the content has been rotated meanwhile.
-	if err := keyring.CheckEpoch(tx, keyring.Content, m.Content.Epoch()); err != nil {
-		return err
-	}
-	r := blobs.MessageRecord{Rest: m.Content.Encode(sent.Created), Octets: m.Octets, Private: m.private, Trace: m.traceBytes}
+func (l *Links) recordMessage(tx *replication.Tx, s *Sharing, files []authz.GrantFile) error {
+	sent, m := s.Sending, s.Message
+	r := blobs.MessageRecord{Archived: s.archived}
 	for _, f := range files {
 		r.Files = append(r.Files, string(f.File))
 		r.Roots = append(r.Roots, f.Root)
 	}
+	if m == nil { // its attachments were only copied
+		records.Put(tx, blobs.MessageKey(sent.Account, sent.ID), r)
+		return nil
+	}
+
+	// Fail if the key that encrypted the content has been rotated meanwhile.
+	if err := keyring.CheckEpoch(tx, keyring.Content, m.Content.Epoch()); err != nil {
+		return err
+	}
+	r.Rest = m.Content.Encode(sent.Created)
+	r.Octets = m.Octets
+	r.Private = m.private
+	r.Trace = m.traceBytes
 	records.Put(tx, blobs.MessageKey(sent.Account, sent.ID), r)
 	tx.Add(drive.SpaceKey(sent.Account), m.Content.Size) // charge the quota
 	return l.Blobs.Copies.Record(tx, m.Placed)
@@ -102,6 +112,9 @@ func (l *Links) Original(tx *replication.Tx, account authz.AccountID, id authz.S
 		o.files = append(o.files, c)
 	}
 
+	if len(r.Rest) == 0 {
+		return nil, errNotStored
+	}
 	remainder, err := drive.DecodeContent(r.Rest)
 	if err != nil {
 		return o, err

@@ -34,20 +34,40 @@ const (
 	maxLinks    = 100 // genuine links per message
 )
 
+// A FoundLink is a genuine link in the text of a message. It may only be quoted there.
+type FoundLink struct {
+	grant authz.GrantID
+	token authz.Token
+}
+
+// FindLinks returns the header of a message, and this organisation's links in it.
+func (l *Links) FindLinks(r io.Reader) (header *message.Header, links []FoundLink, err error) {
+	header, err = message.Words(r, minTokenLen, maxTokenLen, func(word string) {
+		if len(links) == maxLinks {
+			return
+		}
+		claims, err := authz.VerifySignature(authz.Token(word), l.Cluster.SigningKeys)
+		if err == nil && !slices.ContainsFunc(links, func(link FoundLink) bool { return link.grant == claims.Grant }) {
+			links = append(links, FoundLink{claims.Grant, authz.Token(word)})
+		}
+	})
+	return header, links, err
+}
+
+// MessageID returns the Message-ID of a header as authz.Sending stores it.
+func MessageID(h *message.Header) string {
+	const maxLength = 1000
+	if f, ok := h.First("Message-ID"); ok && len(f.Raw) < maxLength {
+		return strings.ToValidUTF8(strings.Trim(f.Value(), "<>"), "\ufffd")
+	}
+	return ""
+}
+
 // Original returns the original of a message whose attachments were replaced by links, and records the access in the
 // audit log. The links only identify the message, so the organisation can restore its own mail even if they were
 // revoked.
 func (a Admin) Original(ctx context.Context, rewritten io.Reader) (io.ReadSeekCloser, error) {
-	var links []authz.GrantID
-	header, err := message.Words(rewritten, minTokenLen, maxTokenLen, func(word string) {
-		if len(links) == maxLinks {
-			return
-		}
-		claims, err := authz.VerifySignature(authz.Token(word), a.Core.Cluster.SigningKeys)
-		if err == nil && !slices.Contains(links, claims.Grant) {
-			links = append(links, claims.Grant)
-		}
-	})
+	header, links, err := a.Core.FindLinks(rewritten)
 	if err != nil {
 		return nil, errkind.Invalidf("read the message: %w", err)
 	}
@@ -56,14 +76,10 @@ func (a Admin) Original(ctx context.Context, rewritten io.Reader) (io.ReadSeekCl
 			"pass the whole message as a mail client saves it (.eml); changes made in transit do not matter")
 	}
 
-	messageID := ""
-	if f, ok := header.First("Message-ID"); ok {
-		messageID = strings.Trim(f.Value(), "<>")
-	}
 	event := a.NewEvent(adminlog.MailRead)
 	var original *SentOriginal
 	err = a.Core.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) error {
-		g, err := grantOfMessage(tx, links, messageID)
+		g, err := grantOfMessage(tx, links, MessageID(header))
 		if err != nil {
 			return err
 		}
@@ -112,10 +128,10 @@ func (s UserService) Message(ctx context.Context, account, link string) (io.Read
 // grantOfMessage selects the grant that belongs to the message with the given Message-ID, because a reply may also
 // quote the links of other messages. If no grant matches, for example because the ID was rewritten, it selects the
 // first, which precedes any quoted text.
-func grantOfMessage(tx *replication.Tx, links []authz.GrantID, messageID string) (first authz.Grant, err error) {
+func grantOfMessage(tx *replication.Tx, links []FoundLink, messageID string) (first authz.Grant, err error) {
 	var notFoundErr error
 	for _, link := range links {
-		g, err := authz.LoadGrant(tx, link)
+		g, err := authz.LoadGrant(tx, link.grant)
 		if errors.Is(err, authz.ErrNotFound) {
 			notFoundErr = err
 			continue

@@ -38,6 +38,7 @@ type Sharing struct {
 	To           *auditlog.Recipients // nil if no recipients are named
 	author       *auditlog.Recipients // for incoming mail; nil: the sender
 	Message      *SentMessage
+	archived     *blobs.Archived // for a message from an existing mailbox
 	sessionCheck operator.SessionCheck
 }
 
@@ -45,7 +46,8 @@ type Sharing struct {
 type File struct {
 	Name string
 	blobs.PlacedContent
-	existingID authz.FileID // set for an existing entry
+	existingID   authz.FileID // set for an existing entry
+	existingRoot cid.Cid      // selects one of its versions; undefined: the newest
 }
 
 // Shared is the result of Share: the links to insert into a message.
@@ -59,26 +61,68 @@ type Shared struct {
 
 // Share commits the files, versions, replica records, sent-message record and grants in one transaction. The links are
 // valid from that commit on, but nobody has them until Share returns.
-func (l *Links) Share(ctx context.Context, s Sharing) (result Shared, err error) {
+func (l *Links) Share(ctx context.Context, s Sharing) (Shared, error) {
+	if err := l.prepareSharing(ctx, &s); err != nil {
+		return Shared{}, err
+	}
+	return l.commitSharing(ctx, s)
+}
+
+// shareEach is like Share for many messages, which share transactions. It returns the error of each.
+func (l *Links) shareEach(ctx context.Context, sharings []Sharing) []error {
+	attempts := make([]*shareAttempt, len(sharings))
+	rejections := make([]error, len(sharings))
+	for i := range sharings {
+		rejections[i] = l.prepareSharing(ctx, &sharings[i])
+		if rejections[i] == nil {
+			attempts[i], rejections[i] = l.newShareAttempt(sharings[i])
+		}
+	}
+
+	errs := l.Cluster.Ledger.UpdateEach(ctx, len(sharings), func(tx *replication.Tx, i int) error {
+		if rejections[i] != nil {
+			return rejections[i]
+		}
+		return l.recordShare(tx, attempts[i])
+	})
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			l.finishShare(attempts[i])
+		case blobs.IsOutdated(err) && rejections[i] == nil:
+			_, errs[i] = l.commitSharing(ctx, sharings[i])
+		default:
+			errs[i] = blobs.QuotaError(err)
+		}
+	}
+	return errs
+}
+
+// prepareSharing completes the terms and recipients of s, and waits for the virus scans.
+func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
 	if err := s.Terms.prepare(ctx, l, s.Sending); err != nil {
-		return result, err
+		return err
 	}
 	if s.To == nil && len(s.Terms.To) > 0 {
 		s.To, err = l.AuditLog.Recipients(operator.AddressStrings(s.Terms.To))
 		if err != nil {
-			return result, err
+			return err
 		}
 	}
 
 	for i, f := range s.Files {
 		if f.existingID == "" && !f.Content.Root.Defined() {
-			return result, errkind.Invalidf("the ID of a file is empty")
+			return errkind.Invalidf("the ID of a file is empty")
 		}
 		if err := l.Blobs.AwaitScan(ctx, s.Sending, i+1, s.Files[i].Name, &s.Files[i].PlacedContent); err != nil {
-			return result, err
+			return err
 		}
 	}
+	return nil
+}
 
+// commitSharing retries if, before the commit, the keys are rotated or a node may have dropped its replica of an upload.
+func (l *Links) commitSharing(ctx context.Context, s Sharing) (Shared, error) {
 	var uploads []*blobs.PlacedContent
 	for i := range s.Files {
 		if s.Files[i].existingID == "" {
@@ -89,15 +133,133 @@ func (l *Links) Share(ctx context.Context, s Sharing) (result Shared, err error)
 		uploads = append(uploads, &s.Message.PlacedContent)
 	}
 
+	var attempt *shareAttempt
 	commit := func() (err error) {
-		result, err = l.shareOnce(ctx, s)
+		attempt, err = l.newShareAttempt(s)
+		if err != nil {
+			return err
+		}
+		return l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return l.recordShare(tx, attempt) })
+	}
+	err := l.Blobs.RetryIfLapsed(ctx, func() error { return l.Cluster.WithCurrentKeys(commit) }, uploads...)
+	if err != nil {
+		return Shared{}, blobs.QuotaError(err)
+	}
+	return l.finishShare(attempt), nil
+}
+
+// A shareAttempt holds the tokens and IDs for a Sharing, which are generated outside the transaction because that may
+// be retried. It is valid until the keys are rotated.
+type shareAttempt struct {
+	Sharing
+	signingEpoch uint32
+	grants       []authz.Grant
+	newIDs       []authz.FileID
+
+	result       Shared
+	roots, names []string // for the URLs
+}
+
+func (l *Links) newShareAttempt(s Sharing) (*shareAttempt, error) {
+	s, err := l.rewrapUploads(s)
+	if err != nil {
+		return nil, err
+	}
+	key, epoch, err := l.Cluster.Keys.SigningKey()
+	if err != nil {
+		return nil, err
+	}
+	grants, links, err := s.Terms.grants(s.Sending, authz.Signer{ID: authz.KeyID(epoch), Key: key}, l.Cluster.Clock())
+	if err != nil {
+		return nil, err
+	}
+	newIDs := make([]authz.FileID, len(s.Files))
+	for i := range newIDs {
+		newIDs[i] = drive.NewFileID()
+	}
+	return &shareAttempt{
+		Sharing:      s,
+		signingEpoch: epoch,
+		grants:       grants,
+		newIDs:       newIDs,
+		roots:        make([]string, len(s.Files)),
+		names:        make([]string, len(s.Files)),
+		result: Shared{
+			allLinks:     links,
+			IDs:          make([]authz.FileID, len(s.Files)),
+			versions:     make([]uint32, len(s.Files)),
+			deduplicated: make([]bool, len(s.Files)),
+		},
+	}, nil
+}
+
+// recordShare writes all records of an attempt.
+func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
+	if err := s.sessionCheck.Check(tx); err != nil {
 		return err
 	}
-	// Retry if, before the commit, the keys are rotated or a node may have dropped its replica of an upload.
-	err = l.Blobs.RetryIfLapsed(ctx, func() error { return l.Cluster.WithCurrentKeys(commit) }, uploads...)
-	if err != nil {
-		return result, err
+	if _, undone := tx.Get(undoneKey(s.Sending.ID)); undone {
+		return fmt.Errorf("sent message %s: %w", s.Sending.ID, ErrUndone)
 	}
+	if err := keyring.CheckEpoch(tx, keyring.Signing, s.signingEpoch); err != nil {
+		return err
+	}
+
+	// The account may have been merged while the files were uploaded.
+	s.Sending.Account = drivetree.CurrentAccount(tx, s.Sending.Account)
+
+	// Store the uploaded files, and build the grant's entry for each file or folder.
+	var files []authz.GrantFile
+	usesQuota := s.Message != nil
+	for i, f := range s.Files {
+		id := f.existingID
+		if id == "" {
+			s.result.deduplicated[i] = drive.Stores(tx, s.Sending.Account, f.Content.Root)
+			usesQuota = usesQuota || !s.result.deduplicated[i]
+			var err error
+			id, err = l.attach(tx, s.newIDs[i], s.Sending, f)
+			if err != nil {
+				return err
+			}
+		}
+
+		entry, err := s.grantEntry(tx, id, f.existingID != "")
+		if err == nil && f.existingRoot.Defined() {
+			err = entry.pin(tx, f)
+		}
+		if err != nil {
+			return err
+		}
+		s.result.IDs[i] = id
+		s.result.versions[i] = entry.version
+		s.roots[i] = entry.root.String()
+		s.names[i] = entry.file.Name
+		files = append(files, entry.file)
+	}
+
+	if s.Message != nil || s.archived != nil {
+		if err := l.recordMessage(tx, &s.Sharing, files); err != nil {
+			return err
+		}
+	}
+	if usesQuota {
+		if err := blobs.EnforceQuota(tx, s.Sending.Account); err != nil {
+			return err
+		}
+	}
+	return s.issueGrants(tx, s.grants, files)
+}
+
+// finishShare audits a committed attempt, and returns its links.
+func (l *Links) finishShare(s *shareAttempt) Shared {
+	links := s.result.allLinks
+	for i := range links {
+		links[i].setURLs(l, s.roots, s.names)
+		if s.Terms.fileRequest {
+			links[i].Files[0] = linktypes.UploadURL(l.Origin(), links[i].Token)
+		}
+	}
+	s.result.Issued = links[0]
 
 	// The uploaded bytes are now part of the account's recorded usage.
 	for _, f := range s.Files {
@@ -106,103 +268,8 @@ func (l *Links) Share(ctx context.Context, s Sharing) (result Shared, err error)
 	if s.Message != nil {
 		l.Blobs.CountUnrecorded(s.Sending.Account, -s.Message.Content.Size)
 	}
-	l.auditShared(s, result)
-	return result, nil
-}
-
-// shareOnce makes one attempt at Share. It fails if the keys are rotated before it commits.
-func (l *Links) shareOnce(ctx context.Context, s Sharing) (Shared, error) {
-	s, err := l.rewrapUploads(s)
-	if err != nil {
-		return Shared{}, err
-	}
-
-	// Generate tokens and IDs outside the transaction, which may be retried.
-	key, epoch, err := l.Cluster.Keys.SigningKey()
-	if err != nil {
-		return Shared{}, err
-	}
-	grants, links, err := s.Terms.grants(s.Sending, authz.Signer{ID: authz.KeyID(epoch), Key: key}, l.Cluster.Clock())
-	if err != nil {
-		return Shared{}, err
-	}
-	newIDs := make([]authz.FileID, len(s.Files))
-	for i := range newIDs {
-		newIDs[i] = drive.NewFileID()
-	}
-	result := Shared{
-		allLinks:     links,
-		IDs:          make([]authz.FileID, len(s.Files)),
-		versions:     make([]uint32, len(s.Files)),
-		deduplicated: make([]bool, len(s.Files)),
-	}
-	roots := make([]string, len(s.Files))
-	names := make([]string, len(s.Files))
-
-	err = l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		if err := s.sessionCheck.Check(tx); err != nil {
-			return err
-		}
-		if _, undone := tx.Get(undoneKey(s.Sending.ID)); undone {
-			return fmt.Errorf("sent message %s: %w", s.Sending.ID, ErrUndone)
-		}
-		if err := keyring.CheckEpoch(tx, keyring.Signing, epoch); err != nil {
-			return err
-		}
-
-		// The account may have been merged while the files were uploaded.
-		s.Sending.Account = drivetree.CurrentAccount(tx, s.Sending.Account)
-
-		// Store the uploaded files, and build the grant's entry for each file or folder.
-		var files []authz.GrantFile
-		usesQuota := s.Message != nil
-		for i, f := range s.Files {
-			id := f.existingID
-			if id == "" {
-				result.deduplicated[i] = drive.Stores(tx, s.Sending.Account, f.Content.Root)
-				usesQuota = usesQuota || !result.deduplicated[i]
-				var err error
-				id, err = l.attach(tx, newIDs[i], s.Sending, f)
-				if err != nil {
-					return err
-				}
-			}
-
-			entry, err := s.grantEntry(tx, id, f.existingID != "")
-			if err != nil {
-				return err
-			}
-			result.IDs[i] = id
-			result.versions[i] = entry.version
-			roots[i] = entry.root.String()
-			names[i] = entry.file.Name
-			files = append(files, entry.file)
-		}
-
-		if s.Message != nil {
-			if err := l.recordMessage(tx, s.Sending, *s.Message, files); err != nil {
-				return err
-			}
-		}
-		if usesQuota {
-			if err := blobs.EnforceQuota(tx, s.Sending.Account); err != nil {
-				return err
-			}
-		}
-		return s.issueGrants(tx, grants, files)
-	})
-	if err != nil {
-		return Shared{}, blobs.QuotaError(err)
-	}
-
-	for i := range links {
-		links[i].setURLs(l, roots, names)
-		if s.Terms.fileRequest {
-			links[i].Files[0] = linktypes.UploadURL(l.Origin(), links[i].Token)
-		}
-	}
-	result.Issued = links[0]
-	return result, nil
+	l.auditShared(s.Sharing, s.result)
+	return s.result
 }
 
 // rewrapUploads returns a copy of s in which the keys of all uploads are encrypted with the current generation (epoch)
@@ -232,6 +299,14 @@ type grantedEntry struct {
 	file    authz.GrantFile
 	root    cid.Cid // for the URL
 	version uint32  // 0 for a folder
+}
+
+// pin makes the entry refer to the version and the name that f had as an attachment.
+func (e *grantedEntry) pin(tx authz.Reader, f File) error {
+	_, v, err := drive.WithRoot(tx, f.existingID, f.existingRoot)
+	e.root = f.existingRoot
+	e.file = authz.GrantFile{File: f.existingID, Name: f.Name, Root: e.root.Bytes(), Mode: authz.Pinned, Size: v.Size}
+	return err
 }
 
 // grantEntry checks that the sender may share a file or folder, and describes it. fromDrive is true if the sender

@@ -44,6 +44,7 @@ const (
 	userRequest  origin = iota
 	outgoingMail        // by the mail gateway
 	incomingMail        // for the organisation's own user, so the sharing policy does not apply
+	archivedMail        // likewise, for a message from an existing mailbox
 )
 
 var errAlreadyExpired = errhint.Add(errkind.Invalidf("the link would already have expired"), "choose an expiry in the future")
@@ -51,6 +52,7 @@ var errAlreadyExpired = errhint.Add(errkind.Invalidf("the link would already hav
 // newGrant returns a grant without files, recipients or a token.
 func (t Terms) newGrant(id authz.GrantID, created time.Time) authz.Grant {
 	g := authz.Grant{ID: id, Created: created, Reusable: t.reusable, UploadOnly: t.fileRequest}
+	g.Archived = t.origin == archivedMail
 	linksettings.Assign(&g, t.LinkSettings)
 	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
 	// derived from it offline, and the expiry of mail is the operator's decision.
@@ -119,7 +121,7 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 			return err
 		}
 		policy, err := policyFor(tx, s.Account)
-		if err != nil || t.origin == incomingMail {
+		if err != nil || t.origin == incomingMail || t.origin == archivedMail {
 			return err
 		}
 		return t.applyPolicy(policy, s.Created)

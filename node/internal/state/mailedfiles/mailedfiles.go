@@ -55,7 +55,7 @@ func findSecondMessage(tx authz.Reader, id authz.FileID, limit int) (bool, error
 			return false, err
 		}
 		for _, granted := range g.Files {
-			if granted.File != id || !isForMessage(granted, sent) {
+			if granted.File != id || g.Archived || !isForMessage(granted, sent) {
 				continue
 			}
 			if origin != "" && origin != sent.Origin() {

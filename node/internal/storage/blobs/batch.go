@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/ipfs/go-cid"
@@ -29,9 +30,10 @@ type Batch struct {
 }
 
 type batchFile struct {
-	scope  string
-	sealed store.SealedContent
-	placed *PlacedContent
+	scope     string
+	needsScan bool
+	sealed    store.SealedContent
+	placed    *PlacedContent
 }
 
 // BeginBatch waits for an upload slot for the files in body. The caller must close the batch.
@@ -45,6 +47,17 @@ func (svc *Service) BeginBatch(ctx context.Context, body io.Reader) (*Batch, err
 
 // Add is like Service.Upload, but its result is complete only after Commit. The batch remains usable if r fails.
 func (b *Batch) Add(ctx context.Context, account authz.AccountID, mediaType string, r io.Reader) (*PlacedContent, error) {
+	return b.add(ctx, account, batchFile{scope: string(account), needsScan: true}, mediaType, r)
+}
+
+// AddMessage is like Add for the Rest blob of a MessageRecord.
+func (b *Batch) AddMessage(ctx context.Context, account authz.AccountID, id authz.SendingID, r io.Reader) (*PlacedContent, error) {
+	return b.add(ctx, account, batchFile{scope: MessageScope(account, id)}, "", r)
+}
+
+func (b *Batch) add(
+	ctx context.Context, account authz.AccountID, file batchFile, mediaType string, r io.Reader,
+) (*PlacedContent, error) {
 	svc := b.service
 	r, err := svc.LimitToQuota(account, r)
 	if err != nil {
@@ -59,12 +72,12 @@ func (b *Batch) Add(ctx context.Context, account authz.AccountID, mediaType stri
 
 	seal := func(key store.ScopeKey, add emit) (store.SealedContent, error) { return store.Seal(ctx, r, key, add) }
 	var noScanner *scanner // Commit starts the scans
-	placed, sealed, err := svc.sealInto(ctx, b.upload, string(account), mediaType, noScanner, seal)
+	file.placed, file.sealed, err = svc.sealInto(ctx, b.upload, file.scope, mediaType, noScanner, seal)
 	if err != nil {
 		return nil, err
 	}
-	b.files = append(b.files, batchFile{string(account), sealed, placed})
-	return placed, nil
+	b.files = append(b.files, file)
+	return file.placed, nil
 }
 
 // Commit returns once the write quorum has all added files on disk, and their virus scans have started.
@@ -94,10 +107,11 @@ func (b *Batch) startScans(ctx context.Context) (err error) {
 	if svc.Scanner == nil {
 		return nil
 	}
-	for i, file := range b.files {
+	files := slices.DeleteFunc(slices.Clone(b.files), func(f batchFile) bool { return !f.needsScan })
+	for i, file := range files {
 		if i >= scanWorkers {
 			select {
-			case <-b.files[i-scanWorkers].placed.scan.done:
+			case <-files[i-scanWorkers].placed.scan.done:
 			case <-ctx.Done():
 				return fmt.Errorf("virus scan: %w", context.Cause(ctx))
 			case <-svc.Lifecycle.Context().Done():
@@ -132,7 +146,7 @@ func (svc *Service) RecordEach(ctx context.Context, refs []Reference) (errs []er
 	for len(errs) < len(refs) {
 		rest := refs[len(errs):]
 		for i, err := range svc.recordUntilOutdated(ctx, rest) {
-			if isOutdated(err) {
+			if IsOutdated(err) {
 				errs = append(errs, svc.RecordContent(ctx, rest[i].Placed, rest[i].Create))
 				break
 			}
@@ -145,8 +159,8 @@ func (svc *Service) RecordEach(ctx context.Context, refs []Reference) (errs []er
 	return errs
 }
 
-// isOutdated reports whether an upload needs a newer key or new replicas. RecordContent provides both.
-func isOutdated(err error) bool {
+// IsOutdated reports whether an upload needs a newer key or new replicas. RecordContent provides both.
+func IsOutdated(err error) bool {
 	return errors.Is(err, keyring.ErrChanged) || errors.Is(err, copies.ErrLapsed)
 }
 
@@ -162,7 +176,7 @@ func (svc *Service) recordUntilOutdated(ctx context.Context, refs []Reference) [
 	var last int // the upload that was tried last; a transaction that runs again returns to an earlier one
 	var lastErr error
 	return svc.Cluster.Ledger.UpdateEach(ctx, len(refs), func(tx *replication.Tx, i int) error {
-		if i <= last || !isOutdated(lastErr) {
+		if i <= last || !IsOutdated(lastErr) {
 			last = i
 			lastErr = svc.recordIn(tx, refs[i].Placed, refs[i].Create)
 		}

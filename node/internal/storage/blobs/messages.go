@@ -31,6 +31,8 @@ type MessageRecord struct {
 	Octets  int64    `cbor:"4,keyasint"` // size of the whole message
 	Private bool     `cbor:"5,keyasint,omitempty"`
 	Trace   int64    `cbor:"6,keyasint,omitempty"` // number of leading bytes that recipients must not see
+
+	Archived *Archived `cbor:"7,keyasint,omitempty"` // set for a message from an existing mailbox
 	replication.Unknown
 }
 
@@ -152,6 +154,9 @@ func releaseMessagesOf(tx *replication.Tx, deleted authz.FileID, limit int) erro
 		}
 		if err := r.releaseRest(tx, key); err != nil {
 			return err
+		}
+		if r.Archived != nil {
+			r.Archived.AuthorName = nil // erased together with the subject
 		}
 		if slices.ContainsFunc(r.Files, func(id string) bool { return fileExists(tx, authz.FileID(id)) }) {
 			records.Put(tx, key, r)

@@ -1,0 +1,126 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/mailgw/message"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
+)
+
+// An ArchivedMessage is a message from an existing mailbox, whose content has been uploaded.
+type ArchivedMessage struct {
+	blobs.Archived
+	ID                                 authz.SendingID
+	MessageID, Subject, From, FromName string
+	Files                              []File
+	Rest                               *SentMessage // nil if the attachments are only copied
+}
+
+// Archive records messages of a mailbox in shared transactions, and returns the error of each. Each gets one pinned
+// link that never expires and opens only for the account.
+func (l *Links) Archive(
+	ctx context.Context, account authz.AccountID, box authz.Address, messages []ArchivedMessage,
+) ([]error, error) {
+	var sharings []Sharing
+	for _, m := range messages {
+		author, err := l.AuditLog.Recipients([]string{m.From})
+		if err != nil {
+			return nil, err
+		}
+		m.AuthorName = l.SealSubject(m.ID, m.FromName)
+		sharings = append(sharings, Sharing{
+			Sending: authz.Sending{
+				ID:        m.ID,
+				Account:   account,
+				MessageID: m.MessageID,
+				Message:   m.Sum[:16],
+				Subject:   l.SealSubject(m.ID, m.Subject),
+				From:      box,
+				Created:   l.Cluster.Now(),
+			},
+			Files:    m.Files,
+			Mode:     authz.Pinned,
+			Terms:    Terms{To: []authz.Address{box}, Proof: true, viaLogin: true, origin: archivedMail},
+			author:   author,
+			Message:  m.Rest,
+			archived: &m.Archived,
+		})
+	}
+	return l.shareEach(ctx, sharings), nil
+}
+
+// OwnerCanVerify reports whether a mailbox's user can log in or be sent a verification code.
+func (l *Links) OwnerCanVerify(ctx context.Context, account authz.AccountID, box authz.Address) bool {
+	_, _, err := l.Mailboxes.MailboxForCodes(ctx, account, box)
+	return err == nil || !l.hasNoLogin(account)
+}
+
+// ReusableFiles returns the attachments of an archived message that are still in the account's own drive and not in the
+// trash, by their index among the message's parts. They have no names.
+func ReusableFiles(tx authz.Reader, m blobs.StoredMessage) (map[int]File, error) {
+	files := map[int]File{}
+	for i, part := range m.Archived.Parts {
+		root, err := cid.Cast(m.Roots[i])
+		if err != nil {
+			return nil, err
+		}
+		file, _, err := drive.Newest(tx, authz.FileID(m.Files[i]))
+		if err == nil {
+			_, _, err = drive.WithRoot(tx, file.ID, root)
+		}
+		switch {
+		case errors.Is(err, drive.ErrNoFile), errors.Is(err, drive.ErrNoVersion):
+		case err != nil:
+			return nil, err
+		case file.Account == m.Account:
+			files[part] = File{existingID: file.ID, existingRoot: root}
+		}
+	}
+	return files, nil
+}
+
+// ArchivedBlock returns the link and the files for the replacement of an archived message. It returns authz.ErrNotFound
+// unless the link would serve all of them to the owner.
+func (l *Links) ArchivedBlock(tx *replication.Tx, id authz.SendingID) (message.Block, error) {
+	for g, err := range authz.GrantsOfSending(tx, id) {
+		if err != nil {
+			return message.Block{}, err
+		}
+		token, _ := l.tokenOf(&g)
+		landing, err := authz.DecideLanding(tx, l.Cluster.SigningKeys, token, []authz.Address{g.Sender}, l.Cluster.Now())
+		if err != nil && !errors.Is(err, authz.ErrAccessDenied) {
+			return message.Block{}, err
+		}
+		if len(landing.Files) == len(g.Files) {
+			return l.blockOf(tx, &g, token), nil
+		}
+	}
+	return message.Block{}, fmt.Errorf("working link of message %s: %w", id, authz.ErrNotFound)
+}
+
+// SentBlock returns the record of the account's message for which a link was created, and the block that replaced its
+// attachments, without the language and the branding. It returns authz.ErrNotFound for another account's link.
+func (l *Links) SentBlock(tx *replication.Tx, account authz.AccountID, link FoundLink) (authz.Sending, message.Block, error) {
+	g, err := ownGrant(tx, account, link.grant)
+	if err != nil {
+		return authz.Sending{}, message.Block{}, err
+	}
+	sent, err := authz.LoadSending(tx, g.Sending)
+	return sent, l.blockOf(tx, &g, link.token), err
+}
+
+func (l *Links) blockOf(tx *replication.Tx, g *authz.Grant, token authz.Token) message.Block {
+	url := l.urlWith(g, token)
+	b := message.Block{Landing: url, Until: g.TokenExpiry(), Archived: g.Archived, Incoming: isIncoming(tx, g)}
+	for _, f := range g.Files {
+		b.Files = append(b.Files, message.File{Name: f.Name, Size: f.Size, URL: url})
+	}
+	return b
+}

@@ -1,0 +1,74 @@
+// Package archive stores the attachments and originals of messages from an existing mailbox, and gives them back.
+//
+// An archived message has the same records as one that the mail gateway has rewritten, so backups, exports, quotas and
+// erasure treat both alike. Its ID starts with a hash of the mailbox and the message, by which a later run finds it.
+//
+// Storing has three steps: upload and record the content, rebuild the message from the store and compare it, and mark
+// it as slimmed. Only then is the replacement handed out. The mark exempts the message and its files from retention.
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+)
+
+// Reasons to skip a message, in addition to those of packages imapslim and mailreport.
+const (
+	NoSaving    imapslim.Reason = "no-saving"    // the replacement would not be smaller
+	Infected    imapslim.Reason = "infected"     // the virus scanner rejected an attachment
+	NotVerified imapslim.Reason = "not-verified" // the store did not give the message back
+	Modified    imapslim.Reason = "modified"     // it differs from what Valise wrote, so restoring could lose text
+)
+
+// Config describes one mailbox.
+type Config struct {
+	Links   *links.Links
+	Account authz.AccountID
+	Address authz.Address
+
+	// These are the mail gateway's settings; see mailgw.Config.
+	Threshold int64
+	SpoolDir  string
+	Language  string
+	Intro     map[string]string
+}
+
+// An Archive implements imapslim.Archive for one run on one mailbox.
+type Archive struct {
+	config Config
+	links  *links.Links
+
+	commitMu   sync.Mutex // serialises the workers' transactions, which would conflict
+	unrestored sync.Map   // has the authz.SendingID of each message of which Original could not restore a copy
+}
+
+var _ imapslim.Archive = (*Archive)(nil)
+
+// New returns the archive of a mailbox.
+func New(c Config) *Archive { return &Archive{config: c, links: c.Links} }
+
+// Rules returns the value for imapslim.Config.Rules.
+func (a *Archive) Rules() string { return fmt.Sprintf("1 %d", a.config.Threshold) }
+
+// LinkTexts returns the value for imapslim.Config.LinkTexts.
+func (a *Archive) LinkTexts() []string { return []string{a.links.Origin().Host} }
+
+// OwnerCanOpen reports whether the mailbox's user has a way to open the links. If not, they need an invitation.
+func (a *Archive) OwnerCanOpen(ctx context.Context) bool {
+	return a.links.OwnerCanVerify(ctx, a.config.Account, a.config.Address)
+}
+
+func (a *Archive) language() string {
+	return cmp.Or(a.links.Mailboxes.LanguageOf(a.config.Account), a.config.Language)
+}
+
+func (a *Archive) accent() string {
+	return orgsettings.Source{Ledger: a.links.Cluster.Ledger}.Brand().Accent
+}

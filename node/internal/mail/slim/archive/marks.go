@@ -1,0 +1,124 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
+)
+
+// This file records on which stored messages the mailbox depends. In doubt, a message stays marked as slimmed.
+
+// load returns a stored message of the account. Its Archived field is nil unless it exists and is archived.
+func (a *Archive) load(tx authz.Reader, id authz.SendingID) (blobs.StoredMessage, error) {
+	m := blobs.StoredMessage{Account: a.config.Account, ID: id}
+	_, err := records.Get(tx, blobs.MessageKey(m.Account, id), &m.MessageRecord)
+	return m, err
+}
+
+// markSlimmed skips the messages of which anything has been deleted since they were verified.
+func (a *Archive) markSlimmed(ctx context.Context, items []*item) error {
+	now := a.links.Cluster.Now()
+	errs := a.links.Cluster.Ledger.UpdateEach(ctx, len(items), func(tx *replication.Tx, i int) error {
+		it := items[i]
+		m, err := a.load(tx, it.id)
+		if err := cmp.Or(err, a.checkAllowed(tx, it.copyOnly)); err != nil {
+			return err
+		}
+		if len(m.Rest) == 0 {
+			return fmt.Errorf("the stored message was deleted: %w", drive.ErrNoFile)
+		}
+		if files, err := links.ReusableFiles(tx, m); len(files) < len(m.Files) {
+			return cmp.Or(err, fmt.Errorf("an attachment was deleted from the drive: %w", drive.ErrNoFile))
+		}
+
+		if !slices.Contains(m.Archived.Replacements, it.replacementSum) {
+			m.Archived.Replacements = append(m.Archived.Replacements, it.replacementSum)
+		}
+		m.Archived.Issued += it.copies
+		m.Archived.IssuedAt = now
+		m.Archived.Restored = false
+		it.result.Reused = m.Archived.Issued > 1
+		records.Put(tx, blobs.MessageKey(m.Account, m.ID), m.MessageRecord)
+		return nil
+	})
+	for i, err := range errs {
+		if err := items[i].absorb(err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Release implements imapslim.Archive. It deletes nothing: unused files stay in the drive, and the next run reuses them.
+func (a *Archive) Release(ctx context.Context, unused, restored []string) error {
+	err := a.change(ctx, unused, func(m *blobs.Archived) {
+		if m.Issued == 1 { // otherwise a twin may use it
+			m.Issued = 0
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return a.change(ctx, restored, func(m *blobs.Archived) { m.Restored = true })
+}
+
+// Settle unmarks the restored messages after an Unslim run that has covered the whole mailbox. It does nothing if the
+// report shows that copies of their replacements may remain.
+func (a *Archive) Settle(ctx context.Context, report imapslim.Report) error {
+	for reason, count := range report.Skipped {
+		if count > 0 && reason != imapslim.OriginalIsGone && reason != Modified {
+			return nil
+		}
+	}
+	var restored []string
+	err := a.links.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for m, err := range blobs.ArchivedMessages(tx, a.config.Account, "") {
+			if err != nil {
+				return err
+			}
+			if _, hasCopy := a.unrestored.Load(m.ID); m.Archived.Restored && !hasCopy {
+				restored = append(restored, string(m.ID))
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return a.change(ctx, restored, func(m *blobs.Archived) {
+		if m.Restored {
+			m.Issued = 0
+			m.Restored = false
+		}
+	})
+}
+
+// change edits archived messages. It skips those from another mailbox of the account, which may still depend on them.
+func (a *Archive) change(ctx context.Context, ids []string, edit func(*blobs.Archived)) error {
+	errs := a.links.Cluster.Ledger.UpdateEach(ctx, len(ids), func(tx *replication.Tx, i int) error {
+		m, err := a.load(tx, authz.SendingID(ids[i]))
+		if err != nil || m.Archived == nil {
+			return err
+		}
+		sent, err := authz.LoadSending(tx, m.ID)
+		if err != nil {
+			return err
+		}
+		if source, err := authz.MailboxOf(tx, m.Account, sent.From); err == nil && !source.Has(a.config.Address) {
+			return nil
+		}
+		edit(m.Archived)
+		records.Put(tx, blobs.MessageKey(m.Account, m.ID), m.MessageRecord)
+		return nil
+	})
+	return cmp.Or(errs...)
+}

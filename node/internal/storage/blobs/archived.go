@@ -1,0 +1,86 @@
+package blobs
+
+import (
+	"bytes"
+	"iter"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A message is archived when its attachments are stored from an existing mailbox. It is slimmed while that mailbox may
+// hold a replacement without them, so that Valise has the only copy.
+
+// ArchivedIDStart begins the sent-message ID of every archived message.
+const ArchivedIDStart = "box-"
+
+// Archived is the part of a MessageRecord that only archived messages have.
+type Archived struct {
+	Date       time.Time     `cbor:"1,keyasint"`
+	Sum        [32]byte      `cbor:"2,keyasint"` // SHA-256 of the message as it was in the mailbox
+	Size       int64         `cbor:"3,keyasint"` // less than Octets if its last line had no line break
+	Parts      []int         `cbor:"4,keyasint"` // for each file, its index among the message's parts
+	AuthorName *authz.Sealed `cbor:"5,keyasint,omitempty"`
+
+	// Replacements has the SHA-256 of each replacement. They differ if, for example, the owner's language has changed.
+	Replacements [][32]byte `cbor:"6,keyasint,omitempty"`
+	// Issued counts the replacements that were handed out since the mailbox was last known to have none.
+	Issued   int       `cbor:"7,keyasint,omitempty"`
+	IssuedAt time.Time `cbor:"8,keyasint,omitzero"`
+	// Restored means that a replacement has been restored since. The mailbox may still have copies of it.
+	Restored bool `cbor:"9,keyasint,omitempty"`
+	replication.Unknown
+}
+
+type archivedFields Archived
+
+// MarshalCBOR preserves unknown fields.
+func (a Archived) MarshalCBOR() ([]byte, error) { return replication.Marshal(archivedFields(a)) }
+
+// UnmarshalCBOR preserves unknown fields.
+func (a *Archived) UnmarshalCBOR(data []byte) error {
+	return replication.Unmarshal(data, (*archivedFields)(a))
+}
+
+// IsSlimmed reports whether a mailbox depends on the record and its files.
+func (r *MessageRecord) IsSlimmed() bool { return r.Archived != nil && r.Archived.Issued > 0 }
+
+// A StoredMessage is a MessageRecord with the parts of its key.
+type StoredMessage struct {
+	MessageRecord
+	Account authz.AccountID
+	ID      authz.SendingID
+}
+
+// ArchivedMessages yields an account's archived messages whose IDs continue with idStart after ArchivedIDStart.
+func ArchivedMessages(tx authz.Reader, account authz.AccountID, idStart string) iter.Seq2[StoredMessage, error] {
+	return func(yield func(StoredMessage, error) bool) {
+		prefix := MessageKey(account, authz.SendingID(ArchivedIDStart+idStart))
+		for key, value := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+			_, id, _ := bytes.Cut(key, []byte{0})
+			m := StoredMessage{Account: account, ID: authz.SendingID(id)}
+			err := replication.Unmarshal(value, &m.MessageRecord)
+			if (err != nil || m.Archived != nil) && !yield(m, err) {
+				return
+			}
+		}
+	}
+}
+
+// SlimmedWith yields the slimmed messages that depend on a file. A file can have more links than a write transaction
+// may scan, so call it in a view or a dry run.
+func SlimmedWith(tx authz.Reader, file authz.FileID) iter.Seq2[StoredMessage, error] {
+	return func(yield func(StoredMessage, error) bool) {
+		for g, err := range authz.GrantsOfFile(tx, file) {
+			m := StoredMessage{Account: g.Account, ID: g.Sending}
+			if err == nil && g.Archived {
+				_, err = records.Get(tx, MessageKey(m.Account, m.ID), &m.MessageRecord)
+			}
+			if (err != nil || m.IsSlimmed()) && !yield(m, err) {
+				return
+			}
+		}
+	}
+}
