@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/emersion/go-imap/v2"
-
 	"github.com/valise-mail/valise/internal/netio/imapconn"
 )
 
@@ -49,14 +47,7 @@ var commonNames = []string{
 func (c *conn) selectFolder(configured string) error {
 	c.folder = configured
 	if configured == "" {
-		caps, err := c.client.Capability().Wait() // capabilities change after login
-		if err != nil {
-			return err
-		}
-		var o imap.ListOptions
-		// Ask for the \Sent attribute if possible (RFC 6154, section 2). Other servers may report it unasked.
-		o.ReturnSpecialUse = caps.Has(imap.CapSpecialUse) && caps.Has(imap.CapListExtended)
-		folders, err := c.client.List("", "*", &o).Collect()
+		folders, err := c.client.List()
 		if err != nil {
 			return fmt.Errorf("list folders: %w", err)
 		}
@@ -66,31 +57,22 @@ func (c *conn) selectFolder(configured string) error {
 		}
 	}
 
-	if _, err := c.client.Select(c.folder, &imap.SelectOptions{ReadOnly: true}).Wait(); err != nil {
+	if _, err := c.client.Do(imapconn.Line("EXAMINE").Quoted(imapconn.EncodeName(c.folder)), nil); err != nil {
 		return fmt.Errorf("open folder %q: %w", c.folder, err)
 	}
 	return nil
 }
 
 // findSentFolder returns the folder with the \Sent attribute, or else the best match in commonNames, or "".
-func findSentFolder(folders []*imap.ListData) string {
+func findSentFolder(folders []imapconn.Folder) string {
 	best, bestRank := "", len(commonNames)
 	for _, f := range folders {
-		if slices.Contains(f.Attrs, imap.MailboxAttrNoSelect) || slices.Contains(f.Attrs, imap.MailboxAttrNonExistent) {
-			continue
+		if f.Has(`\Sent`) {
+			return f.Name
 		}
-		if slices.Contains(f.Attrs, imap.MailboxAttrSent) {
-			return f.Mailbox
-		}
-
-		name := f.Mailbox
-		inbox := "INBOX" + string(f.Delim)
-		if len(name) > len(inbox) && strings.EqualFold(name[:len(inbox)], inbox) {
-			name = name[len(inbox):] // some servers put all folders under INBOX
-		}
-		i := slices.IndexFunc(commonNames, func(u string) bool { return strings.EqualFold(u, name) })
+		i := slices.IndexFunc(commonNames, func(u string) bool { return strings.EqualFold(u, f.ShortName()) })
 		if i >= 0 && i < bestRank {
-			best, bestRank = f.Mailbox, i
+			best, bestRank = f.Name, i
 		}
 	}
 	return best
@@ -99,30 +81,17 @@ func findSentFolder(folders []*imap.ListData) string {
 // appendMessage appends a message, unless the folder already has one with that Message-ID.
 func (c *conn) appendMessage(messageID string, size int64, write func(io.Writer) error) error {
 	if messageID != "" {
-		found, err := c.client.UIDSearch(&imap.SearchCriteria{
-			Header: []imap.SearchCriteriaHeaderField{{Key: "Message-ID", Value: "<" + messageID + ">"}},
-		}, nil).Wait()
+		found, err := c.client.Search(imapconn.Line("UID SEARCH HEADER Message-ID").Quoted("<" + messageID + ">"))
 		if err != nil {
 			return fmt.Errorf("search for the message in %q: %w", c.folder, err)
 		}
-		if len(found.AllUIDs()) > 0 {
+		if len(found) > 0 {
 			return nil
 		}
 	}
 
-	cmd := c.client.Append(c.folder, size, &imap.AppendOptions{Flags: []imap.Flag{imap.FlagSeen}})
-	err := write(cmd)
-	if err != nil {
-		c.abort() // the only way to abort mid-message
-	}
-	if closeErr := cmd.Close(); err == nil {
-		err = closeErr
-	}
-	// Prefer the server's rejection, which may have caused the write error.
-	if _, serverErr := cmd.Wait(); serverErr != nil {
-		err = serverErr
-	}
-	if err != nil {
+	command := imapconn.Line("APPEND").Quoted(imapconn.EncodeName(c.folder)).Text(`(\Seen)`).Literal(size, write)
+	if _, err := c.client.Do(command, nil); err != nil {
 		return fmt.Errorf("append to %q: %w", c.folder, err)
 	}
 	return nil

@@ -9,8 +9,7 @@ import (
 // writeChunk is the amount of data that must be sent within one timeout.
 const writeChunk = 32 << 10
 
-// A progressConn fails once no data has moved in either direction for the timeout. It ignores the deadlines of the
-// IMAP library, which allows five minutes for a message of any size, but waits forever for a response to begin.
+// A progressConn fails once no data has moved in either direction for the timeout.
 type progressConn struct {
 	net.Conn
 	timeout time.Duration
@@ -39,9 +38,3 @@ func (c *progressConn) Write(p []byte) (written int, err error) {
 	}
 	return written, nil
 }
-
-// SetReadDeadline does nothing.
-func (c *progressConn) SetReadDeadline(time.Time) error { return nil }
-
-// SetWriteDeadline does nothing.
-func (c *progressConn) SetWriteDeadline(time.Time) error { return nil }
