@@ -196,3 +196,9 @@ func Refused(err error) bool {
 	imapErr, ok := errors.AsType[*imap.Error](err)
 	return ok && imapErr.Type != imap.StatusResponseTypeBye && imapErr.Code != imap.ResponseCodeUnavailable
 }
+
+// Failed reports whether err is a failure of the connection, or any rejection by the server.
+func Failed(err error) bool {
+	_, rejected := errors.AsType[*imap.Error](err)
+	return rejected || errors.Is(err, ErrLost)
+}

@@ -32,6 +32,8 @@ type Config struct {
 	Archive Archive
 	Journal Journal
 	Mode    Mode
+	// FinishOnly makes Run return once it has finished the replacements of an interrupted run.
+	FinishOnly bool
 
 	// Folders limits the work to these folders, without their subfolders. Empty means all personal folders.
 	Folders []string
@@ -72,7 +74,7 @@ type Result struct {
 	Reused bool   // ID existed before this call, so it is never passed to Release as unused
 	Files  int    // number of attachments
 	Size   int64  // of the replacement; in CopyOnly mode, of the attachments
-	// Open returns the replacement. It is called at most once, and not by a survey or in CopyOnly mode. Message.Content
+	// Open returns the replacement. It may be called repeatedly, but not by a survey or for CopyOnly. Message.Content
 	// stays valid until the reader is closed.
 	Open func(ctx context.Context) (io.ReadCloser, error)
 }
