@@ -44,3 +44,18 @@ func (s State) backupJournal() apitypes.Finding {
 	}
 	return subj.good("the revocation journal is written to the backup")
 }
+
+// backupsAfterRestore warns until a restored cluster is backed up. Its old backups would satisfy the other checks for days.
+func (s State) backupsAfterRestore() []apitypes.Finding {
+	subj := subject{check: "backup schedule", clusterWide: true}
+	switch {
+	case s.Restored.At.IsZero() || s.Restored.Rollback != nil:
+		return nil
+	case s.BackupEvery > 0 || s.Backup.After(s.Restored.At):
+		return []apitypes.Finding{subj.good("backups have resumed since the restore")}
+	}
+	return []apitypes.Finding{subj.finding(apitypes.Warning,
+		"the restore turned scheduled backups off, and no backup has been made since",
+		"new files and revocations are not backed up",
+		`run "valise setup --backup DIR", and then "valise reload"`)}
+}

@@ -1,9 +1,12 @@
 package checks
 
 import (
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/backups"
 )
 
@@ -20,5 +23,24 @@ func TestBackupHistory(t *testing.T) {
 		if got := (State{BackupHistory: history}).backupHistory(); !strings.Contains(got.What, want) {
 			t.Errorf("%+v: got %q, want %q", history, got.What, want)
 		}
+	}
+}
+
+func TestRestoredClusterWarnsUntilBackupsResume(t *testing.T) {
+	t.Parallel()
+	restored := healthyState()
+	restored.BackupEvery = 0
+	restored.Restored.At = restored.Backup.Add(time.Minute)
+	scheduled, manual := restored, restored
+	scheduled.BackupEvery = time.Hour
+	manual.Backup = restored.Restored.At.Add(time.Minute)
+
+	warns := func(s State) bool {
+		return slices.ContainsFunc(s.Evaluate(), func(f apitypes.Finding) bool {
+			return f.Check == "backup schedule" && f.Level == apitypes.Warning
+		})
+	}
+	if !warns(restored) || warns(scheduled) || warns(manual) || warns(healthyState()) {
+		t.Errorf("got %v, want a warning for this state only", restored.backupsAfterRestore())
 	}
 }

@@ -103,7 +103,8 @@ func (m *Monitor) runRound(ctx context.Context, tracker *alertState, includeExte
 		return err
 	}
 
-	findings := Sorted(state.Evaluate(), m.ExternalFindings()).Findings
+	// Administrators must not see the names of users' files.
+	findings := Sorted(state.WithoutFileNames().Evaluate(), m.ExternalFindings()).Findings
 	alerts, reported := tracker.alerts(findings, state.Ledger.State, state.Copies.Lost)
 	if len(alerts) > 0 {
 		err = m.mailAlerts(ctx, state, alerts)

@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,5 +30,32 @@ func TestFindingsWithoutFileNames(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(full), "dismissals") {
 			t.Errorf("for the operator: %v", full)
 		}
+	}
+}
+
+func TestAlertsNameNoFiles(t *testing.T) {
+	t.Parallel()
+	state := healthyState()
+	state.Ledger.State = "leader"
+	state.Copies.Lost = 1
+	state.LostFiles = []apitypes.LostFile{{Kind: apitypes.LostCurrent, Path: "dismissals.pdf"}}
+	state.Unmanaged = []UnmanagedFolder{{Name: "dismissals"}}
+	var mailed string
+	monitor := Monitor{
+		State: func(context.Context) (State, error) { return state, nil },
+		Save:  func([]byte) error { return nil },
+		Mail: func(_ context.Context, subject, text string) error {
+			mailed += subject + text
+			return nil
+		},
+	}
+	var tracker alertState
+	for range alertThreshold {
+		if err := monitor.runRound(t.Context(), &tracker, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if mailed == "" || strings.Contains(mailed, "dismissals") {
+		t.Errorf("got %q, want an alert without names", mailed)
 	}
 }

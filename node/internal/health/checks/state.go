@@ -125,6 +125,7 @@ func (s State) Evaluate() []apitypes.Finding {
 		findings = append(findings, s.restoreTest(), s.backupHistory())
 	}
 	findings = append(findings, s.rollback()...)
+	findings = append(findings, s.backupsAfterRestore()...)
 
 	if !s.Backup.IsZero() || len(s.BackupDamage) > 0 {
 		findings = append(findings, s.backupDamage())
