@@ -39,6 +39,7 @@ type importPlan struct {
 	result   apitypes.ImportResult
 	accounts []importedAccount
 	joins    map[string]map[authz.AccountID]bool // by group
+	members  map[string][]authz.AccountID        // by group, the file's accounts that are already in it
 }
 
 // ImportAccounts creates accounts without credentials in one transaction, and then adds them to their groups. If the
@@ -84,7 +85,7 @@ func (a Admin) importFile(ctx context.Context, r apitypes.ImportFileRequest, tim
 }
 
 func (a Admin) planImport(ctx context.Context, lines []apitypes.ImportAccount) (importPlan, error) {
-	plan := importPlan{joins: map[string]map[authz.AccountID]bool{}}
+	plan := importPlan{joins: map[string]map[authz.AccountID]bool{}, members: map[string][]authz.AccountID{}}
 	if err := a.Cluster.CatchUp(ctx); err != nil {
 		return plan, records.WithHint(err)
 	}
@@ -96,7 +97,7 @@ func (a Admin) planImport(ctx context.Context, lines []apitypes.ImportAccount) (
 	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		validGroups := map[string]bool{}
 		for _, line := range lines {
-			imported, err := planAccount(tx, line)
+			imported, err := a.planAccount(tx, line)
 			if base, tagged := imported.address.Tagged(); tagged && !imported.exists && lineOf[base] > 0 {
 				err = errkind.Invalidf("%s is an alias of %s on line %d", imported.address, base, lineOf[base])
 			}
@@ -106,7 +107,7 @@ func (a Admin) planImport(ctx context.Context, lines []apitypes.ImportAccount) (
 			}
 			plan.add(tx, line, imported)
 		}
-		return nil
+		return plan.addInterruptedJoins(tx)
 	})
 	return plan, err
 }
@@ -134,16 +135,46 @@ func (p *importPlan) add(tx authz.Reader, line apitypes.ImportAccount, imported 
 	}
 	for _, name := range line.Groups {
 		if imported.exists && drivetree.IsInGroup(tx, name, imported.account.ID) {
-			continue
+			p.members[name] = append(p.members[name], imported.account.ID)
+		} else {
+			p.join(name, imported.account.ID)
 		}
-		if p.joins[name] == nil {
-			p.joins[name] = map[authz.AccountID]bool{}
-		}
-		p.joins[name][imported.account.ID] = true
 	}
 }
 
-func planAccount(tx authz.Reader, line apitypes.ImportAccount) (importedAccount, error) {
+func (p *importPlan) join(group string, id authz.AccountID) {
+	if p.joins[group] == nil {
+		p.joins[group] = map[authz.AccountID]bool{}
+	}
+	p.joins[group][id] = true
+}
+
+// addInterruptedJoins repeats the joins that reached a group, but not all of its folders.
+func (p *importPlan) addInterruptedJoins(tx authz.Reader) error {
+	groupsOf := map[authz.AccountID][]string{} // by folder, so that each is read once
+	for name := range p.members {
+		for _, folder := range drivetree.FoldersOfGroup(tx, name) {
+			groupsOf[folder] = append(groupsOf[folder], name)
+		}
+	}
+	for folder, names := range groupsOf {
+		unsynced, err := drivetree.UnsyncedMembers(tx, folder)
+		if err != nil {
+			return err
+		}
+		slices.Sort(unsynced)
+		for _, name := range names {
+			for _, id := range p.members[name] {
+				if _, found := slices.BinarySearch(unsynced, id); found {
+					p.join(name, id)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (a Admin) planAccount(tx authz.Reader, line apitypes.ImportAccount) (importedAccount, error) {
 	address, addressErr := authz.ParseTypedAddress(line.Address)
 	roles, rolesErr := authz.ParseOffice(cmp.Or(line.Role, "none"))
 	quota, quotaErr := blobs.ParseQuota(cmp.Or(line.Quota, "default"))
@@ -169,7 +200,11 @@ func planAccount(tx authz.Reader, line apitypes.ImportAccount) (importedAccount,
 	imported.exists = true
 	imported.account, err = authz.LoadAccount(tx, mailbox.Account)
 	if err == nil && imported.account.Status != authz.Active {
-		err = errkind.Invalidf("%s belongs to a disabled account; %s", address, returnHint(address))
+		hint := returnHint(address)
+		if a.By != "" {
+			hint = "remove the line, enable the account, or add the new owner of the address on the Users page"
+		}
+		err = errkind.Invalidf("%s belongs to a disabled account; %s", address, hint)
 	}
 	return imported, err
 }
