@@ -35,6 +35,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.FindAccounts.Bind(a.FindAccounts),
 		adminapi.AccountDetails.Bind(a.AccountDetails),
 		adminapi.RenameAccount.Bind(a.RenameAccount),
+		adminapi.SetPrimaryAddress.Bind(a.SetPrimaryAddress),
 		adminapi.ImportFile.Bind(a.ImportFile),
 		adminapi.AddAccount.Bind(a.AddAccount),
 		adminapi.ChangeAccount.Bind(a.ChangeAccount),

@@ -64,6 +64,8 @@ var outsideRestoreModel = map[string]string{
 		admin.ChangeSettings user.EditLink`,
 	"reads users and groups, or sets a name that grants no access": `
 		admin.FindAccounts admin.AccountDetails admin.FindGroups admin.DescribeGroup admin.RenameAccount`,
+	"makes the same changes as a rename through SCIM, and removes no address": `
+		admin.SetPrimaryAddress`,
 	"makes the same changes as ImportAccounts": `
 		admin.ImportFile`,
 	"TestRestoreFollowsGroupChanges restores it": `

@@ -7,8 +7,8 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/console"
@@ -30,10 +30,9 @@ var (
 	_ console.Backend = roleAPI{}
 )
 
-// Read implements console.Backend. Some operations read or change a setting depending on their request, so it is not
-// enough to leave out those that always change something.
+// Read implements console.Backend. Transactions fail too, in case console.Reading lists an operation that can write.
 func (ra roleAPI) Read(ctx context.Context) (context.Context, adminapi.Table) {
-	refuse := func(authz.Reader) error { return errkind.Errorf(errkind.Forbidden, "only a form can make changes") }
+	refuse := func(authz.Reader) error { return console.ErrReadOnly }
 	reader := ra.admin.onBehalfOf(operator.Operator{Cluster: ra.admin.Operator.Cluster, Session: refuse})
 	return cluster.WithRequester(ctx, "", refuse), console.Reading(reader.Operations())
 }
@@ -49,6 +48,28 @@ func (ra roleAPI) Act(ctx context.Context, c session.Caller) (context.Context, a
 
 // IsRecentLogin implements console.Backend.
 func (ra roleAPI) IsRecentLogin(c session.Caller) bool { return ra.isRecentLogin(c) }
+
+// AuditSearch implements console.Backend.
+func (ra roleAPI) AuditSearch(ctx context.Context, c session.Caller, s console.Search) error {
+	event := audit.Event{Act: s.Action, By: string(c.Account), About: s.Detail}
+	if s.MessageID != "" {
+		event.Message = audit.MessageDigest(s.MessageID)
+	}
+	if s.Owner != "" {
+		owner, _ := ra.admin.Account(ctx, s.Owner) // a search may name an account that no longer exists
+		event.Account = string(owner)
+	}
+	log := ra.admin.auditAdmin.Service
+	if s.Recipient != "" {
+		recipients, err := log.Recipients([]string{string(s.Recipient)})
+		if err != nil {
+			return err
+		}
+		event.Persons = recipients.IDs()
+	}
+	log.RecordAggregated(event)
+	return nil
+}
 
 // AuditList calls each for every audit event that matches r.
 func (ra roleAPI) AuditList(

@@ -165,7 +165,7 @@ func (l *List) decode(data []byte, encoding string) (string, error) {
 	if i := strings.IndexRune(text, utf8.RuneError); i >= 0 {
 		line := 1 + strings.Count(text[:i], "\n")
 		return "", errhint.Add(fmt.Errorf("line %d is not valid %s", line, cmp.Or(encoding, "UTF-8")),
-			`save the file as "CSV UTF-8", or name its encoding, as in --encoding windows-1252`)
+			`save the file as "CSV UTF-8", or name its encoding; for example, use --encoding windows-1252`)
 	}
 	return text, nil
 }

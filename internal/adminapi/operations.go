@@ -62,6 +62,8 @@ var (
 	AccountDetails = call[apitypes.AccountsRequest, apitypes.AccountDetails]("/v1/accounts/details")
 	// RenameAccount sets a user's name.
 	RenameAccount = action[apitypes.RenameAccountRequest]("/v1/accounts/rename")
+	// SetPrimaryAddress changes a user's first address, and keeps the others.
+	SetPrimaryAddress = action[apitypes.PrimaryAddressRequest]("/v1/accounts/primary-address")
 	// ImportFile starts or continues the import of a CSV file.
 	ImportFile = call[apitypes.ImportFileRequest, apitypes.ImportPlan]("/v1/accounts/import-file")
 	// AddAccount adds an account.

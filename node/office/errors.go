@@ -3,11 +3,13 @@ package office
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
@@ -19,7 +21,9 @@ type problem struct {
 	Text, Hint string
 	Lang       web.Lang // of Text and Hint
 	Field      *field   // set when the template renders the field that is at fault
+	LoginURL   string   // set if the form can be submitted again after a login
 	fieldName  string
+	isConflict bool // see form.Replacing
 }
 
 // A translatedError describes bad input in the caller's language.
@@ -32,12 +36,18 @@ func (translatedError) Unwrap() error   { return errkind.Invalid }
 func invalid(field, text string) error { return errfield.Add(translatedError(text), field) }
 
 // belongsOnForm reports whether an action's error is shown with its form, rather than handled by fail.
-func belongsOnForm(err error) bool {
-	if errors.Is(err, session.ErrUnauthenticated) || errors.Is(err, session.ErrReauthRequired) || errors.Is(err, errBadForm) {
+func (r *request) belongsOnForm(err error) bool {
+	if errors.Is(err, session.ErrReauthRequired) {
+		return r.isFromPage()
+	}
+	if errors.Is(err, session.ErrUnauthenticated) || errors.Is(err, errBadForm) {
 		return false
 	}
 	return err != api.ErrNotFound // an error that wraps it names what is missing, which may be a typing mistake
 }
+
+// isFromPage reports whether the request submits a page's form, rather than coming from a script.
+func (r *request) isFromPage() bool { return r.PostForm.Has("once") }
 
 // report makes the page that is rendered next show err.
 func (r *request) report(err error) {
@@ -50,6 +60,13 @@ func (r *request) report(err error) {
 
 	r.status = apitypes.HTTPStatus(err)
 	switch {
+	case errors.Is(err, session.ErrReauthRequired):
+		r.status = http.StatusForbidden
+		p.Text = r.T("console.form.login_too_old")
+		p.LoginURL = loginThen(withQuery(r.pageURL(), "done", doneLogin))
+	case errors.Is(err, precondition.ErrChanged):
+		p.Text = r.T("console.form.conflict")
+		p.isConflict = true
 	case p.Text != "":
 		r.status = http.StatusUnprocessableEntity
 	case errkind.Of(err) == errkind.Internal: // its text may name paths on the server, or users' files
@@ -66,14 +83,18 @@ func (r *request) report(err error) {
 	r.notice = ""
 }
 
-// hintOf returns an error's hint. If the error can be corrected in a field, it omits advice on commands and flags.
+// hintOf returns an error's hint without the clauses that advise on flags. It keeps those that name a command only if the
+// input is not at fault, since the remedy then needs the operator.
 func hintOf(err error) string {
-	hint := errhint.Of(err)
-	namesCommand := strings.Contains(hint, " --") || strings.Contains(hint, `"valise `)
-	if namesCommand && errfield.Of(err) != "" {
-		return ""
-	}
-	return web.Printable(hint)
+	inInput := errfield.Of(err) != "" || isBadInput(err)
+	clauses := slices.DeleteFunc(strings.Split(errhint.Of(err), "; "), func(clause string) bool {
+		return strings.Contains(" "+clause, " --") || inInput && strings.Contains(clause, `"valise `)
+	})
+	return web.Printable(strings.Join(clauses, "; "))
+}
+
+func isBadInput(err error) bool {
+	return slices.Contains([]errkind.Kind{errkind.Invalid, errkind.InvalidName, errkind.Duplicate, errkind.NotFound}, errkind.Of(err))
 }
 
 // fail responds to an error that the user cannot fix on the current page.
@@ -83,7 +104,7 @@ func (r *request) fail(err error) {
 		r.config.AskLogIn(r.w, r.Request, err)
 	case errors.Is(err, session.ErrReauthRequired):
 		target := r.loginURL()
-		if r.PostForm.Has("once") { // a page's form was submitted, and is not repeated after the login
+		if r.isFromPage() { // the action is not repeated after the login
 			target += "&undone=1"
 		}
 		http.Redirect(r.w, r.Request, target, http.StatusSeeOther)

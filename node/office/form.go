@@ -5,6 +5,10 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/base/precondition"
+	"github.com/valise-mail/valise/node/web"
 )
 
 // This file prepares forms for the templates "field", "submit" and "button".
@@ -26,9 +30,6 @@ type form struct {
 func (s *screen) Form(action string, hidden ...any) *form {
 	r := s.request
 	f := &form{Screen: s, Action: action, Hidden: url.Values{}}
-	if r.needsLogin() {
-		f.LoginURL = r.loginURL()
-	}
 
 	target, err := url.Parse(action)
 	isSubmitted := err == nil && r.route.page != nil && target.Path == r.URL.Path
@@ -41,8 +42,27 @@ func (s *screen) Form(action string, hidden ...any) *form {
 		f.submitted = r.PostForm
 		f.Failed = r.problem != nil
 	}
+	if !isSubmitted && r.needsLogin() {
+		f.LoginURL = r.loginURL()
+	}
 	return f
 }
+
+// versionField is the hidden field that Replacing adds.
+const versionField = "version"
+
+// Replacing makes the form fail if the stored value has changed by the time it is submitted. The operation must pass the
+// same kind of value to precondition.Check.
+func (f *form) Replacing(stored any) *form {
+	version := precondition.Version(stored)
+	if f.submitted != nil && !f.conflicts() { // the caller has not been shown any newer value
+		version = f.submitted.Get(versionField)
+	}
+	f.Hidden.Set(versionField, version)
+	return f
+}
+
+func (f *form) conflicts() bool { return f.Failed && f.Screen.Problem.isConflict }
 
 // Search returns a form that changes nothing, and so needs no recent login. It marks the field of an error that the
 // page has passed to request.report.
@@ -63,11 +83,13 @@ type field struct {
 	ID, Name, Label, Type, Value string
 	Checked, Disabled            bool
 	Problem                      *problem
+	Saved                        string // after a conflict, names the stored value if it differs from the input
 	Args                         arguments
 }
 
 // Field returns the input of the template "field". The arguments are hint, options (for the types select and radio),
-// and the attributes type, id, value, checked, required, placeholder, min, max, maxlength, accept, inputmode and rows.
+// secret (the input is never shown again), and the attributes type, id, value, checked, required, placeholder, min, max,
+// maxlength, accept, inputmode and rows.
 func (f *form) Field(name, label string, pairs ...any) *field {
 	args := argumentsOf(pairs)
 	control := &field{
@@ -79,10 +101,10 @@ func (f *form) Field(name, label string, pairs ...any) *field {
 		Disabled: f.LoginURL != "",
 		Args:     args,
 	}
-	switch control.Type {
-	case "password", "file":
+	switch {
+	case control.Type == "password", control.Type == "file", args["secret"] != nil:
 		control.Value = ""
-	case "checkbox":
+	case control.Type == "checkbox":
 		control.Value = cmp.Or(args.text("value"), "1")
 		control.Checked, _ = args["checked"].(bool)
 		if f.submitted != nil {
@@ -93,7 +115,37 @@ func (f *form) Field(name, label string, pairs ...any) *field {
 		control.Problem = f.Screen.Problem
 		control.Problem.Field = control
 	}
+	if f.conflicts() {
+		control.Saved = control.savedText(f.Screen.Lang)
+	}
+	f.Screen.showsInput = f.Screen.showsInput || f.submitted != nil
 	return control
+}
+
+// savedText describes the field's stored value, or returns "" if that equals the input.
+func (c *field) savedText(lang web.Lang) string {
+	if c.Type == "checkbox" {
+		switch saved, _ := c.Args["checked"].(bool); {
+		case saved == c.Checked:
+			return ""
+		case saved:
+			return lang.T("console.form.saved.on")
+		}
+		return lang.T("console.form.saved.off")
+	}
+
+	saved := c.Args.text("value")
+	if slices.Equal(strings.Fields(saved), strings.Fields(c.Value)) {
+		return ""
+	}
+	options, _ := c.Args["options"].([]option)
+	if i := slices.IndexFunc(options, func(o option) bool { return o.Value == saved }); i >= 0 {
+		saved = options[i].Label
+	}
+	if saved == "" {
+		return lang.T("console.form.saved.empty")
+	}
+	return lang.T("console.form.saved.value", "value", strings.ReplaceAll(saved, "\n", ", "))
 }
 
 func (s *screen) uniqueID(id string) string {

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -62,4 +63,50 @@ func TestNewAdministratorStartsOnTheOverview(t *testing.T) {
 		page := form.Do(http.MethodPost, invited.Link, url.Values{"password": {nodetest.InvitedPassword}, "keep": {appPassword}})
 		nodetest.WantEqual(t, "first page", page.Location.Path, want)
 	}
+}
+
+func TestFormKeepsItsContentAcrossALogin(t *testing.T) {
+	t.Parallel()
+	const create = "/admin/groups/new"
+	n, advance := nodetest.NewWithClock(t)
+	tab := nodetest.NewTab(t, n).LogInAsAdmin("ann@example.org")
+	form, links, rules := tab.Open(create), tab.Open("/admin/links"), tab.Open("/admin/mail/rules")
+	advance(61 * time.Minute)
+
+	form = form.Submit(create, "name", "Sales", "add", "ann@example.org")
+	wantHidden(t, form.WantText(`value="Sales"`).WantText("ann@example.org</textarea>"), `disabled=""`)
+	nodetest.WantGroups(t, n, "")
+	wantHidden(t, links.Submit("/admin/links/find", "link", "https://files.example.org/pasted-token"), "pasted-token")
+	nodetest.WantEqual(t, "page after a button", rules.Submit("/admin/mail/mode").Location.Path, "/login")
+
+	login := regexp.MustCompile(`href="(/login[^"]*)" target="_blank"`).FindStringSubmatch(form.Page)[1]
+	form.Open(login).Submit("/login", "address", "ann@example.org", "password", nodetest.InvitedPassword).WantText("Close this tab")
+	form.Submit(create, "name", "Sales").WantText(savedText)
+}
+
+func TestInputErrorsNameNoCommands(t *testing.T) {
+	t.Parallel()
+	n, root := startWithRoot(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	ann.NewLink(ann.Save("top", "plan.txt", "plan").ID, api.Terms{})
+	ann.ChangeAccount(api.ChangeAccountRequest{Status: "disabled"})
+	offboard := "/people/" + string(ann.ID) + "/offboard"
+	form := root.Open(offboard)
+	plan := form.Submit(offboard, "to", bob.Address, "links", "keep").WantText("opens them again")
+	plan.Submit(offboard)
+	for _, page := range []*nodetest.Tab{
+		plan,
+		form.Submit(offboard, "to", "root@example.org", "links", "keep").WantText("already handed over"),
+		previewFile(root, []byte("email\nann@example.org\n")).WantText("enable the account"),
+		previewFile(root, []byte("email,name\nli@example.org,\xc0\xee\n")).WantText("name its encoding"),
+		root.Do(http.MethodPost, "/admin/mail/move-rule", url.Values{"name": {"Gone"}}).WantText("no mail rule"),
+	} {
+		wantHidden(t, page, " --", `"valise `)
+	}
+}
+
+func TestAdminPathLeadsToTheOverview(t *testing.T) {
+	t.Parallel()
+	_, root := startWithRoot(t)
+	nodetest.WantEqual(t, "page", root.Open("/admin").Location.Path, "/health")
 }

@@ -78,6 +78,10 @@ func showGroup(r *request) error {
 		return showGroups(r)
 	}
 	g, err := describeGroup(r, r.query("name"))
+	if errors.Is(err, drivetree.ErrNoGroup) && r.problem != nil {
+		r.report(translatedError(r.T("console.groups.error.gone", "name", r.query("name"))))
+		return showGroups(r)
+	}
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,8 @@ var eventMessages = map[string]i18n.Key{
 	"link.revoked":             "audit.event.link.revoked",
 	"link.refused":             "audit.event.link.refused",
 	"links.opened":             "audit.event.links.opened",
+	"links.searched":           "audit.event.links.searched",
+	"mail.traced":              "audit.event.mail.traced",
 	"login.begun":              "audit.event.login.begun",
 	"login.changed":            "audit.event.login.changed",
 	"login.refused":            "audit.event.login.refused",

@@ -65,7 +65,7 @@ func showLinks(r *request) error {
 	var err error
 	view.Search, err = linkSearchOf(r)
 	if err == nil {
-		view.Found, err = adminapi.SearchLinks.On(r.ops)(r.Context(), view.Search)
+		view.Found, err = searchLinks(r, view.Search)
 	}
 	switch {
 	case errfield.Of(err) == "owner" && errors.Is(err, errkind.NotFound):

@@ -88,7 +88,7 @@ func TestPastedLinkIsNeverShownAgain(t *testing.T) {
 	nodetest.WantEqual(t, "query", found.Location.RawQuery, "id="+shared.Grant.String())
 	wantNotShown(t, found, token)
 	for _, text := range []string{"", token, strings.Replace(link, token, token[:len(token)-4], 1)} {
-		page := list.Submit("/admin/links/find", "link", text).WantText("not a link of your organisation")
+		page := list.Submit("/admin/links/find", "link", text).WantText("does not belong to your organisation")
 		page.WantInvalid("link")
 		wantNotShown(t, page, token[:30])
 	}
@@ -110,4 +110,20 @@ func TestOnlyACompleteSearchReportsNoLinks(t *testing.T) {
 		return nil
 	})
 	wantNotShown(t, reloadUntil(t, tab, search, "Links may be missing"), none)
+}
+
+func TestLinkSearchesAreAudited(t *testing.T) {
+	t.Parallel()
+	n, root := startWithRoot(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	link := ann.NewLink(ann.Save("", "merger.txt", "terms").ID, api.Terms{To: []string{"carl@example.net"}})
+
+	reloadUntil(t, root, "/admin/links?owner=ann@example.org&recipient=Carl@example.net", "carl@example.net")
+	e := wantAuditedAsRoot(t, n, "links.searched", "")
+	if e.Account != string(ann.ID) || len(e.Persons) != 1 || e.Persons[0].Address != "carl@example.net" || e.About != "" {
+		t.Errorf("got %+v, want the owner, and the recipient as an erasable person", e)
+	}
+	root.Open("/admin/links?recipient=@example.net").Submit("/admin/links/find", "link", link)
+	wantAuditedAsRoot(t, n, "links.searched", "recipients at example.net")
+	wantAuditedAsRoot(t, n, "links.searched", ann.Link(link).Link)
 }

@@ -33,11 +33,7 @@ func findDomain(r *request, name string) (apitypes.DomainRequest, error) {
 	list, err := adminapi.Domains.On(r.ops)(r.Context())
 	for _, d := range list.Domains {
 		if d.Domain == name {
-			return apitypes.DomainRequest{
-				Domain: d.Domain, NextHop: d.NextHop, TLS: d.TLS,
-				PassThrough: d.PassThrough, Create: d.Create, LocalUsers: d.LocalUsers,
-				IMAP: d.IMAP, IMAPTLS: d.IMAPTLS, Sent: d.Sent,
-			}, nil
+			return apitypes.DomainRequestOf(d), nil
 		}
 	}
 	return apitypes.DomainRequest{}, cmp.Or(err, api.ErrNotFound)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,6 +72,11 @@ func TestMailTestMessageIsSentAndTraced(t *testing.T) {
 	})
 	c.wantHidden(trace, "valise-test", "Test message from", link[1][len(link[1])-16:])
 	c.Open("/admin/mail/trace?all=1&id=unknown").WantText("No record")
+	if !slices.ContainsFunc(nodetest.AuditEvents(t, c.node, api.AuditRequest{MessageID: id}), func(e api.AuditEvent) bool {
+		return e.Act == "mail.traced" && e.ByAddress == mailAdmin
+	}) {
+		t.Error("the trace was not audited")
+	}
 }
 
 func TestMailTestMessageUsesTheRelayOfAFilter(t *testing.T) {

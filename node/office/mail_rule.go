@@ -85,6 +85,7 @@ func parseRule(r *request) (apitypes.MailRule, error) {
 type mailRuleView struct {
 	Name             string // empty for a new rule
 	Action           string
+	Stored           apitypes.MailRule
 	Fields, Defaults map[string]string
 }
 
@@ -95,10 +96,14 @@ func showMailRule(r *request) error {
 	}
 	rule, found := ruleNamed(rules, r.PathValue("name"))
 	if !found && r.PathValue("name") != "" {
+		if r.problem != nil { // it was removed after the form was opened
+			return showMailRules(r)
+		}
 		return api.ErrNotFound
 	}
 	v := mailRuleView{
-		Name: rule.Name, Action: r.URL.EscapedPath(), Fields: ruleFields(rule), Defaults: ruleFields(rules.Defaults),
+		Name: rule.Name, Action: r.URL.EscapedPath(), Stored: rule,
+		Fields: ruleFields(rule), Defaults: ruleFields(rules.Defaults),
 	}
 	return r.render("mail_rule.html", cmp.Or(rule.Name, r.T("console.mail.rules.add")), v)
 }

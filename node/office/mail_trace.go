@@ -50,6 +50,9 @@ func (v *traceView) load(r *request) error {
 	if err != nil {
 		return err
 	}
+	if err := auditTrace(r, v.ID, trace); err != nil {
+		return err
+	}
 	v.Missing = trace.Missing
 	v.Pending = pendingCopies(r, trace.Pending, "")
 

@@ -27,7 +27,8 @@
 // Files are named after their section, and settings.go is a short example. Each section lists its routes (routes.go),
 // which gives them the permission check, the recent login, protection against cross-site requests and a row in the
 // permission tests. A handler calls the admin operations that package console allows, and holds no rules of its own. If
-// an action returns an error, its form is shown again, and the field that package errfield names is marked.
+// an action returns an error, its form is shown again, and the field that package errfield names is marked. A form
+// that is filled in with stored values calls form.Replacing.
 //
 // A page's file defines the template "page", and uses those in shared_parts.html. Templates and the files in the folder
 // style need no registration. The sections under /admin exist only if Config.Offices is a node's own backend.
@@ -100,6 +101,10 @@ func (p *Pages) Mount(mux *http.ServeMux) {
 	csrf := http.NewCrossOriginProtection()
 	for _, rt := range p.routes {
 		mux.Handle(rt.method+" "+rt.path, csrf.Handler(p.handler(rt)))
+	}
+	if p.backend != nil { // addresses that people guess
+		mux.Handle("GET /admin", http.RedirectHandler(overviewPath, http.StatusSeeOther))
+		mux.Handle("GET /admin/{$}", http.RedirectHandler(overviewPath, http.StatusSeeOther))
 	}
 	mux.Handle("GET "+stylePath, p.style)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
@@ -122,7 +121,7 @@ func savePartner(r *request, admin api.PartnerAdmin) error {
 	switch {
 	case err == nil:
 		return r.done(partnersPath)
-	case r.field("compared") != "" && belongsOnForm(err): // the form of a new partner is not on the list page
+	case r.field("compared") != "" && r.belongsOnForm(err): // the form of a new partner is not on the list page
 		r.report(err)
 		return showFingerprint(r, api.Partner{URL: add.URL, Name: add.Name, Fingerprint: add.Fingerprint})
 	}
@@ -135,7 +134,8 @@ func testPartner(r *request, admin api.PartnerAdmin) error {
 		return err
 	}
 	if result.Problem != "" {
-		return errhint.Add(errkind.Invalidf("%s: %s", result.Name, result.Problem), result.Hint)
+		// The hint is part of the text, because hintOf would omit the command that the partner has to run.
+		return errkind.Invalidf("%s: %s", result.Name, strings.TrimSpace(result.Problem+"\n"+result.Hint))
 	}
 	r.notice = r.T("partners.test.ok", "partner", result.Name)
 	return showPartners(r)

@@ -9,7 +9,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errfield"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
@@ -158,8 +157,7 @@ func setDefaultQuota(r *request) error {
 
 // blame attributes an error to a field, if it is about bad input.
 func blame(err error, field string) error {
-	switch errkind.Of(err) {
-	case errkind.Invalid, errkind.InvalidName, errkind.Duplicate, errkind.NotFound:
+	if isBadInput(err) {
 		return errfield.Add(err, field)
 	}
 	return err

@@ -166,6 +166,26 @@ func renameUser(r *request) error {
 	return backToUser(r, adminapi.RenameAccount.On(r.ops)(r.Context(), change))
 }
 
+func setPrimaryAddress(r *request) error {
+	address, err := authz.ParseTypedAddress(r.field("address"))
+	if err != nil {
+		return invalid("address", r.T("users.error.invalid_email"))
+	}
+	if !r.confirmed() {
+		return r.confirm(confirmation{
+			Title: r.T("console.users.address.question", "email", string(address)),
+			Effects: []string{
+				r.T("console.users.aliases.added", "email", string(address)),
+				r.T("console.users.address.kept"),
+				r.T("console.users.address.no_reset"),
+			},
+			Button: r.T("common.save"),
+		})
+	}
+	change := apitypes.PrimaryAddressRequest{Account: r.PathValue("id"), Address: string(address)}
+	return backToUser(r, blame(adminapi.SetPrimaryAddress.On(r.ops)(r.Context(), change), "address"))
+}
+
 // setUserQuota uses the cluster's controls, with which administrators can also set their own quota.
 func setUserQuota(r *request) error {
 	ctx, control, err := r.config.Site.Steer(r.Context(), r.caller)

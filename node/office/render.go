@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/node/internal/console"
+	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -19,6 +20,8 @@ type screen struct {
 
 	request *request
 	ids     map[string]int // how many fields have asked for each element ID
+
+	showsInput bool // a field of the submitted form has been rendered
 }
 
 // render responds with the page in the named template file.
@@ -32,9 +35,12 @@ func (r *request) render(name, title string, data any) error {
 	view.Data = s
 
 	// The error at the top of the page names its field, but only the template knows the label. A first pass finds it.
-	if r.problem != nil && r.problem.fieldName != "" {
+	if r.problem != nil && (r.problem.fieldName != "" || r.problem.LoginURL != "") {
 		if _, err := page.Render(view); err != nil {
 			return err
+		}
+		if r.problem.LoginURL != "" && !s.showsInput { // logging in on this tab loses nothing
+			return session.ErrReauthRequired
 		}
 		clear(s.ids)
 	}
@@ -68,6 +74,8 @@ func (r *request) noticeText() string {
 		return r.notice
 	case r.query("done") == doneBefore:
 		return r.T("secret.already_shown")
+	case r.query("done") == doneLogin:
+		return r.T("console.form.logged_in")
 	case r.query("done") == doneWelcome:
 		return r.T("account.done.password_set")
 	case r.query("done") != "" && len(unconfirmed) == 0: // otherwise the layout names those nodes

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
@@ -73,7 +74,7 @@ func (r *request) serve() error {
 	}
 	err := r.act()
 	r.discardStream()
-	if err == nil || !belongsOnForm(err) {
+	if err == nil || !r.belongsOnForm(err) {
 		return err
 	}
 	r.report(err)
@@ -104,7 +105,7 @@ func (r *request) act() error {
 		if err != nil {
 			return err
 		}
-		r.use(ctx, ops)
+		r.use(precondition.With(ctx, r.field(versionField)), ops)
 	}
 	return r.route.serve(r)
 }
@@ -147,7 +148,9 @@ func (r *request) pageURL() string {
 }
 
 // loginURL returns the URL at which the caller logs in again, and then returns to the page.
-func (r *request) loginURL() string { return "/login?again=1&next=" + url.QueryEscape(r.pageURL()) }
+func (r *request) loginURL() string { return loginThen(r.pageURL()) }
+
+func loginThen(next string) string { return "/login?again=1&next=" + url.QueryEscape(next) }
 
 // withQuery sets a query parameter of a URL, or removes it if value is empty.
 func withQuery(target, name, value string) string {
@@ -180,6 +183,7 @@ const (
 	doneNow     = "1"
 	doneBefore  = "before"  // a page that showed a secret was reloaded
 	doneWelcome = "welcome" // an administrator has accepted an invitation
+	doneLogin   = "login"   // the caller has logged in again, and a form is waiting in another tab
 )
 
 // done ends an action by redirecting to a page, which reports that the change was saved.

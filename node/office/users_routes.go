@@ -23,6 +23,7 @@ func (p *Pages) usersRoutes() []route {
 	return append(basic,
 		list.action("/people/quota", setDefaultQuota),
 		user.action("/people/{id}/name", renameUser),
+		user.action("/people/{id}/address", setPrimaryAddress),
 		user.action("/people/{id}/quota", setUserQuota),
 		user.action("/people/{id}/aliases", setAliases),
 		user.action("/people/{id}/groups", joinGroup).explainedBy(groupMessage),

@@ -13,10 +13,14 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/directory"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -240,4 +244,89 @@ func TestImportNamesBadLines(t *testing.T) {
 	preview.Submit("/people/import/run", "packed", "H4sI").WantText("role=\"alert\"")
 	preview.Submit("/people/import/run")
 	nodetest.WantEqual(t, "users", listedUsers(root.Open("/people")), "root,李")
+}
+
+func TestPrimaryAddressIsChanged(t *testing.T) {
+	t.Parallel()
+	n, root := startWithRoot(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	must.OK(t, n.Admin().SetAliases(t.Context(), api.AliasesRequest{Address: ann.Address, Aliases: []string{"alias@example.org"}}))
+	path := "/people/" + string(ann.ID)
+	page, action := root.Open(path), path+"/address"
+	page.Submit(action, "address", "taylor").WantInvalid("address")
+	page.Submit(action, "address", "root@example.org").Submit(action).WantInvalid("address")
+
+	for _, address := range []string{"taylor@example.org", "alias@example.org", ann.Address} {
+		page.Submit(action, "address", address).WantText("keeps its other addresses").Submit(action).WantText(savedText)
+		found := must.Value[api.AccountsResponse](t)(n.Admin().Accounts(t.Context(), api.AccountsRequest{Account: ann.Address}))
+		if got := found.Accounts[0].Addresses; len(got) != 3 || got[0] != address {
+			t.Errorf("got %q, want %s and two others", got, address)
+		}
+	}
+	nodetest.WantEqual(t, "address", wantAuditedAsRoot(t, n, "mailbox.changed", "primary").Persons[0].Address, "taylor@example.org")
+
+	ann.ChangeAccount(api.ChangeAccountRequest{Status: "disabled"})
+	provisioned := string(nodetest.NewSCIMClient(t, n).AddUser("bob").ID)
+	for _, user := range []string{"root@example.org", provisioned, ann.Address} {
+		form := url.Values{"address": {"client@example.com"}, "confirmed": {"1"}}
+		root.Do(http.MethodPost, "/people/"+user+"/address", form).WantText(`role="alert"`)
+	}
+	nodetest.WantEqual(t, "users with the address", listedUsers(root.Open("/people?find=client")), "")
+}
+
+func TestAuditLogNamesTheServerOfARedirectedMailbox(t *testing.T) {
+	t.Parallel()
+	n, root := startWithRoot(t)
+	page := root.Open("/people/" + string(nodetest.NewEmployee(t, n, "ann").ID))
+	submitField(t, page, "server", "127.0.0.1:"+strings.Repeat("0", 200)+"26").WantInvalid("server")
+	submitField(t, page, "server", "127.0.0.1:26")
+	wantAuditedAsRoot(t, n, "mailbox.changed", "server 127.0.0.1:26")
+}
+
+func TestUserChangesStopWithTheLogin(t *testing.T) {
+	t.Parallel()
+	n, ctx := nodetest.New(t), t.Context()
+	ann := nodetest.NewEmployee(t, n, "ann").Address
+	revoked := errors.New("the login was revoked")
+	by := operator.Operator{Cluster: n.Cluster, Session: func(authz.Reader) error { return revoked }}
+	users := accounts.Admin{Operator: by, Service: n.Accounts}
+	boxes := mailbox.Admin{Operator: by, Service: n.Mailboxes}
+	names := directory.Admin{Operator: by, Service: n.Directory}
+
+	errs := map[string]error{
+		"aliases": boxes.SetAliases(ctx, api.AliasesRequest{Address: ann}),
+		"remove":  boxes.RemoveMailbox(ctx, api.RemoveMailboxRequest{Address: ann}),
+		"name":    names.RenameAccount(ctx, apitypes.RenameAccountRequest{Account: ann}),
+		"address": names.SetPrimaryAddress(ctx, apitypes.PrimaryAddressRequest{Account: ann, Address: "new@example.org"}),
+	}
+	server := &api.MailboxRequest{Address: ann, NextHop: "127.0.0.1:26", TLS: "none"}
+	_, errs["server"] = users.ChangeAccount(ctx, api.ChangeAccountRequest{Account: ann, Mailbox: server})
+	_, errs["credentials"] = users.Credentials(ctx, api.CredentialsRequest{Account: ann, Kind: "logins", EndAll: true})
+	_, errs["app password"] = users.AddPassword(ctx, api.PasswordRequest{Account: ann})
+	_, errs["invitation"] = users.InviteAccount(ctx, api.InviteAccountRequest{Account: ann})
+	_, errs["quota"] = users.Quota(ctx, api.QuotaRequest{Quota: "1GiB"})
+	_, errs["import"] = names.ImportFile(ctx, apitypes.ImportFileRequest{File: staffFile(1)})
+	for name, err := range errs {
+		if !errors.Is(err, revoked) {
+			t.Errorf("%s: got %v, want %v", name, err, revoked)
+		}
+	}
+}
+
+func TestRepeatedImportCompletesAccessToFolders(t *testing.T) {
+	t.Parallel()
+	n, root := startWithRoot(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	root.Open("/admin/groups/new").Submit("/admin/groups/new", "name", "Sales")
+	folder := ann.ShareWithGroup("Offers", "Sales")
+	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error { // the first import stopped after this step
+		drivetree.AddToGroup(tx, "Sales", bob.ID)
+		return nil
+	})
+
+	page := previewFile(root, []byte("email,groups\nbob@example.org,Sales\n"))
+	if !strings.Contains(page.Page, "nothing new") { // the leader's maintenance may have been first
+		page.Submit("/people/import/run").WantText("The import is complete")
+	}
+	nodetest.WantEqual(t, "access", bob.CanOpen(folder), true)
 }

@@ -31,6 +31,15 @@ type DomainStatus struct {
 	Server *MailServer `json:"server,omitempty"` // as probed when the domain was added
 }
 
+// DomainRequestOf returns the request that would save a domain unchanged.
+func DomainRequestOf(d DomainStatus) DomainRequest {
+	return DomainRequest{
+		Domain: d.Domain, NextHop: d.NextHop, TLS: d.TLS,
+		PassThrough: d.PassThrough, Create: d.Create, LocalUsers: d.LocalUsers,
+		IMAP: d.IMAP, IMAPTLS: d.IMAPTLS, Sent: d.Sent,
+	}
+}
+
 // DomainsResponse lists domains, sorted by name.
 type DomainsResponse struct {
 	Domains []DomainStatus `json:"domains"`

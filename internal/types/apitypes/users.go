@@ -57,3 +57,9 @@ type ImportPlan struct {
 
 // Done reports whether all lines have been imported.
 func (p ImportPlan) Done() bool { return len(p.New)+len(p.Joins)+len(p.Errors) == 0 }
+
+// A PrimaryAddressRequest makes an address the first one of an account.
+type PrimaryAddressRequest struct {
+	Account string `json:"account"` // an address or id
+	Address string `json:"address"`
+}

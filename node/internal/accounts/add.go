@@ -32,7 +32,7 @@ func (a Admin) AddPassword(ctx context.Context, r apitypes.PasswordRequest) (api
 	password := authz.NewAppPassword()
 	now := a.Service.Cluster.Now()
 	event := a.NewEvent(adminlog.PasswordAdded).Of(account)
-	err = a.Service.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	err = a.Update(ctx, func(tx *replication.Tx) error {
 		if err := checkCanLogIn(tx, account, r.Account); err != nil {
 			return err
 		}

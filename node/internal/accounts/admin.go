@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -207,8 +208,15 @@ func parseLanguage(name string) (string, error) {
 }
 
 // applySettings stores the roles, quota and language. It does not change the status.
-func (c accountChange) applySettings(tx *replication.Tx, id authz.AccountID) error {
+func (c accountChange) applySettings(ctx context.Context, tx *replication.Tx, id authz.AccountID) error {
 	if c.roles != nil {
+		account, err := authz.LoadAccount(tx, id)
+		if err != nil {
+			return err
+		}
+		if err := precondition.Check(ctx, account.Office.String(), c.roles.String()); err != nil {
+			return err
+		}
 		if err := authz.SetRoles(tx, id, *c.roles); err != nil {
 			return err
 		}
@@ -277,7 +285,7 @@ func (a Admin) applyChange(ctx context.Context, id authz.AccountID, change accou
 	var done bool
 	err := a.Update(ctx, func(tx *replication.Tx) (err error) {
 		adminlog.Record(tx, event)
-		if err := change.applySettings(tx, id); err != nil {
+		if err := change.applySettings(ctx, tx, id); err != nil {
 			return err
 		}
 		done, err = setStatus(tx, id, change.status)

@@ -52,7 +52,7 @@ func (a Admin) Offboard(ctx context.Context, r apitypes.OffboardRequest) (apityp
 	timedOut := stepCtx.Err() != nil && ctx.Err() == nil // not an error: the client repeats the request
 	if err != nil && !timedOut {
 		return apitypes.Offboarding{}, errhint.Add(err,
-			"the account is disabled; run the command again to do the rest, or wait until the cluster has done it")
+			"the account is disabled; repeat the offboarding to do the rest, or wait until the cluster has done it")
 	}
 
 	report, err := a.describeOffboarding(o)
@@ -372,7 +372,7 @@ func (a Admin) offboardingWarnings(
 	linksClosedNow := account.Status == authz.Disabled && !account.KeepLinks
 	// Warn only if at least one link would work again.
 	if o.KeepLinks && links.active > links.onlySharedFolders && linksClosedNow {
-		warnings = append(warnings, "Disabling the account had closed its links. --links keep opens them again.")
+		warnings = append(warnings, "Disabling the account had closed its links. Keeping them opens them again.")
 	}
 
 	id := account.ID
@@ -382,7 +382,7 @@ func (a Admin) offboardingWarnings(
 	}
 	if left && !account.Offboarded {
 		warnings = append(warnings, "This user lost all memberships when a successor got the address, so the colleague "+
-			`may not receive the folders that the user managed. "valise check" lists those without a manager.`)
+			`may not receive the folders that the user managed. The health checks list those without a manager.`)
 	}
 	if links.withSharedFolder > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s to shared folders cannot be kept, because the members' later "+
@@ -453,7 +453,7 @@ func olderNodesWarning(nodes []string, keepLinks bool) string {
 	text := fmt.Sprintf("An older release runs on %s. It refuses the user's login too, but does not record the "+
 		"offboarding in a revocation journal or resume it after an interruption.", strings.Join(nodes, ", "))
 	if keepLinks {
-		text += ` It refuses the kept links, and "valise account disable" run there does not close them on other nodes.`
+		text += ` It refuses the kept links, and disabling the account there does not close them on other nodes.`
 	}
 	return text + " Upgrade first if you can."
 }

@@ -5,6 +5,7 @@ package console
 import (
 	"context"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 )
@@ -19,6 +20,17 @@ type Backend interface {
 	Act(ctx context.Context, caller authtypes.Caller) (context.Context, adminapi.Table, error)
 	// IsRecentLogin reports whether Act would accept the caller.
 	IsRecentLogin(caller authtypes.Caller) bool
+	// AuditSearch records in this node's log that the caller is about to see who sent mail to whom. It needs no quorum.
+	AuditSearch(ctx context.Context, caller authtypes.Caller, search Search) error
+}
+
+// A Search describes a search for the audit log. All fields except Action are optional.
+type Search struct {
+	Action    string        // of the audit event
+	Owner     string        // an account's address or ID
+	Recipient authz.Address // stored as a pseudonym
+	MessageID string        // stored as a digest
+	Detail    string        // stored as it is, so it must name nobody
 }
 
 // A Link is an item of the navigation.

@@ -2,12 +2,18 @@ package directory
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -21,8 +27,7 @@ func addressOf(u provisioning.User) (authz.Address, error) {
 	return address, nil
 }
 
-// updateAddress makes a renamed user's new address the account's first one. The account keeps the previous mailbox,
-// because the links that were sent from it depend on it.
+// updateAddress makes a renamed user's new address the account's first one.
 func updateAddress(tx *replication.Tx, id authz.AccountID, u *provisioning.User, now time.Time) error {
 	address, err := addressOf(*u)
 	if err != nil || address == u.Address {
@@ -30,13 +35,76 @@ func updateAddress(tx *replication.Tx, id authz.AccountID, u *provisioning.User,
 	}
 	u.Address = address
 
+	err = makePrimary(tx, id, address, now)
+	if errors.Is(err, authz.ErrAddressTaken) {
+		return renameConflict(tx, id, address)
+	}
+	return err
+}
+
+// SetPrimaryAddress changes the first address of a user whom the directory does not manage. As with aliases, the audit
+// event names the address, and administrators cannot change their own.
+func (a Admin) SetPrimaryAddress(ctx context.Context, r apitypes.PrimaryAddressRequest) error {
+	address, err := authz.ParseTypedAddress(r.Address)
+	if err != nil {
+		return err
+	}
+	id, err := a.Account(ctx, r.Account)
+	if err != nil {
+		return err
+	}
+	if id == a.By {
+		return apitypes.ErrOwnAccount
+	}
+
+	now := a.Cluster.Clock()
+	template := a.NewEvent(adminlog.MailboxChanged).Of(id).WithDetail("primary address")
+	return records.WithHint(a.Update(ctx, func(tx *replication.Tx) error {
+		account, accountErr := authz.LoadAccount(tx, id)
+		left, leftErr := authz.HasLeft(tx, id)
+		switch err := cmp.Or(accountErr, leftErr); {
+		case err != nil:
+			return err
+		case left || account.Status != authz.Active:
+			return authz.ErrDisabled
+		case provisioning.HasUser(tx, id):
+			return errkind.Errorf(errkind.Forbidden, "the directory manages this user's address, so change it there")
+		}
+		if err := detachAlias(tx, id, address, now); err != nil {
+			return err
+		}
+		event := template
+		event.Persons = [][]byte{auditlog.RecordPerson(tx, string(address), now)}
+		adminlog.Record(tx, event)
+		return makePrimary(tx, id, address, now)
+	}))
+}
+
+// detachAlias gives address its own mailbox if it is one of the account's aliases.
+func detachAlias(tx *replication.Tx, id authz.AccountID, address authz.Address, now time.Time) error {
+	box, err := authz.MailboxOf(tx, id, address)
+	if errors.Is(err, authz.ErrNotYours) || box.Address == address {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	box.Aliases = slices.DeleteFunc(box.Aliases, func(alias authz.Address) bool { return alias == address })
+	if err := authz.ReplaceMailbox(tx, box); err != nil {
+		return err
+	}
+	return authz.AddMailbox(tx, authz.Mailbox{
+		Address: address, Account: id, ProvenHow: "administrator", ProvenAt: now, TakenOver: box.TakenOver,
+	})
+}
+
+// makePrimary puts the mailbox of address first, and adds it if necessary. The account keeps the previous mailbox, because
+// the links that were sent from it depend on it.
+func makePrimary(tx *replication.Tx, id authz.AccountID, address authz.Address, now time.Time) error {
 	mailbox, err := authz.MailboxOf(tx, id, address)
 	if errors.Is(err, authz.ErrNotYours) {
 		mailbox = authz.Mailbox{Address: address, Account: id, ProvenHow: "administrator", ProvenAt: now}
 		err = authz.AddMailbox(tx, mailbox)
-	}
-	if errors.Is(err, authz.ErrAddressTaken) {
-		return renameConflict(tx, id, address)
 	}
 	if err != nil {
 		return err
@@ -54,6 +122,6 @@ func updateAddress(tx *replication.Tx, id authz.AccountID, u *provisioning.User,
 	if err := authz.ReplaceMailbox(tx, mailbox); err != nil {
 		return err
 	}
-	// Otherwise the SCIM token could redirect a password reset to any mailbox.
+	// Otherwise an administrator or the SCIM token could redirect a password reset to any mailbox.
 	return errors.Join(authz.BlockPasswordReset(tx, id), authz.RevokeVerifications(tx, id, now))
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -33,7 +34,11 @@ func (a Admin) RenameAccount(ctx context.Context, r apitypes.RenameAccountReques
 		case provisioning.HasUser(tx, id):
 			return errkind.Errorf(errkind.Forbidden, "the directory manages this user's name, so change it there")
 		}
-		account.Name = cleanName(r.Name)
+		name := cleanName(r.Name)
+		if err := precondition.Check(ctx, account.Name, name); err != nil {
+			return err
+		}
+		account.Name = name
 		adminlog.Record(tx, event)
 		return authz.PutAccount(tx, account)
 	}))

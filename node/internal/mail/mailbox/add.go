@@ -1,6 +1,7 @@
 package mailbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -72,7 +74,12 @@ func (a Admin) AddMailbox(ctx context.Context, req apitypes.MailboxRequest) erro
 		box.ClientID = req.Tokens.ClientID
 	}
 
-	event := a.NewEvent(adminlog.MailboxChanged).Of(account)
+	// These servers receive the user's mail, so an administrator must not be able to push their names out of the event.
+	servers := "server " + describeServers(authz.Domain{NextHop: box.NextHop, TLS: box.TLS, IMAP: box.IMAP})
+	if a.By != "" && len(servers) > adminlog.MaxDetailLength {
+		return errhint.As(errors.New("the names of the servers are too long"), apitypes.ErrInvalidServer)
+	}
+	event := a.NewEvent(adminlog.MailboxChanged).Of(account).WithDetail("%s", servers)
 	checkSession := func(tx *replication.Tx) error { return a.Session.Check(tx) }
 	err = a.Service.Cluster.WithCurrentKeys(func() error {
 		return a.Service.putMailbox(ctx, box, req.Password, event, checkSession)
@@ -207,6 +214,11 @@ func (m *Mailboxes) putMailbox(
 		}
 		box.Aliases = existing.Aliases
 		box.Unknown = existing.Unknown // fields written by a newer version
+		stored, storedErr := mailboxStatus(tx, existing)
+		replacement, replacementErr := mailboxStatus(tx, box)
+		if err := cmp.Or(storedErr, replacementErr, precondition.Check(ctx, stored, replacement)); err != nil {
+			return err
+		}
 		return authz.ReplaceMailbox(tx, box)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -42,6 +43,12 @@ func (a Admin) AddDomain(ctx context.Context, req apitypes.DomainRequest) (apity
 	err = a.Update(ctx, func(tx *replication.Tx) error {
 		old, _ := authz.LoadDomain(tx, domain.Name) // an unreadable record is replaced
 		domain.Unknown = old.Unknown                // fields written by a newer version
+		if old.Name != "" {
+			stored := apitypes.DomainRequestOf(domainStatus(old))
+			if err := precondition.Check(ctx, stored, apitypes.DomainRequestOf(domainStatus(domain))); err != nil {
+				return err
+			}
+		}
 		for i, detail := range auditDetails(old, domain) {
 			adminlog.Record(tx, events[i].WithDetail("%s", detail))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -125,6 +126,9 @@ func (a Admin) SetAliases(ctx context.Context, r apitypes.AliasesRequest) error 
 		}
 		if current.Account == a.By {
 			return apitypes.ErrOwnAccount
+		}
+		if err := precondition.Check(ctx, operator.AddressStrings(current.Aliases), aliases); err != nil {
+			return err
 		}
 		event := template.Of(current.Account)
 		for _, alias := range aliases {

@@ -73,7 +73,7 @@ func (a Admin) ChangeMailRules(ctx context.Context, change apitypes.MailRulesCha
 
 	event := a.Operator.NewEvent(adminlog.MailRulesChanged)
 	err := a.Operator.Update(ctx, func(tx *replication.Tx) error {
-		detail, err := update(tx, change)
+		detail, err := update(ctx, tx, change)
 		if detail != "" {
 			adminlog.Record(tx, event.WithDetail("%s", detail))
 		}
@@ -96,7 +96,7 @@ func (a Admin) requireUpgradedNodes(ctx context.Context) error {
 }
 
 // update stores a change and describes it. It returns "" if the rules stay the same.
-func update(tx *replication.Tx, change apitypes.MailRulesChange) (detail string, err error) {
+func update(ctx context.Context, tx *replication.Tx, change apitypes.MailRulesChange) (detail string, err error) {
 	stored, err := orgsettings.LoadMailRules(tx)
 	if err != nil {
 		return "", err
@@ -106,7 +106,7 @@ func update(tx *replication.Tx, change apitypes.MailRulesChange) (detail string,
 		return "", err
 	}
 	e := editor{tx, stored}
-	detail, err = e.apply(change)
+	detail, err = e.apply(ctx, change)
 	if err != nil {
 		return "", err
 	}

@@ -2,6 +2,7 @@ package mailrules
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -30,7 +32,7 @@ type editor struct {
 	orgsettings.MailRules
 }
 
-func (e *editor) apply(c apitypes.MailRulesChange) (string, error) {
+func (e *editor) apply(ctx context.Context, c apitypes.MailRulesChange) (string, error) {
 	actions := []bool{c.Observe != nil, c.Add != nil, c.Edit != nil, c.Remove != ""}
 	switch {
 	case len(slices.DeleteFunc(actions, func(set bool) bool { return !set })) != 1:
@@ -38,7 +40,7 @@ func (e *editor) apply(c apitypes.MailRulesChange) (string, error) {
 	case c.Add != nil:
 		return e.add(*c.Add, c.Before)
 	case c.Edit != nil:
-		return e.edit(*c.Edit, c.Fields, c.Before)
+		return e.edit(ctx, *c.Edit, c.Fields, c.Before)
 	case c.Remove != "":
 		rule, _, err := e.take(c.Remove)
 		return "removed " + rule.Name, err
@@ -54,7 +56,7 @@ func (e *editor) add(r apitypes.MailRule, before string) (string, error) {
 	}
 	if _, err := e.find(r.Name); err == nil {
 		return "", errhint.Add(errfield.Add(fmt.Errorf("mail rule %q: %w", r.Name, authz.ErrExists), "name"),
-			`change it with "valise mail rules edit", or choose another name`)
+			`choose another name; "valise mail rules edit" changes the existing rule`)
 	}
 	rule := orgsettings.MailRule{Name: r.Name}
 	if err := e.setFields(&rule, r, allFields); err != nil {
@@ -68,12 +70,16 @@ func (e *editor) add(r apitypes.MailRule, before string) (string, error) {
 	return "added " + e.auditText(rule, before), e.insert(rule, position, before)
 }
 
-func (e *editor) edit(r apitypes.MailRule, fields []string, before string) (string, error) {
+func (e *editor) edit(ctx context.Context, r apitypes.MailRule, fields []string, before string) (string, error) {
 	rule, position, err := e.take(r.Name)
 	if err != nil {
 		return "", err
 	}
+	stored := toAPI(e.tx, rule)
 	if err := e.setFields(&rule, r, fields); err != nil {
+		return "", err
+	}
+	if err := precondition.Check(ctx, stored, toAPI(e.tx, rule)); err != nil {
 		return "", err
 	}
 	return "edited " + e.auditText(rule, before), e.insert(rule, position, before)
