@@ -135,7 +135,7 @@ func (c *Conn) greet(ctx context.Context, cfg Config) error {
 func (c *Conn) startTLS(ctx context.Context, host string, roots *x509.CertPool) error {
 	t := tls.Client(c.net, &tls.Config{ServerName: host, RootCAs: roots, MinVersion: tls.VersionTLS12})
 	if err := t.HandshakeContext(ctx); err != nil {
-		return fmt.Errorf("TLS: %w", err)
+		return fmt.Errorf("%w: TLS: %w", ErrLost, err)
 	}
 	c.use(t)
 	return nil

@@ -131,13 +131,14 @@ func (p *pair) check(f fetched) {
 }
 
 // countRejections accounts for rejected replacements, and returns those that only lacked space.
-func (v *visit) countRejections(rejections []rejection) (overQuota []*candidate) {
+func (v *visit) countRejections(rejections []rejection, othersAccepted bool) (overQuota []*candidate) {
 	for _, r := range rejections {
 		c, response := r.pair.candidate, r.response
 		switch {
 		case response.Code == "OVERQUOTA", strings.Contains(strings.ToLower(response.Text), "quota"): // Cyrus has no code
 			overQuota = append(overQuota, c)
-		case slices.Contains([]string{"", "PARSE", "TOOBIG", "CANNOT"}, response.Code):
+		case slices.Contains([]string{"PARSE", "TOOBIG", "CANNOT"}, response.Code),
+			response.Code == "" && othersAccepted: // otherwise the server may just be out of order
 			v.skipAlways(c, Rejected, response.Text)
 		default:
 			v.skip(c, Rejected, response.Text)

@@ -78,11 +78,7 @@ func (v *visit) advance(ctx context.Context) error {
 // download moves the queued messages into b.
 func (v *visit) download(ctx context.Context, b *batch) error {
 	found := make(map[uint32]fetched)
-	arrived := func(c *candidate) bool {
-		// Exchange only estimates sizes. Elsewhere, a different size means that the server's copy is damaged.
-		f, ok := found[c.uid]
-		return ok && (f.body.size == f.size || v.Mode == CopyOnly)
-	}
+	arrived := func(c *candidate) bool { return found[c.uid].uid != 0 }
 	err := v.fetchAll(ctx, v.queue, arrived, func(missing []uint32) error { return v.bodies(missing, b.spool, found) })
 	if err != nil {
 		return err
@@ -92,11 +88,11 @@ func (v *visit) download(ctx context.Context, b *batch) error {
 		switch {
 		case c.gone:
 			v.skip(c, Changed, "")
-		case c.body.size == 0:
+		case !arrived(c):
 			v.skip(c, Unreadable, "")
 		case v.Mode == Slim && c.body.irregular:
 			v.skipAlways(c, NotRestorable, "")
-		case !arrived(c):
+		case c.body.size != c.size && v.Mode != CopyOnly: // Exchange only estimates sizes
 			v.skipAlways(c, Unreadable, "its size differs from the size that the server reports")
 		default:
 			b.candidates = append(b.candidates, c)

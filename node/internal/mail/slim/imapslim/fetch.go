@@ -49,19 +49,19 @@ func parseFetch(r imapconn.Response) (f fetched, items imapconn.List) {
 
 // fetch tolerates a NO, with which servers report that some of the messages were expunged or are damaged (RFC 2180,
 // section 4.1). The absence of a message from its responses therefore proves nothing.
-func (s *session) fetch(set, items string, h imapconn.Handler) error {
+func (s *session) fetch(set, items string, h imapconn.Handler) (complete bool, err error) {
 	results, err := s.conn.Pipeline(h, imapconn.Line("UID FETCH %s (UID %s)", set, items))
 	if err != nil {
-		return err
+		return false, err
 	}
 	if results[0].Name == "NO" && imapconn.Refused(results[0].Err()) {
-		return nil
+		return results[0].Code == "EXPUNGEISSUED", nil
 	}
-	return results[0].Err()
+	return true, results[0].Err()
 }
 
 // index streams the date and size of each message of the selected folder, starting at a UID.
-func (s *session) index(from uint32, each func(fetched)) error {
+func (s *session) index(from uint32, each func(fetched)) (complete bool, err error) {
 	// "*" would also match the last message if that is below from, and some servers reject it in an empty folder.
 	set := fmt.Sprintf("%d:%d", max(from, 1), uint32(math.MaxUint32))
 	return s.fetch(set, "INTERNALDATE RFC822.SIZE", imapconn.Handler{Data: func(r imapconn.Response) {
@@ -127,15 +127,47 @@ func (s *session) bodies(uids []uint32, to *spool, found map[uint32]fetched) err
 		},
 	}
 	for chunk := range slices.Chunk(uids, maxUIDs) {
-		if err := s.fetch(formatUIDs(chunk), "FLAGS INTERNALDATE RFC822.SIZE BODY.PEEK[]", h); err != nil {
+		if _, err := s.fetch(formatUIDs(chunk), "FLAGS INTERNALDATE RFC822.SIZE BODY.PEEK[]", h); err != nil {
 			return cmp.Or(to.err, err)
 		}
 	}
 	return nil
 }
 
-// hashes downloads messages without keeping their content.
+// A location identifies an immutable message.
+type location struct {
+	folder folderID
+	uid    uint32
+}
+
+// hashes returns messages with their hashes and current flags, but without their content. A group downloads each
+// message only once, so that it also finishes on a link that keeps failing.
 func (s *session) hashes(uids []uint32) (map[uint32]fetched, error) {
 	found := make(map[uint32]fetched)
-	return found, s.bodies(uids, &spool{}, found)
+	var known, unknown []uint32
+	for _, uid := range uids {
+		if _, ok := s.hashed[location{s.selected.id, uid}]; ok {
+			known = append(known, uid)
+		} else {
+			unknown = append(unknown, uid)
+		}
+	}
+	err := s.bodies(unknown, &spool{}, found)
+	for uid, f := range found {
+		s.hashed[location{s.selected.id, uid}] = f
+	}
+	if err != nil || len(known) == 0 {
+		return found, err
+	}
+
+	current, err := s.currentFlags(known)
+	for _, uid := range known {
+		if f, exists := current[uid]; exists {
+			earlier := s.hashed[location{s.selected.id, uid}]
+			f.date, f.size = earlier.date, earlier.size
+			f.body = earlier.body
+			found[uid] = f
+		}
+	}
+	return found, err
 }

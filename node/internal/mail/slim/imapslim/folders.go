@@ -169,7 +169,10 @@ func (r *run) chosenFolders() []folder {
 
 // checkAccess says why the messages of the selected folder must not be replaced, or returns "" (RFC 4314).
 func (r *run) checkAccess(f folder) (reason Reason, err error) {
+	virtual, err := r.selectedIsVirtual()
 	switch {
+	case virtual, err != nil:
+		return Virtual, err
 	case r.Mode == CopyOnly:
 		return "", nil
 	case !r.readOnly && !r.selected.writable:
@@ -187,6 +190,20 @@ func (r *run) checkAccess(f folder) (reason Reason, err error) {
 		}
 	}}, imapconn.Line("MYRIGHTS").Quoted(f.Encoded), imapconn.Line("GETACL").Quoted(f.Encoded))
 	return reason, err
+}
+
+// selectedIsVirtual detects Dovecot's virtual folders in a hidden namespace, by asking where a message really is.
+func (s *session) selectedIsVirtual() (virtual bool, err error) {
+	if s.selected.id.Name == "INBOX" || !strings.Contains(strings.ToLower(s.conn.Server), "dovecot") {
+		return false, nil
+	}
+	_, err = s.conn.Pipeline(imapconn.Handler{Data: func(r imapconn.Response) {
+		_, items := parseFetch(r)
+		if name := items.Get("X-MAILBOX").Text; name != "" {
+			virtual = name != s.selected.id.Name
+		}
+	}}, imapconn.Line("UID FETCH * (X-MAILBOX)"))
+	return virtual, err
 }
 
 func allowsReplacing(rights string) bool {

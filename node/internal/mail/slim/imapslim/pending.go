@@ -50,18 +50,19 @@ type pair struct {
 	candidate   *candidate // nil after a crash
 	replacement content
 	flagWrites  int  // consecutive attempts to set the same flags
+	watched     bool // both versions have been seen since the last interruption
 	accepted    bool // the server answered OK, but gave no usable UID
 	checked     bool // New has been read back
 	unread      bool // New counts as altered only because it could not be read, perhaps because it had just been moved
 	uncertain   bool // a message may be one of the versions, but that cannot be proved
 }
 
-// A stage is the progress of a version's removal. It is saved before the command is sent.
+// A stage is the progress of a version's removal.
 type stage string
 
 const (
 	marking   stage = "marking"   // a \Deleted flag on the version is ours
-	expunging stage = "expunging" // its absence may be our doing
+	expunging stage = "expunging" // saved before UID EXPUNGE; its absence may be our doing
 )
 
 // A version is the old or the new form of a message.
@@ -73,9 +74,12 @@ type version struct {
 	UID   uint32    `json:"uid,omitempty"`   // 0 if it is not known to exist
 	Flags flagSet   `json:"flags,omitempty"` // as last seen
 	Stage stage     `json:"stage,omitempty"`
+	// Announced is saved before the version is marked. After a crash, it counts as the stage marking.
+	Announced bool `json:"announced,omitempty"`
 
 	deleted  bool
 	modSeq   int64
+	marks    int  // our attempts to set \Deleted that may have succeeded
 	searched bool // looking for it in other folders is pointless
 }
 
@@ -129,6 +133,11 @@ func decodePending(data []byte) (*pending, error) {
 	}
 	if p.Version != pendingVersion {
 		return nil, errkind.Invalidf("a newer release has unfinished work in this mailbox; upgrade this node")
+	}
+	for _, v := range p.versions() {
+		if v.Announced {
+			v.Stage = cmp.Or(v.Stage, marking)
+		}
 	}
 	return p, nil
 }

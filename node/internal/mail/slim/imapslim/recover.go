@@ -101,6 +101,7 @@ func (r *run) verify(p *pending) error {
 			v.searched = v.Stage == expunging
 		}
 		pair.checked = true
+		pair.watched = false
 	}
 	return nil
 }
@@ -209,9 +210,13 @@ func (r *run) lookalikes(p *pending, id folderID, from uint32) ([]fetched, error
 		return nil, err
 	}
 
+	if virtual, err := r.selectedIsVirtual(); virtual || err != nil {
+		return nil, err
+	}
+
 	var messages []fetched
 	var uids []uint32
-	err := r.index(from, func(f fetched) {
+	_, err := r.index(from, func(f fetched) {
 		if wanted := sizes[f.date.Unix()]; wanted != nil && !identified[f.uid] {
 			messages = append(messages, f)
 			if slices.Contains(wanted, f.size) {
@@ -284,9 +289,17 @@ func (r *run) searchRenumbered(p *pending, id folderID) error {
 			continue
 		}
 		find := func(v *version) int {
-			return slices.IndexFunc(messages, func(f fetched) bool {
-				return v.couldBe(f) && (pair.Twins == 1 || v.Flags.equal(f.flags))
-			})
+			unmarked := -1 // the folder may have been rebuilt from a state before the mark
+			for i, f := range messages {
+				switch {
+				case !v.matches(f), pair.Twins != 1 && !v.Flags.equal(f.flags):
+				case !f.deleted:
+					unmarked = i
+				case v.Stage != "":
+					return i
+				}
+			}
+			return unmarked
 		}
 		key := fingerprint(pair.Old.Date, pair.Old.Size)
 		count := counted.count(pair.Old.Date, pair.Old.Size) + counted.count(pair.New.Date, pair.New.Size)

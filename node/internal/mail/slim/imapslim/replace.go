@@ -160,7 +160,7 @@ func (v *visit) replaceGroup(ctx context.Context, group []*candidate) (again []*
 	if !folderExists {
 		return nil, false, errFolderChanged
 	}
-	overQuota := v.countRejections(rejections)
+	overQuota := v.countRejections(rejections, len(p.Pairs) > 0)
 	return append(again, overQuota...), len(overQuota) > 0, nil
 }
 

@@ -57,6 +57,7 @@ func newRun(cfg Config, survey bool) *run {
 		Config: cfg,
 		session: session{
 			config:   cfg.IMAP,
+			hashed:   make(map[location]fetched),
 			readOnly: survey || cfg.Mode == CopyOnly && !cfg.FinishOnly,
 			delays:   backoff.Policy{First: time.Second, Max: 30 * time.Second},
 		},

@@ -89,6 +89,7 @@ func (r *run) visit(ctx context.Context, f folder) error {
 // takeCensus measures the folder, and returns the messages that need a closer look.
 func (v *visit) takeCensus(ctx context.Context) (uids []uint32, err error) {
 	var highest uint32
+	var complete bool
 	err = v.inFolder(ctx, v.folder.id, func() error {
 		reason, err := v.checkAccess(v.folder)
 		if err != nil {
@@ -97,16 +98,20 @@ func (v *visit) takeCensus(ctx context.Context) (uids []uint32, err error) {
 		v.counts.Skip = cmp.Or(v.folder.kind, reason)
 		v.counts.Bytes = 0
 		v.census, uids = nil, nil
-		return v.index(1, func(f fetched) {
+		complete, err = v.index(1, func(f fetched) {
 			v.counts.Bytes += f.size
 			v.census = append(v.census, fingerprint(f.date, f.size))
 			highest = max(highest, f.uid)
 			// Unslim also examines the folders that it skips, to list the messages that keep their links.
-			if v.Mode == Unslim || v.counts.Skip == "" && f.size > v.Threshold {
+			if v.Mode == Unslim && reason != Virtual || v.counts.Skip == "" && f.size > v.Threshold {
 				uids = append(uids, f.uid)
 			}
 		})
+		return err
 	})
+	if err == nil && !complete {
+		v.list(Problem{Folder: v.folder.Name, Reason: Unreadable, Detail: "the server cannot list all of its messages"})
+	}
 	v.noteUID(v.folder.id, highest)
 	slices.Sort(v.census)
 	slices.Sort(uids)
@@ -132,7 +137,10 @@ func (v *visit) describe(ctx context.Context, uids []uint32) ([]*candidate, erro
 	const items = "FLAGS INTERNALDATE RFC822.SIZE BODY.PEEK[HEADER.FIELDS (Subject " + Header + ")] BODYSTRUCTURE"
 	err := v.fetchAll(ctx, candidates,
 		func(c *candidate) bool { return !c.date.IsZero() },
-		func(missing []uint32) error { return v.fetch(formatUIDs(missing), items, h) })
+		func(missing []uint32) error {
+			_, err := v.fetch(formatUIDs(missing), items, h)
+			return err
+		})
 	if err != nil || v.Mode != Unslim {
 		return candidates, err
 	}
@@ -150,7 +158,11 @@ func (v *visit) fetchAll(
 		if err := v.inFolder(ctx, v.folder.id, func() error { return nil }); err != nil {
 			return err
 		}
-		if err := fetch(uidsOf(missing)); err != nil && !imapconn.Failed(err) {
+		uids := uidsOf(missing)
+		if failures > 0 {
+			uids = uids[:1]
+		}
+		if err := fetch(uids); err != nil && !imapconn.Failed(err) {
 			return err
 		}
 		missing = slices.DeleteFunc(missing, arrived)
@@ -248,7 +260,6 @@ func (v *visit) needsDownload(c *candidate) bool {
 	}
 	switch {
 	case c.gone:
-		v.skip(c, Changed, "")
 		return false
 	case c.date.IsZero():
 		v.skip(c, Unreadable, "")

@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/netio/imapconn"
 )
 
-// maxAttempts limits consecutive attempts at one operation.
+// maxAttempts limits consecutive attempts that make no progress.
 const maxAttempts = 7
 
 var errFolderChanged = errkind.Errorf(errkind.Unavailable, "a folder was renamed, deleted or renumbered")
@@ -32,6 +32,7 @@ type session struct {
 	conn         *imapconn.Conn
 	stopWatching func() bool
 	selected     selection
+	hashed       map[location]fetched // cleared after each group
 }
 
 // A selection describes the selected folder.
@@ -81,8 +82,12 @@ func (s *session) retry(ctx context.Context, op func() error) error {
 		if !lifecycle.Sleep(ctx, s.delays.Delay(attempt-1)) {
 			return context.Cause(ctx)
 		}
+		hashed := len(s.hashed)
 		if err = s.connect(ctx); err == nil {
 			err = op()
+		}
+		if len(s.hashed) > hashed {
+			attempt = 0
 		}
 	}
 	return err
@@ -123,7 +128,8 @@ func (s *session) open(id folderID) error {
 		case "UIDNOTSTICKY":
 			found.writable = false
 		case "PERMANENTFLAGS":
-			found.writable = found.writable && flagSet(r.Args.At(0).List.Texts()).has(flagDeleted)
+			permanent := flagSet(r.Args.At(0).List.Texts())
+			found.writable = found.writable && (permanent.has(flagDeleted) || permanent.has(`\*`))
 		}
 	})
 	switch {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	maxRounds     = 20 // three suffice unless the user interferes
+	maxRounds     = 20 // four suffice unless the user interferes
 	maxFlagWrites = 2
 
 	// notAppended is the outcome of a replacement that never arrived. It is not reported.
@@ -25,6 +25,7 @@ var errUnsettled = errkind.Errorf(errkind.Unavailable,
 // settle reduces each pair to one version. It is the only code that removes messages, in both directions and after any
 // interruption.
 func (r *run) settle(ctx context.Context, p *pending) (err error) {
+	defer clear(r.hashed)
 	for range maxListings {
 		err = r.retry(ctx, func() error {
 			err := r.converge(ctx, p)
@@ -46,9 +47,12 @@ func (r *run) converge(ctx context.Context, p *pending) error {
 			return err
 		}
 	}
-	for range maxRounds {
-		if err := r.observe(p); err != nil {
-			return err
+	for round := range maxRounds {
+		// The first round of an undisturbed group only announces, for which the read-back's observation will do.
+		if round > 0 || p.interrupted {
+			if err := r.observe(p); err != nil {
+				return err
+			}
 		}
 		if slices.ContainsFunc(p.versions(), (*version).missing) {
 			if err := r.search(p); err != nil {
@@ -58,16 +62,26 @@ func (r *run) converge(ctx context.Context, p *pending) error {
 		}
 		var next steps
 		for _, pair := range p.Pairs {
-			next.plan(pair, p.interrupted)
+			next.plan(pair)
 		}
-		if len(next.stores)+len(next.mark)+len(next.expunge) == 0 {
-			return nil
+		if len(next.stores)+len(next.announce)+len(next.mark)+len(next.expunge) == 0 {
+			return r.confirmHome(p)
 		}
 		if err := r.take(ctx, p, next); err != nil {
 			return err
 		}
 	}
 	return errUnsettled
+}
+
+// confirmHome selects the home folder again, because a server may let a session continue in a folder that has been
+// deleted and recreated (RFC 2180, section 3.2).
+func (r *run) confirmHome(p *pending) error {
+	if p.interrupted {
+		return nil
+	}
+	r.selected = selection{}
+	return r.open(p.Home)
 }
 
 // eachFolder calls fn for the existing versions in each folder, with that folder selected.
@@ -113,13 +127,16 @@ func (r *run) observe(p *pending) error {
 		for _, v := range pair.versions() {
 			pair.update(v, seen[v])
 		}
-		r.keepsBoth = r.keepsBoth || pair.Old.alive() && pair.New.alive()
+		if pair.Old.alive() && pair.New.alive() {
+			r.keepsBoth = true
+			pair.watched = true
+		}
 	}
 
 	// A user who deletes one of two visible versions means to keep the other. So does a server that removes duplicates.
 	unnoticed := !p.interrupted && r.keepsBoth && time.Since(p.visible) < r.unnoticed
 	for _, pair := range p.Pairs {
-		pair.Withdrawn = !pair.Old.alive() && (pair.Withdrawn || unnoticed && pair.Old.Stage == "")
+		pair.Withdrawn = !pair.Old.alive() && (pair.Withdrawn || unnoticed && pair.Old.marks == 0)
 	}
 	return nil
 }
@@ -178,8 +195,8 @@ func (p *pair) outcome() Reason {
 
 // steps are the commands of one round.
 type steps struct {
-	stores        map[*version]string // arguments of STORE
-	mark, expunge []*version
+	stores                  map[*version]string // arguments of STORE
+	announce, mark, expunge []*version
 }
 
 func (s *steps) store(v *version, sign string, flags flagSet) {
@@ -190,7 +207,7 @@ func (s *steps) store(v *version, sign string, flags flagSet) {
 }
 
 // plan adds the next step for a pair.
-func (s *steps) plan(p *pair, interrupted bool) {
+func (s *steps) plan(p *pair) {
 	keep, remove := p.choose()
 	if keep == &p.New && !keep.Flags.equal(p.Flags) && p.flagWrites == maxFlagWrites {
 		p.Altered = true
@@ -198,8 +215,11 @@ func (s *steps) plan(p *pair, interrupted bool) {
 		keep, remove = p.choose()
 	}
 	for _, v := range p.versions() {
+		v.Announced = v.Announced && v == remove
+	}
+	for _, v := range p.versions() {
 		// If the user deleted the only visible version during an interruption, the marked one must not reappear.
-		staysMarked := interrupted && p.Old.alive() != p.New.alive() && !p.uncertain
+		staysMarked := !p.watched && !p.uncertain
 		if v != remove && v.alive() && v.deleted && !staysMarked {
 			s.store(v, "-", flagSet{flagDeleted})
 			return
@@ -217,8 +237,10 @@ func (s *steps) plan(p *pair, interrupted bool) {
 		}
 	case remove.Stage == expunging:
 		s.expunge = append(s.expunge, remove)
-	default:
+	case remove.Announced:
 		s.mark = append(s.mark, remove)
+	default:
+		s.announce = append(s.announce, remove)
 	}
 }
 
@@ -244,18 +266,15 @@ func (r *run) take(ctx context.Context, p *pending, s steps) error {
 		_, err := r.conn.Pipeline(imapconn.Handler{}, commands...) // the next observation reveals a rejection
 		return err
 	})
-	if err != nil || len(s.mark) == 0 {
+	if err != nil || len(s.announce)+len(s.mark) == 0 {
 		return err
 	}
 
-	for _, v := range s.mark {
-		v.Stage = marking
-	}
-	if err := r.save(ctx, p); err != nil {
-		return err
-	}
 	if err := r.eachFolder(p, s.mark, r.mark); err != nil {
 		return fmt.Errorf("mark replaced messages: %w", err)
+	}
+	for _, v := range s.announce {
+		v.Announced = true
 	}
 	return r.save(ctx, p)
 }
@@ -266,6 +285,8 @@ func (r *run) take(ctx context.Context, p *pending, s steps) error {
 func (r *run) mark(versions []*version, uids []uint32) error {
 	var modSeq int64
 	for _, v := range versions {
+		v.Stage = marking
+		v.marks++
 		modSeq = max(modSeq, v.modSeq)
 	}
 	command := imapconn.Line("UID STORE %s", formatUIDs(uids))
@@ -290,6 +311,8 @@ func (r *run) mark(versions []*version, uids []uint32) error {
 			v.Stage = expunging
 		case slices.Contains(modified, v.UID):
 			v.Stage = ""
+			v.Announced = false
+			v.marks--
 		case marked[v.UID]:
 			v.Stage = expunging
 		}
