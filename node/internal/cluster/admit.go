@@ -36,7 +36,10 @@ import (
 const (
 	joinProtocol = "join/1"
 	JoinVersion  = 1
-	JoinTimeout  = 30 * time.Second
+	// JoinTimeout limits the whole join. admitTimeout is well below it, so that the joining node still receives the
+	// reason for a failure; the ledger's own timeout grows on a slow link.
+	JoinTimeout  = time.Minute
+	admitTimeout = 25 * time.Second
 )
 
 // JoinChallenge is the first message of the join protocol. The joining node must sign its nonce.
@@ -91,8 +94,7 @@ func (r JoinRequest) DigestToSign(cluster string, ticket peer.ID, nonce []byte) 
 // serveJoin handles the join protocol for a peer that has connected with a ticket's key.
 func (c *Cluster) serveJoin(s network.Stream) {
 	defer s.Close()
-	ctx, cancel := context.WithTimeout(c.Lifecycle.Context(), JoinTimeout)
-	defer cancel()
+	ctx := c.Lifecycle.Context()
 	_ = s.SetDeadline(time.Now().Add(JoinTimeout))
 
 	ticket := s.Conn().RemotePeer()
@@ -107,6 +109,8 @@ func (c *Cluster) serveJoin(s network.Stream) {
 		return
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
+	defer cancel()
 	resp, err := c.Admit(ctx, ticket, nonce, req)
 	if err != nil {
 		c.Log.WarnContext(ctx, "join request rejected", "ticket", ticket, "err", err)
