@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -109,12 +108,13 @@ func Miscounts(tx authz.Reader, limit int) (miscounts []Miscount, err error) {
 	}
 
 	// Find charges for blobs that the account no longer has.
+	owners := blobOwners{}
 	for k := range tx.Scan(chargedKeys, replication.PrefixEnd(chargedKeys)) {
 		m, err := parseChargedKey(k)
 		if err != nil {
 			return nil, err
 		}
-		if referenced, ownedByAccount := findRefs(tx, m.Account, m.Root, math.MaxInt); !ownedByAccount {
+		if referenced, ownedByAccount := owners.find(tx, m.Account, m.Root); !ownedByAccount {
 			m.usedByOtherAccounts = referenced
 			miscounts = append(miscounts, m)
 			if len(miscounts) == limit {
@@ -123,6 +123,35 @@ func Miscounts(tx authz.Reader, limit int) (miscounts []Miscount, err error) {
 		}
 	}
 	return miscounts, nil
+}
+
+// blobOwners caches the owners of blobs with many references, such as a file that every user has copied. Reading those
+// references again for each owner would take quadratic time.
+type blobOwners map[cid.Cid]map[authz.AccountID]bool
+
+// find is like findRefs without a limit.
+func (cache blobOwners) find(tx authz.Reader, account authz.AccountID, root cid.Cid) (referenced, ownedByAccount bool) {
+	const minCached = 32
+	const unreadable = "?"
+	owners, ok := cache[root]
+	if !ok {
+		owners = map[authz.AccountID]bool{}
+		prefix, refs := refPrefix(root), 0
+		for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+			owner, err := ownerOf(tx, authz.FileID(key[len(prefix):]))
+			if err != nil {
+				owner = unreadable
+			}
+			owners[owner] = true
+			refs++
+			if refs >= minCached {
+				cache[root] = owners
+			} else if owner == account {
+				break
+			}
+		}
+	}
+	return len(owners) > 0, owners[account] || owners[unreadable]
 }
 
 // ownerOf returns the owner of an existing or deleted file. It returns "" for an unfinished upload.

@@ -1,6 +1,7 @@
 package drive
 
 import (
+	"fmt"
 	"maps"
 	"strings"
 	"testing"
@@ -97,5 +98,36 @@ func TestMiscountsAreFoundAndCorrected(t *testing.T) {
 	}
 	if miscounts, err := Miscounts(tx, 100); err != nil || len(miscounts) > 0 {
 		t.Errorf("Miscounts after correction = %+v, %v; want none", miscounts, err)
+	}
+}
+
+type readCounter struct {
+	memTx
+	reads int
+}
+
+func (r *readCounter) Get(key []byte) ([]byte, bool) {
+	r.reads++
+	return r.memTx.Get(key)
+}
+
+func TestRecountIsLinearWhenEveryUserHasTheSameFile(t *testing.T) {
+	t.Parallel()
+	const users = 200
+	tx, content := &readCounter{memTx: memTx{}}, contentOf(t, "handbook")
+	for i := range users {
+		sent := authz.Sending{ID: authz.SendingID(fmt.Sprint("s", i)), Account: authz.AccountID(fmt.Sprint("a", i)), Created: noon}
+		if _, err := Attach(tx.memTx, authz.FileID(fmt.Sprint("f", i)), sent, "a.txt", content); err != nil {
+			t.Fatal(err)
+		}
+	}
+	charge(tx.memTx, "stale", content.Root, content.Size)
+
+	miscounts, err := Miscounts(tx, 100)
+	if err != nil || len(miscounts) != 1 || miscounts[0].Account != "stale" {
+		t.Errorf("got %+v, %v; want only the stale charge", miscounts, err)
+	}
+	if tx.reads > 10*users {
+		t.Errorf("%d reads for %d users", tx.reads, users)
 	}
 }

@@ -1,7 +1,9 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
+	"iter"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -45,8 +47,8 @@ func (svc *Service) RecountAll(ctx context.Context) (corrected int, err error) {
 	for {
 		var miscounts []drive.Miscount
 		err := svc.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			miscounts, err = drive.Miscounts(tx, recountBatchSize)
-			return err
+			miscounts, err = drive.Miscounts(interruptible{tx, ctx.Err}, recountBatchSize)
+			return cmp.Or(ctx.Err(), err)
 		})
 		if err != nil || len(miscounts) == 0 {
 			return corrected, err
@@ -64,5 +66,22 @@ func (svc *Service) RecountAll(ctx context.Context) (corrected int, err error) {
 			return corrected, err
 		}
 		corrected += len(miscounts)
+	}
+}
+
+// interruptible ends its scans early once stopped returns an error, so that a recount does not delay a shutdown. The
+// caller must then discard the result.
+type interruptible struct {
+	*replication.Tx
+	stopped func() error
+}
+
+func (r interruptible) Scan(from, end []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(key, value []byte) bool) {
+		for key, value := range r.Tx.Scan(from, end) {
+			if r.stopped() != nil || !yield(key, value) {
+				return
+			}
+		}
 	}
 }
