@@ -4,6 +4,7 @@ package mailtrace
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -103,7 +104,7 @@ func messageEvents(
 	}
 
 	// Start an hour early, to allow for clock skew.
-	request = apitypes.AuditRequest{Since: since.Add(-time.Hour)}
+	request = apitypes.AuditRequest{Since: since.Add(-time.Hour), Related: strings.Join(slices.Collect(maps.Keys(links)), " ")}
 	listed, err = adminapi.AuditList.On(node)(ctx, request, func(e apitypes.AuditEvent) error {
 		concernsLink := slices.ContainsFunc(linkIDs(e), func(link string) bool { return links[link] })
 		if e.Act == "mail.undone" && sentUnchanged[e.Sending] { // its links were never used, but it was sent

@@ -21,29 +21,32 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
 
 // BenchmarkConsolePages fills a node on a real disk, restarts it, and requests each kind of page that the console links
 // to. VALISE_BENCH_USERS sets the number of users, each of whom has one file and 20 links. "first-ms" is the time of a
-// page's first request, before any cache is filled.
+// page's first request, before any cache is filled. VALISE_BENCH_DIR keeps the filled node for the next run.
 func BenchmarkConsolePages(b *testing.B) {
 	users := must.Value[int](b)(strconv.Atoi(cmp.Or(os.Getenv("VALISE_BENCH_USERS"), "50000")))
 	c := nodetest.Config(b)
-	c.Dir = b.TempDir()
+	c.Dir = cmp.Or(os.Getenv("VALISE_BENCH_DIR"), b.TempDir())
 	c.Seams.FS = nil
 	c.Seams.Fast = false
-	org := &organisation{b: b, node: nodetest.InitAndStart(b, c), users: users}
-	start := time.Now()
-	org.fill()
-	must.OK(b, org.node.Close())
-	b.Logf("stored %d users and %d links in %v", users, users*linksPerUser, time.Since(start))
+	org := &organisation{b: b, users: users}
+	if entries, _ := os.ReadDir(c.Dir); len(entries) == 0 {
+		org.node = nodetest.InitAndStart(b, c)
+		org.fill()
+		must.OK(b, org.node.Close())
+	}
 
-	start = time.Now()
+	start := time.Now()
 	org.node = nodetest.Start(b, c)
 	org.logIn()
 	for strings.Contains(org.get(b, "/admin/links"), "still indexing") { // each request waits for a while
@@ -67,7 +70,11 @@ func BenchmarkConsolePages(b *testing.B) {
 			b.Errorf("the search for %s does not show %q", search[0], search[1])
 		}
 	}
-	org.crawl("/health", "/people?find=nobody", "/people?sort=-stored", fmt.Sprint("/people?offset=", users-1),
+	if page := org.measure("/admin/mail/trace?id=" + org.recordWeekOfEvents()); !strings.Contains(page, "Message sent") {
+		b.Error("the trace does not show the message")
+	}
+	org.crawl("/health", "/settings?done=saved", "/partners", "/audit",
+		"/people?find=nobody", "/people?sort=-stored", fmt.Sprint("/people?offset=", users-1),
 		"/admin/groups/group?name=everyone")
 }
 
@@ -137,8 +144,29 @@ func (o *organisation) addLinks(tx *replication.Tx, user int, content drive.Cont
 	}
 }
 
+// recordWeekOfEvents adds five audit events for each of a week's messages, and returns the oldest one's Message-ID.
+func (o *organisation) recordWeekOfEvents() string {
+	log, run := o.node.Links.AuditLog, authz.NewID()
+	for i := range o.users / 4 {
+		account, _ := nthUser(i)
+		grant := authz.NewGrantID()
+		event := audit.Event{
+			Act: adminlog.MailSent, Account: string(account), Files: []string{authz.NewID()}, Grant: grant[:],
+			Sending: authz.NewID(), Message: audit.MessageDigest(fmt.Sprint(run, i)),
+		}
+		for range 5 {
+			log.Record(event)
+		}
+		if i%100 == 0 {
+			must.OK(o.b, log.Local.Sync(o.b.Context()))
+		}
+	}
+	must.OK(o.b, log.Flush(o.b.Context(), o.node.Cluster.Identity.ID))
+	return fmt.Sprint(run, 0)
+}
+
 func (o *organisation) logIn() {
-	_, token := nodetest.AddUserWithRole(o.b, o.node, "root@example.org", authz.Administrator|authz.Auditor)
+	_, token := nodetest.AddUserWithRole(o.b, o.node, authz.NewID()+"@example.org", authz.Administrator|authz.Auditor)
 	o.token = token
 }
 

@@ -14,6 +14,10 @@ type AuditRequest struct {
 	Since     time.Time `json:"since,omitzero"`
 	Until     time.Time `json:"until,omitzero"` // inclusive
 	Last      int       `json:"last,omitempty"` // only this many of the newest events, up to 10,000; 0: all
+
+	// Related lists the IDs of links and sent-message records, separated by spaces. It only speeds up a search: events
+	// that concern none of them may be omitted, and are not if the request is sent to another process.
+	Related string `json:"-"`
 }
 
 // AuditEvent is an entry of the audit log. Ids are returned as recorded. Names and addresses are resolved when the

@@ -98,6 +98,13 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 		}
 	}
 
+	for id := range strings.FieldsSeq(request.Related) {
+		q.Related = append(q.Related, []byte(id))
+		if grant, err := hex.DecodeString(id); err == nil {
+			q.Related = append(q.Related, grant)
+		}
+	}
+
 	if request.Link != "" {
 		// A grant is the record behind a link. Events of the message that carried the link match, too.
 		id, err := a.GrantNamed(request.Link)

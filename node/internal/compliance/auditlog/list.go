@@ -28,10 +28,17 @@ type Query struct {
 	File, Account   string
 	Merged          []authz.AccountID // the accounts that were merged into Account
 	FileNameMatches func(file string) bool
-	Grant           []byte // ID of the record behind a download link
-	SentMessageID   string // ID of the message that Grant belongs to
-	MessageDigest   []byte // of the Message-ID header
-	Person          []byte // pseudonym of an external recipient
+	Grant           []byte   // ID of the record behind a download link
+	SentMessageID   string   // ID of the message that Grant belongs to
+	MessageDigest   []byte   // of the Message-ID header
+	Person          []byte   // pseudonym of an external recipient
+	Related         [][]byte // IDs of grants and sent messages, of which one must match
+}
+
+// mayMatch reports whether encoded events can include a matching one. It is much faster than decoding them.
+func (q *Query) mayMatch(encoded []byte) bool {
+	has := func(id []byte) bool { return bytes.Contains(encoded, id) }
+	return has(q.MessageDigest) && has(q.Person) && has([]byte(q.File)) && (q.Related == nil || slices.ContainsFunc(q.Related, has))
 }
 
 func (q *Query) matches(e *audit.Event) bool {
@@ -45,6 +52,8 @@ func (q *Query) matches(e *audit.Event) bool {
 	case q.Grant != nil && !q.matchesGrant(e):
 		return false
 	case q.MessageDigest != nil && !bytes.Equal(e.Message, q.MessageDigest):
+		return false
+	case q.Related != nil && !q.matchesRelated(e):
 		return false
 	case q.Person != nil && !q.matchesPerson(e):
 		return false
@@ -63,6 +72,11 @@ func (q *Query) matchesAccount(e *audit.Event) bool {
 func (q *Query) matchesGrant(e *audit.Event) bool {
 	sameMessage := q.SentMessageID != "" && e.Sending == q.SentMessageID
 	return bytes.Equal(e.Grant, q.Grant) || containsID(e.Grants, q.Grant) || sameMessage
+}
+
+func (q *Query) matchesRelated(e *audit.Event) bool {
+	isRelated := func(id []byte) bool { return containsID(q.Related, id) }
+	return isRelated(e.Grant) || isRelated([]byte(e.Sending)) || slices.ContainsFunc(e.Grants, isRelated)
 }
 
 func (q *Query) matchesPerson(e *audit.Event) bool {
@@ -84,18 +98,18 @@ func (l *Log) Events(
 			*missing = append(*missing, l.Cluster.Members.ReplaceIDs(fmt.Sprintf(format, args...)))
 		}
 
-		streams := []iter.Seq[audit.Event]{l.adminEvents(since, addMissing)}
+		streams := []iter.Seq[audit.Event]{l.adminEvents(q, since, addMissing)}
 		for _, node := range logs {
 			if node.Err != nil {
 				addMissing("recent events on %s: %s", node.ID, l.failureReason(node))
 			}
-			streams = append(streams, SortByTime(l.eventsOf(ctx, node, since, addMissing)))
+			streams = append(streams, SortByTime(l.eventsOf(ctx, node, q, since, addMissing)))
 		}
 		for e := range mergeByTime(streams) {
 			if ctx.Err() != nil {
 				return
 			}
-			if q.matches(&e) && !yield(e) {
+			if !yield(e) {
 				return
 			}
 		}

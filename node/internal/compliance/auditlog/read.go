@@ -280,9 +280,9 @@ func SortByTime(events iter.Seq[audit.Event]) iter.Seq[audit.Event] {
 // MaxBuffered is the number of events that SortByTime holds in memory, roughly one segment's worth.
 const MaxBuffered = 10_000
 
-// eventsOf yields a node's events in chain order, and calls reportMissing for each unreadable part.
+// eventsOf yields a node's matching events in chain order, and calls reportMissing for each unreadable part.
 func (l *Log) eventsOf(
-	ctx context.Context, node *NodeLog, since time.Time, reportMissing func(format string, args ...any),
+	ctx context.Context, node *NodeLog, q *Query, since time.Time, reportMissing func(format string, args ...any),
 ) iter.Seq[audit.Event] {
 	return func(yield func(audit.Event) bool) {
 		for seg := range l.Segments(ctx, node, since) {
@@ -293,13 +293,17 @@ func (l *Log) eventsOf(
 				reportMissing("segment %d of %s: %v", seg.Number, node.ID, seg.Err)
 				continue
 			}
+			// The block store has verified a shipped segment. Any other is decoded, to report damage.
+			if shipped := seg.head.Bytes() != nil; shipped && !q.mayMatch(seg.data) {
+				continue
+			}
 			for e, err := range audit.Events(seg.data) {
 				if err != nil {
 					reportMissing("%s: %v", node.ID, err)
 					continue
 				}
 				e.Node = []byte(node.ID)
-				if !yield(e) {
+				if q.matches(&e) && !yield(e) {
 					return
 				}
 			}
@@ -307,8 +311,8 @@ func (l *Log) eventsOf(
 	}
 }
 
-// adminEvents yields the administrative events, which are stored in the ledger.
-func (l *Log) adminEvents(since time.Time, reportMissing func(format string, args ...any)) iter.Seq[audit.Event] {
+// adminEvents yields the matching administrative events, which are stored in the ledger.
+func (l *Log) adminEvents(q *Query, since time.Time, reportMissing func(format string, args ...any)) iter.Seq[audit.Event] {
 	return func(yield func(audit.Event) bool) {
 		var from []byte
 		if !since.IsZero() {
@@ -319,12 +323,15 @@ func (l *Log) adminEvents(since time.Time, reportMissing func(format string, arg
 
 		var scanErr error
 		for _, v := range l.Cluster.Paged(adminlog.Prefix, from, &scanErr) {
+			if !q.mayMatch(v) {
+				continue
+			}
 			var e audit.Event
 			if err := replication.Unmarshal(v, &e); err != nil {
 				reportMissing("an administrative event in the ledger: %v", err)
 				continue
 			}
-			if !yield(e) {
+			if q.matches(&e) && !yield(e) {
 				return
 			}
 		}

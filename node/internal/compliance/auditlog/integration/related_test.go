@@ -1,0 +1,43 @@
+package integration
+
+import (
+	"encoding/hex"
+	"testing"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+// A search skips shipped segments without decoding them. Each event here is alone in its segment.
+func TestSearchSkipsOnlySegmentsWithoutMatches(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	grant, other, sent, file := authz.NewGrantID(), authz.NewGrantID(), authz.NewID(), string(drive.NewFileID())
+	for _, e := range []audit.Event{
+		{Act: "a", Sending: sent, Message: audit.MessageDigest("id@example.org")},
+		{Act: "b", Grant: grant[:], Files: []string{file}},
+		{Act: "c", Grants: [][]byte{other[:], grant[:]}},
+		{Act: "d", Grant: other[:], About: sent + file},
+	} {
+		n.Links.AuditLog.Record(e)
+		must.OK(t, n.Links.AuditLog.Flush(t.Context(), n.Cluster.Identity.ID))
+	}
+
+	for want, request := range map[string]api.AuditRequest{
+		"a":   {MessageID: "<id@example.org>"},
+		"b":   {File: file},
+		"abc": {Related: sent + " " + hex.EncodeToString(grant[:])},
+	} {
+		var got string
+		for _, e := range nodetest.AuditEvents(t, n, request) {
+			got += e.Act
+		}
+		if got != want {
+			t.Errorf("%+v: got the events %q, want %q", request, got, want)
+		}
+	}
+}
