@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -19,12 +20,18 @@ import (
 // shortStaleness is a value of ledger.max-staleness that an election or a busy link can exceed.
 const shortStaleness = 5 * time.Second
 
+// A page examines only a sample of the accounts, which is random because their IDs are. The health checks examine all.
+const (
+	sampledAccounts = 1000
+	allAccounts     = math.MaxInt
+)
+
 func (c *Config) hasOutgoingFilter() bool {
 	return slices.ContainsFunc(c.Mail.Filters, func(f Filter) bool { return f.Direction != "in" })
 }
 
 // mailProblems returns the problems of the whole cluster, if this node runs with c.
-func (c *Config) mailProblems(l *links.Links) (findings []api.Finding, err error) {
+func (c *Config) mailProblems(l *links.Links, maxAccounts int) (findings []api.Finding, err error) {
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		var nodes []cluster.SettingsRecord
 		for _, m := range l.Cluster.Members.All() {
@@ -41,7 +48,7 @@ func (c *Config) mailProblems(l *links.Links) (findings []api.Finding, err error
 			node.Node = l.Cluster.Members.Label(m.ID)
 			nodes = append(nodes, node)
 		}
-		findings, err = l.MailProblems(tx, nodes)
+		findings, err = l.MailProblems(tx, nodes, maxAccounts)
 		return err
 	})
 
@@ -65,16 +72,18 @@ func (c *Config) mailProblems(l *links.Links) (findings []api.Finding, err error
 }
 
 // MailProblems lists the settings that stop mail now, and those in the config file that will after a restart.
-func (a admin) MailProblems(context.Context) (api.Checked, error) {
+func (a admin) MailProblems(context.Context) (api.Checked, error) { return a.mailProblems(allAccounts) }
+
+func (a admin) mailProblems(maxAccounts int) (api.Checked, error) {
 	running, _ := a.maintenance.settings.get()
-	findings, err := running.mailProblems(a.linksAdmin.Core)
+	findings, err := running.mailProblems(a.linksAdmin.Core, maxAccounts)
 	if err != nil || running.File == "" {
 		return api.Checked{Findings: findings}, err
 	}
 
 	var future []api.Finding
 	if onDisk, loadErr := LoadConfig(running.File); loadErr == nil { // Check and Reload report an invalid file
-		future, err = onDisk.mailProblems(a.linksAdmin.Core)
+		future, err = onDisk.mailProblems(a.linksAdmin.Core, maxAccounts)
 	}
 	for _, f := range future {
 		isKnown := func(now api.Finding) bool {
@@ -91,13 +100,13 @@ func (a admin) MailProblems(context.Context) (api.Checked, error) {
 var _ apitypes.MailChecker = roleAPI{}
 
 // MailProblems is for the administrators' pages.
-func (ra roleAPI) MailProblems(ctx context.Context) (api.Checked, error) {
-	return ra.admin.MailProblems(ctx)
+func (ra roleAPI) MailProblems(context.Context) (api.Checked, error) {
+	return ra.admin.mailProblems(sampledAccounts)
 }
 
 // logMailProblems warns at start-up, when a changed config file takes effect.
 func (n *Node) logMailProblems() {
-	findings, _ := n.cfg.mailProblems(n.links) // the health checks report an error
+	findings, _ := n.cfg.mailProblems(n.links, allAccounts) // the health checks report an error
 	for _, f := range findings {
 		n.cluster.Log.Warn("a setting can stop mail", "problem", f.What, "effect", f.Why, "hint", f.Mend)
 	}

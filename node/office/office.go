@@ -38,7 +38,6 @@ import (
 	"log/slog"
 	"net/http"
 
-	"github.com/valise-mail/valise/internal/base/slowcache"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/session"
@@ -69,7 +68,6 @@ type Pages struct {
 	backend console.Backend // nil if Config.Offices is not one
 	*tables                 // a pointer keeps Pages comparable
 
-	mailCheck *slowcache.Value[*api.Checked]
 }
 
 // tables holds what New prepares. It does not change afterwards.
@@ -90,7 +88,6 @@ func New(c Config) (*Pages, error) {
 		return nil, err
 	}
 	p := &Pages{config: c, tables: &tables{templates: templates, style: style}}
-	p.mailCheck = new(slowcache.Value[*api.Checked])
 	p.backend, _ = c.Offices.(console.Backend)
 	p.routes = p.allRoutes()
 	return p, nil

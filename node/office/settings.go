@@ -39,11 +39,7 @@ func showSettings(r *request) error {
 		return err
 	}
 	view := settingsView{Settings: settings}
-	if r.query("done") != "" {
-		view.MailProblems = r.pages.mailProblems(r.Context())
-	} else {
-		view.MailProblems = r.pages.knownMailProblems(r.Context())
-	}
+	view.MailProblems = r.pages.mailProblems(r.Context())
 	if group, ok := strings.CutPrefix(settings.PublicLinks, apitypes.PublicLinksGroup); ok {
 		view.PublicLinks = apitypes.PublicLinksGroup
 		view.Group = group

@@ -17,8 +17,9 @@ import (
 
 // A senderCount counts the senders that have a problem, and names the first.
 type senderCount struct {
-	count int
-	first authz.Address
+	count   int
+	first   authz.Address
+	partial bool // not all accounts were examined
 }
 
 func (c *senderCount) add(address authz.Address) {
@@ -29,6 +30,9 @@ func (c *senderCount) add(address authz.Address) {
 }
 
 func (c senderCount) String() string {
+	if c.partial {
+		return fmt.Sprintf("%s and possibly others", c.first)
+	}
 	if c.count == 1 {
 		return string(c.first)
 	}
@@ -43,16 +47,34 @@ type senderSurvey struct {
 	notNotified senderCount // that their mail has kept its attachments
 }
 
-// MailProblems returns a finding for each setting that stops mail on any of the given nodes. It contacts no server.
-func (l *Links) MailProblems(tx *replication.Tx, nodes []cluster.SettingsRecord) (findings []apitypes.Finding, err error) {
-	var senders senderSurvey
+func (l *Links) surveySenders(tx *replication.Tx, maxAccounts int) (senders senderSurvey, err error) {
+	examined := 0
 	for account, err := range authz.Accounts(tx) {
+		if examined == maxAccounts {
+			for _, c := range []*senderCount{&senders.noServer, &senders.noLogin, &senders.overQuota, &senders.notNotified} {
+				c.partial = true
+			}
+			break
+		}
+		examined++
 		if err == nil && account.CanLogIn() {
 			err = errors.Join(l.surveySender(tx, account.ID, &senders), l.surveyNotice(tx, account.ID, &senders))
 		}
 		if err != nil {
-			return nil, err
+			return senders, err
 		}
+	}
+	return senders, nil
+}
+
+// MailProblems returns a finding for each setting that stops mail on any of the given nodes. It examines up to
+// maxAccounts accounts, and contacts no server.
+func (l *Links) MailProblems(
+	tx *replication.Tx, nodes []cluster.SettingsRecord, maxAccounts int,
+) (findings []apitypes.Finding, err error) {
+	senders, err := l.surveySenders(tx, maxAccounts)
+	if err != nil {
+		return nil, err
 	}
 	forNewAccounts, err := policyFor(tx, "")
 	if err != nil {
