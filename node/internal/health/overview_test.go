@@ -97,7 +97,7 @@ func TestOverviewWithAFilterOnANodeThatHangsAndStops(t *testing.T) {
 		c.Mail.Filters = []node.Filter{{Listen: "127.0.0.1:0", Protocol: "milter", Direction: "out"}}
 	})
 	wantNoText(t, awaitText(t, tab, "/health", "2 of 6 done"), noServer)
-	awaitText(t, tab, "/admin/cluster", "Connected</span> <bdi>paris")
+	awaitText(t, tab, "/admin/cluster", `paris</bdi> <span class="badge good">Connected`)
 	awaitText(t, tab, "/admin/cluster", "changes: 2 of 2").WantText("too few voters remain")
 
 	paris.Cluster.Net.Bulk().Handle("mailstats/1", dht.Member, func(s network.Stream) {
@@ -108,7 +108,7 @@ func TestOverviewWithAFilterOnANodeThatHangsAndStops(t *testing.T) {
 
 	must.OK(t, paris.Close())
 	awaitText(t, tab, "/admin/cluster", "This node has no quorum")
-	awaitText(t, tab, "/admin/cluster", "Not connected</span> <bdi>paris")
+	awaitText(t, tab, "/admin/cluster", `paris</bdi> <span class="badge bad">Not connected`)
 	tab.Open("/health").WantText("paris is unreachable").WantText("Measurements are missing for paris")
 }
 

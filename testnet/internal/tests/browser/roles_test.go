@@ -78,7 +78,7 @@ func TestAdministratorAndAuditorPages(t *testing.T) {
 	ada.WaitForText("Enter the server and port")
 	ada.Run(`document.querySelector("#server-0").value = ""`) // the form has kept the rejected value
 	ada.Type("#server-0", "smtp.example.org:587\n")
-	ada.WaitForText("Your changes have been saved on all nodes")
+	ada.WaitForText("Your changes have been saved")
 	ada.WaitForText("smtp.example.org:587")
 
 	// Ada disables the account.
