@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailrules"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
+	"github.com/valise-mail/valise/node/internal/mail/slim"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -37,6 +38,7 @@ type admin struct {
 	mailRulesAdmin
 	linksAdmin
 	outboxAdmin
+	slimAdmin
 	accountsAdmin
 	auditAdmin
 	retentionAdmin
@@ -55,6 +57,7 @@ type (
 	mailRulesAdmin = mailrules.Admin
 	linksAdmin     = links.Admin
 	outboxAdmin    = outbox.Admin
+	slimAdmin      = slim.Admin
 	accountsAdmin  = accounts.Admin
 	auditAdmin     = auditlog.Admin
 	retentionAdmin = retention.Admin
@@ -92,6 +95,7 @@ func (n *Node) admin() admin {
 	a.mailRulesAdmin.Local = n.localMailRules
 	a.linksAdmin.Core = n.links
 	a.outboxAdmin.Service = n.outbox
+	a.slimAdmin.Service = n.slimming
 	a.mailStats = n.mailStats
 	a.accountsAdmin.Service = n.accounts
 	a.auditAdmin.Service = n.auditLog
@@ -117,6 +121,7 @@ func (a admin) onBehalfOf(actor operator.Operator) admin {
 	a.mailRulesAdmin.Operator = actor
 	a.linksAdmin.Operator = actor
 	a.outboxAdmin.Operator = actor
+	a.slimAdmin.Operator = actor
 	a.accountsAdmin.Operator = actor
 	a.auditAdmin.Operator = actor
 	a.retentionAdmin.Operator = actor

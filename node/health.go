@@ -39,6 +39,7 @@ func (n *Node) wireHealth() {
 		Reporter:  n.status,
 		Accounts:  admin.accountsAdmin,
 		Outbox:    admin.outboxAdmin,
+		Slimming:  n.slimming,
 		Partners:  admin.partnersAdmin,
 		MailStats: n.mailStats,
 		History:   growth.History{Cluster: n.cluster, Reporter: n.status},

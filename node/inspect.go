@@ -128,6 +128,7 @@ func (n *Node) components() components.Set {
 		Mailboxes: n.mailboxes,
 		Links:     n.links,
 		Outbox:    n.outbox,
+		Slimming:  n.slimming,
 		MailStats: n.mailStats,
 		Folders:   n.folders,
 		Accounts:  n.accounts,

@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/backups/export"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/status"
+	"github.com/valise-mail/valise/node/internal/mail/slim"
 )
 
 // maintenance holds the components for backups, status, health checks and other background tasks.
@@ -19,6 +20,7 @@ type maintenance struct {
 	settings *settings
 	resumer  *accounts.Resumer // resumes interrupted offboardings of users
 	exports  *export.Service
+	slimming *slim.Service
 }
 
 // initMaintenance creates the background tasks without starting them.
@@ -34,6 +36,7 @@ func initMaintenance(n *Node) {
 	}
 	n.backups.Plan = n.schedule.Plan
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
+	n.slimming = n.newSlimmingService()
 	n.wireHealth()
 }
 
@@ -50,6 +53,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.Start("link index", m.backups.Links.RunIndex)
 	c.Lifecycle.Start("offboardings", m.resumer.Run)
 	c.Lifecycle.Start("user index", m.resumer.Accounts.RunIndex)
+	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)
 	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
 	c.Lifecycle.Start("storage history", m.health.History.Run)
 	m.health.Monitor.Log = c.Log

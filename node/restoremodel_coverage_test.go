@@ -74,6 +74,8 @@ var outsideRestoreModel = map[string]string{
 		admin.UnlockLink`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
+	"TestRestoreDropsTheScheduleAndKeepsExclusions restores it": `
+		admin.StartSlim admin.SlimStatus admin.CancelSlim admin.DomainSlimming`,
 	"needs other organisations, so TestRestoreKeepsPartnersUpToDate restores it": `
 		admin.AddPartner admin.RemovePartner admin.TestPartner`,
 }

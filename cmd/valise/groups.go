@@ -68,6 +68,7 @@ var groups = []cli.Group{
 			"mail rules", "mail rules add", "mail rules edit", "mail rules remove", "mail explain",
 			"domain add", "domain list", "domain remove",
 			"mailbox add", "mailbox list", "mailbox test", "mailbox rotate", "mailbox alias", "mailbox remove",
+			"mailbox slim", "mailbox unslim", "domain slimming",
 			"outbox", "outbox retry", "outbox drop", "mail stats", "trace", "message restore",
 			"chat add", "chat list", "chat remove",
 		},

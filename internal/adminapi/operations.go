@@ -136,6 +136,14 @@ var (
 	RotatePassword = call[apitypes.RotateRequest, apitypes.MailServer]("/v1/mailboxes/rotate")
 	// RemoveMailbox removes a mailbox from its account.
 	RemoveMailbox = action[apitypes.RemoveMailboxRequest]("/v1/mailboxes/remove")
+	// StartSlim starts slimming or unslimming a mailbox in the background.
+	StartSlim = call[apitypes.SlimRequest, apitypes.SlimStatus]("/v1/mailboxes/slim")
+	// SlimStatus returns a mailbox's latest run, and any obstacle to a request.
+	SlimStatus = call[apitypes.SlimRequest, apitypes.SlimStatus]("/v1/mailboxes/slim/status")
+	// CancelSlim asks a run to stop.
+	CancelSlim = action[apitypes.SlimRunName]("/v1/mailboxes/slim/cancel")
+	// DomainSlimming changes and returns a domain's server, master login and schedule for slimming.
+	DomainSlimming = call[apitypes.DomainSlimmingRequest, apitypes.DomainSlimming]("/v1/domains/slimming")
 	// MailStats returns the daily mail statistics of the whole cluster.
 	MailStats = call[apitypes.MailStatsRequest, apitypes.MailStats]("/v1/mail/stats")
 	// MailDecisions returns which attachments of a recent message became links, and why.

@@ -141,6 +141,13 @@ var table = map[string][]Kind{
 		{"nqr", 1, Restored, Unwatched, "queued recipient"},
 		{"nqs", 1, Dropped, Unwatched, "settled recipients"},
 	},
+	"node/internal/mail/slim": {
+		{"nio", 4, Restored, Unwatched, "owner of a slimmed mailbox"},
+		{"nsmj", 4, Omitted, Unwatched, "slimming journal"},
+		{"nsml", 4, Omitted, Unwatched, "IMAP login in use"},
+		{"nsmr", 4, Omitted, Unwatched, "slimming report"},
+		{"nsms", 4, Omitted, Unwatched, "slimming lease"},
+	},
 	"node/internal/state/adminlog": {
 		{"wx", 1, Restored, Unwatched, "administrative event"},
 	},
@@ -186,6 +193,7 @@ var table = map[string][]Kind{
 		{"nil", 1, Restored, Unwatched, "logo"},
 		{"nim", 1, Restored, Watched, "mail rules"},
 		{"nip", 4, Restored, Watched, "sharing policy"},
+		{"nsmd", 4, Omitted, Unwatched, "master login and slimming schedule"},
 	},
 	"node/internal/state/partners": {
 		{"npk", 1, Restored, Unwatched, "partner by key"},

@@ -57,6 +57,11 @@ const (
 	SlimOtherError    SlimObstacle = "error"
 )
 
+// IsExemption reports whether a mailbox is left alone on purpose, so that skipping it in a domain run is not a failure.
+func (o SlimObstacle) IsExemption() bool {
+	return o == SlimOnHold || o == SlimInactive || o == SlimExcluded
+}
+
 // SlimStatus describes a mailbox and its latest run.
 type SlimStatus struct {
 	Address  string       `json:"address"`
@@ -102,6 +107,8 @@ type SlimRun struct {
 
 	SlimCounts
 	Total int `json:"total"` // messages to examine
+	// NoAccess means that the owner cannot open the links yet: the account has no login, and no code can be sent.
+	NoAccess bool `json:"no_access,omitempty"`
 
 	// The remaining fields are set when the run ends. The reasons are those of package imapslim.
 	Folders    []SlimFolder   `json:"folders,omitempty"`  // the largest first; at most 500
@@ -159,7 +166,7 @@ type DomainSlimming struct {
 	LocalUsers  bool          `json:"local_users,omitempty"`
 	Every       time.Duration `json:"every,omitempty"`
 	OlderThan   time.Duration `json:"older_than,omitempty"`
-	Suspended   bool          `json:"suspended,omitempty"` // a rollback has stopped the schedule
+	Suspended   string        `json:"suspended,omitempty"` // why the schedule must be set again
 	Unprotected bool          `json:"unprotected,omitempty"`
 	Mailboxes   []string      `json:"mailboxes"` // sorted
 }

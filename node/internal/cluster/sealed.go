@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -25,13 +26,23 @@ func SealedMailboxes(tx *replication.Tx) ([]string, error) {
 	return out, nil
 }
 
-// sealedServices is like SealedMailboxes for identity providers and chat services.
+// sealedServices is like SealedMailboxes for identity providers, IMAP master logins and chat services.
 func sealedServices(tx *replication.Tx) (out []string, err error) {
 	for p, err := range authz.Providers(tx) {
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, "log-in provider "+p.Name)
+	}
+
+	domains, err := orgsettings.AllDomainSlimming(tx)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range domains {
+		if d.Master != "" {
+			out = append(out, "IMAP master login of "+d.Domain+` (set it with "valise domain slimming --master")`)
+		}
 	}
 
 	owners := []authz.AccountID{""} // "" owns the organisation-wide chat services

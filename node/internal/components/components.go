@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
+	"github.com/valise-mail/valise/node/internal/mail/slim"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -32,6 +33,7 @@ type Set struct {
 	Mailboxes *mailbox.Mailboxes
 	Links     *links.Links
 	Outbox    *outbox.Outbox
+	Slimming  *slim.Service
 	MailStats *mailstats.Service
 	Folders   *folders.Folders
 	Accounts  *accounts.Accounts

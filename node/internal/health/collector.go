@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
+	"github.com/valise-mail/valise/node/internal/mail/slim"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/internal/storage/offload"
 	"github.com/valise-mail/valise/replication"
@@ -37,6 +38,7 @@ type Collector struct {
 	Monitor   *checks.Monitor
 	Accounts  accounts.Admin
 	Outbox    outbox.Admin
+	Slimming  *slim.Service
 	Partners  trust.Admin
 	MailStats *mailstats.Service
 	History   growth.History
@@ -83,6 +85,7 @@ func (c *Collector) State(ctx context.Context) (checks.State, error) {
 // collect adds the current state to a survey. withFiles looks up the files that damage affects.
 func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles bool) (state checks.State, err error) {
 	state.MailProblems = accounts.mailProblems
+	state.Slimming = accounts.slimming
 	state.Mixed = accounts.mixed
 	state.Unmanaged = accounts.unmanaged
 	state.Status, err = c.Reporter.Status(ctx)

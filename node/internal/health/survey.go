@@ -12,6 +12,7 @@ import (
 // shows the last one, which the monitor renews every minute.
 type survey struct {
 	mailProblems  []apitypes.Finding
+	slimming      []apitypes.Finding
 	mixed         checks.MixedCluster
 	unmanaged     []checks.UnmanagedFolder
 	hasMailServer bool
@@ -26,6 +27,10 @@ func (c *Collector) Prepare(context.Context) error {
 // takeSurvey returns a partial survey together with an error.
 func (c *Collector) takeSurvey() (s *survey, err error) {
 	s = new(survey)
+	s.slimming, err = c.Slimming.Findings()
+	if err != nil {
+		return s, err
+	}
 	s.mailProblems, err = c.MailProblems()
 	if err != nil {
 		return s, err

@@ -41,6 +41,7 @@ type State struct {
 	ConnectorRefusal  *ConnectorRefusal   // the latest one, or nil
 	MissingConnectors map[string][]string // kinds of connector, by node ID
 	MailProblems      []apitypes.Finding  // settings that stop mail
+	Slimming          []apitypes.Finding  // failed and interrupted runs on mailboxes
 
 	Leaf               *x509.Certificate // the servers' TLS certificate
 	Names              []string          // the host names that it must cover
@@ -111,6 +112,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	findings = append(findings, s.ConnectorRefusal.findings(s.Now)...)
 	findings = append(findings, s.missingConnectors()...)
 	findings = append(findings, s.MailProblems...)
+	findings = append(findings, s.Slimming...)
 	if s.Previews != nil {
 		findings = append(findings, s.Previews.finding())
 	}

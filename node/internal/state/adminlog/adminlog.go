@@ -71,6 +71,10 @@ const (
 	AccountOffboarded = "account.offboarded" // disabled, and its files and managed folders given to a colleague
 	AccountMerged     = "account.merged"     // another account of the same user was merged into it
 
+	SlimStarted    = "slimming.started" // also for unslimming and copying
+	SlimEnded      = "slimming.ended"
+	SlimConfigured = "slimming.configured" // a domain's server, master login or schedule
+
 	PartnerAdded       = "partner.added"
 	PartnerChanged     = "partner.changed"
 	PartnerConfirmed   = "partner.confirmed" // both sides have added each other

@@ -1,0 +1,202 @@
+package admincmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// This file prints the results of "valise mailbox slim" and "valise mailbox unslim".
+
+// slimWording holds the texts of each mode. Their arguments are the messages, the attachments and the size.
+var slimWording = map[apitypes.SlimMode]struct{ planned, done, column, participle, question string }{
+	apitypes.ModeSlim: {
+		"would slim up to %s with %s, and free about %s", "slimmed %s with %s, and freed %s", "FREED", "slimmed",
+		"Valise will hold the only copy of these attachments. Replace them with links?",
+	},
+	apitypes.ModeUnslim: {
+		"would restore %s with %s, and need about %s", "restored %s with %s, and added %s", "ADDED", "restored",
+		"Put the attachments back?",
+	},
+	apitypes.ModeCopyOnly: {
+		"would copy up to %[2]s from %[1]s, about %[3]s", "copied %[2]s from %[1]s, %[3]s", "COPIED", "copied",
+		"Add the attachments to the drive?",
+	},
+}
+
+// slimReasons explains why a message, folder or mailbox was left alone. Other reasons are printed as they are.
+var slimReasons = map[string]struct {
+	text      string
+	isFailure bool
+}{
+	"too-recent":        {"too recent", false},
+	"deleted":           {"marked as deleted", false},
+	"already-copied":    {"already copied", false},
+	"not-restorable":    {"the server would not take the original back unchanged", false},
+	"changed":           {"moved or deleted during the run", false},
+	"small":             {"the attachments are small", false},
+	"inline":            {"only embedded images", false},
+	"no-saving":         {"links would save no space", false},
+	"infected":          {"an attachment has a virus", false},
+	"shared":            {"shared with other users", false},
+	"trash":             {"trash or junk", false},
+	"rejected":          {"the server rejected the replacement", true},
+	"altered":           {"the server altered the replacement", true},
+	"unreadable":        {"the server could not deliver it", true},
+	"both-kept":         {"both versions are in the mailbox", true},
+	"no-space":          {"the mailbox has no space for the replacement", true},
+	"quota-full":        {"the account's quota in Valise is used up", true},
+	"store-unavailable": {"the attachments could not be stored", true},
+	"not-verified":      {"the stored copy could not be verified", true},
+	"original-gone":     {"the original is not available", true},
+	"modified":          {"modified since Valise wrote it", true},
+
+	"legal-hold":     {"the account is under a legal hold", false},
+	"inactive":       {"the account is not active", false},
+	"excluded":       {"it was unslimmed; slim it by its address to include it again", false},
+	"no-server":      {"no IMAP server is known", false},
+	"needs-password": {"no stored password applies", false},
+	"unavailable":    {"a restore or an upgrade is not complete", false},
+}
+
+func reasonText(reason string) string { return cmp.Or(slimReasons[reason].text, reason) }
+
+func changedSize(counts apitypes.SlimCounts) string {
+	return units.FormatBinary(max(counts.Freed, -counts.Freed))
+}
+
+func progressText(run *apitypes.SlimRun) string {
+	return fmt.Sprintf("%d of %d messages examined, %s", run.Messages, run.Total, changedSize(run.SlimCounts))
+}
+
+func summaryText(run *apitypes.SlimRun) string {
+	format := slimWording[run.Mode].done
+	if run.DryRun {
+		format = slimWording[run.Mode].planned
+	}
+	return fmt.Sprintf(format,
+		output.Plural(run.Changed, "message"), output.Plural(run.Files, "attachment"), changedSize(run.SlimCounts))
+}
+
+func (c *slimCall) printResult(r slimResult) {
+	printLine := func(text string) { fmt.Fprintf(c.Stdout, "%s: %s.\n", r.Address, text) }
+	run := r.Run
+	switch {
+	case r.err != nil:
+	case c.status || c.cancel:
+		printLine(stateText(run))
+		if r.Obstacle != "" {
+			printLine(reasonText(string(r.Obstacle)))
+		}
+	case run == nil:
+		printLine("skipped, because " + reasonText(string(r.Obstacle)))
+	}
+
+	if run != nil && !run.Ended.IsZero() && (run.State == apitypes.SlimDone || run.Messages > 0) {
+		if !c.request.Bulk {
+			printSlimFolders(c.Stdout, run)
+		}
+		printLine(summaryText(run))
+		printSkipped(c.Stdout, run)
+		if run.NoAccess {
+			fmt.Fprintf(c.Stderr, "Warning: %s cannot open the links yet. Give the user a login with \"valise account invite\".\n",
+				r.Address)
+		}
+	}
+	if r.Pending {
+		printLine("some messages may be there twice until the next run")
+	}
+	if r.err != nil && c.request.Bulk {
+		printLine("failed: " + r.Error)
+	}
+}
+
+func stateText(run *apitypes.SlimRun) string {
+	if run == nil {
+		return "no run so far"
+	}
+	text := fmt.Sprintf("%s, started %s on %s: %s", run.Mode, run.Started.Local().Format(time.DateTime), run.Node, run.State)
+	if run.DryRun {
+		text = "dry run of " + text
+	}
+	switch {
+	case run.Error != "":
+		return text + ": " + run.Error
+	case run.Ended.IsZero():
+		return text + ", " + progressText(run)
+	}
+	return text
+}
+
+func printSlimFolders(w io.Writer, run *apitypes.SlimRun) {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(t, "FOLDER\tMESSAGES\tSIZE\t%s\n", slimWording[run.Mode].column)
+	for _, f := range run.Folders {
+		if f.Skip != "" {
+			fmt.Fprintf(t, "%s\t-\t-\tskipped: %s\n", output.Escape(f.Name), reasonText(f.Skip))
+			continue
+		}
+		fmt.Fprintf(t, "%s\t%d\t%s\t%s\n", output.Escape(f.Name), f.Messages, units.FormatBinary(f.Bytes), changedSize(f.SlimCounts))
+	}
+	t.Flush()
+	fmt.Fprintln(w)
+	if run.DryRun && run.QuotaLimit > 0 {
+		fmt.Fprintf(w, "The mailbox uses %s of %s.\n", units.FormatBinary(run.QuotaUsed), units.FormatBinary(run.QuotaLimit))
+	}
+}
+
+func printSkipped(w io.Writer, run *apitypes.SlimRun) {
+	for _, reason := range slices.Sorted(maps.Keys(run.Skipped)) {
+		fmt.Fprintf(w, "  Skipped %s: %s\n", output.Plural(run.Skipped[reason], "message"), reasonText(reason))
+	}
+	for _, p := range run.Problems {
+		reason := reasonText(p.Reason)
+		if p.Detail != "" {
+			reason += " (" + output.Escape(p.Detail) + ")"
+		}
+		fmt.Fprintf(w, "  Not %s: %s, %s, %q: %s\n",
+			slimWording[run.Mode].participle, output.Escape(p.Folder), p.Date.Local().Format(time.DateOnly), p.Subject, reason)
+	}
+}
+
+// report prints what follows the last mailbox, and returns the command's error.
+func (c *slimCall) report(results []slimResult) error {
+	total := apitypes.SlimRun{Mode: c.request.Mode, DryRun: c.request.DryRun}
+	var failures []error
+	for _, r := range results {
+		if r.err != nil {
+			failures = append(failures, r.err)
+		}
+		if r.Run != nil {
+			total.Changed += r.Run.Changed
+			total.Files += r.Run.Files
+			total.Freed += r.Run.Freed
+		}
+	}
+
+	var err error
+	switch {
+	case c.JSON:
+		err = c.PrintJSON(map[string][]slimResult{"mailboxes": results})
+	case c.request.Bulk && !c.status && !c.cancel:
+		_, err = fmt.Fprintf(c.Stdout, "\nTotal: %s.\n", summaryText(&total))
+	}
+	switch {
+	case len(failures) == 0:
+		return err
+	case !c.request.Bulk:
+		return failures[0]
+	}
+	return errhint.Add(fmt.Errorf("not completed: %d of %s", len(failures), output.Plural(len(results), "mailbox", "mailboxes")),
+		cli.HintOf(failures[0]))
+}

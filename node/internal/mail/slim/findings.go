@@ -1,0 +1,83 @@
+package slim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/replication"
+)
+
+// Findings returns the warnings for "valise check".
+func (s *Service) Findings() (findings []apitypes.Finding, err error) {
+	warn := func(about, what, why, mend string) {
+		findings = append(findings, apitypes.Finding{
+			Check: "slimming", About: about, Level: apitypes.Warning, What: what, Why: why, Mend: mend, Cluster: true,
+		})
+	}
+
+	var pending []string
+	failed := map[string][]string{} // by domain
+	err = s.eachState(func(state stateRecord) {
+		if state.Pending == nil && state.Failure == "" || s.isLeased(state) || s.isExempt(state) {
+			return
+		}
+		if state.Pending != nil {
+			pending = append(pending, string(state.Address))
+		}
+		if state.Failure != "" {
+			domain := state.Address.Domain()
+			failed[domain] = append(failed[domain], fmt.Sprintf("%s (%s)", state.Address, state.Failure))
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(pending) > 0 {
+		warn("", "a run was interrupted in "+listMailboxes(pending),
+			"some messages may be there twice, with attachments and with links",
+			`run "valise mailbox slim" or "valise mailbox unslim" again, with the same server and user name`)
+	}
+
+	err = s.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		domains, err := orgsettings.AllDomainSlimming(tx)
+		for _, d := range domains {
+			switch reason := s.suspension(tx, d); {
+			case reason != "":
+				warn(d.Domain, "the slimming schedule is suspended, because "+reason, "no mailbox is slimmed automatically",
+					fmt.Sprintf(`unless this is a trial copy, run "valise domain slimming --every DURATION %s"`, d.Domain))
+				findings[len(findings)-1].Cluster = peer.ID(d.Node) != s.Cluster.Identity.ID
+			case d.Every > 0 && len(failed[d.Domain]) > 0:
+				warn(d.Domain, "scheduled slimming failed for "+listMailboxes(failed[d.Domain]), "their space is not freed",
+					`"valise mailbox slim --status ADDRESS" shows the details`)
+			}
+		}
+		return err
+	})
+	return findings, err
+}
+
+// isExempt reports whether no run may touch a mailbox, so that an operator could not resolve a warning about it.
+func (s *Service) isExempt(state stateRecord) bool {
+	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		return checkAllowed(tx, authz.Mailbox{Address: state.Address, Account: drivetree.CurrentAccount(tx, state.Account)})
+	})
+	return ObstacleOf(err).IsExemption()
+}
+
+func listMailboxes(names []string) string {
+	const maxNames = 5
+	count := errhint.Plural(len(names), "mailbox", "mailboxes")
+	slices.Sort(names)
+	if len(names) > maxNames {
+		return count + ", including " + strings.Join(names[:maxNames], ", ")
+	}
+	return count + ": " + strings.Join(names, ", ")
+}

@@ -1,0 +1,188 @@
+package slim
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/netio/imapconn"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/mail/slim/archive"
+	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
+	"github.com/valise-mail/valise/node/internal/state/records"
+)
+
+// A trigger is the cause of a job.
+type trigger int
+
+const (
+	requested trigger = iota
+	scheduled
+	recovery // only finishes pending replacements, and leaves the interrupted run's report in place
+)
+
+// finishTimeout bounds the work on pending replacements after a cancellation.
+const finishTimeout = 2 * time.Minute
+
+var errCancelled = errkind.Errorf(errkind.Conflict, "the run was cancelled")
+
+// A job is a run in this process.
+type job struct {
+	service *Service
+	caller  Admin
+	id      string
+	trigger trigger
+	box     authz.Mailbox
+	request apitypes.SlimRequest
+	login   imapconn.Config
+
+	// leased ends when the job must no longer touch the mailbox. work also ends when a user cancels the job.
+	leased, work    context.Context
+	abort, stopWork context.CancelCauseFunc
+
+	mu  sync.Mutex
+	run apitypes.SlimRun
+}
+
+// begin returns a job that holds the mailbox's lease. The caller must execute it.
+func (a Admin) begin(ctx context.Context, req apitypes.SlimRequest, cause trigger) (*job, error) {
+	s := a.Service
+	if err := validate(req); err != nil {
+		return nil, err
+	}
+	if err := s.Cluster.CatchUp(ctx); err != nil {
+		return nil, blocked(apitypes.SlimUnavailable, records.WithHint(err), "")
+	}
+	box, err := a.mailboxFor(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+
+	j := &job{service: s, caller: a, id: rand.Text(), trigger: cause, box: box, request: req}
+	j.run = apitypes.SlimRun{
+		ID:        j.id,
+		Mode:      req.Mode,
+		DryRun:    req.DryRun,
+		OlderThan: req.OlderThan,
+		Selected:  req.Folders,
+		Node:      s.Cluster.Name,
+		Started:   s.Cluster.Now(),
+		State:     apitypes.SlimRunning,
+	}
+	j.leased, j.abort = context.WithCancelCause(s.Cluster.Lifecycle.Context())
+	j.work, j.stopWork = context.WithCancelCause(j.leased)
+	if err := s.register(j); err != nil {
+		j.abort(err)
+		return nil, err
+	}
+	if err := j.acquire(ctx); err != nil {
+		j.abort(err)
+		s.unregister(j)
+		return nil, records.WithHint(err)
+	}
+	return j, nil
+}
+
+// execute does the work, stores its result and releases the lease.
+func (j *job) execute() {
+	defer j.service.unregister(j)
+	var heartbeat sync.WaitGroup
+	heartbeat.Go(j.keepLease)
+	settings := j.service.Archive
+	settings.Account = j.box.Account
+	settings.Address = j.box.Address
+	store := archive.New(settings)
+	noAccess := j.request.Mode == apitypes.ModeSlim && !store.OwnerCanOpen(j.leased)
+	report, err := j.process(store)
+	j.abort(nil)
+	heartbeat.Wait()
+
+	c := j.service.Cluster
+	run := withResult(j.snapshot(), report, err)
+	run.Ended = c.Now()
+	run.NoAccess = noAccess
+	if err != nil && c.Lifecycle.Context().Err() != nil {
+		return // the node is stopping; the unreleased lease marks the run as interrupted
+	}
+	if run.State == apitypes.SlimFailed {
+		c.Log.Warn("a run on a mailbox failed", "account", j.box.Account, "mode", run.Mode, "reason", run.Failure)
+	}
+	if err := j.release(c.Lifecycle.Context(), run); err != nil {
+		c.Log.Warn("cannot store the result of a run on a mailbox", "account", j.box.Account, "err", err)
+	}
+}
+
+func (j *job) engineConfig(store *archive.Archive) imapslim.Config {
+	cfg := imapslim.Config{
+		IMAP:       j.login,
+		Archive:    store,
+		Journal:    journal{j},
+		Mode:       imapslim.Mode(j.request.Mode),
+		FinishOnly: j.trigger == recovery,
+		Folders:    j.request.Folders,
+		Threshold:  j.service.Archive.Threshold,
+		Rules:      store.Rules(),
+		LinkTexts:  store.LinkTexts(),
+		SpoolDir:   j.service.Archive.SpoolDir,
+		Progress:   j.setProgress,
+	}
+	if j.request.OlderThan > 0 {
+		cfg.Before = j.service.Cluster.Now().Add(-j.request.OlderThan)
+	}
+	return cfg
+}
+
+func (j *job) process(store *archive.Archive) (imapslim.Report, error) {
+	cfg := j.engineConfig(store)
+	perform := imapslim.Run
+	if j.request.DryRun {
+		perform = imapslim.Survey
+	}
+	report, err := perform(j.work, cfg)
+	wholeMailbox := len(cfg.Folders) == 0 && cfg.Before.IsZero()
+	if err == nil && cfg.Mode == imapslim.Unslim && !j.request.DryRun && wholeMailbox {
+		err = store.Settle(j.work, report)
+	}
+	if err != nil && j.work.Err() != nil {
+		err = context.Cause(j.work)
+	}
+	if errors.Is(err, errCancelled) && j.replacesMessages() {
+		finished := j.finishPending(cfg)
+		report.Changed += finished.Changed
+		report.Files += finished.Files
+		report.Freed += finished.Freed
+	}
+	return report, err
+}
+
+func (j *job) replacesMessages() bool {
+	return !j.request.DryRun && j.request.Mode != apitypes.ModeCopyOnly
+}
+
+// finishPending completes the batch that a cancellation interrupted, while a typed password is still known. If it
+// fails, the mailbox's status says that replacements are pending.
+func (j *job) finishPending(cfg imapslim.Config) imapslim.Report {
+	ctx, cancel := context.WithTimeout(j.leased, finishTimeout)
+	defer cancel()
+	cfg.FinishOnly = true
+	cfg.Progress = nil
+	report, _ := imapslim.Run(ctx, cfg)
+	return report
+}
+
+func (j *job) setProgress(report imapslim.Report) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.run.SlimCounts = countsOf(report.Counts)
+	j.run.Total = report.Total
+}
+
+func (j *job) snapshot() apitypes.SlimRun {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.run
+}

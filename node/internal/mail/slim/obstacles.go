@@ -1,0 +1,105 @@
+package slim
+
+import (
+	"context"
+	"errors"
+	"syscall"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+// An obstacleError gives an error the code by which pages and scripts recognise it.
+type obstacleError struct {
+	error
+	obstacle apitypes.SlimObstacle
+}
+
+func (e obstacleError) Unwrap() error { return e.error }
+
+func blocked(obstacle apitypes.SlimObstacle, err error, hint string) error {
+	if hint != "" {
+		err = errhint.Add(err, hint)
+	}
+	return obstacleError{err, obstacle}
+}
+
+// ObstacleOf classifies an error of this package. It returns "" for nil.
+func ObstacleOf(err error) apitypes.SlimObstacle {
+	known, isKnown := errors.AsType[obstacleError](err)
+	_, mailboxFull := errors.AsType[*imapslim.FullError](err)
+	switch {
+	case err == nil:
+		return ""
+	case isKnown:
+		return known.obstacle
+	case mailboxFull:
+		return apitypes.SlimMailboxFull
+	case errors.Is(err, errkind.Full), errors.Is(err, syscall.ENOSPC):
+		return apitypes.SlimStorageFull
+	case errors.Is(err, imapslim.ErrLogin):
+		return apitypes.SlimLoginFailed
+	case errors.Is(err, imapslim.ErrCopyOnly):
+		return apitypes.SlimCopyOnly
+	}
+	return apitypes.SlimOtherError
+}
+
+// checkAllowed fails unless a run may work on the mailbox now.
+func checkAllowed(tx *replication.Tx, box authz.Mailbox) error {
+	if err := records.RequireKind(tx, statePrefix); err != nil {
+		return blocked(apitypes.SlimUnavailable, err, "")
+	}
+	restored, err := links.LoadRestored(tx)
+	if err != nil {
+		return err
+	}
+	if restored.AwaitsJournal() {
+		return blocked(apitypes.SlimUnavailable,
+			errkind.Errorf(errkind.Unavailable, "links are disabled after a restore or a rollback"),
+			`"valise check" shows how to complete it`)
+	}
+
+	current, err := authz.LoadMailbox(tx, box.Key())
+	if err != nil && !errors.Is(err, authz.ErrNotFound) {
+		return err
+	}
+	if current.Account != box.Account {
+		return blocked(apitypes.SlimInactive, errkind.Invalidf("%s was removed from its account", box.Address), "")
+	}
+	account, err := authz.LoadAccount(tx, box.Account)
+	if err != nil {
+		return err
+	}
+	if !account.CanLogIn() {
+		return blocked(apitypes.SlimInactive, errkind.Invalidf("the account of %s is not active", box.Address),
+			`"valise account enable" enables it`)
+	}
+
+	_, held, err := drive.LoadHold(tx, box.Account)
+	if held {
+		return blocked(apitypes.SlimOnHold, errkind.Invalidf("the account of %s is under a legal hold", box.Address), "")
+	}
+	return err
+}
+
+// checkNotRolledBack fails while this node may be a snapshot or a trial copy of the real one. Unlike access decisions,
+// it does not give up waiting for an unreachable backup target, because a trial copy has no access to the target.
+func (s *Service) checkNotRolledBack(ctx context.Context) error {
+	if err := s.Cluster.CheckCurrent(ctx); err != nil {
+		return blocked(apitypes.SlimUnavailable, records.WithHint(err), "")
+	}
+	if !s.Cluster.RollbackGate().IsVerified() {
+		return blocked(apitypes.SlimUnavailable,
+			errkind.Errorf(errkind.Unavailable, "this node cannot rule out that it was rolled back to a snapshot"),
+			`make the backup target reachable; "valise check" has the details`)
+	}
+	return nil
+}

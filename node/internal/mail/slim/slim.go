@@ -1,0 +1,106 @@
+// Package slim runs the jobs that replace the attachments in existing mailboxes with links, or put them back.
+//
+// Package imapslim changes the mailbox, and package archive stores the files. This package decides whether a run may
+// start and how it logs in, and keeps its lease, journal and status in the ledger, where every node can read them.
+//
+// A run writes to its journal before it changes messages. That transaction also checks the lease and everything else
+// that allowed the run to start, so a node that has lost the lease, or missed a legal hold, begins no further batch.
+package slim
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/slim/archive"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A Service runs the jobs of one node.
+type Service struct {
+	Cluster   *cluster.Cluster
+	Mailboxes *mailbox.Mailboxes
+	Archive   archive.Config // without Account and Address
+	HasBackup func(*replication.Tx) bool
+
+	mu     sync.Mutex
+	active map[string]*job // by run ID
+	closed bool
+	jobs   sync.WaitGroup
+}
+
+// maxUserJobs is the number of running jobs at which a node rejects those of users. Each spools a batch of messages.
+const maxUserJobs = 8
+
+// Run performs the unattended work. When ctx ends, it waits for all jobs to stop.
+func (s *Service) Run(ctx context.Context) error {
+	s.jobs.Go(func() { s.repeat(ctx, 10*time.Minute, s.runSchedules) })
+	s.repeat(ctx, time.Minute, s.cleanUp)
+
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.jobs.Wait()
+	return nil
+}
+
+func (s *Service) repeat(ctx context.Context, interval time.Duration, task func(context.Context) error) {
+	if s.Cluster.ShortIntervals {
+		interval = time.Second
+	}
+	for lifecycle.Tick(ctx, interval) {
+		if err := task(ctx); err != nil && ctx.Err() == nil {
+			s.Cluster.Log.WarnContext(ctx, "a background task of mailbox slimming failed; will retry", "err", err)
+		}
+	}
+}
+
+// register adds a job to the active ones. The caller must call unregister.
+func (s *Service) register(j *job) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed || j.caller.By != "" && len(s.active) >= maxUserJobs {
+		return blocked(apitypes.SlimUnavailable, errkind.ErrTryLater, "")
+	}
+	if s.active == nil {
+		s.active = map[string]*job{}
+	}
+	s.active[j.id] = j
+	s.jobs.Add(1)
+	return nil
+}
+
+func (s *Service) unregister(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.active, j.id)
+	s.jobs.Done()
+}
+
+// activeJob returns a job that runs in this process, or nil.
+func (s *Service) activeJob(id string) *job {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.active[id]
+}
+
+// isResponsible reports whether this node does the unattended work that began on the given node. That one is known to
+// reach the IMAP server, so the leader only stands in for it.
+func (s *Service) isResponsible(preferred []byte) bool {
+	self := s.Cluster.Identity.ID
+	id := peer.ID(preferred)
+	return id == self || s.Cluster.IsUnreachable(id) && s.Cluster.Ledger.Status().Leader == self
+}
+
+// isUnprotected reports whether new files would have neither a second replica nor a backup.
+func (s *Service) isUnprotected(tx *replication.Tx) bool {
+	policy := s.Cluster.ReplicationPolicy()
+	return min(policy.Wanted, policy.Nodes) < 2 && !s.HasBackup(tx)
+}

@@ -1,0 +1,344 @@
+package mail_test
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/mail/slim"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+)
+
+const (
+	annAddress = "ann@example.org"
+	bobAddress = "bob@example.org"
+)
+
+// A slimOperator drives the slimming service of one node.
+type slimOperator struct {
+	slim.Admin
+	t      *testing.T
+	node   *nodetest.Node
+	server *slimServer
+}
+
+func newSlimOperator(t *testing.T, n *nodetest.Node) slimOperator {
+	return slimOperator{t: t, server: newSlimServer(t)}.on(n)
+}
+
+func (o slimOperator) on(n *nodetest.Node) slimOperator {
+	o.node = n
+	o.Admin = slim.Admin{Operator: n.Operator(), Service: n.Slimming}
+	return o
+}
+
+func (o slimOperator) as(account authz.AccountID) slimOperator {
+	o.By = account
+	return o
+}
+
+func (o slimOperator) addUser(name string) nodetest.Employee {
+	o.server.addUser(name + "@example.org")
+	return nodetest.NewEmployee(o.t, o.node, name)
+}
+
+func (o slimOperator) configure(req apitypes.DomainSlimmingRequest) (apitypes.DomainSlimming, error) {
+	req.Domain = "example.org"
+	return o.DomainSlimming(o.t.Context(), req)
+}
+
+func (o slimOperator) setMaster() {
+	o.t.Helper()
+	_, err := o.configure(apitypes.DomainSlimmingRequest{IMAP: o.server.addr, IMAPTLS: "none", Master: "master", Password: masterPassword})
+	must.OK(o.t, err)
+}
+
+func (o slimOperator) setSchedule() {
+	o.t.Helper()
+	_, err := o.configure(apitypes.DomainSlimmingRequest{Every: new(time.Hour)})
+	must.OK(o.t, err)
+}
+
+func (o slimOperator) storeLogin(address, user, imapServer string) {
+	o.t.Helper()
+	must.OK(o.t, o.node.Admin().AddMailbox(o.t.Context(), apitypes.MailboxRequest{
+		Account: address, Address: address, NextHop: o.server.addr, TLS: "none",
+		User: user, Password: ownPassword, IMAP: imapServer, IMAPTLS: "none",
+	}))
+}
+
+// start slims Ann's mailbox, unless the request says otherwise.
+func (o slimOperator) start(req apitypes.SlimRequest) error {
+	req.Address = cmp.Or(req.Address, annAddress)
+	req.Mode = cmp.Or(req.Mode, apitypes.ModeSlim)
+	_, err := o.StartSlim(o.t.Context(), req)
+	return err
+}
+
+// startPaused returns when Ann's mailbox has both versions of its message.
+func (o slimOperator) startPaused(req apitypes.SlimRequest) (resume func()) {
+	o.t.Helper()
+	resume = o.server.pauseAfterAppend()
+	must.OK(o.t, o.start(req))
+	o.awaitVersions(annAddress, "both")
+	return resume
+}
+
+func (o slimOperator) status(address string) apitypes.SlimStatus {
+	o.t.Helper()
+	return must.Value[apitypes.SlimStatus](o.t)(o.SlimStatus(o.t.Context(), apitypes.SlimRequest{Address: address}))
+}
+
+func (o slimOperator) awaitEnd(address string) (run *apitypes.SlimRun) {
+	o.t.Helper()
+	nodetest.Eventually(o.t, "the run to end", func() bool {
+		run = o.status(address).Run
+		return run != nil && run.State != apitypes.SlimRunning
+	})
+	return run
+}
+
+func (o slimOperator) awaitVersions(address, want string) {
+	o.t.Helper()
+	nodetest.Eventually(o.t, address+" to hold "+want, func() bool { return o.server.holds(address) == want })
+}
+
+func (o slimOperator) complete(req apitypes.SlimRequest, want string) {
+	o.t.Helper()
+	must.OK(o.t, o.start(req))
+	address := cmp.Or(req.Address, annAddress)
+	run := o.awaitEnd(address)
+	if got := o.server.holds(address); run.State != apitypes.SlimDone || got != want {
+		o.t.Fatalf("the mailbox holds %s, want %s; run: %+v", got, want, run)
+	}
+}
+
+func (o slimOperator) wantObstacle(req apitypes.SlimRequest, want apitypes.SlimObstacle) {
+	o.t.Helper()
+	if err := o.start(req); slim.ObstacleOf(err) != want {
+		o.t.Fatalf("got %v, want %s", err, want)
+	}
+}
+
+func (o slimOperator) findings() string {
+	return fmt.Sprint(must.Value[[]apitypes.Finding](o.t)(o.Service.Findings()))
+}
+
+func TestSlimWithTheStoredLogin(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	ann := o.addUser("ann")
+	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimNoServer)
+	o.storeLogin(annAddress, annAddress, o.server.addr)
+
+	o.complete(apitypes.SlimRequest{DryRun: true}, "original")
+	o.complete(apitypes.SlimRequest{OlderThan: 100 * 365 * 24 * time.Hour}, "original")
+	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeCopyOnly}, "original")
+	o.as(ann.ID).complete(apitypes.SlimRequest{}, "slimmed")
+	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim}, "original")
+	o.wantObstacle(apitypes.SlimRequest{Bulk: true}, apitypes.SlimExcluded)
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	nodetest.WantEqual(t, "excluded", o.status(annAddress).Excluded, false)
+	nodetest.WantEqual(t, "audit events", nodetest.CountAuditEvents(t, o.node, ann.ID, adminlog.SlimEnded), 5)
+}
+
+func TestSlimCredentialsStayWithTheirServerAndOwner(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	ann, bob := o.addUser("ann"), o.addUser("bob")
+	o.setMaster()
+	other := newSlimServer(t)
+	elsewhere := apitypes.SlimRequest{IMAP: other.addr, IMAPTLS: "none"}
+	o.wantObstacle(elsewhere, apitypes.SlimNeedsPassword)
+	o.as(ann.ID).wantObstacle(apitypes.SlimRequest{}, apitypes.SlimNeedsPassword)
+
+	elsewhere.Password = ownPassword
+	_, moved := o.configure(apitypes.DomainSlimmingRequest{IMAP: other.addr, IMAPTLS: "none"})
+	_, mistyped := o.configure(apitypes.DomainSlimmingRequest{Master: "master", Password: "wrong"})
+	_, byUser := o.as(ann.ID).configure(apitypes.DomainSlimmingRequest{Remove: true})
+	for what, err := range map[string]error{
+		"another server for the master password": moved,
+		"a wrong master password":                mistyped,
+		"a user's change of the settings":        byUser,
+		"a user's choice of server":              o.as(ann.ID).start(elsewhere),
+		"another user's mailbox":                 o.as(bob.ID).start(apitypes.SlimRequest{Password: ownPassword}),
+	} {
+		if err == nil {
+			t.Errorf("%s was accepted", what)
+		}
+	}
+	nodetest.WantEqual(t, "logins on the other server", other.logins.Load(), 0)
+
+	// Ann submits mail with Bob's login, which must not open his mailbox for her.
+	o.storeLogin(annAddress, bobAddress, "")
+	o.as(ann.ID).wantObstacle(apitypes.SlimRequest{}, apitypes.SlimNeedsPassword)
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	nodetest.WantEqual(t, "Bob's mailbox", o.server.holds(bobAddress), "original")
+}
+
+func TestSuccessorGetsNoneOfTheLeaversMail(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	ann, bob := o.addUser("ann"), o.addUser("bob")
+	o.setMaster()
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	nodetest.Offboard(t, ann, bob, apitypes.KeepLinks)
+	_, err := o.node.Admin().AddAccount(t.Context(), apitypes.AccountRequest{Address: annAddress, Successor: true})
+	must.OK(t, err)
+
+	nodetest.WantEqual(t, "the leaver's report", o.status(annAddress).Run, nil)
+	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimNeedsPassword)
+	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, "slimmed")
+	nodetest.WantEqual(t, "obstacle after a login with the password", o.status(annAddress).Obstacle, "")
+}
+
+func TestSlimLeaseSpansNodes(t *testing.T) {
+	t.Parallel()
+	berlin, paris, _ := nodetest.StartPair(t, func(*node.Config) {})
+	o := newSlimOperator(t, berlin)
+	o.addUser("ann")
+	o.addUser("bob")
+	typed := apitypes.SlimRequest{IMAP: o.server.addr, IMAPTLS: "none", User: annAddress, Password: ownPassword}
+	o.startPaused(typed)
+
+	remote := o.on(paris)
+	remote.wantObstacle(typed, apitypes.SlimBusy)
+	typed.Address = bobAddress // the same mailbox on the server
+	remote.wantObstacle(typed, apitypes.SlimBusy)
+
+	must.OK(t, remote.CancelSlim(t.Context(), apitypes.SlimRunName{Address: annAddress}))
+	nodetest.WantEqual(t, "state", remote.awaitEnd(annAddress).State, apitypes.SlimCancelled)
+	nodetest.WantEqual(t, "mailbox", o.server.holds(annAddress), "slimmed")
+	nodetest.WantEqual(t, "pending", remote.status(annAddress).Pending, false)
+}
+
+func TestSlimStopsBeforeDeletingWhenTheAccountChanges(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[apitypes.SlimObstacle]func(slimOperator, nodetest.Employee){
+		apitypes.SlimOnHold: func(o slimOperator, _ nodetest.Employee) {
+			nodetest.ChangeHold(o.t, o.node, apitypes.HoldRequest{Of: annAddress, Why: "a dispute"})
+		},
+		apitypes.SlimInactive: func(o slimOperator, ann nodetest.Employee) {
+			nodetest.Offboard(o.t, ann, o.addUser("bob"), apitypes.KeepLinks)
+		},
+	} {
+		t.Run(string(want), func(t *testing.T) {
+			t.Parallel()
+			o := newSlimOperator(t, nodetest.New(t))
+			ann := o.addUser("ann")
+			o.setMaster()
+			resume := o.startPaused(apitypes.SlimRequest{})
+			change(o, ann)
+			resume()
+
+			nodetest.WantEqual(t, "failure", o.awaitEnd(annAddress).Failure, want)
+			nodetest.WantEqual(t, "mailbox", o.server.holds(annAddress), "both")
+			o.wantObstacle(apitypes.SlimRequest{}, want)
+			if seen := o.as(ann.ID).status(annAddress); strings.Contains(fmt.Sprint(seen, *seen.Run), "hold") {
+				t.Errorf("the user sees the legal hold: %+v, %+v", seen, seen.Run)
+			}
+		})
+	}
+}
+
+func TestInterruptedSlimIsReportedAndFinished(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	o.addUser("ann")
+	o.startPaused(apitypes.SlimRequest{IMAP: o.server.addr, IMAPTLS: "none", Password: ownPassword})
+	must.OK(t, o.node.Close())
+
+	o = o.on(nodetest.Start(t, o.node.Config))
+	nodetest.WantEqual(t, "state", o.status(annAddress).Run.State, apitypes.SlimInterrupted)
+	nodetest.WantEqual(t, "reported", strings.Contains(o.findings(), annAddress), true)
+	o.setMaster()
+	o.awaitVersions(annAddress, "slimmed")
+	nodetest.WantEqual(t, "findings", o.findings(), "[]")
+}
+
+func TestSlimScheduleSkipsExclusionsAndReportsFailures(t *testing.T) {
+	t.Parallel()
+	n, advance := nodetest.NewWithClock(t)
+	o := newSlimOperator(t, n)
+	nodetest.NewEmployee(t, n, "absent") // the first mailbox, which the server does not know
+	ann := o.addUser("ann")
+	o.addUser("bob")
+	o.setMaster()
+	o.as(ann.ID).complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, "original")
+
+	o.setSchedule()
+	o.awaitEnd(bobAddress)
+	nodetest.WantEqual(t, "Bob's mailbox", o.server.holds(bobAddress), "slimmed")
+	nodetest.WantEqual(t, "Ann's mailbox", o.server.holds(annAddress), "original")
+	nodetest.WantEqual(t, "reported", strings.Contains(o.findings(), "1 mailbox: absent@example.org (login)"), true)
+
+	o.server.addUser("absent@example.org")
+	advance(2 * time.Hour)
+	o.awaitVersions("absent@example.org", "slimmed")
+	o.awaitEnd("absent@example.org")
+	nodetest.WantEqual(t, "findings", o.findings(), "[]")
+
+	must.OK(t, adminapi.DeclareRollback.On(n.Node.Admin().(adminapi.Provider).Operations())(t.Context()))
+	nodetest.WantEqual(t, "suspended", strings.Contains(o.findings(), "suspended"), true)
+}
+
+func TestMovedNodeSuspendsTheSlimSchedule(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	o.addUser("ann")
+	o.setSchedule()
+	must.OK(t, o.node.Close())
+
+	c := o.node.Config
+	must.OK(t, o.node.Cluster.FS.Rename(c.Dir, c.Dir+"-trial"))
+	c.Dir += "-trial"
+	o = o.on(nodetest.Start(t, c))
+	nodetest.WantEqual(t, "suspended", strings.Contains(o.findings(), "copied or moved"), true)
+	o.setSchedule()
+	nodetest.WantEqual(t, "suspended after it was set again", strings.Contains(o.findings(), "suspended"), false)
+}
+
+func TestMasterLoginSurvivesKeyRotation(t *testing.T) {
+	t.Parallel()
+	berlin, paris, _ := nodetest.StartPair(t, func(*node.Config) {})
+	o := newSlimOperator(t, berlin)
+	o.addUser("ann")
+	o.setMaster()
+	removal, err := berlin.Cluster.Remove(t.Context(), apitypes.RemoveRequest{Node: paris.Cluster.Name, Force: true})
+	must.OK(t, err)
+	nodetest.WantEqual(t, "listed as exposed", strings.Contains(fmt.Sprint(removal.Services), "master login"), true)
+	nodetest.Eventually(t, "the keys to be rotated", func() bool {
+		epochs := nodetest.ReadLedger(t, berlin, keyring.LoadEpochs)
+		return epochs.Of(keyring.Mail) > 1
+	})
+	o.complete(apitypes.SlimRequest{DryRun: true}, "original")
+}
+
+func TestRestoreDropsTheScheduleAndKeepsExclusions(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	o := newSlimOperator(t, f.Node)
+	o.addUser("ann")
+	o.storeLogin(annAddress, annAddress, o.server.addr)
+	must.OK(t, o.start(apitypes.SlimRequest{Mode: apitypes.ModeUnslim})) // excludes it, although the fixture has no network
+	o.awaitEnd(annAddress)
+	o.setSchedule()
+	nodetest.WantEqual(t, "unprotected", o.status(annAddress).Unprotected, true)
+	f.Backup()
+	nodetest.WantEqual(t, "unprotected after a backup", o.status(annAddress).Unprotected, false)
+
+	o = o.on(f.Restore(nil))
+	settings := must.Value[apitypes.DomainSlimming](t)(o.configure(apitypes.DomainSlimmingRequest{}))
+	nodetest.WantEqual(t, "schedule", settings.Every, 0)
+	nodetest.WantEqual(t, "excluded", o.status(annAddress).Excluded, true)
+	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimUnavailable)
+}
