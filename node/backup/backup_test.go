@@ -563,3 +563,18 @@ func FuzzState(f *testing.F) {
 		_ = b.Blocks(t.Context(), func(blocks.Block) error { return nil }, func(error) error { return nil })
 	})
 }
+
+func TestProgressIsReportedWithinALargeFile(t *testing.T) {
+	t.Parallel()
+	src := newFakeSource()
+	src.addFile("large", 40, progressBytes/32)
+	var reports []Progress
+	cfg := Config{FS: vfs.NewMem(), Dir: backupDir, ScratchFS: vfs.NewMem(), Scratch: "/scratch", Cluster: "cluster"}
+	cfg.Progress = func(p Progress) { reports = append(reports, p) }
+	if _, err := Write(t.Context(), cfg, src); err != nil {
+		t.Fatal(err)
+	}
+	if len(reports) != 2 || reports[0].Contents != 0 || reports[0].Bytes < progressBytes {
+		t.Errorf("got %+v, want one report within the file and one after it", reports)
+	}
+}

@@ -37,18 +37,20 @@ func (w *writer) copyBlocks(ctx context.Context) error {
 			}
 		}
 		w.summary.Contents++
-		w.cfg.Progress(Progress{
-			Contents: w.summary.Contents,
-			Of:       w.rootCount,
-			Blocks:   w.summary.New,
-			Bytes:    w.summary.NewBytes,
-		})
+		w.reportProgress()
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	return w.retryIncomplete(ctx)
+}
+
+// progressBytes is the amount of new data after which progress is reported within a root.
+const progressBytes = 16 << 20
+
+func (w *writer) reportProgress() {
+	w.cfg.Progress(Progress{Contents: w.summary.Contents, Of: w.rootCount, Blocks: w.summary.New, Bytes: w.summary.NewBytes})
 }
 
 // rootPass is one pass over the blocks of one root.
@@ -290,6 +292,9 @@ func (w *writer) addBlock(b blocks.Block) error {
 	}
 	w.summary.New++
 	w.summary.NewBytes += int64(loc.length)
+	if w.summary.NewBytes%progressBytes < int64(loc.length) { // the total has just passed a multiple
+		w.reportProgress()
+	}
 	return w.markLive(b.Cid(), loc)
 }
 

@@ -114,3 +114,12 @@ func TestBackUpNowWorksAfterACrashDuringARun(t *testing.T) {
 	tab = nodetest.NewTab(t, nodetest.Start(t, c)).LogInAsAdmin("second@example.org")
 	reloadUntil(t, reloadUntil(t, tab, backupsPage, "Interrupted").Submit(backUpNow), backupsPage, "Succeeded")
 }
+
+// A restored cluster has generations, but no target.
+func TestBackupsPageWithoutATargetAsksForTheKeysOnce(t *testing.T) {
+	t.Parallel()
+	n, root := startWithRoot(t)
+	must.Value[api.BackupDone](t)(n.Backup(t.Context(), node.BackupOptions{FS: vfs.NewMem(), Dir: "/backup"}))
+	page := root.Open(backupsPage).WantText("Generations")
+	nodetest.WantEqual(t, "mentions", strings.Count(page.Page, "valise backup keys"), 1)
+}

@@ -284,7 +284,7 @@ func Hint(err error) error {
 	case errors.Is(err, objectstore.ErrUnavailable):
 		return errhint.Add(err,
 			"check the network and the endpoint (s3-endpoint under [backup], or AWS_ENDPOINT_URL; "+
-				"the default is Amazon S3), and run the command again to resume")
+				"the default is Amazon S3), and try again")
 	case errors.Is(err, backup.ErrNewer):
 		return errhint.Add(err, "use the version of valise that wrote it, or a newer one")
 	case errors.Is(err, backup.ErrKeys):
@@ -295,10 +295,10 @@ func Hint(err error) error {
 			"the node itself reads and writes the folder, so it must belong to the user that runs the node")
 	case errors.Is(err, syscall.ENOSPC):
 		return errhint.Add(err,
-			"free up disk space and run the command again to resume; the previous backup in the folder is intact")
+			"free up disk space and try again, which resumes the transfer; the previous backup in the folder is intact")
 	case errors.Is(err, store.ErrNoSpace):
 		return errhint.Add(err,
-			"the node's disk is full, or only the reserve is left: free up disk space and run the command again to resume")
+			"the node's disk is full, or only the reserve is left: free up disk space and try again, which resumes the transfer")
 	case errors.Is(err, keyring.ErrNoKey):
 		return errhint.Add(err, "run it on a full node: this one does not hold the organisation's secrets")
 	case errors.Is(err, copies.ErrNotFound):
