@@ -73,7 +73,10 @@ func saveDomain(r *request) error {
 	}
 
 	if effects := domainEffects(r, old, d); len(effects) > 0 && !r.confirmed() {
-		if _, err := adminapi.TestDomain.On(r.ops)(r.Context(), d); err != nil {
+		_, err := adminapi.TestDomain.On(r.ops)(r.Context(), d)
+		if errors.Is(err, apitypes.ErrIMAPTest) { // sending works without it, so it can still be saved
+			effects = append([]string{imapFailure(r, d, err)}, effects...)
+		} else if err != nil {
 			return err
 		}
 		return r.confirm(confirmation{
@@ -100,7 +103,7 @@ func domainEffects(r *request, old, d apitypes.DomainRequest) (effects []string)
 	if moves && old.NextHop != "" {
 		effects = append(effects, r.T("console.mail.domain.effect.stored", "server", old.NextHop))
 	}
-	if d.IMAP != "" && (moves || d.IMAP != old.IMAP) {
+	if d.IMAP != "" && (moves || d.IMAP != old.IMAP || d.IMAPTLS != old.IMAPTLS) {
 		effects = append(effects, r.T("console.mail.domain.effect.imap", "server", d.IMAP))
 	}
 	return effects
@@ -112,6 +115,9 @@ func testDomain(r *request) error {
 		return err
 	}
 	server, err := adminapi.TestDomain.On(r.ops)(r.Context(), d)
+	if errors.Is(err, apitypes.ErrIMAPTest) {
+		return translatedError(imapFailure(r, d, err))
+	}
 	if err != nil {
 		return errfield.Add(err, "") // the list has no field to mark
 	}
@@ -119,7 +125,18 @@ func testDomain(r *request) error {
 		return invalid("", r.T("console.mail.error.no_login", "server", server.Addr))
 	}
 	r.notice = r.T("console.mail.domains.tested", "server", server.Addr, "tls", cmp.Or(server.TLS, r.T("console.mail.tls.none")))
+	if d.IMAP != "" {
+		r.notice += " " + r.T("console.mail.domains.tested_imap", "server", d.IMAP)
+	}
 	return showDomains(r)
+}
+
+func imapFailure(r *request, d apitypes.DomainRequest, err error) string {
+	advice := r.T("console.mail.error.imap_advice")
+	if errors.Is(err, apitypes.ErrServerCertificate) {
+		advice = r.T("console.mail.error.certificate")
+	}
+	return r.T("console.mail.error.imap", "server", d.IMAP) + " " + advice
 }
 
 func removeDomain(r *request) error {

@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/emersion/go-imap/v2/imapserver"
+	"github.com/emersion/go-imap/v2/imapserver/imapmemserver"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -207,4 +210,24 @@ func TestMailChangesStopWithTheLogin(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, revoked)
 		}
 	}
+}
+
+func TestMailDomainTestIncludesIMAP(t *testing.T) {
+	t.Parallel()
+	const test = "/admin/mail/test-domain"
+	c := newMailConsole(t)
+	listener := must.Value[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	server := imapserver.New(&imapserver.Options{
+		NewSession: func(*imapserver.Conn) (imapserver.Session, *imapserver.GreetingData, error) {
+			return imapmemserver.New().NewSession(), nil, nil
+		},
+	})
+	go server.Serve(listener)
+	defer server.Close()
+
+	question := c.fillDomain(newDomainForm, "imap", c.server.Addr, "imap_tls", "none").WantText("failed the test")
+	c.wantHidden(question.Submit(newDomainForm).Submit(test).WantText("failed the test"), "greeting")
+	question = c.fillDomain(domainForm, "imap", listener.Addr().String(), "imap_tls", "none")
+	question.Submit(domainForm).Submit(test).WantText("is also responding")
+	c.fillDomain(domainForm, "imap", listener.Addr().String(), "imap_tls", "implicit").WantText("port 993")
 }

@@ -24,3 +24,6 @@ var (
 	ErrSenderHasNoServer = errkind.Invalidf("the sender's address has no mail server")
 	ErrMailboxPassword   = errkind.Invalidf("the mailbox's password is missing or incorrect")
 )
+
+// ErrIMAPTest means that a domain's SMTP server passed its test, but its IMAP server did not.
+var ErrIMAPTest = errkind.Invalidf("the IMAP server failed the test")

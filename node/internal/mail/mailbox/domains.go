@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/precondition"
+	"github.com/valise-mail/valise/internal/netio/imapconn"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -63,14 +64,34 @@ func (a Admin) AddDomain(ctx context.Context, req apitypes.DomainRequest) (apity
 	return s, nil
 }
 
-// TestDomain validates a domain's settings and tests its mail server, without logging in or storing anything.
+// TestDomain validates a domain's settings and tests its servers, without logging in or storing anything. If only the
+// IMAP server fails, the error wraps apitypes.ErrIMAPTest.
 func (a Admin) TestDomain(ctx context.Context, req apitypes.DomainRequest) (apitypes.MailServer, error) {
 	domain, _, err := a.checkDomain(req)
 	if err != nil {
 		return apitypes.MailServer{}, err
 	}
 	probed, err := a.probeDomain(ctx, domain)
+	if err == nil && domain.IMAP != "" {
+		err = a.probeIMAP(ctx, domain)
+	}
 	return *serverStatus(req.NextHop, probed), err
+}
+
+// probeIMAP is like probeDomain, for the IMAP server.
+func (a Admin) probeIMAP(ctx context.Context, d authz.Domain) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	filer := &a.Service.Filer
+	err := imapconn.Probe(ctx, imapconn.Config{Addr: d.IMAP, TLS: d.IMAPTLS, Dial: filer.Dial, RootCAs: filer.RootCAs})
+	if a.By != "" {
+		a.Cluster.Log.InfoContext(ctx, "an administrator tested an IMAP server", "by", a.By, "server", d.IMAP, "err", err)
+		err = probeCategory(err)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", apitypes.ErrIMAPTest, err)
+	}
+	return nil
 }
 
 // checkDomain validates a request. It returns the requested record, and the current one if there is any.
