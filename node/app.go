@@ -8,14 +8,18 @@ import (
 	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/appserver"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/directory/scimserver"
 	"github.com/valise-mail/valise/node/internal/federation/partnerweb"
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/resendpage"
+	"github.com/valise-mail/valise/node/internal/mail/slim"
+	"github.com/valise-mail/valise/node/internal/mail/slimpage"
 	"github.com/valise-mail/valise/node/office"
 	"github.com/valise-mail/valise/node/sent"
+	"github.com/valise-mail/valise/node/session"
 )
 
 // serveApp starts the app server on l. If l is nil, the app server shares the files server's port.
@@ -98,6 +102,9 @@ func (n *Node) mountAppRoutes(a *appserver.Server) error {
 	if err != nil {
 		return err
 	}
+	if err := n.mountSlimPage(a); err != nil {
+		return err
+	}
 
 	// Package office serves the pages for administrators and auditors. It calls these roles "offices".
 	adminPages, err := office.New(office.Config{
@@ -132,5 +139,18 @@ func (n *Node) mountAppRoutes(a *appserver.Server) error {
 		Theme:        a.Theme,
 		Language:     n.cfg.pageLanguage(),
 		Logger:       n.cluster.Log,
+	})
+}
+
+func (n *Node) mountSlimPage(a *appserver.Server) error {
+	return slimpage.Mount(a.Mux, slimpage.Config{
+		Cluster: n.cluster,
+		RunsOf: func(caller session.Caller) slimpage.Runs {
+			return slim.Admin{Operator: operator.ForCaller(n.cluster, caller), Service: n.slimming}
+		},
+		Authenticator: n.authenticator,
+		AskToLogIn:    a.LoginPages.AskToLogIn,
+		Theme:         a.Theme,
+		Language:      n.cfg.pageLanguage(),
 	})
 }

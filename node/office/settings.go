@@ -66,6 +66,7 @@ func savePolicy(r *request) error {
 		Require:           new(api.Protection(r.field("require"))),
 		PublicLinks:       &publicLinks,
 		SuggestColleagues: new(r.PostForm.Has("suggest")),
+		UserSlimming:      new(r.PostForm.Has("slimming")),
 	})
 }
 

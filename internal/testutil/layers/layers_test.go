@@ -50,7 +50,7 @@ var httpServers = []string{
 	"node/internal/drive/webui", "node/internal/mail/autoconfig", "node/internal/drive/filerequest",
 	"node/internal/federation/issuer", "node/internal/federation/partnerweb", "node/internal/drive/nextcloud",
 	"node/internal/directory/scimserver", "node/internal/httpserver", "node/internal/health/metrics",
-	"node/internal/appserver", "node/internal/mail/resendpage", "node/internal/console",
+	"node/internal/appserver", "node/internal/mail/resendpage", "node/internal/mail/slimpage", "node/internal/console",
 }
 
 // serverLibraries implement the ledger, the block store and the peer network.

@@ -36,6 +36,7 @@ type Settings struct {
 	SuggestColleagues bool   `json:"suggest_colleagues"` // users can search for colleagues by name
 	// mail is sent unchanged if its attachments cannot be stored and nothing requires a link
 	MailFallback bool `json:"mail_fallback"`
+	UserSlimming bool `json:"user_slimming"` // users can slim their own mailboxes
 
 	DisplayName  string `json:"display_name"`  // empty: the name from the configuration
 	AccentColour string `json:"accent_colour"` // #rrggbb; empty: the default
@@ -50,6 +51,7 @@ type SettingsChange struct {
 	PublicLinks       *string     `json:"public_links,omitempty"`
 	SuggestColleagues *bool       `json:"suggest_colleagues,omitempty"`
 	MailFallback      *bool       `json:"mail_fallback,omitempty"`
+	UserSlimming      *bool       `json:"user_slimming,omitempty"`
 
 	DisplayName  *string `json:"display_name,omitempty"`
 	AccentColour *string `json:"accent_colour,omitempty"`

@@ -52,6 +52,7 @@ type SenderStatus struct {
 	LinksRequired bool            // the recipient list has no effect
 	Overruled     []string        // otherwise, the entries of that list that have no effect
 	QuotaFull     bool            // recent mail kept its attachments because of the current quota
+	MaySlim       bool            // the organisation lets users slim their mailboxes
 }
 
 // A SenderStatusSource is a session.Mailboxes that also knows the SenderStatus of an account.

@@ -52,6 +52,7 @@ func loadSettings(tx authz.Reader) (apitypes.Settings, error) {
 		PublicLinks:       apitypes.PublicLinksEveryone,
 		SuggestColleagues: !policy.HideDirectory,
 		MailFallback:      policy.MailFallback,
+		UserSlimming:      policy.UserSlimming,
 		DisplayName:       branding.Name,
 		AccentColour:      branding.Accent,
 		HasLogo:           branding.LogoHash != "",
@@ -87,8 +88,9 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 		s, err = loadSettings(tx)
 		if policyChanged {
 			adminlog.Record(tx, policyEvent.WithDetail(
-				"default expiry: %d days, maximum: %d days, require: %s, suggestions: %t, mail fallback: %t, public links: %s",
-				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.MailFallback, s.PublicLinks))
+				"default expiry: %d days, maximum: %d days, require: %s, suggestions: %t, mail fallback: %t, "+
+					"user slimming: %t, public links: %s",
+				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.MailFallback, s.UserSlimming, s.PublicLinks))
 		}
 		if brandingChanged {
 			adminlog.Record(tx, brandingEvent.WithDetail("logo: %t, colour: %s, name: %s",
@@ -115,6 +117,7 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 	setIfPresent(&p.MaxExpiryDays, change.MaxExpiryDays)
 	setIfPresent(&p.Require, change.Require)
 	setIfPresent(&p.MailFallback, change.MailFallback)
+	setIfPresent(&p.UserSlimming, change.UserSlimming)
 	if change.SuggestColleagues != nil {
 		p.HideDirectory = !*change.SuggestColleagues
 	}

@@ -1078,6 +1078,8 @@ export type Settings = {
   require: string
   /** users can search for colleagues by name */
   suggest_colleagues: boolean
+  /** users can slim their own mailboxes */
+  user_slimming: boolean
 }
 
 /** A SettingsChange changes the Settings whose fields are present. */
@@ -1093,6 +1095,7 @@ export type SettingsChange = {
   remove_logo?: boolean
   require?: string
   suggest_colleagues?: boolean
+  user_slimming?: boolean
 }
 
 /** ShareFolderRequest creates a shared folder. */

@@ -57,6 +57,8 @@ valise sharing policy --require either --public-links group:Marketing`,
 			cli.Optional(&change.SuggestColleagues, strconv.ParseBool))
 		c.Flags.BoolFunc("mail-fallback", "send mail unchanged if it cannot be stored; add =false to turn that off",
 			cli.Optional(&change.MailFallback, strconv.ParseBool))
+		c.Flags.BoolFunc("user-slimming", "let users slim their own mailboxes; add =false to turn that off",
+			cli.Optional(&change.UserSlimming, strconv.ParseBool))
 	},
 	Run: func(ctx context.Context, c *policyCall) error {
 		s, err := c.applySettings(ctx, c.settings)
@@ -73,6 +75,7 @@ valise sharing policy --require either --public-links group:Marketing`,
 		fmt.Fprintf(c.Stdout, "Public links:        %s\n", s.PublicLinks)
 		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", cli.YesOrNo(s.SuggestColleagues))
 		fmt.Fprintf(c.Stdout, "Mail fallback:       %s\n", cli.YesOrNo(s.MailFallback))
+		fmt.Fprintf(c.Stdout, "User slimming:       %s\n", cli.YesOrNo(s.UserSlimming))
 		return nil
 	},
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -36,6 +37,11 @@ func (c *Composer) SenderStatus(account string) (status mailhooks.SenderStatus, 
 			return err
 		}
 		entries = strings.Fields(record.AttachFor)
+		policy, err := orgsettings.LoadPolicy(tx)
+		if err != nil {
+			return err
+		}
+		status.MaySlim = policy.UserSlimming
 		notice, err := c.Links.QuotaNoticeOf(tx, id)
 		status.QuotaFull = notice != mailbox.NoNotice
 		return err

@@ -35,6 +35,9 @@ type Policy struct {
 	// MailFallback sends a message unchanged if its attachments cannot be stored. It is set when a cluster is created.
 	MailFallback bool `cbor:"7,keyasint,omitempty"`
 
+	// UserSlimming lets users slim their own mailboxes.
+	UserSlimming bool `cbor:"8,keyasint,omitempty"`
+
 	replication.Unknown
 }
 

@@ -15,3 +15,11 @@ func TestMailFallbackEncoding(t *testing.T) {
 		}
 	}
 }
+
+func TestUserSlimmingEncoding(t *testing.T) {
+	t.Parallel()
+	const want = "\xa1\x08\xf5"
+	if got, err := replication.Marshal(&Policy{UserSlimming: true}); err != nil || string(got) != want {
+		t.Errorf("got %x, %v; want %x", got, err, want)
+	}
+}
