@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -161,6 +162,7 @@ func (n *Node) userAPI() userAPI {
 		Activity:      n.folders,
 		Workspace:     n.folders,
 		Composer:      n.servers.composer,
+		ForcePurger:   n.folders,
 		folders:       n.folders,
 	}
 }
@@ -170,6 +172,7 @@ type userAPI struct {
 	links.UserService
 	folders.Attachments
 	api.Drive
+	apitypes.ForcePurger
 	api.Uploads
 	api.BatchUploads
 	api.SharedFolders

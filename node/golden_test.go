@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -115,6 +116,16 @@ func TestGoldenRecords(t *testing.T) {
 			},
 		},
 		{"closed", blobs.MessageRecord{Files: []string{"one"}, Roots: [][]byte{[]byte("1")}, Octets: 35120}},
+	})
+	checkGoldenRecords(t, "archived.hex", []namedRecord{
+		{"slimmed", blobs.MessageRecord{
+			Rest: []byte("rest"), Files: []string{"one"}, Roots: [][]byte{[]byte("1")}, Octets: 35120,
+			Archived: &blobs.Archived{
+				Date: noon, Sum: [32]byte{1}, Size: 35118, Parts: []int{1}, AuthorName: &authz.Sealed{Epoch: 1, Box: []byte("box")},
+				Replacements: [][32]byte{{2}}, Issued: 2, IssuedAt: noon, Restored: true,
+			},
+		}},
+		{"link", authz.Grant{Account: "ann", Sender: "ann@example.org", Sending: "box-0a", Archived: true}},
 	})
 	checkGoldenRecords(t, "outbox.hex", []namedRecord{
 		{"letter", outbox.Entry{

@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/format/delta"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/storetypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
@@ -24,6 +25,8 @@ var (
 	_ api.Uploads         = userAPI{}
 	_ api.Workspace       = userAPI{}
 	_ api.SettingsService = roleAPI{}
+
+	_ apitypes.ForcePurger = userAPI{}
 
 	_ gateway.Unlocker = links.Library{}
 	_ gateway.Unlocker = (*relay.Library)(nil)

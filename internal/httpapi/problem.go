@@ -47,6 +47,9 @@ func (s Responder) ProblemAt(level slog.Level, w http.ResponseWriter, r *http.Re
 func (s Responder) NewProblem(status int, err error) *apitypes.Problem {
 	detail, hint := s.Explain(err)
 	problem := &apitypes.Problem{Title: http.StatusText(status), Status: status, Detail: detail, Hint: hint}
+	if onlyCopy, ok := errors.AsType[*apitypes.OnlyCopyError](err); ok {
+		problem.Slimmed = &onlyCopy.Mail
+	}
 	if errors.Is(err, apitypes.ErrDamaged) {
 		problem.Title = apitypes.TitleDamaged
 	}

@@ -219,3 +219,18 @@ func (m *Message) Subject() string {
 	}
 	return decodeUnstructured(field.Value())
 }
+
+// RespondsTo reports whether the header is that of a reply to, or a forward of, the message with the given Message-ID
+// (without angle brackets) and decoded subject. Either may be empty.
+func (h *Header) RespondsTo(messageID, subject string) bool {
+	for _, f := range slices.Concat(h.All("In-Reply-To"), h.All("References"), h.All("X-Forwarded-Message-Id")) {
+		if messageID != "" && strings.Contains(f.Value(), "<"+messageID+">") {
+			return true
+		}
+	}
+	// Some mail clients only add a prefix such as "Fwd:".
+	field, _ := h.First("Subject")
+	prefix, found := strings.CutSuffix(decodeUnstructured(field.Value()), subject)
+	prefix = strings.TrimSpace(prefix)
+	return found && subject != "" && (strings.HasSuffix(prefix, ":") || strings.HasSuffix(prefix, "："))
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/zipstream"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/session"
 )
 
@@ -212,7 +213,11 @@ func (h driveHandler) rewind(w http.ResponseWriter, r *http.Request, c session.C
 }
 
 func (h driveHandler) purge(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	return h.writeJSON(w, struct{}{}, h.drive.Purge(r.Context(), c, r.PathValue("id")))
+	purge := h.drive.Purge
+	if forced, ok := h.drive.(apitypes.ForcePurger); ok && r.URL.Query().Get("force") == "1" {
+		purge = forced.ForcePurge
+	}
+	return h.writeJSON(w, struct{}{}, purge(r.Context(), c, r.PathValue("id")))
 }
 
 // changes serves the drive's change feed, by long polling or as an event stream.

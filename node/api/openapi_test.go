@@ -138,6 +138,7 @@ var operations = map[string]operation{
 	},
 	"DELETE /api/v1/files/{id}": {
 		summary:  "Permanently deletes a file.",
+		query:    "force: 1 deletes even the only copy of a slimmed message's attachment",
 		response: ReceiptResponse{},
 		status:   changeErrors,
 	},
@@ -282,6 +283,7 @@ var operations = map[string]operation{
 	},
 	"DELETE /api/v1/drive/{id}": {
 		summary:  "Permanently deletes entries in the trash.",
+		query:    "force: 1 deletes even the only copy of a slimmed message's attachment",
 		response: emptyResponse{},
 		status:   changeErrors,
 	},

@@ -380,6 +380,7 @@ func (s *userServer) remove(w http.ResponseWriter, r *http.Request, c session.Ca
 		Account: string(c.Account),
 		File:    r.PathValue("id"),
 		If:      parseCondition(r),
+		Force:   r.URL.Query().Get("force") == "1",
 	})
 	return s.writeJSON(w, result, err)
 }

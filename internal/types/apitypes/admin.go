@@ -218,6 +218,7 @@ type DeleteRequest struct {
 	Account    string `json:"account"`
 	File       string `json:"file"`
 	Everywhere bool   `json:"everywhere,omitempty"` // as in PutRequest
+	Force      bool   `json:"force,omitempty"`      // even if slimmed messages depend on it
 
 	If *Condition `json:"if,omitempty"` // precondition on the file's newest version
 }

@@ -128,6 +128,8 @@ type BatchResult struct {
 	To        []string `json:"to,omitempty"`         // the recipients to whom the caller had sent those links
 	MoreLinks bool     `json:"more_links,omitempty"` // there may be more, because only 10,000 files were checked
 	Members   []string `json:"members,omitempty"`    // users and groups who had access as members
+	// Slimmed describes the messages whose attachments were deleted. Those files do not expire in the trash.
+	Slimmed *SlimmedMail `json:"slimmed,omitempty"`
 }
 
 // StoreRequest describes the destination of an upload.

@@ -6,6 +6,13 @@ type Problem struct {
 	Status int    `json:"status"`
 	Detail string `json:"detail"`
 	Hint   string `json:"hint,omitempty"`
+	// Slimmed is set if a deletion was rejected because these messages depend on it.
+	Slimmed *SlimmedMail `json:"slimmed,omitempty"`
 }
 
-func (p *Problem) Error() string { return p.Detail }
+func (p *Problem) Error() string {
+	if p.Slimmed != nil {
+		return p.Detail + p.Slimmed.list()
+	}
+	return p.Detail
+}

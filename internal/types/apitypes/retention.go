@@ -19,6 +19,8 @@ type RetentionRequest struct {
 	Originals time.Duration `json:"originals,omitempty"` // original messages, counted from when they were sent
 	// Versions applies to versions without a name or link, counted from their replacement.
 	Versions time.Duration `json:"versions,omitempty"`
+	// Slimmed is how long slimmed messages and their files are exempt from the other periods and from trash expiry.
+	Slimmed time.Duration `json:"slimmed,omitempty"`
 }
 
 // RetentionStatus reports each retention period and how much data it covers. See RetentionRequest.
@@ -47,4 +49,7 @@ type RetentionStatus struct {
 	Replaced      int           `json:"versions_kept"`  // versions other than the newest of each file
 	ReplacedBytes int64         `json:"versions_bytes"` // before deduplication
 	OldVersions   int           `json:"old_versions"`   // past retention; deleted within an hour
+
+	Slimmed         time.Duration `json:"slimmed,omitempty"`        // exemption of slimmed mail in nanoseconds; 0: forever
+	SlimmedMessages int           `json:"slimmed_exempt,omitempty"` // how many of Messages are exempt
 }

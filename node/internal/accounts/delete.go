@@ -192,9 +192,18 @@ func (a Admin) deletionProgress(id authz.AccountID) (progress apitypes.AccountDe
 		if err != nil {
 			return err
 		}
-		isActiveLink := func(g authz.Grant) bool { return g.Ended(now).IsZero() }
+		progress.Slimmed, err = countSlimmed(tx, id)
+		if err != nil {
+			return err
+		}
+		isActiveLink := func(g authz.Grant) bool { return !g.Archived && g.Ended(now).IsZero() }
 		progress.Links, err = operator.Count(authz.ListGrants(tx, id), isActiveLink)
 		return err
 	})
 	return progress, err
+}
+
+// countSlimmed counts the messages in an account's mailboxes whose attachments only Valise has.
+func countSlimmed(tx authz.Reader, id authz.AccountID) (int, error) {
+	return operator.Count(blobs.ArchivedMessages(tx, id, ""), func(m blobs.StoredMessage) bool { return m.IsSlimmed() })
 }

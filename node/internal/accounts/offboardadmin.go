@@ -322,7 +322,7 @@ func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts
 		if err != nil {
 			return counts, err
 		}
-		if !link.Ended(now).IsZero() {
+		if link.Archived || !link.Ended(now).IsZero() {
 			continue
 		}
 		counts.active++
@@ -396,6 +396,15 @@ func (a Admin) offboardingWarnings(
 	if shared := countFilesWithMembers(tx, id); shared > 0 {
 		warnings = append(warnings, errhint.Plural(shared, "file stays", "files stay")+
 			" shared with individual members, who will see the colleague's later changes.")
+	}
+	slimmed, err := countSlimmed(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	if slimmed > 0 {
+		warnings = append(warnings, "The files include the only copy of the attachments of "+
+			errhint.Plural(slimmed, "slimmed message", "slimmed messages")+", whose links open only for this user. "+
+			`If the mailbox is kept or handed over, run "valise mailbox unslim" first.`)
 	}
 	// The system mailbox is the one from which Valise sends verification codes and notices.
 

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -48,6 +52,7 @@ func (l *Links) Archive(
 			Files:    m.Files,
 			Mode:     authz.Pinned,
 			Terms:    Terms{To: []authz.Address{box}, Proof: true, viaLogin: true, origin: archivedMail},
+			To:       &auditlog.Recipients{}, // it was sent to nobody
 			author:   author,
 			Message:  m.Rest,
 			archived: &m.Archived,
@@ -123,4 +128,34 @@ func (l *Links) blockOf(tx *replication.Tx, g *authz.Grant, token authz.Token) m
 		b.Files = append(b.Files, message.File{Name: f.Name, Size: f.Size, URL: url})
 	}
 	return b
+}
+
+// DescribeArchived returns the date, author and subject of a message, for its owner. It omits an author who was erased.
+func (l *Links) DescribeArchived(tx authz.Reader, m blobs.StoredMessage) (apitypes.SlimmedMessage, error) {
+	described := apitypes.SlimmedMessage{Date: m.Archived.Date.UTC()}
+	sent, err := authz.LoadSending(tx, m.ID)
+	if err != nil {
+		return described, err
+	}
+	described.Subject = l.openSubject(m.ID, sent.Subject)
+
+	var author auditlog.PersonRecord
+	_, err = records.Get(tx, auditlog.PersonKey(sent.By), &author)
+	described.From = author.Address
+	if name := l.openSubject(m.ID, m.Archived.AuthorName); name != "" && author.Address != "" {
+		described.From = name + " <" + author.Address + ">"
+	}
+	return described, err
+}
+
+// sentAt returns the date that a link's pages show.
+func sentAt(tx authz.Reader, g *authz.Grant) time.Time {
+	if !g.Archived {
+		return g.Created
+	}
+	var r blobs.MessageRecord
+	if _, err := records.Get(tx, blobs.MessageKey(g.Account, g.Sending), &r); err != nil || r.Archived == nil {
+		return g.Created
+	}
+	return r.Archived.Date.UTC()
 }

@@ -185,7 +185,7 @@ func (l Library) Take(ctx context.Context, r linktypes.Request) (string, error) 
 	use.Opened = 1
 	use.OpenedFirst = l.Core.Cluster.Now()
 	use.OpenedLast = use.OpenedFirst
-	l.Core.uses.record(decision.Grant.ID, decision.File.File, use)
+	l.Core.recordUse(&decision.Grant, decision.File.File, use)
 
 	return l.Core.Cluster.Sealer().Write(purposeFor(ClaimPurpose, r), until, ClaimPayload{
 		Grant:    decision.Grant.ID[:],
@@ -219,7 +219,7 @@ func (l Library) recordView(r linktypes.Request, d *authz.Decision) {
 	use := newUse(r, &d.Grant, recipient)
 	use.Viewed = 1
 	use.ViewedLast = l.Core.Cluster.Now()
-	l.Core.uses.record(d.Grant.ID, d.File.File, use)
+	l.Core.recordUse(&d.Grant, d.File.File, use)
 }
 
 // Delivered records a completed download in the link's usage statistics.
@@ -248,7 +248,7 @@ func (l Library) Delivered(r linktypes.Request, o *linktypes.Opened) {
 		use.Fetched = 1
 		use.FetchedLast = l.Core.Cluster.Now()
 	}
-	l.Core.uses.record(decision.Grant.ID, decision.File.File, use)
+	l.Core.recordUse(&decision.Grant, decision.File.File, use)
 }
 
 // deliveredMessage records the download of an original message as a download of each of its files.
@@ -267,7 +267,7 @@ func (l Library) deliveredMessage(r linktypes.Request) {
 		use := newUse(r, &decision.Grant, recipient)
 		use.Downloads = 1
 		use.DownloadLast = l.Core.Cluster.Now()
-		l.Core.uses.record(decision.Grant.ID, f.File, use)
+		l.Core.recordUse(&decision.Grant, f.File, use)
 	}
 }
 

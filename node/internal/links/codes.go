@@ -156,6 +156,9 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 		return err
 	}
 
+	if landing.Grant.Archived {
+		landing.Sender = req.To // the owner's address may have changed
+	}
 	from, hop, err := l.Core.Mailboxes.MailboxForCodes(ctx, landing.Grant.Account, landing.Sender)
 	if err != nil {
 		l.Core.Mailboxes.CodeFailure.Record(landing.Sender, req.At, err)

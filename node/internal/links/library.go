@@ -74,7 +74,7 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 			Sender:      sender,
 			SenderName:  senderName(tx, &decision.Grant),
 			AllowsReply: linkstate.UploadsOf(tx, &decision.Grant).Allowed,
-			Sent:        decision.Sent,
+			Sent:        sentAt(tx, &decision.Grant),
 			Expires:     linkExpiry(decision.Claims, decision.Grant),
 			Limited:     decision.Grant.MaxDownloads > 0,
 		}
@@ -395,7 +395,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 		Sender:      sender,
 		SenderName:  senderName(tx, &decision.Grant),
 		AllowsReply: linkstate.UploadsOf(tx, &decision.Grant).Allowed,
-		Sent:        decision.Sent,
+		Sent:        sentAt(tx, &decision.Grant),
 		Expires:     linkExpiry(decision.Claims, decision.Grant),
 		Modified:    version.Created,
 		RootKey:     func() ([32]byte, error) { return key, nil },

@@ -398,7 +398,7 @@ func SentFrom(tx *replication.Tx, id authz.FileID) (senders []string, err error)
 		if err != nil {
 			return nil, err
 		}
-		if from := string(g.Sender); !slices.Contains(senders, from) {
+		if from := string(g.Sender); !g.Archived && !slices.Contains(senders, from) {
 			senders = append(senders, from)
 		}
 		seen++

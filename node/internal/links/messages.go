@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/ipfs/go-cid"
 
@@ -64,6 +65,8 @@ var (
 
 // A SentOriginal holds the roots and keys that are needed to reassemble an original message.
 type SentOriginal struct {
+	Date time.Time // only for an archived message, which is older than its records
+
 	octets     int64
 	traceBytes int64 // length of the leading trace fields, which recipients do not get
 	remainder  sentContent
@@ -91,6 +94,9 @@ func (l *Links) Original(tx *replication.Tx, account authz.AccountID, id authz.S
 	}
 
 	o := &SentOriginal{octets: r.Octets, traceBytes: r.Trace}
+	if r.Archived != nil {
+		o.Date = r.Archived.Date
+	}
 	for i, file := range r.Files {
 		root, err := cid.Cast(r.Roots[i])
 		if err != nil {

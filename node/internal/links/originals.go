@@ -79,7 +79,7 @@ func (a Admin) Original(ctx context.Context, rewritten io.Reader) (io.ReadSeekCl
 	event := a.NewEvent(adminlog.MailRead)
 	var original *SentOriginal
 	err = a.Core.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) error {
-		g, err := grantOfMessage(tx, links, MessageID(header))
+		g, err := a.Core.grantOfMessage(tx, links, header)
 		if err != nil {
 			return err
 		}
@@ -125,11 +125,15 @@ func (s UserService) Message(ctx context.Context, account, link string) (io.Read
 	return s.Core.OpenOriginal(ctx, original)
 }
 
+var errOnlyQuoted = errhint.Add(errkind.Invalidf("the message is a reply or forward that only quotes the links of other messages"),
+	"to restore a quoted message, pass that message or only its link")
+
 // grantOfMessage selects the grant that belongs to the message with the given Message-ID, because a reply may also
 // quote the links of other messages. If no grant matches, for example because the ID was rewritten, it selects the
-// first, which precedes any quoted text.
-func grantOfMessage(tx *replication.Tx, links []FoundLink, messageID string) (first authz.Grant, err error) {
-	var notFoundErr error
+// first of a message that this one neither answers nor forwards.
+func (l *Links) grantOfMessage(tx *replication.Tx, links []FoundLink, h *message.Header) (first authz.Grant, err error) {
+	messageID := MessageID(h)
+	notFoundErr := errOnlyQuoted
 	for _, link := range links {
 		g, err := authz.LoadGrant(tx, link.grant)
 		if errors.Is(err, authz.ErrNotFound) {
@@ -139,10 +143,11 @@ func grantOfMessage(tx *replication.Tx, links []FoundLink, messageID string) (fi
 		if err != nil {
 			return g, err
 		}
-		if s, err := authz.LoadSending(tx, g.Sending); err == nil && s.MessageID == messageID && messageID != "" {
+		s, err := authz.LoadSending(tx, g.Sending)
+		if err == nil && s.MessageID == messageID && messageID != "" {
 			return g, nil
 		}
-		if first.ID == (authz.GrantID{}) {
+		if first.ID == (authz.GrantID{}) && !h.RespondsTo(s.MessageID, l.openSubject(s.ID, s.Subject)) {
 			first = g
 		}
 	}
@@ -204,6 +209,9 @@ func (l Library) decideMessage(tx *replication.Tx, r linktypes.Request) (d authz
 
 // wasRecipient reports whether a grant's message was addressed to the current owner of address a.
 func wasRecipient(tx *replication.Tx, g *authz.Grant, a authz.Address) bool {
+	if g.Archived {
+		return g.Names(a) && OwnerOfAddress(tx, a) == g.Account
+	}
 	sent, err := authz.LoadSending(tx, g.Sending)
 	if err != nil {
 		return false

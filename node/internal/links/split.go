@@ -273,8 +273,8 @@ func (l *Links) ServesOlderVersion(file authz.FileID, newest cid.Cid) (serves bo
 			if err != nil {
 				return err
 			}
-			if !g.Ended(l.Cluster.Now()).IsZero() {
-				continue // revoked or expired
+			if g.Archived || !g.Ended(l.Cluster.Now()).IsZero() {
+				continue // only for the owner, revoked or expired
 			}
 			for _, f := range g.Files {
 				active := f.Withdrawn.IsZero() && f.RevokedAt.IsZero()

@@ -32,10 +32,17 @@ func (l *Links) SealSubject(id authz.SendingID, subject string) *authz.Sealed {
 // subjectOf returns "" if the message has no stored subject.
 func (l *Links) subjectOf(tx authz.Reader, id authz.SendingID) string {
 	s, err := authz.LoadSending(tx, id)
-	if err != nil || s.Subject == nil {
+	if err != nil {
 		return ""
 	}
-	subject, _ := l.Cluster.Keys.OpenUnder(keyring.Content, s.Subject.Epoch, subjectContext(id), s.Subject.Box)
+	return l.openSubject(id, s.Subject)
+}
+
+func (l *Links) openSubject(id authz.SendingID, sealed *authz.Sealed) string {
+	if sealed == nil {
+		return ""
+	}
+	subject, _ := l.Cluster.Keys.OpenUnder(keyring.Content, sealed.Epoch, subjectContext(id), sealed.Box)
 	return string(subject)
 }
 

@@ -39,6 +39,13 @@ type usedFile struct {
 	file  authz.FileID
 }
 
+// recordUse counts a use of a link, unless only its owner can open it.
+func (l *Links) recordUse(g *authz.Grant, f authz.FileID, use authz.Use) {
+	if !g.Archived {
+		l.uses.record(g.ID, f, use)
+	}
+}
+
 func (u *usageBuffer) record(g authz.GrantID, f authz.FileID, use authz.Use) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -185,6 +185,8 @@ export type Arranged = {
   members?: string[]
   /** there may be more, because only 10,000 files were checked */
   more_links?: boolean
+  /** Slimmed describes the messages whose attachments were deleted. Those files do not expire in the trash. */
+  slimmed?: SlimmedMail
   /** the recipients to whom the caller had sent those links */
   to?: string[]
 }
@@ -920,6 +922,8 @@ export type Outsiders = {
 export type Problem = {
   detail: string
   hint?: string
+  /** Slimmed is set if a deletion was rejected because these messages depend on it. */
+  slimmed?: SlimmedMail
   status: number
   title: string
 }
@@ -1161,6 +1165,20 @@ export type SharedLink = {
   reused?: boolean
   /** the recipient, if the link is for only one */
   to?: string
+}
+
+/** SlimmedMail describes the slimmed messages whose attachments exist only as certain files. */
+export type SlimmedMail = {
+  count: number
+  /** up to 10, and only from the caller's own mailboxes */
+  messages?: SlimmedMessage[]
+}
+
+/** A SlimmedMessage identifies a message to its owner. */
+export type SlimmedMessage = {
+  date: string
+  from: string
+  subject: string
 }
 
 /** Terms are the options for sharing a file. The zero value creates one link that anyone can use, that serves the newest version and that never expires, unless the organisation's sharing policy says otherwise. */

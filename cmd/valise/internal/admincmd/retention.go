@@ -12,7 +12,7 @@ import (
 )
 
 // retentionOptions holds the retention periods as they were given on the command line.
-type retentionOptions struct{ auditLog, links, files, deleted, originals, versions string }
+type retentionOptions struct{ auditLog, links, files, deleted, originals, versions, slimmed string }
 
 type retentionCall struct {
 	call
@@ -51,6 +51,10 @@ in shared folders are exempt.
 delete them permanently. If it is not set, they stay in the trash for 30 days, and
 their owners can delete them sooner.
 
+--slimmed is how long the attachments and originals of slimmed messages are exempt
+from these periods and from expiry in the trash. Valise has their only copy, so the
+default is forever.
+
 Data under a legal hold (see "valise hold") is always kept. Without --yes, the
 command changes nothing, and shows what would be deleted.`,
 	Examples: `
@@ -70,6 +74,7 @@ valise cluster retention --audit-log 2y --versions 180d --yes`,
 		c.Flags.StringVar(&c.retention.originals, "originals", "",
 			"retention `PERIOD` for original messages, such as 1y")
 		c.Flags.StringVar(&c.retention.versions, "versions", "", "retention `PERIOD` for older versions, such as 180d")
+		c.Flags.StringVar(&c.retention.slimmed, "slimmed", "", "`PERIOD` for which slimmed mail is exempt, such as 10y")
 		c.Flags.BoolVar(&c.yes, "yes", false, "apply the change, and permanently delete any older data")
 		c.JSONFlag()
 	},
@@ -122,6 +127,7 @@ func (o retentionOptions) parse() (api.RetentionRequest, error) {
 		{"--deleted", o.deleted, &r.Deleted},
 		{"--originals", o.originals, &r.Originals},
 		{"--versions", o.versions, &r.Versions},
+		{"--slimmed", o.slimmed, &r.Slimmed},
 	}
 	for _, period := range periods {
 		duration, err := parseRetention(period.flag, period.text)

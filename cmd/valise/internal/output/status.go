@@ -196,6 +196,10 @@ func Retention(w io.Writer, retention api.RetentionStatus) {
 	fmt.Fprintf(w, "Originals:        kept %s; %s, %s excluding attachments\n",
 		formatRetention(retention.Originals), Plural(retention.Messages, "message"),
 		units.FormatBinary(retention.MessageBytes))
+	if retention.SlimmedMessages > 0 || retention.Slimmed > 0 {
+		fmt.Fprintf(w, "Slimmed mail:     exempt %s; %s\n",
+			formatRetention(retention.Slimmed), Plural(retention.SlimmedMessages, "message"))
+	}
 
 	// Older versions are kept at least as long as deleted files. Zero means forever.
 	versions := retention.Versions

@@ -79,6 +79,11 @@ func mergeResults(total *api.BatchResult, more api.BatchResult) {
 	total.MoreLinks = total.MoreLinks || more.MoreLinks
 	total.To = union(total.To, more.To)
 	total.Members = union(total.Members, more.Members)
+	if total.Slimmed == nil {
+		total.Slimmed = more.Slimmed
+	} else if more.Slimmed != nil {
+		total.Slimmed.Count += more.Slimmed.Count
+	}
 }
 
 // printLostAccess reports the members and links that lost access to entries that were moved to the trash.
@@ -93,6 +98,10 @@ func (c *call) printLostAccess(result api.BatchResult) {
 		}
 		fmt.Fprintf(c.Stderr, "%s working%s. To undo this, run \"valise trash restore\".\n",
 			output.Plural(result.Links, "link stopped", "links stopped"), recipients)
+	}
+	if result.Slimmed != nil {
+		fmt.Fprintf(c.Stderr, "This is the only copy of attachments of %s.\n"+
+			"They do not expire in the trash, but their links work only after \"valise trash restore\".\n", result.Slimmed)
 	}
 	if result.MoreLinks {
 		fmt.Fprintln(c.Stderr, "There were too many files to check them all, so more links may have stopped working.")

@@ -154,7 +154,10 @@ valise trash empty --yes
 # Empty the trash of the shared folder Team
 valise trash empty --yes Team`,
 	RemovesAccess: true,
-	Flags:         func(c *call) { c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion") },
+	Flags: func(c *call) {
+		c.Flags.BoolVar(&c.opt.yes, "yes", false, "confirm the permanent deletion")
+		c.Flags.BoolVar(&c.opt.force, "force", false, "delete even the only copies of slimmed messages' attachments")
+	},
 	Run: func(ctx context.Context, c *call) error {
 		client, err := cli.DriveClient()
 		if err != nil {
@@ -164,8 +167,12 @@ valise trash empty --yes Team`,
 			return c.UsageError("permanent deletion cannot be undone; confirm with --yes")
 		}
 
+		purge := client.Purge
+		if c.opt.force {
+			purge = client.ForcePurge
+		}
 		if c.Flags.NArg() == 0 {
-			if err := client.Purge(ctx, api.DriveTrash); err != nil {
+			if err := purge(ctx, api.DriveTrash); err != nil {
 				return err
 			}
 			fmt.Fprintln(c.Stdout, "Emptied the trash of your own drive. Each shared folder has its own trash.")
@@ -179,7 +186,7 @@ valise trash empty --yes Team`,
 				message = fmt.Sprintf("Emptied the trash of %q.", id)
 				id = e.ID
 			}
-			if err := client.Purge(ctx, id); err != nil {
+			if err := purge(ctx, id); err != nil {
 				return err
 			}
 			fmt.Fprintln(c.Stdout, message)

@@ -390,6 +390,9 @@ func (e *Export) exportMessage(ctx context.Context, dir driveDir, id authz.Sendi
 			return err
 		}
 		original, err = e.Links.Original(tx, dir.drive, id)
+		if err == nil {
+			sentAt = cmp.Or(original.Date, sentAt)
+		}
 		return err
 	})
 	if errors.Is(err, links.ErrPartGone) {

@@ -51,6 +51,10 @@ func (r *Retention) scanOriginals(
 
 		status.Messages++
 		status.MessageBytes += content.Size
+		if isExempt(&m, status.Slimmed, status.Counted) {
+			status.SlimmedMessages++
+			continue
+		}
 		if status.Originals == 0 || status.Counted.Sub(content.Created) < status.Originals {
 			continue
 		}
@@ -78,10 +82,15 @@ func (r *Retention) scanOriginals(
 	return emit(expiredBatch{originals: keys})
 }
 
-// dropOriginal deletes an original message, unless its account has been placed under a hold since the scan.
-func dropOriginal(tx *replication.Tx, key []byte) error {
-	if drive.Held(tx, blobs.SenderOf(key)) {
-		return nil
+// dropOriginal deletes an original message, unless it has been slimmed or placed under a hold since the scan.
+func dropOriginal(tx *replication.Tx, key []byte, now time.Time) error {
+	periods, err := loadPolicy(tx)
+	if err != nil {
+		return err
+	}
+	exempt, err := isExemptMessage(tx, key, periods.Slimmed, now)
+	if err != nil || exempt || drive.Held(tx, blobs.SenderOf(key)) {
+		return err
 	}
 	return blobs.DropMessage(tx, key)
 }
@@ -148,7 +157,8 @@ func deleteInBatches(update updateFunc, keys [][]byte, remove func(*replication.
 
 // dropBlobs deletes the originals and versions in found, in several transactions.
 func dropBlobs(found expiredBatch, now time.Time, update updateFunc) error {
-	if err := deleteInBatches(update, found.originals, dropOriginal); err != nil {
+	drop := func(tx *replication.Tx, key []byte) error { return dropOriginal(tx, key, now) }
+	if err := deleteInBatches(update, found.originals, drop); err != nil {
 		return err
 	}
 	for batch := range slices.Chunk(found.versions, deleteBatchSize) {

@@ -162,6 +162,7 @@ func (r *Retention) scan(
 		Deleted:   periods.deletedFiles,
 		Originals: periods.Originals,
 		Versions:  periods.Versions,
+		Slimmed:   periods.Slimmed,
 	}
 
 	segments, err := r.scanSegments(&status)
@@ -221,7 +222,7 @@ func (r *Retention) scanSegments(status *apitypes.RetentionStatus) (names [][]by
 // retention period.
 func (r *Retention) scanLinks(ctx context.Context, status *apitypes.RetentionStatus, emit func(expiredBatch) error) error {
 	cutoff := status.Counted.Add(-status.Links)
-	collector := messageCollector{ledger: r.Cluster.Ledger, cutoff: cutoff, emit: emit, checked: map[authz.SendingID]bool{}}
+	collector := messageCollector{ledger: r.Cluster.Ledger, status: status, cutoff: cutoff, emit: emit, checked: map[authz.SendingID]bool{}}
 
 	var scanErr error
 	for _, value := range r.Cluster.Paged(authz.GrantPrefix(), nil, &scanErr) {
@@ -260,6 +261,7 @@ func (r *Retention) scanLinks(ctx context.Context, status *apitypes.RetentionSta
 // A messageCollector gathers expired messages and emits them in batches.
 type messageCollector struct {
 	ledger *replication.DB
+	status *apitypes.RetentionStatus
 	cutoff time.Time
 	emit   func(expiredBatch) error
 
@@ -267,13 +269,17 @@ type messageCollector struct {
 	pending []expiredMessage
 }
 
-// addIfExpired collects a message if all its links ended before the cutoff and no legal hold applies.
+// addIfExpired collects a message if all its links ended before the cutoff and no legal hold or exemption applies.
 func (c *messageCollector) addIfExpired(message expiredMessage) (expired bool, err error) {
 	if expired, known := c.checked[message.id]; known {
 		return expired, nil
 	}
 
 	err = c.ledger.View(func(tx *replication.Tx) error {
+		exempt, err := isExemptMessage(tx, blobs.MessageKey(message.account, message.id), c.status.Slimmed, c.status.Counted)
+		if err != nil || exempt {
+			return err
+		}
 		allEnded, err := authz.EndedBefore(tx, message.id, c.cutoff)
 		expired = allEnded && !drive.Held(tx, message.account)
 		return err
@@ -317,6 +323,7 @@ func (r *Retention) deleteExpired(ctx context.Context, periods policy, now time.
 				current.Links == periods.Links &&
 				current.Originals == periods.Originals &&
 				current.Versions == periods.Versions &&
+				current.Slimmed == periods.Slimmed &&
 				current.deletedFiles == periods.deletedFiles
 			if !unchanged {
 				return errPolicyChanged

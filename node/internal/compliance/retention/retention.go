@@ -43,6 +43,7 @@ type policy struct {
 	Files     time.Duration `cbor:"3,keyasint,omitempty"` // files, from their last change
 	Originals time.Duration `cbor:"4,keyasint,omitempty"` // original messages, from when they were sent
 	Versions  time.Duration `cbor:"5,keyasint,omitempty"` // versions, from when they were replaced
+	Slimmed   time.Duration `cbor:"6,keyasint,omitempty"` // the exemption of slimmed mail, from when it was slimmed
 	replication.Unknown
 
 	deletedFiles time.Duration // deleted files; stored separately by package drive
@@ -92,6 +93,7 @@ func (p *policy) apply(req apitypes.RetentionRequest, allowShort bool) error {
 		{"deleted", req.Deleted, &p.deletedFiles},
 		{"originals", req.Originals, &p.Originals},
 		{"versions", req.Versions, &p.Versions},
+		{"slimmed", req.Slimmed, &p.Slimmed},
 	}
 	for _, period := range periods {
 		switch {
@@ -174,10 +176,14 @@ func (a Admin) Keep(ctx context.Context, r apitypes.RetentionRequest) (apitypes.
 // withPeriods lists all retention periods in an audit event.
 func withPeriods(event adminlog.Event, periods policy) adminlog.Event {
 	deleted := cmp.Or(periods.deletedFiles, minPeriod) // here 0 means the default, not forever
+	slimmed := ""
+	if periods.Slimmed > 0 {
+		slimmed = ", slimmed mail exempt " + formatPeriod(periods.Slimmed)
+	}
 	return event.WithDetail(
-		"audit log %s, inactive links %s, files %s, deleted files %s, originals %s, older versions %s",
+		"audit log %s, inactive links %s, files %s, deleted files %s, originals %s, older versions %s%s",
 		formatPeriod(periods.AuditLog), formatPeriod(periods.Links), formatPeriod(periods.Files),
-		formatPeriod(deleted), formatPeriod(periods.Originals), formatPeriod(periods.Versions))
+		formatPeriod(deleted), formatPeriod(periods.Originals), formatPeriod(periods.Versions), slimmed)
 }
 
 func formatPeriod(d time.Duration) string {

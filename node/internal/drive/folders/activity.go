@@ -90,7 +90,7 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 
 // grantServes reports whether a grant still gives access to a file or folder.
 func grantServes(g *authz.Grant, id authz.FileID, now time.Time) bool {
-	return g.Ended(now).IsZero() &&
+	return !g.Archived && g.Ended(now).IsZero() &&
 		slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == id && f.RevokedAt.IsZero() })
 }
 

@@ -26,6 +26,8 @@ import (
 type Admin struct {
 	operator.Operator
 	Folders *Folders
+
+	mailReader authz.AccountID // whose messages errors may name; empty for an operator
 }
 
 // Holds lists all legal holds.

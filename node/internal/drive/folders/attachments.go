@@ -30,7 +30,7 @@ import (
 type Attachments struct{ Folders *Folders }
 
 func (s Attachments) as(caller authtypes.Caller) Admin {
-	return Admin{Operator: operator.ForCaller(s.Folders.Cluster, caller), Folders: s.Folders}
+	return Admin{Operator: operator.ForCaller(s.Folders.Cluster, caller), Folders: s.Folders, mailReader: mailReader(caller)}
 }
 
 // Files lists one page of the files in the account's Attachments folder.

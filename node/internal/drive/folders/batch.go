@@ -58,7 +58,7 @@ func (f *Folders) Arrange(
 
 	if err == nil && len(deleted) > 0 {
 		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-			return reportDeletionImpact(tx, caller, &result, deleted, f.Cluster.Now())
+			return f.reportDeletionImpact(tx, caller, &result, deleted, f.Cluster.Now())
 		})
 	}
 	return result, err

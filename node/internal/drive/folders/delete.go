@@ -3,6 +3,7 @@ package folders
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -51,6 +52,22 @@ func (a Admin) Delete(ctx context.Context, r apitypes.DeleteRequest) (apitypes.R
 }
 
 func (a Admin) deleteTarget(ctx context.Context, owner authz.AccountID, target links.ChangeTarget, r apitypes.DeleteRequest) error {
+	if !r.Force {
+		files := []authz.FileID{target.File}
+		if r.Everywhere {
+			files = append(files, target.SameContentFiles...)
+		}
+		a.Folders.catchUp(ctx)
+		err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+			if file, _, err := drive.NewestIncludingTrash(tx, target.File); err == nil && file.Account != owner {
+				return fmt.Errorf("file %s: %w", target.File, drive.ErrNoFile)
+			}
+			return a.Folders.checkNotOnlyCopy(tx, a.mailReader, files)
+		})
+		if err != nil {
+			return err
+		}
+	}
 	conditional, err := withCondition(ctx, a.Operator, owner, target.File, r.If)
 	if err != nil {
 		return err

@@ -86,7 +86,7 @@ func (f *Folders) expireAccount(ctx context.Context, id authz.AccountID, maxAge 
 		if !warned.At.IsZero() {
 			before = warned.At.Add(-maxAge) // only the files that the warning covered
 		}
-		old, err = oldFiles(tx, id, before)
+		old, err = oldFiles(tx, id, before, now)
 		if err != nil {
 			return err
 		}
@@ -144,8 +144,8 @@ func (f *Folders) trashUnchanged(ctx context.Context, id authz.AccountID, files 
 }
 
 // oldFiles returns a drive's files that were last modified before the given time, except those whose newest version is
-// named.
-func oldFiles(tx *replication.Tx, id authz.AccountID, before time.Time) (old []drivetree.Entry, err error) {
+// named and those on which slimmed messages depend.
+func oldFiles(tx *replication.Tx, id authz.AccountID, before, now time.Time) (old []drivetree.Entry, err error) {
 	for e, err := range drivetree.Search(tx, id, drivetree.Query{Until: before}) {
 		if err != nil {
 			return nil, err
@@ -157,7 +157,11 @@ func oldFiles(tx *replication.Tx, id authz.AccountID, before time.Time) (old []d
 		if err != nil {
 			return nil, err
 		}
-		if v.Name == "" {
+		exempt, err := retention.IsExemptFile(tx, e.ID, now)
+		if err != nil {
+			return nil, err
+		}
+		if v.Name == "" && !exempt {
 			old = append(old, e)
 		}
 	}

@@ -16,7 +16,7 @@ const maxImpactFiles = 10_000 // deleted entries whose links are counted
 
 // reportDeletionImpact adds to result the links and people that a deletion affects. It counts other users' links, but
 // does not reveal their recipients.
-func reportDeletionImpact(
+func (f *Folders) reportDeletionImpact(
 	tx *replication.Tx,
 	caller authtypes.Caller,
 	result *apitypes.BatchResult,
@@ -45,7 +45,7 @@ func reportDeletionImpact(
 			if err != nil {
 				return err
 			}
-			if counted[g.ID] || !g.Ended(now).IsZero() {
+			if counted[g.ID] || g.Archived || !g.Ended(now).IsZero() {
 				continue
 			}
 			counted[g.ID] = true
@@ -79,6 +79,12 @@ func reportDeletionImpact(
 			return err
 		}
 	}
+
+	slimmed, err := f.slimmedWith(tx, mailReader(caller), ids)
+	if err != nil {
+		return err
+	}
+	result.Slimmed = slimmed
 
 	slices.Sort(result.To)
 	slices.Sort(result.Members)

@@ -220,7 +220,14 @@ func (f *Folders) deleteAbandonedFolders(ctx context.Context, now time.Time, ret
 				return err
 			}
 			lastMemberLeft := s.AbandonedAt
-			if !lastMemberLeft.IsZero() && now.Sub(lastMemberLeft) > retention && !drive.Held(tx, s.Drive) {
+			if lastMemberLeft.IsZero() || now.Sub(lastMemberLeft) <= retention || drive.Held(tx, s.Drive) {
+				continue
+			}
+			exempt, err := hasExemptFile(tx, s.Drive, now)
+			if err != nil {
+				return err
+			}
+			if !exempt {
 				abandoned = append(abandoned, s)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -100,12 +101,47 @@ func (f *Folders) Search(_ context.Context, r apitypes.SearchRequest) (result ap
 				}
 			}
 		}
-		return nil
+		if len(q.Words) == 0 || r.With != "" || r.Shared || mailReader(r.By) == "" {
+			return nil
+		}
+		return f.searchArchivedMail(q, collector)
 	})
 	if err == nil && r.Outsiders {
 		err = f.markEntries(r.By, nil, result.Entries)
 	}
 	return result, err
+}
+
+// searchArchivedMail adds the attachments from the account's mailboxes that match q only with the help of their
+// message's sender or subject. Subjects are encrypted, so it reads every archived message of the account.
+func (f *Folders) searchArchivedMail(q drivetree.Query, c searchCollector) error {
+	added := map[authz.FileID]bool{}
+	for m, err := range blobs.ArchivedMessages(c.view.tx, c.view.account, "") {
+		if err != nil {
+			return err
+		}
+		message, err := f.Links.DescribeArchived(c.view.tx, m)
+		if err != nil {
+			return err
+		}
+		forName := q
+		forName.Words = q.Words.NotIn(message.From + " " + message.Subject)
+		if len(forName.Words) == len(q.Words) {
+			continue
+		}
+
+		for _, id := range m.Files {
+			file, err := c.view.findLive(authz.FileID(id))
+			if err != nil || added[file.ID] || q.Matches(file.Entry) || !forName.Matches(file.Entry) {
+				continue
+			}
+			added[file.ID] = true
+			if more, err := c.add(file.Entry); err != nil || !more {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // searchSpace returns the whole drives and the single entries that a request covers.
@@ -223,6 +259,9 @@ func (v view) linkedEntries(address string, now time.Time) (entries []drivetree.
 	for g, err := range authz.ListGrants(tx, v.account) {
 		if err != nil {
 			return nil, err
+		}
+		if g.Archived {
+			break // these come last, and share nothing
 		}
 		if !matches(&g) {
 			continue

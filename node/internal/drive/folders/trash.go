@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -24,6 +25,8 @@ import (
 
 // emptyTrash permanently deletes the entries that were moved to a drive's trash before the given time.
 func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, before time.Time) error {
+	now := f.Cluster.Now()
+	kept := map[authz.FileID]bool{} // for slimmed messages
 	for {
 		var old []drivetree.Entry
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
@@ -34,8 +37,18 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, befor
 				if err != nil {
 					return err
 				}
-				old = append(old, e)
-				if len(old) == batchSize {
+				if kept[e.ID] {
+					continue
+				}
+				expirable, isKept, err := expirableIn(tx, e, now)
+				if err != nil {
+					return err
+				}
+				if isKept {
+					kept[e.ID] = true
+				}
+				old = append(old, expirable...)
+				if len(old) >= batchSize {
 					break
 				}
 			}
@@ -70,13 +83,33 @@ func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, ent
 }
 
 // Purge permanently deletes an entry in the trash. Given the ID of the trash or of a shared folder, it empties that
-// trash.
+// trash. If slimmed messages depend on any of the files, it deletes nothing and returns an *apitypes.OnlyCopyError.
 func (f *Folders) Purge(ctx context.Context, caller authtypes.Caller, id string) error {
+	return f.purgeIf(ctx, caller, id, func(tx authz.Reader, e drivetree.Entry) error {
+		files, _, _, err := drivetree.CollectSubtree(tx, e, math.MaxInt)
+		if err != nil {
+			return err
+		}
+		return f.checkNotOnlyCopy(tx, mailReader(caller), files)
+	})
+}
+
+// ForcePurge is like Purge, and ignores slimmed messages.
+func (f *Folders) ForcePurge(ctx context.Context, caller authtypes.Caller, id string) error {
+	return f.purgeIf(ctx, caller, id, func(authz.Reader, drivetree.Entry) error { return nil })
+}
+
+func (f *Folders) purgeIf(
+	ctx context.Context, caller authtypes.Caller, id string, check func(authz.Reader, drivetree.Entry) error,
+) error {
 	updater := operator.ForCaller(f.Cluster, caller)
 	var e drivetree.Entry
 	err := f.view(ctx, func(tx *replication.Tx) (err error) {
 		e, err = findPurgeable(tx, caller, authz.FileID(id))
-		return err
+		if err != nil {
+			return err
+		}
+		return check(tx, e)
 	})
 	if err != nil {
 		return records.WithHint(err)

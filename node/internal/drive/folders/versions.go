@@ -238,6 +238,9 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		if err := authorize(tx); err != nil {
 			return err
 		}
+		if err := checkVersionNotOnlyCopy(tx, id, root); err != nil {
+			return err
+		}
 		return checkNotLinked(tx, id, root, now)
 	})
 	if err != nil {
@@ -265,7 +268,7 @@ func checkNotLinked(tx authz.Reader, id authz.FileID, root cid.Cid, now time.Tim
 		}
 		for _, file := range g.Files {
 			sameVersion := file.File == id && string(file.Root) == string(root.Bytes())
-			if sameVersion && file.RevokedAt.IsZero() && file.Withdrawn.IsZero() && g.Ended(now).IsZero() {
+			if sameVersion && !g.Archived && file.RevokedAt.IsZero() && file.Withdrawn.IsZero() && g.Ended(now).IsZero() {
 				return errhint.Add(errVersionLinked, `withdraw it first with "valise revoke --as-sent LINK"`)
 			}
 		}

@@ -239,6 +239,9 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 		if err != nil {
 			return nil, nil, err
 		}
+		if g.Archived && g.Account == e.Drive {
+			continue // it opens only for the file's owner
+		}
 		state, err := r.stateFor(&g, e.ID)
 		if err != nil {
 			return nil, nil, err

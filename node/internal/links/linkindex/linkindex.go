@@ -87,7 +87,7 @@ func (x *Index) apply(f feed, state *feedState, change replication.Change) {
 
 func (x *Index) addGrant(_, value []byte) error {
 	g, err := authz.DecodeGrant(value)
-	if err != nil {
+	if err != nil || g.Archived { // it shares nothing
 		return err
 	}
 	x.grants.add(summarise(&g))

@@ -40,6 +40,17 @@ func unaccented(name []byte) []byte {
 	return norm.NFC.Bytes(bytes.Map(dropAccent, decomposed))
 }
 
+// NotIn returns the words that text does not contain.
+func (w Words) NotIn(text string) (missing Words) {
+	folded := unaccented([]byte(filename.Fold(text)))
+	for _, word := range w {
+		if !bytes.Contains(folded, []byte(word)) {
+			missing = append(missing, word)
+		}
+	}
+	return missing
+}
+
 func (w Words) allIn(folded []byte) bool {
 	for _, word := range w {
 		if !bytes.Contains(folded, []byte(word)) {

@@ -1,6 +1,6 @@
 // Client for the node's HTTP API (/api/v1).
 import { initialState } from './initialstate'
-import type { BatchResult, Entry, Listing, Step } from './types'
+import type { BatchResult, Entry, Listing, SlimmedMail, Step } from './types'
 import { t } from './format'
 import { showUnheard } from './notices'
 
@@ -9,6 +9,7 @@ export class ApiError extends Error {
   constructor(
     readonly status: number,
     detail = '',
+    readonly slimmed?: SlimmedMail,
   ) {
     super(errorMessage(status, detail))
   }
@@ -48,8 +49,8 @@ function errorMessage(status: number, detail: string) {
 /** Returns the decoded body of a successful response, or throws an ApiError. Errors from a proxy may not be JSON. */
 export function parseResponse<T>(status: number, text: string): T {
   if (status >= 200 && status < 300) return text && JSON.parse(text)
-  const { detail, hint } = text.startsWith('{') ? JSON.parse(text) : { detail: '', hint: '' }
-  throw new ApiError(status, hint ? `${detail} (${hint})` : detail)
+  const { detail, hint, slimmed } = JSON.parse(text.startsWith('{') ? text : '{}')
+  throw new ApiError(status, hint ? `${detail} (${hint})` : detail, slimmed)
 }
 
 export const hasStatus = (error: unknown, ...statuses: number[]) =>

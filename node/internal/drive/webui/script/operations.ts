@@ -1,12 +1,13 @@
 // File operations (create, move, copy, delete, restore) and their undo steps.
 import { confirmSideEffects, stepActions, withSideEffects } from './accesschange'
-import { batchUpdate, listFolder, removesAccess, request, sharedFolderIdOf } from './api'
+import { ApiError, batchUpdate, listFolder, removesAccess, request, sharedFolderIdOf } from './api'
 import { askChoice, promptName } from './dialogs'
+import { element } from './dom'
 import { validateName } from './files'
 import { folderUrl, load, navigate } from './navigation'
 import { notify, notifyDone, notifySticky } from './notices'
 import { emit, refreshShared, state } from './state'
-import type { BatchResult, CopyRequest, Entry, Rewound, Step } from './types'
+import type { BatchResult, CopyRequest, Entry, Rewound, SlimmedMail, Step } from './types'
 import { describeEntries, displayName, foldName, formatDateTime, formatList, t } from './format'
 
 export async function newFolder(parent: Entry) {
@@ -39,20 +40,29 @@ async function withUndo(action: (undoSteps: Step[], consequences: string[]) => P
   }
 }
 
+const describeSlimmed = (mail: SlimmedMail) =>
+  (mail.messages ?? []).map(m => [m.subject, m.from, formatDateTime(m.date)].filter(Boolean).join(' · '))
+
 export async function moveToTrash(entries: Entry[]) {
   const steps = entries.map(e => ({ delete: e.id, if: e.cid }))
   if (!(await confirmSideEffects(t('drive.action.delete'), stepActions(steps)))) return
   await withUndo(async (undoSteps, consequences) => {
     const affectedUsers = new Set<string>()
     let links = 0
+    const slimmed: SlimmedMail[] = []
     await batchUpdate(steps, result => {
       undoSteps.unshift(...result.entries.map(e => ({ undelete: e.id })).reverse())
       links += result.links ?? 0
+      if (result.slimmed) slimmed.push(result.slimmed)
       for (const address of [...(result.to ?? []), ...(result.members ?? [])]) {
         affectedUsers.add(address)
       }
     })
     if (links) consequences.push(t('drive.trash.links_disabled', { count: links }))
+    if (slimmed.length) {
+      const count = slimmed.reduce((sum, mail) => sum + mail.count, 0)
+      consequences.push(t('drive.trash.slimmed', { count }), describeSlimmed(slimmed[0]!).slice(0, 3).join('; '))
+    }
     if (affectedUsers.size) {
       consequences.push(t('drive.trash.affects_members', { members: formatList([...affectedUsers]) }))
     }
@@ -85,13 +95,36 @@ export async function purge(entries: Entry[]) {
   if (!confirmed) return
   try {
     notifySticky(t('drive.delete.progress'))
-    for (const { id } of entries) {
-      await request('DELETE', `drive/${id}`, undefined, removesAccess())
+    const onlyCopies = new Map<Entry, SlimmedMail>()
+    for (const entry of entries) {
+      await request('DELETE', `drive/${entry.id}`, undefined, removesAccess()).catch(error => {
+        if (!(error instanceof ApiError && error.slimmed)) throw error
+        onlyCopies.set(entry, error.slimmed)
+      })
     }
-    notifyDone(t('drive.delete.done'))
+    const deletedAll = !onlyCopies.size || (await purgeOnlyCopies(onlyCopies))
+    notifyDone(deletedAll ? t('drive.delete.done') : t('drive.delete.slimmed_kept'))
   } finally {
     await Promise.all([load(), refreshShared()])
   }
+}
+
+/** Asks again before it deletes entries on which slimmed messages depend, and returns whether it did. */
+async function purgeOnlyCopies(onlyCopies: Map<Entry, SlimmedMail>) {
+  const entries = [...onlyCopies.keys()]
+  const messages = [...new Set([...onlyCopies.values()].flatMap(describeSlimmed))]
+  const lines = messages.slice(0, 10)
+  if (messages.length > lines.length || [...onlyCopies.values()].some(mail => mail.count > lines.length)) lines.push('…')
+  const content = [
+    element('p', {}, t('drive.delete.slimmed_warning')),
+    messages.length > 0 && element('ul', {}, ...lines.map(line => element('li', {}, line))),
+  ]
+  const title = t('drive.delete.title', { name: describeEntries(entries) })
+  if (!(await askChoice(title, content, t('drive.action.delete_permanently')))) return false
+  for (const { id } of entries) {
+    await request('DELETE', `drive/${id}?force=1`, undefined, removesAccess())
+  }
+  return true
 }
 
 /**
