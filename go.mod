@@ -10,7 +10,7 @@ require (
 	github.com/coreos/go-oidc/v3 v3.21.0 // verifying OpenID Connect ID tokens
 	github.com/d--j/go-milter v0.10.1 // the milter protocol (emersion/go-milter stops at version 2: no progress, no leading blanks)
 	github.com/elimity-com/scim v0.0.0-20260728105928-2641426a1539 // SCIM routing, schemas and validation
-	github.com/emersion/go-imap/v2 v2.0.0-beta.8 // copies of sent mail in Sent folders
+	github.com/emersion/go-imap/v2 v2.0.0-beta.8 // IMAP errors, and an independent client and server for tests
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // AUTH PLAIN
 	github.com/emersion/go-smtp v0.25.1 // the submission port
 	github.com/fxamacker/cbor/v2 v2.9.4 // records, tokens, manifests
