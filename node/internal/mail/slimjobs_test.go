@@ -2,6 +2,7 @@ package mail_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -262,7 +263,31 @@ func TestInterruptedSlimIsReportedAndFinished(t *testing.T) {
 	nodetest.WantEqual(t, "reported", strings.Contains(o.findings(), annAddress), true)
 	o.setMaster()
 	o.awaitVersions(annAddress, "slimmed")
-	nodetest.WantEqual(t, "findings", o.findings(), "[]")
+	nodetest.Eventually(t, "the warning to end", func() bool { return o.findings() == "[]" })
+}
+
+func TestSlimRerunFinishesUnderAnotherServerName(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	o.addUser("ann")
+	req := apitypes.SlimRequest{IMAP: o.server.addr, IMAPTLS: "none", Password: ownPassword}
+	o.startPaused(req)
+	must.OK(t, o.node.Close())
+
+	req.IMAP = strings.Replace(req.IMAP, "127.0.0.1", "localhost", 1)
+	o.on(nodetest.Start(t, o.node.Config)).complete(req, "slimmed")
+}
+
+func TestSlimRequiresUpgradedNodes(t *testing.T) {
+	t.Parallel()
+	berlin, paris, _ := nodetest.StartPair(t, func(*node.Config) {})
+	o := newSlimOperator(t, berlin)
+	o.addUser("ann")
+	o.setMaster()
+	nodetest.PoseAsOlderRelease(t, paris, berlin)
+	if err := o.start(apitypes.SlimRequest{}); !errors.Is(err, apitypes.ErrUpgradePending) {
+		t.Errorf("got %v, want a pending upgrade", err)
+	}
 }
 
 func TestSlimScheduleSkipsExclusionsAndReportsFailures(t *testing.T) {

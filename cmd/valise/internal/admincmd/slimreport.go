@@ -102,7 +102,7 @@ func (c *slimCall) printResult(r slimResult) {
 		printLine("skipped, because " + reasonText(string(r.Obstacle)))
 	}
 
-	if run != nil && !run.Ended.IsZero() && (run.State == apitypes.SlimDone || run.Messages > 0) {
+	if run != nil && !run.Ended.IsZero() && (run.State == apitypes.SlimDone || run.Messages+run.Changed > 0) {
 		if !c.request.Bulk {
 			printSlimFolders(c.Stdout, run)
 		}
@@ -132,7 +132,7 @@ func stateText(run *apitypes.SlimRun) string {
 	switch {
 	case run.Error != "":
 		return text + ": " + run.Error
-	case run.Ended.IsZero():
+	case run.Ended.IsZero() && run.Total > 0:
 		return text + ", " + progressText(run)
 	}
 	return text

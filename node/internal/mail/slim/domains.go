@@ -72,7 +72,7 @@ func (a Admin) storeSettings(ctx context.Context, req apitypes.DomainSlimmingReq
 			return nil
 		}
 		d, err := a.changedSettings(tx, req)
-		if err := cmp.Or(records.RequireKind(tx, key), err); err != nil {
+		if err := cmp.Or(records.RequireKind(tx, key), a.Service.checkUpgraded(), err); err != nil {
 			return err
 		}
 		adminlog.Record(tx, event.WithDetail("%s: every %s, older than %s, master login %t, server %q",

@@ -43,7 +43,7 @@ func (s *Service) Findings() (findings []apitypes.Finding, err error) {
 	if len(pending) > 0 {
 		warn("", "a run was interrupted in "+listMailboxes(pending),
 			"some messages may be there twice, with attachments and with links",
-			`run "valise mailbox slim" or "valise mailbox unslim" again, with the same server and user name`)
+			`run "valise mailbox slim" or "valise mailbox unslim" again`)
 	}
 
 	err = s.Cluster.Ledger.View(func(tx *replication.Tx) error {

@@ -1,9 +1,11 @@
 package slim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -12,10 +14,18 @@ import (
 )
 
 // A journal stores the entries of imapslim in the ledger. Each login has its own, because UIDs mean nothing elsewhere.
+// Pending replacements are identified by their content, so they are shared: a rerun may name the server differently.
 type journal struct{ *job }
 
 func (j journal) prefix() []byte {
 	return slices.Concat(keyOf(journalPrefix, j.box.Address), loginDigest(j.login))
+}
+
+func (j journal) key(name string) []byte {
+	if name == imapslim.PendingEntry {
+		return keyOf(journalPrefix, j.box.Address)
+	}
+	return append(j.prefix(), name...)
 }
 
 // Load implements imapslim.Journal.
@@ -24,13 +34,18 @@ func (j journal) Load(ctx context.Context) (entries map[string][]byte, err error
 		return nil, err
 	}
 	entries = map[string][]byte{}
-	prefix := j.prefix()
-	for key, value := range j.service.Cluster.Paged(prefix, nil, &err) {
+	for key, value := range j.service.Cluster.Paged(keyOf(journalPrefix, j.box.Address), nil, &err) {
+		name, ours := strings.CutPrefix(string(key), string(j.prefix()))
+		if bytes.Equal(key, j.key(imapslim.PendingEntry)) {
+			name = imapslim.PendingEntry
+		} else if !ours {
+			continue
+		}
 		data, err := j.service.unseal(key, value)
 		if err != nil {
 			return nil, err
 		}
-		entries[string(key[len(prefix):])] = data
+		entries[name] = data
 	}
 	return entries, err
 }
@@ -51,7 +66,7 @@ func (j journal) Save(ctx context.Context, entries map[string][]byte) error {
 
 func (j journal) write(tx *replication.Tx, state *stateRecord, entries map[string][]byte) error {
 	for name, data := range entries {
-		key := append(j.prefix(), name...)
+		key := j.key(name)
 		if data == nil {
 			tx.Delete(key)
 		} else if err := j.service.putSealed(tx, key, data); err != nil {

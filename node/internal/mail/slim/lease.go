@@ -136,12 +136,12 @@ func (j *job) loadLease(tx *replication.Tx) (stateRecord, error) {
 	return state, err
 }
 
-// checkNode fails if the job would entrust the only copy of attachments to a node that may not be the real one.
+// checkNode fails if the job would entrust the only copy of attachments to a cluster that could lose it.
 func (j *job) checkNode(ctx context.Context) error {
 	if j.request.Mode != apitypes.ModeSlim {
 		return nil
 	}
-	return j.service.checkNotRolledBack(ctx)
+	return cmp.Or(j.service.checkNotRolledBack(ctx), j.service.checkUpgraded())
 }
 
 // renew extends the lease and applies a change, in a transaction that fails unless the job may continue.

@@ -3,6 +3,9 @@ package slim
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/valise-mail/valise/authz"
@@ -102,4 +105,22 @@ func (s *Service) checkNotRolledBack(ctx context.Context) error {
 			`make the backup target reachable; "valise check" has the details`)
 	}
 	return nil
+}
+
+// checkUpgraded fails if a member may run a release that applies retention to slimmed attachments, and copies the
+// master login into its backups.
+func (s *Service) checkUpgraded() error {
+	older := s.Cluster.MembersBefore03()
+	for _, m := range s.Cluster.Members.All() {
+		name := s.Cluster.Members.Label(m.ID)
+		if s.Cluster.IsUnreachable(m.ID) && s.Cluster.RunsOtherRelease(m) && !slices.Contains(older, name) {
+			older = append(older, name)
+		}
+	}
+	if len(older) == 0 {
+		return nil
+	}
+	return blocked(apitypes.SlimUnavailable,
+		fmt.Errorf("%s could delete slimmed attachments: %w", strings.Join(older, ", "), apitypes.ErrUpgradePending),
+		`upgrade all nodes first; "valise status" shows their versions`)
 }

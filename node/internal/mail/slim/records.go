@@ -19,7 +19,7 @@ var (
 	ownerPrefix   = []byte("nio")  // mailbox: an ownerRecord
 	statePrefix   = []byte("nsms") // mailbox: a stateRecord
 	reportPrefix  = []byte("nsmr") // mailbox: the latest apitypes.SlimRun, as sealed JSON
-	journalPrefix = []byte("nsmj") // mailbox, login, entry name: a sealed entry of imapslim
+	journalPrefix = []byte("nsmj") // see journal.key: a sealed entry of imapslim
 	loginPrefix   = []byte("nsml") // login: the address of the mailbox whose run uses it
 )
 
@@ -70,7 +70,7 @@ type stateRecord struct {
 	Cancel  bool      `cbor:"6,keyasint,omitempty"`
 	Login   []byte    `cbor:"7,keyasint,omitempty"` // of the latest run
 
-	Pending  []byte `cbor:"8,keyasint,omitempty"` // the login whose journal has unfinished replacements
+	Pending  []byte `cbor:"8,keyasint,omitempty"` // the login that left replacements unfinished
 	Attempts int    `cbor:"9,keyasint,omitempty"` // to finish them unattended
 
 	Scheduled time.Time `cbor:"10,keyasint,omitzero"` // start of the latest scheduled run

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/netio/imapconn"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -72,6 +73,9 @@ func withResult(run apitypes.SlimRun, report imapslim.Report, err error) apitype
 		run.Failure = ObstacleOf(err)
 		run.Error = textinput.Truncate(err.Error(), 3*maxTextLength)
 		run.Hint = cmp.Or(errhint.Of(records.WithHint(err)), failureHints[run.Failure])
+	}
+	if run.Hint == "" && imapconn.Failed(err) && report.Total == 0 {
+		run.Hint = "check the server's address and TLS mode (--imap, --imap-tls), and that this node can reach it"
 	}
 	if full, ok := errors.AsType[*imapslim.FullError](err); ok {
 		run.Needed = full.Needed
