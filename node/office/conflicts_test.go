@@ -81,3 +81,12 @@ func TestConcurrentEditsOfAGroupAreMergedOrReported(t *testing.T) {
 	opened.Submit("/admin/groups/add", "add", "root@example.org").WantText("renamed or deleted")
 	nodetest.WantGroups(t, n, "Retail[ann bob]")
 }
+
+func TestConcurrentEditsOfThePolicyAreReported(t *testing.T) {
+	t.Parallel()
+	const policy = "/settings/policy"
+	_, root := startWithRoot(t)
+	opened := root.Open("/settings")
+	opened.Submit(policy, "require", "none", "public", "everyone", "max", "30").WantText(savedText)
+	opened.Submit(policy, "require", "none", "public", "everyone", "default", "7").WantText(conflictText).WantText("Saved value: 30")
+}

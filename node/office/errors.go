@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
+	"github.com/valise-mail/valise/replication"
 )
 
 // A problem is an error as a page shows it.
@@ -67,6 +68,8 @@ func (r *request) report(err error) {
 	case errors.Is(err, precondition.ErrChanged):
 		p.Text = r.T("console.form.conflict")
 		p.isConflict = true
+	case errors.Is(err, replication.ErrNoQuorum):
+		p.Text = r.T("console.form.no_quorum")
 	case p.Text != "":
 		r.status = http.StatusUnprocessableEntity
 	case errkind.Of(err) == errkind.Internal: // its text may name paths on the server, or users' files

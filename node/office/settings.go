@@ -29,7 +29,8 @@ func (p *Pages) settingsRoutes() []route {
 // A settingsView is the data of the page for the sharing policy and the branding.
 type settingsView struct {
 	api.Settings
-	Group        string // that may create public links; cut from PublicLinks
+	Stored       api.Settings // with PublicLinks uncut
+	Group        string       // that may create public links; cut from PublicLinks
 	MailProblems []api.Finding
 }
 
@@ -38,7 +39,7 @@ func showSettings(r *request) error {
 	if err != nil {
 		return err
 	}
-	view := settingsView{Settings: settings}
+	view := settingsView{Settings: settings, Stored: settings}
 	view.MailProblems = r.pages.mailProblems(r.Context())
 	if group, ok := strings.CutPrefix(settings.PublicLinks, apitypes.PublicLinksGroup); ok {
 		view.PublicLinks = apitypes.PublicLinksGroup

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/precondition"
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -76,6 +77,10 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 	policyEvent := a.NewEvent(adminlog.PolicyChanged)
 	brandingEvent := a.NewEvent(adminlog.BrandingChanged)
 	err = a.Update(ctx, func(tx *replication.Tx) error {
+		stored, err := loadSettings(tx)
+		if err != nil {
+			return err
+		}
 		policyChanged, err := changePolicy(tx, change)
 		if err != nil {
 			return err
@@ -96,7 +101,7 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 			adminlog.Record(tx, brandingEvent.WithDetail("logo: %t, colour: %s, name: %s",
 				s.HasLogo, cmp.Or(s.AccentColour, "default"), cmp.Or(s.DisplayName, "default")))
 		}
-		return err
+		return cmp.Or(err, precondition.Check(ctx, stored, s))
 	})
 	return s, records.WithHint(err)
 }
