@@ -85,7 +85,7 @@ test-external: ## all tests with third-party programs; as root, installs those t
 	$(MAKE) test-page
 	$(EXTERNAL) $(SUITES)/install -- $(TESTFLAGS)
 
-test-mail: ## Postfix, Dovecot, OpenDKIM, clamd and Python's MIME parser
+test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, clamd and Python's MIME parser
 	sh scripts/install-mail-servers.sh
 	$(TIER) -retry external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
 
@@ -96,6 +96,7 @@ test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters and
 
 WEB_ASSETS := node/internal/drive/webui/assets/* node/gateway/assets/* node/api/openapi.json node/web/script/openapi.ts
 test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chromium, the essential flows in Firefox and WebKit, and the add-on in Thunderbird
+	sh scripts/install-mail-servers.sh
 	$(WITH_TOOLS) sh -c '"$$VALISE_BIOME" lint --error-on-warnings'
 	for project in node/internal/drive/webui thunderbird node/session node/gateway; do \
 		$(WITH_TOOLS) sh -c '"$$VALISE_TSC" -p "$$0"' $$project || exit; \

@@ -42,24 +42,30 @@ func (u *administrator) checkPage(name, path string) {
 	u.checkView(name)
 }
 
-// checkView checks the layout of the current page on a phone in dark mode, and then on a desktop in light mode. If
-// VALISE_PICTURES is set, it also saves pictures of the other two combinations.
+// checkView checks that the current page belongs to the console, and calls checkLayouts.
 func (u *administrator) checkView(name string) {
 	u.T.Helper()
 	if u.Run(`return document.body.matches('.console')`) != true {
 		u.T.Fatalf("%s is not a page of the console:\n%s", name, u.Text())
 	}
+	u.checkLayouts(u.axe, name)
+}
+
+// checkLayouts checks the layout of the current page on a phone in dark mode, and then on a desktop in light mode. If
+// VALISE_PICTURES is set, it also saves pictures of the other two combinations.
+func (u *pageUser) checkLayouts(axe []byte, name string) {
+	u.T.Helper()
 	if os.Getenv("VALISE_PICTURES") != "" {
 		u.Screenshot(name + u.showWholePage(390, "light"))
 		u.Screenshot(name + u.showWholePage(1280, "dark"))
 	}
-	u.checkLayout(u.axe, name+u.showWholePage(390, "dark"))
-	u.checkLayout(u.axe, name+u.showWholePage(1280, "light"))
+	u.checkLayout(axe, name+u.showWholePage(390, "dark"))
+	u.checkLayout(axe, name+u.showWholePage(1280, "light"))
 	u.resize(1280)
 }
 
 // showWholePage makes the window as tall as the page, and returns a suffix for the name of its picture.
-func (u *administrator) showWholePage(width int, scheme string) string {
+func (u *pageUser) showWholePage(width int, scheme string) string {
 	u.cdp("Emulation.setEmulatedMedia", `{"features": [{"name": "prefers-color-scheme", "value": %q}]}`, scheme)
 	u.resize(width)
 	height := u.Run(`const main = document.querySelector('main'); return Math.min(main.offsetTop + main.scrollHeight, 4000)`)

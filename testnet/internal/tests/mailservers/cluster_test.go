@@ -87,14 +87,20 @@ func (c *processCluster) addUser(t testing.TB, ctx context.Context, address, nex
 // memory returns the first node's anonymous resident memory in KiB.
 func (c *processCluster) memory(t testing.TB) (kib float64) {
 	t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pids[0]))
+	return memoryStatus(t, c.pids[0], "RssAnon")
+}
+
+// memoryStatus returns a field of a process's status in KiB.
+func memoryStatus(t testing.TB, pid int, field string) (kib float64) {
+	t.Helper()
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	check(t, err)
 	for line := range strings.Lines(string(data)) {
-		if n, _ := fmt.Sscanf(line, "RssAnon: %f kB", &kib); n == 1 {
+		if n, _ := fmt.Sscanf(line, field+": %f kB", &kib); n == 1 {
 			return kib
 		}
 	}
-	t.Fatal("no RssAnon")
+	t.Fatal("no", field)
 	return 0
 }
 

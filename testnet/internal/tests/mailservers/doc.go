@@ -1,5 +1,5 @@
-// Package mailservers tests Valise with Postfix, Dovecot, OpenDKIM and clamd. Each program runs on loopback, with its
-// own configuration and spool in a temporary folder. "make test-mail" runs the tests as root, which Postfix requires.
+// Package mailservers tests Valise with Postfix, Dovecot, Cyrus, OpenDKIM and clamd. Each program runs on loopback, with
+// its own configuration and spool in a temporary folder. "make test-mail" runs the tests as root, which Postfix requires.
 //
 // A test starts the programs that it needs:
 //
