@@ -143,7 +143,7 @@ func TestSlimPageCarriesOutOnlyTheConfirmedPreview(t *testing.T) {
 	s.wait(s.preview("password", "wrong")).WantText("rejected the login")
 	s.wait(s.preview("folder", "Plan")).WantText("Check the name of the folder")
 	s.preview("folder", strings.Repeat("x", 600)).WantText("Check the name of the folder")
-	s.wait(s.preview("days", "400")).WantText("No suitable messages")
+	s.wait(s.preview("days", "36500")).WantText("No suitable messages")
 
 	preview := s.wait(s.preview("mode", "copy-only", "folder", "INBOX")).WantText("No message changes")
 	s.wait(preview.Submit(slimStart, "password", ownPassword)).WantText("from one message to your files")
@@ -158,7 +158,7 @@ func TestSlimPageCarriesOutOnlyTheConfirmedPreview(t *testing.T) {
 	preview.Submit(slimStart, "password", ownPassword).WantText("already been confirmed")
 
 	// The age does not apply to putting attachments back. An old login can start nothing.
-	preview = s.wait(s.preview("mode", "unslim", "days", "400")).WantText("One message can be restored")
+	preview = s.wait(s.preview("mode", "unslim", "days", "36500")).WantText("One message can be restored")
 	s.advance(2 * time.Hour)
 	nodetest.WantEqual(t, "preview with an old login", s.preview().Location.Path, "/login")
 	login := preview.Submit(slimStart, "password", ownPassword)
