@@ -203,7 +203,13 @@ func (c *Browser) Text() string {
 func (c *Browser) WaitForText(text string) {
 	c.T.Helper()
 	deadline := time.Now().Add(30 * time.Second)
-	for !strings.Contains(c.Text(), text) {
+	shown := func() bool {
+		var page string
+		script := map[string]any{"script": "return document.body.innerText", "args": []any{}}
+		// The script can fail while a page refreshes itself.
+		return c.Try(http.MethodPost, "/execute/sync", script, &page) == nil && strings.Contains(page, text)
+	}
+	for !shown() {
 		if time.Now().After(deadline) {
 			c.T.Fatalf("the page does not contain %q:\n%s", text, c.Text())
 		}

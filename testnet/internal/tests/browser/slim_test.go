@@ -29,7 +29,6 @@ func TestSlimOwnMailbox(t *testing.T) {
 			User: pageAddress, Password: imaptest.Password, IMAP: addr, IMAPTLS: "none",
 		}))
 	}
-	// submit waits for the page that has stopped refreshing itself.
 	submit := func(form, text string) {
 		t.Helper()
 		u.Click(`form[action="/account/slim/` + form + `"] button`)
