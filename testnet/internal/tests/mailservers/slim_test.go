@@ -9,6 +9,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"html"
 	"io"
 	"maps"
 	"net/http"
@@ -212,6 +213,7 @@ func (n *slimmingNode) checkSlimmed(before, after []dumpedMessage) (changed int,
 	n.AddUser(t, n.ctx, "bob@example.net") // the sender of many messages
 	owner := n.logIn(mailboxOwner)
 	others := map[string]*http.Client{"another user": n.logIn("bob@example.net"), "a visitor": {}}
+	samples := map[string]string{} // one link of each kind, for the others to try
 
 	for i, m := range after {
 		original := before[i]
@@ -228,24 +230,46 @@ func (n *slimmingNode) checkSlimmed(before, after []dumpedMessage) (changed int,
 			t.Errorf("a message of %d bytes became:\n%.4000s", len(original.Content), m.Content)
 		}
 		for _, link := range links {
-			if !strings.Contains(link, "/a/") { // the page that lists all files
-				continue
-			}
-			status, content := n.download(owner, link)
-			if !slices.Contains(original.PartSums, fmt.Sprintf("%x", sha256.Sum256(content))) {
-				t.Errorf("%s does not serve an attachment of %v: status %d, %.300q", link, m.Fields, status, content)
-			}
-			if changed > 3 { // refusals are rate-limited
-				continue
-			}
-			for name, client := range others {
-				if status, _ := n.download(client, link); status != http.StatusForbidden {
-					t.Errorf("%s gets status %d for %s, want 403", name, status, link)
-				}
+			kind := n.checkOwnerOpens(owner, link, original)
+			samples[kind] = link
+		}
+	}
+
+	for _, kind := range []string{"file", "list"} {
+		if samples[kind] == "" {
+			t.Fatalf("no message links to a %s", kind)
+		}
+		for name, client := range others {
+			if status, _ := n.open(client, samples[kind], "*/*"); status != http.StatusForbidden {
+				t.Errorf("%s gets status %d for a %s, want 403", name, status, kind)
 			}
 		}
 	}
 	return changed, freed
+}
+
+var listedFile = regexp.MustCompile(`href="[^"]*?(/a/[^"?]+)`)
+
+// checkOwnerOpens checks that a link serves parts of the original. It returns whether it is to a "file" or a "list".
+func (n *slimmingNode) checkOwnerOpens(owner *http.Client, link string, original dumpedMessage) (kind string) {
+	origin, _, isList := strings.Cut(link, "/m/")
+	if !isList {
+		status, content := n.open(owner, link, "*/*")
+		if !slices.Contains(original.PartSums, fmt.Sprintf("%x", sha256.Sum256(content))) {
+			n.t.Errorf("%s does not serve an attachment of %v: status %d, %.100q", link, original.Fields, status, content)
+		}
+		return "file"
+	}
+
+	_, page := n.open(owner, link, "text/html")
+	files := listedFile.FindAllSubmatch(page, -1)
+	if len(files) == 0 {
+		n.t.Fatalf("%s lists no files:\n%s", link, page)
+	}
+	for _, file := range files {
+		n.checkOwnerOpens(owner, origin+html.UnescapeString(string(file[1])), original)
+	}
+	return "list"
 }
 
 // logIn returns a client with a browser session.
@@ -264,8 +288,8 @@ func (n *slimmingNode) logIn(address string) *http.Client {
 	return client
 }
 
-// download opens a link by logging in, and requests its file.
-func (n *slimmingNode) download(client *http.Client, link string) (status int, content []byte) {
+// open requests a link, after verifying the client's address with its login.
+func (n *slimmingNode) open(client *http.Client, link, accept string) (status int, content []byte) {
 	get := func(target, accept string) (*http.Response, []byte) {
 		request, err := http.NewRequestWithContext(n.ctx, http.MethodGet, target, nil)
 		check(n.t, err)
@@ -282,6 +306,6 @@ func (n *slimmingNode) download(client *http.Client, link string) (status int, c
 	if _, back, ok := strings.Cut(response.Header.Get("Refresh"), "url="); ok {
 		get(back, "text/html")
 	}
-	response, content = get(link, "*/*")
+	response, content = get(link, accept)
 	return response.StatusCode, content
 }
