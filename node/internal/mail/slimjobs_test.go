@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -220,6 +221,36 @@ func TestSlimLeaseSpansNodes(t *testing.T) {
 	nodetest.WantEqual(t, "state", remote.awaitEnd(annAddress).State, apitypes.SlimCancelled)
 	nodetest.WantEqual(t, "mailbox", o.server.holds(annAddress), "slimmed")
 	nodetest.WantEqual(t, "pending", remote.status(annAddress).Pending, false)
+}
+
+func TestSlimLeaseOfAFailedNodeExpires(t *testing.T) {
+	t.Parallel()
+	var offset atomic.Int64
+	config := nodetest.Config(t)
+	config.Seams.Clock = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+	berlin := nodetest.InitAndStart(t, config)
+	join := func(site string) *nodetest.Node {
+		return nodetest.JoinNode(t, berlin, func(c *node.Config) {
+			c.Name = site
+			c.Site = site
+			c.Seams.Clock = config.Seams.Clock
+		})
+	}
+	paris := join("paris")
+	join("rome")
+	nodetest.Eventually(t, "three voters", func() bool {
+		status, err := berlin.Admin().Status(t.Context())
+		return err == nil && status.Ledger.Voters == 3
+	})
+	o := newSlimOperator(t, berlin)
+	o.addUser("ann")
+	typed := apitypes.SlimRequest{IMAP: o.server.addr, IMAPTLS: "none", Password: ownPassword}
+	o.on(paris).startPaused(typed)
+	must.OK(t, paris.Close())
+
+	offset.Store(int64(time.Minute))
+	nodetest.WantEqual(t, "state", o.awaitEnd(annAddress).State, apitypes.SlimInterrupted)
+	o.complete(typed, "slimmed")
 }
 
 func TestSlimStopsBeforeDeletingWhenTheAccountChanges(t *testing.T) {

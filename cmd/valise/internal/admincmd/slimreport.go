@@ -103,7 +103,7 @@ func (c *slimCall) printResult(r slimResult) {
 	}
 
 	if run != nil && !run.Ended.IsZero() && (run.State == apitypes.SlimDone || run.Messages+run.Changed > 0) {
-		if !c.request.Bulk {
+		if !c.request.Bulk && run.State == apitypes.SlimDone {
 			printSlimFolders(c.Stdout, run)
 		}
 		printLine(summaryText(run))
