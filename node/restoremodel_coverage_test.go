@@ -74,6 +74,8 @@ var outsideRestoreModel = map[string]string{
 		admin.UnlockLink`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
+	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `
+		user.ForcePurge`,
 	"TestRestoreDropsTheScheduleAndKeepsExclusions restores it": `
 		admin.StartSlim admin.SlimStatus admin.CancelSlim admin.DomainSlimming`,
 	"needs other organisations, so TestRestoreKeepsPartnersUpToDate restores it": `

@@ -118,10 +118,13 @@ func TestOriginalSurvivesBackupAndMerge(t *testing.T) {
 	f := nodetest.NewRestoreFixture(t)
 	ann := newBox(t, f.Node, "ann")
 	ann.store(true, mail("copied", "c.bin"))
+	purged := ann.slim(mail("purged", "p.bin"))
 	kept, erased := ann.slim(mail("kept", "a.bin")), ann.slim(mail("erased", "b.bin"))
 	f.Backup()
 	request := api.DeleteRequest{Account: ann.Address, File: ann.search("b.bin")[0].ID, Force: true}
 	must.Value[api.ReceiptResponse](t)(f.Node.Admin().Delete(t.Context(), request))
+	ann.Apply(api.DriveStep{Delete: ann.search("p.bin")[0].ID})
+	must.OK(t, ann.ForcePurge(t.Context(), api.DriveTrash))
 	lost := ann.slim(mail("lost", "d.bin"))
 
 	f.EachRestore(func(n *nodetest.Node) {
@@ -130,6 +133,7 @@ func TestOriginalSurvivesBackupAndMerge(t *testing.T) {
 		ann.wantSlimmed("after the restore", 1)
 		nodetest.WantEqual(t, "link", ann.openAs("ann@example.org", kept), contentOf("a.bin"))
 		nodetest.WantEqual(t, "erased", ann.original(erased).Skip, imapslim.OriginalIsGone)
+		nodetest.WantEqual(t, "purged", ann.original(purged).Skip, imapslim.OriginalIsGone)
 		nodetest.WantEqual(t, "lost", ann.original(lost).Skip, imapslim.OriginalIsGone)
 		job := &export.Export{Links: n.Links, Target: export.Discard{}, Progress: func(api.BackupProgress) {}}
 		exported, err := job.Run(t.Context(), "")

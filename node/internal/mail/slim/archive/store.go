@@ -17,7 +17,6 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
-	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -95,12 +94,12 @@ func (a *Archive) Store(ctx context.Context, messages []imapslim.Message, copyOn
 		workers.Go(func() error { return a.storeGroup(workerCtx, group) })
 	}
 	if err := workers.Wait(); err != nil {
-		return nil, fmt.Errorf("store attachments: %w", err)
+		return nil, err
 	}
 
 	stored := remaining(items)
 	if i := slices.IndexFunc(items, func(it *item) bool { return it.quotaErr != nil }); i >= 0 && len(stored) == 0 {
-		return nil, fmt.Errorf("store attachments in the drive: %w", items[i].quotaErr)
+		return nil, fmt.Errorf("the drive is full: %w", items[i].quotaErr)
 	}
 	if !copyOnly {
 		if err := a.markSlimmed(ctx, stored); err != nil {
@@ -114,10 +113,10 @@ func (a *Archive) Store(ctx context.Context, messages []imapslim.Message, copyOn
 	return results, nil
 }
 
-// checkAllowed fails under a legal hold, and while an older node would apply retention to slimmed mail.
+// checkAllowed rejects slimming under a legal hold.
 func (a *Archive) checkAllowed(tx *replication.Tx, copyOnly bool) error {
-	if err := records.RequireLinkSettings(tx); err != nil || copyOnly {
-		return err
+	if copyOnly {
+		return nil
 	}
 	_, held, err := drive.LoadHold(tx, a.config.Account)
 	if held {
