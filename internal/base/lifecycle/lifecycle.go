@@ -71,6 +71,18 @@ func (g *Group) UntilStopped(ctx context.Context) (context.Context, context.Canc
 	return ctx, func() { stop(); cancel() }
 }
 
+// WithGrace returns a context that ends with ctx or, if the node is stopping, d later.
+func (g *Group) WithGrace(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	extended, cancel := g.UntilAbandoned(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		if g.ctx.Err() != nil {
+			Sleep(extended, d)
+		}
+		cancel()
+	})
+	return extended, func() { stop(); cancel() }
+}
+
 // Abandon cancels the work that would otherwise finish during shutdown, to simulate a crash. Close must still be
 // called.
 func (g *Group) Abandon() { g.abandon() }

@@ -143,7 +143,14 @@ func (b *Backups) followJournal(ctx context.Context, plan Plan, onWrite func()) 
 	if err != nil {
 		return err
 	}
-	target, err := b.openTarget(ctx, b.Cluster.FS, plan.Dir)
+	// A stopping node still collects the last changes, and writes them.
+	const collectGrace, writeGrace = 250 * time.Millisecond, 5 * time.Second
+	collectCtx, stopCollecting := b.Lifecycle.WithGrace(ctx, collectGrace)
+	defer stopCollecting()
+	writeCtx, stopWriting := b.Lifecycle.WithGrace(ctx, writeGrace)
+	defer stopWriting()
+
+	target, err := b.openTarget(writeCtx, b.Cluster.FS, plan.Dir)
 	if err != nil {
 		return err
 	}
@@ -167,7 +174,7 @@ func (b *Backups) followJournal(ctx context.Context, plan Plan, onWrite func()) 
 	if objectstore.IsURL(location) {
 		checkEvery = watchInterval
 	}
-	return b.Journal.FollowTarget(ctx, stored, checkEvery, onWrite)
+	return b.Journal.FollowTarget(collectCtx, stored, checkEvery, onWrite)
 }
 
 // checkOwnTarget fails unless this cluster, and not its original or a restored copy, wrote the newest generation.
