@@ -95,6 +95,17 @@ func TestBackupsPageShowsFailuresAndKeys(t *testing.T) {
 	tab.Open(backupsPage).WantText("Changed since the export")
 }
 
+func TestOverviewShowsAFailedRequestedBackup(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Config(t)
+	c.Backup.Dir = "/backup"
+	must.OK(t, c.Seams.FS.MkdirAll("/backup", 0o700))
+	tab := nodetest.NewTab(t, nodetest.InitAndStart(t, c)).LogInAsAdmin("root@example.org")
+	tab = reloadUntil(t, tab, backupsPage, "Succeeded")
+	must.OK(t, c.Seams.FS.Rename("/backup", "/unmounted"))
+	reloadUntil(t, tab.Submit(backUpNow), "/health", "the last backup failed")
+}
+
 func TestBackUpNowWorksAfterACrashDuringARun(t *testing.T) {
 	t.Parallel()
 	memory := vfs.NewCrashableMem()

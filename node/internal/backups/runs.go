@@ -94,6 +94,12 @@ func (s *Schedule) runTracked(ctx context.Context, plan Plan, request string) er
 	return err
 }
 
+// LastRun returns the start of this node's last run, and its error if it failed.
+func (s *Schedule) LastRun() (started time.Time, reason string) {
+	last, _ := s.runs.get()
+	return last.Started, last.Error
+}
+
 func (r *run) setProgress(p apitypes.BackupProgress) {
 	r.Contents = p.Contents
 	r.Of = p.Of

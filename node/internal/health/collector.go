@@ -101,6 +101,7 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 	// Readiness returns the reason why the node cannot accept attachments, or "" if it can.
 	state.Unready = c.Reporter.Readiness()
 	state.BackupFailure = c.Schedule.Failure()
+	state.BackupRunStarted, state.BackupRunError = c.Schedule.LastRun()
 	state.BackupRefusal = c.Backups.Refusal()
 
 	// Count the messages (Letters) that wait in the outbox. The context is cancelled in advance so that Outbox reads

@@ -49,6 +49,8 @@ type State struct {
 
 	BackupEvery       time.Duration // 0 if no backups are scheduled
 	BackupFailure     error
+	BackupRunStarted  time.Time // of the last scheduled or requested backup
+	BackupRunError    string
 	KeyExportOutdated bool
 
 	BackupRefusal    error // why a manual backup on this node was rejected
@@ -283,7 +285,8 @@ func (s State) backup() apitypes.Finding {
 		maxAge = 2*s.BackupEvery + time.Hour
 	}
 
-	failedHere := s.BackupFailure != nil || s.BackupRefusal != nil // other nodes do not know of these
+	runFailed := s.BackupEvery > 0 && s.BackupRunError != "" && !s.Backup.After(s.BackupRunStarted)
+	failedHere := runFailed || s.BackupFailure != nil || s.BackupRefusal != nil // other nodes do not know of these
 	subj := subject{check: "backup", clusterWide: !failedHere}
 	switch {
 	case s.BackupFailure != nil:
@@ -308,6 +311,8 @@ func (s State) backup() apitypes.Finding {
 	case s.KeyExportOutdated:
 		return subj.finding(apitypes.Failure, "the keys have changed since they were exported",
 			"the exported keys cannot decrypt new backups", "valise backup keys FILE")
+	case runFailed:
+		return subj.finding(apitypes.Warning, "the last backup failed: "+s.BackupRunError, why, "fix the cause, and back up again")
 	case s.Backup.Sub(s.Now) > time.Hour:
 		return subj.finding(apitypes.Warning,
 			"a backup is dated "+i18n.English.Day(s.Backup)+", so the age of the last one is unknown", why,
