@@ -74,6 +74,11 @@ func (a *Archive) Release(ctx context.Context, unused, restored []string) error 
 // Settle unmarks the restored messages after an Unslim run that has covered the whole mailbox. It does nothing if the
 // report shows that copies of their replacements may remain.
 func (a *Archive) Settle(ctx context.Context, report imapslim.Report) error {
+	for _, folder := range report.Folders {
+		if folder.Skip == imapslim.Unreadable || folder.Skip == imapslim.ReadOnly {
+			return nil
+		}
+	}
 	for reason, count := range report.Skipped {
 		if count > 0 && reason != imapslim.OriginalIsGone && reason != Modified {
 			return nil

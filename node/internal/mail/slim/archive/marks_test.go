@@ -30,6 +30,7 @@ func TestMessageStaysSlimmedWhileCopiesMayExist(t *testing.T) {
 	ann.wantSlimmed("if a twin uses it", 1)
 	must.OK(t, ann.archive.Release(ctx, nil, ids))
 	must.OK(t, ann.archive.Settle(ctx, imapslim.Report{Skipped: map[imapslim.Reason]int{imapslim.NoSpace: 1}}))
+	must.OK(t, ann.archive.Settle(ctx, imapslim.Report{Folders: []imapslim.FolderReport{{Skip: imapslim.Unreadable}}}))
 	ann.wantSlimmed("after an incomplete run", 1)
 	ann.original(slimmed + "A note.\r\n")
 	ann.unslim(slimmed)
