@@ -151,7 +151,7 @@ func (o *organisation) recordWeekOfEvents() string {
 		account, _ := nthUser(i)
 		grant := authz.NewGrantID()
 		event := audit.Event{
-			Act: adminlog.MailSent, Account: string(account), Files: []string{authz.NewID()}, Grant: grant[:],
+			Act: adminlog.MailSent, Account: string(account), Files: []string{string(drive.NewFileID())}, Grant: grant[:],
 			Sending: authz.NewID(), Message: audit.MessageDigest(fmt.Sprint(run, i)),
 		}
 		for range 5 {

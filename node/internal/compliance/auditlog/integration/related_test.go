@@ -30,6 +30,7 @@ func TestSearchSkipsOnlySegmentsWithoutMatches(t *testing.T) {
 	for want, request := range map[string]api.AuditRequest{
 		"a":   {MessageID: "<id@example.org>"},
 		"b":   {File: file},
+		"bc":  {Link: hex.EncodeToString(grant[:])},
 		"abc": {Related: sent + " " + hex.EncodeToString(grant[:])},
 	} {
 		var got string
