@@ -194,6 +194,9 @@ func (db *DB) closeFiles() error {
 	if db.fatal.IsBroken() {
 		return nil
 	}
+	if db.log != nil {
+		db.log.StopReads()
+	}
 	db.states.close()
 	var err error
 	if db.snapshots != nil {

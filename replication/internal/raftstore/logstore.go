@@ -39,6 +39,9 @@ type LogStore struct {
 
 	mu          sync.Mutex
 	First, Last uint64 // indexes of the oldest and newest entry; both 0 if the log is empty
+
+	reading sync.RWMutex // read-locked during Read
+	stopped bool
 }
 
 var (
@@ -138,6 +141,11 @@ func (s *LogStore) Read(index uint64, l *raft.Log) (err error) {
 			err = fmt.Errorf("read ledger log entry %d: %v", index, v)
 		}
 	}()
+	s.reading.RLock()
+	defer s.reading.RUnlock()
+	if s.stopped {
+		return raft.ErrLogNotFound
+	}
 	stored, closer, err := s.Pebble.Get(LogKey(index))
 	if errors.Is(err, pebble.ErrNotFound) {
 		return raft.ErrLogNotFound
@@ -147,6 +155,14 @@ func (s *LogStore) Read(index uint64, l *raft.Log) (err error) {
 	}
 	defer closer.Close()
 	return DecodeLog(index, stored, l)
+}
+
+// StopReads waits for running reads of entries, and makes later ones fail. It must precede closing the database, which
+// panics during a read: a Raft leader reads the oldest entry for its metrics, in a goroutine that outlives its shutdown.
+func (s *LogStore) StopReads() {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	s.stopped = true
 }
 
 // StoreLog stores one entry.
