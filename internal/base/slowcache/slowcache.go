@@ -16,12 +16,13 @@ const (
 type Value[T comparable] struct {
 	mu        sync.Mutex
 	last      T
-	took      time.Duration
+	took      time.Duration // the shorter of the last two durations, so that one stall does not freeze the value
+	lastTook  time.Duration
 	finished  time.Time
 	computing bool
 }
 
-// Get calls compute, unless that was slow the last time. It then returns the last result, however old, and refreshes it
+// Get calls compute, unless that is known to be slow. It then returns the last result, however old, and refreshes it
 // in the background.
 func (v *Value[T]) Get(compute func() (T, error)) (T, error) {
 	var zero T
@@ -45,7 +46,12 @@ func (v *Value[T]) Refresh(compute func() (T, error)) (T, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.last = result
-	v.took = time.Since(start)
+	elapsed := time.Since(start)
+	v.took = elapsed
+	if !v.finished.IsZero() {
+		v.took = min(elapsed, v.lastTook)
+	}
+	v.lastTook = elapsed
 	v.finished = time.Now()
 	v.computing = false
 	if err != nil {

@@ -45,3 +45,18 @@ func TestSlowCountIsCached(t *testing.T) {
 		}
 	})
 }
+
+func TestOneStallDoesNotFreezeAFastCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var cache Value[int]
+		for i, duration := range []time.Duration{0, 10 * time.Second, 0} {
+			got, err := cache.Get(func() (int, error) {
+				time.Sleep(duration)
+				return i + 1, nil
+			})
+			if got != i+1 || err != nil {
+				t.Errorf("call %d returned %d, %v", i+1, got, err)
+			}
+		}
+	})
+}

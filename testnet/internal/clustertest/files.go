@@ -95,7 +95,10 @@ func WaitAllReplicas(t *testing.T, ctx context.Context, cluster *testnet.Cluster
 	t.Helper()
 	err := cluster.Wait(ctx, "all replicas", func() (bool, error) {
 		s, err := cluster.Node(0).Admin().Status(ctx)
-		return err == nil && s.Copies.Missing == 0, err
+		if err == nil && s.Copies.Missing > 0 {
+			err = fmt.Errorf("%d are missing; warnings: %q", s.Copies.Missing, s.Warnings)
+		}
+		return err == nil, err
 	})
 	if err != nil {
 		t.Fatal(err)
