@@ -368,8 +368,8 @@ func TestUnrecoverableDataIsReported(t *testing.T) {
 	}
 	const ownerAndPath = "sender@example.org: Attachments/sent.bin"
 	lab.await("the alert", func() bool { return len(lab.mails("failure  data:")) > 0 })
-	if mail := lab.mails("failure  data:")[0]; !strings.Contains(mail, ownerAndPath) {
-		t.Errorf("the alert does not name the file:\n%s", mail)
+	if mail := lab.mails("failure  data:")[0]; strings.Contains(mail, "sent.bin") || !strings.Contains(mail, "scrub --list") {
+		t.Errorf("want an alert that says how to list the files, without naming them:\n%s", mail)
 	}
 
 	for i := range lab.Hosts() {
