@@ -17,7 +17,6 @@ func (n *Node) newSlimmingService() *slim.Service {
 			Threshold: int64(n.cfg.Mail.Threshold),
 			SpoolDir:  n.cfg.spoolDir(),
 			Language:  n.cfg.Language,
-			Intro:     n.cfg.Mail.Intro,
 		},
 	}
 }

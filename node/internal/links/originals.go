@@ -40,6 +40,9 @@ type FoundLink struct {
 	token authz.Token
 }
 
+// Token returns the link's token.
+func (l FoundLink) Token() string { return string(l.token) }
+
 // FindLinks returns the header of a message, and this organisation's links in it.
 func (l *Links) FindLinks(r io.Reader) (header *message.Header, links []FoundLink, err error) {
 	header, err = message.Words(r, minTokenLen, maxTokenLen, func(word string) {

@@ -37,7 +37,6 @@ type Config struct {
 	Threshold int64
 	SpoolDir  string
 	Language  string
-	Intro     map[string]string
 }
 
 // An Archive implements imapslim.Archive for one run on one mailbox.
@@ -57,8 +56,12 @@ func New(c Config) *Archive { return &Archive{config: c, links: c.Links} }
 // Rules returns the value for imapslim.Config.Rules.
 func (a *Archive) Rules() string { return fmt.Sprintf("1 %d", a.config.Threshold) }
 
-// LinkTexts returns the value for imapslim.Config.LinkTexts.
-func (a *Archive) LinkTexts() []string { return []string{a.links.Origin().Host} }
+// LinkTexts returns the value for imapslim.Config.LinkTexts. The host name is what a server's full-text index can find,
+// and the start of a token is also in links to a former host.
+func (a *Archive) LinkTexts() []string {
+	const tokenStart = "/hEaiAScE" // a COSE_Sign1 structure with EdDSA and a key ID of one byte
+	return []string{a.links.Origin().Host, tokenStart}
+}
 
 // OwnerCanOpen reports whether the mailbox's user has a way to open the links. If not, they need an invitation.
 func (a *Archive) OwnerCanOpen(ctx context.Context) bool {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
@@ -16,7 +15,7 @@ import (
 )
 
 // The mail gateway records no hash of what it writes, and servers add header fields afterwards. A message is therefore
-// matched by rewriting the stored original again. The bodies must be identical, and the message keeps its own header.
+// matched by rewriting the stored original again. The bodies must agree (compare.go), and the message keeps its own header.
 
 // originalByLink restores a message for which one of the links in it was created.
 func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, current header) (imapslim.Result, error) {
@@ -41,7 +40,7 @@ func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, curren
 			continue
 		}
 
-		original, matches, err := a.match(ctx, m, current, sent.ID, block)
+		original, matches, err := a.match(ctx, m, current, sent.ID, block, link.Token())
 		switch {
 		case err != nil && hasSameID:
 			result, _ = unavailable(ctx, err)
@@ -57,7 +56,7 @@ func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, curren
 
 // match returns the restored message if m is what rewriting a stored original gives.
 func (a *Archive) match(
-	ctx context.Context, m imapslim.Message, current header, id authz.SendingID, block message.Block,
+	ctx context.Context, m imapslim.Message, current header, id authz.SendingID, block message.Block, token string,
 ) (original rebuilt, matches bool, err error) {
 	original, err = a.rebuild(id)
 	if err != nil {
@@ -72,17 +71,14 @@ func (a *Archive) match(
 	if err != nil || len(parsed.Taken()) != len(block.Files) {
 		return original, false, err
 	}
-	body, err := sumOf(io.NewSectionReader(m.Content, current.size(), m.Size-current.size()))
-	if err != nil {
-		return original, false, err
-	}
 
-	for _, variant := range a.variantsOf(block) {
-		written, writtenBody, err := a.render(parsed, variant)
+	body := io.NewSectionReader(m.Content, current.size(), m.Size-current.size())
+	for _, variant := range variantsOf(block) {
+		written, sameBody, err := a.compare(body, parsed, variant, token)
 		if err != nil {
 			return original, false, err
 		}
-		if writtenBody == body && current.isDeliveryOf(written) {
+		if sameBody && current.isDeliveryOf(written) {
 			original.header = []byte(current.restore(written, originalHeader))
 			original.from = originalHeader.size()
 			return original, true, nil
@@ -108,32 +104,51 @@ func (a *Archive) parseAgain(ctx context.Context, original rebuilt, files []mess
 	return message.Read(ctx, r, options, discard)
 }
 
-// variantsOf returns b in each language, with and without the organisation's text and colour.
-func (a *Archive) variantsOf(b message.Block) (variants []message.Block) {
-	for _, b.Intro = range []map[string]string{a.config.Intro, nil} {
-		for _, b.Accent = range slices.Compact([]string{a.accent(), ""}) {
-			for _, b.Lang = range message.Languages() {
-				variants = append(variants, b)
-			}
+// variantsOf returns b with only ASCII text, and with other text, because the latter can change the charset of a part.
+func variantsOf(b message.Block) []message.Block {
+	var variants []message.Block
+	for _, name := range []string{"a", "ä€ж日"} {
+		b.Files = slices.Clone(b.Files)
+		for i := range b.Files {
+			b.Files[i].Name = name
 		}
+		variants = append(variants, b)
 	}
 	return variants
 }
 
-// render returns the header of a rewritten message, and the SHA-256 of the remainder.
-func (a *Archive) render(m *message.Message, b message.Block) (h header, body [32]byte, err error) {
+// compare rewrites an original. It returns the new header, and whether the remainder is the same as body.
+func (a *Archive) compare(body *io.SectionReader, m *message.Message, b message.Block, token string) (header, bool, error) {
+	pieces, err := m.Pieces(b)
+	if err != nil {
+		return nil, false, err
+	}
 	spool, err := spoolfile.New(a.config.SpoolDir)
 	if err != nil {
-		return nil, body, err
+		return nil, false, err
 	}
 	defer spool.Close()
-	if err := m.WriteRewritten(spool, nil, b); err != nil {
-		return nil, body, err
+	var blocks []span
+	var size int64
+	for _, p := range pieces {
+		if err := m.WritePiece(spool, p); err != nil {
+			return nil, false, err
+		}
+		start := size
+		size += p.To - p.From + int64(len(p.With))
+		if decoderOf(p.With, token) != nil {
+			blocks = append(blocks, span{start, size})
+		}
 	}
-	h, err = readHeader(io.NewSectionReader(spool, 0, math.MaxInt64))
+
+	h, err := readHeader(io.NewSectionReader(spool, 0, size))
 	if err != nil {
-		return nil, body, err
+		return nil, false, err
 	}
-	body, err = sumOf(io.NewSectionReader(spool, h.size(), math.MaxInt64))
-	return h, body, err
+	for i := range blocks {
+		blocks[i].from -= h.size()
+		blocks[i].to -= h.size()
+	}
+	same, err := sameBody(body, io.NewSectionReader(spool, h.size(), size-h.size()), blocks, token)
+	return h, same, err
 }

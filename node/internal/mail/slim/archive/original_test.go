@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,6 +91,13 @@ func TestSentMessageIsRestored(t *testing.T) {
 
 	const bcc = "Bcc: jo@example.net\r\n" // which the Sent copy has instead of Received
 	ann.wantOriginal(bcc+sent, bcc+text)
+
+	must.Value[api.Settings](t)(ann.Node.Admin().ChangeSettings(t.Context(), api.SettingsChange{AccentColour: new("#000044")}))
+	moved := strings.ReplaceAll(sent, ann.Node.Links.Origin().Host, "former.example.org")
+	ann.wantOriginal(moved, text)
+	if !slices.ContainsFunc(ann.archive.LinkTexts(), func(text string) bool { return strings.Contains(moved, text) }) {
+		t.Errorf("a search would not find:\n%s", moved)
+	}
 }
 
 func TestFilteredMessageIsRestoredWithLaterFields(t *testing.T) {
