@@ -72,11 +72,17 @@ func (a Admin) deleteTarget(ctx context.Context, owner authz.AccountID, target l
 	if err != nil {
 		return err
 	}
-	if err := a.Folders.DeleteFile(ctx, conditional, owner, target.File); err != nil || !r.Everywhere {
+	deleteAs := func(actor operator.Operator, file authz.FileID) error {
+		if !r.Force {
+			actor = unlessOnlyCopy(actor, file)
+		}
+		return a.Folders.DeleteFile(ctx, actor, owner, file)
+	}
+	if err := deleteAs(conditional, target.File); err != nil || !r.Everywhere {
 		return err
 	}
 	for _, other := range target.SameContentFiles {
-		if err := a.Folders.DeleteFile(ctx, a.Operator, owner, other); err != nil && !errors.Is(err, drive.ErrNoFile) {
+		if err := deleteAs(a.Operator, other); err != nil && !errors.Is(err, drive.ErrNoFile) {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package folders
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -20,10 +22,14 @@ import (
 )
 
 // This file protects the files that are the only copy of a slimmed message's attachments. Any client may move them to
-// the trash, but they do not expire there, and deleting them permanently needs force. All functions need a read-only
-// transaction.
+// the trash, but they do not expire there, and deleting them permanently needs force. Functions that read the ledger
+// need a read-only transaction, unless they state otherwise.
 
-const maxSlimmedListed = 10
+const (
+	maxSlimmedListed = 10
+	// maxRechecked is the number of a file's links that a write transaction examines. Each takes up to three reads.
+	maxRechecked = 200
+)
 
 // mailReader returns the account whose senders and subjects the caller may see, or "".
 func mailReader(caller authtypes.Caller) authz.AccountID {
@@ -68,6 +74,31 @@ func (f *Folders) checkNotOnlyCopy(tx authz.Reader, reader authz.AccountID, file
 		"put the attachments back into the mailbox first, or delete them anyway with --force (in the API, ?force=1)")
 }
 
+// recheckNotOnlyCopy fails if a run has slimmed a message with a file since the caller checked it in a view. root selects
+// one version, unless it is undefined. It is for the transaction that deletes.
+func recheckNotOnlyCopy(tx authz.Reader, file authz.FileID, root cid.Cid) error {
+	for m, err := range blobs.SlimmedAmong(tx, file, maxRechecked) {
+		if err != nil {
+			return err
+		}
+		if !root.Defined() || hasRoot(m, root) {
+			return errhint.Add(&apitypes.OnlyCopyError{Mail: apitypes.SlimmedMail{Count: 1}}, "a mailbox is being slimmed; try again")
+		}
+	}
+	return nil
+}
+
+// unlessOnlyCopy returns an operator whose transactions call recheckNotOnlyCopy.
+func unlessOnlyCopy(actor operator.Operator, file authz.FileID) operator.Operator {
+	session := actor.Session
+	actor.Session = func(tx authz.Reader) error { return cmp.Or(session.Check(tx), recheckNotOnlyCopy(tx, file, cid.Undef)) }
+	return actor
+}
+
+func hasRoot(m blobs.StoredMessage, root cid.Cid) bool {
+	return slices.ContainsFunc(m.Roots, func(r []byte) bool { return bytes.Equal(r, root.Bytes()) })
+}
+
 // checkVersionNotOnlyCopy is like checkNotOnlyCopy for one version.
 func checkVersionNotOnlyCopy(tx authz.Reader, file authz.FileID, root cid.Cid) error {
 	var mail apitypes.SlimmedMail
@@ -75,7 +106,7 @@ func checkVersionNotOnlyCopy(tx authz.Reader, file authz.FileID, root cid.Cid) e
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(m.Roots, func(r []byte) bool { return bytes.Equal(r, root.Bytes()) }) {
+		if hasRoot(m, root) {
 			mail.Count++
 		}
 	}

@@ -72,7 +72,7 @@ func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, ent
 	for _, e := range entries {
 		if !e.Folder {
 			files = append(files, e.ID)
-		} else if err := f.purge(ctx, system, e, deletedBy); err != nil && !errors.Is(err, errRestored) {
+		} else if err := f.purge(ctx, system, e, deletedBy, nil); err != nil && !errors.Is(err, errRestored) {
 			return err
 		}
 	}
@@ -85,31 +85,32 @@ func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, ent
 // Purge permanently deletes an entry in the trash. Given the ID of the trash or of a shared folder, it empties that
 // trash. If slimmed messages depend on any of the files, it deletes nothing and returns an *apitypes.OnlyCopyError.
 func (f *Folders) Purge(ctx context.Context, caller authtypes.Caller, id string) error {
-	return f.purgeIf(ctx, caller, id, func(tx authz.Reader, e drivetree.Entry) error {
-		files, _, _, err := drivetree.CollectSubtree(tx, e, math.MaxInt)
-		if err != nil {
-			return err
-		}
+	return f.purgeIf(ctx, caller, id, func(tx authz.Reader, files []authz.FileID) error {
 		return f.checkNotOnlyCopy(tx, mailReader(caller), files)
 	})
 }
 
 // ForcePurge is like Purge, and ignores slimmed messages.
 func (f *Folders) ForcePurge(ctx context.Context, caller authtypes.Caller, id string) error {
-	return f.purgeIf(ctx, caller, id, func(authz.Reader, drivetree.Entry) error { return nil })
+	return f.purgeIf(ctx, caller, id, nil)
 }
 
-func (f *Folders) purgeIf(
-	ctx context.Context, caller authtypes.Caller, id string, check func(authz.Reader, drivetree.Entry) error,
-) error {
+// A purgeCheck may reject the deletion of files. It gets a read-only transaction. nil accepts all files.
+type purgeCheck func(authz.Reader, []authz.FileID) error
+
+func (f *Folders) purgeIf(ctx context.Context, caller authtypes.Caller, id string, check purgeCheck) error {
 	updater := operator.ForCaller(f.Cluster, caller)
 	var e drivetree.Entry
 	err := f.view(ctx, func(tx *replication.Tx) (err error) {
 		e, err = findPurgeable(tx, caller, authz.FileID(id))
+		if err != nil || check == nil {
+			return err
+		}
+		files, _, _, err := drivetree.CollectSubtree(tx, e, math.MaxInt)
 		if err != nil {
 			return err
 		}
-		return check(tx, e)
+		return check(tx, files)
 	})
 	if err != nil {
 		return records.WithHint(err)
@@ -119,7 +120,7 @@ func (f *Folders) purgeIf(
 	if e.Drive != caller.Account {
 		deletedBy = "a manager of its shared folder"
 	}
-	err = f.purge(ctx, updater, e, deletedBy)
+	err = f.purge(ctx, updater, e, deletedBy, check)
 	return records.WithHint(err)
 }
 
@@ -172,13 +173,17 @@ func checkStillTrashed(tx *replication.Tx, by operator.Operator, id authz.FileID
 // purgeBatchSize is the number of entries that purge lists at a time.
 const purgeBatchSize = 1000
 
-// purge permanently deletes an entry in the trash and its descendants. Repeating an interrupted call resumes it.
-func (f *Folders) purge(ctx context.Context, by operator.Operator, e drivetree.Entry, deletedBy string) error {
+// purge permanently deletes an entry in the trash and its descendants. Repeating an interrupted call resumes it. It
+// checks each batch, because more files may arrive in the trash meanwhile.
+func (f *Folders) purge(ctx context.Context, by operator.Operator, e drivetree.Entry, deletedBy string, check purgeCheck) error {
 	for complete := false; !complete; {
 		var files, folders []authz.FileID
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 			files, folders, complete, err = drivetree.CollectSubtree(tx, e, purgeBatchSize)
-			return err
+			if err != nil || check == nil {
+				return err
+			}
+			return check(tx, files)
 		})
 		if err != nil {
 			return err

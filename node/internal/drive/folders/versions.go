@@ -246,7 +246,8 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 	if err != nil {
 		return records.WithHint(err)
 	}
-	if err := f.deleteVersion(ctx, id, number, authorize); err != nil {
+	recheck := func(tx *replication.Tx) error { return cmp.Or(authorize(tx), recheckNotOnlyCopy(tx, id, root)) }
+	if err := f.deleteVersion(ctx, id, number, recheck); err != nil {
 		return records.WithHint(err)
 	}
 

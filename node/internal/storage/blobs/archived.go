@@ -3,6 +3,7 @@ package blobs
 import (
 	"bytes"
 	"iter"
+	"math"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -44,6 +45,13 @@ func (a *Archived) UnmarshalCBOR(data []byte) error {
 	return replication.Unmarshal(data, (*archivedFields)(a))
 }
 
+// Issue records that count replacements of the message may reach the mailbox.
+func (a *Archived) Issue(count int, now time.Time) {
+	a.Issued += count
+	a.IssuedAt = now
+	a.Restored = false
+}
+
 // IsSlimmed reports whether a mailbox depends on the record and its files.
 func (r *MessageRecord) IsSlimmed() bool { return r.Archived != nil && r.Archived.Issued > 0 }
 
@@ -72,8 +80,17 @@ func ArchivedMessages(tx authz.Reader, account authz.AccountID, idStart string) 
 // SlimmedWith yields the slimmed messages that depend on a file. A file can have more links than a write transaction
 // may scan, so call it in a view or a dry run.
 func SlimmedWith(tx authz.Reader, file authz.FileID) iter.Seq2[StoredMessage, error] {
+	return SlimmedAmong(tx, file, math.MaxInt)
+}
+
+// SlimmedAmong is like SlimmedWith, but examines at most maxLinks links of the file.
+func SlimmedAmong(tx authz.Reader, file authz.FileID, maxLinks int) iter.Seq2[StoredMessage, error] {
 	return func(yield func(StoredMessage, error) bool) {
+		examined := 0
 		for g, err := range authz.GrantsOfFile(tx, file) {
+			if examined++; examined > maxLinks {
+				return
+			}
 			m := StoredMessage{Account: g.Account, ID: g.Sending}
 			if err == nil && g.Archived {
 				_, err = records.Get(tx, MessageKey(m.Account, m.ID), &m.MessageRecord)
