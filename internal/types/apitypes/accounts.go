@@ -101,10 +101,11 @@ type DeleteAccountRequest struct {
 // AccountDeletion reports what deleting an account removes, and whether the deletion is complete.
 type AccountDeletion struct {
 	Account      string   `json:"account"`
-	Addresses    []string `json:"addresses"`         // addresses that become available again
-	Files        int      `json:"files"`             // files left to delete, with all their versions
-	Links        int      `json:"links"`             // messages and shares whose links still work
-	Slimmed      int      `json:"slimmed,omitempty"` // slimmed messages that lose their attachments
+	Addresses    []string `json:"addresses"`              // addresses that become available again
+	Files        int      `json:"files"`                  // files left to delete, with all their versions
+	Links        int      `json:"links"`                  // messages and shares whose links still work
+	Slimmed      int      `json:"slimmed,omitempty"`      // slimmed messages that lose their attachments
+	SlimmedText  string   `json:"slimmed_text,omitempty"` // their number, mailboxes and period
 	LogIns       int      `json:"logins"`
 	AppPasswords int      `json:"app_passwords"`
 	Done         bool     `json:"done"`

@@ -192,7 +192,7 @@ func (a Admin) deletionProgress(id authz.AccountID) (progress apitypes.AccountDe
 		if err != nil {
 			return err
 		}
-		progress.Slimmed, err = countSlimmed(tx, id)
+		progress.Slimmed, progress.SlimmedText, err = describeSlimmed(tx, id)
 		if err != nil {
 			return err
 		}
@@ -201,9 +201,4 @@ func (a Admin) deletionProgress(id authz.AccountID) (progress apitypes.AccountDe
 		return err
 	})
 	return progress, err
-}
-
-// countSlimmed counts the messages in an account's mailboxes whose attachments only Valise has.
-func countSlimmed(tx authz.Reader, id authz.AccountID) (int, error) {
-	return operator.Count(blobs.ArchivedMessages(tx, id, ""), func(m blobs.StoredMessage) bool { return m.IsSlimmed() })
 }

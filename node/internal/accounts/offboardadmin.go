@@ -397,14 +397,14 @@ func (a Admin) offboardingWarnings(
 		warnings = append(warnings, errhint.Plural(shared, "file stays", "files stay")+
 			" shared with individual members, who will see the colleague's later changes.")
 	}
-	slimmed, err := countSlimmed(tx, id)
+	slimmed, which, err := describeSlimmed(tx, id)
 	if err != nil {
 		return nil, err
 	}
 	if slimmed > 0 {
-		warnings = append(warnings, "The files include the only copy of the attachments of "+
-			errhint.Plural(slimmed, "slimmed message", "slimmed messages")+", whose links open only for this user. "+
-			`If the mailbox is kept or handed over, run "valise mailbox unslim" first.`)
+		warnings = append(warnings, "The files include the only copy of the attachments of "+which+
+			`, whose links open only for this user. If the mailbox is kept or handed over, run "valise mailbox unslim" `+
+			"before the colleague deletes files, and before the address passes to a successor.")
 	}
 	// The system mailbox is the one from which Valise sends verification codes and notices.
 

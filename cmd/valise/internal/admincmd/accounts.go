@@ -484,7 +484,7 @@ func printDeletion(w io.Writer, d api.AccountDeletion) {
 	fmt.Fprintf(w, "  links:      those in %s: permanently revoked\n", output.Plural(d.Links, "message"))
 	if d.Slimmed > 0 {
 		fmt.Fprintf(w, "  mailbox:    attachments of %s: lost, unless you first run \"valise mailbox unslim\"\n",
-			output.Plural(d.Slimmed, "slimmed message"))
+			d.SlimmedText)
 	}
 	fmt.Fprintf(w, "  logins:     %s, %s: revoked\n",
 		output.Plural(d.LogIns, "login"), output.Plural(d.AppPasswords, "app password"))
