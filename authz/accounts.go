@@ -175,8 +175,9 @@ func ReplaceMailbox(rw ReadWriter, m Mailbox) error {
 	if old.ProvenAt.Before(m.ProvenAt) {
 		m.ProvenAt = old.ProvenAt // keep the earliest verification time
 	}
-	// The time at which the address was reassigned to this account cannot be changed here.
+	// When and by whom the address was assigned to this account cannot be changed here.
 	m.TakenOver = old.TakenOver
+	m.AssignedBy = old.AssignedBy
 
 	for _, a := range old.Aliases {
 		rw.Delete(addressKey(a))

@@ -190,6 +190,9 @@ type Mailbox struct {
 	// previous owner.
 	TakenOver time.Time `cbor:"23,keyasint,omitzero"`
 
+	// AssignedBy is the administrator who gave the address to this account, unless an operator or the directory did.
+	AssignedBy AccountID `cbor:"24,keyasint,omitempty"`
+
 	// TokenURL is the OAuth token endpoint for a server that accepts access tokens. If it is set, Password holds the
 	// credentials that renew them.
 	TokenURL string `cbor:"10,keyasint,omitempty"`

@@ -142,7 +142,6 @@ var table = map[string][]Kind{
 		{"nqs", 1, Dropped, Unwatched, "settled recipients"},
 	},
 	"node/internal/mail/slim": {
-		{"nio", 4, Restored, Unwatched, "owner of a slimmed mailbox"},
 		{"nsmj", 4, Omitted, Unwatched, "slimming journal"},
 		{"nsml", 4, Omitted, Unwatched, "IMAP login in use"},
 		{"nsmr", 4, Omitted, Unwatched, "slimming report"},
@@ -194,6 +193,9 @@ var table = map[string][]Kind{
 		{"nim", 1, Restored, Watched, "mail rules"},
 		{"nip", 4, Restored, Watched, "sharing policy"},
 		{"nsmd", 4, Omitted, Unwatched, "master login and slimming schedule"},
+	},
+	"node/internal/state/slimowner": {
+		{"nio", 4, Restored, Watched, "owner of a slimmed mailbox"},
 	},
 	"node/internal/state/partners": {
 		{"npk", 1, Restored, Unwatched, "partner by key"},

@@ -50,6 +50,7 @@ const (
 	SlimUnavailable   SlimObstacle = "unavailable"    // for example, after a restore or during an upgrade
 	SlimBusy          SlimObstacle = "busy"           // another run is in progress
 	SlimExcluded      SlimObstacle = "excluded"       // see SlimStatus.Excluded
+	SlimNeedsApproval SlimObstacle = "needs-approval" // only for the schedule; see SlimStatus.Unapproved
 	SlimLoginFailed   SlimObstacle = "login"
 	SlimMailboxFull   SlimObstacle = "mailbox-full" // see SlimRun.Needed
 	SlimStorageFull   SlimObstacle = "storage-full" // the account's quota, or a node's disk
@@ -71,6 +72,9 @@ type SlimStatus struct {
 	Unprotected bool `json:"unprotected,omitempty"`
 	// Excluded means that the mailbox was unslimmed. Schedules and domain runs skip it until it is slimmed by itself.
 	Excluded bool `json:"excluded,omitempty"`
+	// Unapproved means that an administrator added the address. The schedule does not open it with the master login until
+	// the operator has started a run on it.
+	Unapproved bool `json:"unapproved,omitempty"`
 	// Pending means that the mailbox may hold both versions of some messages until the next run.
 	Pending bool     `json:"pending,omitempty"`
 	Run     *SlimRun `json:"run,omitempty"`

@@ -114,7 +114,7 @@ func (a Admin) addAccountWith(
 			return err
 		}
 
-		mailbox := authz.Mailbox{Address: address, Account: account.ID, ProvenHow: "administrator", ProvenAt: now}
+		mailbox := authz.Mailbox{Address: address, Account: account.ID, ProvenHow: "administrator", ProvenAt: now, AssignedBy: a.By}
 		if r.Successor {
 			old, err := authz.ReassignAddress(tx, address)
 			switch {

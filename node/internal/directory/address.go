@@ -35,7 +35,7 @@ func updateAddress(tx *replication.Tx, id authz.AccountID, u *provisioning.User,
 	}
 	u.Address = address
 
-	err = makePrimary(tx, id, address, now)
+	err = makePrimary(tx, "", id, address, now)
 	if errors.Is(err, authz.ErrAddressTaken) {
 		return renameConflict(tx, id, address)
 	}
@@ -70,18 +70,18 @@ func (a Admin) SetPrimaryAddress(ctx context.Context, r apitypes.PrimaryAddressR
 		case provisioning.HasUser(tx, id):
 			return errkind.Errorf(errkind.Forbidden, "the directory manages this user's address, so change it there")
 		}
-		if err := detachAlias(tx, id, address, now); err != nil {
+		if err := detachAlias(tx, a.By, id, address, now); err != nil {
 			return err
 		}
 		event := template
 		event.Persons = [][]byte{auditlog.RecordPerson(tx, string(address), now)}
 		adminlog.Record(tx, event)
-		return makePrimary(tx, id, address, now)
+		return makePrimary(tx, a.By, id, address, now)
 	}))
 }
 
 // detachAlias gives address its own mailbox if it is one of the account's aliases.
-func detachAlias(tx *replication.Tx, id authz.AccountID, address authz.Address, now time.Time) error {
+func detachAlias(tx *replication.Tx, by, id authz.AccountID, address authz.Address, now time.Time) error {
 	box, err := authz.MailboxOf(tx, id, address)
 	if errors.Is(err, authz.ErrNotYours) || box.Address == address {
 		return nil
@@ -94,16 +94,16 @@ func detachAlias(tx *replication.Tx, id authz.AccountID, address authz.Address, 
 		return err
 	}
 	return authz.AddMailbox(tx, authz.Mailbox{
-		Address: address, Account: id, ProvenHow: "administrator", ProvenAt: now, TakenOver: box.TakenOver,
+		Address: address, Account: id, ProvenHow: "administrator", ProvenAt: now, TakenOver: box.TakenOver, AssignedBy: by,
 	})
 }
 
 // makePrimary puts the mailbox of address first, and adds it if necessary. The account keeps the previous mailbox, because
 // the links that were sent from it depend on it.
-func makePrimary(tx *replication.Tx, id authz.AccountID, address authz.Address, now time.Time) error {
+func makePrimary(tx *replication.Tx, by, id authz.AccountID, address authz.Address, now time.Time) error {
 	mailbox, err := authz.MailboxOf(tx, id, address)
 	if errors.Is(err, authz.ErrNotYours) {
-		mailbox = authz.Mailbox{Address: address, Account: id, ProvenHow: "administrator", ProvenAt: now}
+		mailbox = authz.Mailbox{Address: address, Account: id, ProvenHow: "administrator", ProvenAt: now, AssignedBy: by}
 		err = authz.AddMailbox(tx, mailbox)
 	}
 	if err != nil {

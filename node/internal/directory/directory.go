@@ -67,13 +67,13 @@ func checkAttributes(values ...string) error {
 	return nil
 }
 
-// createAccount stores an account with one mailbox and no credentials.
-func createAccount(tx *replication.Tx, account authz.Account, address authz.Address, now time.Time) error {
+// createAccount stores an account with one mailbox and no credentials. by is empty unless an administrator does it.
+func createAccount(tx *replication.Tx, by authz.AccountID, account authz.Account, address authz.Address, now time.Time) error {
 	account.Created = now.UTC().Truncate(time.Second)
 	if err := authz.PutAccount(tx, account); err != nil {
 		return err
 	}
-	mailbox := authz.Mailbox{Address: address, Account: account.ID, ProvenHow: "administrator", ProvenAt: account.Created}
+	mailbox := authz.Mailbox{Address: address, Account: account.ID, ProvenHow: "administrator", ProvenAt: account.Created, AssignedBy: by}
 	if err := authz.AddMailbox(tx, mailbox); err != nil {
 		return err
 	}

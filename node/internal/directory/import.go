@@ -238,7 +238,7 @@ func (a Admin) createAccounts(ctx context.Context, batch []importedAccount) erro
 	return a.Update(ctx, func(tx *replication.Tx) error {
 		for i, imported := range batch {
 			adminlog.Record(tx, events[i])
-			if err := createAccount(tx, imported.account, imported.address, now); err != nil {
+			if err := createAccount(tx, a.By, imported.account, imported.address, now); err != nil {
 				return err
 			}
 		}

@@ -117,7 +117,7 @@ func (p Provisioner) CreateUser(ctx context.Context, change UserChange) (User, e
 		id = cmp.Or(existing.ID, account.ID)
 		if errors.Is(err, authz.ErrNotFound) {
 			adminlog.Record(tx, added.Of(id))
-			err = createAccount(tx, account, address, now)
+			err = createAccount(tx, p.By, account, address, now)
 		} else if err == nil {
 			adminlog.Record(tx, adopted.Of(id))
 			err = checkAdoptable(tx, existing, address)

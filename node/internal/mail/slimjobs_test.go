@@ -4,16 +4,23 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/mail/slim"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -44,8 +51,13 @@ func (o slimOperator) on(n *nodetest.Node) slimOperator {
 }
 
 func (o slimOperator) as(account authz.AccountID) slimOperator {
+	o.allowUsers(true)
 	o.By = account
 	return o
+}
+
+func (o slimOperator) allowUsers(allowed bool) {
+	must.Value[apitypes.Settings](o.t)(o.node.Admin().ChangeSettings(o.t.Context(), apitypes.SettingsChange{UserSlimming: &allowed}))
 }
 
 func (o slimOperator) addUser(name string) nodetest.Employee {
@@ -201,6 +213,61 @@ func TestSuccessorGetsNoneOfTheLeaversMail(t *testing.T) {
 	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimNeedsPassword)
 	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, "slimmed")
 	nodetest.WantEqual(t, "obstacle after a login with the password", o.status(annAddress).Obstacle, "")
+}
+
+func TestOperatorUnslimsTheMailboxOfALeaver(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	ann, bob := o.addUser("ann"), o.addUser("bob")
+	o.setMaster()
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	nodetest.Offboard(t, ann, bob, apitypes.RevokeLinks)
+
+	o.as(ann.ID).wantObstacle(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, apitypes.SlimInactive)
+	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim}, "original")
+	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimInactive)
+}
+
+func TestTurningTheSettingOffStopsAUsersRun(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	ann := o.addUser("ann")
+	o.setMaster()
+	o.as(ann.ID).startPaused(apitypes.SlimRequest{Password: ownPassword})
+	o.allowUsers(false)
+	nodetest.WantEqual(t, "state", o.awaitEnd(annAddress).State, apitypes.SlimCancelled)
+	nodetest.WantEqual(t, "mailbox", o.server.holds(annAddress), "slimmed")
+}
+
+func TestScheduleWaitsForTheOperatorIfAnAdministratorAddedTheAddress(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	o.addUser("ann")
+	admin := o.as(o.addUser("bob").ID).Operator
+	o.setMaster()
+	const added, imported, renamed = "board@example.org", "hr@example.org", "payroll@example.org"
+	for _, address := range []string{added, imported, renamed} {
+		o.server.addUser(address)
+	}
+	users := accounts.Admin{Operator: admin, Service: o.node.Accounts}
+	must.Value[apitypes.AccountAdded](t)(users.AddAccount(t.Context(), apitypes.AccountRequest{Address: added}))
+	people := directory.Admin{Operator: admin, Service: o.node.Directory}
+	must.Value[apitypes.ImportResult](t)(people.ImportAccounts(t.Context(),
+		apitypes.ImportRequest{Accounts: []apitypes.ImportAccount{{Address: imported}}}))
+	must.OK(t, people.SetPrimaryAddress(t.Context(), apitypes.PrimaryAddressRequest{Account: annAddress, Address: renamed}))
+	o.storeLogin(added, added, "") // must not hide who added it
+
+	o.setSchedule()
+	nodetest.Eventually(t, "a warning", func() bool { return nodetest.ContainsAll(o.findings(), "administrator", added, imported, renamed) })
+	o.awaitEnd(bobAddress)
+	for address, want := range map[string]string{bobAddress: "slimmed", added: "original", imported: "original", renamed: "original"} {
+		nodetest.WantEqual(t, address, o.server.holds(address), want)
+	}
+	o.complete(apitypes.SlimRequest{Address: added, DryRun: true}, "original")
+	nodetest.WantEqual(t, "unapproved after a dry run", o.status(added).Unapproved, true)
+	o.complete(apitypes.SlimRequest{Address: added, Bulk: true}, "slimmed")
+	nodetest.WantEqual(t, "unapproved after a run", o.status(added).Unapproved, false)
+	nodetest.WantEqual(t, "still reported", strings.Contains(o.findings(), added), false)
 }
 
 func TestSlimLeaseSpansNodes(t *testing.T) {
@@ -363,6 +430,26 @@ func TestMovedNodeSuspendsTheSlimSchedule(t *testing.T) {
 	nodetest.WantEqual(t, "suspended after it was set again", strings.Contains(o.findings(), "suspended"), false)
 }
 
+// A copied container has the same path, and no network adapter of its own.
+func TestCopyAtTheSamePathSuspendsTheSlimSchedule(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Config(t)
+	c.Dir = filepath.Join(t.TempDir(), "data")
+	c.Seams.FS = vfs.Default
+	o := newSlimOperator(t, nodetest.InitAndStart(t, c))
+	o.addUser("ann")
+	o.setSchedule()
+	must.OK(t, o.node.Close())
+	o = o.on(nodetest.Start(t, c))
+	nodetest.WantEqual(t, "suspended after a restart", strings.Contains(o.findings(), "suspended"), false)
+	must.OK(t, o.node.Close())
+
+	must.OK(t, os.Rename(c.Dir, c.Dir+"-real"))
+	must.OK(t, exec.Command("cp", "-a", c.Dir+"-real", c.Dir).Run())
+	o = o.on(nodetest.Start(t, c))
+	nodetest.WantEqual(t, "suspended in the copy", strings.Contains(o.findings(), "copied or moved"), true)
+}
+
 func TestMasterLoginSurvivesKeyRotation(t *testing.T) {
 	t.Parallel()
 	berlin, paris, _ := nodetest.StartPair(t, func(*node.Config) {})
@@ -385,16 +472,19 @@ func TestRestoreDropsTheScheduleAndKeepsExclusions(t *testing.T) {
 	o := newSlimOperator(t, f.Node)
 	o.addUser("ann")
 	o.storeLogin(annAddress, annAddress, o.server.addr)
-	must.OK(t, o.start(apitypes.SlimRequest{Mode: apitypes.ModeUnslim})) // excludes it, although the fixture has no network
-	o.awaitEnd(annAddress)
 	o.setSchedule()
+	o.awaitEnd(annAddress)
 	nodetest.WantEqual(t, "unprotected", o.status(annAddress).Unprotected, true)
 	f.Backup()
 	nodetest.WantEqual(t, "unprotected after a backup", o.status(annAddress).Unprotected, false)
+	must.OK(t, o.start(apitypes.SlimRequest{Mode: apitypes.ModeUnslim})) // excludes it, although the fixture has no network
+	o.awaitEnd(annAddress)
 
-	o = o.on(f.Restore(nil))
-	settings := must.Value[apitypes.DomainSlimming](t)(o.configure(apitypes.DomainSlimmingRequest{}))
-	nodetest.WantEqual(t, "schedule", settings.Every, 0)
-	nodetest.WantEqual(t, "excluded", o.status(annAddress).Excluded, true)
-	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimUnavailable)
+	o.on(f.Restore(nil)).wantObstacle(apitypes.SlimRequest{}, apitypes.SlimUnavailable)
+	f.EachRestore(func(n *nodetest.Node) {
+		o := o.on(n)
+		settings := must.Value[apitypes.DomainSlimming](t)(o.configure(apitypes.DomainSlimmingRequest{}))
+		nodetest.WantEqual(t, "schedule", settings.Every, 0)
+		nodetest.WantEqual(t, "excluded", o.status(annAddress).Excluded, true)
+	})
 }

@@ -188,7 +188,8 @@ func (c *slimCall) preview(ctx context.Context, addresses []string) (hasWork boo
 	dry.request.DryRun = true
 	results := dry.forEach(ctx, addresses, dry.perform)
 	hasWork = ctx.Err() == nil && slices.ContainsFunc(results, func(r slimResult) bool {
-		return r.err == nil && r.Run != nil && (r.Run.Changed > 0 || r.Pending || c.request.Mode == apitypes.ModeUnslim)
+		needsRun := r.Pending || r.Unapproved || c.request.Mode == apitypes.ModeUnslim
+		return r.err == nil && r.Run != nil && (r.Run.Changed > 0 || needsRun)
 	})
 	return hasWork, dry.report(results)
 }

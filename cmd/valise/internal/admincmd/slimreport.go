@@ -113,6 +113,9 @@ func (c *slimCall) printResult(r slimResult) {
 				r.Address)
 		}
 	}
+	if r.Unapproved {
+		printLine("an administrator added this address; check that its account belongs to the mailbox's user")
+	}
 	if r.Pending {
 		printLine("some messages may be there twice until the next run")
 	}

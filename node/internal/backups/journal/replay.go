@@ -83,6 +83,7 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		{"empty deleted groups", r.emptyRemovedGroups},
 		{"offboard users", r.offboard},
 		{"merge accounts", r.mergeAccounts},
+		{"protect slimmed mail", r.restoreSlimming},
 		{"keep deleted data", r.cancelDeletions},
 		{"move files and folders", r.relocate},
 		{"restore legal holds of shared folders", r.restoreHolds},

@@ -185,7 +185,7 @@ func (r *replay) repeatRevocations(ctx context.Context) error {
 		r.removeLoginSources, r.restrictProviders, r.restorePartners,
 		r.findOutdatedLinks, r.restoreLinkSettings, r.pinStoppedLinks, r.closeFullRequests, r.moveLinks, r.restrictLinks,
 		r.removeReassignedRecipients, r.setMembers, r.keepEmptiedFolders, r.restrictAccounts, r.listRevoked,
-		r.recordLostLinks, r.noteKeysAndNodes,
+		r.recordLostLinks, r.noteKeysAndNodes, r.restoreSlimming,
 	} {
 		if err := step(ctx); err != nil {
 			return err

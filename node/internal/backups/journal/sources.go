@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/partners"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -64,6 +65,7 @@ func sources() []source {
 		{prefix: authz.GrantPrefix(), recordLines: linkLines, withDeleted: true},
 		{prefix: keyring.EpochsKey, recordLines: settingKind{name: keyEpochsSetting}.lines},
 		{prefix: cluster.FormerPrefix, recordLines: removedNodeLines},
+		{prefix: slimowner.Prefix, recordLines: slimmingLines},
 	}
 
 	for _, s := range settings() {

@@ -65,6 +65,7 @@ func (a Admin) AddMailbox(ctx context.Context, req apitypes.MailboxRequest) erro
 		User:       req.User,
 		ProvenHow:  "administrator",
 		ProvenAt:   a.Service.Cluster.Now(),
+		AssignedBy: a.By,
 		IMAP:       sentFolder.Addr,
 		IMAPTLS:    sentFolder.TLS,
 		SentFolder: sentFolder.Folder,

@@ -119,7 +119,7 @@ func (a Admin) admit(tx *replication.Tx, box authz.Mailbox, req apitypes.SlimReq
 			"slim it by its address to include it again")
 	}
 	login, loginErr := a.chooseLogin(tx, box, req)
-	return login, cmp.Or(checkAllowed(tx, box), err, loginErr)
+	return login, cmp.Or(a.checkAllowed(tx, box, req.Mode), err, loginErr)
 }
 
 func (a Admin) status(box authz.Mailbox, req apitypes.SlimRequest) (status apitypes.SlimStatus, err error) {
@@ -137,6 +137,7 @@ func (a Admin) status(box authz.Mailbox, req apitypes.SlimRequest) (status apity
 			Obstacle:    ObstacleOf(obstacle),
 			Unprotected: s.isUnprotected(tx),
 			Excluded:    owner.Excluded,
+			Unapproved:  needsApproval(login, box, owner),
 		}
 		if !belongsTo(tx, state.Account, box) {
 			return nil

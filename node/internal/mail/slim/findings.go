@@ -25,15 +25,19 @@ func (s *Service) Findings() (findings []apitypes.Finding, err error) {
 
 	var pending []string
 	failed := map[string][]string{} // by domain
+	unapproved := map[string][]string{}
 	err = s.eachState(func(state stateRecord) {
-		if state.Pending == nil && state.Failure == "" || s.isLeased(state) || s.isExempt(state) {
+		if state.Pending == nil && state.Failure == "" || s.isLeased(state) {
 			return
 		}
-		if state.Pending != nil {
+		if state.Pending != nil && !s.isExempt(state, apitypes.ModeUnslim) {
 			pending = append(pending, string(state.Address))
 		}
-		if state.Failure != "" {
-			domain := state.Address.Domain()
+		switch domain := state.Address.Domain(); {
+		case state.Failure == "" || s.isExempt(state, apitypes.ModeSlim):
+		case state.Failure == apitypes.SlimNeedsApproval:
+			unapproved[domain] = append(unapproved[domain], string(state.Address))
+		default:
 			failed[domain] = append(failed[domain], fmt.Sprintf("%s (%s)", state.Address, state.Failure))
 		}
 	})
@@ -57,6 +61,10 @@ func (s *Service) Findings() (findings []apitypes.Finding, err error) {
 			case d.Every > 0 && len(failed[d.Domain]) > 0:
 				warn(d.Domain, "scheduled slimming failed for "+listMailboxes(failed[d.Domain]), "their space is not freed",
 					`"valise mailbox slim --status ADDRESS" shows the details`)
+			case d.Every > 0 && len(unapproved[d.Domain]) > 0:
+				warn(d.Domain, "scheduled slimming skips addresses that an administrator added: "+listMailboxes(unapproved[d.Domain]),
+					"the master login would store their mail in accounts that the administrator chose",
+					fmt.Sprintf(`if the accounts belong to these people, run "valise mailbox slim %s" once`, d.Domain))
 			}
 		}
 		return err
@@ -64,10 +72,11 @@ func (s *Service) Findings() (findings []apitypes.Finding, err error) {
 	return findings, err
 }
 
-// isExempt reports whether no run may touch a mailbox, so that an operator could not resolve a warning about it.
-func (s *Service) isExempt(state stateRecord) bool {
+// isExempt reports whether a mode may not touch a mailbox, so that an operator could not resolve a warning about it.
+func (s *Service) isExempt(state stateRecord, mode apitypes.SlimMode) bool {
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		return checkAllowed(tx, authz.Mailbox{Address: state.Address, Account: drivetree.CurrentAccount(tx, state.Account)})
+		box := authz.Mailbox{Address: state.Address, Account: drivetree.CurrentAccount(tx, state.Account)}
+		return s.unattended().checkAllowed(tx, box, mode)
 	})
 	return ObstacleOf(err).IsExemption()
 }

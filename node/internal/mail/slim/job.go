@@ -44,6 +44,8 @@ type job struct {
 	leased, work    context.Context
 	abort, stopWork context.CancelCauseFunc
 
+	fence fence
+
 	mu  sync.Mutex
 	run apitypes.SlimRun
 }
@@ -79,6 +81,7 @@ func (a Admin) begin(ctx context.Context, req apitypes.SlimRequest, cause trigge
 		j.abort(err)
 		return nil, err
 	}
+	j.fence.extend(time.Now())
 	if err := j.acquire(ctx); err != nil {
 		j.abort(err)
 		s.unregister(j)
@@ -130,6 +133,7 @@ func (j *job) engineConfig(store *archive.Archive) imapslim.Config {
 		SpoolDir:   j.service.Archive.SpoolDir,
 		Progress:   j.setProgress,
 	}
+	cfg.IMAP.Dial = j.fence.guard(j.login.Dial)
 	if j.request.OlderThan > 0 {
 		cfg.Before = j.service.Cluster.Now().Add(-j.request.OlderThan)
 	}

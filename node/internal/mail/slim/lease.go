@@ -15,7 +15,9 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -60,7 +62,7 @@ func (j *job) acquire(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := j.takeLease(tx); err != nil {
+		if err := cmp.Or(j.checkApproved(tx), j.takeLease(tx)); err != nil {
 			return err
 		}
 		if !j.request.DryRun || j.login.Identity != "" {
@@ -75,7 +77,8 @@ func (j *job) acquire(ctx context.Context) error {
 			return err
 		}
 		owner.Excluded = owner.Excluded || j.request.Mode == apitypes.ModeUnslim
-		records.Put(tx, keyOf(ownerPrefix, j.box.Address), owner)
+		owner.Approved = owner.Approved || j.trigger == requested && j.caller.By == ""
+		records.Put(tx, slimowner.Key(j.box.Address), owner)
 		return j.putRun(tx, j.run)
 	})
 }
@@ -146,14 +149,15 @@ func (j *job) checkNode(ctx context.Context) error {
 
 // renew extends the lease and applies a change, in a transaction that fails unless the job may continue.
 func (j *job) renew(ctx context.Context, change func(*replication.Tx, *stateRecord) error) error {
+	start := time.Now()
 	now := j.service.Cluster.Now()
 	var cancelled bool
 	err := j.update(ctx, func(tx *replication.Tx) error {
 		state, err := j.loadLease(tx)
-		if err := cmp.Or(checkAllowed(tx, j.box), err); err != nil {
+		if err := cmp.Or(j.caller.checkAllowed(tx, j.box, j.request.Mode), err); err != nil {
 			return err
 		}
-		cancelled = state.Cancel || j.trigger == scheduled && !j.service.runsSchedule(tx, j.box.Address.Domain())
+		cancelled = state.Cancel || j.isWithdrawn(tx)
 		if err := change(tx, &state); err != nil {
 			return err
 		}
@@ -161,10 +165,22 @@ func (j *job) renew(ctx context.Context, change func(*replication.Tx, *stateReco
 		state.put(tx)
 		return nil
 	})
+	if err == nil {
+		j.fence.extend(start)
+	}
 	if cancelled {
 		j.stopWork(errCancelled)
 	}
 	return err
+}
+
+// isWithdrawn reports whether the setting that let the job start has been turned off.
+func (j *job) isWithdrawn(tx *replication.Tx) bool {
+	if j.caller.By != "" {
+		policy, err := orgsettings.LoadPolicy(tx)
+		return err != nil || !policy.UserSlimming
+	}
+	return j.trigger == scheduled && !j.service.runsSchedule(tx, j.box.Address.Domain())
 }
 
 // keepLease publishes the progress until the job ends, and aborts the job if it may not continue.
@@ -217,7 +233,7 @@ func (j *job) release(ctx context.Context, run apitypes.SlimRun) error {
 			}
 			owner.Excluded = owner.Excluded && !slimmed
 			owner.Trusted = owner.Trusted || j.provesOwnership(tx)
-			records.Put(tx, keyOf(ownerPrefix, j.box.Address), owner)
+			records.Put(tx, slimowner.Key(j.box.Address), owner)
 		}
 		return j.putRun(tx, run)
 	})

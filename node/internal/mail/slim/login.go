@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -29,7 +30,7 @@ type loginSources struct {
 	box      authz.Mailbox
 	domain   authz.Domain // zero if there is none
 	settings orgsettings.DomainSlimming
-	owner    ownerRecord
+	owner    slimowner.Record
 }
 
 func loadLoginSources(tx *replication.Tx, box authz.Mailbox) (from loginSources, err error) {
@@ -152,4 +153,19 @@ func loginDigest(login imapconn.Config) []byte {
 func hostOf(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
 	return strings.ToLower(host)
+}
+
+// needsApproval reports whether a login is the master's, for an address that an administrator has assigned. The mailbox on
+// the server could be anybody's, so the operator must have seen the address before its mail is stored in the account.
+func needsApproval(login imapconn.Config, box authz.Mailbox, owner slimowner.Record) bool {
+	return login.Identity != "" && box.AssignedBy != "" && !owner.Approved
+}
+
+// checkApproved keeps the schedule from a mailbox that needs approval.
+func (j *job) checkApproved(tx *replication.Tx) error {
+	owner, err := loadOwner(tx, j.box)
+	if err == nil && j.trigger == scheduled && needsApproval(j.login, j.box, owner) {
+		return blocked(apitypes.SlimNeedsApproval, errkind.Invalidf("an administrator has added %s", j.box.Address), "")
+	}
+	return err
 }

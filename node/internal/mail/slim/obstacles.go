@@ -55,8 +55,8 @@ func ObstacleOf(err error) apitypes.SlimObstacle {
 	return apitypes.SlimOtherError
 }
 
-// checkAllowed fails unless a run may work on the mailbox now.
-func checkAllowed(tx *replication.Tx, box authz.Mailbox) error {
+// checkAllowed fails unless a run may work on the mailbox now. The operator can still unslim that of a user who has left.
+func (a Admin) checkAllowed(tx *replication.Tx, box authz.Mailbox, mode apitypes.SlimMode) error {
 	if err := records.RequireKind(tx, statePrefix); err != nil {
 		return blocked(apitypes.SlimUnavailable, err, "")
 	}
@@ -81,7 +81,8 @@ func checkAllowed(tx *replication.Tx, box authz.Mailbox) error {
 	if err != nil {
 		return err
 	}
-	if !account.CanLogIn() {
+	hasData := account.Status == authz.Active || account.Status == authz.Disabled
+	if !account.CanLogIn() && (!hasData || a.By != "" || mode != apitypes.ModeUnslim) {
 		return blocked(apitypes.SlimInactive, errkind.Invalidf("the account of %s is not active", box.Address),
 			`"valise account enable" enables it`)
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
 	"github.com/valise-mail/valise/replication"
 )
 
 // Ledger keys. Mailboxes and logins appear in them as digests.
 var (
-	ownerPrefix   = []byte("nio")  // mailbox: an ownerRecord
 	statePrefix   = []byte("nsms") // mailbox: a stateRecord
 	reportPrefix  = []byte("nsmr") // mailbox: the latest apitypes.SlimRun, as sealed JSON
 	journalPrefix = []byte("nsmj") // see journal.key: a sealed entry of imapslim
@@ -32,26 +32,16 @@ func keyOf(prefix []byte, address authz.Address) []byte {
 	return slices.Concat(prefix, digest(string(address)))
 }
 
-// An ownerRecord names the account that last used an address for a run. It outlives the mailbox, so that a later owner
-// of the address is recognised as another person.
-type ownerRecord struct {
-	Account  authz.AccountID `cbor:"1,keyasint"`
-	Excluded bool            `cbor:"2,keyasint,omitempty"` // see apitypes.SlimStatus
-	// Trusted means that the account is known to own the mail on the server, so a master login may open it.
-	Trusted bool `cbor:"3,keyasint,omitempty"`
-	replication.Unknown
-}
-
 // loadOwner returns the record as it applies to the mailbox's present account.
-func loadOwner(tx *replication.Tx, box authz.Mailbox) (ownerRecord, error) {
-	var owner ownerRecord
-	found, err := records.Get(tx, keyOf(ownerPrefix, box.Address), &owner)
+func loadOwner(tx *replication.Tx, box authz.Mailbox) (slimowner.Record, error) {
+	var owner slimowner.Record
+	found, err := records.Get(tx, slimowner.Key(box.Address), &owner)
 	if err != nil || found && belongsTo(tx, owner.Account, box) {
 		return owner, err
 	}
 	// A predecessor's mail may still be on the server, and a mailed code only proves that mail is forwarded.
 	trusted := !found && box.TakenOver.IsZero() && box.ProvenHow != authz.ByCode
-	return ownerRecord{Account: box.Account, Trusted: trusted}, nil
+	return slimowner.Record{Account: box.Account, Trusted: trusted}, nil
 }
 
 // belongsTo reports whether an account has the mailbox, or was merged into the account that has it.

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -32,8 +33,9 @@ func TestGoldenRecords(t *testing.T) {
 		Login:   loginDigest(imapconn.Config{Addr: settings.IMAP, User: "ann"}),
 		Pending: []byte("login"), Attempts: 3, Scheduled: at, Failure: apitypes.SlimLoginFailed,
 	}
-	got := fmt.Sprintf("%x\n%q\n", keyOf(ownerPrefix, state.Address), masterAAD(settings))
-	for _, record := range []any{settings, state, ownerRecord{Account: "ann", Excluded: true, Trusted: true}, sealedRecord{Data: sealed}} {
+	got := fmt.Sprintf("%x\n%q\n", slimowner.Key(state.Address), masterAAD(settings))
+	owner := slimowner.Record{Account: "ann", Excluded: true, Trusted: true, Batch: "batch", Approved: true}
+	for _, record := range []any{settings, state, owner, sealedRecord{Data: sealed}} {
 		got += fmt.Sprintf("%x\n", must.Value[[]byte](t)(replication.Marshal(record)))
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/syslimits"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -48,18 +49,19 @@ func historyOf(tx *replication.Tx) []byte {
 	return slices.Concat(links.RestoredAt(tx), drivetree.DeclaredRollback(tx))
 }
 
-// places pairs the data directory with the MAC address of each network adapter. Interfaces without a device are ignored,
-// because a container gets a new address at each start.
+// places pairs the data directory's path and identity with the MAC address of each network adapter. Interfaces without a
+// device are ignored, because a container gets a new address at each start.
 func (s *Service) places() (places []string) {
-	dir, _ := filepath.Abs(s.Cluster.Dir)
+	path, _ := filepath.Abs(s.Cluster.Dir)
+	dir := strconv.Quote(path) + " " + syslimits.DirIdentity(path)
 	devices, _ := filepath.Glob("/sys/class/net/*/device")
 	for _, device := range devices {
 		if address, err := os.ReadFile(filepath.Join(filepath.Dir(device), "address")); err == nil {
-			places = append(places, fmt.Sprintf("%s %q", bytes.TrimSpace(address), dir))
+			places = append(places, fmt.Sprintf("%s %s", bytes.TrimSpace(address), dir))
 		}
 	}
 	if len(places) == 0 {
-		return []string{strconv.Quote(dir)}
+		return []string{dir}
 	}
 	return places
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -43,9 +44,7 @@ func (a *Archive) markSlimmed(ctx context.Context, items []*item) error {
 		if !slices.Contains(m.Archived.Replacements, it.replacementSum) {
 			m.Archived.Replacements = append(m.Archived.Replacements, it.replacementSum)
 		}
-		m.Archived.Issued += it.copies
-		m.Archived.IssuedAt = now
-		m.Archived.Restored = false
+		m.Archived.Issue(it.copies, now)
 		it.result.Reused = m.Archived.Issued > 1
 		records.Put(tx, blobs.MessageKey(m.Account, m.ID), m.MessageRecord)
 		return nil
@@ -55,7 +54,26 @@ func (a *Archive) markSlimmed(ctx context.Context, items []*item) error {
 			return err
 		}
 	}
-	return nil
+	if len(remaining(items)) == 0 {
+		return nil
+	}
+	return a.noteBatch(ctx)
+}
+
+// noteBatch tells the revocation journal that earlier backups lack some marks.
+func (a *Archive) noteBatch(ctx context.Context) error {
+	batch := authz.NewID()
+	key := slimowner.Key(a.config.Address)
+	return a.links.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		var owner slimowner.Record
+		if _, err := records.Get(tx, key, &owner); err != nil {
+			return err
+		}
+		owner.Account = cmp.Or(owner.Account, a.config.Account)
+		owner.Batch = batch
+		records.Put(tx, key, owner)
+		return nil
+	})
 }
 
 // Release implements imapslim.Archive. It deletes nothing: unused files stay in the drive, and the next run reuses them.

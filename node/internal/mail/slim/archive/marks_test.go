@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -124,11 +127,53 @@ func TestOffboardingKeepsSlimmedMail(t *testing.T) {
 	bob := newBox(t, ann.Node, "bob")
 	slimmed := ann.slim(mail("Secret plan", "a.bin"))
 	plan, err := ann.Node.Admin().Offboard(ctx, api.OffboardRequest{Account: ann.Address, To: bob.Address, Links: "revoke", DryRun: true})
-	if !strings.Contains(fmt.Sprint(plan.Warnings), "1 slimmed message") {
+	if !strings.Contains(fmt.Sprint(plan.Warnings), "1 slimmed message in ann@example.org (2019-03-04)") {
 		t.Errorf("%+v, %v", plan, err)
 	}
 	nodetest.Offboard(t, ann.Employee, bob.Employee, "revoke")
 	result := must.Value[api.BatchResult](t)(bob.BatchUpdate(ctx, api.DriveStep{Delete: bob.search("a.bin")[0].ID}))
 	nodetest.WantEqual(t, "shown to the colleague", fmt.Sprint(result.Slimmed), "1 slimmed message")
 	ann.wantOriginal(slimmed, mail("Secret plan", "a.bin"))
+}
+
+func TestRestoreProtectsMailThatWasSlimmedAgain(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	ann, bob := newBox(t, f.Node, "ann"), newBox(t, f.Node, "bob")
+	text := mail("plan", "a.bin")
+	ann.unslim(ann.slim(text))
+	bob.unslim(bob.slim(text))
+	f.Backup()
+	slimmed := ann.slim(text)
+
+	f.EachRestore(func(n *nodetest.Node) {
+		ann := boxOf(ann.On(n))
+		ann.wantSlimmed("after the restore", 1)
+		boxOf(bob.On(n)).wantSlimmed("in a mailbox that stayed unslimmed", 0)
+		ann.wantOriginal(slimmed, text)
+		ann.unslim(slimmed)
+		ann.wantSlimmed("after unslimming", 0)
+	})
+}
+
+// The session check runs at the start of the transaction that deletes, so it can slim a message just before the commit.
+func TestDeletionNoticesAConcurrentRun(t *testing.T) {
+	t.Parallel()
+	ann := newBox(t, nodetest.New(t), "ann")
+	text := mail("plan", "a.bin")
+	slimmed := ann.slim(text)
+	ann.unslim(slimmed)
+
+	actor := ann.Node.Operator()
+	slimAgain := sync.OnceFunc(func() { ann.slim(text) })
+	actor.Session = func(authz.Reader) error {
+		slimAgain()
+		return nil
+	}
+	admin := folders.Admin{Operator: actor, Folders: ann.Node.Folders}
+	_, err := admin.Delete(t.Context(), api.DeleteRequest{Account: ann.Address, File: ann.search("a.bin")[0].ID})
+	if _, ok := errors.AsType[*apitypes.OnlyCopyError](err); !ok {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	ann.wantOriginal(slimmed, text)
 }
