@@ -290,6 +290,43 @@ func TestSlimLeaseSpansNodes(t *testing.T) {
 	nodetest.WantEqual(t, "pending", remote.status(annAddress).Pending, false)
 }
 
+// With two nodes, the first is the only voter, so only the write quorum is lost. With three, the ledger's is lost too.
+func TestSlimDeletesNothingWithoutAQuorumAndSaysWhy(t *testing.T) {
+	t.Parallel()
+	for voters, sites := range map[int][]string{1: {"paris"}, 3: {"paris", "rome"}} {
+		t.Run(fmt.Sprint(sites), func(t *testing.T) {
+			t.Parallel()
+			berlin := nodetest.New(t)
+			var others []*nodetest.Node
+			for _, site := range sites {
+				others = append(others, nodetest.JoinNode(t, berlin, func(c *node.Config) { c.Name, c.Site = site, site }))
+			}
+			awaitVoters(t, berlin, voters)
+			o := newSlimOperator(t, berlin)
+			o.addUser("ann")
+			resume := o.server.pauseBeforeLogin()
+			must.OK(t, o.start(apitypes.SlimRequest{IMAP: o.server.addr, IMAPTLS: "none", Password: ownPassword}))
+			nodetest.Eventually(t, "the login", func() bool { return o.server.logins.Load() > 0 })
+			for _, n := range others {
+				must.OK(t, n.Close())
+			}
+			resume()
+
+			run := o.awaitEnd(annAddress)
+			if run.State != apitypes.SlimFailed || run.Error == "" || o.server.holds(annAddress) != "original" {
+				t.Errorf("the mailbox holds %s; run: %+v", o.server.holds(annAddress), run)
+			}
+		})
+	}
+}
+
+func awaitVoters(t *testing.T, n *nodetest.Node, voters int) {
+	nodetest.Eventually(t, "the voters", func() bool {
+		status, err := n.Admin().Status(t.Context())
+		return err == nil && status.Ledger.Voters == voters
+	})
+}
+
 func TestSlimLeaseOfAFailedNodeExpires(t *testing.T) {
 	t.Parallel()
 	var offset atomic.Int64
@@ -305,10 +342,7 @@ func TestSlimLeaseOfAFailedNodeExpires(t *testing.T) {
 	}
 	paris := join("paris")
 	join("rome")
-	nodetest.Eventually(t, "three voters", func() bool {
-		status, err := berlin.Admin().Status(t.Context())
-		return err == nil && status.Ledger.Voters == 3
-	})
+	awaitVoters(t, berlin, 3)
 	o := newSlimOperator(t, berlin)
 	o.addUser("ann")
 	typed := apitypes.SlimRequest{IMAP: o.server.addr, IMAPTLS: "none", Password: ownPassword}

@@ -34,6 +34,7 @@ type slimServer struct {
 	users       map[string]*imapmemserver.User
 	logins      atomic.Int32           // attempts
 	afterAppend atomic.Pointer[func()] // runs once, before the response
+	beforeLogin atomic.Pointer[func()] // likewise
 }
 
 func newSlimServer(t *testing.T) *slimServer {
@@ -83,9 +84,13 @@ func (s *slimServer) holds(address string) string {
 }
 
 // pauseAfterAppend withholds the response to the next APPEND until resume is called.
-func (s *slimServer) pauseAfterAppend() (resume func()) {
+func (s *slimServer) pauseAfterAppend() (resume func()) { return s.pause(&s.afterAppend) }
+
+func (s *slimServer) pauseBeforeLogin() (resume func()) { return s.pause(&s.beforeLogin) }
+
+func (s *slimServer) pause(hook *atomic.Pointer[func()]) (resume func()) {
 	resumed := make(chan struct{})
-	s.afterAppend.Store(new(func() { <-resumed }))
+	hook.Store(new(func() { <-resumed }))
 	resume = sync.OnceFunc(func() { close(resumed) })
 	s.t.Cleanup(resume)
 	return resume
@@ -101,6 +106,9 @@ func (slimSession) AuthenticateMechanisms() []string { return []string{sasl.Plai
 func (s slimSession) Authenticate(string) (sasl.Server, error) {
 	return sasl.NewPlainServer(func(identity, user, password string) error {
 		s.server.logins.Add(1)
+		if hook := s.server.beforeLogin.Swap(nil); hook != nil {
+			(*hook)()
+		}
 		if user == "master" && password == masterPassword {
 			return s.Login(identity, ownPassword)
 		}

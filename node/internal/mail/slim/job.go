@@ -116,6 +116,9 @@ func (j *job) execute() {
 	}
 	if err := j.release(c.Lifecycle.Context(), run); err != nil {
 		c.Log.Warn("cannot store the result of a run on a mailbox", "account", j.box.Account, "err", err)
+		if run.State == apitypes.SlimFailed {
+			j.service.keepUnsaved(j.box.Address, run)
+		}
 	}
 }
 

@@ -122,6 +122,9 @@ func (s *Service) loadRun(tx *replication.Tx, state stateRecord) (*apitypes.Slim
 		return nil, fmt.Errorf("decode the latest run on %s: %w", state.Address, err)
 	}
 	if run.State == apitypes.SlimRunning && (state.Lease != run.ID || !s.isLeased(state)) {
+		if result, ok := s.unsavedRun(state.Address, run.ID); ok {
+			return &result, nil
+		}
 		run.State = apitypes.SlimInterrupted
 	}
 	return &run, nil

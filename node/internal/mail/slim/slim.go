@@ -9,11 +9,13 @@ package slim
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -32,8 +34,10 @@ type Service struct {
 
 	mu     sync.Mutex
 	active map[string]*job // by run ID
-	closed bool
-	jobs   sync.WaitGroup
+	// unsaved has the latest run on a mailbox if its result could not be stored, for example for lack of a quorum.
+	unsaved map[authz.Address]apitypes.SlimRun
+	closed  bool
+	jobs    sync.WaitGroup
 }
 
 // maxUserJobs is the number of running jobs at which a node rejects those of users. Each spools a batch of messages.
@@ -89,6 +93,24 @@ func (s *Service) activeJob(id string) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.active[id]
+}
+
+func (s *Service) keepUnsaved(address authz.Address, run apitypes.SlimRun) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsaved == nil {
+		s.unsaved = map[authz.Address]apitypes.SlimRun{}
+	}
+	s.unsaved[address] = run
+}
+
+// unsavedRun returns the result of a run, if only this process knows it.
+func (s *Service) unsavedRun(address authz.Address, id string) (apitypes.SlimRun, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	run := s.unsaved[address]
+	run.Problems = slices.Clone(run.Problems) // the caller may redact them
+	return run, run.ID == id
 }
 
 // isResponsible reports whether this node does the unattended work that began on the given node. That one is known to
