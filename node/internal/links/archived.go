@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/ipfs/go-cid"
 
@@ -121,6 +120,17 @@ func (l *Links) SentBlock(tx *replication.Tx, account authz.AccountID, link Foun
 	return sent, l.blockOf(tx, &g, link.token), err
 }
 
+// BlockWith returns the block of an archived message as it would be with another link.
+func (l *Links) BlockWith(tx *replication.Tx, id authz.SendingID, link FoundLink) (message.Block, error) {
+	for g, err := range authz.GrantsOfSending(tx, id) {
+		if err != nil {
+			return message.Block{}, err
+		}
+		return l.blockOf(tx, &g, link.token), nil
+	}
+	return message.Block{}, fmt.Errorf("link of message %s: %w", id, authz.ErrNotFound)
+}
+
 func (l *Links) blockOf(tx *replication.Tx, g *authz.Grant, token authz.Token) message.Block {
 	url := l.urlWith(g, token)
 	b := message.Block{Landing: url, Until: g.TokenExpiry(), Archived: g.Archived, Incoming: isIncoming(tx, g)}
@@ -146,16 +156,4 @@ func (l *Links) DescribeArchived(tx authz.Reader, m blobs.StoredMessage) (apityp
 		described.From = name + " <" + author.Address + ">"
 	}
 	return described, err
-}
-
-// sentAt returns the date that a link's pages show.
-func sentAt(tx authz.Reader, g *authz.Grant) time.Time {
-	if !g.Archived {
-		return g.Created
-	}
-	var r blobs.MessageRecord
-	if _, err := records.Get(tx, blobs.MessageKey(g.Account, g.Sending), &r); err != nil || r.Archived == nil {
-		return g.Created
-	}
-	return r.Archived.Date.UTC()
 }

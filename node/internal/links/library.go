@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -74,7 +75,7 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 			Sender:      sender,
 			SenderName:  senderName(tx, &decision.Grant),
 			AllowsReply: linkstate.UploadsOf(tx, &decision.Grant).Allowed,
-			Sent:        sentAt(tx, &decision.Grant),
+			Sent:        blobs.MessageDate(tx, &decision.Grant),
 			Expires:     linkExpiry(decision.Claims, decision.Grant),
 			Limited:     decision.Grant.MaxDownloads > 0,
 		}
@@ -395,7 +396,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 		Sender:      sender,
 		SenderName:  senderName(tx, &decision.Grant),
 		AllowsReply: linkstate.UploadsOf(tx, &decision.Grant).Allowed,
-		Sent:        sentAt(tx, &decision.Grant),
+		Sent:        blobs.MessageDate(tx, &decision.Grant),
 		Expires:     linkExpiry(decision.Claims, decision.Grant),
 		Modified:    version.Created,
 		RootKey:     func() ([32]byte, error) { return key, nil },

@@ -386,7 +386,8 @@ func (r *replay) listRevoked(context.Context) error {
 			if err != nil {
 				return err
 			}
-			if link := r.describeRevoked(g); len(link.Files) > 0 {
+			// Offboarding revokes a link for each slimmed message. Those were sent to nobody, and would swamp the list.
+			if link := r.describeRevoked(g); len(link.Files) > 0 && (!g.Archived || link.Unsafe) {
 				r.result.Details.Links = append(r.result.Details.Links, link)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -68,7 +69,7 @@ func SentOf(tx authz.Reader, g *authz.Grant) (Sent, error) {
 		Account:    g.Account,
 		Sender:     digestOf(g.Sender),
 		Sending:    g.Sending,
-		Created:    g.Created,
+		Created:    blobs.MessageDate(tx, g),
 		Expires:    g.Expires,
 		Incoming:   message.By != nil,
 		To:         message.To[:min(len(message.To), maxListed)],

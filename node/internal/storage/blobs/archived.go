@@ -101,3 +101,15 @@ func SlimmedAmong(tx authz.Reader, file authz.FileID, maxLinks int) iter.Seq2[St
 		}
 	}
 }
+
+// MessageDate returns when a link was created or, for an archived message, the date of that message.
+func MessageDate(tx authz.Reader, g *authz.Grant) time.Time {
+	if !g.Archived {
+		return g.Created
+	}
+	var r MessageRecord
+	if _, err := records.Get(tx, MessageKey(g.Account, g.Sending), &r); err != nil || r.Archived == nil {
+		return g.Created
+	}
+	return r.Archived.Date.UTC()
+}

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/spoolfile"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -52,6 +55,49 @@ func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, curren
 		}
 	}
 	return result, context.Cause(ctx)
+}
+
+// originalByFingerprint restores a slimmed message whose record is gone, for example in a restore, from an earlier record
+// of the same original.
+func (a *Archive) originalByFingerprint(
+	ctx context.Context, m imapslim.Message, current header, id authz.SendingID,
+) (imapslim.Result, error) {
+	_, found, err := a.links.FindLinks(m.Reader())
+	if err != nil {
+		return imapslim.Result{}, err
+	}
+	var earlier []authz.SendingID
+	fingerprint, _, _ := strings.Cut(strings.TrimPrefix(string(id), blobs.ArchivedIDStart), "-")
+	err = a.links.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for stored, err := range blobs.ArchivedMessages(tx, a.config.Account, fingerprint+"-") {
+			if err != nil {
+				return err
+			}
+			earlier = append(earlier, stored.ID)
+		}
+		return nil
+	})
+	if err != nil {
+		return imapslim.Result{}, err
+	}
+
+	for _, id := range earlier {
+		for _, link := range found {
+			var block message.Block
+			err := a.links.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+				block, err = a.links.BlockWith(tx, id, link)
+				return err
+			})
+			if err != nil {
+				continue
+			}
+			if original, matches, _ := a.match(ctx, m, current, id, block, link.Token()); matches {
+				return original.result(id, len(block.Files)), nil
+			}
+		}
+		a.unrestored.Store(id, true)
+	}
+	return unavailable(ctx, errkind.Errorf(errkind.NotFound, "this account does not have the original"))
 }
 
 // match returns the restored message if m is what rewriting a stored original gives.

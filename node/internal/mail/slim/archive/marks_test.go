@@ -177,3 +177,26 @@ func TestDeletionNoticesAConcurrentRun(t *testing.T) {
 	}
 	ann.wantOriginal(slimmed, text)
 }
+
+func TestRestoreFallsBackOnAnEarlierRecordOfTheMessage(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	ann, bob := newBox(t, f.Node, "ann"), newBox(t, f.Node, "bob")
+	text := mail("plan", "a.bin", "b.bin")
+	first := ann.slim(text)
+	ann.unslim(first)
+	f.Backup()
+	must.Value[api.RevokeResponse](t)(f.Node.Admin().Revoke(t.Context(), api.RevokeRequest{Link: linkIn(first)}))
+	second := ann.slim(text) // with a new link, and so a new record
+
+	f.EachRestore(func(n *nodetest.Node) {
+		ann := boxOf(ann.On(n))
+		ann.wantOriginal(second, text)
+		nodetest.WantEqual(t, "edited", ann.original(strings.Replace(second, "Hello.", "Hullo.", 1)).Skip, imapslim.OriginalIsGone)
+		nodetest.WantEqual(t, "another account", boxOf(bob.On(n)).original(second).Skip, imapslim.OriginalIsGone)
+		lost := must.Value[api.LinksResponse](t)(n.Admin().Links(t.Context(), api.LinksRequest{Account: ann.Address})).Lost
+		if len(lost) != 1 || !lost[0].Created.Equal(written) {
+			t.Errorf("got %+v, want the date of the message", lost)
+		}
+	})
+}

@@ -41,7 +41,7 @@ func (a *Archive) Original(ctx context.Context, m imapslim.Message) (imapslim.Re
 	})
 	switch {
 	case errors.Is(err, authz.ErrNotFound):
-		return unavailable(ctx, errkind.Errorf(errkind.NotFound, "this account does not have the original"))
+		return a.originalByFingerprint(ctx, m, current, id)
 	case err != nil:
 		return imapslim.Result{}, err
 	case !slices.Contains(stored.Archived.Replacements, m.Sum):
