@@ -31,7 +31,8 @@ a Cyrus administrator. Its password is read from the terminal or standard input,
 tested, and stored encrypted. It is sent only to the server that is named here.
 
 With --every, this node slims each mailbox at that interval, beginning within ten
-minutes. It skips mailboxes that were unslimmed. "valise check" reports failures.
+minutes. It skips mailboxes that were unslimmed. "valise check" reports failures,
+and addresses from an administrator that wait for a run by you.
 
 Backups do not contain these settings, so enter them again after a restore.`,
 	Examples: `

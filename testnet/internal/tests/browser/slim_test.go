@@ -16,7 +16,8 @@ import (
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-// A user cancels a preview, is told that the mailbox is too full, slims it, and puts the attachments back.
+// A user cancels a preview, is told that the mailbox is too full, slims it, is warned before deleting a file,
+// and puts the attachments back.
 func TestSlimOwnMailbox(t *testing.T) {
 	t.Parallel()
 	axe := must.Value[[]byte](t)(os.ReadFile(proctest.InstalledPath(t, "VALISE_AXE")))
@@ -59,6 +60,15 @@ func TestSlimOwnMailbox(t *testing.T) {
 	u.WaitForText("in 3 messages")
 	u.checkLayouts(axe, "slim-summary")
 
+	u.click("My files", "Attachments", "Actions for plan.bin", "Delete")
+	u.WaitForText("1 slimmed message depends on this")
+	u.click("Trash", "Empty my trash", "Delete permanently")
+	u.WaitForText("This is the only copy of attachments")
+	u.Screenshot("slim-delete")
+	u.click("Cancel")
+	u.WaitForText("were kept in the trash")
+
+	u.Open(u.site + "/account/slim")
 	u.Click(`option[value="unslim"]`)
 	submit("preview", "3 messages can be restored")
 	submit("start", "Restored 3 messages")
