@@ -403,7 +403,7 @@ func (a Admin) offboardingWarnings(
 	}
 	if slimmed > 0 {
 		warnings = append(warnings, "The files include the only copy of the attachments of "+which+
-			`, whose links open only for this user. If the mailbox is kept or handed over, run "valise mailbox unslim" `+
+			`. Their links will not open for anybody. If the mailbox is kept or handed over, run "valise mailbox unslim" `+
 			"before the colleague deletes files, and before the address passes to a successor.")
 	}
 	// The system mailbox is the one from which Valise sends verification codes and notices.

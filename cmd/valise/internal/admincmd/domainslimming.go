@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -49,9 +50,9 @@ valise domain slimming --every 0 example.org`,
 		c.Flags.Func("every", "slim each mailbox once per `DURATION`, at least 1h; 0 turns the schedule off",
 			cli.Optional(&r.Every, units.ParseSpan))
 		c.Flags.Func("older-than", "the schedule slims messages that arrived more than `DURATION` ago (initially 90d)",
-			cli.Optional(&r.OlderThan, units.ParseSpan))
+			cli.Optional(&r.OlderThan, parseAge))
 		c.Flags.BoolVar(&r.Remove, "remove", false, "delete all these settings, including the master password")
-		c.Flags.BoolVar(&c.yes, "yes", false, "turn the schedule on without a question")
+		c.Flags.BoolVar(&c.yes, "yes", false, "turn the schedule on without confirmation")
 	},
 	Run: func(ctx context.Context, c *domainSlimmingCall) error {
 		switch r := c.request; {
@@ -59,6 +60,8 @@ valise domain slimming --every 0 example.org`,
 			return c.UsageError("expected one domain")
 		case r.Remove && r != apitypes.DomainSlimmingRequest{Remove: true}:
 			return c.UsageError("--remove cannot be combined with settings")
+		case r.Every != nil && *r.Every > 0 && *r.Every < time.Hour:
+			return c.UsageError("--every must be at least 1h")
 		case r.IMAPTLS != "" && r.IMAP == "":
 			return c.UsageError("--imap-tls requires --imap")
 		}
@@ -70,8 +73,12 @@ valise domain slimming --every 0 example.org`,
 		if err != nil || c.JSON {
 			return c.PrintResult(settings, err)
 		}
-		_, err = fmt.Fprintf(c.Stdout, "IMAP server:  %s\nMaster login: %s\nLocal users:  %s\nSchedule:     %s\nMailboxes:    %d\n",
-			orDash(settings.IMAP), orDash(settings.Master), yesNo(settings.LocalUsers), scheduleText(settings), len(settings.Mailboxes))
+		userNames := "the full address"
+		if settings.LocalUsers {
+			userNames = "the part before the @"
+		}
+		_, err = fmt.Fprintf(c.Stdout, "IMAP server:  %s\nTLS:          %s\nMaster login: %s\nUser names:   %s\nSchedule:     %s\nMailboxes:    %d\n",
+			orDash(settings.IMAP), orDash(settings.IMAPTLS), orDash(settings.Master), userNames, scheduleText(settings), len(settings.Mailboxes))
 		return err
 	},
 }
@@ -95,11 +102,14 @@ func (c *domainSlimmingCall) prompt(ctx context.Context) error {
 	if current.Unprotected {
 		fmt.Fprintln(c.Stderr, unprotectedWarning)
 	}
+	if current.Master == "" && r.Master == "" {
+		fmt.Fprintln(c.Stderr, "Warning: without --master, the schedule can slim only mailboxes whose IMAP login is stored.")
+	}
 	if c.yes {
 		return nil
 	}
-	return c.requireConsent(ctx, fmt.Sprintf("Valise will hold the only copy of the old attachments of %s. Turn the schedule on?",
-		output.Plural(len(current.Mailboxes), "mailbox", "mailboxes")))
+	return c.requireConsent(ctx, fmt.Sprintf("Valise will hold the only copy of attachments older than %s in %s. Turn the schedule on?",
+		formatInterval(*cmp.Or(r.OlderThan, &current.OlderThan)), output.Plural(len(current.Mailboxes), "mailbox", "mailboxes")))
 }
 
 func scheduleText(settings apitypes.DomainSlimming) string {

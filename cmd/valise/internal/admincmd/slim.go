@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
@@ -50,7 +51,7 @@ valise mailbox slim --yes example.org`,
 		c.request.OlderThan = apitypes.DefaultSlimAge
 		c.Flags.Func("older-than", "only messages that arrived more than `DURATION` ago, or 0 for all (default: 90d)",
 			func(text string) (err error) {
-				c.request.OlderThan, err = units.ParseSpan(text)
+				c.request.OlderThan, err = parseAge(text)
 				return err
 			})
 		c.Flags.BoolVar(&c.copyOnly, "copy-only", false,
@@ -63,7 +64,7 @@ var mailboxUnslimCommand = cli.Spec[*slimCall]{
 	Name: "mailbox unslim", Args: "ADDRESS|DOMAIN", Short: "put the attachments back into a mailbox's messages",
 	Long: `
 Restores the messages that "valise mailbox slim" changed, byte for byte, in their
-present folders and with their present flags. It also restores the owner's messages
+current folders and with their current flags. It also restores the owner's messages
 that the incoming filter or the Sent copy changed, if their originals are stored.
 It shows how much space that needs, and asks first. The files stay in the drive.
 
@@ -76,11 +77,20 @@ valise mailbox unslim ann@example.org`,
 	Run:   runSlim,
 }
 
+// parseAge rejects short ages, because "6m" is six minutes, and would select almost all mail.
+func parseAge(text string) (time.Duration, error) {
+	age, err := units.ParseSpan(text)
+	if err == nil && age > 0 && age < 24*time.Hour {
+		return 0, fmt.Errorf("%s is less than a day; use days, such as 180d, or 0 for all messages", formatDuration(age))
+	}
+	return age, err
+}
+
 func (c *slimCall) commonFlags(mode apitypes.SlimMode) {
 	c.request.Mode = mode
 	c.DirAndJSONFlags()
 	c.Flags.BoolVar(&c.request.DryRun, "dry-run", false, "only show what would change")
-	c.Flags.BoolVar(&c.yes, "yes", false, "start without a preview or a question")
+	c.Flags.BoolVar(&c.yes, "yes", false, "start without a preview or confirmation")
 	c.Flags.Func("folder", "only this IMAP `FOLDER`, without its subfolders; can be repeated", func(name string) error {
 		c.request.Folders = append(c.request.Folders, name)
 		return nil

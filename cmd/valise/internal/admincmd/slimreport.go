@@ -25,7 +25,7 @@ var slimWording = map[apitypes.SlimMode]struct{ planned, done, column, participl
 		"Valise will hold the only copy of these attachments. Replace them with links?",
 	},
 	apitypes.ModeUnslim: {
-		"would restore %s with %s, and need about %s", "restored %s with %s, and added %s", "ADDED", "restored",
+		"would restore %s with %s, using about %s", "restored %s with %s, and added %s", "ADDED", "restored",
 		"Put the attachments back?",
 	},
 	apitypes.ModeCopyOnly: {
@@ -64,7 +64,7 @@ var slimReasons = map[string]struct {
 	"legal-hold":     {"the account is under a legal hold", false},
 	"inactive":       {"the account is not active", false},
 	"excluded":       {"it was unslimmed; slim it by its address to include it again", false},
-	"no-server":      {"no IMAP server is known", false},
+	"no-server":      {"no IMAP server is configured", false},
 	"needs-password": {"no stored password applies", false},
 	"unavailable":    {"a restore or an upgrade is not complete", false},
 }
@@ -81,6 +81,9 @@ func progressText(run *apitypes.SlimRun) string {
 
 func summaryText(run *apitypes.SlimRun) string {
 	format := slimWording[run.Mode].done
+	if run.DryRun && run.Changed == 0 {
+		return "nothing would be " + slimWording[run.Mode].participle
+	}
 	if run.DryRun {
 		format = slimWording[run.Mode].planned
 	}
@@ -96,7 +99,7 @@ func (c *slimCall) printResult(r slimResult) {
 	case c.status || c.cancel:
 		printLine(stateText(run))
 		if r.Obstacle != "" {
-			printLine(reasonText(string(r.Obstacle)))
+			printLine("for the next run: " + reasonText(string(r.Obstacle)))
 		}
 	case run == nil:
 		printLine("skipped, because " + reasonText(string(r.Obstacle)))
@@ -185,6 +188,10 @@ func (c *slimCall) report(results []slimResult) error {
 			total.Files += r.Run.Files
 			total.Freed += r.Run.Freed
 		}
+	}
+
+	if age := c.request.OlderThan; age > 0 && c.request.DryRun && !c.JSON {
+		fmt.Fprintf(c.Stdout, "This covers messages that arrived before %s.\n", time.Now().Add(-age).Format(time.DateOnly))
 	}
 
 	var err error

@@ -14,8 +14,9 @@ var searchCommand = command{
 	Name: "search", Args: "[WORD...]", Short: "search for files and folders in your drive",
 	Long: `
 Lists the files and folders whose names contain all of the words, in any order and
-ignoring case. The flags restrict the results further. You must give at least one
-word or flag.`,
+ignoring case. Attachments from a slimmed mailbox also match by their message's
+sender and subject. The flags restrict the results further. You must give at least
+one word or flag.`,
 	Examples: `
 valise search budget 2026
 

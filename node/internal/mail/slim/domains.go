@@ -120,7 +120,7 @@ func (a Admin) changedSettings(tx *replication.Tx, req apitypes.DomainSlimmingRe
 	case req.Master == "":
 		return d, nil
 	case d.IMAP == "":
-		return d, errhint.Add(errkind.Invalidf("a master login requires an IMAP server"), "name the server with --imap")
+		return d, errhint.Add(errkind.Invalidf("a master login requires an IMAP server"), "specify the server with --imap")
 	case req.Password == "":
 		return d, errkind.Invalidf("the master password is empty")
 	}
@@ -171,7 +171,7 @@ func (a Admin) describeDomain(domain string) (status apitypes.DomainSlimming, er
 		_, hasSettings := tx.Get(orgsettings.DomainSlimmingKey(domain))
 		_, serverErr := authz.LoadDomain(tx, domain)
 		if len(addresses) == 0 && !hasSettings && serverErr != nil {
-			return errhint.Add(errkind.Invalidf("no mailbox is in the domain %s", domain),
+			return errhint.Add(errkind.Invalidf("there are no mailboxes in the domain %s", domain),
 				`run "valise mailbox list" to see the mailboxes`)
 		}
 

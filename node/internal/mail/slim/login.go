@@ -105,8 +105,8 @@ func (from loginSources) server(req apitypes.SlimRequest) (server imapconn.Confi
 	case from.domain.IMAP != "": // administrators can change it, so it gets only the passwords that Sent copies use
 		return imapconn.Config{Addr: from.domain.IMAP, TLS: from.domain.IMAPTLS}, usesDomainServer && !usesTokens, nil
 	}
-	return server, false, blocked(apitypes.SlimNoServer, errkind.Invalidf("no IMAP server is known for %s", box.Address),
-		`name it with --imap, or for the whole domain with "valise domain slimming --imap"`)
+	return server, false, blocked(apitypes.SlimNoServer, errkind.Invalidf("no IMAP server is configured for %s", box.Address),
+		`specify it with --imap, or for the whole domain with "valise domain slimming --imap"`)
 }
 
 // userName returns the mailbox's user name on a server. A stored name that was given only for submission must match the

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/imapconn"
 )
@@ -143,7 +144,8 @@ func (r *run) checkFolderNames() error {
 				names = append(names, strconv.Quote(f.Name))
 			}
 		}
-		return errkind.Invalidf("the mailbox has no folder %q; its folders include %s", name, strings.Join(names, ", "))
+		return errhint.Add(errkind.Invalidf("the mailbox has no folder %q; its folders include %s", name, strings.Join(names, ", ")),
+			"check the spelling of the folder")
 	}
 	return nil
 }
