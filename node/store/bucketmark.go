@@ -17,14 +17,21 @@ func (gc *collector) markMovedAway(ctx context.Context, part span, live digestSe
 		return nil, nil
 	}
 	marked := make(exactSet)
-	mark := func(d digest) {
-		if part.has(d) && !live.has(d) {
+	walk := func(ctx context.Context, visit func(digest)) error { return gc.walkExisting(ctx, live, visit) }
+	err := gc.movedSpool.each(ctx, part, walk, func(d digest) {
+		if !live.has(d) {
 			marked.add(d)
 		}
-	}
+	})
+	return marked, err
+}
+
+// walkExisting visits the remote blocks of the files that still exist. It skips the files in live, all of whose blocks
+// are live.
+func (gc *collector) walkExisting(ctx context.Context, live digestSet, visit func(digest)) error {
 	for _, p := range gc.store.remotePacks() {
 		if err := context.Cause(ctx); err != nil {
-			return nil, err
+			return err
 		}
 		rows, _ := gc.store.readCatalog(p) // hasErasedBlock restores or reports a damaged catalog
 		for _, row := range rows {
@@ -33,14 +40,14 @@ func (gc *collector) markMovedAway(ctx context.Context, part span, live digestSe
 			}
 			exists, err := gc.Exists(row.cid())
 			if err != nil {
-				return nil, err
+				return err
 			}
 			if exists {
-				gc.store.walkRemote(row.cid(), mark)
+				gc.store.walkRemote(row.cid(), visit)
 			}
 		}
 	}
-	return marked, nil
+	return nil
 }
 
 // walkRemote calls visit for a remote block and its remote descendants. It skips those that it cannot find.

@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
@@ -119,6 +118,8 @@ type collector struct {
 	faults map[uint64]PackFault
 	result Collected
 
+	liveSpool, movedSpool spanSpool
+
 	downloadBudget int64 // bytes that rewrites of remote packs may still download
 	claimChecked   bool
 	claimErr       error
@@ -137,13 +138,22 @@ func (gc *collector) run(ctx context.Context) error {
 	}
 
 	passes := gc.passesFor(total)
+	gc.liveSpool = spanSpool{store: gc.store}
+	gc.movedSpool = spanSpool{store: gc.store}
+	defer gc.closeSpools()
 	for i := range passes {
 		part := span{index: uint64(i), count: uint64(passes)}
 		if err := gc.markAndSweep(ctx, part, gc.newLiveSet(total, passes)); err != nil {
 			return err
 		}
 	}
+	gc.closeSpools() // rewriting packs needs the space
 	return gc.repackAll(ctx)
+}
+
+func (gc *collector) closeSpools() {
+	gc.liveSpool.close()
+	gc.movedSpool.close()
 }
 
 // passesFor returns into how many spans the digests of total blocks must be split for each to fit in memory.
@@ -165,24 +175,6 @@ func (gc *collector) newLiveSet(total, passes int) digestSet {
 	}
 	headroom := total/8 + 64
 	return newFilter(min(total/passes+headroom, math.MaxInt32))
-}
-
-// A span is one of count equal ranges of the digest space.
-type span struct{ index, count uint64 }
-
-// prefixValues is the number of values that the first four bytes of a digest can have. Those bytes select its span.
-const prefixValues = 1 << 32
-
-func (p span) has(d digest) bool {
-	prefix := uint64(binary.BigEndian.Uint32(d[:]))
-	return prefix*p.count/prefixValues == p.index
-}
-
-// first returns the lowest digest in the span.
-func (p span) first() (d digest) {
-	prefix := (p.index*prefixValues + p.count - 1) / p.count // rounded up
-	binary.BigEndian.PutUint32(d[:], uint32(prefix))
-	return d
 }
 
 func (gc *collector) countBlocks(ctx context.Context) (n int, err error) {
@@ -215,14 +207,17 @@ func (gc *collector) forEachPage(ctx context.Context, from digest, fn func([]ent
 	return nil
 }
 
-// markAndSweep collects the garbage in one span. live must be empty.
-func (gc *collector) markAndSweep(ctx context.Context, part span, live digestSet) error {
-	err := gc.Live(ctx, func(c cid.Cid) {
-		if d, err := digestOf(c); err == nil && part.has(d) {
-			live.add(d)
+func (gc *collector) walkLive(ctx context.Context, visit func(digest)) error {
+	return gc.Live(ctx, func(c cid.Cid) {
+		if d, err := digestOf(c); err == nil {
+			visit(d)
 		}
 	})
-	if err != nil {
+}
+
+// markAndSweep collects the garbage in one span. live must be empty.
+func (gc *collector) markAndSweep(ctx context.Context, part span, live digestSet) error {
+	if err := gc.liveSpool.each(ctx, part, gc.walkLive, live.add); err != nil {
 		return fmt.Errorf("mark live blocks: %w", err)
 	}
 
