@@ -1,7 +1,10 @@
 // Package coalesce combines concurrent calls into batches, as a group commit does.
 package coalesce
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // A Group passes the items of concurrent calls to Run together. It adds no delay: an item waits only while all workers
 // are busy, so batches grow with the load. Set the exported fields before use.
@@ -12,28 +15,43 @@ type Group[T any] struct {
 	MaxBytes int64 // per batch, unless one item is larger
 
 	mu      sync.Mutex
-	queue   []*batch[T]
+	queue   []*call[T]
 	running int
 }
 
-type batch[T any] struct {
-	items []T
+type call[T any] struct {
+	item  T
 	bytes int64
-	start chan struct{} // closed when a worker is free for it
-	done  chan struct{}
+	turn  chan []*call[T] // receives the batch that this call must run, or is closed once another call has run it
+}
+
+// SetMaxBytes changes MaxBytes for the batches that have not started.
+func (g *Group[T]) SetMaxBytes(bytes int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.MaxBytes = bytes
 }
 
 // Do returns once Run has processed item, which has the given size.
 func (g *Group[T]) Do(item T, bytes int64) {
-	b, isFirst := g.join(item, bytes)
+	own := &call[T]{item: item, bytes: bytes, turn: make(chan []*call[T], 1)}
+	g.mu.Lock()
+	g.queue = append(g.queue, own)
+	g.startNext()
+	g.mu.Unlock()
+
+	batch, isFirst := <-own.turn
 	if !isFirst {
-		<-b.done
 		return
 	}
-
-	<-b.start
-	g.Run(b.items)
-	close(b.done)
+	items := make([]T, len(batch))
+	for i, c := range batch {
+		items[i] = c.item
+	}
+	g.Run(items)
+	for _, c := range batch[1:] {
+		close(c.turn)
+	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -41,29 +59,19 @@ func (g *Group[T]) Do(item T, bytes int64) {
 	g.startNext()
 }
 
-// join adds item to the last waiting batch, or to a new one. The caller that adds a batch's first item runs it.
-func (g *Group[T]) join(item T, bytes int64) (b *batch[T], isFirst bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.queue) > 0 {
-		b = g.queue[len(g.queue)-1]
-	}
-	if b == nil || len(b.items) == g.MaxItems || b.bytes+bytes > g.MaxBytes {
-		b = &batch[T]{start: make(chan struct{}), done: make(chan struct{})}
-		g.queue = append(g.queue, b)
-	}
-	b.items = append(b.items, item)
-	b.bytes += bytes
-	g.startNext()
-	return b, len(b.items) == 1
-}
-
-// startNext starts the oldest waiting batch if a worker is free. The caller holds mu.
+// startNext makes a batch of the oldest waiting calls if a worker is free. The caller holds mu.
 func (g *Group[T]) startNext() {
-	if len(g.queue) > 0 && g.running < g.Workers {
-		g.running++
-		close(g.queue[0].start)
-		g.queue[0] = nil
-		g.queue = g.queue[1:]
+	if len(g.queue) == 0 || g.running == g.Workers {
+		return
 	}
+	n, bytes := 1, g.queue[0].bytes
+	for n < len(g.queue) && n != g.MaxItems && bytes+g.queue[n].bytes <= g.MaxBytes {
+		bytes += g.queue[n].bytes
+		n++
+	}
+	batch := slices.Clone(g.queue[:n])
+	clear(g.queue[:n])
+	g.queue = g.queue[n:]
+	g.running++
+	batch[0].turn <- batch
 }

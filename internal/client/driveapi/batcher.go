@@ -18,6 +18,12 @@ const (
 	concurrentBatches = 3 // in each direction
 	maxBatchFiles     = 256
 	maxBatchBytes     = 8 << 20
+
+	// Other computers see the files of a batch only after it has ended, so uploads start with small batches. Those grow
+	// until they last batchTime, or roundTripsPerBatch round trips if that is longer.
+	minBatchBytes      = 1 << 20
+	batchTime          = 250 * time.Millisecond
+	roundTripsPerBatch = 8
 )
 
 // IsSmall reports whether files of this size are transferred in batches.
@@ -38,7 +44,8 @@ type Batcher struct {
 	requests           chan struct{} // a semaphore
 
 	mu          sync.Mutex
-	supported   bool // the node is known to have the batch routes
+	supported   bool          // the node is known to have the batch routes
+	roundTrip   time.Duration // of the request that found that out
 	pause       time.Duration
 	pausedUntil time.Time
 }
@@ -52,6 +59,7 @@ type smallTransfer struct {
 	upload   *smallUpload
 	download *smallDownload
 
+	size int64
 	done bool
 	err  error
 }
@@ -72,6 +80,7 @@ func NewBatcher(maxRequests int) *Batcher {
 	}
 	configure(&b.uploads, (*Client).uploadBatch)
 	configure(&b.downloads, (*Client).downloadBatch)
+	b.uploads.MaxBytes = minBatchBytes
 	return b
 }
 
@@ -89,6 +98,7 @@ func (c *Client) transfer(ctx context.Context, t *smallTransfer, size int64) err
 	}
 	t.ctx = ctx
 	t.client = c
+	t.size = size
 	if t.upload != nil {
 		c.batcher.uploads.Do(t, size)
 	} else {
@@ -117,8 +127,12 @@ func (b *Batcher) run(batch []*smallTransfer, send batchSender) {
 		return
 	}
 
+	began := time.Now()
 	err := send(first.client, first.ctx, batch)
 	b.recordOutcome(err)
+	if err == nil && first.upload != nil {
+		b.resizeUploads(batch, time.Since(began))
+	}
 	// Without a response, an upload may have succeeded. Its caller must know that before it tries again.
 	if err != nil && first.upload != nil && !isClientError(err) {
 		for _, t := range batch {
@@ -127,6 +141,19 @@ func (b *Batcher) run(batch []*smallTransfer, send batchSender) {
 			}
 		}
 	}
+}
+
+// resizeUploads sets the size of upload batches from the speed of one.
+func (b *Batcher) resizeUploads(batch []*smallTransfer, elapsed time.Duration) {
+	var bytes int64
+	for _, t := range batch {
+		bytes += t.size
+	}
+	b.mu.Lock()
+	wanted := max(batchTime, roundTripsPerBatch*b.roundTrip)
+	b.mu.Unlock()
+	fitting := float64(bytes) * float64(wanted) / float64(max(elapsed, 1))
+	b.uploads.SetMaxBytes(int64(min(max(fitting, minBatchBytes), maxBatchBytes)))
 }
 
 func (b *Batcher) isPaused() bool {
@@ -143,7 +170,11 @@ func (b *Batcher) checkSupport(ctx context.Context, c *Client) bool {
 	if supported {
 		return true
 	}
+	began := time.Now()
 	err := c.uploadBatch(ctx, nil)
+	b.mu.Lock()
+	b.roundTrip = time.Since(began)
+	b.mu.Unlock()
 	if err == nil || Status(err) == http.StatusForbidden { // a read-only token can still download
 		return true
 	}
