@@ -26,7 +26,8 @@ var (
 	_ api.Workspace       = userAPI{}
 	_ api.SettingsService = roleAPI{}
 
-	_ apitypes.ForcePurger = userAPI{}
+	_ apitypes.ForcePurger    = userAPI{}
+	_ apitypes.UploadFollower = userAPI{}
 
 	_ gateway.Unlocker = links.Library{}
 	_ gateway.Unlocker = (*relay.Library)(nil)

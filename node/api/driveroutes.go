@@ -241,6 +241,9 @@ func (h driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.
 		return err
 	}
 	req.Wait = min(time.Duration(seconds)*time.Second, maxWait)
+	if r.URL.Query().Has("uploads") && c.May(authz.Get, authz.Drive) {
+		req.Uploads = new(r.URL.Query().Get("uploads"))
+	}
 
 	result, err := h.drive.Changes(r.Context(), req)
 	return h.writeJSON(w, result, err)

@@ -305,8 +305,13 @@ var operations = map[string]operation{
 	"GET /api/v1/changes": {
 		summary: "Returns the changes after a cursor, as server-sent events if Accept requests them.",
 		query: "since: cursor; from: read the retained history since this time (not as events); " +
+			"uploads: list the account's running uploads, and stop waiting when their ids differ from these, separated by spaces; " +
 			"wait: seconds to wait for the first change; limit: page size, 1,000 by default" + freshParam,
 		response: DriveChanges{},
+	},
+	"GET /api/v1/uploads/{id}/content": {
+		summary:  "Streams the content of one of the account's running uploads as it arrives, without its last bytes.",
+		response: rawBody("application/octet-stream"),
 	},
 	"POST /api/v1/batch/upload": {
 		summary:  "Stores up to 1,000 files, and returns a result for each. A file is a line of JSON followed by its content.",
@@ -506,6 +511,7 @@ func TestOpenAPI(t *testing.T) {
 	maps.Copy(routes, s.composeRoutes(nil))
 	maps.Copy(routes, s.activityRoutes(nil))
 	maps.Copy(routes, s.uploadRoutes(nil))
+	maps.Copy(routes, s.followRoutes(nil))
 	maps.Copy(routes, s.batchUploadRoutes(nil))
 	maps.Copy(routes, s.workspaceRoutes(nil))
 	maps.Copy(routes, s.accessRoutes(nil))

@@ -141,6 +141,9 @@ func (s *userServer) supportedRoutes() map[string]route {
 	if workspace, ok := s.service.(Workspace); ok {
 		maps.Copy(routes, s.workspaceRoutes(workspace))
 	}
+	if follower, ok := s.service.(apitypes.UploadFollower); ok {
+		maps.Copy(routes, s.followRoutes(follower))
+	}
 	if mailed, ok := s.service.(apitypes.MailedFiles); ok {
 		maps.Copy(routes, s.mailedRoutes(mailed))
 	}

@@ -40,6 +40,10 @@ type Incoming struct {
 	Partition int   // selects the nodes that store the pieces; negative before the first piece
 	Changed   time.Time
 
+	// Followable means that the uploader may read the pieces: each was sent in full, to a node without a virus scanner.
+	Followable bool
+	Followed   bool // another device is reading the pieces, so they are kept short
+
 	Done authz.FileID // empty while in progress; then the resulting file, or drivetree.Trash if cancelled
 }
 
@@ -59,6 +63,9 @@ type incomingRecord struct {
 	Owner     string        `cbor:"12,keyasint"`
 	Checksum  string        `cbor:"13,keyasint,omitempty"`
 	Link      authz.GrantID `cbor:"14,keyasint,omitzero"`
+	// Earlier releases drop these two when they write the record, which is safe.
+	Followable bool `cbor:"15,keyasint,omitempty"`
+	Followed   bool `cbor:"16,keyasint,omitempty"`
 	drivetree.Attributes
 	replication.Unknown
 }
@@ -66,6 +73,9 @@ type incomingRecord struct {
 func incomingKey(account authz.AccountID, id authz.FileID) []byte {
 	return slices.Concat(incomingKeys, []byte(account), []byte{0}, []byte(id))
 }
+
+// IncomingPrefix returns the ledger key prefix of all uploads. The uploader's account and a zero byte follow it.
+func IncomingPrefix() []byte { return slices.Clone(incomingKeys) }
 
 // PutIncoming writes an upload's state.
 func PutIncoming(tx authz.Writer, upload Incoming) {
@@ -85,6 +95,9 @@ func PutIncoming(tx authz.Writer, upload Incoming) {
 		Checksum:   upload.Checksum,
 		Link:       upload.Link,
 		Attributes: upload.Attributes,
+
+		Followable: upload.Followable,
+		Followed:   upload.Followed,
 	})
 }
 
@@ -121,6 +134,9 @@ func decodeIncoming(key, data []byte) (Incoming, error) {
 		Checksum:   r.Checksum,
 		Link:       r.Link,
 		Attributes: r.Attributes,
+
+		Followable: r.Followable,
+		Followed:   r.Followed,
 	}, nil
 }
 

@@ -363,7 +363,20 @@ func (c *Client) openRange(
 func (c *Client) Changes(
 	ctx context.Context, since string, wait time.Duration,
 ) (result apitypes.DriveChanges, err error) {
-	q := url.Values{}
+	return c.changes(ctx, since, wait, url.Values{})
+}
+
+// ChangesAndUploads is like Changes. It also lists the account's running uploads, and returns early when their IDs differ
+// from the known ones. An older server lists none.
+func (c *Client) ChangesAndUploads(
+	ctx context.Context, since string, wait time.Duration, known []apitypes.RunningUpload,
+) (apitypes.DriveChanges, error) {
+	return c.changes(ctx, since, wait, url.Values{"uploads": {apitypes.UploadIDs(known)}})
+}
+
+func (c *Client) changes(
+	ctx context.Context, since string, wait time.Duration, q url.Values,
+) (result apitypes.DriveChanges, err error) {
 	if since != "" {
 		q.Set("since", since)
 	}

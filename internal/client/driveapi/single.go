@@ -69,8 +69,8 @@ func (c *Client) Get(ctx context.Context, e apitypes.DriveEntry, dst io.Writer, 
 	}
 	var version apitypes.VersionChunks
 	if len(similar) > 0 && e.Size > minDeltaSize {
-		err := c.Call(ctx, Request{Method: http.MethodGet, Path: versionPath(e.ID, e.Version) + "/chunks"}, nil, &version)
-		if err != nil {
+		var err error
+		if version, err = c.chunksOfVersion(ctx, e); err != nil {
 			return err
 		}
 	}
@@ -80,6 +80,11 @@ func (c *Client) Get(ctx context.Context, e apitypes.DriveEntry, dst io.Writer, 
 		return c.transfer(ctx, &smallTransfer{download: &smallDownload{e, dst}, alone: alone}, e.Size)
 	}
 	return c.getReusingChunks(ctx, e, version, dst, similar)
+}
+
+func (c *Client) chunksOfVersion(ctx context.Context, e apitypes.DriveEntry) (version apitypes.VersionChunks, err error) {
+	err = c.Call(ctx, Request{Method: http.MethodGet, Path: versionPath(e.ID, e.Version) + "/chunks"}, nil, &version)
+	return version, err
 }
 
 // getReusingChunks assembles a version from the chunks that occur in the similar files, and downloads the others.

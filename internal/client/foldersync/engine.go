@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/backoff"
-	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -48,6 +47,7 @@ type engine struct {
 	workers                sync.WaitGroup
 	batching               batching
 	uploadChecks           uploadChecks
+	prefetching            prefetching
 
 	pass            pass // progress through the items that need a step
 	deletions       deletions
@@ -63,6 +63,7 @@ type engine struct {
 	wakeup         chan struct{}
 	longPolling    atomic.Bool // a long poll is in flight
 	remoteChanged  atomic.Bool
+	polled         atomic.Pointer[pollResult]
 	wakeAt         time.Time // zero if no timer is needed
 	offline        delay     // backoff of the connection; zero while the server is reachable
 	hasUnsavedStep bool      // a step was executed since the last save
@@ -94,6 +95,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		largeQueue:      queue{running: make(chan struct{}, maxLargeRunning), free: maxLargeQueued},
 		uploadChecks:    uploadChecks{pending: map[string]string{}, added: make(chan struct{}, 1)},
 		batching:        newBatching(),
+		prefetching:     prefetching{active: map[string]*prefetch{}},
 		delays:          map[itemID]delay{},
 		recentlyChanged: map[itemID]bool{},
 		reported:        map[itemID]string{},
@@ -120,9 +122,11 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 // run returns when ctx is done, or when the engine has to restart from the saved state.
 func (e *engine) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
+	e.removePrefetchFiles()
 	defer func() {
 		cancel()
 		e.workers.Wait()
+		e.removePrefetchFiles()
 		e.scanner.watcher.Close()
 		e.fsyncDirtyDirs()
 	}()
@@ -248,6 +252,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	e.reviewDelays()
 	e.reviewDeletions()
 	e.sweepRetired()
+	e.expirePrefetches()
 	e.serveRequests()
 
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
@@ -325,7 +330,13 @@ func (e *engine) finishAll() {
 
 // observe updates the local and remote trees. With force, it polls both sides instead of relying on notifications.
 func (e *engine) observe(ctx context.Context, force bool) error {
-	if e.remoteChanged.Swap(false) || force {
+	changed := e.remoteChanged.Swap(false)
+	polled := e.polled.Swap(nil)
+	e.feed.polled = nil
+	if changed && !force && !e.feed.hasUnreadChanges {
+		e.feed.polled = polled
+	}
+	if changed || force {
 		e.feed.hasUnreadChanges = true
 	}
 	if force || time.Now().After(e.offline.until) {
@@ -337,7 +348,11 @@ func (e *engine) observe(ctx context.Context, force bool) error {
 	if !e.isOnline() {
 		e.wakeIn(time.Until(e.offline.until))
 	}
-	return e.observeDisk(ctx, force)
+	err := e.observeDisk(ctx, force)
+	if polled != nil && err == nil {
+		e.updatePrefetches(ctx, polled.Uploads)
+	}
+	return err
 }
 
 // observeDisk scans the folders with reported changes. It also polls the unwatched ones, if that is due or forced.
@@ -486,8 +501,8 @@ func notify(c chan struct{}) {
 // wait blocks until there is a reason for another round.
 func (e *engine) wait(ctx context.Context) {
 	if e.isOnline() && !e.longPolling.Swap(true) {
-		cursor := e.Cursor
-		e.workers.Go(func() { e.longPoll(ctx, cursor) })
+		cursor, uploads := e.Cursor, e.prefetching.listed
+		e.workers.Go(func() { e.longPoll(ctx, cursor, uploads) })
 	}
 
 	// While the queue is full, an overdue wake-up is ignored: the next finished transfer wakes the engine.
@@ -507,27 +522,6 @@ func (e *engine) wait(ctx context.Context) {
 	if len(e.inFlight) > 2*maxSmallRunning { // the workers are saturated, so batch their results
 		time.Sleep(4 * debounceTime)
 	}
-}
-
-// longPoll long-polls the change feed, and wakes the engine when there are changes. The engine then reads them itself.
-func (e *engine) longPoll(ctx context.Context, cursor string) {
-	client := *e.feed.client
-	client.Fresh = false
-	for changed := false; !changed; {
-		reqCtx, cancel := context.WithTimeout(ctx, longPollWait+15*time.Second)
-		resp, err := client.Changes(reqCtx, cursor, longPollWait)
-		cancel()
-		if err != nil {
-			lifecycle.Sleep(ctx, e.scaled(time.Second))
-		}
-		cursor = resp.Cursor
-		cursorRejected := resp.Anew != ""
-		changed = err != nil || cursorRejected || len(resp.Changes) > 0
-	}
-
-	e.remoteChanged.Store(true)
-	e.longPolling.Store(false)
-	e.wakeUp()
 }
 
 // reportOnce notifies the user, unless the message repeats the last one about that item.

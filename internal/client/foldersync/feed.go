@@ -33,6 +33,7 @@ type feed struct {
 	virtual bool                          // the folder backs a mount, so its files are placeholders without content
 	await   func(context.Context, func()) // runs a request, which must not access the trees
 
+	polled           *pollResult          // see takePolled
 	hasUnreadChanges bool                 // there may be unread changes
 	aheadOfCursor    bool                 // a listing or response has put the tree ahead of the cursor
 	goneAt           map[string]time.Time // when each ID was reported gone, for upload responses that arrive later
@@ -70,12 +71,14 @@ func (f *feed) readChanges(ctx context.Context) error {
 	defer cancel()
 	client := *f.client
 	client.Fresh = f.aheadOfCursor
-	var resp apitypes.DriveChanges
-	var err error
-	cursor := f.Cursor
-	f.await(ctx, func() { resp, err = client.Changes(ctx, cursor, 0) })
-	if err != nil {
-		return err
+	resp, ok := f.takePolled()
+	if !ok {
+		var err error
+		cursor := f.Cursor
+		f.await(ctx, func() { resp, err = client.Changes(ctx, cursor, 0) })
+		if err != nil {
+			return err
+		}
 	}
 
 	folderGone := slices.ContainsFunc(resp.Changes, func(c apitypes.DriveChange) bool {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -25,7 +26,7 @@ const (
 	largeFileSize = 1 << 20
 
 	// MaxConnections is the number of HTTP connections that one synced folder may use.
-	MaxConnections  = maxSmallRunning + maxLargeRunning + 2
+	MaxConnections  = maxSmallRunning + maxLargeRunning + maxPrefetches + 2
 	maxSmallRunning = 32 // apart from the files that are small enough for batches
 	maxLargeRunning = 3
 	maxSmallQueued  = 512
@@ -110,6 +111,7 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		dir:           e.path(local, parent),
 		dirID:         e.Get(parent).Disk.Identity,
 		parentDriveID: e.Get(step.To.Parent).Drive.ID,
+		prefetch:      e.takePrefetch(step, item),
 	}
 	ctx, t.cancel = context.WithCancel(ctx)
 	q.free--
@@ -128,6 +130,9 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		t.err = ctx.Err()
 		if t.err == nil {
 			t.err = t.run(ctx)
+		}
+		if t.prefetch != nil {
+			t.prefetch.discard(t.folder)
 		}
 		<-running
 		e.done <- t
@@ -248,6 +253,9 @@ func (e *engine) pruneGoneIDs() {
 func (e *engine) removePartialDownloads() {
 	names, _ := e.incoming.Names()
 	for _, name := range names {
+		if strings.HasPrefix(name, prefetchPrefix) {
+			continue
+		}
 		id, _ := strconv.ParseUint(name, 10, 64)
 		if item := e.Get(itemID(id)); item.Settled() && !e.lacksOfflineContent(item) || !item.Has(remote) {
 			_ = e.incoming.Remove(name) // retried on the next call

@@ -43,6 +43,8 @@ type transfer struct {
 	syncs         *localfs.SyncGroup
 	skipContent   bool // a download writes only a placeholder
 	transferred   byteCounter
+	prefetch      *prefetch // may have the beginning of a download
+	prefetched    int64     // its verified bytes
 
 	placeholder         *placeholder.Version // set if the local file is a placeholder
 	placeholderOutdated bool                 // the placeholder could not be redirected to the uploaded version
@@ -140,6 +142,11 @@ func (t *transfer) copyAndHash(dst io.Writer, fill func(io.Writer) error) error 
 	h := hashers.Get().(*blake3.Hasher)
 	defer hashers.Put(h)
 	h.Reset()
+	return t.copyAndHashWith(h, dst, fill)
+}
+
+// copyAndHashWith is like copyAndHash, and continues the hash h.
+func (t *transfer) copyAndHashWith(h *blake3.Hasher, dst io.Writer, fill func(io.Writer) error) error {
 	if isSmall(t.item) { // hundreds of these wait for their batch, so they get no buffer
 		err := fill(io.MultiWriter(h, dst))
 		t.hash = reconcile.Hash(h.Sum(nil))
@@ -224,15 +231,14 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 
 // fetchRemote downloads and hashes the remote version. Chunks that occur in the similar files are read locally.
 func (t *transfer) fetchRemote(ctx context.Context, dst io.Writer, similar []*os.File) error {
-	d := t.item.Drive
 	return t.copyAndHash(dst, func(w io.Writer) error {
-		return t.client.Get(ctx, apitypes.DriveEntry{
-			ID:      d.ID,
-			Version: d.Version,
-			CID:     d.CID,
-			Size:    t.item.On[remote].Size,
-		}, io.MultiWriter(w, &t.transferred), similar...)
+		return t.client.Get(ctx, t.remoteEntry(), io.MultiWriter(w, &t.transferred), similar...)
 	})
+}
+
+func (t *transfer) remoteEntry() apitypes.DriveEntry {
+	d := t.item.Drive
+	return apitypes.DriveEntry{ID: d.ID, Version: d.Version, CID: d.CID, Size: t.item.On[remote].Size}
 }
 
 // partialName returns the name of the download's file in .valise/incoming.
@@ -246,6 +252,17 @@ func (t *transfer) download(ctx context.Context, replaced []*os.File) error {
 	}
 	if t.skipContent {
 		return t.writePartial(replaced, t.mode(replaced), t.item.Drive.Modified, t.fillPlaceholder)
+	}
+
+	if t.prefetch != nil {
+		hash := blake3.New()
+		if err := t.verifyPrefetch(ctx, hash); err != nil {
+			return err
+		}
+		if t.prefetched > 0 {
+			fill := func(out *sparseWriter) error { return t.fetchRest(ctx, hash, out) }
+			return t.writePartial(replaced, t.mode(replaced), t.item.Drive.Modified, fill)
+		}
 	}
 
 	similar := slices.Clone(replaced)
@@ -276,6 +293,10 @@ func (t *transfer) createPartial() (f *os.File, name string, err error) {
 		}
 	}
 	name += ".new"
+	if t.prefetched > 0 {
+		f, err = t.adoptPrefetch(name)
+		return f, name, err
+	}
 	f, err = t.incoming.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	return f, name, err
 }

@@ -151,6 +151,9 @@ type ChangesRequest struct {
 	// From requests the history: the retained changes since that time, and possibly some earlier ones. Since is then
 	// empty for the first page. The history omits files that the caller can no longer read, and has no paths.
 	From time.Time
+	// Uploads, unless nil, requests DriveChanges.Uploads. The wait also ends when their IDs differ from these, which are
+	// separated by spaces.
+	Uploads *string
 }
 
 // DriveChanges is a page of the change feed. Each change appears once, in order.
@@ -162,6 +165,8 @@ type DriveChanges struct {
 	// cluster was reset to an earlier state, in which case missing entries may never have been deleted. Before deleting
 	// its copy of a missing entry, the client must look the entry up by id.
 	Anew string `json:"anew,omitempty"`
+	// Uploads lists some of the account's running uploads, whose content the caller can download as it arrives.
+	Uploads []RunningUpload `json:"uploads,omitempty"`
 }
 
 // A DriveChange is an entry as it was right after the change.

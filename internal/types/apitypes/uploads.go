@@ -1,9 +1,13 @@
 package apitypes
 
 import (
+	"context"
+	"io"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 )
 
 // ErrLength is returned if an upload's length contradicts the one that was declared (status 400).
@@ -39,4 +43,29 @@ type UploadState struct {
 	Entry   *DriveEntry `json:"entry,omitempty"` // the file, once the upload is complete
 
 	Note string `json:"-"`
+}
+
+// A RunningUpload is a resumable upload that has not created its file yet.
+type RunningUpload struct {
+	ID   string `json:"id"`
+	In   string `json:"in"`             // the destination folder, or the file to replace
+	Name string `json:"name,omitempty"` // empty if In is a file
+	Size int64  `json:"size"`
+}
+
+// UploadIDs returns the value for the next ChangesRequest.Uploads.
+func UploadIDs(uploads []RunningUpload) string {
+	var ids []string
+	for _, upload := range uploads {
+		ids = append(ids, upload.ID)
+	}
+	return strings.Join(ids, " ")
+}
+
+// An UploadFollower is a drive service that serves the content of running uploads to the uploader's account.
+type UploadFollower interface {
+	// FollowUpload calls begin once it has accepted the request. It then writes the upload's content from the start, as
+	// it arrives, and calls flush whenever it waits. It returns nil when the upload has ended, or has been idle for a
+	// while. The last bytes are never written.
+	FollowUpload(ctx context.Context, caller authtypes.Caller, id string, begin func() io.Writer, flush func() error) error
 }

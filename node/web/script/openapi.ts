@@ -352,6 +352,8 @@ export type DriveChanges = {
   /** position after these changes; valid on every node */
   cursor: string
   more?: boolean
+  /** Uploads lists some of the account's running uploads, whose content the caller can download as it arrives. */
+  uploads?: RunningUpload[]
 }
 
 /** A DriveEntry is a file or folder. */
@@ -1049,6 +1051,16 @@ export type Revoked = {
 export type Rewound = {
   /** number of restored files and folders */
   back: number
+}
+
+/** A RunningUpload is a resumable upload that has not created its file yet. */
+export type RunningUpload = {
+  id: string
+  /** the destination folder, or the file to replace */
+  in: string
+  /** empty if In is a file */
+  name?: string
+  size: number
 }
 
 /** A SenderAddress is an address that an account can send from. */

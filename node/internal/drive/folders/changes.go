@@ -40,6 +40,12 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 	timeout := time.NewTimer(r.Wait)
 	defer timeout.Stop()
 	caughtUp := r.Fresh
+	var uploadChanged <-chan struct{}
+	if r.Uploads != nil {
+		var stop func()
+		uploadChanged, stop = f.uploadNotifier.subscribe([]authz.AccountID{r.By.Account})
+		defer stop()
+	}
 
 	for {
 		var wake <-chan struct{}
@@ -52,6 +58,9 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 		if err == nil {
 			err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 				result, err = f.readChanges(ctx, tx, r, caughtUp)
+				if err == nil && r.Uploads != nil {
+					result.Uploads, err = f.followableUploads(tx, r.By)
+				}
 				return err
 			})
 		}
@@ -64,7 +73,8 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 			continue
 		}
 
-		hasNews := len(result.Changes) > 0 || result.Anew != ""
+		hasNews := len(result.Changes) > 0 || result.Anew != "" ||
+			r.Uploads != nil && *r.Uploads != apitypes.UploadIDs(result.Uploads)
 		mayWait := r.Since != "" && r.Wait != 0
 		if err != nil || hasNews || !mayWait {
 			unsubscribe()
@@ -72,6 +82,8 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 		}
 		select {
 		case <-wake:
+			unsubscribe()
+		case <-uploadChanged:
 			unsubscribe()
 		case <-timeout.C:
 			unsubscribe()
@@ -340,21 +352,25 @@ func (n *notifier) notify(drive authz.AccountID) {
 	}
 }
 
-// watchChanges notifies subscribers of committed changes. A nil key means that any drive may have changed.
-func (f *Folders) watchChanges(ctx context.Context) error {
-	for key, err := range f.Cluster.Ledger.Touched(ctx, drivetree.ChangePrefix()) {
+// watch notifies the subscribers of the account that each changed key under prefix belongs to.
+func (n *notifier) watch(ctx context.Context, ledger *replication.DB, prefix []byte, accountOf func([]byte) authz.AccountID) error {
+	for key, err := range ledger.Touched(ctx, prefix) {
 		if err != nil {
 			return cluster.WatchEnded(ctx, err)
 		}
-		f.notifier.mu.Lock()
+		n.mu.Lock()
 		if key != nil {
-			f.notifier.notify(drivetree.ChangedDrive(key))
-		} else {
-			for drive := range f.notifier.subscribers {
-				f.notifier.notify(drive)
+			n.notify(accountOf(key))
+		} else { // any key may have changed
+			for drive := range n.subscribers {
+				n.notify(drive)
 			}
 		}
-		f.notifier.mu.Unlock()
+		n.mu.Unlock()
 	}
 	return nil
+}
+
+func (f *Folders) watchChanges(ctx context.Context) error {
+	return f.notifier.watch(ctx, f.Cluster.Ledger, drivetree.ChangePrefix(), drivetree.ChangedDrive)
 }

@@ -40,7 +40,8 @@ type Folders struct {
 	// Backups returns the backups that may still contain a deleted file.
 	Backups func(tx *replication.Tx, d drive.Deletion, now time.Time) ([]apitypes.ReceiptBackup, error)
 
-	notifier        notifier
+	notifier        notifier // by drive
+	uploadNotifier  notifier // by uploader
 	writers         writers
 	names           drivetree.Index
 	folderChanges   drivetree.ChangeTracker
@@ -55,6 +56,7 @@ type Folders struct {
 // Open starts the background tasks.
 func (f *Folders) Open(context.Context) error {
 	f.Lifecycle.Start("drive changes", f.watchChanges)
+	f.Lifecycle.Start("drive uploads", f.watchUploads)
 	f.Lifecycle.Start("drive attachments", f.watchAttachments)
 	f.Lifecycle.Start("drive maintenance", f.runMaintenance)
 	f.Lifecycle.Start("drive notifications", f.watchNotices)

@@ -16,6 +16,14 @@ const (
 	pieceTime = 30 * time.Second
 )
 
+// While another device follows the upload, it lags by one piece, so the pieces are shorter. Each one stores a chunk twice
+// and pauses the upload until its commit, which sets these lower limits.
+const (
+	followedPieceSize = 2 << 20
+	followedPieceTime = 250 * time.Millisecond
+	pausesPerPiece    = 16 // a piece lasts at least this many times as long as the pause before it
+)
+
 // A pieceReader splits a request body into pieces. A read error ends the current piece normally, so that its bytes are
 // kept, and is saved in err.
 type pieceReader struct {
@@ -28,6 +36,11 @@ type pieceReader struct {
 	pending     []byte // unread part of buffer
 	err         error  // nil after a clean EOF
 	done        bool
+
+	isFollowed func() bool // may be nil
+	minSize    int64
+	nextCheck  time.Time // of isFollowed
+	ended      time.Time // when the previous piece ended; zero during a piece
 
 	pieceBytes int64 // bytes in the current piece
 	maxSize    int64
@@ -63,11 +76,33 @@ func (pr *pieceReader) waitForData() bool {
 }
 
 // begin starts a piece at the given file offset. Pieces grow with the offset, so that even a huge file has only a few
-// hundred.
+// hundred, or a thousand if it is followed.
 func (pr *pieceReader) begin(offset int64) {
 	pr.pieceBytes = 0
 	pr.maxSize = max(pieceSize, offset/64)
 	pr.deadline = time.Now().Add(pieceTime)
+
+	var pause time.Duration
+	if !pr.ended.IsZero() {
+		pause = time.Since(pr.ended)
+	}
+	pr.ended = time.Time{}
+	pr.minSize = max(followedPieceSize, offset/64)
+	pr.nextCheck = time.Now().Add(max(followedPieceTime, pausesPerPiece*pause))
+}
+
+// pieceEnded reports whether the current piece is complete.
+func (pr *pieceReader) pieceEnded() bool {
+	now := time.Now()
+	ends := pr.pieceBytes >= pr.maxSize || pr.pieceBytes > 0 && now.After(pr.deadline)
+	if !ends && pr.isFollowed != nil && pr.pieceBytes >= pr.minSize && now.After(pr.nextCheck) {
+		pr.nextCheck = now.Add(followedPieceTime / 4)
+		ends = pr.isFollowed()
+	}
+	if ends && pr.ended.IsZero() {
+		pr.ended = now
+	}
+	return !pr.ended.IsZero()
 }
 
 // Read implements io.Reader. It returns io.EOF at the end of each piece.
@@ -78,11 +113,8 @@ func (pr *pieceReader) Read(p []byte) (int, error) {
 		}
 		return 0, io.EOF
 	}
-	if !pr.hasChecksum {
-		pieceEnded := pr.pieceBytes >= pr.maxSize || (pr.pieceBytes > 0 && time.Now().After(pr.deadline))
-		if pieceEnded || !pr.waitForData() {
-			return 0, io.EOF
-		}
+	if !pr.hasChecksum && (pr.pieceEnded() || !pr.waitForData()) {
+		return 0, io.EOF
 	}
 
 	n := copy(p, pr.pending)

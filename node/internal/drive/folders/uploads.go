@@ -232,6 +232,9 @@ func (f *Folders) receivePart(
 		t, _ := f.localTarget(caller, destinationOf(*upload)) // finish reports any error
 		upload.Partition = f.Blobs.PartitionOf(t.currentRoot())
 	}
+	if body.delta == nil {
+		body.isFollowed = func() bool { return f.isFollowed(*upload) }
+	}
 	for err == nil && body.waitForData() {
 		err = f.storePiece(ctx, caller, upload, body)
 	}
@@ -320,6 +323,7 @@ func (f *Folders) storePiece(ctx context.Context, caller authtypes.Caller, uploa
 	advanced.Offset = upload.Offset + body.pieceBytes
 	advanced.Held = upload.Held + body.pieceBytes
 	advanced.Changed = f.Cluster.Now()
+	advanced.Followable = (upload.Offset == 0 || upload.Followable) && body.delta == nil && f.Blobs.Scanner == nil
 	err = f.Blobs.RecordContent(ctx, &uploaded, func(tx *replication.Tx) error {
 		if err := caller.Check(tx); err != nil {
 			return err
@@ -331,6 +335,11 @@ func (f *Folders) storePiece(ctx context.Context, caller authtypes.Caller, uploa
 			return err
 		}
 
+		current, err := drive.LoadIncoming(tx, upload.Account, upload.ID)
+		if err != nil {
+			return err
+		}
+		advanced.Followed = current.Followed
 		advanced.Partition = int(uploaded.Placed.Partition)
 		tx.Add(drive.SpaceKey(upload.Owner), body.pieceBytes) // charge the quota
 		if caller.IsOutsider() {

@@ -114,6 +114,15 @@ func (svc *Service) LastChunk(ctx context.Context, root cid.Cid, key [32]byte) (
 
 // CopyPieces writes to w the content that Join would produce from pieces.
 func (svc *Service) CopyPieces(ctx context.Context, w io.Writer, pieces []drive.Version) error {
+	return svc.copyPieces(ctx, w, pieces, true /* complete */)
+}
+
+// CopyUnfinished is like CopyPieces if more pieces follow. Its output ends where that of the next piece begins.
+func (svc *Service) CopyUnfinished(ctx context.Context, w io.Writer, pieces []drive.Version) error {
+	return svc.copyPieces(ctx, w, pieces, false /* complete */)
+}
+
+func (svc *Service) copyPieces(ctx context.Context, w io.Writer, pieces []drive.Version, complete bool) error {
 	for i, v := range pieces {
 		key, err := v.RootKey(svc.Cluster.Keys)
 		if err != nil {
@@ -124,7 +133,7 @@ func (svc *Service) CopyPieces(ctx context.Context, w io.Writer, pieces []drive.
 			return err
 		}
 
-		isLast := i == len(pieces)-1
+		isLast := complete && i == len(pieces)-1
 		copyErr := copyPiece(w, f, isLast)
 		if err := errors.Join(copyErr, f.Close()); err != nil {
 			return Unavailable(err)

@@ -1,0 +1,60 @@
+package foldersync
+
+import (
+	"context"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// A pollResult is the last response to a long poll. It is empty after an error.
+type pollResult struct {
+	apitypes.DriveChanges
+	since string // the cursor at which the poll began
+}
+
+// longPoll waits until the drive changes, or the account's running uploads differ from the known ones, and then wakes the
+// engine.
+func (e *engine) longPoll(ctx context.Context, since string, knownUploads []apitypes.RunningUpload) {
+	client := *e.feed.client
+	client.Fresh = false
+	result := pollResult{DriveChanges: apitypes.DriveChanges{Cursor: since}, since: since}
+	changed := false
+	for !changed {
+		var err error
+		reqCtx, cancel := context.WithTimeout(ctx, longPollWait+15*time.Second)
+		if e.Virtual != nil { // a mount downloads nothing ahead
+			result.DriveChanges, err = client.Changes(reqCtx, result.Cursor, longPollWait)
+		} else {
+			result.DriveChanges, err = client.ChangesAndUploads(reqCtx, result.Cursor, longPollWait, knownUploads)
+		}
+		cancel()
+		if err != nil {
+			result = pollResult{}
+			lifecycle.Sleep(ctx, e.scaled(time.Second))
+		}
+		cursorRejected := result.Anew != ""
+		changed = err != nil || cursorRejected || len(result.Changes) > 0
+		if apitypes.UploadIDs(result.Uploads) != apitypes.UploadIDs(knownUploads) {
+			break
+		}
+	}
+
+	e.polled.Store(&result)
+	if changed {
+		e.remoteChanged.Store(true)
+	}
+	e.longPolling.Store(false)
+	e.wakeUp()
+}
+
+// takePolled returns the changes that the long poll has received, if they can replace a request. That saves a round trip.
+func (f *feed) takePolled() (changes apitypes.DriveChanges, ok bool) {
+	polled := f.polled
+	f.polled = nil
+	if polled == nil || f.aheadOfCursor || polled.since != f.Cursor || polled.Anew != "" || len(polled.Changes) == 0 {
+		return changes, false
+	}
+	return polled.DriveChanges, true
+}

@@ -1,0 +1,200 @@
+package foldersync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/zeebo/blake3"
+
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// This file downloads a large file while another device of the account is still uploading it. The trees know nothing of
+// that. Once the change feed has reported the file, its ordinary download takes over the bytes that match its chunks.
+
+const (
+	maxPrefetches  = 2
+	prefetchPrefix = "prefetch-" // of names in .valise/incoming
+	// prefetchGrace is how long a prefetch waits for its download after the server has stopped listing the upload.
+	prefetchGrace = 10 * time.Second
+	// drainTimeout is how long a download waits for the bytes that the server had already sent.
+	drainTimeout = 2 * time.Second
+)
+
+// prefetching is the engine's record of running uploads.
+type prefetching struct {
+	listed  []apitypes.RunningUpload // by the last long poll
+	active  map[string]*prefetch     // by upload ID, until a download takes it over
+	started int
+}
+
+// A prefetch is the beginning of an upload's content.
+type prefetch struct {
+	target  place
+	size    int64     // of the whole upload
+	expires time.Time // zero while the upload is listed
+	name    string    // in .valise/incoming
+	cancel  context.CancelFunc
+	done    chan struct{}
+}
+
+// updatePrefetches starts following the uploads that will end in a download here.
+func (e *engine) updatePrefetches(ctx context.Context, uploads []apitypes.RunningUpload) {
+	state := &e.prefetching
+	state.listed = uploads
+	for id, p := range state.active {
+		if slices.ContainsFunc(uploads, func(u apitypes.RunningUpload) bool { return u.ID == id }) {
+			p.expires = time.Time{}
+		} else if p.expires.IsZero() {
+			p.expires = time.Now().Add(prefetchGrace)
+		}
+	}
+	for _, upload := range uploads {
+		target, wanted := e.prefetchTarget(upload)
+		if !wanted || state.active[upload.ID] != nil || e.countListedPrefetches() == maxPrefetches {
+			continue
+		}
+		state.started++
+		p := &prefetch{target: target, size: upload.Size, name: fmt.Sprint(prefetchPrefix, state.started), done: make(chan struct{})}
+		state.active[upload.ID] = p
+		var followCtx context.Context
+		followCtx, p.cancel = context.WithCancel(ctx)
+		client := e.feed.client
+		e.workers.Go(func() {
+			defer close(p.done)
+			_ = p.follow(followCtx, e.folder, client, upload) // the download fetches whatever is missing
+		})
+	}
+}
+
+func (e *engine) countListedPrefetches() (n int) {
+	for _, p := range e.prefetching.active {
+		if p.expires.IsZero() {
+			n++
+		}
+	}
+	return n
+}
+
+// prefetchTarget returns the place of an upload's file, and whether that will be downloaded. This folder's own uploads
+// are not wanted, because their local files are new or changed.
+func (e *engine) prefetchTarget(upload apitypes.RunningUpload) (target place, wanted bool) {
+	item := e.byDriveID(upload.In)
+	if !item.Has(remote) || !item.Has(local) {
+		return target, false
+	}
+	if !item.Folder {
+		return item.On[remote].Place, item.Settled()
+	}
+	target = place{Parent: item.ID, Name: upload.Name}
+	if existing := e.Children(local, item.ID, upload.Name); len(existing) > 0 {
+		replaced := e.Get(existing[0])
+		return target, replaced.Settled()
+	}
+	return target, filename.Check(upload.Name) == nil && !e.rules.Match(e.path(remote, item.ID), upload.Name, false /* folder */)
+}
+
+func (p *prefetch) follow(ctx context.Context, f *folder, client *driveapi.Client, upload apitypes.RunningUpload) error {
+	file, err := f.incoming.OpenFile(p.name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	out := &sparseWriter{file: file}
+	err = client.Follow(ctx, upload, out)
+	return errors.Join(err, out.finish())
+}
+
+// discard ends a prefetch, and removes its file unless a download has adopted that.
+func (p *prefetch) discard(f *folder) {
+	p.cancel()
+	<-p.done
+	_ = f.incoming.Remove(p.name) // the next start removes a leftover
+}
+
+// expirePrefetches discards the content of the uploads that have ended without a download.
+func (e *engine) expirePrefetches() {
+	for id, p := range e.prefetching.active {
+		switch {
+		case p.expires.IsZero():
+		case time.Now().Before(p.expires):
+			e.wakeIn(time.Until(p.expires))
+		default:
+			delete(e.prefetching.active, id)
+			p.discard(e.folder)
+		}
+	}
+}
+
+// removePrefetchFiles must not run beside prefetches or downloads.
+func (f *folder) removePrefetchFiles() {
+	names, _ := f.incoming.Names()
+	for _, name := range names {
+		if strings.HasPrefix(name, prefetchPrefix) {
+			_ = f.incoming.Remove(name) // retried at the next start
+		}
+	}
+}
+
+// takePrefetch returns the prefetch that probably has the content for a step, or nil. The caller must discard it.
+func (e *engine) takePrefetch(step reconcile.Step, item syncItem) *prefetch {
+	if step.Side != local || step.Kind != reconcile.Create && step.Kind != reconcile.Update {
+		return nil
+	}
+	for id, p := range e.prefetching.active {
+		if p.target == item.On[remote].Place && p.size == item.On[remote].Size {
+			delete(e.prefetching.active, id)
+			return p
+		}
+	}
+	return nil
+}
+
+// verifyPrefetch ends the transfer's prefetch, and cuts its file off where that stops matching the remote version. It sets
+// t.prefetched to the remaining length, and adds those bytes to hash.
+func (t *transfer) verifyPrefetch(ctx context.Context, hash io.Writer) error {
+	p := t.prefetch
+	stop := time.AfterFunc(drainTimeout, p.cancel)
+	defer stop.Stop()
+	<-p.done
+
+	file, err := t.incoming.OpenFile(p.name, os.O_RDWR, 0)
+	if err != nil {
+		return nil // download everything
+	}
+	defer file.Close()
+	length, err := t.client.CopyMatchingPrefix(ctx, t.remoteEntry(), hash, file)
+	if err != nil {
+		return err
+	}
+	t.prefetched = length
+	return file.Truncate(length)
+}
+
+// adoptPrefetch gives the prefetched file another name, and opens it.
+func (t *transfer) adoptPrefetch(name string) (*os.File, error) {
+	if err := t.incoming.Rename(t.prefetch.name, name); err != nil {
+		return nil, err
+	}
+	return t.incoming.OpenFile(name, os.O_WRONLY, 0)
+}
+
+// fetchRest appends the remainder of the remote version to the prefetched bytes.
+func (t *transfer) fetchRest(ctx context.Context, hash *blake3.Hasher, out *sparseWriter) error {
+	out.size = t.prefetched
+	out.written = t.prefetched
+	out.flushed = t.prefetched
+	t.transferred.Add(t.prefetched)
+	return t.copyAndHashWith(hash, out, func(w io.Writer) error {
+		return t.client.GetFrom(ctx, t.remoteEntry(), t.prefetched, io.MultiWriter(w, &t.transferred))
+	})
+}
