@@ -10,14 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/internal/testutil/imaptest"
+	"github.com/valise-mail/valise/testnet/internal/slowlink"
 )
 
 // BenchmarkSlimMailbox compares "valise mailbox slim" with mbsync downloading the same mailbox from Dovecot. The mailbox
@@ -40,21 +39,21 @@ func benchmarkSlimming(b *testing.B, roundTrip time.Duration) {
 	b.StopTimer()
 	server := imaptest.NewDovecot(b, "mail_fsync = optimized") // Dovecot's default
 	total, large := fillForBenchmark(b, server)
-	link := startSlowLink(b, server.Addr, roundTrip)
-	n := startSlimmingNode(b, b.Context(), link.addr)
+	link := slowlink.Start(b, server.Addr, slowlink.Quality{RoundTrip: roundTrip})
+	n := startSlimmingNode(b, b.Context(), link.Addr)
 	measure := func(name string, work func()) time.Duration {
-		link.downloaded.Store(0)
+		link.Downloaded.Store(0)
 		began := time.Now()
 		work()
 		elapsed := time.Since(began)
 		b.ReportMetric(elapsed.Seconds(), "s-"+name)
-		b.ReportMetric(float64(link.downloaded.Load())/(1<<20), "MiB-"+name)
+		b.ReportMetric(float64(link.Downloaded.Load())/(1<<20), "MiB-"+name)
 		return elapsed
 	}
 
 	maildir := b.TempDir()
 	syscall.Sync()
-	baseline := measure("mbsync", func() { mbsync(b, link.addr, maildir) })
+	baseline := measure("mbsync", func() { mbsync(b, link.Addr, maildir) })
 	if files, _ := filepath.Glob(maildir + "/*/new/*"); len(files) != total {
 		b.Fatalf("mbsync downloaded %d of %d messages", len(files), total)
 	}
@@ -133,55 +132,4 @@ Sync Pull
 SyncState *
 `, host, port, mailboxOwner, imaptest.Password, maildir), 0o600))
 	run(b, b.Context(), "", daemon.Program(b, "isync", "mbsync"), "-q", "-c", config, "all")
-}
-
-// A slowLink forwards TCP connections with a delay. It does not imitate congestion control.
-type slowLink struct {
-	addr       string
-	downloaded atomic.Int64 // bytes from the server
-}
-
-func startSlowLink(b *testing.B, target string, roundTrip time.Duration) *slowLink {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(b, err)
-	link := &slowLink{addr: l.Addr().String()}
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			server, err := net.Dial("tcp", target)
-			if err != nil {
-				client.Close()
-				continue
-			}
-			wg.Go(func() { copyDelayed(server, client, roundTrip/2, new(atomic.Int64)) })
-			wg.Go(func() { copyDelayed(client, server, roundTrip/2, &link.downloaded) })
-		}
-	})
-	b.Cleanup(func() {
-		l.Close()
-		wg.Wait()
-	})
-	return link
-}
-
-// copyDelayed copies until src ends, and then closes dst.
-func copyDelayed(dst, src net.Conn, delay time.Duration, count *atomic.Int64) {
-	type segment struct {
-		data []byte
-		due  time.Time
-	}
-	inFlight := make(chan segment, 1024)
-	go func() {
-		defer close(inFlight)
-		buffer := make([]byte, 64<<10)
-		for n, err := src.Read(buffer); err == nil; n, err = src.Read(buffer) {
-			count.Add(int64(n))
-			inFlight <- segment{bytes.Clone(buffer[:n]), time.Now().Add(delay)}
-		}
-	}()
-	for s := range inFlight {
-		time.Sleep(time.Until(s.due))
-		_, _ = dst.Write(s.data) // after a failure, the other direction closes src
-	}
-	dst.Close()
 }

@@ -21,7 +21,9 @@ import (
 	"github.com/valise-mail/valise/internal/netio/freeport"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
+	"github.com/valise-mail/valise/testnet/internal/faultproxy"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
+	"github.com/valise-mail/valise/testnet/internal/slowlink"
 )
 
 // startSync runs the real "valise sync" for a folder, and returns once it is in sync.
@@ -31,6 +33,9 @@ func startSync(b *testing.B, binary string, drive *driveapi.Client, dir string) 
 	b.Cleanup(func() { _ = cmd.Wait() })
 
 	for !foldersync.StatusOf(b.Context(), dir).Same { // Same means in sync
+		if stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", cmd.Process.Pid)); bytes.Contains(stat, []byte(") Z ")) {
+			b.Fatal("the client has exited")
+		}
 		time.Sleep(100 * time.Millisecond)
 	}
 	return cmd
@@ -59,10 +64,10 @@ const syncthingConfig = `<configuration version="36">
   </options>
 </configuration>`
 
-// startSyncthingPair syncs two folders with two Syncthing processes, over loopback and with a watcher delay of 0.1 s.
-func startSyncthingPair(b *testing.B, dirs [2]string) {
+// startSyncthingPair syncs two folders with two Syncthing processes, with a watcher delay of 0.1 s.
+func startSyncthingPair(b *testing.B, dirs [2]string, quality slowlink.Quality) {
 	// Generate an identity and choose a port for each process.
-	var homes, ids, addresses [2]string
+	var homes, ids, listeners, addresses [2]string
 	for i := range homes {
 		homes[i] = b.TempDir()
 		must.OK(b, exec.Command("syncthing", "generate", "--home="+homes[i], "--no-port-probing").Run())
@@ -71,13 +76,15 @@ func startSyncthingPair(b *testing.B, dirs [2]string) {
 		addr, err := freeport.Addr(freeport.Localhost)
 		must.OK(b, err)
 		ids[i] = strings.TrimSpace(id)
-		addresses[i] = "tcp://" + addr
+		listeners[i] = "tcp://" + addr
+		addresses[i] = "tcp://" + behindLink(b, addr, quality)
 	}
+	addresses[0] = "dynamic" // only the first process dials, so that all connections share one link
 
 	// Configure each with the other as its only peer, and start it.
 	for i, home := range homes {
 		peer := 1 - i
-		config := fmt.Appendf(nil, syncthingConfig, dirs[i], ids[peer], addresses[peer], addresses[i])
+		config := fmt.Appendf(nil, syncthingConfig, dirs[i], ids[peer], addresses[peer], listeners[i])
 		must.OK(b, os.WriteFile(home+"/config.xml", config, 0o600))
 
 		cmd := exec.Command("syncthing", "serve", "--home="+home, "--no-browser", "--no-restart", "--no-upgrade")
@@ -87,6 +94,14 @@ func startSyncthingPair(b *testing.B, dirs [2]string) {
 			_ = cmd.Wait()
 		})
 	}
+}
+
+// behindLink returns the address at which addr is reached over a link of the given quality.
+func behindLink(b *testing.B, addr string, quality slowlink.Quality) string {
+	if quality == (slowlink.Quality{}) {
+		return addr
+	}
+	return slowlink.Start(b, addr, quality).Addr
 }
 
 // timePropagation renames files into the first folder, and measures the time until the second has them. It detects a
@@ -128,13 +143,26 @@ func hasSameTail(path string, content []byte) bool {
 
 // BenchmarkSyncLatency measures syncing between two clients of one node, and compares it with Syncthing 2 if that is
 // installed.
-func BenchmarkSyncLatency(b *testing.B) {
+func BenchmarkSyncLatency(b *testing.B) { benchmarkLatency(b, slowlink.Quality{}) }
+
+// BenchmarkSyncLimitedLink is like BenchmarkSyncLatency, with 100 Mbit/s and a round trip of 20 ms for each computer.
+func BenchmarkSyncLimitedLink(b *testing.B) {
+	benchmarkLatency(b, slowlink.Quality{RoundTrip: 20 * time.Millisecond, Rate: 100e6 / 8})
+}
+
+func benchmarkLatency(b *testing.B, quality slowlink.Quality) {
 	cluster := proctest.Start(b, b.Context(), []string{"berlin"})
 	drive := cluster.DriveClient(b, b.Context(), cluster.AddUser(b, b.Context(), "you@example.org"))
 	b.Run("valise", func(b *testing.B) {
 		dirs := [2]string{b.TempDir(), b.TempDir()}
-		startSync(b, cluster.Binary, drive, dirs[0])
-		startSync(b, cluster.Binary, drive, dirs[1])
+		for _, dir := range dirs {
+			distant := *drive
+			if quality != (slowlink.Quality{}) {
+				proxy := faultproxy.Start(b, drive.Site, &http.Transport{MaxIdleConnsPerHost: 64}) // sets the node's host name
+				distant.Site = "http://" + behindLink(b, strings.TrimPrefix(proxy.URL, "http://"), quality)
+			}
+			startSync(b, cluster.Binary, &distant, dir)
+		}
 		measureLatency(b, dirs, 50)
 	})
 	b.Run("syncthing", func(b *testing.B) {
@@ -142,7 +170,7 @@ func BenchmarkSyncLatency(b *testing.B) {
 			b.Skip(err)
 		}
 		dirs := [2]string{b.TempDir(), b.TempDir()}
-		startSyncthingPair(b, dirs)
+		startSyncthingPair(b, dirs, quality)
 		measureLatency(b, dirs, 4)
 	})
 }

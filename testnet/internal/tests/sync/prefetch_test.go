@@ -1,0 +1,171 @@
+package sync
+
+import (
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
+)
+
+const (
+	filmSize = 40 << 20
+	// A slowed upload sends this much at once, and then trickles.
+	filmHeadStart = 24 << 20
+	// A prefetch of the head start lacks at most the last chunk and one piece.
+	minPrefetched = 12 << 20
+)
+
+// A slowedUpload is an upload that stays unfinished until it is released.
+type slowedUpload struct {
+	sent     atomic.Int64
+	released atomic.Bool
+}
+
+type slowedBody struct {
+	io.ReadCloser
+	upload *slowedUpload
+}
+
+func (b slowedBody) Read(p []byte) (int, error) {
+	if !b.upload.released.Load() {
+		p = p[:min(len(p), 32<<10)]
+		time.Sleep(time.Millisecond)
+		if b.upload.sent.Load() > filmHeadStart {
+			p = p[:min(len(p), 4<<10)]
+			time.Sleep(50 * time.Millisecond)
+		}
+	}
+	n, err := b.ReadCloser.Read(p)
+	b.upload.sent.Add(int64(n))
+	return n, err
+}
+
+// saveFilm saves a new large file, and returns when the peer has prefetched its beginning.
+func saveFilm(client, peer *syncClient, name string) *slowedUpload {
+	client.t.Helper()
+	upload := new(slowedUpload)
+	client.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		if r.Body != nil && strings.Contains(r.URL.Path, "/uploads") {
+			r.Body = slowedBody{r.Body, upload}
+		}
+		return pass()
+	})
+	outside := filepath.Join(client.dir, "../outside")
+	must.OK(client.t, os.WriteFile(outside, clustertest.RandomBytes(filmSize), 0o600))
+	must.OK(client.t, os.Rename(outside, filepath.Join(client.dir, name)))
+	peer.waitFor("the prefetch", func() bool { return peer.prefetched() > minPrefetched })
+	return upload
+}
+
+// prefetched returns the size of the client's prefetch files.
+func (c *syncClient) prefetched() (size int64) {
+	paths, _ := filepath.Glob(filepath.Join(c.dir, ".valise/incoming/prefetch-*"))
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			size += info.Size()
+		}
+	}
+	return size
+}
+
+// waitForFilm waits until both clients have the same file, and no prefetch is left.
+func waitForFilm(client, peer *syncClient, name string) {
+	client.t.Helper()
+	want := must.Value[[]byte](client.t)(os.ReadFile(filepath.Join(client.dir, name)))
+	peer.waitFor("the file", func() bool {
+		got, _ := os.ReadFile(filepath.Join(peer.dir, name))
+		return string(got) == string(want)
+	})
+	peer.waitFor("the removal of prefetch files", func() bool { return peer.prefetched() == 0 })
+}
+
+func startClientsOf(t *testing.T, drives ...*driveapi.Client) (client, peer *syncClient) {
+	client = newSyncClient(t, drives[0], "Work", t.TempDir()).start()
+	peer = newSyncClient(t, drives[len(drives)-1], "Work", t.TempDir()).start()
+	waitConverged(client, peer)
+	return client, peer
+}
+
+func startClientsOnOneNode(t *testing.T) (client, peer *syncClient) {
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
+	return startClientsOf(t, addUserWithDrive(t, ctx, cluster, "you@example.org"))
+}
+
+func TestDownloadOverlapsAnUploadAtAnotherNode(t *testing.T) {
+	t.Parallel()
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin", "paris"}})
+	user := clustertest.AddUser(t, ctx, cluster, "you@example.org")
+	client, peer := startClientsOf(t, clustertest.DriveClients(t, ctx, cluster, user)...)
+
+	upload := saveFilm(client, peer, "film")
+	if files := peer.files(); len(files) > 0 {
+		t.Errorf("the peer has %d files before the commit", len(files))
+	}
+	if size := client.prefetched(); size > 0 {
+		t.Errorf("the uploader has prefetched %d bytes of its own file", size)
+	}
+	peer.TransfersAtMost(filmSize-minPrefetched/2, func() {
+		upload.released.Store(true)
+		waitForFilm(client, peer, "film")
+	})
+}
+
+func TestAbandonedUploadLeavesNothingOnOtherComputers(t *testing.T) {
+	t.Parallel()
+	client, peer := startClientsOnOneNode(t)
+	saveFilm(client, peer, "film")
+	client.stop(os.Kill)
+	running, err := peer.drive.ChangesAndUploads(t.Context(), "", 0, nil)
+	must.OK(t, err)
+	cancel := driveapi.Request{Method: http.MethodDelete, Path: "uploads/" + running.Uploads[0].ID}
+	must.Value[*http.Response](t)(peer.drive.Send(t.Context(), cancel)).Body.Close()
+
+	peer.waitFor("the removal of the prefetch", func() bool { return peer.prefetched() == 0 })
+	peer.waitForFiles("")
+}
+
+// The prefetch is a hint. Whatever happens to it, the peer ends up with the committed content.
+func TestPrefetchNeverChangesTheResult(t *testing.T) {
+	t.Parallel()
+	client, peer := startClientsOnOneNode(t)
+	faults := map[string]func(name string){
+		"the peer is killed": func(string) {
+			peer.stop(os.Kill)
+			peer.start()
+		},
+		"the uploader is killed": func(string) {
+			client.stop(os.Kill)
+			client.start()
+		},
+		"the peer is disconnected": func(string) {
+			peer.Disconnect()
+			peer.Restore()
+		},
+		"the prefetch is deleted": func(string) { peer.sh("rm .valise/incoming/prefetch-*") },
+		"the prefetch is truncated": func(string) {
+			peer.sh("truncate -s 1000000 .valise/incoming/prefetch-*")
+		},
+		"the file changes": func(name string) {
+			f := must.Value[*os.File](t)(os.OpenFile(filepath.Join(client.dir, name), os.O_WRONLY, 0))
+			must.Value[int](t)(f.WriteAt([]byte("changed"), rand.New(rand.NewPCG(1, 1)).Int64N(minPrefetched)))
+			must.OK(t, f.Close())
+		},
+	}
+	for name, fault := range faults {
+		t.Log(name)
+		upload := saveFilm(client, peer, name)
+		fault(name)
+		upload.released.Store(true)
+		waitForFilm(client, peer, name)
+	}
+}
