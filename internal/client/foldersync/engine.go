@@ -263,6 +263,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 		more = e.isOnline() && len(e.inFlight) == 0
 	} else if e.isOnline() {
 		more = e.plan(ctx)
+		e.startPrefetches(ctx)
 		e.evictSome(ctx)
 		e.fetchOfflineFiles(ctx)
 		if !more && len(e.inFlight) == 0 {
@@ -332,6 +333,9 @@ func (e *engine) finishAll() {
 func (e *engine) observe(ctx context.Context, force bool) error {
 	changed := e.remoteChanged.Swap(false)
 	polled := e.polled.Swap(nil)
+	if polled != nil {
+		e.prefetching.noteUploads(polled.Uploads)
+	}
 	e.feed.polled = nil
 	if changed && !force && !e.feed.hasUnreadChanges {
 		e.feed.polled = polled
@@ -348,11 +352,7 @@ func (e *engine) observe(ctx context.Context, force bool) error {
 	if !e.isOnline() {
 		e.wakeIn(time.Until(e.offline.until))
 	}
-	err := e.observeDisk(ctx, force)
-	if polled != nil && err == nil {
-		e.updatePrefetches(ctx, polled.Uploads)
-	}
-	return err
+	return e.observeDisk(ctx, force)
 }
 
 // observeDisk scans the folders with reported changes. It also polls the unwatched ones, if that is due or forced.

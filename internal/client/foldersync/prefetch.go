@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/zeebo/blake3"
@@ -32,9 +33,10 @@ const (
 
 // prefetching is the engine's record of running uploads.
 type prefetching struct {
-	listed  []apitypes.RunningUpload // by the last long poll
-	active  map[string]*prefetch     // by upload ID, until a download takes it over
-	started int
+	listed    []apitypes.RunningUpload // by the last long poll
+	unstarted []apitypes.RunningUpload // those that have no prefetch
+	active    map[string]*prefetch     // by upload ID, until a download takes it over
+	started   int
 }
 
 // A prefetch is the beginning of an upload's content.
@@ -47,9 +49,8 @@ type prefetch struct {
 	done    chan struct{}
 }
 
-// updatePrefetches starts following the uploads that will end in a download here.
-func (e *engine) updatePrefetches(ctx context.Context, uploads []apitypes.RunningUpload) {
-	state := &e.prefetching
+// noteUploads takes the server's list of running uploads.
+func (state *prefetching) noteUploads(uploads []apitypes.RunningUpload) {
 	state.listed = uploads
 	for id, p := range state.active {
 		if slices.ContainsFunc(uploads, func(u apitypes.RunningUpload) bool { return u.ID == id }) {
@@ -58,22 +59,36 @@ func (e *engine) updatePrefetches(ctx context.Context, uploads []apitypes.Runnin
 			p.expires = time.Now().Add(prefetchGrace)
 		}
 	}
-	for _, upload := range uploads {
+	state.unstarted = slices.DeleteFunc(slices.Clone(uploads), func(u apitypes.RunningUpload) bool { return state.active[u.ID] != nil })
+}
+
+// startPrefetches follows the uploads that will end in a download here. It considers the others again in the next round,
+// because their folders may not exist yet.
+func (e *engine) startPrefetches(ctx context.Context) {
+	e.prefetching.unstarted = slices.DeleteFunc(e.prefetching.unstarted, func(upload apitypes.RunningUpload) bool {
 		target, wanted := e.prefetchTarget(upload)
-		if !wanted || state.active[upload.ID] != nil || e.countListedPrefetches() == maxPrefetches {
-			continue
+		if !wanted || e.countListedPrefetches() >= maxPrefetches {
+			return false
 		}
-		state.started++
-		p := &prefetch{target: target, size: upload.Size, name: fmt.Sprint(prefetchPrefix, state.started), done: make(chan struct{})}
-		state.active[upload.ID] = p
-		var followCtx context.Context
-		followCtx, p.cancel = context.WithCancel(ctx)
-		client := e.feed.client
-		e.workers.Go(func() {
-			defer close(p.done)
-			_ = p.follow(followCtx, e.folder, client, upload) // the download fetches whatever is missing
-		})
-	}
+		e.startPrefetch(ctx, upload, target)
+		return true
+	})
+}
+
+func (e *engine) startPrefetch(ctx context.Context, upload apitypes.RunningUpload, target place) {
+	state := &e.prefetching
+	state.started++
+	p := &prefetch{target: target, size: upload.Size, name: fmt.Sprint(prefetchPrefix, state.started), done: make(chan struct{})}
+	state.active[upload.ID] = p
+	ctx, p.cancel = context.WithCancel(ctx)
+	client := e.feed.client
+	e.workers.Go(func() {
+		defer close(p.done)
+		// After any error, the download fetches whatever is missing.
+		if err := p.follow(ctx, e.folder, client, upload); errors.Is(err, syscall.ENOSPC) {
+			_ = e.incoming.Remove(p.name) // other files need the space
+		}
+	})
 }
 
 func (e *engine) countListedPrefetches() (n int) {

@@ -2,7 +2,6 @@ package sync
 
 import (
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -53,7 +52,16 @@ func (b slowedBody) Read(p []byte) (int, error) {
 // saveFilm saves a new large file, and returns when the peer has prefetched its beginning.
 func saveFilm(client, peer *syncClient, name string) *slowedUpload {
 	client.t.Helper()
+	upload := beginFilm(client, name)
+	peer.waitFor("the prefetch", func() bool { return peer.prefetched() > minPrefetched })
+	return upload
+}
+
+// beginFilm saves a large file whose upload is slowed.
+func beginFilm(client *syncClient, name string) *slowedUpload {
+	client.t.Helper()
 	upload := new(slowedUpload)
+	client.t.Cleanup(func() { upload.released.Store(true) }) // the proxy waits for its requests
 	client.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
 		if r.Body != nil && strings.Contains(r.URL.Path, "/uploads") {
 			r.Body = slowedBody{r.Body, upload}
@@ -63,7 +71,6 @@ func saveFilm(client, peer *syncClient, name string) *slowedUpload {
 	outside := filepath.Join(client.dir, "../outside")
 	must.OK(client.t, os.WriteFile(outside, clustertest.RandomBytes(filmSize), 0o600))
 	must.OK(client.t, os.Rename(outside, filepath.Join(client.dir, name)))
-	peer.waitFor("the prefetch", func() bool { return peer.prefetched() > minPrefetched })
 	return upload
 }
 
@@ -157,7 +164,7 @@ func TestPrefetchNeverChangesTheResult(t *testing.T) {
 		},
 		"the file changes": func(name string) {
 			f := must.Value[*os.File](t)(os.OpenFile(filepath.Join(client.dir, name), os.O_WRONLY, 0))
-			must.Value[int](t)(f.WriteAt([]byte("changed"), rand.New(rand.NewPCG(1, 1)).Int64N(minPrefetched)))
+			must.Value[int](t)(f.WriteAt([]byte("changed"), minPrefetched/2))
 			must.OK(t, f.Close())
 		},
 	}
@@ -168,4 +175,17 @@ func TestPrefetchNeverChangesTheResult(t *testing.T) {
 		upload.released.Store(true)
 		waitForFilm(client, peer, name)
 	}
+}
+
+func TestPrefetchStartsOnceItsFolderExists(t *testing.T) {
+	t.Parallel()
+	client, peer := startClientsOnOneNode(t)
+	peer.stop(os.Interrupt)
+	client.sh("mkdir -p new/inner")
+	upload := beginFilm(client, "new/inner/film")
+	client.waitFor("the upload", func() bool { return upload.sent.Load() > 0 })
+	peer.start()
+	peer.waitFor("the prefetch", func() bool { return peer.prefetched() > minPrefetched })
+	upload.released.Store(true)
+	waitForFilm(client, peer, "new/inner/film")
 }

@@ -2,7 +2,20 @@
 
 package sync
 
-import "testing"
+import (
+	"cmp"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"reflect"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
+)
 
 // Files are changed on three clients, through the API and over WebDAV, while clients are killed, requests are dropped
 // and disks fill up. All must end up with the same files. Every file must have been saved by some worker, and every
@@ -13,4 +26,59 @@ import "testing"
 func TestSyncConvergesUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	runRandomWorkload(t, newSyncClient)
+}
+
+// Large files are created and replaced in both directions. Once a prefetch is under way, clients are killed and requests
+// are dropped, also around the commit. Both clients must end up with exactly the last saves.
+func TestPrefetchingConvergesUnderRandomFaults(t *testing.T) {
+	t.Parallel()
+	seed, _ := strconv.ParseUint(cmp.Or(os.Getenv("VALISE_CHAOS_SEED"), "1"), 10, 64)
+	r := rand.New(rand.NewPCG(seed, 0))
+	first, second := startClientsOnOneNode(t)
+	clients := []*syncClient{first, second}
+	saved := map[string]bool{}
+
+	for range 6 {
+		r.Shuffle(len(clients), reflect.Swapper(clients))
+		name := string(rune('a' + r.IntN(3)))
+		upload := saveFilm(clients[0], clients[1], name)
+		saved[name] = true
+		for i := range 4 {
+			upload.released.Store(i > 0)
+			time.Sleep(time.Duration(r.IntN(300)) * time.Millisecond)
+			if c := clients[r.IntN(len(clients))]; r.IntN(3) == 0 {
+				c.Intercept(dropRandomly)
+			} else {
+				c.stop(os.Kill)
+				c.start()
+			}
+		}
+		first.Restore()
+		second.Restore()
+		waitForFilm(clients[0], clients[1], name)
+		waitConverged(first, second)
+	}
+	for _, c := range clients {
+		if got, want := slices.Sorted(maps.Keys(c.files())), slices.Sorted(maps.Keys(saved)); !slices.Equal(got, want) {
+			t.Errorf("seed %d: a client has %q, want %q", seed, got, want)
+		}
+	}
+}
+
+func TestPrefetchThatFillsTheDiskIsRemoved(t *testing.T) {
+	t.Parallel()
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
+	drive := addUserWithDrive(t, ctx, cluster, "you@example.org")
+	disk := t.TempDir()
+	if !mountSmallDisk(t, disk) {
+		t.Skip("mounting a small disk needs root")
+	}
+	client := newSyncClient(t, drive, "Work", t.TempDir()).start()
+	peer := newSyncClient(t, drive, "Work", disk).start()
+	waitConverged(client, peer)
+
+	beginFilm(client, "film")
+	peer.waitFor("the prefetch to fail", func() bool { return peer.Transferred() > smallDiskSize-1<<20 && peer.prefetched() == 0 })
+	client.sh("echo 1 >note")
+	peer.waitForFiles("note=1")
 }
