@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -50,11 +51,33 @@ func buildRelease(commit string) (string, error) {
 // build compiles the binary from a source tree into the repository's bin directory, unless it is up to date.
 func build(source, name string) (string, error) {
 	file := filepath.Join(SourceRoot(), "bin", name)
+	unlock, err := lock(file + ".lock") // a binary cannot be started while another test is writing it
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+
 	const loopbackS3Only = "-X github.com/valise-mail/valise/internal/netio/objectstore.builtForTests=true"
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-w "+loopbackS3Only, "-o", file, "./cmd/valise")
 	cmd.Dir = source
-	_, err := Output(cmd)
+	_, err = Output(cmd)
 	return file, err
+}
+
+// lock waits for an exclusive lock on a file, which it creates.
+func lock(name string) (unlock func() error, err error) {
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(name, os.O_RDONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f.Close, nil
 }
 
 // SourceRoot returns the root of the repository, which it finds by searching upwards from the working directory.
