@@ -122,11 +122,10 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 // run returns when ctx is done, or when the engine has to restart from the saved state.
 func (e *engine) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	e.removePrefetchFiles()
+	e.loadPrefetches()
 	defer func() {
 		cancel()
 		e.workers.Wait()
-		e.removePrefetchFiles()
 		e.scanner.watcher.Close()
 		e.fsyncDirtyDirs()
 	}()
@@ -252,7 +251,6 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	e.reviewDelays()
 	e.reviewDeletions()
 	e.sweepRetired()
-	e.expirePrefetches()
 	e.serveRequests()
 
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
@@ -264,6 +262,9 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	} else if e.isOnline() {
 		more = e.plan(ctx)
 		e.startPrefetches(ctx)
+		if !more {
+			e.expirePrefetches()
+		}
 		e.evictSome(ctx)
 		e.fetchOfflineFiles(ctx)
 		if !more && len(e.inFlight) == 0 {

@@ -2,6 +2,7 @@ package foldersync
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -23,7 +24,7 @@ import (
 // that. Once the change feed has reported the file, its ordinary download takes over the bytes that match its chunks.
 
 const (
-	maxPrefetches  = 2
+	maxPrefetches  = 8           // as many uploads as a node lists
 	prefetchPrefix = "prefetch-" // of names in .valise/incoming
 	// prefetchGrace is how long a prefetch waits for its download after the server has stopped listing the upload.
 	prefetchGrace = 10 * time.Second
@@ -34,32 +35,53 @@ const (
 // prefetching is the engine's record of running uploads.
 type prefetching struct {
 	listed    []apitypes.RunningUpload // by the last long poll
-	unstarted []apitypes.RunningUpload // those that have no prefetch
-	active    map[string]*prefetch     // by upload ID, until a download takes it over
-	started   int
+	unstarted []apitypes.RunningUpload // those that have never had a prefetch
+	active    map[string]*prefetch     // by upload ID or, after a restart, by name, until a download takes it over
 }
 
 // A prefetch is the beginning of an upload's content.
 type prefetch struct {
-	target  place
-	size    int64     // of the whole upload
 	expires time.Time // zero while the upload is listed
-	name    string    // in .valise/incoming
+	name    string    // in .valise/incoming; begins with its prefetchKey
 	cancel  context.CancelFunc
 	done    chan struct{}
 }
 
+// prefetchKey identifies the download that a prefetch is for, also after a restart.
+func prefetchKey(target place, size int64) string {
+	sum := blake3.Sum256(fmt.Appendf(nil, "%d %d %s", target.Parent, size, target.Name))
+	return fmt.Sprintf("%s%x-", prefetchPrefix, sum[:8])
+}
+
+// loadPrefetches makes the files of an earlier run available to downloads.
+func (e *engine) loadPrefetches() {
+	names, _ := e.incoming.Names()
+	for _, name := range names {
+		if strings.HasPrefix(name, prefetchPrefix) {
+			p := &prefetch{name: name, expires: time.Now().Add(prefetchGrace), cancel: func() {}, done: make(chan struct{})}
+			close(p.done)
+			e.prefetching.active[name] = p
+		}
+	}
+}
+
 // noteUploads takes the server's list of running uploads.
 func (state *prefetching) noteUploads(uploads []apitypes.RunningUpload) {
-	state.listed = uploads
 	for id, p := range state.active {
-		if slices.ContainsFunc(uploads, func(u apitypes.RunningUpload) bool { return u.ID == id }) {
+		if hasUpload(uploads, id) {
 			p.expires = time.Time{}
 		} else if p.expires.IsZero() {
 			p.expires = time.Now().Add(prefetchGrace)
 		}
 	}
-	state.unstarted = slices.DeleteFunc(slices.Clone(uploads), func(u apitypes.RunningUpload) bool { return state.active[u.ID] != nil })
+	state.unstarted = slices.DeleteFunc(slices.Clone(uploads), func(u apitypes.RunningUpload) bool {
+		return state.active[u.ID] != nil || hasUpload(state.listed, u.ID) && !hasUpload(state.unstarted, u.ID)
+	})
+	state.listed = uploads
+}
+
+func hasUpload(uploads []apitypes.RunningUpload, id string) bool {
+	return slices.ContainsFunc(uploads, func(u apitypes.RunningUpload) bool { return u.ID == id })
 }
 
 // startPrefetches follows the uploads that will end in a download here. It considers the others again in the next round,
@@ -67,19 +89,16 @@ func (state *prefetching) noteUploads(uploads []apitypes.RunningUpload) {
 func (e *engine) startPrefetches(ctx context.Context) {
 	e.prefetching.unstarted = slices.DeleteFunc(e.prefetching.unstarted, func(upload apitypes.RunningUpload) bool {
 		target, wanted := e.prefetchTarget(upload)
-		if !wanted || e.countListedPrefetches() >= maxPrefetches {
-			return false
+		if wanted {
+			e.startPrefetch(ctx, upload, target)
 		}
-		e.startPrefetch(ctx, upload, target)
-		return true
+		return wanted
 	})
 }
 
 func (e *engine) startPrefetch(ctx context.Context, upload apitypes.RunningUpload, target place) {
-	state := &e.prefetching
-	state.started++
-	p := &prefetch{target: target, size: upload.Size, name: fmt.Sprint(prefetchPrefix, state.started), done: make(chan struct{})}
-	state.active[upload.ID] = p
+	p := &prefetch{name: prefetchKey(target, upload.Size) + rand.Text(), done: make(chan struct{})}
+	e.prefetching.active[upload.ID] = p
 	ctx, p.cancel = context.WithCancel(ctx)
 	client := e.feed.client
 	e.workers.Go(func() {
@@ -89,15 +108,6 @@ func (e *engine) startPrefetch(ctx context.Context, upload apitypes.RunningUploa
 			_ = e.incoming.Remove(p.name) // other files need the space
 		}
 	})
-}
-
-func (e *engine) countListedPrefetches() (n int) {
-	for _, p := range e.prefetching.active {
-		if p.expires.IsZero() {
-			n++
-		}
-	}
-	return n
 }
 
 // prefetchTarget returns the place of an upload's file, and whether that will be downloaded. This folder's own uploads
@@ -136,7 +146,7 @@ func (p *prefetch) discard(f *folder) {
 	_ = f.incoming.Remove(p.name) // the next start removes a leftover
 }
 
-// expirePrefetches discards the content of the uploads that have ended without a download.
+// expirePrefetches discards the content of the uploads that have ended without a download. It must run after planning.
 func (e *engine) expirePrefetches() {
 	for id, p := range e.prefetching.active {
 		switch {
@@ -150,28 +160,30 @@ func (e *engine) expirePrefetches() {
 	}
 }
 
-// removePrefetchFiles must not run beside prefetches or downloads.
-func (f *folder) removePrefetchFiles() {
-	names, _ := f.incoming.Names()
-	for _, name := range names {
-		if strings.HasPrefix(name, prefetchPrefix) {
-			_ = f.incoming.Remove(name) // retried at the next start
-		}
-	}
-}
-
 // takePrefetch returns the prefetch that probably has the content for a step, or nil. The caller must discard it.
 func (e *engine) takePrefetch(step reconcile.Step, item syncItem) *prefetch {
 	if step.Side != local || step.Kind != reconcile.Create && step.Kind != reconcile.Update {
 		return nil
 	}
+	if len(e.prefetching.active) == 0 {
+		return nil
+	}
+
+	// Abandoned attempts may have left others with the same key.
+	key := prefetchKey(item.On[remote].Place, item.On[remote].Size)
+	var longest string
+	var length int64
 	for id, p := range e.prefetching.active {
-		if p.target == item.On[remote].Place && p.size == item.On[remote].Size {
-			delete(e.prefetching.active, id)
-			return p
+		if !strings.HasPrefix(p.name, key) {
+			continue
+		}
+		if info, _ := e.incoming.Lookup(p.name); info.Size >= length {
+			longest, length = id, info.Size
 		}
 	}
-	return nil
+	p := e.prefetching.active[longest]
+	delete(e.prefetching.active, longest)
+	return p
 }
 
 // verifyPrefetch ends the transfer's prefetch, and cuts its file off where that stops matching the remote version. It sets

@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet/internal/faultproxy"
 )
 
 // forceRescan makes the next change feed response tell the client to list the whole drive again. The reason is "old" if
@@ -224,8 +225,11 @@ func TestSyncAvoidsKnownDataLossBugs(t *testing.T) {
 		},
 
 		"17 killed in a download": func(t *testing.T, client, peer *syncClient) {
-			// Stall the download after 7 of its 8 MiB.
+			// Stall the download after 7 of its 8 MiB. A prefetch would leave it less to do.
 			client.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+				if strings.Contains(r.URL.Path, "/uploads/") {
+					return faultproxy.ServerFault(), nil
+				}
 				resp, err := pass()
 				if err == nil && r.Header.Get("Range") != "" {
 					stalls, w := io.Pipe()

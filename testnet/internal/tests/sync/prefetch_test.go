@@ -85,7 +85,7 @@ func (c *syncClient) prefetched() (size int64) {
 	return size
 }
 
-// waitForFilm waits until both clients have the same file, and no prefetch is left.
+// waitForFilm waits until both clients have the same file.
 func waitForFilm(client, peer *syncClient, name string) {
 	client.t.Helper()
 	want := must.Value[[]byte](client.t)(os.ReadFile(filepath.Join(client.dir, name)))
@@ -93,7 +93,6 @@ func waitForFilm(client, peer *syncClient, name string) {
 		got, _ := os.ReadFile(filepath.Join(peer.dir, name))
 		return string(got) == string(want)
 	})
-	peer.waitFor("the removal of prefetch files", func() bool { return peer.prefetched() == 0 })
 }
 
 func startClientsOf(t *testing.T, drives ...*driveapi.Client) (client, peer *syncClient) {
@@ -125,6 +124,7 @@ func TestDownloadOverlapsAnUploadAtAnotherNode(t *testing.T) {
 		upload.released.Store(true)
 		waitForFilm(client, peer, "film")
 	})
+	peer.waitFor("the removal of the prefetch", func() bool { return peer.prefetched() == 0 })
 }
 
 func TestAbandonedUploadLeavesNothingOnOtherComputers(t *testing.T) {
@@ -158,9 +158,9 @@ func TestPrefetchNeverChangesTheResult(t *testing.T) {
 			peer.Disconnect()
 			peer.Restore()
 		},
-		"the prefetch is deleted": func(string) { peer.sh("rm .valise/incoming/prefetch-*") },
+		"the prefetch is deleted": func(string) { peer.sh("rm -f .valise/incoming/prefetch-*") },
 		"the prefetch is truncated": func(string) {
-			peer.sh("truncate -s 1000000 .valise/incoming/prefetch-*")
+			peer.sh("truncate -c -s 1000000 .valise/incoming/prefetch-*")
 		},
 		"the file changes": func(name string) {
 			f := must.Value[*os.File](t)(os.OpenFile(filepath.Join(client.dir, name), os.O_WRONLY, 0))
@@ -188,4 +188,17 @@ func TestPrefetchStartsOnceItsFolderExists(t *testing.T) {
 	peer.waitFor("the prefetch", func() bool { return peer.prefetched() > minPrefetched })
 	upload.released.Store(true)
 	waitForFilm(client, peer, "new/inner/film")
+}
+
+func TestPrefetchIsUsedAfterARestart(t *testing.T) {
+	t.Parallel()
+	client, peer := startClientsOnOneNode(t)
+	upload := saveFilm(client, peer, "film")
+	peer.stop(os.Kill)
+	upload.released.Store(true)
+	client.waitFor("the commit", func() bool {
+		_, err := client.drive.Stat(t.Context(), client.folder.ID, "film")
+		return err == nil
+	})
+	peer.TransfersAtMost(filmSize-minPrefetched/2, func() { waitForFilm(client, peer.start(), "film") })
 }
