@@ -48,7 +48,7 @@ func decoderOf(raw []byte, token string) transferDecoder {
 	return nil
 }
 
-// A shape is what all blocks for one link have in common. Text that somebody has added beside a block changes it.
+// A shape is the structure that all blocks for one link share. Text added beside a block changes its shape.
 type shape struct {
 	lines         int // of plain text, without the empty ones
 	before, after string
