@@ -133,6 +133,33 @@ func TestStampIsUnreliableForOneTickOfTheFileSystemClock(t *testing.T) {
 	})
 }
 
+func TestWriteAfterAwaitStableChangesTheStamp(t *testing.T) {
+	d := dirWith(t)
+	write := func() Stamp {
+		if err := d.WriteFile("a", []byte("same size"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		info, err := d.Lookup("a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info.Stamp
+	}
+	for range 50 {
+		before := write()
+		if d.clockHasPassed(time.Now().Add(time.Minute).UnixNano()) {
+			t.Fatal("a time in the future counts as passed")
+		}
+		d.AwaitStable(before, time.Minute)
+		if before.UntilStable() > 0 && !d.clockHasPassed(before.Changed) {
+			t.Fatal("the wait ended within the tick of the last write")
+		}
+		if after := write(); after == before {
+			t.Fatalf("a write left the stamp %+v unchanged", before)
+		}
+	}
+}
+
 func TestReadingAFileKeepsItsAccessTime(t *testing.T) {
 	d := dirWith(t, "a")
 	lastAccess := time.Unix(1e9, 0)

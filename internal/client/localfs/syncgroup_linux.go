@@ -17,7 +17,7 @@ const dirtyKiBPerFile = 1024
 func syncFileSystem(batch []*pendingSync) {
 	first := batch[0].file
 	var device unix.Stat_t
-	if !supportsSyncfs(first) || !dirtyAtMost(len(batch)*dirtyKiBPerFile) || unix.Fstat(int(first.Fd()), &device) != nil {
+	if !isCommonLocal(first) || !dirtyAtMost(len(batch)*dirtyKiBPerFile) || unix.Fstat(int(first.Fd()), &device) != nil {
 		return
 	}
 	if unix.Syncfs(int(first.Fd())) != nil { // the error may belong to any file
@@ -44,8 +44,9 @@ func syncFileSystem(batch []*pendingSync) {
 	}
 }
 
-// supportsSyncfs reports whether syncfs makes f durable. FUSE and network file systems may ignore it.
-func supportsSyncfs(f *os.File) bool {
+// isCommonLocal reports whether f is on a file system whose behaviour is known. FUSE and network file systems may ignore
+// syncfs, for example.
+func isCommonLocal(f *os.File) bool {
 	kinds := []uint32{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}
 	var s unix.Statfs_t
 	return unix.Fstatfs(int(f.Fd()), &s) == nil && slices.Contains(kinds, uint32(s.Type))

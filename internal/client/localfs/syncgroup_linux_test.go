@@ -54,7 +54,7 @@ func TestSyncGroupLeavesNoDirtyPages(t *testing.T) {
 		must.OK(t, errors.Join(syncTogether(t, files)...))
 		for i, f := range files {
 			var pages unix.Cachestat_t
-			if unix.Cachestat(uint(f.Fd()), new(unix.CachestatRange), &pages, 0) != nil || !supportsSyncfs(f) {
+			if unix.Cachestat(uint(f.Fd()), new(unix.CachestatRange), &pages, 0) != nil || !isCommonLocal(f) {
 				t.Skip("needs cachestat(2), and ext4, XFS or Btrfs")
 			}
 			if pages.Dirty+pages.Writeback > 0 {
