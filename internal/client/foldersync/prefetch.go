@@ -192,19 +192,35 @@ func (t *transfer) verifyPrefetch(ctx context.Context, hash io.Writer) error {
 	p := t.prefetch
 	stop := time.AfterFunc(drainTimeout, p.cancel)
 	defer stop.Stop()
-	<-p.done
 
 	file, err := t.incoming.OpenFile(p.name, os.O_RDWR, 0)
 	if err != nil {
 		return nil // download everything
 	}
 	defer file.Close()
-	length, err := t.client.CopyMatchingPrefix(ctx, t.remoteEntry(), hash, file)
+	length, err := t.client.CopyMatchingPrefix(ctx, t.remoteEntry(), hash, growingFile{file, p.done})
+	p.cancel()
+	<-p.done
 	if err != nil {
 		return err
 	}
 	t.prefetched = length
 	return file.Truncate(length)
+}
+
+// A growingFile lets verification begin while the last bytes of a prefetch are arriving.
+type growingFile struct {
+	file     *os.File
+	finished <-chan struct{}
+}
+
+// ReadAt reports the end of the file only once that is final.
+func (f growingFile) ReadAt(p []byte, offset int64) (int, error) {
+	if n, err := f.file.ReadAt(p, offset); !errors.Is(err, io.EOF) {
+		return n, err
+	}
+	<-f.finished
+	return f.file.ReadAt(p, offset)
 }
 
 // adoptPrefetch gives the prefetched file another name, and opens it.
