@@ -141,6 +141,9 @@ func (e *engine) run(ctx context.Context) error {
 		e.finishAll()
 		e.setError(e.save())
 	}
+	if errors.Is(err, driveapi.ErrLoggedOut) {
+		e.discardPrefetches()
+	}
 	if e.err != nil { // a failure of the state database takes precedence
 		return e.err
 	}

@@ -160,6 +160,14 @@ func (e *engine) expirePrefetches() {
 	}
 }
 
+// discardPrefetches removes all prefetched content, because this device has lost its access.
+func (e *engine) discardPrefetches() {
+	for _, p := range e.prefetching.active {
+		p.discard(e.folder)
+	}
+	clear(e.prefetching.active)
+}
+
 // takePrefetch returns the prefetch that probably has the content for a step, or nil. The caller must discard it.
 func (e *engine) takePrefetch(step reconcile.Step, item syncItem) *prefetch {
 	if step.Side != local || step.Kind != reconcile.Create && step.Kind != reconcile.Update {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
@@ -125,6 +126,20 @@ func TestDownloadOverlapsAnUploadAtAnotherNode(t *testing.T) {
 		waitForFilm(client, peer, "film")
 	})
 	peer.waitFor("the removal of the prefetch", func() bool { return peer.prefetched() == 0 })
+}
+
+func TestDisabledAccountKeepsNoPrefetch(t *testing.T) {
+	t.Parallel()
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
+	client, peer := startClientsOf(t, addUserWithDrive(t, ctx, cluster, "you@example.org"))
+	saveFilm(client, peer, "film")
+
+	_, err := cluster.Node(0).Admin().ChangeAccount(ctx, api.ChangeAccountRequest{Account: "you@example.org", Status: "disabled"})
+	must.OK(t, err)
+	peer.waitFor("the removal of the prefetch", func() bool { return peer.prefetched() == 0 })
+	if files := peer.files(); len(files) > 0 {
+		t.Errorf("the peer has %d files, want none", len(files))
+	}
 }
 
 func TestAbandonedUploadLeavesNothingOnOtherComputers(t *testing.T) {
