@@ -17,7 +17,8 @@ import (
 
 // This file is the mount's interface to the first listing, the phase in which a new backing folder receives the names
 // of the whole drive. A folder is complete once it has an entry for each of its names in the drive. The mount must not
-// show or change a folder's entries before that. The engine's side is in ondemand.go.
+// change a folder before that, and can only list it with the help of an index (folderindex.go). The engine's side is in
+// ondemand.go.
 
 const (
 	// completeDirName is the directory in .valise that has an empty file for each folder that is known to be complete.
@@ -33,13 +34,15 @@ type firstListing struct {
 
 	mu       sync.Mutex
 	requests map[localfs.Identity]*folderRequest
+	indexes  map[localfs.Identity]FolderIndex
 }
 
 // A folderRequest asks the engine to complete a folder. All callers that wait for that folder share it.
 type folderRequest struct {
-	folder localfs.Identity
-	done   chan struct{}
-	err    error // valid once done is closed
+	folder  localfs.Identity
+	indexed chan struct{} // closed when the folder has an index
+	done    chan struct{}
+	err     error // valid once done is closed
 }
 
 // request returns the open request for a folder, or a new one.
@@ -50,7 +53,7 @@ func (l *firstListing) request(folder localfs.Identity) *folderRequest {
 		l.requests = map[localfs.Identity]*folderRequest{}
 	}
 	if l.requests[folder] == nil {
-		l.requests[folder] = &folderRequest{folder: folder, done: make(chan struct{})}
+		l.requests[folder] = &folderRequest{folder: folder, indexed: make(chan struct{}), done: make(chan struct{})}
 	}
 	return l.requests[folder]
 }
@@ -94,20 +97,39 @@ func (v *Virtual) MarkComplete(folder localfs.Identity) {
 	if v.inFirstListing() {
 		_ = os.Mkdir(v.completeDir(), 0o700) // it may exist
 		_ = os.WriteFile(v.completeMarker(folder), nil, 0o600)
+		v.listing.mu.Lock()
+		defer v.listing.mu.Unlock()
+		delete(v.listing.indexes, folder)
 	}
 }
 
 // AwaitComplete gives a folder priority in the first listing, and waits until it is complete. It fails if the folder
 // cannot be completed now, for example because the server is unreachable or syncing is paused.
 func (v *Virtual) AwaitComplete(ctx context.Context, folder localfs.Identity) error {
-	control := v.control.Load()
+	return v.await(ctx, v.listing.request(folder), nil)
+}
+
+// AwaitNames is like AwaitComplete, but also returns once the folder has an index.
+func (v *Virtual) AwaitNames(ctx context.Context, folder localfs.Identity) error {
 	r := v.listing.request(folder)
-	for !v.IsComplete(folder) {
+	if v.Index(folder) != nil { // from an earlier request, which may have failed
+		notify(v.control.Load().queued)
+		return nil
+	}
+	return v.await(ctx, r, r.indexed)
+}
+
+// await waits until a requested folder is complete, or until sufficient is closed.
+func (v *Virtual) await(ctx context.Context, r *folderRequest, sufficient <-chan struct{}) error {
+	control := v.control.Load()
+	for !v.IsComplete(r.folder) {
 		if reason := control.downReason.Load(); reason != nil {
 			return errors.New(*reason)
 		}
 		notify(control.queued) // wakes the engine
 		select {
+		case <-sufficient:
+			return nil
 		case <-r.done:
 			return r.err
 		case <-ctx.Done():
@@ -125,5 +147,8 @@ func (v *Virtual) finishFirstListing() {
 	for _, r := range v.listing.openRequests() {
 		v.listing.respond(r, nil)
 	}
+	v.listing.mu.Lock()
+	v.listing.indexes = nil
+	v.listing.mu.Unlock()
 	_ = os.RemoveAll(v.completeDir()) // leftover markers are never read
 }

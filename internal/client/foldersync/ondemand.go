@@ -140,6 +140,7 @@ func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete
 		if err := e.saveIfChanged(); err != nil {
 			return false, err
 		}
+		e.publishIndex(r, missing)
 	}
 	e.onDemand.requested[r] = missing
 

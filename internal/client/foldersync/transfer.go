@@ -108,12 +108,12 @@ func (t *transfer) run(ctx context.Context) error {
 // write will change the file's stamp.
 func (t *transfer) openCompleteFile() (*os.File, error) {
 	disk, name := t.item.Disk, t.item.On[local].Name
-	time.Sleep(min(disk.UntilStable(), 2*time.Second-time.Since(t.started)))
 	dir, err := t.root.Folder(t.dir, t.dirID)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
+	dir.AwaitStable(disk.Stamp, 2*time.Second-time.Since(t.started))
 	if t.step.Kind == reconcile.Update && t.step.Side == local {
 		if err := checkUntouched(dir, t.item); err != nil {
 			return nil, err
@@ -354,8 +354,12 @@ func (t *transfer) mode(replaced []*os.File) fs.FileMode {
 			mode = info.Mode &^ 0o111
 		}
 	}
-	if t.item.Drive.Executable {
-		// Grant execute permission to everyone who has read permission.
+	return withExecutable(mode, t.item.Drive.Executable)
+}
+
+// withExecutable grants execute permission to everyone who has read permission, if executable is set.
+func withExecutable(mode fs.FileMode, executable bool) fs.FileMode {
+	if executable {
 		mode |= (mode & 0o444) >> 2
 	}
 	return mode

@@ -42,7 +42,13 @@ func (n *node) newHandle(fd int, writable bool) *handle {
 }
 
 // Open opens the backing file. It downloads nothing.
-func (n *node) Open(_ context.Context, flags uint32) (fs.FileHandle, uint32, unix.Errno) {
+func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, unix.Errno) {
+	if errno := n.awaitBacking(ctx); errno != 0 {
+		return nil, 0, errno
+	}
+	if flags&unix.O_ACCMODE != unix.O_RDONLY {
+		n.showRealTimes()
+	}
 	h, errno := n.openHandle(int(flags) & unix.O_ACCMODE)
 	if errno != 0 {
 		return nil, 0, errno

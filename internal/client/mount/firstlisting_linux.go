@@ -4,29 +4,57 @@ import (
 	"context"
 	"os"
 	"path"
+	"sync/atomic"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
 // During the first listing of the drive, a folder in the backing folder may be incomplete: it lacks some of the drive's
-// names. Every operation that depends on a folder's entries first waits here until the sync engine has completed it.
+// names. An operation that changes a folder first waits here until the sync engine has completed it. One that only reads
+// its entries can also use an index (indexed_linux.go).
 
-// awaitComplete waits until this folder is complete.
-func (n *node) awaitComplete(ctx context.Context) unix.Errno {
-	if !n.IsDir() || n.virtual.IsComplete(n.identity) {
-		return 0
+// prepareChange waits until this node has its backing file and, if it is a folder, is complete.
+func (n *node) prepareChange(ctx context.Context) unix.Errno {
+	if errno := n.awaitBacking(ctx); errno != 0 {
+		return errno
 	}
-	return n.awaitFolder(ctx, n.identity, n.path())
+	if n.IsDir() && !n.virtual.IsComplete(n.identity()) {
+		if errno := n.awaitFolder(ctx, n.identity(), n.path()); errno != 0 {
+			return errno
+		}
+	}
+	n.showRealTimes()
+	return 0
 }
 
-// awaitFolder waits until a folder is complete. If that fails, it notifies the user and returns EIO.
-func (fsys *fileSystem) awaitFolder(request context.Context, folder localfs.Identity, relPath string) unix.Errno {
+// awaitNames waits until this folder's names are known. It returns their index, or nil if the folder is complete.
+func (n *node) awaitNames(ctx context.Context) (foldersync.FolderIndex, unix.Errno) {
+	if errno := n.awaitBacking(ctx); errno != 0 {
+		return nil, errno
+	}
+	folder := n.identity()
+	if n.virtual.IsComplete(folder) {
+		return nil, 0
+	}
+	errno := n.awaitEngine(ctx, n.path(), func(ctx context.Context) error { return n.virtual.AwaitNames(ctx, folder) })
+	return n.virtual.Index(folder), errno
+}
+
+// awaitFolder waits until a folder is complete.
+func (fsys *fileSystem) awaitFolder(ctx context.Context, folder localfs.Identity, relPath string) unix.Errno {
 	if fsys.virtual.IsComplete(folder) {
 		return 0
 	}
+	return fsys.awaitEngine(ctx, relPath, func(ctx context.Context) error { return fsys.virtual.AwaitComplete(ctx, folder) })
+}
+
+// awaitEngine calls wait for the folder at relPath. If that fails, it notifies the user and returns EIO.
+func (fsys *fileSystem) awaitEngine(request context.Context, relPath string, wait func(context.Context) error) unix.Errno {
 	ctx, cancel := untilKilled(request)
 	defer cancel()
 	ctx, abort := context.WithCancel(ctx)
@@ -34,7 +62,7 @@ func (fsys *fileSystem) awaitFolder(request context.Context, folder localfs.Iden
 	stop := context.AfterFunc(fsys.cache.ctx, abort) // the sync has ended
 	defer stop()
 
-	err := fsys.virtual.AwaitComplete(ctx, folder)
+	err := wait(ctx)
 	if err == nil {
 		return 0
 	}
@@ -50,7 +78,7 @@ func (n *node) awaitChild(ctx context.Context, name string, recursive bool) unix
 	if n.listed.Load() {
 		return 0
 	}
-	return n.withDirFD(name, func(dirFD int) error {
+	return n.withDirFD(ctx, name, func(dirFD int) error {
 		return n.awaitEntry(ctx, dirFD, path.Join(n.path(), name), recursive)
 	})
 }
@@ -93,7 +121,12 @@ func (fsys *fileSystem) awaitEntry(ctx context.Context, dirFD int, relPath strin
 // awaitRename waits for the folders on which a rename depends. A folder that is replaced must really be empty. One that
 // gets another parent may enter or leave a shared folder, and the sync then moves only the files that exist locally.
 func (n *node) awaitRename(ctx context.Context, name string, to *node, newName string, flags uint32) unix.Errno {
-	changesParent := n.identity != to.identity
+	for _, parent := range []*node{n, to} {
+		if errno := parent.prepareChange(ctx); errno != 0 {
+			return errno
+		}
+	}
+	changesParent := n.identity() != to.identity()
 	if changesParent {
 		if errno := n.awaitChild(ctx, name, true /* recursive */); errno != 0 {
 			return errno
@@ -102,10 +135,43 @@ func (n *node) awaitRename(ctx context.Context, name string, to *node, newName s
 	return to.awaitChild(ctx, newName, changesParent && flags&unix.RENAME_EXCHANGE != 0)
 }
 
-// maskLinkCount gives an incomplete folder a link count of 1, which means that the number of its subfolders is unknown.
-// Some programs would otherwise skip them.
-func (fsys *fileSystem) maskLinkCount(identity localfs.Identity, attr *fuse.Attr) {
-	if attr.IsDir() && !fsys.virtual.IsComplete(identity) {
+// firstTimes holds the attributes that a node had when it was first looked up, as far as the first listing changes them.
+type firstTimes struct {
+	modified, changed time.Time
+	size              uint64
+	// finished is the backing file's change time in Unix nanoseconds, as first seen after the sync engine had finished
+	// creating or filling it.
+	finished atomic.Int64
+}
+
+func newFirstTimes(attr *fuse.Attr) *firstTimes {
+	return &firstTimes{modified: attr.ModTime(), changed: attr.ChangeTime(), size: attr.Size}
+}
+
+// hideFirstListing removes the effects of the first listing from a backing file's attributes. Programs such as tar
+// would otherwise report that it changed while they read it.
+func (n *node) hideFirstListing(attr *fuse.Attr) {
+	first := n.firstTimes
+	if first == nil {
+		return
+	}
+	if attr.IsDir() && !n.virtual.IsComplete(n.identity()) {
+		// A link count of 1 means that the number of subfolders is unknown. Some programs would otherwise skip them.
 		attr.Nlink = min(attr.Nlink, 1)
+	} else {
+		changed := attr.ChangeTime().UnixNano()
+		first.finished.CompareAndSwap(0, changed)
+		if changed != first.finished.Load() {
+			return
+		}
+	}
+	attr.SetTimes(nil, &first.modified, &first.changed)
+	attr.Size = first.size
+}
+
+// showRealTimes ends the effect of hideFirstListing. It must precede any change to the node through the mount.
+func (n *node) showRealTimes() {
+	if n.firstTimes != nil {
+		n.firstTimes.finished.Store(-1)
 	}
 }

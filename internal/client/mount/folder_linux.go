@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/valise-mail/valise/internal/client/foldersync"
+	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
 // This file implements the FUSE operations on folders. Each is passed through to the backing folder, a local directory
@@ -26,19 +27,50 @@ func (n *node) childInode(ctx context.Context, dirFD int, name string, out *fuse
 	if err != nil {
 		return nil, err
 	}
-	n.maskLinkCount(identity, &out.Attr)
-
-	id := fs.StableAttr{Mode: out.Mode & unix.S_IFMT, Ino: identity.Inode, Gen: uint64(identity.Born)}
-	if known := n.GetChild(name); known != nil && known.StableAttr() == id {
-		return known, nil
-	}
-	return n.NewInode(ctx, &node{fileSystem: n.fileSystem, identity: identity}, id), nil
+	child := n.nodeOf(ctx, name, identity, &out.Attr)
+	child.hideFirstListing(&out.Attr)
+	return &child.Inode, nil
 }
 
-// withDirFD calls fn with this folder's descriptor, unless name is the protected .valise directory.
-func (n *node) withDirFD(name string, fn func(dirFD int) error) unix.Errno {
+// nodeOf returns the node of the backing file that has name in this folder.
+func (n *node) nodeOf(ctx context.Context, name string, identity localfs.Identity, attr *fuse.Attr) *node {
+	if known := n.knownChild(name); known != nil {
+		known.adopt(identity, attr)
+		if known.identity() == identity && known.Mode() == attr.Mode&unix.S_IFMT {
+			return known
+		}
+	}
+	if adopter := n.adopterOf(identity.Inode); adopter != nil && adopter.identity() == identity {
+		return adopter // under another name
+	}
+
+	child := &node{fileSystem: n.fileSystem}
+	child.backingID.Store(&identity)
+	if attr.IsDir() && !n.virtual.IsComplete(identity) {
+		child.firstTimes = newFirstTimes(attr)
+	}
+	n.NewInode(ctx, child, fs.StableAttr{Mode: attr.Mode & unix.S_IFMT, Ino: identity.Inode, Gen: uint64(identity.Born)})
+	return child
+}
+
+// knownChild returns the node that the kernel has for name, or nil.
+func (n *node) knownChild(name string) *node {
+	known := n.GetChild(name)
+	if known == nil {
+		return nil
+	}
+	child, _ := known.Operations().(*node)
+	return child
+}
+
+// withDirFD calls fn with this folder's descriptor, so that it can change the entry name. It first waits until the
+// folder is complete. The .valise directory is protected.
+func (n *node) withDirFD(ctx context.Context, name string, fn func(dirFD int) error) unix.Errno {
 	if n.isMetaDir(name) {
 		return unix.EPERM
+	}
+	if errno := n.prepareChange(ctx); errno != 0 {
+		return errno
 	}
 	return withPinned(n.pin, fn)
 }
@@ -47,7 +79,7 @@ func (n *node) withDirFD(name string, fn func(dirFD int) error) unix.Errno {
 func (n *node) addChild(
 	ctx context.Context, name string, out *fuse.EntryOut, create func(dirFD int) error,
 ) (child *fs.Inode, errno unix.Errno) {
-	errno = n.withDirFD(name, func(dirFD int) (err error) {
+	errno = n.withDirFD(ctx, name, func(dirFD int) (err error) {
 		if err := create(dirFD); err != nil {
 			return err
 		}
@@ -57,23 +89,32 @@ func (n *node) addChild(
 	return child, errno
 }
 
-// Lookup returns the inode of an entry. The kernel looks up every name before it creates, moves or removes it, so those
-// operations also find this folder complete.
+// Lookup returns the inode of an entry.
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, unix.Errno) {
 	if n.isMetaDir(name) {
 		out.Mode = 0o500
 		return n.GetChild(name), 0
 	}
-	if errno := n.awaitComplete(ctx); errno != 0 {
-		return nil, errno
+	index := n.virtual.Index(n.identity())
+	if index == nil {
+		var errno unix.Errno
+		if index, errno = n.awaitNames(ctx); errno != 0 {
+			return nil, errno
+		}
+	}
+	if entry, ok := index.Find(name); ok {
+		return n.lookupIndexed(ctx, entry, out), 0
 	}
 	return n.lookupLocal(ctx, name, out)
 }
 
 // lookupLocal returns the inode of an entry in the backing folder, without waiting for the sync engine.
-func (n *node) lookupLocal(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, unix.Errno) {
-	alreadyExists := func(int) error { return nil }
-	return n.addChild(ctx, name, out, alreadyExists)
+func (n *node) lookupLocal(ctx context.Context, name string, out *fuse.EntryOut) (child *fs.Inode, errno unix.Errno) {
+	errno = withPinned(n.pin, func(dirFD int) (err error) {
+		child, err = n.childInode(ctx, dirFD, name, out)
+		return err
+	})
+	return child, errno
 }
 
 // Mkdir creates a folder. The kernel has already applied the caller's umask, so a chmod undoes that of this process.
@@ -115,6 +156,9 @@ func (n *node) Link(
 	if !ok {
 		return nil, unix.EPERM
 	}
+	if errno := old.awaitBacking(ctx); errno != 0 {
+		return nil, errno
+	}
 	if errno := old.prepareMove(ctx, n, name); errno != 0 {
 		return nil, errno
 	}
@@ -133,7 +177,7 @@ func (n *node) Link(
 func (n *node) Create(
 	ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut,
 ) (child *fs.Inode, f fs.FileHandle, _ uint32, errno unix.Errno) {
-	errno = n.withDirFD(name, func(dirFD int) error {
+	errno = n.withDirFD(ctx, name, func(dirFD int) error {
 		fd, err := unix.Openat(dirFD, name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, mode)
 		if err == unix.EEXIST && flags&unix.O_EXCL == 0 { // just created by the sync engine; make the kernel retry
 			return unix.ESTALE
@@ -151,7 +195,7 @@ func (n *node) Create(
 func (n *node) Tmpfile(
 	ctx context.Context, _, mode uint32, out *fuse.EntryOut,
 ) (child *fs.Inode, f fs.FileHandle, _ uint32, errno unix.Errno) {
-	errno = withPinned(n.pin, func(dirFD int) error {
+	errno = n.withDirFD(ctx, "", func(dirFD int) error {
 		fd, err := unix.Openat(dirFD, ".", unix.O_RDWR|unix.O_TMPFILE|unix.O_CLOEXEC, mode)
 		if err != nil {
 			return err
@@ -179,12 +223,12 @@ func (n *node) finishCreate(
 }
 
 // Unlink removes a file.
-func (n *node) Unlink(_ context.Context, name string) unix.Errno {
-	return n.remove(name, 0)
+func (n *node) Unlink(ctx context.Context, name string) unix.Errno {
+	return n.remove(ctx, name, 0)
 }
 
-func (n *node) remove(name string, flags int) unix.Errno {
-	return n.withDirFD(name, func(dirFD int) error {
+func (n *node) remove(ctx context.Context, name string, flags int) unix.Errno {
+	return n.withDirFD(ctx, name, func(dirFD int) error {
 		return n.removeName(dirFD, name, func() error { return unix.Unlinkat(dirFD, name, flags) })
 	})
 }
@@ -194,7 +238,7 @@ func (n *node) Rmdir(ctx context.Context, name string) unix.Errno {
 	if errno := n.awaitChild(ctx, name, false /* recursive */); errno != 0 {
 		return errno
 	}
-	return n.remove(name, unix.AT_REMOVEDIR)
+	return n.remove(ctx, name, unix.AT_REMOVEDIR)
 }
 
 // Rename moves an entry, or exchanges two, as renameat2(2) does.
@@ -217,7 +261,7 @@ func (n *node) Rename(
 		return errno
 	}
 
-	return n.withDirFD(name, func(oldDirFD int) error {
+	return n.withDirFD(ctx, name, func(oldDirFD int) error {
 		newDirFD, err := to.pin()
 		if err != nil {
 			return err
@@ -280,58 +324,4 @@ func (n *node) prepareMove(ctx context.Context, to *node, name string) unix.Errn
 		return unix.EXDEV
 	}
 	return errno
-}
-
-// A listing is an open folder.
-type listing struct {
-	stream
-	node *node
-	fd   int
-}
-
-// A stream is the result of fs.NewLoopbackDirStreamFd.
-type stream interface {
-	fs.FileReaddirenter
-	fs.FileSeekdirer
-	fs.FileFsyncdirer
-	fs.FileReleasedirer
-}
-
-// OpendirHandle opens the folder for listing.
-func (n *node) OpendirHandle(ctx context.Context, _ uint32) (f fs.FileHandle, _ uint32, errno unix.Errno) {
-	if errno := n.awaitComplete(ctx); errno != 0 {
-		return nil, 0, errno
-	}
-	errno = withPinned(n.pin, func(dirFD int) error {
-		fd, err := unix.Openat(dirFD, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return err
-		}
-		entries, _ := fs.NewLoopbackDirStreamFd(fd) // cannot fail, since it does not read yet
-		n.addOpenFD(fd)
-		f = &listing{stream: entries.(stream), node: n, fd: fd}
-		return nil
-	})
-	return f, 0, errno
-}
-
-// Readdirent returns the next entry. It skips the .valise directory.
-func (l *listing) Readdirent(ctx context.Context) (*fuse.DirEntry, unix.Errno) {
-	for {
-		if e, errno := l.stream.Readdirent(ctx); e == nil || errno != 0 || !l.node.isMetaDir(e.Name) {
-			return e, errno
-		}
-	}
-}
-
-// Lookup returns the inode of a listed entry, for READDIRPLUS.
-func (l *listing) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, unix.Errno) {
-	child, err := l.node.childInode(ctx, l.fd, name, out)
-	return child, errnoOf(err)
-}
-
-// Releasedir closes the folder.
-func (l *listing) Releasedir(ctx context.Context, flags uint32) {
-	l.node.removeOpenFD(l.fd)
-	l.stream.Releasedir(ctx, flags)
 }

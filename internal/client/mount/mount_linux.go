@@ -44,8 +44,9 @@ type fileSystem struct {
 	nameMu     sync.RWMutex // held while an unlink or rename removes a name
 	lastRename atomic.Int64 // Unix nanoseconds
 
-	mu      sync.Mutex
-	openFDs map[localfs.Identity][]int // descriptors, one for each handle
+	mu       sync.Mutex
+	openFDs  map[localfs.Identity][]int // descriptors, one for each handle
+	adopters map[uint64]*node           // indexed nodes that the kernel knows, by the inode number of their backing file
 }
 
 // Check validates the configuration. It also detaches a stale mount that a killed process left at c.Dir.
@@ -77,7 +78,7 @@ func Check(c Config) error {
 
 // Run mounts the drive until ctx is done or it is unmounted. It returns the final sync status.
 func Run(ctx context.Context, c Config) (status foldersync.Status, err error) {
-	fsys := &fileSystem{Config: c, openFDs: map[localfs.Identity][]int{}}
+	fsys := &fileSystem{Config: c, openFDs: map[localfs.Identity][]int{}, adopters: map[uint64]*node{}}
 	if err := Check(c); err != nil {
 		return status, err
 	}
@@ -94,7 +95,10 @@ func Run(ctx context.Context, c Config) (status foldersync.Status, err error) {
 	fsys.cache = newCache(syncCtx, filepath.Join(c.Store, "cache"), c)
 	fsys.root = &node{fileSystem: fsys}
 	rootInfo, _ := localfs.Describe(fsys.backing) // already succeeded in openStore
-	fsys.root.identity = rootInfo.Identity
+	fsys.root.backingID.Store(&rootInfo.Identity)
+	var rootAttr fuse.Attr
+	_, _ = statx(int(fsys.backing.Fd()), "", &rootAttr)
+	fsys.root.firstTimes = newFirstTimes(&rootAttr)
 	tree := fs.NewNodeFS(fsys.root, &fs.Options{
 		EntryTimeout:    new(kernelCacheTimeout),
 		AttrTimeout:     new(kernelCacheTimeout),

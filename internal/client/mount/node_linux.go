@@ -30,13 +30,23 @@ import (
 type node struct {
 	fs.Inode
 	*fileSystem
-	identity localfs.Identity
+	backingID  atomic.Pointer[localfs.Identity] // nil while an indexed node has no backing file
+	indexed    *indexedEntry                    // set if the node was looked up in an index
+	firstTimes *firstTimes                      // set if it was looked up before the first listing had finished it
 
 	hydrateMu   sync.Mutex                          // held while a placeholder is filled with its content
 	placeholder atomic.Pointer[placeholder.Version] // set while an open file is a placeholder
 	// deleted is an O_PATH descriptor, held from the removal of the last name until the kernel forgets the node. It is
 	// guarded by fileSystem.mu.
 	deleted *os.File
+}
+
+// identity identifies the backing file. It is zero if there is none yet.
+func (n *node) identity() localfs.Identity {
+	if identity := n.backingID.Load(); identity != nil {
+		return *identity
+	}
+	return localfs.Identity{}
 }
 
 // path returns the node's path relative to the root, or "" if it was unlinked.
@@ -107,7 +117,7 @@ func (n *node) removeName(dirFD int, name string, fn func() error) error {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		old, ok := known.Operations().(*node)
-		if ok && old.identity == identity && old.deleted == nil {
+		if ok && old.identity() == identity && old.deleted == nil {
 			old.deleted = os.NewFile(uintptr(fd), "")
 			return err
 		}
@@ -121,6 +131,9 @@ func (n *node) OnForget() {
 	n.mu.Lock()
 	deleted := n.deleted
 	n.deleted = nil
+	if inode := n.identity().Inode; n.adopters[inode] == n {
+		delete(n.adopters, inode)
+	}
 	n.mu.Unlock()
 	deleted.Close()
 }
@@ -134,7 +147,12 @@ func (n *node) pinByPath() (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	if identity, err := statx(fd, "", new(fuse.Attr)); err != nil || identity != n.identity {
+	var attr fuse.Attr
+	identity, err := statx(fd, "", &attr)
+	if err == nil {
+		n.adopt(identity, &attr)
+	}
+	if err != nil || identity != n.identity() {
 		unix.Close(fd)
 		return -1, unix.ESTALE
 	}
@@ -164,7 +182,7 @@ func (n *node) pinOpen() (int, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if open := n.openFDs[n.identity]; len(open) > 0 {
+	if open := n.openFDs[n.identity()]; len(open) > 0 {
 		return unix.Open(procPath(open[0]), unix.O_PATH|unix.O_CLOEXEC, 0)
 	}
 	return -1, err
@@ -182,6 +200,8 @@ func withPinned(pin func() (int, error), fn func(fd int) error) unix.Errno {
 
 // procPath returns a path that refers to an open file, even after a rename.
 func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
+
+const blockSize = 128 << 10 // the preferred size of reads and writes
 
 // statx reads the attributes of name in the directory fd, or of fd itself if name is "". It returns the inode number
 // and birth time.
@@ -201,23 +221,27 @@ func statx(fd int, name string, out *fuse.Attr) (localfs.Identity, error) {
 		Mtimensec: s.Mtime.Nsec,
 		Ctimensec: s.Ctime.Nsec,
 		Blocks:    max(s.Blocks, (s.Size+511)/512), // otherwise tar and cp would treat a placeholder as sparse
-		Blksize:   128 << 10,
+		Blksize:   blockSize,
 	}
 	return localfs.Identity{Inode: s.Ino, Born: s.Btime.Sec*1e9 + int64(s.Btime.Nsec)}, err
 }
 
 // Getattr returns the attributes of the backing file.
 func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) unix.Errno {
+	if n.isOnlyIndexed() {
+		out.Attr = n.indexed.attr()
+		return 0
+	}
 	return withPinned(n.pinOpen, func(fd int) error {
 		_, err := statx(fd, "", &out.Attr)
-		n.maskLinkCount(n.identity, &out.Attr)
+		n.hideFirstListing(&out.Attr)
 		return err
 	})
 }
 
 // Setattr changes the size, mode, owner and times, as far as they are set in the request.
 func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) unix.Errno {
-	if errno := n.awaitComplete(ctx); errno != 0 { // the sync engine could not fill a read-only folder
+	if errno := n.prepareChange(ctx); errno != 0 { // the sync engine could not fill a read-only folder
 		return errno
 	}
 	if size, ok := in.GetSize(); ok {
@@ -334,14 +358,14 @@ func (fsys *fileSystem) followMove(from, to string) {
 func (n *node) addOpenFD(fd int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.openFDs[n.identity] = append(n.openFDs[n.identity], fd)
+	n.openFDs[n.identity()] = append(n.openFDs[n.identity()], fd)
 }
 
 func (n *node) removeOpenFD(fd int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.openFDs[n.identity] = slices.DeleteFunc(n.openFDs[n.identity], func(other int) bool { return other == fd })
-	if len(n.openFDs[n.identity]) == 0 {
-		delete(n.openFDs, n.identity)
+	n.openFDs[n.identity()] = slices.DeleteFunc(n.openFDs[n.identity()], func(other int) bool { return other == fd })
+	if len(n.openFDs[n.identity()]) == 0 {
+		delete(n.openFDs, n.identity())
 	}
 }

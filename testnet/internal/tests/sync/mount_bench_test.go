@@ -102,6 +102,8 @@ func measureMount(b *testing.B, binary string, drive *driveapi.Client, script st
 	timed("first-byte", func() { readFirstBytes(b, disk+"cold", 1) })
 	listLong(b, disk+"many", "Invoice", 10_000)
 	times["until-10000-listed"] = time.Since(launched)
+	readFirstBytes(b, disk+"many/Invoice 9999", 1)
+	times["until-one-of-10000-read"] = time.Since(launched)
 	time.Sleep(time.Second) // both tools let the kernel cache attributes for this long
 	timed("list", func() { listLong(b, disk+"many", "Invoice", 10_000) })
 	timed("1GiB", func() { readFirstBytes(b, disk+"large", 1<<30) })

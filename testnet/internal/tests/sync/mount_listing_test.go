@@ -111,7 +111,85 @@ func (c *syncClient) crashWithUnsavedFolder() {
 	must.OK(c.t, os.RemoveAll(metaDir+"/complete"))
 }
 
+// startOfflineWithIndex mounts a store whose state has the names in the folder d, but which has none of their files.
+// The sync engine does not create them before the case calls Restore.
+func (c *syncClient) startOfflineWithIndex() {
+	c.start().sh("ls")
+	c.waitForMessage(`"Work/d/e"`)
+	c.Disconnect()
+	c.restart()
+	c.expectOutput("ls d", "b c e")
+	if entries, err := os.ReadDir(c.store + "/files/Work/d"); err != nil || len(entries) > 0 {
+		c.t.Fatalf("the backing folder has %d entries (%v), want none", len(entries), err)
+	}
+}
+
+// fillFolder uploads numbered files into the folder "empty".
+func (c *syncClient) fillFolder(files int) {
+	peer := newSyncClient(c.t, c.drive, "Work/empty", c.t.TempDir())
+	peer.sh(fmt.Sprintf("for i in $(seq %d); do echo $i >$i; done", files))
+	peer.start().waitInSync()
+	peer.stop(os.Interrupt)
+}
+
 var firstListingCases = map[string]func(t *testing.T, c *syncClient){
+	"indexed entries keep their attributes": func(t *testing.T, c *syncClient) {
+		c.startOfflineWithIndex()
+		const describe = "stat -c '%n %i %A %s %u %y %z' d d/b d/e; ls -i d"
+		before := c.sh(describe)
+		c.expectOutput("test -e d/none || echo absent", "absent")
+
+		c.Restore()
+		c.expectOutput("cat d/b d/e/f", "2 4")
+		c.waitInSync()
+		if after := c.sh(strings.Replace(describe, "stat", "stat --cached=never", 1)); after != before {
+			t.Errorf("the attributes were\n%s\nand are now\n%s", before, after)
+		}
+
+		c.expectOutput("ln d/b link; test d/b -ef link && echo 6 >>link; cat d/b", "2 6")
+		c.expectOutput("touch -d @1 d/c d/e; stat --cached=never -c %Y d/c d/e", "1 1")
+	},
+
+	"an indexed folder is not changed before it is complete": func(t *testing.T, c *syncClient) {
+		c.startOfflineWithIndex()
+		c.expectErrno(os.WriteFile(c.dir+"/d/b", nil, 0o600), unix.EIO)
+		c.expectErrno(os.WriteFile(c.dir+"/d/new", nil, 0o600), unix.EIO)
+		c.expectErrno(unix.Unlink(c.dir+"/d/b"), unix.EIO)
+		c.expectErrno(unix.Rename(c.dir+"/a", c.dir+"/d/b"), unix.EIO)
+		c.expectErrno(unix.Rmdir(c.dir+"/d"), unix.EIO)
+
+		c.Restore()
+		c.sh("mv d/b d/g; rm d/c; mv d/e e; echo 6 >d/new")
+		c.syncsTo("a=1 d/ d/g=2 d/new=6 e/ e/f=4 empty/ last/ last/z=5")
+	},
+
+	"an indexed file changes before it is created": func(t *testing.T, c *syncClient) {
+		c.startOfflineWithIndex()
+		c.sh("ls -l d")
+		c.apply("put d/b longer; rm d/c")
+		c.Restore()
+		c.expectOutput("cat d/b; cat d/c 2>/dev/null || echo ' gone'; ls d", "longer gone b e")
+	},
+
+	"a large folder is archived and copied at once": func(t *testing.T, c *syncClient) {
+		c.fillFolder(300)
+		c.Restore()
+		c.start().expectOutput(fmt.Sprintf("tar cf %[1]s/a.tar empty 2>&1; tar tf %[1]s/a.tar | wc -l", t.TempDir()), "301")
+
+		c.stop(os.Interrupt)
+		c.store = t.TempDir()
+		c.start().expectOutput(fmt.Sprintf("cp -a empty %[1]s 2>&1; cat %[1]s/empty/300", t.TempDir()), "300")
+	},
+
+	"a listed folder stays visible offline after a crash": func(t *testing.T, c *syncClient) {
+		c.fillFolder(600)
+		c.Restore()
+		c.start().expectOutput("ls empty | wc -l", "600")
+		c.stop(os.Kill)
+		c.Disconnect()
+		c.start().expectOutput("ls -l empty | grep -c '^-'", "600")
+	},
+
 	"folders are listed on demand": func(t *testing.T, c *syncClient) {
 		c.start().expectOutput("stat -c %h d; cat d/e/f; ls . d empty", "1 4 .: a d empty last d: b c e empty:")
 		if status := c.status(); status.Same || !status.Listing || !status.NothingToUpload() {
@@ -219,9 +297,7 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 
 	"crashes while a large folder is created": func(t *testing.T, c *syncClient) {
 		const files = 1200
-		peer := newSyncClient(t, c.drive, "Work/empty", t.TempDir())
-		peer.sh(fmt.Sprintf("for i in $(seq %d); do echo $i >$i; done", files))
-		peer.start().waitInSync()
+		c.fillFolder(files)
 		c.Restore()
 		for _, created := range []int{1, files / 2} {
 			c.start().waitFor("placeholders", func() bool {

@@ -1,0 +1,175 @@
+package mount
+
+import (
+	"context"
+	"os"
+	"path"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/valise-mail/valise/internal/client/foldersync"
+	"github.com/valise-mail/valise/internal/client/localfs"
+)
+
+// During the first listing, a large folder is listed from the sync engine's index while its placeholders are still
+// being created. The node of an indexed entry has no backing file at first, and can only report its attributes. It
+// adopts that file later, and keeps its inode number, because programs such as cp fail if that changes between a stat
+// and an open.
+
+// indexedInodeBase is above the inode numbers of local file systems, and below those that go-fuse assigns.
+const indexedInodeBase = 1 << 62
+
+// An indexedEntry is the origin of a node that was looked up in an index.
+type indexedEntry struct {
+	foldersync.IndexEntry
+	folder localfs.Identity
+}
+
+func fileTypeOf(entry foldersync.IndexEntry) uint32 {
+	if entry.Mode.IsDir() {
+		return unix.S_IFDIR
+	}
+	return unix.S_IFREG
+}
+
+func (entry *indexedEntry) attr() fuse.Attr {
+	attr := fuse.Attr{
+		Size:    uint64(entry.Size),
+		Blocks:  (uint64(entry.Size) + 511) / 512,
+		Blksize: blockSize,
+		Mode:    fileTypeOf(entry.IndexEntry) | uint32(entry.Mode.Perm()),
+		Nlink:   1,
+		Owner:   processOwner,
+	}
+	modified := time.Unix(0, entry.Modified)
+	attr.SetTimes(&modified, &modified, &modified)
+	return attr
+}
+
+var processOwner = fuse.Owner{Uid: uint32(os.Geteuid()), Gid: uint32(os.Getegid())}
+
+// lookupIndexed returns the inode of an entry in this folder's index.
+func (n *node) lookupIndexed(ctx context.Context, entry foldersync.IndexEntry, out *fuse.EntryOut) *fs.Inode {
+	child := &node{fileSystem: n.fileSystem, indexed: &indexedEntry{IndexEntry: entry, folder: n.identity()}}
+	out.Attr = child.indexed.attr()
+	child.firstTimes = newFirstTimes(&out.Attr)
+
+	// go-fuse returns the existing node if it has one with the same ID. The generation differs if the entry has been
+	// changed or moved since.
+	generation := uint64(entry.Modified+entry.Size) + n.identity().Inode
+	id := fs.StableAttr{Mode: fileTypeOf(entry), Ino: indexedInodeBase + entry.ID, Gen: generation}
+	return n.NewInode(ctx, child, id)
+}
+
+// isOnlyIndexed reports whether the node still stands for an entry of an index.
+func (n *node) isOnlyIndexed() bool {
+	return n.indexed != nil && n.backingID.Load() == nil && n.virtual.Index(n.indexed.folder) != nil
+}
+
+// awaitBacking waits until an indexed node has its backing file. It returns ESTALE if the entry has changed in the
+// drive meanwhile.
+func (n *node) awaitBacking(ctx context.Context) unix.Errno {
+	if n.indexed == nil {
+		return 0
+	}
+	if errno := n.awaitFolder(ctx, n.indexed.folder, path.Dir(n.path())); errno != 0 {
+		return errno
+	}
+	if n.backingID.Load() != nil {
+		return 0
+	}
+	return withPinned(n.pin, func(int) error { return nil })
+}
+
+// adopt makes a file the backing file of an indexed node that has none, if it is the file that the index described.
+func (n *node) adopt(identity localfs.Identity, attr *fuse.Attr) {
+	if n.indexed == nil || n.backingID.Load() != nil || attr.Mode&unix.S_IFMT != n.Mode() {
+		return
+	}
+	sameVersion := attr.Size == uint64(n.indexed.Size) && attr.ModTime().UnixNano() == n.indexed.Modified
+	if !attr.IsDir() && !sameVersion {
+		return
+	}
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.backingID.CompareAndSwap(nil, &identity) {
+		n.adopters[identity.Inode] = n
+	}
+}
+
+// adopterOf returns the indexed node that has adopted the backing file with an inode number, or nil.
+func (fsys *fileSystem) adopterOf(inode uint64) *node {
+	fsys.mu.Lock()
+	defer fsys.mu.Unlock()
+	return fsys.adopters[inode]
+}
+
+// An indexListing is an open folder that was incomplete when it was opened.
+type indexListing struct {
+	node    *node
+	entries []fuse.DirEntry
+	next    int
+}
+
+// load combines the entries of the index with those of the backing folder.
+func (l *indexListing) load(ctx context.Context) unix.Errno {
+	// The index is fetched first. If it is gone, the backing folder is complete.
+	index := l.node.virtual.Index(l.node.identity())
+	local, errno := l.node.openListing()
+	if errno != 0 {
+		return errno
+	}
+	defer local.Releasedir(ctx, 0)
+
+	l.entries = make([]fuse.DirEntry, 0, len(index))
+	for {
+		entry, errno := local.Readdirent(ctx)
+		if errno != 0 {
+			return errno
+		}
+		if entry == nil {
+			break
+		}
+		if _, isIndexed := index.Find(entry.Name); !isIndexed {
+			l.entries = append(l.entries, *entry)
+		}
+	}
+	for _, entry := range index {
+		l.entries = append(l.entries, fuse.DirEntry{Name: entry.Name, Mode: fileTypeOf(entry), Ino: indexedInodeBase + entry.ID})
+	}
+	return 0
+}
+
+// Readdirent returns the next entry.
+func (l *indexListing) Readdirent(context.Context) (*fuse.DirEntry, unix.Errno) {
+	if l.next >= len(l.entries) {
+		return nil, 0
+	}
+	entry := l.entries[l.next]
+	l.next++
+	entry.Off = uint64(l.next)
+	return &entry, 0
+}
+
+// Seekdir sets the position. Rewinding also reads the folder again, as POSIX requires.
+func (l *indexListing) Seekdir(ctx context.Context, offset uint64) unix.Errno {
+	l.next = int(min(offset, uint64(len(l.entries))))
+	if offset == 0 {
+		return l.load(ctx)
+	}
+	return 0
+}
+
+// Fsyncdir flushes the backing folder.
+func (l *indexListing) Fsyncdir(ctx context.Context, flags uint32) unix.Errno {
+	local, errno := l.node.openListing()
+	if errno != 0 {
+		return errno
+	}
+	defer local.Releasedir(ctx, 0)
+	return local.Fsyncdir(ctx, flags)
+}
