@@ -246,6 +246,9 @@ func (h driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.
 	}
 
 	result, err := h.drive.Changes(r.Context(), req)
+	if err == nil && isSet(r.URL.Query(), "content") && c.May(authz.Get, authz.Drive) {
+		result.Contents = h.contentOfChanges(r.Context(), c, result.Changes)
+	}
 	return h.writeJSON(w, result, err)
 }
 

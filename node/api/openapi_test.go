@@ -305,6 +305,7 @@ var operations = map[string]operation{
 	"GET /api/v1/changes": {
 		summary: "Returns the changes after a cursor, as server-sent events if Accept requests them.",
 		query: "since: cursor; from: read the retained history since this time (not as events); " +
+			"content: include the content of a few small files; " +
 			"uploads: list the account's running uploads, and stop waiting when their ids differ from these, separated by spaces; " +
 			"wait: seconds to wait for the first change; limit: page size, 1,000 by default" + freshParam,
 		response: DriveChanges{},

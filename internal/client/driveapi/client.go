@@ -367,11 +367,11 @@ func (c *Client) Changes(
 }
 
 // ChangesAndUploads is like Changes. It also lists the account's running uploads, and returns early when their IDs differ
-// from the known ones. An older server lists none.
+// from the known ones. It also requests the content of small files. An older server returns neither.
 func (c *Client) ChangesAndUploads(
 	ctx context.Context, since string, wait time.Duration, known []apitypes.RunningUpload,
 ) (apitypes.DriveChanges, error) {
-	return c.changes(ctx, since, wait, url.Values{"uploads": {apitypes.UploadIDs(known)}})
+	return c.changes(ctx, since, wait, url.Values{"uploads": {apitypes.UploadIDs(known)}, "content": {"1"}})
 }
 
 func (c *Client) changes(

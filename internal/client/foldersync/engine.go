@@ -339,6 +339,7 @@ func (e *engine) observe(ctx context.Context, force bool) error {
 	polled := e.polled.Swap(nil)
 	if polled != nil {
 		e.prefetching.noteUploads(polled.Uploads)
+		e.prefetching.contents = polled.Contents
 	}
 	e.feed.polled = nil
 	if changed && !force && !e.feed.hasUnreadChanges {

@@ -1,8 +1,10 @@
 package foldersync
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -34,9 +36,10 @@ const (
 
 // prefetching is the engine's record of running uploads.
 type prefetching struct {
-	listed    []apitypes.RunningUpload // by the last long poll
-	unstarted []apitypes.RunningUpload // those that have never had a prefetch
-	active    map[string]*prefetch     // by upload ID or, after a restart, by name, until a download takes it over
+	listed    []apitypes.RunningUpload  // by the last long poll
+	unstarted []apitypes.RunningUpload  // those that have never had a prefetch
+	contents  []apitypes.ChangedContent // the small files that came with the last long poll
+	active    map[string]*prefetch      // by upload ID or, after a restart, by name, until a download takes it over
 }
 
 // A prefetch is the beginning of an upload's content.
@@ -78,6 +81,19 @@ func (state *prefetching) noteUploads(uploads []apitypes.RunningUpload) {
 		return state.active[u.ID] != nil || hasUpload(state.listed, u.ID) && !hasUpload(state.unstarted, u.ID)
 	})
 	state.listed = uploads
+}
+
+// contentOf returns the content of an item's remote version if the change feed has included it, and nil otherwise.
+func (state *prefetching) contentOf(item syncItem) []byte {
+	for _, content := range state.contents {
+		if content.CID != item.Drive.CID || int64(len(content.Data)) != item.On[remote].Size {
+			continue
+		}
+		if sum := sha256.Sum256(content.Data); bytes.Equal(sum[:], content.SHA256) {
+			return content.Data
+		}
+	}
+	return nil
 }
 
 func hasUpload(uploads []apitypes.RunningUpload, id string) bool {

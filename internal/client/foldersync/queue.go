@@ -112,6 +112,7 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		dirID:         e.Get(parent).Disk.Identity,
 		parentDriveID: e.Get(step.To.Parent).Drive.ID,
 		prefetch:      e.takePrefetch(step, item),
+		knownContent:  e.prefetching.contentOf(item),
 	}
 	ctx, t.cancel = context.WithCancel(ctx)
 	q.free--

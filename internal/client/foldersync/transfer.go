@@ -45,6 +45,7 @@ type transfer struct {
 	transferred   byteCounter
 	prefetch      *prefetch // may have the beginning of a download
 	prefetched    int64     // its verified bytes
+	knownContent  []byte    // of the remote version, if the change feed has included it
 
 	placeholder         *placeholder.Version // set if the local file is a placeholder
 	placeholderOutdated bool                 // the placeholder could not be redirected to the uploaded version
@@ -232,6 +233,10 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 // fetchRemote downloads and hashes the remote version. Chunks that occur in the similar files are read locally.
 func (t *transfer) fetchRemote(ctx context.Context, dst io.Writer, similar []*os.File) error {
 	return t.copyAndHash(dst, func(w io.Writer) error {
+		if t.knownContent != nil {
+			_, err := io.MultiWriter(w, &t.transferred).Write(t.knownContent)
+			return err
+		}
 		return t.client.Get(ctx, t.remoteEntry(), io.MultiWriter(w, &t.transferred), similar...)
 	})
 }

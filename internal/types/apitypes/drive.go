@@ -167,6 +167,15 @@ type DriveChanges struct {
 	Anew string `json:"anew,omitempty"`
 	// Uploads lists some of the account's running uploads, whose content the caller can download as it arrives.
 	Uploads []RunningUpload `json:"uploads,omitempty"`
+	// Contents holds some of the changed files, if the request has content=1 and they are few and small.
+	Contents []ChangedContent `json:"contents,omitempty"`
+}
+
+// ChangedContent is the content of the version with a CID.
+type ChangedContent struct {
+	CID    string `json:"cid"`
+	Data   []byte `json:"data"`
+	SHA256 []byte `json:"sha256"` // of Data
 }
 
 // A DriveChange is an entry as it was right after the change.

@@ -216,6 +216,14 @@ export type ChangeAccountRequest = {
   status?: string
 }
 
+/** ChangedContent is the content of the version with a CID. */
+export type ChangedContent = {
+  cid: string
+  data: string
+  /** of Data */
+  sha256: string
+}
+
 /** ChatRequest configures a chat that links can be posted to. The meaning of the fields after Kind depends on Kind. */
 export type ChatRequest = {
   /** the owner; empty: the whole organisation */
@@ -349,6 +357,8 @@ export type DriveChanges = {
   /** Anew is set if the client must list the drive again. It is "old" if the cursor has expired, or "restored" if the cluster was reset to an earlier state, in which case missing entries may never have been deleted. Before deleting its copy of a missing entry, the client must look the entry up by id. */
   anew?: string
   changes: DriveChange[]
+  /** Contents holds some of the changed files, if the request has content=1 and they are few and small. */
+  contents?: ChangedContent[]
   /** position after these changes; valid on every node */
   cursor: string
   more?: boolean

@@ -166,8 +166,10 @@ func TestSyncAvoidsKnownDataLossBugs(t *testing.T) {
 		},
 
 		"11 saved during the download": func(t *testing.T, client, peer *syncClient) {
-			client.Before(http.MethodGet, "/versions/", func() { client.sh("echo mine >n") })
-			peer.sh("echo theirs >n")
+			client.whileStopped(func() { // a running client would get the content with the change
+				client.Before(http.MethodGet, "/versions/", func() { client.sh("echo mine >n") })
+				peer.save("echo theirs >n")
+			})
 			expectBoth(client, peer, startFiles+" n!=mine n=theirs")
 		},
 

@@ -128,6 +128,30 @@ func TestDownloadOverlapsAnUploadAtAnotherNode(t *testing.T) {
 	peer.waitFor("the removal of the prefetch", func() bool { return peer.prefetched() == 0 })
 }
 
+func TestSmallEditArrivesWithItsChange(t *testing.T) {
+	t.Parallel()
+	client, peer := startClientsOnOneNode(t)
+	var downloads atomic.Int64
+	peer.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		if strings.Contains(r.URL.Path, "/versions/") || strings.HasSuffix(r.URL.Path, "/batch/download") {
+			downloads.Add(1)
+		}
+		return pass()
+	})
+	needsDownload := func(size int) bool {
+		before := downloads.Load()
+		must.OK(t, os.WriteFile(filepath.Join(client.dir, "note"), clustertest.RandomBytes(size), 0o600))
+		waitForFilm(client, peer, "note")
+		return downloads.Load() > before
+	}
+
+	// A busy node may omit the content, and the peer may be between two long polls.
+	peer.waitFor("an edit without a download", func() bool { return !needsDownload(1024) })
+	if !needsDownload(100 << 10) {
+		t.Error("a file of 100 KiB came with its change")
+	}
+}
+
 func TestDisabledAccountKeepsNoPrefetch(t *testing.T) {
 	t.Parallel()
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})

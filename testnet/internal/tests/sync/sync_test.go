@@ -77,14 +77,23 @@ func TestSyncFilesAndChanges(t *testing.T) {
 		},
 
 		"a download is corrupted in transit": func(t *testing.T, client, peer *syncClient) {
-			peer.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+			corrupt := func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
 				resp, err := pass()
 				if err == nil && resp.StatusCode == http.StatusPartialContent {
 					resp.Body.Close()
 					resp.Body = io.NopCloser(strings.NewReader("9\n"))
 				}
+				if err == nil && r.URL.Query().Has("content") {
+					return rewriteJSON(resp, func(page *api.DriveChanges) {
+						for _, content := range page.Contents {
+							content.Data[0] = '9'
+						}
+					})
+				}
 				return resp, err
-			})
+			}
+			peer.whileStopped(func() { peer.Intercept(corrupt) })
+			peer.waitInSync()
 			client.sh("echo 3 >a")
 			peer.waitForMessage("does not match the checksum")
 			peer.waitForFiles(startFiles)

@@ -1,0 +1,45 @@
+package api
+
+import (
+	"context"
+	"crypto/sha256"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/session"
+)
+
+// A short page of the change feed can include the content of small files, which saves a sync client a round trip. The
+// client may not need it, so the limits are low.
+const (
+	maxChangesWithContent = 4
+	maxContentInChanges   = 16 << 10              // bytes for one page
+	changeContentTimeout  = 50 * time.Millisecond // the content may be at another site
+)
+
+// contentOfChanges returns the versions that are small and can be read quickly. Access is checked as for a download.
+func (h driveHandler) contentOfChanges(ctx context.Context, c session.Caller, changes []DriveChange) []apitypes.ChangedContent {
+	if len(changes) > maxChangesWithContent {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeContentTimeout)
+	defer cancel()
+
+	var found []apitypes.ChangedContent
+	remaining := int64(maxContentInChanges)
+	for _, change := range changes {
+		if change.What != "changed" || change.Folder || change.Size == 0 || change.Size > remaining {
+			continue
+		}
+		data, cid, err := h.readSmallFile(ctx, c, apitypes.WantedVersion{ID: change.ID, Version: change.Version, CID: change.CID})
+		if err != nil { // the client's own download reports it
+			continue
+		}
+		sum := sha256.Sum256(data)
+		found = append(found, apitypes.ChangedContent{CID: cid, Data: append([]byte(nil), data...), SHA256: sum[:]})
+		bufpool.Put(data)
+		remaining -= change.Size
+	}
+	return found
+}
