@@ -2,10 +2,12 @@ package sync
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -383,3 +385,16 @@ func (c *syncClient) waitFor(description string, done func() bool) {
 
 // A clientFactory returns a stopped client for the named drive folder, with its local files below the directory parent.
 type clientFactory func(t testing.TB, drive *driveapi.Client, name, parent string) *syncClient
+
+// rewriteJSON returns a new response with the JSON body of resp, as changed by edit.
+func rewriteJSON[T any](resp *http.Response, edit func(*T)) (*http.Response, error) {
+	defer resp.Body.Close()
+	var body T
+	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil {
+		return nil, err
+	}
+	edit(&body)
+	w := httptest.NewRecorder()
+	err := json.NewEncoder(w).Encode(body)
+	return w.Result(), err
+}

@@ -4,10 +4,8 @@ package sync
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -44,19 +42,6 @@ func (c *syncClient) forceRescan(reason string) {
 		}
 		return resp, nil
 	})
-}
-
-// rewriteJSON returns a new response with the JSON body of resp, as changed by edit.
-func rewriteJSON[T any](resp *http.Response, edit func(*T)) (*http.Response, error) {
-	defer resp.Body.Close()
-	var body T
-	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil {
-		return nil, err
-	}
-	edit(&body)
-	w := httptest.NewRecorder()
-	err := json.NewEncoder(w).Encode(body)
-	return w.Result(), err
 }
 
 // Each case is a situation in which other sync tools have lost files. Case 20 is in TestSyncOfSharedFolders.
