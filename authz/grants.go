@@ -260,10 +260,11 @@ func EraseFile(rw ReadWriter, id FileID, limit int, at time.Time) (int, error) {
 
 func eraseSubject(rw ReadWriter, id SendingID) error {
 	var s Sending
-	if err := loadIfPresent(rw, idKey(sendingPrefix, id), &s, "sent message"); err != nil || s.Subject == nil {
+	if err := loadIfPresent(rw, idKey(sendingPrefix, id), &s, "sent message"); err != nil || s.Subject == nil && s.PageNote == nil {
 		return err
 	}
 	s.Subject = nil
+	s.PageNote = nil
 	return save(rw, idKey(sendingPrefix, id), &s)
 }
 

@@ -232,6 +232,8 @@ type Sending struct {
 	Message []byte `cbor:"8,keyasint,omitempty"`
 	// Subject is erased with the first of the files that is permanently deleted, because it often names them.
 	Subject *Sealed `cbor:"9,keyasint,omitempty"`
+	// PageNote is the text that the pages of the links show. It is erased with Subject.
+	PageNote *Sealed `cbor:"10,keyasint,omitempty"`
 }
 
 // A Mode selects which versions of a file a grant gives access to. The values are stored, so never renumber them.

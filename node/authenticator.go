@@ -53,10 +53,11 @@ func (n *Node) openAuthenticator() error {
 		},
 		Changed: func(id authz.AccountID, change string) {
 			event := audit.Event{Act: adminlog.LoginChanged, Account: string(id), About: change}
-			if change == "attachments" { // the only form that changes no credential
+			// These forms change no credential.
+			if about, ok := map[string]string{"attachments": "recipients who get attachments", "name": "name"}[change]; ok {
 				event.Act = adminlog.AccountChanged
 				event.By = string(id)
-				event.About = "recipients who get attachments"
+				event.About = about
 			}
 			n.auditLog.Record(event)
 		},

@@ -83,8 +83,7 @@ func (n *Node) addConfigState(state *checks.State) error {
 	}
 
 	if n.servers.files != "" {
-		pdf, documents := n.servers.previews.Converters()
-		state.Previews = &checks.Previews{PDF: pdf, Office: documents}
+		state.Previews = new(checks.Previews(n.servers.previews.Converters()))
 	}
 	if config.Scan.Clamd != "" {
 		state.ScannerProblem = new(n.blobs.Scanner.Warning())

@@ -56,6 +56,9 @@ need nextcloud-desktop-cmd nextcloudcmd
 need owncloud-client-cmd owncloudcmd
 need bubblewrap bwrap
 need poppler-utils pdftoppm
+need libtiff-tools tiff2pdf
+need heif-thumbnailer heif-thumbnailer
+need ffmpeg ffmpeg
 need libreoffice-writer-nogui soffice
 [ -e /usr/lib/libreoffice/program/libsclo.so ] || want="$want libreoffice-calc-nogui"
 /usr/bin/python3 -c 'import uno' 2>/dev/null || want="$want python3-uno"
@@ -70,7 +73,7 @@ install() (
 	fi
 	export DEBIAN_FRONTEND=noninteractive
 	apt-get update -q
-	apt-get install -y -q --no-install-recommends "$@" fonts-wqy-microhei # for screenshots of Chinese pages
+	apt-get install -y -q --no-install-recommends "$@" fonts-wqy-microhei # for screenshots of East Asian pages
 	case "$*" in *ejabberd*) systemctl disable ejabberd.service epmd.service epmd.socket || true ;; esac
 	for server in prometheus haproxy caddy slapd; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
 	case "$*" in *nginx*) systemctl disable nginx.service || true ;; esac

@@ -23,7 +23,7 @@ func TestEveryLanguageHasEveryMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, lang := range i18n.Languages() {
+	for _, lang := range i18n.AppLanguages() {
 		data, err := os.ReadFile(filepath.Join(dir, strings.ReplaceAll(string(lang), "-", "_"), "messages.json"))
 		if err != nil {
 			t.Fatal(err)

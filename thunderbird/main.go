@@ -96,7 +96,7 @@ func writeLocales(dir string) error {
 	type entry struct {
 		Message string `json:"message"`
 	}
-	for _, lang := range i18n.Languages() {
+	for _, lang := range i18n.AppLanguages() {
 		entries := map[string]entry{"language": {string(lang)}}
 		for key, message := range lang.Messages("addon.", "format.") {
 			// A message maps plural categories to texts. One without plurals has only "other".

@@ -101,7 +101,8 @@ func (l Lang) locale() locale {
 }
 
 // T returns the message with the given key as plain text. The arguments are pairs of a placeholder name and a value.
-// The value named "count" selects the plural form. An unknown key, or a placeholder without a value, is shown as it is.
+// The value named "count" selects the plural form. A message that l lacks is taken from English. An unknown key, or a
+// placeholder without a value, is shown as it is.
 func (l Lang) T(key Key, args ...any) string {
 	var b strings.Builder
 	for _, part := range l.Parts(key, args...) {
@@ -123,6 +124,10 @@ var placeholder = regexp.MustCompile(`\{\w+\}`)
 func (l Lang) Parts(key Key, args ...any) []Part {
 	loc := l.locale()
 	message, ok := loc.messages[key]
+	if !ok {
+		loc = English.locale()
+		message, ok = loc.messages[key]
+	}
 	if !ok {
 		return []Part{{Value: string(key)}}
 	}
@@ -151,8 +156,8 @@ func argument(args []any, name string) (value any, ok bool) {
 	return nil, false
 }
 
-// Messages returns a copy of the messages whose keys start with one of the prefixes, for scripts that format them with
-// format.ts.
+// Messages returns a copy of l's own messages whose keys start with one of the prefixes, for scripts that format them
+// with format.ts.
 func (l Lang) Messages(prefixes ...string) map[Key]Message {
 	found := map[Key]Message{}
 	for key, message := range l.locale().messages {

@@ -27,18 +27,21 @@
 // also receive "format.". They format them with format.ts, and the TypeScript compiler rejects any other key.
 //
 // The tests of this package check that every key in the source code exists and gets the values it needs, that every key
-// is used, and that all languages have the same keys and placeholders. They find keys in calls like those above and in
+// is used, and that all languages use the same placeholders. They find keys in calls like those above and in
 // web.Refusal.WithText. Anywhere else, write a key as Key("...") or in a map, slice or struct literal whose type
 // mentions Key. Do not build keys from parts.
 //
 // # Adding a language
 //
-//  1. Copy locales/en.json to locales/TAG.json and translate the messages.
-//  2. Adapt the entries under "format.", which define how numbers and dates are written.
-//  3. Set "mail.detection.common_words" to lowercase words that occur in most mail in this language and rarely in other
-//     languages. Package mailgw/message detects the language of a message by them. For a language that is not written
-//     in Latin letters, leave the entry empty and add a rule to detectLanguage in that package.
+//  1. Create locales/TAG.json, and translate the messages that recipients see. Any other language's file shows which
+//     those are. A missing message falls back to English.
+//  2. Adapt the entries under "format.", which define how numbers and dates are written. The entries under "mail.links."
+//     must fit into the language's legacy character sets.
+//  3. Set "mail.detection.common_words" to lowercase words that occur in most mail in this language and rarely in any
+//     other, supported or not. Package mailgw/message detects the language of a message by them.
+//     "mail.detection.letters" lists the language's letters beyond ASCII; a text with others is not taken for it.
 //  4. Run "go test ./internal/i18n ./mailgw/message".
 //
-// Pages, mail, the configuration and the add-on then offer the language.
+// Mail, the pages of links and the configuration then offer the language. The web app and the add-on offer it once it has
+// every message.
 package i18n

@@ -1,6 +1,7 @@
 package i18n
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -11,13 +12,30 @@ import (
 
 // Size formats n bytes in decimal units: "4.2 MB", in German "4,2 MB".
 func (l Lang) Size(n int64) string {
-	return units.FormatDecimal(n, l.T("format.decimal_separator"), l.T("format.byte_unit", "count", n))
+	if n < 1000 {
+		return strconv.FormatInt(n, 10) + " " + l.T("format.byte_unit", "count", n)
+	}
+	size := units.FormatDecimal(n, l.T("format.decimal_separator"), "")
+	return translateUnit(size, English.T("format.size_units"), l.T("format.size_units"))
+}
+
+// translateUnit replaces the unit of a size with the one at the same position in another list.
+func translateUnit(size, from, to string) string {
+	if from == to {
+		return size
+	}
+	number, unit, _ := strings.Cut(size, " ")
+	translated := strings.Fields(to)
+	if i := slices.Index(strings.Fields(from), unit); i >= 0 && i < len(translated) {
+		return number + " " + translated[i]
+	}
+	return size
 }
 
 // Quota is like Size, but keeps whole MiB, GiB or TiB as an operator entered them: 20 GiB is not shown as 21 GB.
 func (l Lang) Quota(n int64) string {
 	if text, ok := units.FormatWholeBinary(n); ok && n%1e9 != 0 {
-		return text
+		return translateUnit(text, English.T("format.binary_units"), l.T("format.binary_units"))
 	}
 	return l.Size(n)
 }

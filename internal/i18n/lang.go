@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/text/language"
 
@@ -21,10 +22,27 @@ const (
 )
 
 // Languages returns the supported languages: English first, then the others in the order of their tags.
-func Languages() []Lang {
+func Languages() []Lang { return slices.Clone(allLanguages()) }
+
+var allLanguages = sync.OnceValue(func() []Lang {
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(locales())), func(l Lang) bool { return l == English })
 	return append([]Lang{English}, others...)
-}
+})
+
+// AppLanguages returns those of Languages that have every message. Only they are offered in the web app and the add-on.
+func AppLanguages() []Lang { return slices.Clone(appLanguages()) }
+
+var appLanguages = sync.OnceValue(func() []Lang {
+	return slices.DeleteFunc(Languages(), func(l Lang) bool {
+		messages := l.locale().messages
+		for key := range English.locale().messages {
+			if messages[key] == nil {
+				return true
+			}
+		}
+		return false
+	})
+})
 
 // Supported reports whether the catalogue has the language l.
 func (l Lang) Supported() bool {
@@ -49,16 +67,71 @@ func ParseLang(s string) (Lang, error) {
 	return "", errkind.Invalidf("language %q: expected %s or %s", s, strings.Join(tags[:last], ", "), tags[last])
 }
 
-// Match returns the supported language with exactly this tag, or else the first with the same base language.
+// Match returns the supported language with exactly this tag, or else the first with the same base language and script.
+// A tag such as zh-HK implies its script.
 func Match(tag language.Tag) (lang Lang, ok bool) {
 	if exact := Lang(tag.String()); exact.Supported() {
 		return exact, true
 	}
+	wantBase, confidence := tag.Base()
+	wantScript, _ := tag.Script()
+	for _, l := range allLanguages() {
+		base, _ := l.locale().tag.Base()
+		if script, _ := l.locale().tag.Script(); confidence == language.Exact && base == wantBase && script == wantScript {
+			return l, true
+		}
+	}
+	return "", false
+}
+
+// matchForApp is like Match for AppLanguages. It also accepts another script.
+func matchForApp(tag language.Tag) (lang Lang, ok bool) {
+	if lang, ok := Match(tag); ok && slices.Contains(appLanguages(), lang) {
+		return lang, true
+	}
 	want, _ := tag.Base()
-	for _, l := range Languages() {
+	for _, l := range appLanguages() {
 		if base, _ := l.locale().tag.Base(); base == want {
 			return l, true
 		}
 	}
 	return "", false
+}
+
+// ForApp returns the closest of AppLanguages.
+func ForApp(l Lang) Lang {
+	if lang, ok := matchForApp(l.locale().tag); ok {
+		return lang
+	}
+	return English
+}
+
+// maxAcceptLanguage is the longest header to parse, in bytes. Browsers send fewer than 100.
+const maxAcceptLanguage = 512
+
+// ChooseForRecipient returns the best of Languages for an Accept-Language header, or fallback if there is none.
+func ChooseForRecipient(accept string, fallback Lang) Lang { return choose(accept, Match, fallback) }
+
+// ChooseForApp is like ChooseForRecipient, but always returns one of AppLanguages.
+func ChooseForApp(accept string, fallback Lang) Lang {
+	if fallback.Supported() {
+		fallback = ForApp(fallback)
+	}
+	return choose(accept, matchForApp, fallback)
+}
+
+func choose(accept string, match func(language.Tag) (Lang, bool), fallback Lang) Lang {
+	if accept == "" || len(accept) > maxAcceptLanguage {
+		return fallback
+	}
+	tags, _, err := language.ParseAcceptLanguage(accept) // sorted by weight
+	if err != nil {
+		return fallback
+	}
+	for _, tag := range tags {
+		if lang, ok := match(tag); ok {
+			return lang
+		}
+	}
+	return fallback
 }

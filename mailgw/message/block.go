@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
@@ -72,16 +71,15 @@ func (b *Block) defaultIntro(lang i18n.Lang) string {
 	return lang.T("mail.links.intro", "count", len(b.Files))
 }
 
-// expiryLayout has the time and zone, because the date alone is wrong for some readers. It is ASCII, so that it fits
-// every charset.
-const expiryLayout = time.DateOnly + " 15:04 MST"
-
 // expiryLine returns the sentence about the link's expiry, or "" if there is none.
 func (b *Block) expiryLine(lang i18n.Lang) string {
 	if b.Until.IsZero() {
 		return ""
 	}
-	return lang.T("mail.links.expires", "date", b.Until.UTC().Format(expiryLayout))
+	// The time and zone are included, because the date alone is wrong for some readers.
+	until := b.Until.UTC()
+	date := lang.T("mail.links.date", "year", until.Format("2006"), "month", until.Format("01"), "day", until.Format("02"))
+	return lang.T("mail.links.expires", "date", date+until.Format(" 15:04 MST"))
 }
 
 // plain returns the block as lines of plain text. encodable reports whether the target part can represent a string;
@@ -91,7 +89,7 @@ func (b *Block) plain(encodable func(string) bool) []string {
 	lang := b.language()
 	intro := b.intro(lang)
 	// Use the block's language only if its sentences and size units can all be represented.
-	otherTexts := lang.T("mail.links.expires", "date", "") + lang.Size(0) + lang.Size(1)
+	otherTexts := b.expiryLine(lang) + lang.Size(1) + lang.Size(2) + lang.Size(5) + lang.T("format.size_units")
 	if !encodable(intro + otherTexts) {
 		lang = i18n.English
 		intro = b.intro(lang)

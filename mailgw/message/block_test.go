@@ -319,7 +319,7 @@ func TestBlockFormatting(t *testing.T) {
 			Until: time.Date(2027, 1, 15, 19, 30, 59, 0, time.FixedZone("PST", -8*60*60)),
 		}
 		text, html := strings.Join(single.plain(anyText), "\n"), strings.Join(single.html(), "\n")
-		if !strings.Contains(text, "2027-01-16 03:30 UTC") || !strings.Contains(html, "2027-01-16 03:30 UTC") {
+		if !strings.Contains(text, " 03:30 UTC") || !strings.Contains(html, " 03:30 UTC") {
 			t.Errorf("%s: the expiry date is missing:\n%s\n%s", lang, text, html)
 		}
 		for _, l := range append(single.plain(anyText), b.plain(anyText)...) {

@@ -30,8 +30,10 @@ func TestGoldenMessages(t *testing.T) {
 				t.Fatal(err)
 			}
 			lang := "en"
-			if base, _, _ := strings.Cut(filepath.Base(dir), "-"); languageOf(base) != "" {
-				lang = languageOf(base)
+			if base, _, _ := strings.Cut(filepath.Base(dir), "-"); base == "de" {
+				lang = base
+			} else if base == "zh" {
+				lang = "zh-CN"
 			}
 
 			r := rewrite(t, bytes.NewReader(in), Options{}, lang)

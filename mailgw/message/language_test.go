@@ -83,7 +83,7 @@ func TestLanguageDetection(t *testing.T) {
 		},
 		{
 			name:        "first known in the header",
-			header:      "Content-Language: fr, zh-Hans-CN\r\n",
+			header:      "Content-Language: sv, zh-Hans-CN\r\n",
 			contentType: "text/plain",
 			encoding:    "7bit",
 			text:        "Ok!\r\n",
@@ -95,8 +95,16 @@ func TestLanguageDetection(t *testing.T) {
 			contentType: "text/plain",
 			encoding:    "7bit",
 			text:        "Ok!\r\n",
-			want:        "",
+			want:        "zh-TW",
 		},
+		{
+			name:        "header that the text contradicts",
+			header:      "Content-Language: fr-FR\r\n",
+			contentType: "text/plain",
+			encoding:    "7bit",
+			text:        "See the report.\r\n",
+		},
+		{name: "characters of both scripts", contentType: "text/plain; charset=big5", encoding: "8bit", text: "附件\r\n", want: "zh-TW"},
 		{name: "charset", contentType: "text/plain; charset=gb2312", encoding: "7bit", text: "\r\n", want: "zh-CN"},
 		{
 			name:        "charset of another language",
@@ -111,7 +119,7 @@ func TestLanguageDetection(t *testing.T) {
 			contentType: "text/plain; charset=utf-8",
 			encoding:    "8bit",
 			text:        "資料を添付します。\r\n",
-			want:        "",
+			want:        "ja",
 		},
 		{
 			name:        "Japanese without kana",
@@ -125,7 +133,7 @@ func TestLanguageDetection(t *testing.T) {
 			contentType: "text/plain; charset=utf-8",
 			encoding:    "8bit",
 			text:        "請查收附件，謝謝。\r\n",
-			want:        "",
+			want:        "zh-TW",
 		},
 		{
 			name:        "Russian",
@@ -139,7 +147,7 @@ func TestLanguageDetection(t *testing.T) {
 			contentType: "text/plain",
 			encoding:    "7bit",
 			text:        "Beste Bob, in de bijlage vind je het rapport. Ik hoor graag of we dit zo kunnen sturen. Groeten, Ann\r\n",
-			want:        "",
+			want:        "nl",
 		},
 		{
 			name:        "Danish",
@@ -153,7 +161,7 @@ func TestLanguageDetection(t *testing.T) {
 			contentType: "text/plain; charset=utf-8",
 			encoding:    "8bit",
 			text:        "Bonjour, vous trouverez ci-joint le rapport. Merci de me dire si cela vous convient. Cordialement\r\n",
-			want:        "",
+			want:        "fr",
 		},
 		{
 			name:        "two languages",

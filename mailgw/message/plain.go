@@ -41,10 +41,15 @@ func (t *textScan) addToLine(c byte) {
 // Prefixes of the header lines that mail clients put above a quoted message. They identify even a header that is too
 // short for quotationScan.
 var (
-	fromWords = []string{"from:", "von:", "de :", "de:", "da:", "发件人:", "发件人：", "寄件者:", "差出人:", "from："}
+	fromWords = []string{
+		"from:", "von:", "de :", "de:", "da:", "发件人:", "发件人：", "寄件者:", "差出人:", "from：",
+		"van:", "od:", "от:", "kimden:", "gönderen:", "보낸 사람:",
+	}
 	sentWords = []string{
 		"sent:", "date:", "to:", "gesendet:", "envoyé :", "inviato:", "enviado:", "发送时间:", "发送时间：", "日期:", "日期：",
 		"收件人:", "收件人：", "寄件日期:", "送信日時:", "date：", "to：",
+		"enviada em:", "enviado el:", "verzonden:", "aan:", "wysłano:", "wysłane:", "отправлено:", "кому:", "gönderildi:", "kime:",
+		"보낸 날짜:", "받는 사람:",
 	}
 )
 

@@ -44,8 +44,8 @@ type textScan struct {
 	// signature is where the sender's signature begins. The block goes above it, because mail clients strip the
 	// signature from replies, and some grey it out.
 	signature *point
-	language  string // of the unquoted text; empty if uncertain
-	sample    []byte // input for language detection
+	detection detection // of the unquoted text's language
+	sample    []byte    // input for language detection
 
 	// The state of transfer decoding.
 	rawOffset         int64 // offset of the next raw byte
@@ -261,6 +261,9 @@ func (t *textScan) scanByte(c byte, at point) {
 	if t.charset.shift && t.skipISO2022(c) {
 		if t.html.state == inText {
 			t.addToLine(c)
+		}
+		if t.html.state == inText && t.node.media == "text/html" { // plain text is sampled by lines
+			t.addSample(c)
 		}
 		t.decodedLen++
 		t.lastByte = c

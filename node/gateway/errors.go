@@ -325,5 +325,5 @@ func (g *Gateway) refuse(w http.ResponseWriter, r *http.Request, refusal web.Ref
 }
 
 func (g *Gateway) language(r *http.Request) web.Lang {
-	return web.ChooseLang(r.Header.Get("Accept-Language"), g.lang)
+	return i18n.ChooseForRecipient(r.Header.Get("Accept-Language"), g.lang)
 }

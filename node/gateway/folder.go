@@ -18,6 +18,7 @@ type folderView struct {
 	Up, Next     string   // links to the parent folder and the next page, if any
 	List         *fileList
 	SenderName   string
+	PageNote     string
 	Reply        string         // the upload page, if the link allows replies
 	Reshare      []expiryChoice // empty if the folder cannot be reshared
 	Verified     bool           // the browser has an email verification cookie
@@ -55,6 +56,7 @@ func (g *Gateway) folderPage(w http.ResponseWriter, r *http.Request, l link, req
 		Partner:  g.partnerView(opened.Sender),
 
 		SenderName: web.Printable(opened.SenderName),
+		PageNote:   opened.PageNote,
 		Reply:      g.replyURL(opened.AllowsReply, req.Token),
 		List:       g.newFileList(lang, opened.Limited),
 	}

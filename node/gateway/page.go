@@ -101,6 +101,7 @@ type fileView struct {
 	Verified         bool // whether this browser has verified an email address
 	Partner          *partnerView
 	SenderName       string
+	PageNote         string
 	Reply            string // the upload page, if the link allows replies
 	Preview          previewView
 	Gallery          *galleryView
@@ -121,6 +122,7 @@ type landingView struct {
 	Incoming, Verified bool // as in fileView
 	Partner            *partnerView
 	SenderName, Reply  string // as in fileView
+	PageNote           string
 }
 
 // filePage renders the page for a single file. req.Proof is the cookie that a browser gets by verifying an email
@@ -142,6 +144,7 @@ func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, l link, req R
 		Partner:  g.partnerView(opened.Sender),
 
 		SenderName: web.Printable(opened.SenderName),
+		PageNote:   opened.PageNote,
 		Reply:      g.replyURL(opened.AllowsReply, req.Token),
 		Preview:    g.previewOf(req, opened),
 		Gallery:    g.galleryOf(r, l, req, opened),
@@ -269,6 +272,7 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 		Partner:  g.partnerView(landing.Sender),
 
 		SenderName: web.Printable(landing.SenderName),
+		PageNote:   landing.PageNote,
 		Reply:      g.replyURL(landing.AllowsReply, l.token),
 	}
 	view.Heading = lang.T("recipient.files.title", "count", len(landing.Files))

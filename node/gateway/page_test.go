@@ -284,10 +284,10 @@ func TestPages(t *testing.T) {
 	languages := []struct{ header, lang string }{
 		{"en-GB,en;q=0.9", "en"},
 		{"zh-CN,zh;q=0.9,en;q=0.8", "zh-CN"},
-		{"zh-TW", "zh-CN"},
-		{"fr-FR, zh;q=0.2, en;q=0.1", "zh-CN"},
+		{"zh-SG", "zh-CN"},
+		{"sv-SE, zh;q=0.2, en;q=0.1", "zh-CN"},
 		{"", "en"},
-		{"fr", "en"},
+		{"sv", "en"},
 		{"*", "en"},
 		// An oversized header is ignored.
 		{strings.Repeat("zh,", 1000), "en"},

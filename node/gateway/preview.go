@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,7 +16,8 @@ import (
 )
 
 // The query "preview=FORM" on a file's link requests one of the forms of package preview. It is authorised like a download,
-// and needs no script. The additional form "document" is for a frame, and is the best one that can be rendered.
+// and needs no script. The additional form "document" is for a frame, and is the best one that can be rendered. "full" shows
+// the same, or an image, in a whole window.
 
 const (
 	maxInlineImage  = 32 << 20 // bytes; of a larger image, the page shows the thumbnail
@@ -27,11 +27,17 @@ const (
 
 	// blankImage lets the file's icon show through if there is no thumbnail.
 	blankImage = `<svg xmlns="http://www.w3.org/2000/svg"/>`
+	// fileIcon replaces a photo or a page that is damaged or enormous.
+	fileIcon = `<svg xmlns="http://www.w3.org/2000/svg" width="160" height="160" viewBox="-8 -8 40 40" fill="none" ` +
+		`stroke="#666" stroke-linejoin="round"><path fill="#fff" stroke="none" d="M-8-8h40v40H-8z"/>` +
+		`<path d="M6 2.5h8l5 5v14H6zm8 0v5h5"/></svg>`
 )
 
 // A previewView is the preview on a file's page. Viewer is "image", "audio", "video", "document", or empty.
 type previewView struct {
 	Viewer, URL  string
+	Poster       string // of a video
+	FullView     string
 	OnlyAtIssuer bool // the file has a preview, but not through a partner
 }
 
@@ -65,44 +71,68 @@ func thumbnailURL(kinds preview.Kinds, name, page string) string {
 func (g *Gateway) previewOf(req Request, opened *Opened) previewView {
 	kinds, extension := g.previewKinds(opened.Limited), preview.Extension(opened.Name)
 	viewer := kinds.Viewers[extension]
+	hasStill := slices.Contains(kinds.Thumbnails, extension)
+	view := previewView{Viewer: viewer, URL: previewQuery(req, "raw")}
 	switch {
-	case viewer == "", viewer == "application", extension == "heic", opened.Size == 0: // most browsers cannot show these
+	case viewer == "", viewer == "application", opened.Size == 0: // most browsers cannot show these
 		return previewView{}
-	case viewer == "image" && opened.Size > maxInlineImage:
-		if !slices.Contains(kinds.Thumbnails, extension) {
+	case viewer == "image" && (opened.Size > maxInlineImage || preview.NeedsConversion(extension)):
+		if !hasStill {
 			return previewView{}
 		}
-		return previewView{Viewer: viewer, URL: previewQuery(req, "thumbnail")}
-	case viewer == "image", viewer == "audio", viewer == "video":
-		return previewView{Viewer: viewer, URL: previewQuery(req, "raw")}
+		view.URL = previewQuery(req, "large")
+		view.FullView = previewQuery(req, "full")
+	case viewer == "image":
+		view.FullView = previewQuery(req, "full")
+	case viewer == "video" && hasStill:
+		view.Poster = previewQuery(req, "thumbnail")
+	case viewer == "audio", viewer == "video":
 	case g.config.Partner != nil:
 		return previewView{OnlyAtIssuer: true}
+	default:
+		return previewView{Viewer: "document", URL: previewQuery(req, "document"), FullView: previewQuery(req, "full")}
 	}
-	return previewView{Viewer: "document", URL: previewQuery(req, "document")}
+	return view
 }
 
 // servePreview serves one form of an authorised file.
 func (g *Gateway) servePreview(w http.ResponseWriter, r *http.Request, req Request, opened *Opened, form string) {
-	viewer := g.previewKinds(opened.Limited).Viewers[preview.Extension(opened.Name)]
+	kinds, extension := g.previewKinds(opened.Limited), preview.Extension(opened.Name)
+	viewer := kinds.Viewers[extension]
 	switch {
-	case viewer == "" || opened.Folder != nil:
+	case viewer == "" && !slices.Contains(kinds.Thumbnails, extension) || opened.Folder != nil:
 		g.reject(w, r, noPreview)
+	case form == "full" && g.previewOf(req, opened).Viewer == "image":
+		image := documentPage{URL: g.previewOf(req, opened).URL, Label: web.Printable(opened.Name)}
+		g.sendDocument(w, r, req, opened, documentView{Pages: []documentPage{image}, Full: true})
 	case form == "raw" && (viewer == "image" || viewer == "audio" || viewer == "video"):
 		g.serveBytes(w, r, req, opened)
 	case g.config.Partner != nil: // a partner that stalls would block the renderers, and it chooses the CID in the cache
 		g.reject(w, r, noPreview)
-	case form == "document":
-		g.serveDocument(w, r, req, opened, viewer)
+	case form == "document" || form == "full":
+		g.serveDocument(w, r, req, opened, viewer, form == "full")
 	default:
 		data, mediaType, err := g.render(w, r, req, opened, form)
-		if form == "thumbnail" && (errors.Is(err, linktypes.ErrNoPreview) || errors.Is(err, ErrBusy)) {
-			sendPreview(w, r, []byte(blankImage), "image/svg+xml")
+		substitute := substituteFor(r, form)
+		if substitute != "" && (errors.Is(err, linktypes.ErrNoPreview) || errors.Is(err, ErrBusy)) {
+			sendPreview(w, r, []byte(substitute), "image/svg+xml")
 		} else if err != nil {
 			g.fail(w, r, err)
 		} else {
 			sendPreview(w, r, data, mediaType)
 		}
 	}
+}
+
+// substituteFor returns the image to show if a form cannot be rendered, or "".
+func substituteFor(r *http.Request, form string) string {
+	switch {
+	case form == "thumbnail":
+		return blankImage
+	case form == "large" || strings.HasPrefix(r.Header.Get("Accept"), "image/"): // a page of a document
+		return fileIcon
+	}
+	return ""
 }
 
 func (g *Gateway) render(w http.ResponseWriter, r *http.Request, req Request, opened *Opened, form string) ([]byte, string, error) {
@@ -134,43 +164,6 @@ func sendPreview(w http.ResponseWriter, r *http.Request, data []byte, mediaType 
 	h.Set("Content-Type", mediaType)
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	web.Send(w, r, http.StatusOK, data)
-}
-
-// A documentView is the data of the frame that shows a document's pages. It contains nothing from the document, so it
-// needs no sandbox, in which the requests for the images would lack the recipient's cookies.
-type documentView struct {
-	Pages []documentPage
-	Busy  bool
-}
-
-type documentPage struct{ URL, Label string }
-
-func (g *Gateway) serveDocument(w http.ResponseWriter, r *http.Request, req Request, opened *Opened, viewer string) {
-	if viewer != "pages" {
-		if data, mediaType, err := g.render(w, r, req, opened, viewer); err == nil {
-			sendPreview(w, r, data, mediaType)
-			return
-		}
-	}
-
-	lang := g.language(r)
-	data, _, err := g.render(w, r, req, opened, "pages")
-	view := documentView{Busy: errors.Is(err, ErrBusy)}
-	count, _ := strconv.Atoi(strings.TrimSpace(string(data)))
-	for number := 1; err == nil && number <= min(count, maxPreviewPages); number++ {
-		view.Pages = append(view.Pages, documentPage{
-			URL:   previewQuery(req, strconv.Itoa(number)),
-			Label: lang.T("drive.viewer.page", "number", number, "count", count),
-		})
-	}
-	body, err := g.pages.document.Render(web.View{Lang: lang, Title: opened.Name, Data: view})
-	if err != nil {
-		g.fail(w, r, err)
-		return
-	}
-	web.Headers(w.Header(), lang)
-	web.AllowOwnFrame(w.Header())
-	web.Send(w, r, http.StatusOK, body)
 }
 
 // A galleryView links to the other files of the same folder or message.

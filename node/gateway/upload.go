@@ -19,7 +19,11 @@ import (
 // /u/{token} is the page on which outsiders upload files. Its script uploads to /u/{token}/files. Without JavaScript,
 // and with "curl -F", files are posted to the page as a multipart form.
 
-const maxUploaderName = 400 // bytes
+const (
+	maxUploaderName = 400        // bytes
+	maxUploaderNote = 8 << 10    // bytes
+	noteFileName    = "Note.txt" // the script uses the same name
+)
 
 // Uploads receives files through links. Its errors are like those of a Library.
 type Uploads interface {
@@ -34,6 +38,7 @@ type Uploads interface {
 // An uploadView is the data of the upload page.
 type uploadView struct {
 	Title, Intro       string
+	PageNote           string // the instructions of a file request
 	Sender, SenderName string
 	Until              timeView
 	Limit              string
@@ -89,6 +94,7 @@ func (g *Gateway) serveUploadPage(w http.ResponseWriter, r *http.Request, l link
 	}
 	view.Sender = web.Printable(link.Owner)
 	view.SenderName = web.Printable(link.OwnerName)
+	view.PageNote = link.Instructions
 	view.Until = newTimeView(link.Expires, lang)
 	view.Limit = lang.Quota(link.MaxBytes)
 	view.Uploader = web.Printable(link.Uploader)
@@ -140,12 +146,12 @@ func (g *Gateway) storeForm(r *http.Request, req Request) (received int, err err
 	if err != nil {
 		return 0, errBadUploadForm
 	}
-	var from []byte
+	var from, note []byte
 	for fields := 0; ; {
 		part, err := parts.NextPart()
 		switch {
 		case err == io.EOF && received > 0: // not errors.Is: the error for a truncated form wraps io.EOF
-			return received, nil
+			return received, g.storeNote(r.Context(), req, string(from), string(note))
 		case err != nil:
 			return received, errBadUploadForm
 		case part.FileName() != "":
@@ -153,6 +159,11 @@ func (g *Gateway) storeForm(r *http.Request, req Request) (received int, err err
 				return received, err
 			}
 			received++
+		case part.FormName() == "note" && note == nil:
+			note, err = io.ReadAll(io.LimitReader(part, maxUploaderNote+1))
+			if err != nil || len(note) > maxUploaderNote {
+				return received, errBadUploadForm
+			}
 		default:
 			from, err = io.ReadAll(io.LimitReader(part, maxUploaderName+1))
 			fields++
@@ -161,6 +172,15 @@ func (g *Gateway) storeForm(r *http.Request, req Request) (received int, err err
 			}
 		}
 	}
+}
+
+// storeNote stores an uploader's note, if there is one, as a text file beside the other files.
+func (g *Gateway) storeNote(ctx context.Context, req Request, from, note string) error {
+	note = strings.TrimSpace(note)
+	if note == "" {
+		return nil
+	}
+	return g.config.Uploads.Store(ctx, req, from, noteFileName, strings.NewReader(note+"\n"))
 }
 
 func uploadResponseFor(err error) *errorResponse {

@@ -1,18 +1,25 @@
 // Uploads the chosen files one after another. An upload resumes after a network failure, and after the page is
 // reopened and the same file is chosen again. The texts come from the form's data attributes.
+import { readDropped } from '../web/script/dropped'
 import { isReadable, uploadResumably } from '../web/script/resumable'
 
 {
   const partSize = 32 << 20
   const maxRetries = 60
+  const noteFileName = 'Note.txt'
+  const systemFiles = /^(\.DS_Store|Thumbs\.db|desktop\.ini)$/
   const endpoint = `${location.pathname.replace(/\/$/, '')}/files`
   const form = /** @type {HTMLFormElement} */ (document.getElementById('upload'))
   const chooser = /** @type {HTMLInputElement} */ (document.getElementById('files'))
+  const folderChooser = /** @type {HTMLInputElement} */ (document.getElementById('folder'))
+  const folderButton = /** @type {HTMLElement} */ (document.getElementById('choose-folder'))
+  const note = /** @type {HTMLTextAreaElement} */ (document.getElementById('note'))
   const list = /** @type {HTMLElement} */ (document.getElementById('queue'))
   const outcome = /** @type {HTMLElement} */ (document.getElementById('outcome'))
   const rowTemplate = /** @type {HTMLTemplateElement} */ (document.getElementById('row'))
 
-  /** @typedef {{file: File, row: HTMLElement, id: string | null, stop: AbortController}} Job */
+  /** @typedef {{file: File, path: string}} Item A file, and the path of its folder if that was chosen. */
+  /** @typedef {Item & {row: HTMLElement, id: string | null, stop: AbortController}} Job */
   /** The files that have not been received yet. @type {Set<Job>} */
   const pending = new Set()
   let running = false
@@ -21,8 +28,10 @@ import { isReadable, uploadResumably } from '../web/script/resumable'
   const text = name => form.dataset[name] ?? ''
   /** @param {Job} job @param {string} selector */
   const part = (job, selector) => /** @type {HTMLElement} */ (job.row.querySelector(selector))
-  /** @param {File} file */
-  const storageKey = file => JSON.stringify([endpoint.slice(-20), file.name, file.size, file.lastModified])
+  /** @param {Item} item */
+  const nameOf = ({ file, path }) => (path ? `${path}/${file.name}` : file.name)
+  /** @param {Item} item */
+  const storageKey = item => JSON.stringify([endpoint.slice(-20), nameOf(item), item.file.size, item.file.lastModified])
 
   /** Storage may be blocked, and then uploads only resume while the page is open. @param {() => void} action */
   const withStorage = action => {
@@ -34,7 +43,7 @@ import { isReadable, uploadResumably } from '../web/script/resumable'
   /** @param {Job} job @param {string | null} id */
   const remember = (job, id) => {
     job.id = id
-    withStorage(() => (id ? localStorage.setItem(storageKey(job.file), id) : localStorage.removeItem(storageKey(job.file))))
+    withStorage(() => (id ? localStorage.setItem(storageKey(job), id) : localStorage.removeItem(storageKey(job))))
   }
 
   /**
@@ -56,7 +65,8 @@ import { isReadable, uploadResumably } from '../web/script/resumable'
 
   /** @param {Job} job @param {() => void} onFullPart */
   const transfer = (job, onFullPart) => {
-    const query = `?${new URLSearchParams({ path: job.file.name, from: String(new FormData(form).get('from') ?? '') })}`
+    const from = String(new FormData(form).get('from') ?? '')
+    const query = `?${new URLSearchParams({ path: job.file.name, folder: job.path, from })}`
     return uploadResumably(
       { endpoint, query, size: job.file.size, maxPartBytes: partSize, id: job.id, onStart: id => remember(job, id) },
       {
@@ -101,27 +111,40 @@ import { isReadable, uploadResumably } from '../web/script/resumable'
     chooser.focus()
   }
 
-  /** @param {FileList | null | undefined} files */
-  const add = files => {
-    const queued = new Set([...pending].map(job => storageKey(job.file)))
-    for (const file of Array.from(files ?? []).filter(f => !queued.has(storageKey(f)))) {
+  /** @param {Item[]} items */
+  const add = items => {
+    const queued = new Set([...pending].map(storageKey))
+    for (const item of items) {
+      if (queued.has(storageKey(item)) || (item.path && systemFiles.test(item.file.name))) continue
       const row = /** @type {HTMLElement} */ (rowTemplate.content.firstElementChild?.cloneNode(true))
       /** @type {Job} */
-      const job = { file, row, id: null, stop: new AbortController() }
-      withStorage(() => (job.id = localStorage.getItem(storageKey(file))))
-      part(job, 'bdi').textContent = file.name
-      part(job, 'progress').ariaLabel = file.name
+      const job = { ...item, row, id: null, stop: new AbortController() }
+      withStorage(() => (job.id = localStorage.getItem(storageKey(item))))
+      part(job, 'bdi').textContent = nameOf(item)
+      part(job, 'progress').ariaLabel = nameOf(item)
       part(job, 'button').onclick = () => remove(job)
       pending.add(job)
       list.append(row)
     }
     chooser.value = ''
+    folderChooser.value = ''
     chooser.required = !pending.size
     outcome.textContent = ''
   }
 
+  /** @param {HTMLInputElement} input */
+  const addChosen = input =>
+    add(Array.from(input.files ?? [], file => ({ file, path: file.webkitRelativePath.replace(/\/?[^/]*$/, '') })))
+
+  /** The note becomes a text file, which is uploaded and retried like the others. */
+  const addNote = () => {
+    if (note.value.trim()) add([{ file: new File([`${note.value.trim()}\n`], noteFileName), path: '' }])
+    note.value = ''
+  }
+
   const uploadAll = async () => {
     running = true
+    addNote()
     outcome.textContent = ''
     let anyReceived = false
     for (const job of pending) {
@@ -135,6 +158,7 @@ import { isReadable, uploadResumably } from '../web/script/resumable'
       part(job, 'button').remove()
       remember(job, null)
       pending.delete(job)
+      if (!pending.size) addNote() // it was written during the upload
     }
     if (pending.size || anyReceived) outcome.textContent = text(pending.size ? 'incomplete' : 'complete')
     chooser.required = !pending.size
@@ -146,11 +170,18 @@ import { isReadable, uploadResumably } from '../web/script/resumable'
     event.preventDefault()
     if (!running) void uploadAll()
   }
-  chooser.onchange = () => add(chooser.files)
+  chooser.onchange = () => addChosen(chooser)
+  folderChooser.onchange = () => addChosen(folderChooser)
+  folderButton.onclick = () => folderChooser.click()
+  folderButton.hidden = false
   addEventListener('dragover', event => event.preventDefault())
   addEventListener('drop', event => {
     event.preventDefault()
-    add(event.dataTransfer?.files)
+    if (!event.dataTransfer) return
+    readDropped(event.dataTransfer).then(
+      tree => add(tree.files),
+      () => (outcome.textContent = text('unreadable')),
+    )
   })
   addEventListener('beforeunload', event => running && event.preventDefault())
 }

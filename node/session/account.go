@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -41,6 +42,9 @@ type accountView struct {
 	Adding    bool   // the user can add mailboxes
 	Done      string // confirmation of the previous action
 	Problem   string
+
+	RejectedName string
+	NameManaged  bool // by a directory
 
 	AttachList, AttachListProblem string // the recipients who get ordinary attachments
 	Mail                          mailhooks.SenderStatus
@@ -76,6 +80,7 @@ var doneMessages = map[string]i18n.Key{
 	"gone":     "account.done.mailbox_removed",
 	"removed":  "account.done.passkey_removed",
 
+	"name":        "account.done.name_saved",
 	"attachments": "account.done.attach_list_saved",
 }
 
@@ -178,6 +183,7 @@ func (v *accountView) load(
 		return err
 	}
 	v.Name = account.Name
+	v.NameManaged = provisioning.HasUser(tx, account.ID)
 	if v.AttachListProblem == "" {
 		v.AttachList = account.AttachFor
 	}

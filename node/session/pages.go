@@ -92,6 +92,7 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 	for path, action := range accountActions {
 		mux.HandleFunc("POST /account/"+path, pages.form(pages.accountForm(path, action)))
 	}
+	mux.HandleFunc("POST /account/name", pages.form(pages.accountForm("", pages.saveName)))
 	mux.HandleFunc("POST /account/attachments", pages.formUpTo(maxAttachListForm, pages.accountForm("", pages.saveAttachList)))
 
 	mux.HandleFunc("GET /welcome", pages.showWelcome)

@@ -48,7 +48,7 @@ func TestParseLang(t *testing.T) {
 			t.Errorf("%q: got %s, %v, want %s", s, got, err, want)
 		}
 	}
-	for _, s := range []string{"fr", "zh", "EN"} {
+	for _, s := range []string{"sv", "zh", "EN"} {
 		if _, err := ParseLang(s); err == nil {
 			t.Errorf("%q: no error", s)
 		}

@@ -24,7 +24,7 @@ const (
 
 // busyText is the body of the 503 response. It is in several languages because it may be sent before the request is read.
 var busyText = sync.OnceValue(func() (text string) {
-	for _, lang := range []i18n.Lang{i18n.English, i18n.Chinese, i18n.German} {
+	for _, lang := range i18n.Languages() {
 		text += lang.T("error.server_busy") + "\n"
 	}
 	return text

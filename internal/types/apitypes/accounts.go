@@ -86,7 +86,7 @@ type ChangeAccountRequest struct {
 	Status  string `json:"status,omitempty"` // active or disabled
 	Office  string `json:"office,omitempty"` // the role, as in AccountStatus
 	Quota   string `json:"quota,omitempty"`  // a size such as 20GiB, "none" for unlimited, or "default"
-	// Language is "en", "de", "zh-CN", or "message" to use the language of each message.
+	// Language is a tag such as "en", "fr" or "zh-TW", or "message" to use the language of each message.
 	Language string `json:"language,omitempty"`
 	// Mailbox sets the mail servers of one of the account's mailboxes. Its Account field is ignored.
 	Mailbox *MailboxRequest `json:"mailbox,omitempty"`

@@ -29,6 +29,9 @@ type Terms struct {
 	FileRequest bool   `json:"file_request,omitempty"` // for a folder: holders may upload to it, and see nothing
 	Title       string `json:"title,omitempty"`        // of a file request; default: the folder's name
 	UploadLimit int64  `json:"upload_limit,omitempty"` // total bytes that may be uploaded; 0: 10 GB
+
+	// plain text of up to 2,000 characters that the link's page shows; for a file request, the instructions
+	PageNote string `json:"page_note,omitempty"`
 }
 
 // ShareRequest creates links to an existing file.
@@ -128,8 +131,9 @@ const DefaultUploadLimit = 10_000_000_000
 // LinkDetails describes one link for its owner.
 type LinkDetails struct {
 	LinkStatus
-	Editable bool   `json:"editable"`      // false if it is revoked, or its owner can no longer share its files
-	URL      string `json:"url,omitempty"` // absent unless the link is editable, and for a reshareable link
+	Editable bool   `json:"editable"`            // false if it is revoked, or its owner can no longer share its files
+	URL      string `json:"url,omitempty"`       // absent unless the link is editable, and for a reshareable link
+	PageNote string `json:"page_note,omitempty"` // as in Terms
 	// after a change: unreachable nodes, which may apply the old settings until they reconnect
 	Unheard []string `json:"unheard,omitempty"`
 }

@@ -28,10 +28,11 @@ type FolderEvents struct {
 
 // A FolderEvent is a change to a file or folder.
 type FolderEvent struct {
-	ID      string    `json:"id"`
-	Action  string    `json:"action"` // added, updated, renamed, moved, deleted or restored
-	Name    string    `json:"name"`
-	OldName string    `json:"old_name,omitempty"`
-	By      string    `json:"by"` // the user's name or address; empty for an automatic change
-	At      time.Time `json:"at"`
+	ID        string    `json:"id"`
+	Action    string    `json:"action"` // added, updated, renamed, moved, deleted or restored
+	Name      string    `json:"name"`
+	OldName   string    `json:"old_name,omitempty"`
+	By        string    `json:"by"`                   // the user's name or address; empty for an automatic change
+	ByAddress string    `json:"by_address,omitempty"` // set if By is a name
+	At        time.Time `json:"at"`
 }

@@ -135,6 +135,7 @@ type Opened struct {
 	Message     bool    // the original message is available too
 	Sender      string  // mail address
 	SenderName  string
+	PageNote    string // plain text that the sender wrote for the page
 	Sent        time.Time
 	Expires     time.Time // zero: never
 	Modified    time.Time // when the version served was made; zero if not known
@@ -183,6 +184,7 @@ type ArchiveFile struct {
 type Landing struct {
 	Sender     string // mail address
 	SenderName string
+	PageNote   string // as in Opened
 	Sent       time.Time
 	Expires    time.Time     // zero: never
 	Files      []LandingFile // in message order, without revoked files
@@ -204,11 +206,12 @@ type LandingFile struct {
 
 // An UploadLink describes a link to someone who may upload files through it.
 type UploadLink struct {
-	Title     string // of a file request; empty for a reply
-	Owner     string // mail address
-	OwnerName string
-	Expires   time.Time // zero: never
-	MaxBytes  int64     // for all uploaders together
-	Full      bool      // a limit has been reached
-	Uploader  string    // the client's verified address, if any
+	Title        string // of a file request; empty for a reply
+	Owner        string // mail address
+	OwnerName    string
+	Instructions string    // of a file request; plain text
+	Expires      time.Time // zero: never
+	MaxBytes     int64     // for all uploaders together
+	Full         bool      // a limit has been reached
+	Uploader     string    // the client's verified address, if any
 }

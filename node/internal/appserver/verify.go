@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/web"
@@ -39,7 +40,7 @@ func (a *Server) verifyByLogin(w http.ResponseWriter, r *http.Request) {
 
 	// Respond with a page instead of a redirect. Browsers do not let a form, such as the login form, lead to another
 	// site through any number of redirects (CSP 3, form-action).
-	lang := web.ChooseLang(r.Header.Get("Accept-Language"), a.cfg.Language)
+	lang := i18n.ChooseForRecipient(r.Header.Get("Accept-Language"), a.cfg.Language)
 	target := a.cfg.FilesOrigin.ResolveReference(linkURL).String()
 	body, err := a.returnToLinkPage.Render(web.View{Lang: lang, Title: lang.T("recipient.logged_in.title"), Data: target})
 	if err != nil {

@@ -30,6 +30,21 @@ func (f *fileRestorer) markRestored(tx authz.ReadWriter, savedID authz.FileID, r
 	mark := drivetree.NotReceived
 	if path := restored.Resource().Ancestors(tx); distance >= 0 && len(path) > 0 {
 		mark = path[min(distance, len(path)-1)].ID
+		for i := range min(distance, len(path)-1) {
+			if err := f.markRestoredFolder(tx, savedPath[i].ID, path[i].ID, mark); err != nil {
+				return err
+			}
+		}
 	}
 	return drivetree.SetReceivedIn(tx, restored.ID, mark)
+}
+
+// markRestoredFolder marks a folder that stands for one that an outsider uploaded.
+func (f *fileRestorer) markRestoredFolder(tx authz.ReadWriter, savedID, restoredID, mark authz.FileID) error {
+	saved, savedErr := drivetree.FindAny(f.saved, savedID)
+	restored, restoredErr := drivetree.FindAny(tx, restoredID)
+	if savedErr != nil || restoredErr != nil || saved.ReceivedIn == "" || restored.Name != saved.Name {
+		return nil // the roots of shared folders have no entries
+	}
+	return drivetree.SetReceivedIn(tx, restoredID, mark)
 }

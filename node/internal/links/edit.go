@@ -44,6 +44,7 @@ func (s UserService) Link(ctx context.Context, caller authtypes.Caller, link str
 		if details.Editable {
 			details.URL = s.Core.urlOf(&g)
 		}
+		details.PageNote = s.Core.PageNote(tx, &g)
 		return err
 	})
 	return details, err

@@ -129,6 +129,7 @@ func (l Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *authz
 		PassOn:      d.Claims.PassOn, // the link may be reshared
 		Sender:      string(d.Sender),
 		SenderName:  senderName(tx, &d.Grant),
+		PageNote:    l.pageNoteFor(tx, r, &d.Grant),
 		AllowsReply: linkstate.UploadsOf(tx, &d.Grant).Allowed,
 		Sent:        d.Sent,
 		Expires:     linkExpiry(d.Claims, d.Grant),

@@ -57,7 +57,9 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		fileRequest:  t.FileRequest,
 		title:        strings.TrimSpace(t.Title),
 	}
-	if err := cmp.Or(checkCombination(t), err); err != nil {
+	var noteErr error
+	terms.pageNote, noteErr = cleanPageNote(t.PageNote)
+	if err := cmp.Or(checkCombination(t), err, noteErr); err != nil {
 		return terms, 0, err
 	}
 	for _, text := range t.To {
@@ -82,6 +84,8 @@ func checkCombination(t apitypes.Terms) error {
 		return errkind.Invalidf("a reused link keeps its own settings, so no other options can be given")
 	case t.Title != "" && !t.FileRequest:
 		return errkind.Invalidf("only a file request has a title")
+	case t.PageNote != "" && t.PassOn:
+		return errkind.Invalidf("a link with a note cannot be reshared, because its new recipients would see the note")
 	}
 	return nil
 }

@@ -103,6 +103,12 @@ func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
 	if err := s.Terms.prepare(ctx, l, s.Sending); err != nil {
 		return err
 	}
+	if s.Terms.pageNote != "" {
+		s.Sending.PageNote, err = l.sealPageNote(s.Sending.ID, s.Terms.pageNote)
+		if err != nil {
+			return err
+		}
+	}
 	if s.To == nil && len(s.Terms.To) > 0 {
 		s.To, err = l.AuditLog.Recipients(operator.AddressStrings(s.Terms.To))
 		if err != nil {

@@ -32,6 +32,7 @@ type Terms struct {
 	noExpiry bool   // the default expiry does not apply
 	password string // as it was entered; prepare stores its hash in Password
 	reusable bool
+	pageNote string
 
 	fileRequest bool
 	title       string // of a file request

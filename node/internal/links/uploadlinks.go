@@ -46,6 +46,7 @@ func (l Library) AuthoriseUpload(ctx context.Context, r linktypes.Request) (acce
 		if g.UploadOnly {
 			access.Folder = g.Files[0].File
 			access.Title = g.Files[0].Name
+			access.Instructions = l.Core.PageNote(tx, g)
 		}
 		r.Claim = "" // a download URL does not identify an uploader
 		uploader, _ := l.verifiedRecipient(r, &authz.Decision{Grant: *g})

@@ -204,7 +204,7 @@ export type Audience = {
 export type ChangeAccountRequest = {
   /** an address or id */
   account: string
-  /** Language is "en", "de", "zh-CN", or "message" to use the language of each message. */
+  /** Language is a tag such as "en", "fr" or "zh-TW", or "message" to use the language of each message. */
   language?: string
   /** Mailbox sets the mail servers of one of the account's mailboxes. Its Account field is ignored. */
   mailbox?: MailboxRequest
@@ -336,6 +336,8 @@ export type DriveChange = {
   outsiders?: Outsiders
   /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
   owner?: string
+  /** set if Owner is a name */
+  owner_address?: string
   /** id of the parent folder */
   parent?: string
   /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
@@ -389,6 +391,8 @@ export type DriveEntry = {
   outsiders?: Outsiders
   /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
   owner?: string
+  /** set if Owner is a name */
+  owner_address?: string
   /** id of the parent folder */
   parent?: string
   /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
@@ -518,6 +522,8 @@ export type FolderEvent = {
   at: string
   /** the user's name or address; empty for an automatic change */
   by: string
+  /** set if By is a name */
+  by_address?: string
   id: string
   name: string
   old_name?: string
@@ -658,6 +664,8 @@ export type LinkDetails = {
   notify?: boolean
   /** the original message is available */
   original?: boolean
+  /** as in Terms */
+  page_note?: string
   /** a password is required */
   password?: boolean
   /** email verification is required */
@@ -892,6 +900,8 @@ export type MySharedFolder = {
   outsiders?: Outsiders
   /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
   owner?: string
+  /** set if Owner is a name */
+  owner_address?: string
   /** id of the parent folder */
   parent?: string
   /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
@@ -1156,6 +1166,8 @@ export type ShareFolderResponse = {
   outsiders?: Outsiders
   /** in "Shared with me": the owner's name or address, unless a shared folder owns it */
   owner?: string
+  /** set if Owner is a name */
+  owner_address?: string
   /** id of the parent folder */
   parent?: string
   /** such as "Projects/plan.pdf"; absent in folder listings; in the trash, the original path */
@@ -1221,6 +1233,8 @@ export type Terms = {
   no_expiry?: boolean
   /** email the owner about the first download */
   notify?: boolean
+  /** plain text of up to 2,000 characters that the link's page shows; for a file request, the instructions */
+  page_note?: string
   /** holders of the link may derive more restricted links */
   pass_on?: boolean
   /** at least 8 characters */
@@ -1317,6 +1331,8 @@ export type sharing = {
   note?: string
   /** email the owner about the first download */
   notify?: boolean
+  /** plain text of up to 2,000 characters that the link's page shows; for a file request, the instructions */
+  page_note?: string
   /** holders of the link may derive more restricted links */
   pass_on?: boolean
   /** at least 8 characters */

@@ -312,9 +312,9 @@ var accountLanguageCommand = command{
 	Short: "set the language of the link text in a user's emails",
 	Long: `
 Sets the language of the text that Valise adds to a user's messages in place of
-attachments. LANGUAGE is "en", "de", "zh-CN" or "message". The default, "message",
-uses the language that each message is written in, or the language in valise.toml
-if that cannot be detected reliably.`,
+attachments. LANGUAGE is a tag such as "en", "fr" or "zh-TW", or "message". The
+default, "message", uses the language that each message is written in, or the
+language in valise.toml if that cannot be detected reliably.`,
 	Examples: `
 valise account language ann@example.org de`,
 	Flags: (*call).DirAndJSONFlags,

@@ -92,6 +92,7 @@ valise request --title "Tender documents" --expires 14d drive:Tenders`,
 	Flags: func(c *call) {
 		c.AccessFlags(&c.opt.terms)
 		c.Flags.StringVar(&c.opt.terms.Title, "title", "", "the `TEXT` that uploaders see (default: the folder's name)")
+		c.Flags.StringVar(&c.opt.terms.PageNote, "instructions", "", "`TEXT` to show below the title")
 		c.UploadLimitFlag(&c.opt.terms.UploadLimit, "the total `SIZE` of all uploads (default: 10GB)")
 	},
 	Run: func(ctx context.Context, c *call) error {

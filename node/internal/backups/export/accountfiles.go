@@ -93,6 +93,24 @@ func encodeAttachList(_ authz.Reader, account authz.Account) ([]byte, error) {
 	return []byte(account.AttachFor + "\n"), nil
 }
 
+// encodeLinkNotes maps the IDs of links to their notes.
+func (e *Export) encodeLinkNotes(tx authz.Reader, account authz.Account) ([]byte, error) {
+	notes := map[string]string{}
+	for g, err := range authz.ListGrants(tx, account.ID) {
+		if err != nil {
+			return nil, err
+		}
+		if note := e.Links.PageNote(tx, &g); note != "" {
+			notes[g.ID.String()] = note
+		}
+	}
+	if len(notes) == 0 {
+		return nil, authz.ErrNotFound
+	}
+	data, err := json.MarshalIndent(notes, "", "  ")
+	return append(data, '\n'), err
+}
+
 func encodeLostLinks(tx authz.Reader, account authz.Account) ([]byte, error) {
 	messages, err := lostlinks.Messages(tx, account.ID)
 	if err != nil {

@@ -10,6 +10,7 @@
 //	index.csv               the path of each CID
 //	scim.json               the attributes of a user whom a directory provisions
 //	attach-for.txt          the user's list of recipients who get ordinary attachments
+//	link-notes.json         the notes on the pages of the user's links
 //	lost-links.json         the messages whose links a recent restore has lost
 //
 // The trash is exported only if a legal hold or a retention period for deleted files applies. An export of one account
@@ -94,6 +95,9 @@ func (e *Export) Run(ctx context.Context, only authz.AccountID) (apitypes.Export
 			return e.result, err
 		}
 		if err := e.exportAccountFile(ctx, dir, "attach-for.txt", encodeAttachList); err != nil {
+			return e.result, err
+		}
+		if err := e.exportAccountFile(ctx, dir, "link-notes.json", e.encodeLinkNotes); err != nil {
 			return e.result, err
 		}
 		if err := e.exportAccountFile(ctx, dir, "lost-links.json", encodeLostLinks); err != nil {

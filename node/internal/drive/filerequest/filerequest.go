@@ -39,6 +39,7 @@ func New(f *folders.Folders) *Receiver {
 type visitor struct {
 	request linktypes.Request
 	name    string
+	folder  string // the path of the uploaded folder that contains the file, if any
 	note    string // marks an upload that cannot be resumed
 }
 
@@ -60,9 +61,11 @@ func (r *Receiver) Describe(ctx context.Context, request linktypes.Request) (lin
 	return access.UploadLink, err
 }
 
-// ServeResumable handles a request of a resumable upload. The query parameter "from" is the uploader's name.
+// ServeResumable handles a request of a resumable upload. The query parameter "from" is the uploader's name, and
+// "folder" is the path of the file's folder.
 func (r *Receiver) ServeResumable(w http.ResponseWriter, req *http.Request, request linktypes.Request) {
-	ctx := context.WithValue(req.Context(), visitorKey{}, visitor{request: request, name: req.URL.Query().Get("from")})
+	query := req.URL.Query()
+	ctx := context.WithValue(req.Context(), visitorKey{}, visitor{request: request, name: query.Get("from"), folder: query.Get("folder")})
 	r.resumable.ServeHTTP(w, req.WithContext(ctx))
 }
 
@@ -110,11 +113,7 @@ func (r *Receiver) BeginUpload(
 		}
 	}
 	v, _ := ctx.Value(visitorKey{}).(visitor)
-	name := unverifiedName(v.name, request.Path)
-	if access.Uploader != "" {
-		name = storedName(access.Uploader, request.Path)
-	}
-	request.StoreRequest = apitypes.StoreRequest{In: string(access.Folder), Path: name}
+	request.StoreRequest = apitypes.StoreRequest{In: string(access.Folder), Path: storedPath(access.Uploader, v, request.Path)}
 	request.Note = v.note
 	return r.folders.BeginUpload(ctx, caller, request)
 }

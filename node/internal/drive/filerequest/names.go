@@ -21,6 +21,27 @@ var (
 	scaleSuffix = regexp.MustCompile(`@\dx\.(png|jpe?g|gif|webp|avif|svg|pdf)$`)
 )
 
+// maxFolderDepth limits the folders that one file creates. Deeper ones are left out of its path.
+const maxFolderDepth = 20
+
+// storedPath returns the path of an uploaded file below the receiving folder. Only its first element names the uploader.
+// verified is the uploader's address, or "".
+func storedPath(verified string, v visitor, name string) string {
+	elements := strings.FieldsFunc(v.folder, func(r rune) bool { return r == '/' })
+	elements = append(elements[:min(len(elements), maxFolderDepth)], name)
+	for i, element := range elements {
+		switch {
+		case i > 0:
+			elements[i] = unverifiedName("", element)
+		case verified != "":
+			elements[i] = storedName(verified, element)
+		default:
+			elements[i] = unverifiedName(v.name, element)
+		}
+	}
+	return strings.Join(elements, "/")
+}
+
 // unverifiedName is like storedName for an uploader who has only entered a name, or nothing. The result contains no
 // email address, so that the file cannot pass for that of a verified uploader.
 func unverifiedName(entered, name string) string {

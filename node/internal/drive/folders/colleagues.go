@@ -52,6 +52,15 @@ func memberName(tx authz.Reader, id authz.AccountID) string {
 	return a.Name
 }
 
+// nameAndAddress returns an account's name and address, or else only the address, as the first result. Users choose their
+// own names, so a name alone identifies nobody.
+func nameAndAddress(tx authz.Reader, id authz.AccountID) (label, address string) {
+	if name := memberName(tx, id); name != "" {
+		return name, displayName(tx, id)
+	}
+	return displayName(tx, id), ""
+}
+
 func showsDirectory(tx authz.Reader) bool {
 	policy, err := orgsettings.LoadPolicy(tx)
 	return err == nil && !policy.HideDirectory

@@ -278,6 +278,9 @@ func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID
 		// The contents of a shared folder refer to its drive, not to its mount point.
 		c.copyOf[e.ID] = created.Resource().ID
 		c.copyOf[e.Resource().ID] = created.Resource().ID
+		if err == nil && isReceived(e) && created.ID == newID {
+			err = drivetree.SetReceivedIn(tx, newID, cmp.Or(c.copyOf[e.ReceivedIn], e.ReceivedIn))
+		}
 		return created, err
 	}
 

@@ -1,7 +1,6 @@
 package folders
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/valise-mail/valise/authz"
@@ -68,7 +67,7 @@ func (s subtree) eventOf(c drivetree.Change) (apitypes.FolderEvent, bool) {
 	}
 	event := apitypes.FolderEvent{ID: apiEntry(c.Entry).ID, Name: c.Name, At: c.By.At}
 	if c.By.Account != "" {
-		event.By = cmp.Or(memberName(s.tx, c.By.Account), displayName(s.tx, c.By.Account))
+		event.By, event.ByAddress = nameAndAddress(s.tx, c.By.Account)
 	}
 	switch {
 	case c.Kind == drivetree.Gone:

@@ -1,7 +1,6 @@
 package folders
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -141,7 +140,7 @@ func (v view) describeSharedFile(e drivetree.Entry) apitypes.DriveEntry {
 	result.Path = v.sharedWithMe().Name + "/" + result.Name
 	result.May = drivetree.ContentRight(v.tx, v.account, e.Resource()).String()
 	if _, err := authz.LoadAccount(v.tx, e.Drive); err == nil {
-		result.Owner = cmp.Or(memberName(v.tx, e.Drive), displayName(v.tx, e.Drive))
+		result.Owner, result.OwnerAddress = nameAndAddress(v.tx, e.Drive)
 	}
 	return result
 }

@@ -316,7 +316,7 @@ func (nv *newVersion) addOrReplace(tx *replication.Tx, t target, actor drivetree
 			return e, err
 		}
 		if nv.caller.IsOutsider() {
-			e.ReceivedIn = t.folder
+			e.ReceivedIn = receiverFor(tx, t.driveID, t.folder)
 		}
 		if err := markNewFile(tx, e.ID, e.ReceivedIn, actor); err != nil {
 			return e, err

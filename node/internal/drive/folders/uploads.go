@@ -65,7 +65,15 @@ func (f *Folders) BeginUpload(
 		if !drivetree.Enabled(tx) {
 			return drivetree.ErrNotEnabled
 		}
-		t, err := resolveTarget(tx, caller, r.StoreRequest)
+		destination := r.StoreRequest
+		if caller.IsOutsider() {
+			var err error
+			destination, err = makeReceivedFolders(tx, caller, destination, upload.Changed)
+			if err != nil {
+				return err
+			}
+		}
+		t, err := resolveTarget(tx, caller, destination)
 		if err != nil {
 			return err
 		}

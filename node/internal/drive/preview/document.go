@@ -24,7 +24,7 @@ const (
 // sandbox holds bubblewrap's arguments: read-only system programs and fonts, a tmpfs, no network, and none of the
 // node's files.
 var sandbox = strings.Fields(`
-	--unshare-all --unshare-user --uid 65534 --gid 65534 --cap-drop ALL --die-with-parent --new-session
+	--unshare-all --unshare-user --uid 65534 --gid 65534 --cap-drop ALL --die-with-parent
 	--ro-bind /usr /usr --tmpfs /usr/local --remount-ro /usr/local
 	--ro-bind-try /bin /bin --ro-bind-try /lib /lib --ro-bind-try /lib64 /lib64
 	--ro-bind-try /etc/fonts /etc/fonts --ro-bind-try /var/cache/fontconfig /var/cache/fontconfig
@@ -42,6 +42,7 @@ func convert(ctx context.Context, in io.Reader, script string, args ...string) (
 	cmd := exec.CommandContext(ctx, "bwrap",
 		slices.Concat(sandbox, []string{"/bin/sh", "-c", limits + script, "sh"}, args)...)
 	var out boundedBuffer
+	cmd.WaitDelay = time.Second // a leftover process must not block all further previews by holding the pipes
 	cmd.Stdin = in
 	cmd.Stdout = &out
 	cmd.Env = []string{"PATH=/usr/bin:/bin", "HOME=/tmp", "LANG=C.UTF-8"}
@@ -54,7 +55,7 @@ func convert(ctx context.Context, in io.Reader, script string, args ...string) (
 // findConverters returns the converter programs that are installed and visible in the sandbox.
 func findConverters(log *slog.Logger) []string {
 	found, err := convert(context.Background(), nil,
-		`for p in pdftoppm soffice; do ! command -v $p >/dev/null || echo $p; done`)
+		`for p in pdftoppm soffice tiff2pdf heif-thumbnailer ffmpeg; do ! command -v $p >/dev/null || echo $p; done`)
 	if len(found) == 0 {
 		log.Info("document previews are disabled on this node", "err", err,
 			"hint", "they require bubblewrap with user namespaces and poppler-utils, and LibreOffice for office documents")
@@ -62,33 +63,44 @@ func findConverters(log *slog.Logger) []string {
 	return strings.Fields(string(found))
 }
 
-// renderDocument renders a PDF or office document. form is "pages" for the page count, a page number for an image of
+// renderDocument renders a PDF, TIFF or office document. form is "pages" for the page count, a page number for an image of
 // that page, or "thumbnail" for a small image of the first page.
 func (p *Previews) renderDocument(ctx context.Context, file apitypes.Content, extension, form string) ([]byte, error) {
+	if slices.Contains(tiffExts, extension) {
+		return renderScan(ctx, file, form)
+	}
 	pdf, err := p.asPDF(ctx, file, extension)
 	if err != nil {
 		return nil, err
 	}
-
-	pixels := pagePixels
-	switch form {
-	case "pages":
+	if form == "pages" {
 		return convert(ctx, pdf, `cat >in && pdfinfo in >info && sed -n 's/^Pages: *//p' info | tail -n 1`)
-	case "thumbnail":
-		thumbCtx, cancel := context.WithTimeout(ctx, convertTimeout/6)
-		defer cancel()
-		ctx = thumbCtx
-		form = "1"
-		pixels = thumbnailPixels
 	}
 
-	page, err := strconv.Atoi(form)
-	if err != nil || page < 1 {
-		return nil, errNoPreview
+	page, pixels, err := pageOf(form)
+	if err != nil {
+		return nil, err
+	}
+	if form == "thumbnail" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, stillTimeout)
+		defer cancel()
 	}
 	return convert(ctx, pdf,
 		`cat >in && pdftoppm -jpeg -jpegopt quality=85 -cropbox -singlefile -f "$1" -scale-to "$2" in`,
 		strconv.Itoa(page), strconv.Itoa(pixels))
+}
+
+// pageOf returns the page that a form shows, and the length of its longer side.
+func pageOf(form string) (page, pixels int, err error) {
+	if form == "thumbnail" {
+		return 1, thumbnailPixels, nil
+	}
+	page, err = strconv.Atoi(form)
+	if err != nil || page < 1 {
+		return 0, 0, errNoPreview
+	}
+	return page, pagePixels, nil
 }
 
 // checkSize rejects a file that is larger than maxDocument, and rewinds any other.

@@ -4,9 +4,11 @@ package preview
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/i18n"
 )
@@ -23,6 +25,27 @@ func TestConverterSandboxIsIsolated(t *testing.T) {
 	hostNamespace, _ := os.Readlink("/proc/self/ns/net")
 	if got := strings.TrimSpace(string(out)); err != nil || !strings.HasPrefix(got, "net:") || got == hostNamespace {
 		t.Errorf("sandbox printed %q, %v; want only a network namespace that differs from the host's", got, err)
+	}
+}
+
+// A recipient who leaves a page cancels its conversions at any moment, also while the sandbox is being set up.
+func TestCancelledConversionAlwaysReturns(t *testing.T) {
+	for i := range 300 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
+		returned := make(chan error, 1)
+		go func() {
+			_, err := convert(ctx, strings.NewReader("input"), "cat; sleep 600")
+			returned <- err
+		}()
+		select {
+		case err := <-returned:
+			if err == nil {
+				t.Error("a cancelled conversion succeeded")
+			}
+		case <-time.After(convertTimeout):
+			t.Fatalf("conversion %d has not returned", i)
+		}
+		cancel()
 	}
 }
 

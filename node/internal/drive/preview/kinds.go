@@ -22,6 +22,7 @@ var rawTypes = map[string]string{
 	"avif": "image/avif",
 	"bmp":  "image/bmp",
 	"heic": "image/heic",
+	"heif": "image/heif",
 	"svg":  "image/svg+xml",
 	"mp3":  "audio/mpeg",
 	"m4a":  "audio/mp4",
@@ -69,7 +70,7 @@ func (p *Previews) Kinds() Kinds {
 	for _, extension := range textExts {
 		k.Viewers[extension] = "text"
 	}
-	for _, extension := range append([]string{"pdf"}, officeExts...) {
+	for _, extension := range slices.Concat([]string{"pdf"}, officeExts, tiffExts) {
 		if p.hasPages(extension) {
 			k.Viewers[extension] = "pages"
 		}
@@ -79,26 +80,54 @@ func (p *Previews) Kinds() Kinds {
 			k.Viewers[extension] = "sheets"
 		}
 	}
-	if p.hasPages("pdf") { // office documents take seconds to convert, so they get no thumbnails
-		k.Thumbnails = append(k.Thumbnails, "pdf")
+	// Office documents take seconds to convert, so they get no thumbnails.
+	for _, extension := range slices.Concat([]string{"pdf"}, tiffExts, heifExts, videoExts) {
+		if p.hasPages(extension) || p.stillConverter(extension) != nil {
+			k.Thumbnails = append(k.Thumbnails, extension)
+		}
 	}
 	return k
 }
 
-// Converters reports whether PDF files and office documents can be previewed on this node.
-func (p *Previews) Converters() (pdf, office bool) { return p.hasPages("pdf"), p.hasPages("docx") }
+// Converters tells which of the optional previews work on a node.
+type Converters struct{ PDF, Office, TIFF, HEIC, Video bool }
+
+// Converters returns the previews for which this node has converters.
+func (p *Previews) Converters() Converters {
+	return Converters{
+		PDF:    p.hasPages("pdf"),
+		Office: p.hasPages("docx"),
+		TIFF:   p.hasPages("tiff"),
+		HEIC:   p.stillConverter("heic") != nil,
+		Video:  p.stillConverter("mp4") != nil,
+	}
+}
+
+func (p *Previews) has(program string) bool { return slices.Contains(p.converters(), program) }
 
 // hasPages reports whether the converters are available that render a file type as images of its pages.
 func (p *Previews) hasPages(extension string) bool {
-	has := func(program string) bool { return slices.Contains(p.converters(), program) }
-	if !has("pdftoppm") {
-		return false
-	}
-	return extension == "pdf" || (slices.Contains(officeExts, extension) && has("soffice"))
+	isConvertible := slices.Contains(officeExts, extension) && p.has("soffice") ||
+		slices.Contains(tiffExts, extension) && p.has("tiff2pdf")
+	return p.has("pdftoppm") && (extension == "pdf" || isConvertible)
 }
 
-// render returns one form of a file: "raw", "text", "thumbnail", "sheets", "pages" (the page count) or a page number.
-// The ticket, which comes from the preview's URL, supplies the file's extension and the reader's language.
+// stillConverter returns the function that renders a file type as one image in the sandbox, or nil.
+func (p *Previews) stillConverter(extension string) func(context.Context, io.ReadSeeker, int) ([]byte, error) {
+	switch {
+	case slices.Contains(heifExts, extension) && p.has("heif-thumbnailer"):
+		return heifStill
+	case slices.Contains(videoExts, extension) && p.has("ffmpeg"):
+		return videoStill
+	}
+	return nil
+}
+
+// NeedsConversion reports whether a file type is an image that most browsers cannot show. Its preview is the form "large".
+func NeedsConversion(extension string) bool { return slices.Contains(heifExts, extension) }
+
+// render returns one form of a file: "raw", "text", "thumbnail", "large", "sheets", "pages" (the page count) or a page
+// number. The ticket, which comes from the preview's URL, supplies the file's extension and the reader's language.
 func (p *Previews) render(
 	ctx context.Context, t *Ticket, file apitypes.Content, form string,
 ) (body io.ReadSeeker, mediaType string, err error) {
@@ -123,13 +152,17 @@ type job struct {
 
 func (p *Previews) newJob(ctx context.Context, file apitypes.Content, extension, form string, lang i18n.Lang) (job, error) {
 	j := job{key: file.CID + " " + extension + " " + form, mediaType: "image/jpeg", semaphore: p.decoding}
+	side := stillPixels[form]
 	switch {
 	case form == "text" && slices.Contains(textExts, extension):
 		j.key += " " + string(lang)
 		j.mediaType = "text/html; charset=utf-8"
 		j.produce = func() ([]byte, error) { return textPage(file, extension, lang) }
-	case form == "thumbnail" && slices.Contains(thumbnailExts, extension):
-		j.produce = func() ([]byte, error) { return thumbnail(file, thumbnailPixels, p.config.Memory) }
+	case side > 0 && slices.Contains(thumbnailExts, extension):
+		j.produce = func() ([]byte, error) { return thumbnail(file, side, p.config.Memory) }
+	case side > 0 && p.stillConverter(extension) != nil:
+		j.semaphore = p.converting
+		j.produce = func() ([]byte, error) { return p.stillConverter(extension)(ctx, file, side) }
 	case form == "sheets" && slices.Contains(spreadsheetExts, extension) && p.hasPages(extension):
 		j.key += " " + string(lang)
 		j.semaphore = p.converting
@@ -146,5 +179,8 @@ func (p *Previews) newJob(ctx context.Context, file apitypes.Content, extension,
 	}
 	return j, nil
 }
+
+// stillPixels holds the longer side of the forms that show a file as one image.
+var stillPixels = map[string]int{"thumbnail": thumbnailPixels, "large": largePixels}
 
 var documentForm = regexp.MustCompile(`^(pages|thumbnail|[1-9][0-9]{0,5})$`)

@@ -16,15 +16,17 @@
 //   - sheets: the first 512 KiB of a spreadsheet's cells as tables, without charts or colours. If there are no cells,
 //     the web app falls back to pages.
 //   - thumbnail: a 400-pixel JPEG of a JPEG, PNG, GIF, WebP or PDF file. The limit is 55 megapixels for a baseline JPEG
-//     and 8 for other images, or less if GOMEMLIMIT is below 1.25 GiB.
-//   - pages, 1, 2, ...: the page count of a PDF or office document, or one page as a JPEG. The limits are 128 MiB of
-//     input, one minute and 1 GiB of memory. The node renders pages because phones have no embeddable PDF viewer.
+//     and 8 for other images, or less if GOMEMLIMIT is below 1.25 GiB. With converters, there are also thumbnails of
+//     HEIC photos, TIFF scans and videos (media.go).
+//   - large: the same with 1,280 pixels, for photos and videos.
+//   - pages, 1, 2, ...: the page count of a PDF, TIFF or office document, or one page as a JPEG. The limits are
+//     128 MiB of input, one minute and 1 GiB of memory. The node renders pages because phones have no embeddable PDF viewer.
 //
 // Every response's policy forbids scripts, and only the page that requested it may frame it. All but PDFs
 // are also sandboxed.
 //
-// The converters (Poppler and LibreOffice) parse untrusted files on a machine that holds the organisation's keys. They
-// therefore run only under bubblewrap, with no network, no access to the data directory, and a tmpfs to write to. If
+// The converters (Poppler, LibreOffice, libtiff, libheif and FFmpeg) parse untrusted files on a machine that holds the
+// organisation's keys. They therefore run only under bubblewrap, with no network, no access to the data directory, and a tmpfs to write to. If
 // bubblewrap is missing or cannot create namespaces, they are not used, and PDFs are left to the browser's viewer.
 //
 // At most one document, and one image or text, are processed at a time. Results are cached in memory by CID, up to 40
@@ -122,7 +124,7 @@ func (p *Previews) Origin() string {
 	return p.config.Origin.Scheme + "://" + p.config.Origin.Host
 }
 
-// URL returns the URL of one form of a file: "raw", "thumbnail", "text", "sheets", "pages", or a page number.
+// URL returns the URL of one form of a file: "raw", "thumbnail", "large", "text", "sheets", "pages", or a page number.
 func (p *Previews) URL(t Ticket, form string) (string, error) {
 	sealedTicket, err := p.config.Sealer.Write(ticketPurpose, p.config.Now().Add(ticketTTL), t)
 	return p.Origin() + "/p/" + sealedTicket + "/" + url.PathEscape(form), err

@@ -11,8 +11,7 @@ import (
 
 	"github.com/yuin/goldmark"
 	"github.com/yuin/goldmark/extension"
-	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/simplifiedchinese"
+	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
@@ -63,9 +62,8 @@ func decode(data []byte, lang i18n.Lang) string {
 
 	charset := unicode.UTF8
 	if !utf8.Valid(trimmed) {
-		charset = charmap.Windows1252
-		if lang == i18n.Chinese {
-			charset = simplifiedchinese.GB18030
+		if legacy, err := htmlindex.Get(lang.T("format.legacy_charset")); err == nil {
+			charset = legacy
 		}
 	}
 	// Decoders replace invalid input instead of failing.

@@ -23,7 +23,7 @@ import (
 
 const (
 	thumbnailPixels = 400      // of the longer side
-	largePixels     = 1280     // for apps that fill a phone's screen with a preview
+	largePixels     = 1280     // fills a phone's screen
 	maxImage        = 64 << 20 // bytes
 	maxImageHeader  = 1 << 20
 )
@@ -37,13 +37,13 @@ func (p *Previews) Thumbnail(ctx context.Context, caller authtypes.Caller, e api
 	}
 	defer file.Close()
 
-	j, err := p.newJob(ctx, file, Extension(e.Name), "thumbnail", i18n.English)
+	form, extension := "thumbnail", Extension(e.Name)
+	if pixels > 2*thumbnailPixels && !p.hasPages(extension) {
+		form = "large"
+	}
+	j, err := p.newJob(ctx, file, extension, form, i18n.English)
 	if err != nil {
 		return nil, err
-	}
-	if pixels > 2*thumbnailPixels && slices.Contains(thumbnailExts, Extension(e.Name)) {
-		j.key += " large"
-		j.produce = func() ([]byte, error) { return thumbnail(file, largePixels, p.config.Memory) }
 	}
 	data, err := p.cache.getOrProduce(ctx, j.key, j.semaphore, j.produce)
 	return bytes.NewReader(data), err

@@ -49,7 +49,7 @@ func assetPath(name string) string { return "/-/drive/" + name + "?v=" + assets(
 // in one response, because during an upgrade two requests may reach different releases, whose message keys differ.
 var scripts = sync.OnceValue(func() map[i18n.Lang]asset {
 	byLang := map[i18n.Lang]asset{}
-	for _, lang := range i18n.Languages() {
+	for _, lang := range i18n.AppLanguages() {
 		messages, _ := json.Marshal(lang.Messages("drive.", "format.")) // strings cannot fail
 		byLang[lang] = newAsset(fmt.Appendf(nil, "const driveMessages=%s;\n%s", messages, assets()["drive.js"].plain))
 	}
@@ -62,7 +62,7 @@ func scriptPath(lang i18n.Lang) string {
 
 func (p *Page) serveScript(w http.ResponseWriter, r *http.Request) {
 	lang := i18n.Lang(r.URL.Query().Get("lang"))
-	if !lang.Supported() { // the page came from another version
+	if !slices.Contains(i18n.AppLanguages(), lang) { // the page came from another version
 		lang = p.translatorFor(r).Lang
 	}
 	scripts()[lang].serve(w, r)

@@ -7,9 +7,9 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
-	"github.com/valise-mail/valise/node/web"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -201,7 +201,7 @@ func (s *Server) askCode(ctx context.Context, c *call, request protocol.AskCodeR
 	if err != nil {
 		return protocol.Opaque{}, err
 	}
-	lang := web.ChooseLang(request.Language, s.config.Links.Config.Language)
+	lang := i18n.ChooseForRecipient(request.Language, s.config.Links.Config.Language)
 	challenge, err := s.library.AskCode(ctx, req, request.Address, lang)
 	return protocol.Opaque{Value: challenge}, err
 }

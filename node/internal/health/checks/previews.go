@@ -1,21 +1,41 @@
 package checks
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
-// Previews describes the document converters that work on a node.
-type Previews struct{ PDF, Office bool }
+// Previews describes the converters that work on a node.
+type Previews struct{ PDF, Office, TIFF, HEIC, Video bool }
 
 // finding names the missing converters. They are optional, so their absence is not a warning that would be emailed.
 func (p Previews) finding() apitypes.Finding {
-	subj := subject{check: "previews"}
-	switch {
-	case !p.PDF:
-		return subj.good("PDF and office previews are off: they need poppler-utils, LibreOffice, " +
-			`and bubblewrap with user namespaces; see "Enable document previews" in the manual`)
-	case !p.Office:
-		return subj.good("office previews are off: they need LibreOffice; PDF previews are on")
+	converters := []struct {
+		works        bool
+		files, needs string
+	}{
+		{p.PDF, "PDF files", "poppler-utils"},
+		{p.Office, "office documents", "LibreOffice"},
+		{p.TIFF, "TIFF scans", "libtiff-tools"},
+		{p.HEIC, "HEIC photos", "heif-thumbnailer"},
+		{p.Video, "video thumbnails", "ffmpeg"},
 	}
-	return subj.good("PDF and office previews are on")
+	var missing []string
+	for _, c := range converters {
+		if !c.works {
+			missing = append(missing, fmt.Sprintf("%s (%s)", c.files, c.needs))
+		}
+	}
+
+	subj := subject{check: "previews"}
+	if len(missing) == 0 {
+		return subj.good("all previews are on")
+	}
+	text := "previews are off for " + strings.Join(missing, ", ")
+	if len(missing) == len(converters) {
+		text += "; all of them also need bubblewrap with user namespaces"
+	}
+	return subj.good(`%s; see "Enable document previews" in the manual`, text)
 }

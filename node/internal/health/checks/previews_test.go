@@ -10,9 +10,9 @@ import (
 
 func TestMissingPreviewConvertersAreNamed(t *testing.T) {
 	for previews, want := range map[Previews]string{
-		{}:                        "need poppler-utils",
-		{PDF: true}:               "need LibreOffice",
-		{PDF: true, Office: true}: "PDF and office previews are on",
+		{}:                                    "PDF files (poppler-utils), office documents (LibreOffice), TIFF scans (libtiff-tools)",
+		{Office: true, TIFF: true, PDF: true}: "off for HEIC photos (heif-thumbnailer), video thumbnails (ffmpeg); see",
+		{PDF: true, Office: true, TIFF: true, HEIC: true, Video: true}: "all previews are on",
 	} {
 		findings := State{Previews: &previews}.Evaluate()
 		if !slices.ContainsFunc(findings, func(f apitypes.Finding) bool { return strings.Contains(f.What, want) }) {

@@ -42,12 +42,12 @@ func (a Access) OmitsReceived(tx authz.Reader, e drivetree.Entry) (authz.FileID,
 	return receiver, nil // the path to the linked folder is unreadable
 }
 
-// ReceivedIn returns the folder to which an outsider uploaded a file, or "" for any other entry.
+// ReceivedIn returns the folder to which an outsider uploaded a file or folder, or "" for any other entry.
 func ReceivedIn(tx authz.Reader, e drivetree.Entry) (authz.FileID, error) {
 	switch {
-	case e.Folder || e.ReceivedIn == drivetree.NotReceived:
+	case e.ReceivedIn == drivetree.NotReceived:
 		return "", nil
-	case e.ReceivedIn != "":
+	case e.ReceivedIn != "" || e.Folder:
 		return e.ReceivedIn, nil
 	}
 	return inferReceiver(tx, e)

@@ -114,7 +114,7 @@ func (c *Composer) chooseAttachments(
 func needsLink(t apitypes.Terms, policy apitypes.LinkPolicy) bool {
 	defaultExpiry := time.Duration(policy.DefaultExpiryDays) * 24 * time.Hour // the web app always fills it in
 	isRestricted := t.Proof || t.Password != "" || t.Downloads > 0 || t.Expires != 0 && t.Expires != defaultExpiry
-	return isRestricted || t.AllowReply || t.FileRequest || t.Notify
+	return isRestricted || t.AllowReply || t.FileRequest || t.Notify || t.PageNote != ""
 }
 
 // sendAttached scans the files, submits the message that carries them, and completes and records the audit event.

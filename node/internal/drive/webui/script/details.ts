@@ -9,7 +9,7 @@ import { isLive, on, selection, state } from './state'
 import { coalesce } from './timing'
 import type { Entry } from './types'
 import { versionsSection } from './versions'
-import { describeEntries, displayName, formatDateTime, formatSize, t } from './format'
+import { describeEntries, displayName, formatDateTime, formatSize, t, withAddress } from './format'
 
 const mutedText = (text: string) => element('p', { class: 'soft' }, text)
 
@@ -18,7 +18,7 @@ function sections(entry: Entry, signal: AbortSignal): Child[] {
   const access = !!entry.parent && accessSection(() => entry)
   if (access) on(['links'], access.reload, signal)
   return [
-    entry.owner && mutedText(t('drive.list.access.owner', { name: entry.owner })),
+    entry.owner && mutedText(t('drive.list.access.owner', { name: withAddress(entry.owner, entry.owner_address) })),
     !entry.folder && versionsSection(entry),
     access && access.node,
   ]

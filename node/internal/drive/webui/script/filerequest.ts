@@ -6,7 +6,7 @@ import { dialog, formDialog } from './dialogs'
 import { element, field } from './dom'
 import { initialState } from './initialstate'
 import { bytesOf, uploadLimitInput } from './linkcontrols'
-import { expiryFields, passwordInput } from './linkoptions'
+import { expiryFields, pageNoteInput, passwordInput } from './linkoptions'
 import { addressInput, parseRecipients, validateAddresses } from './mail'
 import { emit } from './state'
 import type { Entry, NewLinks } from './types'
@@ -16,6 +16,7 @@ export async function requestFiles(folder: Entry) {
   const sideEffects = await sideEffectsOf([{ id: folder.id, request: true }])
   const policy = initialState.linkPolicy
   const title = element('input', { name: 'title', value: folder.name, maxlength: 80, required: true, autofocus: true })
+  const instructions = pageNoteInput()
   const expiry = expiryFields()
   const password = passwordInput()
   const limit = uploadLimitInput()
@@ -32,6 +33,7 @@ export async function requestFiles(folder: Entry) {
     submitLabel: t('drive.request.create'),
     content: [
       field(t('drive.request.title'), title),
+      field(t('drive.request.instructions'), instructions),
       element('div', { class: 'pair' }, ...expiry.nodes),
       element('div', { class: 'pair' }, field(t('drive.link.password'), password), field(t('drive.request.limit'), limit)),
       field(t('drive.request.uploaders'), uploaders),
@@ -44,6 +46,7 @@ export async function requestFiles(folder: Entry) {
         ...expiry.value(),
         file_request: true,
         title: title.value,
+        page_note: instructions.value.trim() || undefined,
         password: password.value,
         upload_limit: bytesOf(limit),
         to,

@@ -11,6 +11,10 @@ export const viewerOf = (entry: Entry) => initialState.previews.viewers[extensio
 
 export const isPdf = (entry: Entry) => extensionOf(entry) === 'pdf'
 
+/** Most browsers cannot show an iPhone's photos, so the node converts them if it can. */
+export const isConverted = (entry: Entry) =>
+  /^hei[cf]$/.test(extensionOf(entry)) && initialState.previews.thumbnails.includes(extensionOf(entry))
+
 export function iconOf(entry: Entry) {
   if (entry.folder) return entry.shared ? 'people' : 'folder'
   const extension = extensionOf(entry)
@@ -18,6 +22,7 @@ export function iconOf(entry: Entry) {
   if (/^(xlsx?|ods|[ct]sv)$/.test(extension)) return 'table'
   if (/^(docx?|od[tp]|pptx?|rtf)$/.test(extension)) return 'document'
   if (extension === 'pdf') return 'pdf'
+  if (/^tiff?$/.test(extension)) return 'image'
   if (viewer === 'audio' || viewer === 'video') return 'media'
   return viewer === 'image' ? 'image' : 'file'
 }

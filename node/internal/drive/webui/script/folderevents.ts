@@ -3,7 +3,7 @@ import { get } from './api'
 import { dialog } from './dialogs'
 import { element, listItem } from './dom'
 import type { Entry, FolderEvent, FolderEvents } from './types'
-import { describeEntries, formatRelativeDate, t } from './format'
+import { describeEntries, formatRelativeDate, t, withAddress } from './format'
 
 const actionText = (event: FolderEvent) =>
   ({
@@ -17,7 +17,9 @@ const actionText = (event: FolderEvent) =>
 
 export async function showFolderActivity(folder: Entry) {
   const { events } = await get<FolderEvents>(`drive/${folder.id}/activity`)
-  const items = events.map(e => listItem(e.name, [[actionText(e), e.by, formatRelativeDate(e.at)].filter(Boolean).join(' · ')]))
+  const items = events.map(e =>
+    listItem(e.name, [[actionText(e), withAddress(e.by, e.by_address), formatRelativeDate(e.at)].filter(Boolean).join(' · ')]),
+  )
   dialog(
     t('drive.activity.title', { name: describeEntries([folder]) }),
     '',

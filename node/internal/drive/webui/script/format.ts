@@ -71,3 +71,6 @@ export const compareNames = new Intl.Collator(locale, { numeric: true }).compare
 
 /** Normalizes a name for comparison. This only approximates the node's rules, which are authoritative. */
 export const foldName = (name: string) => name.normalize().toLowerCase()
+
+/** Users choose their own names, so a name is never shown alone. */
+export const withAddress = (name: string, address?: string) => (address ? `${name} (${address})` : name)

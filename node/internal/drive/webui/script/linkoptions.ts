@@ -18,6 +18,8 @@ export const endOfDay = (date: string) => new Date(`${date}T23:59:59`).toISOStri
 export const passwordInput = () =>
   element('input', { id: 'link-password', minlength: 8, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' })
 
+export const pageNoteInput = () => element('textarea', { name: 'page-note', rows: 2, maxlength: 2000 })
+
 /** Creates a choice of the lifetimes that the sharing policy allows, or of a date. */
 export function expiryFields() {
   const maxDays = policy.max_expiry_days
@@ -74,6 +76,7 @@ export function linkOptionFields(entries: () => Entry[]) {
   const versionField = field(t('drive.common.version'), version)
   const verification = checkbox('proof', policy.require_verification)
   const password = passwordInput()
+  const pageNote = pageNoteInput()
   const hasFolder = () => entries().some(e => e.folder)
   const controls = linkControls(hasFolder)
   const { downloads, ...otherControls } = controls
@@ -84,6 +87,7 @@ export function linkOptionFields(entries: () => Entry[]) {
     element('div', { class: 'pair' }, field(t('drive.link.password'), password), downloads.node),
     checkboxField(t('drive.link.require_verification'), verification),
     ...Object.values(otherControls).map(control => control.node),
+    field(t('drive.link.page_note'), pageNote),
   )
   // A draft remembers that there was a password, so that it is not sent without one after a reload.
   const hadPassword = node.appendChild(element('input', { type: 'hidden', name: 'protected' }))
@@ -126,6 +130,7 @@ export function linkOptionFields(entries: () => Entry[]) {
       ...expiry.value(),
       proof: verification.checked,
       password: password.value || undefined,
+      page_note: pageNote.value.trim() || undefined,
       ...changedValues(controls),
       ...(hasFolder() || version.value === 'auto' ? {} : { [version.value]: true }),
     }),

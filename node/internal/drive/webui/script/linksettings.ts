@@ -90,6 +90,7 @@ export async function linkSettings(id: string) {
       link.max_expiry && newLinkOffer(link, t('drive.link_settings.max_expiry', { date: formatDateTime(link.max_expiry) })),
       ...password.nodes,
       ...Object.values(controls).map(control => control.applies() && control.node),
+      link.page_note && note(`${t('drive.link_settings.page_note')} ${link.page_note}`),
     ],
   }).closed
 }

@@ -16,7 +16,7 @@ function accessText(entry: Entry) {
   if (activity?.open) return t('drive.list.opened_by', { users: formatList(activity.open.map(withoutDomain)) })
   if (entry.may) {
     const role = entry.may === 'write' ? t('drive.share.access.editor') : t('drive.share.access.viewer')
-    return entry.owner ? `${role} · ${t('drive.list.access.owner', { name: withoutDomain(entry.owner) })}` : role
+    return entry.owner ? `${role} · ${t('drive.list.access.owner', { name: withoutDomain(entry.owner_address ?? entry.owner) })}` : role
   }
   const labels: string[] = []
   if (entry.shared || (entry.drive && !smallScreen.matches)) {

@@ -2,7 +2,7 @@
 import { request } from './api'
 import { dialog, type Command } from './dialogs'
 import { button, element, icon, setChildren } from './dom'
-import { download, iconOf, isPdf, previewUrl, viewerOf } from './files'
+import { download, iconOf, isConverted, isPdf, previewUrl, viewerOf } from './files'
 import { initialState } from './initialstate'
 import { on, state } from './state'
 import type { Entry } from './types'
@@ -76,7 +76,7 @@ function sheetsPreview(entry: Entry) {
 
 function previewOf(entry: Entry) {
   const viewer = viewerOf(entry)
-  const src = previewUrl(entry, 'raw')
+  const src = previewUrl(entry, isConverted(entry) ? 'large' : 'raw')
   if (viewer === 'pages') return pagesPreview(entry)
   if (viewer === 'sheets') return sheetsPreview(entry)
   if (viewer === 'text') return previewFrame(entry, 'text')

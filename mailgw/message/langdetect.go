@@ -1,0 +1,266 @@
+package message
+
+// This file detects the language of a text. A wrong language is worse than none, so every rule errs towards "".
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/simplifiedchinese"
+	"golang.org/x/text/encoding/traditionalchinese"
+	"golang.org/x/text/language"
+
+	"github.com/valise-mail/valise/internal/i18n"
+)
+
+// The languages that are detected by their script.
+const (
+	simplifiedChinese  = "zh-CN"
+	traditionalChinese = "zh-TW"
+	japaneseLanguage   = "ja"
+	koreanLanguage     = "ko"
+)
+
+// A detection is the result for one text.
+type detection struct {
+	language string // empty if uncertain
+	// sharedHan is set if the language is Simplified Chinese only by default: all characters exist in Traditional too.
+	sharedHan bool
+	opening   string // the language of the first common word, which alone decides nothing
+}
+
+// A profile is what the catalogue says about a language's texts.
+type profile struct {
+	tag     string
+	latin   bool
+	ofApp   bool   // one of the web app's languages
+	letters string // the lower-case letters of its alphabet beyond ASCII; empty if any may occur
+}
+
+type profileSet struct {
+	all         []profile
+	ownerOf     map[string]int // for each common word, its index in all
+	commonHanzi string         // characters that occur in most Traditional Chinese texts, and rarely in Japanese
+}
+
+var profiles = sync.OnceValue(func() profileSet {
+	set := profileSet{ownerOf: map[string]int{}}
+	for i, lang := range i18n.Languages() {
+		script, _ := language.Make(string(lang)).Script()
+		// The English entries must not stand in for missing ones.
+		own := lang.Messages("mail.detection.")
+		words := own[i18n.Key("mail.detection.common_words")]["other"]
+		set.all = append(set.all, profile{
+			tag:     string(lang),
+			latin:   script.String() == "Latn",
+			ofApp:   slices.Contains(i18n.AppLanguages(), lang),
+			letters: own[i18n.Key("mail.detection.letters")]["other"],
+		})
+		if lang == traditionalChinese {
+			set.commonHanzi = strings.ReplaceAll(words, " ", "")
+			continue
+		}
+		for word := range strings.FieldsSeq(words) {
+			set.ownerOf[word] = i
+		}
+	}
+	return set
+})
+
+// scriptCounts holds the number of letters in each script.
+type scriptCounts struct {
+	latin, han, kana, hangul, other int
+	firstNonLatin                   int // a byte offset; the text's length if there is none
+}
+
+func countScripts(text string) scriptCounts {
+	counts := scriptCounts{firstNonLatin: len(text)}
+	for offset, r := range text {
+		switch {
+		case r < utf8.RuneSelf && !unicode.IsLetter(r):
+			continue
+		case r < utf8.RuneSelf || unicode.Is(unicode.Latin, r):
+			counts.latin++
+			continue
+		case unicode.Is(unicode.Han, r):
+			counts.han++
+		case unicode.In(r, unicode.Hiragana, unicode.Katakana):
+			counts.kana++
+		case unicode.Is(unicode.Hangul, r):
+			counts.hangul++
+		case unicode.IsLetter(r):
+			counts.other++
+		default:
+			continue
+		}
+		counts.firstNonLatin = min(counts.firstNonLatin, offset)
+	}
+	return counts
+}
+
+// detectLanguage examines text, which must not include quotations.
+func detectLanguage(text string) detection {
+	n := countScripts(text)
+	nonLatin := n.han + n.kana + n.hangul + n.other
+	if nonLatin <= n.latin/10 {
+		return detectByWords(text, true /* latin */)
+	}
+
+	// An East Asian character says as much as four Latin letters.
+	var found detection
+	switch {
+	case n.han == nonLatin && n.han >= 2 && 4*n.han > n.latin:
+		found = detectChinese(text, n.han)
+	case n.kana >= 2 && 4*n.kana >= n.han && n.hangul == 0 && 4*(n.kana+n.han) > n.latin:
+		found.language = japaneseLanguage
+	case n.hangul >= 2 && 2*n.hangul > nonLatin && 4*n.hangul > n.latin:
+		found.language = koreanLanguage
+	case n.other > n.latin:
+		found = detectByWords(text, false /* latin */)
+	}
+	// If the text opens in another language, the rest is probably a signature.
+	opening := detectByWords(text[:n.firstNonLatin], true /* latin */).opening
+	if opening != "" && found.language != simplifiedChinese {
+		return detection{opening: opening}
+	}
+	return found
+}
+
+// detectChinese examines a text with a number of Han characters, and no kana or Hangul.
+func detectChinese(text string, han int) detection {
+	var simplified, onlySimplified, onlyTraditional int
+	for _, r := range text {
+		if r < firstHanzi || r > lastHanzi {
+			continue
+		}
+		inGB, inBig5 := gb2312Hanzi()[r-firstHanzi], big5Hanzi()[r-firstHanzi]
+		switch {
+		case inGB && inBig5:
+			simplified++
+		case inGB:
+			simplified++
+			onlySimplified++
+		case inBig5:
+			onlyTraditional++
+		}
+	}
+
+	// Both rules tolerate rare characters in names.
+	isTraditional := onlyTraditional > 10*onlySimplified && strings.ContainsAny(text, profiles().commonHanzi)
+	switch {
+	case 20*(han-simplified) <= han && (onlySimplified > 0 || !isTraditional):
+		return detection{language: simplifiedChinese, sharedHan: onlySimplified == 0}
+	case isTraditional:
+		return detection{language: traditionalChinese}
+	}
+	return detection{}
+}
+
+// The block of CJK Unified Ideographs.
+const firstHanzi, lastHanzi = 0x4e00, 0x9fff
+
+var (
+	gb2312Hanzi = repertoireOf(simplifiedchinese.HZGB2312, func([]byte) bool { return true })
+	big5Hanzi   = repertoireOf(traditionalchinese.Big5, func(code []byte) bool { return isCoreBig5(code[0], code[1]) })
+)
+
+// repertoireOf returns a table of the ideographs that an encoding has, indexed from firstHanzi.
+func repertoireOf(enc encoding.Encoding, accepts func(code []byte) bool) func() []bool {
+	return sync.OnceValue(func() []bool {
+		table := make([]bool, lastHanzi-firstHanzi+1)
+		encoder := enc.NewEncoder()
+		for i := range table {
+			code, err := encoder.Bytes([]byte(string(rune(firstHanzi + i))))
+			table[i] = err == nil && accepts(code)
+		}
+		return table
+	})
+}
+
+const (
+	minCommonWords = 2
+	// The winner needs this many times the common words of any other language. The second figure applies to a language in
+	// which the text also opens, and tolerates the German "das" in Portuguese.
+	minLead, minOpenerLead = 4, 3
+	// clearOpening is the number of common words with which a text must open to outweigh the rest of it.
+	clearOpening = 3
+)
+
+// detectByWords identifies a language of the Latin script, or of another alphabet, by common words that are unique to it.
+//
+// Signatures and disclaimers are often in a second language, so the opening of a text has precedence. Otherwise, the web
+// app's languages are only compared with each other, so that adding a language cannot make them harder to detect.
+func detectByWords(text string, latin bool) detection {
+	set := profiles()
+	text = strings.ToLower(text)
+	counts := make([]int, len(set.all))
+	first, openingWords := -1, 0
+	var seen []string
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return !unicode.IsLetter(r) }) {
+		owner, isCommon := set.ownerOf[word]
+		if !isCommon || set.all[owner].latin != latin || slices.Contains(seen, word) {
+			continue
+		}
+		if first < 0 {
+			first = owner
+		}
+		if owner == first && openingWords == len(seen) {
+			openingWords++
+		}
+		seen = append(seen, word)
+		counts[owner]++
+	}
+	if first < 0 {
+		return detection{}
+	}
+
+	opener := set.all[first]
+	found := detection{opening: opener.tag}
+	isClear := !opener.ofApp && openingWords >= clearOpening
+	switch ofApp := winnerOf(counts, true /* onlyApp */); {
+	case !isClear && ofApp >= 0:
+		found.language = set.all[ofApp].tag
+	case !opener.ofApp && (isClear || winnerOf(counts, false /* onlyApp */) == first) && opener.fits(text):
+		found.language = opener.tag
+	}
+	return found
+}
+
+// winnerOf returns the index of the language that leads clearly in counts, or -1.
+func winnerOf(counts []int, onlyApp bool) int {
+	best, most, second := -1, 0, 0
+	lead := minOpenerLead
+	if onlyApp {
+		lead = minLead
+	}
+	for i, count := range counts {
+		switch {
+		case onlyApp && !profiles().all[i].ofApp:
+		case count > most:
+			best, most, second = i, count, most
+		case count > second:
+			second = count
+		}
+	}
+	if most < minCommonWords || most < lead*second {
+		return -1
+	}
+	return best
+}
+
+// fits reports whether a text in lower case has almost no letters of other alphabets. That rules out related languages,
+// such as Ukrainian for Russian. A long text may have a few in names.
+func (p profile) fits(text string) bool {
+	const bytesPerForeignLetter = 200
+	foreign := 0
+	for _, r := range text {
+		if r >= utf8.RuneSelf && unicode.IsLetter(r) && p.letters != "" && !strings.ContainsRune(p.letters, r) {
+			foreign++
+		}
+	}
+	return foreign <= len(text)/bytesPerForeignLetter
+}

@@ -1,0 +1,113 @@
+package preview
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file renders the images and videos that Go cannot decode, with converters in the sandbox.
+
+var (
+	heifExts  = strings.Fields("heic heif")
+	tiffExts  = strings.Fields("tif tiff")
+	videoExts = strings.Fields("mp4 m4v mov 3gp webm mkv avi wmv mpg mpeg mts")
+)
+
+const (
+	// stillTimeout limits the conversion of one image, so that a damaged or enormous file soon gets its icon.
+	stillTimeout = 10 * time.Second
+	// convertedMemory limits the decoding of a converter's output, which is untrusted too.
+	convertedMemory = 20 * pagePixels * pagePixels
+
+	// videoEndBytes is how much is read from each end of a video. The start has its first frames, and the end may have
+	// its index. The rest may be gigabytes at another site.
+	videoEndBytes = 8 << 20
+	// videoFormats excludes playlists and scripts, which would make ffmpeg open other files.
+	videoFormats = "mov,matroska,avi,asf,mpeg,mpegts"
+)
+
+// heifStill returns a JPEG of a HEIF photo, with at most side pixels on each side.
+func heifStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, error) {
+	if err := checkSize(file); err != nil {
+		return nil, err
+	}
+	if err := prefetch(file); err != nil {
+		return nil, err
+	}
+	// Without -p, the converter takes the photo's embedded thumbnail, which is much faster. It scales without
+	// interpolation, so the last step for a thumbnail is done here.
+	script := `cat >in && heif-thumbnailer -s "$1" in out.png >/dev/null && cat out.png`
+	if side > thumbnailPixels {
+		script = strings.Replace(script, " -s ", " -p -s ", 1)
+	}
+	return convertStill(ctx, file, side, script, strconv.Itoa(max(side, 2*thumbnailPixels)))
+}
+
+// videoStill returns a JPEG of one of a video's first key frames. The converter gets a sparse copy of the file.
+func videoStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, error) {
+	size, err := file.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, err
+	}
+	headSize := min(size, videoEndBytes)
+	tailStart := max(headSize, size-videoEndBytes)
+	var ends bytes.Buffer
+	ends.Grow(int(headSize+size-tailStart) + bytes.MinRead)
+	for _, part := range [][2]int64{{0, headSize}, {tailStart, size}} {
+		if _, err := file.Seek(part[0], io.SeekStart); err != nil {
+			return nil, err
+		}
+		if _, err := io.CopyN(&ends, file, part[1]-part[0]); err != nil {
+			return nil, err
+		}
+	}
+
+	// The filter "thumbnail" picks the most typical frame, which avoids the black one of a fade-in.
+	const script = `head -c "$1" >in && truncate -s "$2" in && cat >>in && ` +
+		`ffmpeg -nostdin -v quiet -threads 1 -protocol_whitelist file -format_whitelist ` + videoFormats +
+		` -max_pixels 40000000 -skip_frame nokey -t 6 -i in -map 0:v:0 -frames:v 1 -filter_threads 1 ` +
+		`-vf "scale=iw*sar:ih,scale='min(iw,$3)':'min(ih,$3)':force_original_aspect_ratio=decrease,thumbnail=3" ` +
+		`-threads 1 -f image2pipe -c:v png -`
+	return convertStill(ctx, &ends, side, script,
+		strconv.FormatInt(headSize, 10), strconv.FormatInt(tailStart, 10), strconv.Itoa(side))
+}
+
+// convertStill runs a script that prints a PNG, and returns that image as a JPEG.
+func convertStill(ctx context.Context, in io.Reader, side int, script string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, stillTimeout)
+	defer cancel()
+	still, err := convert(ctx, in, script, args...)
+	if err != nil {
+		return nil, err
+	}
+	return thumbnail(bytes.NewReader(still), side, convertedMemory)
+}
+
+// renderScan is like renderDocument for a TIFF file, which often has several pages. It converts only the requested one.
+func renderScan(ctx context.Context, file io.ReadSeeker, form string) ([]byte, error) {
+	if err := checkSize(file); err != nil {
+		return nil, err
+	}
+	if err := prefetch(file); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stillTimeout)
+	defer cancel()
+	if form == "pages" {
+		return convert(ctx, file, `cat >in && tiffdump -m 1 in >info && grep -c '^Directory [0-9]*: offset' info`)
+	}
+
+	page, pixels, err := pageOf(form)
+	if err != nil {
+		return nil, err
+	}
+	// tiff2pdf swaps the colours of a page with transparency, and rejects 16 bits, so each page becomes plain RGB first.
+	return convert(ctx, file,
+		`cat >in && tiffcp -c none -s "in,$1" page.tif && rm in && tiff2rgba -n -c none page.tif rgb.tif && rm page.tif && `+
+			`tiff2pdf -o page.pdf rgb.tif && pdftoppm -jpeg -jpegopt quality=85 -singlefile -scale-to "$2" page.pdf`,
+		strconv.Itoa(page-1), strconv.Itoa(pixels))
+}

@@ -1,0 +1,60 @@
+package links
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+)
+
+// The owner of a link can put a note on its page. For a file request, that is the instructions. The note is stored
+// encrypted, with the record of the sharing, and is erased like a subject.
+
+const maxPageNoteLength = 2000 // characters
+
+func pageNoteContext(id authz.SendingID) []byte { return []byte("valise page note 1\x00" + id) }
+
+// cleanPageNote removes control characters other than line breaks.
+func cleanPageNote(note string) (string, error) {
+	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ").Replace(note), "\n")
+	for i, line := range lines {
+		lines[i] = i18n.Printable(line)
+	}
+	note = strings.TrimSpace(strings.Join(lines, "\n"))
+	if length := utf8.RuneCountInString(note); length > maxPageNoteLength {
+		return "", errkind.Invalidf("the note has %d characters: the limit is %d", length, maxPageNoteLength)
+	}
+	return note, nil
+}
+
+// sealPageNote returns the value for authz.Sending.PageNote.
+func (l *Links) sealPageNote(id authz.SendingID, note string) (*authz.Sealed, error) {
+	epoch, box, err := l.Cluster.Keys.SealUnder(keyring.Content, pageNoteContext(id), []byte(note))
+	if err != nil {
+		return nil, fmt.Errorf("encrypt the note: %w", err)
+	}
+	return &authz.Sealed{Epoch: epoch, Box: box}, nil
+}
+
+// PageNote returns the note of a link, or "".
+func (l *Links) PageNote(tx authz.Reader, g *authz.Grant) string {
+	s, err := authz.LoadSending(tx, g.Sending)
+	if err != nil || s.PageNote == nil {
+		return ""
+	}
+	note, _ := l.Cluster.Keys.OpenUnder(keyring.Content, s.PageNote.Epoch, pageNoteContext(s.ID), s.PageNote.Box)
+	return string(note)
+}
+
+// pageNoteFor spares downloads and previews the lookup.
+func (l Library) pageNoteFor(tx authz.Reader, r linktypes.Request, g *authz.Grant) string {
+	if !r.ForPage {
+		return ""
+	}
+	return l.Core.PageNote(tx, g)
+}
