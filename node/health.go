@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/syslimits"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/health/growth"
@@ -83,7 +84,7 @@ func (n *Node) addConfigState(state *checks.State) error {
 	}
 
 	if n.servers.files != "" {
-		state.Previews = new(checks.Previews(n.servers.previews.Converters()))
+		state.Previews = new(checks.Previews(preview.ConvertersOf(n.servers.previews)))
 	}
 	if config.Scan.Clamd != "" {
 		state.ScannerProblem = new(n.blobs.Scanner.Warning())

@@ -92,8 +92,11 @@ func (p *Previews) Kinds() Kinds {
 // Converters tells which of the optional previews work on a node.
 type Converters struct{ PDF, Office, TIFF, HEIC, Video bool }
 
-// Converters returns the previews for which this node has converters.
-func (p *Previews) Converters() Converters {
+// Converters reports whether PDF files and office documents can be previewed on this node. ConvertersOf covers all types.
+func (p *Previews) Converters() (pdf, office bool) { return p.hasPages("pdf"), p.hasPages("docx") }
+
+// ConvertersOf returns the previews for which a node has converters.
+func ConvertersOf(p *Previews) Converters {
 	return Converters{
 		PDF:    p.hasPages("pdf"),
 		Office: p.hasPages("docx"),
