@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -65,6 +66,7 @@ func (n *Node) openAuthenticator() error {
 			quota, err := blobs.QuotaOf(tx, id)
 			return drive.Space(tx, id), quota, err
 		},
+		IsProvisioned:        provisioning.HasUser,
 		Provider:             n.accounts.Provider,
 		Registered:           n.accounts.Registered,
 		Reevaluated:          n.accounts.RecordAdmissionChange,

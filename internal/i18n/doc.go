@@ -38,9 +38,9 @@
 //  2. Adapt the entries under "format.", which define how numbers and dates are written. The entries under "mail.links."
 //     must fit into the language's legacy character sets.
 //  3. Set "mail.detection.common_words" to lowercase words that occur in most mail in this language and rarely in any
-//     other, supported or not. Package mailgw/message detects the language of a message by them.
+//     other, supported or not. Package langdetect detects the language of a message by them.
 //     "mail.detection.letters" lists the language's letters beyond ASCII; a text with others is not taken for it.
-//  4. Run "go test ./internal/i18n ./mailgw/message".
+//  4. Run "go test ./internal/i18n/... ./mailgw/message".
 //
 // Mail, the pages of links and the configuration then offer the language. The web app and the add-on offer it once it has
 // every message.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/language"
 
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/i18n/langdetect"
 )
 
 // maxSample is how many bytes of a text are used for language detection.
@@ -34,13 +35,13 @@ func (m *Message) Language() string {
 	var opening string
 	for _, n := range m.texts {
 		found := n.text.detection
-		if found.sharedHan {
+		if found.SharedHan {
 			return m.languageOfSharedHan(n.text.charset)
 		}
-		if found.language != "" {
-			return found.language
+		if found.Language != "" {
+			return found.Language
 		}
-		opening = cmp.Or(opening, found.opening)
+		opening = cmp.Or(opening, found.Opening)
 	}
 
 	// Many mail clients declare the language of their user interface. The text's first words may contradict that.
@@ -51,7 +52,7 @@ func (m *Message) Language() string {
 
 	for _, n := range m.texts {
 		if n.text.charset.enc == simplifiedchinese.GBK || n.text.charset.enc == simplifiedchinese.GB18030 {
-			return simplifiedChinese
+			return langdetect.SimplifiedChinese
 		}
 	}
 	return ""
@@ -62,13 +63,13 @@ func (m *Message) languageOfSharedHan(c charset) string {
 	declared := m.declaredLanguage()
 	switch {
 	case c.enc == traditionalchinese.Big5:
-		return traditionalChinese
+		return langdetect.TraditionalChinese
 	case c.enc == japanese.ISO2022JP || c.enc == japanese.ShiftJIS || c.enc == japanese.EUCJP:
-		return japaneseLanguage
-	case declared == traditionalChinese || declared == japaneseLanguage:
+		return langdetect.Japanese
+	case declared == langdetect.TraditionalChinese || declared == langdetect.Japanese:
 		return declared
 	}
-	return simplifiedChinese
+	return langdetect.SimplifiedChinese
 }
 
 // declaredLanguage returns the first supported language in Content-Language, or "".
@@ -99,5 +100,5 @@ func (t *textScan) detectLanguage() {
 		text = html.UnescapeString(text)
 	}
 	t.sample = nil
-	t.detection = detectLanguage(text)
+	t.detection = langdetect.Of(text)
 }

@@ -12,6 +12,7 @@ import (
 	"io"
 	"unicode/utf8"
 
+	"github.com/valise-mail/valise/internal/i18n/langdetect"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 )
 
@@ -44,8 +45,8 @@ type textScan struct {
 	// signature is where the sender's signature begins. The block goes above it, because mail clients strip the
 	// signature from replies, and some grey it out.
 	signature *point
-	detection detection // of the unquoted text's language
-	sample    []byte    // input for language detection
+	detection langdetect.Result // of the unquoted text's language
+	sample    []byte            // input for language detection
 
 	// The state of transfer decoding.
 	rawOffset         int64 // offset of the next raw byte

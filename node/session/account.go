@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
-	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -123,6 +122,7 @@ func (pages *Pages) sendAccount(w http.ResponseWriter, r *http.Request, status i
 		if err != nil {
 			return err
 		}
+		v.NameManaged = pages.isNameManaged(tx, caller)
 		return v.load(tx, caller, lang, web.TimeZone(r), config.Sealer.Epoch(), config.Folders)
 	})
 	if err != nil {
@@ -183,7 +183,6 @@ func (v *accountView) load(
 		return err
 	}
 	v.Name = account.Name
-	v.NameManaged = provisioning.HasUser(tx, account.ID)
 	if v.AttachListProblem == "" {
 		v.AttachList = account.AttachFor
 	}

@@ -9,13 +9,17 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/web"
 )
 
 const maxNameLength = 80 // characters
 
 var errNameManaged = errors.New("the directory manages this name")
+
+func (pages *Pages) isNameManaged(tx authz.Reader, caller Caller) bool {
+	isProvisioned := pages.auth.config.IsProvisioned
+	return isProvisioned != nil && isProvisioned(tx, caller.Account)
+}
 
 // saveName sets the user's display name. A name cannot contain an address, which could pass for the one beside it.
 func (pages *Pages) saveName(w http.ResponseWriter, r *http.Request, caller Caller) (string, error) {
@@ -32,7 +36,7 @@ func (pages *Pages) saveName(w http.ResponseWriter, r *http.Request, caller Call
 		if err != nil {
 			return err
 		}
-		if provisioning.HasUser(tx, caller.Account) {
+		if pages.isNameManaged(tx, caller) {
 			return errNameManaged
 		}
 		account.Name = name

@@ -64,6 +64,8 @@ type Config struct {
 	// Space returns an account's usage and quota in bytes; a quota of 0 is unlimited. If it is nil, the account page
 	// shows no usage.
 	Space func(tx authz.Reader, id authz.AccountID) (stored, quota int64, err error)
+	// IsProvisioned reports whether a directory manages an account's name. It may be nil.
+	IsProvisioned func(tx authz.Reader, id authz.AccountID) bool
 	// Provider returns the client for one of authz.Providers, or authz.ErrNotFound. If it is nil, login through
 	// identity providers is disabled.
 	Provider func(name string) (*login.Provider, error)

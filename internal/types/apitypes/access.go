@@ -81,6 +81,7 @@ type AccessLink struct {
 	Proof     bool      `json:"proof,omitempty"`     // only its recipients can open it, after email verification
 	Downloads uint32    `json:"downloads,omitempty"` // download limit
 	Title     string    `json:"title,omitempty"`     // of a file request
+	PageNote  bool      `json:"page_note,omitempty"` // its page shows a note or instructions
 	// OlderVersion is the version that was sent, if the file has changed and the link still serves it.
 	OlderVersion uint32 `json:"older_version,omitempty"`
 

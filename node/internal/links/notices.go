@@ -218,13 +218,28 @@ func (l *Links) downloadNoticeText(tx *replication.Tx, g *authz.Grant, n notice)
 	}, nil
 }
 
+// pathOfUpload returns the path of a received file, starting with the folders that were uploaded with it, and the folder in
+// which that path starts.
+func pathOfUpload(tx authz.Reader, e drivetree.Entry) (name string, parent authz.FileID) {
+	name = e.Name
+	for {
+		folder, err := drivetree.Find(tx, e.Drive, e.Parent)
+		if err != nil || folder.ReceivedIn == "" {
+			return name, e.Parent
+		}
+		name = folder.Name + "/" + name
+		e = folder
+	}
+}
+
 func (l *Links) uploadNoticeText(tx authz.Reader, g *authz.Grant, n notice) noticeText {
 	var list strings.Builder
 	folder := l.App().JoinPath("drive")
 	for _, id := range n.Files {
 		if e, err := drivetree.FindAny(tx, id); err == nil && drivetree.RightOf(tx, g.Account, e.Drive) > 0 {
-			fmt.Fprintf(&list, "\n    %s", i18n.Printable(e.Name))
-			folder = l.App().JoinPath("drive", string(e.Parent))
+			name, parent := pathOfUpload(tx, e)
+			fmt.Fprintf(&list, "\n    %s", i18n.Printable(name))
+			folder = l.App().JoinPath("drive", string(parent))
 		}
 	}
 	if n.Count > len(n.Files) {

@@ -62,9 +62,6 @@ func (l *Links) findReusable(tx *replication.Tx, account authz.AccountID, id aut
 		}
 		hasOwnExpiry := !g.Expires.IsZero() && policy.DefaultExpiryDays == 0 && policy.MaxExpiryDays == 0
 		wasRestricted = wasRestricted || g.Password != "" || g.MaxDownloads > 0 || hasOwnExpiry
-		if sending.PageNote != nil { // it was written for someone else
-			continue
-		}
 		if isPreferred(&g, found) && isCurrent(tx, &g, now) && checkGrantPolicy(policy, &g, g.Settings(), now) == nil && l.urlOf(&g) != "" {
 			found = &g
 		}

@@ -163,6 +163,17 @@ func resend(page *nodetest.Tab, to ...string) *nodetest.Tab {
 	return page.Do(http.MethodPost, page.Location.Path, form)
 }
 
+func TestMessageFromTheWebAppIsInTheLanguageOfItsText(t *testing.T) {
+	t.Parallel()
+	a := newAttachTest(t, nodetest.Config(t))
+	file := a.Save("", "plan.txt", planContent).ID
+	for text, want := range map[string]string{"Bonjour Marc, voici le devis.": `"fr"`, "Anbei der Plan. Danke!": `"de"`, "OK": `"en"`} {
+		_, err := sendMessage(t, a.Client, api.Message{To: []string{toBob}, Text: text, Files: []string{file}})
+		must.OK(t, err)
+		a.wantMail("lang=3D" + want)
+	}
+}
+
 func TestRecipientListAndSubjectTags(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Config(t)

@@ -71,6 +71,8 @@ export type AccessLink = {
   outdated?: boolean
   /** the caller created it */
   own?: boolean
+  /** its page shows a note or instructions */
+  page_note?: boolean
   /** likewise: partners that have a recipient, or have served the link */
   partners?: string[]
   password?: boolean

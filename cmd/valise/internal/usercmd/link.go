@@ -49,6 +49,9 @@ valise link --share-to team --note "Final draft" drive:Projects/plan.pdf`,
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one file")
 		}
+		if c.opt.note != "" && c.opt.shareTo == "" {
+			fmt.Fprintln(c.Stderr, "valise: warning: --note is ignored without --share-to")
+		}
 
 		file, err := resolveFileArg(ctx, c.Flags.Arg(0))
 		if err != nil {

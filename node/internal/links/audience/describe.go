@@ -60,8 +60,9 @@ func (v Viewer) Describe(members []Member, links []*Link) (apitypes.Audience, er
 }
 
 type message struct {
-	isMail bool
-	to     []authz.Address
+	isMail  bool
+	hasNote bool
+	to      []authz.Address
 }
 
 func (v Viewer) loadMessage(id authz.SendingID) (message, error) {
@@ -69,7 +70,7 @@ func (v Viewer) loadMessage(id authz.SendingID) (message, error) {
 	if err != nil && !errors.Is(err, authz.ErrNotFound) {
 		return message{}, err
 	}
-	m := message{isMail: sent.MessageID != "" || len(sent.Message) > 0}
+	m := message{isMail: sent.MessageID != "" || len(sent.Message) > 0, hasNote: sent.PageNote != nil}
 	for _, personID := range sent.To {
 		var person auditlog.PersonRecord
 		found, err := records.Get(v.Tx, auditlog.PersonKey(personID), &person)
@@ -100,6 +101,7 @@ func (v Viewer) describeLink(l *Link, m message) (link apitypes.AccessLink, err 
 		Proof:        len(g.Recipients) > 0,
 		OlderVersion: l.OlderVersion,
 		Downloads:    g.MaxDownloads,
+		PageNote:     m.hasNote,
 	}
 	switch {
 	case g.UploadOnly:

@@ -13,7 +13,6 @@
 package compose
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -30,12 +29,13 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/i18n/langdetect"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -221,7 +221,7 @@ func isOutcomeUnknown(err error) bool {
 }
 
 // newMessage returns a message without addresses or files. Its language is the account's, or else that of its text.
-func (c *Composer) newMessage(ctx context.Context, account authz.AccountID, r apitypes.Message) *outgoingMessage {
+func (c *Composer) newMessage(account authz.AccountID, r apitypes.Message) *outgoingMessage {
 	branding := orgsettings.Source{Ledger: c.Cluster.Ledger}
 	msg := &outgoingMessage{
 		subject: strings.Join(strings.Fields(r.Subject), " "),
@@ -232,30 +232,17 @@ func (c *Composer) newMessage(ctx context.Context, account authz.AccountID, r ap
 		logo:    branding.Logo(),
 	}
 	msg.brand.Name = c.Mailboxes.OrganisationName()
-	msg.lang = cmp.Or(i18n.Lang(c.Mailboxes.LanguageOf(account)), detectLanguage(ctx, msg), c.Links.Config.Language)
+	const maxSample = 4 << 10 // bytes
+	detected := langdetect.Of(textinput.Truncate(msg.text+"\n"+msg.subject, maxSample)).Language
+	msg.lang = cmp.Or(i18n.Lang(cmp.Or(c.Mailboxes.LanguageOf(account), detected)), c.Links.Config.Language)
 	return msg
-}
-
-// detectLanguage returns the language that the mail gateway would find in a message without files, or "".
-func detectLanguage(ctx context.Context, msg *outgoingMessage) i18n.Lang {
-	text, err := msg.render(links.Issued{})
-	if err != nil {
-		return ""
-	}
-	noAttachments := func(context.Context, message.Attachment, io.Reader) error { return nil }
-	m, err := message.Read(ctx, bytes.NewReader(text), message.Options{}, noAttachments)
-	if err != nil {
-		return ""
-	}
-	defer m.Close()
-	return i18n.Lang(m.Language())
 }
 
 // prepare validates a request, and returns the message and its envelope recipients.
 func (c *Composer) prepare(
 	ctx context.Context, caller authtypes.Caller, r apitypes.Message,
 ) (*outgoingMessage, []authz.Address, error) {
-	msg := c.newMessage(ctx, caller.Account, r)
+	msg := c.newMessage(caller.Account, r)
 	var recipients []authz.Address
 	addRecipients := func(addresses []string, header *[]string) error {
 		for _, text := range addresses {

@@ -21,7 +21,7 @@ func (c *Composer) Preview(
 		return out, errkind.Invalidf("%d files: the limit is %d", len(r.Files), maxFiles)
 	}
 
-	msg := c.newMessage(ctx, caller.Account, r)
+	msg := c.newMessage(caller.Account, r)
 	_ = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		msg.from, _ = chooseSender(tx, caller.Account, r) // a preview does not need the mailbox's password
 		return nil

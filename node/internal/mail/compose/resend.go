@@ -122,7 +122,7 @@ func (c *Composer) resend(
 		return result, err
 	}
 
-	msg := c.newMessage(ctx, caller.Account, apitypes.Message{Subject: sent.Subject})
+	msg := c.newMessage(caller.Account, apitypes.Message{Subject: sent.Subject})
 	msg.from = sent.From
 	msg.id = id + "@" + sent.box.Address.Domain()
 	msg.text = msg.lang.T("mail.resend.text")

@@ -26,7 +26,7 @@ func (c *Composer) SendTest(
 		return result, err
 	}
 
-	msg := c.newMessage(ctx, s.account, apitypes.Message{})
+	msg := c.newMessage(s.account, apitypes.Message{})
 	msg.from.Address = s.from
 	msg.to = addressStrings(s.to)
 	msg.id = authz.NewID() + "@" + authz.Address(s.from).Domain()

@@ -5,8 +5,10 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
 
 func TestNoteIsTextAndOnlyForThoseWhoMayOpenTheLink(t *testing.T) {
@@ -26,8 +28,7 @@ func TestNoteIsTextAndOnlyForThoseWhoMayOpenTheLink(t *testing.T) {
 		t.Errorf("the owner sees the note %q", got)
 	}
 
-	copied := s.ann.link(file, api.Terms{Reuse: true})
-	s.visitor().page(copied.Link).want(http.StatusOK).without("Friday")
+	s.ann.call("GET drive/"+file+"/access", nil).want(http.StatusOK, `"page_note":true`).without("Friday")
 	verified := s.ann.link(file, api.Terms{PageNote: note, To: []string{"bob@example.net"}, Proof: true})
 	s.visitor().page(verified.Link).without("Friday")
 	s.visitor().verify(verified.Link, "bob@example.net").want(http.StatusOK, "Friday")
@@ -63,6 +64,9 @@ func TestUploadedFoldersStayApartAndOffLinks(t *testing.T) {
 	s.visitor().page(public + "/Bob%20-%20Secret%20bid").want(http.StatusNotFound)
 	copied := decode[api.BatchResult](s.ann.call("POST drive/"+tender+"/copy", api.CopyRequest{Name: "Copy"})).Entries[0]
 	s.visitor().page(s.ann.link(copied.ID, api.Terms{}).Link).want(http.StatusOK, "Terms").without("Secret")
+
+	clustertest.AdvanceClocks(s.Cluster, time.Hour)
+	s.waitForMail("Bob - Secret bid/2027/price.txt")
 
 	// The owner can pass an uploaded folder on. Later uploads of that name then go elsewhere.
 	passedOn := s.ann.link(s.ann.mkdir("Tender/Terms (2)"), api.Terms{}).Link

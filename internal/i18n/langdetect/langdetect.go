@@ -1,8 +1,9 @@
-package message
-
-// This file detects the language of a text. A wrong language is worse than none, so every rule errs towards "".
+// Package langdetect detects which language of the message catalogue a text is in. A wrong language is worse than none, so
+// every rule errs towards no result.
+package langdetect
 
 import (
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -19,18 +20,18 @@ import (
 
 // The languages that are detected by their script.
 const (
-	simplifiedChinese  = "zh-CN"
-	traditionalChinese = "zh-TW"
-	japaneseLanguage   = "ja"
-	koreanLanguage     = "ko"
+	SimplifiedChinese  = "zh-CN"
+	TraditionalChinese = "zh-TW"
+	Japanese           = "ja"
+	Korean             = "ko"
 )
 
-// A detection is the result for one text.
-type detection struct {
-	language string // empty if uncertain
-	// sharedHan is set if the language is Simplified Chinese only by default: all characters exist in Traditional too.
-	sharedHan bool
-	opening   string // the language of the first common word, which alone decides nothing
+// A Result describes one text.
+type Result struct {
+	Language string // empty if uncertain
+	// SharedHan is set if the language is Simplified Chinese only by default: all characters exist in Traditional too.
+	SharedHan bool
+	Opening   string // the language of the first common word, which alone decides nothing
 }
 
 // A profile is what the catalogue says about a language's texts.
@@ -60,7 +61,7 @@ var profiles = sync.OnceValue(func() profileSet {
 			ofApp:   slices.Contains(i18n.AppLanguages(), lang),
 			letters: own[i18n.Key("mail.detection.letters")]["other"],
 		})
-		if lang == traditionalChinese {
+		if lang == TraditionalChinese {
 			set.commonHanzi = strings.ReplaceAll(words, " ", "")
 			continue
 		}
@@ -102,8 +103,8 @@ func countScripts(text string) scriptCounts {
 	return counts
 }
 
-// detectLanguage examines text, which must not include quotations.
-func detectLanguage(text string) detection {
+// Of examines text, which must not include quotations.
+func Of(text string) Result {
 	n := countScripts(text)
 	nonLatin := n.han + n.kana + n.hangul + n.other
 	if nonLatin <= n.latin/10 {
@@ -111,27 +112,27 @@ func detectLanguage(text string) detection {
 	}
 
 	// An East Asian character says as much as four Latin letters.
-	var found detection
+	var found Result
 	switch {
 	case n.han == nonLatin && n.han >= 2 && 4*n.han > n.latin:
 		found = detectChinese(text, n.han)
 	case n.kana >= 2 && 4*n.kana >= n.han && n.hangul == 0 && 4*(n.kana+n.han) > n.latin:
-		found.language = japaneseLanguage
+		found.Language = Japanese
 	case n.hangul >= 2 && 2*n.hangul > nonLatin && 4*n.hangul > n.latin:
-		found.language = koreanLanguage
+		found.Language = Korean
 	case n.other > n.latin:
 		found = detectByWords(text, false /* latin */)
 	}
 	// If the text opens in another language, the rest is probably a signature.
-	opening := detectByWords(text[:n.firstNonLatin], true /* latin */).opening
-	if opening != "" && found.language != simplifiedChinese {
-		return detection{opening: opening}
+	opening := detectByWords(text[:n.firstNonLatin], true /* latin */).Opening
+	if opening != "" && found.Language != SimplifiedChinese {
+		return Result{Opening: opening}
 	}
 	return found
 }
 
 // detectChinese examines a text with a number of Han characters, and no kana or Hangul.
-func detectChinese(text string, han int) detection {
+func detectChinese(text string, han int) Result {
 	var simplified, onlySimplified, onlyTraditional int
 	for _, r := range text {
 		if r < firstHanzi || r > lastHanzi {
@@ -153,11 +154,11 @@ func detectChinese(text string, han int) detection {
 	isTraditional := onlyTraditional > 10*onlySimplified && strings.ContainsAny(text, profiles().commonHanzi)
 	switch {
 	case 20*(han-simplified) <= han && (onlySimplified > 0 || !isTraditional):
-		return detection{language: simplifiedChinese, sharedHan: onlySimplified == 0}
+		return Result{Language: SimplifiedChinese, SharedHan: onlySimplified == 0}
 	case isTraditional:
-		return detection{language: traditionalChinese}
+		return Result{Language: TraditionalChinese}
 	}
-	return detection{}
+	return Result{}
 }
 
 // The block of CJK Unified Ideographs.
@@ -165,7 +166,7 @@ const firstHanzi, lastHanzi = 0x4e00, 0x9fff
 
 var (
 	gb2312Hanzi = repertoireOf(simplifiedchinese.HZGB2312, func([]byte) bool { return true })
-	big5Hanzi   = repertoireOf(traditionalchinese.Big5, func(code []byte) bool { return isCoreBig5(code[0], code[1]) })
+	big5Hanzi   = repertoireOf(traditionalchinese.Big5, func(code []byte) bool { return code[0] >= 0xa4 && code[0] <= 0xf9 }) // without the Hong Kong extension
 )
 
 // repertoireOf returns a table of the ideographs that an encoding has, indexed from firstHanzi.
@@ -194,13 +195,13 @@ const (
 //
 // Signatures and disclaimers are often in a second language, so the opening of a text has precedence. Otherwise, the web
 // app's languages are only compared with each other, so that adding a language cannot make them harder to detect.
-func detectByWords(text string, latin bool) detection {
+func detectByWords(text string, latin bool) Result {
 	set := profiles()
 	text = strings.ToLower(text)
 	counts := make([]int, len(set.all))
 	first, openingWords := -1, 0
 	var seen []string
-	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return !unicode.IsLetter(r) }) {
+	for word := range set.wordsOf(text) {
 		owner, isCommon := set.ownerOf[word]
 		if !isCommon || set.all[owner].latin != latin || slices.Contains(seen, word) {
 			continue
@@ -215,19 +216,42 @@ func detectByWords(text string, latin bool) detection {
 		counts[owner]++
 	}
 	if first < 0 {
-		return detection{}
+		return Result{}
 	}
 
 	opener := set.all[first]
-	found := detection{opening: opener.tag}
+	found := Result{Opening: opener.tag}
 	isClear := !opener.ofApp && openingWords >= clearOpening
 	switch ofApp := winnerOf(counts, true /* onlyApp */); {
 	case !isClear && ofApp >= 0:
-		found.language = set.all[ofApp].tag
+		found.Language = set.all[ofApp].tag
 	case !opener.ofApp && (isClear || winnerOf(counts, false /* onlyApp */) == first) && opener.fits(text):
-		found.language = opener.tag
+		found.Language = opener.tag
 	}
 	return found
+}
+
+// wordsOf splits a text into words. Hyphens separate them too, except in a common word such as "ci-joint".
+func (set profileSet) wordsOf(text string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for compound := range strings.FieldsFuncSeq(text, func(r rune) bool { return !unicode.IsLetter(r) && r != '-' }) {
+			isWhole := !strings.Contains(compound, "-")
+			if !isWhole {
+				_, isWhole = set.ownerOf[compound]
+			}
+			if isWhole {
+				if !yield(compound) {
+					return
+				}
+				continue
+			}
+			for word := range strings.SplitSeq(compound, "-") {
+				if !yield(word) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // winnerOf returns the index of the language that leads clearly in counts, or -1.

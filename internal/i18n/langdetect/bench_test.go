@@ -1,4 +1,4 @@
-package message
+package langdetect
 
 import (
 	"os"
@@ -23,7 +23,7 @@ func BenchmarkLanguageDetection(b *testing.B) {
 			for b.Loop() {
 				results = map[string]int{}
 				for _, text := range texts {
-					results[detectLanguage(text).language]++
+					results[Of(text).Language]++
 				}
 			}
 			percent := func(n int) float64 { return 100 * float64(n) / float64(len(texts)) }
