@@ -95,7 +95,8 @@ func goldenRecords() map[string]record {
 			Created: t0,
 			To:      [][]byte{{1, 2, 3}},
 		},
-		"sendingby.hex": &Sending{ID: "s1", Account: "alice", From: "alice@example.org", Created: t0, By: []byte{4, 5, 6}},
+		"sendingnote.hex": &Sending{ID: "s1", Account: "alice", From: "alice@example.org", Created: t0, PageNote: &Sealed{Epoch: 2, Box: []byte{7}}},
+		"sendingby.hex":   &Sending{ID: "s1", Account: "alice", From: "alice@example.org", Created: t0, By: []byte{4, 5, 6}},
 		"grantgiven.hex": &Grant{
 			ID:        GrantID{1},
 			Account:   "alice",

@@ -76,29 +76,66 @@ type locale struct {
 	messages map[Key]Message
 }
 
-// locales parses the embedded files on first use. The result is never modified.
-var locales = sync.OnceValue(func() map[Lang]locale {
-	all := map[Lang]locale{}
+// A localeFile is a language's file. Its messages are only kept in memory once the language is used.
+type localeFile struct {
+	tag     language.Tag
+	load    func() locale
+	summary func() summary
+}
+
+// A summary holds the facts that are needed about every language.
+type summary struct {
+	size                 int // the number of messages
+	commonWords, letters string
+}
+
+// locales lists the embedded files. The result is never modified.
+var locales = sync.OnceValue(func() map[Lang]localeFile {
+	all := map[Lang]localeFile{}
 	files, _ := localeFiles.ReadDir("locales") // the folder is embedded
 	for _, file := range files {
 		name := strings.TrimSuffix(file.Name(), ".json")
-		loc := locale{tag: language.MustParse(name)}
-		data, _ := localeFiles.ReadFile("locales/" + file.Name())
-		if err := json.Unmarshal(data, &loc.messages); err != nil {
-			panic(fmt.Sprintf("parse locales/%s: %v", file.Name(), err))
+		tag := language.MustParse(name)
+		all[Lang(name)] = localeFile{
+			tag:     tag,
+			load:    sync.OnceValue(func() locale { return locale{tag, parseLocale(file.Name())} }),
+			summary: sync.OnceValue(func() summary { return summarise(parseLocale(file.Name())) }),
 		}
-		all[Lang(name)] = loc
 	}
 	return all
 })
 
-// locale returns the messages of l, or the English ones if l is not supported.
-func (l Lang) locale() locale {
-	if loc, ok := locales()[l]; ok {
-		return loc
+func parseLocale(fileName string) (messages map[Key]Message) {
+	data, _ := localeFiles.ReadFile("locales/" + fileName)
+	if err := json.Unmarshal(data, &messages); err != nil {
+		panic(fmt.Sprintf("parse locales/%s: %v", fileName, err))
+	}
+	return messages
+}
+
+func summarise(messages map[Key]Message) summary {
+	return summary{
+		size:        len(messages),
+		commonWords: messages[Key("mail.detection.common_words")]["other"],
+		letters:     messages[Key("mail.detection.letters")]["other"],
+	}
+}
+
+// DetectionHints returns a language's common words and its letters beyond ASCII. Either may be empty.
+func DetectionHints(l Lang) (commonWords []string, letters string) {
+	hints := l.file().summary()
+	return strings.Fields(hints.commonWords), hints.letters
+}
+
+// file returns the file of l, or the English one if l is not supported.
+func (l Lang) file() localeFile {
+	if file, ok := locales()[l]; ok {
+		return file
 	}
 	return locales()[English]
 }
+
+func (l Lang) locale() locale { return l.file().load() }
 
 // T returns the message with the given key as plain text. The arguments are pairs of a placeholder name and a value.
 // The value named "count" selects the plural form. A message that l lacks is taken from English. An unknown key, or a

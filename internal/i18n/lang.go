@@ -33,15 +33,7 @@ var allLanguages = sync.OnceValue(func() []Lang {
 func AppLanguages() []Lang { return slices.Clone(appLanguages()) }
 
 var appLanguages = sync.OnceValue(func() []Lang {
-	return slices.DeleteFunc(Languages(), func(l Lang) bool {
-		messages := l.locale().messages
-		for key := range English.locale().messages {
-			if messages[key] == nil {
-				return true
-			}
-		}
-		return false
-	})
+	return slices.DeleteFunc(Languages(), func(l Lang) bool { return l.file().summary().size < English.file().summary().size })
 })
 
 // Supported reports whether the catalogue has the language l.
@@ -76,8 +68,8 @@ func Match(tag language.Tag) (lang Lang, ok bool) {
 	wantBase, confidence := tag.Base()
 	wantScript, _ := tag.Script()
 	for _, l := range allLanguages() {
-		base, _ := l.locale().tag.Base()
-		if script, _ := l.locale().tag.Script(); confidence == language.Exact && base == wantBase && script == wantScript {
+		base, _ := l.file().tag.Base()
+		if script, _ := l.file().tag.Script(); confidence == language.Exact && base == wantBase && script == wantScript {
 			return l, true
 		}
 	}
@@ -91,7 +83,7 @@ func matchForApp(tag language.Tag) (lang Lang, ok bool) {
 	}
 	want, _ := tag.Base()
 	for _, l := range appLanguages() {
-		if base, _ := l.locale().tag.Base(); base == want {
+		if base, _ := l.file().tag.Base(); base == want {
 			return l, true
 		}
 	}
@@ -100,7 +92,7 @@ func matchForApp(tag language.Tag) (lang Lang, ok bool) {
 
 // ForApp returns the closest of AppLanguages.
 func ForApp(l Lang) Lang {
-	if lang, ok := matchForApp(l.locale().tag); ok {
+	if lang, ok := matchForApp(l.file().tag); ok {
 		return lang
 	}
 	return English

@@ -52,20 +52,18 @@ var profiles = sync.OnceValue(func() profileSet {
 	set := profileSet{ownerOf: map[string]int{}}
 	for i, lang := range i18n.Languages() {
 		script, _ := language.Make(string(lang)).Script()
-		// The English entries must not stand in for missing ones.
-		own := lang.Messages("mail.detection.")
-		words := own[i18n.Key("mail.detection.common_words")]["other"]
+		words, letters := i18n.DetectionHints(lang)
 		set.all = append(set.all, profile{
 			tag:     string(lang),
 			latin:   script.String() == "Latn",
 			ofApp:   slices.Contains(i18n.AppLanguages(), lang),
-			letters: own[i18n.Key("mail.detection.letters")]["other"],
+			letters: letters,
 		})
 		if lang == TraditionalChinese {
-			set.commonHanzi = strings.ReplaceAll(words, " ", "")
+			set.commonHanzi = strings.Join(words, "")
 			continue
 		}
-		for word := range strings.FieldsSeq(words) {
+		for _, word := range words {
 			set.ownerOf[word] = i
 		}
 	}
