@@ -293,7 +293,7 @@ func TestSlimLeaseSpansNodes(t *testing.T) {
 // With two nodes, the first is the only voter, so only the write quorum is lost. With three, the ledger's is lost too.
 func TestSlimDeletesNothingWithoutAQuorumAndSaysWhy(t *testing.T) {
 	t.Parallel()
-	for voters, sites := range map[int][]string{1: {"paris"}, 3: {"paris", "rome"}} {
+	for voters, sites := range map[int][]string{2: {"paris"}, 3: {"paris", "rome"}} {
 		t.Run(fmt.Sprint(sites), func(t *testing.T) {
 			t.Parallel()
 			berlin := nodetest.New(t)
