@@ -151,13 +151,15 @@ func TestRecipientPagesInEveryLanguage(t *testing.T) {
 func TestRecipientZoomsIntoADocumentAndSeesPhotos(t *testing.T) {
 	t.Parallel()
 	s := newSharer(t)
-	window := apptest.StartChromeDriver(t).Phone(t, "en")
+	driver := apptest.StartChromeDriver(t)
+	window := driver.Phone(t, "en")
 	waitFor := func(what, script string) {
 		t.Helper()
 		must.OK(t, s.cluster.Wait(s.ctx, what, func() (bool, error) { return window.Run("return "+script) == true, nil }))
 	}
 
-	window.Open(s.link(s.store("report.pdf", fourteenPages(t)), api.Terms{}))
+	report := s.link(s.store("report.pdf", fourteenPages(t)), api.Terms{})
+	window.Open(report)
 	waitFor("the page count", `document.querySelector('iframe').contentDocument.body?.innerText.includes('14 pages')`)
 	window.Click(".preview > a")
 	window.Click(`option[value="300"]`)
@@ -165,6 +167,13 @@ func TestRecipientZoomsIntoADocumentAndSeesPhotos(t *testing.T) {
 	window.Screenshot("recipient-zoom")
 	if !isOnScreen(window, `button[value="get"]`) {
 		t.Error("zooming has moved the download button off the screen")
+	}
+
+	desktop := driver.Window(t, "en", map[string]any{})
+	desktop.Open(report)
+	desktop.Screenshot("recipient-document-desktop")
+	if !isOnScreen(desktop, `button[value="get"]`) || !isOnScreen(desktop, ".preview") {
+		t.Error("a desktop does not show the preview and the download button together")
 	}
 
 	photo := must.Value[[]byte](t)(os.ReadFile("../../../../node/internal/drive/preview/testdata/photo.heic"))

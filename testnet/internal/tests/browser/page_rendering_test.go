@@ -150,9 +150,9 @@ func TestPreviewsRunNoScripts(t *testing.T) {
 		u.click("Close")
 	}
 
-	// The grid shows two thumbnails.
+	// The grid shows thumbnails of the photo, the PDF and the video.
 	u.click("Grid")
-	u.waitUntil(`[...document.querySelectorAll('#files img')].filter(i => i.naturalWidth).length === 2`)
+	u.waitUntil(`[...document.querySelectorAll('#files img')].filter(i => i.naturalWidth).length === 3`)
 
 	// Opened directly, the SVG comes from the files server, in a sandbox, and its script does not run.
 	u.Open(u.site + "/drive/" + lastFile.ID + "/1/raw")
