@@ -409,8 +409,9 @@ func (w *worker) runLocalRound() {
 	})
 }
 
-// check verifies that everything present was saved, and that every save is present unless it was discarded.
-func (s *saveLog) check(t *testing.T, present []string) {
+// check verifies that everything present was saved, and that every save is present unless it was discarded. It
+// returns the lost saves.
+func (s *saveLog) check(t *testing.T, present []string) (lost []string) {
 	for _, content := range present {
 		if !s.saved[content] {
 			t.Errorf("%q was never saved", content)
@@ -420,9 +421,11 @@ func (s *saveLog) check(t *testing.T, present []string) {
 		if _, kept := slices.BinarySearch(present, content); !kept {
 			if !s.discarded[content] {
 				t.Errorf("%.18s is lost", content)
+				lost = append(lost, content)
 			}
 			delete(s.saved, content) // it must not come back either
 		}
 	}
 	clear(s.discarded)
+	return lost
 }

@@ -12,7 +12,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
@@ -103,7 +105,31 @@ func (l *workload) check(round int) {
 	if !slices.Equal(present, inDrive) {
 		l.t.Errorf("round %d: the drive and the clients have different files", round)
 	}
-	l.saves.check(l.t, present)
+	if lost := l.saves.check(l.t, present); len(lost) > 0 {
+		l.explainLoss(lost[0])
+	}
 	l.t.Logf("seed %d, round %d: %d operations, %d by WebDAV, %d files",
 		l.seed, round, l.saves.operations, l.davWorker.davOperations, len(present))
+}
+
+// explainLoss logs the changes of every file in the drive that has had the content, and the clients' last messages. A loss
+// depends on timing, so it may not recur.
+func (l *workload) explainLoss(content string) {
+	ctx, drive := l.t.Context(), l.apiWorker.drive
+	hadContent := map[string]bool{}
+	for change, err := range drive.History(ctx, time.Now().Add(-time.Hour)) {
+		must.OK(l.t, err)
+		var version strings.Builder
+		if !change.Folder && drive.Get(ctx, change.DriveEntry, &version) == nil && version.String() == content {
+			hadContent[change.ID] = true
+		}
+		if hadContent[change.ID] {
+			l.t.Logf("%s: %s %s in %s as %q, version %d: %.18s",
+				change.At.Format(time.StampMilli), change.ID, change.What, change.Parent, change.Name, change.Version, version.String())
+		}
+	}
+	l.t.Logf("%d files in the drive have had %.18s", len(hadContent), content)
+	for _, c := range l.clients {
+		l.t.Log(c.logTail())
+	}
 }
