@@ -71,6 +71,8 @@ type engine struct {
 	polledAt       time.Time // end of the last poll of unwatched folders
 	nextPoll       time.Time
 
+	changedBeforeStart map[itemID]bool // in the drive; see recordRemoteHash
+
 	rulesMissing bool // the ignore file is missing, but its rules still apply
 }
 
@@ -87,6 +89,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 			hasUnreadChanges: true,
 			aheadOfCursor:    true,
 			goneAt:           map[string]time.Time{},
+			unconfirmed:      loadUnconfirmed(f.metaDir),
 		},
 		inFlight:        map[itemID]*transfer{},
 		pendingCreates:  map[place]int{},
@@ -116,6 +119,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 	e.nextPage = map[itemID]string{}
 	e.feed.await = e.await
 	e.feed.localCopies = map[string]reconcile.Drive{}
+	e.changedBeforeStart = map[itemID]bool{}
 	return e
 }
 
@@ -139,7 +143,7 @@ func (e *engine) run(ctx context.Context) error {
 		cancel()
 		e.workers.Wait()
 		e.finishAll()
-		e.setError(e.save())
+		e.setError(e.saveAndCompact())
 	}
 	if errors.Is(err, driveapi.ErrLoggedOut) {
 		e.discardPrefetches()
@@ -267,6 +271,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 		e.startPrefetches(ctx)
 		if !more {
 			e.expirePrefetches()
+			e.expireUnconfirmed()
 		}
 		e.evictSome(ctx)
 		e.fetchOfflineFiles(ctx)
@@ -459,7 +464,7 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 // saveIfDue saves the state soon after a step. Observations are saved less often, because they can be repeated after a
 // crash.
 func (e *engine) saveIfDue(more bool) error {
-	if e.unsaved == 0 {
+	if e.unsaved == 0 && !e.feed.unconfirmed.hasSurplus {
 		return e.err
 	}
 	idle := !more && len(e.inFlight) == 0
@@ -481,10 +486,19 @@ func (e *engine) saveIfDue(more bool) error {
 		return e.err
 	}
 
-	err := e.save()
+	err := e.saveAndCompact()
 	e.hasUnsavedStep = false
 	e.savedAt = time.Now()
 	return err
+}
+
+// saveAndCompact saves the state, which then reflects the requests that are no longer unconfirmed.
+func (e *engine) saveAndCompact() error {
+	if err := e.save(); err != nil {
+		return err
+	}
+	e.feed.unconfirmed.compact()
+	return nil
 }
 
 // wakeIn schedules the next round to start after d at the latest.

@@ -37,6 +37,7 @@ type feed struct {
 	hasUnreadChanges bool                 // there may be unread changes
 	aheadOfCursor    bool                 // a listing or response has put the tree ahead of the cursor
 	goneAt           map[string]time.Time // when each ID was reported gone, for upload responses that arrive later
+	unconfirmed      *unconfirmedRequests
 
 	// localCopies holds, by path, the drive versions of which local files seem to be copies. It is used to repair an
 	// outdated state after a start, and is nil after the first catch-up.
@@ -116,7 +117,8 @@ func (f *feed) readChanges(ctx context.Context) error {
 // applyChange updates the remote tree with one change from the feed.
 func (f *feed) applyChange(change apitypes.DriveChange) {
 	f.confirmWrite(change.DriveEntry)
-	if f.localCopies != nil {
+	mayBeOurs := f.claimChange(change)
+	if f.localCopies != nil && !mayBeOurs {
 		f.noteCopies(f.byDriveID(change.ID).ID)
 	}
 	if change.What == "gone" {
@@ -174,6 +176,7 @@ func (f *feed) listBatch(ctx context.Context) error {
 		f.change(folder, func(item *syncItem) { item.Drive.HasIgnored = false })
 		for errs[i] == nil {
 			for _, entry := range pages[i].Entries {
+				f.claimChange(apitypes.DriveChange{DriveEntry: entry}) // the listing may be ahead of the feed
 				f.applyEntry(entry, false /* isChange */)
 			}
 			f.checkpoint()

@@ -53,7 +53,11 @@ func (e *engine) matchOutdated(ctx context.Context) error {
 	}
 
 	for _, id := range e.listAll(unsettled) {
-		if err := m.matchNewShared(e.Get(id)); err != nil {
+		item := e.Get(id)
+		if item.Synced.HasHash() && !item.On[remote].HasHash() {
+			e.changedBeforeStart[id] = true
+		}
+		if err := m.matchNewShared(item); err != nil {
 			return err
 		}
 	}
@@ -61,6 +65,15 @@ func (e *engine) matchOutdated(ctx context.Context) error {
 		m.linkCopy(relPath, version)
 	}
 	return nil
+}
+
+// recordRemoteHash stores the hash of a file's version in the drive. That may be the synced content again, after someone
+// has undone an edit. If the edit preceded the start, the local file may be based on it, so both sides count as edited.
+func (e *engine) recordRemoteHash(item *syncItem, hash reconcile.Hash) {
+	item.On[remote].Hash = hash
+	if e.changedBeforeStart[item.ID] && hash == item.Synced.Hash {
+		item.Synced.Content = reconcile.Content{}
+	}
 }
 
 // matchNewShared joins a new local folder with a new shared folder, if it has that folder's marker file.

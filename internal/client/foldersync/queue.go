@@ -120,6 +120,9 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 	if step.Kind == reconcile.Create {
 		e.pendingCreates[step.To]++
 	}
+	if t.replacesRemote() {
+		e.feed.unconfirmed.add(item)
+	}
 
 	running := q.running
 	if isSmall(item) || t.skipContent {
@@ -151,6 +154,9 @@ func (e *engine) finishTransfer(t *transfer) {
 		delete(e.pendingCreates, t.step.To)
 	}
 
+	if t.replacesRemote() {
+		e.feed.unconfirmed.finish(t.item, t.err)
+	}
 	if t.hashedLocal && item.Disk.Stamp == t.item.Disk.Stamp {
 		item.On[local].Hash = t.hash
 	}
@@ -159,8 +165,7 @@ func (e *engine) finishTransfer(t *transfer) {
 	case t.err != nil:
 		// The upload may have succeeded although its response was lost. Remember its hash, so that it is not taken for
 		// a conflicting change.
-		surelyFailed := isClientError(t.err) || errors.Is(t.err, localfs.ErrChanged)
-		if t.step.Side == remote && t.hashedLocal && !surelyFailed {
+		if t.step.Side == remote && t.hashedLocal && !surelyFailed(t.err) {
 			item.SentHash = t.hash
 		}
 		e.Put(item)
@@ -170,7 +175,7 @@ func (e *engine) finishTransfer(t *transfer) {
 		e.recordVerdict(item, t)
 	case t.step.Kind == reconcile.Read:
 		if t.step.Side == remote && remoteVersion(item) == remoteVersion(t.item) {
-			item.On[remote].Hash = t.hash
+			e.recordRemoteHash(&item, t.hash)
 		}
 		e.Put(item)
 	case t.step.Side == remote:
@@ -189,12 +194,20 @@ func (e *engine) finishTransfer(t *transfer) {
 		e.retryLater(item.ID, t.err)
 	} else if t.step.Kind != reconcile.Read {
 		e.hasUnsavedStep = true
+		delete(e.changedBeforeStart, item.ID)
 		e.clearDelay(item.ID)
 	}
 }
 
 // isClientError reports whether err is a response with a 4xx status.
 func isClientError(err error) bool { return driveapi.Status(err)/100 == 4 }
+
+// surelyFailed reports whether a request that returned err cannot have changed the drive.
+func surelyFailed(err error) bool { return isClientError(err) || errors.Is(err, localfs.ErrChanged) }
+
+func (t *transfer) replacesRemote() bool {
+	return t.step.Kind == reconcile.Update && t.step.Side == remote
+}
 
 // recordUpload updates the trees after a successful upload. The change feed may already have reported the new file, as
 // the item echo, or even its deletion.

@@ -21,14 +21,22 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 		return
 	}
 	var batch []apitypes.DriveStep
+	var deleted []syncItem
 	for _, step := range steps {
 		batch = append(batch, e.driveStep(step))
+		if step.Kind == reconcile.Delete {
+			deleted = append(deleted, e.Get(step.Item))
+		}
 	}
 
 	warnings := e.moveWarnings(ctx, steps)
+	e.feed.unconfirmed.add(deleted...)
 	reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	result, err := e.feed.client.BatchUpdate(reqCtx, batch...)
 	cancel()
+	for _, item := range deleted {
+		e.feed.unconfirmed.finish(item, err)
+	}
 	e.feed.aheadOfCursor = true
 	e.hasUnsavedStep = true
 

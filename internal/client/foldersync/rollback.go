@@ -39,6 +39,9 @@ func (f *feed) handleRollback(cursor string) error {
 // relist empties the remote tree, the client's record of the drive, so that the drive is listed again. Items that were
 // deleted locally would then be on neither side, so they are parked in a separate bucket until the listing is complete.
 func (f *feed) relist() {
+	for _, request := range f.unconfirmed.requests { // the feed can no longer show their effects
+		f.forgetSyncedContent(request)
+	}
 	f.changeAll(func(item *syncItem) {
 		if item.DeletedLocally() {
 			f.park(item)

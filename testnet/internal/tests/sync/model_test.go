@@ -134,6 +134,8 @@ func (w *worker) localOperation() {
 		return
 	}
 	switch {
+	case choice == 9 && !w.saves.filesOnly:
+		w.saveAndUndo(outside, content)
 	case choice < 13:
 		w.saveAtomically(outside, content)
 	case choice < 16:
@@ -151,6 +153,17 @@ func (w *worker) saveAtomically(tempPath, content string) {
 	must.OK(w.t, os.WriteFile(tempPath, []byte(content), 0o600))
 	must.OK(w.t, os.Chtimes(tempPath, modTime, modTime))
 	if tryRename(tempPath, target, unix.RENAME_NOREPLACE) || tryRename(tempPath, target, unix.RENAME_EXCHANGE) {
+		w.saves.record(content, removeAndCollect(tempPath, tempPath+"-")...)
+	}
+}
+
+// saveAndUndo replaces an entry for a moment, and then puts it back.
+func (w *worker) saveAndUndo(tempPath, content string) {
+	target := w.randomPath(preferExisting)
+	must.OK(w.t, os.WriteFile(tempPath, []byte(content), 0o600))
+	if tryRename(tempPath, target, unix.RENAME_EXCHANGE) {
+		time.Sleep(time.Duration(w.IntN(40)) * time.Millisecond)
+		tryRename(tempPath, target, unix.RENAME_EXCHANGE)
 		w.saves.record(content, removeAndCollect(tempPath, tempPath+"-")...)
 	}
 }

@@ -130,6 +130,14 @@ func TestSyncWithOutdatedState(t *testing.T) {
 			client.syncsTo(startFiles + " d/new=3 g/ g/f=4")
 		},
 
+		"an edit does not override a revert": func(_ *testing.T, client, peer *syncClient) {
+			outdate(client, peer, "echo 3 >a", func() {
+				client.sh("echo 4 >a")
+				peer.save("echo 1 >a")
+			})
+			client.syncsTo("a!=4 a=1 d/ d/b=2")
+		},
+
 		"unknown content is kept": func(_ *testing.T, client, peer *syncClient) {
 			outdate(client, peer, "echo 3 >a; echo 4 >new", func() {
 				// Edit a and new without changing their sizes or modification times.
