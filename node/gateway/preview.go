@@ -27,7 +27,7 @@ const (
 
 	// blankImage lets the file's icon show through if there is no thumbnail.
 	blankImage = `<svg xmlns="http://www.w3.org/2000/svg"/>`
-	// fileIcon replaces a photo or a page that is damaged or enormous.
+	// fileIcon replaces a photo, a poster or a page that is damaged or enormous.
 	fileIcon = `<svg xmlns="http://www.w3.org/2000/svg" width="160" height="160" viewBox="-8 -8 40 40" fill="none" ` +
 		`stroke="#666" stroke-linejoin="round"><path fill="#fff" stroke="none" d="M-8-8h40v40H-8z"/>` +
 		`<path d="M6 2.5h8l5 5v14H6zm8 0v5h5"/></svg>`
@@ -85,7 +85,7 @@ func (g *Gateway) previewOf(req Request, opened *Opened) previewView {
 	case viewer == "image":
 		view.FullView = previewQuery(req, "full")
 	case viewer == "video" && hasStill:
-		view.Poster = previewQuery(req, "thumbnail")
+		view.Poster = previewQuery(req, "large")
 	case viewer == "audio", viewer == "video":
 	case g.config.Partner != nil:
 		return previewView{OnlyAtIssuer: true}
@@ -105,6 +105,8 @@ func (g *Gateway) servePreview(w http.ResponseWriter, r *http.Request, req Reque
 	case form == "full" && g.previewOf(req, opened).Viewer == "image":
 		image := documentPage{URL: g.previewOf(req, opened).URL, Label: web.Printable(opened.Name)}
 		g.sendDocument(w, r, req, opened, documentView{Pages: []documentPage{image}, Full: true})
+	case form == "raw" && viewer == "image" && g.needsIcon(r, opened):
+		sendPreview(w, r, []byte(fileIcon), "image/svg+xml")
 	case form == "raw" && (viewer == "image" || viewer == "audio" || viewer == "video"):
 		g.serveBytes(w, r, req, opened)
 	case g.config.Partner != nil: // a partner that stalls would block the renderers, and it chooses the CID in the cache
@@ -124,12 +126,27 @@ func (g *Gateway) servePreview(w http.ResponseWriter, r *http.Request, req Reque
 	}
 }
 
+func isForImageElement(r *http.Request) bool {
+	return strings.HasPrefix(r.Header.Get("Accept"), "image/")
+}
+
+// needsIcon reports whether a page requests an image that its browser should not be given. A partner reads no content for
+// this, because that would count as a download.
+func (g *Gateway) needsIcon(r *http.Request, opened *Opened) bool {
+	if !isForImageElement(r) || g.config.Partner != nil {
+		return false
+	}
+	content := g.files.File(r.Context(), opened.Size, opened.Content)
+	defer content.Close()
+	return preview.IsUndisplayable(content, preview.Extension(opened.Name))
+}
+
 // substituteFor returns the image to show if a form cannot be rendered, or "".
 func substituteFor(r *http.Request, form string) string {
 	switch {
 	case form == "thumbnail":
 		return blankImage
-	case form == "large" || strings.HasPrefix(r.Header.Get("Accept"), "image/"): // a page of a document
+	case form == "large" || isForImageElement(r): // a page of a document
 		return fileIcon
 	}
 	return ""

@@ -41,6 +41,15 @@ func TestFileOpensAtPartner(t *testing.T) {
 	}
 }
 
+func TestNoteIsShownAtPartner(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	link := a.share([]byte("x"), api.Terms{PageNote: "Sign <b>page 2</b>"})
+	for _, page := range []string{link, "/m/" + string(parseLink(t, link).Token)} {
+		b.newReader().page(b.relayed(a, page)).want(http.StatusOK, "Sign <b>page 2</b>")
+	}
+}
+
 func TestBothSidesRecordADownload(t *testing.T) {
 	t.Parallel()
 	a, b := startPartners(t)

@@ -175,13 +175,14 @@ func chatMessage(tx *replication.Tx, owner authz.AccountID, id authz.FileID) (m 
 	}
 	a, err := authz.LoadAccount(tx, owner)
 	m = chat.Message{Who: a.Name, Name: f.Name, Size: i18n.English.Size(f.Size)}
-	// If the account has no name, use its first address.
+	// Users choose their own names, so the first address is given too. It comes first, because a long text is cut off.
 	for box, err := range authz.Mailboxes(tx, owner) {
 		if err != nil {
 			return m, err
 		}
-		if m.Who == "" {
-			m.Who = string(box.Address)
+		m.Who = string(box.Address)
+		if a.Name != "" {
+			m.Who += " (" + a.Name + ")"
 		}
 		break
 	}

@@ -58,7 +58,7 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		title:        strings.TrimSpace(t.Title),
 	}
 	var noteErr error
-	terms.pageNote, noteErr = cleanPageNote(t.PageNote)
+	terms.pageNote, noteErr = CleanPageNote(t.PageNote)
 	if err := cmp.Or(checkCombination(t), err, noteErr); err != nil {
 		return terms, 0, err
 	}

@@ -19,8 +19,8 @@ const maxPageNoteLength = 2000 // characters
 
 func pageNoteContext(id authz.SendingID) []byte { return []byte("valise page note 1\x00" + id) }
 
-// cleanPageNote removes control characters other than line breaks.
-func cleanPageNote(note string) (string, error) {
+// CleanPageNote removes control characters other than line breaks. It rejects a note that is too long.
+func CleanPageNote(note string) (string, error) {
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ").Replace(note), "\n")
 	for i, line := range lines {
 		lines[i] = i18n.Printable(line)

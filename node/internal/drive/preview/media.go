@@ -3,6 +3,7 @@ package preview
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"io"
 	"strconv"
 	"strings"
@@ -20,6 +21,9 @@ var (
 const (
 	// stillTimeout limits the conversion of one image, so that a damaged or enormous file soon gets its icon.
 	stillTimeout = 10 * time.Second
+	// maxHEIFPixels is about the most that the converter can decode within the sandbox's memory.
+	maxHEIFPixels   = 110_000_000
+	embeddedTimeout = time.Second
 	// convertedMemory limits the decoding of a converter's output, which is untrusted too.
 	convertedMemory = 20 * pagePixels * pagePixels
 
@@ -41,10 +45,34 @@ func heifStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, error
 	// Without -p, the converter takes the photo's embedded thumbnail, which is much faster. It scales without
 	// interpolation, so the last step for a thumbnail is done here.
 	script := `cat >in && heif-thumbnailer -s "$1" in out.png >/dev/null && cat out.png`
-	if side > thumbnailPixels {
+	pixels, err := heifPixels(file)
+	switch {
+	case err != nil:
+		return nil, err
+	case pixels > maxHEIFPixels: // only an embedded thumbnail can succeed
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, embeddedTimeout)
+		defer cancel()
+	case side > thumbnailPixels:
 		script = strings.Replace(script, " -s ", " -p -s ", 1)
 	}
 	return convertStill(ctx, file, side, script, strconv.Itoa(max(side, 2*thumbnailPixels)))
+}
+
+// heifPixels returns the size of the largest image that a HEIF file's header declares, and rewinds the file. It searches
+// for the boxes "ispe" (ISO/IEC 23008-12, section 6.5.3), which have a fixed length.
+func heifPixels(file io.ReadSeeker) (pixels uint64, err error) {
+	header, err := io.ReadAll(io.LimitReader(file, maxImageHeader))
+	if err != nil {
+		return 0, err
+	}
+	for _, rest := range bytes.Split(header, []byte("\x00\x00\x00\x14ispe\x00\x00\x00\x00"))[1:] {
+		if len(rest) >= 8 {
+			pixels = max(pixels, uint64(binary.BigEndian.Uint32(rest))*uint64(binary.BigEndian.Uint32(rest[4:])))
+		}
+	}
+	_, err = file.Seek(0, io.SeekStart)
+	return pixels, err
 }
 
 // videoStill returns a JPEG of one of a video's first key frames. The converter gets a sparse copy of the file.

@@ -123,3 +123,10 @@ func TestDamagedAndMisnamedMediaHaveNoPreview(t *testing.T) {
 		}
 	}
 }
+
+func TestHEICSizeIsReadFromItsHeader(t *testing.T) {
+	photo := bytes.NewReader(must.Value[[]byte](t)(os.ReadFile("testdata/photo.heic")))
+	if pixels := must.Value[uint64](t)(heifPixels(photo)); pixels != 960*1280 || photo.Len() != int(photo.Size()) {
+		t.Errorf("got %d pixels, with %d bytes left to read", pixels, photo.Len())
+	}
+}

@@ -102,6 +102,7 @@ func describeFile(opened *linktypes.Opened) protocol.File {
 		HasSiblings:   opened.Siblings,
 		AllowsReply:   opened.AllowsReply,
 		Sender:        opened.Sender,
+		PageNote:      opened.PageNote,
 		Sent:          opened.Sent,
 		Expires:       opened.Expires,
 		Modified:      opened.Modified,
@@ -131,6 +132,7 @@ func (s *Server) landing(ctx context.Context, c *call, link protocol.Link) (prot
 
 	response := protocol.Landing{
 		Sender:      landing.Sender,
+		PageNote:    landing.PageNote,
 		Sent:        landing.Sent,
 		Expires:     landing.Expires,
 		Limited:     landing.Limited,

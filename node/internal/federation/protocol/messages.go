@@ -104,6 +104,7 @@ type File struct {
 	HasMessage    bool      `cbor:"has_message,omitempty"`
 	AllowsReply   bool      `cbor:"allows_reply,omitempty"`
 	Sender        string    `cbor:"sender,omitempty"`
+	PageNote      string    `cbor:"page_note,omitempty"`
 	Sent          time.Time `cbor:"sent,omitzero"`
 	Expires       time.Time `cbor:"expires,omitzero"`
 	Modified      time.Time `cbor:"modified,omitzero"`
@@ -135,6 +136,7 @@ type Entry struct {
 // A Landing lists the files of a message.
 type Landing struct {
 	Sender      string    `cbor:"sender,omitempty"`
+	PageNote    string    `cbor:"page_note,omitempty"`
 	Sent        time.Time `cbor:"sent,omitzero"`
 	Expires     time.Time `cbor:"expires,omitzero"`
 	Limited     bool      `cbor:"limited,omitempty"`

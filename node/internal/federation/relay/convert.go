@@ -23,6 +23,12 @@ const maxTextLength = 320 // of a sender or a media type, in bytes
 
 var opaquePattern = regexp.MustCompile(`^[A-Za-z0-9_-]*$`)
 
+// noteOrEmpty applies the rules for this organisation's own notes.
+func noteOrEmpty(note string) string {
+	note, _ = links.CleanPageNote(note) // it returns "" with an error
+	return note
+}
+
 // opaqueOrEmpty returns value if it has the form of a claim, proof, challenge or ticket.
 func opaqueOrEmpty(value string) string {
 	if len(value) > protocol.MaxOpaque || !opaquePattern.MatchString(value) {
@@ -92,6 +98,7 @@ func convertFile(file protocol.File) (*linktypes.Opened, error) {
 		Siblings:    file.HasSiblings,
 		AllowsReply: file.AllowsReply,
 		Sender:      textinput.Truncate(file.Sender, maxTextLength),
+		PageNote:    noteOrEmpty(file.PageNote),
 		Sent:        plausibleTime(file.Sent),
 		Expires:     plausibleTime(file.Expires),
 		Modified:    plausibleTime(file.Modified),
@@ -114,6 +121,7 @@ func convertFile(file protocol.File) (*linktypes.Opened, error) {
 func convertLanding(response protocol.Landing) (*linktypes.Landing, error) {
 	landing := &linktypes.Landing{
 		Sender:      textinput.Truncate(response.Sender, maxTextLength),
+		PageNote:    noteOrEmpty(response.PageNote),
 		Sent:        plausibleTime(response.Sent),
 		Expires:     plausibleTime(response.Expires),
 		Limited:     response.Limited,

@@ -134,7 +134,7 @@ func (l *Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.
 	if err := l.call(ctx, protocol.OpLanding, link, &landing); err != nil {
 		return nil, err
 	}
-	cost := int64(len(landing.Sender)) + entriesCost(landing.Entries, listEntryCost)
+	cost := int64(len(landing.Sender)+len(landing.PageNote)) + entriesCost(landing.Entries, listEntryCost)
 	if err := l.responseMemory.reserve(ctx, cost); err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ func (b *memoryBudget) reserve(ctx context.Context, size int64) error {
 }
 
 func fileCost(f protocol.File) int64 {
-	text := len(f.Name) + len(f.MediaType) + len(f.Sender) + len(f.Next) + ticketLength(f.Access)
+	text := len(f.Name) + len(f.MediaType) + len(f.Sender) + len(f.PageNote) + len(f.Next) + ticketLength(f.Access)
 	return int64(downloadCost+text) + entriesCost(f.Entries, listEntryCost)
 }
 

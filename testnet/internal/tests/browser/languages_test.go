@@ -92,6 +92,7 @@ func TestRecipientPagesInEveryLanguage(t *testing.T) {
 	pages := []struct{ name, url, click string }{
 		{name: "document", url: document},
 		{name: "full", url: document + "?preview=full"},
+		{name: "video", url: s.link(s.store("2027.mp4", clustertest.RandomBytes(2500)), api.Terms{})},
 		{name: "landing", url: origin + "/m/" + token},
 		{name: "reply", url: origin + "/u/" + token},
 		{name: "limited", url: s.link(archive, api.Terms{Downloads: 3, Expires: month})},
@@ -181,12 +182,16 @@ func TestRecipientZoomsIntoADocumentAndSeesPhotos(t *testing.T) {
 	waitFor("the photo", `document.querySelector('.preview img').naturalHeight === 1280`)
 	window.Screenshot("recipient-heic")
 
-	damaged := s.link(s.store("IMG_0002.HEIC", photo[:300]), api.Terms{})
-	window.Open(damaged)
-	waitFor("the icon", `document.querySelector('.preview img').naturalHeight === 160`)
-	window.Screenshot("recipient-damaged")
-	if _, body, err := s.cluster.Fetch(s.ctx, 0, damaged, nil); err != nil || !bytes.Equal(body, photo[:300]) {
-		t.Errorf("the download has %d bytes, %v; want the damaged file", len(body), err)
+	for _, name := range []string{"IMG_0002.HEIC", "IMG_0003.JPG", "IMG_0004.MOV"} {
+		content := append(make([]byte, 20), photo[:300]...)
+		damaged := s.link(s.store(name, content), api.Terms{})
+		window.Open(damaged)
+		waitFor("the icon for "+name, `(window.shown ??= document.querySelector('.preview img') ??
+			Object.assign(new Image(), {src: document.querySelector('video').poster})).naturalHeight === 160`)
+		window.Screenshot("recipient-damaged-" + name)
+		if _, body, err := s.cluster.Fetch(s.ctx, 0, damaged, nil); err != nil || !bytes.Equal(body, content) {
+			t.Errorf("the download of %s has %d bytes, %v; want the damaged file", name, len(body), err)
+		}
 	}
 }
 
