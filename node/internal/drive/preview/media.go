@@ -59,14 +59,14 @@ func heifStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, error
 	return convertStill(ctx, file, side, script, strconv.Itoa(max(side, 2*thumbnailPixels)))
 }
 
-// heifPixels returns the size of the largest image that a HEIF file's header declares, and rewinds the file. It searches
-// for the boxes "ispe" (ISO/IEC 23008-12, section 6.5.3), which have a fixed length.
+// heifPixels returns the size of the largest image that a HEIF file declares, and rewinds the file. It searches for the
+// boxes "ispe" (ISO/IEC 23008-12), which have a fixed length. Most phones put them near the start, and some near the end.
 func heifPixels(file io.ReadSeeker) (pixels uint64, err error) {
-	header, err := io.ReadAll(io.LimitReader(file, maxImageHeader))
+	ends, _, _, err := readEnds(file, maxImageHeader)
 	if err != nil {
 		return 0, err
 	}
-	for _, rest := range bytes.Split(header, []byte("\x00\x00\x00\x14ispe\x00\x00\x00\x00"))[1:] {
+	for _, rest := range bytes.Split(ends, []byte("\x00\x00\x00\x14ispe\x00\x00\x00\x00"))[1:] {
 		if len(rest) >= 8 {
 			pixels = max(pixels, uint64(binary.BigEndian.Uint32(rest))*uint64(binary.BigEndian.Uint32(rest[4:])))
 		}
@@ -75,23 +75,33 @@ func heifPixels(file io.ReadSeeker) (pixels uint64, err error) {
 	return pixels, err
 }
 
-// videoStill returns a JPEG of one of a video's first key frames. The converter gets a sparse copy of the file.
-func videoStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, error) {
+// readEnds returns up to length bytes from each end of a file, and the bounds of the gap between them.
+func readEnds(file io.ReadSeeker, length int64) (ends []byte, headSize, tailStart int64, err error) {
 	size, err := file.Seek(0, io.SeekEnd)
 	if err != nil {
-		return nil, err
+		return nil, 0, 0, err
 	}
-	headSize := min(size, videoEndBytes)
-	tailStart := max(headSize, size-videoEndBytes)
-	var ends bytes.Buffer
-	ends.Grow(int(headSize+size-tailStart) + bytes.MinRead)
-	for _, part := range [][2]int64{{0, headSize}, {tailStart, size}} {
-		if _, err := file.Seek(part[0], io.SeekStart); err != nil {
-			return nil, err
+	headSize = min(size, length)
+	tailStart = max(headSize, size-length)
+	ends = make([]byte, headSize+size-tailStart)
+	readAt := func(part []byte, offset int64) error {
+		if _, err := file.Seek(offset, io.SeekStart); err != nil {
+			return err
 		}
-		if _, err := io.CopyN(&ends, file, part[1]-part[0]); err != nil {
-			return nil, err
-		}
+		_, err := io.ReadFull(file, part)
+		return err
+	}
+	if err := readAt(ends[:headSize], 0); err != nil {
+		return nil, 0, 0, err
+	}
+	return ends, headSize, tailStart, readAt(ends[headSize:], tailStart)
+}
+
+// videoStill returns a JPEG of one of a video's first key frames. The converter gets a sparse copy of the file.
+func videoStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, error) {
+	ends, headSize, tailStart, err := readEnds(file, videoEndBytes)
+	if err != nil {
+		return nil, err
 	}
 
 	// The filter "thumbnail" picks the most typical frame, which avoids the black one of a fade-in.
@@ -100,7 +110,7 @@ func videoStill(ctx context.Context, file io.ReadSeeker, side int) ([]byte, erro
 		` -max_pixels 40000000 -skip_frame nokey -t 6 -i in -map 0:v:0 -frames:v 1 -filter_threads 1 ` +
 		`-vf "scale=iw*sar:ih,scale='min(iw,$3)':'min(ih,$3)':force_original_aspect_ratio=decrease,thumbnail=3" ` +
 		`-threads 1 -f image2pipe -c:v png -`
-	return convertStill(ctx, &ends, side, script,
+	return convertStill(ctx, bytes.NewReader(ends), side, script,
 		strconv.FormatInt(headSize, 10), strconv.FormatInt(tailStart, 10), strconv.Itoa(side))
 }
 

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -124,9 +125,13 @@ func TestDamagedAndMisnamedMediaHaveNoPreview(t *testing.T) {
 	}
 }
 
-func TestHEICSizeIsReadFromItsHeader(t *testing.T) {
-	photo := bytes.NewReader(must.Value[[]byte](t)(os.ReadFile("testdata/photo.heic")))
-	if pixels := must.Value[uint64](t)(heifPixels(photo)); pixels != 960*1280 || photo.Len() != int(photo.Size()) {
-		t.Errorf("got %d pixels, with %d bytes left to read", pixels, photo.Len())
+func TestHEICSizeIsFoundAtEitherEnd(t *testing.T) {
+	photo := must.Value[[]byte](t)(os.ReadFile("testdata/photo.heic"))
+	padding := make([]byte, 3*maxImageHeader)
+	for _, data := range [][]byte{photo, slices.Concat(photo, padding), slices.Concat(padding, photo)} {
+		file := bytes.NewReader(data)
+		if pixels := must.Value[uint64](t)(heifPixels(file)); pixels != 960*1280 || file.Len() != len(data) {
+			t.Errorf("got %d pixels, with %d of %d bytes left to read", pixels, file.Len(), len(data))
+		}
 	}
 }

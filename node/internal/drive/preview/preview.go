@@ -26,8 +26,9 @@
 // are also sandboxed.
 //
 // The converters (Poppler, LibreOffice, libtiff, libheif and FFmpeg) parse untrusted files on a machine that holds the
-// organisation's keys. They therefore run only under bubblewrap, with no network, no access to the data directory, and a tmpfs to write to. If
-// bubblewrap is missing or cannot create namespaces, they are not used, and PDFs are left to the browser's viewer.
+// organisation's keys. They therefore run only under bubblewrap, with no network, no access to the data directory, and a
+// tmpfs to write to. If bubblewrap is missing or cannot create namespaces, they are not used, and PDFs are left to the
+// browser's viewer.
 //
 // At most one document, and one image or text, are processed at a time. Results are cached in memory by CID, up to 40
 // MiB plus the last converted document. The cache is consulted only after the permission check.

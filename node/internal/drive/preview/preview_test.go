@@ -146,7 +146,14 @@ func FuzzThumbnail(f *testing.F) {
 	f.Add(b.Bytes())
 	f.Add(photo(f, 8, 6))
 	f.Fuzz(func(t *testing.T, file []byte) {
+		isUndisplayable := IsUndisplayable(bytes.NewReader(file), "png")
+		if _, err := heifPixels(bytes.NewReader(file)); err != nil {
+			t.Error(err)
+		}
 		if data, err := thumbnail(bytes.NewReader(file), thumbnailPixels, 1<<20); err == nil {
+			if isUndisplayable {
+				t.Error("an image that can be decoded counts as damaged")
+			}
 			size, err := jpeg.DecodeConfig(bytes.NewReader(data))
 			if err != nil || max(size.Width, size.Height) > thumbnailPixels {
 				t.Errorf("thumbnail is %+v, %v; want a JPEG within thumbnailPixels", size, err)
