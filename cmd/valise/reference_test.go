@@ -51,7 +51,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 }
 
 // literalText matches what plain text means literally: quotations, flags, sections of the config file, and URLs.
-var literalText = regexp.MustCompile(`"[^"]+"|\B--?[a-z][a-z-]*|\[[a-z.]+\]|https?://[^\s,)]*[^\s,).]`)
+var literalText = regexp.MustCompile(`"[^"]+"|\B--?[a-z][a-z0-9-]*|\[[a-z.]+\]|https?://[^\s,)]*[^\s,).]`)
 
 // proseToMarkdown puts the literals of a plain text into code spans, and escapes the rest.
 func proseToMarkdown(text string) string {

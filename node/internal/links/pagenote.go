@@ -27,7 +27,7 @@ func CleanPageNote(note string) (string, error) {
 	}
 	note = strings.TrimSpace(strings.Join(lines, "\n"))
 	if length := utf8.RuneCountInString(note); length > maxPageNoteLength {
-		return "", errkind.Invalidf("the note has %d characters: the limit is %d", length, maxPageNoteLength)
+		return "", errkind.Invalidf("the text for the link's page has %d characters: the limit is %d", length, maxPageNoteLength)
 	}
 	return note, nil
 }

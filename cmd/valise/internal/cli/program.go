@@ -116,7 +116,7 @@ func (c *Call) parseFlags(args []string) error {
 
 // longFlagInError matches the name of a long flag in an error from package flag. That package prints it with one dash,
 // whereas the help uses two.
-var longFlagInError = regexp.MustCompile(`(flag |argument: )-([a-z][a-z-]+)`)
+var longFlagInError = regexp.MustCompile(`(flag |argument: )-([a-z][a-z0-9-]+)`)
 
 // resolveArguments checks the arguments, chooses the data directory, and makes drive paths absolute.
 func (c *Call) resolveArguments(ctx context.Context, cmd Command) error {

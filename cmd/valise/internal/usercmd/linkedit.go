@@ -65,6 +65,9 @@ valise edit-link --password-file password.txt --downloads 3 "$LINK"`,
 		}
 
 		output.Link(c.Stdout, link.LinkStatus)
+		if link.PageNote != "" {
+			fmt.Fprintf(c.Stdout, "Its page shows: %q\n", link.PageNote)
+		}
 		fmt.Fprintln(c.Stdout, cmp.Or(link.URL, `The URL cannot be shown again. To create a new link, run "valise link FILE".`))
 		c.WarnUnheard(link.Unheard)
 		return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/replication"
+	"github.com/valise-mail/valise/replication/copies"
 )
 
 var (
@@ -33,6 +34,8 @@ func (r *Receiver) publicError(ctx context.Context, err error) error {
 		return nil
 	case rejectedByScan:
 		return linktypes.ErrUploadRejected
+	case errors.Is(err, copies.ErrNoSpace): // unlike a limit, a full disk is temporary, so the upload is kept
+		return errFailed
 	case isAny(apitypes.ErrTooLarge, apitypes.ErrFull, replication.ErrBound):
 		return errNoSpace
 	case isAny(authz.ErrAccessDenied, apitypes.ErrForbidden, authtypes.ErrUnauthenticated):

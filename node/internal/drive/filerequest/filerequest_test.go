@@ -1,6 +1,7 @@
 package filerequest
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -10,8 +11,10 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/replication/copies"
 )
 
 func FuzzStoredName(f *testing.F) {
@@ -59,4 +62,13 @@ func TestOneLinkCannotUseUpANode(t *testing.T) {
 			t.Error("a free slot was not available")
 		}
 	})
+}
+
+// An upload is discarded after errNoSpace, and kept after errFailed.
+func TestFullDiskIsTemporaryAndFullQuotaIsNot(t *testing.T) {
+	for cause, want := range map[error]error{copies.ErrNoSpace: errFailed, errkind.ErrQuota: errNoSpace} {
+		if got := new(Receiver).publicError(t.Context(), fmt.Errorf("store a piece: %w", cause)); got != want {
+			t.Errorf("%v became %v, want %v", cause, got, want)
+		}
+	}
 }

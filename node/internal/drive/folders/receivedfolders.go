@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"errors"
 	"path"
 	"strings"
@@ -21,6 +22,16 @@ import (
 // maxFolderNumber limits the search for a usable name.
 const maxFolderNumber = 100
 
+// checkFolderNames validates the part of a path before its file name.
+func checkFolderNames(dir string) error {
+	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
+		if err := filename.Check(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // makeReceivedFolders creates the folders in the path of an outsider's upload. It returns the request for the last one.
 func makeReceivedFolders(
 	tx *replication.Tx, caller authtypes.Caller, r apitypes.StoreRequest, now time.Time,
@@ -34,6 +45,10 @@ func makeReceivedFolders(
 		return r, err
 	}
 
+	if live, err := drivetree.IsLive(tx, top.ID); err != nil || !live {
+		return r, cmp.Or(err, drivetree.ErrNotFound)
+	}
+
 	driveID, receiver := top.childLocation()
 	parent := drivetree.Resource{Drive: driveID, ID: receiver}
 	for segment := range strings.SplitSeq(strings.TrimSuffix(dir, "/"), "/") {
@@ -42,7 +57,9 @@ func makeReceivedFolders(
 			return r, err
 		}
 	}
-	return apitypes.StoreRequest{In: string(parent.ID), Path: name}, nil
+	r.In = string(parent.ID)
+	r.Path = name
+	return r, nil
 }
 
 // receivedFolder returns the folder that an earlier upload has created with this name, or a new one.

@@ -279,6 +279,12 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 	if err != nil {
 		return err
 	}
+	if nv.caller.IsOutsider() {
+		r, err = makeReceivedFolders(tx, nv.caller, r, nv.Now)
+		if err != nil {
+			return err
+		}
+	}
 	t, err := resolveTarget(tx, nv.caller, r)
 	if err != nil {
 		return err

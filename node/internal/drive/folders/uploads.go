@@ -66,10 +66,10 @@ func (f *Folders) BeginUpload(
 			return drivetree.ErrNotEnabled
 		}
 		destination := r.StoreRequest
-		if caller.IsOutsider() {
-			var err error
-			destination, err = makeReceivedFolders(tx, caller, destination, upload.Changed)
-			if err != nil {
+		var newFolders string
+		if caller.IsOutsider() { // its folders are created with the file, so that a failed upload leaves none
+			newFolders, destination.Path = path.Split(r.Path)
+			if err := checkFolderNames(newFolders); err != nil {
 				return err
 			}
 		}
@@ -81,7 +81,7 @@ func (f *Folders) BeginUpload(
 		// Record the destination by ID, because it may be moved or renamed during the upload.
 		upload.Owner = t.driveID
 		upload.Folder = t.folder
-		upload.Path = path.Base(r.Path)
+		upload.Path = newFolders + path.Base(r.Path)
 		isFileEditor := drivetree.RightOf(tx, caller.Account, t.driveID) < drivetree.Write
 		if r.Path == "" || isFileEditor { // the destination is the file to replace
 			upload.Folder = t.existing.ID

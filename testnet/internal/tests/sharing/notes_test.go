@@ -54,10 +54,11 @@ func TestUploadedFoldersStayApartAndOffLinks(t *testing.T) {
 	v.uploadInto(request, "", "Terms", "forged.txt", "3")
 	v.uploadInto(request, "", "../.git/cfo@example.org", ".hook", "4")
 	v.beginUpload(request, "path=a&folder=Rejected", 1000).want(http.StatusRequestEntityTooLarge)
+	v.appendTo(uploadOf(request, v.beginUpload(request, "path=a&folder=Abandoned", 2)), 0, "1").want(http.StatusNoContent)
 	s.ann.wantFiles("Tender/Bob - Secret bid/2027", map[string]string{"price.txt": "1", "price (2).txt": "2"})
 	s.ann.wantFiles("Tender/Terms", map[string]string{})
 	s.ann.wantFiles("Tender/Terms (2)", map[string]string{"forged.txt": "3"})
-	s.ann.call("GET drive/"+tender, nil).want(http.StatusOK, "Secret bid").without("Rejected", `".git"`, `".."`)
+	s.ann.call("GET drive/"+tender, nil).want(http.StatusOK, "Secret bid").without("Rejected", "Abandoned", `".git"`, `".."`)
 
 	s.visitor().page(public).want(http.StatusOK, "Terms").without("Secret", "Terms (2)")
 	s.visitor().page(ownLink).want(http.StatusOK).without("forged")
@@ -69,9 +70,11 @@ func TestUploadedFoldersStayApartAndOffLinks(t *testing.T) {
 	s.waitForMail("Bob - Secret bid/2027/price.txt")
 
 	// The owner can pass an uploaded folder on. Later uploads of that name then go elsewhere.
+	running := uploadOf(request, v.beginUpload(request, "path=running.txt&folder=Terms", 1))
 	passedOn := s.ann.link(s.ann.mkdir("Tender/Terms (2)"), api.Terms{}).Link
+	v.appendTo(running, 0, "6").want(http.StatusNoContent)
 	v.uploadInto(request, "", "Terms", "later.txt", "5")
-	s.visitor().page(passedOn).want(http.StatusOK, "forged.txt").without("later.txt")
+	s.visitor().page(passedOn).want(http.StatusOK, "forged.txt").without("later.txt", "running.txt")
 }
 
 func TestUploadFormStoresItsNoteAsAFile(t *testing.T) {
