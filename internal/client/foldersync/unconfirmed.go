@@ -174,7 +174,8 @@ func (f *feed) forgetSyncedContent(request sentRequest) {
 		return
 	}
 	f.changeSubtree(remote, id, func(item *syncItem) {
-		if item.Has(local) {
+		// A deletion that still stands is left alone. A file that was uploaded exists, even if an outdated state lacks it.
+		if item.Has(local) || request.Hash != nil {
 			item.Synced.Content = reconcile.Content{}
 			copy(item.SentHash[:], request.Hash)
 		}

@@ -3,15 +3,26 @@
 package sync
 
 import (
+	"io"
 	"net/http"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 )
 
-// undoUnconfirmed runs a script whose change reaches the drive without the client learning that. It then calls undo, and
-// reconnects the client. With kill, the client is also killed while it waits for the response.
-func (c *syncClient) undoUnconfirmed(script string, kill bool, undo func()) {
+// An interruption keeps a client from learning that its change has reached the drive.
+type interruption string
+
+const (
+	lostResponse  interruption = "lost response"
+	killed        interruption = "killed"
+	killedOffline interruption = "killed and restarted offline"
+)
+
+// undoUnconfirmed runs a script whose change reaches the drive, and interrupts the client. It calls undo before the client
+// can read the change feed again.
+func (c *syncClient) undoUnconfirmed(script string, how interruption, undo func()) {
 	stored, release := make(chan struct{}), make(chan struct{})
 	var offline atomic.Bool
 	c.stop(os.Interrupt) // its long poll must pass through the interceptor too
@@ -31,16 +42,39 @@ func (c *syncClient) undoUnconfirmed(script string, kill bool, undo func()) {
 	c.start().waitReportsSynced()
 	c.sh(script)
 	<-stored
-	if kill {
+	if how != lostResponse {
 		c.stop(os.Kill)
 	}
 	undo()
 	close(release)
-	if kill {
+	if how == killed {
+		c.Restore()
+		c.start()
+		return
+	}
+	if how == killedOffline {
 		c.start()
 	}
-	c.waitFor("the client to be offline", func() bool { return c.status().Problem != "" }) // the request makes it scan
+	c.waitFor("the client to scan its folder while it is offline", func() bool {
+		return strings.Contains(c.status().Problem, "no response from")
+	})
 	c.Restore()
+}
+
+// undoDuringLostUpload runs the script change, and the script undo once the upload has been sent. That never reaches the node.
+func (c *syncClient) undoDuringLostUpload(change, undo string) {
+	undone := make(chan struct{})
+	c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		if r.Method != http.MethodPut || !c.Restore() {
+			return pass()
+		}
+		defer close(undone)
+		_, _ = io.Copy(io.Discard, r.Body) // until then, the client would notice the undo and know the outcome
+		c.sh(undo)
+		panic(http.ErrAbortHandler)
+	})
+	c.sh(change)
+	<-undone
 }
 
 // A user changes a file, and then puts the previous content back. If the client does not know that the drive has accepted
@@ -60,9 +94,9 @@ func TestUndoSurvivesALostResponse(t *testing.T) {
 
 	cases := map[string]func(t *testing.T, client, peer *syncClient){}
 	for name, u := range undos {
-		for suffix, kill := range map[string]bool{"": false, ", killed": true} {
-			cases[name+suffix] = func(_ *testing.T, client, peer *syncClient) {
-				client.undoUnconfirmed(u.change, kill, func() {
+		for _, how := range []interruption{lostResponse, killed, killedOffline} {
+			cases[name+", "+string(how)] = func(_ *testing.T, client, peer *syncClient) {
+				client.undoUnconfirmed(u.change, how, func() {
 					client.sh(u.undo)
 					if u.atPeer != "" {
 						peer.waitForFiles("a=3 d/ d/b=2")
@@ -75,25 +109,24 @@ func TestUndoSurvivesALostResponse(t *testing.T) {
 		}
 	}
 
+	cases["the state was saved in the middle of the edit"] = func(_ *testing.T, client, peer *syncClient) {
+		client.Disconnect()
+		client.whileStopped(func() { client.sh("mv a ..") })
+		client.waitForMessage("no response from")
+		client.stop(os.Interrupt)
+		client.sh("cp .valise/state ..; cp -p ../a a")
+		client.undoUnconfirmed("echo 3 >a", killed, func() { client.sh("cat ../state >.valise/state; mv ../a a") })
+		client.waitReportsSynced()
+		expectBoth(client, peer, startFiles)
+	}
 	cases["the change never arrived"] = func(_ *testing.T, client, peer *syncClient) {
-		undone := make(chan struct{})
-		client.Before(http.MethodPut, "", func() {
-			client.sh("echo 1 >a")
-			close(undone)
-			panic(http.ErrAbortHandler)
-		})
-		client.sh("echo 3 >a")
-		<-undone
+		client.undoDuringLostUpload("echo 3 >a", "echo 1 >a")
 		client.waitFor("the doubt to end", func() bool { return client.sh("cat .valise/unconfirmed") == "" })
 		peer.save("echo 4 >a")
 		expectBoth(client, peer, "a=4 d/ d/b=2")
 	}
 	cases["the change arrives after the undo"] = func(_ *testing.T, client, peer *syncClient) {
-		client.Before(http.MethodPut, "", func() {
-			client.sh("echo 1 >a; echo 5 >d/b")
-			panic(http.ErrAbortHandler)
-		})
-		client.sh("echo 3 >a")
+		client.undoDuringLostUpload("echo 3 >a", "echo 1 >a; echo 5 >d/b")
 		peer.waitForFiles("a=1 d/ d/b=5")
 		client.waitReportsSynced()
 		peer.save("echo 3 >a") // the same effect as the delayed request
