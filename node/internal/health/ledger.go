@@ -2,6 +2,8 @@ package health
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -102,6 +104,20 @@ func mixedCluster(tx *replication.Tx, olderNodes []string) (checks.MixedCluster,
 		}
 	}
 	return m, nil
+}
+
+// receivingAccounts returns the addresses of the users whose links have received files.
+func receivingAccounts(tx *replication.Tx) []string {
+	accounts := map[string]bool{}
+	prefix := authz.UploadCounterPrefix()
+	for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		var id authz.GrantID
+		copy(id[:], key[len(prefix):])
+		if g, err := authz.LoadGrant(tx, id); err == nil && authz.LoadUploadUsage(tx, id).Finished > 0 {
+			accounts[cmp.Or(auditlog.AddressOf(tx, string(g.Account)), string(g.Account))] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(accounts))
 }
 
 // unmanagedFolders lists the shared folders that no active user manages. A folder is Abandoned if it has no members

@@ -40,6 +40,10 @@ func (c *Collector) takeSurvey() (s *survey, err error) {
 		if err != nil {
 			return err
 		}
+		s.mixed.NodesBefore03 = c.Cluster.MembersBefore03()
+		if len(s.mixed.NodesBefore03) > 0 {
+			s.mixed.Receiving = receivingAccounts(tx)
+		}
 		s.unmanaged, err = unmanagedFolders(tx)
 		if err != nil {
 			return err

@@ -22,6 +22,15 @@ func TestOlderNodesAreReportedOnlyIfAccountsAreAffected(t *testing.T) {
 		t.Errorf("without affected accounts: got warning %q, want none", text)
 	}
 
+	before03 := MixedCluster{NodesBefore03: []string{"lyon"}}
+	if text := warnings(before03); text != "" {
+		t.Errorf("without received files: got warning %q, want none", text)
+	}
+	before03.Receiving = []string{"eve@example.org"}
+	if text := warnings(before03); !strings.Contains(text, "lyon") || !strings.Contains(text, "eve@example.org") {
+		t.Errorf("with received files: got warning %q", text)
+	}
+
 	mixed.Suspended = []string{"ann@example.org"}
 	mixed.LinksKept = []string{"bob@example.org"}
 	for _, want := range []string{"rome", "ann@example.org", "valise account disable", "bob@example.org"} {
