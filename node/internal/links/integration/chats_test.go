@@ -9,8 +9,11 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/replication"
 )
 
 // A file posted to a chat gets its own link. If the chat service rejects the post, the link is revoked. If the outcome
@@ -31,6 +34,9 @@ func TestChatPostGetsItsOwnLink(t *testing.T) {
 			!strings.Contains(m.Attachments[0].Title, "plan.pdf") {
 			t.Errorf("posted: %s, %v", body, err)
 		}
+		if !strings.Contains(strings.ReplaceAll(string(body), "\u200b", ""), "sender@example.org (Accounts)") {
+			t.Errorf("the post lacks the sender's address and name: %s", body)
+		}
 		posted <- m.Attachments[0].Link
 		w.WriteHeader(int(chatStatus.Load()))
 		_, _ = io.WriteString(w, "ok")
@@ -39,7 +45,12 @@ func TestChatPostGetsItsOwnLink(t *testing.T) {
 
 	n := nodetest.New(t)
 	a, ctx := n.Admin(), t.Context()
-	nodetest.AddSender(t, n)
+	id := nodetest.AddSender(t, n)
+	must.OK(t, n.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		account := must.Value[authz.Account](t)(authz.LoadAccount(tx, id))
+		account.Name = "Accounts"
+		return authz.PutAccount(tx, account)
+	}))
 	const sender = "sender@example.org"
 	put, err := a.Put(ctx, api.PutRequest{Account: sender, Name: "plan.pdf"}, strings.NewReader("hello"))
 	if err != nil {
