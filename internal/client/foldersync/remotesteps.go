@@ -30,7 +30,10 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 	}
 
 	warnings := e.moveWarnings(ctx, steps)
-	e.feed.unconfirmed.add(deleted...)
+	if len(deleted) > 0 {
+		e.feed.unconfirmed.add(deleted...)
+		e.flushUnconfirmed(e.batching.syncs)
+	}
 	reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	result, err := e.feed.client.BatchUpdate(reqCtx, batch...)
 	cancel()

@@ -222,6 +222,9 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 		}
 	}
 
+	if t.replacesRemote() {
+		t.flushUnconfirmed(t.syncs)
+	}
 	t.entry, err = t.client.Put(ctx, file)
 	if err == nil && t.placeholder != nil {
 		// Point the placeholder at the new version.

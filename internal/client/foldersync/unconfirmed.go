@@ -19,15 +19,15 @@ import (
 // deleted while the note exists, the synced content is forgotten, so that the local file counts as edited.
 
 const (
-	unconfirmedName = "unconfirmed" // in .valise; one JSON object for each line
-	// unconfirmedReserve is the file's minimum size. It is filled up with line breaks, so that several hundred notes can
+	unconfirmedName = "unconfirmed" // in .valise; one JSON object per line
+	// unconfirmedReserve is the file's minimum size. It is padded with line breaks, so that several hundred notes can
 	// be written when the disk is full.
 	unconfirmedReserve = 64 << 10
 	// lateCommitTime is how long the server may still execute a request that has failed for the client.
 	lateCommitTime = time.Minute
 )
 
-// A supersededVersion is the object of a request. A folder has no CID.
+// A supersededVersion is the version that a request replaces or deletes. A folder has no CID.
 type supersededVersion struct {
 	ID  string `json:"id"`
 	CID string `json:"cid,omitempty"`
@@ -45,8 +45,8 @@ type sentRequest struct {
 	failedAt time.Time // of the last attempt with an unknown result; zero while the first is running
 }
 
-// unconfirmedRequests holds the notes. Their file is not flushed, so it survives the end of the process but not a power
-// failure. Errors in writing it are ignored, because a full disk must not prevent deletions from being synced.
+// unconfirmedRequests holds the notes. Errors in writing their file are ignored, because a full disk must not prevent
+// deletions from being synced.
 type unconfirmedRequests struct {
 	dir        *localfs.Dir
 	requests   map[supersededVersion]sentRequest
@@ -96,6 +96,14 @@ func (u *unconfirmedRequests) write(data []byte, offset int) {
 	}
 }
 
+// flushUnconfirmed makes the notes survive a power failure. It must precede their requests, and may run on any goroutine.
+func (f *folder) flushUnconfirmed(syncs *localfs.SyncGroup) {
+	if file, err := f.metaDir.OpenFile(unconfirmedName, os.O_WRONLY, 0); err == nil {
+		_ = syncs.Sync(file, unconfirmedReserve)
+		file.Close()
+	}
+}
+
 func lineBreaks(count int) []byte { return bytes.Repeat([]byte{'\n'}, max(count, 0)) }
 
 // appendRequest puts the line break first, which also ends a line that was written in part.
@@ -104,7 +112,7 @@ func appendRequest(lines []byte, request sentRequest) []byte {
 	return append(append(lines, '\n'), line...)
 }
 
-// finish records the result of the request for an item. A rejection does not remove the doubt about an earlier attempt.
+// finish records the result of the request for an item. After a rejection, an earlier attempt may still have succeeded.
 func (u *unconfirmedRequests) finish(item syncItem, err error) {
 	request, ok := u.requests[versionToSupersede(item)]
 	switch {

@@ -157,7 +157,8 @@ func (w *worker) saveAtomically(tempPath, content string) {
 	}
 }
 
-// saveAndUndo replaces an entry for a moment, and then puts it back.
+// saveAndUndo replaces an entry, and puts it back after a random pause. The pause waits for nothing: it spreads the undo
+// over all stages of the upload, and the result must be correct for each.
 func (w *worker) saveAndUndo(tempPath, content string) {
 	target := w.randomPath(preferExisting)
 	must.OK(w.t, os.WriteFile(tempPath, []byte(content), 0o600))

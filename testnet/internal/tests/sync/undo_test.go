@@ -61,7 +61,8 @@ func (c *syncClient) undoUnconfirmed(script string, how interruption, undo func(
 	c.Restore()
 }
 
-// undoDuringLostUpload runs the script change, and the script undo once the upload has been sent. That never reaches the node.
+// undoDuringLostUpload runs the script change, and the script undo once the upload has been sent. The upload never
+// reaches the node.
 func (c *syncClient) undoDuringLostUpload(change, undo string) {
 	undone := make(chan struct{})
 	c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
@@ -121,7 +122,7 @@ func TestUndoSurvivesALostResponse(t *testing.T) {
 	}
 	cases["the change never arrived"] = func(_ *testing.T, client, peer *syncClient) {
 		client.undoDuringLostUpload("echo 3 >a", "echo 1 >a")
-		client.waitFor("the doubt to end", func() bool { return client.sh("cat .valise/unconfirmed") == "" })
+		client.waitFor("the note to expire", func() bool { return client.sh("cat .valise/unconfirmed") == "" })
 		peer.save("echo 4 >a")
 		expectBoth(client, peer, "a=4 d/ d/b=2")
 	}
