@@ -80,7 +80,7 @@ func isPreferred(g, other *authz.Grant) bool {
 	case (g.Password == "") != (other.Password == ""):
 		return g.Password != ""
 	}
-	return g.Created.After(other.Created)
+	return linkstate.NewestFirst(g, other) < 0
 }
 
 // isCurrent reports whether a new recipient could use a link to download the newest version of its only file.

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -124,7 +125,7 @@ func (f *Folders) LinksTo(ctx context.Context, caller authtypes.Caller, id strin
 			return err
 		}
 
-		slices.SortFunc(grants, func(a, b authz.Grant) int { return b.Created.Compare(a.Created) })
+		slices.SortFunc(grants, func(a, b authz.Grant) int { return linkstate.NewestFirst(&a, &b) })
 		result = apitypes.LinksResponse{Links: []apitypes.LinkStatus{}, More: len(grants) > links.PageSize}
 		for _, g := range grants[:min(len(grants), links.PageSize)] {
 			s, err := links.StatusOf(tx, &g, now)

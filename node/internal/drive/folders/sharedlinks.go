@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -33,8 +34,9 @@ func (f *Folders) FolderLinks(
 	ctx context.Context, caller authtypes.Caller, folder string,
 ) (result apitypes.FolderLinks, err error) {
 	now, id := f.Cluster.Now(), authz.AccountID(folder)
+	var found []folderLink
 	err = f.view(ctx, func(tx *replication.Tx) error {
-		result.Links = []apitypes.FolderLink{}
+		found = nil
 		if _, err := findShared(tx, caller, folder); err != nil {
 			return err
 		}
@@ -45,20 +47,36 @@ func (f *Folders) FolderLinks(
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if err := addActiveLinks(tx, &result, e, now); err != nil {
+			if err := addActiveLinks(tx, &found, e, now); err != nil {
 				return err
 			}
 		}
 		folderItself := drivetree.Entry{ID: drivetree.SharedTop(id)}
-		return addActiveLinks(tx, &result, folderItself, now)
+		return addActiveLinks(tx, &found, folderItself, now)
 	})
 
-	slices.SortStableFunc(result.Links, func(a, b apitypes.FolderLink) int { return b.Created.Compare(a.Created) })
+	slices.SortStableFunc(found, func(a, b folderLink) int { return linkstate.NewestFirst(a.grant, b.grant) })
+	result.Links = make([]apitypes.FolderLink, len(found))
+	for i, l := range found {
+		result.Links[i] = apitypes.FolderLink{
+			Link:        l.grant.ID.String(),
+			Sender:      string(l.grant.Sender),
+			Created:     l.grant.Created.UTC(),
+			Path:        l.path,
+			FileRequest: l.grant.UploadOnly,
+		}
+	}
 	return result, err
 }
 
-// addActiveLinks appends the active links to an entry to result.
-func addActiveLinks(tx authz.Reader, result *apitypes.FolderLinks, e drivetree.Entry, now time.Time) error {
+// A folderLink is a link to the entry at path.
+type folderLink struct {
+	grant *authz.Grant
+	path  string
+}
+
+// addActiveLinks appends the active links to an entry to found.
+func addActiveLinks(tx authz.Reader, found *[]folderLink, e drivetree.Entry, now time.Time) error {
 	for g, err := range authz.GrantsOfFile(tx, e.ID) {
 		if err != nil {
 			return err
@@ -70,13 +88,8 @@ func addActiveLinks(tx authz.Reader, result *apitypes.FolderLinks, e drivetree.E
 		if err != nil {
 			return err
 		}
-		result.Links = append(result.Links, apitypes.FolderLink{
-			Link:        g.ID.String(),
-			Sender:      string(g.Sender),
-			Created:     g.Created.UTC(),
-			Path:        path,
-			FileRequest: g.UploadOnly,
-		})
+		g.Files = nil // a message with many of the folder's files would otherwise be held once for each
+		*found = append(*found, folderLink{grant: &g, path: path})
 	}
 	return nil
 }

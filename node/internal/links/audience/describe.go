@@ -1,7 +1,6 @@
 package audience
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -36,9 +36,7 @@ func (v Viewer) Describe(members []Member, links []*Link) (apitypes.Audience, er
 		return cmp.Or(cmp.Compare(b.Through, a.Through), cmp.Compare(a.Address, b.Address))
 	})
 
-	slices.SortFunc(links, func(a, b *Link) int {
-		return cmp.Or(b.Grant.Created.Compare(a.Grant.Created), bytes.Compare(a.Grant.ID[:], b.Grant.ID[:]))
-	})
+	slices.SortFunc(links, func(a, b *Link) int { return linkstate.NewestFirst(&a.Grant, &b.Grant) })
 	result.More = max(0, len(links)-maxListedLinks)
 	messages := map[authz.SendingID]message{} // a message can have a link for each recipient
 	for _, l := range links[:len(links)-result.More] {

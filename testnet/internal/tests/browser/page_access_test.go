@@ -139,7 +139,7 @@ func TestAnotherLinkIsASeparateAction(t *testing.T) {
 	if u.copyLink("Create a new link", "Your earlier link still works.") == open {
 		t.Error("the link without a password was copied")
 	}
-	u.waitUntil(`$('.share .access').textContent.includes('Password-protected')`)
+	u.waitUntil(`$('.share .access .item:first-child').textContent.includes('Password-protected')`)
 	u.Screenshot("access-settings")
 	u.click("css:.access .item:nth-child(2) button:last-child", "Revoke link")
 	u.WaitForText("has been revoked")
