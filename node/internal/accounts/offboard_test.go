@@ -150,8 +150,12 @@ func TestKeptLinksDoNotServeTheColleaguesWork(t *testing.T) {
 	fileLink := ann.NewLink(ann.Save(inner.ID, "offer.txt", "as sent").ID, api.Terms{})
 	folderLink := ann.NewLink(inner.Parent, api.Terms{})
 	ann.Save(inner.ID, "offer.txt", "her last version")
+	unchangedLink := ann.NewLink(ann.Save("", "terms.txt", "terms").ID, api.Terms{})
 
 	nodetest.Offboard(t, ann, bob, api.KeepLinks)
+	if _, page, _ := nodetest.HTTPGet(t, unchangedLink, "text/html"); !strings.Contains(string(page), "It will not change.") {
+		t.Errorf("the page of a kept link does not say that it is final:\n%s", page)
+	}
 	offboarded := n.Cluster.Now()
 	bob.Save(inner.ID, "offer.txt", "his version")
 	bob.Save(inner.ID, "new.txt", "his file")

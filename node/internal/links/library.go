@@ -391,7 +391,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 		Root:        version.Root.String(),
 		AsSent:      choice.isAsSent,
 		Newest:      choice.isNewest,
-		Pinned:      !choice.Follows,
+		Pinned:      !choice.Follows || choice.Frozen && choice.isAsSent && choice.isNewest,
 		Withdrawn:   !decision.MaySent,
 		Incoming:    isIncoming(tx, &decision.Grant),
 		Sender:      sender,

@@ -92,17 +92,14 @@ func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 	return e, nil
 }
 
-// newestFor returns the version of a file that counts as the newest for a grant. If follows is false, the grant serves
+// newestOf returns the version of a file that counts as the newest for a link. If follows is false, the link serves
 // only the version that was sent, and the returned version is the file's actual newest.
-func newestFor(
-	tx authz.Reader, g *authz.Grant, f drive.File, newest drive.Version,
-) (_ drive.Version, follows bool, err error) {
-	a, err := accessOf(tx, g, f.Account)
-	if err != nil || !a.frozen {
-		return newest, a.right > 0, err
+func (a Access) newestOf(tx authz.Reader, id authz.FileID, newest drive.Version) (_ drive.Version, follows bool, err error) {
+	if !a.frozen {
+		return newest, a.right > 0, nil
 	}
 
-	inherited, err := drive.InheritedVersion(tx, f.ID)
+	inherited, err := drive.InheritedVersion(tx, id)
 	if errors.Is(err, drive.ErrNoVersion) {
 		return newest, false, nil
 	}

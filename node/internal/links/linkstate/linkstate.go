@@ -97,6 +97,8 @@ type File struct {
 	// For a file. Sent has number 0 if it was withdrawn or deleted. The link serves Newest only if Follows is set.
 	Sent, Newest drive.Version
 	Follows      bool
+	// Frozen means that the sender was offboarded, so Newest is their last version.
+	Frozen bool
 	// EditsWithheld means that the file has versions after Newest, which may be meant for another message.
 	EditsWithheld bool
 	granted       authz.GrantFile
@@ -152,7 +154,12 @@ func (f *File) loadVersions(tx authz.Reader, g *authz.Grant, granted authz.Grant
 		return err
 	}
 	f.drive = file.Account
-	f.Newest, f.Follows, err = newestFor(tx, g, file, newest)
+	access, err := accessOf(tx, g, file.Account)
+	if err != nil {
+		return err
+	}
+	f.Frozen = access.frozen
+	f.Newest, f.Follows, err = access.newestOf(tx, file.ID, newest)
 	if err != nil {
 		return err
 	}
