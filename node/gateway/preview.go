@@ -130,10 +130,9 @@ func isForImageElement(r *http.Request) bool {
 	return strings.HasPrefix(r.Header.Get("Accept"), "image/")
 }
 
-// needsIcon reports whether a page requests an image that its browser should not be given. A partner reads no content for
-// this, because that would count as a download.
+// needsIcon reports whether a page requests an image that its browser should not be given.
 func (g *Gateway) needsIcon(r *http.Request, opened *Opened) bool {
-	if !isForImageElement(r) || g.config.Partner != nil {
+	if !isForImageElement(r) {
 		return false
 	}
 	content := g.files.File(r.Context(), opened.Size, opened.Content)

@@ -3,6 +3,8 @@ package federation
 import (
 	"bytes"
 	"fmt"
+	"image"
+	"image/png"
 	"maps"
 	"net/http"
 	"net/url"
@@ -48,6 +50,30 @@ func TestNoteIsShownAtPartner(t *testing.T) {
 	for _, page := range []string{link, "/m/" + string(parseLink(t, link).Token)} {
 		b.newReader().page(b.relayed(a, page)).want(http.StatusOK, "Sign <b>page 2</b>")
 	}
+}
+
+func TestPartnerShowsAnIconForADamagedImage(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	var intact bytes.Buffer
+	must.OK(t, png.Encode(&intact, image.NewGray(image.Rect(0, 0, 8, 8))))
+	const damaged = "this is not a picture of anything"
+	folder := b.relayed(a, a.shareFolder(map[string]string{"intact.png": intact.String(), "damaged.png": damaged}))
+
+	reader := b.newReader()
+	reader.get(folder+"/intact.png?preview=raw", "Accept", "image/*").wantContent(intact.Bytes())
+	reader.get(folder+"/damaged.png?preview=raw", "Accept", "image/*").want(http.StatusOK, "<svg")
+	reader.get(folder + "/damaged.png").wantContent([]byte(damaged))
+
+	// Looking at the header of an image is not a download.
+	a.waitForEvent("file.downloaded", "through example.net")
+	_, err := a.admin().AuditList(a.ctx, api.AuditRequest{}, func(e api.AuditEvent) error {
+		if e.Act == "file.downloaded" && e.Bytes != int64(len(damaged)) {
+			t.Errorf("the issuer recorded %+v, want only the download of %d bytes", e, len(damaged))
+		}
+		return nil
+	})
+	must.OK(t, err)
 }
 
 func TestBothSidesRecordADownload(t *testing.T) {
