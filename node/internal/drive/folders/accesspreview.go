@@ -42,12 +42,13 @@ func (f *Folders) PreviewAccess(
 	}
 	f.catchUp(ctx)
 	err = f.View(ctx, caller, func(before *Tx) error {
+		conditions := before.audienceConditions()
 		return before.DryRun(func(after *replication.Tx) (err error) {
 			p := &preview{
 				before:       before,
 				after:        before.withLedger(after),
-				oldAudiences: audience.NewReader(before, before.Now),
-				newAudiences: audience.NewReader(after, before.Now),
+				oldAudiences: audience.NewReader(before, conditions),
+				newAudiences: audience.NewReader(after, conditions),
 				change:       audience.NewChange(),
 				compared:     map[authz.FileID]bool{},
 				moved:        map[authz.FileID]bool{},
@@ -111,7 +112,7 @@ func (p *preview) run(a apitypes.AccessAction) error {
 		}
 		p.change.AddKept(current)
 	case a.Request:
-		p.change.Compare(nobody, current.OfUploads(e.Resource().ID))
+		p.change.Compare(nobody, p.oldAudiences.OfUploads(current, e.Resource().ID))
 	case a.Link:
 		omissions, complete, err := p.before.omittedInside(e.Entry)
 		p.change.Omissions = omissions

@@ -29,7 +29,7 @@ func (f *Folders) ActivityOf(
 		if err != nil {
 			return err
 		}
-		marker := newMarker(tx, caller, now)
+		marker := f.newMarker(tx, caller, now)
 		for _, id := range ids {
 			a, err := activityOf(tx, caller, authz.FileID(id), now)
 			if err == nil {

@@ -30,6 +30,12 @@ func (f *Folders) Access(ctx context.Context, caller authtypes.Caller, id, path 
 	return result, err
 }
 
+func (f *Folders) audienceConditions(now time.Time) audience.Conditions {
+	return audience.Conditions{Now: now, ServesReceived: len(f.Cluster.MembersBefore03()) > 0}
+}
+
+func (tx *Tx) audienceConditions() audience.Conditions { return tx.folders.audienceConditions(tx.Now) }
+
 func (tx *Tx) describeAccess(e viewEntry) (result apitypes.Access, err error) {
 	e.Deleted, err = drivetree.DeletedAt(tx, e.ID)
 	if err != nil && e.ID != sharedWithMeID { // that folder has no record
@@ -41,7 +47,7 @@ func (tx *Tx) describeAccess(e viewEntry) (result apitypes.Access, err error) {
 	}
 	result.Partial = e.Parent == sharedWithMeID
 
-	a, err := tx.view.audienceOf(audience.NewReader(tx, tx.Now), e.Entry)
+	a, err := tx.view.audienceOf(audience.NewReader(tx, tx.audienceConditions()), e.Entry)
 	if err != nil {
 		return result, err
 	}
@@ -67,7 +73,7 @@ func (tx *Tx) describeAccess(e viewEntry) (result apitypes.Access, err error) {
 }
 
 func (tx *Tx) describeResumable(id authz.FileID) ([]apitypes.AccessLink, error) {
-	links, err := audience.NewReader(tx, tx.Now).Resumable(id)
+	links, err := audience.NewReader(tx, tx.audienceConditions()).Resumable(id)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +125,7 @@ func (tx *Tx) omittedInside(e drivetree.Entry) (_ []audience.Omission, complete 
 	if err != nil {
 		return nil, false, err
 	}
-	omissions, err := audience.OmittedFrom(tx, tx.Now, e.ID, entries)
+	omissions, err := audience.OmittedFrom(tx, tx.audienceConditions(), e.ID, entries)
 	return omissions, complete, err
 }
 
@@ -171,8 +177,12 @@ type marker struct {
 	loaded    map[authz.FileID]*drivetree.Entry
 }
 
-func newMarker(tx *replication.Tx, caller authtypes.Caller, now time.Time) marker {
-	return marker{view: viewOf(tx, caller), audiences: audience.NewMarker(tx, now), seesLinks: caller.May(authz.List, authz.Grants)}
+func (f *Folders) newMarker(tx *replication.Tx, caller authtypes.Caller, now time.Time) marker {
+	return marker{
+		view:      viewOf(tx, caller),
+		audiences: audience.NewMarker(tx, f.audienceConditions(now)),
+		seesLinks: caller.May(authz.List, authz.Grants),
+	}
 }
 
 func (m marker) mark(id string) (mark apitypes.Outsiders, err error) {
@@ -197,7 +207,7 @@ func (m marker) mark(id string) (mark apitypes.Outsiders, err error) {
 // markEntries sets the Outsiders field of the entries in some lists. loaded holds any that need no lookup.
 func (f *Folders) markEntries(caller authtypes.Caller, loaded []drivetree.Entry, lists ...[]apitypes.DriveEntry) error {
 	return f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		m := newMarker(tx, caller, f.Cluster.Now())
+		m := f.newMarker(tx, caller, f.Cluster.Now())
 		m.loaded = make(map[authz.FileID]*drivetree.Entry, len(loaded))
 		for i := range loaded {
 			m.loaded[loaded[i].ID] = &loaded[i]

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -21,7 +20,8 @@ func (a Admin) updateGroupWithWarnings(ctx context.Context, u GroupUpdate) (warn
 			return err
 		}
 		return a.Cluster.Ledger.View(func(after *replication.Tx) (err error) {
-			warnings, err = groupChange{before, after, a.Cluster.Now(), u.Members}.warnings(u.Name)
+			conditions := a.Folders.audienceConditions(a.Cluster.Now())
+			warnings, err = groupChange{before, after, conditions, u.Members}.warnings(u.Name)
 			return err
 		})
 	})
@@ -31,7 +31,7 @@ func (a Admin) updateGroupWithWarnings(ctx context.Context, u GroupUpdate) (warn
 // A groupChange compares snapshots of the ledger from before and after some accounts joined or left a group.
 type groupChange struct {
 	before, after authz.Reader
-	now           time.Time
+	conditions    audience.Conditions
 	accounts      map[authz.AccountID]bool
 }
 
@@ -103,7 +103,7 @@ func (c groupChange) compareLinks(folder authz.AccountID) (toFolders, toFiles *a
 	if err != nil {
 		return nil, nil, err
 	}
-	before, after := audience.NewReader(c.before, c.now), audience.NewReader(c.after, c.now)
+	before, after := audience.NewReader(c.before, c.conditions), audience.NewReader(c.after, c.conditions)
 	for _, e := range linked {
 		change := toFiles
 		if e.Folder {

@@ -47,7 +47,7 @@ func (f *Folders) openLinkWarnings(ctx context.Context, caller authtypes.Caller,
 		if err != nil {
 			return err
 		}
-		a, err := tx.view.audienceOf(audience.NewReader(tx, tx.Now), e.Entry)
+		a, err := tx.view.audienceOf(audience.NewReader(tx, tx.audienceConditions()), e.Entry)
 		if err != nil {
 			return err
 		}

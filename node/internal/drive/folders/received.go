@@ -51,7 +51,7 @@ func (nv *newVersion) reportOmission(tx *replication.Tx, e drivetree.Entry) erro
 		return nil
 	}
 	return tx.DryRun(func(unlimited *replication.Tx) (err error) {
-		nv.entry.Outsiders, err = newMarker(unlimited, nv.caller, nv.Now).mark(nv.entry.ID)
+		nv.entry.Outsiders, err = nv.folders.newMarker(unlimited, nv.caller, nv.Now).mark(nv.entry.ID)
 		return err
 	})
 }

@@ -74,28 +74,39 @@ func (a *Audience) OfNewContent() *Audience {
 	return &Audience{Members: a.Members, readers: []linkSet{{links: links}}}
 }
 
-// OfUploads returns the audience of the files that outsiders upload to the folder.
-func (a *Audience) OfUploads(folder authz.FileID) *Audience {
-	uploads := &Audience{Members: a.Members}
-	for _, set := range a.readers {
-		uploads.Omissions = append(uploads.Omissions, Omission{apitypes.OmittedReceived, folder, set.links})
-	}
-	return uploads
+// Conditions are what an audience depends on, apart from the ledger.
+type Conditions struct {
+	Now time.Time
+	// ServesReceived is set while the cluster has a node whose folder links do not omit received files. Any node serves
+	// any link, so the holders of those links can read such files.
+	ServesReceived bool
 }
 
 // A Reader computes audiences in one snapshot of the ledger. It reads each enclosing folder once.
 type Reader struct {
-	tx      authz.Reader
-	now     time.Time
-	folders map[drivetree.Resource]*Audience
+	tx         authz.Reader
+	conditions Conditions
+	folders    map[drivetree.Resource]*Audience
 
 	firstLinkOnly bool         // stop at a file's first working link, and ignore its members
 	assumedLink   authz.FileID // treat this folder as linked
 }
 
 // NewReader returns a Reader. The transaction must not be written to while the Reader is in use.
-func NewReader(tx authz.Reader, now time.Time) *Reader {
-	return &Reader{tx: tx, now: now, folders: map[drivetree.Resource]*Audience{}}
+func NewReader(tx authz.Reader, c Conditions) *Reader {
+	return &Reader{tx: tx, conditions: c, folders: map[drivetree.Resource]*Audience{}}
+}
+
+// OfUploads returns the audience of the files that outsiders upload to a folder, whose own audience is a.
+func (r *Reader) OfUploads(a *Audience, folder authz.FileID) *Audience {
+	if r.conditions.ServesReceived {
+		return a.OfNewContent()
+	}
+	uploads := &Audience{Members: a.Members}
+	for _, set := range a.readers {
+		uploads.Omissions = append(uploads.Omissions, Omission{apitypes.OmittedReceived, folder, set.links})
+	}
+	return uploads
 }
 
 // Of returns the audience of an entry.
@@ -192,7 +203,9 @@ func (r *Reader) inherited(e drivetree.Entry) (*Audience, error) {
 			if err != nil {
 				return nil, err
 			}
-			if receiver != "" {
+			if receiver != "" && r.conditions.ServesReceived {
+				a.readers = append(a.readers, set)
+			} else if receiver != "" {
 				a.Omissions = append(a.Omissions, Omission{apitypes.OmittedReceived, receiver, set.links})
 			}
 		}
@@ -228,7 +241,7 @@ func (r *Reader) withOwn(inherited *Audience, e drivetree.Entry) (*Audience, err
 	a.readers = append(readers, a.readers...)
 	a.requests = requests
 	if len(requests) > 0 {
-		a.Omissions = a.OfUploads(e.ID).Omissions
+		a.Omissions = r.OfUploads(&a, e.ID).Omissions
 	}
 	return &a, nil
 }
@@ -283,7 +296,7 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 // stateFor reduces g to one file, and returns its state. A message can have hundreds of others.
 func (r *Reader) stateFor(g *authz.Grant, id authz.FileID) (linkstate.State, error) {
 	g.Files = slices.DeleteFunc(g.Files, func(f authz.GrantFile) bool { return f.File != id })
-	return linkstate.Of(r.tx, g, r.now)
+	return linkstate.Of(r.tx, g, r.conditions.Now)
 }
 
 // Resumable returns a file's used-up links whose last downloads can still be resumed. They admit no new reader, so they
@@ -301,7 +314,7 @@ func (r *Reader) Resumable(id authz.FileID) (links []*Link, err error) {
 			return nil, err
 		}
 		for _, file := range state.Files {
-			resumable, err := state.Resumable(r.tx, &g, file, r.now)
+			resumable, err := state.Resumable(r.tx, &g, file, r.conditions.Now)
 			if err != nil {
 				return nil, err
 			}

@@ -1,8 +1,6 @@
 package audience
 
 import (
-	"time"
-
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -12,8 +10,8 @@ import (
 type Marker struct{ reader *Reader }
 
 // NewMarker returns a Marker for one snapshot of the ledger.
-func NewMarker(tx authz.Reader, now time.Time) Marker {
-	r := NewReader(tx, now)
+func NewMarker(tx authz.Reader, c Conditions) Marker {
+	r := NewReader(tx, c)
 	r.firstLinkOnly = true
 	return Marker{r}
 }
@@ -34,8 +32,8 @@ func (m Marker) Mark(e drivetree.Entry) (apitypes.Outsiders, error) {
 }
 
 // OmittedFrom returns what existing links, or a new link to a folder, omit of the given entries inside that folder.
-func OmittedFrom(tx authz.Reader, now time.Time, folder authz.FileID, entries []drivetree.Entry) ([]Omission, error) {
-	r := NewReader(tx, now)
+func OmittedFrom(tx authz.Reader, c Conditions, folder authz.FileID, entries []drivetree.Entry) ([]Omission, error) {
+	r := NewReader(tx, c)
 	r.firstLinkOnly = true
 	r.assumedLink = folder
 
