@@ -153,6 +153,27 @@ func TestAnotherLinkIsASeparateAction(t *testing.T) {
 	u.locate("Create a new link")
 }
 
+// People press Enter after an address, or after a password, long before they mean to send.
+func TestEnterInTheShareDialogSendsNothing(t *testing.T) {
+	t.Parallel()
+	u := sharingUser{pageUser: newPageUser(t, testnet.Config{})}
+	u.put(u.drive, "salaries.txt", "confidential")
+	u.logIn(pageAddress)
+	u.command("salaries.txt", "Share")
+	u.enter("client@example.net")
+	u.pressKeys("Enter")
+	u.click("Link settings")
+	u.Type("#link-password", "open sesame"+keyCodes["Enter"])
+	u.Type("#link-password", " now")
+	u.pressKeys("Ctrl+Enter")
+	u.WaitForText("Sent to client@example.net")
+
+	u.visit("top")
+	u.command("salaries.txt", "Share")
+	u.waitUntil(`$('.share .access')?.textContent.match(/Password-protected/g)?.length === 1`)
+	u.waitUntil(`$('.share .access').querySelectorAll('.item').length === 2`) // the link and the owner
+}
+
 func TestFailedCopyIsNeverSilent(t *testing.T) {
 	t.Parallel()
 	u := sharingUser{pageUser: newPageUser(t, testnet.Config{})}

@@ -7,6 +7,7 @@ import { linkOptionFields } from './linkoptions'
 import {
   addressInput,
   parseRecipients,
+  requireExplicitSend,
   senderFields,
   sendMessage,
   suggestions,
@@ -210,12 +211,7 @@ export function compose(initialEntries: Entry[], fields: Record<string, string> 
   files.render()
   onProgress(files.updateProgress, signal)
   form.oninput = onChange
-  form.onkeydown = event => {
-    if (event.key !== 'Enter' || event.isComposing) return
-    // Enter in an input would submit the form and send an unfinished message.
-    if (event.target instanceof HTMLInputElement) event.preventDefault()
-    if (event.ctrlKey || event.metaKey) form.requestSubmit()
-  }
+  requireExplicitSend(form)
   modal.ondragover = event => event.preventDefault()
   modal.ondrop = async event => {
     if (!event.dataTransfer?.files.length) return

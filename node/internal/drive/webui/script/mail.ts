@@ -35,6 +35,15 @@ export function validateAddresses(names: string[]) {
 export const addressInput = (name: string) =>
   element('input', { name, inputmode: 'email', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
 
+/** Enter in an input would send an unfinished message, or a link that has no password yet. Ctrl+Enter still sends. */
+export function requireExplicitSend(form: HTMLFormElement) {
+  form.onkeydown = event => {
+    if (event.key !== 'Enter' || event.isComposing) return
+    if (event.target instanceof HTMLInputElement) event.preventDefault()
+    if (event.ctrlKey || event.metaKey) form.requestSubmit()
+  }
+}
+
 /** The addresses that a search has shown to belong to colleagues. */
 export const knownColleagues = new Set<string>()
 

@@ -11,6 +11,7 @@ import {
   addressInput,
   knownColleagues,
   parseRecipients,
+  requireExplicitSend,
   senderFields,
   sendMessage,
   suggestions,
@@ -187,6 +188,7 @@ export async function share(entry: Entry) {
   on(['links'], links.forget, signal)
   on(['links'], () => audience.reload().then(updateSummary), signal)
   form.oninput = updateSummary
+  requireExplicitSend(form)
   updateSummary()
   form.before(audience.node)
   if (entry.shared) form.after(membersLinksSection(entry.id))
