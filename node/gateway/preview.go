@@ -105,8 +105,8 @@ func (g *Gateway) servePreview(w http.ResponseWriter, r *http.Request, req Reque
 	case form == "full" && g.previewOf(req, opened).Viewer == "image":
 		image := documentPage{URL: g.previewOf(req, opened).URL, Label: web.Printable(opened.Name)}
 		g.sendDocument(w, r, req, opened, documentView{Pages: []documentPage{image}, Full: true})
-	case form == "raw" && viewer == "image" && g.needsIcon(r, opened):
-		sendPreview(w, r, []byte(fileIcon), "image/svg+xml")
+	case form == "raw" && viewer == "image" && isForImageElement(r):
+		g.serveImage(w, r, req, opened)
 	case form == "raw" && (viewer == "image" || viewer == "audio" || viewer == "video"):
 		g.serveBytes(w, r, req, opened)
 	case g.config.Partner != nil: // a partner that stalls would block the renderers, and it chooses the CID in the cache
@@ -130,11 +130,24 @@ func isForImageElement(r *http.Request) bool {
 	return strings.HasPrefix(r.Header.Get("Accept"), "image/")
 }
 
-// needsIcon reports whether a page requests an image that its browser should not be given.
-func (g *Gateway) needsIcon(r *http.Request, opened *Opened) bool {
-	if !isForImageElement(r) {
-		return false
+// serveImage serves an image to a page, or an icon if the image is damaged or enormous.
+func (g *Gateway) serveImage(w http.ResponseWriter, r *http.Request, req Request, opened *Opened) {
+	// Reading the header would wait for a partner's virus scan without a time limit.
+	if !g.awaitScans(w, r, ArchiveFile{Path: opened.Name, Scan: opened.Scan}) {
+		return
 	}
+	if g.isUndisplayable(w, r, opened) {
+		sendPreview(w, r, []byte(fileIcon), "image/svg+xml")
+		return
+	}
+	g.serveBytes(w, r, req, opened)
+}
+
+func (g *Gateway) isUndisplayable(w http.ResponseWriter, r *http.Request, opened *Opened) bool {
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Time{}) // waiting for another site does not count against the client
+	defer g.extendWriteDeadline(control)
+
 	content := g.files.File(r.Context(), opened.Size, opened.Content)
 	defer content.Close()
 	return preview.IsUndisplayable(content, preview.Extension(opened.Name))
