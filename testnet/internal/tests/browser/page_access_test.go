@@ -165,6 +165,8 @@ func TestEnterInTheShareDialogSendsNothing(t *testing.T) {
 	u.click("Link settings")
 	u.Type("#link-password", "open sesame"+keyCodes["Enter"])
 	u.Type("#link-password", " now")
+	// On some platforms, but not on Linux, Enter on a dropdown submits its form unless the event is cancelled.
+	u.waitUntil(`!$('#version').dispatchEvent(new KeyboardEvent('keydown', {key: 'Enter', bubbles: true, cancelable: true}))`)
 	u.pressKeys("Ctrl+Enter")
 	u.WaitForText("Sent to client@example.net")
 

@@ -35,11 +35,11 @@ export function validateAddresses(names: string[]) {
 export const addressInput = (name: string) =>
   element('input', { name, inputmode: 'email', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' })
 
-/** Enter in an input would send an unfinished message, or a link that has no password yet. Ctrl+Enter still sends. */
+/** Enter in a field would send an unfinished message, or a link that has no password yet. Ctrl+Enter still sends. */
 export function requireExplicitSend(form: HTMLFormElement) {
   form.onkeydown = event => {
     if (event.key !== 'Enter' || event.isComposing) return
-    if (event.target instanceof HTMLInputElement) event.preventDefault()
+    if (event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement) event.preventDefault()
     if (event.ctrlKey || event.metaKey) form.requestSubmit()
   }
 }
