@@ -50,13 +50,38 @@ func expandDelta(ctx context.Context, d Drive, c session.Caller, body UploadBody
 		if !c.May(authz.Get, authz.Drive) {
 			return nil, ErrForbidden
 		}
-		return d.Version(ctx, c, s.File, s.Version)
+		content, err := d.Version(ctx, c, s.File, s.Version)
+		if err != nil {
+			return nil, sourceError(s, err)
+		}
+		return deltaSource{content, s}, nil
 	})
 	stop := func() {
 		cancel()
 		body.Stop()
 	}
 	return UploadBody{Reader: r, Closer: closers{r, body}, Checked: body.Checked, Stop: stop}
+}
+
+// A deltaSource reads a version that a delta copies from.
+type deltaSource struct {
+	io.ReadSeekCloser
+	version delta.Source
+}
+
+// Read implements io.Reader.
+func (s deltaSource) Read(p []byte) (int, error) {
+	n, err := s.ReadSeekCloser.Read(p)
+	return n, sourceError(s.version, err)
+}
+
+// sourceError reports a version that no node can provide like a deleted one. Clients then send the bytes themselves,
+// which may also repair that version.
+func sourceError(s delta.Source, err error) error {
+	if !errors.Is(err, errkind.ErrUnavailable) && !errors.Is(err, errkind.ErrDamaged) {
+		return err
+	}
+	return errkind.Errorf(errkind.NotFound, "cannot copy from version %d of file %s: %v", s.Version, s.File, err)
 }
 
 // closers are closed together.

@@ -177,6 +177,11 @@ func (p *plan) prepare(ctx context.Context, c *Client, t target) error {
 	return nil
 }
 
+// mayLackSource reports whether err can mean that a version that the plan copies from is deleted or unreadable.
+func (p plan) mayLackSource(err error) bool {
+	return p.parts != nil && Status(err) == http.StatusNotFound
+}
+
 // partsFrom returns the parts that cover the file from offset to its end.
 func (p plan) partsFrom(offset int64) (remaining []delta.Part) {
 	if p.parts == nil {

@@ -80,8 +80,7 @@ func (c *Copier) storeResumable(ctx context.Context, uploadPlan plan, t target) 
 		if err := uploadPlan.prepare(ctx, c.Client, t); err != nil {
 			return state.Offset, err
 		}
-		request := uploadPlan.setBody(completeUploadRequest(state), state.Offset, c)
-		err := c.Call(ctx, request, nil, &entry)
+		err := c.sendRemainder(ctx, &uploadPlan, &state, &entry)
 		if Status(err) == http.StatusConflict {
 			// Data from an earlier request may have arrived late. Hide the status, so that the retry reads the offset
 			// again.
@@ -101,6 +100,26 @@ func (c *Copier) storeResumable(ctx context.Context, uploadPlan plan, t target) 
 		_ = os.Remove(marker)
 	}
 	return entry, err
+}
+
+// sendRemainder sends the rest of an upload. If the node cannot read a version that the plan copies from, the session
+// continues with the file's own bytes.
+func (c *Copier) sendRemainder(ctx context.Context, p *plan, state *apitypes.UploadState, entry *apitypes.DriveEntry) error {
+	send := func() error {
+		return c.Call(ctx, p.setBody(completeUploadRequest(*state), state.Offset, c), nil, entry)
+	}
+	err := send()
+	if !p.compared || !p.mayLackSource(err) {
+		return err
+	}
+	if stateErr := c.Call(ctx, Request{Method: http.MethodGet, Path: uploadPath(state.ID)}, nil, state); stateErr != nil {
+		return stateErr
+	}
+
+	whole := plan{file: p.file}
+	c.adjustTotal(whole.bytesToSend(state.Offset) - p.bytesToSend(state.Offset))
+	*p = whole
+	return send()
 }
 
 // resumeOrBeginUpload updates state with the session's progress on the server. If there is no usable session, it

@@ -270,8 +270,7 @@ func (c *Copier) planAndStore(ctx context.Context, f *stableFile, t target) (api
 	}
 
 	e, err := c.store(ctx, uploadPlan, t)
-	// A version that the delta refers to may have been deleted, so upload the whole file.
-	if Status(err) == http.StatusNotFound && uploadPlan.parts != nil {
+	if uploadPlan.mayLackSource(err) {
 		e, err = c.store(ctx, plan{file: f}, t)
 	}
 	return e, err

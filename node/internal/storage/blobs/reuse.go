@@ -112,8 +112,8 @@ func (r *chunkReuser) skipStoredChunk(ctx context.Context, key store.ScopeKey, b
 	}
 
 	chunk, err := r.file.ReusableChunk(key, copied.Offset, copied.Length)
-	if chunk == nil || r.isLocal && !r.service.hasIntactChunk(ctx, chunk.CID) {
-		return nil, Unavailable(err)
+	if err != nil || chunk == nil || r.isLocal && !r.service.hasIntactChunk(ctx, chunk.CID) {
+		return nil, nil // the range is read instead, which reports any error
 	}
 	r.reusedAny = true
 	unread := chunk.Size - buffered
