@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -142,7 +143,7 @@ func (f *Folders) UploadState(ctx context.Context, caller authtypes.Caller, id s
 	if err == nil && upload.Done == "" && upload.Offset == upload.Size { // the last request ended before it created the file
 		state, err = f.finish(ctx, caller, upload)
 	}
-	return state, f.uploadError(err)
+	return state, f.uploadError(f.discardIfLost(ctx, upload, err))
 }
 
 // loadUpload returns an upload's record and the state to report for it.
@@ -211,7 +212,21 @@ func (f *Folders) Append(
 	if err == nil && upload.Offset == upload.Size {
 		state, err = f.finish(ctx, caller, upload)
 	}
-	return state, f.uploadError(err)
+	return state, f.uploadError(f.discardIfLost(ctx, upload, err))
+}
+
+var errPieceLost = errkind.Errorf(errkind.Unavailable, "the data received so far is damaged: start the upload again")
+
+// discardIfLost returns err, unless it means that a piece of the upload is lost. No later request could complete such
+// an upload, so it is discarded. A client that retries finds it gone, and starts again.
+func (f *Folders) discardIfLost(ctx context.Context, upload drive.Incoming, err error) error {
+	if !errors.Is(err, errkind.ErrDamaged) {
+		return err
+	}
+	if err := blobs.DropUpload(ctx, f.Cluster.Ledger, f.Cluster.Ledger, upload.Account, upload.ID); err != nil {
+		return fmt.Errorf("discard a damaged upload: %w", err)
+	}
+	return errPieceLost
 }
 
 // receivePart stores the body of one request as pieces, and updates upload after each.

@@ -38,7 +38,7 @@ func (svc *Service) Join(
 		if err != nil {
 			return PlacedContent{}, err
 		}
-		source := Source{Store: svc.Store, Copies: svc.Copies, Root: v.Root}
+		source := verifiedSource{Source{Copies: svc.Copies, Root: v.Root}}
 		pieces = append(pieces, store.Piece{Root: v.Root, Key: key, Source: source})
 	}
 

@@ -168,7 +168,7 @@ func (svc *Service) emitVerified(ctx context.Context, root, id cid.Cid, src stor
 	b, err := verifiedBlock(ctx, src, id)
 	if err != nil {
 		var clusterErr error
-		b, clusterErr = verifiedBlock(ctx, replicaSource{svc.Copies, root}, id)
+		b, clusterErr = verifiedBlock(ctx, verifiedSource{Source{Copies: svc.Copies, Root: root}}, id)
 		if clusterErr != nil {
 			return fmt.Errorf("block %s: %w; in the cluster: %w", id, err, clusterErr)
 		}

@@ -43,15 +43,8 @@ func (s Source) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Blo
 			}
 			want = want[1:]
 		}
-		if len(want) == 0 {
-			return
-		}
-
-		for b, err := range s.Copies.Blocks(ctx, s.Root, want) {
-			// Each reader gets its own buffer, and may overwrite it.
-			if !yield(bufpool.Scratch(b), s.explain(err)) || err != nil {
-				return
-			}
+		if len(want) > 0 {
+			verifiedSource{s}.Blocks(ctx, want)(yield)
 		}
 	}
 }
@@ -79,15 +72,19 @@ func damagedError(cause error) error {
 		"upload the same file again, or ask an administrator to restore it from a backup")
 }
 
-// replicaSource reads the blocks of one root from any node, verified.
-type replicaSource struct {
-	copies *copies.Copies
-	root   cid.Cid
-}
+// A verifiedSource is a Source that also hashes local blocks, for readers that pass blocks on without decrypting them.
+type verifiedSource struct{ Source }
 
-// Blocks yields the wanted blocks in order.
-func (s replicaSource) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
-	return s.copies.Blocks(ctx, s.root, want)
+// Blocks yields the wanted blocks in order, and stops after an error.
+func (s verifiedSource) Blocks(ctx context.Context, want []cid.Cid) iter.Seq2[blocks.Block, error] {
+	return func(yield func(blocks.Block, error) bool) {
+		for b, err := range s.Copies.Blocks(ctx, s.Root, want) {
+			// Each reader gets its own buffer, and may overwrite it.
+			if !yield(bufpool.Scratch(b), s.explain(err)) || err != nil {
+				return
+			}
+		}
+	}
 }
 
 // Unavailable marks an error about missing blocks as retryable.
