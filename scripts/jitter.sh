@@ -9,7 +9,7 @@ $GO run ./internal/testutil/jitter/overlay "$dir" $(git ls-files '*.go' | grep -
 # Setting GOFLAGS also applies the overlay to the binaries that tests build.
 export GOFLAGS="${GOFLAGS:-} -overlay=$dir/overlay.json"
 # Skip tests that take measurements, are very large, have no concurrency, or build an older release.
-skip='MaximumSize|Corpus|Memory|Overload|ExhaustDescriptors|FitOnSmallNode|DistantSites|RollingUpgrade'
+skip='MaximumSize|TenThousand|Corpus|Memory|Overload|ExhaustDescriptors|FitOnSmallNode|DistantSites|RollingUpgrade'
 result=0
 for kind in ${VALISE_JITTER:-short medium long}; do
 	echo "$kind pauses"
