@@ -1,18 +1,21 @@
 // Package freeport finds TCP ports for servers that start later or restart, as in tests and simulated clusters.
 // A server that can listen at once should use port 0 instead.
 //
-// A port is not reserved between the search and its use. Three measures make a collision unlikely:
+// Only Reserve protects a port between the search and its use. Otherwise, three measures make a collision unlikely:
 //   - Ports lie below 32768, so the kernel does not assign them to outgoing connections or to listeners on port 0.
 //   - A process hands out ports in turn, from a random start, and repeats one only after all the others.
 //   - LoopbackIP gives a server one of millions of addresses, so that processes need not share ports at all.
 package freeport
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 )
 
 // Localhost is the loopback address that every system has.
@@ -49,7 +52,13 @@ func ListenBase() (int, error) {
 
 // Check listens on a port and closes it again. It returns nil if the port is free.
 func Check(ip string, port int) error {
-	l, err := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
+	// A child process that is forked meanwhile would keep the port in use until it executes its program. On some
+	// other systems, net.Listen takes this lock itself, and it is not reentrant.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	l, err := listen(ip, port)
 	if err != nil {
 		return err
 	}
@@ -75,10 +84,36 @@ func NewRange(first, end, width int) *Range {
 
 // Take returns the first port of the next block whose ports are all free at ip.
 func (r *Range) Take(ip string) (base int, err error) {
+	return r.find(func(base int) error { return checkPorts(ip, base, base+r.width) })
+}
+
+// Reserve is like Take, but keeps other processes that call Reserve away from the block until release is called. It
+// listens on the block's last port for that purpose, so the caller gets one port fewer.
+func (r *Range) Reserve(ip string) (base int, release func(), err error) {
+	var guard net.Listener
+	base, err = r.find(func(base int) (err error) {
+		last := base + r.width - 1
+		guard, err = listen(ip, last)
+		if err != nil {
+			return err
+		}
+		if err := checkPorts(ip, base, last); err != nil {
+			return errors.Join(err, guard.Close())
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, nil, err
+	}
+	return base, func() { guard.Close() }, nil
+}
+
+// find returns the first port of the next block for which try succeeds.
+func (r *Range) find(try func(base int) error) (base int, err error) {
 	for range r.blocks {
 		block := int(r.turn.Add(1) % int64(r.blocks))
 		base = r.first + block*r.width
-		err = r.checkBlock(ip, base)
+		err = try(base)
 		if err == nil {
 			return base, nil
 		}
@@ -86,11 +121,15 @@ func (r *Range) Take(ip string) (base int, err error) {
 	return 0, fmt.Errorf("no free port from %d on: %w", r.first, err)
 }
 
-func (r *Range) checkBlock(ip string, base int) error {
-	for port := base; port < base+r.width; port++ {
+func checkPorts(ip string, first, end int) error {
+	for port := first; port < end; port++ {
 		if err := Check(ip, port); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func listen(ip string, port int) (net.Listener, error) {
+	return net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
 }

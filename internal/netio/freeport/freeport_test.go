@@ -2,6 +2,9 @@ package freeport
 
 import (
 	"net"
+	"os/exec"
+	"strconv"
+	"sync"
 	"testing"
 )
 
@@ -56,5 +59,55 @@ func TestAddressesAreDistinctAndFree(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
+	}
+}
+
+func TestReservedBlockIsSkippedByOtherProcesses(t *testing.T) {
+	t.Parallel()
+	ip := LoopbackIP()
+	oneBlock := func() *Range { return NewRange(19_400, 19_404, 4) }
+	base, release, err := oneBlock().Reserve(ip)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for port := base; port < base+3; port++ {
+		if err := Check(ip, port); err != nil {
+			t.Errorf("a reserved port cannot be used: %v", err)
+		}
+	}
+	if base, _, err := oneBlock().Reserve(ip); err == nil {
+		t.Errorf("block %d was reserved twice", base)
+	}
+
+	release()
+	_, release, err = oneBlock().Reserve(ip)
+	if err != nil {
+		t.Fatalf("reserve a released block: %v", err)
+	}
+	release()
+}
+
+// It is not parallel, because the other tests' listeners would be copied into its child processes.
+func TestCheckedPortIsFreeWhileProgramsStart(t *testing.T) {
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	for range 4 {
+		wg.Go(func() {
+			for t.Context().Err() == nil {
+				_ = exec.Command("true").Run()
+			}
+		})
+	}
+
+	ip := LoopbackIP()
+	for port := 2_000; port < 3_500; port++ {
+		if Check(ip, port) != nil {
+			continue // a server listens on all addresses
+		}
+		l, err := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Close()
 	}
 }

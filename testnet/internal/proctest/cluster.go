@@ -103,15 +103,16 @@ func StartWith(t testing.TB, ctx context.Context, binary string, network SiteNet
 	return c
 }
 
-// daemonPorts hands out blocks of six ports, one for each listener of a node.
-var daemonPorts = freeport.NewRange(10_000, 19_000, 6)
+// daemonPorts hands out blocks with a port for each of a node's six listeners, and one that holds the reservation.
+var daemonPorts = freeport.NewRange(10_000, 19_000, 7)
 
-// FreePorts returns the first of six consecutive free ports. Ranges never overlap, because the test cannot see which
-// ports are in use in a site's network namespace.
+// FreePorts returns the first of six consecutive free ports. They are reserved until the test ends, because other tests
+// cannot see that they belong to a stopped node, or to one in a site's network namespace.
 func FreePorts(t testing.TB) int {
 	t.Helper()
-	base, err := daemonPorts.Take(freeport.Localhost)
+	base, release, err := daemonPorts.Reserve(freeport.Localhost)
 	must.OK(t, err)
+	t.Cleanup(release)
 	return base
 }
 
