@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -293,6 +294,8 @@ func TestConfigValidate(t *testing.T) {
 
 // peakHeap returns the peak growth of the heap while f runs.
 func peakHeap(f func()) uint64 {
+	// By default, garbage may grow as large as the live heap, which depends on the tests that ran before.
+	defer debug.SetGCPercent(debug.SetGCPercent(10))
 	var before runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
