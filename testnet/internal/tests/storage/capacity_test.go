@@ -38,7 +38,9 @@ func putSmallFiles(t *testing.T, ctx context.Context, cluster *testnet.Cluster, 
 	user := clustertest.AddUser(t, ctx, cluster, address)
 	for i := range n {
 		link := clustertest.PutFile(t, ctx, cluster, i%2, user, fmt.Sprint(i, ".bin"), clustertest.RandomBytes(32<<10))
-		clustertest.WaitForLink(t, ctx, cluster, link)
+		if i == 0 || i == n-1 { // every node then knows the account, or all files
+			clustertest.WaitForLink(t, ctx, cluster, link)
+		}
 		roots = append(roots, clustertest.CIDOf(link))
 	}
 	clustertest.WaitAllReplicas(t, ctx, cluster)
