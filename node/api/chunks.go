@@ -75,8 +75,8 @@ func (s deltaSource) Read(p []byte) (int, error) {
 	return n, sourceError(s.version, err)
 }
 
-// sourceError reports a version that no node can provide like a deleted one. Clients then send the bytes themselves,
-// which may also repair that version.
+// sourceError treats an unreadable version as deleted. Clients then send the bytes themselves, which may also repair
+// that version.
 func sourceError(s delta.Source, err error) error {
 	if !errors.Is(err, errkind.ErrUnavailable) && !errors.Is(err, errkind.ErrDamaged) {
 		return err

@@ -177,7 +177,7 @@ func (p *plan) prepare(ctx context.Context, c *Client, t target) error {
 	return nil
 }
 
-// mayLackSource reports whether err can mean that a version that the plan copies from is deleted or unreadable.
+// mayLackSource reports whether err may mean that one of the plan's source versions is deleted or unreadable.
 func (p plan) mayLackSource(err error) bool {
 	return p.parts != nil && Status(err) == http.StatusNotFound
 }
