@@ -19,6 +19,7 @@ need python3 python3
 need swaks swaks
 need opendkim opendkim
 need isync mbsync
+need rspamd rspamd
 
 # Debian's Cyrus conflicts with Dovecot, so it is only unpacked, in a place that the user "nobody" can read.
 # internal/testutil/imaptest looks for it there.
@@ -36,6 +37,12 @@ apt-get update -q
 [ -e $cyrus ] || want="$want $(LC_ALL=C apt-cache depends cyrus-common cyrus-imapd | sed -n 's/^ *Depends: \(lib.*\)/\1/p')"
 # shellcheck disable=SC2086 # a list of package names
 apt-get install -y -q --no-install-recommends $want
+# The tests start their own rspamd. The one that a new package starts would download maps from the internet.
+case $want in *rspamd*)
+	invoke-rc.d rspamd stop
+	update-rc.d rspamd disable
+	;;
+esac
 
 [ ! -e $cyrus ] || exit 0
 umask 022

@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"internal/i18n"},
 	{"internal/types", "internal/netio", "internal/testutil"},
 	{"internal/testutil/s3test", "internal/testutil/daemon", "internal/httpapi"},
-	{"internal/adminapi", "internal/accountcsv", "internal/testutil/imaptest"},
+	{"internal/adminapi", "internal/accountcsv", "internal/testutil/imaptest", "internal/testutil/rspamdtest"},
 	{"dht", "replication", "node/store", "mailgw", "internal/client", "internal/mailtrace", "thunderbird"},
 	{"replication/copies", "node/audit", "node/backup", "node/chat", "node/scan", "node/sentfolder"},
 	{"node/internal/state"},
