@@ -81,7 +81,7 @@ func TestMailTestMessageIsSentAndTraced(t *testing.T) {
 
 func TestMailTestMessageUsesTheRelayOfAFilter(t *testing.T) {
 	t.Parallel()
-	relay := nodetest.NewFakeMailServer(t)
+	relay := nodetest.NewTrustedRelay(t)
 	c := newMailConsole(t,
 		node.Filter{Listen: "127.0.0.1:0", Protocol: "smtp", Direction: "out", Login: "received", NextHop: relay.Addr})
 	c.fill("/admin/mail/test", "from", mailAdmin, "to", mailAdmin).WantText("accepted the test message")

@@ -144,7 +144,7 @@ func TestEachSenderLearnsOnlyOfOwnLostMessages(t *testing.T) {
 	users := map[string]nodetest.Employee{}
 	for _, name := range []string{"ann", "bob", "cyd"} {
 		e := nodetest.NewEmployee(t, f.Node, name)
-		mailbox := api.MailboxRequest{Account: e.Address, Address: e.Address, NextHop: server.Addr, TLS: "none"}
+		mailbox := nodetest.MailboxAt(e.Address, server.Addr)
 		must.OK(t, f.Node.Admin().AddMailbox(t.Context(), mailbox))
 		sendWithMessageID(e, "old-"+name)
 		users[name] = e

@@ -29,7 +29,7 @@ var sharingUserOperations = []sharingOperation{
 
 func (s *sharingModel) hire(name string, r api.AccountRequest) {
 	added := must.Value[api.AccountAdded](s.T)(s.Node.Admin().AddAccount(s.T.Context(), r))
-	mailbox := api.MailboxRequest{Account: added.Account, Address: r.Address, NextHop: s.mail.Addr, TLS: "none"}
+	mailbox := nodetest.MailboxAt(r.Address, s.mail.Addr)
 	must.OK(s.T, s.Node.Admin().AddMailbox(s.T.Context(), mailbox))
 
 	u := &worldUser{name: name, address: r.Address, id: added.Account}

@@ -83,9 +83,7 @@ func TestChecklistAcceptsTheServerOfAMailbox(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
 	tab := logIn(t, n).Open("/health").WantText(noServer)
-	must.OK(t, n.Admin().AddMailbox(t.Context(), api.MailboxRequest{
-		Account: "boss@example.org", Address: "boss@example.org", NextHop: nodetest.NewFakeMailServer(t).Addr, TLS: "none",
-	}))
+	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt("boss@example.org", nodetest.NewFakeMailServer(t).Addr)))
 	wantNoText(t, awaitText(t, tab, "/health", "1 of 6 done"), noServer)
 }
 

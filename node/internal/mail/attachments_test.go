@@ -20,6 +20,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -36,13 +37,13 @@ type pickyServer struct {
 
 type pickySession struct {
 	*pickyServer
+	smtptest.Access
 	conn *smtp.Conn
 	to   []string
 }
 
-func (s *pickySession) Reset()                               { s.to = nil }
-func (s *pickySession) Logout() error                        { return nil }
-func (s *pickySession) Mail(string, *smtp.MailOptions) error { return nil }
+func (s *pickySession) Reset()        { s.to = nil }
+func (s *pickySession) Logout() error { return nil }
 
 func (s *pickySession) Rcpt(to string, _ *smtp.RcptOptions) error {
 	s.mu.Lock()
@@ -84,11 +85,12 @@ type attachTest struct {
 	server *pickyServer
 }
 
-func startPickyServer(t *testing.T) (_ *pickyServer, addr string) {
+func startPickyServer(t *testing.T, access smtptest.Access) (_ *pickyServer, addr string) {
 	picky := &pickyServer{}
 	server := smtp.NewServer(smtp.BackendFunc(func(c *smtp.Conn) (smtp.Session, error) {
-		return &pickySession{pickyServer: picky, conn: c}, nil
+		return &pickySession{pickyServer: picky, Access: access, conn: c}, nil
 	}))
+	server.AllowInsecureAuth = true
 	l := must.Value[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { l.Close() })
@@ -97,9 +99,9 @@ func startPickyServer(t *testing.T) (_ *pickyServer, addr string) {
 
 func newAttachTest(t *testing.T, c node.Config) *attachTest {
 	n := nodetest.InitAndStart(t, c)
-	server, addr := startPickyServer(t)
+	server, addr := startPickyServer(t, smtptest.Access{})
 	a := &attachTest{Employee: nodetest.NewEmployee(t, n, "ann"), server: server}
-	must.OK(t, n.Admin().AddMailbox(t.Context(), api.MailboxRequest{Account: a.Address, Address: a.Address, NextHop: addr, TLS: "none"}))
+	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(a.Address, addr)))
 	a.tab = nodetest.AcceptInvitation(t, n, a.Address)
 	a.Client = nodetest.DriveOf(t, n, a.ID) // the invitation has revoked the first token
 	return a

@@ -196,9 +196,7 @@ func TestMailRulesApplyToRealMail(t *testing.T) {
 	n, server := nodetest.New(t), nodetest.NewFakeMailServer(t)
 	account, err := n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: "sender@example.org"})
 	must.OK(t, err)
-	must.OK(t, n.Admin().AddMailbox(t.Context(), api.MailboxRequest{
-		Account: account.Address, Address: account.Address, NextHop: server.Addr, TLS: "none",
-	}))
+	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(account.Address, server.Addr)))
 	rules := rulesOf(t, n)
 	rules.add(apitypes.MailRule{Name: "all", Always: []string{"*"}})
 	must.OK(t, n.Node.Reload())

@@ -50,12 +50,7 @@ func newMailboxFixture(t *testing.T) *mailboxFixture {
 	f.n = nodetest.InitAndStart(t, c)
 	f.SelfService = mailbox.SelfService{Mailboxes: f.n.Mailboxes}
 	f.newCaller("valise@example.org")
-	err := f.n.Admin().AddMailbox(t.Context(), api.MailboxRequest{
-		Account: "valise@example.org",
-		Address: "valise@example.org",
-		NextHop: f.server.Addr,
-		TLS:     "none",
-	})
+	err := f.n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt("valise@example.org", f.server.Addr))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,12 +190,7 @@ func TestCodeIsNeverSentFromRequestersMailbox(t *testing.T) {
 	}
 
 	ann := f.newCaller("ann@example.org")
-	err := f.n.Admin().AddMailbox(t.Context(), api.MailboxRequest{
-		Account: "ann@example.org",
-		Address: "ann@example.org",
-		NextHop: f.server.Addr,
-		TLS:     "none",
-	})
+	err := f.n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt("ann@example.org", f.server.Addr))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -22,7 +23,7 @@ import (
 // sendThroughFilter starts a node behind an MTA. A provisioned user without a mail server sends Bob a link through it.
 func sendThroughFilter(t *testing.T) (*attachTest, nodetest.SCIMClient) {
 	const listen = "127.0.0.1:10025" // replaced by filter
-	server, addr := startPickyServer(t)
+	server, addr := startPickyServer(t, smtptest.Access{TrustedRelay: true})
 	filter := must.Value[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	c := nodetest.Config(t)
 	c.Mail.Filters = []node.Filter{{Listen: listen, Protocol: "smtp", Direction: "out", Login: "received", NextHop: addr}}

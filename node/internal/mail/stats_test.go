@@ -70,9 +70,7 @@ func TestStatsAndMetricsCountSentMail(t *testing.T) {
 	n := nodetest.InitAndStart(t, c)
 	ann, err := n.Admin().AddAccount(t.Context(), api.AccountRequest{Address: "ann@example.org"})
 	must.OK(t, err)
-	must.OK(t, n.Admin().AddMailbox(t.Context(), api.MailboxRequest{
-		Account: ann.Address, Address: ann.Address, NextHop: nodetest.NewFakeMailServer(t).Addr, TLS: "none",
-	}))
+	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(ann.Address, nodetest.NewFakeMailServer(t).Addr)))
 	send := func(id, from string, size int) error {
 		text := fmt.Sprintf("From: %s\nMessage-ID: <%s>\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\n"+
 			"--b\n\nHello\n--b\nContent-Type: application/zip\nContent-Disposition: attachment; filename=salaries.zip\n"+

@@ -8,21 +8,48 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
+
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
+	"github.com/valise-mail/valise/node/api"
 )
 
-// A FakeMailServer stores the messages that it receives. It accepts any login with the password "secret".
+// A FakeMailServer stores the messages that it receives.
 type FakeMailServer struct {
 	Addr string
 
 	Mu    sync.Mutex // guards the fields below
+	From  []string
 	To    []string
 	Mails []string
 }
 
-// NewFakeMailServer starts an SMTP server on loopback.
+// NewFakeMailServer starts a submission server on loopback. It requires a login with smtptest.Password, and rejects a
+// sender who does not match the login.
 func NewFakeMailServer(t *testing.T) *FakeMailServer {
+	t.Helper()
+	return startMailServer(t, smtptest.Access{})
+}
+
+// NewTrustedRelay starts a server that accepts any sender without a login, like the next hop of a filter or connector.
+func NewTrustedRelay(t *testing.T) *FakeMailServer {
+	t.Helper()
+	return startMailServer(t, smtptest.Access{TrustedRelay: true})
+}
+
+// MailboxAt returns the request that gives an account's own address a login at the fake submission server nextHop.
+func MailboxAt(address, nextHop string) api.MailboxRequest {
+	return api.MailboxRequest{
+		Account:  address,
+		Address:  address,
+		NextHop:  nextHop,
+		TLS:      "none",
+		User:     address,
+		Password: smtptest.Password,
+	}
+}
+
+func startMailServer(t *testing.T, access smtptest.Access) *FakeMailServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -30,7 +57,7 @@ func NewFakeMailServer(t *testing.T) *FakeMailServer {
 	}
 	fake := &FakeMailServer{Addr: l.Addr().String()}
 	s := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) {
-		return &fakeMailSession{server: fake}, nil
+		return &fakeMailSession{Access: access, server: fake}, nil
 	}))
 	s.AllowInsecureAuth = true
 	go s.Serve(l)
@@ -40,22 +67,10 @@ func NewFakeMailServer(t *testing.T) *FakeMailServer {
 
 // A fakeMailSession is one connection to a FakeMailServer.
 type fakeMailSession struct {
+	smtptest.Access
 	server *FakeMailServer
 	to     string
 }
-
-func (c *fakeMailSession) AuthMechanisms() []string { return []string{sasl.Plain} }
-
-func (c *fakeMailSession) Auth(string) (sasl.Server, error) {
-	return sasl.NewPlainServer(func(_, _, password string) error {
-		if password != "secret" {
-			return smtp.ErrAuthFailed
-		}
-		return nil
-	}), nil
-}
-
-func (c *fakeMailSession) Mail(string, *smtp.MailOptions) error { return nil }
 
 func (c *fakeMailSession) Rcpt(to string, _ *smtp.RcptOptions) error { c.to = to; return nil }
 
@@ -67,6 +82,7 @@ func (c *fakeMailSession) Data(r io.Reader) error {
 	text, err := io.ReadAll(quotedprintable.NewReader(r))
 	c.server.Mu.Lock()
 	defer c.server.Mu.Unlock()
+	c.server.From = append(c.server.From, c.From)
 	c.server.To = append(c.server.To, c.to)
 	c.server.Mails = append(c.server.Mails, string(text))
 	return err

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// An SMTPSink is a mail server that accepts and records the commands of mail transactions.
+// An SMTPSink is a submission server for tests of logins. It records the commands of mail transactions, and rejects
+// them all.
 type SMTPSink struct {
 	Addr        string
 	acceptLogin func(mech, secret string) bool
@@ -61,6 +62,7 @@ func (s *SMTPSink) serve(c net.Conn) {
 			}
 		case "QUIT", "NOOP":
 		default:
+			reply = "554 5.7.1 this server accepts no mail"
 			s.Mu.Lock()
 			s.Commands = append(s.Commands, lines.Text())
 			s.Mu.Unlock()

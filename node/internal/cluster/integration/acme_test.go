@@ -192,8 +192,7 @@ func TestACMEStartsWithFilterPeers(t *testing.T) {
 	c.Seams.Roots = x509.NewCertPool()
 	c.Seams.Roots.AddCert(ca.Certificate())
 	c.Mail.Filters = []node.Filter{{
-		Listen: "localhost:0", Protocol: "smtp", Direction: "out", Login: "xclient", NextHop: nodetest.NewSMTPSink(t,
-			nil).Addr,
+		Listen: "localhost:0", Protocol: "smtp", Direction: "out", Login: "xclient", NextHop: nodetest.NewTrustedRelay(t).Addr,
 		Peers: []string{"127.0.0.0/8"}, ClientCA: clientCA,
 	}}
 

@@ -213,12 +213,7 @@ func TestExpiringFilesAreTrashedAfterWarning(t *testing.T) {
 	}
 
 	// With a mailbox, the next day's maintenance sends the warning.
-	err := n.Admin().AddMailbox(ctx, api.MailboxRequest{
-		Account: string(id),
-		Address: "sender@example.org",
-		NextHop: mailServer.Addr,
-		TLS:     "none",
-	})
+	err := n.Admin().AddMailbox(ctx, nodetest.MailboxAt("sender@example.org", mailServer.Addr))
 	if err != nil {
 		t.Fatal(err)
 	}

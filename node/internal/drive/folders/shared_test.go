@@ -159,12 +159,7 @@ func TestSharedFolderNotification(t *testing.T) {
 	n, ctx := nodetest.New(t), t.Context()
 	mailServer := nodetest.NewFakeMailServer(t)
 	id := nodetest.AddSender(t, n)
-	err := n.Admin().AddMailbox(ctx, api.MailboxRequest{
-		Account: string(id),
-		Address: "sender@example.org",
-		NextHop: mailServer.Addr,
-		TLS:     "none",
-	})
+	err := n.Admin().AddMailbox(ctx, nodetest.MailboxAt("sender@example.org", mailServer.Addr))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,9 +64,7 @@ func TestSearchFindsLinksBeforeAndAfterARestore(t *testing.T) {
 	n := f.Node
 	nodetest.AddUser(t, n, "ann")
 	nodetest.AddUser(t, n, "bob")
-	must.OK(t, n.Admin().AddMailbox(t.Context(), apitypes.MailboxRequest{ // for verification codes
-		Account: "bob@example.org", Address: "bob@example.org", NextHop: f.StartMailServer().Addr, TLS: "none",
-	}))
+	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt("bob@example.org", f.StartMailServer().Addr))) // for codes
 	share := func(owner string, terms apitypes.Terms) string {
 		defer f.Advance(time.Hour)
 		return shareNewFile(t, n, owner+"@example.org", terms)[0]

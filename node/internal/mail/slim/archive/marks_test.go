@@ -49,7 +49,7 @@ func TestRetentionSparesSlimmedMail(t *testing.T) {
 	n, ctx := f.Node, t.Context()
 	ann := newBox(t, n, "ann")
 	server := f.StartMailServer()
-	must.OK(t, n.Admin().AddMailbox(ctx, api.MailboxRequest{Account: string(ann.ID), Address: ann.Address, NextHop: server.Addr, TLS: "none"}))
+	must.OK(t, n.Admin().AddMailbox(ctx, nodetest.MailboxAt(ann.Address, server.Addr)))
 	text := mail("plan", "live.bin", "trashed.bin", "edited.bin", "nested.bin")
 	slimmed := ann.slim(text)
 	ann.unslim(ann.slim(mail("other", "restored.bin")))
