@@ -11,7 +11,7 @@ import (
 )
 
 // LatestRelease is the commit of the newest release.
-const LatestRelease = "f0bcb07d"
+const LatestRelease = "fc0c8969f"
 
 // Binary returns the path of the valise binary built from this source. All tests share it, because linking is slow.
 // VALISE_TEST_BINARY selects another binary, for example to see whether a release has a fault.
