@@ -85,6 +85,8 @@ type Config struct {
 	Logger   *slog.Logger
 	Limits   Limits
 	Timeouts Timeouts
+
+	scanner *scanner // nil if the Publisher has none
 }
 
 // Limits bounds the resources that clients can use. Zero values select the defaults.

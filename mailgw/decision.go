@@ -22,6 +22,10 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 		}
 		return nil
 	}
+	if d.scanOnly != "" {
+		d.disable(opts, d.scanOnly)
+		return nil
+	}
 	if d.relayed && !d.explaining && d.alreadyProcessed(h) {
 		d.log.DebugContext(d.ctx, "passing message through unchanged: already processed")
 		d.disable(opts, mailreport.AlreadyProcessed)

@@ -48,6 +48,8 @@ type delivery struct {
 	dryRun          bool                     // only determine which attachments would be extracted
 	keepOverruled   bool                     // the organisation does not allow the attachments that the sender wants
 	fallback        fallbackState
+	scanned         []int             // the parts that scanAttached has passed, by message.Attachment.Index
+	scanOnly        mailreport.Reason // if set, why the message is only scanned, and not changed
 
 	policy       Policy            // with the sender's rules; set by chooseMode
 	policyErr    error             // the rules could not be loaded
@@ -297,9 +299,12 @@ func (d *delivery) checkHeaderSenders(ctx context.Context, h *message.Header, op
 	return nil
 }
 
-// grant gives the recipients access to the extracted attachments, if any, and returns a function that writes the
-// outgoing message.
+// grant scans the attachments that stay, gives the recipients access to the extracted ones, if any, and returns a
+// function that writes the outgoing message.
 func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Writer) error, error) {
+	if err := d.scanAttached(ctx, m); err != nil {
+		return nil, err
+	}
 	// Taken lists the extracted attachments.
 	if len(m.Taken()) == 0 {
 		return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), message.Block{}) }, nil
@@ -315,7 +320,7 @@ func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Write
 	}
 	if d.fallback.cause != nil {
 		transfer.Progress(ctx) // undoing a grant without a quorum takes a while
-		return d.sendUnchanged(m)
+		return d.sendUnchanged(ctx, m)
 	}
 	b := d.linkBlock(m, files, links)
 	return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), b) }, nil

@@ -124,7 +124,7 @@ func (f *fallbackState) causeOf(ctx context.Context, err error) error {
 
 // sendUnchanged returns a function that writes m with its attachments. If m needs links after all, it returns the
 // error that prevented storing it.
-func (d *delivery) sendUnchanged(m *message.Message) (func(io.Writer) error, error) {
+func (d *delivery) sendUnchanged(ctx context.Context, m *message.Message) (func(io.Writer) error, error) {
 	f := &d.fallback
 	needsLink := func(a message.Attachment) bool { return f.choice.decide(a) == message.Link }
 	if slices.ContainsFunc(m.Taken(), needsLink) || !d.cfg.Fallback.Allows(d.sending.Sender) {
@@ -135,6 +135,11 @@ func (d *delivery) sendUnchanged(m *message.Message) (func(io.Writer) error, err
 		return nil, fmt.Errorf("%w, and the message exceeds the next hop's limit of %d bytes", f.cause, limit)
 	}
 
+	m.PutBack()
+	if err := d.scanAttached(ctx, m); err != nil {
+		return nil, err
+	}
+
 	d.log.WarnContext(d.ctx, "sending message unchanged: its attachments cannot be stored", "err", f.cause)
 	if d.granted {
 		d.undo()
@@ -142,7 +147,6 @@ func (d *delivery) sendUnchanged(m *message.Message) (func(io.Writer) error, err
 	d.granted = false
 	d.linkedFiles = 0
 	f.used = true
-	m.PutBack()
 	return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), message.Block{}) }, nil
 }
 

@@ -1,6 +1,7 @@
 package mailgw
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -9,6 +10,11 @@ import (
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 )
 
+func isRejectedFile(err error) bool {
+	_, rejected := errors.AsType[*FileError](err)
+	return rejected
+}
+
 // fileErrorReply builds the reply for a rejected attachment. Replies must be ASCII (RFC 5321, section 4.2), which may
 // garble the name, so the attachment's number is included too.
 func fileErrorReply(e *FileError) smtpclient.Reply {
@@ -16,6 +22,9 @@ func fileErrorReply(e *FileError) smtpclient.Reply {
 	name := printableASCII(e.File, maxNameLength)
 	reason := printableASCII(e.Why, maxReasonLength)
 	text := fmt.Sprintf("not sent: attachment %d, %q, %s", e.Number, name, reason)
+	if e.Number == 0 && e.File == "" {
+		text = "not sent: the message " + reason
+	}
 	return smtpclient.NewReply(554, smtp.EnhancedCode{5, 7, 1}, text)
 }
 

@@ -38,6 +38,7 @@ func New(c Config) (*Gateway, error) {
 		return nil, err
 	}
 	c = c.withDefaults()
+	c.scanner = newScanner(c.Publisher)
 	return &Gateway{
 		cfg:           c,
 		log:           c.Logger,

@@ -22,8 +22,9 @@ import (
 // A recipientGroup is a set of recipients who get the same copy of an incoming message. It is either the addresses of
 // one mailbox, whose account will own the extracted files, or all recipients who get the message unchanged.
 type recipientGroup struct {
-	owner   Sender // zero for the group that gets the message unchanged
-	indexes []int  // into Sending.Recipients
+	owner     Sender // zero for the group that gets the message unchanged
+	indexes   []int  // into Sending.Recipients
+	skipStore bool   // the store has timed out for an earlier group
 }
 
 // ownerOf returns the account that will own the attachments of incoming mail for a recipient. It returns the zero
@@ -66,8 +67,12 @@ func (t *transaction) recipientGroups() (groups []recipientGroup) {
 func (t *transaction) prepareDryRun() {
 	t.dryRun = true
 	for _, owner := range t.owners {
-		if owner.Account != "" {
-			t.setOwner(owner)
+		if owner.Account == "" {
+			continue
+		}
+		t.setOwner(owner)
+		if t.cfg.scanner != nil && !t.observesMailTo(owner.Mailbox) {
+			return // an observed recipient must not prevent the scan for this one
 		}
 	}
 }
@@ -90,9 +95,7 @@ func (t *transaction) deliverGroups(receivedAt time.Time, original *message.Mess
 	t.replies = make([]smtpclient.Reply, len(t.sending.Recipients))
 	storeTimedOut := false
 	for _, group := range t.recipientGroups() {
-		if storeTimedOut { // do not wait for the store again
-			group.owner = Sender{}
-		}
+		group.skipStore = storeTimedOut
 		if err := t.deliverGroup(ctx, receivedAt, original, group); errors.Is(err, errStoreTimeout) {
 			storeTimedOut = true
 		}
@@ -130,6 +133,9 @@ func (t *transaction) deliverGroup(
 	if group.owner.Account != "" {
 		groupTx.setOwner(group.owner)
 	}
+	if group.skipStore {
+		groupTx.scanOnly = mailreport.StoreUnavailable
+	}
 
 	var err error
 	groupTx.upstream, _, err = t.upstream.openAnother(ctx, groupTx.log)
@@ -161,8 +167,13 @@ func (t *transaction) deliverGroup(
 	defer release()
 	defer groupTx.undoIfUnsent()
 	// A rejected file, such as a virus, must not be delivered even in the original message.
-	if _, rejected := errors.AsType[*FileError](storeErr); rejected {
-		t.recordFailure(accepted, storeErr)
+	rejection := storeErr
+	if storeErr != nil && !isRejectedFile(storeErr) {
+		original.PutBack()
+		rejection = groupTx.scanAttached(ctx, original)
+	}
+	if rejection != nil {
+		t.recordFailure(accepted, rejection)
 		return storeErr
 	}
 

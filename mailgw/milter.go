@@ -124,6 +124,10 @@ func (s *milterSession) MailFrom(from, _ string, m milter.Modifier) (resp *milte
 func (s *milterSession) RcptTo(to, _ string, _ milter.Modifier) (*milter.Response, error) {
 	if s.held != nil {
 		s.held.rcpt(to)
+		if s.held.skipReason != nil && s.held.cfg.scanner != nil { // the envelope prevents links, but not a scan
+			s.held.scanOnly = skipReason(s.held.skipReason)
+			s.held.skipReason = nil
+		}
 	}
 	return milter.RespContinue, nil
 }
@@ -265,6 +269,11 @@ func (s *milterSession) reject(err error) (*milter.Response, error) {
 		return nil, io.EOF
 	}
 
+	return s.refuse(err), nil
+}
+
+// refuse ends the message and returns the negative reply for err.
+func (s *milterSession) refuse(err error) *milter.Response {
 	reply := replyFor(err)
 	s.log.InfoContext(s.srv.ctx, "message rejected", "answer", reply.Code, "err", err)
 	s.endMessage()
@@ -273,19 +282,22 @@ func (s *milterSession) reject(err error) (*milter.Response, error) {
 	}
 	resp, err := milter.RejectWithCodeAndReason(uint16(reply.Code), strings.Join(reply.Lines, "\n"))
 	if err != nil {
-		return milter.RespTempFail, nil
+		return milter.RespTempFail
 	}
-	return resp, nil
+	return resp
 }
 
-// passUnchanged accepts the message without editing it.
+// passUnchanged accepts the message without editing it, unless that would bypass the virus scanner.
 func (s *milterSession) passUnchanged(cause error) *milter.Response {
-	s.log.InfoContext(s.srv.ctx, "passing message through unchanged", "err", cause)
 	held := s.held
 	s.endMessage()
 	if held != nil {
+		if err := held.checkUnread(s.srv.ctx, cause); err != nil {
+			return s.refuse(err)
+		}
 		held.reportSkipped(skipReason(cause))
 	}
+	s.log.InfoContext(s.srv.ctx, "passing message through unchanged", "err", cause)
 	return milter.RespAccept
 }
 

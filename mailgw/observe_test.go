@@ -29,9 +29,19 @@ func collectReports(b *fakeBackend, observe bool) <-chan mailreport.Report {
 // sendBy sends msg along a path after prepare has adjusted the backend. It returns the message as it was forwarded.
 func sendBy(t *testing.T, path, msg string, prepare func(*fakeBackend)) string {
 	t.Helper()
+	forwarded, rejection := trySendBy(t, path, msg, prepare)
+	if rejection != "" {
+		t.Fatalf("got the reply %q", rejection)
+	}
+	return forwarded
+}
+
+// trySendBy is like sendBy, but returns a negative reply. A connector forwards a bounce instead.
+func trySendBy(t *testing.T, path, msg string, prepare func(*fakeBackend)) (forwarded, rejection string) {
+	t.Helper()
 	if path == "connector" {
 		c := startConnector(t, hopOptions{}, func(_ *Port, b *fakeBackend) { prepare(b) })
-		return c.send("250", "ann@example.org", secretLine+tenantLine+msg)[0].data
+		return c.send("250", "ann@example.org", secretLine+tenantLine+msg)[0].data, ""
 	}
 	hop := newFakeHop(t, hopOptions{lmtp: path == "incoming"})
 	b := newFakeBackend(hop)
@@ -51,14 +61,14 @@ func sendBy(t *testing.T, path, msg string, prepare func(*fakeBackend)) string {
 	case "milter":
 		out, _, reply := newMTA(t, startMilter(t, b, nil)).login("ann@example.org").submit("ann@example.org", msg)
 		if reply != "Accept" {
-			t.Fatalf("got the reply %q", reply)
+			return "", reply
 		}
-		return out
+		return out, ""
 	}
 	if !strings.HasPrefix(reply, "250") {
-		t.Fatalf("got the reply %q", reply)
+		return "", reply
 	}
-	return hop.mails()[0].data
+	return hop.mails()[0].data, ""
 }
 
 func TestObserveModeOnEveryPath(t *testing.T) {

@@ -37,6 +37,10 @@ func (t *transaction) deliverEach(timer *storeDeadline, m *message.Message) (smt
 		return reply, timer.stop()
 	}
 
+	if err := t.scanAttached(timer.ctx, m); err != nil {
+		return smtpclient.Reply{}, timer.withCause(err)
+	}
+
 	t.sending.Recipients = unsent
 	// Each requests separate links for every recipient. They are returned in links.Each, in the same order.
 	t.sending.Each = true

@@ -145,7 +145,8 @@ func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.R
 	}()
 
 	hasExtractedFiles := len(m.Taken()) > 0
-	if t.dryRun && hasExtractedFiles {
+	// A rejected file stops only the copies of incoming mail that must be scanned, so it separates the recipients too.
+	if t.dryRun && (hasExtractedFiles || t.scanAttached(timer.ctx, m) != nil) {
 		if err := timer.stop(); err != nil {
 			return smtpclient.Reply{}, err
 		}
@@ -153,7 +154,7 @@ func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.R
 	}
 	releaseSlot()
 	defer t.undoIfUnsent()
-	if hasExtractedFiles {
+	if hasExtractedFiles || t.mustScan() {
 		t.clientGaveUp = body.cc.watchForDisconnect(started.Add(t.cfg.Timeouts.Copies))
 		defer t.clientGaveUp()
 	}

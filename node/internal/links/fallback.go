@@ -33,7 +33,7 @@ var (
 	_ mailhooks.QuotaNotifier = Fallback{}
 )
 
-// Allows reports whether the fallback is on, and would bypass neither the virus scanner nor the sharing policy.
+// Allows reports whether the fallback is on, and would not bypass the sharing policy.
 func (f Fallback) Allows(s mailgw.Sender) (allowed bool) {
 	err := f.Core.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		allowed, err = f.Core.mayFallBack(tx, authz.AccountID(s.Account))
@@ -44,7 +44,7 @@ func (f Fallback) Allows(s mailgw.Sender) (allowed bool) {
 
 func (l *Links) mayFallBack(tx authz.Reader, account authz.AccountID) (bool, error) {
 	settings, err := orgsettings.LoadPolicy(tx)
-	if err != nil || !settings.MailFallback || l.Blobs.Scanner != nil {
+	if err != nil || !settings.MailFallback {
 		return false, err
 	}
 	p, err := policyFor(tx, account)

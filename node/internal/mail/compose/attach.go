@@ -165,7 +165,7 @@ func IsRefused(result apitypes.SendResult, to string) bool {
 }
 
 // scan checks a file with the current virus signatures, because an attachment cannot be revoked. about identifies the
-// message in audit events.
+// message in audit events. The gateway scans the message too, but not in observe mode, and its reply cannot be translated.
 func (c *Composer) scan(ctx context.Context, number int, f links.Attachment, about audit.Event) error {
 	if c.Links.Blobs.Scanner == nil {
 		return nil

@@ -101,8 +101,8 @@ func TestFallbackDoesNotBypassTheScanner(t *testing.T) {
 	message := clustertest.Message("plan.bin", clustertest.RandomBytes(400_000))
 	free.Store(1 << 10)
 
-	if err := cluster.Send(ctx, 0, user, clustertest.Recipients, message); clustertest.SMTPCode(err) != 452 {
-		t.Errorf("got %v, want code 452", err)
+	if err := cluster.Send(ctx, 0, user, clustertest.Recipients, message); clustertest.SMTPCode(err) != 451 {
+		t.Errorf("got %v, want code 451", err)
 	}
 	wantSentUnchanged(t, ctx, cluster, message, 0)
 }

@@ -1,0 +1,26 @@
+package mailhooks
+
+import (
+	"context"
+	"io"
+)
+
+// An AttachedFile is a file that stays in its message.
+type AttachedFile struct {
+	Account   string
+	Sending   string
+	MessageID string
+	Number    int // its position among the message's attachments, from 1; 0 stands for the whole message
+	Name      string
+}
+
+// A Scanner is a mailgw.Publisher that scans the files that it stores, and can apply the same policy to files that stay
+// attached. A file that must not be sent yields an *errkind.FileError. All other errors are temporary.
+type Scanner interface {
+	// Scans reports whether a virus scanner is configured. Otherwise, the other methods must not be called.
+	Scans() bool
+	// Scan checks the content of f. It needs neither the store nor a quorum.
+	Scan(ctx context.Context, f AttachedFile, content io.Reader) error
+	// SkipTooLarge applies the policy for incomplete scans to a message that is too large to be read.
+	SkipTooLarge(f AttachedFile) error
+}

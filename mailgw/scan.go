@@ -1,0 +1,142 @@
+package mailgw
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
+	"github.com/valise-mail/valise/internal/types/mailreport"
+	"github.com/valise-mail/valise/mailgw/message"
+)
+
+// This file enforces one rule: outside observe mode, every attachment in an account's mail is scanned for viruses. The
+// Publisher scans the files that it stores, and scanAttached covers the others without asking why they stay.
+
+// maxScans limits concurrent scans. clamd has ten threads by default, and also scans the stored files.
+const maxScans = 4
+
+// A scanner is the Publisher's virus scanner, shared by all sessions.
+type scanner struct {
+	mailhooks.Scanner
+	slots chan struct{}
+}
+
+// newScanner returns nil if p does not scan.
+func newScanner(p Publisher) *scanner {
+	s, ok := p.(mailhooks.Scanner)
+	if !ok || !s.Scans() {
+		return nil
+	}
+	return &scanner{Scanner: s, slots: make(chan struct{}, maxScans)}
+}
+
+func (s *scanner) scanInTurn(ctx context.Context, f mailhooks.AttachedFile, content io.Reader) error {
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+		return s.Scan(ctx, f, content)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// mustScan reports whether the rule applies to the message. The sender and the mode must be known.
+func (d *delivery) mustScan() bool { return d.cfg.scanner != nil && !d.forecasting() && !d.unowned() }
+
+// scanAttached returns an error if the files that stay in m must not be sent. It must be called again after parts are
+// put back, and then scans only those.
+func (d *delivery) scanAttached(ctx context.Context, m *message.Message) error {
+	if !d.mustScan() {
+		return nil
+	}
+	ctx, stop := d.scanContext(ctx)
+	defer stop()
+
+	numbers := attachmentNumbers(m)
+	scannedBefore := d.scanned
+	for a, content := range m.Attached() {
+		if slices.Contains(scannedBefore, a.Index) {
+			continue
+		}
+		err := d.cfg.scanner.scanInTurn(ctx, d.attachedFile(numbers[a.Index], a.Name), content)
+		// As with linked files, only a rejection stops incoming mail.
+		if isRejectedFile(err) || err != nil && !d.sending.Incoming {
+			return fmt.Errorf("scan attachment: %w", err)
+		}
+		if err != nil {
+			d.log.WarnContext(ctx, "delivering an incoming attachment without a virus scan", "err", err)
+		}
+		d.scanned = append(d.scanned, a.Index)
+	}
+	return nil
+}
+
+// scanContext replaces the storeDeadline with a limit for scanning. clamd works silently for up to two minutes, and
+// these verdicts are not cached, so a message that gave up earlier would fail at every retry.
+func (d *delivery) scanContext(ctx context.Context) (_ context.Context, stop func()) {
+	limit := d.cfg.Timeouts.Answer / 3
+	if d.sending.Incoming { // it is delivered anyway, and occupies a slot of the messageLimit
+		limit = d.cfg.Timeouts.Copies
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, ErrNotScanned)
+	transfer.Progress(ctx)
+	var heartbeat sync.WaitGroup
+	heartbeat.Go(func() {
+		for lifecycle.Sleep(ctx, d.cfg.Timeouts.Copies/4) {
+			transfer.Progress(ctx)
+		}
+	})
+	return ctx, func() {
+		cancel()
+		heartbeat.Wait()
+	}
+}
+
+// attachmentNumbers maps message.Attachment.Index to the position that a sender would count, from 1.
+func attachmentNumbers(m *message.Message) map[int]int {
+	numbers := make(map[int]int)
+	for i, part := range m.Parts() {
+		if part.Reason != mailreport.Text || part.Name != "" {
+			numbers[i] = len(numbers) + 1
+		}
+	}
+	return numbers
+}
+
+func (d *delivery) attachedFile(number int, name string) mailhooks.AttachedFile {
+	return mailhooks.AttachedFile{
+		Account:   d.sending.Sender.Account,
+		Sending:   string(d.sending.ID),
+		MessageID: d.sending.MessageID,
+		Number:    number,
+		Name:      name,
+	}
+}
+
+// checkUnread returns an error if a message that the milter cannot read, because of cause, must not pass unscanned.
+func (d *delivery) checkUnread(ctx context.Context, cause error) error {
+	if d.cfg.scanner == nil || errors.Is(cause, ErrDenied) {
+		return nil
+	}
+	d.chooseMode()
+	if d.pendingLogin != "" {
+		ctx, cancel := context.WithTimeout(ctx, d.cfg.Timeouts.Progress)
+		defer cancel()
+		if err := d.resolveLogin(ctx, d.pendingLogin); err != nil {
+			return err
+		}
+	}
+	switch {
+	case !d.mustScan():
+		return nil
+	case errors.Is(cause, errTooLarge):
+		return d.cfg.scanner.SkipTooLarge(d.attachedFile(0, ""))
+	}
+	return &FileError{Why: "cannot be scanned for viruses: " + cause.Error()}
+}
