@@ -1,8 +1,12 @@
 package mailgw
 
 import (
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/mailreport"
 )
 
 func TestInvoicePassesUnlessLinksAreRequested(t *testing.T) {
@@ -32,5 +36,50 @@ func TestInvoicePassesUnlessLinksAreRequested(t *testing.T) {
 		if stored := backend.storedBytes(); changed != tt.wantLink || (stored > 0) != tt.wantLink {
 			t.Errorf("%s: changed %v with %d bytes stored", name, changed, stored)
 		}
+	}
+}
+
+func TestInvoiceExemptsOnlyItselfIfLinksAreRequired(t *testing.T) {
+	t.Parallel()
+	padding := strings.Repeat("x", 300_000)
+	other := filePart("salaries.xlsx", padding)
+	for name, tt := range map[string]struct{ header, exempt string }{
+		"small invoice":    {exempt: filePart("1.pdf", hybridInvoice)},
+		"recognised early": {exempt: filePart("1.pdf", hybridInvoice+padding)},
+		"recognised late":  {exempt: filePart("1.pdf", "%PDF-1.7 "+padding+hybridInvoice)},
+		"two invoices":     {exempt: filePart("1.pdf", hybridInvoice) + filePart("2.pdf", hybridInvoice)},
+		"EDI":              {exempt: filePart("1.edi", "UNB+UNOA:1"+padding)},
+		"report":           {exempt: filePart("a!b!1!2.zip", "x")},
+		"voice mail":       {header: "Content-Class: voice\r\n", exempt: filePart("1.wav", "x")},
+		"fax":              {header: "Message-Context: fax-message\r\n", exempt: filePart("1.tif", "x")},
+		"header alone":     {header: "TLS-Report-Domain: example.net\r\n"},
+	} {
+		check := func(t *testing.T, path, msg string, required bool) {
+			var cfg Config
+			reports := make(chan mailreport.Report, 1)
+			got := sendBy(t, path, msg, func(b *fakeBackend) {
+				b.configure = func(c *Config) {
+					c.Attaching = func(Sending) (bool, bool) { return false, !required }
+					c.Report = func(r mailreport.Report) { reports <- r }
+					cfg = *c
+				}
+			})
+			if !strings.Contains(got, tt.exempt) || strings.Contains(got, other) == required {
+				t.Errorf("%s, links required %v: got %.900q", path, required, got)
+			}
+			g := must.Value[*Gateway](t)(New(cfg))
+			forecast, err := g.Explain(t.Context(), nil, "ann@example.org", []string{"bob@example.net"}, strings.NewReader(msg))
+			if actual := <-reports; err != nil || required && !slices.Equal(forecast.Parts, actual.Parts) {
+				t.Errorf("%s: forecast %+v, %v; want %+v", path, forecast.Parts, err, actual.Parts)
+			}
+		}
+		t.Run(name, func(t *testing.T) {
+			for _, body := range []string{messageOf(tt.exempt, other), messageOf(other, tt.exempt)} {
+				check(t, "submission", tt.header+body, false)
+				for _, path := range []string{"submission", "filter", "milter", "connector"} {
+					check(t, path, tt.header+body, true)
+				}
+			}
+		})
 	}
 }

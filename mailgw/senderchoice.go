@@ -64,6 +64,7 @@ func (d *delivery) addSenderChoice(req request, choice Choice, h *message.Header
 	}
 
 	listed, allowed := d.cfg.attaching(d.sending, choice)
+	opts.LinksRequired = !allowed       // adding an invoice must not achieve what the tag cannot
 	listed = listed && req == request{} // options for links imply that the sender expects them
 	req.keep = allowed && (tag.keep || listed)
 	if req.keep && !tag.keep {

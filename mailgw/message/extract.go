@@ -39,6 +39,7 @@ func (p *parser) readLeaf(n *node) (*delimiter, error) {
 	if n.reason != "" {
 		return p.skip()
 	}
+	p.holdByHeader(n)
 
 	// The group is stored in the parent, unless the whole message is this one part.
 	siblings := n.group
@@ -133,6 +134,7 @@ func (p *parser) extract(reader *partReader) error {
 	}
 
 	reader.size = 0
+	reader.extracting = true
 	// The size is given as -1 because it is not known until the part has been read.
 	err := p.take(p.src.ctx, Attachment{Index: n.index, Name: n.name, MediaType: n.media, Size: -1}, reader)
 	switch {
@@ -163,7 +165,7 @@ func (p *parser) keptByContext(n *node) mailreport.Reason {
 	if n.forced {
 		return p.msg.vetoKind
 	}
-	return cmp.Or(p.msg.vetoKind, p.msg.held)
+	return cmp.Or(p.msg.vetoKind, p.msg.holdOn(n))
 }
 
 // scanContext examines the parts read so far for what keptByContext needs.
@@ -194,6 +196,7 @@ type partReader struct {
 	fullyDecoded bool       // the whole part was decoded without error
 	err          error      // why decoding stopped early
 	delim        *delimiter // the delimiter that ended the part
+	extracting   bool       // Take is reading the part
 	parserAtEnd  bool       // the parser has reached the end of the part
 }
 
@@ -273,7 +276,7 @@ func (reader *partReader) decode() error {
 	if reader.fullyDecoded {
 		reader.node.size = reader.size
 	}
-	if held := reader.parser.msg.held; err == nil && held != "" && !reader.node.forced {
+	if held := reader.stoppingHold(); err == nil && held != "" && !reader.node.forced {
 		reader.unread = nil
 		reader.err = fmt.Errorf("%s: %w", held, ErrLeftInPlace)
 	}

@@ -14,11 +14,59 @@ import (
 )
 
 // hold keeps all attachments in the message, because the program that receives it may need any of them. Unlike a veto,
-// it gives way to an explicit request for links. The first non-empty reason wins.
+// it gives way to an explicit request for links. The first non-empty reason wins. With Options.LinksRequired, only
+// holdPart has an effect.
 func (p *parser) hold(reason mailreport.Reason) {
-	if !p.opts.LinksRequested {
+	if !p.opts.LinksRequested && !p.opts.LinksRequired {
 		p.msg.held = cmp.Or(p.msg.held, reason)
 	}
+}
+
+// holdPart keeps n in the message and, unless links are required, the other attachments too.
+func (p *parser) holdPart(n *node, reason mailreport.Reason) {
+	p.hold(reason)
+	if reason == "" || p.opts.LinksRequested || !p.opts.LinksRequired {
+		return
+	}
+	if p.msg.heldParts == nil {
+		p.msg.heldParts = make(map[*node]mailreport.Reason)
+	}
+	p.msg.heldParts[n] = reason
+}
+
+// holdOn returns the reason for a hold that covers n, if any.
+func (m *Message) holdOn(n *node) mailreport.Reason { return cmp.Or(m.held, m.heldParts[n]) }
+
+// holdByHeader applies partHold and messageHold to a single part, if links are required. The header of a voice mail or
+// fax covers the first part that can be its recording.
+func (p *parser) holdByHeader(n *node) {
+	if !p.opts.LinksRequired {
+		return
+	}
+	p.holdPart(n, partHold(n))
+	if !p.msg.hasRecording && canBeRecording(&p.msg.header, n) {
+		p.msg.hasRecording = true
+		p.holdPart(n, mailreport.MachineReadable)
+	}
+}
+
+func canBeRecording(h *Header, n *node) bool {
+	switch extension := strings.ToLower(path.Ext(n.name)); {
+	case strings.HasPrefix(n.media, "audio/"), extension == ".wav", extension == ".mp3":
+		return h.isVoiceMail()
+	case n.media == "image/tiff", extension == ".tif", extension == ".tiff", extension == ".pdf":
+		return h.isFax()
+	}
+	return false
+}
+
+// stoppingHold returns the reason for a hold that ends decoding. A part that is held alone is still measured, so that
+// the result for its siblings does not depend on how early it was recognised.
+func (reader *partReader) stoppingHold() mailreport.Reason {
+	if reader.extracting {
+		return reader.parser.msg.holdOn(reader.node)
+	}
+	return reader.parser.msg.held
 }
 
 // needsSniffing reports whether the content of n can still cause a hold.
@@ -36,7 +84,7 @@ func (reader *partReader) sniff(atEnd bool) {
 		reader.sniffer.End()
 	}
 	reader.node.sniffed = reader.sniffer.Done()
-	reader.parser.hold(reader.sniffer.Result())
+	reader.parser.holdPart(reader.node, reader.sniffer.Result())
 }
 
 // restIsHeld reads on until the kind of content is known, and reports whether it causes a hold.
@@ -89,11 +137,19 @@ func messageHold(h *Header) mailreport.Reason {
 	switch {
 	case h.Count("TLS-Report-Domain") > 0: // RFC 8460, section 5.3
 		return mailreport.AutomaticReport
-	case h.hasValue("Content-Class", "voice", "voice-ca", "voice-uc", "fax", "fax-ca"),
-		h.hasValue("Message-Context", "voice-message", "fax-message"): // RFC 3458
+	case h.isVoiceMail(), h.isFax():
 		return mailreport.MachineReadable
 	}
 	return ""
+}
+
+// isVoiceMail and isFax read Exchange's field and that of RFC 3458.
+func (h *Header) isVoiceMail() bool {
+	return h.hasValue("Content-Class", "voice", "voice-ca", "voice-uc") || h.hasValue("Message-Context", "voice-message")
+}
+
+func (h *Header) isFax() bool {
+	return h.hasValue("Content-Class", "fax", "fax-ca") || h.hasValue("Message-Context", "fax-message")
 }
 
 // reportName matches the file names of DMARC and TLS reports (RFC 7489, section 7.2.1.1; RFC 8460, section 5.1).

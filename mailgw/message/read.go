@@ -22,11 +22,13 @@ type Message struct {
 	changes         *changeLog
 	size            int64 // size of the normal form
 	root            *node
-	vetoReason      string            // if not empty, why the message must stay unchanged
-	vetoKind        mailreport.Reason // the category of vetoReason
-	held            mailreport.Reason // see parser.hold
-	unparsed        bool              // parsing stopped early, which implies a veto
-	linksRequested  bool              // see Options.LinksRequested
+	vetoReason      string                      // if not empty, why the message must stay unchanged
+	vetoKind        mailreport.Reason           // the category of vetoReason
+	held            mailreport.Reason           // see parser.hold
+	heldParts       map[*node]mailreport.Reason // replaces held with Options.LinksRequired
+	hasRecording    bool                        // the voice mail or fax that the header announces is among heldParts
+	unparsed        bool                        // parsing stopped early, which implies a veto
+	linksRequested  bool                        // see Options.LinksRequested
 	leaves          []*node
 	overLimit       int // parts left in place because of Options.MaxTaken
 	ownLinks        []string

@@ -61,8 +61,8 @@ func (m *Message) reasonOf(n *node) mailreport.Reason {
 		return n.reason
 	case m.vetoKind != "":
 		return m.vetoKind
-	case m.held != "" && !n.forced:
-		return m.held
+	case m.holdOn(n) != "" && !n.forced:
+		return m.holdOn(n)
 	case !n.extracted:
 		return cmp.Or(n.reason, mailreport.Small)
 	case len(m.extracted) == 0: // see PutBack
