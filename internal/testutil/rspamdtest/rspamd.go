@@ -17,17 +17,18 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 )
 
-// config loads the stock rules and scores, and only modules that examine the message itself. Its arguments are the
-// addresses of the scanner, of the milter, and of a closed port that replaces the system's name server.
+// config loads the stock rules and scores, and only modules that examine the message itself. It omits chartable, whose
+// verdict on accented words varies between scans of one message.
+//
+// Its arguments are the addresses of the scanner, of the milter, and of a closed port that serves as name server.
 const config = `
 lua = "$RULESDIR/rspamd.lua";
 .include "$CONFDIR/groups.conf"
 .include "$CONFDIR/composites.conf"
 .include "$CONFDIR/modules.d/regexp.conf"
-.include "$CONFDIR/modules.d/chartable.conf"
 actions { reject = 1000; add_header = 999; }
 options {
-	filters = "chartable,regexp";
+	filters = "regexp";
 	url_tld = "$LOCAL_CONFDIR/suffixes";
 	pidfile = "$RUNDIR/rspamd.pid";
 	tempdir = "$RUNDIR";
