@@ -12,7 +12,7 @@ import (
 func innerPath(cid string, token authz.Token, name string) string {
 	parts := strings.Split(name, "/")
 	for i := range parts {
-		parts[i] = linktypes.Escape(parts[i])
+		parts[i] = linktypes.EscapeName(parts[i])
 	}
 	return linktypes.FilePath(cid, token, "") + strings.Join(parts, "/")
 }
@@ -70,21 +70,17 @@ func parseFileLink(escaped string) link {
 }
 
 func parseLandingLink(escapedToken string) link {
-	token, ok := unescape(escapedToken)
-	token = strings.TrimRight(token, "/"+trailingPunctuation) // tokens never contain these characters
+	text, ok := unescape(escapedToken)
+	token := linktypes.TrimToken(text)
 	if !ok || token == "" {
 		return link{}
 	}
-	return link{kind: landingLink, token: authz.Token(token)}
+	return link{kind: landingLink, token: token}
 }
-
-// trailingPunctuation often follows a link in text, and is included by mistake when the link is copied or
-// auto-detected.
-const trailingPunctuation = ".,;:!?)]}>'\"*"
 
 // trimmedPath returns the link's path without trailing punctuation, or "" if there is none to remove.
 func (l link) trimmedPath() string {
-	name := strings.TrimRight(l.name, trailingPunctuation)
+	name := linktypes.TrimName(l.name)
 	if name == "" || name == l.name {
 		return ""
 	}

@@ -44,6 +44,7 @@ func TestFileLinkWithTrailingPunctuation(t *testing.T) {
 	g := newGateway(t, newFakeLibrary())
 	// Each path maps to its redirect target, or to "" for none. TOK-good is a valid token for report.pdf.
 	tests := map[string]string{
+		validPath + "%E3%80%8D%E3%80%82":     validPath,
 		validPath + ".":                      validPath,
 		validPath + "%3E)?v=sent":            validPath + "?v=sent",
 		"/a/bafysent/TOK-good/other.pdf).":   "/a/bafysent/TOK-good/other.pdf", // which then is refused
@@ -63,7 +64,7 @@ func TestFileLinkWithTrailingPunctuation(t *testing.T) {
 
 func TestLandingLinkWithTrailingPunctuation(t *testing.T) {
 	t.Parallel()
-	if l := parseLink("/m/TOK-good)."); l.kind != landingLink || l.token != "TOK-good" {
+	if l := parseLink("/m/TOK-good).%E3%80%82"); l.kind != landingLink || l.token != "TOK-good" {
 		t.Errorf("got %+v, want the landing link for TOK-good", l)
 	}
 }

@@ -21,7 +21,7 @@ func Of(link string) (authz.Token, error) {
 		parts := strings.Split(strings.TrimPrefix(linkPath, "/"), "/")
 		switch {
 		case (parts[0] == "m" || parts[0] == "u") && len(parts) == 2:
-			return authz.Token(parts[1]), nil
+			return linktypes.TrimToken(u.Path[strings.LastIndexByte(u.Path, '/')+1:]), nil
 		case parts[0] == "a" && len(parts) == 4:
 			return authz.Token(parts[2]), nil
 		}

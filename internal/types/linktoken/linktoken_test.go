@@ -10,6 +10,8 @@ func TestTokenIsFoundInAPastedLink(t *testing.T) {
 	links := []string{
 		"https://files.example.org/m/t0ken",
 		"https://files.example.org/m/t0ken?lang=de#top",
+		"（https://files.example.org/m/t0ken）をご覧ください。",
+		"https://files.example.org/m/t0ken%E3%80%82",
 		" <https://files.example.org/m/t0ken>\n",
 		"https://files.example.org/a/cid/t0ken/a%2Fb.pdf",
 	}

@@ -1,6 +1,7 @@
 package linktypes
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 
@@ -12,7 +13,17 @@ func BaseURL(origin *url.URL) string { return origin.Scheme + "://" + origin.Hos
 
 // FilePath returns the path of the link to one file.
 func FilePath(cid string, token authz.Token, name string) string {
-	return "/a/" + Escape(cid) + "/" + Escape(string(token)) + "/" + Escape(name)
+	return "/a/" + Escape(cid) + "/" + Escape(string(token)) + "/" + EscapeName(name)
+}
+
+// EscapeName is Escape for the name at the end of a link. It also encodes a final "-", "_" or "~", which mail clients take
+// for punctuation or markup.
+func EscapeName(name string) string {
+	escaped := Escape(name)
+	if last := len(escaped) - 1; last >= 0 && strings.IndexByte("-_~", escaped[last]) >= 0 {
+		return fmt.Sprintf("%s%%%02X", escaped[:last], escaped[last])
+	}
+	return escaped
 }
 
 // Escape percent-encodes everything except letters, digits, "-", "_", "~" and dots that are not last. Mail clients that

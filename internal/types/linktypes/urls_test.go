@@ -5,18 +5,21 @@ import (
 	"testing"
 )
 
-// Escape encodes every character at which a mail client might end a URL in plain text, including a final dot.
+// EscapeName encodes every character at which a mail client might end a URL in plain text, including a final dot.
 func TestFileNamesSurviveLinkDetectionInPlainText(t *testing.T) {
 	tests := map[string]string{
 		"Report_v1-2~.pdf": "Report_v1-2~.pdf",
+		"a--":              "a-%2D",
+		"a_":               "a%5F",
+		"a~":               "a%7E",
 		"draft.":           "draft%2E",
 		`a (b) "c"`:        "a%20%28b%29%20%22c%22",
 		"a/b?c#d%":         "a%2Fb%3Fc%23d%25",
 		"ü":                "%C3%BC",
 	}
 	for name, want := range tests {
-		if got := Escape(name); got != want {
-			t.Errorf("Escape(%q) = %q, want %q", name, got, want)
+		if got := EscapeName(name); got != want {
+			t.Errorf("EscapeName(%q) = %q, want %q", name, got, want)
 		}
 	}
 }
