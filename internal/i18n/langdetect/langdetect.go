@@ -101,6 +101,28 @@ func countScripts(text string) scriptCounts {
 	return counts
 }
 
+// OfMessage is like Of, but the first paragraphs decide if they can, because a footer need not be marked as one.
+func OfMessage(text string) Result {
+	const minOpening, maxOpening = 60, 1000 // bytes; a greeting alone does not decide
+	end := 0
+	hasNewSentence := false
+	for line := range strings.Lines(text) {
+		end += len(line)
+		if end > maxOpening {
+			break
+		}
+		hasNewSentence = hasNewSentence || strings.ContainsAny(line, ".!?。！？")
+		if !hasNewSentence || end < minOpening || strings.TrimSpace(line) != "" {
+			continue
+		}
+		hasNewSentence = false
+		if found := Of(text[:end]); found.Language != "" && !found.SharedHan {
+			return found
+		}
+	}
+	return Of(text)
+}
+
 // Of examines text, which must not include quotations.
 func Of(text string) Result {
 	n := countScripts(text)
