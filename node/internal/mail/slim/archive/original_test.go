@@ -33,7 +33,7 @@ func checkOnlyExactMatch(t *testing.T, owner box, rewritten string) {
 		multipart("attached", "Content-Type: message/rfc822\r\n\r\n"+rewritten): imapslim.NotSlimmed,
 		headerOf("plan") + quote:                              archive.Modified,
 		strings.Replace(rewritten, "Hello.", "Hullo.", 1):     archive.Modified,
-		strings.Replace(rewritten, "--b--", "PS\r\n--b--", 1): archive.Modified,
+		rewritten + "PS\r\n":                                  archive.Modified,
 		strings.Replace(rewritten, "Mar 2019", "Mar 2020", 1): archive.Modified,
 	} {
 		nodetest.WantEqual(t, text, owner.original(text).Skip, want)
@@ -60,7 +60,7 @@ func TestSlimmedMessageIsRestoredOnlyOnExactMatch(t *testing.T) {
 }
 
 // startFilter returns a user, and a function that passes a message through their node's mail filter.
-func startFilter(t *testing.T, filter node.Filter) (ann box, deliver func(from, to, text string) string) {
+func startFilter(t *testing.T, config node.Config, filter node.Filter) (ann box, deliver func(from, to, text string) string) {
 	t.Helper()
 	sink := must.Value[*testnet.MailSink](t)(testnet.NewMailSink())
 	t.Cleanup(func() { sink.Close() })
@@ -68,7 +68,6 @@ func startFilter(t *testing.T, filter node.Filter) (ann box, deliver func(from, 
 	filter.Listen = "unix:" + socket
 	filter.Protocol = "lmtp"
 	filter.NextHop = sink.Addr()
-	config := nodetest.Config(t)
 	config.Mail.Filters = []node.Filter{filter}
 	return newBox(t, nodetest.InitAndStart(t, config), "ann"), func(from, to, text string) string {
 		client := smtp.NewClientLMTP(must.Value[net.Conn](t)(net.Dial("unix", socket)))
@@ -81,7 +80,7 @@ func startFilter(t *testing.T, filter node.Filter) (ann box, deliver func(from, 
 
 func TestSentMessageIsRestored(t *testing.T) {
 	t.Parallel()
-	ann, deliver := startFilter(t, node.Filter{Direction: "out", Login: "received"})
+	ann, deliver := startFilter(t, nodetest.Config(t), node.Filter{Direction: "out", Login: "received"})
 	settings := api.SettingsChange{DefaultExpiryDays: new(7), AccentColour: new("#004400")}
 	must.Value[api.Settings](t)(ann.Node.Admin().ChangeSettings(t.Context(), settings))
 	const login = "Received: from pc (pc [127.0.0.1])\r\n\t(Authenticated sender: ann@example.org)\r\n\tby mx (Postfix) with ESMTPSA id 1\r\n"
@@ -102,7 +101,7 @@ func TestSentMessageIsRestored(t *testing.T) {
 
 func TestFilteredMessageIsRestoredWithLaterFields(t *testing.T) {
 	t.Parallel()
-	ann, deliver := startFilter(t, node.Filter{Direction: "in"})
+	ann, deliver := startFilter(t, nodetest.Config(t), node.Filter{Direction: "in"})
 	large := attachment("Große Datei.bin", strings.Repeat("0123456789", 30_000))
 	for i, text := range []string{
 		multipart("plan", large),
