@@ -136,3 +136,18 @@ func BenchmarkNormalise(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkReadReply reads 10 KiB of text without attachments, which is searched for quoted links.
+func BenchmarkReadReply(b *testing.B) {
+	line := []byte("> This line is quoted from an earlier message, and is long enough to be wrapped once.\r\n")
+	text := append(bytes.Repeat(line, 120), "<https://www.example.org/>\r\n"...)
+	in := append([]byte("Content-Transfer-Encoding: quoted-printable\r\n\r\n"), encodeQP(text)...)
+	b.SetBytes(int64(len(in)))
+	for b.Loop() {
+		m, err := Read(b.Context(), bytes.NewReader(in), Options{OwnLink: func(string) bool { return false }}, discard)
+		if err != nil {
+			b.Fatal(err)
+		}
+		m.Close()
+	}
+}

@@ -100,7 +100,7 @@ func TestBlockInsertionPoint(t *testing.T) {
 		{"text/html; charset=utf-8", mark + "<p>Hi<div id=\"x_divRplyFwdMsg\">old</div>"},
 		{"text/html; charset=utf-8", mark + "<p>Hi<p>------------------&nbsp;原始邮件&nbsp;------------------<p>old"},
 		{"text/html; charset=utf-8", mark + "<p>Hi<p>---------- Forwarded message ---------<br>old"},
-		{"text/html; charset=utf-8", "<p>Hi<p>----------------<br>Anna -- and Bert" + mark},
+		{"text/html; charset=utf-8", "<p>Hi" + mark + "<p>----------------<br>Anna -- and Bert"},
 		{"text/html; charset=shift_jis", "<body>表示" + mark + "</body>"},
 		{"text/html; charset=iso-2022-jp", "<body>次の資料" + mark + "</body>"},
 	}
@@ -126,7 +126,7 @@ func TestBlockInsertionPoint(t *testing.T) {
 func checkBlockBetween(t *testing.T, contentType, encoding, before, after string) {
 	t.Helper()
 	text := before + after
-	in := mixed(textPart(t, contentType, encoding, text), attached(`Content-Type: application/pdf; name="a.pdf"`))
+	in := mixed(textPart(t, contentType, encoding, text), attached(`Content-Type: application/pdf; name="a.pdf"`), card)
 	r := rewrite(t, stringReader(in), Options{}, "en")
 
 	got := firstText(t, r.rewritten)
@@ -249,7 +249,7 @@ func TestLongLinkIsWrapped(t *testing.T) {
 	// Another block may be written afterwards.
 	out.Reset()
 	err = m.WriteRewritten(&out, nil, Block{Files: []File{{Name: "a", URL: "https://x.example/"}}})
-	if err != nil || !strings.Contains(out.String(), hello) {
+	if err != nil || !strings.Contains(out.String(), "\r\n\r\nHello.\r\n") {
 		t.Errorf("second block: %v\n%s", err, out.String())
 	}
 }

@@ -1,16 +1,11 @@
 package message
 
-import (
-	"bytes"
-	"slices"
-)
+import "bytes"
 
-// A finder scans a text for references to other parts and for links, regardless of the markup.
+// A finder scans a text for references to other parts, regardless of the markup.
 type finder struct {
-	refs      *references       // receives the references
-	isOwnLink func(string) bool // recognises this organisation's download links; may be nil
-	links     *[]string         // receives the links that isOwnLink accepts
-	byName    bool              // the text is shown as the message, so it can embed parts by their file name
+	refs   *references // receives the references
+	byName bool        // the text is shown as the message, so it can embed parts by their file name
 
 	last         uint64    // the last eight bytes, in lower case
 	kind         valueKind // the kind of value being collected
@@ -26,7 +21,6 @@ const (
 	noValue        valueKind = iota
 	contentIDValue           // cid:
 	cssURLValue              // url(
-	linkValue                // http:// or https://
 )
 
 const maxURLBytes = 4 << 10
@@ -57,20 +51,13 @@ func (f *finder) match(c byte) {
 	}
 
 	last4 := f.last & (1<<32 - 1)
-	last7 := f.last & (1<<56 - 1)
-	switch {
-	case last4 == packBytes("cid:"):
+	switch last4 {
+	case packBytes("cid:"):
 		f.kind = contentIDValue
 		f.value = f.value[:0]
-	case last4 == packBytes("url("):
+	case packBytes("url("):
 		f.kind = cssURLValue
 		f.value = f.value[:0]
-	case f.isOwnLink != nil && last7 == packBytes("http://"):
-		f.kind = linkValue
-		f.value = append(f.value[:0], "http://"...)
-	case f.isOwnLink != nil && f.last == packBytes("https://"):
-		f.kind = linkValue
-		f.value = append(f.value[:0], "https://"...)
 	}
 }
 
@@ -93,7 +80,7 @@ func (f *finder) collect(c byte) {
 		f.end()
 	case len(f.value) == maxURLBytes:
 		isData := bytes.Contains(bytes.ToLower(f.value[:len("&quot;data:")]), []byte("data:"))
-		if f.kind != linkValue && !isData {
+		if !isData {
 			f.refs.matchAll = true // the reference is too long to record, so assume that it may refer to any part
 		}
 		f.kind = noValue
@@ -119,16 +106,14 @@ func (f *finder) addEmbedded(url []byte) {
 	}
 }
 
-// end records the collected value as a reference or a link.
+// end records the collected value as a reference.
 func (f *finder) end() {
 	kind := f.kind
 	f.kind = noValue
-	switch {
-	case kind == contentIDValue:
+	switch kind {
+	case contentIDValue:
 		f.refs.addURL(append([]byte("cid:"), f.value...))
-	case kind == cssURLValue:
+	case cssURLValue:
 		f.addEmbedded(f.value)
-	case len(*f.links) < maxOwnLinks && !slices.Contains(*f.links, string(f.value)) && f.isOwnLink(string(f.value)):
-		*f.links = append(*f.links, string(f.value))
 	}
 }

@@ -13,6 +13,16 @@ import (
 
 var update = flag.Bool("update", false, "regenerate testdata/golden/*/out.eml; review each file before committing")
 
+func goldenLanguage(name string) string {
+	switch prefix, _, _ := strings.Cut(name, "-"); prefix {
+	case "de":
+		return "de"
+	case "zh":
+		return "zh-CN"
+	}
+	return "en"
+}
+
 // There is one golden message for each rule and pitfall, rewritten with threshold 0. A directory name that starts with
 // zh or de selects that language.
 func TestGoldenMessages(t *testing.T) {
@@ -29,12 +39,7 @@ func TestGoldenMessages(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			lang := "en"
-			if base, _, _ := strings.Cut(filepath.Base(dir), "-"); base == "de" {
-				lang = base
-			} else if base == "zh" {
-				lang = "zh-CN"
-			}
+			lang := goldenLanguage(filepath.Base(dir))
 
 			r := rewrite(t, bytes.NewReader(in), Options{}, lang)
 			if !bytes.Equal(r.original, normalForm(in)) {

@@ -116,6 +116,12 @@ func (h *Header) All(name string) []Field {
 // Count returns the number of fields of that name.
 func (h *Header) Count(name string) int { return len(h.All(name)) }
 
+// hasSigField reports whether the header holds an end-to-end signature of its part
+// (draft-ietf-mailmaint-unobtrusive-signatures).
+func (h *Header) hasSigField() bool {
+	return slices.ContainsFunc(h.All("Sig"), func(f Field) bool { return bytes.Contains(f.Raw, []byte("=")) })
+}
+
 // traceNames are the fields that servers prepend to a message. They reveal the sender's network address and login.
 var traceNames = []string{"Received", "Return-Path", "Authentication-Results"}
 

@@ -20,6 +20,7 @@ type result struct {
 	offered   []Attachment   // parts passed to the callback of Read, including any that were put back
 	original  []byte
 	rewritten []byte
+	lang      string
 }
 
 // rewrite reads a message, consuming every offered part, and writes both its original and its rewritten form. The
@@ -45,7 +46,7 @@ func closeAtEnd(t testing.TB, m *Message) {
 
 // tryRewrite is like rewrite, but returns errors. The caller must close the result's Message.
 func tryRewrite(ctx context.Context, r io.Reader, o Options, lang string) (result, error) {
-	var res result
+	res := result{lang: lang}
 	contents := map[int][]byte{}
 	m, err := Read(ctx, r, o, func(_ context.Context, p Attachment, content io.Reader) error {
 		res.offered = append(res.offered, p)

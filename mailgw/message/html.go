@@ -83,7 +83,7 @@ func (t *textScan) scanHTMLTextByte(c byte) {
 		t.addToLine(max(c, ' '))
 	}
 	// The text also serves as a sample for language detection.
-	t.addSample(c)
+	t.addSample(max(c, ' '))
 }
 
 func (h *htmlScan) startTag() {
@@ -234,9 +234,10 @@ func (t *textScan) handleTag() {
 		t.writable = false // everything after this tag is shown literally, so the block cannot be inserted
 	}
 
+	t.checkOwnTextTag(name, attrs)
 	if bytes.Contains(attrs, []byte("moz-signature")) || bytes.Contains(attrs, []byte("gmail_signature_prefix")) {
 		at := h.tagStart
-		t.signature = &at
+		t.lastSeparator = &at
 	}
 	for _, mark := range quotationMarkers {
 		if bytes.Contains(attrs, []byte(mark)) {
@@ -249,13 +250,19 @@ func (t *textScan) handleTag() {
 	t.recordAttributeURLs(attrs)
 }
 
-// finishHTMLLine checks whether the text since the last line break belongs to a quotation.
+// finishHTMLLine checks whether the text since the last line break ends the sender's own text.
 func (t *textScan) finishHTMLLine() {
 	line := bytes.TrimSpace(t.plain.line)
 	t.plain.line = t.plain.line[:0]
 	if !t.hasQuotation && len(line) > 0 {
-		t.hasQuotation = t.quotation.addLine(html.UnescapeString(t.charset.decode(line)))
+		text := html.UnescapeString(t.charset.decode(line))
+		t.hasQuotation = t.quotation.addLine(text)
+		t.checkOwnText(text)
+	} else {
+		t.own.previousWidth = 0
 	}
+	t.own.nextLine()
+	t.addSample('\n')
 }
 
 // recordAttributeURLs records the URLs in a tag's attributes.
@@ -305,7 +312,6 @@ func (t *textScan) finishHTML() {
 	switch {
 	case h.state != inText: // an unclosed comment or tag would hide the block
 		t.writable = false
-		t.signature = nil
 	case h.bodyEnd != nil:
 		t.end = *h.bodyEnd
 	case h.htmlEnd != nil:

@@ -86,9 +86,9 @@ func (m *Message) declaredLanguage() string {
 	return ""
 }
 
-// addSample collects text for language detection, up to the first quotation.
+// addSample collects text for language detection, up to the end of the sender's own text.
 func (t *textScan) addSample(text ...byte) {
-	if !t.hasQuotation && len(t.sample) < maxSample {
+	if t.own.end == nil && !t.hasQuotation && len(t.sample) < maxSample {
 		t.sample = append(t.sample, text...)
 	}
 }
@@ -100,5 +100,5 @@ func (t *textScan) detectLanguage() {
 		text = html.UnescapeString(text)
 	}
 	t.sample = nil
-	t.detection = langdetect.Of(text)
+	t.detection = langdetect.OfMessage(text)
 }

@@ -9,6 +9,17 @@ import (
 	"strings"
 )
 
+// decodeLeniently undoes a transfer encoding, which is given in lower case.
+func decodeLeniently(r io.Reader, encoding string) io.Reader {
+	switch encoding {
+	case "base64":
+		return &lenientBase64{r: r}
+	case "quoted-printable":
+		return lenientQP{bufio.NewReaderSize(r, 4*maxPendingSpace)}
+	}
+	return r
+}
+
 // base64Values maps each character to its six bits, or to -1.
 var base64Values = func() (values [256]int8) {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
@@ -53,13 +64,19 @@ type lenientQP struct{ r *bufio.Reader }
 // Read implements io.Reader.
 func (d lenientQP) Read(p []byte) (n int, err error) {
 	for n < len(p) {
+		buffered, _ := d.r.Peek(min(d.r.Buffered(), len(p)-n))
+		if literal, _, _ := bytes.Cut(buffered, []byte("=")); len(literal) > 0 {
+			n += copy(p[n:], literal)
+			d.r.Discard(len(literal))
+			continue
+		}
 		c, err := d.r.ReadByte()
 		if err != nil {
 			return n, err
 		}
 		if c == '=' {
 			next, err := d.r.Peek(maxPendingSpace + len("\r\n"))
-			if err != nil && err != io.EOF {
+			if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF { // the end is reported after the rest
 				return n, err
 			}
 			rest, endsLine := bytes.CutPrefix(bytes.TrimLeft(next, " \t"), []byte("\r\n"))

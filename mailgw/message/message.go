@@ -1,4 +1,4 @@
-// Package message replaces the attachments of a MIME message with links, and preserves every other byte.
+// Package message replaces the attachments of a MIME message with links, and preserves the bytes of all other parts.
 //
 // A message is read once, as a stream. It is converted to the normal form that [Normalise] describes and written to a
 // spool, first in memory and then in an unlinked temporary file. Parts are located by offset in those raw bytes, and

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/valise-mail/valise/internal/format/maillayout"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/internal/sniff"
 )
@@ -127,6 +128,7 @@ func (p *parser) run() error {
 	if err := p.finish(); err != nil {
 		return err
 	}
+	p.collectOwnLinks()
 	return p.dropSubjectTag()
 }
 
@@ -453,6 +455,9 @@ func (p *parser) classify(n *node, h *Header) {
 		p.hold(messageHold(h))
 	}
 	p.veto(partVeto(n))
+	if h.hasSigField() && p.msg.layout != maillayout.First {
+		p.veto(mailreport.Signed, "signed")
+	}
 	// Wish is the caller's per-part decision, which can force extraction despite a negative threshold.
 	if p.opts.Threshold < 0 && p.opts.Wish == nil {
 		p.veto(mailreport.Disabled, reasonDisabled)

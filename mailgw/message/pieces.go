@@ -22,7 +22,11 @@ func (m *Message) Pieces(b Block) ([]Piece, error) {
 		if err := b.check(len(m.extracted)); err != nil {
 			return nil, err
 		}
-		edits = append(edits, m.edits(&b)...)
+		linkEdits, err := m.edits(&b)
+		if err != nil {
+			return nil, err
+		}
+		edits = append(edits, linkEdits...)
 	}
 	slices.SortStableFunc(edits, byOffset)
 

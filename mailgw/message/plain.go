@@ -15,24 +15,22 @@ const (
 type plainScan struct {
 	line      []byte // the current line, up to maxScannedLine bytes
 	sinceFrom int    // 1 on a line that begins with From:, 2 on the next, and so on; 0 before any
-	lineStart point  // recorded only if the line begins with a dash
 }
 
 // scanPlainByte collects the start of the current line, and examines the line at its end.
 func (t *textScan) scanPlainByte(c byte) {
-	p := &t.plain
 	if c == '\n' {
 		t.finishPlainLine()
 		return
-	}
-	if c == '-' && t.decodedColumn == 0 {
-		p.lineStart = t.snapshot(t.here)
 	}
 	t.addToLine(c)
 }
 
 // addToLine collects a byte of the current line. In HTML, that is the text between two tags that break lines.
 func (t *textScan) addToLine(c byte) {
+	if !t.own.lineHasText {
+		t.noteLineByte(c)
+	}
 	if len(t.plain.line) < maxScannedLine {
 		t.plain.line = append(t.plain.line, c)
 	}
@@ -57,12 +55,13 @@ var (
 func (t *textScan) finishPlainLine() {
 	p := &t.plain
 	if string(bytes.TrimSuffix(p.line, []byte("\r"))) == "-- " { // RFC 3676, 4.3
-		at := p.lineStart
-		t.signature = &at
+		at := t.own.lineStart.point
+		t.lastSeparator = &at
 	}
 
 	raw := bytes.TrimSpace(p.line)
 	p.line = p.line[:0]
+	t.own.nextLine()
 	if p.sinceFrom > 0 {
 		p.sinceFrom++
 	}
@@ -79,7 +78,6 @@ func (t *textScan) finishPlainLine() {
 	case t.quotation.addLine(line):
 		t.hasQuotation = true
 	case len(raw) == 0:
-		return
 	case raw[0] == '>' && !bytes.HasPrefix(raw, []byte(">From ")):
 		t.hasQuotation = true
 	case isSeparatorLine(line):
@@ -91,6 +89,7 @@ func (t *textScan) finishPlainLine() {
 	case p.sinceFrom > 0 && p.sinceFrom <= quotedHeaderLines && hasAnyPrefix(strings.Trim(line, "*"), sentWords):
 		t.hasQuotation = true
 	}
+	t.checkOwnText(line)
 	t.addSample(raw...)
 	t.addSample('\n')
 }

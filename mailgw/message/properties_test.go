@@ -64,6 +64,7 @@ func checkRewritten(t *testing.T, in []byte, r result) {
 		return
 	}
 
+	r.rewritten = checkUnwrapped(t, r)
 	after := parseTree(t, r.rewritten)
 	if after.vetoReason != "" {
 		t.Fatalf("the result does not parse cleanly: %s", after.vetoReason)
@@ -128,7 +129,11 @@ func checkTextPreserved(t *testing.T, in []byte, r result, input, output *node) 
 	// The text was converted to UTF-8, which is allowed only for ASCII.
 	before := decodedText(in, input)
 	after := decodedText(r.rewritten, output)
-	preserved := strings.HasPrefix(after, before) || strings.HasSuffix(after, before)
+	common := 0
+	for common < min(len(before), len(after)) && before[common] == after[common] {
+		common++
+	}
+	preserved := strings.HasSuffix(after[common:], before[common:])
 	if !isASCII(before) || !preserved {
 		t.Errorf("text %d reads differently:\n%q\n%q", input.index, before, after)
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/valise-mail/valise/internal/format/maillayout"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 )
 
@@ -18,6 +19,7 @@ type Message struct {
 	drop            []string // names of fields that are not sent
 	tagEdits        []edit   // remove the subject tag; the first replaces the Subject field
 	resigned        bool     // see Options.Resigned
+	layout          maillayout.Layout
 	spool           *spool
 	changes         *changeLog
 	size            int64 // size of the normal form
@@ -44,7 +46,7 @@ type Message struct {
 func Read(ctx context.Context, r io.Reader, o Options, take Take) (*Message, error) {
 	o = o.withDefaults()
 	s := &spool{dir: o.SpoolDir, limit: o.SpoolMemory}
-	m := &Message{spool: s}
+	m := &Message{spool: s, layout: maillayout.FromContext(ctx)}
 	p := &parser{src: newSource(ctx, r, s), opts: o, take: take, msg: m}
 	m.changes = p.src.changes
 	p.refs.seed = maphash.MakeSeed()
@@ -111,8 +113,8 @@ func (m *Message) Untouched() string {
 // Size returns the size of the message's normal form in bytes.
 func (m *Message) Size() int64 { return m.size }
 
-// OwnLinks returns up to 100 distinct links in the text for which Options.OwnLink returned true. The text is scanned
-// only if a part is about to be extracted.
+// OwnLinks returns up to 100 distinct links for which Options.OwnLink returned true. They come from the texts of the
+// message and of attached messages, whether or not anything was extracted.
 func (m *Message) OwnLinks() []string { return m.ownLinks }
 
 // WriteOriginal writes trace and then the unmodified message in normal form. trace must be empty or consist of complete

@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	maxRefs     = 20_000
-	maxOwnLinks = 100
+	maxRefs = 20_000
 )
 
 // references is the set of parts that a message's HTML and calendars refer to. It stores hashes to bound memory use.

@@ -12,6 +12,7 @@ import (
 	"io"
 	"unicode/utf8"
 
+	"github.com/valise-mail/valise/internal/format/maillayout"
 	"github.com/valise-mail/valise/internal/i18n/langdetect"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 )
@@ -41,12 +42,13 @@ type textScan struct {
 	notUTF8      bool              // those bytes are not valid UTF-8
 	partialRune  []byte
 	// top and end are the insertion points above and below the text.
-	top, end point
-	// signature is where the sender's signature begins. The block goes above it, because mail clients strip the
-	// signature from replies, and some grey it out.
-	signature *point
-	detection langdetect.Result // of the unquoted text's language
-	sample    []byte            // input for language detection
+	top, end     point
+	hasSignature bool // text follows end
+	layout       maillayout.Layout
+	// lastSeparator is where the last standard signature begins. Only maillayout.First uses it.
+	lastSeparator *point
+	detection     langdetect.Result // of the language of the sender's own text
+	sample        []byte            // input for language detection
 
 	// The state of transfer decoding.
 	rawOffset         int64 // offset of the next raw byte
@@ -71,6 +73,7 @@ type textScan struct {
 	decodedColumn    int
 	wantTop          bool // set top to the position of the next byte
 
+	own       ownText
 	plain     plainScan
 	html      htmlScan
 	quotation quotationScan
@@ -83,8 +86,8 @@ type textScan struct {
 func (p *parser) scanTexts() error {
 	for ; p.numScanned < len(p.texts) && p.msg.vetoReason == ""; p.numScanned++ {
 		n := p.texts[p.numScanned]
-		t := &textScan{node: n, isCalendar: n.isCalendar()}
-		t.refFinder = finder{refs: &p.refs, isOwnLink: p.opts.OwnLink, links: &p.msg.ownLinks, unfold: n.isCalendar()}
+		t := &textScan{node: n, isCalendar: n.isCalendar(), layout: p.msg.layout}
+		t.refFinder = finder{refs: &p.refs, unfold: n.isCalendar()}
 		t.refFinder.byName = !n.isFile()
 		t.quotation.isReply = p.isReply
 		if err := t.scan(p.src.spool); err != nil {
@@ -145,6 +148,7 @@ func (t *textScan) scan(s *spool) error {
 		}
 		if err == io.EOF {
 			t.finish()
+			t.placeAboveSignature(s)
 			return nil
 		}
 		if err != nil {
@@ -408,9 +412,6 @@ func (t *textScan) finish() {
 		t.finishHTML()
 	} else {
 		t.finishPlainLine()
-	}
-	if t.signature != nil {
-		t.end = *t.signature
 	}
 	t.detectLanguage()
 }

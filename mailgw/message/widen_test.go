@@ -102,7 +102,7 @@ func TestASCIITextIsWidenedForFileNames(t *testing.T) {
 			if strings.Contains(tt.header, "base64") {
 				body = string(encodeBase64([]byte(body)))
 			}
-			r := rewrite(t, stringReader(mixed(tt.header+"\r\n"+body, attached("Content-Type: application/pdf; name=a.pdf"))),
+			r := rewrite(t, stringReader(mixed(tt.header+"\r\n"+body, attached("Content-Type: application/pdf; name=a.pdf"), card)),
 				Options{}, "en")
 
 			b := testBlock(r.msg, r.extracted, "en")

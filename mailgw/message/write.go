@@ -12,6 +12,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/format/maillayout"
 )
 
 // maxLine is the longest line that this package writes. RFC 5322 allows 998 bytes before the CRLF, and servers break
@@ -61,7 +63,7 @@ func (m *Message) dropEdits() []edit {
 
 // edits returns the edits that remove the extracted parts and insert b, into the existing texts if possible and
 // otherwise as a new part.
-func (m *Message) edits(b *Block) []edit {
+func (m *Message) edits(b *Block) ([]edit, error) {
 	var edits []edit
 	partToReplace := m.replaceablePart
 	if len(m.texts) > 0 {
@@ -74,7 +76,7 @@ func (m *Message) edits(b *Block) []edit {
 	}
 
 	if partToReplace != nil && partToReplace.parent == nil {
-		return m.rootEdits(b)
+		return m.rootEdits(b), nil
 	}
 	if partToReplace != nil {
 		body := encodeQP(linkPartText(b))
@@ -87,7 +89,10 @@ func (m *Message) edits(b *Block) []edit {
 	for _, n := range removed {
 		edits = append(edits, edit{from: n.delimiterStart, to: n.nextDelimiterStart, replacement: nil})
 	}
-	return edits
+	if m.layout == maillayout.First {
+		return edits, nil
+	}
+	return m.unwrap(edits, b, partToReplace)
 }
 
 // linkPartHeader is the header of a new part that holds only the link block.
@@ -106,7 +111,7 @@ func (m *Message) missingCRLF(n *node) []byte {
 	return nil
 }
 
-// rootEdits turns a message that consists of a single attachment into a text message.
+// rootEdits turns a message that consists only of attachments into a text message.
 func (m *Message) rootEdits(b *Block) []edit {
 	var edits []edit
 	header := linkPartHeader
@@ -202,7 +207,7 @@ func (t *textScan) plainBlock(b *Block, pos point, atTop bool) []byte {
 		}
 	}
 	// An empty line separates the block from the text or the signature below it.
-	if atTop || t.signature != nil {
+	if atTop || t.hasSignature {
 		out = append(out, "\r\n"...)
 	}
 	return out

@@ -90,7 +90,7 @@ func TestTextAfterTheBlockIsNotOverlooked(t *testing.T) {
 	for _, media := range []string{"text/plain", "text/html"} {
 		m := parseWith(t, textPart(media, "7bit", "Hello."))
 		body := bodyWith(t, m, blockAt("files.example.org", "a.pdf"))
-		if isRewriteOf(t, m, bytes.Replace(body, []byte("\r\n--b--"), []byte("\r\n<div>A footer.</div>\r\n--b--"), 1)) {
+		if isRewriteOf(t, m, append(body, "<div>A footer.</div>\r\n"...)) {
 			t.Errorf("%s: restoring would lose the footer", media)
 		}
 	}

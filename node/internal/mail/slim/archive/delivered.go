@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/spoolfile"
+	"github.com/valise-mail/valise/internal/format/maillayout"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
@@ -100,8 +101,21 @@ func (a *Archive) originalByFingerprint(
 	return unavailable(ctx, errkind.Errorf(errkind.NotFound, "this account does not have the original"))
 }
 
-// match returns the restored message if m is what rewriting a stored original gives.
+// match returns the restored message if m is what rewriting a stored original gives, in the layout of any release.
 func (a *Archive) match(
+	ctx context.Context, m imapslim.Message, current header, id authz.SendingID, block message.Block, token string,
+) (original rebuilt, matches bool, err error) {
+	for _, layout := range maillayout.All() {
+		original, matches, err = a.matchLayout(maillayout.NewContext(ctx, layout), m, current, id, block, token)
+		if matches || err != nil {
+			break
+		}
+	}
+	return original, matches, err
+}
+
+// matchLayout is match for the layout that ctx selects.
+func (a *Archive) matchLayout(
 	ctx context.Context, m imapslim.Message, current header, id authz.SendingID, block message.Block, token string,
 ) (original rebuilt, matches bool, err error) {
 	original, err = a.rebuild(id)

@@ -79,13 +79,47 @@ func (h header) restore(written, original header) string {
 		return before + original.text() + after
 	}
 
-	// The message consisted of one attachment, whose fields were replaced.
-	describesBody := hasPrefix("Content-")
-	h = slices.DeleteFunc(h, describesBody)
-	for _, field := range original {
-		if describesBody(field) {
-			h = append(h, field)
+	// Put the fields that rewriting changed back in their places. Servers may refold them, so they are matched by name.
+	before, after := original.byName(), written.byName()
+	isRewritten := func(field string) bool {
+		return !slices.Equal(before[nameOf(field)], after[nameOf(field)])
+	}
+	var restored header
+	rest := original // the fields that h has not reached yet
+	restoreRun := func() {
+		for len(rest) > 0 && isRewritten(rest[0]) {
+			restored = append(restored, rest[0])
+			rest = rest[1:]
 		}
 	}
-	return h.text()
+	for _, field := range h {
+		if isRewritten(field) {
+			restoreRun()
+			continue
+		}
+		if i := slices.Index(rest, field); i >= 0 {
+			restored = append(restored, rest[:i].filter(isRewritten)...)
+			rest = rest[i+1:]
+		}
+		restored = append(restored, field)
+	}
+	return append(restored, rest.filter(isRewritten)...).text()
+}
+
+func nameOf(field string) string {
+	name, _, _ := strings.Cut(field, ":")
+	return strings.ToLower(name)
+}
+
+func (h header) byName() map[string][]string {
+	fields := map[string][]string{}
+	for _, field := range h {
+		name := nameOf(field)
+		fields[name] = append(fields[name], field)
+	}
+	return fields
+}
+
+func (h header) filter(keep func(field string) bool) header {
+	return slices.DeleteFunc(slices.Clone(h), func(field string) bool { return !keep(field) })
 }
