@@ -170,8 +170,8 @@ func (raw *rawMTA) recordResponses() {
 const (
 	// codesUpToBody answers the negotiation, MAIL, the end of the header and the body.
 	codesUpToBody = "Occc"
-	// codesRewritten replaces the body and accepts the message.
-	codesRewritten = "ba"
+	// codesRewritten changes Content-Type, replaces the body and accepts the message.
+	codesRewritten = "mba"
 )
 
 // responses waits until the bubble is idle and returns the response codes received so far.

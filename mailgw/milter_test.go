@@ -179,8 +179,8 @@ func TestMilterReplacesAttachmentWithLink(t *testing.T) {
 	m := newMTA(t, startMilter(t, backend, nil)).login("ann")
 
 	out, changes, reply := m.submit("ann@example.org", messageWithAttachment(300<<10))
-	if reply != "Accept" || changes != 1 {
-		t.Errorf("%d changes, reply %s; want one change and Accept", changes, reply)
+	if reply != "Accept" || changes != 2 {
+		t.Errorf("%d changes, reply %s; want a new Content-Type and body, and Accept", changes, reply)
 	}
 	if len(out) > 4000 || !strings.Contains(out, "https://files.example.org/a/report.pdf") {
 		t.Errorf("message %.3000q, want a link instead of the attachment", out)
