@@ -40,7 +40,7 @@ func (c *Cluster) AddUser(ctx context.Context, i int, address string) (User, err
 		return User{}, fmt.Errorf("add account %s: %w", address, err)
 	}
 
-	err = admin.AddMailbox(ctx, api.MailboxRequest{Account: address, Address: address, NextHop: c.Mail.Addr(), TLS: "none"})
+	err = admin.AddMailbox(ctx, c.Mail.mailbox(address, address))
 	if err != nil {
 		return User{}, fmt.Errorf("add mailbox %s: %w", address, err)
 	}

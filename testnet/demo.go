@@ -140,12 +140,7 @@ func (d *Demo) addSenderMailboxes(ctx context.Context, raw []byte) error {
 
 // addMailbox lets the demo's user send from address. The mail is relayed to the MailSink.
 func (d *Demo) addMailbox(ctx context.Context, address string) error {
-	return d.Host(0).node.Admin().AddMailbox(ctx, api.MailboxRequest{
-		Account: d.Person.Address,
-		Address: address,
-		NextHop: d.Mail.Addr(),
-		TLS:     "none",
-	})
+	return d.Host(0).node.Admin().AddMailbox(ctx, d.Mail.mailbox(d.Person.Address, address))
 }
 
 // Run sends the message through the first node, waits for the recipient's server to receive it, and downloads each file

@@ -14,6 +14,9 @@ import (
 
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
+
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
+	"github.com/valise-mail/valise/node/api"
 )
 
 // MailSink is a small SMTP server that stores every message that it receives. It stands in for the recipients' mail
@@ -24,17 +27,18 @@ type MailSink struct {
 	addr     string
 	done     sync.WaitGroup
 
-	mu          sync.Mutex // guards the fields below
-	messages    []ReceivedMessage
-	rejected    []ReceivedMessage
-	arrived     chan struct{} // closed and replaced at each message
-	dataErr     error
-	rcptErrs    map[string]*smtp.SMTPError // the reply to RCPT, by recipient
-	unavailable bool
-	beforeReply func(ReceivedMessage)
-	dropReplies bool
-	login       string // if not empty, the "user password" that clients must log in with
-	token       string // if not empty, the access token that replaces the password
+	mu             sync.Mutex // guards the fields below
+	messages       []ReceivedMessage
+	rejected       []ReceivedMessage
+	arrived        chan struct{} // closed and replaced at each message
+	dataErr        error
+	rcptErrs       map[string]*smtp.SMTPError // the reply to RCPT, by recipient
+	unavailable    bool
+	beforeReply    func(ReceivedMessage)
+	dropReplies    bool
+	login          string // if not empty, the "user password" that clients must log in with
+	token          string // if not empty, the access token that replaces the password
+	senderPassword string // if not empty, senders must log in as themselves
 }
 
 // ReceivedMessage is a message that was submitted to a MailSink.
@@ -128,6 +132,27 @@ func (s *MailSink) RequireLogin(user, password string) {
 	s.login = user + " " + password
 }
 
+// RequireSenderLogin makes the server act as a submission server. Clients must log in, and the user name must be the
+// envelope sender or its local part. All users have the given password, unless RequireLogin or RequireToken sets other
+// credentials. Cluster.AddUser stores it in the mailboxes that it creates. An empty password removes the requirement.
+func (s *MailSink) RequireSenderLogin(password string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.senderPassword = password
+}
+
+// mailbox returns the request that lets an account send from address through this server.
+func (s *MailSink) mailbox(account, address string) api.MailboxRequest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := api.MailboxRequest{Account: account, Address: address, NextHop: s.addr, TLS: "none"}
+	if s.senderPassword != "" {
+		r.User = address
+		r.Password = s.senderPassword
+	}
+	return r
+}
+
 // RequireToken makes the server accept messages only from clients that log in with this OAuth access token.
 func (s *MailSink) RequireToken(user, token string) {
 	s.RequireLogin(user, "")
@@ -186,13 +211,14 @@ type sinkSession struct {
 	sink          *MailSink
 	conn          *smtp.Conn
 	authenticated bool
+	user          string // the login name, once authenticated
 	msg           ReceivedMessage
 }
 
 func (s *sinkSession) AuthMechanisms() []string {
 	s.sink.mu.Lock()
 	defer s.sink.mu.Unlock()
-	if s.sink.login == "" {
+	if s.sink.login == "" && s.sink.senderPassword == "" {
 		return nil
 	}
 	if s.sink.token != "" {
@@ -208,11 +234,13 @@ type xoauth2Server struct{ session *sinkSession }
 func (x xoauth2Server) Next(response []byte) ([]byte, bool, error) {
 	x.session.sink.mu.Lock()
 	defer x.session.sink.mu.Unlock()
-	want := "user=" + strings.TrimSpace(x.session.sink.login) + "\x01auth=Bearer " + x.session.sink.token + "\x01\x01"
+	user := strings.TrimSpace(x.session.sink.login)
+	want := "user=" + user + "\x01auth=Bearer " + x.session.sink.token + "\x01\x01"
 	x.session.authenticated = string(response) == want
 	if !x.session.authenticated {
 		return nil, false, smtp.ErrAuthFailed
 	}
+	x.session.user = user
 	return nil, true, nil
 }
 
@@ -224,14 +252,26 @@ func (s *sinkSession) Auth(mech string) (sasl.Server, error) {
 		s.sink.mu.Lock()
 		defer s.sink.mu.Unlock()
 		s.authenticated = s.sink.login == user+" "+password
+		if s.sink.login == "" && s.sink.senderPassword != "" {
+			s.authenticated = password == s.sink.senderPassword
+		}
 		if !s.authenticated {
 			return smtp.ErrAuthFailed
 		}
+		s.user = user
 		return nil
 	}), nil
 }
 
 func (s *sinkSession) Mail(from string, _ *smtp.MailOptions) error {
+	s.sink.mu.Lock()
+	checkSender := s.sink.senderPassword != ""
+	s.sink.mu.Unlock()
+	if checkSender {
+		if err := smtptest.CheckSender(s.user, from); err != nil {
+			return err
+		}
+	}
 	if len(s.AuthMechanisms()) > 0 && !s.authenticated {
 		return smtp.ErrAuthRequired
 	}

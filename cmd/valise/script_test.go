@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/smtp"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/valise-mail/valise/internal/netio/freeport"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 )
@@ -70,13 +72,16 @@ func setUpScript(e *testscript.Env) error {
 		e.Setenv(name+"FILES", strconv.Itoa(base+1))
 	}
 
-	// Start three mail servers for nodes to relay to: one open, one that requires a password, and one that requires
-	// an OAuth token.
+	// Start three mail servers for nodes to relay to: one for all users, one with a password for Ann only, and one
+	// that requires an OAuth token. The file "smtp-password" has the password for the first.
 	nextHop, err := startMailServer(e, "NEXTHOP")
 	if err != nil {
 		return err
 	}
 	e.Values[nextHopKey{}] = nextHop
+	if err := os.WriteFile(filepath.Join(e.WorkDir, "smtp-password"), []byte(smtptest.Password), 0o600); err != nil {
+		return err
+	}
 
 	passwordServer, err := startMailServer(e, "OWNSERVER")
 	if err != nil {
@@ -105,6 +110,7 @@ func startMailServer(e *testscript.Env, envName string) (*testnet.MailSink, erro
 		return nil, err
 	}
 	e.Defer(func() { server.Close() })
+	server.RequireSenderLogin(smtptest.Password)
 	e.Setenv(envName, server.Addr())
 	return server, nil
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/emersion/go-imap/v2/imapclient"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 )
 
 const (
 	// Password is the password of all users, who log in with their address.
-	Password = "everybody"
+	Password = smtptest.Password
 	// MasterUser can open any mailbox, with SASL PLAIN and the mailbox's address as the authorisation identity.
 	MasterUser = "master"
 	// MasterPassword is the password of MasterUser.

@@ -29,6 +29,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -113,6 +114,7 @@ func (o *org) startCluster(options ...func(*testnet.Config)) {
 	}
 	cluster, err := testnet.Open(o.ctx, config)
 	must.OK(o.t, err)
+	cluster.Mail.RequireSenderLogin(smtptest.Password)
 	o.t.Cleanup(func() { cluster.Close() })
 	o.Cluster = cluster
 	o.routeTo(0)

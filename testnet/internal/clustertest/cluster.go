@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -57,6 +58,7 @@ func Start(t testing.TB, c testnet.Config) (*testnet.Cluster, context.Context) {
 		cluster.Close()
 		cluster = nil // the testing package keeps this function, and with it the disks, until the process exits
 	})
+	cluster.Mail.RequireSenderLogin(smtptest.Password)
 	cluster.LabelGoroutine()
 	return cluster, ctx
 }

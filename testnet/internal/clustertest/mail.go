@@ -19,6 +19,8 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 )
 
@@ -220,4 +222,16 @@ func MailedCodeAbout(
 		t.Fatalf("mail %d to %v has no code:\n%s\n%s", n, m.To, head, text)
 	}
 	return string(found[1])
+}
+
+// Mailbox returns the request that lets an account send from address, with a login at the submission server nextHop.
+func Mailbox(account, address, nextHop string) api.MailboxRequest {
+	return api.MailboxRequest{
+		Account:  account,
+		Address:  address,
+		NextHop:  nextHop,
+		TLS:      "none",
+		User:     address,
+		Password: smtptest.Password,
+	}
 }

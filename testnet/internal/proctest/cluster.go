@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/netio/freeport"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -83,6 +84,7 @@ func StartWith(t testing.TB, ctx context.Context, binary string, network SiteNet
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Mail.Close() })
+	c.Mail.RequireSenderLogin(smtptest.Password)
 	if network != nil {
 		network.ExposeMail(t, c.Mail.Addr())
 	}
@@ -283,8 +285,8 @@ func (c *Cluster) AddUser(t testing.TB, ctx context.Context, address string) tes
 	if err := json.Unmarshal([]byte(out), &account); err != nil {
 		t.Fatal(err)
 	}
-	c.Run(t, ctx, "", c.Binary, "mailbox", "add", "--dir", c.Daemons[0].Dir, "--next-hop", c.Mail.Addr(), "--tls",
-		"none", address)
+	c.Run(t, ctx, smtptest.Password, c.Binary, "mailbox", "add", "--dir", c.Daemons[0].Dir,
+		"--next-hop", c.Mail.Addr(), "--tls", "none", "--user", address, address)
 	return testnet.User{Account: account.Account, Address: address, Password: account.AppPassword}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
@@ -93,16 +94,14 @@ func newFirstAdministrator(t *testing.T) firstAdministrator {
 	return firstAdministrator{u}
 }
 
-// inviteUser adds a user. The app password stands in for the one that the user would create after the invitation.
+// inviteUser adds a user, whose mail client logs in with the mailbox's own password.
 func (u firstAdministrator) inviteUser(address string) testnet.User {
 	u.T.Helper()
 	u.click("Users", "Add user")
 	u.locate("css:#address") // the previous page has this field too, but hidden
 	u.Type("#address", address+"\n")
 	u.WaitForText("Copy this now")
-	added, err := u.cluster.Node(0).Admin().AddPassword(u.ctx, api.PasswordRequest{Account: address})
-	must.OK(u.T, err)
-	return testnet.User{Account: added.Account, Address: address, Password: added.AppPassword}
+	return testnet.User{Address: address, Password: smtptest.Password}
 }
 
 // confirm expects a confirmation page that states the effect, and presses its button.

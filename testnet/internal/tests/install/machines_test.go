@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
@@ -140,6 +141,7 @@ func newLab(t *testing.T) *lab {
 	must.OK(t, err)
 	l.mail, err = testnet.ListenMailSink(labAddress+":587", &tls.Config{Certificates: []tls.Certificate{pair}})
 	must.OK(t, err)
+	l.mail.RequireSenderLogin(smtptest.Password)
 	return l
 }
 

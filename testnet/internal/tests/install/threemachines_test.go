@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/apptest"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
@@ -161,7 +162,9 @@ func (s *scenario) setUp() {
 	// Add the sender and the mailboxes. Then make a backup, test restoring it, and configure its directory.
 	s.senderPassword = strings.TrimSpace(
 		berlin.mustRun(`valise account add --json sender@example.internal | sed -n 's/.*"app_password": "\(.*\)".*/\1/p'`))
-	berlin.mustRun(`for who in sender boss; do valise mailbox add $who@example.internal; done
+	berlin.mustRun(`for who in sender boss; do
+			echo ` + smtptest.Password + ` | valise mailbox add --user $who $who@example.internal
+		done
 		install -d -o valise /var/backups/valise /var/backups/valise/daily; echo 'four long words of mine' >/tmp/passphrase
 		valise backup --keep-daily 7 /var/backups/valise/daily
 		valise backup keys --passphrase /tmp/passphrase /var/backups/valise/keys.age

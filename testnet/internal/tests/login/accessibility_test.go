@@ -137,12 +137,7 @@ func addSampleData(t *testing.T, ctx context.Context, cluster *testnet.Cluster) 
 	accounts, err := admin.Accounts(ctx, api.AccountsRequest{})
 	must.OK(t, err)
 	clustertest.AddUser(t, ctx, cluster, "valise@example.org")
-	must.OK(t, admin.AddMailbox(ctx, api.MailboxRequest{
-		Account: accounts.Accounts[0].Account,
-		Address: "ann@example.org",
-		NextHop: cluster.Mail.Addr(),
-		TLS:     "none",
-	}))
+	must.OK(t, admin.AddMailbox(ctx, clustertest.Mailbox(accounts.Accounts[0].Account, "ann@example.org", cluster.Mail.Addr())))
 	_, err = admin.Put(ctx, api.PutRequest{Account: "ann@example.org", Name: "site plan.pdf"},
 		bytes.NewReader(clustertest.RandomBytes(1000)))
 	must.OK(t, err)

@@ -19,7 +19,6 @@ import (
 
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node"
-	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
@@ -101,12 +100,7 @@ func authorizeSender(
 		if err != nil {
 			break
 		}
-		err = cluster.Node(0).Admin().AddMailbox(ctx, api.MailboxRequest{
-			Account: user.Address,
-			Address: a.Address,
-			NextHop: cluster.Mail.Addr(),
-			TLS:     "none",
-		})
+		err = cluster.Node(0).Admin().AddMailbox(ctx, clustertest.Mailbox(user.Address, a.Address, cluster.Mail.Addr()))
 	}
 	if err == nil && len(addresses) > 0 {
 		return raw

@@ -91,12 +91,7 @@ func TestContentIsStoredOnceForAllMailboxes(t *testing.T) {
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
 	admin := cluster.Node(0).Admin()
-	err := admin.AddMailbox(ctx, api.MailboxRequest{
-		Account: user.Address,
-		Address: "private@example.com",
-		NextHop: cluster.Mail.Addr(),
-		TLS:     "none",
-	})
+	err := admin.AddMailbox(ctx, clustertest.Mailbox(user.Address, "private@example.com", cluster.Mail.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}

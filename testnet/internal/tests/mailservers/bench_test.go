@@ -61,7 +61,7 @@ func benchmarkRelay(b *testing.B, load relayLoad) {
 	defer cancel()
 	// A source is a set of SMTP clients, and the sink is an SMTP server that discards what it receives.
 	sink := startSink(b)
-	baseline := startPostfix(b, postfixConfig{Next: smtp(sink.addr), Main: load.postfixMain})
+	baseline := startPostfix(b, postfixConfig{Next: smtp(sink.addr), Main: load.postfixMain, TrustedRelay: true})
 	valise := startCluster(b, ctx, load.nodes, "")
 	sender := valise.addUser(b, ctx, "sender@example.org", sink.addr)
 	toValise := startSource(b, valise.smtp, load.clients, sender)

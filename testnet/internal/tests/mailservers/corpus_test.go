@@ -56,7 +56,7 @@ func TestCorpusPassesThroughPostfixUnchanged(t *testing.T) {
 	t.Run("Submission", func(t *testing.T) {
 		t.Parallel()
 		cluster, ctx := startValise(t, testnet.Config{Sites: []string{"berlin"}})
-		mta := startPostfix(t, postfixConfig{Next: smtp(cluster.Mail.Addr())})
+		mta := startPostfix(t, postfixConfig{Next: recipientMX(cluster.Mail)})
 		sender := addUser(t, ctx, cluster, "sender@example.org", mta.Addr)
 		compareAll(t, ctx, cluster, messages, func(sent []byte) ([]byte, error) {
 			sent = append([]byte("Resent-From: "+sender.Address+"\r\n"), sent...) // satisfies the sender check

@@ -5,9 +5,11 @@
 //
 //	v, ctx := startValise(t, testnet.Config{Sites: []string{"berlin"}}) // with a mail sink at v.Mail
 //	d := startDovecot(t)                                                // accepts LMTP, serves POP3 and IMAP
-//	p := startPostfix(t, postfixConfig{Next: lmtp(d.LMTP)})             // or Next: smtp(v.Mail.Addr())
+//	p := startPostfix(t, postfixConfig{Next: lmtp(d.LMTP)})             // or Next: recipientMX(v.Mail)
 //	sender := addUser(t, ctx, v, "sender@example.org", p.Addr)          // submits through Valise to Postfix
 //	c := startClamd(t)                                                  // detects the test virus at c.Addr
+//
+// Postfix requires a login that matches the sender, unless postfixConfig.TrustedRelay is set.
 //
 // Further Postfix settings go into postfixConfig.Main and Master, in the syntax of main.cf and master.cf.
 // daemon.FreeAddr reserves an address that must be known before its listener starts. Each start function returns when

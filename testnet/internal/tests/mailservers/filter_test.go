@@ -139,7 +139,7 @@ func startOutgoing(t *testing.T, heading string, dovecot *dovecot, extraLines ..
 		mainLines = append(mainLines, strings.ReplaceAll(line, docFilterAddr, filterAddr))
 	}
 
-	setup.postfix = startPostfix(t, config.postfix(smtp(setup.cluster.Mail.Addr()), mainLines...))
+	setup.postfix = startPostfix(t, config.postfix(recipientMX(setup.cluster.Mail), mainLines...))
 	waitForSMTP(t, setup.ctx, setup.submissionAddr)
 	setup.sender = addUser(t, setup.ctx, setup.cluster, "sender@example.org", setup.postfix.Addr)
 	return setup
@@ -166,6 +166,8 @@ func TestOutgoingFilterRewritesOnlyAuthenticatedMail(t *testing.T) {
 // testOutgoingFilter sends mail with real and forged logins through the configuration under one heading.
 func testOutgoingFilter(t *testing.T, heading string, extraMain []string) {
 	dovecot := startDovecot(t)
+	// Postfix must accept the forgeries, so that they reach the filter.
+	extraMain = append(extraMain, allowAnySender, "smtpd_relay_restrictions = permit_mynetworks, reject")
 	setup := startOutgoing(t, heading, dovecot, extraMain...)
 	cluster := setup.cluster
 	ctx := setup.ctx
@@ -264,7 +266,7 @@ func TestFilterOnUnixSocket(t *testing.T) {
 		t.Errorf("the socket has mode %v and group %d, want 0660 and %d", info.Mode(), owner.Gid, gid)
 	}
 
-	mta := startPostfix(t, config.postfix(smtp(cluster.Mail.Addr()), "smtpd_sasl_type = dovecot",
+	mta := startPostfix(t, config.postfix(recipientMX(cluster.Mail), "smtpd_sasl_type = dovecot",
 		"smtpd_sasl_path = inet:"+dovecot.Auth))
 	waitForSMTP(t, ctx, submissionAddr)
 	sender := addUser(t, ctx, cluster, "sender@example.org", mta.Addr)
@@ -300,7 +302,7 @@ func TestFilterBehindDovecotSubmission(t *testing.T) {
 	host, portNumber, _ = strings.Cut(submissionAddr, ":")
 	dovecot := startDovecot(t, config["dovecot.conf"],
 		"service submission-login {\n inet_listener submission {\n address = "+host+"\n port = "+portNumber+"\n }\n }")
-	startPostfix(t, config.postfix(smtp(mailSink.Addr()), "mynetworks = 192.0.2.0/24", "smtpd_sasl_type = dovecot",
+	startPostfix(t, config.postfix(recipientMX(mailSink), "mynetworks = 192.0.2.0/24", allowAnySender,
 		"smtpd_sasl_path = inet:"+dovecot.Auth))
 	waitForSMTP(t, ctx, reinjectAddr)
 	waitForSMTP(t, ctx, submissionAddr)

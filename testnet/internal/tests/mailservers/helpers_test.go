@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
 
 const testTimeout = 5 * time.Minute
@@ -26,16 +28,17 @@ func startValise(t testing.TB, c testnet.Config) (*testnet.Cluster, context.Cont
 	cluster, err := testnet.Open(ctx, c)
 	check(t, err)
 	t.Cleanup(func() { cluster.Close() })
+	cluster.Mail.RequireSenderLogin(smtptest.Password)
 	return cluster, ctx
 }
 
-// addUser creates an account whose mailbox submits to nextHop.
+// addUser creates an account whose mailbox logs in at nextHop.
 func addUser(t testing.TB, ctx context.Context, cluster *testnet.Cluster, address, nextHop string) testnet.User {
 	t.Helper()
 	admin := cluster.Node(0).Admin()
 	a, err := admin.AddAccount(ctx, api.AccountRequest{Address: address})
 	check(t, err)
-	check(t, admin.AddMailbox(ctx, api.MailboxRequest{Account: address, Address: address, NextHop: nextHop, TLS: "none"}))
+	check(t, admin.AddMailbox(ctx, clustertest.Mailbox(address, address, nextHop)))
 	return testnet.User{Account: a.Account, Address: address, Password: a.AppPassword}
 }
 

@@ -102,10 +102,11 @@ func (h *mailHost) postfixConfig(kind, certs, returnAddr string) postfixConfig {
 		clientCert = " -o smtp_tls_chain_files=$smtpd_tls_chain_files"
 	}
 	return postfixConfig{
-		Next: smtp(h.Mail.Addr()),
+		Next:         recipientMX(h.Mail),
+		TrustedRelay: true, // returnAddr authenticates the connector, which may then send as any user
 		Main: map[string]string{
 			"content_filter":        "valise" + strings.TrimPrefix(smtp(h.toValise.addr), "smtp"),
-			"header_checks":         "regexp:{ {/^X-Valise-Processed: true/ FILTER " + smtp(h.Mail.Addr()) + "} }",
+			"header_checks":         "regexp:{ {/^X-Valise-Processed: true/ FILTER " + recipientMX(h.Mail) + "} }",
 			"our_rule":              rule("X-Valise-Secret: "+ourSecret, ourTenant),
 			"their_rule":            rule("X-Other: rule", otherTenant),
 			"unknown_user":          "check_recipient_access inline:{ {nobody@example.org = 550 5.1.1 no such user}, {busy@example.org = 452 4.5.3 later} }",

@@ -47,7 +47,7 @@ func TestPostfixMilterRewritesCorpus(t *testing.T) {
 	t.Cleanup(func() { mailSink.Close() })
 	// Postfix listens on two ports: its default one uses the milter, and plainAddr does not.
 	mta := startPostfix(t, postfixConfig{
-		Next:   smtp(mailSink.Addr()),
+		Next:   recipientMX(mailSink),
 		Master: []string{plainAddr + " inet n - n - - smtpd", "  -o smtpd_milters="},
 		Main:   milterMain(milterAddr, dovecot),
 	})

@@ -18,10 +18,7 @@ import (
 func TestPassThroughLoginAtPostfix(t *testing.T) {
 	t.Parallel()
 	dovecot := startDovecot(t)
-	mta := startPostfix(t, postfixConfig{Next: lmtp(dovecot.LMTP), Main: map[string]string{
-		"smtpd_sasl_auth_enable": "yes", "smtpd_sasl_type": "dovecot", "smtpd_sasl_path": "inet:" + dovecot.Auth,
-		"smtpd_relay_restrictions": "permit_sasl_authenticated, reject",
-	}})
+	mta := startPostfix(t, postfixConfig{Next: lmtp(dovecot.LMTP)})
 	cluster, ctx := startValise(t, testnet.Config{Sites: []string{"berlin"}})
 	admin := cluster.Node(0).Admin()
 	// Adding the domain probes its mail server and returns the server's capabilities.

@@ -16,19 +16,23 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/testutil/daemon"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
+	"github.com/valise-mail/valise/testnet"
 )
 
 // A postfixConfig holds a test's changes to the default Postfix configuration.
 type postfixConfig struct {
-	// Next is the default transport; see smtp and lmtp.
+	// Next is the default transport; see smtp, lmtp and recipientMX.
 	Next string
-	// Main holds main.cf parameters that override postfixMain.
+	// Main holds main.cf parameters that override postfixMain and postfixSubmission.
 	Main map[string]string
 	// Master holds extra lines for master.cf. A line that starts with a space continues the previous one.
 	Master []string
+	// TrustedRelay omits postfixSubmission, so that clients on loopback can send as anyone without a login.
+	TrustedRelay bool
 }
 
-// A postfix is a running Postfix that relays all mail received at the loopback address Addr.
+// A postfix is a running Postfix that receives mail at the loopback address Addr.
 type postfix struct {
 	Addr string
 	dir  string
@@ -39,6 +43,12 @@ type postfix struct {
 func smtp(addr string) string {
 	host, port, _ := net.SplitHostPort(addr)
 	return "smtp:[" + host + "]:" + port
+}
+
+// recipientMX makes sink act as the recipients' mail server, which requires no login, and returns the transport to it.
+func recipientMX(sink *testnet.MailSink) string {
+	sink.RequireSenderLogin("")
+	return smtp(sink.Addr())
 }
 
 // lmtp is the transport to an LMTP server at addr.
@@ -66,6 +76,19 @@ var postfixMain = map[string]string{
 	"smtpd_client_connection_rate_limit": "0",
 }
 
+// postfixSubmission requires a login for relaying, and for every sender in example.org. The user name must be the
+// sender's address or its local part. Mail from other domains to a domain that Postfix hosts needs no login.
+var postfixSubmission = map[string]string{
+	"smtpd_sasl_auth_enable":    "yes",
+	"smtpd_sasl_type":           "dovecot",
+	"smtpd_relay_restrictions":  "permit_sasl_authenticated, reject_unauth_destination",
+	"smtpd_sender_restrictions": "reject_sender_login_mismatch",
+	"smtpd_sender_login_maps":   `regexp:{ {/^(.+)@example\.org$$/ $${1}, $${1}@example.org} }`,
+}
+
+// allowAnySender is the main.cf line for tests of Valise's own sender check, which Postfix's would hide.
+const allowAnySender = "smtpd_sender_restrictions = permit"
+
 // postfixMaster has the services that any Postfix needs, none of them in a chroot.
 const postfixMaster = `pickup unix n - n 60 1 pickup
 cleanup unix n - n - 0 cleanup
@@ -88,7 +111,7 @@ scache unix - - n - 1 scache
 postlog unix-dgram n - n - 1 postlogd
 `
 
-// startPostfix starts a private Postfix instance.
+// startPostfix starts a private Postfix instance. A Dovecot of its own checks the logins, unless c sets smtpd_sasl_path.
 func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	t.Helper()
 	control := daemon.Program(t, "postfix", "postfix")
@@ -111,6 +134,12 @@ func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	main["queue_directory"] = filepath.Join(mta.dir, "queue")
 	main["data_directory"] = data
 	main["default_transport"] = c.Next
+	if !c.TrustedRelay {
+		maps.Copy(main, postfixSubmission)
+		if c.Main["smtpd_sasl_path"] == "" {
+			main["smtpd_sasl_path"] = "inet:" + startDovecot(t).Auth
+		}
+	}
 	maps.Copy(main, c.Main)
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(main)) {
@@ -142,4 +171,26 @@ func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	program := filepath.Join(strings.TrimSpace(string(daemonDir)), "master")
 	mta.pid = daemon.Serve(t, addrs, program, "-s", "-e", "1200", "-c", conf)
 	return mta
+}
+
+func TestPostfixRequiresTheSendersLogin(t *testing.T) {
+	t.Parallel()
+	mta := startPostfix(t, postfixConfig{Next: "discard"})
+	tests := []struct {
+		user, from string
+		accepted   bool
+	}{
+		{"ann", "ann@example.org", true},
+		{"ann@example.org", "ann@example.org", true},
+		{"ann", "bob@example.org", false},
+		{"ann", "ann@example.com", false},
+		{"", "ann@example.org", false},
+		{"", "ann@example.com", false},
+	}
+	for _, tt := range tests {
+		err := submit(t, mta.Addr, tt.user, smtptest.Password, tt.from, []string{recipient}, compose(tt.from, nil))
+		if (err == nil) != tt.accepted {
+			t.Errorf("%+v: got %v", tt, err)
+		}
+	}
 }

@@ -57,7 +57,7 @@ func TestGeneratedFilterConfigWorks(t *testing.T) {
 
 	dovecot := startDovecot(t, dovecotConf)
 	cluster, ctx := snippets.startValise(t)
-	mta := startPostfix(t, snippets.postfix(smtp(cluster.Mail.Addr()),
+	mta := startPostfix(t, snippets.postfix(recipientMX(cluster.Mail),
 		"smtpd_sasl_type = dovecot", "smtpd_sasl_path = inet:"+dovecot.Auth, "virtual_mailbox_domains = example.org",
 		"virtual_mailbox_maps = static:x"))
 	waitForSMTP(t, ctx, submissionAddr)

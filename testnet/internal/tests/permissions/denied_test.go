@@ -155,9 +155,7 @@ func TestDenialsAreIndistinguishable(t *testing.T) {
 	t.Parallel()
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
-	must.OK(t, cluster.Node(0).Admin().AddMailbox(ctx, api.MailboxRequest{
-		Account: user.Address, Address: "leaving@example.org", NextHop: cluster.Mail.Addr(), TLS: "none",
-	}))
+	must.OK(t, cluster.Node(0).Admin().AddMailbox(ctx, clustertest.Mailbox(user.Address, "leaving@example.org", cluster.Mail.Addr())))
 
 	// Send three messages, the last one from the mailbox that will be removed.
 	clustertest.SendFile(t, ctx, cluster, 0, user, "stays.bin", clustertest.RandomBytes(300_000))

@@ -187,12 +187,7 @@ func TestRestoreRecoversWholeCluster(t *testing.T) {
 	}
 
 	// The app password still works, also at the node that joined after the restore.
-	err = newCluster.Node(1).Admin().AddMailbox(ctx, api.MailboxRequest{
-		Account: user.Address,
-		Address: user.Address,
-		NextHop: newCluster.Mail.Addr(),
-		TLS:     "none",
-	})
+	err = newCluster.Node(1).Admin().AddMailbox(ctx, clustertest.Mailbox(user.Address, user.Address, newCluster.Mail.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -331,12 +326,7 @@ func TestRestoreKeepsAccessRevoked(t *testing.T) {
 	must.OK(t, err)
 	_, err = admin.AddPassword(ctx, api.PasswordRequest{Account: active.Address, Label: "old phone"})
 	must.OK(t, err)
-	must.OK(t, admin.AddMailbox(ctx, api.MailboxRequest{
-		Account: active.Address,
-		Address: "second@example.org",
-		NextHop: cluster.Mail.Addr(),
-		TLS:     "none",
-	}))
+	must.OK(t, admin.AddMailbox(ctx, clustertest.Mailbox(active.Address, "second@example.org", cluster.Mail.Addr())))
 	link := clustertest.SendFile(t, ctx, cluster, 0, disabled, "a.bin", clustertest.RandomBytes(400_000))
 	clustertest.Backup(t, ctx, cluster, 0, fs)
 
