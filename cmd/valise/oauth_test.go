@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -113,7 +114,7 @@ func TestOAuthWithPastedRedirectURL(t *testing.T) {
 			t.Parallel()
 			user := &fakeUser{t: t, edit: tt.edit}
 			c := &cli.Call{Stdin: user, Stderr: output.Terminal{Writer: user}}
-			readInput := func(prompt string) (string, error) { return c.ReadSecret(t.Context(), "", prompt) }
+			readInput := func(ctx context.Context, prompt string) (string, error) { return c.ReadSecret(ctx, "", prompt) }
 			request := mailoauth.Request{Provider: provider.URL, Client: "valise", SecretFile: secret}
 			auth, err := request.Authorize(t.Context(), mailoauth.Prompter{Out: c.Stderr, ReadLine: readInput})
 

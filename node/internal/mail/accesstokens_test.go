@@ -36,6 +36,11 @@ func newTokenEndpoint(t *testing.T) *tokenEndpoint {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		w.Header().Set("Content-Type", "application/json")
+		if e.refresh == "blocked" {
+			w.WriteHeader(http.StatusBadRequest)
+			fmt.Fprint(w, `{"error": "invalid_grant", "error_description": "AADSTS530036: details"}`)
+			return
+		}
 		if r.FormValue("grant_type") != "refresh_token" || r.FormValue("refresh_token") != e.refresh ||
 			r.FormValue("client_id") != "valise" || r.FormValue("client_secret") != "hush" {
 			w.WriteHeader(http.StatusBadRequest)
@@ -154,6 +159,19 @@ func TestMailboxOAuthTokensAreRefreshed(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "invalid_grant") || !strings.Contains(errhint.Of(err), "--oauth") {
 		t.Errorf("revoked refresh token: %v, hint %q", err, errhint.Of(err))
 	}
+
+	// A Microsoft tenant starts to block tokens that came from the device flow.
+	provider.mu.Lock()
+	current := provider.refresh
+	provider.refresh = "blocked"
+	provider.mu.Unlock()
+	err = logIn(berlin)
+	if err == nil || !strings.Contains(err.Error(), `AADSTS530036"`) || !strings.Contains(errhint.Of(err), "--flow code") {
+		t.Errorf("blocked refresh token: %v, hint %q", err, errhint.Of(err))
+	}
+	provider.mu.Lock()
+	provider.refresh = current
+	provider.mu.Unlock()
 
 	// The refresh token counts as a stored secret of the mailbox.
 	var boxes []string

@@ -263,7 +263,8 @@ shows the current settings.
 For a server that does not accept passwords, --oauth asks the mailbox's owner to
 grant access in a browser, and stores the refresh token encrypted. Valise must be
 registered with the provider (see --client-id). For Google and Microsoft, you can
-omit --next-hop.
+omit --next-hop. For Microsoft 365, use --flow code and --tenant, because many
+tenants block the device flow. The browser can be on another machine.
 
 With --imap, a copy of each sent message, with the links that were sent, is saved
 in the mailbox's Sent folder, using the same user name and password. Turn off the
@@ -275,6 +276,10 @@ verification codes (see "valise share --verify-email"). An account can store and
 share files without one.`,
 	Examples: `
 valise mailbox add --next-hop smtp.example.org:587 --user ann ann@example.org
+
+# Send through Microsoft 365
+valise mailbox add --oauth microsoft --flow code --tenant example.org \
+    --client-id "$CLIENT_ID" ann@example.org
 
 # Add a Gmail mailbox to an existing account
 valise mailbox add --account ann@example.org --oauth google \
@@ -346,7 +351,7 @@ func (c *mailboxAddCall) fillMailboxCredentials(ctx context.Context, r *api.Mail
 	case c.oauth.Provider != "":
 		r.User = cmp.Or(r.User, r.Address)
 		r.NextHop = cmp.Or(r.NextHop, providerSubmissionServers[c.oauth.Provider])
-		tokens, err := c.oauth.Authorize(ctx, c.oauthPrompter(ctx))
+		tokens, err := c.oauth.Authorize(ctx, c.oauthPrompter())
 		if err != nil {
 			return err
 		}

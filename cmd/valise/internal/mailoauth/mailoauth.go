@@ -2,33 +2,44 @@
 package mailoauth
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
 	"golang.org/x/oauth2"
-	"golang.org/x/oauth2/endpoints"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/netio/entra"
 	"github.com/valise-mail/valise/node/api"
 )
 
 // A Request has the flags of "valise mailbox add --oauth".
 type Request struct {
-	Provider, Client, SecretFile, Tenant, Scope string
+	Provider, Client, SecretFile, Tenant, Scope, Flow string
+
+	transport http.RoundTripper // replaces the network in tests
 }
+
+// The values of Request.Flow, which may also be empty.
+const (
+	flowCode   = "code"
+	flowDevice = "device"
+)
 
 // Prompter prints instructions to the user and reads their input.
 type Prompter struct {
 	Out      io.Writer
-	ReadLine func(prompt string) (string, error)
+	ReadLine func(ctx context.Context, prompt string) (string, error)
+	// Listen, if not nil, opens the port at which a local browser delivers the redirect. ReadLine must then return when
+	// its context is cancelled.
+	Listen func(network, addr string) (net.Listener, error)
 }
 
 // providerTimeout limits each HTTP request to the provider. It does not limit the wait for the user's approval.
@@ -43,31 +54,31 @@ func (r Request) Authorize(ctx context.Context, p Prompter) (*api.TokenAccess, e
 		}
 	}
 
-	conf := oauth2.Config{ClientID: r.Client}
-	if r.SecretFile != "" {
-		secret, err := textinput.Line(r.SecretFile)
-		if err != nil {
-			return nil, err
-		}
-		conf.ClientSecret = secret
+	if r.Flow != "" && r.Flow != flowCode && r.Flow != flowDevice {
+		return nil, errhint.Add(fmt.Errorf("unknown flow %q", r.Flow), `use "code" or "device"`)
 	}
 
-	ctx = context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Timeout: providerTimeout})
-	scope, err := r.resolveEndpoint(ctx, &conf.Endpoint)
+	client := &http.Client{Timeout: providerTimeout, Transport: r.transport}
+	prov, err := r.resolveProvider(ctx, client)
 	if err != nil {
 		return nil, err
 	}
+	prov.ClientID = r.Client
+	prov.Endpoint.AuthStyle = oauth2.AuthStyleInParams
 	if r.Scope != "" {
-		scope = r.Scope
+		prov.Scopes = strings.Fields(r.Scope)
 	}
-	conf.Scopes = strings.Fields(scope)
-	conf.Endpoint.AuthStyle = oauth2.AuthStyleInParams
+	if r.SecretFile != "" {
+		prov.ClientSecret, err = textinput.Line(r.SecretFile)
+		if err != nil {
+			return nil, err
+		}
+	}
 
-	flow := p.deviceFlow
-	if conf.Endpoint.DeviceAuthURL == "" {
-		flow = p.codeFlow
+	token, err := p.runFlow(context.WithValue(ctx, oauth2.HTTPClient, client), r.Flow, prov)
+	if denial, ok := errors.AsType[*oauth2.RetrieveError](err); ok && denial.ErrorCode != "" {
+		err = providerError(denial.ErrorCode, denial.ErrorDescription)
 	}
-	token, err := flow(ctx, &conf)
 	if err != nil {
 		return nil, fmt.Errorf("request access to the mailbox: %w", err)
 	}
@@ -79,99 +90,45 @@ func (r Request) Authorize(ctx context.Context, p Prompter) (*api.TokenAccess, e
 	}
 
 	return &api.TokenAccess{
-		URL:          conf.Endpoint.TokenURL,
-		ClientID:     conf.ClientID,
-		ClientSecret: conf.ClientSecret,
+		URL:          prov.Endpoint.TokenURL,
+		ClientID:     prov.ClientID,
+		ClientSecret: prov.ClientSecret,
 		RefreshToken: token.RefreshToken,
 	}, nil
 }
 
-// resolveEndpoint stores the provider's endpoints in e, and returns its default scope.
-func (r Request) resolveEndpoint(ctx context.Context, e *oauth2.Endpoint) (scope string, err error) {
-	switch r.Provider {
-	case "google":
-		*e = endpoints.Google
-		e.DeviceAuthURL = "" // Google's device flow does not allow the mail scope
-		return "https://mail.google.com/", nil
-	case "microsoft":
-		*e = endpoints.AzureAD(r.Tenant)
-		return "https://outlook.office.com/SMTP.Send offline_access", nil
+// runFlow runs the named flow. The default is the device flow if the provider offers it, because an app that is
+// registered for that flow may have no redirect URI.
+func (p Prompter) runFlow(ctx context.Context, flow string, prov provider) (*oauth2.Token, error) {
+	switch {
+	case flow != flowCode && prov.Endpoint.DeviceAuthURL != "":
+		return p.deviceFlow(ctx, prov)
+	case flow != flowDevice && prov.Endpoint.AuthURL != "":
+		return p.codeFlow(ctx, prov)
 	}
+	return nil, fmt.Errorf("the provider does not offer the %s flow for mail", cmp.Or(flow, flowCode))
+}
 
-	// Any other provider is the URL of an OpenID issuer.
-	u, err := url.Parse(r.Provider)
-	if err != nil || u.Host == "" {
-		return "", &errhint.Error{
-			Err:  fmt.Errorf("unknown provider %q", r.Provider),
-			Hint: `use "google", "microsoft", or a URL such as "https://login.example.org"`,
-		}
+// providerError describes an OAuth error response (RFC 6749, sections 4.1.2.1 and 5.2).
+func providerError(code, description string) error {
+	if summary, _, _ := strings.Cut(description, "\n"); summary != "" {
+		code += ": " + strings.TrimSpace(summary)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
-		strings.TrimRight(r.Provider, "/")+"/.well-known/openid-configuration", nil)
-	if err != nil {
-		return "", err
+	err := fmt.Errorf("the provider returned the error %q", code)
+	if hint := entra.Hint(entra.Code(description)); hint != "" {
+		return errhint.Add(err, hint)
 	}
-	resp, err := (&http.Client{Timeout: providerTimeout}).Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
-
-	var metadata struct {
-		Auth   string `json:"authorization_endpoint"`
-		Token  string `json:"token_endpoint"`
-		Device string `json:"device_authorization_endpoint"`
-	}
-	const maxMetadataSize = 1 << 20
-	err = json.NewDecoder(io.LimitReader(resp.Body, maxMetadataSize)).Decode(&metadata)
-	if err != nil || resp.StatusCode != http.StatusOK || metadata.Token == "" {
-		return "", fmt.Errorf("fetch the OpenID configuration from %s: %s", req.URL, resp.Status)
-	}
-	*e = oauth2.Endpoint{AuthURL: metadata.Auth, TokenURL: metadata.Token, DeviceAuthURL: metadata.Device}
-	return "offline_access", nil
+	return err
 }
 
 // deviceFlow runs the device authorization grant (RFC 8628): the user enters a code in a browser on any machine.
-func (p Prompter) deviceFlow(ctx context.Context, conf *oauth2.Config) (*oauth2.Token, error) {
-	d, err := conf.DeviceAuth(ctx)
+func (p Prompter) deviceFlow(ctx context.Context, prov provider) (*oauth2.Token, error) {
+	d, err := prov.DeviceAuth(ctx)
 	if err != nil {
 		return nil, err
 	}
 	fmt.Fprintf(p.Out,
 		"Ask the mailbox's owner to open this page, log in, and enter the code:\n\n  %s\n  %s\n\n"+
-			"Waiting for approval...\n", d.VerificationURI, d.UserCode)
-	return conf.DeviceAccessToken(ctx, d)
-}
-
-// redirectURL is a loopback redirect (RFC 8252, section 7.3). Nothing listens there; the user copies the resulting URL
-// from the browser.
-const redirectURL = "http://127.0.0.1:47475/"
-
-// codeFlow runs the authorization code grant with PKCE, and reads the redirect URL from the user.
-func (p Prompter) codeFlow(ctx context.Context, conf *oauth2.Config) (*oauth2.Token, error) {
-	conf.RedirectURL = redirectURL
-	state := oauth2.GenerateVerifier()
-	verifier := oauth2.GenerateVerifier()
-	page := conf.AuthCodeURL(state, oauth2.AccessTypeOffline, oauth2.ApprovalForce, oauth2.S256ChallengeOption(verifier))
-	fmt.Fprintf(p.Out,
-		"Ask the mailbox's owner to open this page and allow access:\n\n  %s\n\n"+
-			"The browser then fails to load a URL that starts with %s. Copy that whole URL, and paste it here.\n",
-		page, redirectURL)
-	text, err := p.ReadLine("URL: ")
-	if err != nil {
-		return nil, err
-	}
-
-	redirect, err := url.Parse(strings.TrimSpace(text))
-	if err != nil || !strings.HasPrefix(text, redirectURL) {
-		return nil, fmt.Errorf("the URL must start with %s", redirectURL)
-	}
-	q := redirect.Query()
-	if errorCode := q.Get("error"); errorCode != "" {
-		return nil, fmt.Errorf("the provider returned the error %q", errorCode)
-	}
-	if q.Get("state") != state || q.Get("code") == "" {
-		return nil, errors.New("that URL belongs to a different attempt; run the command again")
-	}
-	return conf.Exchange(ctx, q.Get("code"), oauth2.VerifierOption(verifier))
+			"%sWaiting for approval...\n", d.VerificationURI, d.UserCode, prov.deviceNote)
+	return prov.DeviceAccessToken(ctx, d)
 }

@@ -1,6 +1,7 @@
 package mailoauth
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
@@ -38,7 +39,7 @@ func codeFlow(t *testing.T, refreshToken string, edit func(url.Values)) (*api.To
 	var printed strings.Builder
 	// paste plays the user and the provider's login page: it finds the authorization URL in the printed instructions,
 	// and returns the URL to which the browser would be redirected.
-	paste := func(string) (string, error) {
+	paste := func(context.Context, string) (string, error) {
 		_, rest, _ := strings.Cut(printed.String(), provider.URL+"/auth?")
 		query, _, _ := strings.Cut(rest, "\n")
 		authQuery, err := url.ParseQuery(query)

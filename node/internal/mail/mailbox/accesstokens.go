@@ -2,6 +2,7 @@ package mailbox
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/netio/entra"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -172,8 +174,13 @@ func (m *Mailboxes) refreshAccessToken(ctx context.Context, mailbox authz.Mailbo
 		if reason == "" {
 			reason = denial.Response.Status
 		}
+		code := entra.Code(denial.ErrorDescription)
+		if code != "" {
+			reason += ": " + code
+		}
+		hint := cmp.Or(entra.Hint(code), `run "valise mailbox add --oauth" to authorise access again`)
 		return nil, errhint.Add(errkind.Invalidf("%s denied an access token for %s: %q", denial.Response.Request.URL.Host,
-			mailbox.Address, reason), `run "valise mailbox add --oauth" to authorise access again`)
+			mailbox.Address, reason), hint)
 	}
 	return token, err
 }
