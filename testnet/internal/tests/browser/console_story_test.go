@@ -70,6 +70,9 @@ func TestFirstAdministratorNeedsOnlyTheBrowser(t *testing.T) {
 	u.click("Continue")
 	u.confirm("The account is disabled")
 	u.wantMailRefused(bob)
+	// DriveClients expects an account that has an app password.
+	_, err := u.cluster.Node(0).Admin().AddPassword(u.ctx, api.PasswordRequest{Account: ann.Address})
+	must.OK(t, err)
 	annsDrive := clustertest.DriveClients(t, u.ctx, u.cluster, ann)[0]
 	u.eventually("true", func() string {
 		return fmt.Sprint(strings.Contains(fmt.Sprint(clustertest.ListDrive(t, u.ctx, annsDrive)), offerName(bob)))
