@@ -176,7 +176,7 @@ var errorReplies = []errorReply{
 		code:     451,
 		enhanced: smtp.EnhancedCode{4, 3, 5},
 		text: "the sharing policy requires email verification, but no mailbox can send the codes: " +
-			"ask your administrator to set [mail] system",
+			"ask your administrator to set or test the system sender",
 	},
 	{
 		err:      ErrTryLater,

@@ -77,7 +77,6 @@ func (n *Node) openAuthenticator() error {
 		Confirmations:        selfService,
 		RequestPasswordReset: n.startPasswordResets(),
 		CheckQuorum:          c.CatchUp,
-		NoCodes:              n.mailboxes.Config.System == "", // verification codes are sent from the system mailbox
 		Folders:              n.folders,
 		Guesses:              failedLogins,
 		Hashes:               n.servers.budget.hashes, // the limit on concurrent password hashes
@@ -96,11 +95,8 @@ func (n *Node) openAuthenticator() error {
 	return nil
 }
 
-// startPasswordResets returns the function that queues a reset link, or nil if there is no system mailbox to send it.
+// startPasswordResets returns the function that queues a reset link.
 func (n *Node) startPasswordResets() func(authz.Address, i18n.Lang) {
-	if n.mailboxes.Config.System == "" {
-		return nil
-	}
 	resets := accounts.NewPasswordResets(n.accounts)
 	n.lifecycle.Start("password resets", resets.Run)
 	return resets.Request

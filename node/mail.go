@@ -30,6 +30,7 @@ func (c *Config) spoolDir() string {
 func (n *Node) openMail() error {
 	n.mailboxes.SendLimiter = mailbox.NewSendLimiter(n.mailboxes)
 	n.lifecycle.Start("allowance", n.mailboxes.RunSendLimiter)
+	n.mailboxes.ServeRelays()
 	n.links.OpenPublisher()
 	n.logMailProblems()
 

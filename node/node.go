@@ -250,7 +250,6 @@ func (n *Node) wireUserServices(c Config) {
 		Codes: make(chan links.CodeRequest, links.CodeQueueSize),
 		Config: links.Config{
 			Organisation:   c.Organisation,
-			Hostname:       c.mailHostname(),
 			Language:       c.pageLanguage(),
 			MaxStaleness:   time.Duration(c.Ledger.MaxStaleness),
 			Dial:           c.dial,

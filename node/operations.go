@@ -64,6 +64,8 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.AddDomain.Bind(a.AddDomain),
 		adminapi.TestDomain.Bind(a.TestDomain),
 		adminapi.SendTestMessage.Bind(a.SendTestMessage),
+		adminapi.SystemSender.Bind(a.SystemSender),
+		adminapi.SetSystemSender.Bind(a.SetSystemSender),
 		adminapi.RemoveDomain.Bind(a.RemoveDomain),
 		adminapi.Mailboxes.Bind(a.Mailboxes),
 		adminapi.AddMailbox.Bind(a.AddMailbox),

@@ -31,7 +31,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Chats admin.Check admin.MailProblems admin.Domains admin.DriveFiles admin.Export admin.Files admin.FindDuplicate admin.Groups
 		admin.Holds admin.Links admin.LostFiles admin.Mailboxes admin.MailboxesOf admin.Original admin.Outbox
 		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox admin.Operations
-		admin.TestDomain
+		admin.TestDomain admin.SystemSender
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		admin.Overview admin.SiteConnections
@@ -72,6 +72,8 @@ var outsideRestoreModel = map[string]string{
 		admin.CreateGroup admin.RenameGroup admin.DeleteGroup`,
 	"writes the same record as user.EditLink": `
 		admin.UnlockLink`,
+	"TestRestoreKeepsTheSystemSender restores it": `
+		admin.SetSystemSender`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

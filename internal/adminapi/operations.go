@@ -122,6 +122,10 @@ var (
 	TestDomain = call[apitypes.DomainRequest, apitypes.MailServer]("/v1/domains/test")
 	// SendTestMessage sends a message with a small attachment through the gateway.
 	SendTestMessage = call[apitypes.TestMessageRequest, apitypes.SendResult]("/v1/mail/test")
+	// SystemSender returns the address for Valise's own mail.
+	SystemSender = query[apitypes.SystemSender]("/v1/mail/sender")
+	// SetSystemSender sets that address, if a test message from it is accepted.
+	SetSystemSender = call[apitypes.SystemSenderRequest, apitypes.SystemSenderTest]("/v1/mail/sender/set")
 	// RemoveDomain removes a domain.
 	RemoveDomain = action[apitypes.DomainName]("/v1/domains/remove")
 	// Mailboxes lists mailboxes.

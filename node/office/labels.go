@@ -61,6 +61,7 @@ var eventMessages = map[string]i18n.Key{
 	"link.changed":             "audit.event.link.changed",
 	"policy.changed":           "audit.event.policy.changed",
 	"mail.rules_changed":       "audit.event.mail.rules_changed",
+	"mail.sender_changed":      "audit.event.mail.sender_changed",
 	"login.policy_changed":     "audit.event.login.policy_changed",
 	"scim.changed":             "audit.event.scim.changed",
 	"branding.changed":         "audit.event.branding.changed",

@@ -7,9 +7,10 @@ import (
 )
 
 const (
-	mailPath      = "/admin/mail"
-	mailRulesPath = mailPath + "/rules"
-	outboxPath    = mailPath + "/outbox"
+	mailPath         = "/admin/mail"
+	mailRulesPath    = mailPath + "/rules"
+	outboxPath       = mailPath + "/outbox"
+	systemSenderPath = mailPath + "/sender"
 )
 
 // maxRuleForm fits the largest rule in percent-encoding.
@@ -20,6 +21,7 @@ func (p *Pages) mailRoutes() []route {
 	newDomain := formPage(mailPath+"/new", showDomain)
 	domain := formPage(mailPath+"/domains/{name}", showDomain)
 	test := formPage(mailPath+"/test", showTestMessage)
+	sender := formPage(systemSenderPath, showSystemSender)
 	rules := page(mailRulesPath, showMailRules)
 	newRule := formPage(mailPath+"/new-rule", showMailRule)
 	rule := formPage(mailRulesPath+"/{name}", showMailRule)
@@ -28,13 +30,14 @@ func (p *Pages) mailRoutes() []route {
 	explain := formPage(mailPath+"/explain", showExplain)
 	outbox := page(outboxPath, showOutbox)
 	routes := []route{
-		domains, newDomain, domain, test, rules, newRule, rule, pilot, exempt, explain, outbox,
+		domains, newDomain, domain, test, sender, rules, newRule, rule, pilot, exempt, explain, outbox,
 		page(mailPath+"/trace", showTrace),
 		newDomain.action(mailPath+"/new", saveDomain),
 		domain.action(mailPath+"/domains/{name}", saveDomain),
 		domains.action(mailPath+"/test-domain", testDomain),
 		domains.action(mailPath+"/remove-domain", removeDomain),
 		test.action(mailPath+"/test", sendTestMessage),
+		sender.action(systemSenderPath, saveSystemSender),
 		rules.action(mailPath+"/mode", setMailMode),
 		rules.action(mailPath+"/move-rule", moveMailRule),
 		rules.action(mailPath+"/remove-rule", removeMailRule),

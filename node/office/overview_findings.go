@@ -31,6 +31,8 @@ func remedyFor(l web.Lang, check string) remedy {
 		return remedy{"/admin/backups", l.T("console.overview.remedy.backups")}
 	case "next hop", "mail to administrators":
 		return remedy{"/admin/mail", l.T("console.overview.remedy.mail")}
+	case "system mail", "system mailbox":
+		return remedy{systemSenderPath, l.T("console.overview.setup.sender")}
 	case "cluster mail rules":
 		return remedy{"/admin/mail/rules", l.T("console.overview.remedy.rules")}
 	case "outbox":

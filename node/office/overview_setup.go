@@ -31,6 +31,11 @@ func newChecklist(l web.Lang, o apitypes.Overview) *checklist {
 		Text:  l.T("console.overview.setup.server_text"),
 		Page:  "/admin/mail/new",
 	}, {
+		Done:  o.Setup.SystemSender,
+		Title: l.T("console.overview.setup.sender"),
+		Text:  l.T("console.overview.setup.sender_text"),
+		Page:  systemSenderPath,
+	}, {
 		Done:  o.Setup.Message,
 		Title: l.T("console.overview.setup.message"),
 		Text:  l.T("console.overview.setup.message_text"),

@@ -7,6 +7,7 @@ import (
 	"net/url"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -22,10 +23,18 @@ type Confirmations interface {
 	Confirm(ctx context.Context, caller Caller, challenge, code string) error
 }
 
+// hasSystemSender is true unless Config.Mailboxes reports that there is none.
+func (auth *Authenticator) hasSystemSender() bool {
+	source, ok := auth.config.Mailboxes.(mailhooks.SystemSenderSource)
+	return !ok || source.HasSystemSender()
+}
+
+func (auth *Authenticator) canSendCodes() bool { return !auth.config.NoCodes && auth.hasSystemSender() }
+
 // confirmationAddress returns the address for an account's reauthentication codes. It returns "" if the account has a
 // password or passkey, has no address, or codes are disabled.
 func (auth *Authenticator) confirmationAddress(id authz.AccountID) (address string) {
-	if auth.config.Confirmations == nil || auth.config.NoCodes {
+	if auth.config.Confirmations == nil || !auth.canSendCodes() {
 		return ""
 	}
 	_ = auth.config.Ledger.View(func(tx authz.Reader) error { // on error, just do not offer a code

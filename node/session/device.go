@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -154,7 +155,7 @@ func (pages *Pages) pendingDeviceRequest(r *http.Request, caller Caller, typed s
 		return request, &waitError{wait: wait, err: errThrottled}
 	}
 
-	code := strings.NewReplacer("-", "", " ", "").Replace(strings.ToUpper(typed))
+	code := strings.ToUpper(textinput.Code(typed))
 	// Fresh first catches up with the cluster, since another node may have stored the request.
 	err = pages.auth.config.Ledger.Fresh(r.Context(), func(tx authz.Reader) (err error) {
 		request, err = authz.LoadDeviceRequest(tx, code, now)

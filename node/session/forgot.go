@@ -13,6 +13,17 @@ type forgotView struct {
 	Sent             bool
 }
 
+// ifSystemSender hides a page while no system sender is set.
+func (pages *Pages) ifSystemSender(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !pages.auth.hasSystemSender() {
+			pages.reject(w, r, http.StatusNotFound, "not found", i18n.Key("error.not_found"))
+			return
+		}
+		next(w, r)
+	}
+}
+
 func (pages *Pages) showForgotPassword(w http.ResponseWriter, r *http.Request) {
 	pages.sendForgotPassword(w, r, http.StatusOK, forgotView{Sent: r.FormValue("sent") != ""})
 }

@@ -98,8 +98,8 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("GET /welcome", pages.showWelcome)
 	pages.mountOAuth(mux)
 	if pages.auth.config.RequestPasswordReset != nil {
-		mux.HandleFunc("GET /login/forgot", pages.showForgotPassword)
-		mux.HandleFunc("POST /login/forgot", pages.form(pages.requestPasswordReset))
+		mux.HandleFunc("GET /login/forgot", pages.ifSystemSender(pages.showForgotPassword))
+		mux.HandleFunc("POST /login/forgot", pages.ifSystemSender(pages.form(pages.requestPasswordReset)))
 	}
 	if pages.auth.config.Provider != nil {
 		mux.HandleFunc("GET /login/with/{provider}", pages.startProviderLogin)

@@ -512,7 +512,7 @@ func (pages *Pages) showWelcome(w http.ResponseWriter, r *http.Request) {
 
 	v := welcomeView{
 		Next:   safeRedirectPath(cmp.Or(r.FormValue("next"), pages.Home)),
-		Adding: pages.auth.config.Mailboxes != nil && !pages.auth.config.NoCodes,
+		Adding: pages.auth.config.Mailboxes != nil && pages.auth.canSendCodes(),
 	}
 	err = pages.auth.config.Ledger.View(func(tx authz.Reader) error {
 		a, err := authz.LoadAccount(tx, caller.Account)

@@ -128,6 +128,7 @@ var table = map[string][]Kind{
 	},
 	"node/internal/mail/mailbox": {
 		{"nya", 1, Dropped, Unwatched, "attempt to send files again"},
+		{"nyf", 1, Dropped, Unwatched, "failed route for system mail"},
 		{"nym", 1, Dropped, Unwatched, "daily count of messages"},
 		{"nyq", 1, Dropped, Unwatched, "notice about a full quota"},
 		{"nyr", 1, Dropped, Unwatched, "daily count of recipients"},
@@ -189,6 +190,7 @@ var table = map[string][]Kind{
 	},
 	"node/internal/state/orgsettings": {
 		{"nib", 1, Restored, Unwatched, "branding"},
+		{"nie", 1, Restored, Watched, "system sender"},
 		{"nil", 1, Restored, Unwatched, "logo"},
 		{"nim", 1, Restored, Watched, "mail rules"},
 		{"nip", 4, Restored, Watched, "sharing policy"},

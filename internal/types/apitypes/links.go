@@ -123,6 +123,9 @@ type LinkStatus struct {
 	UploadedBytes int64 `json:"uploaded_bytes,omitempty"` // includes unfinished uploads
 
 	Subject string `json:"subject,omitempty"` // of the message; only in the owner's list of links
+
+	// Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links.
+	CodesFailing bool `json:"codes_failing,omitempty"`
 }
 
 // DefaultUploadLimit is the total size in bytes of the files that a link accepts, unless its owner sets another limit.

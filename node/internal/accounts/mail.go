@@ -26,7 +26,7 @@ const (
 func (a Admin) SendInvitation(ctx context.Context, invited apitypes.AccountInvited, lang i18n.Lang) apitypes.AccountInvited {
 	ctx, cancel := context.WithTimeout(ctx, mailTimeout)
 	defer cancel()
-	sender, _ := a.FirstAddress(a.By, "") // without one, the system mailbox sends it
+	sender, _ := a.FirstAddress(a.By, "") // without one, the system sender is used
 	to, err := a.FirstAddress(authz.AccountID(invited.Account), invited.Account)
 	if err == nil {
 		notice := mailbox.Notice{Account: a.By, Sender: sender, To: to, Lang: lang}
@@ -90,7 +90,7 @@ func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
 	secret := authz.NewSecret()
 	invitation := authz.Invitation{Hash: secret.Hash(), Created: c.Now(), Expires: c.Now().Add(resetTTL)}
 	event := c.NewEvent(adminlog.ResetRequested)
-	notice := mailbox.Notice{Lang: r.lang} // it has no sender, so the system mailbox sends it
+	notice := mailbox.Notice{Lang: r.lang} // it has no sender, so the system sender is used
 	err := c.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		box, err := authz.FindMailbox(tx, r.address)
 		if errors.Is(err, authz.ErrNotFound) {

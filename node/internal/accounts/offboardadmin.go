@@ -406,15 +406,17 @@ func (a Admin) offboardingWarnings(
 			`. Their links will not open for anybody. If the mailbox is kept or handed over, run "valise mailbox unslim" `+
 			"before the colleague deletes files, and before the address passes to a successor.")
 	}
-	// The system mailbox is the one from which Valise sends verification codes and notices.
 
-	systemAddress := a.Service.Mailboxes.Config.System
-	if links.needVerification > 0 && systemAddress == "" {
+	systemSenders, err := a.Service.Mailboxes.SystemSenders(tx)
+	if err != nil {
+		return nil, err
+	}
+	if links.needVerification > 0 && len(systemSenders) == 0 {
 		warnings = append(warnings, fmt.Sprintf("%d of the kept links require email verification, and their codes "+
-			"can no longer be sent from this user's mailbox. Set [mail] system in the config.", links.needVerification))
+			`can no longer be sent from this user's mailbox. Run "valise setup --system-sender ADDRESS".`, links.needVerification))
 	}
 
-	aboutMailboxes, err := mailboxWarnings(tx, id, systemAddress)
+	aboutMailboxes, err := mailboxWarnings(tx, id, systemSenders)
 	if err != nil {
 		return nil, err
 	}
@@ -433,16 +435,16 @@ func countFilesWithMembers(tx authz.Reader, owner authz.AccountID) (count int) {
 	return count
 }
 
-// mailboxWarnings warns if the account has the system mailbox, or an address that another account had before.
-func mailboxWarnings(tx authz.Reader, id authz.AccountID, systemAddress string) ([]string, error) {
+// mailboxWarnings warns if the account has the system sender, or an address that another account had before.
+func mailboxWarnings(tx authz.Reader, id authz.AccountID, systemSenders []authz.Address) ([]string, error) {
 	var warnings []string
 	for mailbox, err := range authz.Mailboxes(tx, id) {
 		if err != nil {
 			return nil, err
 		}
-		if address, err := authz.ParseAddress(systemAddress); err == nil && mailbox.Has(address) {
-			warnings = append(warnings, fmt.Sprintf("%s is the system mailbox, so codes and notices can no longer "+
-				"be sent from it. Change [mail] system in the config.", address))
+		if i := slices.IndexFunc(systemSenders, mailbox.Has); i >= 0 {
+			warnings = append(warnings, fmt.Sprintf("%s is the system sender, so codes and notices can no longer "+
+				`be sent from it. Choose another with "valise setup --system-sender ADDRESS".`, systemSenders[i]))
 		}
 		former, err := authz.FormerOwners(tx, mailbox.Address)
 		if err != nil {

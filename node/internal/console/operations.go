@@ -48,6 +48,7 @@ var reading = []adminapi.Operation{
 	// Mail
 	adminapi.Domains,
 	adminapi.Mailboxes,
+	adminapi.SystemSender,
 	adminapi.MailRules,
 	adminapi.MailDecisions,
 	adminapi.Outbox,    // pages show only the status codes of replies
@@ -72,6 +73,7 @@ var changing = []adminapi.Operation{
 	adminapi.TestDomain,
 	adminapi.RemoveDomain,
 	adminapi.SendTestMessage,
+	adminapi.SetSystemSender,
 	adminapi.ChangeMailRules,
 	adminapi.ExplainMail,
 	adminapi.ChangeOutbox,

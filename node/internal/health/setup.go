@@ -23,7 +23,12 @@ func (c *Collector) setupProgress(recent apitypes.MailStats) (p apitypes.SetupPr
 		if err != nil {
 			return err
 		}
-		p.Users, err = hasSeveralAccounts(tx)
+		sender, err := c.Mailboxes.SystemSenderStatus(tx)
+		if err != nil {
+			return err
+		}
+		p.SystemSender = sender.Address != "" && sender.Problem == ""
+		p.Users, err = hasSeveralAccounts(tx, authz.Address(sender.Address))
 		if err != nil {
 			return err
 		}
@@ -38,13 +43,15 @@ func (c *Collector) setupProgress(recent apitypes.MailStats) (p apitypes.SetupPr
 	return p, err
 }
 
-func hasSeveralAccounts(tx *replication.Tx) (bool, error) {
+// hasSeveralAccounts does not count the system sender's account, unless it has a role.
+func hasSeveralAccounts(tx *replication.Tx, systemSender authz.Address) (bool, error) {
+	system, _ := authz.FindMailbox(tx, systemSender) // it may have no account
 	active := 0
 	for account, err := range authz.Accounts(tx) {
 		if err != nil {
 			return false, err
 		}
-		if account.CanLogIn() {
+		if account.CanLogIn() && (account.ID != system.Account || account.Office != 0) {
 			active++
 		}
 		if active > 1 {

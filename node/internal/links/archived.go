@@ -62,8 +62,7 @@ func (l *Links) Archive(
 
 // OwnerCanVerify reports whether a mailbox's user can log in or be sent a verification code.
 func (l *Links) OwnerCanVerify(ctx context.Context, account authz.AccountID, box authz.Address) bool {
-	_, _, err := l.Mailboxes.MailboxForCodes(ctx, account, box)
-	return err == nil || !l.hasNoLogin(account)
+	return !l.hasNoLogin(account) || l.Mailboxes.CheckCanSend(ctx, account, box) == nil
 }
 
 // ReusableFiles returns the attachments of an archived message that are still in the account's own drive and not in the

@@ -7,16 +7,15 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/replication"
 )
@@ -39,9 +38,9 @@ const (
 	CodeMailers   = 4  // concurrent code deliveries per node
 	CodeQueueSize = 32 // requests that can wait for a mailer
 
-	maxCodeInput        = 64 // bytes
-	codeCleanupBatch    = 20 // old code records that each new request deletes
-	codeRequestIDLength = 16 // bytes
+	maxCodeInput        = 160 // bytes
+	codeCleanupBatch    = 20  // old code records that each new request deletes
+	codeRequestIDLength = 16  // bytes
 )
 
 var errPanic = errkind.Errorf(errkind.Internal, "panic")
@@ -159,11 +158,6 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 	if landing.Grant.Archived {
 		landing.Sender = req.To // the owner's address may have changed
 	}
-	from, hop, err := l.Core.Mailboxes.MailboxForCodes(ctx, landing.Grant.Account, landing.Sender)
-	if err != nil {
-		l.Core.Mailboxes.CodeFailure.Record(landing.Sender, req.At, err)
-		return err
-	}
 
 	// Count the request. The rate limit decides which kind of code is sent, if any.
 	var kind authz.CodeKind
@@ -192,7 +186,6 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 	}
 
 	mail := mailbox.CodeMail{
-		From:         from,
 		To:           req.To,
 		Sender:       landing.Sender,
 		Organisation: l.Core.Mailboxes.OrganisationName(),
@@ -200,7 +193,7 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 		Lang:         req.lang,
 		At:           req.At,
 		ID:           req.ID,
-		Host:         l.Core.Config.Hostname,
+		Host:         l.Core.Mailboxes.Config.Hostname,
 		Long:         kind == authz.LongCode,
 	}
 	// For incoming mail, name the outside author instead of the mailbox that received it.
@@ -211,13 +204,7 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 		mail.Files = append(mail.Files, f.Name)
 	}
 
-	err = mailgw.Submit(ctx, mailgw.Submission{Hostname: l.Core.Config.Hostname, Dial: l.Core.Config.Dial}, hop,
-		string(from), string(req.To), mail.Message())
-	if ctx.Err() == nil {
-		// This feeds a warning in the node's status. A nil error clears it.
-		l.Core.Mailboxes.CodeFailure.Record(from, req.At, err)
-	}
-	return err
+	return l.Core.Mailboxes.SendCode(ctx, landing.Grant.Account, landing.Sender, mail)
 }
 
 // TryCode checks the code in input, and returns a proof of the address if it is correct. Only a client with the correct
@@ -274,7 +261,8 @@ func (l Library) VerifyCode(ctx context.Context, r linktypes.Request, request ma
 		return "", err
 	}
 
-	if isRecipient && l.isLongCode(to, authz.ParseSecret(input)) {
+	entered := textinput.Code(input)
+	if isRecipient && l.isLongCode(to, authz.ParseSecret(entered)) {
 		return l.IssueProof(r, to)
 	}
 	claims, err := authz.VerifySignature(r.Token, l.Core.Cluster.SigningKeys)
@@ -288,7 +276,6 @@ func (l Library) VerifyCode(ctx context.Context, r linktypes.Request, request ma
 
 	var correct bool
 	now := l.Core.Cluster.Now()
-	entered := strings.Join(strings.Fields(input), "")
 	requestID := [codeRequestIDLength]byte(request.ID)
 	err = l.Core.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
 		correct, err = authz.TryCode(tx, claims.Grant, to, requestID, request.At, now, want, entered)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -48,17 +49,16 @@ func (w *UnverifiedWarning) String() string {
 		`be sent a verification code (%v)`, w.box, w.reason)
 }
 
-// incomingTerms returns the terms for links in a mailbox's incoming mail. They are unrestricted if the user has no way
-// to verify the address.
+// incomingTerms returns the terms for links in a mailbox's incoming mail. They are unrestricted if nothing is set up with
+// which the user could verify the address. A route that fails does not lift the restriction: Terms.check then rejects the
+// links, and the message keeps its attachments.
 func (l *Links) incomingTerms(ctx context.Context, account authz.AccountID, box authz.Address) Terms {
-	restricted := Terms{To: []authz.Address{box}, Proof: true} // Proof requires the address to be verified
-	_, _, codeErr := l.Mailboxes.MailboxForCodes(ctx, account, box)
-	if codeErr != nil { // no verification code can be sent
-		if l.hasNoLogin(account) {
-			l.UnverifiedWarning.record(box, codeErr)
+	restricted := Terms{To: []authz.Address{box}, Proof: true, viaLogin: !l.hasNoLogin(account)}
+	if !restricted.viaLogin {
+		if err := l.Mailboxes.CheckCanSend(ctx, account, box); errors.Is(err, mailbox.ErrNoSystemRoute) {
+			l.UnverifiedWarning.record(box, err)
 			return Terms{}
 		}
-		restricted.viaLogin = true
 	}
 	l.UnverifiedWarning.record(box, nil)
 	return restricted

@@ -47,7 +47,6 @@ type Links struct {
 // Config holds the operator's settings for links.
 type Config struct {
 	Organisation   string
-	Hostname       string        // EHLO name for sending verification codes
 	Language       i18n.Lang     // default language of pages
 	MaxStaleness   time.Duration // maximum age of this node's copy of the ledger; 0: unlimited
 	Dial           func(ctx context.Context, network, addr string) (net.Conn, error)

@@ -211,6 +211,7 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 				resp.Next = cursorAfter(last)
 				return nil
 			}
+			status.CodesFailing = status.Proof && status.State == linkstate.Open && a.Core.Mailboxes.CannotSend(tx, account, g.Sender)
 			if a.withSubjects {
 				status.Subject = a.Core.subjectOf(tx, g.Sending)
 			}

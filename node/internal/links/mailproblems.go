@@ -76,37 +76,43 @@ func (l *Links) MailProblems(
 	if err != nil {
 		return nil, err
 	}
-	forNewAccounts, err := policyFor(tx, "")
+	failure, err := l.Mailboxes.Failure(tx)
 	if err != nil {
 		return nil, err
 	}
+	if failure != "" {
+		findings = append(findings, apitypes.Finding{
+			Check:   "system mail",
+			Level:   apitypes.Failure,
+			What:    failure,
+			Why:     "recipients cannot open links that need a verification code, and mail that needs such links is deferred",
+			Mend:    mailbox.SystemSenderHint,
+			Cluster: true,
+		})
+	}
 
 	for _, node := range nodes {
-		problem := mailbox.CheckSystem(tx, node.MailSystem)
+		problem := l.Mailboxes.CheckSystemSender(tx, node.MailSystem)
 		if problem == nil {
 			continue
 		}
 		f := apitypes.Finding{
-			Check: "system mailbox",
-			About: node.Node,
-			Level: apitypes.Warning,
-			What:  fmt.Sprintf("the sharing policy requires email verification for mail, but on %s, %v", node.Node, problem),
-			Mend: `give an active account's mailbox a server with "valise mailbox add", ` +
-				"set [mail] system to its address in that node's valise.toml, and restart the node",
+			Check:   "system mailbox",
+			About:   node.Node,
+			Level:   apitypes.Warning,
+			What:    fmt.Sprintf("the sharing policy requires email verification for mail, but on %s, %v", node.Node, problem),
+			Mend:    mailbox.SystemSenderHint,
 			Cluster: true,
 		}
 		switch {
-		case len(node.Connectors) > 0 && mailNeedsVerification(forNewAccounts):
-			f.Level = apitypes.Failure
-			f.Why = "its connector defers mail that needs links, unless the sender's mailbox has a server to send the codes"
-		case node.HasFilter && senders.noServer.count > 0:
+		case node.HasFilter && senders.noServer.count > 0 && !errors.Is(problem, mailbox.ErrNoStoredLogin):
 			f.Level = apitypes.Failure
 			f.Why = fmt.Sprintf("its filter defers mail from %s that needs links, because no codes can be sent", senders.noServer)
 		case senders.noServer.count > 0:
 			f.Why = fmt.Sprintf("it cannot send codes for the links of %s", senders.noServer)
 		case senders.noLogin.count > 0:
 			f.Why = fmt.Sprintf("it has no stored login to send codes for the links of %s", senders.noLogin)
-		case node.MailSystem != "":
+		case !errors.Is(problem, mailbox.ErrNoSystemSender):
 			f.What = fmt.Sprintf("on %s, %v", node.Node, problem)
 			f.Why = "it cannot send codes and notices for users without a mail server"
 		default:
@@ -125,7 +131,7 @@ func (s senderSurvey) quotaFindings() (findings []apitypes.Finding) {
 			Level:   apitypes.Warning,
 			What:    fmt.Sprintf("%s could not be notified by email of a full quota", s.notNotified),
 			Why:     "their mail keeps its attachments, and only My account tells them so",
-			Mend:    `raise the quota with "valise account quota", or set [mail] system to a mailbox that has a server`,
+			Mend:    `raise the quota with "valise account quota", or ` + mailbox.SystemSenderHint,
 			Cluster: true,
 		})
 	}
@@ -176,15 +182,19 @@ func (l *Links) surveySender(tx *replication.Tx, account authz.AccountID, survey
 		if err != nil {
 			return err
 		}
+		needsPassword, err := mailbox.NeedsPassword(tx, box)
+		if err != nil {
+			return err
+		}
 		if isFull {
 			survey.overQuota.add(box.Address)
 			isFull = false // one address for each account
 		}
 		switch {
-		case !mailNeedsVerification(policy):
+		case !mailNeedsVerification(policy), len(l.Mailboxes.RelayNodes(tx, box.Address)) > 0:
 		case box.NextHop == "":
 			survey.noServer.add(box.Address)
-		case box.ProvenHow == authz.ByServer && box.User == "":
+		case needsPassword:
 			survey.noLogin.add(box.Address)
 		}
 	}

@@ -23,7 +23,7 @@ type Terms struct {
 	To           []authz.Address // the recipients
 	Each         bool            // create a separate link for each recipient
 	Proof        bool            // require email verification
-	viaLogin     bool            // recipients verify by logging in, because codes cannot be sent
+	viaLogin     bool            // recipients can log in, so the link works even if codes cannot be sent
 	PassOn       bool            // holders may derive more restricted links
 	followNewest bool            // serve later versions even of a file in a shared folder or in several messages
 	forMessage   bool            // the sender's mail client puts the link into a message
@@ -165,15 +165,14 @@ func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 		}
 	}
 	if t.Proof && !t.viaLogin {
-		_, _, err := l.Mailboxes.MailboxForCodes(ctx, s.Account, s.From)
-		return err
+		return l.Mailboxes.CheckCanSend(ctx, s.Account, s.From, t.To...)
 	}
 	return nil
 }
 
 // checkCanNotify fails unless a mailbox can send notices to the owner of a link.
 func (l *Links) checkCanNotify(ctx context.Context, account authz.AccountID, sender authz.Address) error {
-	if _, _, err := l.Mailboxes.MailboxForCodes(ctx, account, sender); err != nil {
+	if err := l.Mailboxes.CheckCanSend(ctx, account, sender); err != nil {
 		return &errhint.Summary{Text: "you cannot be notified, because no mail server is set up for your address", Err: err}
 	}
 	return nil

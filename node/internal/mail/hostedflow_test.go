@@ -273,38 +273,3 @@ func TestFullQuotaSendsUnchangedAndNotifiesOnce(t *testing.T) {
 	r.wantMessages(1, "zoe") // a bounce
 	nodetest.WantEqual(t, "findings", mailFindings(t, n, "quota"), "warning: the quota of zoe@example.org is used up\n")
 }
-
-func TestVerificationWithoutASystemMailboxIsReported(t *testing.T) {
-	t.Parallel()
-	const system = "valise@example.org"
-	r, n := startRelay(t, system)
-	ctx, admin := t.Context(), n.Admin()
-	wantStopped := func(reason string) {
-		t.Helper()
-		r.wantReply(0, newQueuedMail("ann", "", "bob"), "451", "[mail] system")
-		if got := mailFindings(t, n, "system mailbox"); !nodetest.ContainsAll(got, "failure", reason) {
-			t.Errorf("got the findings %q, want %q", got, reason)
-		}
-	}
-	for _, change := range []api.SettingsChange{
-		{PublicLinks: new("nobody")},
-		{PublicLinks: new("everyone"), Require: new(api.Protection("password"))},
-		{Require: new(api.Protection("either"))},
-	} {
-		must.Value[api.Settings](t)(admin.ChangeSettings(ctx, change))
-		wantStopped("is not a mailbox")
-	}
-	must.Value[api.AccountAdded](t)(admin.AddAccount(ctx, api.AccountRequest{Address: system}))
-	wantStopped("has no mail server")
-	must.OK(t, admin.AddMailbox(ctx, api.MailboxRequest{Account: system, Address: system, NextHop: r.addr, TLS: "none"}))
-	must.OK(t, r.attempt(0, newQueuedMail("ann", "", "bob")))
-	nodetest.WantEqual(t, "findings", mailFindings(t, n, "system mailbox"), "")
-	must.Value[api.AccountStatus](t)(admin.ChangeAccount(ctx, api.ChangeAccountRequest{Account: system, Status: "disabled"}))
-	wantStopped("not active")
-
-	nodetest.JoinNode(t, n, r.addConnector)
-	nodetest.Eventually(t, "a failure for the node without the setting", func() bool {
-		got := mailFindings(t, n, "system mailbox")
-		return strings.Count(got, "failure") == 2 && strings.Contains(got, "is not set")
-	})
-}

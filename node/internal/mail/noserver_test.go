@@ -94,7 +94,7 @@ func TestAMailboxWithoutAServer(t *testing.T) {
 func TestSettingsPageWarnsThatNoCodesCanBeSent(t *testing.T) {
 	t.Parallel()
 	tab := nodetest.NewTab(t, nodetest.New(t)).LogInAsAdmin("admin@example.org")
-	tab.Open("/settings").Submit("/settings/policy", "require", "either", "public", "everyone").WantText("[mail] system is not set")
+	tab.Open("/settings").Submit("/settings/policy", "require", "either", "public", "everyone").WantText("no system sender is set")
 }
 
 func TestEditingALinkRefusesNotifyWithoutAMailServer(t *testing.T) {

@@ -60,6 +60,9 @@ func formatLinkState(link api.LinkStatus) string {
 	if link.Proof {
 		state += ", requires email verification"
 	}
+	if link.CodesFailing {
+		state += ", but codes cannot be sent"
+	}
 	if link.Locked {
 		state += ", locked until its owner sets a password again"
 	} else if link.Password {

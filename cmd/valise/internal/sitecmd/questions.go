@@ -143,15 +143,17 @@ var questions = []question{
 		text:         `The administrator's email address, or "none"`,
 		explanation:  "The administrator manages Valise in the browser, and is emailed when a check fails.",
 		defaultValue: constant(none),
-		check: func(_ context.Context, _ answers, input string) (string, string, error) {
-			if input == none {
-				return none, "", nil
-			}
-			address, err := authz.ParseTypedAddress(input)
-			return string(address), "", err
-		}},
-
+		check:        checkAddress},
 	backupQuestion,
+	systemSenderQuestion,
+}
+
+func checkAddress(_ context.Context, _ answers, input string) (string, string, error) {
+	if input == none {
+		return none, "", nil
+	}
+	address, err := authz.ParseTypedAddress(input)
+	return string(address), "", err
 }
 
 func parseHostName(input string) (string, error) {
@@ -227,7 +229,7 @@ func (s *setup) collectAnswers(ctx context.Context, existing answers) (answers, 
 	if interactive && len(existing) > 0 {
 		s.printLine(
 			"This node is already set up. Press Enter to keep a value. " +
-				`"none" leaves the mail server, the administrators and the backups unchanged.`)
+				`"none" leaves the mail server, the administrators, the backups and the system sender unchanged.`)
 	}
 
 	result := answers{}

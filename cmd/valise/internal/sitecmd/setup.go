@@ -303,8 +303,8 @@ func (s *setup) save(before node.Config) (changed []string, err error) {
 	return changed, atomicfile.Write(vfs.Default, s.configFile(), text.Bytes())
 }
 
-// configureCluster adds the mail server and the administrator. If the node is not running, it is opened temporarily
-// without its web and mail listeners.
+// configureCluster sets the mail server, the administrator and the mail settings. If the node is not running, it is
+// opened temporarily without its web and mail listeners.
 func (s *setup) configureCluster(ctx context.Context, chosen answers) (running bool, err error) {
 	mailServer, admin := chosen["next-hop"], chosen["admin"]
 	if mailServer == none {
@@ -319,7 +319,8 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 		_, err := adminapi.Status.On(s.Client())(ctx)
 		running = err == nil
 	}
-	if mailServer == "" && admin == "" {
+	sender := cmp.Or(chosen["system-sender"], none)
+	if mailServer == "" && admin == "" && sender == none {
 		return running, nil
 	}
 
@@ -342,7 +343,14 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 		}
 	}
 	if admin != "" {
-		return running, s.addAdministrator(ctx, client, admin)
+		if err := s.addAdministrator(ctx, client, admin); err != nil {
+			return running, err
+		}
+	}
+	if sender != none {
+		if err := s.setSystemSender(ctx, client, sender, admin); err != nil {
+			return running, fmt.Errorf("the node is set up, but its system sender is not: %w", err)
+		}
 	}
 	return running, nil
 }
@@ -449,13 +457,17 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 		s.printLine("\nA backup is useless without the keys. Export them, and store the file away from the cluster:\n")
 		s.printLine("    valise backup keys%s keys.age", dirFlag)
 	}
+	if !s.nodeExists && chosen["system-sender"] == none {
+		s.printLine("\nVerification codes, invitations and alerts need a sender. Once a mail server is connected, run:\n")
+		s.printLine("    valise setup%s --system-sender ADDRESS", dirFlag)
+	}
 	if admin := cmp.Or(chosen["admin"], none); admin != none {
 		s.printLine("\nTo get a login link for the administrator, run:\n\n    valise account invite%s %s", dirFlag, admin)
 		s.printLine("\nThe link leads to the administration console, where a checklist shows what is left to set up.")
 		if mailServer := cmp.Or(chosen["next-hop"], none); mailServer != none {
 			s.printLine(
 				"\nIf %s requires a login, store the mailbox's password. "+
-					"The node needs it to email warnings, and to forward mail that is sent with the app password:\n", mailServer)
+					"The node needs it to forward mail that is sent with the app password:\n", mailServer)
 			s.printLine("    valise mailbox add%s --next-hop %s --tls %s --user %s %[4]s", dirFlag, mailServer, tlsModeFor(mailServer), admin)
 		}
 	} else if !s.nodeExists && s.ticket == "" {

@@ -30,6 +30,7 @@ func settings() []settingKind {
 		{name: "sharing policy", key: orgsettings.PolicyKey, tightens: tightensSharingPolicy},
 		{name: "login policy", key: authz.LoginPolicyKey(), tightens: tightensLoginPolicy},
 		{name: "mail rules", key: orgsettings.MailRulesKey},
+		{name: "system sender", key: orgsettings.SystemSenderKey},
 		{name: "scim", key: provisioning.SettingsKey, tightens: tightensSCIMSettings},
 	}
 }

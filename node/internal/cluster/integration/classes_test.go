@@ -52,6 +52,7 @@ var fullNodeProtocols = map[string]map[string]dht.Class{
 		"join/1":             dht.TicketHolder,
 		"audit/1":            dht.Member,
 		"mail-relay/1":       dht.Member,
+		"system-mail/1":      dht.Member,
 		"mailstats/1":        dht.Member,
 	},
 	"ledger": {

@@ -409,9 +409,13 @@ func (r *Reporter) warnServices(s apitypes.Status, warn warnFunc) {
 	if warning := r.Config.Certificate(); warning != "" {
 		warn("%s", warning)
 	}
-	if problem := r.Mailboxes.CodeFailure.String(); problem != "" {
-		warn("%s", problem)
-	}
+	_ = r.Cluster.Ledger.View(func(tx *replication.Tx) error { // the health checks report an error
+		failure, err := r.Mailboxes.Failure(tx)
+		if failure != "" {
+			warn("%s; %s", failure, mailbox.SystemSenderHint)
+		}
+		return err
+	})
 	if problem := r.Blobs.Scanner.Warning(); problem != "" {
 		warn("%s", problem)
 	}

@@ -97,7 +97,7 @@ func TestCodesGoToRecipientsOnly(t *testing.T) {
 	}
 }
 
-// If a code cannot be delivered, the status warns until the same mailbox delivers one.
+// If a code cannot be delivered, the status warns.
 func TestStatusWarnsOfUndeliveredCodes(t *testing.T) {
 	t.Parallel()
 	n, id, _ := nodetest.StartMailNode(t)
@@ -120,16 +120,6 @@ func TestStatusWarnsOfUndeliveredCodes(t *testing.T) {
 	})
 	if err == nil || !warned() {
 		t.Errorf("got %v, want an error and a status warning", err)
-	}
-
-	// Record with a nil error reports a successful delivery.
-	n.Mailboxes.CodeFailure.Record("other@example.org", n.Now(), nil)
-	if !warned() {
-		t.Error("a delivery from another mailbox cleared the warning")
-	}
-	n.Mailboxes.CodeFailure.Record("sender@example.org", n.Now(), nil)
-	if warned() {
-		t.Error("the warning remains after a successful delivery")
 	}
 }
 

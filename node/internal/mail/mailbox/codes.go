@@ -1,22 +1,17 @@
 package mailbox
 
 import (
-	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/zeebo/blake3"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/i18n"
-	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/replication"
 )
@@ -42,87 +37,6 @@ type CodeRequest struct {
 	At      time.Time `cbor:"3,keyasint"`
 	Millis  int64     `cbor:"4,keyasint,omitempty"` // At in Unix milliseconds, if the code is for a link
 	replication.Unknown
-}
-
-// CodeFailure remembers the last failure to send a code, for the node's status. A success from the same mailbox
-// clears it.
-type CodeFailure struct {
-	mu   sync.Mutex // guards the fields below
-	from authz.Address
-	at   time.Time
-	err  error
-}
-
-// Record records the result of sending a code.
-func (f *CodeFailure) Record(from authz.Address, at time.Time, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if err != nil || from == f.from {
-		f.from = from
-		f.at = at
-		f.err = err
-	}
-}
-
-// String describes the failure, or returns "" if there is none.
-func (f *CodeFailure) String() string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.err == nil {
-		return ""
-	}
-	return fmt.Sprintf(`a recipient's code could not be mailed from %s at %s: %v. `+
-		`Run "valise account show" to see that mailbox's server and "valise mailbox add" to change it, `+
-		`or set [mail] system in the config as a fallback for senders without one`,
-		f.from, i18n.English.Time(f.at), f.err)
-}
-
-// MailboxForCodes returns the mailbox that sends codes for an account's links: the sender's if it has a usable next
-// hop, and otherwise mail.system.
-func (m *Mailboxes) MailboxForCodes(
-	ctx context.Context, account authz.AccountID, sender authz.Address,
-) (authz.Address, mailgw.NextHop, error) {
-	hop, err := m.nextHopOf(ctx, account, sender)
-	if err == nil {
-		return sender, hop, nil
-	}
-	if m.Config.System == "" {
-		return sender, hop, errhint.Add(fmt.Errorf("no mailbox is available to send verification codes and notifications: %w", err),
-			`set a server for the sender's mailbox with "valise mailbox add", `+
-				`or set [mail] system in the config to one of the organisation's mailboxes`)
-	}
-	system, _, hop, err := m.systemMailbox(ctx)
-	return system, hop, err
-}
-
-// nextHopOf returns the mail server and the credentials with which an account sends from one of its addresses.
-func (m *Mailboxes) nextHopOf(
-	ctx context.Context, account authz.AccountID, address authz.Address,
-) (mailgw.NextHop, error) {
-	sender := mailgw.Sender{Account: string(account), Mailbox: string(address)}
-	return Directory{m}.Upstream(ctx, sender, string(address))
-}
-
-// systemMailbox looks up the mailbox configured as mail.system.
-func (m *Mailboxes) systemMailbox(
-	ctx context.Context,
-) (system authz.Address, owner authz.AccountID, hop mailgw.NextHop, err error) {
-	system, err = authz.ParseAddress(m.Config.System)
-	if err != nil {
-		return "", "", hop, fmt.Errorf("mail.system: %w", err)
-	}
-
-	var box authz.Mailbox
-	err = m.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		box, err = authz.FindMailbox(tx, system)
-		return err
-	})
-	if err != nil {
-		return "", "", hop, errhint.Add(fmt.Errorf("mail.system: %w", err),
-			`it must be an existing mailbox: create it with "valise account add" and "valise mailbox add"`)
-	}
-	hop, err = m.nextHopOf(ctx, box.Account, system)
-	return system, box.Account, hop, err
 }
 
 // keyedHash returns an HMAC of parts under a key derived from the cookie key.
@@ -171,7 +85,7 @@ func (m *Mailboxes) LongCode(address authz.Address, day time.Time) (authz.Secret
 
 // HasLongCodeLength reports whether input is too long to be a short code.
 func HasLongCodeLength(input string) bool {
-	return len(strings.Join(strings.Fields(input), "")) > shortCodeDigits
+	return len(textinput.Code(input)) > shortCodeDigits
 }
 
 // verificationsRevokedAt returns when an address's verifications were last revoked, in Unix milliseconds, or 0.

@@ -41,6 +41,11 @@ func (m CodeMail) Message() []byte {
 	}
 }
 
+func (m CodeMail) messageFrom(from authz.Address) []byte {
+	m.From = from
+	return m.Message()
+}
+
 // linkText names the sender and the files of the link that the code opens.
 func (m CodeMail) linkText() (subject, text string) {
 	files := m.Files[0]

@@ -9,20 +9,23 @@
 // has stored a newer one. An access token that the mail server rejects is replaced and retried once, because not all
 // tokens state their expiry.
 //
+// # System mail
+//
+// Codes, invitations, notices and alerts all go through sendSystemMail, which tries each route in turn and records its
+// outcome. A link that requires verification is rejected if no route is expected to work.
+//
 // # Verification codes
 //
 // Codes are never stored. They are derived from the cookie key and the address, together with either the grant and a
 // random ID of the requesting browser (a short code, six digits) or the date (a long code, 80 bits). The ledger counts
 // requests and attempts, but attempts beyond the limit write nothing.
 //
-// A code for a link is sent only to an intended recipient of that link. It comes from the sender's mailbox, or else
-// from mail.system. If neither can send, a link that requires verification is rejected before any content is stored. If
-// sending a code fails later, the node's status reports it until that mailbox sends one successfully. The sixth request
-// in a day gets the long code, which works in any browser and for any link to that address, so somebody else's failed
-// attempts cannot lock a recipient out.
+// A code for a link is sent only to an intended recipient of that link. The sixth request in a day gets the long code,
+// which works in any browser and for any link to that address, so other people's failed attempts cannot lock a recipient
+// out.
 //
 // Users add a mailbox to their account with a short code, in which the account takes the place of the grant. These
-// codes come only from mail.system, and never for the account that owns that mailbox, because the requester could
+// codes come only from a system sender, and never for the account that owns it, because the requester could
 // otherwise read the code in their Sent folder or in a bounce. Whether the address is already taken is checked only
 // after a correct code. Any reader of a shared mailbox or mailing list can claim it first; an administrator can undo
 // that with "valise mailbox remove".
@@ -63,14 +66,14 @@ type Mailboxes struct {
 	oneTimeLogins oneTimeLogins
 	Filer         sentfolder.Filer // saves copies in Sent folders over IMAP
 	SendLimiter   *sendLimiter
-	CodeFailure   CodeFailure
+	probes        probeCache
 }
 
 // Config holds the operator's mail settings.
 type Config struct {
 	Organisation                   string
 	Hostname                       string        // in EHLO
-	System                         string        // the mailbox that sends codes when the sender's cannot; may be empty
+	System                         string        // mail.system, which is tried after the cluster's system sender; may be empty
 	DailyMessages, DailyRecipients int           // per account; 0 means no limit
 	MaxStaleness                   time.Duration // maximum age of this node's copy of the ledger; 0 means no limit
 	Dial                           func(ctx context.Context, network, addr string) (net.Conn, error)

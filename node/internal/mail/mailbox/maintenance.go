@@ -313,3 +313,11 @@ func mailboxStatus(tx *replication.Tx, box authz.Mailbox) (apitypes.MailboxStatu
 	status.Connector, err = connectorFor(tx, box.Address)
 	return status, err
 }
+
+// nextHopOf returns the mail server and the credentials with which an account sends from one of its addresses.
+func (m *Mailboxes) nextHopOf(
+	ctx context.Context, account authz.AccountID, address authz.Address,
+) (mailgw.NextHop, error) {
+	sender := mailgw.Sender{Account: string(account), Mailbox: string(address)}
+	return Directory{m}.Upstream(ctx, sender, string(address))
+}

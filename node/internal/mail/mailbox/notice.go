@@ -7,7 +7,6 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
 )
@@ -23,8 +22,25 @@ type Notice struct {
 	Send func(ctx context.Context, message []byte) error
 }
 
-// Notify sends a notice from the user's mailbox or, if that cannot send, from mail.system.
+// Notify sends a notice from the user's address or, if that fails, from the system sender.
 func (m *Mailboxes) Notify(ctx context.Context, n Notice) error {
+	render := m.renderer(n)
+	var sendErr error
+	if n.Send != nil {
+		sendErr = n.Send(ctx, render(n.Sender))
+		if sendErr == nil {
+			return nil
+		}
+	}
+	routes, err := m.currentRoutes(ctx, n.Account, n.Sender)
+	if err != nil {
+		return cmp.Or(sendErr, err)
+	}
+	return m.sendSystemMail(ctx, routes, n.To, render)
+}
+
+// renderer returns a function that writes a notice as a message.
+func (m *Mailboxes) renderer(n Notice) func(from authz.Address) []byte {
 	// Prefer the recipient's language. The lookup fails if the recipient has no account, and n.Lang then stays.
 	_ = m.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		box, err := authz.FindMailbox(tx, n.To)
@@ -42,24 +58,13 @@ func (m *Mailboxes) Notify(ctx context.Context, n Notice) error {
 	})
 
 	// A notice has no code, but uses the same headers and encoding as a CodeMail.
-	mail := CodeMail{From: n.Sender, To: n.To, Lang: n.Lang, At: m.Cluster.Now(), Host: m.Config.Hostname}
+	mail := CodeMail{To: n.To, Lang: n.Lang, At: m.Cluster.Now(), Host: m.Config.Hostname}
 	rand.Read(mail.ID[:])
-	submission := mailgw.Submission{Hostname: m.Config.Hostname, Dial: m.Config.Dial}
 	subject, text := n.Compose(n.Lang)
-	var sendErr error
-	if n.Send != nil {
-		sendErr = n.Send(ctx, mail.render(subject, text))
-		if sendErr == nil {
-			return nil
-		}
+	return func(from authz.Address) []byte {
+		mail.From = from
+		return mail.render(subject, text)
 	}
-
-	from, hop, err := m.MailboxForCodes(ctx, n.Account, n.Sender)
-	if err != nil {
-		return cmp.Or(sendErr, err)
-	}
-	mail.From = from
-	return mailgw.Submit(ctx, submission, hop, string(from), string(n.To), mail.render(subject, text))
 }
 
 // OrganisationName returns the name that mail uses for the organisation.

@@ -5,14 +5,17 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -35,13 +38,18 @@ const (
 )
 
 const (
-	requestIDSize      = 16 // bytes in CodeRequest.ID
-	maxCodeInput       = 64 // bytes of a code as the user typed it
-	oldCodesPerRequest = 20 // limits how many expired records each new request deletes
+	requestIDSize      = 16  // bytes in CodeRequest.ID
+	maxCodeInput       = 160 // bytes of a code as the user typed it
+	oldCodesPerRequest = 20  // limits how many expired records each new request deletes
 )
 
+var _ mailhooks.SystemSenderSource = SelfService{}
+
+// HasSystemSender implements mailhooks.SystemSenderSource.
+func (s SelfService) HasSystemSender() bool { return s.Mailboxes.HasSystemSender() }
+
 // AskCode mails a code to an address that the caller wants to add, and returns the sealed request for Claim. The code
-// is sent from mail.system and never from the user's own mailbox, where they could read it in the Sent folder or in a
+// comes from the system sender, never from the user's own mailbox, where they could read it in the Sent folder or in a
 // bounce.
 func (s SelfService) AskCode(ctx context.Context, caller authtypes.Caller, address authz.Address, lang i18n.Lang) (string, error) {
 	return s.mailCode(ctx, caller, address, lang, purposeAdd)
@@ -61,12 +69,10 @@ func (s SelfService) AskToConfirm(ctx context.Context, caller authtypes.Caller, 
 func (s SelfService) mailCode(
 	ctx context.Context, caller authtypes.Caller, address authz.Address, lang i18n.Lang, purpose string,
 ) (string, error) {
-	if s.Mailboxes.Config.System == "" {
-		return "", authtypes.ErrNoCodes
-	}
-	from, systemAccount, hop, err := s.Mailboxes.systemMailbox(ctx)
-	if err == nil && systemAccount == caller.Account {
-		err = errkind.Invalidf("mail.system belongs to the requesting account")
+	routes, err := s.Mailboxes.currentRoutes(ctx, "", "")
+	routes = slices.DeleteFunc(routes, func(r systemRoute) bool { return r.owner == caller.Account })
+	if err == nil && len(routes) == 0 {
+		err = errkind.Invalidf("the system sender belongs to the requesting account")
 	}
 	if err != nil {
 		s.Mailboxes.Cluster.Log.WarnContext(ctx, "no mailbox is available to send a verification code", "err", err,
@@ -77,7 +83,6 @@ func (s SelfService) mailCode(
 	request := CodeRequest{ID: make([]byte, requestIDSize), Address: string(address), At: s.Mailboxes.Cluster.Now()}
 	rand.Read(request.ID)
 	mail := CodeMail{
-		From:         from,
 		To:           address,
 		Organisation: s.Mailboxes.Config.Organisation,
 		Lang:         lang,
@@ -100,8 +105,7 @@ func (s SelfService) mailCode(
 	}
 
 	s.Mailboxes.AuditLog.Record(audit.Event{Act: adminlog.MailboxCodeSent, Account: string(caller.Account)})
-	submission := mailgw.Submission{Hostname: mail.Host, Dial: s.Mailboxes.Config.Dial}
-	err = mailgw.Submit(ctx, submission, hop, string(from), string(address), mail.Message())
+	err = s.Mailboxes.sendSystemMail(ctx, routes, address, mail.messageFrom)
 	if err != nil {
 		s.Mailboxes.Cluster.Log.WarnContext(ctx, "cannot send a verification code", "err", err)
 		return "", fmt.Errorf("%w: %w", authtypes.ErrNotMailed, err)
@@ -188,7 +192,7 @@ func (s SelfService) tryCode(
 	}
 
 	requestID := [requestIDSize]byte(codeRequest.ID)
-	entered := strings.Join(strings.Fields(code), "") // without white space
+	entered := textinput.Code(code)
 	var correct bool
 	err = s.Mailboxes.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
 		now := s.Mailboxes.Cluster.Now()

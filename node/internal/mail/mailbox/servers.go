@@ -2,10 +2,8 @@ package mailbox
 
 import (
 	"context"
-	"errors"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/replication"
 )
@@ -58,29 +56,4 @@ func eachMailbox(tx authz.Reader, visit func(authz.Mailbox) error) error {
 		}
 	}
 	return nil
-}
-
-// CheckSystem returns the reason why a value of mail.system cannot send codes, or nil. It contacts no server.
-func CheckSystem(tx *replication.Tx, system string) error {
-	if system == "" {
-		return errkind.Invalidf("[mail] system is not set")
-	}
-	unusable := func(reason string) error { return errkind.Invalidf("[mail] system = %q %s", system, reason) }
-	address, err := authz.ParseAddress(system)
-	if err != nil {
-		return unusable("is not an email address")
-	}
-	box, err := authz.FindMailbox(tx, address)
-	if err == nil {
-		box, err = mailboxOf(tx, mailgw.Sender{Account: string(box.Account)}, system)
-	}
-	switch {
-	case errors.Is(err, authz.ErrNotFound):
-		return unusable("is not a mailbox of any account")
-	case errors.Is(err, mailgw.ErrDenied):
-		return unusable("belongs to an account that is not active")
-	case err == nil && box.NextHop == "":
-		return unusable("has no mail server")
-	}
-	return err
 }
