@@ -27,6 +27,9 @@ var textAfterExtension = regexp.MustCompile(`^(.*\.\d?[[:alpha:]][[:alnum:]]*)[)
 // TrimName returns the next shorter guess at the file name in a link that opens nothing, or name if there is none. It
 // removes little at a time, because a name can itself end in punctuation.
 func TrimName(name string) string {
+	if !utf8.ValidString(name) {
+		return name
+	}
 	if trimmed := strings.TrimRight(name, trailingPunctuation); trimmed != name {
 		return trimmed
 	}
