@@ -36,6 +36,10 @@ const (
 	// to be useful for spam.
 	maxReshareCodes = 50
 
+	// Likewise, the holder of an internal link can have codes sent to any address in the organisation's domains. This limit
+	// covers those without an account, such as the members of a large distribution list.
+	maxColleagueCodes = 2000
+
 	// A user can claim any address as an additional mailbox. Claims only use short codes.
 	maxClaimCodes       = 3  // per day, account and address
 	maxClaimsPerMailbox = 5  // per day and mailbox, across accounts
@@ -122,17 +126,21 @@ func loadIfPresent(r Reader, key []byte, rec record, kind string) error {
 func RequestCode(rw ReadWriter, g *Grant, a Address, challengeID [16]byte, now time.Time) (CodeKind, error) {
 	today := dayOf(now)
 	baseAddress, _ := a.Tagged() // all +tags share one limit
-	if len(g.Recipients) > 0 {
+	limit := uint32(maxReshareCodes)
+	_, isUser := ownerOf(rw, a)
+	if len(g.Internal) > 0 && !isUser && !g.Names(a) {
+		limit = maxColleagueCodes
+	} else if len(g.Recipients) > 0 {
 		return requestForRecipient(rw, g.ID, a, counterKey(today, string(baseAddress)), challengeID, now)
 	}
 
-	// Only a reshared token lists this recipient, so the grant's daily limit applies too.
+	// The grant does not list this recipient, so its daily limit applies too.
 	var perGrant codeCounter
 	perGrantKey := counterKey(today, subjectReshareGrant+string(g.ID[:]))
 	if err := loadIfPresent(rw, perGrantKey, &perGrant, "verification message count"); err != nil {
 		return NoCode, err
 	}
-	if perGrant.Short+perGrant.Long >= maxReshareCodes {
+	if perGrant.Short+perGrant.Long >= limit {
 		return NoCode, nil
 	}
 

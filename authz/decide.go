@@ -144,24 +144,17 @@ func decideGrant(r Reader, keys *Keyring, req Request, now time.Time) (Claims, G
 		return Claims{}, Grant{}, err
 	}
 
-	// Ignore verified addresses that changed owner after the link was sent.
-	changedOwner := func(a Address) bool { return !SentToCurrentOwner(r, a, g.Created) }
 	if g.Archived {
 		g.Recipients = ownerRecipients(r, &g)
-		changedOwner = func(a Address) bool {
-			_, err := MailboxOf(r, g.Account, a)
-			return err != nil
-		}
 	}
-	req.Proven = slices.DeleteFunc(slices.Clone(req.Proven), changedOwner)
-	if err := checkRecipient(&g, token.claims, req, now); err != nil { // S303
+	if err := checkRecipient(r, &g, token.claims, req, now); err != nil { // S303
 		return Claims{}, Grant{}, err
 	}
 	return token.claims, g, nil
 }
 
-// ownerRecipients returns the recipients of an archived grant. Once the account no longer has the mailbox from which
-// the files were taken, they include its current mailboxes.
+// ownerRecipients returns the addresses with which the owner opens a grant. Once the account no longer has the sender's
+// mailbox, they include its current mailboxes.
 func ownerRecipients(r Reader, g *Grant) [][32]byte {
 	recipients := [][32]byte{RecipientHash(g.ID, g.Sender)}
 	if m, err := MailboxOf(r, g.Account, g.Sender); err == nil {
@@ -266,8 +259,8 @@ func loadPartial(r Reader, key []byte, rec record) error {
 }
 
 // checkRecipient checks that the token's holder is currently a valid recipient of the grant.
-func checkRecipient(g *Grant, c Claims, req Request, now time.Time) error {
-	isAllowed := func(a Address) bool { return allowsRecipient(g, c, a) }
+func checkRecipient(r Reader, g *Grant, c Claims, req Request, now time.Time) error {
+	isAllowed := func(a Address) bool { return c.Names(a) && g.Admits(r, a) }
 	switch {
 	// The token's role must allow reading granted files.
 	case !May(c.Role, Get, Granted):
@@ -287,14 +280,6 @@ func checkRecipient(g *Grant, c Claims, req Request, now time.Time) error {
 // needsVerification reports whether the grant or a narrowing lists recipients.
 func needsVerification(g *Grant, c Claims) bool {
 	return len(g.Recipients) > 0 || len(c.Recipients) > 0
-}
-
-// allowsRecipient reports whether both the grant and the token's narrowings allow address a.
-func allowsRecipient(g *Grant, c Claims, a Address) bool {
-	if !c.Names(a) {
-		return false // a narrowing excludes the address
-	}
-	return len(g.Recipients) == 0 || slices.Contains(g.Recipients, RecipientHash(g.ID, a))
 }
 
 // chooseFile returns the file of the grant whose CID and name, at the time of sending, match the request. For a folder,

@@ -334,6 +334,16 @@ type Grant struct {
 	// Archived marks the link to attachments that were taken from an existing mailbox. It shares nothing: it opens only
 	// for its own account, whichever address that has now.
 	Archived bool `cbor:"22,keyasint,omitempty"`
+
+	// Internal holds the organisation's domain patterns if the link also opens for all colleagues; see IsColleague.
+	// Recipients is never empty then, so an older release admits only those.
+	Internal []string `cbor:"23,keyasint,omitempty"`
+
+	// Forwards lists the grants by which this link's files were passed on. ForwardedBy is set in those.
+	Forwards    []GrantID `cbor:"24,keyasint,omitempty"`
+	ForwardedBy AccountID `cbor:"25,keyasint,omitempty"`
+	// Quotes has a hash for each user and new recipient about whom that user was notified.
+	Quotes []uint64 `cbor:"26,keyasint,omitempty"`
 }
 
 // LinkSettings are the fields of a Grant that can be changed.

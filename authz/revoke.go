@@ -24,7 +24,7 @@ func revoke(rw ReadWriter, g *Grant, at time.Time, reason string) error {
 	}
 	g.RevokedAt = at
 	g.RevokedWhy = reason
-	return save(rw, GrantKey(g.ID), g)
+	return saveRestricted(rw, g)
 }
 
 // RevokeGrantFile revokes one file of a grant, and the grant itself if no file remains. Revoking again keeps the
@@ -44,7 +44,7 @@ func revokeFile(rw ReadWriter, g *Grant, file FileID, at time.Time, reason strin
 		}
 	}
 	g.revokeIfNoFileLeft(at, reason)
-	return save(rw, GrantKey(g.ID), g)
+	return saveRestricted(rw, g)
 }
 
 // revokeIfNoFileLeft revokes the grant if all its files are revoked.
@@ -80,7 +80,7 @@ func RevokeRecipient(rw ReadWriter, id GrantID, a Address, at time.Time, reason 
 
 	i := slices.Index(g.Recipients, hash)
 	switch {
-	case i < 0:
+	case i < 0, len(g.Internal) > 0 && len(g.Recipients) > 1: // the address would still be admitted as a colleague
 		return ErrNotFound
 	case len(g.Recipients) == 1: // an empty list would allow anyone
 		return revoke(rw, &g, at, reason)

@@ -72,5 +72,5 @@ func WithdrawSent(rw ReadWriter, id GrantID, f FileID, at time.Time) error {
 			g.Files[i].Withdrawn = at
 		}
 	}
-	return save(rw, GrantKey(id), &g)
+	return saveRestricted(rw, &g)
 }

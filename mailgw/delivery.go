@@ -59,6 +59,7 @@ type delivery struct {
 	fingerprints map[int][32]byte  // replaces stored in a forecast
 	disabledBy   mailreport.Reason // why the threshold is extractNothing
 	report       mailreport.Report
+	quotedLinks  []string // the organisation's links that the text already had
 }
 
 func newDelivery(ctx context.Context, cfg *Config, log *slog.Logger, p *Port, s Sender, from string) *delivery {
@@ -150,8 +151,8 @@ func (d *delivery) read(ctx context.Context, r io.Reader) (*message.Message, err
 		d.log.InfoContext(ctx, "too many attachments to link; the rest stay in the message",
 			"links", maxLinkedFiles, "attached", overLimit)
 	}
-	if len(m.OwnLinks()) > 0 {
-		d.log.DebugContext(ctx, "message quotes existing links; their access is unchanged", "links", len(m.OwnLinks()))
+	if d.port.Direction != In && !d.explaining {
+		d.quotedLinks = m.OwnLinks()
 	}
 	return m, nil
 }

@@ -3,6 +3,7 @@ package mailgw
 import (
 	"cmp"
 
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -77,6 +78,11 @@ func (d *delivery) reportOutcome(sent bool) {
 	}
 	if d.linkedFiles > 0 {
 		d.cfg.Ended(d.sending, sent)
+	}
+	if watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher); ok && len(d.quotedLinks) > 0 {
+		watcher.LinksQuoted(mailhooks.Quote{
+			Account: d.sending.Sender.Account, From: d.senderAddress(), Recipients: d.uniqueRecipients(), Links: d.quotedLinks,
+		})
 	}
 	d.report.Unconfirmed = !sent
 	d.cfg.Report(d.finalReport())

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/partnerweb"
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/quotepage"
 	"github.com/valise-mail/valise/node/internal/mail/resendpage"
 	"github.com/valise-mail/valise/node/internal/mail/slim"
 	"github.com/valise-mail/valise/node/internal/mail/slimpage"
@@ -98,6 +99,12 @@ func (n *Node) mountAppRoutes(a *appserver.Server) error {
 		Theme:        a.Theme,
 		Language:     n.cfg.pageLanguage(),
 		Logger:       n.cluster.Log,
+	})
+	if err != nil {
+		return err
+	}
+	err = quotepage.Mount(a.Mux, quotepage.Config{
+		Links: n.links, Authenticate: n.authenticator.Who, AskToLogIn: a.LoginPages.AskToLogIn, Theme: a.Theme,
 	})
 	if err != nil {
 		return err

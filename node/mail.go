@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"os"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -81,6 +82,14 @@ func (n *Node) openMail() error {
 	n.mailboxes.Filer.Dial = n.cfg.dial
 	n.lifecycle.AddCloser("Sent folders", &n.mailboxes.Filer)
 	return n.servers.mail.ServeSubmission(n.servers.composer.Listener())
+}
+
+// internalDomains follows reloads of mail.internal. A connector's domains belong to the organisation too.
+func (n *Node) internalDomains() []string {
+	c, _ := n.settings.get()
+	domains := slices.Concat(c.mailPolicy().Internal, c.relayDomains())
+	slices.Sort(domains)
+	return slices.Compact(domains)
 }
 
 // SendTestMessage implements adminapi.SendTestMessage.

@@ -246,6 +246,9 @@ func (n *Node) wireUserServices(c Config) {
 		Mailboxes: n.mailboxes,
 		Lifecycle: n.lifecycle,
 		Origin:    n.filesOrigin,
+
+		InternalDomains: n.internalDomains,
+
 		// Codes is the queue of verification codes to email to recipients.
 		Codes: make(chan links.CodeRequest, links.CodeQueueSize),
 		Config: links.Config{

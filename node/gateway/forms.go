@@ -335,8 +335,16 @@ func (g *Gateway) finishLogin(w http.ResponseWriter, r *http.Request, l link) {
 // verifyPage handles a link that requires email verification. It prompts for the address, and then for the emailed
 // code. Clients other than browsers get an error.
 func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request) {
+	var restriction linktypes.Restriction
+	if source, ok := g.config.Library.(linktypes.RestrictionSource); ok && messageQuery(r) == "" {
+		restriction = source.Restriction(g.libraryRequest(r, parseLink(r.URL.EscapedPath())))
+	}
 	if !web.WantsPage(r) {
 		g.reject(w, r, verificationRequired)
+		return
+	}
+	if restriction.Forward != "" {
+		g.redirect(w, restriction.Forward)
 		return
 	}
 
@@ -347,6 +355,9 @@ func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request) {
 		AskAddress: true,
 		Field:      lang.T("recipient.verify.email"),
 		Button:     lang.T("recipient.verify.send_code"),
+	}
+	if restriction.Internal {
+		view.Text = lang.T("recipient.verify.intro_internal")
 	}
 	if messageQuery(r) != "" {
 		view.Text = lang.T("recipient.verify.intro_message")

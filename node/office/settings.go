@@ -68,6 +68,7 @@ func savePolicy(r *request) error {
 		PublicLinks:       &publicLinks,
 		SuggestColleagues: new(r.PostForm.Has("suggest")),
 		UserSlimming:      new(r.PostForm.Has("slimming")),
+		ProtectInternal:   new(r.PostForm.Has("internal")),
 	})
 }
 

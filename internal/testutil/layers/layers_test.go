@@ -51,6 +51,7 @@ var httpServers = []string{
 	"node/internal/federation/issuer", "node/internal/federation/partnerweb", "node/internal/drive/nextcloud",
 	"node/internal/directory/scimserver", "node/internal/httpserver", "node/internal/health/metrics",
 	"node/internal/appserver", "node/internal/mail/resendpage", "node/internal/mail/slimpage", "node/internal/console",
+	"node/internal/mail/quotepage",
 }
 
 // serverLibraries implement the ledger, the block store and the peer network.

@@ -79,6 +79,7 @@ type AccessLink struct {
 	Expires   time.Time `json:"expires,omitzero"`
 	Password  bool      `json:"password,omitempty"`
 	Proof     bool      `json:"proof,omitempty"`     // only its recipients can open it, after email verification
+	Internal  bool      `json:"internal,omitempty"`  // with proof: all colleagues can open it too
 	Downloads uint32    `json:"downloads,omitempty"` // download limit
 	Title     string    `json:"title,omitempty"`     // of a file request
 	PageNote  bool      `json:"page_note,omitempty"` // its page shows a note or instructions

@@ -126,6 +126,9 @@ type LinkStatus struct {
 
 	// Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links.
 	CodesFailing bool `json:"codes_failing,omitempty"`
+
+	Internal    bool   `json:"internal,omitempty"`     // it also opens for all colleagues who verify their address
+	ForwardedBy string `json:"forwarded_by,omitempty"` // the user who passed on the files of another link
 }
 
 // DefaultUploadLimit is the total size in bytes of the files that a link accepts, unless its owner sets another limit.

@@ -26,7 +26,8 @@ type SetupProgress struct {
 	KeysExported bool `json:"keys_exported"` // at any time; a health check reports an outdated export
 	SecondSite   bool `json:"second_site"`   // two sites have storage nodes
 
-	SystemSender bool `json:"system_sender"` // one is set, and is not known to fail
+	SystemSender    bool `json:"system_sender"`    // one is set, and is not known to fail
+	ProtectInternal bool `json:"protect_internal"` // as in Settings
 }
 
 // StorageGrowth describes the space that replicas use on all nodes, in bytes.

@@ -37,6 +37,8 @@ type Settings struct {
 	// mail is sent unchanged if its attachments cannot be stored and nothing requires a link
 	MailFallback bool `json:"mail_fallback"`
 	UserSlimming bool `json:"user_slimming"` // users can slim their own mailboxes
+	// mail that goes only to colleagues gets links that open only for colleagues
+	ProtectInternal bool `json:"protect_internal"`
 
 	DisplayName  string `json:"display_name"`  // empty: the name from the configuration
 	AccentColour string `json:"accent_colour"` // #rrggbb; empty: the default
@@ -52,6 +54,7 @@ type SettingsChange struct {
 	SuggestColleagues *bool       `json:"suggest_colleagues,omitempty"`
 	MailFallback      *bool       `json:"mail_fallback,omitempty"`
 	UserSlimming      *bool       `json:"user_slimming,omitempty"`
+	ProtectInternal   *bool       `json:"protect_internal,omitempty"`
 
 	DisplayName  *string `json:"display_name,omitempty"`
 	AccentColour *string `json:"accent_colour,omitempty"`

@@ -54,6 +54,7 @@ func loadSettings(tx authz.Reader) (apitypes.Settings, error) {
 		SuggestColleagues: !policy.HideDirectory,
 		MailFallback:      policy.MailFallback,
 		UserSlimming:      policy.UserSlimming,
+		ProtectInternal:   policy.ProtectInternal,
 		DisplayName:       branding.Name,
 		AccentColour:      branding.Accent,
 		HasLogo:           branding.LogoHash != "",
@@ -74,6 +75,7 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 			return s, err
 		}
 	}
+	older := a.Cluster.MembersBefore04()
 	policyEvent := a.NewEvent(adminlog.PolicyChanged)
 	brandingEvent := a.NewEvent(adminlog.BrandingChanged)
 	err = a.Update(ctx, func(tx *replication.Tx) error {
@@ -91,11 +93,15 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 		}
 
 		s, err = loadSettings(tx)
+		if s.ProtectInternal && !stored.ProtectInternal && len(older) > 0 {
+			return fmt.Errorf("protect internal mail: %w; upgrade %s", apitypes.ErrUpgradePending, strings.Join(older, ", "))
+		}
 		if policyChanged {
 			adminlog.Record(tx, policyEvent.WithDetail(
 				"default expiry: %d days, maximum: %d days, require: %s, suggestions: %t, mail fallback: %t, "+
-					"user slimming: %t, public links: %s",
-				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.MailFallback, s.UserSlimming, s.PublicLinks))
+					"user slimming: %t, protect internal: %t, public links: %s",
+				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.MailFallback, s.UserSlimming,
+				s.ProtectInternal, s.PublicLinks))
 		}
 		if brandingChanged {
 			adminlog.Record(tx, brandingEvent.WithDetail("logo: %t, colour: %s, name: %s",
@@ -123,6 +129,7 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 	setIfPresent(&p.Require, change.Require)
 	setIfPresent(&p.MailFallback, change.MailFallback)
 	setIfPresent(&p.UserSlimming, change.UserSlimming)
+	setIfPresent(&p.ProtectInternal, change.ProtectInternal)
 	if change.SuggestColleagues != nil {
 		p.HideDirectory = !*change.SuggestColleagues
 	}

@@ -28,9 +28,10 @@ type Report struct {
 	// Milliseconds since it confirmed that it can read its bucket, at least 1; 0 if it cannot.
 	BucketAgeMillis int64 `cbor:"11,keyasint,omitempty"`
 
-	DataOnly         [][]byte `cbor:"14,keyasint,omitempty"` // the full nodes that it reaches only on the data network
-	KnowsPrimarySite bool     `cbor:"15,keyasint,omitempty"` // as the leader, it applies PolicyRecord.PrimarySite
-	KnowsMailRules   bool     `cbor:"16,keyasint,omitempty"` // it applies the cluster's mail rules
+	DataOnly           [][]byte `cbor:"14,keyasint,omitempty"` // the full nodes that it reaches only on the data network
+	KnowsPrimarySite   bool     `cbor:"15,keyasint,omitempty"` // as the leader, it applies PolicyRecord.PrimarySite
+	KnowsMailRules     bool     `cbor:"16,keyasint,omitempty"` // it applies the cluster's mail rules
+	KnowsInternalLinks bool     `cbor:"17,keyasint,omitempty"` // it applies the policy for internal mail
 
 	// See RollbackGate.
 	Comparison      Comparison `cbor:"20,keyasint,omitempty"`
@@ -54,9 +55,18 @@ func (c *Cluster) OlderMembers() (names []string) {
 
 // MembersBefore03 returns the names of the members that ran a version before 0.3 when they last answered. They know
 // neither the cluster's mail rules nor merges of accounts.
-func (c *Cluster) MembersBefore03() (names []string) {
+func (c *Cluster) MembersBefore03() []string {
+	return c.membersWithout(func(r Report) bool { return r.KnowsMailRules })
+}
+
+// MembersBefore04 is like MembersBefore03, for the members that do not protect internal mail.
+func (c *Cluster) MembersBefore04() []string {
+	return c.membersWithout(func(r Report) bool { return r.KnowsInternalLinks })
+}
+
+func (c *Cluster) membersWithout(feature func(Report) bool) (names []string) {
 	for _, m := range c.Members.All() {
-		if report, responded := c.Contacts.lastReport(m.ID); responded && c.isOtherFullNode(m) && !report.KnowsMailRules {
+		if report, responded := c.Contacts.lastReport(m.ID); responded && c.isOtherFullNode(m) && !feature(report) {
 			names = append(names, c.Members.Label(m.ID))
 		}
 	}
@@ -124,6 +134,7 @@ func (c *Cluster) addFullNodeStatus(r *Report) {
 	}
 	r.KnowsPrimarySite = true
 	r.KnowsMailRules = true
+	r.KnowsInternalLinks = true
 	r.Comparison, r.ComparisonIndex = c.RollbackGate().report()
 	c.addConnectivity(r)
 }

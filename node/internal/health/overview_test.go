@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/node"
@@ -63,18 +64,21 @@ func TestChecklistFollowsTheSetupOfOneSite(t *testing.T) {
 	t.Parallel()
 	f := nodetest.NewRestoreFixture(t)
 	admin, ctx := f.Node.Admin(), t.Context()
-	tab := logIn(t, f.Node).Open("/health").WantText("0 of 6 done").WantText(noServer)
+	tab := logIn(t, f.Node).Open("/health").WantText("0 of 8 done").WantText(noServer)
 	tab.WantText(`href="/admin/backups">Review backups`)
 
 	domain := api.DomainRequest{Domain: "example.org", NextHop: f.StartMailServer().Addr, TLS: "none"}
 	must.Value[api.DomainStatus](t)(admin.AddDomain(ctx, domain))
-	wantNoText(t, tab.Open("/health").WantText("1 of 6 done"), noServer)
+	wantNoText(t, tab.Open("/health").WantText("1 of 8 done"), noServer)
 	f.Node.MailStats.Record(mailreport.Report{Reason: mailreport.NoAttachments})
-	tab.Open("/health").WantText("2 of 6 done")
+	tab.Open("/health").WantText("2 of 8 done")
+	const sender = "/admin/mail/sender"
+	tab.Open(sender).Submit(sender, "address", "valise@example.org", "password", smtptest.Password)
+	tab.Open("/health").WantText("3 of 8 done") // its account is not a user
 	nodetest.NewEmployee(t, f.Node, "ann")
-	tab.Open("/health").WantText("3 of 6 done")
+	tab.Open("/health").WantText("4 of 8 done")
 	f.Backup()
-	tab.Open("/health").WantText("4 of 6 done")
+	tab.Open("/health").WantText("5 of 8 done")
 	must.Value[api.KeysResponse](t)(admin.BackupKeys(ctx))
 	wantNoText(t, tab.Open("/health").WantText("Kept out of mailboxes"), "Finish setting up")
 }
@@ -84,7 +88,7 @@ func TestChecklistAcceptsTheServerOfAMailbox(t *testing.T) {
 	n := nodetest.New(t)
 	tab := logIn(t, n).Open("/health").WantText(noServer)
 	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt("boss@example.org", nodetest.NewFakeMailServer(t).Addr)))
-	wantNoText(t, awaitText(t, tab, "/health", "1 of 6 done"), noServer)
+	wantNoText(t, awaitText(t, tab, "/health", "1 of 8 done"), noServer)
 }
 
 func TestOverviewWithAFilterOnANodeThatHangsAndStops(t *testing.T) {
@@ -94,7 +98,7 @@ func TestOverviewWithAFilterOnANodeThatHangsAndStops(t *testing.T) {
 	paris := nodetest.JoinNode(t, berlin, func(c *node.Config) {
 		c.Mail.Filters = []node.Filter{{Listen: "127.0.0.1:0", Protocol: "milter", Direction: "out"}}
 	})
-	wantNoText(t, awaitText(t, tab, "/health", "2 of 6 done"), noServer)
+	wantNoText(t, awaitText(t, tab, "/health", "2 of 8 done"), noServer)
 	awaitText(t, tab, "/admin/cluster", `paris</bdi> <span class="badge good">Connected`)
 	awaitText(t, tab, "/admin/cluster", "changes: 2 of 2").WantText("too few voters remain")
 

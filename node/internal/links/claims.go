@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -132,6 +133,16 @@ func (l Library) verifiedRecipient(r linktypes.Request, d *authz.Decision) (auth
 	for _, a := range verified {
 		if d.Grant.Names(a) {
 			return a, until
+		}
+	}
+	if len(verified) > 0 && len(d.Grant.Recipients) > 0 { // the owner, or a colleague
+		i := -1
+		_ = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error { // on error, no address counts
+			i = slices.IndexFunc(verified, func(a authz.Address) bool { return d.Grant.Admits(tx, a) })
+			return nil
+		})
+		if i >= 0 {
+			return verified[i], until
 		}
 	}
 	if c, until, ok := l.readClaim(r); ok && c.covers(d) {

@@ -141,7 +141,7 @@ func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
 	var landing authz.Landing
 	var author string
 	err = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		landing, err = l.decideIfVerified(tx, req.Token, req.forOriginal, req.To)
+		landing, err = l.decideIfVerified(tx, l.Core.tokenFor(tx, req.Token, req.To), req.forOriginal, req.To)
 		if err != nil {
 			return err
 		}
@@ -248,6 +248,7 @@ func (l *Links) FailureDelay() time.Duration {
 func (l Library) VerifyCode(ctx context.Context, r linktypes.Request, request mailbox.CodeRequest, input string) (string, error) {
 	to, isRecipient := authz.Address(request.Address), false
 	err := l.viewFresh(ctx, func(tx *replication.Tx) error {
+		r.Token = l.Core.tokenFor(tx, r.Token, to)
 		_, err := l.decideIfVerified(tx, r.Token, r.Version == linktypes.Message, to)
 		// The code may have gone to a previous owner of the address. Older releases do not set Millis.
 		isCurrent := request.Millis == 0 || authz.VerificationValid(tx, to, time.UnixMilli(request.Millis))

@@ -39,6 +39,10 @@ func (l *Links) auditShared(s Sharing, shared Shared) {
 		if s.Terms.fileRequest {
 			e.About = "file request"
 		}
+		if s.Terms.forwardedBy != "" {
+			e.About = "passed on"
+			e.By = string(s.Terms.forwardedBy)
+		}
 		if s.archived != nil {
 			e.About = "archived mail, owner only"
 		}

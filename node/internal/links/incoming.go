@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -69,21 +70,25 @@ func (l *Links) incomingTerms(ctx context.Context, account authz.AccountID, box 
 func (l *Links) hasNoLogin(account authz.AccountID) bool {
 	var none bool
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		for range authz.Passkeys(tx, account) {
-			return nil
-		}
-		for range authz.Identities(tx, account) {
-			return nil
-		}
-		_, err := authz.LoadPassword(tx, account)
-		none = errors.Is(err, authz.ErrNotFound)
+		none = hasNoLogin(tx, account)
 		return nil
 	})
 	return none && err == nil
 }
 
+func hasNoLogin(tx authz.Reader, account authz.AccountID) bool {
+	for range authz.Passkeys(tx, account) {
+		return false
+	}
+	for range authz.Identities(tx, account) {
+		return false
+	}
+	_, err := authz.LoadPassword(tx, account)
+	return errors.Is(err, authz.ErrNotFound)
+}
+
 // LoggedIn exchanges a login token from the app server for a proof, the cookie that lists a browser's verified
-// addresses. The proof covers those addresses of the account that are recipients of the link.
+// addresses. The proof covers those addresses of the account that open the link.
 func (l Library) LoggedIn(r linktypes.Request, token string) (string, error) {
 	var login LoginPayload
 	if err := l.Core.Cluster.Sealer().Read(LogInPurpose, token, &login); err != nil {
@@ -99,12 +104,13 @@ func (l Library) LoggedIn(r linktypes.Request, token string) (string, error) {
 
 	var addresses []authz.Address
 	err := l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		g, _ := l.Core.grantOf(tx, r.Token) // decideIfVerified rejects a bad token
 		for m, err := range authz.Mailboxes(tx, authz.AccountID(login.Account)) {
 			if err != nil {
 				return err
 			}
-			for _, a := range append([]authz.Address{m.Address}, m.Aliases...) {
-				_, err := l.decideIfVerified(tx, r.Token, r.Version == linktypes.Message, a)
+			for _, a := range addressesOfMailbox(tx, &g, m) {
+				_, err := l.decideIfVerified(tx, l.Core.tokenFor(tx, r.Token, a), r.Version == linktypes.Message, a)
 				if err == nil && len(addresses) < maxProofs {
 					addresses = append(addresses, a)
 				}
@@ -119,6 +125,17 @@ func (l Library) LoggedIn(r linktypes.Request, token string) (string, error) {
 		return "", linktypes.ErrVerificationRequired
 	}
 	return l.IssueProof(r, addresses...)
+}
+
+// addressesOfMailbox returns a mailbox's address and aliases, and its +tags to which a link was sent.
+func addressesOfMailbox(tx authz.Reader, g *authz.Grant, m authz.Mailbox) []authz.Address {
+	addresses := append([]authz.Address{m.Address}, m.Aliases...)
+	for _, a := range sentTo(tx, g) {
+		if base, tagged := a.Tagged(); tagged && slices.Contains(addresses, base) && OwnerOfAddress(tx, a) == m.Account {
+			addresses = append(addresses, a)
+		}
+	}
+	return addresses
 }
 
 // isStillLoggedIn reports whether the session behind a login token is still valid. Older releases name no session.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -29,6 +30,8 @@ type Links struct {
 
 	// Origin returns the base URL of links.
 	Origin func() *url.URL
+	// InternalDomains returns the patterns in mail.internal, or their default.
+	InternalDomains func() []string
 	// App returns the base URL of the web app.
 	App       func() *url.URL
 	Passwords Passwords
@@ -42,6 +45,7 @@ type Links struct {
 	openedAt       time.Time    // set by OpenPublisher
 	hasPendingUndo atomic.Bool
 	quotaNotices   chan quotaNotice
+	quotes         chan mailhooks.Quote
 }
 
 // Config holds the operator's settings for links.

@@ -256,6 +256,10 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 
 		MaxExpiry:   g.TokenExpiry(),
 		FileRequest: g.UploadOnly,
+		Internal:    len(g.Internal) > 0,
+	}
+	if g.ForwardedBy != "" {
+		status.ForwardedBy = string(cmp.Or(currentAddress(tx, g.ForwardedBy, ""), authz.Address(g.ForwardedBy)))
 	}
 	if g.MaxUploadBytes > 0 {
 		usage := authz.LoadUploadUsage(tx, g.ID)
@@ -381,6 +385,9 @@ func describeFile(
 			Fetched:    int(u.Fetched),
 			Viewed:     int(u.Viewed),
 			ViewedAt:   u.ViewedLast,
+		}
+		if u.Recipient == authz.RecipientHash(g.ID, g.Sender) {
+			use.Who = string(g.Sender)
 		}
 		if !u.DownloadLast.IsZero() {
 			use.At = &u.DownloadLast

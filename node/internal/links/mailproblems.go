@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -76,6 +77,11 @@ func (l *Links) MailProblems(
 	if err != nil {
 		return nil, err
 	}
+	policy, err := orgsettings.LoadPolicy(tx)
+	if err != nil {
+		return nil, err
+	}
+	findings = l.olderNodeFindings(policy)
 	failure, err := l.Mailboxes.Failure(tx)
 	if err != nil {
 		return nil, err
@@ -140,7 +146,7 @@ func (s senderSurvey) quotaFindings() (findings []apitypes.Finding) {
 			Check:   "quota",
 			Level:   apitypes.Warning,
 			What:    fmt.Sprintf("the quota of %s is used up", s.overQuota),
-			Why:     "their mail that needs links is not sent: the mail fallback is off, or the sharing policy or virus scanner rules it out",
+			Why:     "their mail that needs links is not sent: the mail fallback is off, or the sharing policy rules it out",
 			Mend:    `raise the quota with "valise account quota", or see "valise help sharing policy"`,
 			Cluster: true,
 		})
@@ -162,7 +168,11 @@ func (l *Links) surveyNotice(tx *replication.Tx, account authz.AccountID, survey
 
 func (l *Links) surveySender(tx *replication.Tx, account authz.AccountID, survey *senderSurvey) error {
 	mayFallBack, err := l.mayFallBack(tx, account)
-	if err != nil || mayFallBack { // then it needs no verification either
+	if err != nil {
+		return err
+	}
+	stored, err := orgsettings.LoadPolicy(tx)
+	if err != nil || mayFallBack && !stored.ProtectInternal { // then it needs no verification either
 		return err
 	}
 	policy, err := policyFor(tx, account)
@@ -170,8 +180,9 @@ func (l *Links) surveySender(tx *replication.Tx, account authz.AccountID, survey
 		return err
 	}
 	space, err := blobs.SpaceOf(tx, account)
-	isFull := space.Quota > 0 && space.Stored >= space.Quota
-	if err != nil || !isFull && !mailNeedsVerification(policy) {
+	needsCodes := stored.ProtectInternal || mailNeedsVerification(policy)
+	isFull := !mayFallBack && space.Quota > 0 && space.Stored >= space.Quota
+	if err != nil || !isFull && !needsCodes {
 		return err
 	}
 
@@ -191,7 +202,7 @@ func (l *Links) surveySender(tx *replication.Tx, account authz.AccountID, survey
 			isFull = false // one address for each account
 		}
 		switch {
-		case !mailNeedsVerification(policy), len(l.Mailboxes.RelayNodes(tx, box.Address)) > 0:
+		case !needsCodes, len(l.Mailboxes.RelayNodes(tx, box.Address)) > 0:
 		case box.NextHop == "":
 			survey.noServer.add(box.Address)
 		case needsPassword:

@@ -28,6 +28,7 @@ var noticePrefix = []byte("nj")
 const (
 	downloadNotice = 'd'
 	uploadNotice   = 'u'
+	quoteNotice    = 'q' // its key ends with a hash, because a link can have several
 
 	noticeInterval    = 5 * time.Second
 	noticeRetryDelay  = 15 * time.Minute
@@ -44,6 +45,7 @@ type notice struct {
 	Recipient [32]byte       `cbor:"3,keyasint,omitzero"` // the authz.RecipientHash of the person who downloaded, if known
 	Created   time.Time      `cbor:"4,keyasint"`
 	Due       time.Time      `cbor:"5,keyasint"`
+	Quote     *quote         `cbor:"6,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -130,8 +132,10 @@ func (l *Links) deliverNotice(ctx context.Context, key []byte, sent notice, now 
 		return err
 	}
 	sendErr := l.sendNotice(ctx, key[len(noticePrefix)], authz.GrantID(key[len(noticePrefix)+1:]), sent)
-	if sendErr != nil && !mailgw.Refused(sendErr) && now.Sub(sent.Created) < noticeRetryPeriod {
-		return sendErr
+	mayWorkLater := !mailgw.Refused(sendErr) || errors.Is(sendErr, mailbox.ErrNoSystemRoute)
+	if sendErr != nil && mayWorkLater && now.Sub(sent.Created) < noticeRetryPeriod {
+		backoff := min(max(now.Sub(sent.Created), time.Minute), noticeRetryDelay)
+		return errors.Join(sendErr, l.updateNotice(ctx, key, func(n *notice) { n.Due = now.Add(backoff) }))
 	}
 	return errors.Join(sendErr, l.updateNotice(ctx, key, func(n *notice) { // more files may have arrived meanwhile
 		n.Count -= sent.Count
@@ -160,6 +164,9 @@ func (l *Links) updateNotice(ctx context.Context, key []byte, change func(*notic
 
 // sendNotice does nothing if the link is gone, or if its address no longer reaches its owner.
 func (l *Links) sendNotice(ctx context.Context, kind byte, id authz.GrantID, n notice) error {
+	if n.Quote != nil {
+		return l.sendQuoteNotice(ctx, *n.Quote)
+	}
 	mail := mailbox.Notice{Lang: l.Config.Language}
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		g, err := authz.LoadGrant(tx, id)

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/replication"
 )
@@ -27,6 +28,8 @@ func (l *Links) OpenPublisher() {
 	l.openedAt = time.Now()
 	l.quotaNotices = make(chan quotaNotice, maxQuotaNotices)
 	l.Lifecycle.Start("quota notices", l.runQuotaNotices)
+	l.quotes = make(chan mailhooks.Quote, maxQueuedQuotes)
+	l.Lifecycle.Start("quoted links", l.runQuotes)
 	l.hasPendingUndo.Store(true) // an earlier run may have left some
 	l.Lifecycle.Start("unsent links", func(ctx context.Context) error {
 		for lifecycle.Tick(ctx, pendingUndoInterval) {

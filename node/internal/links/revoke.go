@@ -115,6 +115,10 @@ func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now tim
 			return authz.RevokeGrant(tx, id, now, a.titleFor(g))
 		}
 
+		if len(g.Internal) > 0 && len(g.Recipients) > 1 {
+			return errhint.Add(errkind.Invalidf("cannot revoke the link for %s alone: it opens for all colleagues", to),
+				"revoke the whole link, and share the file again with --verify-email")
+		}
 		event.Outcome = "one recipient"
 		event.Persons = auditlog.PersonOf(tx, to)
 		adminlog.Record(tx, event)

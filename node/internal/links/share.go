@@ -40,6 +40,8 @@ type Sharing struct {
 	Message      *SentMessage
 	archived     *blobs.Archived // for a message from an existing mailbox
 	sessionCheck operator.SessionCheck
+	// inTransaction, if set, runs before the first grant is stored, and can abort the transaction.
+	inTransaction func(*replication.Tx, authz.GrantID) error
 }
 
 // A File is a file to share: either newly uploaded content with a name, or an existing entry of the drive.
@@ -232,6 +234,7 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 		entry, err := s.grantEntry(tx, id, f.existingID != "")
 		if err == nil && f.existingRoot.Defined() {
 			err = entry.pin(tx, f)
+			entry.file.Chosen = s.Terms.forwardedBy != "" // as another message, it would stop edits from reaching the first
 		}
 		if err != nil {
 			return err
@@ -250,6 +253,11 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 	}
 	if usesQuota {
 		if err := blobs.EnforceQuota(tx, s.Sending.Account); err != nil {
+			return err
+		}
+	}
+	if s.inTransaction != nil {
+		if err := s.inTransaction(tx, s.grants[0].ID); err != nil {
 			return err
 		}
 	}

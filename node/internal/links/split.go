@@ -63,6 +63,11 @@ func (l *Links) usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileI
 	}
 	usage.direct = isDirect(f, &g, usage.sent)
 
+	forwards, err := forwardsOfMessage(tx, g.Sending)
+	if err != nil {
+		return usage, err
+	}
+
 	sends := map[string]bool{} // several grants can belong to one message
 	for g, err := range authz.GrantsOfFile(tx, file) {
 		if err != nil {
@@ -73,7 +78,7 @@ func (l *Links) usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileI
 			return usage, err
 		}
 		direct := isDirect(f, &g, s)
-		inAudience := direct == usage.direct && (direct || s.SameMessage(usage.sent))
+		inAudience := forwards[g.ID] || direct == usage.direct && (direct || s.SameMessage(usage.sent))
 		switch {
 		case inAudience && g.ID != link:
 			usage.audience = append(usage.audience, g.ID)

@@ -34,6 +34,9 @@ type Terms struct {
 	reusable bool
 	pageNote string
 
+	internal    []string // see authz.Grant.Internal
+	forwardedBy authz.AccountID
+
 	fileRequest bool
 	title       string // of a file request
 }
@@ -54,6 +57,8 @@ var errAlreadyExpired = errhint.Add(errkind.Invalidf("the link would already hav
 func (t Terms) newGrant(id authz.GrantID, created time.Time) authz.Grant {
 	g := authz.Grant{ID: id, Created: created, Reusable: t.reusable, UploadOnly: t.fileRequest}
 	g.Archived = t.origin == archivedMail
+	g.Internal = t.internal
+	g.ForwardedBy = t.forwardedBy
 	linksettings.Assign(&g, t.LinkSettings)
 	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
 	// derived from it offline, and the expiry of mail is the operator's decision.
@@ -123,6 +128,9 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 		}
 		policy, err := policyFor(tx, s.Account)
 		if err != nil || t.origin == incomingMail || t.origin == archivedMail {
+			return err
+		}
+		if err := t.protectInternal(tx, l, s, policy); err != nil {
 			return err
 		}
 		return t.applyPolicy(policy, s.Created)

@@ -61,6 +61,8 @@ export type AccessLink = {
   expires?: string
   /** the target is an enclosing folder */
   inherited?: boolean
+  /** with proof: all colleagues can open it too */
+  internal?: boolean
   /** link, mail, or request (holders can only upload) */
   kind: string
   /** its id */
@@ -646,6 +648,8 @@ export type LinkChange = {
 
 /** LinkDetails describes one link for its owner. */
 export type LinkDetails = {
+  /** Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links. */
+  codes_failing?: boolean
   created: string
   /** false if it is revoked, or its owner can no longer share its files */
   editable: boolean
@@ -654,6 +658,10 @@ export type LinkDetails = {
   files: LinkFile[]
   /** recipients whose access was revoked */
   former?: string[]
+  /** the user who passed on the files of another link */
+  forwarded_by?: string
+  /** it also opens for all colleagues who verify their address */
+  internal?: boolean
   /** the grant's id, as accepted by "valise revoke" */
   link: string
   /** The password was lost in a restore from a backup. Nobody can open the link until its owner sets one. */
@@ -727,12 +735,18 @@ export type LinkPolicy = {
 
 /** LinkStatus describes a link's grant and its usage. */
 export type LinkStatus = {
+  /** Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links. */
+  codes_failing?: boolean
   created: string
   expires?: string
   file_request?: boolean
   files: LinkFile[]
   /** recipients whose access was revoked */
   former?: string[]
+  /** the user who passed on the files of another link */
+  forwarded_by?: string
+  /** it also opens for all colleagues who verify their address */
+  internal?: boolean
   /** the grant's id, as accepted by "valise revoke" */
   link: string
   /** The password was lost in a restore from a backup. Nobody can open the link until its owner sets one. */
@@ -1110,6 +1124,8 @@ export type Settings = {
   mail_fallback: boolean
   /** 0: no limit */
   max_expiry_days: number
+  /** mail that goes only to colleagues gets links that open only for colleagues */
+  protect_internal: boolean
   /** who may create links without email verification: everyone, nobody or group:NAME */
   public_links: string
   /** none, verification, password or either */
@@ -1129,6 +1145,7 @@ export type SettingsChange = {
   logo?: string
   mail_fallback?: boolean
   max_expiry_days?: number
+  protect_internal?: boolean
   public_links?: string
   remove_logo?: boolean
   require?: string

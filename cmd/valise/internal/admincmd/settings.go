@@ -34,10 +34,14 @@ A public link is one without email verification. A mail client cannot choose lin
 options, so the mail gateway applies the expiry itself, and uses email verification
 wherever the policy requires any protection.
 
+With --protect-internal, mail that goes only to colleagues gets links that need a
+login, or a code sent to an address of the organisation. A reply that adds an
+outsider then does not reveal the files.
+
 With --mail-fallback, a message whose attachments cannot be stored, or exceed the
 sender's quota, is sent unchanged if it fits the mail server's size limit and
-nothing requires a link. A maximum expiry, required protection and a virus scanner
-all require links.`,
+nothing requires a link. A maximum expiry and required protection both require
+links.`,
 	Examples: `
 valise sharing policy --default-expiry 30d --max-expiry 90d
 valise sharing policy --require either --public-links group:Marketing`,
@@ -59,6 +63,8 @@ valise sharing policy --require either --public-links group:Marketing`,
 			cli.Optional(&change.MailFallback, strconv.ParseBool))
 		c.Flags.BoolFunc("user-slimming", "let users slim their own mailboxes; add =false to turn that off",
 			cli.Optional(&change.UserSlimming, strconv.ParseBool))
+		c.Flags.BoolFunc("protect-internal", "restrict links in mail between colleagues to colleagues; add =false to turn that off",
+			cli.Optional(&change.ProtectInternal, strconv.ParseBool))
 	},
 	Run: func(ctx context.Context, c *policyCall) error {
 		s, err := c.applySettings(ctx, c.settings)
@@ -76,6 +82,7 @@ valise sharing policy --require either --public-links group:Marketing`,
 		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", cli.YesOrNo(s.SuggestColleagues))
 		fmt.Fprintf(c.Stdout, "Mail fallback:       %s\n", cli.YesOrNo(s.MailFallback))
 		fmt.Fprintf(c.Stdout, "User slimming:       %s\n", cli.YesOrNo(s.UserSlimming))
+		fmt.Fprintf(c.Stdout, "Protect internal:    %s\n", cli.YesOrNo(s.ProtectInternal))
 		return nil
 	},
 }

@@ -57,6 +57,12 @@ func formatLinkState(link api.LinkStatus) string {
 	if link.State == "disabled" {
 		state = "disabled until the account is enabled" + strings.TrimPrefix(state, link.State)
 	}
+	if link.ForwardedBy != "" {
+		state += ", passed on by " + link.ForwardedBy
+	}
+	if link.Internal {
+		state += ", for all colleagues"
+	}
 	if link.Proof {
 		state += ", requires email verification"
 	}

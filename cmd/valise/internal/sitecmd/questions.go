@@ -119,15 +119,7 @@ var questions = []question{
 		text:         "Allow anyone with a mailbox on that server to send with its password? (yes, no)",
 		explanation:  `With "yes", accounts are created automatically. With "no", you add each account yourself.`,
 		defaultValue: constant("no"), skip: hasNoNextHop,
-		check: func(_ context.Context, _ answers, input string) (string, string, error) {
-			for _, word := range []string{"yes", "no"} {
-				if strings.HasPrefix(word, strings.ToLower(input)) {
-					return word, "", nil
-				}
-			}
-			return "", "", errors.New("answer yes or no")
-		}},
-
+		check: checkYesOrNo},
 	{flag: "imap",
 		usage: "the `HOST:PORT` of your IMAP server (default: none)",
 		text:  `Your IMAP server, as host:port, or "none"`,
@@ -146,6 +138,16 @@ var questions = []question{
 		check:        checkAddress},
 	backupQuestion,
 	systemSenderQuestion,
+	protectInternalQuestion,
+}
+
+func checkYesOrNo(_ context.Context, _ answers, input string) (string, string, error) {
+	for _, word := range []string{"yes", "no"} {
+		if strings.HasPrefix(word, strings.ToLower(input)) {
+			return word, "", nil
+		}
+	}
+	return "", "", errors.New("answer yes or no")
 }
 
 func checkAddress(_ context.Context, _ answers, input string) (string, string, error) {

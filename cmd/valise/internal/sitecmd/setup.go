@@ -78,6 +78,7 @@ type setup struct {
 	config     node.Config
 	nodeExists bool
 	backup     node.BackupConfig // for a newly chosen backup target
+	mailErr    error             // is reported after the next steps, because the node is usable anyway
 }
 
 // run collects the answers, creates, joins or updates the node, and prints the next steps.
@@ -119,7 +120,7 @@ func (s *setup) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return s.printNextSteps(chosen, changed, running)
+	return cmp.Or(s.printNextSteps(chosen, changed, running), s.mailErr)
 }
 
 // isFixed reports whether the operator cannot choose a setting. An existing node keeps its organisation and
@@ -190,6 +191,8 @@ func answersFromConfig(c node.Config) answers {
 		"app":       host(c.Public.App),
 		"advertise": cmp.Or(strings.Join(c.Advertise, ","), none),
 		"backup":    cmp.Or(c.Backup.Dir, none),
+
+		"protect-internal": unchanged,
 	}
 	switch {
 	case c.TLS.ACME:
@@ -320,7 +323,8 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 		running = err == nil
 	}
 	sender := cmp.Or(chosen["system-sender"], none)
-	if mailServer == "" && admin == "" && sender == none {
+	protect := s.protectInternal(chosen)
+	if mailServer == "" && admin == "" && sender == none && protect == nil {
 		return running, nil
 	}
 
@@ -347,11 +351,7 @@ func (s *setup) configureCluster(ctx context.Context, chosen answers) (running b
 			return running, err
 		}
 	}
-	if sender != none {
-		if err := s.setSystemSender(ctx, client, sender, admin); err != nil {
-			return running, fmt.Errorf("the node is set up, but its system sender is not: %w", err)
-		}
-	}
+	s.mailErr = s.configureMail(ctx, client, sender, admin, protect)
 	return running, nil
 }
 
@@ -458,8 +458,9 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 		s.printLine("    valise backup keys%s keys.age", dirFlag)
 	}
 	if !s.nodeExists && chosen["system-sender"] == none {
-		s.printLine("\nVerification codes, invitations and alerts need a sender. Once a mail server is connected, run:\n")
-		s.printLine("    valise setup%s --system-sender ADDRESS", dirFlag)
+		s.printLine("\nVerification codes, invitations and alerts need a sender, and protecting internal mail is " +
+			"recommended. Once a mail server is connected, run:\n")
+		s.printLine("    valise setup%s --system-sender ADDRESS --protect-internal yes", dirFlag)
 	}
 	if admin := cmp.Or(chosen["admin"], none); admin != none {
 		s.printLine("\nTo get a login link for the administrator, run:\n\n    valise account invite%s %s", dirFlag, admin)

@@ -1,11 +1,14 @@
 package sitecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -19,24 +22,81 @@ var systemSenderQuestion = question{
 	defaultValue: constant(none), optional: true, check: checkAddress,
 }
 
+// unchanged is the default answer about a cluster's existing policy.
+const unchanged = "unchanged"
+
+var protectInternalQuestion = question{
+	flag: "protect-internal",
+	usage: "restrict links in mail between colleagues to colleagues: `yes|no` " +
+		"(default: yes for a new cluster with --system-sender)",
+	text: "Restrict links in mail between colleagues to colleagues? (yes, no)",
+	explanation: "Recommended, because a reply that adds an outsider quotes the link. " +
+		"Colleagues log in or enter an emailed code, so this needs the sender address.",
+	defaultValue: func(a answers) string { return cli.YesOrNo(a["system-sender"] != none) },
+	optional:     true, check: checkYesOrNo,
+}
+
+// protectInternal returns nil if the policy stays as it is.
+func (s *setup) protectInternal(chosen answers) *bool {
+	answer := chosen["protect-internal"]
+	if answer == "yes" || answer == "no" && s.nodeExists {
+		return new(answer == "yes")
+	}
+	return nil
+}
+
+// configureMail sets the system sender and then the policy, which would defer internal mail without a sender.
+func (s *setup) configureMail(ctx context.Context, client adminapi.Target, sender, admin string, protect *bool) error {
+	if sender != none {
+		if err := s.setSystemSender(ctx, client, sender, admin); err != nil {
+			retry := fmt.Sprintf("valise setup --dir %s --system-sender %s", s.Dir, sender)
+			if protect != nil {
+				retry += " --protect-internal " + cli.YesOrNo(*protect)
+			}
+			return &errhint.Error{
+				Err:  fmt.Errorf("set the system sender: %w", err),
+				Hint: fmt.Sprintf(`%s; then run "%s"`, cmp.Or(errhint.Of(err), "check the mailbox's password"), retry),
+			}
+		}
+	}
+	if protect == nil {
+		return nil
+	}
+	if _, err := adminapi.ChangeSettings.On(client)(ctx, apitypes.SettingsChange{ProtectInternal: protect}); err != nil {
+		return err
+	}
+	s.printLine("\nProtect internal mail: %s", cli.YesOrNo(*protect))
+	status, err := adminapi.SystemSender.On(client)(ctx)
+	if err == nil && *protect && status.Address == "" {
+		fmt.Fprintln(s.Stderr, `Warning: internal mail is deferred if its codes cannot be sent. Run "valise setup --system-sender ADDRESS".`)
+	}
+	return err
+}
+
+const passwordAttempts = 3
+
 // setSystemSender sends the test message to the administrator if one was named, and otherwise to the address itself.
 func (s *setup) setSystemSender(ctx context.Context, client adminapi.Target, address, admin string) error {
 	r := apitypes.SystemSenderRequest{Address: address, To: admin}
-	result, err := adminapi.SetSystemSender.On(client)(ctx, r)
-	if err == nil && result.NeedsPassword {
-		s.printLine("\nThe password of %s is needed: %s.", address, result.Reason)
+	for attempt := 0; ; attempt++ {
+		result, err := adminapi.SetSystemSender.On(client)(ctx, r)
+		switch {
+		case err != nil:
+			return err
+		case !result.NeedsPassword:
+			s.printLine("\nThe system sender is %s. Check that its test message arrives at %s.", address, result.SentTo)
+			return nil
+		case attempt == passwordAttempts:
+			return errors.New(result.Reason)
+		}
+
+		s.printLine("\nEnter the password for %s, because %s.", address, result.Reason)
 		r.Password, err = s.ReadSecret(ctx, "", "Password: ")
-		if err == nil && r.Password == "" {
-			err = errors.New("it is empty")
+		if err != nil && attempt > 0 && ctx.Err() == nil { // a script supplies only one password
+			return errors.New(result.Reason)
 		}
 		if err != nil {
-			return fmt.Errorf("read the password of %s: %w", address, err)
+			return fmt.Errorf("read the password: %w", err)
 		}
-		result, err = adminapi.SetSystemSender.On(client)(ctx, r)
 	}
-	if err != nil {
-		return err
-	}
-	s.printLine("\nThe system sender is %s. Check that its test message arrives at %s.", address, result.SentTo)
-	return nil
 }

@@ -70,6 +70,9 @@ func (c *call) printAccess(access apitypes.Access) error {
 		if l.Proof {
 			holders = "verified recipients"
 		}
+		if l.Internal {
+			holders = "colleagues with the link"
+		}
 		if l.Kind == apitypes.KindRequest {
 			permission = "upload"
 		}

@@ -51,6 +51,7 @@ func tightensSharingPolicy(tx authz.Reader, value []byte) (bool, error) {
 		next.Require != current.Require && !relaxesProtection ||
 		next.RestrictPublicLinks && (!current.RestrictPublicLinks || next.PublicLinksGroup != current.PublicLinksGroup) ||
 		next.HideDirectory && !current.HideDirectory ||
+		next.ProtectInternal && !current.ProtectInternal ||
 		!next.MailFallback && current.MailFallback ||
 		!next.UserSlimming && current.UserSlimming
 	return tightens, errors.Join(decodeErr, loadErr)

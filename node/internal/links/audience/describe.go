@@ -97,6 +97,7 @@ func (v Viewer) describeLink(l *Link, m message) (link apitypes.AccessLink, err 
 		Expires:      g.Expires,
 		Password:     g.Password != "",
 		Proof:        len(g.Recipients) > 0,
+		Internal:     len(g.Internal) > 0,
 		OlderVersion: l.OlderVersion,
 		Downloads:    g.MaxDownloads,
 		PageNote:     m.hasNote,

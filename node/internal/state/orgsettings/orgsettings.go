@@ -38,6 +38,9 @@ type Policy struct {
 	// UserSlimming lets users slim their own mailboxes.
 	UserSlimming bool `cbor:"8,keyasint,omitempty"`
 
+	// ProtectInternal restricts the links in mail that goes only to colleagues.
+	ProtectInternal bool `cbor:"9,keyasint,omitempty"`
+
 	replication.Unknown
 }
 

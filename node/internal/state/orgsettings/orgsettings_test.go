@@ -23,3 +23,15 @@ func TestUserSlimmingEncoding(t *testing.T) {
 		t.Errorf("got %x, %v; want %x", got, err, want)
 	}
 }
+
+func TestSystemSenderAndInternalMailEncoding(t *testing.T) {
+	t.Parallel()
+	for want, record := range map[string]any{
+		"\xa1\x09\xf5":            &Policy{ProtectInternal: true},
+		"\xa2\x01\x63a@b\x02\xf5": &SystemSender{Address: "a@b", WithoutLogin: true},
+	} {
+		if got, err := replication.Marshal(record); err != nil || string(got) != want {
+			t.Errorf("%+v: got %q, %v; want %q", record, got, err, want)
+		}
+	}
+}

@@ -21,6 +21,7 @@ export function linkTerms(link: AccessLink) {
     link.kind === 'request' && t('drive.access.upload_only'),
     link.password && t('drive.links.has_password'),
     link.proof && t('drive.access.verified'),
+    link.internal && t('drive.access.internal'),
     link.page_note && t('drive.access.page_note'),
     link.expires ? t('drive.access.expires', { date: formatDateTime(link.expires) }) : t('drive.access.no_expiry'),
     link.downloads && t('drive.access.download_limit', { count: link.downloads }),

@@ -1,0 +1,57 @@
+package authz
+
+import (
+	"bytes"
+	"cmp"
+)
+
+// This file records what happens when messages quote a link to new people.
+
+// RecordQuotes appends to a grant's Quotes and Forwards.
+func RecordQuotes(rw ReadWriter, id GrantID, quotes []uint64, forwards ...GrantID) error {
+	g, err := LoadGrant(rw, id)
+	if err != nil {
+		return err
+	}
+	g.Quotes = append(g.Quotes, quotes...)
+	g.Forwards = append(g.Forwards, forwards...)
+	return save(rw, GrantKey(id), &g)
+}
+
+// saveRestricted saves a grant, and applies its revocations and withdrawals to the grants that passed its files on.
+func saveRestricted(rw ReadWriter, g *Grant) error {
+	for _, id := range g.Forwards {
+		forward, err := LoadGrant(rw, id)
+		if isNotFound(err) || !forward.RevokedAt.IsZero() {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		forward.inheritRestrictions(g)
+		if err := saveRestricted(rw, &forward); err != nil {
+			return err
+		}
+	}
+	return save(rw, GrantKey(g.ID), g)
+}
+
+func (g *Grant) inheritRestrictions(source *Grant) {
+	g.RevokedAt = source.RevokedAt
+	g.RevokedWhy = source.RevokedWhy
+	for i := range g.Files {
+		f := &g.Files[i]
+		for _, original := range source.Files {
+			isSentVersion := original.Name == f.Name && bytes.Equal(original.Root, f.Root)
+			if isSentVersion {
+				f.RevokedAt = cmp.Or(f.RevokedAt, original.Withdrawn)
+			}
+			if isSentVersion || original.File == f.File {
+				f.RevokedAt = cmp.Or(f.RevokedAt, original.RevokedAt)
+			}
+		}
+		if !f.RevokedAt.IsZero() {
+			g.revokeIfNoFileLeft(f.RevokedAt, "withdrawn from the original link")
+		}
+	}
+}

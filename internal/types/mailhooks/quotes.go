@@ -1,0 +1,15 @@
+package mailhooks
+
+// A Quote describes a sent message whose text contains existing links of the organisation.
+type Quote struct {
+	Account    string // empty if the sender has none
+	From       string
+	Recipients []string
+	Links      []string
+}
+
+// A QuoteWatcher is a mailgw.Publisher that is told about such messages.
+type QuoteWatcher interface {
+	// LinksQuoted must not block.
+	LinksQuoted(Quote)
+}

@@ -1,0 +1,167 @@
+package mail_test
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+var requireVerification = api.SettingsChange{Require: new(apitypes.ProtectionVerification)}
+
+func TestCodesUseTheNodesSystemMailboxInAConnectedDomain(t *testing.T) {
+	t.Parallel()
+	config := nodetest.Config(t)
+	config.Mail.System = systemAddress
+	c := connectCompany(t, nodetest.InitAndStart(t, config))
+	nodetest.NewEmployee(t, c.node, "valise")
+	must.OK(t, c.node.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(systemAddress, c.server.Addr)))
+	c.setPolicy(requireVerification)
+	c.openWithCode(c.sendFile(patAddress), patAddress)
+}
+
+func TestMailWaitsUntilItsCodesCanBeSent(t *testing.T) {
+	t.Parallel()
+	c := connectCompany(t, nodetest.New(t))
+	tab := nodetest.NewTab(t, c.node).LogInAsAdmin("boss@example.org")
+	c.setPolicy(requireVerification)
+	if err := c.submit(annAddress, withMargins, patAddress); !nodetest.ContainsAll(fmt.Sprint(err), "451", "system sender") {
+		t.Fatalf("without a system sender: got %v", err)
+	}
+	const page = "/admin/mail/sender"
+	tab.Open("/health").WantText("requires a login (530").WantText(page)
+	nodetest.WantEqual(t, "the page for forgotten passwords", tab.Open("/login/forgot").Status, http.StatusNotFound)
+
+	form := tab.Open(page)
+	form.Submit(page, "address", "valise@example.net").WantInvalid("address")
+	form.Submit(page, "address", systemAddress).WantInvalid("password")
+	form.Submit(page, "address", systemAddress, "password", "wrong").WantInvalid("password")
+	nodetest.WantEqual(t, "a system sender after failed tests", c.node.Mailboxes.HasSystemSender(), false)
+	form.Submit(page, "address", systemAddress, "password", smtptest.Password, "to", quinnAddress).WantText("accepted the test")
+	nodetest.WantEqual(t, "test messages", len(c.inbox(quinnAddress)), 1)
+
+	c.openWithCode(c.sendFile(patAddress), patAddress)
+	nodetest.WantEqual(t, "findings", mailFindings(t, c.node, "system mail")+mailFindings(t, c.node, "system mailbox"), "")
+	nodetest.WantEqual(t, "the page for forgotten passwords", tab.Open("/login/forgot").Status, http.StatusOK)
+}
+
+func TestDomainServerThatNeedsNoLoginStillSendsCodes(t *testing.T) {
+	t.Parallel()
+	c := &company{T: t, node: nodetest.New(t), server: nodetest.NewTrustedRelay(t)}
+	must.Value[api.DomainStatus](t)(c.node.Admin().AddDomain(t.Context(),
+		api.DomainRequest{Domain: "example.org", NextHop: c.server.Addr, TLS: "none"}))
+	ann := nodetest.NewEmployee(t, c.node, "ann")
+	c.openWithCode(ann.NewLink(ann.Save("", "margins.pdf", margins).ID, api.Terms{To: []string{patAddress}, Proof: true}), patAddress)
+}
+
+func TestFailedCodeIsReportedOnEveryNodeAndToTheOwner(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), requireVerification)
+	link := c.sendFile(patAddress)
+	outdated := nodetest.MailboxAt(systemAddress, c.server.Addr)
+	outdated.Password = "expired"
+	must.OK(t, c.node.Admin().AddMailbox(t.Context(), outdated))
+	other := nodetest.JoinNode(t, c.node, func(*node.Config) {})
+	nodetest.Eventually(t, "a finding on the first node", func() bool {
+		return requestCode(t, other, link, patAddress) != nil && strings.Contains(mailFindings(t, c.node, "system mail"), "(535")
+	})
+	nodetest.Eventually(t, "a warning for the owner", func() bool { return c.linksOfAnn()[0].CodesFailing })
+	nodetest.AcceptInvitation(t, c.node, annAddress).Open("/links").WantText("codes cannot be sent")
+	if err := c.submit(annAddress, withMargins, quinnAddress); err == nil {
+		t.Error("a link was sent although its code cannot be")
+	}
+
+	must.OK(t, setSystemSender(t, c.node, systemAddress, smtptest.Password))
+	nodetest.WantEqual(t, "findings", mailFindings(t, c.node, "system mail"), "")
+	nodetest.WantEqual(t, "a warning for the owner", c.linksOfAnn()[0].CodesFailing, false)
+}
+
+func TestCodeFallsBackFromTheSendersMailbox(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), requireVerification)
+	link := c.sendFile(patAddress)
+	outdated := nodetest.MailboxAt(annAddress, c.server.Addr)
+	outdated.Password = "expired"
+	must.OK(t, c.node.Admin().AddMailbox(t.Context(), outdated))
+	c.openWithCode(link, patAddress)
+	nodetest.WantEqual(t, "findings", mailFindings(t, c.node, "system mail"), "")
+}
+
+func TestSystemMailUsesTheConnectorOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	r, n := startRelay(t, "")
+	must.Value[api.Settings](t)(n.Admin().ChangeSettings(t.Context(), requireVerification))
+	must.OK(t, r.attempt(0, newQueuedMail("ann", "", "bob")))
+	link := regexp.MustCompile(`https?://[^\s<>]+`).FindString(r.inbox("bob")[0])
+
+	other := nodetest.JoinNode(t, n, func(*node.Config) {})
+	nodetest.Eventually(t, "the test message", func() bool { return setSystemSender(t, other, systemAddress, "") == nil })
+	must.OK(t, requestCode(t, other, link, "bob@example.net"))
+	if got := r.inbox("bob"); len(got) != 2 || !nodetest.ContainsAll(got[1], "X-Valise-Processed: true", "Your code") {
+		t.Errorf("got %q, want a code that the host does not route back", got)
+	}
+
+	notice := mailbox.Notice{To: "unknown@example.net", Compose: func(i18n.Lang) (string, string) { return "Hello", "Hello" }}
+	if err := other.Mailboxes.Notify(t.Context(), notice); !mailgw.Refused(err) {
+		t.Errorf("an unknown recipient: got %v", err)
+	}
+	nodetest.WantEqual(t, "findings after an unknown recipient", mailFindings(t, other, "system mail"), "")
+}
+
+func TestSystemSenderWithoutARouteIsReported(t *testing.T) {
+	t.Parallel()
+	config := nodetest.Config(t)
+	config.Mail.System = systemAddress
+	config.Mail.Filters = []node.Filter{{Listen: "127.0.0.1:0", Protocol: "milter", Direction: "out"}}
+	n := nodetest.InitAndStart(t, config)
+	nodetest.NewEmployee(t, n, "ann")
+	wantFailure := func(reason string) {
+		t.Helper()
+		if got := mailFindings(t, n, "system mailbox"); !nodetest.ContainsAll(got, "failure", reason) {
+			t.Errorf("got the findings %q, want %q", got, reason)
+		}
+	}
+	for _, change := range []api.SettingsChange{
+		{PublicLinks: new("nobody")},
+		{PublicLinks: new("everyone"), Require: new(apitypes.ProtectionPassword)},
+		{Require: new(apitypes.ProtectionEither)},
+		{Require: new(apitypes.ProtectionNone), ProtectInternal: new(true)},
+	} {
+		must.Value[api.Settings](t)(n.Admin().ChangeSettings(t.Context(), change))
+		wantFailure("is not a mailbox")
+	}
+	system := nodetest.NewEmployee(t, n, "valise")
+	wantFailure("has no mail server")
+	must.OK(t, n.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(systemAddress, nodetest.NewFakeMailServer(t).Addr)))
+	nodetest.WantEqual(t, "findings", mailFindings(t, n, "system mailbox"), "")
+	system.ChangeAccount(api.ChangeAccountRequest{Status: "disabled"})
+	wantFailure("not active")
+
+	nodetest.JoinNode(t, n, func(*node.Config) {})
+	nodetest.Eventually(t, "a finding for the node without the setting", func() bool {
+		return strings.Contains(mailFindings(t, n, "system mailbox"), "no system sender is set")
+	})
+}
+
+func TestRestoreKeepsTheSystemSender(t *testing.T) {
+	t.Parallel()
+	_, f := newRestorableCompany(t)
+	must.OK(t, setSystemSender(t, f.Node, "old@example.org", smtptest.Password))
+	f.Backup()
+	must.OK(t, setSystemSender(t, f.Node, systemAddress, ""))
+	f.EachRestore(func(n *nodetest.Node) {
+		got := nodetest.ReadLedger(t, n, n.Mailboxes.SystemSenderStatus)
+		nodetest.WantEqual(t, "the system sender", got, apitypes.SystemSender{Address: systemAddress})
+	})
+}
