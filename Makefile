@@ -85,7 +85,7 @@ test-external: ## all tests with third-party programs; as root, installs those t
 	$(MAKE) test-page
 	$(EXTERNAL) $(SUITES)/install -- $(TESTFLAGS)
 
-test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, clamd and Python's MIME parser
+test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME parser
 	sh scripts/install-mail-servers.sh
 	$(TIER) -retry external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
 

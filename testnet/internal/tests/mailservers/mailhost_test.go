@@ -3,6 +3,7 @@
 package mailservers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,7 +40,10 @@ type mailHost struct {
 	delivered          int
 }
 
-func startMailHost(t *testing.T, kind string) *mailHost {
+func startMailHost(t *testing.T, kind string) *mailHost { return startMailHostWith(t, kind, "") }
+
+// startMailHostWith delivers through a transport instead of to the mail sink, unless it is empty.
+func startMailHostWith(t *testing.T, kind, transport string) *mailHost {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	h := &mailHost{Cluster: proctest.Start(t, ctx, []string{"berlin"}), t: t, ctx: ctx, ourAddr: daemon.FreeAddr(t), theirAddr: daemon.FreeAddr(t)}
@@ -61,7 +65,7 @@ func startMailHost(t *testing.T, kind string) *mailHost {
 	// Start from the section that the command prints.
 	section := strings.NewReplacer("0.0.0.0:25", connectorAddr, "YOUR-TENANT-ID", ourTenant, "peers = []", `peers = ["127.0.0.0/8"]`,
 		"YOUR-DOMAIN.mail.protection.outlook.com:25", h.toHost.addr, "# user", "user", "# password", "password").Replace(h.valise("config", kind))
-	postfix := h.postfixConfig(kind, certs, returnAddr)
+	postfix := h.postfixConfig(kind, certs, returnAddr, cmp.Or(transport, recipientMX(h.Mail)))
 	if kind == "google" {
 		dovecot := startDovecot(t)
 		postfix.Main["smtpd_sasl_type"], postfix.Main["smtpd_sasl_path"] = "dovecot", "inet:"+dovecot.Auth
@@ -85,7 +89,7 @@ func startMailHost(t *testing.T, kind string) *mailHost {
 	return h
 }
 
-func (h *mailHost) postfixConfig(kind, certs, returnAddr string) postfixConfig {
+func (h *mailHost) postfixConfig(kind, certs, returnAddr, transport string) postfixConfig {
 	rule := func(field, tenant string) (restrictions string) {
 		fields := []string{field}
 		if kind == "microsoft365" {
@@ -102,11 +106,11 @@ func (h *mailHost) postfixConfig(kind, certs, returnAddr string) postfixConfig {
 		clientCert = " -o smtp_tls_chain_files=$smtpd_tls_chain_files"
 	}
 	return postfixConfig{
-		Next:         recipientMX(h.Mail),
+		Next:         transport,
 		TrustedRelay: true, // returnAddr authenticates the connector, which may then send as any user
 		Main: map[string]string{
 			"content_filter":        "valise" + strings.TrimPrefix(smtp(h.toValise.addr), "smtp"),
-			"header_checks":         "regexp:{ {/^X-Valise-Processed: true/ FILTER " + recipientMX(h.Mail) + "} }",
+			"header_checks":         "regexp:{ {/^X-Valise-Processed: true/ FILTER " + transport + "} }",
 			"our_rule":              rule("X-Valise-Secret: "+ourSecret, ourTenant),
 			"their_rule":            rule("X-Other: rule", otherTenant),
 			"unknown_user":          "check_recipient_access inline:{ {nobody@example.org = 550 5.1.1 no such user}, {busy@example.org = 452 4.5.3 later} }",
