@@ -64,7 +64,10 @@ func (m *Mailboxes) recordOutcome(ctx context.Context, route systemRoute, to aut
 		return nil
 	})
 	now := m.Cluster.Now()
-	isCurrent := sendErr == nil && recorded == nil || sendErr != nil && recorded != nil && now.Sub(recorded.At) < failureRenewal
+	isCurrent := sendErr == nil && recorded == nil
+	if sendErr != nil && recorded != nil {
+		isCurrent = recorded.Reason == describeFailure(sendErr) && now.Sub(recorded.At) < failureRenewal
+	}
 	if err != nil || isCurrent {
 		return
 	}
