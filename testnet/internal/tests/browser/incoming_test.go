@@ -139,16 +139,19 @@ func TestIncomingAttachmentOpensOnlyForOwner(t *testing.T) {
 	phone.Click(`button[value="forget"]`)
 	phone.WaitForText("Verify your email address")
 
-	// Logging in does not open a link that requires verification (Proof) of someone else's address.
+	// Logging in does not open another user's link that requires verification (Proof) of someone else's address.
+	carl, err := admin.AddAccount(ctx, api.AccountRequest{Address: "carl@example.org"})
+	must.OK(t, err)
+	must.OK(t, admin.AddMailbox(ctx, clustertest.Mailbox(carl.Address, carl.Address, cluster.Mail.Addr())))
 	forBob, err := admin.Put(ctx,
 		api.PutRequest{
-			Account: ann.Address,
+			Account: carl.Address,
 			Name:    "plan.pdf",
 			Terms:   api.Terms{To: []string{"bob@example.net"}, Proof: true},
 		}, strings.NewReader("x"))
 	must.OK(t, err)
 	phone.Open(forBob.Link)
-	phone.Click(`a[href*="login"]`) // the owner is still logged in
+	phone.Click(`a[href*="login"]`) // Ann is still logged in
 	phone.WaitForText("none of your email addresses has access")
 	clustertest.Verify(t, ctx, cluster)
 }
