@@ -67,8 +67,8 @@ func TestMemoryOfMilter(t *testing.T) {
 
 	used := peakHeap(func() {
 		edits, act, err := m.session.BodyReadFrom(io.MultiReader(pieces...))
-		if err != nil || act.Type != milter.ActionAccept || len(edits) != 1 {
-			t.Errorf("%d edits, reply %v, %v; want one edit and Accept", len(edits), act, err)
+		if err != nil || act.Type != milter.ActionAccept || len(edits) != 2 {
+			t.Errorf("%d edits, reply %v, %v; want a new Content-Type and body, and Accept", len(edits), act, err)
 		}
 	})
 	if used > maxHeapGrowth {
