@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 )
@@ -75,31 +77,46 @@ func (c Config) Validate() error {
 	return nil
 }
 
-func (c Config) withDefaults() Config {
-	if c.FS == nil {
-		c.FS = vfs.Default
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	setDefault(&c.PromoteAfter, 10*time.Second)
-	setDefault(&c.ReplaceAfter, time.Minute)
-	setDefault(&c.WriteTimeout, 6*time.Second)
-	setDefault(&c.Heartbeat, time.Second)
-	setDefault(&c.AgeEvery, 250*time.Millisecond)
-	setDefault(&c.SiteLive, 3*time.Second)
-	setDefault(&c.DiskPatience, 5*time.Second)
-	setDefault(&c.SnapshotEvery, 8192)
-	setDefault(&c.SnapshotInterval, 2*time.Minute)
-	setDefault(&c.TrailingLogs, 10240)
-	setDefault(&c.maxFormat, codec.FormatLatest)
-	setDefault(&c.rpcTimeout, 10*time.Second)
-	return c
+// settings is a Config with its defaults filled in. A DB does not keep the Config itself, because importers could then
+// reach Pebble's types (see package pebbleutil).
+type settings struct {
+	Dir, Site    string
+	FS           vfs.FS
+	Cache        pebbleutil.Cache
+	ID           peer.ID
+	Lane         raftnet.Lane
+	Logger       *slog.Logger
+	Newcomers    Newcomers
+	Availability Availability
+
+	PromoteAfter, ReplaceAfter, WriteTimeout, Heartbeat, AgeEvery time.Duration
+	SiteLive, DiskPatience, SnapshotInterval, rpcTimeout          time.Duration
+	SnapshotEvery, TrailingLogs, maxFormat                        uint64
 }
 
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
+func (c Config) withDefaults() settings {
+	return settings{
+		Dir:          c.Dir,
+		Site:         c.Site,
+		FS:           cmp.Or(c.FS, vfs.Default),
+		Cache:        pebbleutil.WrapCache(c.Cache),
+		ID:           c.ID,
+		Lane:         c.Lane,
+		Logger:       cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
+		Newcomers:    c.Newcomers,
+		Availability: c.Availability,
+
+		PromoteAfter:     cmp.Or(c.PromoteAfter, 10*time.Second),
+		ReplaceAfter:     cmp.Or(c.ReplaceAfter, time.Minute),
+		WriteTimeout:     cmp.Or(c.WriteTimeout, 6*time.Second),
+		Heartbeat:        cmp.Or(c.Heartbeat, time.Second),
+		AgeEvery:         cmp.Or(c.AgeEvery, 250*time.Millisecond),
+		SiteLive:         cmp.Or(c.SiteLive, 3*time.Second),
+		DiskPatience:     cmp.Or(c.DiskPatience, 5*time.Second),
+		SnapshotEvery:    cmp.Or(c.SnapshotEvery, 8192),
+		SnapshotInterval: cmp.Or(c.SnapshotInterval, 2*time.Minute),
+		TrailingLogs:     cmp.Or(c.TrailingLogs, 10240),
+		maxFormat:        cmp.Or(c.maxFormat, codec.FormatLatest),
+		rpcTimeout:       cmp.Or(c.rpcTimeout, 10*time.Second),
 	}
 }

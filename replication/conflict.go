@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 )
 
@@ -70,10 +71,10 @@ func (s keySet) mayHave(key []byte) bool {
 // updates read the same few keys, such as their account, and the proposing node has just read the whole read set.
 func (b *batch) get(key []byte) (cachedRead, error) {
 	if b.written.mayHave(key) {
-		return readUser(b.writes, key)
+		return readUser(pebbleutil.UnwrapBatch(b.writes), key)
 	}
 	cache := &b.state.readCache
 	// The phase tells the cache which version of the state is being read. It cannot change here, since only the state
 	// machine advances it.
-	return cache.read(b.state.pdb, key, cache.phase.Load())
+	return readThrough(cache, pebbleutil.Unwrap(b.state.pdb), key, cache.phase.Load())
 }

@@ -8,12 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
@@ -21,7 +21,7 @@ import (
 // A DB is this node's replica of the ledger, a key-value database that Raft replicates. It consists of two Pebble
 // databases: the Raft log, and the state, to which committed entries are applied. It is safe for concurrent use.
 type DB struct {
-	config   Config
+	config   settings
 	self     string // config.ID as a Raft server ID
 	openedAt time.Time
 
@@ -31,7 +31,7 @@ type DB struct {
 	disk       *diskWatch
 	stalled    atomic.Bool // a disk call is blocked
 	dir        *ledgerDir
-	logDB      *pebble.DB
+	logDB      pebbleutil.DB
 	log        *raftstore.LogStore
 	states     *states
 	snapshots  *snapshotStore
@@ -82,12 +82,12 @@ func Create(c Config, bootstrap bool) error {
 	if c.Dir == "" || c.ID == "" {
 		return errors.New("replication: Create needs Config.Dir and Config.ID")
 	}
-	c = c.withDefaults()
+	config := c.withDefaults()
 
-	fatal := raftstore.NewFailure(c.Logger)
+	fatal := raftstore.NewFailure(config.Logger)
 	defer fatal.UnparkAll()
 	created := make(chan error, 1)
-	dir := &ledgerDir{fs: c.FS, dir: c.Dir, cache: c.Cache, fatal: fatal}
+	dir := &ledgerDir{fs: config.FS, dir: config.Dir, cache: config.Cache, fatal: fatal}
 	go func() { created <- dir.create(c.ID, bootstrap) }() // if the disk fails, this blocks until UnparkAll
 	select {
 	case err := <-created:
@@ -107,16 +107,15 @@ func Open(ctx context.Context, c Config) (*DB, error) {
 		return nil, err
 	}
 
-	c = c.withDefaults()
 	db := &DB{
-		config:         c,
+		config:         c.withDefaults(),
 		self:           c.ID.String(),
 		openedAt:       time.Now(),
 		done:           make(chan struct{}),
 		serversChanged: make(chan struct{}, 1),
 	}
 	db.ctx, db.cancel = context.WithCancel(context.Background())
-	db.fatal = raftstore.NewFailure(c.Logger)
+	db.fatal = raftstore.NewFailure(db.config.Logger)
 
 	if err := db.runUntilDiskFailure(db.open); err != nil {
 		db.cancel()

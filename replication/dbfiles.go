@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
 
@@ -47,7 +48,7 @@ func (db *DB) openFiles() (err error) {
 		}
 	}()
 
-	db.log, err = raftstore.NewLogStore(db.logDB, db.fatal)
+	db.log, err = raftstore.NewLogStore(pebbleutil.Unwrap(db.logDB), db.fatal)
 	if err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func (db *DB) openFiles() (err error) {
 // openSnapshots sets up the snapshot store, and aligns the log with the last snapshot, if any.
 func (db *DB) openSnapshots(st *stateDB) error {
 	db.snapshots = &snapshotStore{dir: db.dir, states: db.states, fatal: db.fatal}
-	meta, err := readSnapshotMeta(st.pdb)
+	meta, err := readSnapshotMeta(pebbleutil.Unwrap(st.pdb))
 	if err != nil || meta == nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (db *DB) repairTruncatedLog(st *stateDB, logExisted bool) error {
 	logEnd, _ := db.log.LastIndex()
 	if logEnd == 0 {
 		var err error
-		logEnd, err = snapshotCovers(st.pdb)
+		logEnd, err = snapshotCovers(pebbleutil.Unwrap(st.pdb))
 		if err != nil {
 			return err
 		}
@@ -143,7 +144,7 @@ func (db *DB) repairTruncatedLog(st *stateDB, logExisted bool) error {
 		return nil
 	}
 
-	conf, err := readMeta(st.pdb, keyConfig)
+	conf, err := readMeta(pebbleutil.Unwrap(st.pdb), keyConfig)
 	if err != nil || conf == nil || !logExisted {
 		return errors.Join(err, fmt.Errorf("%w: state at %d is ahead of the log's end %d",
 			raftstore.ErrCorrupt, applied, logEnd))

@@ -39,7 +39,7 @@ type ledgerDir struct {
 	fs    vfs.FS
 	logFS vfs.FS // file system for the Raft log; nil means fs
 	dir   string
-	cache *pebble.Cache // may be nil
+	cache pebbleutil.Cache // optional
 	fatal *raftstore.Failure
 
 	mu              sync.Mutex
@@ -48,9 +48,9 @@ type ledgerDir struct {
 
 func (d *ledgerDir) path(name string) string { return d.fs.PathJoin(d.dir, name) }
 
-func (d *ledgerDir) options() *pebble.Options {
+func pebbleOptions(d *ledgerDir) *pebble.Options {
 	o := &pebble.Options{
-		FS: d.fs, Cache: d.cache, Logger: raftstore.PebbleLogger{Failure: d.fatal},
+		FS: d.fs, Cache: pebbleutil.UnwrapCache(d.cache), Logger: raftstore.PebbleLogger{Failure: d.fatal},
 		EventListener:               &pebble.EventListener{BackgroundError: d.fatal.Background},
 		FormatMajorVersion:          pebble.FormatTableFormatV6,
 		MemTableSize:                memTableSize,
@@ -65,24 +65,25 @@ func (d *ledgerDir) options() *pebble.Options {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(bitsPerKey)
 	}
 	o.Levels[last].FilterPolicy = pebble.NoFilterPolicy
-	if d.cache == nil {
+	if o.Cache == nil {
 		o.CacheSize = defaultCacheSize
 	}
 	return o
 }
 
 // openPebble opens a database, and reports a failed write (such as on a full disk) as fatal.
-func (d *ledgerDir) openPebble(dir string, o *pebble.Options) (*pebble.DB, error) {
+func openPebble(d *ledgerDir, dir string, o *pebble.Options) (*pebble.DB, error) {
 	return pebbleutil.Open(dir, o, func(err error) { d.fatal.Report(fmt.Errorf("ledger storage: %w", err)) })
 }
 
-func (d *ledgerDir) openLog() (*pebble.DB, error) {
-	o := d.options()
+func (d *ledgerDir) openLog() (pebbleutil.DB, error) {
+	o := pebbleOptions(d)
 	if d.logFS != nil {
 		o.FS = d.logFS
 	}
 	o.ErrorIfNotExists = true
-	return d.openPebble(d.path(nameLog), o)
+	pdb, err := openPebble(d, d.path(nameLog), o)
+	return pebbleutil.Wrap(pdb), err
 }
 
 // currentStateName returns the name of the active state directory, or "" if there is no ledger.
@@ -168,13 +169,13 @@ func (d *ledgerDir) removeOldStates(current string) error {
 }
 
 func (d *ledgerDir) openState(name string) (*stateDB, error) {
-	o := d.options()
+	o := pebbleOptions(d)
 	o.ErrorIfNotExists = true
-	pdb, err := d.openPebble(d.path(name), o)
+	pdb, err := openPebble(d, d.path(name), o)
 	if err != nil {
 		return nil, fmt.Errorf("open ledger state: %w", err)
 	}
-	return &stateDB{pdb: pdb, name: name}, nil
+	return &stateDB{pdb: pebbleutil.Wrap(pdb), name: name}, nil
 }
 
 // newState makes an empty state that CURRENT does not name yet.
@@ -184,16 +185,16 @@ func (d *ledgerDir) newState() (*stateDB, error) {
 	name := statePrefix + strconv.Itoa(d.lastStateNumber)
 	d.mu.Unlock()
 
-	o := d.options()
+	o := pebbleOptions(d)
 	o.ErrorIfExists = true
-	pdb, err := d.openPebble(d.path(name), o)
+	pdb, err := openPebble(d, d.path(name), o)
 	if err != nil {
 		return nil, fmt.Errorf("create ledger state: %w", err)
 	}
 	if err := syncDir(d.fs, d.dir); err != nil {
 		return nil, errors.Join(err, pdb.Close())
 	}
-	return &stateDB{pdb: pdb, name: name}, nil
+	return &stateDB{pdb: pebbleutil.Wrap(pdb), name: name}, nil
 }
 
 // discard closes and removes a state that was never current, or no longer is.
@@ -218,11 +219,11 @@ func (d *ledgerDir) create(self peer.ID, bootstrap bool) (err error) {
 		return err
 	}
 
-	pdb, err := d.openPebble(d.path(nameLog), d.options())
+	pdb, err := openPebble(d, d.path(nameLog), pebbleOptions(d))
 	if err != nil {
 		return fmt.Errorf("create ledger log: %w", err)
 	}
-	err = d.initLog(pdb, self, bootstrap)
+	err = initLog(d, pdb, self, bootstrap)
 	if err = errors.Join(err, pdb.Close()); err != nil {
 		return err
 	}
@@ -241,7 +242,7 @@ func (d *ledgerDir) create(self peer.ID, bootstrap bool) (err error) {
 }
 
 // initLog checks that the log in pdb is unused. If bootstrap is set, it makes self the only voter.
-func (d *ledgerDir) initLog(pdb *pebble.DB, self peer.ID, bootstrap bool) error {
+func initLog(d *ledgerDir, pdb *pebble.DB, self peer.ID, bootstrap bool) error {
 	log, err := raftstore.NewLogStore(pdb, d.fatal)
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
@@ -302,7 +303,7 @@ func TestOpenWithUnreadableLog(t *testing.T) {
 
 	// Append a valid entry, and overwrite the first with a record of a newer version.
 	dir := &ledgerDir{fs: vfs.Default, dir: c.Dir, fatal: raftstore.NewFailure(testLogger(t))}
-	pdb := must(dir.openLog())
+	pdb := pebbleutil.Unwrap(must(dir.openLog()))
 	err := errors.Join(must(raftstore.NewLogStore(pdb, dir.fatal)).StoreLog(&raft.Log{Index: 2, Term: 1}),
 		pdb.Set(raftstore.LogKey(1), []byte{raftstore.LogVersion + 1, 0, 0, 0, 0}, pebble.Sync), pdb.Close())
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
@@ -221,7 +222,7 @@ func TestSnapshotIncludesFormatAndGeneration(t *testing.T) {
 	pdb := samplePebble(t)
 	m := &machine{
 		maxFormat: codec.FormatLatest,
-		states:    newStates(&stateDB{pdb: pdb}, func(*stateDB) {}),
+		states:    newStates(&stateDB{pdb: pebbleutil.Wrap(pdb)}, func(*stateDB) {}),
 		fatal:     raftstore.NewFailure(testLogger(t)),
 		onApplied: func(uint64, []changedKey, []proposalResult) {},
 	}
@@ -252,7 +253,7 @@ func TestSnapshotIncludesFormatAndGeneration(t *testing.T) {
 	if _, err := unpackStream(&stream, receivedDB); err != nil {
 		t.Fatal(err)
 	}
-	receiver := &machine{maxFormat: codec.FormatLatest, states: newStates(&stateDB{pdb: receivedDB}, func(*stateDB) {})}
+	receiver := &machine{maxFormat: codec.FormatLatest, states: newStates(&stateDB{pdb: pebbleutil.Wrap(receivedDB)}, func(*stateDB) {})}
 	if err := receiver.load(); err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +277,7 @@ func samplePebble(tb testing.TB) *pebble.DB {
 	tb.Cleanup(func() { pdb.Close() })
 	m := &machine{
 		maxFormat: codec.FormatLatest,
-		states:    newStates(&stateDB{pdb: pdb}, func(*stateDB) {}),
+		states:    newStates(&stateDB{pdb: pebbleutil.Wrap(pdb)}, func(*stateDB) {}),
 		fatal:     raftstore.NewFailure(testLogger(tb)),
 		nodes:     make(map[string]*nodeOutcomes),
 		onApplied: func(uint64, []changedKey, []proposalResult) {},

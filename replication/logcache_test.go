@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestLogCache(t *testing.T) {
 	t.Parallel()
 	f := raftstore.NewFailure(testLogger(t))
-	pdb := must((&ledgerDir{fs: vfs.NewMem(), dir: "/l", fatal: f}).newState()).pdb
+	pdb := pebbleutil.Unwrap(must((&ledgerDir{fs: vfs.NewMem(), dir: "/l", fatal: f}).newState()).pdb)
 	defer pdb.Close()
 	cache := &raftstore.LogCache{LogStore: must(raftstore.NewLogStore(pdb, f))}
 	// store appends the entries from..to, each with the given term and size in bytes.

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
@@ -80,11 +81,11 @@ func (m *machine) load() error {
 	}
 	defer m.states.release(st)
 
-	index, term, err := readApplied(st.pdb)
+	index, term, err := readApplied(pebbleutil.Unwrap(st.pdb))
 	if err != nil {
 		return err
 	}
-	format, err := readFormat(st.pdb)
+	format, err := readFormat(pebbleutil.Unwrap(st.pdb))
 	if err != nil {
 		return err
 	}
@@ -92,14 +93,14 @@ func (m *machine) load() error {
 		return err
 	}
 	var appliedGen raftnet.GenerationRecord
-	if err := readRecord(st.pdb, keyGeneration, &appliedGen); err != nil {
+	if err := readRecord(pebbleutil.Unwrap(st.pdb), keyGeneration, &appliedGen); err != nil {
 		return err
 	}
-	conf, err := readMeta(st.pdb, keyConfig)
+	conf, err := readMeta(pebbleutil.Unwrap(st.pdb), keyConfig)
 	if err != nil {
 		return err
 	}
-	m.nodes, err = loadOutcomes(st.pdb)
+	m.nodes, err = loadOutcomes(pebbleutil.Unwrap(st.pdb))
 	if err != nil {
 		return err
 	}
@@ -193,7 +194,7 @@ func (m *machine) commit(b *batch) {
 type batch struct {
 	machine        *machine
 	state          *stateDB
-	writes         *pebble.Batch
+	writes         pebbleutil.Batch
 	written        keySet // the keys in changed, for fast lookup
 	index          uint64
 	term           uint64
@@ -312,7 +313,7 @@ func (b *batch) applyGroup(index uint64, g *codec.Group) error {
 
 // applyProposal validates and applies one proposal. It changes nothing unless the result is verdictApplied.
 func (b *batch) applyProposal(index uint64, p *codec.Proposal) (outcome, error) {
-	changed, changedAt, err := readsChanged(b.writes, b.get, p.Keys, p.Ranges)
+	changed, changedAt, err := readsChanged(pebbleutil.UnwrapBatch(b.writes), b.get, p.Keys, p.Ranges)
 	if err != nil {
 		return outcome{}, err
 	}
@@ -389,7 +390,7 @@ func (b *batch) applyWrite(index uint64, w *codec.Write, counters map[string]int
 
 // setVersioned stores value prefixed with the log index that wrote it, which serves as the key's version.
 func (b *batch) setVersioned(key []byte, index uint64, value []byte) error {
-	op := b.writes.SetDeferred(len(key), versionSize+len(value))
+	op := pebbleutil.UnwrapBatch(b.writes).SetDeferred(len(key), versionSize+len(value))
 	copy(op.Key, key)
 	binary.BigEndian.PutUint64(op.Value, index)
 	copy(op.Value[versionSize:], value)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
@@ -52,7 +53,7 @@ type nodeOutcomes struct {
 
 // advance updates n from the header of a group, which is a batch of attempts from the node. It returns false for a
 // group from an earlier incarnation, which must not be applied.
-func (n *nodeOutcomes) advance(b *pebble.Batch, g *codec.Group) (bool, error) {
+func (n *nodeOutcomes) advance(b pebbleutil.Batch, g *codec.Group) (bool, error) {
 	if g.Incarnation < n.incarnation {
 		return false, nil
 	}
@@ -84,7 +85,7 @@ func (n *nodeOutcomes) advance(b *pebble.Batch, g *codec.Group) (bool, error) {
 }
 
 // release forgets the outcomes below mark.
-func (n *nodeOutcomes) release(b *pebble.Batch, node string, mark uint64) error {
+func (n *nodeOutcomes) release(b pebbleutil.Batch, node string, mark uint64) error {
 	forget := func(seq uint64) error {
 		if _, stored := n.outcomes[seq]; !stored || seq >= mark {
 			return nil
@@ -111,7 +112,7 @@ func (n *nodeOutcomes) release(b *pebble.Batch, node string, mark uint64) error 
 	return nil
 }
 
-func (n *nodeOutcomes) record(b *pebble.Batch, node string, seq uint64, o outcome) error {
+func (n *nodeOutcomes) record(b pebbleutil.Batch, node string, seq uint64, o outcome) error {
 	n.outcomes[seq] = o
 	return b.Set(keyOutcome(node, seq), o.encode(), nil)
 }

@@ -56,7 +56,7 @@ func TestGiveUpReportsWhetherProposed(t *testing.T) {
 func TestTimeoutAfterCommitReturnsErrUnknown(t *testing.T) {
 	t.Parallel()
 	db := &DB{
-		config:     Config{WriteTimeout: testTimeout},
+		config:     settings{WriteTimeout: testTimeout},
 		ctx:        t.Context(),
 		proposer:   newProposer("me", 1),
 		leadership: &leadership{},

@@ -49,8 +49,8 @@ func (c *readCache) phaseOf(snapshot func()) uint64 {
 	return before
 }
 
-// read returns the value of key in from, a snapshot of the given phase. The caller must not modify the value.
-func (c *readCache) read(from pebble.Reader, key []byte, phase uint64) (r cachedRead, err error) {
+// readThrough returns the value of key in from, a snapshot of the given phase. The caller must not modify the value.
+func readThrough(c *readCache, from pebble.Reader, key []byte, phase uint64) (r cachedRead, err error) {
 	if cached, hit := c.get(key, phase); hit {
 		return cached, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
@@ -85,11 +86,10 @@ func withOfflineDB(c Config, fn func(*DB) (recoveredRecord, error)) (Recovered, 
 		return Recovered{}, errors.New("replication: Recover needs Config.Dir and Config.ID")
 	}
 
-	c = c.withDefaults()
-	db := &DB{config: c, self: c.ID.String()}
+	db := &DB{config: c.withDefaults(), self: c.ID.String()}
 	db.ctx, db.cancel = context.WithCancel(context.Background())
 	defer db.cancel()
-	db.fatal = raftstore.NewFailure(c.Logger)
+	db.fatal = raftstore.NewFailure(db.config.Logger)
 	defer db.fatal.UnparkAll()
 
 	var rec recoveredRecord
@@ -277,7 +277,7 @@ func (db *DB) lastConfiguration() (conf raft.Configuration, index uint64, err er
 	defer db.states.release(st)
 
 	for _, key := range [][]byte{keySnapshot, keyConfig} {
-		m, err := readMeta(st.pdb, key)
+		m, err := readMeta(pebbleutil.Unwrap(st.pdb), key)
 		if err != nil {
 			return conf, 0, err
 		}

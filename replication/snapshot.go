@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
@@ -113,7 +114,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, err
 	}
-	r := &snapshotReader{states: s.states, st: st, snap: st.pdb.NewSnapshot()}
+	r := &snapshotReader{states: s.states, st: st, snap: pebbleutil.Unwrap(st.pdb).NewSnapshot()}
 	if err := fillSnapshotMeta(r.snap, &m); err != nil {
 		return nil, nil, errors.Join(err, r.releaseState())
 	}
@@ -208,7 +209,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 		s.unpackErr = errUnpack // stays set if a disk failure ends the goroutine early
 		r, s.pipe = io.Pipe()
 		s.unpacking.Go(func() {
-			s.unpackedIndex, s.unpackErr = unpackStream(r, st.pdb)
+			s.unpackedIndex, s.unpackErr = unpackStream(r, pebbleutil.Unwrap(st.pdb))
 			r.CloseWithError(s.unpackErr)
 		})
 	}
@@ -253,7 +254,7 @@ func markSnapshot(st *stateDB, m *raft.SnapshotMeta) error {
 // markSnapshotAhead is markSnapshot for a state that is newer than the received snapshot m. Raft empties the log even
 // then, so the state's applied index is recorded. Otherwise the next Open would conclude that the log has lost entries.
 func markSnapshotAhead(st *stateDB, m *raft.SnapshotMeta, appliedIndex uint64) error {
-	if err := st.pdb.Flush(); err != nil {
+	if err := pebbleutil.Unwrap(st.pdb).Flush(); err != nil {
 		return fmt.Errorf("sync ledger state: %w", err)
 	}
 	rec := recordOf(m)
@@ -304,7 +305,7 @@ func (s *snapshotStore) finishReceived(sink *snapshotSink) error {
 		return errors.Join(err, s.dir.discard(sink.receivedState))
 	}
 	defer s.states.release(current)
-	applied, _, err := readApplied(current.pdb)
+	applied, _, err := readApplied(pebbleutil.Unwrap(current.pdb))
 	if err != nil {
 		return errors.Join(err, s.dir.discard(sink.receivedState))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
 
@@ -83,7 +84,7 @@ func TestStateIsSyncedPromptly(t *testing.T) {
 		st, err := dir.openState(name)
 		tc.noError(err)
 		defer st.pdb.Close()
-		index, _, err := readApplied(st.pdb)
+		index, _, err := readApplied(pebbleutil.Unwrap(st.pdb))
 		tc.noError(err)
 		return index >= want
 	})
@@ -175,7 +176,7 @@ func TestSnapshotInstall(t *testing.T) {
 	tc.noError(db.ReadIndex(tc.ctx()))
 	old, err := db.states.acquire() // as a long View would
 	tc.noError(err)
-	snap := old.pdb.NewSnapshot()
+	snap := pebbleutil.Unwrap(old.pdb).NewSnapshot()
 	release := sync.OnceFunc(func() {
 		tc.noError(snap.Close())
 		db.states.release(old)
@@ -241,7 +242,7 @@ func sendSnapshot(t *testing.T, from, to *DB, meta *raft.SnapshotMeta) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := writeStream(sink, st.pdb); err != nil {
+	if err := writeStream(sink, pebbleutil.Unwrap(st.pdb)); err != nil {
 		t.Fatal(err)
 	}
 	if err := sink.Close(); err != nil {
@@ -331,7 +332,7 @@ func TestSnapshotMetadataMatchesStream(t *testing.T) {
 	st := must(db.states.acquire())
 	defer db.states.release(st)
 	sink := must(db.snapshots.Create(1, index+1000, term, meta.Configuration, 1, nil))
-	tc.noError(writeStream(sink, st.pdb))
+	tc.noError(writeStream(sink, pebbleutil.Unwrap(st.pdb)))
 	if err := sink.Close(); !errors.Is(err, errStream) {
 		t.Errorf("another index: got %v", err)
 	}
@@ -361,7 +362,7 @@ func TestLogIsReconciledWithSnapshot(t *testing.T) {
 			if err := dir.create("x", false); err != nil {
 				t.Fatal(err)
 			}
-			pdb := must(dir.openLog())
+			pdb := pebbleutil.Unwrap(must(dir.openLog()))
 			defer pdb.Close()
 			s := must(raftstore.NewLogStore(pdb, dir.fatal))
 			for i := c.first; i > 0 && i <= c.last; i++ {
@@ -396,8 +397,8 @@ func TestCorruptSnapshotStreamIsRejected(t *testing.T) {
 	tc.noError(err)
 	defer db.states.release(st)
 	var whole strings.Builder
-	tc.noError(writeStream(&whole, st.pdb))
-	if size, err := streamSize(st.pdb); err != nil || size != int64(whole.Len()) {
+	tc.noError(writeStream(&whole, pebbleutil.Unwrap(st.pdb)))
+	if size, err := streamSize(pebbleutil.Unwrap(st.pdb)); err != nil || size != int64(whole.Len()) {
 		t.Errorf("streamSize says %d, %v; it is %d", size, err, whole.Len())
 	}
 	before, err := db.dir.currentStateName()

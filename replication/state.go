@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 	"github.com/valise-mail/valise/replication/internal/raftstore"
@@ -103,7 +104,7 @@ func encodeApplied(index, term uint64) []byte {
 
 // A stateDB is one state database on disk. Installing a snapshot replaces it.
 type stateDB struct {
-	pdb       *pebble.DB
+	pdb       pebbleutil.DB
 	name      string // directory under Config.Dir
 	readCache readCache
 

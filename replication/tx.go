@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 )
 
@@ -27,7 +28,7 @@ const (
 // A Tx is used by one goroutine, and is valid until its function returns. After an error, later reads find nothing, and
 // View or Update returns the first error.
 type Tx struct {
-	snap       *pebble.Snapshot
+	snap       pebbleutil.Snapshot
 	readCache  *readCache
 	cachePhase uint64 // identifies snap's state to the read cache
 	writable   bool
@@ -76,7 +77,7 @@ func (tx *Tx) fail(err error) {
 // Index is the index of the last entry this transaction sees.
 func (tx *Tx) Index() uint64 {
 	if tx.index == 0 && tx.err == nil {
-		index, _, err := readApplied(tx.snap)
+		index, _, err := readApplied(pebbleutil.UnwrapSnapshot(tx.snap))
 		if err != nil {
 			tx.fail(err)
 		}
@@ -134,7 +135,7 @@ func (tx *Tx) addToCounter(base []byte, exists bool, delta int64) []byte {
 
 // read reads a key from the snapshot and adds it to the read set.
 func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
-	r, err := tx.readCache.read(tx.snap, key, tx.cachePhase)
+	r, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.snap), key, tx.cachePhase)
 	if err != nil {
 		tx.fail(err)
 		return 0, nil, false
@@ -297,7 +298,7 @@ func (tx *Tx) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 			s.rangeRead.To = append([]byte{}, to...)
 		}
 		var err error
-		s.it, err = tx.snap.NewIter(userBounds(from, to))
+		s.it, err = pebbleutil.UnwrapSnapshot(tx.snap).NewIter(userBounds(from, to))
 		if err != nil {
 			tx.fail(err)
 			return

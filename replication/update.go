@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
 )
@@ -112,7 +113,7 @@ func (db *DB) confirmReads(ctx context.Context, tx *Tx, fnErr error) (rerun bool
 		return false, err
 	}
 	defer db.states.release(st)
-	snap := st.pdb.NewSnapshot()
+	snap := pebbleutil.Unwrap(st.pdb).NewSnapshot()
 	defer snap.Close()
 	p := tx.proposal()
 	get := func(key []byte) (cachedRead, error) { return readUser(snap, key) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 )
 
@@ -109,7 +110,7 @@ func (tx *Tx) checkNewBounds() error {
 			continue
 		}
 		// Bypass the read set, so that additions within the bounds never conflict.
-		stored, err := tx.readCache.read(tx.snap, []byte(entry.key), tx.cachePhase)
+		stored, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.snap), []byte(entry.key), tx.cachePhase)
 		if err != nil {
 			return err
 		}

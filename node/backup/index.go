@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // An index is a temporary key-value store for millions of entries in bounded memory. It is a Pebble database in a
@@ -29,7 +31,7 @@ import (
 type index struct {
 	fs    vfs.FS
 	dir   string
-	db    *pebble.DB
+	db    pebbleutil.DB
 	fatal *fatalLogger
 }
 
@@ -64,7 +66,7 @@ func openIndex(fs vfs.FS, dir string, fatal *fatalLogger) (*index, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open scratch directory %s: %w", dir, err)
 	}
-	return &index{fs: fs, dir: dir, db: db, fatal: fatal}, nil
+	return &index{fs: fs, dir: dir, db: pebbleutil.Wrap(db), fatal: fatal}, nil
 }
 
 // fatalLogger is the index's Pebble logger. Pebble calls Fatalf on unrecoverable errors and expects it not to return. A
@@ -172,12 +174,12 @@ func (i *index) delete(key []byte) error {
 }
 
 func (i *index) clear(prefix byte) error {
-	return i.db.DeleteRange([]byte{prefix}, []byte{prefix + 1}, pebble.NoSync)
+	return pebbleutil.Unwrap(i.db).DeleteRange([]byte{prefix}, []byte{prefix + 1}, pebble.NoSync)
 }
 
 // each calls fn for the entries in [from, to) until fn returns an error. fn may retain its arguments.
 func (i *index) each(from, to []byte, fn func(key, value []byte) error) (err error) {
-	it, err := i.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	it, err := pebbleutil.Unwrap(i.db).NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 func TestViewReportsReadErrors(t *testing.T) {
@@ -35,7 +37,7 @@ func TestViewReportsReadErrors(t *testing.T) {
 			return nil
 		}))
 		err := must(Open(fs, backupDir)).View(testKeys, scratch, "/scratch", func(v *View) error {
-			if err := v.index.db.Flush(); err != nil { // a small index would be read from memory
+			if err := pebbleutil.Unwrap(v.index.db).Flush(); err != nil { // a small index would be read from memory
 				return err
 			}
 			failing.Store(true)

@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 func (f *bucketFixture) claim() string {
@@ -115,7 +116,7 @@ func TestPartlyIndexedRemotePackIsIndexedAgain(t *testing.T) {
 	f, blks := offloadedStore(t)
 	d, err := digestOf(blks[11].Cid())
 	noError(t, err)
-	noError(t, f.index.writeOrFail(withSync, func(b *pebble.Batch) error { // as after the loss of the end of its log
+	noError(t, f.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { // as after the loss of the end of its log
 		return errors.Join(b.Delete(blockKey(Kept, d), nil), putPack(b, Kept, 3, packRecord{indexed: 5000}))
 	}))
 	f.reopen()

@@ -5,9 +5,10 @@ import (
 	"crypto/sha256"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file is the write path. A Batch appends blocks to packs, and Commit waits until they are synced.
@@ -136,7 +137,7 @@ func (b *Batch) add(ctx context.Context, blk blocks.Block, d digest) error {
 		return err
 	}
 	if old := existing.unusable; old != nil { // if a crash loses this record, recovery writes it again
-		err := s.index.writeOrFail(withoutSync, func(b *pebble.Batch) error { return s.putSuperseded(b, entry{d, *old}) })
+		err := s.index.writeOrFail(withoutSync, func(b pebbleutil.Batch) error { return s.putSuperseded(b, entry{d, *old}) })
 		if err != nil {
 			return err
 		}

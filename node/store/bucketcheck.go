@@ -9,9 +9,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 const (
@@ -117,7 +116,7 @@ func (s *Store) setLost(p remotePack, lost bool) error {
 		s.clearFault(p.id)
 		s.log.Warn("pack is in the bucket again", "pack", p.name())
 	}
-	return s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return putPack(b, Kept, p.id, record) })
+	return s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return putPack(b, Kept, p.id, record) })
 }
 
 // recordPresence returns how long a pack has been absent.
@@ -169,7 +168,7 @@ func (s *Store) scrubSample() (byte, error) {
 func sampleOf(d digest) byte { return d[len(d)-1] % scrubSamples }
 
 // putNextScrubSample advances to the next sample, unless the scrub has skipped a part of the current one.
-func (s *Store) putNextScrubSample(b *pebble.Batch) error {
+func (s *Store) putNextScrubSample(b pebbleutil.Batch) error {
 	if s.bucket == nil || s.bucket.scrubSkipped.Swap(false) {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file loads the list of remote packs. It is kept in file names, so that it survives the loss of the index.
@@ -148,7 +148,7 @@ func (s *Store) assessRebuiltIndex() error {
 	if err != nil || last > 0 || !s.needsBucket {
 		return err
 	}
-	return s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return b.Set(unassessedKey, nil, nil) })
+	return s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return b.Set(unassessedKey, nil, nil) })
 }
 
 // indexRemotePacks adds the remote packs that the index lacks, from their catalogs. It starts with the newest, because

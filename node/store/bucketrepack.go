@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	blocks "github.com/ipfs/go-block-format"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file selects the remote packs that a collection replaces, and moves the blocks of remote packs back to the disk.
@@ -233,7 +234,7 @@ func (s *Store) moveRemoteBlock(ctx context.Context, b *Batch, p remotePack, row
 // forgetRemote removes an emptied pack from the store.
 func (s *Store) forgetRemote(p remotePack) error {
 	empty := packRecord{flags: retired}
-	err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return putPack(b, Kept, p.id, empty) })
+	err := s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return putPack(b, Kept, p.id, empty) })
 	if err != nil {
 		return err
 	}

@@ -8,10 +8,10 @@ import (
 	"io"
 	"math/rand/v2"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file replaces a remote pack with one that lacks its garbage. A needed block never leaves the bucket meanwhile,
@@ -173,7 +173,7 @@ func (s *Store) switchToReplacement(ctx context.Context, old, p remotePack) erro
 		return err
 	}
 	defer s.unlockLocations()
-	return s.index.writeOrFail(withSync, func(b *pebble.Batch) error {
+	return s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error {
 		for _, row := range rows {
 			loc, ok, err := s.index.find(Kept, row.digest)
 			if err == nil && ok && loc.pack == old.id {

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file tracks the unused objects that a bucket retains, and the erasures that wait for them. Both are stamped with
@@ -39,7 +41,7 @@ var (
 
 // stamps returns the epochs under a prefix, by the rest of their keys.
 func (x *index) stamps(prefix string) (map[string]uint32, error) {
-	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix), UpperBound: prefixEnd([]byte(prefix))})
+	it, err := pebbleutil.Unwrap(x.db).NewIter(&pebble.IterOptions{LowerBound: []byte(prefix), UpperBound: prefixEnd([]byte(prefix))})
 	if err != nil {
 		return nil, fmt.Errorf("read block index: %w", err)
 	}
@@ -56,7 +58,7 @@ func (x *index) stamps(prefix string) (map[string]uint32, error) {
 
 // addStamps durably adds the entries that do not exist yet.
 func (x *index) addStamps(prefix string, names []string, epoch uint32) error {
-	return x.writeOrFail(withSync, func(b *pebble.Batch) error {
+	return x.writeOrFail(withSync, func(b pebbleutil.Batch) error {
 		for _, name := range names {
 			_, exists, err := x.get([]byte(prefix + name))
 			if err == nil && !exists {
@@ -83,7 +85,7 @@ func (x *index) keepStamps(prefix string, names []string) (map[string]uint32, er
 			delete(stale, name)
 		}
 	}
-	return kept, x.writeOrFail(withoutSync, func(b *pebble.Batch) (err error) {
+	return kept, x.writeOrFail(withoutSync, func(b pebbleutil.Batch) (err error) {
 		for name := range stale {
 			err = errors.Join(err, b.Delete([]byte(prefix+name), nil))
 		}

@@ -7,8 +7,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file implements mark-and-sweep garbage collection of Kept (not merely cached) blocks.
@@ -315,11 +316,11 @@ func (s *Store) condemn(dead []entry, before uint32) ([]entry, error) {
 			flagged = append(flagged, entry{e.digest, loc})
 		}
 	}
-	err := s.index.writeOrFail(withoutSync, func(b *pebble.Batch) error { return putEntries(b, Kept, flagged) })
+	err := s.index.writeOrFail(withoutSync, func(b pebbleutil.Batch) error { return putEntries(b, Kept, flagged) })
 	return flagged, err
 }
 
-func putEntries(b *pebble.Batch, k Kind, entries []entry) error {
+func putEntries(b pebbleutil.Batch, k Kind, entries []entry) error {
 	for _, e := range entries {
 		if err := putLocation(b, k, e.digest, e.location); err != nil {
 			return err

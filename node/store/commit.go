@@ -7,8 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	blocks "github.com/ipfs/go-block-format"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file implements group commit. Writers append blocks to the active pack, an append-only file. One committer
@@ -273,7 +274,7 @@ func (s *Store) writeRound(commits []packCommit, touched map[digest]uint64, epoc
 	}
 	mustSync = mustSync || repairs > 0 || s.indexLag >= indexSyncBytes
 
-	err := s.index.write(mustSync, func(b *pebble.Batch) error {
+	err := s.index.write(mustSync, func(b pebbleutil.Batch) error {
 		if err := s.putTouched(b, touched, epoch); err != nil {
 			return err
 		}
@@ -292,7 +293,7 @@ func (s *Store) writeRound(commits []packCommit, touched map[digest]uint64, epoc
 }
 
 // putRepairCount adds to the count of repaired blocks.
-func (s *Store) putRepairCount(b *pebble.Batch, repairs uint64) error {
+func (s *Store) putRepairCount(b pebbleutil.Batch, repairs uint64) error {
 	if repairs == 0 {
 		return nil
 	}
@@ -319,7 +320,7 @@ func (s *Store) syncPack(p *pack) error {
 
 // putTouched stamps the touched blocks with the current epoch. lookup and markDead ensure that the collector has not
 // condemned any of them.
-func (s *Store) putTouched(b *pebble.Batch, touched map[digest]uint64, epoch uint32) error {
+func (s *Store) putTouched(b pebbleutil.Batch, touched map[digest]uint64, epoch uint32) error {
 	for d := range touched {
 		loc, ok, err := s.index.find(Kept, d)
 		if err != nil {
@@ -338,7 +339,7 @@ func (s *Store) putTouched(b *pebble.Batch, touched map[digest]uint64, epoch uin
 
 // putCommits adds the synced blocks and packs to b. A pack whose sync failed is retired at its last durable offset,
 // because data that reads back after a failed sync may not be on disk.
-func putCommits(b *pebble.Batch, commits []packCommit, touched map[digest]uint64, epoch uint32) error {
+func putCommits(b pebbleutil.Batch, commits []packCommit, touched map[digest]uint64, epoch uint32) error {
 	for _, commit := range commits {
 		if commit.err != nil {
 			err := putPack(b, commit.pack.kind, commit.pack.id, packRecord{flags: retired, indexed: commit.pack.durable})

@@ -7,9 +7,9 @@ import (
 	"io"
 	"os"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // erase overwrites condemned blocks (those flagged as garbage in the index) with fillers, which keeps the pack a valid
@@ -20,7 +20,7 @@ func (s *Store) erase(dead []entry) error {
 		return nil
 	}
 	// An empty record is enough to sync everything before it.
-	err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return b.LogData(nil, nil) })
+	err := s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return pebbleutil.UnwrapBatch(b).LogData(nil, nil) })
 	if err != nil {
 		return fmt.Errorf("erase: %w", err)
 	}

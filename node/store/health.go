@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file tracks damage to Kept (not merely cached) blocks. Damage is found by reads, by checks of the pack files
@@ -148,7 +148,7 @@ func timeOf(unixNano int64) time.Time {
 }
 
 // putHealth changes the health record and adds it to b. The caller must hold locationLock, which orders the writes.
-func (s *Store) putHealth(b *pebble.Batch, change func(*healthRecord)) error {
+func (s *Store) putHealth(b pebbleutil.Batch, change func(*healthRecord)) error {
 	s.health.mu.Lock()
 	defer s.health.mu.Unlock()
 	change(&s.health.record)
@@ -197,7 +197,7 @@ func (s *Store) FinishAssessment(token uint64) error {
 	if token == 0 || token != s.PendingAssessment() {
 		return nil
 	}
-	err := s.index.writeOrFail(withoutSync, func(b *pebble.Batch) error { return b.Delete(unassessedKey, nil) })
+	err := s.index.writeOrFail(withoutSync, func(b pebbleutil.Batch) error { return b.Delete(unassessedKey, nil) })
 	if err != nil {
 		return fmt.Errorf("end damage assessment: %w", err)
 	}
@@ -209,8 +209,8 @@ func (s *Store) FinishAssessment(token uint64) error {
 
 // writeAndRequestAssessment durably writes what fill adds, together with the request for an assessment. The caller must
 // hold locationLock.
-func (s *Store) writeAndRequestAssessment(fill func(*pebble.Batch) error) error {
-	err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error {
+func (s *Store) writeAndRequestAssessment(fill func(pebbleutil.Batch) error) error {
+	err := s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error {
 		if err := fill(b); err != nil {
 			return err
 		}
@@ -311,7 +311,7 @@ func (s *Store) markDamaged(d digest, seen *location) error {
 	}
 	// condemned stops deduplication against the block, and damaged tells the collector that it is not garbage.
 	loc.flags |= condemned | damaged
-	return s.writeAndRequestAssessment(func(b *pebble.Batch) error { return putLocation(b, Kept, d, loc) })
+	return s.writeAndRequestAssessment(func(b pebbleutil.Batch) error { return putLocation(b, Kept, d, loc) })
 }
 
 // differsOnDisk reports whether the bytes at loc are unreadable or differ from data. It trusts a pack that has just

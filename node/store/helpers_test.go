@@ -10,10 +10,11 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // randomBytes returns n bytes that depend only on seed.
@@ -137,7 +138,7 @@ func condemn(t testing.TB, s *Store, d digest) {
 		t.Fatalf("look up the block to condemn: found %v, error %v", ok, err)
 	}
 	loc.flags |= condemned
-	err = s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return putLocation(b, Kept, d, loc) })
+	err = s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return putLocation(b, Kept, d, loc) })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ type packRecord struct {
 var ErrIndexDamaged = errors.New("block index is damaged")
 
 type index struct {
-	db *pebble.DB
+	db pebbleutil.DB
 	// failed is closed after a fatal Pebble error. The goroutine whose write caused it stays blocked forever.
 	failed  chan struct{}
 	failure error // set before failed is closed
@@ -119,7 +119,7 @@ func openIndex(fs vfs.FS, dir string, cache *pebble.Cache, log *slog.Logger, fat
 	opened := make(chan error, 1)
 	go func() {
 		db, err := pebbleutil.Open(dir, opts, func(err error) { logger.Fatalf("%w", err) })
-		x.db = db
+		x.db = pebbleutil.Wrap(db)
 		opened <- err
 	}()
 	select {
@@ -146,7 +146,7 @@ func (x *index) checkVersion() error {
 	}
 	current := []byte{indexVersion}
 	if !found || bytes.Equal(version, []byte{1}) {
-		return x.writeOrFail(withSync, func(b *pebble.Batch) error { return b.Set([]byte("v"), current, nil) })
+		return x.writeOrFail(withSync, func(b pebbleutil.Batch) error { return b.Set([]byte("v"), current, nil) })
 	}
 	if !bytes.Equal(version, current) {
 		return fmt.Errorf("unsupported format %x; this release uses %d", version, indexVersion)
@@ -250,7 +250,7 @@ type entry struct {
 // page.
 func (x *index) page(k Kind, from digest, n int) (entries []entry, next digest, done bool, err error) {
 	prefix := blockKey(k, digest{})[:blockKeyPrefixSize]
-	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: blockKey(k, from), UpperBound: prefixEnd(prefix)})
+	it, err := pebbleutil.Unwrap(x.db).NewIter(&pebble.IterOptions{LowerBound: blockKey(k, from), UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return nil, from, false, fmt.Errorf("read block index: %w", err)
 	}
@@ -294,7 +294,7 @@ func (x *index) pack(k Kind, id uint64) (packRecord, bool, error) {
 // lastPack returns the highest pack number in the index, or 0.
 func (x *index) lastPack(k Kind) (id uint64, err error) {
 	from := packKey(k, 0)
-	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:packKeyPrefixSize])})
+	it, err := pebbleutil.Unwrap(x.db).NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:packKeyPrefixSize])})
 	if err != nil {
 		return 0, fmt.Errorf("read block index: %w", err)
 	}
@@ -304,7 +304,7 @@ func (x *index) lastPack(k Kind) (id uint64, err error) {
 	return id, errors.Join(it.Error(), it.Close())
 }
 
-func putLocation(b *pebble.Batch, k Kind, d digest, loc location) error {
+func putLocation(b pebbleutil.Batch, k Kind, d digest, loc location) error {
 	v := make([]byte, 0, locationSize)
 	v = append(v, loc.flags)
 	v = binary.BigEndian.AppendUint64(v, loc.pack)
@@ -314,7 +314,7 @@ func putLocation(b *pebble.Batch, k Kind, d digest, loc location) error {
 	return b.Set(blockKey(k, d), v, nil)
 }
 
-func putPack(b *pebble.Batch, k Kind, id uint64, r packRecord) error {
+func putPack(b pebbleutil.Batch, k Kind, id uint64, r packRecord) error {
 	v := binary.BigEndian.AppendUint64([]byte{r.flags}, uint64(r.indexed))
 	return b.Set(packKey(k, id), v, nil)
 }
@@ -327,7 +327,7 @@ const (
 
 // write commits the batch that fill builds. A synced write also makes all earlier writes durable. After a fatal Pebble
 // error, write never returns; see writeOrFail.
-func (x *index) write(sync bool, fill func(*pebble.Batch) error) error {
+func (x *index) write(sync bool, fill func(pebbleutil.Batch) error) error {
 	b := x.db.NewBatch()
 	defer b.Close()
 	if err := fill(b); err != nil {
@@ -377,7 +377,7 @@ func (l *indexLogger) Fatalf(format string, args ...any) {
 
 // writeOrFail is like write, but returns a fatal error instead of blocking. Everything except the goroutine of
 // commitLoop must use it.
-func (x *index) writeOrFail(sync bool, fill func(*pebble.Batch) error) error {
+func (x *index) writeOrFail(sync bool, fill func(pebbleutil.Batch) error) error {
 	done := make(chan error, 1)
 	go func() { done <- x.write(sync, fill) }()
 	select {

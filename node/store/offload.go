@@ -8,7 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // Offload moves the finished packs of Kept blocks to the bucket, oldest first, and returns their number. It runs
@@ -77,7 +77,7 @@ func (s *Store) offloadPack(ctx context.Context, id uint64, permit func(context.
 
 	// The sync also covers the pack's index entries, which recovery could no longer read from the file.
 	record.flags |= retired
-	err = s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return putPack(b, Kept, id, record) })
+	err = s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return putPack(b, Kept, id, record) })
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file detects packs (the append-only files that contain blocks) that were removed, truncated or made unreadable.
@@ -204,7 +206,7 @@ func outOfResources(err error) bool {
 // packIDs lists the packs of a kind that the index has a record of.
 func (x *index) packIDs(k Kind) (ids []uint64, err error) {
 	from := packKey(k, 0)
-	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:packKeyPrefixSize])})
+	it, err := pebbleutil.Unwrap(x.db).NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: prefixEnd(from[:packKeyPrefixSize])})
 	if err != nil {
 		return nil, fmt.Errorf("read block index: %w", err)
 	}

@@ -9,9 +9,9 @@ import (
 	"io"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file implements crash recovery.
@@ -276,7 +276,7 @@ func (r *recovery) commitRecovered(
 // writeIndex durably records the pack as indexed up to end, with its blocks unless they have a newer usable copy.
 func (r *recovery) writeIndex(found []writtenBlock, end int64, flags byte) error {
 	x := r.store.index
-	return x.writeOrFail(withSync, func(b *pebble.Batch) error {
+	return x.writeOrFail(withSync, func(b pebbleutil.Batch) error {
 		inBatch := make(map[digest]location) // a pack can contain a block twice
 		for _, w := range found {
 			old, ok, err := x.find(r.kind, w.digest)

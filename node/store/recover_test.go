@@ -15,6 +15,8 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	car "github.com/ipld/go-car/v2"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // These tests cover recovery when a store is opened. Blocks are appended to packs, which are CAR files with one section
@@ -271,7 +273,7 @@ func forgetRecovered(t testing.TB, mem vfs.FS, committed blocks.Block, intactPac
 func (s *Store) indexedBlocks(t testing.TB, k Kind) map[digest]location {
 	t.Helper()
 	out := make(map[digest]location)
-	it, err := s.index.db.NewIter(nil)
+	it, err := pebbleutil.Unwrap(s.index.db).NewIter(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,9 +12,10 @@ import (
 	"os"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // This file frees disk space by deleting whole packs, the append-only files that contain blocks. A pack of Cached
@@ -93,7 +94,7 @@ func (gc *collector) forgetMissingPacks() error {
 		if fault.Problem != PackMissing || gc.pinned[id] || gc.liveBytes[id] > 0 || s.isRemote(id) {
 			continue
 		}
-		err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return b.Delete(packKey(Kept, id), nil) })
+		err := s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return b.Delete(packKey(Kept, id), nil) })
 		if err != nil {
 			return fmt.Errorf("forget pack %s: %w", packName(id), err)
 		}
@@ -191,7 +192,7 @@ func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, s
 
 	record.flags |= retired
 	record.indexed = 0 // from here on the file may be absent without being lost
-	err = s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return putPack(b, k, id, record) })
+	err = s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return putPack(b, k, id, record) })
 	if err != nil {
 		return 0, err
 	}
@@ -221,7 +222,7 @@ func (s *Store) removePackFile(k Kind, id uint64) error {
 	if err := s.syncDir(dir); err != nil {
 		return err
 	}
-	return s.index.writeOrFail(withoutSync, func(b *pebble.Batch) error { return b.Delete(packKey(k, id), nil) })
+	return s.index.writeOrFail(withoutSync, func(b pebbleutil.Batch) error { return b.Delete(packKey(k, id), nil) })
 }
 
 // A mover empties a pack that is about to be deleted.
@@ -340,7 +341,7 @@ func (s *Store) deleteEntries(k Kind, entries []entry, sync bool) error {
 		return err
 	}
 	defer s.unlockLocations()
-	return s.index.writeOrFail(sync, func(b *pebble.Batch) error {
+	return s.index.writeOrFail(sync, func(b pebbleutil.Batch) error {
 		for _, e := range entries {
 			loc, ok, err := s.index.find(k, e.digest)
 			if err != nil {

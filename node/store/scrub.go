@@ -8,9 +8,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/ipfs/go-cid"
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 const (
@@ -160,7 +160,7 @@ func (r *scrubRun) save() error {
 	s.health.scrubFrom = r.position
 	s.health.mu.Unlock()
 	position := r.position
-	return s.index.writeOrFail(withSync, func(b *pebble.Batch) error { return b.Set(scrubPositionKey, position[:], nil) })
+	return s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return b.Set(scrubPositionKey, position[:], nil) })
 }
 
 func (s *Store) finishScrub() error {
@@ -173,7 +173,7 @@ func (s *Store) finishScrub() error {
 	}
 	defer s.unlockLocations()
 	now := s.now().UnixNano()
-	err := s.writeAndRequestAssessment(func(b *pebble.Batch) error {
+	err := s.writeAndRequestAssessment(func(b pebbleutil.Batch) error {
 		if err := b.Delete(scrubPositionKey, nil); err != nil {
 			return err
 		}

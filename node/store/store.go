@@ -19,6 +19,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // Config configures a Store.
@@ -198,7 +200,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		s.pending[k] = make(map[digest]*pendingBlock)
 	}
 
-	if err := s.start(ctx, c); err != nil {
+	if err := s.start(ctx, c.Bucket, pebbleutil.WrapCache(c.Cache)); err != nil {
 		s.release()
 		if pebble.IsCorruptionError(err) && !errors.Is(err, ErrIndexDamaged) {
 			err = fmt.Errorf("%w: %w", ErrIndexDamaged, err)
@@ -210,7 +212,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 }
 
 // start locks the directory, opens the index, and then recovers the packs from the offsets in the index.
-func (s *Store) start(ctx context.Context, c Config) (err error) {
+func (s *Store) start(ctx context.Context, bucket *BucketConfig, cache pebbleutil.Cache) (err error) {
 	if err := s.makeDirs(); err != nil {
 		return err
 	}
@@ -224,10 +226,10 @@ func (s *Store) start(ctx context.Context, c Config) (err error) {
 	}
 
 	s.files = newOpenPacks(s.fs, s.dir)
-	if err := s.openBucket(ctx, c.Bucket); err != nil {
+	if err := s.openBucket(ctx, bucket); err != nil {
 		return err
 	}
-	if err := s.openIndex(c.Cache); err != nil {
+	if err := s.openIndex(cache); err != nil {
 		return err
 	}
 	s.epoch, err = s.index.epoch()
@@ -251,9 +253,9 @@ func (s *Store) start(ctx context.Context, c Config) (err error) {
 
 // openIndex opens the index. A power failure during its creation can leave it referring to files that do not exist. If
 // there are no packs yet, the index was empty, so it is simply recreated.
-func (s *Store) openIndex(cache *pebble.Cache) (err error) {
+func (s *Store) openIndex(cache pebbleutil.Cache) (err error) {
 	dir := s.fs.PathJoin(s.dir, "index")
-	s.index, err = openIndex(s.fs, dir, cache, s.log, s.fatal)
+	s.index, err = openIndex(s.fs, dir, pebbleutil.UnwrapCache(cache), s.log, s.fatal)
 	if err == nil || !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -268,7 +270,7 @@ func (s *Store) openIndex(cache *pebble.Cache) (err error) {
 	if err := s.fs.RemoveAll(dir); err != nil {
 		return err
 	}
-	s.index, err = openIndex(s.fs, dir, cache, s.log, s.fatal)
+	s.index, err = openIndex(s.fs, dir, pebbleutil.UnwrapCache(cache), s.log, s.fatal)
 	return err
 }
 
@@ -344,7 +346,7 @@ func (s *Store) SetEpoch(epoch uint32) error {
 	if epoch <= s.Epoch() {
 		return nil
 	}
-	err := s.index.writeOrFail(withSync, func(b *pebble.Batch) error {
+	err := s.index.writeOrFail(withSync, func(b pebbleutil.Batch) error {
 		return b.Set([]byte("e"), binary.BigEndian.AppendUint32(nil, epoch), nil)
 	})
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 // A condemned or damaged block that is added again gets a new location, but its old bytes stay in their pack. This file
@@ -38,7 +40,7 @@ func decodeSuperseded(key []byte) (entry, error) {
 }
 
 // putSuperseded records a copy of a Kept block to which the block's index entry will not refer.
-func (s *Store) putSuperseded(b *pebble.Batch, e entry) error {
+func (s *Store) putSuperseded(b pebbleutil.Batch, e entry) error {
 	if s.isRemote(e.pack) || s.inFaultyPack(e.location) {
 		return nil
 	}
@@ -49,7 +51,7 @@ func (s *Store) putSuperseded(b *pebble.Batch, e entry) error {
 // blocks that the store no longer has.
 func (gc *collector) sweepSuperseded(ctx context.Context) (err error) {
 	prefix := []byte(supersededPrefix)
-	it, err := gc.store.index.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	it, err := pebbleutil.Unwrap(gc.store.index.db).NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return fmt.Errorf("read block index: %w", err)
 	}
@@ -97,7 +99,7 @@ func (gc *collector) sweepSupersededPage(page []entry) error {
 	if err := s.erase(erased); err != nil {
 		return err
 	}
-	return s.index.writeOrFail(withoutSync, func(b *pebble.Batch) (err error) {
+	return s.index.writeOrFail(withoutSync, func(b pebbleutil.Batch) (err error) {
 		for _, e := range done {
 			err = errors.Join(err, b.Delete(supersededKey(e), nil))
 		}

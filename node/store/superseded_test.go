@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
 func TestErasureFindsSupersededLocalCopy(t *testing.T) {
@@ -43,7 +44,7 @@ func TestStaleSupersededRecordErasesNothing(t *testing.T) {
 	noError(t, addBlocks(t.Context(), f.Store, Kept, blks...))
 	stale := entry{digest{1, 2, 3}, location{pack: 1, offset: 500, length: 100}}
 	checkGolden(t, "superseded.txt", fmt.Appendf(nil, "%x\n", supersededKey(stale)))
-	noError(t, f.index.writeOrFail(withSync, func(b *pebble.Batch) error { return f.putSuperseded(b, stale) }))
+	noError(t, f.index.writeOrFail(withSync, func(b pebbleutil.Batch) error { return f.putSuperseded(b, stale) }))
 	noError(t, f.eraseExcept(blks...))
 	checkStored(t, f.Store, true, "erased", blks...)
 	if _, found, err := f.index.get(supersededKey(stale)); found || err != nil {

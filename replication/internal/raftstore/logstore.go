@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/hashicorp/raft"
 
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/replication/internal/codec"
 )
 
@@ -31,7 +32,7 @@ var ErrStableMissing = errors.New("not found")
 // LogStore is raft's log and stable store on Pebble. Every change is synced before
 // it returns, one sync per batch. A failing write parks the caller.
 type LogStore struct {
-	Pebble *pebble.DB
+	Pebble pebbleutil.DB
 	Fatal  *Failure
 
 	// Applied returns the state machine's applied index. It is nil while Raft is not running.
@@ -52,7 +53,7 @@ var (
 
 // NewLogStore opens the log in db. It reads only the first and last index, since StoreLogs allows no gaps.
 func NewLogStore(db *pebble.DB, failure *Failure) (*LogStore, error) {
-	s := &LogStore{Pebble: db, Fatal: failure}
+	s := &LogStore{Pebble: pebbleutil.Wrap(db), Fatal: failure}
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{spaceLog}, UpperBound: []byte{spaceLog + 1}})
 	if err != nil {
 		return nil, fmt.Errorf("read ledger log: %w", err)
@@ -208,7 +209,7 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 		s.Fatal.Stop(err)
 		return err
 	}
-	if err := s.Pebble.DeleteRange(LogKey(low), LogKey(high+1), pebble.Sync); err != nil {
+	if err := pebbleutil.Unwrap(s.Pebble).DeleteRange(LogKey(low), LogKey(high+1), pebble.Sync); err != nil {
 		s.Fatal.Park(fmt.Errorf("truncate ledger log: %w", err))
 	}
 

@@ -45,7 +45,7 @@ type linkLimits struct {
 	budget timeBudget
 
 	mu    sync.Mutex
-	links *simplelru.LRU[[32]byte, *linkState] // guarded by mu
+	links simplelru.LRUCache[[32]byte, *linkState] // guarded by mu
 }
 
 type linkState struct {

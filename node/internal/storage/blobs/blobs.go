@@ -8,9 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-	"github.com/ipfs/go-cid"
-
 	"github.com/valise-mail/valise/internal/base/coalesce"
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -44,8 +41,8 @@ type Service struct {
 
 	assessing     sync.Mutex // held while this node determines which of its replicas are damaged
 	lostSizes     lostSizes
-	checkedChunks *lru.Cache[cid.Cid, time.Time] // when a ChunkChecker found each intact
-	reuseFailed   atomic.Pointer[time.Time]      // when an upload that omitted chunks last missed its write quorum
+	checkedChunks checkTimes                // when a ChunkChecker found each intact
+	reuseFailed   atomic.Pointer[time.Time] // when an upload that omitted chunks last missed its write quorum
 	sharedPushes  *coalesce.Group[*smallUpload]
 	// blocksOnlyDisks has the api.DiskHealth of each blocks-only node by peer.ID, while this node leads.
 	blocksOnlyDisks sync.Map

@@ -88,3 +88,10 @@ func (svc *Service) hasIntactChunk(ctx context.Context, chunk cid.Cid) bool {
 	checked, ok := svc.checkedChunks.Peek(chunk)
 	return ok && time.Since(checked) < checkValidity || svc.Store.CheckBlock(ctx, chunk) == nil
 }
+
+// checkTimes is an *lru.Cache. The interface saves importers from compiling that generic type again.
+type checkTimes interface {
+	Add(chunk cid.Cid, checked time.Time) (evicted bool)
+	Peek(chunk cid.Cid) (checked time.Time, ok bool)
+	Remove(chunk cid.Cid) (present bool)
+}

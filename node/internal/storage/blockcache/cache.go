@@ -43,8 +43,8 @@ type Cache struct {
 	config   Config
 	loadOnce sync.Once
 
-	mu      sync.Mutex                         // guards the fields below
-	files   *simplelru.LRU[cid.Cid, blockFile] // the complete files
+	mu      sync.Mutex                             // guards the fields below
+	files   simplelru.LRUCache[cid.Cid, blockFile] // the complete files
 	writing map[cid.Cid]bool
 	used    int64 // the charges of complete files, and of those being written
 }

@@ -13,6 +13,7 @@ import (
 
 	boxo "github.com/ipfs/boxo/bitswap"
 	"github.com/ipfs/boxo/bitswap/client"
+	bsnetwork "github.com/ipfs/boxo/bitswap/network"
 	"github.com/ipfs/boxo/bitswap/network/bsnet"
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -66,14 +67,20 @@ type Exchange struct {
 	host     *memberHost
 	requests *tracker
 
-	startOnce sync.Once     // boxo starts on first use, because it then wakes ten times a second
-	boxo      *boxo.Bitswap // nil until then
+	startOnce sync.Once   // boxo starts on first use, because it then wakes ten times a second
+	boxo      blockGetter // nil until then
 
 	running sync.WaitGroup // stream handlers and dials
 
 	mu           sync.Mutex // guards the fields below
 	closed       bool
 	backoffUntil time.Time
+}
+
+// blockGetter is a *boxo.Bitswap. The interface saves importers from compiling its generic types again.
+type blockGetter interface {
+	GetBlocks(ctx context.Context, want []cid.Cid) (<-chan blocks.Block, error)
+	Close() error
 }
 
 // Open registers the protocol on the host. All streams are reset when ctx ends. Close releases the rest.
@@ -111,7 +118,7 @@ func (e *Exchange) start() {
 	net := bsnet.NewFromIpfsHost(e.host,
 		bsnet.Prefix(e.cfg.Prefix),
 		bsnet.SupportedProtocols([]protocol.ID{bsnet.ProtocolBitswap}),
-		bsnet.WithConnectEventManager(e.host.connections),
+		bsnet.WithConnectEventManager(e.host.connections.(*bsnetwork.ConnectEventManager)),
 	)
 	// There is no content routing, because every member is asked.
 	e.boxo = boxo.New(context.Background(), net, nil, blockstore{e.cfg.Disk},

@@ -31,7 +31,7 @@ type memberHost struct {
 	host.Host
 	cfg         Config
 	ctx         context.Context // streams are reset when it ends
-	connections *bsnetwork.ConnectEventManager
+	connections connectionEvents
 	bytesRead   atomic.Int64 // from all streams
 
 	handler network.StreamHandler
@@ -39,6 +39,12 @@ type memberHost struct {
 	mu      sync.Mutex      // guards the fields below
 	reading map[peer.ID]int // streams that are being read
 	freed   chan struct{}   // closed and replaced when a stream ends
+}
+
+// connectionEvents is a *bsnetwork.ConnectEventManager, hidden for the same reason as blockGetter.
+type connectionEvents interface {
+	Connected(peer.ID)
+	Disconnected(peer.ID)
 }
 
 func newMemberHost(ctx context.Context, cfg Config) *memberHost {
