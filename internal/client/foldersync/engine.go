@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -295,6 +296,8 @@ func (e *engine) serveRequests() {
 	}
 }
 
+var errNotResponding = errors.New("the server is not responding")
+
 // await runs a server request. If the server is slow, control requests are served in the meantime as if the client were
 // offline.
 func (e *engine) await(ctx context.Context, request func()) {
@@ -314,7 +317,7 @@ func (e *engine) await(ctx context.Context, request func()) {
 
 	// The server is slow. The offline reason is restored on return.
 	if e.isOnline() {
-		e.offline.reason = "the server is not responding"
+		e.offline.reason = errNotResponding.Error()
 	}
 	for {
 		e.requests = append(e.requests, e.control.dequeueAll()...)
@@ -452,6 +455,9 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 		return err
 	}
 
+	if errors.Is(err, context.DeadlineExceeded) && errhint.Of(err) == "" {
+		err = errNotResponding
+	}
 	pause := backoff.Policy{First: minRetryDelay, Max: e.scaled(10 * time.Second)}.Next(e.offline.length)
 	e.pass.lastID = 0
 	e.offline = delay{until: time.Now().Add(pause), length: pause, reason: err.Error()}

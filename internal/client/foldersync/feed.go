@@ -135,7 +135,10 @@ func (f *feed) applyChange(change apitypes.DriveChange) {
 // checkRoot fails if the synced folder no longer exists in the drive. That must not delete the local files. If the feed
 // has a gap, checkRoot alters resp to say that the cursor has expired.
 func (f *feed) checkRoot(ctx context.Context, resp *apitypes.DriveChanges) error {
-	entry, err := f.client.Stat(ctx, f.Get(reconcile.Root).Drive.ID, "")
+	var entry apitypes.DriveEntry
+	var err error
+	rootID := f.Get(reconcile.Root).Drive.ID
+	f.await(ctx, func() { entry, err = f.client.Stat(ctx, rootID, "") })
 	if resp.Anew == "restored" && driveapi.Status(err) == http.StatusNotFound {
 		return errors.New(`the server was restored to a state without this folder; all local files are kept, ` +
 			`and "valise unsync" followed by "valise sync" uploads them again`)
@@ -169,7 +172,7 @@ func (f *feed) listBatch(ctx context.Context) error {
 		driveID := f.Get(folder).Drive.ID
 		wg.Go(func() { fetchNextPage(i, driveID) })
 	}
-	wg.Wait()
+	f.await(ctx, wg.Wait)
 
 	f.aheadOfCursor = true
 	for i, folder := range folders {

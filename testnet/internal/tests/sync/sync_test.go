@@ -76,6 +76,25 @@ func TestSyncFilesAndChanges(t *testing.T) {
 			expectBoth(client, peer, startFiles+" new=3")
 		},
 
+		"a node that hangs after it has reported a deleted folder": func(_ *testing.T, client, peer *syncClient) {
+			resumed := make(chan struct{})
+			client.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+				if !strings.HasSuffix(r.URL.Path, "/changes") {
+					select {
+					case <-resumed:
+					case <-r.Context().Done():
+					}
+				}
+				return pass()
+			})
+			peer.sh("rm -r d")
+			client.waitForMessage("the server is not responding")
+			client.sh("echo 3 >new")
+			client.waitForMessage(`"new": waiting for the server`)
+			close(resumed)
+			expectBoth(client, peer, "a=1 new=3")
+		},
+
 		"a download is corrupted in transit": func(t *testing.T, client, peer *syncClient) {
 			corrupt := func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
 				resp, err := pass()
