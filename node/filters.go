@@ -233,6 +233,7 @@ func (n *Node) bindFilters() (bound []boundFilter, err error) {
 			}
 		}
 	}()
+	var relays []mailbox.Relay
 	for i := range c.Mail.Filters {
 		f := &c.Mail.Filters[i]
 		port, err := n.filterPort(f)
@@ -245,9 +246,10 @@ func (n *Node) bindFilters() (bound []boundFilter, err error) {
 		}
 		bound = append(bound, boundFilter{l, port})
 		if f.isRelay() {
-			n.mailboxes.Relays = append(n.mailboxes.Relays, mailbox.Relay{Domains: f.senderDomains(c), NextHop: port.NextHop})
+			relays = append(relays, mailbox.Relay{Domains: f.senderDomains(c), NextHop: port.NextHop})
 		}
 	}
+	n.mailboxes.Relays.Store(&relays)
 	return bound, nil
 }
 

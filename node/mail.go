@@ -32,6 +32,7 @@ func (n *Node) openMail() error {
 	n.mailboxes.SendLimiter = mailbox.NewSendLimiter(n.mailboxes)
 	n.lifecycle.Start("allowance", n.mailboxes.RunSendLimiter)
 	n.mailboxes.ServeRelays()
+	n.lifecycle.Start("system mail", n.mailboxes.RunRetests)
 	n.links.OpenPublisher()
 	n.logMailProblems()
 

@@ -281,7 +281,7 @@ func (g *Gateway) ServeError(w http.ResponseWriter, r *http.Request, err error) 
 func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 	response := responseFor(err)
 	if response == verificationRequired && r.Context().Err() == nil {
-		g.verifyPage(w, r)
+		g.verifyPage(w, r, linktypes.RestrictionOf(err))
 		return
 	}
 	if response == passwordRequired || response == wrongPassword || response == tooManyAttempts {

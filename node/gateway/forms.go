@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 	"time"
 
@@ -334,17 +335,14 @@ func (g *Gateway) finishLogin(w http.ResponseWriter, r *http.Request, l link) {
 
 // verifyPage handles a link that requires email verification. It prompts for the address, and then for the emailed
 // code. Clients other than browsers get an error.
-func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request) {
-	var restriction linktypes.Restriction
-	if source, ok := g.config.Library.(linktypes.RestrictionSource); ok && messageQuery(r) == "" {
-		restriction = source.Restriction(g.libraryRequest(r, parseLink(r.URL.EscapedPath())))
-	}
+func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request, restriction linktypes.Restriction) {
 	if !web.WantsPage(r) {
 		g.reject(w, r, verificationRequired)
 		return
 	}
-	if restriction.Forward != "" {
-		g.redirect(w, restriction.Forward)
+	// The path may come from a partner, and must stay among that partner's links.
+	if forward := parseLink(restriction.Forward); forward.kind != noLink && path.Clean(forward.path()) == forward.path() {
+		g.redirect(w, forward.path())
 		return
 	}
 

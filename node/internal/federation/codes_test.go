@@ -1,6 +1,7 @@
 package federation
 
 import (
+	"bytes"
 	"net/http"
 	"strings"
 	"testing"
@@ -61,4 +62,28 @@ func TestCodeAtPartnerEndsWithOffboarding(t *testing.T) {
 	waiting.submit(link, "do", "ask", "address", leaver)
 	waiting.submit(link, "do", "code", "code", long)
 	waiting.get(link).want(http.StatusForbidden)
+}
+
+func TestLinkAtAPartnerLeadsToFilesThatWerePassedOn(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	content := randomBytes(100)
+	link := b.relayed(a, a.share(content, api.Terms{To: []string{"lee@example.net"}, Proof: true}))
+	const guest = "guest@example.com"
+	a.send([]byte("From: "+a.user.Address+"\r\n\r\n> "+link+"\r\n"), b.user.Address, guest)
+	notice, err := a.Mail.Next(a.ctx, 1)
+	must.OK(t, err)
+	page := response{t: t, body: bytes.ReplaceAll(notice.Data, []byte("=\r\n"), nil)}.find(`(/quoted/\S+)`)
+	for _, to := range []string{b.user.Address, guest} {
+		a.newReader().submit(a.appURL(page), "to", to).want(http.StatusOK, "now opens for")
+	}
+
+	withCode, loggedIn := b.newReader(), b.logIn(b.user)
+	for r, page := range map[*reader]response{
+		withCode: withCode.submit(link, "do", "code", "code", withCode.requestCode(a, link, guest)),
+		loggedIn: loggedIn.identify(link),
+	} {
+		r.get(page.want(http.StatusOK, "plan.pdf").Request.URL.String()).wantContent(content)
+	}
+	b.logIn(b.addUser("kim")).identify(link).want(http.StatusOK, "none of your")
 }

@@ -3,6 +3,7 @@ package links
 import (
 	"cmp"
 	"context"
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -12,11 +13,10 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
-	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
-	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -45,20 +45,15 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 	if err != nil {
 		return Sharing{}, err
 	}
-	owner, err := authz.LoadAccount(tx, g.Account)
-	if err != nil {
-		return Sharing{}, err
-	}
 	// A recipient may not know the password, and must not multiply a limit or give access to a folder's future files.
 	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
 	isOwnersDecision := g.Password != "" || g.MaxDownloads > 0 || hasFolder
-	from := currentAddress(tx, g.Account, g.Sender)
-	if owner.Status != authz.Active || from == "" || isOwnersDecision && link.Account != g.Account {
+	if isOwnersDecision && link.Account != g.Account {
 		return Sharing{}, ErrCannotForward
 	}
 
 	s := Sharing{
-		Sending: authz.Sending{Account: g.Account, From: from},
+		Sending: authz.Sending{Account: g.Account, From: cmp.Or(currentAddress(tx, g.Account, g.Sender), g.Sender)},
 		Mode:    authz.Following, // for folders; files are pinned to existingRoot
 		Terms:   Terms{Proof: true, origin: outgoingMail, forwardedBy: link.Account},
 	}
@@ -67,8 +62,8 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 		if !state.Serves(f.ID) {
 			continue
 		}
-		if file, _, err := drive.Newest(tx, f.ID); err == nil && drivetree.RightOf(tx, g.Account, file.Account) == 0 {
-			return Sharing{}, ErrCannotForward // the owner has left its shared folder
+		if link.Account == g.Account && !mayShare(tx, g.Account, g.Files[i]) {
+			return Sharing{}, ErrCannotForward // the user was removed from its shared folder
 		}
 		version := f.Sent
 		if f.Follows {
@@ -145,12 +140,13 @@ func (l *Links) Forward(ctx context.Context, link QuotedLink, chosen []string, c
 	var s Sharing
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		s, err = l.forwardSharing(tx, &link)
+		s.Sending.ID = authz.SendingID(authz.NewID())
+		s.Sending.Subject = l.SealSubject(s.Sending.ID, l.subjectOf(tx, link.grant.Sending))
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.Sending.ID = authz.SendingID(authz.NewID())
 	s.Sending.Created = l.Cluster.Now()
 	s.Terms.To = to
 	s.sessionCheck = check
@@ -227,24 +223,24 @@ func (l *Links) tokenFor(tx authz.Reader, token authz.Token, a authz.Address) au
 	return cmp.Or(forwarded, token)
 }
 
-var _ linktypes.RestrictionSource = Library{}
-
-// Restriction implements linktypes.RestrictionSource.
-func (l Library) Restriction(r linktypes.Request) (restriction linktypes.Restriction) {
+// withRestriction adds a linktypes.Restriction to an error that asks for verification.
+func (l Library) withRestriction(r linktypes.Request, denial error) error {
+	if !errors.Is(denial, linktypes.ErrVerificationRequired) || r.Version == linktypes.Message {
+		return denial
+	}
 	verified, _ := l.verifiedAddresses(r)
-	_ = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error { // on error, the page has its usual text
-		g, err := l.Core.grantOf(tx, r.Token)
-		restriction.Internal = len(g.Internal) > 0 && len(g.Forwards) == 0
+	return records.ViewOr(l.Core.Cluster.Ledger, denial, func(tx *replication.Tx) (error, error) {
 		for _, a := range verified {
 			if token := l.Core.tokenFor(tx, r.Token, a); token != r.Token {
 				forward, err := l.Core.grantOf(tx, token)
-				if err == nil {
-					restriction.Forward = strings.TrimPrefix(l.Core.urlWith(&forward, token), linktypes.BaseURL(l.Core.Origin()))
+				if err != nil {
+					return nil, err
 				}
-				return err
+				path := strings.TrimPrefix(l.Core.urlWith(&forward, token), linktypes.BaseURL(l.Core.Origin()))
+				return linktypes.Restriction{Err: denial, Forward: path}, nil
 			}
 		}
-		return err
+		g, err := l.Core.grantOf(tx, r.Token)
+		return linktypes.Restriction{Err: denial, Internal: len(g.Internal) > 0 && len(g.Forwards) == 0}, err
 	})
-	return restriction
 }

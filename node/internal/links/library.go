@@ -55,7 +55,7 @@ func (l Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Open
 		return err
 	})
 	l.Core.auditDenied(r, err)
-	return o, l.explainDenial(r.Token, err)
+	return o, l.withRestriction(r, l.explainDenial(r.Token, err))
 }
 
 // Landing returns the content of a link's landing page, which lists its files.
@@ -93,11 +93,11 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 		}
 
 		// Message says whether the original email can be downloaded.
-		_, landing.Message, err = originalAccess(tx, r.Token, &decision.Grant)
+		landing.Message, err = l.offersOriginal(tx, r, &decision.Grant)
 		return err
 	})
 	l.Core.auditDenied(r, err)
-	return landing, l.explainDenial(r.Token, err)
+	return landing, l.withRestriction(r, l.explainDenial(r.Token, err))
 }
 
 // landingFile returns the line for a file or folder on a landing page, and whether the link still serves it.
@@ -373,7 +373,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 	if err != nil {
 		return nil, err
 	}
-	_, offersOriginal, err := originalAccess(tx, r.Token, &decision.Grant)
+	offersOriginal, err := l.offersOriginal(tx, r, &decision.Grant)
 	if err != nil {
 		return nil, err
 	}

@@ -185,6 +185,17 @@ func originalAccess(tx *replication.Tx, t authz.Token, g *authz.Grant) (r blobs.
 	return r, true, nil
 }
 
+// offersOriginal reports whether a link's page offers the original message. A restricted link knows its visitor, who may be
+// the owner or a colleague instead of a recipient.
+func (l Library) offersOriginal(tx *replication.Tx, r linktypes.Request, g *authz.Grant) (bool, error) {
+	_, allowed, err := originalAccess(tx, r.Token, g)
+	if err != nil || !allowed || len(g.Recipients) == 0 {
+		return allowed, err
+	}
+	verified, _ := l.verifiedAddresses(r)
+	return slices.ContainsFunc(verified, func(a authz.Address) bool { return wasRecipient(tx, g, a) }), nil
+}
+
 // decideMessage is like decide, for the original message. People forward links to share a file, but the message's text
 // and recipient list are only for its recipients. The request must therefore have verified one of their addresses,
 // which decideMessage returns.

@@ -85,10 +85,13 @@ func (l *Links) NoticeQuotes(ctx context.Context, message mailhooks.Quote) error
 
 		var q quote
 		var people []authz.Address
-		errs = append(errs, l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			q, people = l.examineQuote(tx, token, message)
 			return nil
-		}))
+		})
+		if err != nil {
+			return err
+		}
 		for batch := range slices.Chunk(people, maxQuotePersons) {
 			errs = append(errs, l.noticeQuote(ctx, q, batch))
 		}
@@ -210,9 +213,9 @@ func (l *Links) noticeQuote(ctx context.Context, q quote, people []authz.Address
 	if err != nil {
 		return err
 	}
-	key := binary.BigEndian.AppendUint64(noticeKey(quoteNotice, q.Grant), q.hashFor(people[0]))
 	now := l.Cluster.Now()
 	n := notice{Count: 1, Created: now, Due: now.Add(noticeRetryDelay), Quote: &q}
+	var key []byte
 	var isDue bool
 	err = l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		g, err := authz.LoadGrant(tx, q.Grant)
@@ -229,6 +232,7 @@ func (l *Links) noticeQuote(ctx context.Context, q quote, people []authz.Address
 		}
 		persons.Record(tx)
 		q.Persons = persons.IDs()
+		key = binary.BigEndian.AppendUint64(noticeKey(quoteNotice, q.Grant), hashes[0])
 		records.Put(tx, key, n)
 		return authz.RecordQuotes(tx, g.ID, hashes)
 	})

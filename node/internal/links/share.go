@@ -339,7 +339,8 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 		return grantedEntry{}, errkind.Invalidf("a file request needs a folder, not a file")
 	}
 	mode := s.Mode
-	if file.Account != s.Sending.Account { // it must be in one of the sender's shared folders
+	// It must be in one of the sender's shared folders, unless the link that is being passed on serves it.
+	if file.Account != s.Sending.Account && s.Terms.forwardedBy == "" {
 		if drivetree.RightOf(tx, s.Sending.Account, file.Account) == 0 {
 			if right, _ := drivetree.SharedFileRight(tx, s.Sending.Account, id); right > 0 {
 				return grantedEntry{}, errhint.As(errors.New("only the file's owner can create a link to it"), apitypes.ErrForbidden)

@@ -86,7 +86,7 @@ func (c *company) submit(from, rest string, to ...string) error {
 	return client.SendMail(from, to, strings.NewReader("From: "+from+"\nMessage-ID: <"+authz.NewID()+"@example.org>\n"+rest))
 }
 
-const withMargins = "X-Valise: link\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=XX\n\n--XX\n\nHello\n" +
+const withMargins = "Subject: Second quarter\nX-Valise: link\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=XX\n\n--XX\n\nHello\n" +
 	"--XX\nContent-Type: application/pdf; name=margins.pdf\n\n" + margins + "\n--XX--\n"
 
 var urlPattern = regexp.MustCompile(`http://[^\s<>]+`)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -151,6 +152,8 @@ func TestSenderPassesOnAQuotedLink(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("got %+v, want a link that Bob passed on under the policy", listed)
 	}
+	sent := nodetest.AcceptInvitation(t, c.node, annAddress).Open("/links").Page
+	nodetest.WantEqual(t, "links with the subject", strings.Count(sent, ">Second quarter<"), 2)
 	c.revoke(api.RevokeRequest{Link: listed[i].Link})
 	c.confirm(page, patAddress) // this must not undo the owner's decision
 	wantLinkClosed(t, tab)
@@ -300,4 +303,69 @@ func TestSuccessorDoesNotOpenEarlierInternalMail(t *testing.T) {
 	advance(time.Minute)
 	c.confirm(c.noticeURL(c.quote(annAddress, link, bobAddress)), bobAddress)
 	c.openWithCode(link, bobAddress)
+}
+
+func TestFilesOfALeaverArePassedOn(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), protectInternal)
+	ann, carol := nodetest.NewEmployee(t, c.node, "ann"), nodetest.NewEmployee(t, c.node, "carol")
+	nodetest.NewEmployee(t, c.node, "bob")
+	link := c.sendFile(bobAddress)
+	file := c.linksOfAnn()[0].Files[0].File
+	nodetest.Offboard(t, ann, carol, "keep")
+	page := c.noticeURL(c.quote(bobAddress, link, patAddress, quinnAddress))
+	if page == "" {
+		t.Fatal("Bob may download the file, but cannot pass it on")
+	}
+	c.confirm(page, patAddress).WantText("now opens for")
+	tab := c.openWithCode(link, patAddress)
+	c.wantNoCode(link, quinnAddress, annAddress)
+
+	carol.DeleteAndPurge(file)
+	wantLinkClosed(t, tab)
+}
+
+func TestRestoreKeepsTheAudienceOfInternalMail(t *testing.T) {
+	t.Parallel()
+	c, f := newRestorableCompany(t)
+	bob, carol := nodetest.NewEmployee(t, c.node, "bob"), nodetest.NewEmployee(t, c.node, "carol")
+	link := c.sendFile(bobAddress)
+	page := c.noticeURL(c.quote(bobAddress, link, patAddress, quinnAddress))
+	c.confirm(page, patAddress).WantText("now opens for")
+	f.Backup()
+	nodetest.Offboard(t, bob, carol, "keep")
+	f.Advance(time.Minute)
+	must.Value[api.AccountAdded](t)(c.node.Admin().AddAccount(t.Context(), api.AccountRequest{Address: bobAddress, Successor: true}))
+
+	check := func(n *nodetest.Node) {
+		c.node = n
+		if _, err := n.Links.QuotedLink(t.Context(), path.Base(page)); !errors.Is(err, links.ErrQuoteExpired) {
+			t.Errorf("the successor used the leaver's notice: got %v", err)
+		}
+		c.wantNoCode(link, bobAddress, quinnAddress)
+		for _, address := range []string{annAddress, carolAddress, patAddress} {
+			must.OK(t, requestCode(t, n, link, address))
+			c.server.LastCode(t, address)
+		}
+	}
+	check(c.node)
+	f.EachRestore(check)
+}
+
+func TestOriginalMessageIsOfferedOnlyToItsRecipients(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), protectInternal)
+	link := c.sendFile(bobAddress, "sales@example.org")
+	for address, want := range map[string]bool{bobAddress: true, carolAddress: false} {
+		nodetest.WantEqual(t, "the offer to "+address, strings.Contains(c.openWithCode(link, address).Page, "original message"), want)
+	}
+}
+
+func TestLinkOpensWithoutItsFinalHyphen(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	link := ann.NewLink(ann.Save("", "draft--", margins).ID, api.Terms{})
+	prefix := strings.TrimSuffix(link, path.Base(link))
+	nodetest.WantServed(t, prefix+"draft--", margins) // as 0.3.0 wrote it
+	nodetest.WantServed(t, prefix+"draft", margins)
 }

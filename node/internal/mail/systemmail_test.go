@@ -1,11 +1,15 @@
 package mail_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -85,6 +89,67 @@ func TestFailedCodeIsReportedOnEveryNodeAndToTheOwner(t *testing.T) {
 	must.OK(t, setSystemSender(t, c.node, systemAddress, smtptest.Password))
 	nodetest.WantEqual(t, "findings", mailFindings(t, c.node, "system mail"), "")
 	nodetest.WantEqual(t, "a warning for the owner", c.linksOfAnn()[0].CodesFailing, false)
+}
+
+// failCode makes the server reject one command for Pat, or for everyone, and requests a code.
+func (c *company) failCode(link, command, suffix string, code int) {
+	c.Helper()
+	c.server.Reject(func(got, to string) error {
+		if got == command && strings.HasSuffix(to, suffix) {
+			return &smtp.SMTPError{Code: code, EnhancedCode: smtp.EnhancedCode{code / 100, 7, 1}, Message: "Not allowed"}
+		}
+		return nil
+	})
+	if requestCode(c.T, c.node, link, patAddress) == nil {
+		c.Fatal("the code was sent")
+	}
+}
+
+func TestFailureLastsUntilTheSameKindOfMailIsAccepted(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ command, suffix string }{
+		"the content is rejected": {"DATA", ""},
+		"relaying is denied":      {"RCPT", ".test"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, advance := nodetest.NewWithClock(t)
+			c := newCompany(t, n, requireVerification)
+			link := c.sendFile(bobAddress, patAddress)
+			c.failCode(link, tt.command, tt.suffix, 554)
+			nodetest.WantEqual(t, "a code for a colleague", requestCode(t, n, link, bobAddress) == nil, tt.suffix != "")
+
+			canSend := func() error { return n.Mailboxes.CheckCanSend(t.Context(), "", annAddress, quinnAddress) }
+			if err := canSend(); !errors.Is(err, mailbox.ErrCannotSend) || mailFindings(t, n, "system mail") == "" {
+				t.Errorf("the failure is forgotten: got %v", err)
+			}
+			c.server.Reject(nil)
+			advance(2 * time.Minute)
+			must.OK(t, canSend())
+			nodetest.WantEqual(t, "findings", mailFindings(t, n, "system mail"), "")
+			nodetest.WantEqual(t, "test messages to an outsider", len(c.inbox(quinnAddress)), 0)
+		})
+	}
+}
+
+func TestOnlyTemporaryFailuresAreRetestedInTheBackground(t *testing.T) {
+	t.Parallel()
+	n, advance := nodetest.NewWithClock(t)
+	c := newCompany(t, n, requireVerification)
+	link := c.sendFile(patAddress)
+	isReported := func() bool {
+		advance(2 * time.Minute)
+		must.OK(t, n.Mailboxes.RetestRoutes(t.Context()))
+		return mailFindings(t, n, "system mail") != ""
+	}
+	c.failCode(link, "RCPT", "", 451)
+	nodetest.WantEqual(t, "a finding during the outage", isReported(), true)
+	c.server.Reject(nil)
+	nodetest.Eventually(t, "the end of the finding", func() bool { return !isReported() })
+
+	c.failCode(link, "RCPT", "", 554)
+	c.server.Reject(nil)
+	nodetest.WantEqual(t, "a finding after a rejection", isReported(), true)
 }
 
 func TestCodeFallsBackFromTheSendersMailbox(t *testing.T) {

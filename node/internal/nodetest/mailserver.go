@@ -22,6 +22,24 @@ type FakeMailServer struct {
 	From  []string
 	To    []string
 	Mails []string
+
+	reject func(command, to string) error
+}
+
+// Reject makes the server respond to the commands "RCPT" and "DATA" with the error that reply returns. reply may be nil.
+func (s *FakeMailServer) Reject(reply func(command, to string) error) {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	s.reject = reply
+}
+
+func (s *FakeMailServer) replyTo(command, to string) error {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	if s.reject == nil {
+		return nil
+	}
+	return s.reject(command, to)
 }
 
 // NewFakeMailServer starts a submission server on loopback. It requires a login with smtptest.Password, and rejects a
@@ -72,7 +90,10 @@ type fakeMailSession struct {
 	to     string
 }
 
-func (c *fakeMailSession) Rcpt(to string, _ *smtp.RcptOptions) error { c.to = to; return nil }
+func (c *fakeMailSession) Rcpt(to string, _ *smtp.RcptOptions) error {
+	c.to = to
+	return c.server.replyTo("RCPT", to)
+}
 
 func (c *fakeMailSession) Reset() {}
 
@@ -80,6 +101,9 @@ func (c *fakeMailSession) Logout() error { return nil }
 
 func (c *fakeMailSession) Data(r io.Reader) error {
 	text, err := io.ReadAll(quotedprintable.NewReader(r))
+	if err := c.server.replyTo("DATA", c.to); err != nil {
+		return err
+	}
 	c.server.Mu.Lock()
 	defer c.server.Mu.Unlock()
 	c.server.From = append(c.server.From, c.From)

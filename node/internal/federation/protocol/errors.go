@@ -132,6 +132,8 @@ type problem struct {
 	Code   string `json:"code"`
 	// Lost refines access_denied. It is not a code, because older releases treat an unknown code as a server failure.
 	Lost bool `json:"lost,omitempty"`
+	// Forward refines verification_required; see linktypes.Restriction.
+	Forward string `json:"forward,omitempty"`
 }
 
 const maxProblemSize = 4 << 10
@@ -144,8 +146,10 @@ func WriteError(w http.ResponseWriter, err error) {
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
-	lost := errors.Is(err, linktypes.ErrLinkLost)
-	_ = json.NewEncoder(w).Encode(problem{Title: ErrorOf(code).Error(), Status: status, Code: code, Lost: lost})
+	_ = json.NewEncoder(w).Encode(problem{
+		Title: ErrorOf(code).Error(), Status: status, Code: code,
+		Lost: errors.Is(err, linktypes.ErrLinkLost), Forward: linktypes.RestrictionOf(err).Forward,
+	})
 }
 
 // readError returns the error that a response stands for. answered is false if the response is not part of this
@@ -156,6 +160,9 @@ func readError(resp *http.Response) (answered bool, err error) {
 	if json.Unmarshal(body, &p) == nil && p.Code != "" {
 		if p.Lost {
 			return true, fmt.Errorf("%w: %w", linktypes.ErrLinkLost, ErrorOf(p.Code))
+		}
+		if p.Forward != "" {
+			return true, linktypes.Restriction{Err: ErrorOf(p.Code), Forward: p.Forward}
 		}
 		return true, ErrorOf(p.Code)
 	}

@@ -62,6 +62,9 @@ func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, er
 	} else {
 		_, err = l.Landing(ctx, r)
 	}
+	if linktypes.RestrictionOf(err).Forward != "" {
+		return r.Proof, nil
+	}
 	return r.Proof, err
 }
 

@@ -45,6 +45,8 @@ package mailbox
 import (
 	"context"
 	"net"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -60,13 +62,14 @@ type Mailboxes struct {
 	Cluster   *cluster.Cluster
 	AuditLog  *auditlog.Log
 	Lifecycle *lifecycle.Group
-	Relays    []Relay // set before the first message
+	Relays    atomic.Pointer[[]Relay] // set once the filters are bound
 
 	tokens        accessTokens
 	oneTimeLogins oneTimeLogins
 	Filer         sentfolder.Filer // saves copies in Sent folders over IMAP
 	SendLimiter   *sendLimiter
 	probes        probeCache
+	retests       sync.Map // retest by routeID
 }
 
 // Config holds the operator's mail settings.

@@ -1,8 +1,6 @@
 package mailbox
 
 import (
-	"slices"
-
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/authz"
@@ -23,11 +21,14 @@ const relayLogin = "relay"
 
 // relayFor returns nil if no relay serves the address.
 func (m *Mailboxes) relayFor(address authz.Address) *Relay {
-	i := slices.IndexFunc(m.Relays, func(r Relay) bool { return inDomains(address, r.Domains) })
-	if i < 0 {
-		return nil
+	if relays := m.Relays.Load(); relays != nil {
+		for _, relay := range *relays {
+			if inDomains(address, relay.Domains) {
+				return &relay
+			}
+		}
 	}
-	return &m.Relays[i]
+	return nil
 }
 
 func inDomains(address authz.Address, domains []string) bool {

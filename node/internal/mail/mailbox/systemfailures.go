@@ -36,7 +36,24 @@ type routeFailure struct {
 	From    authz.Address `cbor:"2,keyasint"`
 	At      time.Time     `cbor:"3,keyasint"`
 	Reason  string        `cbor:"4,keyasint"`
+
+	External bool `cbor:"5,keyasint,omitempty"` // the server rejected mail to another domain, and may accept mail for its own
+	Content  bool `cbor:"6,keyasint,omitempty"` // it accepted the envelope, so only a whole message can test the route
 	replication.Unknown
+}
+
+// affects reports whether mail to an address can be expected to fail too. f may be nil.
+func (f *routeFailure) affects(to authz.Address) bool {
+	return f != nil && (!f.External || to.Domain() != f.From.Domain())
+}
+
+func newRouteFailure(from, to authz.Address, now time.Time, err error) routeFailure {
+	f := routeFailure{Expires: now.Add(failureLifetime), From: from, At: now, Reason: describeFailure(err)}
+	if e, ok := errors.AsType[*smtpclient.StageError](err); ok && e.Err == nil {
+		f.External = e.Stage == smtpclient.StageRcpt && to.Domain() != from.Domain()
+		f.Content = e.Stage > smtpclient.StageRcpt
+	}
+	return f
 }
 
 func (r systemRoute) failureKey() []byte {
@@ -53,18 +70,24 @@ func (m *Mailboxes) failureOf(tx authz.Reader, route systemRoute) *routeFailure 
 	return &f
 }
 
+// currentFailure is failureOf in a transaction of its own.
+func (m *Mailboxes) currentFailure(route systemRoute) (f *routeFailure, err error) {
+	err = m.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		f = m.failureOf(tx, route)
+		return nil
+	})
+	return f, err
+}
+
 // recordOutcome records or clears a route's failure. Without a quorum, a failure is only logged.
 func (m *Mailboxes) recordOutcome(ctx context.Context, route systemRoute, to authz.Address, sendErr error) {
 	if errors.Is(ctx.Err(), context.Canceled) || concernsRecipient(sendErr, route.from, to) {
 		return
 	}
-	var recorded *routeFailure
-	err := m.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		recorded = m.failureOf(tx, route)
-		return nil
-	})
+	m.scheduleRetest(route, to, sendErr)
+	recorded, err := m.currentFailure(route)
 	now := m.Cluster.Now()
-	isCurrent := sendErr == nil && recorded == nil
+	isCurrent := sendErr == nil && !recorded.affects(to)
 	if sendErr != nil && recorded != nil {
 		isCurrent = recorded.Reason == describeFailure(sendErr) && now.Sub(recorded.At) < failureRenewal
 	}
@@ -82,8 +105,7 @@ func (m *Mailboxes) recordOutcome(ctx context.Context, route systemRoute, to aut
 			tx.Delete(route.failureKey())
 			return nil
 		}
-		f := routeFailure{Expires: now.Add(failureLifetime), From: route.from, At: now, Reason: describeFailure(sendErr)}
-		records.Put(tx, route.failureKey(), f)
+		records.Put(tx, route.failureKey(), newRouteFailure(route.from, to, now, sendErr))
 		return nil
 	})
 	if err == nil {

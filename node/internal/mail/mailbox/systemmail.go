@@ -5,27 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/replication"
 )
 
-// This file sends all system mail, and predicts whether that will work.
-
-const (
-	probeLifetime = time.Minute
-	maxProbes     = 1000 // remembered results
-)
-
-// ErrCannotSend means that every route has just failed.
-var ErrCannotSend = errkind.Invalidf("verification codes and notifications cannot be sent")
+// This file sends all system mail.
 
 // SendCode sends a verification code for one of an account's links. It sets the mail's From.
 func (m *Mailboxes) SendCode(ctx context.Context, account authz.AccountID, sender authz.Address, mail CodeMail) error {
@@ -97,83 +85,4 @@ func (m *Mailboxes) submitTo(ctx context.Context, hop mailgw.NextHop, s systemSu
 	}
 	_, err = client.Rcpt(string(s.To)) // Postfix delays its rejections until this command
 	return err
-}
-
-// CheckCanSend returns an error if system mail on behalf of an account is known not to reach the recipients. It contacts
-// a server only if every route either lacks a login or has failed.
-func (m *Mailboxes) CheckCanSend(ctx context.Context, account authz.AccountID, sender authz.Address, recipients ...authz.Address) error {
-	routes, err := m.currentRoutes(ctx, account, sender)
-	if err != nil {
-		return err
-	}
-	var hasGoodRoute bool
-	err = m.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		hasGoodRoute = slices.ContainsFunc(routes, func(r systemRoute) bool { return !r.lacksLogin && m.failureOf(tx, r) == nil })
-		return nil
-	})
-	if err != nil || hasGoodRoute {
-		return err
-	}
-
-	// Without a login, a server may accept mail only for its own domain.
-	to := sender
-	if i := slices.IndexFunc(recipients, func(a authz.Address) bool { return a.Domain() != sender.Domain() }); i >= 0 {
-		to = recipients[i]
-	}
-	var first error
-	for _, route := range routes {
-		err := m.probeRoute(ctx, route, to)
-		if err == nil {
-			return nil
-		}
-		first = cmp.Or(first, err)
-	}
-	return errhint.Add(fmt.Errorf("%w from %s: %s", ErrCannotSend, routes[0].from, describeFailure(first)), SystemSenderHint)
-}
-
-// probeRoute remembers its result for a minute, so that retries of deferred mail do not become a flood of failed logins.
-func (m *Mailboxes) probeRoute(ctx context.Context, route systemRoute, to authz.Address) error {
-	key := probeKey{route: route.id(), external: to.Domain() != route.from.Domain()}
-	if result := m.probes.get(key); m.Cluster.Clock().Sub(result.at).Abs() < probeLifetime {
-		return result.err
-	}
-	err := m.submit(ctx, route, to, nil)
-	if concernsRecipient(err, route.from, to) {
-		return nil
-	}
-	m.recordOutcome(ctx, route, to, err)
-	if ctx.Err() == nil {
-		m.probes.put(key, probeResult{at: m.Cluster.Clock(), err: err})
-	}
-	return err
-}
-
-type probeKey struct {
-	route    routeID
-	external bool // the recipient is in another domain
-}
-
-type probeResult struct {
-	at  time.Time
-	err error
-}
-
-type probeCache struct {
-	mu      sync.Mutex
-	results map[probeKey]probeResult
-}
-
-func (c *probeCache) get(key probeKey) probeResult {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.results[key]
-}
-
-func (c *probeCache) put(key probeKey, result probeResult) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.results == nil || len(c.results) >= maxProbes {
-		c.results = map[probeKey]probeResult{}
-	}
-	c.results[key] = result
 }

@@ -126,7 +126,6 @@ func (a Admin) SetSystemSender(ctx context.Context, r apitypes.SystemSenderReque
 	if err := a.saveSystemSender(ctx, route, r.Password); err != nil {
 		return result, records.WithHint(err)
 	}
-	a.Service.recordOutcome(ctx, route, to, nil)
 	return apitypes.SystemSenderTest{SentTo: string(to)}, nil
 }
 
@@ -169,12 +168,9 @@ func (a Admin) testRoutes(ctx context.Context, routes []systemRoute, to authz.Ad
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	m := a.Service
-	render := m.renderer(Notice{To: to, Lang: i18n.English, Compose: func(lang i18n.Lang) (subject, text string) {
-		return lang.T("console.mail.test.subject"), lang.T("console.mail.sender.test_text", "organisation", m.OrganisationName())
-	}})
 	var first error
 	for _, route := range routes {
-		err := m.submit(ctx, route, to, render(route.from))
+		err := m.submit(ctx, route, to, m.testMessage(route.from, to))
 		if err == nil {
 			return route, nil
 		}
@@ -182,6 +178,13 @@ func (a Admin) testRoutes(ctx context.Context, routes []systemRoute, to authz.Ad
 		first = cmp.Or(first, err)
 	}
 	return systemRoute{}, first
+}
+
+func (m *Mailboxes) testMessage(from, to authz.Address) []byte {
+	render := m.renderer(Notice{To: to, Lang: i18n.English, Compose: func(lang i18n.Lang) (subject, text string) {
+		return lang.T("console.mail.test.subject"), lang.T("console.mail.sender.test_text", "organisation", m.OrganisationName())
+	}})
+	return render(from)
 }
 
 // needsPassword reports whether a test may have failed because a password is missing or outdated.
@@ -204,6 +207,7 @@ func (a Admin) saveSystemSender(ctx context.Context, route systemRoute, password
 		sender.Address = route.from
 		sender.WithoutLogin = route.lacksLogin
 		records.Put(tx, orgsettings.SystemSenderKey, sender)
+		tx.Delete(route.failureKey())
 		adminlog.Record(tx, changed)
 		if password == "" || route.relay != "" {
 			return nil
