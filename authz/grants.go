@@ -80,17 +80,9 @@ func IssueGrants(rw ReadWriter, s Sending, grants ...Grant) error {
 		return fmt.Errorf("sent message %s: %w", s.ID, ErrExists)
 	}
 
-	a, err := LoadAccount(rw, s.Account)
-	if err != nil {
+	if err := checkIssuer(rw, s, grants); err != nil {
 		return err
 	}
-	if a.Status != Active {
-		return fmt.Errorf("account %s: %w", a.ID, ErrDisabled)
-	}
-	if err := checkSenderAddress(rw, s.Account, s.From); err != nil {
-		return err
-	}
-
 	for _, g := range grants {
 		if err := issueGrant(rw, s, g); err != nil {
 			return fmt.Errorf("grant %s: %w", g.ID, err)
@@ -100,6 +92,21 @@ func IssueGrants(rw ReadWriter, s Sending, grants ...Grant) error {
 }
 
 // issueGrant completes g from s, validates it, and stores it with its index entries.
+// checkIssuer requires an active account, except that files can be passed on for as long as their owner's links work.
+func checkIssuer(r Reader, s Sending, grants []Grant) error {
+	if len(grants) == 1 && grants[0].ForwardedBy != "" {
+		return CheckSender(r, &Grant{Account: s.Account, Sender: s.From})
+	}
+	a, err := LoadAccount(r, s.Account)
+	if err != nil {
+		return err
+	}
+	if a.Status != Active {
+		return fmt.Errorf("account %s: %w", a.ID, ErrDisabled)
+	}
+	return checkSenderAddress(r, s.Account, s.From)
+}
+
 func issueGrant(rw ReadWriter, s Sending, g Grant) error {
 	g.Account = s.Account
 	g.Sending = s.ID

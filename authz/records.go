@@ -286,7 +286,8 @@ func (f *GrantFile) Opens(root []byte, name string) (inside string, ok bool) {
 			return inside, true
 		}
 	}
-	return "", name == f.Name
+	// Mail clients drop hyphens from the end of a URL, where releases before 0.4.0 did not escape them.
+	return "", name == f.Name || f.Mode != Folder && name == strings.TrimRight(f.Name, "-")
 }
 
 // MarshalCBOR preserves unknown fields. Its counterpart is Grant.decodeNested.
