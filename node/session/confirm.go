@@ -37,7 +37,7 @@ func (auth *Authenticator) confirmationAddress(id authz.AccountID) (address stri
 	if auth.config.Confirmations == nil || !auth.canSendCodes() {
 		return ""
 	}
-	_ = auth.config.Ledger.View(func(tx authz.Reader) error { // on error, just do not offer a code
+	err := auth.config.Ledger.View(func(tx authz.Reader) error {
 		if _, err := authz.LoadPassword(tx, id); !errors.Is(err, authz.ErrNotFound) {
 			return err
 		}
@@ -48,6 +48,9 @@ func (auth *Authenticator) confirmationAddress(id authz.AccountID) (address stri
 		address, err = firstAddress(tx, id)
 		return err
 	})
+	if err != nil {
+		return ""
+	}
 	return address
 }
 

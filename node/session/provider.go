@@ -460,14 +460,15 @@ func (auth *Authenticator) providerButtons(tx authz.Reader) (buttons []providerB
 
 // providerLabel returns a provider's display name.
 func (pages *Pages) providerLabel(provider string) string {
-	label := provider
-	_ = pages.auth.config.Ledger.View(func(tx authz.Reader) error { // on error, fall back to the name
-		if p, err := authz.LoadProvider(tx, provider); err == nil {
-			label = web.Printable(p.Label)
-		}
-		return nil
+	var p authz.Provider
+	err := pages.auth.config.Ledger.View(func(tx authz.Reader) (err error) {
+		p, err = authz.LoadProvider(tx, provider)
+		return err
 	})
-	return label
+	if err != nil {
+		return provider
+	}
+	return web.Printable(p.Label)
 }
 
 // identityItems lists an account's identities for the account page.

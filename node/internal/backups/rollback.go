@@ -110,8 +110,8 @@ func (b *Backups) checkHistory(ctx context.Context, target *backup.Target, decla
 }
 
 func (b *Backups) compareTarget(ctx context.Context, c comparison) (err error) {
-	if b.Links.AreClosed() { // no journal is written meanwhile, so the evidence remains
-		return nil
+	if closed, err := b.Links.ReadClosed(); err != nil || closed { // no journal is written meanwhile, so the evidence remains
+		return err
 	}
 	c.newest, err = c.target.Find(backup.Selector{})
 	switch {
@@ -175,7 +175,10 @@ func (b *Backups) confirmAndReplay(ctx context.Context, c comparison) error {
 	}
 	b.rollback.Lock()
 	defer b.rollback.Unlock()
-	if behind, err := b.isBehind(c); err != nil || !behind || b.Links.AreClosed() {
+	if behind, err := b.isBehind(c); err != nil || !behind {
+		return err
+	}
+	if closed, err := b.Links.ReadClosed(); err != nil || closed {
 		return err
 	}
 	b.rollbackFound.Store(true)

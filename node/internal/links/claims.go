@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -91,8 +92,7 @@ func (l Library) readProof(r linktypes.Request) (valid ProofPayload, until time.
 	if err != nil {
 		return valid, until
 	}
-	// The error is ignored: if the ledger is closing, no address counts as verified.
-	_ = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for i, a := range p.Addresses {
 			verifiedAt := until.Add(-rememberedProofTTL).UnixMilli() // older releases did not record the time
 			if i < len(p.At) {
@@ -109,6 +109,9 @@ func (l Library) readProof(r linktypes.Request) (valid ProofPayload, until time.
 		}
 		return nil
 	})
+	if err != nil {
+		return ProofPayload{}, until
+	}
 	return valid, until
 }
 
@@ -136,10 +139,8 @@ func (l Library) verifiedRecipient(r linktypes.Request, d *authz.Decision) (auth
 		}
 	}
 	if len(verified) > 0 && len(d.Grant.Recipients) > 0 { // the owner, or a colleague
-		i := -1
-		_ = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error { // on error, no address counts
-			i = slices.IndexFunc(verified, func(a authz.Address) bool { return d.Grant.Admits(tx, a) })
-			return nil
+		i := records.ViewOr(l.Core.Cluster.Ledger, -1, func(tx *replication.Tx) (int, error) {
+			return slices.IndexFunc(verified, func(a authz.Address) bool { return d.Grant.Admits(tx, a) }), nil
 		})
 		if i >= 0 {
 			return verified[i], until

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/partners"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -87,14 +88,12 @@ func solePartnerOf(tx authz.Reader, list []partners.Partner, recipients []string
 }
 
 // isAtPartner reports whether a URL is under the address at which a current or former partner serves our links.
-func (l *Links) isAtPartner(link string) (found bool) {
+func (l *Links) isAtPartner(link string) bool {
 	if !strings.Contains(link, linktypes.PartnerPrefix) {
 		return false
 	}
-	_ = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	return records.ViewOr(l.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
 		list, err := partners.List(tx)
-		found = slices.ContainsFunc(list, func(p partners.Partner) bool { return strings.HasPrefix(link, partnerBase(p)+"/") })
-		return err
+		return slices.ContainsFunc(list, func(p partners.Partner) bool { return strings.HasPrefix(link, partnerBase(p)+"/") }), err
 	})
-	return found
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -231,14 +232,13 @@ func (p Publisher) Ended(s mailgw.Sending, sent bool) {
 
 	// Each recipient has their own delivery and their own link. Find the grant (the record of the link) for this one.
 	first := authz.Address(auditlog.PersonAddress(s.Recipients[0]))
-	var id authz.GrantID
-	_ = p.Core.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	id := records.ViewOr(p.Core.Cluster.Ledger, authz.GrantID{}, func(tx *replication.Tx) (authz.GrantID, error) {
 		for g, err := range authz.GrantsOfSending(tx, s.ID) {
-			if err == nil && g.Names(first) {
-				id = g.ID
+			if err != nil || g.Names(first) {
+				return g.ID, err
 			}
 		}
-		return nil
+		return authz.GrantID{}, nil
 	})
 	p.Core.AuditLog.RecordDelivery(action, id)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -167,24 +168,23 @@ func WithNoFileHint(err error, actor operator.Operator, account string, file aut
 
 	hint := `"valise files" lists the files of an account or a shared folder with their ids; ` +
 		`for a deleted file, run "valise receipt"`
-	_ = actor.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	hint = records.ViewOr(actor.Cluster.Ledger, hint, func(tx *replication.Tx) (string, error) {
 		f, _, err := drive.Newest(tx, file)
 		if err != nil || actor.By != "" { // users must not learn about the address's previous owner
-			return err
+			return hint, err
 		}
 		if folder, err := drivetree.LoadShared(tx, f.Account); err == nil {
-			hint = fmt.Sprintf(`the file is in the shared folder %q, where its members can change it; `+
+			return fmt.Sprintf(`the file is in the shared folder %q, where its members can change it; `+
 				`"valise delete --folder %s" deletes it`,
-				folder.Name, folder.Drive)
-			return nil
+				folder.Name, folder.Drive), nil
 		}
 
 		owner, err := authz.LoadAccount(tx, f.Account)
 		address, parseErr := authz.ParseTypedAddress(account)
 		if err == nil && parseErr == nil && slices.Contains(owner.Former, address) {
-			hint = fmt.Sprintf("the file belongs to the previous owner of that address: use --account %s", f.Account)
+			return fmt.Sprintf("the file belongs to the previous owner of that address: use --account %s", f.Account), nil
 		}
-		return err
+		return hint, err
 	})
 	return errhint.Add(err, hint)
 }

@@ -83,9 +83,19 @@ func checkLinksOpen(tx *replication.Tx) error {
 	return nil
 }
 
-// AreClosed reports whether all links are disabled because a restore is not complete.
+// ReadClosed reports whether all links are disabled because a restore is not complete.
+func (l *Links) ReadClosed() (bool, error) {
+	err := l.Cluster.Ledger.View(checkLinksOpen)
+	if errors.Is(err, linktypes.ErrRestoring) {
+		return true, nil
+	}
+	return false, err
+}
+
+// AreClosed is like ReadClosed, for work that must wait while the links may be closed.
 func (l *Links) AreClosed() bool {
-	return errors.Is(l.Cluster.Ledger.View(checkLinksOpen), linktypes.ErrRestoring)
+	closed, err := l.ReadClosed()
+	return closed || err != nil
 }
 
 // AreClosedByRollback is like AreClosed, but false after a restore from a backup.

@@ -86,12 +86,11 @@ func (m *Manager) runHook(ctx context.Context, verb, name, value string) error {
 	return nil
 }
 
-func (m *Manager) loadChallenge(name string) (r challengeRecord) {
-	_ = m.Cluster.Ledger.View(func(tx *replication.Tx) error { // on error, return the zero record
-		_, err := records.Get(tx, challengeKey(name), &r)
-		return err
+func (m *Manager) loadChallenge(name string) challengeRecord {
+	return records.ViewOr(m.Cluster.Ledger, challengeRecord{}, func(tx *replication.Tx) (r challengeRecord, err error) {
+		_, err = records.Get(tx, challengeKey(name), &r)
+		return r, err
 	})
-	return r
 }
 
 // ChallengeCertificate returns the certificate for a tls-alpn-01 validation, or nil for any other handshake.

@@ -112,11 +112,14 @@ func (a Admin) buildQuery(ctx context.Context, request apitypes.AuditRequest) (q
 			return q, errfield.Add(err, "link")
 		}
 		q.Grant = id[:]
-		_ = a.Cluster.Ledger.View(func(tx *replication.Tx) error { // the grant may have been deleted
+		err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			g, err := authz.LoadGrant(tx, id)
 			q.SentMessageID = string(g.Sending)
 			return err
 		})
+		if err != nil && !errors.Is(err, authz.ErrNotFound) { // the grant may have been deleted
+			return q, err
+		}
 	}
 
 	if request.Recipient != "" {

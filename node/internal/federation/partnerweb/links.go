@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/relay"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/state/partners"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/web"
 	"github.com/valise-mail/valise/replication"
 )
@@ -130,15 +131,13 @@ func (h *Links) gatewayFor(record partners.Partner) (*gateway.Gateway, error) {
 }
 
 // hasAddress reports whether an address is in one of a partner's pinned domains, and not that of a local user.
-func (h *Links) hasAddress(partner, text string) (owns bool) {
+func (h *Links) hasAddress(partner, text string) bool {
 	address, err := authz.ParseAddress(text)
 	if err != nil {
 		return false
 	}
-	_ = h.Registry.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	return records.ViewOr(h.Registry.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
 		record, err := partners.Load(tx, partner)
-		owns = err == nil && record.Owns(tx, address)
-		return err
+		return err == nil && record.Owns(tx, address), err
 	})
-	return owns
 }

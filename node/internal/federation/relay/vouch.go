@@ -96,8 +96,7 @@ func (l *Library) vouchedAddresses(partner partners.Partner, p proof) (addresses
 		return nil
 	}
 
-	// After an error, fewer addresses are vouched for, which is safe.
-	_ = l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
+	err := l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
 		account, err := authz.LoadAccount(tx, login.Account)
 		if err != nil || !account.CanLogIn() || !authz.HasLogIn(tx, login.Account, login.Session) {
 			return err
@@ -115,5 +114,8 @@ func (l *Library) vouchedAddresses(partner partners.Partner, p proof) (addresses
 		}
 		return nil
 	})
+	if err != nil {
+		return nil
+	}
 	return addresses[:min(len(addresses), protocol.MaxVouched)]
 }

@@ -22,10 +22,13 @@ func (c *Composer) Preview(
 	}
 
 	msg := c.newMessage(caller.Account, r)
-	_ = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	viewErr := c.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		msg.from, _ = chooseSender(tx, caller.Account, r) // a preview does not need the mailbox's password
 		return nil
 	})
+	if viewErr != nil {
+		return out, viewErr
+	}
 	var to []authz.Address
 	for _, text := range slices.Concat(r.To, r.Cc, r.Bcc) {
 		if address, err := authz.ParseTypedAddress(text); err == nil { // the user may still be typing

@@ -30,7 +30,9 @@ func (a Admin) AddMailbox(ctx context.Context, req apitypes.MailboxRequest) erro
 		return err
 	}
 	if req.NextHop == "" {
-		a.useDomainServer(&req, address)
+		if err := a.useDomainServer(&req, address); err != nil {
+			return err
+		}
 	}
 	mode, err := checkNextHop(req.NextHop, req.TLS)
 	if err != nil {
@@ -128,12 +130,13 @@ func (a Admin) SetServer(ctx context.Context, id authz.AccountID, req apitypes.M
 }
 
 // useDomainServer fills in the server of the address's domain, if one is configured.
-func (a Admin) useDomainServer(req *apitypes.MailboxRequest, address authz.Address) {
-	_ = a.Service.Cluster.Ledger.View(func(tx *replication.Tx) error {
+func (a Admin) useDomainServer(req *apitypes.MailboxRequest, address authz.Address) error {
+	return a.Service.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		d, err := authz.LoadDomain(tx, address.Domain())
-		if err == nil {
-			req.NextHop, req.TLS = d.NextHop, d.TLS.String()
+		if errors.Is(err, authz.ErrNotFound) {
+			return nil
 		}
+		req.NextHop, req.TLS = d.NextHop, d.TLS.String()
 		return err
 	})
 }

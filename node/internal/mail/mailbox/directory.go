@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -258,11 +259,9 @@ func (m *Mailboxes) Mark(random []byte) []byte {
 var _ mailgw.Directory = Directory{}
 
 // LanguageOf returns an account's preferred language for messages, or "".
-func (m *Mailboxes) LanguageOf(id authz.AccountID) (language string) {
-	_ = m.Cluster.Ledger.View(func(tx *replication.Tx) error { // on error, the language stays empty
+func (m *Mailboxes) LanguageOf(id authz.AccountID) string {
+	return records.ViewOr(m.Cluster.Ledger, "", func(tx *replication.Tx) (string, error) {
 		a, err := authz.LoadAccount(tx, id)
-		language = a.Language
-		return err
+		return a.Language, err
 	})
-	return language
 }

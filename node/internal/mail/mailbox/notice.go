@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -42,19 +43,16 @@ func (m *Mailboxes) Notify(ctx context.Context, n Notice) error {
 // renderer returns a function that writes a notice as a message.
 func (m *Mailboxes) renderer(n Notice) func(from authz.Address) []byte {
 	// Prefer the recipient's language. The lookup fails if the recipient has no account, and n.Lang then stays.
-	_ = m.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	n.Lang = records.ViewOr(m.Cluster.Ledger, n.Lang, func(tx *replication.Tx) (i18n.Lang, error) {
 		box, err := authz.FindMailbox(tx, n.To)
 		if err != nil {
-			return err
+			return "", err
 		}
 		recipient, err := authz.LoadAccount(tx, box.Account)
 		if err != nil || recipient.Language == "" {
-			return err
+			return n.Lang, err
 		}
-		if lang, err := i18n.ParseLang(recipient.Language); err == nil {
-			n.Lang = lang
-		}
-		return nil
+		return i18n.ParseLang(recipient.Language)
 	})
 
 	// A notice has no code, but uses the same headers and encoding as a CodeMail.

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -77,18 +78,16 @@ func (p PassThrough) Owner(ctx context.Context, login mailgw.Login) (mailgw.Send
 var _ mailhooks.AccountCreator = PassThrough{}
 
 // WouldCreate reports whether Owner would create an account for a login. The gateway uses it for forecasts.
-func (p PassThrough) WouldCreate(login string) (creates bool) {
+func (p PassThrough) WouldCreate(login string) bool {
 	address, err := authz.ParseAddress(login)
 	if err != nil {
 		return false
 	}
-	_ = p.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	return records.ViewOr(p.Mailboxes.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
 		_, ownerErr := authz.OwnerOf(tx, address)
 		domain, err := authz.ServerOf(tx, address)
-		creates = errors.Is(ownerErr, authz.ErrNoAccount) && domain.Create
-		return err
+		return errors.Is(ownerErr, authz.ErrNoAccount) && domain.Create, err
 	})
-	return creates
 }
 
 func (p PassThrough) createAccount(ctx context.Context, address authz.Address) (box authz.Mailbox, err error) {
@@ -108,26 +107,22 @@ func (p PassThrough) createAccount(ctx context.Context, address authz.Address) (
 }
 
 // Tokens reports whether any pass-through server accepts OAuth access tokens.
-func (p PassThrough) Tokens() (supported bool) {
-	_ = p.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		supported = authz.AcceptsTokens(tx)
-		return nil
+func (p PassThrough) Tokens() bool {
+	return records.ViewOr(p.Mailboxes.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
+		return authz.AcceptsTokens(tx), nil
 	})
-	return supported
 }
 
 // IsEnabled reports whether any domain has pass-through authentication enabled.
-func (p PassThrough) IsEnabled() (found bool) {
-	_ = p.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
+func (p PassThrough) IsEnabled() bool {
+	return records.ViewOr(p.Mailboxes.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
 		for domain, err := range authz.Domains(tx) {
-			found = err == nil && domain.PassThrough
-			if found {
-				break
+			if err != nil || domain.PassThrough {
+				return true, err
 			}
 		}
-		return nil
+		return false, nil
 	})
-	return found
 }
 
 // upstream returns the next hop for a pass-through sender, who may send only from the mailbox that logged in.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -40,14 +41,12 @@ func ShellArgument(address authz.Address) string {
 // aliasTakenHint explains how to proceed if one of the aliases for an account is in use.
 func (m *Mailboxes) aliasTakenHint(account authz.AccountID, aliases []authz.Address) string {
 	hint := "the address belongs to another mailbox: remove it there first"
-	_ = m.Cluster.Ledger.View(func(tx *replication.Tx) error { // on error, the general hint is enough
+	return records.ViewOr(m.Cluster.Ledger, hint, func(tx *replication.Tx) (string, error) {
 		for _, alias := range aliases {
 			if other, err := authz.FindMailbox(tx, alias); err == nil && other.Account != account {
-				hint += "; " + MergeHint(account, alias)
-				break
+				return hint + "; " + MergeHint(account, alias), nil
 			}
 		}
-		return nil
+		return hint, nil
 	})
-	return hint
 }

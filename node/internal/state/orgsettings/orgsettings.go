@@ -2,8 +2,6 @@
 package orgsettings
 
 import (
-	"bytes"
-
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -69,21 +67,17 @@ func LoadBranding(tx authz.Reader) (b Branding, err error) {
 type Source struct{ Ledger *replication.DB }
 
 // Brand returns the current branding.
-func (s Source) Brand() (b brand.Brand) {
-	_ = s.Ledger.View(func(tx *replication.Tx) error {
+func (s Source) Brand() brand.Brand {
+	return records.ViewOr(s.Ledger, brand.Brand{}, func(tx *replication.Tx) (brand.Brand, error) {
 		stored, err := LoadBranding(tx)
-		b = brand.Brand{Name: stored.Name, Accent: stored.Accent, LogoHash: stored.LogoHash}
-		return err
+		return brand.Brand{Name: stored.Name, Accent: stored.Accent, LogoHash: stored.LogoHash}, err
 	})
-	return b
 }
 
 // Logo returns the logo as a PNG image, or nil.
-func (s Source) Logo() (logo []byte) {
-	_ = s.Ledger.View(func(tx *replication.Tx) error {
-		value, _ := tx.Get(LogoKey)
-		logo = bytes.Clone(value)
-		return nil
+func (s Source) Logo() []byte {
+	return records.ViewOr(s.Ledger, nil, func(tx *replication.Tx) ([]byte, error) {
+		logo, _ := tx.Get(LogoKey)
+		return logo, nil
 	})
-	return logo
 }

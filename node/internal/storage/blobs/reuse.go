@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -49,12 +50,10 @@ func (svc *Service) PartitionOf(root cid.Cid) int {
 }
 
 // holdersOf returns the nodes that are known to hold a blob.
-func (svc *Service) holdersOf(root cid.Cid) (holders []peer.ID) {
-	_ = svc.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		holders, err = svc.Copies.Holders(tx, root)
-		return err
+func (svc *Service) holdersOf(root cid.Cid) []peer.ID {
+	return records.ViewOr(svc.Cluster.Ledger, nil, func(tx *replication.Tx) ([]peer.ID, error) {
+		return svc.Copies.Holders(tx, root)
 	})
-	return holders
 }
 
 func (svc *Service) reuseSuspended() bool {
