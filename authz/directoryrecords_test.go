@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"strings"
 	"testing"
+	"time"
 )
 
 // The encodings are stored in ledgers and backups, and must never change.
@@ -11,6 +12,7 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 	t.Parallel()
 	for golden, r := range map[string]record{
 		"a4000101f502f503f5": &LoginPolicy{Provider: true, Passkey: true, AdministratorsOnly: true},
+		"a200010102":         &reassignment{At: time.Unix(2, 0).UTC()},
 		"a600010161610302181ff51820f51821f5": &Account{
 			ID: "a", Status: Disabled, Provisioned: true, Deactivated: true, AddressUntrusted: true,
 		},

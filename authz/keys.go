@@ -48,6 +48,7 @@ import (
 //	a z h account                        Unix time of the last login (8)
 //	a z i                                LoginPolicy
 //	a z j                                hash of the SCIM token (32)
+//	a z k hash(32)                       reassignment, by its address
 //
 // Index entries have empty values. Numbers are big-endian, and ^ is the bitwise complement. A recipient is a
 // RecipientHash, or all zeros if no address was verified.
@@ -87,6 +88,7 @@ const (
 	lastLogInPrefix         = "azh"
 	loginPolicyKey          = "azi"
 	scimTokenKey            = "azj"
+	reassignmentPrefix      = "azk"
 )
 
 // IsEphemeral reports whether a key's record is temporary and only valid in the cluster that created it. This applies

@@ -8,6 +8,9 @@ import (
 // SentToCurrentOwner reports whether something sent to an address at the given time was meant for its current owner. It
 // is false if the address has been reassigned since.
 func SentToCurrentOwner(r Reader, a Address, sent time.Time) bool {
+	if lost, err := LoadReassignment(r, a); err != nil || sent.Before(lost) {
+		return false
+	}
 	m, err := FindMailbox(r, a)
 	if errors.Is(err, ErrNotFound) {
 		return true // an external address

@@ -259,7 +259,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		Internal:    len(g.Internal) > 0,
 	}
 	if g.ForwardedBy != "" {
-		status.ForwardedBy = string(cmp.Or(currentAddress(tx, g.ForwardedBy, ""), authz.Address(g.ForwardedBy)))
+		status.ForwardedBy = lastAddress(tx, g.ForwardedBy)
 	}
 	if g.MaxUploadBytes > 0 {
 		usage := authz.LoadUploadUsage(tx, g.ID)
@@ -306,6 +306,15 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 	}
 	linksettings.Show(g.Settings(), &status)
 	return status, nil
+}
+
+// lastAddress names a user who may have left since.
+func lastAddress(tx authz.Reader, id authz.AccountID) string {
+	name := string(id)
+	if account, err := authz.LoadAccount(tx, id); err == nil && len(account.Former) > 0 {
+		name = string(account.Former[len(account.Former)-1])
+	}
+	return cmp.Or(auditlog.AddressOf(tx, string(id)), name)
 }
 
 // describeRecipients adds a link's current and former recipients to status. The grant stores only their hashes, so it

@@ -1,6 +1,7 @@
 package mail_test
 
 import (
+	"bytes"
 	"errors"
 	"net/http"
 	"net/url"
@@ -332,6 +333,7 @@ func TestRestoreKeepsTheAudienceOfInternalMail(t *testing.T) {
 	link := c.sendFile(bobAddress)
 	page := c.noticeURL(c.quote(bobAddress, link, patAddress, quinnAddress))
 	c.confirm(page, patAddress).WantText("now opens for")
+	toList := c.sendFile("sales@example.org")
 	f.Backup()
 	nodetest.Offboard(t, bob, carol, "keep")
 	f.Advance(time.Minute)
@@ -343,13 +345,22 @@ func TestRestoreKeepsTheAudienceOfInternalMail(t *testing.T) {
 			t.Errorf("the successor used the leaver's notice: got %v", err)
 		}
 		c.wantNoCode(link, bobAddress, quinnAddress)
+		c.wantNoCode(toList, bobAddress, "bob+tag@example.org")
+		if !slices.ContainsFunc(c.linksOfAnn(), func(l api.LinkStatus) bool { return l.ForwardedBy == bobAddress }) {
+			t.Error("no link names the leaver who passed it on")
+		}
 		for _, address := range []string{annAddress, carolAddress, patAddress} {
 			must.OK(t, requestCode(t, n, link, address))
 			c.server.LastCode(t, address)
 		}
 	}
 	check(c.node)
-	f.EachRestore(check)
+	for range 2 { // the second journal is that of the restored node
+		var journal bytes.Buffer
+		must.OK(t, c.node.Admin().Revocations(t.Context(), &journal))
+		f.Advance(time.Minute)
+		check(f.Restore(journal.Bytes()))
+	}
 }
 
 func TestOriginalMessageIsOfferedOnlyToItsRecipients(t *testing.T) {

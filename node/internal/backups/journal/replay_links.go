@@ -298,8 +298,9 @@ func (d downloadCount) restore(tx *replication.Tx) error {
 // new user could verify the address and open the previous user's links.
 func (r *replay) removeReassignedRecipients(ctx context.Context) error {
 	var removals []recipientRemoval
-	err := r.ledger.View(func(tx *replication.Tx) error {
-		reassignedAt, err := r.newlyReassigned(tx)
+	var reassignedAt map[authz.Address]time.Time
+	err := r.ledger.View(func(tx *replication.Tx) (err error) {
+		reassignedAt, err = r.newlyReassigned(tx)
 		if err != nil || len(reassignedAt) == 0 {
 			return err
 		}
@@ -310,6 +311,11 @@ func (r *replay) removeReassignedRecipients(ctx context.Context) error {
 		return err
 	}
 
+	for address, at := range reassignedAt { // an internal link also opens for addresses that it does not list
+		if err := r.ledger.Update(ctx, func(tx *replication.Tx) error { return authz.RecordReassignment(tx, address, at) }); err != nil {
+			return err
+		}
+	}
 	for _, removal := range removals {
 		keep := func(recipient [32]byte) bool { return recipient != removal.recipient }
 		err := r.updateAndCount(ctx, &r.result.Restricted, func(tx *replication.Tx) (bool, error) {
@@ -335,7 +341,8 @@ func findReassignedRecipients(tx *replication.Tx, reassignedAt map[authz.Address
 		if err != nil {
 			return nil, err
 		}
-		if len(grant.Recipients) == 0 {
+		// Removing the last recipient revokes a link, which must not happen while other people can use it.
+		if len(grant.Recipients) == 0 || len(grant.Internal) > 0 || len(grant.Forwards) > 0 || grant.Archived {
 			continue
 		}
 		for address, since := range reassignedAt {
@@ -353,7 +360,11 @@ func findReassignedRecipients(tx *replication.Tx, reassignedAt map[authz.Address
 func (r *replay) newlyReassigned(tx *replication.Tx) (map[authz.Address]time.Time, error) {
 	byDigest := map[string]time.Time{}
 	for _, e := range r.accountStates {
-		maps.Copy(byDigest, e.AccountState.TakenOver)
+		for address, at := range e.AccountState.TakenOver {
+			if at.After(byDigest[address]) {
+				byDigest[address] = at
+			}
+		}
 	}
 
 	reassignedAt := map[authz.Address]time.Time{}

@@ -327,6 +327,13 @@ func accountStateLines(tx authz.Reader, id authz.AccountID) ([]Entry, error) {
 	}
 	for _, address := range account.Former {
 		state.Former = append(state.Former, digest(string(address)))
+		reassigned, err := authz.LoadReassignment(tx, address)
+		if err != nil {
+			return nil, err
+		}
+		if !reassigned.IsZero() { // no successor's line has it
+			state.TakenOver[digest(string(address))] = reassigned
+		}
 	}
 
 	for mailbox, err := range authz.Mailboxes(tx, id) {
