@@ -11,7 +11,6 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw/internal/redact"
 	"github.com/valise-mail/valise/mailgw/message"
@@ -38,7 +37,7 @@ func startConnector(t *testing.T, options hopOptions, changes ...func(*Port, *fa
 	c := &connectorTest{T: t, hop: newFakeHop(t, options)}
 	c.backend = newFakeBackend(c.hop)
 	c.clientTLS = &tls.Config{RootCAs: serverCA, ServerName: "gw.example.org", Certificates: hostTLS.Certificates}
-	port := Port{Direction: Out, NextHop: NextHop{Addr: c.hop.addr(), TLS: authz.NoTLS}, ClientCAs: hostCA, Connector: &Connector{
+	port := Port{Direction: Out, NextHop: c.hop.asRelay(), ClientCAs: hostCA, Connector: &Connector{
 		Secrets: func() ([]string, error) { return []string{oldSecret, newSecret}, nil },
 		Tenant:  "ours", ClientName: "host.example.com", Domains: []string{"example.org"}, DSN: true,
 	}}

@@ -17,19 +17,22 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 )
 
 // A fakeHop is a small scriptable mail server that plays the next hop, to which the gateway forwards mail. It records
-// messages exactly as received, with dot-stuffing.
+// messages exactly as received, with dot-stuffing. It requires a login that matches the sender, unless it is a relay.
 type fakeHop struct {
 	t        testing.TB
 	listener net.Listener
 	opts     hopOptions
 	wg       sync.WaitGroup
+	isRelay  atomic.Bool
 
 	mu          sync.Mutex
 	recorded    sync.Cond // broadcast at each command
@@ -168,6 +171,12 @@ func (h *fakeHop) openConnCount() int {
 
 func (h *fakeHop) addr() string { return h.listener.Addr().String() }
 
+// asRelay makes the server trust its clients, as an MTA trusts its filter, and returns the route to it.
+func (h *fakeHop) asRelay() smtpclient.NextHop {
+	h.isRelay.Store(true)
+	return smtpclient.NextHop{Addr: h.addr(), TLS: authz.NoTLS, LMTP: h.opts.lmtp}
+}
+
 func (h *fakeHop) mails() []deliveredMessage {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -187,6 +196,7 @@ type hopSession struct {
 	conn       net.Conn
 	reader     *bufio.Reader
 	hadMessage bool
+	login      string
 	envelope   deliveredMessage // the sender and recipients of the current message
 }
 
@@ -313,7 +323,23 @@ func (session *hopSession) handleMail(from string) (keepOpen bool) {
 	if session.hadMessage {
 		stage = "further MAIL"
 	}
+	switch {
+	case session.isRelay.Load():
+	case session.login == "":
+		return session.respond(stage, "530 5.7.0 authentication required")
+	case !ownsSender(session.login, from):
+		return session.respond(stage, "553 5.7.1 the sender does not match the login")
+	}
 	return session.respond(stage, "250 2.1.0 sender fine")
+}
+
+// ownsSender reports whether login may use the argument of a MAIL command. "upstream" is Ann's login.
+func ownsSender(login, from string) bool {
+	address, _, _ := strings.Cut(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(from, "<"), `"`, "")), ">")
+	if login == "upstream" {
+		return address == "" || address == "ann@example.org" || address == "ann+lists@example.org"
+	}
+	return address == "" || address == login || strings.HasPrefix(address, login+"@")
 }
 
 func (session *hopSession) handleRcpt(to string) (keepOpen bool) {
@@ -416,7 +442,11 @@ func (session *hopSession) auth(line string) bool {
 	if want, known := users[user]; !known || want != password {
 		fallback = "535 5.7.8 go away"
 	}
-	return session.respond("AUTH", fallback)
+	reply, keepOpen := session.perform("AUTH", fallback)
+	if strings.HasPrefix(reply, "235") {
+		session.login = user
+	}
+	return keepOpen
 }
 
 // receiveMessage reads a message up to its final dot and replies. It reports whether the connection stays open.

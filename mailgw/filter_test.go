@@ -10,9 +10,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/netio/smtpclient"
 )
 
 // A filter port sits between two mail servers and replaces large attachments with links. In these tests, the
@@ -27,7 +24,7 @@ func startFilter(t testing.TB, backend *fakeBackend, hop *fakeHop, p Port) strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.NextHop = smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS, LMTP: hop.opts.lmtp}
+	p.NextHop = hop.asRelay()
 	return servePort(t, backend, l, p, nil)
 }
 
@@ -167,7 +164,7 @@ func TestFilterWarnsOnceAboutHiddenLogins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := Port{Direction: Out, Login: InReceived, NextHop: smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS}}
+	p := Port{Direction: Out, Login: InReceived, NextHop: hop.asRelay()}
 	addr := servePort(t, backend, l, p, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 
 	for range 2 {
@@ -439,7 +436,7 @@ func TestFilterTrustsOnlyListedPeersWithCertificate(t *testing.T) {
 				Login:     InXClient,
 				Peers:     tt.peers,
 				ClientCAs: ca,
-				NextHop:   smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS},
+				NextHop:   hop.asRelay(),
 			}
 			c := dial(t, servePort(t, backend, peerListener{l}, p, func(c *Config) { c.TLS = serverTLS })).greet()
 

@@ -116,7 +116,7 @@ func FuzzFilter(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	next := smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS}
+	next := hop.asRelay()
 
 	f.Fuzz(func(t *testing.T, input []byte) {
 		ports := []Port{

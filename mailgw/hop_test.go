@@ -169,6 +169,7 @@ func TestNextHopLogin(t *testing.T) {
 			hop := newFakeHop(t, hopOptions{extensions: tt.extensions})
 			backend := newFakeBackend(hop)
 			backend.hop.User = tt.user
+			hop.isRelay.Store(tt.user == "")
 			c := dial(t, startGateway(t, backend, nil)).login()
 			if got, lastCommand := trySend(c, simpleMessage); !strings.HasPrefix(got, tt.want) {
 				t.Errorf("reply to %s: %q, want %s", lastCommand, got, tt.want)
@@ -181,7 +182,7 @@ func TestNextHopFallsBackToHELO(t *testing.T) {
 	t.Parallel()
 	hop := newFakeHop(t, hopOptions{actions: map[string]string{"EHLO": "502 what?"}})
 	backend := newFakeBackend(hop)
-	backend.hop.User = ""
+	backend.hop = hop.asRelay()
 	c := dial(t, startGateway(t, backend, nil)).login()
 	got, _ := trySend(c, simpleMessage)
 	if !strings.HasPrefix(got, "250") || !strings.Contains(hop.transcript(), "HELO gw.example.org") {

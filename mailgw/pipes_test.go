@@ -43,6 +43,7 @@ const pipeHopAddr = "host.example.net:25"
 // pipeline commands.
 func servePipes(t *testing.T, backend *fakeBackend, hop *fakeHop, p Port, change func(*Config)) (connect func() *client) {
 	backend.hop.Addr = pipeHopAddr
+	hop.isRelay.Store(p.NextHop.Addr != "")
 	dialHop := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		clientEnd, serverEnd := net.Pipe()
 		select {

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
@@ -226,7 +224,7 @@ func TestAmbiguousSenderOverridesAlwaysList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := Port{Direction: In, LMTP: true, NextHop: smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS, LMTP: true}}
+	p := Port{Direction: In, LMTP: true, NextHop: hop.asRelay()}
 	c := dial(t, servePort(t, backend, l, p, func(c *Config) { c.Policy.Always = []string{"*"} })).lhlo()
 
 	wantStoredBytes := map[string]int64{

@@ -29,8 +29,8 @@ func TestSubmit(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			hop := newFakeHop(t, hopOptions{actions: tt.actions})
-			server := smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS, User: "upstream", Password: "secret"}
+			hop := newFakeHop(t, hopOptions{actions: tt.actions, users: map[string]string{"notices": "secret"}})
+			server := smtpclient.NextHop{Addr: hop.addr(), TLS: authz.NoTLS, User: "notices", Password: "secret"}
 			submission := Submission{Hostname: "valise.example.org"}
 			msg := []byte("Subject: x\r\n\r\n.a line with a dot\r\n")
 			err := Submit(t.Context(), submission, server, "notices@example.org", "to@example.net", msg)
