@@ -51,8 +51,8 @@ var (
 	ErrNoAccount = authz.ErrNoAccount
 	// ErrNoServer means that no next hop is configured for a mailbox.
 	ErrNoServer = errkind.Invalidf("the mailbox has no mail server")
-	// ErrNoCodeSender means that the links must require email verification, but no mailbox can send the codes.
-	ErrNoCodeSender = errkind.Errorf(errkind.Unavailable, "the sharing policy requires email verification")
+	// ErrNoCodeSender means that the links are internal or require email verification, but their codes cannot be sent.
+	ErrNoCodeSender = errkind.Errorf(errkind.Unavailable, "the links need verification codes, which cannot be sent")
 )
 
 // Errors that the gateway detects itself.
@@ -175,7 +175,7 @@ var errorReplies = []errorReply{
 		err:      ErrNoCodeSender,
 		code:     451,
 		enhanced: smtp.EnhancedCode{4, 3, 5},
-		text: "the sharing policy requires email verification, but no mailbox can send the codes: " +
+		text: "the links in this message need verification codes, which cannot be sent: " +
 			"ask your administrator to set or test the system sender",
 	},
 	{
