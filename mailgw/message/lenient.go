@@ -63,34 +63,50 @@ type lenientQP struct{ r *bufio.Reader }
 
 // Read implements io.Reader.
 func (d lenientQP) Read(p []byte) (n int, err error) {
+	const maxEscape = maxPendingSpace + len("=\r\n")
 	for n < len(p) {
-		buffered, _ := d.r.Peek(min(d.r.Buffered(), len(p)-n))
-		if literal, _, _ := bytes.Cut(buffered, []byte("=")); len(literal) > 0 {
-			n += copy(p[n:], literal)
-			d.r.Discard(len(literal))
-			continue
-		}
-		c, err := d.r.ReadByte()
-		if err != nil {
+		window, err := d.r.Peek(max(d.r.Buffered(), maxEscape+1))
+		end := len(window)
+		if end == 0 {
 			return n, err
 		}
-		if c == '=' {
-			next, err := d.r.Peek(maxPendingSpace + len("\r\n"))
-			if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF { // the end is reported after the rest
-				return n, err
-			}
-			rest, endsLine := bytes.CutPrefix(bytes.TrimLeft(next, " \t"), []byte("\r\n"))
-			if endsLine || len(next) == 0 {
-				d.r.Discard(len(next) - len(rest))
-				continue
-			}
-			if len(next) >= 2 && unhex(next[0]) >= 0 && unhex(next[1]) >= 0 {
-				c = byte(unhex(next[0])<<4 | unhex(next[1]))
-				d.r.Discard(2)
-			}
+		if err == nil {
+			end -= maxEscape // an escape that starts later is complete in the next window
 		}
-		p[n] = c
-		n++
+		end = min(end, len(p)-n)
+		at := 0
+		for at < end {
+			literal := bytes.IndexByte(window[at:end], '=')
+			if literal < 0 {
+				n += copy(p[n:], window[at:end])
+				at = end
+				break
+			}
+			n += copy(p[n:], window[at:at+literal])
+			at += literal
+			value, length := decodeQPEscape(window[at:min(at+maxEscape, len(window))])
+			if value >= 0 {
+				p[n] = byte(value)
+				n++
+			}
+			at += length
+		}
+		_, _ = d.r.Discard(at) // these bytes are buffered
 	}
 	return n, nil
+}
+
+// decodeQPEscape decodes the start of text, which is "=". The value of a soft line break is -1.
+func decodeQPEscape(text []byte) (value, length int) {
+	if len(text) > 2 && unhex(text[1]) >= 0 && unhex(text[2]) >= 0 {
+		return unhex(text[1])<<4 | unhex(text[2]), 3
+	}
+	rest := text[1:]
+	for len(rest) > 0 && (rest[0] == ' ' || rest[0] == '\t') {
+		rest = rest[1:]
+	}
+	if rest, endsLine := bytes.CutPrefix(rest, []byte("\r\n")); endsLine || len(text) == 1 {
+		return -1, len(text) - len(rest)
+	}
+	return '=', 1
 }

@@ -4,7 +4,6 @@ package message
 // runs for every message, so it searches whole buffers. It is lenient, because it changes nothing.
 
 import (
-	"bufio"
 	"bytes"
 	"io"
 	"math"
@@ -22,8 +21,9 @@ import (
 const (
 	maxOwnLinks     = 100
 	maxLinkLines    = 12 // lines over which one link may be wrapped
+	maxRedirects    = 3  // filters that have each rewritten a link
 	maxForwardDepth = 20 // levels of messages and multiparts
-	maxLinkBytes    = 4 << 10
+	maxLinkBytes    = initialSourceBuffer / 2
 )
 
 // A linkCollector gathers the links that isOwn accepts.
@@ -31,16 +31,16 @@ type linkCollector struct {
 	isOwn     func(url string) bool
 	links     []string
 	partsLeft int
-	text      *bufio.Reader // reused for all texts
+	window    []byte // holds part of a text; longer than maxLinkBytes
 }
 
-// collectOwnLinks sets Message.OwnLinks once the whole message has been read.
+// collectOwnLinks sets Message.OwnLinks once the whole message has been read, and the source no longer needs its buffer.
 func (p *parser) collectOwnLinks() {
 	m := p.msg
 	if p.opts.OwnLink == nil {
 		return
 	}
-	c := linkCollector{isOwn: p.opts.OwnLink, partsLeft: p.opts.MaxParts}
+	c := linkCollector{isOwn: p.opts.OwnLink, partsLeft: p.opts.MaxParts, window: p.src.buf}
 	if m.unparsed {
 		c.searchMessage(m.spool.section(0, m.size), 0)
 	}
@@ -101,12 +101,10 @@ func (c *linkCollector) searchPart(h textproto.MIMEHeader, body io.Reader, depth
 
 // searchText examines every URL in a decoded text.
 func (c *linkCollector) searchText(r io.Reader) {
-	if c.text == nil {
-		c.text = bufio.NewReaderSize(nil, 2*maxLinkBytes)
-	}
-	c.text.Reset(r)
+	kept := 0
 	for len(c.links) < maxOwnLinks {
-		window, err := c.text.Peek(c.text.Size())
+		n, err := io.ReadFull(r, c.window[kept:])
+		window := c.window[:kept+n]
 		end := len(window)
 		if err == nil {
 			end -= maxLinkBytes // a URL that starts later is complete in the next window
@@ -119,7 +117,7 @@ func (c *linkCollector) searchText(r io.Reader) {
 		if err != nil {
 			return
 		}
-		_, _ = c.text.Discard(end) // these bytes are buffered
+		kept = copy(window, window[end:])
 	}
 }
 
@@ -139,17 +137,29 @@ func indexURL(text []byte, from int) int {
 	}
 }
 
-var (
-	// linkWrap matches what a mail client inserts when it wraps and quotes a long line.
-	linkWrap = regexp.MustCompile(`^(?i: ?\r?\n|<w?br ?/?>)(?:\r?\n)?(?:[> \t]|&gt;|&nbsp;)*`)
-	// escapedURL matches a link that a mail filter has moved into the query of its own URL.
-	escapedURL = regexp.MustCompile(`=(?i:https?%3A%2F%2F)[^&]*`)
-)
+// skipWrap skips the line break, quotation marks and tags that a mail client inserts when it wraps a long line.
+func skipWrap(text []byte) []byte {
+	if len(text) > 1 && text[0] == ' ' && text[1] > ' ' {
+		return text
+	}
+	for {
+		rest := bytes.TrimLeft(text, " \t\r\n>")
+		rest = bytes.TrimPrefix(rest, []byte("&gt;"))
+		rest = bytes.TrimPrefix(rest, []byte("&nbsp;"))
+		if bytes.HasPrefix(rest, []byte("<")) {
+			_, rest, _ = bytes.Cut(rest, []byte(">"))
+		}
+		if len(rest) == len(text) {
+			return text
+		}
+		text = rest
+	}
+}
 
 // examine records the URL at the start of text if it is one of ours. Where a wrapped URL ends is unknown, so lines are
 // added until it is accepted, unless an angle bracket closes it.
 func (c *linkCollector) examine(text []byte) {
-	var candidates []string
+	candidates := make([]string, 0, maxLinkLines)
 	var link string
 	for range maxLinkLines {
 		end := slices.IndexFunc(text, endsURL)
@@ -166,7 +176,7 @@ func (c *linkCollector) examine(text []byte) {
 			slices.Reverse(candidates)
 			break
 		}
-		text = text[len(linkWrap.Find(text)):]
+		text = skipWrap(text)
 	}
 
 	for _, candidate := range candidates {
@@ -181,13 +191,29 @@ func (c *linkCollector) examine(text []byte) {
 	}
 }
 
+var (
+	// escapedURL matches a link that a mail filter has moved into its own URL.
+	escapedURL   = regexp.MustCompile(`[=/](?i:https?%3A%2F%2F)[^&]*`)
+	urlDefenseV2 = strings.NewReplacer("-", "%", "_", "%2F")
+)
+
 // bareLink removes what filters, markup and sentences have put around a link.
 func bareLink(link string) string {
-	if inner, err := url.QueryUnescape(escapedURL.FindString(link)); err == nil && inner != "" {
-		link = inner[len("="):]
+	for range maxRedirects {
+		if _, query, ok := strings.Cut(link, "/v2/url?u"); ok {
+			link = urlDefenseV2.Replace(query)
+		}
+		if !strings.Contains(link, "%3") {
+			break
+		}
+		inner, err := url.QueryUnescape(escapedURL.FindString(link))
+		if err != nil || inner == "" {
+			break
+		}
+		link = inner[1:]
 	}
 	link, _, _ = strings.Cut(link, "__;") // URL Defense v3
-	if end := strings.IndexAny(link, "&(,;|"); end >= 0 {
+	if end := strings.IndexAny(link, "&(,;|`"); end >= 0 {
 		link = link[:end]
 	}
 	return strings.TrimRight(link, ".:!?]}*")

@@ -18,6 +18,12 @@ func TestQuotedLinkIsFoundOnce(t *testing.T) {
 		`<a href="` + link + `">`, "&lt;" + wrap("<wbr>") + "&gt;", wrap("<br>\r\n&gt; ") + "&#12290;",
 		"https://filter.example.net/?url=" + url.QueryEscape(link) + "&amp;data=1",
 		"https://filter.example.net/v3/__" + link + "__;!!x$",
+		"https://filter.example.net/v2/url?u=" + strings.NewReplacer("-", "-2D", "_", "-5F", ":", "-3A", "/", "_").Replace(link) + "&d=1",
+		"https://filter.example.net/1a2b/" + url.QueryEscape(link),
+		"https://filter.example.net/?url=" + url.QueryEscape("https://other.example.net/?a="+url.QueryEscape(link)+"&c=1") + "&data=1",
+		"<https://filter.example.net/?url=http\r\n> " + url.QueryEscape(link)[4:] + "&data=1>",
+		"<div>" + wrap("</div>\r\n<div>&gt; ") + "</div>", "<p>" + wrap("<o:p></o:p></p>\r\n<p class=MsoPlainText>") + "</p>",
+		wrap(`<br class="">`), "`" + link + "`",
 	}
 	for _, offset := range []int{maxLinkBytes - 3, maxLinkBytes, 2*maxLinkBytes - 3, 100_000} {
 		texts = append(texts, strings.Repeat("=", offset)+link+" "+strings.Repeat("x", 2*maxLinkBytes))
@@ -45,7 +51,7 @@ func TestQuotedLinkIsFoundOnce(t *testing.T) {
 func FuzzOwnLinks(f *testing.F) {
 	addSeeds(f, func(b []byte) { f.Add(string(b)) })
 	f.Fuzz(func(t *testing.T, in string) {
-		c := linkCollector{isOwn: func(u string) bool { return len(u)%2 == 0 }, partsLeft: 100}
+		c := linkCollector{isOwn: func(u string) bool { return len(u)%2 == 0 }, partsLeft: 100, window: make([]byte, 2*maxLinkBytes)}
 		c.searchMessage(strings.NewReader(in), 0)
 		c.searchText(decodeLeniently(strings.NewReader(in), "quoted-printable"))
 		if len(c.links) > maxOwnLinks || slices.ContainsFunc(c.links, func(u string) bool { return len(u) > maxLinkBytes }) {

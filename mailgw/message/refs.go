@@ -10,9 +10,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-const (
-	maxRefs = 20_000
-)
+const maxRefs = 20_000
 
 // references is the set of parts that a message's HTML and calendars refer to. It stores hashes to bound memory use.
 type references struct {
