@@ -33,7 +33,12 @@ func Languages() []string {
 // extracted.
 func (m *Message) Language() string {
 	var opening string
+	// A signature is often marked in only one of the alternatives.
+	anyIsOwn := slices.ContainsFunc(m.texts, func(n *node) bool { return n.text.sampleIsOwn })
 	for _, n := range m.texts {
+		if anyIsOwn && !n.text.sampleIsOwn {
+			continue
+		}
 		found := n.text.detection
 		if found.SharedHan {
 			return m.languageOfSharedHan(n.text.charset)
@@ -100,5 +105,6 @@ func (t *textScan) detectLanguage() {
 		text = html.UnescapeString(text)
 	}
 	t.sample = nil
+	t.sampleIsOwn = t.own.end != nil && strings.TrimSpace(text) != ""
 	t.detection = langdetect.OfMessage(text)
 }

@@ -6,11 +6,16 @@ package message
 import (
 	"bytes"
 	"regexp"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/valise-mail/valise/internal/format/maillayout"
+)
+
+// A closing starts a signature if it is followed by a name and further lines.
+const (
+	maxNameLine       = 40 // characters
+	minSignatureLines = 3
 )
 
 // A mark is a position in a text, and in its sample for language detection.
@@ -26,11 +31,16 @@ type ownText struct {
 	lineStart     mark  // of the current line
 	previousWidth int   // of the line above, in characters
 
+	hasText           bool  // a line above was not empty
+	closing           *mark // of the last line like "Best regards"
+	linesBelowClosing int
+
 	// In HTML, a line starts at the opening tags that directly precede its text.
 	lineStarted bool
 	lineHasText bool
 	hiddenBy    string // the name of the open element that hides its content
 	hiddenDepth int
+	column      int // of the current table cell, from 1
 }
 
 func (t *textScan) markAt(p point) mark { return mark{p, len(t.sample), t.own.hiddenDepth > 0} }
@@ -45,46 +55,37 @@ func (t *textScan) endOwnText(at mark) {
 
 // checkOwnText examines a completed line of plain text or HTML, which is decoded and has no markup.
 func (t *textScan) checkOwnText(line string) {
-	if t.own.end != nil {
+	own := &t.own
+	if own.end != nil {
 		return
 	}
-	line = strings.TrimSpace(strings.Map(visibleRune, line))
+	line = strings.ToLower(strings.TrimSpace(strings.Map(visibleRune, line)))
 	width := utf8.RuneCountInString(line)
-	isUnderline := width > len("---") && width == t.own.previousWidth // of a heading, or in a table
-	if t.hasQuotation || isRule(line) && !isUnderline || width <= maxClientLine && isClientLine(line) {
-		t.endOwnText(t.own.lineStart)
+	isUnderline := width > len("---") && width == own.previousWidth // of a heading, or in a table
+	own.previousWidth = width
+	switch {
+	case line == "":
+		return
+	case t.hasQuotation, isRule(line) && !isUnderline && own.column <= 1, own.hasText && isFooter(line),
+		width <= maxSignatureLine && isSignatureLine(line):
+		t.endOwnText(own.lineStart)
+	case own.hasText && isClosing(line):
+		if own.closing == nil || own.linesBelowClosing > 0 { // otherwise it repeats the closing in another language
+			own.closing = new(own.lineStart)
+		}
+		own.linesBelowClosing = 0
+	case own.linesBelowClosing == 0 && width > maxNameLine: // the text continues, as it may after "Thanks!"
+		own.closing = nil
+	case own.closing != nil:
+		if own.linesBelowClosing == 0 {
+			own.closing.sampleLen = own.lineStart.sampleLen // a closing shows the language of a short text
+		}
+		own.linesBelowClosing++
+		if own.linesBelowClosing == minSignatureLines {
+			t.endOwnText(*own.closing)
+		}
 	}
-	t.own.previousWidth = width
-}
-
-// isRule reports whether line only separates, like "--" or a row of underscores.
-func isRule(line string) bool {
-	return len(line) >= 2 && strings.Trim(line, " -_=*~+#/—–―‐─━═＝－＿＊ー～〜■□◆◇●○★☆") == ""
-}
-
-// maxClientLine is the length in characters of the longest line that isClientLine needs to examine.
-const maxClientLine = 70
-
-var (
-	clientNames = []string{
-		"iphone", "ipad", "ios", "android", "galaxy", "samsung", "huawei", "华为", "blackberry", "outlook", "windows",
-		"gmail", "yahoo", "proton", "smartphone", "mobile",
-	}
-	sentFromPhrases = []string{
-		"sent from", "sent with", "sent via", "get outlook", "von meinem", "gesendet von", "gesendet mit", "envoyé de",
-		"envoyé à partir", "enviado d", "inviato da", "verstuurd vanaf", "verzonden van", "wysłane z", "отправлено",
-		"gönderildi", "から送信", "에서 보냄", "发自", "從我的",
-	}
-)
-
-// isClientLine reports whether line is a mail client's default signature, such as "Sent from my iPhone".
-func isClientLine(line string) bool {
-	line = strings.ToLower(line)
-	has := func(s string) bool { return strings.Contains(line, s) }
-	isAtEdge := func(s string) bool { return strings.HasPrefix(line, s) || strings.HasSuffix(line, s) }
-	return strings.HasPrefix(line, "sent from my ") ||
-		slices.ContainsFunc(sentFromPhrases, isAtEdge) && slices.ContainsFunc(clientNames, has) ||
-		has("outlook") && (has(" ios") || has("android")) && len(strings.Fields(line)) <= 4
+	own.hasText = true
 }
 
 // noteLineByte records the start of the line if c is its first byte or, in HTML, its first visible one.
@@ -130,6 +131,12 @@ func (t *textScan) checkOwnTextTag(name, attrs []byte) {
 			own.lineStart = at
 			own.lineStarted = true
 		}
+	case "td", "th":
+		own.column++
+		own.lineStarted = false
+	case "tr", "/table":
+		own.column = 0
+		own.lineStarted = false
 	default:
 		own.lineStarted = false
 	}

@@ -49,6 +49,7 @@ type textScan struct {
 	lastSeparator *point
 	detection     langdetect.Result // of the language of the sender's own text
 	sample        []byte            // input for language detection
+	sampleIsOwn   bool              // the sample has text, and ends above a signature or quotation
 
 	// The state of transfer decoding.
 	rawOffset         int64 // offset of the next raw byte
@@ -93,7 +94,7 @@ func (p *parser) scanTexts() error {
 		if err := t.scan(p.src.spool); err != nil {
 			return err
 		}
-		if t.isInvitation() {
+		if t.isInvitation() && !p.opts.LinksRequired {
 			p.veto(mailreport.Invitation, "an invitation")
 		}
 		if n.isFile() || n.isCalendar() { // scanned only for its references
