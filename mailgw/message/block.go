@@ -167,9 +167,11 @@ func (b *Block) html() []string {
 }
 
 // escapeHTML escapes markup, and writes non-ASCII characters as numeric references.
-func escapeHTML(s string) string {
+func escapeHTML(s string) string { return escapeNonASCII(html.EscapeString(s)) }
+
+func escapeNonASCII(s string) string {
 	var b strings.Builder
-	for _, r := range html.EscapeString(s) {
+	for _, r := range s {
 		if r < 0x80 {
 			b.WriteRune(r)
 		} else {

@@ -129,8 +129,9 @@ func TestExtractionFromRealWorldMessages(t *testing.T) {
 		if got := r.extractedNames(); got != c.want {
 			t.Errorf("%s: extracted %q, want %q (%s)", c.name, got, c.want, r.msg.vetoReason)
 		}
-		if bytes.Contains(r.rewritten, []byte(linkPartHeader)) {
-			t.Errorf("%s: the links are in a part of their own:\n%s", c.name, r.rewritten)
+		text, _, hasLinkPart := bytes.Cut(r.rewritten, []byte(linkPartHeader))
+		if hasLinkPart && !bytes.Contains(text, []byte("https://files.example.org/")) {
+			t.Errorf("%s: the links are only in a part of their own:\n%s", c.name, r.rewritten)
 		}
 
 		checkRewritten(t, []byte(c.in), r)

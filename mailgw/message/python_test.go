@@ -135,9 +135,6 @@ func compareWithPython(t *testing.T, inputs map[string][]byte) {
 			t.Errorf("%s: %d parts changed, %d were taken", name, len(after), len(r.extracted))
 		}
 		for _, l := range after {
-			if l.media == "text/plain" && l.text == "" { // see Message.unwrap
-				continue
-			}
 			link := "https://files.example.org/"
 			if !strings.HasPrefix(l.media, "text/") || !strings.Contains(l.text, link) {
 				t.Errorf("%s: a part of type %s changed and has no link", name, l.media)

@@ -28,8 +28,10 @@ func TestRewritingTriggersNoSpamRuleAboutStructure(t *testing.T) {
 			var out bytes.Buffer
 			must.OK(t, r.msg.WriteRewritten(&out, nil, block))
 			rules := rspamd.NewPenalties(t, r.original, out.Bytes())
-			// This rule compares the lengths of the link and the text, whatever the structure.
-			rules = slices.DeleteFunc(rules, func(rule string) bool { return rule == "HFILTER_URL_ONLY" })
+			// This rule compares the lengths of the link and the text, whatever the structure. Its full score is 2.2.
+			rules = slices.DeleteFunc(rules, func(rule string) bool {
+				return rule == "HFILTER_URL_ONLY" && rspamd.Symbols(t, out.Bytes())[rule] < 0.5
+			})
 			if len(rules) > 0 {
 				t.Errorf("%s in %s, expiry %v: %v", name, lang, !until.IsZero(), rules)
 			}

@@ -20,7 +20,7 @@ func (m *Message) unwrap(edits []edit, b *Block, linkPart *node) ([]edit, error)
 		return m.rootEdits(b), nil
 	}
 	if body.media != "multipart/mixed" {
-		return m.promote(edits, body, nil)
+		return m.promote(edits, body)
 	}
 
 	leaves := appendLeaves(body, nil, func(n *node) bool { return stays(n, linkPart) })
@@ -30,13 +30,22 @@ func (m *Message) unwrap(edits []edit, b *Block, linkPart *node) ([]edit, error)
 	if len(leaves) != 2 || slices.ContainsFunc(leaves, isFile) {
 		return edits, nil
 	}
-	if linkPart == nil && canJoin(leaves[0], leaves[1]) {
-		return m.promote(edits, leaves[0], leaves[1])
+	if linkPart == nil {
+		joined, err := m.join(leaves[0], leaves[1], b)
+		if err != nil {
+			return nil, err
+		}
+		if joined != nil {
+			return m.promote(joined, leaves[0])
+		}
 	}
-	// The two texts need their multipart. With an empty third one, it passes as a sequence of texts.
+	// The two texts need their multipart, so a third one takes the place of the files. Outlook may show it as an
+	// attachment, which then leads to them.
 	end := body.children[len(body.children)-1].nextDelimiterStart
-	empty := "--" + body.boundary + "\r\nContent-Type: text/plain; charset=us-ascii\r\n\r\n\r\n"
-	return append(edits, edit{from: end, to: end, replacement: []byte(empty)}), nil
+	return append(edits,
+		edit{from: end, to: end, replacement: []byte("--" + body.boundary + "\r\n" + linkPartHeader + "\r\n")},
+		edit{from: end, to: end, replacement: encodeQP(linkPartText(b))},
+	), nil
 }
 
 // remainingBody descends from n through every multipart/mixed in which only one child stays.
@@ -51,26 +60,8 @@ func remainingBody(n, linkPart *node) *node {
 	return n
 }
 
-// canJoin reports whether second reads the same as a continuation of first, even if first is widened. Apple Mail splits
-// its text at an attachment.
-func canJoin(first, second *node) bool {
-	for _, n := range []*node{first, second} {
-		if n.media != "text/plain" || n.text == nil || !n.text.writable || n.flowed || n.encoding == "base64" {
-			return false
-		}
-	}
-	if first.parent != second.parent || second.bodyEnd-second.bodyStart > maxWidened {
-		return false
-	}
-	a, b := first.text, second.text
-	sameCharacters := a.charset == b.charset && a.has8Bit ||
-		!b.nonPrintable && a.charset.preservesASCII() && b.charset.preservesASCII()
-	return sameCharacters && (isIdentity(second.encoding) || first.encoding == second.encoding)
-}
-
-// promote makes part the body of the message, and keeps only the edits within it. If continuation is not nil, its text is
-// appended.
-func (m *Message) promote(edits []edit, part, continuation *node) ([]edit, error) {
+// promote makes part the body of the message, and keeps only the edits within it.
+func (m *Message) promote(edits []edit, part *node) ([]edit, error) {
 	var headerEdits, bodyEdits []edit
 	for _, e := range edits {
 		switch {
@@ -90,18 +81,8 @@ func (m *Message) promote(edits []edit, part, continuation *node) ([]edit, error
 
 	// The delimiter's CRLF stays if the last line needs it.
 	end := part.nextDelimiterStart
-	if continuation == nil && m.endsInCRLF(part, bodyEdits) {
+	if m.endsInCRLF(part, bodyEdits) {
 		end = part.bodyEnd
-	}
-	var tail []byte
-	if continuation != nil {
-		tail, err = io.ReadAll(m.spool.section(continuation.bodyStart, continuation.nextDelimiterStart))
-		if err != nil {
-			return nil, err
-		}
-		if isIdentity(continuation.encoding) && !isIdentity(edited.encoding) {
-			tail = encodeQP(tail)
-		}
 	}
 
 	typeField, _ := header.First("Content-Type")
@@ -111,14 +92,14 @@ func (m *Message) promote(edits []edit, part, continuation *node) ([]edit, error
 	}
 	return slices.Concat(m.adoptContentFields(&header, contentType), bodyEdits, []edit{
 		{from: m.root.bodyStart, to: part.bodyStart},
-		{from: end, to: m.size, replacement: tail},
+		{from: end, to: m.size},
 	}), nil
 }
 
 // endsInCRLF reports whether the body of part ends in a line break once the edits are applied.
 func (m *Message) endsInCRLF(part *node, edits []edit) bool {
 	for _, e := range edits {
-		if e.to == part.bodyEnd { // the block precedes the edits of a widened text
+		if e.to == part.bodyEnd && len(e.replacement) > 0 { // the block precedes the edits of a widened text
 			return bytes.HasSuffix(e.replacement, []byte("\n"))
 		}
 	}

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -56,8 +58,13 @@ func structureCases() map[string]struct{ in, want string } {
 		"split text":        {mixed(hello, file, "\r\n1=2\r\nSent from my iPhone"), "plain"},
 		"split, encoded":    {mixed(umlauts, file, "\r\nx=41"), "plain"},
 		"split, same label": {mixed(umlauts, file, umlauts), "plain"},
-		"split, two labels": {mixed(hello, file, umlauts), "mixed[plain plain plain]"},
-		"list footer":       {mixed(nested("mixed", html, file), hello), "mixed[mixed[html] plain plain]"},
+		"split, two labels": {mixed(hello, file, umlauts), "plain"},
+		"split, base64":     {mixed("Content-Transfer-Encoding: base64\r\n\r\nSGkKLS0gCkFubg==", file, umlauts), "plain"},
+		"split, flowed":     {mixed("Content-Type: text/plain; format=flowed\r\n\r\nA \r\nb", file, hello), "plain"},
+		"split HTML":        {mixed(html, file, empty), "html"},
+		"two charsets":      {mixed(umlauts, file, strings.Replace(umlauts, "utf-8", "koi8-r", 1)), "mixed[plain plain plain]"},
+		"HTML second":       {mixed(hello, file, html), "mixed[plain html plain]"},
+		"list footer":       {mixed(nested("mixed", html, file), hello), "html"},
 		"card":              {mixed(hello, file, card), "mixed[plain vcard]"},
 		"Apple":             {nested("alternative", hello, nested("mixed", html, file)), "alternative[plain mixed[html]]"},
 	}
@@ -71,7 +78,34 @@ func TestWrapperGoesWithTheAttachments(t *testing.T) {
 			if got := outlineOf(parseTree(t, r.rewritten).root); got != c.want {
 				t.Errorf("%s in %s: got %s, want %s", name, lang, got, c.want)
 			}
+			for _, n := range allLeaves(parseTree(t, r.rewritten)) {
+				if n.bodyEnd <= n.bodyStart {
+					t.Errorf("%s: part %d is empty", name, n.index)
+				}
+			}
 			checkRewritten(t, []byte(c.in), r)
+		}
+	}
+}
+
+func TestJoinedTextKeepsItsMeaning(t *testing.T) {
+	t.Parallel()
+	const page = "<html><head></head><body dir=auto>%s</body></html>"
+	for _, tt := range []struct{ firstType, first, secondType, second, wantEnd string }{
+		{"plain", "Hi\r\n-- \r\nAnn", "plain; charset=iso-8859-1", "Envoyé", "-- \r\nAnn\r\nEnvoyé"},
+		{"plain; charset=iso-2022-jp", "山田", "plain; charset=iso-2022-jp", "送信", ")\r\n送信"},
+		{"html", fmt.Sprintf(page, "Hi"), "html; charset=utf-8", fmt.Sprintf(page, "<b>é</b>"), "<b>&#233;</b></div></body></html>"},
+		{"html", fmt.Sprintf(page, "Hi"), "plain", "<a@b>", "&lt;a@b&gt;</pre></body></html>"},
+	} {
+		for _, encoding := range []string{"8bit", "quoted-printable", "base64"} {
+			in := mixed(textPart(t, "text/"+tt.firstType, encoding, tt.first), filePart("a.pdf", "x"),
+				textPart(t, "text/"+tt.secondType, encoding, tt.second))
+			out := rewrite(t, stringReader(in), Options{}, "en").rewritten
+			root := parseTree(t, out).root
+			c, _ := charsetOf(root.charset)
+			if got := c.decode([]byte(decodedText(out, root))); !strings.HasSuffix(got, tt.wantEnd+"\r\n") {
+				t.Errorf("%s: want the end %q in:\n%s", encoding, tt.wantEnd, got)
+			}
 		}
 	}
 }
@@ -121,19 +155,43 @@ func checkUnwrapped(t *testing.T, r result) []byte {
 	if err := r.msg.WriteRewritten(&wrapped, nil, testBlock(r.msg, r.extracted, r.lang)); err != nil {
 		t.Fatal(err)
 	}
-	content := func(raw []byte) string {
+	contents := func(raw []byte) (parts []string) {
 		m := parseTree(t, raw)
 		if m.unparsed || m.root.ambiguous {
 			t.Fatalf("the result does not parse cleanly: %s\n%s", m.vetoReason, raw)
 		}
-		var text bytes.Buffer
 		for _, n := range allLeaves(m) {
-			_, _ = text.ReadFrom(decodeLeniently(bytes.NewReader(raw[n.bodyStart:n.nextDelimiterStart]), n.encoding))
+			parts = append(parts, decodedContent(raw, n))
 		}
-		return strings.TrimRight(text.String(), "\r\n")
+		return parts
 	}
-	if got, want := content(r.rewritten), content(wrapped.Bytes()); got != want {
+	got, want := contents(r.rewritten), contents(wrapped.Bytes())
+	if len(want) == 2 && len(got) == 3 { // the link is repeated
+		got = got[:2]
+	}
+	if len(want) == 2 && len(got) == 1 {
+		checkJoined(t, r, got[0])
+	} else if !slices.Equal(got, want) {
 		t.Errorf("unwrapping changes the content:\n%q\n%q", want, got)
 	}
 	return wrapped.Bytes()
+}
+
+func decodedContent(raw []byte, n *node) string {
+	text, _ := io.ReadAll(decodeLeniently(bytes.NewReader(raw[n.bodyStart:n.nextDelimiterStart]), n.encoding))
+	return strings.TrimRight(string(text), "\r\n")
+}
+
+// checkJoined checks that joined has the link, all bytes of the first text in order, and a plain second text at its end.
+func checkJoined(t *testing.T, r result, joined string) {
+	t.Helper()
+	texts := appendLeaves(r.msg.root, nil, func(n *node) bool { return !n.extracted })
+	missing := decodedContent(r.original, texts[0])
+	for i := range len(joined) {
+		missing = strings.TrimPrefix(missing, joined[i:i+1])
+	}
+	hasSecond := texts[0].media == "text/html" || strings.HasSuffix(joined, decodedContent(r.original, texts[1]))
+	if missing != "" || !hasSecond || !strings.Contains(joined, "https://files.example.org/") {
+		t.Errorf("joining loses text:\n%q\n%q", r.original, joined)
+	}
 }

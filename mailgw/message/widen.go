@@ -78,7 +78,7 @@ func (c charset) preservesASCII() bool {
 
 var (
 	charsetParam = regexp.MustCompile(`(?i)(;\s*charset=)("[^"]*"|[^\s;"()]+)`)
-	plainType    = regexp.MustCompile(`(?i)^content-type:\s*text/plain`)
+	plainType    = regexp.MustCompile(`(?i)^content-type:\s*text/(plain|html)`)
 )
 
 // relabel returns the edits that give old's header the charset and encoding of target. It fails if the result would

@@ -147,15 +147,7 @@ func (m *Message) textEdits(b *Block) (edits []edit, fits bool) {
 		t, widenEdits := m.widened(n.text, b, pos.from) // converts the text to UTF-8 if b needs that
 		n = t.node
 
-		var block []byte
-		if n.media == "text/html" {
-			block = []byte(strings.Join(b.html(), "\r\n") + "\r\n")
-		} else {
-			block = t.plainBlock(b, pos, atTop)
-		}
-		if pos.shifted {
-			block = append([]byte("\x1b(B"), block...) // switch ISO 2022 back to ASCII
-		}
+		block := t.blockAt(b, pos, atTop)
 		if isIdentity(n.encoding) {
 			for line := range bytes.Lines(block) {
 				fits = fits && len(line) <= maxLine
@@ -170,6 +162,18 @@ func (m *Message) textEdits(b *Block) (edits []edit, fits bool) {
 		edits = append(edits, widenEdits...)
 	}
 	return edits, fits
+}
+
+// blockAt returns b in the text's format and charset, for insertion at pos.
+func (t *textScan) blockAt(b *Block, pos point, atTop bool) []byte {
+	var block []byte
+	if pos.shifted {
+		block = []byte("\x1b(B") // switch ISO 2022 back to ASCII
+	}
+	if t.node.media == "text/html" {
+		return append(block, b.HTML()+"\r\n"...)
+	}
+	return append(block, t.plainBlock(b, pos, atTop)...)
 }
 
 // encode converts s to the text's charset. It fails if the charset or the transfer encoding cannot represent s.

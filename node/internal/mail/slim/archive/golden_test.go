@@ -103,6 +103,8 @@ func changeSamples(t *testing.T, config node.Config) (box, map[string]goldenMess
 		"reply":        mixed(plain+"> Well?\r\n", file),
 		"two texts":    mixed(plain, file, "\r\nSent from my iPhone\r\n"),
 		"footer":       mixed(html, file, plain),
+		"HTML second":  mixed(plain, file, html),
+		"UTF-7":        mixed("Content-Type: text/plain; charset=utf-7\r\n\r\nHello.\r\n", file),
 		"Apple":        container("alternative", "c", plain, mixed(html, file, html)),
 		"no text":      mixed(file),
 		"one part":     file,
