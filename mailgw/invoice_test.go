@@ -52,7 +52,15 @@ func TestInvoiceExemptsOnlyItselfIfLinksAreRequired(t *testing.T) {
 		"report":           {exempt: filePart("a!b!1!2.zip", "x")},
 		"voice mail":       {header: "Content-Class: voice\r\n", exempt: filePart("1.wav", "x")},
 		"fax":              {header: "Message-Context: fax-message\r\n", exempt: filePart("1.tif", "x")},
-		"header alone":     {header: "TLS-Report-Domain: example.net\r\n"},
+		"invitation":       {exempt: filePart("1.ics", "METHOD:REQUEST\r\nBEGIN:VEVENT\r\n")},
+		"invitation with its file": {exempt: "--b\r\nContent-Type: text/calendar\r\n\r\nBEGIN:VEVENT\r\nATTACH:CID:a\r\n" +
+			"--b\r\nContent-Type: application/pdf\r\nContent-ID: <a>\r\n\r\nx\r\n"},
+		"envelope":           {exempt: filePart("securedoc.html", padding)},
+		"envelope, link tag": {header: "Subject: [link] a\r\n", exempt: filePart("1.rpmsg", "x")},
+		"encrypted file":     {exempt: "--b\r\nContent-Type: application/pgp-encrypted; name=1.gpg\r\n\r\nx\r\n"},
+		"nested report": {exempt: "--b\r\nContent-Type: multipart/report; boundary=r\r\n\r\n--r\r\n\r\nFailed.\r\n" +
+			"--r\r\nContent-Type: message/delivery-status\r\n\r\nStatus: 5.1.1\r\n--r--\r\n"},
+		"header alone": {header: "TLS-Report-Domain: example.net\r\n"},
 	} {
 		check := func(t *testing.T, path, msg string, required bool) {
 			var cfg Config

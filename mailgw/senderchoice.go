@@ -34,14 +34,13 @@ func foldTag(tag string) string {
 	return cases.Fold().String(strings.ToLower(strings.ToUpper(norm.NFC.String(tag))))
 }
 
-// attaching reports whether a recipient is on the sender's list, and whether the organisation lets the sender choose
-// attachments. choice is that of the matching rule.
-func (c *Config) attaching(s Sending, choice Choice) (listed, allowed bool) {
-	allowed = true
-	if c.Attaching != nil {
-		listed, allowed = c.Attaching(s)
+// attaching reports whether a recipient is on the sender's list, and whether the sharing policy lets the sender choose
+// attachments.
+func (c *Config) attaching(s Sending) (listed, allowed bool) {
+	if c.Attaching == nil {
+		return false, true
 	}
-	return listed, allowed && !c.linksAll(choice)
+	return c.Attaching(s)
 }
 
 // linksAll reports whether a rule's choice demands links for attachments of any size.
@@ -55,16 +54,17 @@ func (d *delivery) addSenderChoice(req request, choice Choice, h *message.Header
 	}
 	tag := d.cfg.Policy.requestOfTag(h.SubjectTag())
 	opts.DropSubjectTag = tag != request{} && !d.observing
-	if req.keep || req.link {
+	if req.keep {
 		return req
 	}
-	if tag.link {
+	listed, allowed := d.cfg.attaching(d.sending)
+	opts.LinksRequired = !allowed // adding an exempt file must not achieve what the tag cannot
+	if req.link || tag.link {
 		req.link = true
 		return req
 	}
 
-	listed, allowed := d.cfg.attaching(d.sending, choice)
-	opts.LinksRequired = !allowed       // adding an invoice must not achieve what the tag cannot
+	allowed = allowed && !d.cfg.linksAll(choice)
 	listed = listed && req == request{} // options for links imply that the sender expects them
 	req.keep = allowed && (tag.keep || listed)
 	if req.keep && !tag.keep {
@@ -90,7 +90,8 @@ func (g *Gateway) PlanAttachments(s Sending, files []message.Attachment) (Attach
 		return AttachPlan{}, err
 	}
 	choice := policy.choose(cfg.defaultChoice(), s.From, s.Recipients).Choice
-	listed, allowed := cfg.attaching(s, choice)
+	listed, allowed := cfg.attaching(s)
+	allowed = allowed && !cfg.linksAll(choice)
 	needsLink := func(a message.Attachment) bool { return choice.decide(a) == message.Link }
 	plan := AttachPlan{Subject: s.Subject, Listed: listed, Allowed: allowed && !slices.ContainsFunc(files, needsLink)}
 

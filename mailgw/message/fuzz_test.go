@@ -24,6 +24,9 @@ func addSeeds(f *testing.F, add func([]byte)) {
 		}
 		add(b)
 	}
+	for _, c := range structureCases() {
+		add([]byte(c.in))
+	}
 	if dir := os.Getenv("VALISE_MAIL_CORPUS"); dir != "" {
 		for _, b := range readCorpus(f, dir) {
 			add(b)
@@ -45,8 +48,8 @@ func FuzzRead(f *testing.F) {
 	})
 	f.Fuzz(func(t *testing.T, in []byte, threshold int64, variant byte) {
 		o := Options{Threshold: max(threshold, 0), MaxParts: 40, MaxDepth: 8, MaxHeaderBytes: 8 << 10, Record: true}
-		// variant selects three things: the read size further down, whether the Wish callback decides about each
-		// attachment, and the language.
+		// variant selects the read size further down, whether the Wish callback decides about each attachment,
+		// whether links are required, and the language.
 		if variant&1 == 1 { // decide by attributes that are the same in a second pass
 			o.Wish = func(p Attachment) Decision {
 				decisions := []Decision{BySize, Leave, Link}
@@ -54,6 +57,8 @@ func FuzzRead(f *testing.F) {
 				return decisions[choice%len(decisions)]
 			}
 		}
+		o.LinksRequired = variant&8 != 0
+		o.OwnLink = func(string) bool { return false }
 		lang := "en"
 		if variant&4 != 0 {
 			lang = "zh-CN" // forces ASCII texts to be re-encoded

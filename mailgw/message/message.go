@@ -35,8 +35,8 @@ type Options struct {
 	// LinksRequested means that the sender or a rule explicitly asks for links. Electronic invoices and other data for
 	// programs are then treated like any other attachment.
 	LinksRequested bool
-	// LinksRequired means that the sender may not choose attachments. An electronic invoice or other file for a program
-	// then stays in the message alone, instead of keeping all attachments there. It still counts towards the Threshold.
+	// LinksRequired means that the sender may not choose attachments. An invoice, invitation, encrypted envelope or
+	// other file for a program then stays in the message alone, instead of keeping all attachments there.
 	LinksRequired bool
 	// MaxHeaderBytes limits the top-level header; see ErrHeaderTooLarge. Zero means 1 MiB.
 	MaxHeaderBytes int64

@@ -454,7 +454,12 @@ func (p *parser) classify(n *node, h *Header) {
 		p.veto(messageVeto(h, n, &p.opts))
 		p.hold(messageHold(h))
 	}
-	p.veto(partVeto(n))
+	exemption, reason := partVeto(n)
+	if exemption != "" && p.opts.LinksRequired && isSelfContained(n) {
+		p.headerProtected = p.headerProtected || forbidsHeaderEdits(exemption)
+	} else {
+		p.veto(exemption, reason)
+	}
 	if h.hasSigField() && p.msg.layout != maillayout.First {
 		p.veto(mailreport.Signed, "signed")
 	}
@@ -467,7 +472,7 @@ func (p *parser) classify(n *node, h *Header) {
 		n.index = len(p.msg.leaves)
 		p.msg.leaves = append(p.msg.leaves, n)
 	}
-	n.reason = cmp.Or(keptByHeader(n), p.msg.vetoKind)
+	n.reason = cmp.Or(keptByHeader(n), p.msg.vetoKind, exemption)
 	if n.reason == "" {
 		n.reason = p.keptByOptions(n, h)
 	}

@@ -128,3 +128,17 @@ func TestInvitationKeepsItsAttachments(t *testing.T) {
 		t.Errorf("a booking: %s", r.reasons())
 	}
 }
+
+func TestProtectedMessagesStayUnchangedIfLinksAreRequired(t *testing.T) {
+	t.Parallel()
+	file := filePart("b", "b")
+	for in, want := range map[string]mailreport.Reason{
+		"Content-Class: rpmsg.message\r\n" + mixed(hello, file):                 mailreport.Encrypted,
+		mixed(hello, filePart("securedoc.html", "x")):                           mailreport.Encrypted,
+		mixed(hello, attached("Content-Type: application/pgp-encrypted"), file): mailreport.Encrypted,
+		nested("signed", nested("mixed", hello, file), file):                    mailreport.Signed,
+		nested("report", hello, file):                                           mailreport.AutomaticReport,
+	} {
+		checkUnchanged(t, in, in, Options{LinksRequired: true, Wish: func(Attachment) Decision { return Link }}, want)
+	}
+}

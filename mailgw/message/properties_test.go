@@ -66,7 +66,7 @@ func checkRewritten(t *testing.T, in []byte, r result) {
 
 	r.rewritten = checkUnwrapped(t, r)
 	after := parseTree(t, r.rewritten)
-	if after.vetoReason != "" {
+	if after.vetoReason != "" && after.vetoReason != parseTree(t, in).vetoReason {
 		t.Fatalf("the result does not parse cleanly: %s", after.vetoReason)
 	}
 

@@ -191,6 +191,18 @@ func partVeto(n *node) (mailreport.Reason, string) {
 	return "", ""
 }
 
+// isSelfContained reports whether a part with a partVeto is intact without its siblings, so that a sender could have
+// attached it to any message.
+func isSelfContained(n *node) bool {
+	if n.parent == nil {
+		return false
+	}
+	if n.container {
+		return n.media == "multipart/report"
+	}
+	return isEncryptedEnvelope(n) || slices.Contains([]string{".gpg", ".pgp", ".asc"}, strings.ToLower(path.Ext(n.name)))
+}
+
 // isSMIME reports whether media is a self-contained signed or encrypted part, which does not cover its siblings.
 func isSMIME(media string) bool {
 	return media == "application/pkcs7-mime" || media == "application/x-pkcs7-mime"

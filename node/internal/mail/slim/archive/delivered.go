@@ -160,7 +160,9 @@ func (a *Archive) parseAgain(ctx context.Context, original rebuilt, files []mess
 		}
 		return message.Leave
 	}
-	options := message.Options{SpoolDir: a.config.SpoolDir, Delivered: true, LinksRequested: true, Wish: wish}
+	options := message.Options{
+		SpoolDir: a.config.SpoolDir, Delivered: true, LinksRequested: true, LinksRequired: true, Wish: wish,
+	}
 	return message.Read(ctx, r, options, discard)
 }
 

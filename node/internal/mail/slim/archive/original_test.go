@@ -99,6 +99,16 @@ func TestSentMessageIsRestored(t *testing.T) {
 	}
 }
 
+func TestInvitationWithRequiredLinksIsRestored(t *testing.T) {
+	t.Parallel()
+	ann, deliver := startFilter(t, nodetest.Config(t), node.Filter{Direction: "out", Login: "received"})
+	must.Value[api.Settings](t)(ann.Node.Admin().ChangeSettings(t.Context(), api.SettingsChange{MaxExpiryDays: new(7)}))
+	const login = "Received: from pc\r\n\t(Authenticated sender: ann@example.org)\r\n\tby mx\r\n"
+	text := multipart("plan", attachment("a.ics", "METHOD:REQUEST\r\nBEGIN:VEVENT\r\n"), attachment("a.bin", strings.Repeat("0", 300_000)))
+	_, sent, _ := strings.Cut(deliver(ann.Address, "jo@example.net", login+text), login)
+	ann.wantOriginal(sent, text)
+}
+
 func TestFilteredMessageIsRestoredWithLaterFields(t *testing.T) {
 	t.Parallel()
 	ann, deliver := startFilter(t, nodetest.Config(t), node.Filter{Direction: "in"})
