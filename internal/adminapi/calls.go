@@ -7,6 +7,8 @@ import (
 
 // This file has the shapes of the operations with one JSON request and one JSON response. They time out after
 // requestTimeout. A missing request or response is sent as {}.
+//
+// The generic shapes are not inlined, because their closures would be compiled again for each declaration.
 
 type (
 	callFunc[Req, Resp any] = func(context.Context, Req) (Resp, error)
@@ -16,7 +18,9 @@ type (
 )
 
 // call declares an operation with a request and a response.
-func call[Req, Resp any](path string) Op[callFunc[Req, Resp]] {
+//
+//go:noinline
+func call[Req, Resp any](path string) *Op[callFunc[Req, Resp]] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn callFunc[Req, Resp]) {
 		var req Req
 		if s.decode(w, r, &req) {
@@ -30,20 +34,21 @@ func call[Req, Resp any](path string) Op[callFunc[Req, Resp]] {
 			return resp, err
 		}
 	}
-	return Op[callFunc[Req, Resp]]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[callFunc[Req, Resp]]{declare(http.MethodPost, path), serve, remote}
 }
 
 // query declares an operation without a request.
-func query[Resp any](path string) Op[queryFunc[Resp]] {
+func query[Resp any](path string) *Op[queryFunc[Resp]] {
 	return queryWith[Resp](http.MethodPost, path, struct{}{})
 }
 
 // get is like query, but uses the method GET, which the node does not log.
-func get[Resp any](path string) Op[queryFunc[Resp]] {
+func get[Resp any](path string) *Op[queryFunc[Resp]] {
 	return queryWith[Resp](http.MethodGet, path, nil)
 }
 
-func queryWith[Resp any](method, path string, body any) Op[queryFunc[Resp]] {
+//go:noinline
+func queryWith[Resp any](method, path string, body any) *Op[queryFunc[Resp]] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn queryFunc[Resp]) {
 		if body == nil || s.decode(w, r, &struct{}{}) {
 			resp, err := fn(r.Context())
@@ -56,11 +61,13 @@ func queryWith[Resp any](method, path string, body any) Op[queryFunc[Resp]] {
 			return resp, err
 		}
 	}
-	return Op[queryFunc[Resp]]{newRoute(method, path, serve), remote}
+	return &Op[queryFunc[Resp]]{declare(method, path), serve, remote}
 }
 
 // action declares an operation without a response.
-func action[Req any](path string) Op[actionFunc[Req]] {
+//
+//go:noinline
+func action[Req any](path string) *Op[actionFunc[Req]] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn actionFunc[Req]) {
 		var req Req
 		if s.decode(w, r, &req) {
@@ -70,11 +77,11 @@ func action[Req any](path string) Op[actionFunc[Req]] {
 	remote := func(c *Client) actionFunc[Req] {
 		return func(ctx context.Context, req Req) error { return c.do(ctx, http.MethodPost, path, req, &struct{}{}) }
 	}
-	return Op[actionFunc[Req]]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[actionFunc[Req]]{declare(http.MethodPost, path), serve, remote}
 }
 
 // trigger declares an operation with neither a request nor a response.
-func trigger(path string) Op[triggerFunc] {
+func trigger(path string) *Op[triggerFunc] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn triggerFunc) {
 		if s.decode(w, r, &struct{}{}) {
 			s.respond(w, r, struct{}{}, fn(r.Context()))
@@ -83,5 +90,5 @@ func trigger(path string) Op[triggerFunc] {
 	remote := func(c *Client) triggerFunc {
 		return func(ctx context.Context) error { return c.do(ctx, http.MethodPost, path, struct{}{}, &struct{}{}) }
 	}
-	return Op[triggerFunc]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[triggerFunc]{declare(http.MethodPost, path), serve, remote}
 }

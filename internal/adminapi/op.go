@@ -4,13 +4,17 @@ package adminapi
 import "net/http"
 
 // An Op is an admin operation. F is the type of the function that performs it.
+//
+// Each package compiles Op's methods again for each operation that it uses. They are therefore few and short, and have
+// pointer receivers, which need no wrappers.
 type Op[F any] struct {
-	route[F]
-	remote func(*Client) F
+	pattern string
+	serve   func(s server, w http.ResponseWriter, r *http.Request, fn F)
+	remote  func(*Client) F
 }
 
 // On returns a function that performs the operation on target. It panics if target is a Table that lacks the operation.
-func (op Op[F]) On(target Target) F {
+func (op *Op[F]) On(target Target) F {
 	if client, ok := target.(*Client); ok {
 		return op.remote(client)
 	}
@@ -23,25 +27,20 @@ type Target interface{ isTarget() }
 func (*Client) isTarget() {}
 func (Table) isTarget()   {}
 
-// A route is the server's half of an operation.
-type route[F any] struct {
-	pattern string
-	serve   func(s server, w http.ResponseWriter, r *http.Request, fn F)
-}
-
-// declared holds the pattern of every route. It does not change after package initialisation.
+// declared holds the pattern of every operation. It does not change after package initialisation.
 var declared []string
 
-func newRoute[F any](method, path string, serve func(server, http.ResponseWriter, *http.Request, F)) route[F] {
+// declare records an operation, and returns its pattern.
+func declare(method, path string) string {
 	pattern := method + " " + path
 	declared = append(declared, pattern)
-	return route[F]{pattern, serve}
+	return pattern
 }
 
 // Bind pairs the operation with the function that performs it.
-func (rt route[F]) Bind(fn F) Binding {
-	serve := func(s server, w http.ResponseWriter, r *http.Request) { rt.serve(s, w, r, fn) }
-	return Binding{pattern: rt.pattern, fn: fn, serve: serve}
+func (op *Op[F]) Bind(fn F) Binding {
+	serve := func(s server, w http.ResponseWriter, r *http.Request) { op.serve(s, w, r, fn) }
+	return Binding{pattern: op.pattern, fn: fn, serve: serve}
 }
 
 // A Binding is an operation together with the function that performs it.
@@ -67,7 +66,7 @@ func BindAll(bindings ...Binding) Table {
 type Operation interface{ Pattern() string }
 
 // Pattern returns the method and path that identify the operation.
-func (rt route[F]) Pattern() string { return rt.pattern }
+func (op *Op[F]) Pattern() string { return op.pattern }
 
 // Only returns a table with just the given operations.
 func (t Table) Only(ops ...Operation) Table {
@@ -78,6 +77,9 @@ func (t Table) Only(ops ...Operation) Table {
 	return subset
 }
 
+// find returns the binding with the given pattern. Inlining would copy it into each instance of Op.On.
+//
+//go:noinline
 func (t Table) find(pattern string) Binding {
 	for _, b := range t {
 		if b.pattern == pattern {

@@ -25,18 +25,20 @@ type (
 )
 
 // job declares an operation that can take hours, and reports its progress.
-func job[Req, Resp any](path string) Op[jobFunc[Req, Resp]] {
+//
+//go:noinline
+func job[Req, Resp any](path string) *Op[jobFunc[Req, Resp]] {
 	remote := func(c *Client) jobFunc[Req, Resp] {
 		return func(ctx context.Context, req Req, progress progressFunc) (resp Resp, err error) {
 			err = c.doStream(ctx, path, req, progress, &resp)
 			return resp, err
 		}
 	}
-	return Op[jobFunc[Req, Resp]]{newRoute(http.MethodPost, path, stream[Req, Resp]), remote}
+	return &Op[jobFunc[Req, Resp]]{declare(http.MethodPost, path), stream[Req, Resp], remote}
 }
 
 // percentJob is like job, with a percentage as the progress.
-func percentJob[Req, Resp any](path string) Op[percentJobFunc[Req, Resp]] {
+func percentJob[Req, Resp any](path string) *Op[percentJobFunc[Req, Resp]] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn percentJobFunc[Req, Resp]) {
 		stream(s, w, r, func(ctx context.Context, req Req, send progressFunc) (Resp, error) {
 			return fn(ctx, req, func(percent int) { send(apitypes.BackupProgress{Contents: percent, Of: 100}) })
@@ -48,7 +50,7 @@ func percentJob[Req, Resp any](path string) Op[percentJobFunc[Req, Resp]] {
 			return resp, err
 		}
 	}
-	return Op[percentJobFunc[Req, Resp]]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[percentJobFunc[Req, Resp]]{declare(http.MethodPost, path), serve, remote}
 }
 
 // A streamLine is one line of a streamed response. The last line has Done or Problem instead of Progress, or both if
@@ -133,7 +135,7 @@ func (c *Client) doStream(ctx context.Context, path string, in any, progress pro
 }
 
 // eventList declares an operation that streams audit events.
-func eventList(path string) Op[eventListFunc] {
+func eventList(path string) *Op[eventListFunc] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn eventListFunc) {
 		var req apitypes.AuditRequest
 		if s.decode(w, r, &req) {
@@ -150,7 +152,7 @@ func eventList(path string) Op[eventListFunc] {
 			return readEvents(body, each)
 		}
 	}
-	return Op[eventListFunc]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[eventListFunc]{declare(http.MethodPost, path), serve, remote}
 }
 
 func readEvents(body io.Reader, each eventFunc) (apitypes.AuditListed, error) {

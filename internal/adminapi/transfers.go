@@ -32,7 +32,7 @@ type (
 
 // A SocketOp is like an Op, but the client's function has a type of its own, so it is invoked only through the socket.
 type SocketOp[F, Remote any] struct {
-	route[F]
+	*Op[F]
 	remote func(*Client) Remote
 }
 
@@ -46,7 +46,8 @@ func fileUpload(path string) SocketOp[putFunc, sizedPutFunc] {
 			return c.put(ctx, path, r, content, size)
 		}
 	}
-	return SocketOp[putFunc, sizedPutFunc]{newRoute(http.MethodPut, path, server.put), remote}
+	op := &Op[putFunc]{pattern: declare(http.MethodPut, path), serve: server.put}
+	return SocketOp[putFunc, sizedPutFunc]{op, remote}
 }
 
 func (s server) put(w http.ResponseWriter, r *http.Request, fn putFunc) {
@@ -99,7 +100,7 @@ func (c *Client) put(
 
 // journalUpload declares an operation that receives a revocation journal of any length as the request body, unless the
 // query declares it lost.
-func journalUpload(path string) Op[journalFunc] {
+func journalUpload(path string) *Op[journalFunc] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn journalFunc) {
 		req := apitypes.OpenRequest{Lost: r.URL.Query().Get("lost") == "true"}
 		var journal io.Reader
@@ -128,11 +129,11 @@ func journalUpload(path string) Op[journalFunc] {
 			return result, err
 		}
 	}
-	return Op[journalFunc]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[journalFunc]{declare(http.MethodPost, path), serve, remote}
 }
 
 // messageUpload declares an operation that receives a mail message as the request body, and its envelope in the query.
-func messageUpload(path string) Op[explainFunc] {
+func messageUpload(path string) *Op[explainFunc] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn explainFunc) {
 		q := r.URL.Query()
 		result, err := fn(r.Context(), apitypes.MailEnvelope{From: q.Get("from"), To: q["to"]}, errkind.InputReader(r.Body))
@@ -151,11 +152,11 @@ func messageUpload(path string) Op[explainFunc] {
 			return result, err
 		}
 	}
-	return Op[explainFunc]{newRoute(http.MethodPost, path, serve), remote}
+	return &Op[explainFunc]{declare(http.MethodPost, path), serve, remote}
 }
 
 // download declares an operation without a request that writes a response of any length.
-func download(path string) Op[downloadFunc] {
+func download(path string) *Op[downloadFunc] {
 	serve := func(s server, w http.ResponseWriter, r *http.Request, fn downloadFunc) {
 		out := &trackingWriter{w: w}
 		err := fn(r.Context(), out)
@@ -170,7 +171,7 @@ func download(path string) Op[downloadFunc] {
 	remote := func(c *Client) downloadFunc {
 		return func(ctx context.Context, w io.Writer) error { return c.receive(ctx, http.MethodGet, path, nil, w) }
 	}
-	return Op[downloadFunc]{newRoute(http.MethodGet, path, serve), remote}
+	return &Op[downloadFunc]{declare(http.MethodGet, path), serve, remote}
 }
 
 // trackingWriter records whether the response has started.
@@ -202,7 +203,8 @@ func messageExchange(path string) SocketOp[messageFunc, exchangeFunc] {
 			return c.receive(ctx, http.MethodPost, path, in, out)
 		}
 	}
-	return SocketOp[messageFunc, exchangeFunc]{newRoute(http.MethodPost, path, serve), remote}
+	op := &Op[messageFunc]{pattern: declare(http.MethodPost, path), serve: serve}
+	return SocketOp[messageFunc, exchangeFunc]{op, remote}
 }
 
 // receive sends a request with the body in, and copies the response to out.

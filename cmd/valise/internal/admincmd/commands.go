@@ -4,6 +4,7 @@ package admincmd
 
 import (
 	"context"
+	"reflect"
 	"slices"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
@@ -104,15 +105,14 @@ func (c *call) attach(base *cli.Call) { c.Call = base }
 type command = cli.Spec[*call]
 
 // A callPointer points to a call, or to a struct that embeds one.
-type callPointer[T any] interface {
-	*T
-	attach(*cli.Call)
-}
+type callPointer interface{ attach(*cli.Call) }
 
-// declare returns the command and its alias. Each invocation gets a new T.
-func declare[T any, C callPointer[T]](spec cli.Spec[C]) []cli.Command {
+// declare returns the command and its alias. Each invocation gets a new struct.
+//
+// The struct's type is not a type parameter, because Go would then compile all of its promoted methods a second time.
+func declare[C callPointer](spec cli.Spec[C]) []cli.Command {
 	newCall := func(base *cli.Call) C {
-		c := C(new(T))
+		c := reflect.New(reflect.TypeFor[C]().Elem()).Interface().(C)
 		c.attach(base)
 		return c
 	}
