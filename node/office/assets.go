@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/valise-mail/valise/node/web"
 )
@@ -17,21 +18,24 @@ var assets embed.FS
 // partsSuffix ends the names of the files whose templates every page can use.
 const partsSuffix = "_parts.html"
 
-// parseTemplates returns the pages by file name.
-func parseTemplates(theme *web.Theme) (map[string]*web.Page, error) {
+// A lazyPage parses its template on first use. Each page needs its own copy of all parts, so parsing every page would
+// take most of a node's start-up time.
+type lazyPage func() (*web.Page, error)
+
+// listTemplates returns the pages by file name.
+func listTemplates(theme *web.Theme) (map[string]lazyPage, error) {
 	names, err := fs.Glob(assets, "*.html")
 	if err != nil {
 		return nil, err
 	}
-	pages := map[string]*web.Page{}
+	pages := map[string]lazyPage{}
 	for _, name := range names {
 		if strings.HasSuffix(name, partsSuffix) {
 			continue
 		}
-		pages[name], err = theme.PageWithParts(assets, "*"+partsSuffix, name)
-		if err != nil {
-			return nil, err
-		}
+		pages[name] = sync.OnceValues(func() (*web.Page, error) {
+			return theme.PageWithParts(assets, "*"+partsSuffix, name)
+		})
 	}
 	return pages, nil
 }

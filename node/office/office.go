@@ -73,13 +73,13 @@ type Pages struct {
 // tables holds what New prepares. It does not change afterwards.
 type tables struct {
 	routes    []route
-	templates map[string]*web.Page // by file name
+	templates map[string]lazyPage // by file name
 	style     styleSheet
 }
 
-// New parses the templates and returns the pages.
+// New returns the pages.
 func New(c Config) (*Pages, error) {
-	templates, err := parseTemplates(c.Look)
+	templates, err := listTemplates(c.Look)
 	if err != nil {
 		return nil, err
 	}

@@ -26,9 +26,13 @@ type screen struct {
 
 // render responds with the page in the named template file.
 func (r *request) render(name, title string, data any) error {
-	page, ok := r.pages.templates[name]
+	parse, ok := r.pages.templates[name]
 	if !ok {
 		return fmt.Errorf("render %s: no such template", name)
+	}
+	page, err := parse()
+	if err != nil {
+		return err
 	}
 	view := web.View{Lang: r.lang, Title: web.Printable(title), Data: data, Account: string(r.caller.Account), Zone: r.zone()}
 	s := &screen{View: view, Path: r.pagePath(), Notice: r.noticeText(), Problem: r.problem, request: r, ids: map[string]int{}}
