@@ -2,7 +2,9 @@ package main
 
 import (
 	"bytes"
+	"os"
 	"os/exec"
+	"strings"
 	"testing"
 )
 
@@ -10,26 +12,33 @@ import (
 // method, each of them compiles that type again. Package components stands for them, because it names every service.
 func TestServicesHideLargeGenericTypes(t *testing.T) {
 	t.Parallel()
-	goOutput := func(args ...string) []byte {
-		cmd := exec.Command("go", args...)
-		cmd.Stderr = t.Output()
-		out, err := cmd.Output()
-		if err != nil {
-			t.Fatalf("go %v: %v", args, err)
+	importer := compiledPackage(t, "node/internal/components")
+	for method, user := range map[string]string{ // how the names of compiled methods begin, and a package that has them
+		"pebble/v2/internal/manifest.(*btree[": "replication",
+		"gammazero/deque.(*Deque[":             "replication/copies/internal/bitswap",
+		"simplelru.(*LRU[":                     "node/internal/storage/blockcache",
+	} {
+		if !bytes.Contains(compiledPackage(t, user), []byte(method)) {
+			t.Errorf("%s does not contain %s; update this test", user, method)
 		}
-		return bytes.TrimSpace(out)
+		if bytes.Contains(importer, []byte(method)) {
+			t.Errorf("importers compile %s...]) again; see internal/base/pebbleutil/opaque.go", method)
+		}
 	}
-	archive := goOutput("list", "-export", "-f={{.Export}}", "../../node/internal/components")
-	symbols := goOutput("tool", "nm", string(archive))
+}
 
-	const compiled = " T github.com/" // how nm lists a function whose code is in the archive
-	if !bytes.Contains(symbols, []byte(compiled+"valise-mail/")) {
-		t.Fatal("nm lists none of the package's own functions")
+// compiledPackage returns a package's object code from the build cache.
+func compiledPackage(t *testing.T, path string) []byte {
+	t.Helper()
+	list := exec.Command("go", "list", "-export", "-f={{.Export}}", "../../"+path)
+	list.Stderr = t.Output()
+	file, err := list.Output()
+	if err != nil {
+		t.Fatalf("go list %s: %v", path, err)
 	}
-	large := []string{"cockroachdb/pebble/v2/internal/manifest", "gammazero/deque", "hashicorp/golang-lru/v2/internal"}
-	for _, library := range large {
-		if n := bytes.Count(symbols, []byte(compiled+library)); n > 0 {
-			t.Errorf("importers compile %d functions of %s again; see internal/base/pebbleutil/opaque.go", n, library)
-		}
+	code, err := os.ReadFile(strings.TrimSpace(string(file)))
+	if err != nil {
+		t.Fatal(err)
 	}
+	return code
 }
