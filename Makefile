@@ -7,6 +7,16 @@ export GO
 export CGO_ENABLED := 0
 GO_TEST_RACE := CGO_ENABLED=1 $(GO) test -race
 
+# Released binaries have no debug information either. Stack traces and profiles do not need it; for a debugger, use
+# "go build". The standard library keeps it, so that "go tool" need not compile that a second time.
+NO_DEBUG_INFO := -gcflags=all=-dwarf=false -gcflags=std= -ldflags=-w
+# The compiler and the linker, but not the tests, collect garbage less often while they use less than the limit.
+TOOL_ENV ?= env GOGC=400 GOMEMLIMIT=1GiB
+# GOFLAGS also reaches the builds that tests start, which therefore share the build cache. Your own flags take precedence.
+ifeq ($(MAKELEVEL),0)
+export GOFLAGS := $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(GO) env GOFLAGS)
+endif
+
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean
 .PHONY: test test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
 .PHONY: check lint api jitter bench fuzz soak chaos
@@ -60,7 +70,8 @@ TESTFLAGS := -vet=off -shuffle=on -timeout 20m -parallel 8
 TIER := $(GO) run ./internal/testutil/tiers
 # Installs the third-party programs that are missing, and runs its arguments with their paths in the environment.
 WITH_TOOLS := sh scripts/install-test-tools.sh
-EXTERNAL := $(WITH_TOOLS) $(TIER) -retry external
+RETRY := -retry
+EXTERNAL := $(WITH_TOOLS) $(TIER) $(RETRY) external
 
 test: ## unit tests, and cluster tests of mail, the drive, sync and permissions; PKG=./node selects packages
 	$(GO) test $(TESTFLAGS) -p 4 $(PKG)
@@ -87,7 +98,7 @@ test-external: ## all tests with third-party programs; as root, installs those t
 
 test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME parser
 	sh scripts/install-mail-servers.sh
-	$(TIER) -retry external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
+	$(TIER) $(RETRY) external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
 
 OTHER_EXTERNAL = $$($(GO) list -tags external ./... | grep -vE '/mailgw|/tests/(mail|mailservers|browser|install)$$')
 test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters and the mount
@@ -152,13 +163,15 @@ api: ## compare the exported Go names with those of each release
 
 # Longer runs, which CI does not include
 
-release-check: ## all builds and packages, "go install", the full race run, and upgrades from every release
+release-check: ## all builds and packages, "go install", upgrades from every release, external tests without retries, fuzzers and the full race run
 	$(MAKE) cross clients
 	$(MAKE) packages
 	$(GO) test $(TESTFLAGS) -tags external,release -run '^TestGoInstall$$' $(SUITES)/install
 	for release in $(RELEASES); do \
 		VALISE_UPGRADE_FROM=$$release $(GO) test $(TESTFLAGS) -tags long -run '^TestRollingUpgrade$$' $(SUITES)/upgrade || exit; \
 	done
+	$(MAKE) test-external RETRY=
+	$(MAKE) fuzz FUZZTIME=5s
 	$(MAKE) race
 
 COUNT ?= 5
