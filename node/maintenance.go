@@ -2,10 +2,16 @@ package node
 
 import (
 	"context"
+	"errors"
+	"log/slog"
+	"time"
 
+	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/export"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/mail/slim"
@@ -44,22 +50,26 @@ func initMaintenance(n *Node) {
 func (m *maintenance) startMaintenance(context.Context) error {
 	c := m.backups.Cluster
 	// Release the restart lock, in case this node acquired it with Turn before it restarted.
-	c.Lifecycle.Start("turn", c.ReleaseRestartLock)
-	c.Lifecycle.Start("scheduled backups", m.schedule.Run)
-	c.Lifecycle.Start("requested backups", m.schedule.RunRequested)
-	c.Lifecycle.Start("progress of backups", m.schedule.PublishRuns)
-	c.Lifecycle.Start("journal in the backup", m.schedule.RunJournal)
-	c.Lifecycle.Start("condition of backups", m.backups.WatchConditions)
+	c.Lifecycle.StartJob(lifecycle.Job{
+		Name: "restart lock", AtStart: true, Retry: backoff.Policy{First: time.Second}, Level: slog.LevelDebug,
+		Run: c.ReleaseRestartLock,
+	})
+	m.schedule.Start()
 	c.Lifecycle.Start("link index", m.backups.Links.RunIndex)
-	c.Lifecycle.Start("offboardings", m.resumer.Run)
-	c.Lifecycle.Start("user index", m.resumer.Accounts.RunIndex)
+	c.Lifecycle.StartJob(m.resumer.Job())
+	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
 	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)
-	c.Lifecycle.Start("shared settings", func(ctx context.Context) error { return m.settings.publish(ctx, c) })
-	c.Lifecycle.Start("storage history", m.health.History.Run)
-	m.health.Monitor.Log = c.Log
+	c.Lifecycle.StartJob(m.settings.publishJob(c))
+	c.Lifecycle.StartJob(m.health.History.Job())
 	if m.health.Monitor.Every > 0 {
-		c.Lifecycle.Start("first survey", m.health.Prepare)
-		c.Lifecycle.Start("checks", m.health.Monitor.Run)
+		c.Lifecycle.StartJob(lifecycle.Job{Name: "first survey", AtStart: true, Run: m.health.Prepare})
+		c.Lifecycle.StartJob(m.health.Monitor.Job())
 	}
 	return nil
+}
+
+// hasClusterCause reports whether a job has failed for lack of a quorum or of agreeing clocks, which have their own checks.
+func (n *Node) hasClusterCause(err error) bool {
+	ledger := n.cluster.Ledger // nil on a blocks-only node
+	return errors.Is(err, cluster.ErrClocks) || ledger != nil && !ledger.Status().Quorum
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/fdpool"
@@ -144,6 +145,8 @@ func newNode(c Config) (*Node, error) {
 	n.wireFederation(c)
 	n.wireOperations(c)
 	initMaintenance(n)
+	n.lifecycle.IsLeader = n.cluster.IsLeader
+	n.lifecycle.Excused = n.hasClusterCause
 
 	rand.Read(n.cluster.Run[:]) // a random ID for this run of the node
 	return n, nil
@@ -339,7 +342,7 @@ func (n *Node) runSteps(ctx context.Context, steps []step) error {
 	for _, s := range steps {
 		if err := s.run(ctx); err != nil {
 			n.lifecycle.Stop(err)
-			n.lifecycle.Close(n.closeServers)
+			_ = n.lifecycle.Close(n.closeServers) // err matters more
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
@@ -401,7 +404,7 @@ func (n *Node) openNetwork(ctx context.Context) error {
 		return err
 	}
 
-	n.cluster.Net, err = dht.Open(ctx, dht.Config{
+	n.cluster.Net, err = dht.Open(n.lifecycle.Attach(ctx), dht.Config{
 		Key:          n.cluster.Identity.P2P,
 		ClusterID:    n.cluster.File.Cluster,
 		OrgKey:       n.cluster.File.OrgKey,
@@ -520,7 +523,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	if err := n.createPackMover(bucket); err != nil {
 		return err
 	}
-	n.lifecycle.Start("read cache", n.blobs.ReadCache.Run)
+	n.lifecycle.StartJob(n.blobs.ReadCache.ShrinkJob())
 	n.lifecycle.Start("store watchdog", func(ctx context.Context) error {
 		select {
 		case err := <-n.blobs.Store.Fatal():
@@ -540,10 +543,13 @@ func (n *Node) Done() <-chan struct{} { return n.lifecycle.Context().Done() }
 // Err returns the error that stopped the node. It is nil while the node runs and after a normal Close.
 func (n *Node) Err() error { return n.lifecycle.Err() }
 
-// Close stops the servers and then closes the other components in reverse order.
+// Close stops the servers and then closes the other components in reverse order. If a backup target does not respond,
+// it returns an error after 30 seconds, and the data directory stays locked until the target does.
 func (n *Node) Close() error {
 	n.lifecycle.Stop(nil)
-	n.lifecycle.Close(n.closeServers)
+	if err := n.lifecycle.Close(n.closeServers); err != nil {
+		return errhint.Add(err, "check that the backup's disk or network share responds; no acknowledged data is lost")
+	}
 	return nil
 }
 
@@ -582,12 +588,15 @@ func (n *Node) loadClusterState(ctx context.Context) error {
 		return err
 	}
 	n.backups.WatchForRollback(ctx) // before anything expires, or is served, on the basis of an outdated ledger
-	n.lifecycle.Start("public names", func(ctx context.Context) error {
-		return n.cluster.RecordPublicNames(ctx, n.cfg.Public.Files, n.cfg.Public.App)
+	n.lifecycle.StartJob(lifecycle.Job{
+		Name: "public names", AtStart: true, Retry: backoff.Policy{First: 5 * time.Second}, Level: slog.LevelDebug,
+		Run: func(ctx context.Context) error {
+			return n.cluster.RecordPublicNames(ctx, n.cfg.Public.Files, n.cfg.Public.App)
+		},
 	})
-	n.lifecycle.Start("forget", n.retention.Run)
-	n.lifecycle.Start("journal of revocations", n.backups.Journal.Run)
+	n.lifecycle.StartJob(n.retention.Job())
+	n.lifecycle.StartUninterruptible("journal of revocations", n.backups.Journal.Run)
 	n.lifecycle.Start("blocks-only nodes", n.blobs.ManageBlocksOnlyNodes)
-	n.lifecycle.Start("repair progress", n.status.WatchRepair)
+	n.lifecycle.StartJob(n.status.RepairJob())
 	return nil
 }

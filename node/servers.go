@@ -141,7 +141,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		n.servers.mail.Serve(f.listener, f.port)
 	}
 	if n.servers.acme != nil { // ACME challenges need the listeners
-		n.lifecycle.Start("acme", n.servers.acme.Run)
+		n.lifecycle.StartJob(n.servers.acme.Job())
 	}
 	handler := n.admin().Operations().Handler(httpapi.Responder{Explain: n.cluster.Explain, Log: n.cluster.Log})
 	return n.serveSocket(httpserver.WithConfirmations(n.cluster, handler))
@@ -345,7 +345,7 @@ func (n *Node) openCertificate() error {
 		n.servers.acme.Load()
 	}
 	n.servers.certificate, n.servers.tls = c, c.TLS()
-	n.lifecycle.Start("certificate", c.Run)
+	n.lifecycle.StartJob(c.ReloadJob())
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/replication"
@@ -127,28 +130,22 @@ func (c Config) WriteWithRules(w io.Writer) error {
 	return err
 }
 
-// publish records the running settings in the ledger, now and after each reload.
-func (s *settings) publish(ctx context.Context, c *cluster.Cluster) error {
-	for {
-		config, _ := s.get()
-		text, err := config.sharedSettings()
-		if err == nil {
-			err = c.PublishSettings(ctx, cluster.SettingsRecord{
+// publishJob records the running settings in the ledger, now and after each reload.
+func (s *settings) publishJob(c *cluster.Cluster) lifecycle.Job {
+	return lifecycle.Job{
+		Name: "shared settings", AtStart: true, Wake: s.reloaded, Retry: backoff.Policy{First: time.Second},
+		Failure: "cannot publish the mail rules and scanner settings yet", Level: slog.LevelDebug,
+		Run: func(ctx context.Context) error {
+			config, _ := s.get()
+			text, err := config.sharedSettings()
+			if err != nil {
+				return err
+			}
+			return c.PublishSettings(ctx, cluster.SettingsRecord{
 				TOML: text, MailHostname: config.Mail.Hostname, Connectors: config.connectorDomains(),
 				MailSystem: config.Mail.System, HasFilter: config.hasOutgoingFilter(), RelayDomains: config.relayDomains(),
 			})
-		}
-		var retry <-chan time.Time
-		if err != nil {
-			c.Log.DebugContext(ctx, "cannot publish the mail rules and scanner settings yet", "err", err)
-			retry = time.After(time.Second)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-retry:
-		case <-s.reloaded:
-		}
+		},
 	}
 }
 

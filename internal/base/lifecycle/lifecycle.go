@@ -1,4 +1,4 @@
-// Package lifecycle runs a node's background loops and closes its resources in reverse order.
+// Package lifecycle runs a node's background jobs and loops, and closes its resources in reverse order.
 package lifecycle
 
 import (
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 )
@@ -17,6 +18,10 @@ type Group struct {
 	loops     sync.WaitGroup
 	resources []resource // in the order of opening
 	once      sync.Once
+	closeErr  error
+	health    health
+
+	uninterruptible sync.WaitGroup // the loops that Close may leave behind
 
 	abandoned context.Context // cancelled by Abandon
 	abandon   context.CancelFunc
@@ -27,6 +32,10 @@ type Group struct {
 	// Expected reports whether an error stands for a shutdown that the operator requested. Such errors are logged at
 	// the info level.
 	Expected func(error) bool
+	// Excused reports whether a job's error has a cause that is reported elsewhere, such as a lost quorum.
+	Excused func(error) bool
+	// IsLeader is required for jobs with LeaderOnly.
+	IsLeader func() bool
 }
 
 type resource struct {
@@ -37,7 +46,8 @@ type resource struct {
 // New returns an empty Group.
 func New(log *slog.Logger) *Group {
 	g := &Group{Log: log, Hint: func(error) string { return "" }, Expected: func(error) bool { return false }}
-	g.ctx, g.cancel = context.WithCancelCause(context.Background())
+	g.Excused = func(error) bool { return false }
+	g.ctx, g.cancel = context.WithCancelCause(g.Attach(context.Background()))
 	g.abandoned, g.abandon = context.WithCancel(context.Background())
 	return g
 }
@@ -45,14 +55,30 @@ func New(log *slog.Logger) *Group {
 // Context returns a context that is cancelled, with the reason as its cause, when the node stops.
 func (g *Group) Context() context.Context { return g.ctx }
 
+type groupKey struct{}
+
+// Attach returns a child of ctx with which Contain and WatchCall report to g, as they do with g's own context.
+func (g *Group) Attach(ctx context.Context) context.Context {
+	return context.WithValue(ctx, groupKey{}, g)
+}
+
 // AddCloser registers a resource for Close. It is not safe for concurrent use.
 func (g *Group) AddCloser(name string, c io.Closer) {
 	g.resources = append(g.resources, resource{name, c})
 }
 
-// Start calls run in a new goroutine. If run returns an error, the node stops.
-func (g *Group) Start(name string, run func(ctx context.Context) error) {
-	g.loops.Go(func() {
+// Start calls run in a new goroutine. If run returns an error, the node stops, and a panic ends the process. It is for
+// servers and event loops that the node cannot work without. Other work is a Job.
+func (g *Group) Start(name string, run func(ctx context.Context) error) { g.start(&g.loops, name, run) }
+
+// StartUninterruptible is like Start for a loop that can block indefinitely in a system call, for example on a network
+// share. Close waits only a limited time for it.
+func (g *Group) StartUninterruptible(name string, run func(ctx context.Context) error) {
+	g.start(&g.uninterruptible, name, run)
+}
+
+func (g *Group) start(loops *sync.WaitGroup, name string, run func(ctx context.Context) error) {
+	loops.Go(func() {
 		if err := run(g.ctx); err != nil && g.ctx.Err() == nil {
 			level := slog.LevelError
 			if g.Expected(err) {
@@ -105,19 +131,48 @@ func (g *Group) Err() error {
 	return nil
 }
 
+// uninterruptibleTimeout is how long Close waits for uninterruptible loops after all others have ended.
+const uninterruptibleTimeout = 30 * time.Second
+
+// ErrBlocked means that Close did not wait for an uninterruptible loop.
+var ErrBlocked = errors.New("stopped without waiting for a blocked background job")
+
 // Close calls beforeStop, stops all loops and waits for them, and then closes the registered resources in reverse
 // order.
-func (g *Group) Close(beforeStop func()) {
+//
+// If it returns ErrBlocked, the resources stay open until the last loop ends, because that loop may still use them.
+// A process that exits meanwhile leaves them as a crash would.
+func (g *Group) Close(beforeStop func()) error {
 	g.once.Do(func() {
 		beforeStop()
 		g.Stop(nil)
 		g.loops.Wait()
-		for i := len(g.resources) - 1; i >= 0; i-- {
-			if err := g.resources[i].Close(); err != nil {
-				g.Log.Warn("failed to close a component", "component", g.resources[i].name, "err", err)
-			}
+
+		ended := make(chan struct{})
+		go func() {
+			g.uninterruptible.Wait()
+			close(ended)
+		}()
+		select {
+		case <-ended:
+			g.closeResources()
+		case <-time.After(uninterruptibleTimeout):
+			g.closeErr = ErrBlocked
+			go func() {
+				<-ended
+				g.closeResources()
+			}()
 		}
 	})
+	return g.closeErr
+}
+
+func (g *Group) closeResources() {
+	for _, r := range slices.Backward(g.resources) {
+		if err := r.Close(); err != nil {
+			g.Log.Warn("failed to close a component", "component", r.name, "err", err)
+		}
+	}
 }
 
 // CloseFunc adapts a function to io.Closer.

@@ -67,7 +67,7 @@ func (d departure) deleteAccount(ctx context.Context, actor string) error {
 // FinishDeletions resumes interrupted deletions of accounts, and removes users who have left from their groups and
 // shared folders. It does nothing unless this node leads.
 func (a *Accounts) FinishDeletions(ctx context.Context) error {
-	if a.Cluster.Ledger.Status().Leader != a.Cluster.Identity.ID {
+	if !a.Cluster.IsLeader() {
 		return nil
 	}
 

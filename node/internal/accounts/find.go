@@ -22,12 +22,12 @@ func (a *Accounts) userIndex() *userindex.Index {
 	return a.index
 }
 
-// RunIndex refreshes the user index until ctx ends, so that a search has few changes to read.
-func (a *Accounts) RunIndex(ctx context.Context) error {
-	for lifecycle.Tick(ctx, resumeInterval) {
-		_ = a.userIndex().Refresh() // the next search tries again, and reports the error
+// IndexJob refreshes the user index, so that a search has few changes to read.
+func (a *Accounts) IndexJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "user index", Every: resumeInterval, Aligned: true,
+		Run: func(context.Context) error { return a.userIndex().Refresh() },
 	}
-	return nil
 }
 
 // FindAccounts returns a page of the accounts that match a query. It reads only that page's accounts from the ledger.

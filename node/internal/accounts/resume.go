@@ -27,14 +27,13 @@ type Resumer struct {
 	bytesLeft map[authz.AccountID]int64
 }
 
-// Run calls Pass until ctx ends.
-func (r *Resumer) Run(ctx context.Context) error {
-	for lifecycle.Tick(ctx, resumeInterval) {
-		if err := r.Pass(ctx); err != nil && ctx.Err() == nil {
-			r.Accounts.Cluster.Log.WarnContext(ctx, "an offboarding or a merge is not complete; trying again", "err", err)
-		}
+// Job calls Pass periodically.
+func (r *Resumer) Job() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "offboardings", Every: resumeInterval, Aligned: true, StuckAfter: 24 * time.Hour,
+		Failure: "an offboarding or a merge is not complete; trying again",
+		Run:     r.Pass,
 	}
-	return nil
 }
 
 // Pass completes the offboardings and merges that have moved no bytes since the last pass, if this node leads. It leaves the
@@ -43,7 +42,7 @@ func (r *Resumer) Pass(ctx context.Context) error {
 	c := r.Accounts.Cluster
 	previousBytesLeft := r.bytesLeft
 	r.bytesLeft = map[authz.AccountID]int64{}
-	if c.Ledger.Status().Leader != c.Identity.ID {
+	if !c.IsLeader() {
 		return nil
 	}
 

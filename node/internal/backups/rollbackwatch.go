@@ -38,7 +38,7 @@ func (b *Backups) WatchForRollback(ctx context.Context) {
 	b.Lifecycle.Start("rollback gate", func(ctx context.Context) error {
 		return b.Cluster.WatchRollbackGate(ctx, b.writers)
 	})
-	b.Lifecycle.Start("rollback detection", func(ctx context.Context) error {
+	b.Lifecycle.StartUninterruptible("rollback detection", func(ctx context.Context) error {
 		notify := sync.OnceFunc(func() { close(attempted) })
 		for ctx.Err() == nil {
 			b.compareWhileCurrent(ctx, b.Cluster.RollbackGate(), notify)

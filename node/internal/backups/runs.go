@@ -73,7 +73,7 @@ func (t *runTracker) get() (last run, request string) {
 	return t.last, t.request
 }
 
-// runTracked writes a backup, and keeps its progress and result for PublishRuns. request is empty for a scheduled run.
+// runTracked writes a backup, and keeps its progress and result for publishRuns. request is empty for a scheduled run.
 func (s *Schedule) runTracked(ctx context.Context, plan Plan, request string) error {
 	t := &s.runs
 	t.running.Lock()
@@ -85,9 +85,14 @@ func (s *Schedule) runTracked(ctx context.Context, plan Plan, request string) er
 
 	opts := Options{FS: s.Backups.Cluster.FS, Dir: plan.Dir, Keep: plan.Keep, scheduled: request == "", extra: request != ""}
 	opts.Progress = func(p apitypes.BackupProgress) {
+		lifecycle.Progress(ctx)
 		t.update(func() { t.last.setProgress(p) })
 	}
-	done, err := s.writeIfMounted(ctx, opts)
+	var done apitypes.BackupDone
+	err := lifecycle.Contain(ctx, s.Backups.Cluster.Log, "backup", func() (err error) { // a panic must end the run too
+		done, err = s.writeIfMounted(ctx, opts)
+		return err
+	})
 	if err == nil || ctx.Err() == nil {
 		t.update(func() { t.last.finish(done, err) })
 	}
@@ -121,54 +126,42 @@ func (r *run) finish(done apitypes.BackupDone, err error) {
 	}
 }
 
-func (s *Schedule) runsInterval() time.Duration {
-	if s.Backups.Cluster.ShortIntervals {
-		return 200 * time.Millisecond
-	}
-	return 2 * time.Second
-}
-
-// RunRequested performs the backups that StartBackup requests from this node, until ctx is done.
-func (s *Schedule) RunRequested(ctx context.Context) error {
+// runIfRequested performs a backup if StartBackup has requested one from this node, and no other is running.
+func (s *Schedule) runIfRequested(ctx context.Context) error {
 	cl := s.Backups.Cluster
-	for lifecycle.Tick(ctx, s.runsInterval()) {
-		plan := s.Plan()
-		var r planRecord
-		_ = cl.Ledger.View(func(tx *replication.Tx) error { // PublishRuns logs the same error
-			_, err := records.Get(tx, planKey(cl.Identity.ID), &r)
-			return err
-		})
-		if _, started := s.runs.get(); plan.Dir == "" || r.Request == "" || r.Request == started {
-			continue
-		}
-
-		if err := s.runTracked(ctx, plan, r.Request); err == nil {
-			s.TryNow() // the cause of an earlier failure is gone
-		} else if ctx.Err() == nil {
-			cl.Log.WarnContext(ctx, "requested backup failed", "err", err, "hint", errhint.Of(err))
-		}
+	plan := s.Plan()
+	last, started := s.runs.get()
+	if plan.Dir == "" || last.State == apitypes.RunRunning {
+		return nil
 	}
+	var r planRecord
+	err := cl.Ledger.View(func(tx *replication.Tx) error {
+		_, err := records.Get(tx, planKey(cl.Identity.ID), &r)
+		return err
+	})
+	if err != nil || r.Request == "" || r.Request == started {
+		return err
+	}
+
+	if err := s.runTracked(ctx, plan, r.Request); err != nil {
+		return err
+	}
+	s.TryNow() // the cause of an earlier failure is gone
 	return nil
 }
 
-// PublishRuns keeps this node's planRecord up to date until ctx is done. A backup never waits for it.
-func (s *Schedule) PublishRuns(ctx context.Context) error {
-	cl := s.Backups.Cluster
-	for lifecycle.Tick(ctx, s.runsInterval()) {
-		var changed bool
-		publish := func(tx *replication.Tx) (err error) {
-			changed, err = s.publish(tx)
-			return err
-		}
-		err := cl.Ledger.View(func(tx *replication.Tx) error { return tx.DryRun(publish) })
-		if err == nil && changed {
-			err = cl.Ledger.Update(ctx, publish)
-		}
-		if err != nil {
-			cl.Log.DebugContext(ctx, "cannot publish the state of scheduled backups", "err", err)
-		}
+// publishRuns brings this node's planRecord up to date. A backup never waits for it.
+func (s *Schedule) publishRuns(ctx context.Context) error {
+	ledger := s.Backups.Cluster.Ledger
+	var changed bool
+	publish := func(tx *replication.Tx) (err error) {
+		changed, err = s.publish(tx)
+		return err
 	}
-	return nil
+	if err := ledger.View(func(tx *replication.Tx) error { return tx.DryRun(publish) }); err != nil || !changed {
+		return err
+	}
+	return ledger.Update(ctx, publish)
 }
 
 func (s *Schedule) publish(tx *replication.Tx) (changed bool, err error) {

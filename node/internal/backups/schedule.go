@@ -3,6 +3,7 @@ package backups
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -49,32 +50,54 @@ const (
 	retryAfter        = time.Hour
 )
 
-// Run performs scheduled backups until ctx is done.
-func (s *Schedule) Run(ctx context.Context) error {
-	cl := s.Backups.Cluster
-	pollInterval := time.Minute
-	if cl.ShortIntervals {
-		pollInterval = 200 * time.Millisecond
-	}
-	for lifecycle.Tick(ctx, pollInterval) {
-		plan := s.Plan()
-		now := cl.Now()
-		if plan.Dir == "" {
-			s.failure.Store(nil)
-			continue
-		}
-		if !s.isDue(plan, now) {
-			continue
-		}
+// Start starts the background work on backups. Any access to a target can block, because it may be a network share.
+func (s *Schedule) Start() {
+	const stuckAfter = 24 * time.Hour // only the copying of files reports progress
+	b := s.Backups
+	runsInterval := b.Cluster.Interval(2*time.Second, 200*time.Millisecond)
+	b.Lifecycle.StartJob(lifecycle.Job{
+		Name: "scheduled backups", Every: b.Cluster.Interval(time.Minute, 200*time.Millisecond), Aligned: true,
+		Failure: "scheduled backup failed", HasOwnCheck: true, StuckAfter: stuckAfter, Uninterruptible: true,
+		Run: s.runIfDue,
+	})
+	b.Lifecycle.StartJob(lifecycle.Job{
+		Name: "requested backups", Every: runsInterval, Aligned: true,
+		Failure: "requested backup failed", HasOwnCheck: true, StuckAfter: stuckAfter, Uninterruptible: true,
+		Run: s.runIfRequested,
+	})
+	b.Lifecycle.StartJob(lifecycle.Job{
+		Name: "progress of backups", Every: runsInterval, Aligned: true,
+		Failure: "cannot publish the state of scheduled backups", Level: slog.LevelDebug,
+		Run: s.publishRuns,
+	})
+	b.Lifecycle.StartUninterruptible("journal in the backup", s.RunJournal)
+	b.Lifecycle.StartUninterruptible("condition of backups", b.WatchConditions)
+	// A blocked command holds a snapshot, for which closing the ledger would wait indefinitely.
+	b.Lifecycle.StartUninterruptible("backup commands", func(ctx context.Context) error {
+		<-ctx.Done()
+		b.busy.Lock()
+		defer b.busy.Unlock()
+		return nil
+	})
+}
 
-		err := s.backUp(ctx, plan, now)
-		s.failure.Store(&err)
-		if err != nil && ctx.Err() == nil {
-			s.retryAt.Store(now.Add(retryAfter).Unix())
-			cl.Log.WarnContext(ctx, "scheduled backup failed", "err", err, "hint", errhint.Of(err))
-		}
+func (s *Schedule) runIfDue(ctx context.Context) error {
+	plan := s.Plan()
+	now := s.Backups.Cluster.Now()
+	if plan.Dir == "" {
+		s.failure.Store(nil)
+		return nil
 	}
-	return nil
+	if !s.isDue(plan, now) {
+		return nil
+	}
+
+	err := s.backUp(ctx, plan, now)
+	if err != nil {
+		s.retryAt.Store(now.Add(retryAfter).Unix())
+	}
+	s.failure.Store(&err)
+	return err
 }
 
 // isDue reports whether the plan's folder lacks a recent backup and any retry delay has passed.
@@ -103,7 +126,11 @@ func (s *Schedule) backUp(ctx context.Context, plan Plan, now time.Time) error {
 // writeIfMounted does not create the folder: if its disk is not mounted, the backup would fill the parent file system.
 func (s *Schedule) writeIfMounted(ctx context.Context, opts Options) (apitypes.BackupDone, error) {
 	if !objectstore.IsURL(opts.Dir) {
-		if _, err := opts.FS.Stat(opts.Dir); err != nil {
+		err := lifecycle.WatchCall(ctx, "access to "+opts.Dir, func() error {
+			_, err := opts.FS.Stat(opts.Dir)
+			return err
+		})
+		if err != nil {
 			return apitypes.BackupDone{},
 				errhint.Add(err, "mount the backup disk, or create the folder and give it to the user that runs the node")
 		}

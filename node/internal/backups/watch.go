@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/backup"
 )
@@ -129,7 +130,11 @@ func (b *Backups) importCondition(ctx context.Context, location, folder string) 
 	}
 	defer target.Close()
 
-	newest, findErr := target.Find(backup.Selector{})
+	var newest backup.Header
+	findErr := lifecycle.WatchCall(ctx, "access to "+location, func() (err error) {
+		newest, err = target.Find(backup.Selector{})
+		return err
+	})
 	if findErr == nil && newest.Folder == folder {
 		b.checkJournalEnd(location)
 	}

@@ -95,25 +95,21 @@ func (n *Node) StartServing(context.Context) error {
 	n.Cluster.Net.Bulk().Handle(cluster.LeavingProtocol, dht.Member, n.Cluster.ServeLeaving)
 	n.Cluster.Net.Bulk().Handle(blobs.ManageProtocol, dht.Member, n.serve)
 	n.Life.Start("removal", n.Cluster.StopWhenRemoved)
-	n.Life.Start("disk usage", n.Cluster.WatchDiskUsage)
+	n.Life.StartJob(n.Cluster.DiskUsageJob())
 	n.Life.Start("connections", n.Cluster.KeepConnected)
-	n.Life.Start("alive", n.watchMembers)
+	n.Life.StartJob(lifecycle.Job{Name: "alive", AtStart: true, Every: cluster.ProbeInterval, Critical: true, Run: n.probeMembers})
 	n.Contents.WatchDisk()
-	n.Life.Start("lost blocks", n.retryLostBlocks)
+	n.Life.StartJob(lifecycle.Job{Name: "lost blocks", Every: n.Contents.Config.ManageInterval(), Run: n.retryLostBlocks})
 	return nil
 }
 
-// watchMembers periodically refreshes the member list, pings the members and checks this node's clock against theirs.
-func (n *Node) watchMembers(ctx context.Context) error {
-	for {
-		n.refreshMembers()
-		if skews := n.Cluster.ProbeMembers(ctx); len(skews) > 0 {
-			n.Cluster.UpdateSkew(ctx, skews)
-		}
-		if !lifecycle.Sleep(ctx, cluster.ProbeInterval) {
-			return nil
-		}
+// probeMembers refreshes the member list, pings the members and checks this node's clock against theirs.
+func (n *Node) probeMembers(ctx context.Context) error {
+	n.refreshMembers()
+	if skews := n.Cluster.ProbeMembers(ctx); len(skews) > 0 {
+		n.Cluster.UpdateSkew(ctx, skews)
 	}
+	return nil
 }
 
 // refreshMembers loads the members from the signed list, which has no node names.
@@ -184,12 +180,11 @@ func (n *Node) Heal(ctx context.Context, c cid.Cid) error {
 }
 
 func (n *Node) retryLostBlocks(ctx context.Context) error {
-	for lifecycle.Sleep(ctx, n.Contents.Config.ManageInterval()) {
-		for _, c := range n.lost.list() {
-			if err := n.Heal(ctx, c); err == nil {
-				n.Cluster.Log.WarnContext(ctx, "a damaged block was repaired from another node", "cid", c)
-			}
+	for _, c := range n.lost.list() {
+		if err := n.Heal(ctx, c); err == nil {
+			n.Cluster.Log.WarnContext(ctx, "a damaged block was repaired from another node", "cid", c)
 		}
+		lifecycle.Progress(ctx)
 	}
 	return nil
 }

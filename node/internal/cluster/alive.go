@@ -76,22 +76,23 @@ func (c *Contacts) RecordWrongPeer(other, expected peer.ID) bool {
 // which congestion does not affect: see dht.Network.Available.
 func (c *Cluster) Reaches(id peer.ID) bool { return c.Net.Available(id) }
 
-// probeLoop periodically probes all members. It uses the results to check the local clock, log changes in reachability,
+// probeJob periodically probes all members. It uses the results to check the local clock, log changes in reachability,
 // and move leadership to the best node.
-func (c *Cluster) probeLoop(ctx context.Context) error {
+func (c *Cluster) probeJob() lifecycle.Job {
 	var candidate leaderCandidate
 	unreachable := map[peer.ID]bool{}
-	for {
-		if skews := c.ProbeMembers(ctx); len(skews) > 0 {
-			c.UpdateSkew(ctx, skews)
-		}
-		c.logReachability(ctx, unreachable)
-		if c.Ledger != nil {
-			c.maybeTransferLeadership(ctx, &candidate)
-		}
-		if !lifecycle.Sleep(ctx, ProbeInterval) {
+	return lifecycle.Job{
+		Name: "alive", AtStart: true, Every: ProbeInterval, Critical: true,
+		Run: func(ctx context.Context) error {
+			if skews := c.ProbeMembers(ctx); len(skews) > 0 {
+				c.UpdateSkew(ctx, skews)
+			}
+			c.logReachability(ctx, unreachable)
+			if c.Ledger != nil {
+				c.maybeTransferLeadership(ctx, &candidate)
+			}
 			return nil
-		}
+		},
 	}
 }
 

@@ -22,7 +22,7 @@ const reconnectInterval = time.Second
 func (c *Cluster) KeepConnected(ctx context.Context) error {
 	var d redialer
 	defer d.dials.Wait()
-	for {
+	connect := func(ctx context.Context) error {
 		// The admission list is known before the ledger is, and a node that was offline gets it from any peer.
 		for _, p := range c.Net.Peers().Peers {
 			if p.ID == c.Identity.ID || p.Class&(dht.Member|dht.BlocksOnly) == 0 {
@@ -33,10 +33,10 @@ func (c *Cluster) KeepConnected(ctx context.Context) error {
 				d.connect(ctx, c.Net.Ledger(), p.ID)
 			}
 		}
-		if !lifecycle.Tick(ctx, reconnectInterval) {
-			return nil
-		}
+		return nil
 	}
+	c.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "connections", AtStart: true, Every: reconnectInterval, Aligned: true, Run: connect})
+	return nil
 }
 
 // A redialer dials in the background, so that an unreachable node does not delay the others.
@@ -62,6 +62,6 @@ func (d *redialer) connect(ctx context.Context, lane *dht.Lane, id peer.ID) {
 	d.dials.Go(func() {
 		defer d.inProgress.Delete(target)
 		withoutBackoff := network.WithForceDirectDial(ctx, "reconnect")
-		_ = lane.Host().Connect(withoutBackoff, peer.AddrInfo{ID: id}) // probeLoop logs unreachable nodes
+		_ = lane.Host().Connect(withoutBackoff, peer.AddrInfo{ID: id}) // probeJob logs unreachable nodes
 	})
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -91,24 +92,21 @@ func (l *MemberList) SpaceOf(m Member) apitypes.NodeSpace {
 	return space
 }
 
-// WatchDiskUsage measures this node's disk for its Report until ctx is done. It is separate from the probes, so that a
-// slow disk does not delay them.
-func (c *Cluster) WatchDiskUsage(ctx context.Context) error {
-	interval := 10 * time.Second
-	if c.ShortIntervals {
-		interval = time.Second
-	}
-	for {
-		begun := time.Now()
-		if usage, err := c.MeasureDisk(); err == nil {
-			c.Members.setDiskUsage(c.Identity.ID, &usage)
-		} else if ctx.Err() == nil {
-			c.Log.DebugContext(ctx, "cannot measure the disk usage", "err", err)
-		}
-		// A large store has many pack files. Spend about 1% of the time on listing them.
-		pause := min(max(interval, 100*time.Since(begun)), 10*interval)
-		if !lifecycle.Sleep(ctx, pause) {
-			return nil
-		}
+// DiskUsageJob measures this node's disk for its Report. It is separate from the probes, so that a slow disk does not
+// delay them.
+func (c *Cluster) DiskUsageJob() lifecycle.Job {
+	interval := c.Interval(10*time.Second, time.Second)
+	// A large store has many pack files. Spend about 1% of the time on listing them.
+	cooldown := func(took time.Duration) time.Duration { return min(100*took, 10*interval) - interval }
+	return lifecycle.Job{
+		Name: "disk usage", AtStart: true, Every: interval, Cooldown: cooldown,
+		Failure: "cannot measure the disk usage", Level: slog.LevelDebug,
+		Run: func(context.Context) error {
+			usage, err := c.MeasureDisk()
+			if err == nil {
+				c.Members.setDiskUsage(c.Identity.ID, &usage)
+			}
+			return err
+		},
 	}
 }

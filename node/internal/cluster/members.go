@@ -125,8 +125,8 @@ func (c *Cluster) Start(ctx context.Context) error {
 	c.Net.Bulk().Handle(AliveProtocol, dht.Member|dht.BlocksOnly, c.ServeAlive)
 	c.Net.Ledger().Handle(AliveProtocol, dht.Member, c.ServeAlive)
 	c.Lifecycle.Start("connections", c.KeepConnected)
-	c.Lifecycle.Start("disk usage", c.WatchDiskUsage)
-	c.Lifecycle.Start("alive", c.probeLoop)
+	c.Lifecycle.StartJob(c.DiskUsageJob())
+	c.Lifecycle.StartJob(c.probeJob())
 
 	if !c.HasSynced() {
 		c.Log.InfoContext(ctx, "waiting for the first copy of the ledger")
@@ -144,7 +144,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	c.Net.Bulk().Handle(LeavingProtocol, dht.Member, c.ServeLeaving)
 	// The first loop stops this node if it is removed. The second carries out the pending removals of any node.
 	c.Lifecycle.Start("removal", c.StopWhenRemoved)
-	c.Lifecycle.Start("removals", c.removalLoop)
+	c.Lifecycle.StartJob(c.removalJob())
 	c.Net.Bulk().Handle(joinProtocol, dht.TicketHolder, c.serveJoin)
 	return nil
 }
@@ -314,6 +314,17 @@ func (c *Cluster) loadSigningKeys(tx *replication.Tx) error {
 	}
 	c.SigningKeys.Set(keys...)
 	return nil
+}
+
+// IsLeader reports whether this node is the leader of the ledger.
+func (c *Cluster) IsLeader() bool { return c.Ledger.Status().Leader == c.Identity.ID }
+
+// Interval returns normal, or short in a test with ShortIntervals.
+func (c *Cluster) Interval(normal, short time.Duration) time.Duration {
+	if c.ShortIntervals {
+		return short
+	}
+	return normal
 }
 
 // WatchEnded returns the error that ended a ledger watch, or nil if the node is shutting down.

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"net/url"
 	"slices"
-	"time"
 
-	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -54,19 +52,13 @@ func (c *Cluster) PublicNames() (files, app []*url.URL) {
 	return parseAll(append(o.FormerFiles, o.PublicFiles)), parseAll(append(o.FormerApp, o.PublicApp))
 }
 
-// RecordPublicNames adds this node's origins to the ledger, and retries until it succeeds. A former origin does not
-// become current again, so nodes with different settings do not keep overwriting each other.
+// RecordPublicNames adds this node's origins to the ledger. A former origin does not become current again, so nodes
+// with different settings do not keep overwriting each other.
 func (c *Cluster) RecordPublicNames(ctx context.Context, files, app string) error {
 	if files == "" && app == "" {
 		return nil
 	}
-
-	for {
-		err := c.Ledger.Update(ctx, func(tx *replication.Tx) error { return addOrigins(tx, files, app) })
-		if err == nil || !lifecycle.Sleep(ctx, 5*time.Second) {
-			return nil
-		}
-	}
+	return c.Ledger.Update(ctx, func(tx *replication.Tx) error { return addOrigins(tx, files, app) })
 }
 
 // addOrigins makes each of files and app the current origin, unless the organisation has already used it.

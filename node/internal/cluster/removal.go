@@ -290,23 +290,23 @@ func (c *Cluster) isDisconnected(id peer.ID) bool {
 	return !listed && !c.Net.Bulk().Connected(id) && !c.Net.Ledger().Connected(id)
 }
 
-// removalLoop completes pending removals while this node is the leader.
-func (c *Cluster) removalLoop(ctx context.Context) error {
+// removalJob completes pending removals. Each has its own retry delay.
+func (c *Cluster) removalJob() lifecycle.Job {
 	retryAt := map[peer.ID]time.Time{}
-	for {
-		for _, m := range c.Members.All() {
-			if m.Removal == nil || time.Now().Before(retryAt[m.ID]) || !c.canFinishRemoval(m.ID) {
-				continue
+	return lifecycle.Job{
+		Name: "removals", AtStart: true, Every: removalPollInterval, Aligned: true, LeaderOnly: true,
+		Run: func(ctx context.Context) error {
+			for _, m := range c.Members.All() {
+				if m.Removal == nil || time.Now().Before(retryAt[m.ID]) || !c.canFinishRemoval(m.ID) {
+					continue
+				}
+				if err := c.FinishRemoval(ctx, m); err != nil && ctx.Err() == nil {
+					retryAt[m.ID] = time.Now().Add(removalRetry)
+					c.Log.WarnContext(ctx, "cannot complete a node removal yet", "peer", m.ID, "err", err, "hint", errhint.Of(err))
+				}
 			}
-			if err := c.FinishRemoval(ctx, m); err != nil && ctx.Err() == nil {
-				retryAt[m.ID] = time.Now().Add(removalRetry)
-				c.Log.WarnContext(ctx, "cannot complete a node removal yet", "peer", m.ID, "err", err, "hint",
-					errhint.Of(err))
-			}
-		}
-		if !lifecycle.Tick(ctx, removalPollInterval) {
 			return nil
-		}
+		},
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -49,7 +48,7 @@ func (c *Cluster) AcquireRestartLock(ctx context.Context) (other string, err err
 	return other, err
 }
 
-// ReleaseRestartLock releases the lock of this node's previous run, once the node has caught up with the cluster.
+// ReleaseRestartLock releases the lock of this node's previous run. It fails until the node has caught up with the cluster.
 func (c *Cluster) ReleaseRestartLock(ctx context.Context) error {
 	release := func(tx *replication.Tx) error {
 		var lock restartLock
@@ -60,14 +59,8 @@ func (c *Cluster) ReleaseRestartLock(ctx context.Context) error {
 		return err
 	}
 
-	for {
-		if c.Ledger.Status().Quorum {
-			if err := c.Ledger.Update(ctx, release); err == nil {
-				return nil
-			}
-		}
-		if !lifecycle.Tick(ctx, time.Second) {
-			return nil
-		}
+	if !c.Ledger.Status().Quorum {
+		return replication.ErrNoQuorum
 	}
+	return c.Ledger.Update(ctx, release)
 }

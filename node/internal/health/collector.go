@@ -103,6 +103,7 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 	state.BackupFailure = c.Schedule.Failure()
 	state.BackupRunStarted, state.BackupRunError = c.Schedule.LastRun()
 	state.BackupRefusal = c.Backups.Refusal()
+	state.JobProblems = c.Cluster.Lifecycle.Problems()
 
 	// Count the messages (Letters) that wait in the outbox. The context is cancelled in advance so that Outbox reads
 	// local data without waiting for the cluster's leader.

@@ -175,7 +175,7 @@ func (j *Journal) follow(ctx context.Context, write func([]Entry) error, check f
 	defer cancel(nil)
 	fileChecks.Go(func() {
 		for lifecycle.Sleep(ctx, checkEvery) {
-			if err := check(); err != nil {
+			if err := lifecycle.WatchCall(ctx, "journal of revocations", check); err != nil {
 				cancel(err)
 			}
 		}

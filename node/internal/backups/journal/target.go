@@ -68,7 +68,9 @@ func (t *targetJournal) append(ctx context.Context, entries []Entry, complete bo
 	m.Complete = complete
 	header := t.journal.markLine(m, entries[len(entries)-1].Index)
 	t.lines.noteMark(header)
-	return true, t.stored.Append(append(EncodeLine(header), text...))
+	return true, lifecycle.WatchCall(ctx, "journal in the backup", func() error {
+		return t.stored.Append(append(EncodeLine(header), text...))
+	})
 }
 
 // nextMark commits a mark. A cluster that has just lost its quorum may never recover, so its last revocations are

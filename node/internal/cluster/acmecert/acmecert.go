@@ -48,24 +48,21 @@ const (
 	orderTimeout  = 10 * time.Minute // duration of an attempt's lock
 )
 
-// Run keeps the certificate up to date until ctx is done.
-func (m *Manager) Run(ctx context.Context) error {
-	lastLogged := "" // so that a repeated error is logged only once
-	for ctx.Err() == nil {
-		interval := checkInterval
-		due, err := m.Check(ctx)
-		if due {
-			interval = time.Second // another node may be about to get it
-		} else {
-			lastLogged = ""
-		}
-		if err != nil && ctx.Err() == nil && err.Error() != lastLogged {
-			lastLogged = err.Error()
-			m.Cluster.Log.WarnContext(ctx, "cannot obtain a certificate", "err", err)
-		}
-		lifecycle.Tick(ctx, cmp.Or(m.Config.Every, interval))
+// Job keeps the certificate up to date.
+func (m *Manager) Job() lifecycle.Job {
+	interval := checkInterval
+	return lifecycle.Job{
+		Name: "acme", AtStart: true, Failure: "cannot obtain a certificate", HasOwnCheck: true,
+		Wait: func(ctx context.Context) bool { return lifecycle.Tick(ctx, cmp.Or(m.Config.Every, interval)) },
+		Run: func(ctx context.Context) error {
+			due, err := m.Check(ctx)
+			interval = checkInterval
+			if due {
+				interval = time.Second // another node may be about to get it
+			}
+			return err
+		},
 	}
-	return nil
 }
 
 // Check is one round of Run. It fetches the renewal information and orders a certificate, each only if that is due and

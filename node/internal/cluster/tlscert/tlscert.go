@@ -182,21 +182,12 @@ func (c *Certificate) Warning() string {
 	return ""
 }
 
-// Run reloads the certificate periodically until ctx is done.
-func (c *Certificate) Run(ctx context.Context) error {
-	lastLogged := "" // so that a repeated error is logged only once
-	for {
-		lifecycle.Sleep(ctx, reloadInterval)
-		if ctx.Err() != nil {
-			return nil
-		}
-		err := c.Load()
-		if err == nil {
-			lastLogged = ""
-		} else if err.Error() != lastLogged {
-			lastLogged = err.Error()
-			c.Config.Log.WarnContext(ctx, "cannot reload the certificate; still serving the old one", "err", err)
-		}
+// ReloadJob reloads the certificate periodically.
+func (c *Certificate) ReloadJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "certificate", Every: reloadInterval,
+		Failure: "cannot reload the certificate; still serving the old one",
+		Run:     func(context.Context) error { return c.Load() },
 	}
 }
 

@@ -69,7 +69,7 @@ func (l *Log) Open(context.Context) error {
 
 	close(l.opened)
 	l.Lifecycle.AddCloser("audit log", l.Local)
-	l.Lifecycle.Start("audit log", l.shipLoop)
+	l.Lifecycle.StartJob(l.shipJob())
 	l.Lifecycle.Start("audit counts", l.flushLoop)
 	l.Cluster.Net.Bulk().Handle(auditProtocol, dht.Member, l.serve)
 	return nil
@@ -148,17 +148,16 @@ func (l *Log) Count(action string) {
 // flushLoop periodically records the totals of RecordAggregated and Count, and once more at shutdown.
 func (l *Log) flushLoop(ctx context.Context) error {
 	lastCountFlush := time.Now()
-	for {
-		stopping := !lifecycle.Sleep(ctx, aggregateInterval)
-		includeCounts := stopping || time.Since(lastCountFlush) >= countInterval
+	l.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "audit counts", Every: aggregateInterval, Run: func(context.Context) error {
+		includeCounts := time.Since(lastCountFlush) >= countInterval
 		l.FlushAggregates(includeCounts)
-		if stopping {
-			return nil
-		}
-		if time.Since(lastCountFlush) >= countInterval {
+		if includeCounts {
 			lastCountFlush = time.Now()
 		}
-	}
+		return nil
+	}})
+	l.FlushAggregates(true)
+	return nil
 }
 
 // FlushAggregates records the pending totals of RecordAggregated and, if includeCounts is set, those of Count.

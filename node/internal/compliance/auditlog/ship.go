@@ -16,7 +16,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/audit"
@@ -90,23 +89,12 @@ func (l *Log) LastHead(id peer.ID) (audit.Head, error) {
 // shipRetry is the delay after a failure to ship segments.
 const shipRetry = time.Minute
 
-// shipLoop ships segments as soon as they are closed.
-func (l *Log) shipLoop(ctx context.Context) error {
-	retry := time.NewTimer(shipRetry)
-	defer retry.Stop()
-	for {
-		select {
-		case <-l.Local.Closed():
-		case <-retry.C:
-		case <-ctx.Done():
-			return nil
-		}
-		retry.Stop()
-		if err := l.ShipClosed(ctx); err != nil && ctx.Err() == nil {
-			l.Cluster.Log.WarnContext(ctx, "cannot replicate part of the audit log; retrying", "err", err, "hint",
-				errhint.Of(err))
-			retry.Reset(shipRetry)
-		}
+// shipJob ships segments as soon as they are closed.
+func (l *Log) shipJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "audit log", Every: shipRetry, Wake: l.Local.Closed(),
+		Failure: "cannot replicate part of the audit log; retrying",
+		Run:     l.ShipClosed,
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -108,6 +109,7 @@ func (r *Retention) scanVersions(
 		if readErr != nil || ctx.Err() != nil {
 			return readErr
 		}
+		lifecycle.Progress(ctx)
 		status.Replaced++
 		status.ReplacedBytes += v.Size
 		if status.Versions == 0 || v.File == lastPlannedFile || !v.At.Before(cutoff) {

@@ -53,32 +53,22 @@ type expiredMessage struct {
 	id      authz.SendingID
 }
 
-// Run scans periodically and on request until ctx is done. While this node is the leader, it also deletes expired data.
-func (r *Retention) Run(ctx context.Context) error {
-	cooldown := time.Duration(0) // keeps frequent requests from using more than about 1% of the time
-	for lifecycle.Sleep(ctx, cooldown) {
-		select {
-		case <-time.After(r.interval()):
-		case <-r.scanRequests:
-		case <-ctx.Done():
-			return nil
-		}
-		start := time.Now()
-		r.runUntilNothingExpires(ctx)
-		cooldown = min(scanInterval, 100*time.Since(start))
+// Job scans periodically and on request. While this node is the leader, it also deletes expired data.
+func (r *Retention) Job() lifecycle.Job {
+	// Keep frequent requests from using more than about 1% of the time.
+	cooldown := func(took time.Duration) time.Duration { return min(scanInterval, 100*took) }
+	return lifecycle.Job{
+		Name: "retention", Every: r.Cluster.Interval(scanInterval, time.Second), Wake: r.scanRequests, Cooldown: cooldown,
+		Failure: "cannot delete expired data; will retry later",
+		Run:     r.runUntilNothingExpires,
 	}
-	return nil
 }
 
 // runUntilNothingExpires repeats runOnce until it deletes nothing, so that the stored counts are current.
-func (r *Retention) runUntilNothingExpires(ctx context.Context) {
-	for ctx.Err() == nil {
-		deleted, err := r.runOnce(ctx)
-		if err != nil && ctx.Err() == nil {
-			r.Cluster.Log.WarnContext(ctx, "cannot delete expired data; will retry later", "err", err)
-		}
-		if !deleted {
-			return
+func (r *Retention) runUntilNothingExpires(ctx context.Context) error {
+	for {
+		if deleted, err := r.runOnce(ctx); err != nil || !deleted {
+			return err
 		}
 	}
 }
@@ -96,8 +86,7 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 	}
 
 	now := r.Cluster.Now()
-	isLeader := r.Cluster.Ledger.Status().Leader == r.Cluster.Identity.ID
-	deleting := isLeader && max(periods.AuditLog, periods.Links, periods.Originals, periods.Versions) > 0
+	deleting := r.Cluster.IsLeader() && max(periods.AuditLog, periods.Links, periods.Originals, periods.Versions) > 0
 
 	// A wrong clock would delete data too early, so the other nodes must confirm the time.
 	var clockErr error
@@ -141,13 +130,6 @@ func (r *Retention) LastScan() *apitypes.RetentionStatus {
 		}
 	}
 	return status
-}
-
-func (r *Retention) interval() time.Duration {
-	if r.Cluster.ShortIntervals {
-		return time.Second
-	}
-	return scanInterval
 }
 
 // scan counts all data that is subject to retention, and passes the expired items to emit in batches.
@@ -234,6 +216,7 @@ func (r *Retention) scanLinks(ctx context.Context, status *apitypes.RetentionSta
 			return err
 		}
 
+		lifecycle.Progress(ctx)
 		status.Granted++
 		end := grant.Ended(status.Counted) // when the link was revoked or expired
 		if end.IsZero() {
@@ -314,6 +297,7 @@ func (c *messageCollector) flush() error {
 // that are already gone are ignored.
 func (r *Retention) deleteExpired(ctx context.Context, periods policy, now time.Time, found expiredBatch) error {
 	update := func(change func(tx *replication.Tx) error) error {
+		lifecycle.Progress(ctx)
 		return r.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			current, err := loadPolicy(tx)
 			if err != nil {

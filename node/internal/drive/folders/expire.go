@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
@@ -61,6 +62,7 @@ func (f *Folders) expire(ctx context.Context, now time.Time) error {
 	}
 
 	for _, id := range accounts {
+		lifecycle.Progress(ctx)
 		if err := f.expireAccount(ctx, id, maxAge, now); err != nil {
 			f.Cluster.Log.InfoContext(ctx, "expiring an account's old files failed", "account", string(id), "err", err)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -58,7 +59,15 @@ func (f *Folders) Open(context.Context) error {
 	f.Lifecycle.Start("drive changes", f.watchChanges)
 	f.Lifecycle.Start("drive uploads", f.watchUploads)
 	f.Lifecycle.Start("drive attachments", f.watchAttachments)
-	f.Lifecycle.Start("drive maintenance", f.runMaintenance)
+	f.Lifecycle.StartJob(f.maintenanceJob())
+	f.Lifecycle.StartJob(lifecycle.Job{
+		Name: "folder handovers", Every: time.Second, Aligned: true, LeaderOnly: true,
+		Failure: "folder handover failed; retrying", Level: slog.LevelInfo,
+		Run: func(ctx context.Context) error { return f.finishHandovers(ctx, "") },
+	})
+	f.Lifecycle.StartJob(lifecycle.Job{
+		Name: "form uploads", Every: time.Second, Aligned: true, Level: slog.LevelDebug, Run: f.sweepFormUploads,
+	})
 	f.Lifecycle.Start("drive notifications", f.watchNotices)
 	return nil
 }
@@ -138,11 +147,15 @@ func (f *Folders) quotaError(writer, owner authz.AccountID, err error) error {
 	if err == nil {
 		return nil
 	}
-	_ = f.Cluster.Ledger.View(func(tx *replication.Tx) error { // if that fails, the error keeps its general text
-		err = quotaErrorFor(tx, writer, owner, err)
+	described := err
+	viewErr := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		described = quotaErrorFor(tx, writer, owner, err)
 		return nil
 	})
-	return err
+	if viewErr != nil {
+		return err // with its general text
+	}
+	return described
 }
 
 // uploadError rewrites the error of an upload for its user, who need not know which block, disk or node failed.

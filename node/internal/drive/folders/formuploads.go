@@ -50,9 +50,9 @@ func isFormUpload(upload drive.Incoming) bool {
 }
 
 // sweepFormUploads drops this node's form uploads whose requests have ended. After a failure, the next call tries again.
-func (f *Folders) sweepFormUploads(ctx context.Context) {
+func (f *Folders) sweepFormUploads(ctx context.Context) error {
 	if f.formUploads.swept.Swap(true) {
-		return
+		return nil
 	}
 	own := f.ownFormNotePrefix()
 	isAbandoned := func(upload drive.Incoming) bool {
@@ -60,7 +60,12 @@ func (f *Folders) sweepFormUploads(ctx context.Context) {
 		return upload.Done == "" && !running && isFormUpload(upload) && strings.HasPrefix(upload.Note, own)
 	}
 	const allAccounts = ""
-	if !f.catchUp(ctx) || blobs.DropUploads(ctx, f.Cluster.Ledger, allAccounts, isAbandoned) != nil {
+	err := f.Cluster.CatchUp(ctx)
+	if err == nil {
+		err = blobs.DropUploads(ctx, f.Cluster.Ledger, allAccounts, isAbandoned)
+	}
+	if err != nil {
 		f.formUploads.swept.Store(false)
 	}
+	return err
 }

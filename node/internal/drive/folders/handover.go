@@ -7,6 +7,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -141,6 +142,7 @@ func (f *Folders) finishHandovers(ctx context.Context, account authz.AccountID) 
 		}
 		for more := true; more; {
 			actor := drivetree.Actor{Account: h.From, At: f.Cluster.Now()}
+			lifecycle.Progress(ctx)
 			err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
 				more, err = drive.HandOver(tx, h, handoverBatch, actor)
 				return err

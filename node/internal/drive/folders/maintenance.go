@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
@@ -27,48 +28,41 @@ const (
 	batchSize           = 100 // files or changes in one transaction
 )
 
-// runMaintenance is the background loop that maintains all drives while this node is the leader. Every second, it
-// completes interrupted handovers (conversions of private folders into shared ones). It calls PlaceAll once after
-// becoming leader, and then calls Maintain every hour.
-func (f *Folders) runMaintenance(ctx context.Context) error {
+// maintenanceJob calls PlaceAll once after this node becomes leader, and then calls Maintain every hour.
+func (f *Folders) maintenanceJob() lifecycle.Job {
 	var attachmentsPlaced bool
-	for lifecycle.Tick(ctx, time.Second) {
-		f.sweepFormUploads(ctx) // on every node
-		if !f.isLeader() {
+	return lifecycle.Job{
+		Name: "drive maintenance", Every: time.Second, Aligned: true, LeaderOnly: true,
+		Retry:   backoff.Policy{First: time.Minute, Max: maintenanceInterval / 4},
+		Failure: "drive maintenance failed; retrying", StuckAfter: 6 * time.Hour,
+		OnFollower: func() {
 			attachmentsPlaced = false
 			f.lastMaintenance.Store(nil)
-			continue
-		}
-		if err := f.finishHandovers(ctx, ""); err != nil {
-			f.Cluster.Log.InfoContext(ctx, "folder handover failed; retrying", "err", err)
-		}
-
-		last := f.lastMaintenance.Load()
-		upToDate := attachmentsPlaced && last != nil && time.Since(*last) < maintenanceInterval
-		if upToDate || !f.treeEnabled() {
-			continue
-		}
-
-		task := f.Maintain
-		if !attachmentsPlaced {
-			task = f.PlaceAll
-		}
-		if err := task(ctx); err != nil && ctx.Err() == nil {
-			f.Cluster.Log.WarnContext(ctx, "drive maintenance failed; retrying", "err", err)
-			lifecycle.Sleep(ctx, time.Minute)
-		} else {
-			attachmentsPlaced = true
-		}
+		},
+		Run: func(ctx context.Context) error {
+			last := f.lastMaintenance.Load()
+			if attachmentsPlaced && last != nil && time.Since(*last) < maintenanceInterval {
+				return nil
+			}
+			if enabled, err := f.treeEnabled(); err != nil || !enabled {
+				return err
+			}
+			if attachmentsPlaced {
+				return f.Maintain(ctx)
+			}
+			err := f.PlaceAll(ctx)
+			attachmentsPlaced = err == nil
+			return err
+		},
 	}
-	return nil
 }
 
-func (f *Folders) treeEnabled() (enabled bool) {
-	_ = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+func (f *Folders) treeEnabled() (enabled bool, err error) {
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		enabled = drivetree.Enabled(tx)
 		return nil
 	})
-	return enabled
+	return enabled, err
 }
 
 // PlaceAll places every mail attachment that is not yet in its owner's folder tree, that is, creates its tree entry.
@@ -87,6 +81,7 @@ func (f *Folders) PlaceAll(ctx context.Context) error {
 		if err := f.placeAttachments(ctx, files); err != nil {
 			return err
 		}
+		lifecycle.Progress(ctx)
 		placed += len(files)
 		if next == nil {
 			break
@@ -121,7 +116,7 @@ func (f *Folders) watchAttachments(ctx context.Context) error {
 		if err != nil {
 			return cluster.WatchEnded(ctx, err)
 		}
-		if f.isLeader() {
+		if f.Cluster.IsLeader() {
 			if err := f.placeQueuedAttachments(ctx); err != nil && ctx.Err() == nil {
 				f.Cluster.Log.WarnContext(ctx, "adding new attachments to drives failed; retrying", "err", err)
 			}
@@ -150,8 +145,6 @@ func (f *Folders) placeQueuedAttachments(ctx context.Context) error {
 		}
 	}
 }
-
-func (f *Folders) isLeader() bool { return f.Cluster.Ledger.Status().Leader == f.Cluster.Identity.ID }
 
 // Maintain runs the leader's maintenance tasks once. A task that fails does not stop the others.
 func (f *Folders) Maintain(ctx context.Context) error {
@@ -187,9 +180,10 @@ func (f *Folders) Maintain(ctx context.Context) error {
 	}
 
 	for _, d := range drives {
-		if ctx.Err() != nil || !f.isLeader() {
+		if ctx.Err() != nil || !f.Cluster.IsLeader() {
 			break
 		}
+		lifecycle.Progress(ctx)
 		trashErr := f.emptyTrash(ctx, d, now.Add(-retention))
 		pruneErr := f.pruneChanges(ctx, d, now.Add(-ChangeRetention))
 		if err == nil { // keep the first error

@@ -24,7 +24,7 @@ func (f *Folders) watchNotices(ctx context.Context) error {
 		if err != nil {
 			return cluster.WatchEnded(ctx, err)
 		}
-		if !f.isLeader() {
+		if !f.Cluster.IsLeader() {
 			continue
 		}
 		if err := f.sendNotices(ctx, key, f.Cluster.Now()); err != nil && ctx.Err() == nil {

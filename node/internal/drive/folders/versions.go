@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -340,6 +341,7 @@ func (f *Folders) pruneVersions(ctx context.Context, now time.Time) error {
 		}
 
 		for _, id := range files {
+			lifecycle.Progress(ctx)
 			if err := f.pruneFile(ctx, id, now); err != nil {
 				return err
 			}

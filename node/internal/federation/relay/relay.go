@@ -74,14 +74,16 @@ func (r *Relay) Run(ctx context.Context) error {
 	if err := r.adoptCaches(); err != nil {
 		r.cluster.Log.WarnContext(ctx, "cleaning up the caches of partners failed", "err", err)
 	}
-	for lifecycle.Tick(ctx, cleanupInterval) {
+	cleanUp := func(ctx context.Context) error {
 		for _, l := range r.allLibraries() {
 			l.cache.Shrink()
 			if _, err := l.peer.Record(); errors.Is(err, protocol.ErrEnded) {
 				r.discard(ctx, l)
 			}
 		}
+		return nil
 	}
+	r.cluster.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "partners' caches", Every: cleanupInterval, Aligned: true, Run: cleanUp})
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/net/dns/dnsmessage"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -246,11 +247,11 @@ func TestAdministratorsAreAlertedOnce(t *testing.T) {
 				Load:     func() ([]byte, error) { return saved, nil },
 				Save:     func(b []byte) error { saved = b; return nil },
 				Every:    time.Minute,
-				Log:      slog.New(slog.DiscardHandler),
 			}
 
 			mails = nil
-			if monitor.Run(ctx) != nil || !slices.Equal(mails, want) {
+			lifecycle.New(slog.New(slog.DiscardHandler)).RunJob(ctx, monitor.Job())
+			if !slices.Equal(mails, want) {
 				t.Errorf("got %q, want %q", mails, want)
 			}
 			got := problems(t, monitor.MailFindings())

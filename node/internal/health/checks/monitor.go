@@ -3,7 +3,6 @@ package checks
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"maps"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ type Monitor struct {
 	Load     func() ([]byte, error) // returns the last data passed to Save, even across restarts
 	Save     func([]byte) error
 	Every    time.Duration
-	Log      *slog.Logger
 
 	externalFindings atomic.Pointer[[]apitypes.Finding]
 	mailErr          atomic.Pointer[error] // result of the last alert mail
@@ -70,24 +68,23 @@ func (m *Monitor) RunExternal(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Run runs the checks until ctx is cancelled.
-func (m *Monitor) Run(ctx context.Context) error {
+// Job runs the checks periodically.
+func (m *Monitor) Job() lifecycle.Job {
 	tracker := alertState{reported: map[string]string{}}
 	if saved, err := m.Load(); err == nil {
 		_ = json.Unmarshal(saved, &tracker.reported) // at worst, alerts are sent again
 	}
 
-	var lastErr string
-	for round := 0; lifecycle.Sleep(ctx, m.Every); round++ {
-		externalFailing := Sorted(m.ExternalFindings()).Count(apitypes.Failure) > 0
-		externalDue := round%externalEvery == 0 || externalFailing
-		err := m.runRound(ctx, &tracker, externalDue)
-		if err != nil && ctx.Err() == nil && err.Error() != lastErr {
-			lastErr = err.Error()
-			m.Log.WarnContext(ctx, "failed to alert the administrators", "err", err)
-		}
+	round := 0
+	return lifecycle.Job{
+		Name: "checks", Every: m.Every, Failure: "failed to alert the administrators", HasOwnCheck: true,
+		Run: func(ctx context.Context) error {
+			externalFailing := Sorted(m.ExternalFindings()).Count(apitypes.Failure) > 0
+			externalDue := round%externalEvery == 0 || externalFailing
+			round++
+			return m.runRound(ctx, &tracker, externalDue)
+		},
 	}
-	return nil
 }
 
 // runRound runs the checks once and mails the alerts that are due. External checks are the slow ones that use the

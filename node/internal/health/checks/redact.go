@@ -21,6 +21,10 @@ func (s State) WithoutFileNames() State {
 	for i := range s.Unmanaged {
 		s.Unmanaged[i].Name = "folder"
 	}
+	s.JobProblems = slices.Clone(s.JobProblems)
+	for i := range s.JobProblems {
+		s.JobProblems[i].Err = nil
+	}
 	if errors.Is(s.BackupFailure, apitypes.ErrPartial) { // the lines after the first are the skipped files
 		summary, _, _ := strings.Cut(s.BackupFailure.Error(), "\n")
 		s.BackupFailure = errhint.Add(errors.New(summary+" see the node's log"), errhint.Of(s.BackupFailure))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -76,6 +77,8 @@ type State struct {
 	Mixed     MixedCluster
 	Previews  *Previews // nil if this node has no files server
 	Partners  []apitypes.Partner
+
+	JobProblems []lifecycle.Problem
 }
 
 const (
@@ -91,7 +94,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	}
 	findings = append(findings, s.lostData(), s.sharedFolders())
 	findings = append(findings, s.disks()...)
-	findings = append(findings, s.capacity())
+	findings = append(findings, s.capacity(), s.jobs())
 	findings = append(findings, s.Mixed.findings()...)
 	findings = append(findings, s.partners()...)
 

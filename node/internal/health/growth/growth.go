@@ -8,9 +8,11 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -32,24 +34,25 @@ type History struct {
 	Reporter *status.Reporter
 }
 
-// Run calls Record when the date changes, and every hour for the nodes that were unreachable then, until ctx is done.
-func (h History) Run(ctx context.Context) error {
-	poll := time.Minute
-	if h.Cluster.ShortIntervals {
-		poll = time.Second
-	}
+// Job calls Record when the date changes, and every hour for the nodes that were unreachable then.
+func (h History) Job() lifecycle.Job {
+	poll := h.Cluster.Interval(time.Minute, time.Second)
 	last := h.Cluster.Now()
-	for lifecycle.Tick(ctx, poll) {
-		now := h.Cluster.Now()
-		if now.Truncate(day).Equal(last.Truncate(day)) && now.Sub(last) < recordInterval {
-			continue
-		}
-		last = now
-		if err := h.Record(ctx); err != nil && ctx.Err() == nil {
-			h.Cluster.Log.InfoContext(ctx, "cannot record the storage usage yet", "err", err)
-		}
+	return lifecycle.Job{
+		Name: "storage history", Every: poll, Aligned: true, Retry: backoff.Policy{First: poll, Max: recordInterval},
+		Failure: "cannot record the storage usage yet", Level: slog.LevelInfo,
+		Run: func(ctx context.Context) error {
+			now := h.Cluster.Now()
+			if now.Truncate(day).Equal(last.Truncate(day)) && now.Sub(last) < recordInterval {
+				return nil
+			}
+			err := h.Record(ctx)
+			if err == nil {
+				last = now
+			}
+			return err
+		},
 	}
-	return nil
 }
 
 // Record adds the reachable nodes that today's record lacks, and deletes the oldest records.

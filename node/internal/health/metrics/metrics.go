@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/health"
@@ -64,7 +65,7 @@ func (s Server) newRegistry() *prometheus.Registry {
 	gauge("ledger_quorum", "1 if this node can reach a majority of the voters, otherwise 0.",
 		func() float64 { return boolToFloat(s.Cluster.Ledger.Status().Quorum) })
 	gauge("ledger_leader", "1 if this node is the leader of the ledger, otherwise 0.",
-		func() float64 { return boolToFloat(s.Cluster.Ledger.Status().Leader == s.Cluster.Identity.ID) })
+		func() float64 { return boolToFloat(s.Cluster.IsLeader()) })
 	gauge("members", "Number of nodes in the cluster.",
 		func() float64 { return float64(len(s.Cluster.Members.All())) })
 	gauge("clock_skew_seconds", "This node's clock minus the median clock of all nodes.",
@@ -93,6 +94,14 @@ func (s Server) newRegistry() *prometheus.Registry {
 		Namespace: "valise", Name: "mail_sent_unchanged_total",
 		Help: "Number of messages that this node has sent unchanged since it started, because they could not be stored.",
 	}, func() float64 { return float64(s.Links.SentUnchanged.Load()) }))
+	gauge("jobs_failing", "Number of background jobs on this node that keep failing.",
+		func() float64 { return s.countJobs(lifecycle.Failing) })
+	gauge("jobs_stuck", "Number of background jobs on this node that have stopped making progress.",
+		func() float64 { return s.countJobs(lifecycle.Stuck) })
+	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Namespace: "valise", Name: "job_panics_total",
+		Help: "Number of panics in background jobs and in requests from other nodes since this node started.",
+	}, func() float64 { return float64(s.Cluster.Lifecycle.Panics()) }))
 	reg.MustRegister(mailCollector(s.Mail.SinceStart))
 
 	report := cachedHealth(s.Health.Report)
@@ -106,6 +115,15 @@ func (s Server) newRegistry() *prometheus.Registry {
 		})
 	}
 	return reg
+}
+
+func (s Server) countJobs(kind lifecycle.ProblemKind) (count float64) {
+	for _, p := range s.Cluster.Lifecycle.Problems() {
+		if p.Kind == kind {
+			count++
+		}
+	}
+	return count
 }
 
 // healthGauges are the metrics that are derived from the node's health report.

@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"log/slog"
 	"math"
 	"sync"
 	"time"
@@ -17,15 +18,19 @@ const (
 	minRepairAge         = 3 * time.Second  // any upload may be short of a replica for a moment
 )
 
-// WatchRepair samples the number of missing replicas until ctx is done, so that Status can report the progress of
-// repairs. The number comes from the ledger, and so covers the repairs of all nodes.
-func (r *Reporter) WatchRepair(ctx context.Context) error {
-	for lifecycle.Sleep(ctx, lifecycle.UntilTick(repairSampleInterval)) {
-		if missing, err := r.countMissing(); err == nil { // Status reports the error
-			r.repair.observe(time.Now(), missing)
-		}
+// RepairJob samples the number of missing replicas, so that Status can report the progress of repairs. The number comes
+// from the ledger, and so covers the repairs of all nodes.
+func (r *Reporter) RepairJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "repair progress", Every: repairSampleInterval, Aligned: true, Level: slog.LevelDebug,
+		Run: func(context.Context) error {
+			missing, err := r.countMissing()
+			if err == nil {
+				r.repair.observe(time.Now(), missing)
+			}
+			return err
+		},
 	}
-	return nil
 }
 
 func (r *Reporter) countMissing() (int, error) {

@@ -5,10 +5,12 @@ package mailstats
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -55,8 +57,8 @@ func (s *Service) Open(ctx context.Context) error {
 
 	c.Net.Bulk().Handle(protocolName, dht.Member, s.serve)
 	c.Lifecycle.AddCloser("mail statistics", lifecycle.CloseFunc(s.close))
-	c.Lifecycle.Start("save mail statistics", s.runSaver)
-	c.Lifecycle.Start("publish mail statistics", s.runPublisher)
+	c.Lifecycle.StartJob(s.saveJob())
+	c.Lifecycle.StartJob(s.publishJob())
 	return nil
 }
 
@@ -69,38 +71,33 @@ func (s *Service) SinceStart() apitypes.MailFigures {
 	return s.sinceStart.figures()
 }
 
-// runSaver writes new counts and decisions to the disk. It does not depend on a quorum.
-func (s *Service) runSaver(ctx context.Context) error {
-	failing := false
-	for {
-		select {
-		case <-s.changed:
-		case <-ctx.Done():
-			return nil
-		}
-		_, err := s.checkpoint()
-		err = errors.Join(err, s.decisions.Flush())
-		if err != nil && !failing {
-			s.Cluster.Log.WarnContext(ctx, "cannot save mail statistics and decisions; mail is not affected", "err", err)
-		}
-		failing = err != nil
-		lifecycle.Sleep(ctx, saveInterval)
+// saveJob writes new counts and decisions to the disk. It does not depend on a quorum.
+func (s *Service) saveJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "save mail statistics", Wake: s.changed, Retry: backoff.Policy{First: time.Minute},
+		Cooldown: func(time.Duration) time.Duration { return saveInterval },
+		Failure:  "cannot save mail statistics and decisions; mail is not affected",
+		Run: func(context.Context) error {
+			_, err := s.checkpoint()
+			return errors.Join(err, s.decisions.Flush())
+		},
 	}
 }
 
-func (s *Service) runPublisher(ctx context.Context) error {
+func (s *Service) publishJob() lifecycle.Job {
 	var prunedAt time.Time
-	for lifecycle.Sleep(ctx, publishInterval) {
-		err := s.publish(ctx)
-		if time.Since(prunedAt) >= time.Hour {
-			prunedAt = time.Now()
-			err = errors.Join(err, s.Prune(ctx))
-		}
-		if err != nil && ctx.Err() == nil {
-			s.Cluster.Log.InfoContext(ctx, "cannot update the mail statistics yet", "err", err)
-		}
+	return lifecycle.Job{
+		Name: "publish mail statistics", Every: publishInterval,
+		Failure: "cannot update the mail statistics yet", Level: slog.LevelInfo,
+		Run: func(ctx context.Context) error {
+			err := s.publish(ctx)
+			if time.Since(prunedAt) >= time.Hour {
+				prunedAt = time.Now()
+				err = errors.Join(err, s.Prune(ctx))
+			}
+			return err
+		},
 	}
-	return nil
 }
 
 // Prune deletes the statistics and decisions that exceed their limits.

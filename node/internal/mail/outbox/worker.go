@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -45,19 +47,8 @@ func (o *Outbox) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	slots := make(chan struct{}, maxWorkers)
-	o.wake() // resume work from before a restart
-	for {
-		select {
-		case <-time.After(o.pollInterval()):
-		case <-o.wakeup:
-		case <-ctx.Done():
-			return nil
-		}
-
+	dispatch := func(ctx context.Context) error {
 		tasks, err := o.dueTasks(maxWorkers - len(slots))
-		if err != nil {
-			o.cluster.Log.ErrorContext(ctx, "cannot read the outbox", "err", err)
-		}
 		for _, task := range tasks {
 			slots <- struct{}{}
 			workers.Go(func() {
@@ -70,7 +61,14 @@ func (o *Outbox) Run(ctx context.Context) error {
 				o.wake()
 			})
 		}
+		return err
 	}
+	o.lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "outbox", AtStart: true, Every: o.pollInterval(), Wake: o.wakeup,
+		Failure: "cannot read the outbox", Level: slog.LevelError,
+		Run: dispatch,
+	})
+	return nil
 }
 
 // dueTasks returns up to limit tasks that should run now. It reserves their entries in memory with tryOwn, so that the

@@ -45,8 +45,8 @@ const maxUserJobs = 8
 
 // Run performs the unattended work. When ctx ends, it waits for all jobs to stop.
 func (s *Service) Run(ctx context.Context) error {
-	s.jobs.Go(func() { s.repeat(ctx, 10*time.Minute, s.runSchedules) })
-	s.repeat(ctx, time.Minute, s.cleanUp)
+	s.jobs.Go(func() { s.repeat(ctx, "scheduled slimming", 10*time.Minute, s.runSchedules) })
+	s.repeat(ctx, "slimming cleanup", time.Minute, s.cleanUp)
 
 	s.mu.Lock()
 	s.closed = true
@@ -55,15 +55,12 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-func (s *Service) repeat(ctx context.Context, interval time.Duration, task func(context.Context) error) {
-	if s.Cluster.ShortIntervals {
-		interval = time.Second
-	}
-	for lifecycle.Tick(ctx, interval) {
-		if err := task(ctx); err != nil && ctx.Err() == nil {
-			s.Cluster.Log.WarnContext(ctx, "a background task of mailbox slimming failed; will retry", "err", err)
-		}
-	}
+func (s *Service) repeat(ctx context.Context, name string, interval time.Duration, task func(context.Context) error) {
+	s.Cluster.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: name, Every: s.Cluster.Interval(interval, time.Second), Aligned: true, StuckAfter: lifecycle.Never,
+		Failure: "a background task of mailbox slimming failed; will retry",
+		Run:     task,
+	})
 }
 
 // register adds a job to the active ones. The caller must call unregister.

@@ -40,7 +40,7 @@ func (svc *Service) ManageBlocksOnlyNodes(ctx context.Context) error {
 	defer loops.Wait()
 	var running sync.Map // the set of peer IDs that have a loop
 
-	for {
+	startLoops := func(ctx context.Context) error {
 		for _, member := range svc.Cluster.Members.All() {
 			if !svc.manages(member.ID) {
 				continue
@@ -53,16 +53,16 @@ func (svc *Service) ManageBlocksOnlyNodes(ctx context.Context) error {
 				newBlocksOnlyManager(svc, member.ID).run(ctx)
 			})
 		}
-		if !lifecycle.Sleep(ctx, svc.Config.ManageInterval()) {
-			return nil
-		}
+		return nil
 	}
+	svc.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "blocks-only nodes", AtStart: true, Every: svc.Config.ManageInterval(), Run: startLoops})
+	return nil
 }
 
 // manages reports whether id is a blocks-only node and this node is the leader.
 func (svc *Service) manages(id peer.ID) bool {
 	m, ok := svc.Cluster.Members.Find(id)
-	return ok && dht.Class(m.Class) == dht.BlocksOnly && svc.Cluster.Ledger.Status().Leader == svc.Cluster.Identity.ID
+	return ok && dht.Class(m.Class) == dht.BlocksOnly && svc.Cluster.IsLeader()
 }
 
 // A blocksOnlyManager manages one blocks-only node. Only its own goroutine uses it.

@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,19 +60,26 @@ func newCollector(svc *Service) *Collector {
 	return &Collector{service: svc, wakeup: make(chan struct{}, 1), deletionEpochs: make(map[authz.FileID]uint32)}
 }
 
+// storePassTime is the StuckAfter of the jobs that work through the whole store, which does not report its progress.
+const storePassTime = 24 * time.Hour
+
 // run collects periodically, and more often while an erasure or a reclaim is pending.
 func (c *Collector) run(ctx context.Context) error {
-	for c.waitUntilDue(ctx) {
-		if err := c.FinishDeletions(ctx); err != nil && ctx.Err() == nil {
-			c.service.Cluster.Log.WarnContext(ctx, "cannot finish file deletions; will retry", "err", err)
-		}
-		if err := c.service.FinishAccounts(ctx); err != nil && ctx.Err() == nil {
-			c.service.Cluster.Log.WarnContext(ctx, "cannot finish account deletions; will retry", "err", err)
-		}
-		if err := c.Collect(ctx); err != nil && ctx.Err() == nil {
-			c.service.Cluster.Log.WarnContext(ctx, "garbage collection failed; will retry later", "err", err)
-		}
-	}
+	c.service.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "garbage collection", Wait: c.waitUntilDue, StuckAfter: storePassTime, Critical: true,
+		Failure: "garbage collection failed; will retry later",
+		Run: func(ctx context.Context) error {
+			deletionErr := c.FinishDeletions(ctx)
+			if deletionErr != nil && ctx.Err() == nil {
+				c.service.Cluster.Log.WarnContext(ctx, "cannot finish file deletions; will retry", "err", deletionErr)
+			}
+			accountErr := c.service.FinishAccounts(ctx)
+			if accountErr != nil && ctx.Err() == nil {
+				c.service.Cluster.Log.WarnContext(ctx, "cannot finish account deletions; will retry", "err", accountErr)
+			}
+			return cmp.Or(c.Collect(ctx), deletionErr, accountErr)
+		},
+	})
 	return nil
 }
 
@@ -275,6 +283,7 @@ func (svc *Service) markLive(ctx context.Context, id cid.Cid, keep func(cid.Cid)
 		return nil
 	}
 
+	lifecycle.Progress(ctx)
 	blk, err := svc.Store.Block(ctx, id)
 	if err != nil && !IsUnreadable(err) {
 		return err

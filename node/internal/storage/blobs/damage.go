@@ -7,6 +7,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication/copies"
@@ -47,23 +48,17 @@ func IsUnreadable(err error) bool {
 // WatchDisk starts the loops that find damage. Full nodes and blocks-only nodes both run them.
 func (svc *Service) WatchDisk() {
 	svc.Scrubber = newScrubber(svc)
-	svc.Lifecycle.Start("scrub", svc.Scrubber.run)
+	svc.Lifecycle.StartJob(svc.Scrubber.job())
 	svc.Lifecycle.Start("damaged reads", svc.repairReads)
-	svc.Lifecycle.Start("pack files", svc.watchPacks)
+	// Find pack files that are removed, truncated or put back while the node runs.
+	svc.Lifecycle.StartJob(lifecycle.Job{
+		Name: "pack files", Every: svc.Config.packCheckInterval(), Failure: "pack files could not be checked",
+		Run: func(context.Context) error { return svc.Store.CheckPacks() },
+	})
 	svc.Lifecycle.Start("unrepaired damage", func(ctx context.Context) error {
 		svc.Store.RepeatAssessments(ctx, reassessFirst, reassessMax)
 		return nil
 	})
-}
-
-// watchPacks finds pack files that are removed, truncated or put back while the node runs.
-func (svc *Service) watchPacks(ctx context.Context) error {
-	for lifecycle.Sleep(ctx, svc.Config.packCheckInterval()) {
-		if err := svc.Store.CheckPacks(); err != nil && ctx.Err() == nil {
-			svc.Cluster.Log.WarnContext(ctx, "pack files could not be checked", "err", err)
-		}
-	}
-	return nil
 }
 
 // repairReads repairs each block that a read finds corrupt, without waiting for the next scrub (full check).
@@ -79,7 +74,7 @@ func (svc *Service) repairReads(ctx context.Context) error {
 
 		if time.Since(packsCheckedAt) > time.Second { // the whole pack may be gone
 			packsCheckedAt = time.Now()
-			_ = svc.Store.CheckPacks() // watchPacks logs its errors
+			_ = svc.Store.CheckPacks() // the periodic check logs its errors
 		}
 		if !svc.Store.Has(block) { // cached, being erased, or known to be damaged
 			continue
@@ -108,28 +103,24 @@ func (svc *Service) repairBlock(ctx context.Context, block cid.Cid) error {
 // assessDamage reports this node's damaged replicas to the ledger whenever the store has found damage. The
 // pause lets the repair of a single block finish first, and keeps a failing disk from being walked constantly.
 func (svc *Service) assessDamage(ctx context.Context) error {
-	for {
-		if svc.Store.PendingAssessment() == 0 {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-svc.Store.DamageFound():
-			}
-		}
+	const minPause = 100 * time.Millisecond
+	svc.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "damage assessment", Wait: svc.awaitDamage, Retry: backoff.Policy{First: svc.Config.ManageInterval()},
+		Cooldown: func(took time.Duration) time.Duration { return max(took, minPause) },
+		Failure:  "damage could not be assessed; trying again", StuckAfter: storePassTime, Critical: true,
+		Run: svc.assess,
+	})
+	return nil
+}
 
-		start := time.Now()
-		var retryDelay time.Duration
-		if err := svc.assess(ctx); err != nil && ctx.Err() == nil {
-			svc.Cluster.Log.WarnContext(ctx, "damage could not be assessed; trying again", "err", err)
-			retryDelay = svc.Config.ManageInterval()
-		}
-
-		// Pause for at least as long as the assessment took.
-		const minPause = 100 * time.Millisecond
-		if !lifecycle.Sleep(ctx, max(time.Since(start)+retryDelay, minPause)) {
-			return nil
+func (svc *Service) awaitDamage(ctx context.Context) bool {
+	if svc.Store.PendingAssessment() == 0 {
+		select {
+		case <-ctx.Done():
+		case <-svc.Store.DamageFound():
 		}
 	}
+	return ctx.Err() == nil
 }
 
 // assess removes this node from the holders of every root that is incomplete here. The repair worker then fetches the
@@ -186,6 +177,7 @@ func (svc *Service) replica() copies.Copy {
 // IncompleteRoots returns the roots of which this node lacks a block.
 func (svc *Service) IncompleteRoots(ctx context.Context, roots []cid.Cid) (incomplete []cid.Cid, err error) {
 	for _, root := range roots {
+		lifecycle.Progress(ctx)
 		complete, err := svc.Store.HasAllBlocks(ctx, root)
 		if err != nil {
 			return nil, err

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -80,6 +81,7 @@ func DeleteEach(
 func deleteInOrder(
 	ctx context.Context, ledger *replication.DB, files []authz.FileID, begin func(*replication.Tx, authz.FileID) error,
 ) error {
+	lifecycle.Progress(ctx)
 	finished := make([]bool, len(files))
 	errs := ledger.UpdateEach(ctx, len(files), func(tx *replication.Tx, i int) error {
 		finished[i] = false
@@ -320,7 +322,7 @@ func DropUploads(
 // FinishDeletions resumes interrupted file deletions. It does nothing unless this node is the leader.
 func (c *Collector) FinishDeletions(ctx context.Context) error {
 	svc := c.service
-	if svc.Cluster.Ledger.Status().Leader != svc.Cluster.Identity.ID {
+	if !svc.Cluster.IsLeader() {
 		return nil
 	}
 	var pending []authz.FileID

@@ -61,10 +61,10 @@ func (c *ReadCache) prune() error {
 	return nil
 }
 
-// Run frees disk space when the ledger, spools or other programs need it.
-func (c *ReadCache) Run(ctx context.Context) error {
-	for lifecycle.Tick(ctx, cacheShrinkInterval) {
+// ShrinkJob frees disk space when the ledger, spools or other programs need it.
+func (c *ReadCache) ShrinkJob() lifecycle.Job {
+	return lifecycle.Job{Name: "read cache", Every: cacheShrinkInterval, Aligned: true, Run: func(context.Context) error {
 		c.Files.Shrink()
-	}
-	return nil
+		return nil
+	}}
 }

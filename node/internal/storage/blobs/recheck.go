@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"time"
 
@@ -41,18 +42,12 @@ func (svc *Service) saveRecheckStart() error {
 }
 
 // recheck retries recheckOnce until it succeeds or ctx ends.
-func (svc *Service) recheck(ctx context.Context) error {
-	retry := backoff.Policy{First: 100 * time.Millisecond, Max: time.Minute}
-	for wait := retry.First; ; wait = retry.Next(wait) {
-		err := svc.recheckOnce(ctx)
-		if err == nil || ctx.Err() != nil {
-			return nil
-		}
-		svc.Cluster.Log.DebugContext(ctx, "cannot check this node's replicas yet", "err", err)
-		if !lifecycle.Sleep(ctx, wait) {
-			return nil
-		}
-	}
+func (svc *Service) recheck(ctx context.Context) {
+	svc.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "replica check", AtStart: true, Retry: backoff.Policy{First: 100 * time.Millisecond, Max: time.Minute},
+		Failure: "cannot check this node's replicas yet", Level: slog.LevelDebug, StuckAfter: storePassTime, Critical: true,
+		Run: svc.recheckOnce,
+	})
 }
 
 // recheckOnce catches up with the ledger, checks this node's replicas, and removes the recheck file.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -13,33 +14,31 @@ import (
 
 const (
 	recountInterval  = 24 * time.Hour
-	recountBatchSize = 100 // corrections per transaction; each takes a few reads
+	recountBatchSize = 100     // corrections per transaction; each takes a few reads
+	recountScanLimit = 100_000 // corrections per scan; each scan starts at the first file
 )
 
-// recount corrects the accounts' storage usage when this node becomes leader, and then once a day. Older releases did
+// recountJob corrects the accounts' storage usage when this node becomes leader, and then once a day. Older releases did
 // not count the files that they stored, and one may still be running. If all counts are right, it only reads.
-func (svc *Service) recount(ctx context.Context) error {
+func (svc *Service) recountJob() lifecycle.Job {
 	var lastRecount time.Time
-	for lifecycle.Sleep(ctx, svc.Config.UrgentCollectInterval()) {
-		if svc.Cluster.Ledger.Status().Leader != svc.Cluster.Identity.ID {
-			lastRecount = time.Time{}
-			continue
-		}
-		if !lastRecount.IsZero() && time.Since(lastRecount) < recountInterval {
-			continue
-		}
-
-		corrected, err := svc.RecountAll(ctx)
-		if err != nil && ctx.Err() == nil {
-			svc.Cluster.Log.WarnContext(ctx, "cannot recount storage usage; retrying", "err", err)
-			continue
-		}
-		lastRecount = time.Now()
-		if corrected > 0 {
-			svc.Cluster.Log.InfoContext(ctx, "corrected storage usage", "contents", corrected)
-		}
+	return lifecycle.Job{
+		Name: "recount", Every: svc.Config.UrgentCollectInterval(), Failure: "cannot recount storage usage; retrying",
+		LeaderOnly: true, OnFollower: func() { lastRecount = time.Time{} },
+		Run: func(ctx context.Context) error {
+			if time.Since(lastRecount) < recountInterval {
+				return nil
+			}
+			corrected, err := svc.RecountAll(ctx)
+			if err == nil {
+				lastRecount = time.Now()
+			}
+			if corrected > 0 {
+				svc.Cluster.Log.InfoContext(ctx, "corrected storage usage", "contents", corrected)
+			}
+			return err
+		},
 	}
-	return nil
 }
 
 // RecountAll corrects all miscounted blobs, and returns their number.
@@ -47,25 +46,28 @@ func (svc *Service) RecountAll(ctx context.Context) (corrected int, err error) {
 	for {
 		var miscounts []drive.Miscount
 		err := svc.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			miscounts, err = drive.Miscounts(interruptible{tx, ctx.Err}, recountBatchSize)
+			miscounts, err = drive.Miscounts(interruptible{tx, ctx.Err}, recountScanLimit)
 			return cmp.Or(ctx.Err(), err)
 		})
 		if err != nil || len(miscounts) == 0 {
 			return corrected, err
 		}
 
-		err = svc.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-			for _, m := range miscounts {
-				if err := m.Correct(tx); err != nil {
-					return err
+		for batch := range slices.Chunk(miscounts, recountBatchSize) {
+			err := svc.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+				for _, m := range batch {
+					if err := m.Correct(tx); err != nil {
+						return err
+					}
 				}
+				return nil
+			})
+			if err != nil {
+				return corrected, err
 			}
-			return nil
-		})
-		if err != nil {
-			return corrected, err
+			corrected += len(batch)
+			lifecycle.Progress(ctx)
 		}
-		corrected += len(miscounts)
 	}
 }
 

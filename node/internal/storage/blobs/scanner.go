@@ -71,7 +71,7 @@ func (svc *Service) OpenScanner(context.Context) error {
 	for range scanWorkers {
 		svc.Lifecycle.Start("virus scan", s.run)
 	}
-	svc.Lifecycle.Start("virus scanner", s.watch)
+	svc.Lifecycle.StartJob(lifecycle.Job{Name: "virus scanner", AtStart: true, Every: pingInterval, Run: s.ping})
 	return nil
 }
 
@@ -158,19 +158,14 @@ func (s *scanner) finish(job *scanJob, v scan.Verdict, err error) {
 	close(job.done)
 }
 
-// watch pings clamd, so that the operator learns of an outage before a sender does.
-func (s *scanner) watch(ctx context.Context) error {
-	for {
-		pingCtx, cancel := context.WithTimeout(ctx, pingInterval/2)
-		err := s.clamd.Ping(pingCtx)
-		cancel()
-		if ctx.Err() == nil {
-			s.setAvailability(err)
-		}
-		if !lifecycle.Sleep(ctx, pingInterval) {
-			return nil
-		}
+// ping checks clamd, so that the operator learns of an outage before a sender does.
+func (s *scanner) ping(ctx context.Context) error {
+	pingCtx, cancel := context.WithTimeout(ctx, pingInterval/2)
+	defer cancel()
+	if err := s.clamd.Ping(pingCtx); ctx.Err() == nil {
+		s.setAvailability(err)
 	}
+	return nil
 }
 
 // setAvailability records whether clamd responds, and logs when that changes.

@@ -49,10 +49,25 @@ func scrubDelay(h store.Health, interval time.Duration, now time.Time) time.Dura
 	return h.Scrubbed.Add(interval).Sub(now)
 }
 
-// run scrubs whenever a scrub is due or requested, until ctx ends.
-func (s *Scrubber) run(ctx context.Context) error {
-	svc := s.service
+// job scrubs whenever a scrub is due or requested.
+func (s *Scrubber) job() lifecycle.Job {
 	var retryAt time.Time
+	return lifecycle.Job{
+		Name: "scrub", Wait: func(ctx context.Context) bool { return s.waitUntilDue(ctx, retryAt) },
+		Failure: "scrub failed; it will resume where it stopped", StuckAfter: lifecycle.Never, Critical: true,
+		Run: func(ctx context.Context) error {
+			err := s.scrubOnce(ctx)
+			if err != nil {
+				retryAt = time.Now().Add(s.service.Config.packCheckInterval())
+			}
+			return err
+		},
+	}
+}
+
+// waitUntilDue returns false if ctx ends first. Only a request starts a scrub before retryAt.
+func (s *Scrubber) waitUntilDue(ctx context.Context, retryAt time.Time) bool {
+	svc := s.service
 	for ctx.Err() == nil {
 		delay := time.Hour // check at least hourly, because the system clock may be changed
 		health := svc.Store.Health()
@@ -65,21 +80,16 @@ func (s *Scrubber) run(ctx context.Context) error {
 		s.mu.Lock()
 		requested := s.requested
 		s.mu.Unlock()
-		if delay > 0 && !requested {
-			select {
-			case <-ctx.Done():
-			case <-s.wake:
-			case <-time.After(delay):
-			}
-			continue
+		if delay <= 0 || requested {
+			return true
 		}
-
-		if err := s.scrubOnce(ctx); err != nil {
-			svc.Cluster.Log.WarnContext(ctx, "scrub failed; it will resume where it stopped", "err", err)
-			retryAt = time.Now().Add(svc.Config.packCheckInterval())
+		select {
+		case <-ctx.Done():
+		case <-s.wake:
+		case <-time.After(delay):
 		}
 	}
-	return nil
+	return false
 }
 
 // scrubOnce scrubs until the end, a failure, or a change of the rate.

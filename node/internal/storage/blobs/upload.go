@@ -84,7 +84,7 @@ func (svc *Service) replicationConfig() copies.Config {
 		Policy:  svc.Cluster.Members.Policy,
 		Away:    svc.timeSinceContact(time.Now()),
 		Look:    svc.repairInterval(),
-		Leading: func() bool { return svc.Cluster.Ledger.Status().Leader == svc.Cluster.Identity.ID },
+		Leading: svc.Cluster.IsLeader,
 		Hold:    svc.requestReplica,
 
 		Available:       svc.Cluster.Reaches,
@@ -109,9 +109,7 @@ func (svc *Service) startMaintenance() {
 	svc.Collector = newCollector(svc)
 	rechecked := make(chan struct{})
 	svc.Lifecycle.Start("collect", func(ctx context.Context) error {
-		if err := svc.recheck(ctx); err != nil { // a garbage collection before this would hide a rollback
-			return err
-		}
+		svc.recheck(ctx) // a garbage collection before this would hide a rollback
 		close(rechecked)
 		return svc.Collector.run(ctx)
 	})
@@ -127,7 +125,7 @@ func (svc *Service) startMaintenance() {
 	svc.Lifecycle.Start("lost contents", svc.followLost)
 	svc.Lifecycle.Start("deletions", svc.Collector.followDeletions)
 	svc.WatchDisk()
-	svc.Lifecycle.Start("recount", svc.recount)
+	svc.Lifecycle.StartJob(svc.recountJob())
 	svc.Lifecycle.Start("copies", func(ctx context.Context) error {
 		if err := svc.Copies.Run(ctx); ctx.Err() == nil {
 			return err

@@ -25,7 +25,7 @@ type probeResult struct {
 
 func (m *Mover) probeLoop(ctx context.Context) {
 	var last probeResult
-	for {
+	probe := func(ctx context.Context) error {
 		isSolo := len(m.Cluster.Members.All()) == 1
 		if !isSolo || last.err != nil || time.Since(last.begun) >= m.interval(soloProbeInterval) {
 			last = m.probeBucket(ctx)
@@ -33,10 +33,9 @@ func (m *Mover) probeLoop(ctx context.Context) {
 			m.probe = last
 			m.mu.Unlock()
 		}
-		if !lifecycle.Sleep(ctx, m.interval(probeInterval)) {
-			return
-		}
+		return nil
 	}
+	m.Cluster.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "bucket probe", AtStart: true, Every: m.interval(probeInterval), Run: probe})
 }
 
 func (m *Mover) probeBucket(ctx context.Context) probeResult {
