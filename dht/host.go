@@ -18,6 +18,8 @@ import (
 	"github.com/libp2p/go-libp2p/p2p/net/swarm"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multistream"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 )
 
 const (
@@ -36,6 +38,7 @@ const (
 // protocol is indistinguishable from an unknown one. Handlers that libraries (Kademlia, Bitswap) register through the
 // host.Host interface serve members only.
 type laneHost struct {
+	ctx            context.Context // only for reporting the panics of handlers
 	gate           laneGate
 	net            *swarm.Swarm
 	bus            event.Bus
@@ -53,7 +56,7 @@ type laneHost struct {
 var _ host.Host = (*laneHost)(nil)
 
 // newHost returns a host that communicates only with the peers that g admits.
-func newHost(g laneGate, c netConfig) (*laneHost, error) {
+func newHost(ctx context.Context, g laneGate, c netConfig) (*laneHost, error) {
 	c.gater = g
 	s, bus, release, err := newSwarm(c)
 	if err != nil {
@@ -61,6 +64,7 @@ func newHost(g laneGate, c netConfig) (*laneHost, error) {
 	}
 
 	h := &laneHost{
+		ctx:              ctx,
 		gate:             g,
 		net:              s,
 		bus:              bus,
@@ -110,7 +114,9 @@ func (h *laneHost) accept(s network.Stream) {
 		s.ResetWithError(network.StreamResourceLimitExceeded)
 		return
 	}
-	handle(name, s)
+	if err := lifecycle.Contain(h.ctx, h.gate.log, string(name), func() error { return handle(name, s) }); err != nil {
+		s.Reset()
+	}
 }
 
 func (h *laneHost) negotiate(

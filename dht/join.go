@@ -68,7 +68,7 @@ func ticketHost(t Ticket, c netConfig) (*laneHost, error) {
 		return nil, err
 	}
 	c.resources = resources
-	h, err := newHost(laneGate{gate: g, lane: "join", classes: Member}, c)
+	h, err := newHost(context.Background(), laneGate{gate: g, lane: "join", classes: Member}, c)
 	if err != nil {
 		return nil, err
 	}

@@ -188,7 +188,7 @@ func (n *Network) openLane(
 
 	// A lane can dial QUIC only if it also listens on QUIC.
 	quic := slices.ContainsFunc(listen, isQUIC)
-	l.host, err = newHost(gate, netConfig{
+	l.host, err = newHost(n.ctx, gate, netConfig{
 		key:       n.config.Key,
 		resources: l.handshakes,
 		listen:    listen,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/replication"
 )
@@ -37,7 +38,8 @@ func LedgerWritesDuring(n *Node, fn func()) int {
 	return int(n.Cluster.Ledger.Status().Last - before)
 }
 
-// Close closes the node. It also fails, on every call, if the ledger had a key that the schema does not declare.
+// Close closes the node. It also fails, on every call, if the ledger had a key that the schema does not declare, or
+// if the node has recovered from a panic.
 func (n *Node) Close() error {
 	n.schemaCheck.Do(func() {
 		err := n.Cluster.Ledger.View(func(tx *replication.Tx) error { return schema.Check(tx) })
@@ -45,5 +47,9 @@ func (n *Node) Close() error {
 			n.schemaErr = err
 		}
 	})
-	return errors.Join(n.schemaErr, n.Node.Close())
+	err := errors.Join(n.schemaErr, n.Node.Close())
+	if n.Cluster.Lifecycle.Panics() > 0 {
+		return errors.Join(err, lifecycle.ErrPanic)
+	}
+	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -163,10 +164,10 @@ func JoinNode(t *testing.T, inviter *Node, adjust func(*node.Config)) *Node {
 
 // CloseAtEnd closes c when the test ends and then drops the reference. The testing package keeps the cleanup functions
 // of parallel tests until the process exits, and with them every node that they refer to.
-// An undeclared ledger key fails the test.
+// An undeclared ledger key or a contained panic fails the test.
 func CloseAtEnd(t testing.TB, c io.Closer) {
 	t.Cleanup(func() {
-		if err := c.Close(); errors.Is(err, schema.ErrViolation) {
+		if err := c.Close(); errors.Is(err, schema.ErrViolation) || errors.Is(err, lifecycle.ErrPanic) {
 			t.Error(err)
 		}
 		c = nil

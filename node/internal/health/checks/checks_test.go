@@ -67,6 +67,8 @@ func TestState(t *testing.T) {
 		mutate func(*State)
 	}{
 		{"", func(*State) {}},
+		{"warning jobs", func(s *State) { s.JobProblems = []lifecycle.Problem{{Kind: lifecycle.Stuck}} }},
+		{"warning jobs", func(s *State) { s.JobProblems = []lifecycle.Problem{{Kind: lifecycle.Failing}} }},
 		{"failure ready", func(s *State) { s.Unready = "no quorum" }},
 		// The reserve is 10 bytes, and the warning starts below three times that.
 		{"warning disk", func(s *State) { s.Store.Free = 29 }},

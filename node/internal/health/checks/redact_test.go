@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -57,5 +58,15 @@ func TestAlertsNameNoFiles(t *testing.T) {
 	}
 	if mailed == "" || strings.Contains(mailed, "dismissals") {
 		t.Errorf("got %q, want an alert without names", mailed)
+	}
+}
+
+func TestErrorsOfJobsAreRedacted(t *testing.T) {
+	t.Parallel()
+	s := State{JobProblems: []lifecycle.Problem{{Name: "retention", Kind: lifecycle.Failing, Err: errors.New("secret.txt")}}}
+	redacted := s.WithoutFileNames().jobs().What
+	full := s.jobs().What
+	if strings.Contains(redacted, "secret") || !strings.Contains(redacted, "retention") || !strings.Contains(full, "secret") {
+		t.Errorf("redacted: %s; in full: %s", redacted, full)
 	}
 }

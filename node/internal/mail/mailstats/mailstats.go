@@ -107,7 +107,7 @@ func (s *Service) Prune(ctx context.Context) error {
 
 // publish writes this node's counts to the ledger, if there is a quorum.
 func (s *Service) publish(ctx context.Context) error {
-	latest, _ := s.checkpoint() // runSaver reports a failing disk
+	latest, _ := s.checkpoint() // saveJob reports a failing disk
 	if !s.Cluster.Ledger.Status().Quorum {
 		return nil
 	}

@@ -43,7 +43,7 @@ func (s *Service) handle(ctx context.Context, req request) (resp response) {
 		resp.Decisions, err = json.Marshal(found)
 		err = errors.Join(findErr, err)
 	} else {
-		latest, _ := s.checkpoint() // runSaver reports a failing disk
+		latest, _ := s.checkpoint() // saveJob reports a failing disk
 		resp.Days, err = latest.encode()
 	}
 	if err != nil {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/imapconn"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/mail/slim/archive"
@@ -100,7 +102,11 @@ func (j *job) execute() {
 	settings.Address = j.box.Address
 	store := archive.New(settings)
 	noAccess := j.request.Mode == apitypes.ModeSlim && !store.OwnerCanOpen(j.leased)
-	report, err := j.process(store)
+	var report imapslim.Report
+	err := lifecycle.Contain(j.leased, j.service.Cluster.Log, "mailbox slimming", func() (err error) {
+		report, err = j.process(store)
+		return err
+	})
 	j.abort(nil)
 	heartbeat.Wait()
 
@@ -145,6 +151,7 @@ func (j *job) engineConfig(store *archive.Archive) imapslim.Config {
 
 func (j *job) process(store *archive.Archive) (imapslim.Report, error) {
 	cfg := j.engineConfig(store)
+	cfg.Archive = containedArchive{cfg.Archive, j.service.Cluster.Log}
 	perform := imapslim.Run
 	if j.request.DryRun {
 		perform = imapslim.Survey
@@ -192,4 +199,21 @@ func (j *job) snapshot() apitypes.SlimRun {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.run
+}
+
+// A containedArchive skips a message if restoring it causes a panic. Store does the same for each message of a batch.
+type containedArchive struct {
+	imapslim.Archive
+	log *slog.Logger
+}
+
+func (a containedArchive) Original(ctx context.Context, m imapslim.Message) (result imapslim.Result, err error) {
+	err = lifecycle.Contain(ctx, a.log, "mailbox slimming", func() (err error) {
+		result, err = a.Archive.Original(ctx, m)
+		return err
+	})
+	if errors.Is(err, lifecycle.ErrPanic) {
+		return imapslim.Result{Skip: archive.NotVerified, Detail: err.Error(), Retry: true}, nil
+	}
+	return result, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"sync"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
@@ -59,7 +61,7 @@ func (b *Batch) add(
 	ctx context.Context, account authz.AccountID, file batchFile, mediaType string, r io.Reader,
 ) (*PlacedContent, error) {
 	svc := b.service
-	r, err := svc.LimitToQuota(account, r)
+	r, err := svc.LimitToQuota(account, containedReader{ctx, svc.Cluster.Log, r})
 	if err != nil {
 		return nil, err
 	}
@@ -182,4 +184,20 @@ func (svc *Service) recordUntilOutdated(ctx context.Context, refs []Reference) [
 		}
 		return lastErr
 	})
+}
+
+// A containedReader turns a panic of its source, which may be a parser, into an error. The store reads a large file in
+// another goroutine, where the caller could not recover.
+type containedReader struct {
+	ctx    context.Context
+	log    *slog.Logger
+	source io.Reader
+}
+
+func (r containedReader) Read(p []byte) (n int, err error) {
+	err = lifecycle.Contain(r.ctx, r.log, "upload", func() (err error) {
+		n, err = r.source.Read(p)
+		return err
+	})
+	return n, err
 }

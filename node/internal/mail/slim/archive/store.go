@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/drive"
@@ -61,7 +62,7 @@ func (it *item) absorb(err error) error {
 		if !errors.Is(err, blobs.ErrBeyondQuota) {
 			it.quotaErr = err
 		}
-	case errors.Is(err, drive.ErrNoFile), errors.Is(err, drive.ErrNoVersion):
+	case errors.Is(err, drive.ErrNoFile), errors.Is(err, drive.ErrNoVersion), errors.Is(err, lifecycle.ErrPanic):
 		it.skipForNow(NotVerified, err)
 	default:
 		return err
@@ -154,7 +155,8 @@ func (a *Archive) storeGroup(ctx context.Context, group []*item) error {
 	defer batch.Close()
 
 	for _, it := range group {
-		if err := it.absorb(a.extract(ctx, batch, it)); err != nil {
+		err := a.contain(ctx, func() error { return a.extract(ctx, batch, it) })
+		if err := it.absorb(err); err != nil {
 			return err
 		}
 	}
@@ -170,11 +172,16 @@ func (a *Archive) storeGroup(ctx context.Context, group []*item) error {
 		if it.copyOnly {
 			continue
 		}
-		if err := a.verifyAndRewrite(ctx, it); err != nil {
+		if err := a.contain(ctx, func() error { return a.verifyAndRewrite(ctx, it) }); err != nil {
 			it.skipForNow(NotVerified, err)
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// contain runs a step that parses one message. Anyone can send mail, so a panic must affect only that message.
+func (a *Archive) contain(ctx context.Context, step func() error) error {
+	return lifecycle.Contain(ctx, a.links.Cluster.Log, "mailbox slimming", step)
 }
 
 // record writes the records of the messages that were uploaded.
@@ -182,8 +189,15 @@ func (a *Archive) record(ctx context.Context, group []*item) error {
 	uploaded := slices.DeleteFunc(remaining(group), func(it *item) bool { return it.upload == nil })
 	var messages []links.ArchivedMessage
 	for _, it := range uploaded {
-		messages = append(messages, it.describe())
+		err := a.contain(ctx, func() error {
+			messages = append(messages, it.describe())
+			return nil
+		})
+		if err != nil {
+			it.skipForNow(NotVerified, err)
+		}
 	}
+	uploaded = remaining(uploaded)
 
 	a.commitMu.Lock()
 	defer a.commitMu.Unlock()
