@@ -110,7 +110,7 @@ func (b *Backups) updateGate(gate *cluster.RollbackGate, outstanding error) {
 
 // writers returns the names of the nodes that have written a journal file or a recorded generation.
 func (b *Backups) writers() (names []string) {
-	_ = b.Cluster.Ledger.View(func(tx *replication.Tx) (err error) { // "valise check" reports unreadable records
+	err := b.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		names, err = journal.FileWriters(tx)
 		for _, value := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
 			var r Record
@@ -121,6 +121,12 @@ func (b *Backups) writers() (names []string) {
 		}
 		return err
 	})
+	if err != nil { // any node may be a writer; "valise check" reports the error
+		names = append(names, b.Cluster.Name)
+		for _, m := range b.Cluster.Members.All() {
+			names = append(names, m.Name)
+		}
+	}
 	return slices.Compact(names)
 }
 

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/replication"
 )
@@ -207,6 +210,10 @@ func (b *Backups) checkOwnTarget(target *backup.Target) error {
 
 // JournalStatus reports whether the journal goes to the plan's target, and the error that prevents writing it.
 func (s *Schedule) JournalStatus() (active bool, err error) {
+	isBlocked := func(p lifecycle.Problem) bool { return p.Name == journal.TargetWriter }
+	if slices.ContainsFunc(s.Backups.Lifecycle.Problems(), isBlocked) {
+		return true, errhint.Add(errors.New("the target does not respond"), "check its disk or network share")
+	}
 	if result := s.journalResult.Load(); result != nil {
 		return true, *result
 	}

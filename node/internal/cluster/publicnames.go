@@ -36,10 +36,13 @@ func replaceOrigin(current *string, former *[]string, next string) {
 // PublicNames returns the current and former origins of the files and app servers.
 func (c *Cluster) PublicNames() (files, app []*url.URL) {
 	var o OrganisationRecord
-	_ = c.Ledger.View(func(tx *replication.Tx) error { // on error, return no origins
+	err := c.Ledger.View(func(tx *replication.Tx) error {
 		_, err := records.Get(tx, OrganisationKey, &o)
 		return err
 	})
+	if err != nil {
+		return nil, nil // only the configured origins are accepted then
+	}
 
 	parseAll := func(origins []string) (urls []*url.URL) {
 		for _, text := range origins {

@@ -20,6 +20,9 @@ const (
 	markTimeout         = 10 * time.Second
 )
 
+// TargetWriter is the name under which a blocked write to a target is reported.
+const TargetWriter = "journal in the backup"
+
 // A targetJournal appends to the journal in a backup target. It is used by one goroutine.
 type targetJournal struct {
 	journal *Journal
@@ -68,7 +71,7 @@ func (t *targetJournal) append(ctx context.Context, entries []Entry, complete bo
 	m.Complete = complete
 	header := t.journal.markLine(m, entries[len(entries)-1].Index)
 	t.lines.noteMark(header)
-	return true, lifecycle.WatchCall(ctx, "journal in the backup", func() error {
+	return true, lifecycle.WatchCall(ctx, TargetWriter, func() error {
 		return t.stored.Append(append(EncodeLine(header), text...))
 	})
 }

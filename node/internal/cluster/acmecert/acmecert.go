@@ -65,7 +65,7 @@ func (m *Manager) Job() lifecycle.Job {
 	}
 }
 
-// Check is one round of Run. It fetches the renewal information and orders a certificate, each only if that is due and
+// Check is one run of Job. It fetches the renewal information and orders a certificate, each only if that is due and
 // no backoff prevents it. It reports whether a certificate was due, and why an attempt to get one failed.
 func (m *Manager) Check(ctx context.Context) (due bool, err error) {
 	m.Load() // start serving any certificate from another node before waiting for the CA
@@ -213,10 +213,13 @@ func (m *Manager) LastError() string {
 	}
 
 	var last attemptRecord
-	_ = m.Cluster.Ledger.View(func(tx *replication.Tx) error { // ledger errors are reported elsewhere
+	err := m.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		_, err := records.Get(tx, m.ledgerKey(attemptPrefix), &last)
 		return err
 	})
+	if err != nil {
+		return "read the result of the last attempt: " + err.Error()
+	}
 	if last.LastError == "" || !isPending(last.NextAttempt, m.Cluster.Now()) {
 		return last.LastError
 	}

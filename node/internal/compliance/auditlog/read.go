@@ -200,9 +200,12 @@ func (r *segmentReader) readShipped(ctx context.Context, name, signedHead []byte
 		return segment{}, true
 	}
 	// Retention deletes a segment's content, but keeps its head.
-	if head.Segment <= r.expiredThrough && !r.log.hasStoredContent(name) {
-		seg.expired = true
-		return seg, false
+	if head.Segment <= r.expiredThrough {
+		if stored, err := r.log.hasStoredContent(name); err != nil || !stored {
+			seg.Err = err
+			seg.expired = err == nil
+			return seg, false
+		}
 	}
 
 	seg.data, seg.Err = r.log.readShippedSegment(ctx, name)

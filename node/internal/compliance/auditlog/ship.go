@@ -149,12 +149,12 @@ func (l *Log) shipSegment(ctx context.Context, number uint64) error {
 }
 
 // hasStoredContent reports whether the ledger records stored content for a segment.
-func (l *Log) hasStoredContent(name []byte) (found bool) {
-	_ = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+func (l *Log) hasStoredContent(name []byte) (found bool, err error) {
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		_, found = tx.Get(append(slices.Clone(SegmentPrefix), name...))
 		return nil
 	})
-	return found
+	return found, err
 }
 
 // readShippedSegment reads a segment from the block store.
