@@ -43,6 +43,15 @@ type Report struct {
 // that keep working after their sender's account is disabled.
 const currentLevel = 1
 
+// AllMarkUploads reports whether every other full node is known to mark the files that outsiders upload. The releases
+// that do so are those that report a Comparison.
+func (c *Cluster) AllMarkUploads() bool {
+	return !slices.ContainsFunc(c.Members.All(), func(m Member) bool {
+		report, _ := c.Contacts.lastReport(m.ID)
+		return c.isOtherFullNode(m) && report.Comparison == 0
+	})
+}
+
 // OlderMembers returns the names of the members that ran an older release when they last answered.
 func (c *Cluster) OlderMembers() (names []string) {
 	for _, m := range c.Members.All() {

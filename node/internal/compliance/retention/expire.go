@@ -323,22 +323,23 @@ func (r *Retention) deleteExpired(ctx context.Context, periods policy, now time.
 		return err
 	}
 	for _, message := range found.messages {
-		if err := deleteMessage(update, message, now); err != nil {
+		if err := deleteMessage(update, message, periods, now); err != nil {
 			return err
 		}
 	}
 	return dropBlobs(found, now, update)
 }
 
-// deleteMessage deletes a message's original and, in batches, its links. It stops if a legal hold is placed, or if a
-// link has been extended since the scan.
-func deleteMessage(update updateFunc, message expiredMessage, now time.Time) error {
+// deleteMessage deletes a message's original and, in batches, its links. It stops if a legal hold is placed, or if
+// the message has been slimmed or a link extended since the scan.
+func deleteMessage(update updateFunc, message expiredMessage, periods policy, now time.Time) error {
 	done := false
 	for !done {
 		err := update(func(tx *replication.Tx) (err error) {
-			if drive.Held(tx, message.account) || nextBatchIsActive(tx, message.id, now) {
+			exempt, err := isExemptMessage(tx, blobs.MessageKey(message.account, message.id), periods.Slimmed, now)
+			if err != nil || exempt || drive.Held(tx, message.account) || nextBatchIsActive(tx, message.id, now) {
 				done = true
-				return nil
+				return err
 			}
 			if err := blobs.DropMessage(tx, blobs.MessageKey(message.account, message.id)); err != nil {
 				return err

@@ -158,8 +158,7 @@ func (f *Folders) SetOpen(ctx context.Context, caller authtypes.Caller, file str
 	})
 }
 
-// deleteExpiredOpenMarks deletes the expired marks that SetOpen wrote, and also expired editing sessions and locks. It
-// may delete one that is renewed concurrently, but the next renewal recreates it.
+// deleteExpiredOpenMarks deletes the expired marks that SetOpen wrote, and also expired editing sessions and locks.
 func (f *Folders) deleteExpiredOpenMarks(ctx context.Context, now time.Time) error {
 	var keys [][]byte
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
@@ -173,7 +172,7 @@ func (f *Folders) deleteExpiredOpenMarks(ctx context.Context, now time.Time) err
 	for batch := range slices.Chunk(keys, batchSize) {
 		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			for _, key := range batch {
-				tx.Delete(key)
+				drivetree.DeleteIfExpired(tx, key, now)
 			}
 			return nil
 		})

@@ -123,14 +123,25 @@ func (f *Folders) expireAccount(ctx context.Context, id authz.AccountID, maxAge 
 	})
 }
 
-// trashUnchanged moves files to the trash, except those that have changed since they were listed.
+// trashUnchanged moves files to the trash, except those that have changed or become exempt since they were listed.
 func (f *Folders) trashUnchanged(ctx context.Context, id authz.AccountID, files []drivetree.Entry, now time.Time) error {
 	for batch := range slices.Chunk(files, batchSize) {
 		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+			maxAge, err := retention.FilePeriod(tx)
+			if err != nil || maxAge == 0 || drive.Held(tx, id) {
+				return err
+			}
 			for _, e := range batch {
 				current, err := drivetree.Find(tx, id, e.ID)
 				if err != nil || !current.Changed.Equal(e.Changed) {
 					continue // modified or deleted since the scan
+				}
+				newest, err := drive.VersionByNumber(tx, e.ID, current.Version)
+				if err != nil {
+					return err
+				}
+				if newest.Name != "" || now.Sub(e.Changed) < maxAge {
+					continue
 				}
 				if _, err := drive.Trash(tx, id, e.ID, drivetree.Actor{Account: id, At: now}); err != nil {
 					return err

@@ -1,6 +1,7 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -156,11 +157,9 @@ func (f *Folders) Maintain(ctx context.Context) error {
 		return err
 	}
 	var drives []authz.AccountID
-	var retention time.Duration
-	err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		drives = drivetree.Drives(tx)
-		retention, err = trashRetention(tx)
-		return err
+		return nil
 	})
 	if err != nil {
 		return err
@@ -168,7 +167,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 	err = errors.Join(
 		f.syncAllGroupMembers(ctx),
 		f.dropUploads(ctx, now),
-		f.deleteAbandonedFolders(ctx, now, retention),
+		f.deleteAbandonedFolders(ctx, now),
 		f.markOldUploads(ctx, now),
 		f.pruneVersions(ctx, now),
 		f.expire(ctx, now),
@@ -184,7 +183,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 			break
 		}
 		lifecycle.Progress(ctx)
-		trashErr := f.emptyTrash(ctx, d, now.Add(-retention))
+		trashErr := f.emptyTrash(ctx, d, now)
 		pruneErr := f.pruneChanges(ctx, d, now.Add(-ChangeRetention))
 		if err == nil { // keep the first error
 			err = trashErr
@@ -200,22 +199,32 @@ func (f *Folders) Maintain(ctx context.Context) error {
 }
 
 func (f *Folders) pruneChanges(ctx context.Context, owner authz.AccountID, before time.Time) error {
+	// Even an Update that writes nothing waits for a quorum, and most drives have nothing to prune.
+	var due bool
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		due, err = drivetree.HasChangesBefore(tx, owner, before)
+		return err
+	})
+	if err != nil || !due {
+		return err
+	}
 	return paging.UpdateUntilDone(ctx, f.Cluster.Ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 		return drivetree.PruneChanges(tx, owner, before, batchSize)
 	})
 }
 
 // deleteAbandonedFolders deletes the shared folders that have had no members for the trash's retention period.
-func (f *Folders) deleteAbandonedFolders(ctx context.Context, now time.Time, retention time.Duration) error {
+func (f *Folders) deleteAbandonedFolders(ctx context.Context, now time.Time) error {
 	var abandoned []drivetree.SharedFolder
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for s, err := range drivetree.SharedFolders(tx) {
 			if err != nil {
 				return err
 			}
-			lastMemberLeft := s.AbandonedAt
-			if lastMemberLeft.IsZero() || now.Sub(lastMemberLeft) <= retention || drive.Held(tx, s.Drive) {
+			if err := checkAbandoned(tx, s.Drive, now); errors.Is(err, errNotAbandoned) {
 				continue
+			} else if err != nil {
+				return err
 			}
 			exempt, err := hasExemptFile(tx, s.Drive, now)
 			if err != nil {
@@ -232,11 +241,35 @@ func (f *Folders) deleteAbandonedFolders(ctx context.Context, now time.Time, ret
 	}
 
 	for _, s := range abandoned {
-		const reason = "nobody has it"
-		dropRecord := func(tx *replication.Tx) error { return drivetree.DropShared(tx, s.Drive) }
-		if err := blobs.DeleteDrive(ctx, f.Cluster.Ledger, s.Drive, now, reason, dropRecord); err != nil {
+		if err := f.deleteIfAbandoned(ctx, s.Drive, now); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+var errNotAbandoned = errors.New("the shared folder is not due for deletion")
+
+func checkAbandoned(tx *replication.Tx, id authz.AccountID, now time.Time) error {
+	folder, folderErr := drivetree.LoadShared(tx, id)
+	retention, err := trashRetention(tx)
+	if err := cmp.Or(folderErr, err); err != nil {
+		return err
+	}
+	if folder.AbandonedAt.IsZero() || now.Sub(folder.AbandonedAt) <= retention || drive.Held(tx, id) {
+		return errNotAbandoned
+	}
+	return nil
+}
+
+// deleteIfAbandoned deletes a shared folder. It stops as soon as the folder gains a member or must be kept longer.
+func (f *Folders) deleteIfAbandoned(ctx context.Context, id authz.AccountID, now time.Time) error {
+	const reason = "nobody has it"
+	check := func(tx *replication.Tx) error { return checkAbandoned(tx, id, now) }
+	dropRecord := func(tx *replication.Tx) error { return drivetree.DropShared(tx, id) }
+	err := blobs.DeleteDriveIf(ctx, f.Cluster.Ledger, id, now, reason, check, dropRecord)
+	if errors.Is(err, errNotAbandoned) || errors.Is(err, drivetree.ErrNotFound) {
+		return nil
+	}
+	return err
 }

@@ -91,10 +91,13 @@ func withReceivers(tx authz.Reader, entries []drivetree.Entry) (_ []drivetree.En
 	return entries, nil
 }
 
-// markOldUploads marks the files that older releases received, once a day. Until then, they are recognised by their file
-// request, whose record is deleted with its owner's account or after a retention period.
+// markOldUploads marks the files that older releases received: once after a start, and daily while such a release may
+// be running. Until then, they are recognised by their file request, whose record is deleted with its owner's account
+// or after a retention period.
 func (f *Folders) markOldUploads(ctx context.Context, now time.Time) error {
-	if now.Sub(f.lastUploadScan) < 24*time.Hour {
+	upgraded := f.Cluster.AllMarkUploads()
+	f.uploadsMarked = f.uploadsMarked && upgraded
+	if f.uploadsMarked || now.Sub(f.lastUploadScan) < 24*time.Hour {
 		return nil
 	}
 	var receivers map[authz.FileID]authz.FileID
@@ -124,6 +127,7 @@ func (f *Folders) markOldUploads(ctx context.Context, now time.Time) error {
 		}
 	}
 	f.lastUploadScan = now
+	f.uploadsMarked = upgraded
 	return nil
 }
 

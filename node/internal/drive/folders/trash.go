@@ -23,9 +23,8 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// emptyTrash permanently deletes the entries that were moved to a drive's trash before the given time.
-func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, before time.Time) error {
-	now := f.Cluster.Now()
+// emptyTrash permanently deletes the entries that have been in a drive's trash for the retention period.
+func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, now time.Time) error {
 	kept := map[authz.FileID]bool{} // for slimmed messages
 	for {
 		var old []drivetree.Entry
@@ -33,7 +32,11 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, befor
 			if drive.Held(tx, driveID) {
 				return nil // the drive is under a legal hold
 			}
-			for e, err := range drivetree.TrashedBefore(tx, driveID, before) {
+			retention, err := trashRetention(tx)
+			if err != nil {
+				return err
+			}
+			for e, err := range drivetree.TrashedBefore(tx, driveID, now.Add(-retention)) {
 				if err != nil {
 					return err
 				}
@@ -58,16 +61,16 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, befor
 			return err
 		}
 
-		if err := f.purgeExpired(ctx, driveID, old); err != nil {
+		if err := f.purgeExpired(ctx, driveID, old, now); err != nil {
 			return err
 		}
 	}
 }
 
-// purgeExpired permanently deletes entries of a drive's trash, except those that are restored meanwhile.
-func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, entries []drivetree.Entry) error {
+// purgeExpired permanently deletes entries of a drive's trash, except those that are no longer expired.
+func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, entries []drivetree.Entry, now time.Time) error {
 	const deletedBy = "trash"
-	system := operator.Operator{Cluster: f.Cluster}
+	system := purger{Operator: operator.Operator{Cluster: f.Cluster}, expiredAt: now}
 	var files []authz.FileID
 	for _, e := range entries {
 		if !e.Folder {
@@ -120,7 +123,7 @@ func (f *Folders) purgeIf(ctx context.Context, caller authtypes.Caller, id strin
 	if e.Drive != caller.Account {
 		deletedBy = "a manager of its shared folder"
 	}
-	err = f.purge(ctx, updater, e, deletedBy, check)
+	err = f.purge(ctx, purger{Operator: updater}, e, deletedBy, check)
 	return records.WithHint(err)
 }
 
@@ -154,9 +157,15 @@ func findPurgeable(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (d
 // errRestored means that an entry was restored from the trash while it was being permanently deleted.
 var errRestored = errkind.Invalidf("the entry is no longer in the trash")
 
+// A purger permanently deletes entries from the trash.
+type purger struct {
+	operator.Operator
+	expiredAt time.Time // if set, it may delete only the entries whose retention period has ended by then
+}
+
 // checkStillTrashed fails unless the operator is still logged in and the entry is in the trash. It returns
 // drive.ErrNoFile if the entry has been deleted already.
-func checkStillTrashed(tx *replication.Tx, by operator.Operator, id authz.FileID) error {
+func checkStillTrashed(tx *replication.Tx, by purger, id authz.FileID) error {
 	if err := by.Session.Check(tx); err != nil {
 		return err
 	}
@@ -165,6 +174,17 @@ func checkStillTrashed(tx *replication.Tx, by operator.Operator, id authz.FileID
 	case errors.Is(err, drivetree.ErrNotFound):
 		return drive.ErrNoFile
 	case err == nil && live:
+		return errRestored
+	case err != nil || by.expiredAt.IsZero():
+		return err
+	}
+
+	retention, err := trashRetention(tx)
+	if err != nil {
+		return err
+	}
+	expired, err := drivetree.WasTrashedBefore(tx, id, by.expiredAt.Add(-retention))
+	if err == nil && !expired { // it was restored and deleted again, or the period was extended
 		return errRestored
 	}
 	return err
@@ -175,7 +195,7 @@ const purgeBatchSize = 1000
 
 // purge permanently deletes an entry in the trash and its descendants. Repeating an interrupted call resumes it. It
 // checks each batch, because more files may arrive in the trash meanwhile.
-func (f *Folders) purge(ctx context.Context, by operator.Operator, e drivetree.Entry, deletedBy string, check purgeCheck) error {
+func (f *Folders) purge(ctx context.Context, by purger, e drivetree.Entry, deletedBy string, check purgeCheck) error {
 	for complete := false; !complete; {
 		var files, folders []authz.FileID
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -203,7 +223,7 @@ func (f *Folders) purge(ctx context.Context, by operator.Operator, e drivetree.E
 // purgeFolders permanently deletes folders without files, listed deepest first. It stops after one that is not done,
 // which its parent must outlast.
 func (f *Folders) purgeFolders(
-	ctx context.Context, by operator.Operator, owner authz.AccountID, folders []authz.FileID,
+	ctx context.Context, by purger, owner authz.AccountID, folders []authz.FileID,
 ) (done bool, err error) {
 	event := by.NewEvent(adminlog.FileDeleted)
 	unfinished := len(folders) // index of the first folder that is not done
@@ -229,7 +249,7 @@ func (f *Folders) purgeFolders(
 
 // purgeFiles permanently deletes files in a drive's trash.
 func (f *Folders) purgeFiles(
-	ctx context.Context, by operator.Operator, owner authz.AccountID, files []authz.FileID, deletedBy string,
+	ctx context.Context, by purger, owner authz.AccountID, files []authz.FileID, deletedBy string,
 ) error {
 	event, now := by.NewEvent(adminlog.FileDeleted), f.Cluster.Now()
 	return blobs.DeleteEach(ctx, f.Cluster.Ledger, files, func(tx *replication.Tx, id authz.FileID) error {

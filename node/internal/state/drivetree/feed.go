@@ -231,6 +231,17 @@ func lastPrunedKey(drive authz.AccountID) []byte {
 	return append(slices.Clone(lastPrunedKeys), drive...)
 }
 
+// HasChangesBefore reports whether PruneChanges would delete anything.
+func HasChangesBefore(tx authz.Reader, drive authz.AccountID, before time.Time) (bool, error) {
+	prefix := drivePrefix(changeKeys, drive)
+	for _, data := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		var oldest record
+		err := replication.Unmarshal(data, &oldest)
+		return oldest.At.Before(before), err
+	}
+	return false, nil
+}
+
 // PruneChanges deletes up to limit changes of a drive from before the given time, and reports whether more may remain.
 func PruneChanges(tx authz.ReadWriter, drive authz.AccountID, before time.Time, limit int) (more bool, err error) {
 	prefix := drivePrefix(changeKeys, drive)

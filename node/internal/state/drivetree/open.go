@@ -66,3 +66,10 @@ func ExpiredKeys(tx authz.Reader, now time.Time) (keys [][]byte) {
 	}
 	return keys
 }
+
+// DeleteIfExpired deletes a key from ExpiredKeys, unless it has been written again.
+func DeleteIfExpired(tx authz.ReadWriter, key []byte, now time.Time) {
+	if value, _ := tx.Get(key); !unexpired(value, now) {
+		tx.Delete(key)
+	}
+}

@@ -203,6 +203,20 @@ func CollectSubtree(tx authz.Reader, e Entry, limit int) (files, folders []authz
 	return files, folders, true, nil
 }
 
+// WasTrashedBefore reports whether TrashedBefore yields an entry in the trash, or one of its ancestors.
+func WasTrashedBefore(tx authz.Reader, id authz.FileID, before time.Time) (bool, error) {
+	for {
+		loc, err := loadLocation(tx, id)
+		if err != nil {
+			return false, err
+		}
+		id = authz.FileID(loc.Parent)
+		if id == Trash {
+			return loc.Folded >= trashName(before, ""), nil
+		}
+	}
+}
+
 // TrashedBefore yields the entries that were moved to the trash before the given time.
 func TrashedBefore(tx authz.Reader, drive authz.AccountID, before time.Time) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {

@@ -33,6 +33,21 @@ type Updater interface {
 	Update(ctx context.Context, fn func(tx *replication.Tx) error) error
 }
 
+// A checkedUpdater is an Updater that first checks that the reason for a deletion still applies.
+type checkedUpdater struct {
+	ledger *replication.DB
+	check  func(*replication.Tx) error
+}
+
+func (u checkedUpdater) Update(ctx context.Context, fn func(*replication.Tx) error) error {
+	return u.ledger.Update(ctx, func(tx *replication.Tx) error {
+		if err := u.check(tx); err != nil {
+			return err
+		}
+		return fn(tx)
+	})
+}
+
 // DeleteFile permanently deletes a file of an account, and records event in the same transaction.
 func (svc *Service) DeleteFile(
 	ctx context.Context, updater Updater, event adminlog.Event, account authz.AccountID, id authz.FileID, deletedBy string,
@@ -170,23 +185,32 @@ func DeleteDrive(
 	deletedBy string,
 	onEmpty func(tx *replication.Tx) error,
 ) error {
+	return DeleteDriveIf(ctx, ledger, owner, at, deletedBy, func(*replication.Tx) error { return nil }, onEmpty)
+}
+
+// DeleteDriveIf is like DeleteDrive, but calls check in each transaction that deletes entries, and stops if it fails.
+func DeleteDriveIf(
+	ctx context.Context, ledger *replication.DB, owner authz.AccountID, at time.Time, deletedBy string,
+	check, onEmpty func(tx *replication.Tx) error,
+) error {
+	checked := checkedUpdater{ledger, check}
 	for {
 		files, err := nextFiles(ledger, owner)
 		if err != nil {
 			return err
 		}
-		if err := deleteDriveFiles(ctx, ledger, owner, files, at, deletedBy); err != nil {
+		if err := deleteDriveFiles(ctx, checked, owner, files, at, deletedBy); err != nil {
 			return fmt.Errorf("delete files of %s: %w", owner, err)
 		}
 		if len(files) > 0 {
 			continue
 		}
 
-		if err := deleteFolders(ctx, ledger, owner); err != nil {
+		if err := deleteFolders(ctx, checked, owner); err != nil {
 			return err
 		}
 
-		err = ledger.Update(ctx, func(tx *replication.Tx) error {
+		err = checked.Update(ctx, func(tx *replication.Tx) error {
 			for range drive.Files(tx, owner) { // a file was added meanwhile
 				return errFilesLeft
 			}
@@ -203,10 +227,10 @@ var errFilesLeft = errors.New("the drive still has files")
 
 // deleteDriveFiles permanently deletes files, unless their drive is under a legal hold.
 func deleteDriveFiles(
-	ctx context.Context, ledger *replication.DB, owner authz.AccountID, files []authz.FileID, at time.Time, deletedBy string,
+	ctx context.Context, checked checkedUpdater, owner authz.AccountID, files []authz.FileID, at time.Time, deletedBy string,
 ) error {
-	return DeleteEach(ctx, ledger, files, func(tx *replication.Tx, file authz.FileID) error {
-		if err := drive.CheckNotHeld(tx, owner); err != nil {
+	return DeleteEach(ctx, checked.ledger, files, func(tx *replication.Tx, file authz.FileID) error {
+		if err := cmp.Or(checked.check(tx), drive.CheckNotHeld(tx, owner)); err != nil {
 			return err
 		}
 		_, err := drive.Delete(tx, owner, file, at, deletedBy)
@@ -222,7 +246,7 @@ func deleteDriveFiles(
 }
 
 // deleteFolders deletes a drive's folders and change records in batches.
-func deleteFolders(ctx context.Context, ledger *replication.DB, owner authz.AccountID) error {
+func deleteFolders(ctx context.Context, ledger Updater, owner authz.AccountID) error {
 	err := paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 		return drivetree.Erase(tx, owner, folderBatchSize), nil
 	})
@@ -311,8 +335,15 @@ func DropUploads(
 	}
 
 	for _, upload := range expiredUploads {
-		err := DropUpload(ctx, ledger, ledger, upload.Account, upload.ID)
-		if err != nil && !errors.Is(err, drive.ErrNoFile) { // ErrNoFile means that it was dropped concurrently
+		stillExpired := func(tx *replication.Tx) error {
+			current, err := drive.LoadIncoming(tx, upload.Account, upload.ID)
+			if err == nil && !expired(current) {
+				return drive.ErrNoFile
+			}
+			return err
+		}
+		err := DropUpload(ctx, checkedUpdater{ledger, stillExpired}, ledger, upload.Account, upload.ID)
+		if err != nil && !errors.Is(err, drive.ErrNoFile) { // ErrNoFile means that it was dropped or resumed concurrently
 			return err
 		}
 	}
