@@ -32,7 +32,7 @@ func (n *Node) openMail() error {
 	n.mailboxes.SendLimiter = mailbox.NewSendLimiter(n.mailboxes)
 	n.lifecycle.Start("allowance", n.mailboxes.RunSendLimiter)
 	n.mailboxes.ServeRelays()
-	n.lifecycle.Start("system mail", n.mailboxes.RunRetests)
+	n.lifecycle.StartJob(n.mailboxes.RetestJob())
 	n.links.OpenPublisher()
 	n.logMailProblems()
 

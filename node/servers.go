@@ -111,7 +111,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		listeners = append(listeners, f.listener)
 	}
 
-	n.lifecycle.Start("link notifications", n.links.RunNotices)
+	n.lifecycle.StartJob(n.links.NoticeJob())
 	authErr := n.openAuthenticator()
 	mailErr := n.openMail()
 	if err := errors.Join(authErr, mailErr); err != nil {

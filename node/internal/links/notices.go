@@ -91,18 +91,13 @@ func (l *Links) RecordUpload(tx *replication.Tx, id authz.GrantID, file authz.Fi
 	return nil
 }
 
-// RunNotices sends the notices that are due while this node is the leader, until ctx is done.
-func (l *Links) RunNotices(ctx context.Context) error {
-	for lifecycle.Tick(ctx, noticeInterval) {
-		if l.Cluster.Ledger.Status().Leader != l.Cluster.Identity.ID {
-			continue
-		}
-		err := errors.Join(l.sendDueNotices(ctx), l.notifyOfLostLinks(ctx))
-		if err != nil && ctx.Err() == nil {
-			l.Cluster.Log.WarnContext(ctx, "sending link notifications failed", "err", err)
-		}
+// NoticeJob sends the notices that are due.
+func (l *Links) NoticeJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "link notifications", Every: noticeInterval, Aligned: true, LeaderOnly: true,
+		Failure: "sending link notifications failed",
+		Run:     func(ctx context.Context) error { return errors.Join(l.sendDueNotices(ctx), l.notifyOfLostLinks(ctx)) },
 	}
-	return nil
 }
 
 func (l *Links) sendDueNotices(ctx context.Context) error {
@@ -121,6 +116,7 @@ func (l *Links) sendDueNotices(ctx context.Context) error {
 		return nil
 	})
 	for key, n := range due {
+		lifecycle.Progress(ctx)
 		err = errors.Join(err, l.deliverNotice(ctx, []byte(key), n, now))
 	}
 	return err

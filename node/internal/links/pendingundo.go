@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -31,19 +32,19 @@ func (l *Links) OpenPublisher() {
 	l.quotes = make(chan mailhooks.Quote, maxQueuedQuotes)
 	l.Lifecycle.Start("quoted links", l.runQuotes)
 	l.hasPendingUndo.Store(true) // an earlier run may have left some
-	l.Lifecycle.Start("unsent links", func(ctx context.Context) error {
-		for lifecycle.Tick(ctx, pendingUndoInterval) {
+	l.Lifecycle.StartJob(lifecycle.Job{
+		Name: "unsent links", Every: pendingUndoInterval, Aligned: true,
+		Failure: "cannot undo the grant of an unsent message", Level: slog.LevelError,
+		Run: func(ctx context.Context) error {
 			if !l.hasPendingUndo.Swap(false) {
-				continue
+				return nil
 			}
-			err := l.undoPending(ctx)
-			if lacksQuorum(err) {
-				l.hasPendingUndo.Store(true)
-			} else if err != nil && ctx.Err() == nil {
-				l.Cluster.Log.ErrorContext(ctx, "cannot undo the grant of an unsent message", "err", err)
+			if err := l.undoPending(ctx); !lacksQuorum(err) {
+				return err
 			}
-		}
-		return nil
+			l.hasPendingUndo.Store(true)
+			return nil
+		},
 	})
 }
 

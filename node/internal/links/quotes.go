@@ -61,9 +61,12 @@ func (l *Links) runQuotes(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case message := <-l.quotes:
-			err := l.NoticeQuotes(ctx, message)
+			notice := func() error {
+				return lifecycle.Contain(ctx, l.Cluster.Log, "quoted links", func() error { return l.NoticeQuotes(ctx, message) })
+			}
+			err := notice()
 			for lacksQuorum(err) && lifecycle.Sleep(ctx, quoteRetryInterval) {
-				err = l.NoticeQuotes(ctx, message)
+				err = notice()
 			}
 			if err != nil && ctx.Err() == nil {
 				l.Cluster.Log.WarnContext(ctx, "sending a notice about a quoted link failed", "err", err)

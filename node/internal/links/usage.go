@@ -3,6 +3,7 @@ package links
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -79,37 +80,41 @@ func (u *usageBuffer) take(n int) map[usedFile][]authz.Use {
 
 // RunUsageFlusher writes pending usage counts periodically until ctx is done, and then one last time.
 func (l *Links) RunUsageFlusher(ctx context.Context) error {
-	for lifecycle.Tick(ctx, usageFlushInterval) {
-		l.flushUsage(ctx)
-	}
+	l.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "link usage", Every: usageFlushInterval, Aligned: true,
+		Failure: "writing link usage failed; retrying", Level: slog.LevelInfo,
+		Run: l.flushUsage,
+	})
 
 	flushCtx, release := l.Lifecycle.UntilAbandoned(context.WithoutCancel(ctx))
 	defer release()
 	flushCtx, cancel := context.WithTimeout(flushCtx, usageFlushInterval)
 	defer cancel()
-	l.flushUsage(flushCtx)
+	if err := l.flushUsage(flushCtx); err != nil {
+		l.Cluster.Log.InfoContext(ctx, "writing link usage failed", "err", err)
+	}
 	return nil
 }
 
 // flushUsage writes all pending counts. After a failure, it keeps the batch for the next call.
-func (l *Links) flushUsage(ctx context.Context) {
+func (l *Links) flushUsage(ctx context.Context) error {
 	for {
 		batch := l.uses.unconfirmed
 		if batch == nil {
 			batch = &usageBatch{records.NewBatch(l.Cluster.Identity.ID, "usage"), l.uses.take(usageBatchSize)}
 		}
 		if len(batch.uses) == 0 {
-			return
+			return nil
 		}
 
 		now := l.Cluster.Now()
 		err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return batch.write(tx, now) })
 		if err != nil {
-			l.Cluster.Log.InfoContext(ctx, "writing link usage failed; retrying", "links", len(batch.uses), "err", err)
 			l.uses.keep(batch, err)
-			return
+			return err
 		}
 		l.uses.unconfirmed = nil
+		lifecycle.Progress(ctx)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -148,25 +149,30 @@ func counterOf(tx authz.Reader, key []byte) int64 {
 
 // RunSendLimiter flushes the send counts periodically until ctx ends, and then once more.
 func (m *Mailboxes) RunSendLimiter(ctx context.Context) error {
-	for lifecycle.Tick(ctx, flushInterval) {
-		m.flushSendCounts(ctx)
+	m.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "send counts", Every: flushInterval, Aligned: true,
+		Failure: "cannot write send counts yet", Level: slog.LevelInfo,
+		Run: m.flushSendCounts,
+	})
+	if err := m.flushSendCounts(ctx); err != nil {
+		m.Cluster.Log.InfoContext(ctx, "cannot write send counts", "err", err)
 	}
-	m.flushSendCounts(ctx)
 	return nil
 }
 
-// flushSendCounts flushes once and logs unexpected errors. It works even after ctx has ended, until the node stops
+// flushSendCounts flushes once and returns unexpected errors. It works even after ctx has ended, until the node stops
 // waiting for a graceful shutdown.
-func (m *Mailboxes) flushSendCounts(ctx context.Context) {
+func (m *Mailboxes) flushSendCounts(ctx context.Context) error {
 	writeCtx, stop := m.Lifecycle.UntilAbandoned(context.WithoutCancel(ctx))
 	defer stop()
 	writeCtx, cancel := context.WithTimeout(writeCtx, flushInterval)
 	defer cancel()
 
 	err := m.SendLimiter.Flush(writeCtx)
-	if err != nil && writeCtx.Err() == nil && !errors.Is(err, replication.ErrNoQuorum) {
-		m.Cluster.Log.InfoContext(ctx, "cannot write send counts yet", "err", err)
+	if writeCtx.Err() != nil || errors.Is(err, replication.ErrNoQuorum) {
+		return nil
 	}
+	return err
 }
 
 type sendBatch struct {

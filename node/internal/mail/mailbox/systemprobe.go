@@ -107,14 +107,12 @@ func (m *Mailboxes) scheduleRetest(route systemRoute, to authz.Address, sendErr 
 	}
 }
 
-// RunRetests calls RetestRoutes until ctx is done.
-func (m *Mailboxes) RunRetests(ctx context.Context) error {
-	for lifecycle.Tick(ctx, probeLifetime) {
-		if err := m.RetestRoutes(ctx); err != nil {
-			m.Cluster.Log.WarnContext(ctx, "testing the routes for system mail failed", "err", err)
-		}
+// RetestJob calls RetestRoutes periodically.
+func (m *Mailboxes) RetestJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "system mail", Every: probeLifetime, Aligned: true, Failure: "testing the routes for system mail failed",
+		Run: m.RetestRoutes,
 	}
-	return nil
 }
 
 // RetestRoutes clears the failures of routes that work again, so that a short outage is not reported for days.

@@ -66,7 +66,8 @@ func (o *Outbox) Run(ctx context.Context) error {
 	o.lifecycle.RunJob(ctx, lifecycle.Job{
 		Name: "outbox", AtStart: true, Every: o.pollInterval(), Wake: o.wakeup,
 		Failure: "cannot read the outbox", Level: slog.LevelError,
-		Run: dispatch,
+		Critical: true, // the entries that dueTasks has reserved would never be sent
+		Run:      dispatch,
 	})
 	return nil
 }
