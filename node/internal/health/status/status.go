@@ -409,13 +409,16 @@ func (r *Reporter) warnServices(s apitypes.Status, warn warnFunc) {
 	if warning := r.Config.Certificate(); warning != "" {
 		warn("%s", warning)
 	}
-	_ = r.Cluster.Ledger.View(func(tx *replication.Tx) error { // the health checks report an error
+	err := r.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		failure, err := r.Mailboxes.Failure(tx)
 		if failure != "" {
 			warn("%s; %s", failure, mailbox.SystemSenderHint)
 		}
 		return err
 	})
+	if err != nil {
+		warn("cannot read the state of system mail: %v", err)
+	}
 	if problem := r.Blobs.Scanner.Warning(); problem != "" {
 		warn("%s", problem)
 	}
@@ -432,11 +435,11 @@ func (r *Reporter) warnServices(s apitypes.Status, warn warnFunc) {
 }
 
 func (r *Reporter) keyExportOutdated() (old bool) {
-	_ = r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) { // Status has already reported any read error
+	err := r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		old, err = backups.KeysFileOutdated(tx)
 		return err
 	})
-	return old
+	return old && err == nil // Status has already reported any read error
 }
 
 // ledgerWarning describes a problem with the local ledger, or returns "".
