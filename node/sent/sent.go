@@ -127,7 +127,7 @@ type link struct {
 
 // CanResend reports whether to offer sending the link's files as attachments. That page makes the actual decision.
 func (l link) CanResend() bool {
-	wasMailed := l.Writer == "" && len(l.To) > 0 && (l.MessageID != "" || l.Subject != "" || l.Original)
+	wasMailed := l.Writer == "" && l.ForwardedBy == "" && len(l.To) > 0 && (l.MessageID != "" || l.Subject != "" || l.Original)
 	cannotAttach := func(f api.LinkFile) bool { return f.Folder || f.Revoked || f.Unavailable != "" }
 	return wasMailed && l.Revoked == nil && !slices.ContainsFunc(l.Files, cannotAttach)
 }

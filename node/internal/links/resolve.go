@@ -144,6 +144,10 @@ func (l *Links) FileAndLink(ctx context.Context, text string) (id authz.FileID, 
 // IsOwnLink reports whether a URL points to this cluster's files server, or to a partner's, and has a token that the
 // cluster signed. The link need not still be active.
 func (l *Links) IsOwnLink(link string) bool {
+	// Every URL in outgoing mail comes here, so rule out most of them without parsing.
+	if !strings.Contains(link, "/a/") && !strings.Contains(link, "/m/") && !strings.Contains(link, "/u/") {
+		return false
+	}
 	u, err := url.Parse(link)
 	origins, _ := l.Cluster.PublicNames()
 	sameHost := func(origin *url.URL) bool { return strings.EqualFold(u.Host, origin.Host) }

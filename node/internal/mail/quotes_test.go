@@ -155,6 +155,7 @@ func TestSenderPassesOnAQuotedLink(t *testing.T) {
 	}
 	sent := nodetest.AcceptInvitation(t, c.node, annAddress).Open("/links").Page
 	nodetest.WantEqual(t, "links with the subject", strings.Count(sent, ">Second quarter<"), 2)
+	nodetest.WantEqual(t, "messages that can be sent again", strings.Count(sent, "/resend"), 1)
 	c.revoke(api.RevokeRequest{Link: listed[i].Link})
 	c.confirm(page, patAddress) // this must not undo the owner's decision
 	wantLinkClosed(t, tab)
