@@ -24,6 +24,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/internal/base/syslimits"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/accounts"
@@ -387,8 +388,9 @@ func (n *Node) openIdentity(ctx context.Context) error {
 	n.cluster.Keys = keyring.NewRing(n.cluster.File.Cluster, n.cluster.Identity)
 	n.cluster.SigningKeys = authz.NewKeyring()
 
-	n.cluster.Cache = pebble.NewCache(int64(n.cfg.Store.Cache))
-	n.lifecycle.AddCloser("cache", lifecycle.CloseFunc(func() error { n.cluster.Cache.Unref(); return nil }))
+	cache := pebble.NewCache(int64(n.cfg.Store.Cache))
+	n.cluster.Cache = pebbleutil.WrapCache(cache)
+	n.lifecycle.AddCloser("cache", lifecycle.CloseFunc(func() error { cache.Unref(); return nil }))
 	return nil
 }
 
@@ -453,7 +455,7 @@ func (n *Node) openLedger(ctx context.Context) (err error) {
 	c := replication.Config{
 		Dir:       n.cluster.FS.PathJoin(n.cfg.Dir, datadir.Ledger),
 		FS:        n.cluster.FS,
-		Cache:     n.cluster.Cache,
+		Cache:     pebbleutil.UnwrapCache(n.cluster.Cache),
 		ID:        n.cluster.Identity.ID,
 		Site:      n.cluster.Site(),
 		Lane:      n.cluster.Net.Ledger().For(dht.Member), // the control network, for full nodes only
@@ -507,7 +509,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	n.blobs.Store, err = store.Open(ctx, store.Config{
 		Dir:      n.cluster.FS.PathJoin(n.cfg.Dir, datadir.Store),
 		FS:       n.cluster.FS,
-		Cache:    n.cluster.Cache,
+		Cache:    pebbleutil.UnwrapCache(n.cluster.Cache),
 		Reserve:  int64(n.cfg.Store.Reserve),
 		Free:     n.spaceForReplicas,
 		Logger:   n.cluster.Log,

@@ -15,6 +15,7 @@ func TestServicesHideLargeGenericTypes(t *testing.T) {
 	importer := compiledPackage(t, "node/internal/components")
 	for method, user := range map[string]string{ // how the names of compiled methods begin, and a package that has them
 		"pebble/v2/internal/manifest.(*btree[": "replication",
+		"cockroachdb/swiss.(*Map[":             "replication",
 		"gammazero/deque.(*Deque[":             "replication/copies/internal/bitswap",
 		"simplelru.(*LRU[":                     "node/internal/storage/blockcache",
 	} {

@@ -7,13 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/pebbleutil"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/replication"
@@ -28,7 +28,7 @@ type Cluster struct {
 	Lifecycle    *lifecycle.Group
 	Log          *slog.Logger
 	FS           vfs.FS
-	Cache        *pebble.Cache    // shared by the ledger and the block index
+	Cache        pebbleutil.Cache // shared by the ledger and the block index
 	MachineClock func() time.Time // the uncorrected system time; most code uses Clock
 	Started      time.Time
 
