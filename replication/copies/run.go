@@ -238,12 +238,15 @@ func (c *Copies) isLongOffline(id peer.ID) bool {
 
 // ledgerIndex returns the local ledger's applied index, or 0 if it is unknown.
 func (c *Copies) ledgerIndex() (index uint64) {
-	_ = c.db.View(func(tx scanner) error { // on error, index 0 forces a check of the table
+	err := c.db.View(func(tx scanner) error {
 		if indexed, ok := tx.(indexedTx); ok {
 			index = indexed.Index()
 		}
 		return nil
 	})
+	if err != nil {
+		return 0 // forces a check of the table
+	}
 	return index
 }
 

@@ -147,7 +147,7 @@ func (l *Links) describeLink(e *audit.Event, r linktypes.Request) {
 	}
 
 	e.Grant = claims.Grant[:]
-	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	l.AuditLog.AddDetails(func(tx *replication.Tx) error {
 		g, err := authz.LoadGrant(tx, claims.Grant)
 		if err != nil {
 			return err
@@ -170,5 +170,4 @@ func (l *Links) describeLink(e *audit.Event, r linktypes.Request) {
 		}
 		return nil
 	})
-	l.AuditLog.WarnIfIncomplete(e, err)
 }

@@ -37,7 +37,7 @@ type Rollback struct {
 	Origin     time.Time `cbor:"1,keyasint,omitzero"` // the last restore from a backup
 	Until      time.Time `cbor:"2,keyasint,omitzero"` // the end of the abandoned journal
 	UntilIndex uint64    `cbor:"3,keyasint,omitempty"`
-	Complete   time.Time `cbor:"4,keyasint,omitzero"`   // when it last described the whole ledger, if after the snapshot
+	Complete   time.Time `cbor:"4,keyasint,omitzero"`   // that journal's last full checkpoint after the snapshot, if any
 	Node       string    `cbor:"5,keyasint,omitempty"`  // the node that has a copy of it
 	Journal    string    `cbor:"6,keyasint,omitempty"`  // the path of that copy
 	Damaged    bool      `cbor:"7,keyasint,omitempty"`  // the copy lacks its end

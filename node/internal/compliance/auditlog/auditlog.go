@@ -209,8 +209,8 @@ func (l *Log) ClientTag(a netip.Addr, now time.Time) []byte {
 	return sum[:6]
 }
 
-// addDetails runs a view that completes an event. The event must be recorded even if that fails.
-func (l *Log) addDetails(read func(*replication.Tx) error) {
+// AddDetails runs a view that completes an event. The event must be recorded even if that fails.
+func (l *Log) AddDetails(read func(*replication.Tx) error) {
 	if err := l.Cluster.Ledger.View(read); err != nil && !errors.Is(err, authz.ErrNotFound) {
 		l.Cluster.Log.Warn("cannot read the details of an audit event", "err", err)
 	}
@@ -219,7 +219,7 @@ func (l *Log) addDetails(read func(*replication.Tx) error) {
 // MessageEvent returns an event for a sent message, with its account, grant and files filled in from the ledger.
 func (l *Log) MessageEvent(action string, id authz.SendingID) audit.Event {
 	event := audit.Event{Act: action, Sending: string(id)}
-	l.addDetails(func(tx *replication.Tx) error {
+	l.AddDetails(func(tx *replication.Tx) error {
 		message, err := authz.LoadSending(tx, id)
 		if err != nil {
 			return err
@@ -243,7 +243,7 @@ func (l *Log) MessageEvent(action string, id authz.SendingID) audit.Event {
 // RecordDelivery records the outcome of a message to one recipient who has a separate link.
 func (l *Log) RecordDelivery(action string, id authz.GrantID) {
 	event := audit.Event{Act: action, Grant: id[:]}
-	l.addDetails(func(tx *replication.Tx) error {
+	l.AddDetails(func(tx *replication.Tx) error {
 		grant, err := authz.LoadGrant(tx, id)
 		if err != nil {
 			return err

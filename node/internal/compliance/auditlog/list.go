@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -186,7 +185,7 @@ func (l *Log) Describe(e *audit.Event) apitypes.AuditEvent {
 		out.CID = root.String()
 	}
 
-	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	l.AddDetails(func(tx *replication.Tx) error {
 		out.Address = AddressOf(tx, e.Account)
 		out.ByAddress = AddressOf(tx, e.By)
 		out.AccountName = nameOf(tx, e.Account)
@@ -208,7 +207,6 @@ func (l *Log) Describe(e *audit.Event) apitypes.AuditEvent {
 		}
 		return nil
 	})
-	l.WarnIfIncomplete(e, err)
 	return out
 }
 
@@ -250,11 +248,4 @@ func nameOf(tx authz.Reader, id string) string {
 	}
 	folder, _ := drivetree.LoadShared(tx, authz.AccountID(id))
 	return folder.Name
-}
-
-// WarnIfIncomplete logs an error from reading an event's details. The event is worth having without them.
-func (l *Log) WarnIfIncomplete(e *audit.Event, err error) {
-	if err != nil && !errors.Is(err, authz.ErrNotFound) {
-		l.Cluster.Log.Warn("cannot read the details of an audit event", "event", e.Act, "err", err)
-	}
 }
