@@ -37,6 +37,9 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 	if err := checkLinksOpen(tx); err != nil {
 		return Sharing{}, err
 	}
+	if len(l.Cluster.MembersBefore04()) > 0 { // a revocation at such a node would miss the forward
+		return Sharing{}, ErrCannotForward
+	}
 	g := grantForMailbox(tx, &link.grant, link.quote.Address)
 	if g == nil || g.UploadOnly || link.quote.Derived || len(link.grant.Forwards) >= maxForwards && len(link.To) > 0 {
 		return Sharing{}, ErrCannotForward

@@ -113,6 +113,14 @@ func TestInternalMailIsNotProtectedWhileAnOlderNodeRuns(t *testing.T) {
 	}
 }
 
+func TestFilesAreNotPassedOnWhileAnOlderNodeRuns(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), requireVerification)
+	page := c.noticeURL(c.quote(annAddress, c.sendFile(bobAddress), patAddress))
+	nodetest.PoseAsOlderRelease(t, nodetest.JoinNode(t, c.node, func(*node.Config) {}), c.node)
+	c.confirm(page, patAddress).WantText("You cannot pass on")
+}
+
 func TestLoginOpensOwnAndReceivedLinks(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t, nodetest.New(t), requireVerification)
