@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
@@ -248,7 +249,7 @@ func (f *Folders) deleteAbandonedFolders(ctx context.Context, now time.Time) err
 	return nil
 }
 
-var errNotAbandoned = errors.New("the shared folder is not due for deletion")
+var errNotAbandoned = errkind.Invalidf("the shared folder is not due for deletion")
 
 func checkAbandoned(tx *replication.Tx, id authz.AccountID, now time.Time) error {
 	folder, folderErr := drivetree.LoadShared(tx, id)
