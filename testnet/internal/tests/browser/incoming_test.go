@@ -87,7 +87,7 @@ func TestIncomingAttachmentOpensOnlyForOwner(t *testing.T) {
 	if !slices.Equal(codeMail.To, []string{ann.Address}) {
 		t.Errorf("a code was mailed to %v, want only %s", codeMail.To, ann.Address)
 	}
-	if !bytes.Contains(codeMail.Data, []byte("that bob@example.net sent")) {
+	if !bytes.Contains(codeMail.Data, []byte("from bob@example.net:")) {
 		t.Errorf("the message with the code does not name Bob as the sender:\n%s", codeMail.Data)
 	}
 
