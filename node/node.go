@@ -525,7 +525,7 @@ func (n *Node) openStore(ctx context.Context) (err error) {
 	if err := n.createPackMover(bucket); err != nil {
 		return err
 	}
-	n.lifecycle.StartJob(n.blobs.ReadCache.ShrinkJob())
+	n.lifecycle.Start("read cache", n.blobs.ReadCache.Run)
 	n.lifecycle.Start("store watchdog", func(ctx context.Context) error {
 		select {
 		case err := <-n.blobs.Store.Fatal():

@@ -22,13 +22,14 @@ const cacheShrinkInterval = 2 * time.Second
 type ReadCache struct {
 	Files      *blockcache.Cache
 	rootExists func(cid.Cid) (bool, error)
+	jobs       *lifecycle.Group
 
 	putting sync.RWMutex // held for reading from the check of a root until its block is written
 }
 
 // NewReadCache returns the value for svc.ReadCache.
 func (svc *Service) NewReadCache(config blockcache.Config) *ReadCache {
-	return &ReadCache{Files: blockcache.New(config), rootExists: svc.rootExists}
+	return &ReadCache{Files: blockcache.New(config), rootExists: svc.rootExists, jobs: svc.Lifecycle}
 }
 
 // Get returns a verified block.
@@ -61,10 +62,11 @@ func (c *ReadCache) prune() error {
 	return nil
 }
 
-// ShrinkJob frees disk space when the ledger, spools or other programs need it.
-func (c *ReadCache) ShrinkJob() lifecycle.Job {
-	return lifecycle.Job{Name: "read cache", Every: cacheShrinkInterval, Aligned: true, Run: func(context.Context) error {
+// Run frees disk space when the ledger, spools or other programs need it.
+func (c *ReadCache) Run(ctx context.Context) error {
+	c.jobs.RunJob(ctx, lifecycle.Job{Name: "read cache", Every: cacheShrinkInterval, Aligned: true, Run: func(context.Context) error {
 		c.Files.Shrink()
 		return nil
-	}}
+	}})
+	return nil
 }
