@@ -89,7 +89,7 @@ var outsideRestoreModel = map[string]string{
 func TestRestoreModelIsComplete(t *testing.T) {
 	t.Parallel()
 	covered := operationsUsedIn(t,
-		"internal/backups/restoremodel_ops_test.go", "internal/backups/restoremodel_directory_test.go")
+		"internal/backups/integration/restoremodel_ops_test.go", "internal/backups/integration/restoremodel_directory_test.go")
 	var exempt []string
 	for _, names := range outsideRestoreModel {
 		exempt = append(exempt, strings.Fields(names)...)

@@ -58,10 +58,13 @@ func (a Admin) ImportAccounts(ctx context.Context, r apitypes.ImportRequest) (re
 // ImportFile imports a CSV file for about importTimeout, and reports the work that remains. The progress is derived from
 // the ledger, so any node can continue.
 func (a Admin) ImportFile(ctx context.Context, r apitypes.ImportFileRequest) (apitypes.ImportPlan, error) {
-	return a.importFile(ctx, r, importTimeout)
+	return ImportFileFor(ctx, a, r, importTimeout)
 }
 
-func (a Admin) importFile(ctx context.Context, r apitypes.ImportFileRequest, timeout time.Duration) (apitypes.ImportPlan, error) {
+// ImportFileFor is Admin.ImportFile with another timeout.
+func ImportFileFor(
+	ctx context.Context, a Admin, r apitypes.ImportFileRequest, timeout time.Duration,
+) (apitypes.ImportPlan, error) {
 	list, err := accountcsv.Read(bytes.NewReader(r.File), r.Encoding)
 	if err := cmp.Or(err, list.CheckNotEmpty()); err != nil {
 		return apitypes.ImportPlan{}, errfield.Add(errkind.Invalidf("%w", err), "file")

@@ -25,7 +25,7 @@ func TestPausedImportReportsTheRestAndContinues(t *testing.T) {
 	n := nodetest.New(t)
 	admin := directory.Admin{Operator: n.Operator(), Service: n.Directory}
 	for _, want := range []string{"50 2 false", "0 2 false", "0 1 false", "0 0 true"} {
-		left := must.Value[apitypes.ImportPlan](t)(directory.ImportFileFor(admin, t.Context(), staffList(150, 1), 0))
+		left := must.Value[apitypes.ImportPlan](t)(directory.ImportFileFor(t.Context(), admin, staffList(150, 1), 0))
 		nodetest.WantEqual(t, "accounts left, groups left, done", fmt.Sprint(len(left.New), len(left.Joins), left.Done()), want)
 	}
 }

@@ -114,7 +114,7 @@ func (f *Folders) expireAccount(ctx context.Context, id authz.AccountID, maxAge 
 		return nil
 	}
 
-	if err := f.trashUnchanged(ctx, id, old, now); err != nil {
+	if err := f.TrashUnchanged(ctx, id, old, now); err != nil {
 		return err
 	}
 	return f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
@@ -123,8 +123,8 @@ func (f *Folders) expireAccount(ctx context.Context, id authz.AccountID, maxAge 
 	})
 }
 
-// trashUnchanged moves files to the trash, except those that have changed or become exempt since they were listed.
-func (f *Folders) trashUnchanged(ctx context.Context, id authz.AccountID, files []drivetree.Entry, now time.Time) error {
+// TrashUnchanged moves files to the trash, except those that have changed or become exempt since they were listed.
+func (f *Folders) TrashUnchanged(ctx context.Context, id authz.AccountID, files []drivetree.Entry, now time.Time) error {
 	for batch := range slices.Chunk(files, batchSize) {
 		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			maxAge, err := retention.FilePeriod(tx)

@@ -242,7 +242,7 @@ func (f *Folders) deleteAbandonedFolders(ctx context.Context, now time.Time) err
 	}
 
 	for _, s := range abandoned {
-		if err := f.deleteIfAbandoned(ctx, s.Drive, now); err != nil {
+		if err := f.DeleteIfAbandoned(ctx, s.Drive, now); err != nil {
 			return err
 		}
 	}
@@ -263,8 +263,8 @@ func checkAbandoned(tx *replication.Tx, id authz.AccountID, now time.Time) error
 	return nil
 }
 
-// deleteIfAbandoned deletes a shared folder. It stops as soon as the folder gains a member or must be kept longer.
-func (f *Folders) deleteIfAbandoned(ctx context.Context, id authz.AccountID, now time.Time) error {
+// DeleteIfAbandoned deletes a shared folder. It stops as soon as the folder gains a member or must be kept longer.
+func (f *Folders) DeleteIfAbandoned(ctx context.Context, id authz.AccountID, now time.Time) error {
 	const reason = "nobody has it"
 	check := func(tx *replication.Tx) error { return checkAbandoned(tx, id, now) }
 	dropRecord := func(tx *replication.Tx) error { return drivetree.DropShared(tx, id) }

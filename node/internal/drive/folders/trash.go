@@ -61,14 +61,14 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, now t
 			return err
 		}
 
-		if err := f.purgeExpired(ctx, driveID, old, now); err != nil {
+		if err := f.PurgeExpired(ctx, driveID, old, now); err != nil {
 			return err
 		}
 	}
 }
 
-// purgeExpired permanently deletes entries of a drive's trash, except those that are no longer expired.
-func (f *Folders) purgeExpired(ctx context.Context, driveID authz.AccountID, entries []drivetree.Entry, now time.Time) error {
+// PurgeExpired permanently deletes entries of a drive's trash, except those that are no longer expired.
+func (f *Folders) PurgeExpired(ctx context.Context, driveID authz.AccountID, entries []drivetree.Entry, now time.Time) error {
 	const deletedBy = "trash"
 	system := purger{Operator: operator.Operator{Cluster: f.Cluster}, expiredAt: now}
 	var files []authz.FileID

@@ -1,0 +1,12 @@
+//go:build long
+
+package integration
+
+import (
+	"testing"
+)
+
+func TestTenThousandFailedLogins(t *testing.T) {
+	t.Parallel()
+	checkLoginRateLimit(t, 10_000)
+}

@@ -1,0 +1,10 @@
+// Package integration tests package backups in running nodes.
+package integration
+
+import (
+	"testing"
+
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+func TestMain(m *testing.M) { nodetest.Main(m) }

@@ -1,0 +1,355 @@
+package integration
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/gateway"
+	"github.com/valise-mail/valise/node/internal/compliance/retention"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A modelState is a snapshot of a cluster's data and of who can access it. TestRestoreModel compares the snapshots from
+// the time of a backup, from the end of a random history, and after a restore. It is built independently of the
+// revocation journal, which is the code under test.
+//
+// Each account and each shared folder has a drive, identified by an AccountID. A root is the CID of a version's
+// content.
+type modelState struct {
+	drives   map[authz.AccountID]bool
+	shared   []authz.AccountID // the drives of shared folders
+	entries  []modelEntry      // in a repeatable order
+	files    map[authz.FileID]modelFile
+	versions map[cid.Cid]drive.Version
+	held     map[authz.AccountID]bool // drives under a legal hold
+	mayRead  map[driveAccess]bool
+
+	// readTree leaves these empty.
+	readable  map[readAccess]bool
+	withdrawn map[readAccess]bool // sent versions that their link no longer serves
+	rights    map[string]bool     // all other forms of access, each described in a sentence
+	retention string
+	directory string // the login policy, the SCIM settings and the provisioned groups
+}
+
+type modelEntry struct {
+	drivetree.Entry
+	path    string
+	trashed bool
+	members []drivetree.Grantee
+}
+
+type modelFile struct {
+	drive    authz.AccountID
+	path     string
+	roots    []cid.Cid // oldest first
+	expiring bool      // in the trash, or in a shared folder that is scheduled for deletion
+}
+
+func (f modelFile) newest() cid.Cid { return f.roots[len(f.roots)-1] }
+
+type fileVersion struct {
+	file authz.FileID
+	root cid.Cid
+}
+
+// A driveAccess pairs an account with a drive that it might read.
+type driveAccess struct{ account, drive authz.AccountID }
+
+// A readAccess says that a reader, which is the name of a user or of a link, can read the content with this root.
+type readAccess struct {
+	reader string
+	root   cid.Cid
+}
+
+// has reports whether a file, a folder or a shared folder exists.
+func (s *modelState) has(id authz.FileID) bool {
+	return s.drives[authz.AccountID(id)] || slices.ContainsFunc(s.entries, func(e modelEntry) bool { return e.ID == id })
+}
+
+func (s *modelState) roots() map[cid.Cid]bool {
+	roots := map[cid.Cid]bool{}
+	for root := range s.versions {
+		roots[root] = true
+	}
+	return roots
+}
+
+// readTree reads all drives, and checks that the tree and the files agree.
+func (m *model) readTree(n *nodetest.Node) *modelState {
+	m.T.Helper()
+	return nodetest.ReadLedger(m.T, n, func(tx *replication.Tx) (*modelState, error) {
+		s := &modelState{
+			drives:   map[authz.AccountID]bool{},
+			files:    map[authz.FileID]modelFile{},
+			versions: map[cid.Cid]drive.Version{},
+			held:     map[authz.AccountID]bool{},
+			mayRead:  map[driveAccess]bool{},
+
+			readable:  map[readAccess]bool{},
+			withdrawn: map[readAccess]bool{},
+			rights:    map[string]bool{},
+		}
+		abandoned, err := m.readDrives(tx, s)
+		if err != nil {
+			return nil, err
+		}
+		if err := m.readEntries(tx, s, abandoned); err != nil {
+			return nil, err
+		}
+
+		for id := range s.drives {
+			for f, err := range drive.Files(tx, id) {
+				if err != nil || s.files[f.ID].drive != id {
+					return nil, fmt.Errorf("file %q of %s has no entry there: %v", f.Name, m.driveName(id), err)
+				}
+			}
+		}
+		return s, nil
+	})
+}
+
+// readDrives adds every drive to s, with its legal hold and its readers. It returns which shared folders are scheduled
+// for deletion because their last member has left.
+func (m *model) readDrives(tx *replication.Tx, s *modelState) (abandoned map[authz.AccountID]bool, err error) {
+	for a, err := range authz.Accounts(tx) {
+		if err != nil {
+			return nil, err
+		}
+		if a.Status != authz.Gone {
+			s.drives[a.ID] = true
+		}
+	}
+
+	abandoned = map[authz.AccountID]bool{}
+	for folder, err := range drivetree.SharedFolders(tx) {
+		if err != nil {
+			return nil, err
+		}
+		s.drives[folder.Drive] = true
+		s.shared = append(s.shared, folder.Drive)
+		abandoned[folder.Drive] = !folder.AbandonedAt.IsZero()
+	}
+	slices.SortFunc(s.shared, func(a, b authz.AccountID) int {
+		return cmp.Compare(m.ordinal(string(a)), m.ordinal(string(b)))
+	})
+
+	for id := range s.drives {
+		s.held[id] = drive.Held(tx, id)
+		for _, u := range m.users {
+			s.mayRead[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) > 0
+		}
+	}
+	return abandoned, nil
+}
+
+// readEntries adds every file and folder to s, and checks that each is reachable and counted against its quota.
+func (m *model) readEntries(tx *replication.Tx, s *modelState, abandoned map[authz.AccountID]bool) error {
+	for key, value := range tx.Scan(drivetree.EntryPrefix(), replication.PrefixEnd(drivetree.EntryPrefix())) {
+		e, _, err := drivetree.DecodeEntry(key, value)
+		if err != nil {
+			return err
+		}
+		path, trashed, err := m.pathOf(tx, e)
+		if err != nil || !s.drives[e.Drive] {
+			return fmt.Errorf("entry %q of %s is not reachable: %v", e.Name, m.driveName(e.Drive), err)
+		}
+		members, err := drivetree.FileGrantees(tx, e.ID)
+		if err != nil {
+			return err
+		}
+		s.entries = append(s.entries, modelEntry{Entry: e, path: path, trashed: trashed, members: members})
+		if e.Folder {
+			continue
+		}
+
+		f := modelFile{drive: e.Drive, path: path, expiring: trashed || abandoned[e.Drive]}
+		for v, err := range drive.Versions(tx, e.ID) {
+			if err != nil {
+				return err
+			}
+			if !drive.Stores(tx, e.Drive, v.Root) {
+				return fmt.Errorf("%s does not count against the quota", path)
+			}
+			f.roots = append(f.roots, v.Root)
+			s.versions[v.Root] = v
+		}
+		if len(f.roots) == 0 {
+			return fmt.Errorf("%s has no version", path)
+		}
+		s.files[e.ID] = f
+	}
+
+	// Number new entries in path order, then sort by number, so that the order does not depend on random IDs.
+	slices.SortFunc(s.entries, func(a, b modelEntry) int { return cmp.Compare(a.path, b.path) })
+	for _, e := range s.entries {
+		m.ordinal(string(e.ID))
+	}
+	slices.SortFunc(s.entries, func(a, b modelEntry) int {
+		return cmp.Compare(m.ordinal(string(a.ID)), m.ordinal(string(b.ID)))
+	})
+	return nil
+}
+
+// pathOf follows an entry's parents within its drive.
+func (m *model) pathOf(tx *replication.Tx, e drivetree.Entry) (path string, trashed bool, err error) {
+	for range 100 {
+		path = "/" + e.Name + path
+		switch e.Parent {
+		case drivetree.Top, drivetree.SharedTop(e.Drive):
+			return m.driveName(e.Drive) + ":" + path, false, nil
+		case drivetree.Attachments, drivetree.Trash:
+			return m.driveName(e.Drive) + ":" + string(e.Parent) + path, e.Parent == drivetree.Trash, nil
+		}
+		e, err = drivetree.Find(tx, e.Drive, e.Parent)
+		if err != nil {
+			return "", false, err
+		}
+	}
+	return "", false, errors.New("its folders form a cycle")
+}
+
+// observe reads the tree, and tries every credential and link that the history has created.
+func (m *model) observe(n *nodetest.Node) *modelState {
+	m.T.Helper()
+	s := m.readTree(n)
+	nodetest.ReadLedger(m.T, n, func(tx *replication.Tx) (any, error) {
+		periods, _ := tx.Get(retention.Key)
+		deleted, _ := tx.Get(drive.DeletedRetentionKey())
+		s.retention = fmt.Sprintf("%x %x", periods, deleted)
+		for _, u := range m.users {
+			m.observeUser(tx, s, u)
+		}
+		for p := range authz.Providers(tx) {
+			s.rights["provider "+p.Name+" logs users in"] = true
+		}
+		for d := range authz.Domains(tx) {
+			s.rights["the mail server of "+d.Name+" logs users in"] = true
+		}
+		return nil, m.observeDirectory(tx, s)
+	})
+	m.observeLinks(n, s)
+	return s
+}
+
+// observeLinks opens each link anonymously, and as each of its recipients with a verified address.
+func (m *model) observeLinks(n *nodetest.Node, s *modelState) {
+	for _, l := range m.links {
+		m.observeLink(n, s, l.name, l.request)
+		for _, address := range l.terms.To {
+			r := l.request
+			r.Proof = must.Value[string](m.T)(links.Library{Core: n.Links}.IssueProof(gateway.Request{},
+				authz.Address(address)))
+			m.observeLink(n, s, l.name+" for "+address, r)
+		}
+	}
+}
+
+// observeUser records a user's credentials, roles and rights, and the content that they can read.
+func (m *model) observeUser(tx *replication.Tx, s *modelState, u *modelUser) {
+	a, err := authz.LoadAccount(tx, u.id)
+	// Lapsed means that the user's identity provider no longer admits them.
+	if err != nil || a.Status != authz.Active || a.Lapsed {
+		return
+	}
+
+	addRight := func(format string, args ...any) { s.rights[u.name+" "+fmt.Sprintf(format, args...)] = true }
+	rightsBefore := len(s.rights)
+	for i, secret := range u.appPasswords {
+		for _, address := range u.addresses {
+			if got, _, err := authz.CheckAppPassword(tx, authz.Address(address), secret); err == nil && got.ID == u.id {
+				addRight("logs in as %s with app password %d", address, i)
+			}
+		}
+	}
+	if p, err := authz.LoadPassword(tx, u.id); err == nil {
+		// PHC normally holds the password's hash. The model stores a unique name there.
+		addRight("logs in with %s", p.PHC)
+	}
+	for p := range authz.Passkeys(tx, u.id) {
+		addRight("logs in with %s", p.ID)
+	}
+	for i := range authz.Identities(tx, u.id) {
+		addRight("logs in with %s", i.Subject)
+	}
+	for box := range authz.Mailboxes(tx, u.id) {
+		for _, address := range append(box.Aliases, box.Address) {
+			addRight("has the address %s", address)
+		}
+	}
+	// Without any credential or address, the user's permissions cannot be used.
+	if len(s.rights) == rightsBefore {
+		return
+	}
+
+	addRight("can log in")
+	for bit := range 8 { // Office is a bit set of roles
+		if role := a.Office & (1 << bit); role != 0 {
+			addRight("is %s", role)
+		}
+	}
+	for id := range s.drives {
+		for right := drivetree.Read; right <= drivetree.RightOf(tx, u.id, id); right++ {
+			addRight("may %s %s", right, m.driveName(id))
+		}
+	}
+
+	for _, e := range s.entries {
+		right, _ := drivetree.SharedFileRight(tx, u.id, e.ID)
+		if right == drivetree.Write {
+			addRight("may edit file %d", m.ordinal(string(e.ID)))
+		}
+		if right == 0 && !s.mayRead[driveAccess{u.id, e.Drive}] {
+			continue
+		}
+		for _, root := range s.files[e.ID].roots {
+			s.readable[readAccess{u.name, root}] = true
+		}
+	}
+}
+
+// observeLink records the content that a link serves, descending into folders.
+func (m *model) observeLink(n *nodetest.Node, s *modelState, reader string, r gateway.Request) {
+	for _, version := range []gateway.Version{gateway.Newest, gateway.AsSent} {
+		r.Version = version
+		opened, err := links.Library{Core: n.Links}.Open(m.T.Context(), r)
+		if errors.Is(err, authz.ErrAccessDenied) || errors.Is(err, gateway.ErrVerificationRequired) ||
+			errors.Is(err, authz.ErrExpired) {
+			continue
+		}
+		if err != nil {
+			m.T.Errorf("%s: %v", reader, err)
+			continue
+		}
+
+		if opened.Folder != nil {
+			for _, e := range opened.Folder.Entries {
+				inner := r
+				inner.Name += "/" + e.Name
+				m.observeLink(n, s, reader, inner)
+			}
+			return
+		}
+		if opened.Withdrawn {
+			s.withdrawn[readAccess{reader, cid.MustParse(r.CID)}] = true
+		}
+		// Left is the number of downloads that remain on a link with a limit. Each of them is recorded as a separate
+		// right, so that the test notices if a restore gives one back.
+		for left := range opened.Left {
+			s.rights[fmt.Sprintf("%s has %d downloads left", reader, left+1)] = true
+		}
+		if !opened.Limited || opened.Left > 0 {
+			s.readable[readAccess{reader, cid.MustParse(opened.Root)}] = true
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package integration
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A restore withholds access to older content. TestSharingModel checks that it does; TestRestoreModel only allows for it.
+
+// unlockLinks removes the locks that a restore has set, so that a test sees what the links would serve.
+func unlockLinks(t *testing.T, n *nodetest.Node) {
+	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error {
+		for _, value := range tx.Scan(authz.GrantPrefix(), replication.PrefixEnd(authz.GrantPrefix())) {
+			if g := must.Value[authz.Grant](t)(authz.DecodeGrant(value)); g.Password == authz.LockedPassword {
+				g.Password = ""
+				must.OK(t, authz.EditGrant(tx, g.ID, g.Settings(), g.NextRevision()))
+			}
+		}
+		return nil
+	})
+}
+
+// mayBeWithheld reports whether a user's way into a shared folder leads to a file that differs from the one at the end.
+func (m *model) mayBeWithheld(user, folder authz.AccountID, got, end *modelState) bool {
+	older := matching(got.entries, func(e modelEntry) bool {
+		restored, final := got.files[e.ID], end.files[e.ID]
+		inBackup := m.atBackup.files[e.ID].roots
+		return !slices.Equal(restored.roots, final.roots) || inBackup != nil && !slices.Equal(inBackup, final.roots) ||
+			final.expiring && !restored.expiring
+	})
+	return user != folder && nodetest.ReadLedger(m.T, m.Node, func(tx *replication.Tx) (bool, error) {
+		grantees, err := drivetree.Grantees(tx, folder)
+		for _, g := range grantees {
+			leadsToOlder := slices.ContainsFunc(older, func(e modelEntry) bool {
+				if !g.Group {
+					return e.Drive == folder && !m.atBackup.mayRead[driveAccess{user, folder}]
+				}
+				return slices.Contains(drivetree.FoldersOfGroup(tx, g.Ref()), e.Drive) ||
+					slices.ContainsFunc(e.members, func(member drivetree.Grantee) bool { return member.Ref() == g.Ref() })
+			})
+			if g.Includes(tx, user) && !leadsToOlder {
+				return false, err
+			}
+		}
+		return true, err
+	})
+}

@@ -1,0 +1,198 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/api"
+)
+
+// This file compares what the node tells users about access with the world of TestSharingModel.
+
+func (s *sharingModel) checkDisplay() {
+	for _, u := range s.activeUsers() {
+		s.checkSentList(u)
+	}
+	for _, e := range s.entries {
+		// The members of the drive take turns in asking.
+		viewers := matching(s.activeUsers(), func(u *worldUser) bool { return s.driveRight(u, e) >= mayRead })
+		if len(viewers) == 0 {
+			continue
+		}
+		u := viewers[len(s.history)%len(viewers)]
+		if !e.isBuiltIn() {
+			s.checkAudience(u, e)
+		}
+		if e.isLiveFolder() {
+			s.checkMarks(u, e)
+		}
+	}
+	if s.previewed != nil && !s.refused {
+		s.checkPreview(s.previewed)
+	}
+}
+
+func (s *sharingModel) checkSentList(u *worldUser) {
+	var listed api.LinksResponse
+	must.OK(s.T, s.call(u, "GET links?all=1", nil, &listed))
+	states := map[string]string{}
+	for _, status := range listed.Links {
+		states[status.Link] = status.State
+	}
+	for _, l := range s.sent {
+		if l.sender == u {
+			s.checkState("the list of links", l, states[l.id])
+		}
+	}
+}
+
+func (s *sharingModel) checkState(where string, l *worldLink, state string) {
+	if works := slices.ContainsFunc(l.files, s.isOpen); works != (state == "open") {
+		s.T.Errorf("%s calls %s %q, but it works: %t", where, l, state, works)
+	}
+}
+
+func (s *sharingModel) isRequestFor(f *linkedEntry, e *worldEntry) bool {
+	return f.link.isRequest && f.entry == e && s.acceptsUploads(f.link)
+}
+
+func (s *sharingModel) linkName(id string) string {
+	return fmt.Sprint(matching(s.sent, func(l *worldLink) bool { return l.id == id }))
+}
+
+func (s *sharingModel) checkAudience(u *worldUser, e *worldEntry) {
+	var access apitypes.Access
+	must.OK(s.T, s.call(u, "GET drive/"+e.id+"/access", nil, &access))
+	s.checkShownLinks(u, e, access.Links)
+	s.checkShownMembers(e, access.Members)
+
+	for _, shared := range s.sharedBelow(e) {
+		if !slices.ContainsFunc(access.Omitted, func(o apitypes.Omission) bool { return o.ID == shared.id }) {
+			s.T.Errorf("%s is not told that links to %s omit %s", u, e, shared)
+		}
+	}
+}
+
+func (s *sharingModel) checkShownLinks(u *worldUser, e *worldEntry, shown []apitypes.AccessLink) {
+	const format = "%s request:%t own:%t password:%t verified:%t limit:%d"
+	var got, want []string
+	follows := map[string]bool{}
+	for _, l := range shown {
+		got = append(got, fmt.Sprintf(format, s.linkName(l.Link), l.Kind == apitypes.KindRequest, l.Own, l.Password, l.Proof, l.Downloads))
+		follows[l.Link] = follows[l.Link] || !l.Pinned
+	}
+	for _, f := range s.linkedEntries() {
+		l := f.link
+		if !s.reaches(f, e) && !s.isRequestFor(f, e) {
+			continue
+		}
+		want = append(want, fmt.Sprintf(format, s.linkName(l.id), l.isRequest, l.sender == u, l.password != "", len(l.recipients) > 0, l.limit))
+		isOnlyWay := len(l.files) == 1 // a message may have both a file and its folder
+		if changes := s.servesNextWrite(f); !e.isFolder() && changes != follows[l.id] && (changes || isOnlyWay) {
+			s.T.Errorf("%s serves changes to %s: %t, but the opposite is shown", f, e, changes)
+		}
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if got, want := slices.Compact(got), slices.Compact(want); !slices.Equal(got, want) {
+		s.T.Errorf("%s is shown these links for %s:\n%q, want\n%q", u, e, got, want)
+	}
+}
+
+// checkShownMembers checks that the list of members explains each user's permission, and gives none to a leaver.
+func (s *sharingModel) checkShownMembers(e *worldEntry, shown []apitypes.AccessMember) {
+	for _, u := range s.activeUsers() {
+		got := mayNothing
+		for _, member := range shown {
+			if member.Group && u.inGroup || u.hasAddress(member.Address) && !member.Former {
+				got = max(got, parsePermission(member.May))
+			}
+		}
+		if want := s.right(u, e); got != want {
+			s.T.Errorf("%s is shown with %s for %s, want %s: %+v", u, got, e, want, shown)
+		}
+	}
+	for _, member := range shown {
+		isEmployed := slices.ContainsFunc(s.people, func(u *worldUser) bool { return u.hasAddress(member.Address) && !u.left })
+		if !member.Group && !isEmployed {
+			s.T.Errorf("%s has left, but is shown for %s", member.Address, e)
+		}
+	}
+}
+
+// checkMarks checks a folder's listing, and which entries it marks as open to outsiders.
+func (s *sharingModel) checkMarks(u *worldUser, folder *worldEntry) {
+	var listing struct {
+		Entries []struct {
+			ID, Name  string
+			Outsiders apitypes.Outsiders
+		}
+	}
+	must.OK(s.T, s.call(u, "GET drive/"+folder.id+"?outsiders=1", nil, &listing))
+	for _, listed := range listing.Entries {
+		if listed.ID == api.DriveAttachments {
+			continue
+		}
+		e := s.entryByID(listed.ID)
+		if e == nil || s.right(u, e) == mayNothing || !e.isSharedFolder() && (e.parent != folder || !e.isLive()) {
+			s.T.Errorf("%s has an unexpected entry %q for %s", folder, listed.Name, u)
+			continue
+		}
+		want := apitypes.Outsiders{Omitted: listed.Outsiders.Omitted}
+		for _, f := range s.linkedEntries() {
+			want.Read = want.Read || s.reaches(f, e)
+			want.Upload = want.Upload || s.isRequestFor(f, e)
+		}
+		if listed.Outsiders != want {
+			s.T.Errorf("%s is marked %+v for %s, want %+v", e, listed.Outsiders, u, want)
+		}
+	}
+}
+
+// A previewedAction is the node's forecast for the current step.
+type previewedAction struct {
+	apitypes.AccessAction
+	by     *worldUser
+	change apitypes.AccessChange
+	err    error
+	before map[exposure]bool
+}
+
+func (s *sharingModel) preview(u *worldUser, action apitypes.AccessAction) {
+	p := &previewedAction{AccessAction: action, by: u, before: s.exposures()}
+	p.err = s.call(u, "POST access/preview", action, &p.change)
+	s.previewed = p
+}
+
+// checkPreview checks that the user was warned of each link that gained content or lost a file, and of each
+// colleague who gained content by a move or a copy.
+func (s *sharingModel) checkPreview(p *previewedAction) {
+	must.OK(s.T, p.err)
+	after := s.exposures()
+	check := func(when string, from, to map[exposure]bool, announced apitypes.Audience, isAffected func(exposure) bool) {
+		for x := range to {
+			if x.link == nil || !isAffected(x) || from[x] {
+				continue
+			}
+			isNamed := slices.ContainsFunc(announced.Links, func(l apitypes.AccessLink) bool { return l.Link == x.link.id })
+			if !isNamed || len(p.change.Warnings) == 0 {
+				s.T.Errorf("without a warning, %s %s: %+v", x, when, p.change)
+			}
+		}
+	}
+	check("now", p.before, after, p.change.Gained, func(x exposure) bool { return x.text != "" })
+	check("no longer", after, p.before, p.change.Lost, func(x exposure) bool {
+		return x.file != nil && !after[exposure{link: x.link, visitor: x.visitor, text: x.file.newest()}]
+	})
+
+	if p.Copy == nil && p.Steps == nil {
+		return
+	}
+	for x := range after {
+		if x.user != nil && x.user != p.by && !p.before[x] && len(p.change.Gained.Members) == 0 {
+			s.T.Errorf("%s without a warning: %+v", x, p.change)
+		}
+	}
+}

@@ -1,4 +1,0 @@
-package directory
-
-// ImportFileFor is ImportFile with another timeout.
-var ImportFileFor = Admin.importFile
