@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/libp2p/go-libp2p/core/peerstore"
@@ -23,6 +22,8 @@ import (
 	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/quic-go/quic-go"
 	"golang.org/x/time/rate"
+
+	"github.com/valise-mail/valise/internal/testutil/p2ptest"
 )
 
 // These tests cover the limits on connections that have not authenticated yet. Each of a node's two libp2p hosts
@@ -361,7 +362,7 @@ func TestManyMembersBehindOneAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := newOutsider(t, libp2p.Identity(key))
+		h := newOutsider(t, p2ptest.Config{Key: key})
 		closers = append(closers, h)
 		cluster.addPeers(Peer{ID: h.ID(), Class: Member})
 		clients = append(clients, client{h.Network().(*swarm.Swarm), node.Bulk().Addrs()[i%2]})

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/network"
@@ -221,8 +220,6 @@ func ping(s network.Stream) error {
 	_, err := s.Read(make([]byte, 1))
 	return err
 }
-
-func identityOption(key crypto.PrivKey) libp2p.Option { return libp2p.Identity(key) }
 
 // connect dials node at addr from a standard libp2p host. It only logs a failure.
 func connect(t testing.TB, h host.Host, node *Network, addr multiaddr.Multiaddr) {

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/event"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/network"
@@ -25,6 +24,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/multiformats/go-multistream"
+
+	"github.com/valise-mail/valise/internal/testutil/p2ptest"
 )
 
 // These tests check that an outsider, a peer that is not in the cluster's member list, learns nothing from a node but
@@ -32,12 +33,9 @@ import (
 
 // newOutsider returns a standard libp2p host. It runs the identify protocol, which asks each peer for its protocols,
 // version and addresses.
-func newOutsider(t *testing.T, opts ...libp2p.Option) host.Host {
+func newOutsider(t *testing.T, c p2ptest.Config) host.Host {
 	t.Helper()
-	h, err := libp2p.New(append([]libp2p.Option{libp2p.NoListenAddrs, libp2p.DisableMetrics()}, opts...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := p2ptest.NewHost(t, c)
 	t.Cleanup(func() { h.Close() })
 	return h
 }
@@ -97,7 +95,7 @@ func TestOutsiderLearnsOnlyPeerID(t *testing.T) {
 		for _, addr := range lane.Addrs() {
 			t.Run(name+strings.ReplaceAll(addr.String(), "/", "_"), func(t *testing.T) {
 				t.Parallel()
-				outsider := newOutsider(t)
+				outsider := newOutsider(t, p2ptest.Config{})
 				identified, err := outsider.EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted))
 				if err != nil {
 					t.Fatal(err)
@@ -266,7 +264,7 @@ func TestUnlistedPeerIsNotDialled(t *testing.T) {
 	t.Parallel()
 	cluster := newTestCluster(t)
 	node := cluster.startMembers(2)[0]
-	outsider := newOutsider(t, libp2p.ListenAddrs(loopback...))
+	outsider := newOutsider(t, p2ptest.Config{Listen: true})
 	for _, lane := range []*Lane{node.Bulk(), node.Ledger()} {
 		lane.Host().Peerstore().AddAddrs(outsider.ID(), outsider.Addrs(), peerstore.TempAddrTTL)
 		if _, err := lane.Dial(testContext(t), outsider.ID(), "raft/1"); !errors.Is(err, ErrNotAdmitted) {

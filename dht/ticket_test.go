@@ -16,6 +16,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/multiformats/go-multiaddr"
+
+	"github.com/valise-mail/valise/internal/testutil/p2ptest"
 )
 
 // A ticket is a secret invitation with which a new node joins the cluster. It contains a key that the member list
@@ -248,7 +250,7 @@ func TestTicketOpensOnlyJoinProtocol(t *testing.T) {
 	}
 
 	for _, lane := range []*Lane{inviter.Bulk(), inviter.Ledger()} {
-		h := newOutsider(t, identityOption(key))
+		h := newOutsider(t, p2ptest.Config{Key: key})
 		connect(t, h, inviter, lane.Addrs()[0])
 		for _, id := range allProtocols(inviter) {
 			want := lane == inviter.Bulk() && id == lane.protocol(JoinProtocol)

@@ -15,20 +15,17 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
-	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/control"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/libp2p/go-libp2p/core/peerstore"
 	"github.com/libp2p/go-libp2p/core/protocol"
+	"github.com/multiformats/go-multiaddr"
 
+	"github.com/valise-mail/valise/internal/testutil/p2ptest"
 	"github.com/valise-mail/valise/replication/internal/codec"
 	"github.com/valise-mail/valise/replication/internal/raftnet"
-
-	libp2ptls "github.com/libp2p/go-libp2p/p2p/security/tls"
-	"github.com/libp2p/go-libp2p/p2p/transport/tcp"
-	"github.com/multiformats/go-multiaddr"
 )
 
 // testTimeout bounds every wait of a test; the machine may be loaded.
@@ -141,12 +138,7 @@ func (l *testLane) InterceptSecured(_ network.Direction, id peer.ID, _ network.C
 func newTestLane(tb testing.TB) *testLane {
 	tb.Helper()
 	l := &testLane{blocked: make(map[peer.ID]bool), silenced: make(map[peer.ID]bool)}
-	h, err := libp2p.New(libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.Transport(tcp.NewTCPTransport),
-		libp2p.Security(libp2ptls.ID, libp2ptls.New), libp2p.ConnectionGater(l), libp2p.DisableRelay(),
-		libp2p.ResourceManager(&network.NullResourceManager{}), libp2p.DisableMetrics())
-	if err != nil {
-		tb.Fatal(err)
-	}
+	h := p2ptest.NewHost(tb, p2ptest.Config{Gater: l, Listen: true})
 	l.host = h
 	tb.Cleanup(func() { h.Close() })
 	return l

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/network"
@@ -19,6 +18,7 @@ import (
 	"github.com/multiformats/go-multistream"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/testutil/p2ptest"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -224,10 +224,7 @@ func tryProtocol(t *testing.T, key crypto.PrivKey, to peer.ID, lane *dht.Lane, n
 	defer cancel()
 	var err error
 	for {
-		h, hostErr := libp2p.New(libp2p.NoListenAddrs, libp2p.DisableMetrics(), libp2p.Identity(key))
-		if hostErr != nil {
-			t.Fatal(hostErr)
-		}
+		h := p2ptest.NewHost(t, p2ptest.Config{Key: key})
 		err = negotiate(ctx, h, peer.AddrInfo{ID: to, Addrs: lane.Addrs()}, name)
 		h.Close()
 		// libp2p allows 5 s for a local handshake, which may not be enough on a busy machine.
