@@ -150,7 +150,7 @@ func (n *Node) Admin() api.Admin { return n.admin() }
 func (n *Node) userAPI() userAPI {
 	return userAPI{
 		UserService: links.UserService{
-			Admin: n.admin().linksAdmin,
+			Core: n.links,
 			// Sensitive operations require that the caller has logged in recently.
 			AuthenticatedRecently: func(c session.Caller) bool { return n.authenticator.AuthenticatedRecently(c) },
 		},

@@ -23,6 +23,7 @@ var (
 	_ api.LinkEditor      = userAPI{}
 	_ api.SharedFolders   = userAPI{}
 	_ api.Uploads         = userAPI{}
+	_ api.UserService     = userAPI{}
 	_ api.Workspace       = userAPI{}
 	_ api.SettingsService = roleAPI{}
 

@@ -30,7 +30,7 @@ import (
 
 // Link describes one of the caller's links, with its URL if that can be shown again.
 func (s UserService) Link(ctx context.Context, caller authtypes.Caller, link string) (details apitypes.LinkDetails, err error) {
-	id, err := s.GrantNamed(link)
+	id, err := s.reader().GrantNamed(link)
 	if err != nil {
 		return details, errhint.As(err, apitypes.ErrNotFound)
 	}

@@ -108,7 +108,7 @@ func (a Admin) Original(ctx context.Context, rewritten io.Reader) (io.ReadSeekCl
 func (s UserService) Message(ctx context.Context, account, link string) (io.ReadSeekCloser, error) {
 	var original *SentOriginal
 	err := s.Core.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) error {
-		id, err := s.GrantNamed(link)
+		id, err := s.reader().GrantNamed(link)
 		if err != nil {
 			return err
 		}

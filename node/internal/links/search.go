@@ -21,7 +21,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// An OrgAdmin acts on the links of all accounts. It is separate from Admin, whose methods UserService inherits.
+// An OrgAdmin acts on the links of all accounts. It is separate from Admin, to which UserService forwards.
 type OrgAdmin Admin
 
 const (

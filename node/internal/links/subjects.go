@@ -48,6 +48,5 @@ func (l *Links) openSubject(id authz.SendingID, sealed *authz.Sealed) string {
 
 // Links is like Admin.Links, and includes the subjects.
 func (s UserService) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.LinksResponse, error) {
-	s.withSubjects = true
-	return s.Admin.Links(ctx, r)
+	return s.reader().Links(ctx, r)
 }

@@ -9,9 +9,10 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 )
 
-// UserService offers the operations of Admin, restricted to the caller's own account.
+// UserService offers the operations on a user's own links and chats. It forwards each one to Admin explicitly, so that
+// a new administrative operation never becomes available to users by accident.
 type UserService struct {
-	Admin
+	Core                  *Links
 	AuthenticatedRecently func(authtypes.Caller) bool // reports whether the user authenticated recently
 }
 
@@ -23,6 +24,16 @@ func (s UserService) adminFor(caller authtypes.Caller) Admin {
 		Core:     s.Core,
 		mailOnly: caller.Role == authz.Sender,
 	}
+}
+
+// reader returns an Admin for operations that change nothing, and therefore take an account instead of a caller.
+func (s UserService) reader() Admin {
+	return Admin{Operator: operator.Operator{Cluster: s.Core.Cluster}, Core: s.Core, withSubjects: true}
+}
+
+// Chats lists the chats that an account can post links to.
+func (s UserService) Chats(ctx context.Context, r apitypes.ChatsRequest) (apitypes.ChatsResponse, error) {
+	return s.reader().Chats(ctx, r)
 }
 
 // Share creates links to a file or folder for the caller.

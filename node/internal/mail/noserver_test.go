@@ -102,7 +102,7 @@ func TestEditingALinkRefusesNotifyWithoutAMailServer(t *testing.T) {
 	n := nodetest.New(t)
 	ann := nodetest.NewEmployee(t, n, "ann")
 	link := ann.NewLink(ann.Save("", "plan.txt", "text").ID, api.Terms{})
-	service := links.UserService{Admin: links.Admin{Operator: n.Operator(), Core: n.Links}}
+	service := links.UserService{Core: n.Links}
 	for _, notify := range []bool{true, false} {
 		_, err := service.EditLink(t.Context(), ann.Caller(), link, api.LinkChange{Notify: &notify})
 		if (err != nil) != notify || notify && !strings.Contains(err.Error(), "you cannot be notified") {

@@ -127,7 +127,7 @@ func (s *sharingModel) track(u *worldUser, terms api.Terms, urls []string, entri
 }
 
 func (s *sharingModel) linkService() links.UserService {
-	return links.UserService{Admin: links.Admin{Operator: s.Node.Operator(), Core: s.Node.Links}}
+	return links.UserService{Core: s.Node.Links}
 }
 
 // describe looks up one of a user's links by its URL or ID.

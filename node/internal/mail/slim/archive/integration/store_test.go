@@ -189,7 +189,7 @@ func TestLinkOpensOnlyForItsOwner(t *testing.T) {
 	}
 	wantReader("ann@example.org")
 
-	users := links.UserService{Admin: links.Admin{Operator: n.Operator(), Core: n.Links}}
+	users := links.UserService{Core: n.Links}
 	_, err := users.EditLink(ctx, ann.Caller(), linkIn(slimmed), apitypes.LinkChange{AllowReply: new(true)})
 	if !strings.Contains(fmt.Sprint(err), "slimmed") {
 		t.Errorf("editing the link: %v", err)
