@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -44,7 +42,10 @@ const PageSize = 100
 
 // parseTerms validates and converts the link options of a request.
 func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
-	settings, err := linksettings.New(t, l.Cluster.Now())
+	settings, pageNote, err := linksettings.Parse(t, l.Cluster.Now())
+	if err != nil {
+		return Terms{}, 0, err
+	}
 	terms := Terms{
 		LinkSettings: settings,
 		Each:         t.Each,   // one link for each recipient
@@ -56,11 +57,7 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		reusable:     t.Reuse,
 		fileRequest:  t.FileRequest,
 		title:        strings.TrimSpace(t.Title),
-	}
-	var noteErr error
-	terms.pageNote, noteErr = CleanPageNote(t.PageNote)
-	if err := cmp.Or(checkCombination(t), err, noteErr); err != nil {
-		return terms, 0, err
+		pageNote:     pageNote,
 	}
 	for _, text := range t.To {
 		a, err := authz.ParseTypedAddress(text)
@@ -75,19 +72,6 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		mode = authz.Pinned
 	}
 	return terms, mode, nil
-}
-
-// checkCombination rejects options that would be ignored.
-func checkCombination(t apitypes.Terms) error {
-	switch {
-	case t.Reuse && !reflect.DeepEqual(t, apitypes.Terms{Reuse: true}):
-		return errkind.Invalidf("a reused link keeps its own settings, so no other options can be given")
-	case t.Title != "" && !t.FileRequest:
-		return errkind.Invalidf("only a file request has a title")
-	case t.PageNote != "" && t.PassOn:
-		return errkind.Invalidf("a link with a note cannot be reshared, because its new recipients would see the note")
-	}
-	return nil
 }
 
 // Share creates links to an existing file or folder, or posts one to a chat if r.ShareTo is set.

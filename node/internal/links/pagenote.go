@@ -2,12 +2,8 @@ package links
 
 import (
 	"fmt"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
@@ -15,22 +11,7 @@ import (
 // The owner of a link can put a note on its page. For a file request, that is the instructions. The note is stored
 // encrypted, with the record of the sharing, and is erased like a subject.
 
-const maxPageNoteLength = 2000 // characters
-
 func pageNoteContext(id authz.SendingID) []byte { return []byte("valise page note 1\x00" + id) }
-
-// CleanPageNote removes control characters other than line breaks. It rejects a note that is too long.
-func CleanPageNote(note string) (string, error) {
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ").Replace(note), "\n")
-	for i, line := range lines {
-		lines[i] = i18n.Printable(line)
-	}
-	note = strings.TrimSpace(strings.Join(lines, "\n"))
-	if length := utf8.RuneCountInString(note); length > maxPageNoteLength {
-		return "", errkind.Invalidf("the text for the link's page has %d characters: the limit is %d", length, maxPageNoteLength)
-	}
-	return note, nil
-}
 
 // sealPageNote returns the value for authz.Sending.PageNote.
 func (l *Links) sealPageNote(id authz.SendingID, note string) (*authz.Sealed, error) {

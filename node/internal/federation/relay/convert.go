@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 )
 
 // This file validates a partner's responses. Their values end up in headers, cookies, pages and archives.
@@ -25,7 +26,7 @@ var opaquePattern = regexp.MustCompile(`^[A-Za-z0-9_-]*$`)
 
 // noteOrEmpty applies the rules for this organisation's own notes.
 func noteOrEmpty(note string) string {
-	note, _ = links.CleanPageNote(note) // it returns "" with an error
+	note, _ = linksettings.CleanPageNote(note) // it returns "" with an error
 	return note
 }
 

@@ -13,7 +13,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -24,6 +23,7 @@ import (
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/replication"
 )
@@ -96,7 +96,7 @@ func (c *Composer) chooseAttachments(
 	switch {
 	case err != nil:
 		return nil, err
-	case needsLink(r.Terms, policy):
+	case linksettings.NeedsLink(r.Terms, policy):
 		obstacle = errLinkOptions
 	case totalSize(files) > MaxAttachedBytes:
 		obstacle = ErrTooLarge
@@ -108,13 +108,6 @@ func (c *Composer) chooseAttachments(
 		return nil, errhint.Add(obstacle, "remove the tag from the subject to send a link instead")
 	}
 	return nil, nil
-}
-
-// needsLink reports whether the user has chosen an option that an attachment would lose.
-func needsLink(t apitypes.Terms, policy apitypes.LinkPolicy) bool {
-	defaultExpiry := time.Duration(policy.DefaultExpiryDays) * 24 * time.Hour // the web app always fills it in
-	isRestricted := t.Proof || t.Password != "" || t.Downloads > 0 || t.Expires != 0 && t.Expires != defaultExpiry
-	return isRestricted || t.AllowReply || t.FileRequest || t.Notify || t.PageNote != ""
 }
 
 // sendAttached scans the files, submits the message that carries them, and completes and records the audit event.
