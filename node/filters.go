@@ -1,19 +1,16 @@
 package node
 
 import (
-	"errors"
-	"fmt"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"net"
-	"net/netip"
-	"path/filepath"
 	"strings"
 
-	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 )
 
@@ -39,170 +36,19 @@ type Filter struct {
 	PasswordFile   string   `toml:"password-file,omitempty" comment:"The file with that user's password. It is read when the node starts."`
 }
 
-// check returns an error for the first invalid setting. number is the filter's position in the config.
-func (f *Filter) check(number int, c *Config) error {
-	invalid := func(hint, format string, args ...any) error {
-		return errhint.Add(fmt.Errorf("mail.filter %d: %w", number, fmt.Errorf(format, args...)), hint)
-	}
-
-	if err := checkEndpoint(f.Listen); err != nil {
-		return invalid(`use host:port, such as "127.0.0.1:10025", or "unix:PATH"`, "listen %q: %w", f.Listen, err)
-	}
-	if f.isConnector() {
-		if err := f.checkConnector(c); err != nil {
-			return fmt.Errorf("mail.filter %d: %w", number, err)
-		}
-		return nil
-	}
-	if f.hasConnectorSettings() {
-		return invalid(`use protocol = "microsoft365" or "google"`, "protocol %q does not take the settings of a connector", f.Protocol)
-	}
-	if f.Protocol == "milter" {
-		if err := f.checkMilter(); err != nil {
-			return fmt.Errorf("mail.filter %d: %w", number, err)
-		}
-		return nil
-	}
-
-	if f.Protocol != "smtp" && f.Protocol != "lmtp" {
-		return invalid(`use "smtp", "lmtp", "milter", "microsoft365" or "google"`, "unknown protocol %q", f.Protocol)
-	}
-	if f.Direction != "out" && f.Direction != "in" {
-		return invalid(
-			`use "out" for mail from users who logged in to the MTA, or "in" for mail to users with a Valise account`,
-			"unknown direction %q", f.Direction)
-	}
-	if f.Direction == "in" && f.Protocol != "lmtp" {
-		return invalid(`use protocol = "lmtp"`,
-			"incoming mail cannot use %s: each recipient needs a separate reply", f.Protocol)
-	}
-
-	next, lmtp := f.nextHop()
-	if lmtp && f.Protocol != "lmtp" {
-		return invalid(`use protocol = "lmtp"`,
-			"next-hop %q replies for each recipient, which protocol %q cannot pass on", f.NextHop, f.Protocol)
-	}
-	if err := checkEndpoint(next); err != nil {
-		return invalid(`use the MTA's reinjection service, such as "127.0.0.1:10026"`, "next-hop %q: %w", f.NextHop, err)
-	}
-
-	if f.Direction == "in" && f.Login != "" {
-		return invalid("remove login: incoming attachments belong to their recipients",
-			"login %q does not apply to incoming mail", f.Login)
-	}
-	if f.Direction == "out" && f.Login != "received" && f.Login != "xclient" {
-		return invalid(`use "xclient", or "received" and smtpd_sasl_authenticated_header = yes in Postfix: `+
-			`attachments are replaced only for authenticated senders`, "unknown login %q", f.Login)
-	}
-	if f.LoginDomain != "" && !hostnamePattern.MatchString(f.LoginDomain) {
-		return invalid(`use a domain, such as "example.org"`, "login-domain %q is not a domain name", f.LoginDomain)
-	}
-	for _, text := range f.Untouched {
-		if _, err := authz.ParseAddress(text); err != nil {
-			return invalid("list recipients by their full address", "untouched: %w", err)
-		}
-	}
-
-	// The remaining settings concern MTAs on other machines.
-	for _, p := range f.Peers {
-		if _, err := netip.ParsePrefix(p); err != nil {
-			return invalid(`use networks such as "192.0.2.25/32"`, "peers: %w", err)
-		}
-	}
-	if (len(f.Peers) > 0) != (f.ClientCA != "") {
-		return invalid("remote MTAs are authenticated by both their address and their certificate",
-			"peers and client-ca must be set together")
-	}
-	if !isLocal(f.Listen) && len(f.Peers) == 0 {
-		return invalid("set peers and client-ca, or listen on 127.0.0.1 or a unix socket",
-			"listen %q is open to other machines, but peers is empty", f.Listen)
-	}
-	if len(f.Peers) > 0 && c.TLS.disabled() {
-		return invalid("set tls.acme = true, or tls.cert and tls.key", "peers need TLS, and there is no certificate")
-	}
-	return nil
-}
-
-// checkEndpoint validates a host:port or unix:PATH address.
-func checkEndpoint(endpoint string) error {
-	if path, ok := strings.CutPrefix(endpoint, "unix:"); ok {
-		if !filepath.IsAbs(path) {
-			return errors.New("a socket path must be absolute")
-		}
-		return nil
-	}
-	return checkListen(endpoint)
-}
-
-// isLocal reports whether an endpoint is reachable only from this machine.
-func isLocal(endpoint string) bool {
-	return strings.HasPrefix(endpoint, "unix:") || netaddr.IsLoopback(endpoint)
-}
-
-// nextHop returns the endpoint that mail is forwarded to, and whether it uses LMTP.
-func (f *Filter) nextHop() (endpoint string, lmtp bool) { return strings.CutPrefix(f.NextHop, "lmtp:") }
-
-// isRelay reports whether the filter's next hop also accepts messages that Valise builds.
-func (f *Filter) isRelay() bool {
-	_, lmtp := f.nextHop()
-	return f.isConnector() || f.Login == "received" && !lmtp
-}
-
-// relayDomains returns the sender domains of the node's relays.
-func (c *Config) relayDomains() (domains []string) {
+func (c *Config) filters() (filters []mailfilter.Filter) {
 	for _, f := range c.Mail.Filters {
-		if f.isRelay() {
-			domains = append(domains, f.senderDomains(c)...)
-		}
+		filters = append(filters, mailfilter.Filter{
+			Settings:        mailfilter.Settings(f),
+			Hostname:        c.Mail.Hostname,
+			MaxMessage:      int64(c.Mail.MaxMessage),
+			InternalDomains: c.mailPolicy().Internal,
+			HasCertificate:  !c.TLS.disabled(),
+			RootCAs:         c.Seams.Roots,
+			Path:            c.path,
+		})
 	}
-	return domains
-}
-
-// port converts the filter's settings into the gateway's listener configuration.
-func (f *Filter) port(c *Config) (mailgw.Port, error) {
-	if f.Protocol == "milter" {
-		return f.milterPort()
-	}
-	next, lmtp := f.nextHop()
-	p := mailgw.Port{
-		Direction:  mailgw.Out,
-		LMTP:       f.Protocol == "lmtp",
-		Domain:     f.LoginDomain,
-		AuthServID: f.AuthServID,
-		NextHop:    mailgw.NextHop{Addr: next, TLS: authz.StartTLS, LMTP: lmtp},
-	}
-	switch f.Login {
-	case "received":
-		p.Login = mailgw.InReceived
-	case "xclient":
-		p.Login = mailgw.InXClient
-	}
-	if f.Direction == "in" {
-		p.Direction = mailgw.In
-	}
-
-	for _, text := range f.Untouched {
-		a, err := authz.ParseAddress(text)
-		if err != nil {
-			return p, err
-		}
-		p.Untouched = append(p.Untouched, a)
-	}
-	if isLocal(next) {
-		p.NextHop.TLS = authz.NoTLS
-	}
-	err := f.loadTrustedPeers(&p, c)
-	return p, err
-}
-
-// loadTrustedPeers sets the networks and certificate authorities of the remote MTAs that p accepts.
-func (f *Filter) loadTrustedPeers(p *mailgw.Port, c *Config) (err error) {
-	p.Peers, err = parsePrefixes(f.Peers)
-	if err != nil || f.ClientCA == "" {
-		return err
-	}
-	p.ClientCAs, err = mailserver.ReadClientCAs(c.path(f.ClientCA))
-	return err
+	return filters
 }
 
 // listen binds the filter's address.
@@ -234,30 +80,29 @@ func (n *Node) bindFilters() (bound []boundFilter, err error) {
 		}
 	}()
 	var relays []mailbox.Relay
-	for i := range c.Mail.Filters {
-		f := &c.Mail.Filters[i]
+	for i, f := range c.filters() {
 		port, err := n.filterPort(f)
 		if err != nil {
 			return bound, err
 		}
-		l, err := f.listen(c)
+		l, err := c.Mail.Filters[i].listen(c)
 		if err != nil {
 			return bound, err
 		}
 		bound = append(bound, boundFilter{l, port})
-		if f.isRelay() {
-			relays = append(relays, mailbox.Relay{Domains: f.senderDomains(c), NextHop: port.NextHop})
+		if f.IsRelay() {
+			relays = append(relays, mailbox.Relay{Domains: f.SenderDomains(), NextHop: port.NextHop})
 		}
 	}
 	n.mailboxes.Relays.Store(&relays)
 	return bound, nil
 }
 
-func (n *Node) filterPort(f *Filter) (mailgw.Port, error) {
-	if !f.isConnector() {
-		return f.port(&n.cfg)
+func (n *Node) filterPort(f mailfilter.Filter) (mailgw.Port, error) {
+	port, err := f.Port(n.servers.tls)
+	if !f.IsConnector() {
+		return port, err
 	}
-	port, err := f.connectorPort(&n.cfg, n.servers.tls)
 	port.Connector.OnMismatch = func(reason error) {
 		n.servers.connectorRefusal.Store(&checks.ConnectorRefusal{Kind: f.Protocol, At: n.cluster.Clock(), Reason: reason.Error()})
 	}
@@ -266,4 +111,35 @@ func (n *Node) filterPort(f *Filter) (mailgw.Port, error) {
 		port.Connector.CreateAccount = n.mailboxes.CreateHostedAccount
 	}
 	return port, err
+}
+
+// Secrets reads a connector's secret file. The newest secret is last.
+func (f Filter) Secrets(c Config) (secrets []string, err error) {
+	return mailserver.ReadSecrets(c.path(f.SecretFile))
+}
+
+// connectorChecks returns the connectors for the health checks. leaf is the node's certificate.
+func (c *Config) connectorChecks(serverTLS *tls.Config, leaf *x509.Certificate) (connectors []checks.Connector) {
+	for _, f := range c.filters() {
+		if !f.IsConnector() {
+			continue
+		}
+		port, err := f.Port(serverTLS)
+		var clientCertificate *x509.Certificate
+		if port.NextHop.Certificate != nil {
+			clientCertificate = leaf
+		}
+		connectors = append(connectors, checks.Connector{
+			Kind:              f.Protocol,
+			NextHop:           port.NextHop.Addr,
+			SettingsErr:       err,
+			SelfSigned:        c.TLS.SelfSigned,
+			AnyClient:         len(f.Peers) == 0 && port.Connector.ClientName == "",
+			ClientCertificate: clientCertificate,
+			ProbeRelay: func(ctx context.Context) error {
+				return mailgw.ProbeConnector(ctx, mailgw.Submission{Hostname: c.mailHostname(), Dial: c.dial}, port)
+			},
+		})
+	}
+	return connectors
 }

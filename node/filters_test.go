@@ -50,10 +50,10 @@ func TestFilterSocket(t *testing.T) {
 func TestFilterClientCA(t *testing.T) {
 	t.Parallel()
 	c := &Config{Dir: t.TempDir()}
-	f := Filter{NextHop: "mail.example.org:10026", Peers: []string{"192.0.2.25/32"}, ClientCA: "ca.pem"}
+	c.Mail.Filters = []Filter{{NextHop: "mail.example.org:10026", Peers: []string{"192.0.2.25/32"}, ClientCA: "ca.pem"}}
 	// The file is missing in the first round, and holds no certificate in the second.
 	for _, want := range []string{"no such file", "has no certificate"} {
-		if _, err := f.port(c); err == nil || !strings.Contains(err.Error(), want) || errhint.Of(err) == "" {
+		if _, err := c.filters()[0].Port(nil); err == nil || !strings.Contains(err.Error(), want) || errhint.Of(err) == "" {
 			t.Errorf("got %v, want %q", err, want)
 		}
 		if err := os.WriteFile(filepath.Join(c.Dir, "ca.pem"), []byte("nothing"), 0o600); err != nil {

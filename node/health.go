@@ -90,7 +90,9 @@ func (n *Node) addConfigState(state *checks.State) error {
 		state.ScannerProblem = new(n.blobs.Scanner.Warning())
 	}
 
-	return n.cluster.Ledger.View(func(tx *replication.Tx) error { return config.compareSettings(tx, n.cluster, state) })
+	return n.cluster.Ledger.View(func(tx *replication.Tx) error {
+		return health.CompareSettings(tx, n.cluster, state, config.sharedDifferences)
+	})
 }
 
 // checkConfigFile compares the running config with the config file, if there is one.

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
 
@@ -44,7 +45,7 @@ func (n *Node) openMail() error {
 		// Table lets users log in with the password of their own mail server.
 		Table:     mailbox.PassThrough{Mailboxes: n.mailboxes},
 		Threshold: int64(n.cfg.Mail.Threshold),
-		Policy:    n.cfg.gatewayPolicy(n.cluster.Ledger),
+		Policy:    n.cfg.Mail.rules().ClusterPolicy(n.cfg.Organisation, n.cluster.Ledger),
 		Attaching: n.links.Attaching,
 		// Originals keeps what is needed to restore a message with its attachments.
 		Originals:       n.cfg.Mail.Restore,
@@ -88,7 +89,7 @@ func (n *Node) openMail() error {
 // internalDomains follows reloads of mail.internal. A connector's domains belong to the organisation too.
 func (n *Node) internalDomains() []string {
 	c, _ := n.settings.get()
-	domains := slices.Concat(c.mailPolicy().Internal, c.relayDomains())
+	domains := slices.Concat(c.mailPolicy().Internal, mailfilter.RelayDomains(c.filters()))
 	slices.Sort(domains)
 	return slices.Compact(domains)
 }

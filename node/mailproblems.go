@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 	"github.com/valise-mail/valise/replication"
 )
@@ -43,7 +44,7 @@ func (c *Config) mailProblems(l *links.Links, maxAccounts int) (findings []api.F
 				return err
 			}
 			if m.ID == l.Cluster.Identity.ID {
-				node = cluster.SettingsRecord{MailSystem: c.Mail.System, HasFilter: c.hasOutgoingFilter(), Connectors: c.connectorDomains()}
+				node = cluster.SettingsRecord{MailSystem: c.Mail.System, HasFilter: c.hasOutgoingFilter(), Connectors: mailfilter.ConnectorDomains(c.filters())}
 			}
 			node.Node = l.Cluster.Members.Label(m.ID)
 			nodes = append(nodes, node)

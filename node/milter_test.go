@@ -50,7 +50,7 @@ func TestParseMilterConfig(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := c.Mail.Filters[0].port(&c)
+			got, err := c.filters()[0].Port(nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -88,7 +88,7 @@ func (s *settings) reload(gateway *mailgw.Gateway, ledger *replication.DB) (resu
 	}
 	gateway.SetPolicy(mailgw.Config{
 		Threshold: int64(next.Mail.Threshold),
-		Policy:    next.gatewayPolicy(ledger),
+		Policy:    next.Mail.rules().ClusterPolicy(next.Organisation, ledger),
 		LinkEach:  next.Mail.Links == linksEach,
 		Intro:     next.Mail.Intro,
 	})

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/netaddr"
 )
 
 // ScanConfig configures the virus scanner. Each node can use its own clamd.
@@ -41,7 +42,7 @@ func (c *ScanConfig) check() error {
 func checkClamdAddr(addr string) error {
 	path, isSocket := strings.CutPrefix(addr, "unix:")
 	if !isSocket {
-		return checkListen(addr)
+		return netaddr.CheckHostPort(addr)
 	}
 	if !strings.HasPrefix(path, "/") {
 		return errors.New("the path is not absolute")

@@ -91,7 +91,7 @@ func (n *Node) openServers(ctx context.Context) error {
 			return err
 		}
 	}
-	balancers, err := parsePrefixes(n.cfg.Public.ProxyProtocol)
+	balancers, err := netaddr.ParsePrefixes(n.cfg.Public.ProxyProtocol)
 	if err != nil {
 		return err
 	}
@@ -285,17 +285,8 @@ func (n *Node) serveFiles(l net.Listener) error {
 }
 
 // proxies returns the networks whose X-Forwarded-For header is trusted.
-func (c *Config) proxies() ([]netip.Prefix, error) { return parsePrefixes(c.Public.TrustedProxies) }
-
-func parsePrefixes(texts []string) (prefixes []netip.Prefix, err error) {
-	for _, p := range texts {
-		prefix, err := netip.ParsePrefix(p)
-		if err != nil {
-			return nil, err
-		}
-		prefixes = append(prefixes, prefix)
-	}
-	return prefixes, nil
+func (c *Config) proxies() ([]netip.Prefix, error) {
+	return netaddr.ParsePrefixes(c.Public.TrustedProxies)
 }
 
 // loopbackHosts returns the additional host names that a server accepts if it listens on loopback.

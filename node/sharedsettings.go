@@ -12,12 +12,10 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/health/checks"
-	"github.com/valise-mail/valise/replication"
+	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 )
 
 // This file handles the mail rules and scanner settings, which all nodes should share. They are passed around as a partial
@@ -142,46 +140,11 @@ func (s *settings) publishJob(c *cluster.Cluster) lifecycle.Job {
 				return err
 			}
 			return c.PublishSettings(ctx, cluster.SettingsRecord{
-				TOML: text, MailHostname: config.Mail.Hostname, Connectors: config.connectorDomains(),
-				MailSystem: config.Mail.System, HasFilter: config.hasOutgoingFilter(), RelayDomains: config.relayDomains(),
+				TOML: text, MailHostname: config.Mail.Hostname, Connectors: mailfilter.ConnectorDomains(config.filters()),
+				MailSystem: config.Mail.System, HasFilter: config.hasOutgoingFilter(), RelayDomains: mailfilter.RelayDomains(config.filters()),
 			})
 		},
 	}
-}
-
-// compareSettings finds the shared keys in which other nodes differ from this one, and the connectors that nodes lack. It
-// skips witnesses, and older releases, which publish nothing.
-func (c *Config) compareSettings(tx *replication.Tx, cl *cluster.Cluster, state *checks.State) error {
-	connectorNodes, err := cluster.ConnectorNodes(tx)
-	if err != nil {
-		return err
-	}
-	differing, missing := map[string][]string{}, map[string][]string{}
-	older := cl.OlderMembers()
-	for _, m := range cl.Members.All() {
-		name, isSelf := cl.Members.Label(m.ID), m.ID == cl.Identity.ID
-		if isSelf && m.Witness {
-			return nil
-		}
-		if m.Witness || dht.Class(m.Class)&dht.Member == 0 || slices.Contains(older, name) {
-			continue
-		}
-		published, err := cluster.SettingsOf(tx, m.ID)
-		if err != nil {
-			return err
-		}
-		missing[m.ID.String()] = published.MissingConnectors(connectorNodes)
-		if isSelf {
-			continue
-		}
-		differing[m.ID.String()], err = c.sharedDifferences(published.TOML)
-		if err != nil {
-			return err
-		}
-	}
-	state.DifferingSettings = differing
-	state.MissingConnectors = missing
-	return nil
 }
 
 func (c *Config) sharedDifferences(settings string) ([]string, error) {

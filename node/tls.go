@@ -19,6 +19,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/acmecert"
 	"github.com/valise-mail/valise/node/internal/cluster/tlscert"
@@ -95,7 +96,7 @@ func (c *Config) checkACME() error {
 	}
 	t, names := c.TLS, c.Names()
 	invalidIndex := slices.IndexFunc(names, func(name string) bool {
-		return !hostnamePattern.MatchString(name) || !strings.Contains(name, ".") || net.ParseIP(name) != nil
+		return !netaddr.IsHostname(name) || !strings.Contains(name, ".") || net.ParseIP(name) != nil
 	})
 	switch {
 	case t.Cert != "" || t.SelfSigned:

@@ -3,11 +3,8 @@ package node
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -28,7 +25,7 @@ func (c *Config) Validate() error {
 		c.Scan.check,
 		c.checkMail,
 		c.checkFoundAt,
-		c.Mail.checkPolicy,
+		c.Mail.rules().Check,
 	}
 	for _, validate := range validators {
 		if err := validate(); err != nil {
@@ -49,7 +46,7 @@ func (c *Config) checkGeneral() error {
 	if len(c.Name) > cluster.MaxName {
 		return errhint.Add(fmt.Errorf("name is %d bytes long", len(c.Name)), `use a short word such as "berlin-1"`)
 	}
-	if !hostnamePattern.MatchString(c.mailHostname()) || len(c.mailHostname()) > 253 {
+	if !netaddr.IsHostname(c.mailHostname()) || len(c.mailHostname()) > 253 {
 		return errhint.Add(fmt.Errorf("%q is not a valid host name for SMTP", c.mailHostname()),
 			`set mail.hostname = "mail.example.org"; it is the organisation's name unless set`)
 	}
@@ -70,7 +67,7 @@ func (c *Config) checkListeners() error {
 		if l.addr == "" && !l.required {
 			continue
 		}
-		if err := checkListen(l.addr); err != nil {
+		if err := netaddr.CheckHostPort(l.addr); err != nil {
 			return errhint.Add(fmt.Errorf("listen.%s %q: %w", l.key, l.addr, err),
 				`use host:port, such as "127.0.0.1:2525"`)
 		}
@@ -117,7 +114,7 @@ func (c *Config) checkPublicAccess() error {
 		"proxy-protocol":  c.Public.ProxyProtocol,
 	}
 	for key, texts := range proxyNetworks {
-		if _, err := parsePrefixes(texts); err != nil {
+		if _, err := netaddr.ParsePrefixes(texts); err != nil {
 			return errhint.Add(fmt.Errorf("public.%s: %w", key, err), `use networks such as "10.0.0.0/8"`)
 		}
 	}
@@ -180,16 +177,13 @@ func (c *Config) checkMail() error {
 		return errhint.Add(fmt.Errorf("mail.retry-for = %s is out of range", c.Mail.RetryFor),
 			`use at least "1h" and at most "120h"`)
 	}
-	for i := range c.Mail.Filters {
-		if err := c.Mail.Filters[i].check(i+1, c); err != nil {
+	for i, f := range c.filters() {
+		if err := f.Check(i + 1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
-
-var hostnamePattern = regexp.MustCompile(
-	`^[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*$`)
 
 // A listenAddr is one key of [listen]. required means that it may not be empty, and tls that it needs a certificate
 // unless it is on loopback.
@@ -215,17 +209,6 @@ func (l Listen) all() []listenAddr {
 func (l Listen) sharesPort() bool {
 	// With port 0, each server gets its own random port.
 	return l.App != "" && l.App == l.Files && !strings.HasSuffix(l.App, ":0")
-}
-
-func checkListen(addr string) error {
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return err
-	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return fmt.Errorf("invalid port %q", port)
-	}
-	return nil
 }
 
 // checkFoundAt validates the found-at table, which gives the new hosts of nodes that have moved.

@@ -1,2 +1,2 @@
-// Package netaddr classifies network addresses.
+// Package netaddr validates and classifies network addresses.
 package netaddr

@@ -1,11 +1,11 @@
-package node
+package mailfilter
 
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/mailgw"
 )
 
@@ -25,7 +25,7 @@ func (f *Filter) checkMilter() error {
 	case f.ClientCA != "":
 		return errhint.Add(errors.New("client-ca does not apply to a milter"),
 			"remove it: the milter protocol has no TLS; use a tunnel or a private network")
-	case f.LoginDomain != "" && !hostnamePattern.MatchString(f.LoginDomain):
+	case f.LoginDomain != "" && !netaddr.IsHostname(f.LoginDomain):
 		return errhint.Add(fmt.Errorf("login-domain %q is not a domain name", f.LoginDomain),
 			`use a domain, such as "example.org"`)
 	case !isLocal(f.Listen) && len(f.Peers) == 0:
@@ -38,13 +38,9 @@ func (f *Filter) checkMilter() error {
 
 // milterPort converts a milter's settings into the gateway's listener configuration.
 func (f *Filter) milterPort() (mailgw.Port, error) {
-	p := mailgw.Port{Direction: mailgw.Out, Milter: true, Domain: f.LoginDomain}
-	for _, text := range f.Peers {
-		peer, err := netip.ParsePrefix(text)
-		if err != nil {
-			return p, errhint.Add(fmt.Errorf("peers: %w", err), `use networks such as "192.0.2.25/32"`)
-		}
-		p.Peers = append(p.Peers, peer)
+	peers, err := netaddr.ParsePrefixes(f.Peers)
+	if err != nil {
+		return mailgw.Port{}, errhint.Add(fmt.Errorf("peers: %w", err), `use networks such as "192.0.2.25/32"`)
 	}
-	return p, nil
+	return mailgw.Port{Direction: mailgw.Out, Milter: true, Domain: f.LoginDomain, Peers: peers}, nil
 }

@@ -1,17 +1,16 @@
-package node
+package mailfilter
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"regexp"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/internal/health/checks"
+	"github.com/valise-mail/valise/node/internal/mail/mailrules"
 	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 )
 
@@ -34,14 +33,14 @@ const (
 
 var tenantPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
-func (f *Filter) isConnector() bool { return f.Protocol == microsoft365 || f.Protocol == google }
+func (f *Filter) IsConnector() bool { return f.Protocol == microsoft365 || f.Protocol == google }
 
 func (f *Filter) hasConnectorSettings() bool {
 	return f.SecretFile+f.Tenant+f.ClientName+f.User+f.PasswordFile != "" || len(f.Domains) > 0 || f.CreateAccounts
 }
 
 // checkConnector returns an error for the first invalid setting of a connector.
-func (f *Filter) checkConnector(c *Config) error {
+func (f *Filter) checkConnector() error {
 	isMicrosoft := f.Protocol == microsoft365
 	const example = `"valise config example" shows a connector for each host`
 	rules := []struct {
@@ -60,21 +59,21 @@ func (f *Filter) checkConnector(c *Config) error {
 		},
 		{!isMicrosoft && f.Tenant != "", "tenant applies only to Microsoft 365", "remove it"},
 		{!isMicrosoft && f.ClientCA != "" && f.ClientName == "", "client-ca needs client-name", "set both, or neither"},
-		{checkListen(f.returnAddr()) != nil, fmt.Sprintf("next-hop %q is not host:port", f.NextHop), example},
+		{netaddr.CheckHostPort(f.returnAddr()) != nil, fmt.Sprintf("next-hop %q is not host:port", f.NextHop), example},
 		{(f.User == "") != (f.PasswordFile == ""), "user and password-file must be set together", example},
-		{c.TLS.disabled(), "a connector needs TLS, and there is no certificate", "set tls.acme = true, or tls.cert and tls.key"},
-		{c.Mail.Hostname == "", "a connector needs mail.hostname", "set it to the DNS name at which the mail host reaches this node"},
-		{c.Mail.MaxMessage < largestHostedMessage, "mail.max-message is too small for a connector", `set it to at least "150MiB"`},
+		{!f.HasCertificate, "a connector needs TLS, and there is no certificate", "set tls.acme = true, or tls.cert and tls.key"},
+		{f.Hostname == "", "a connector needs mail.hostname", "set it to the DNS name at which the mail host reaches this node"},
+		{f.MaxMessage < largestHostedMessage, "mail.max-message is too small for a connector", `set it to at least "150MiB"`},
 	}
 	for _, rule := range rules {
 		if rule.broken {
 			return errhint.Add(errors.New(rule.problem), rule.hint)
 		}
 	}
-	if _, err := parsePrefixes(f.Peers); err != nil {
+	if _, err := netaddr.ParsePrefixes(f.Peers); err != nil {
 		return errhint.Add(fmt.Errorf("peers: %w", err), `use networks such as "192.0.2.0/24"`)
 	}
-	return domainList("domains", f.Domains).validate()
+	return mailrules.CheckDomains("domains", f.Domains)
 }
 
 // returnAddr returns the address at which the host takes mail back.
@@ -85,43 +84,36 @@ func (f *Filter) returnAddr() string {
 	return f.NextHop
 }
 
-// senderDomains returns the domains whose senders get links.
-func (f *Filter) senderDomains(c *Config) []string {
+// SenderDomains returns the domains whose senders get links.
+func (f *Filter) SenderDomains() []string {
 	if len(f.Domains) == 0 {
-		return c.mailPolicy().Internal
+		return f.InternalDomains
 	}
 	return f.Domains
 }
 
-// connectorDomains returns the sender domains for each kind of connector that the node has.
-func (c *Config) connectorDomains() map[string][]string {
+// ConnectorDomains returns the sender domains for each kind of connector that the node has.
+func ConnectorDomains(filters []Filter) map[string][]string {
 	domains := map[string][]string{}
-	for _, f := range c.Mail.Filters {
-		if f.isConnector() {
-			domains[f.Protocol] = append(domains[f.Protocol], f.senderDomains(c)...)
+	for _, f := range filters {
+		if f.IsConnector() {
+			domains[f.Protocol] = append(domains[f.Protocol], f.SenderDomains()...)
 		}
 	}
 	return domains
 }
 
-// Secrets reads a connector's secret file. The newest secret is last.
-func (f Filter) Secrets(c Config) (secrets []string, err error) {
-	return mailserver.ReadSecrets(c.path(f.SecretFile))
-}
-
-// connectorPort converts a connector's settings into the gateway's listener configuration. serverTLS provides the node's
-// current certificate.
-func (f *Filter) connectorPort(c *Config, serverTLS *tls.Config) (p mailgw.Port, err error) {
+func (f *Filter) connectorPort(serverTLS *tls.Config) (p mailgw.Port, err error) {
 	connector := &mailgw.Connector{
-		Secrets:    func() ([]string, error) { return f.Secrets(*c) },
+		Secrets:    func() ([]string, error) { return mailserver.ReadSecrets(f.Path(f.SecretFile)) },
 		Tenant:     f.Tenant,
 		ClientName: f.ClientName,
-		Domains:    f.senderDomains(c),
+		Domains:    f.SenderDomains(),
 	}
 	p = mailgw.Port{
 		Direction: mailgw.Out,
 		Connector: connector,
-		NextHop:   mailgw.NextHop{Addr: f.returnAddr(), User: f.User, RootCAs: c.Seams.Roots},
+		NextHop:   mailgw.NextHop{Addr: f.returnAddr(), User: f.User, RootCAs: f.RootCAs},
 	}
 	if f.Protocol == microsoft365 {
 		connector.ClientName = cmp.Or(f.ClientName, microsoftClientName)
@@ -132,7 +124,7 @@ func (f *Filter) connectorPort(c *Config, serverTLS *tls.Config) (p mailgw.Port,
 	}
 
 	if f.PasswordFile != "" {
-		p.NextHop.Password, err = mailserver.ReadTextFile(c.path(f.PasswordFile))
+		p.NextHop.Password, err = mailserver.ReadTextFile(f.Path(f.PasswordFile))
 		if err != nil {
 			return p, errhint.Add(fmt.Errorf("mail.filter password-file: %w", err), "save the password of "+f.User+" in that file")
 		}
@@ -140,32 +132,6 @@ func (f *Filter) connectorPort(c *Config, serverTLS *tls.Config) (p mailgw.Port,
 	if _, err := connector.Secrets(); err != nil {
 		return p, err
 	}
-	err = f.loadTrustedPeers(&p, c)
+	err = f.loadTrustedPeers(&p)
 	return p, err
-}
-
-// connectorChecks returns the connectors for the health checks. leaf is the node's certificate.
-func (c *Config) connectorChecks(serverTLS *tls.Config, leaf *x509.Certificate) (connectors []checks.Connector) {
-	for _, f := range c.Mail.Filters {
-		if !f.isConnector() {
-			continue
-		}
-		port, err := f.connectorPort(c, serverTLS)
-		var clientCertificate *x509.Certificate
-		if port.NextHop.Certificate != nil {
-			clientCertificate = leaf
-		}
-		connectors = append(connectors, checks.Connector{
-			Kind:              f.Protocol,
-			NextHop:           f.returnAddr(),
-			SettingsErr:       err,
-			SelfSigned:        c.TLS.SelfSigned,
-			AnyClient:         len(f.Peers) == 0 && port.Connector.ClientName == "",
-			ClientCertificate: clientCertificate,
-			ProbeRelay: func(ctx context.Context) error {
-				return mailgw.ProbeConnector(ctx, mailgw.Submission{Hostname: c.mailHostname(), Dial: c.dial}, port)
-			},
-		})
-	}
-	return connectors
 }
