@@ -100,6 +100,7 @@ func setUpScript(e *testscript.Env) error {
 	e.Defer(provider.Close)
 	e.Setenv("PROVIDER", provider.URL)
 	e.Setenv("XDG_CONFIG_HOME", filepath.Join(e.WorkDir, "config"))
+	e.Setenv("GOGC", "400") // the scripts start hundreds of short processes, which need not collect garbage
 	return nil
 }
 

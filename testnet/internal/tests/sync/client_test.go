@@ -25,6 +25,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/mount"
+	"github.com/valise-mail/valise/internal/testutil/ballast"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -43,7 +44,7 @@ func TestMain(m *testing.M) {
 		runClientProcess(os.Args[2], os.Args[3], os.Args[4], os.Args[5])
 		return
 	}
-	m.Run()
+	ballast.Run(m)
 }
 
 // runClientProcess syncs dir until it is interrupted. If mountStore is not empty, it mounts the drive at dir instead,
