@@ -26,7 +26,11 @@ import (
 // serveApp starts the app server on l. If l is nil, the app server shares the files server's port.
 func (n *Node) serveApp(l net.Listener) error {
 	a, err := appserver.New(appserver.Config{
-		Cluster:       n.cluster,
+		Ledger:        n.cluster.Ledger,
+		Log:           n.cluster.Log,
+		Sealer:        n.cluster.Sealer(),
+		PublicNames:   n.cluster.PublicNames,
+		Unapplied:     n.cluster.Unapplied,
 		Authenticator: n.authenticator,
 		Organisation:  n.cfg.Organisation,
 		Language:      n.cfg.pageLanguage(),
@@ -151,7 +155,9 @@ func (n *Node) mountAppRoutes(a *appserver.Server) error {
 
 func (n *Node) mountSlimPage(a *appserver.Server) error {
 	return slimpage.Mount(a.Mux, slimpage.Config{
-		Cluster: n.cluster,
+		Ledger: n.cluster.Ledger,
+		Log:    n.cluster.Log,
+		Now:    n.cluster.Now,
 		RunsOf: func(caller session.Caller) slimpage.Runs {
 			return slim.Admin{Operator: operator.ForCaller(n.cluster, caller), Service: n.slimming}
 		},

@@ -45,7 +45,7 @@ func newPreviews(c *cluster.Cluster, f *folders.Folders, origin *url.URL, b budg
 // mountDrive registers the drive's web UI, WebDAV and document editing, and makes the drive the page shown after login.
 func (n *Node) mountDrive(a *appserver.Server) error {
 	backend := n.userAPI()
-	edits := officeedit.Handler{Cluster: n.cluster, Drive: backend.Drive}
+	edits := officeedit.Handler{Ledger: n.cluster.Ledger, Log: n.cluster.Log, Now: n.cluster.Now, Drive: backend.Drive}
 	a.Mux.Handle("/edit/", edits)
 
 	davServer := &webdav.Server{

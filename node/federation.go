@@ -24,28 +24,17 @@ type federation struct {
 	issuer   *issuer.Server
 }
 
-// wireFederation creates the components for partner organisations.
+// wireFederation creates the components for partner organisations, except the relay, which needs the open ledger.
 func (n *Node) wireFederation(c Config) {
 	registry := &trust.Registry{
-		Cluster:    n.cluster,
 		Network:    protocol.Network{Dial: c.Seams.Dial, Roots: c.Seams.Roots},
 		Origin:     n.filesOrigin,
 		OwnDomains: append([]string{c.Organisation}, c.Mail.Internal...),
 		Restoring:  n.links.AreClosed,
 	}
-	transfers := n.servers.budget.partnerTransfers()
 	n.federation = federation{
 		registry: registry,
-		issuer:   issuer.New(issuer.Config{Registry: registry, Links: n.links, MaxStreams: transfers}),
-		relay: relay.New(relay.Config{
-			Registry:   registry,
-			Blobs:      n.blobs,
-			AuditLog:   n.auditLog,
-			CacheDir:   c.fs().PathJoin(c.Dir, partnerCacheDir),
-			CacheSize:  int64(c.Store.PartnerCacheSize),
-			LowOnSpace: c.tooFullForPartnerCache,
-			OpenFiles:  transfers,
-		}),
+		issuer:   issuer.New(issuer.Config{Registry: registry, Links: n.links, MaxStreams: n.servers.budget.partnerTransfers()}),
 	}
 }
 
@@ -58,6 +47,26 @@ func (c *Config) tooFullForPartnerCache() bool {
 }
 
 func (n *Node) startFederation(context.Context) error {
+	c := n.cluster
+	n.federation.registry.Local = trust.Local{
+		Ledger: c.Ledger, Log: c.Log, Now: c.Now, Keys: c.Keys, SigningKeys: c.SigningKeys, File: c.File, NewEvent: c.NewEvent,
+	}
+	n.federation.relay = relay.New(relay.Config{
+		Registry:     n.federation.registry,
+		Blobs:        n.blobs,
+		AuditLog:     n.auditLog,
+		Ledger:       c.Ledger,
+		Log:          c.Log,
+		Lifecycle:    n.lifecycle,
+		Sealer:       c.Sealer(),
+		LinkTime:     c.LinkTime,
+		CheckCurrent: c.CheckCurrent,
+		FS:           c.FS,
+		CacheDir:     c.FS.PathJoin(c.Dir, partnerCacheDir),
+		CacheSize:    int64(n.cfg.Store.PartnerCacheSize),
+		LowOnSpace:   n.cfg.tooFullForPartnerCache,
+		OpenFiles:    n.servers.budget.partnerTransfers(),
+	})
 	n.federation.issuer.Start()
 	n.lifecycle.AddCloser("partners", n.federation.registry)
 	n.lifecycle.AddCloser("partners' links", n.federation.relay)

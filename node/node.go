@@ -37,7 +37,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/links"
-	"github.com/valise-mail/valise/node/internal/mail/compose"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
@@ -275,7 +274,6 @@ func (n *Node) wireUserServices(c Config) {
 		Backups: backups.MayContain,
 	}
 
-	n.servers.composer = &compose.Composer{Cluster: n.cluster, Links: n.links, Mailboxes: n.mailboxes}
 	n.outbox = outbox.New(n.mailboxes, n.blobs, outbox.Config{
 		Hostname:       c.mailHostname(),
 		Language:       c.Language,

@@ -112,6 +112,10 @@ func (n *Node) openServers(ctx context.Context) error {
 	}
 
 	n.lifecycle.StartJob(n.links.NoticeJob())
+	n.servers.composer = &compose.Composer{
+		Ledger: n.cluster.Ledger, Log: n.cluster.Log, Now: n.cluster.Now, Net: n.cluster.Net,
+		Lifecycle: n.lifecycle, Links: n.links, Mailboxes: n.mailboxes,
+	}
 	authErr := n.openAuthenticator()
 	mailErr := n.openMail()
 	if err := errors.Join(authErr, mailErr); err != nil {
@@ -144,7 +148,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		n.lifecycle.StartJob(n.servers.acme.Job())
 	}
 	handler := n.admin().Operations().Handler(httpapi.Responder{Explain: n.cluster.Explain, Log: n.cluster.Log})
-	return n.serveSocket(httpserver.WithConfirmations(n.cluster, handler))
+	return n.serveSocket(httpserver.WithConfirmations(n.cluster.Unapplied, handler))
 }
 
 // bindPorts binds all ports, or none. The result has one entry for each port, which is nil if that server is disabled

@@ -118,6 +118,24 @@ func TestForbiddenImports(t *testing.T) {
 	}
 }
 
+// clusterImporters lists the packages under node/internal that may import package cluster.
+var clusterImporters = []string{
+	"accounts", "backups", "backups/journal", "backups/restore", "blocksonly", "cluster/acmecert", "cluster/operator",
+	"compliance/auditlog", "compliance/retention", "components", "directory", "drive/folders", "federation/issuer",
+	"health", "health/growth", "health/metrics", "health/status", "links", "mail/mailbox", "mail/mailstats",
+	"mail/outbox", "mail/slim", "nodetest", "storage/blobs", "storage/offload",
+}
+
+func TestOnlyListedPackagesImportCluster(t *testing.T) {
+	t.Parallel()
+	for _, p := range listPackages(t) {
+		isListed := p.ImportPath == "node" || slices.Contains(clusterImporters, strings.TrimPrefix(p.ImportPath, "node/internal/"))
+		if !isListed && slices.Contains(p.Imports, "node/internal/cluster") {
+			t.Errorf("%s imports cluster: give it only what it needs, such as the ledger and the clock", p.ImportPath)
+		}
+	}
+}
+
 func TestClientBinariesContainNoServerLibraries(t *testing.T) {
 	t.Parallel()
 	for system, arch := range map[string]string{"windows": "amd64", "darwin": "arm64"} {

@@ -7,6 +7,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -34,7 +35,7 @@ func (l LoginLedger) Fresh(ctx context.Context, fn func(authz.Reader) error) err
 	catchUpErr := l.Cluster.CatchUp(ctx)
 	err := l.View(fn)
 	if catchUpErr != nil && (errors.Is(err, authz.ErrWrongSecret) || errors.Is(err, authz.ErrNotFound)) {
-		return &cluster.StaleReadError{Missing: err}
+		return &records.StaleReadError{Missing: err}
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func (a *Server) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang
 		Password: password, After: note,
 	}})
 	if err != nil {
-		a.cfg.Cluster.Log.ErrorContext(r.Context(), "failed to render the home page", "err", err)
+		a.cfg.Log.ErrorContext(r.Context(), "failed to render the home page", "err", err)
 		a.reject(w, r, web.Refusal{
 			Lang: lang, Status: http.StatusInternalServerError, Title: "internal error",
 		}.WithText("error.internal"))
@@ -62,7 +62,7 @@ func (a *Server) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang
 // server, each with TLS, so the domain must have an IMAP server configured.
 func (a *Server) mailServers(name string) (settings autoconfig.Servers, known bool) {
 	var domain authz.Domain
-	err := a.cfg.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+	err := a.cfg.Ledger.View(func(tx *replication.Tx) (err error) {
 		settings.Domain, err = authz.ParseDomain(name)
 		if err != nil {
 			return err

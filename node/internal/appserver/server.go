@@ -6,8 +6,10 @@
 package appserver
 
 import (
+	"context"
 	"embed"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"path"
@@ -16,12 +18,13 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/netio/connlimit"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/mail/autoconfig"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
+	"github.com/valise-mail/valise/replication"
 )
 
 //go:embed home.html proven.html
@@ -29,7 +32,12 @@ var templates embed.FS
 
 // Config holds the dependencies and settings of a Server.
 type Config struct {
-	Cluster       *cluster.Cluster
+	Ledger      *replication.DB
+	Log         *slog.Logger
+	Sealer      keyring.Sealer
+	PublicNames func() (files, app []*url.URL) // current and former origins
+	Unapplied   func(context.Context) []string // see httpserver.WithConfirmations
+
 	Authenticator *session.Authenticator
 	Organisation  string
 	Language      web.Lang // used if the browser requests no supported language
@@ -64,7 +72,7 @@ func New(cfg Config) (a *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
-	a.Theme.SetBranding(orgsettings.Source{Ledger: cfg.Cluster.Ledger})
+	a.Theme.SetBranding(orgsettings.Source{Ledger: cfg.Ledger})
 	a.homePage, err = a.Theme.Page(templates, "home.html")
 	if err != nil {
 		return nil, err
@@ -102,7 +110,7 @@ func (a *Server) isAppHost(host string) bool {
 	case httpserver.MatchesOrigin([]*url.URL{a.cfg.Origin}, host):
 		return true
 	}
-	filesOrigins, appOrigins := a.cfg.Cluster.PublicNames()
+	filesOrigins, appOrigins := a.cfg.PublicNames()
 	return httpserver.MatchesOrigin(appOrigins, host) && !httpserver.MatchesOrigin(filesOrigins, host)
 }
 
@@ -143,7 +151,7 @@ func (a *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	knownHost := a.IsCurrentHost(r.Host)
 	if !knownHost {
-		_, formerOrigins := a.cfg.Cluster.PublicNames()
+		_, formerOrigins := a.cfg.PublicNames()
 		// Redirect browsers from a former host name, because cookies and passkeys are tied to one name.
 		knownHost = httpserver.MatchesOrigin(formerOrigins, r.Host)
 		if knownHost && web.WantsPage(r) && r.Header.Get("Authorization") == "" {
@@ -157,7 +165,7 @@ func (a *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Host = a.cfg.Origin.Host // a proxy may have rewritten Host, and the CSRF check compares it with Origin
 	}
 	if _, pattern := a.Mux.Handler(r); knownHost && pattern != "" {
-		httpserver.WithConfirmations(a.cfg.Cluster, a.Mux).ServeHTTP(w, r)
+		httpserver.WithConfirmations(a.cfg.Unapplied, a.Mux).ServeHTTP(w, r)
 		return
 	}
 	a.serveUnrouted(w, r, knownHost)
@@ -169,7 +177,7 @@ func (a *Server) serveUnrouted(w http.ResponseWriter, r *http.Request, knownHost
 	lang := web.ChooseLang(r.Header.Get("Accept-Language"), a.cfg.Language)
 	switch {
 	case !knownHost:
-		a.misdirected.Log(a.cfg.Cluster.Log, r, a.cfg.Origin.Host)
+		a.misdirected.Log(a.cfg.Log, r, a.cfg.Origin.Host)
 		a.reject(w, r, web.Refusal{
 			Lang: lang, Status: http.StatusMisdirectedRequest, Title: "misdirected request",
 		}.WithText("error.wrong_host"))
@@ -206,6 +214,6 @@ func (a *Server) reject(w http.ResponseWriter, r *http.Request, refusal web.Refu
 	// Link to the home page, unless it is not served under the requested host name either.
 	refusal.Home = refusal.Status != http.StatusMisdirectedRequest
 	if err := a.Theme.Refuse(w, r, refusal); err != nil {
-		a.cfg.Cluster.Log.ErrorContext(r.Context(), "failed to render the error page", "err", err)
+		a.cfg.Log.ErrorContext(r.Context(), "failed to render the error page", "err", err)
 	}
 }

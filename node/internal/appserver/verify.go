@@ -27,10 +27,10 @@ func (a *Server) verifyByLogin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	token, err := a.cfg.Cluster.Sealer().Write(links.LogInPurpose, a.cfg.Cluster.Clock().Add(links.LoginTokenTTL),
+	token, err := a.cfg.Sealer.Write(links.LogInPurpose, a.cfg.Sealer.Now().Add(links.LoginTokenTTL),
 		links.LoginPayload{Account: string(caller.Account), Session: caller.LogIn})
 	if err != nil {
-		a.cfg.Cluster.Log.WarnContext(r.Context(), "failed to issue a login verification token", "err", err)
+		a.cfg.Log.WarnContext(r.Context(), "failed to issue a login verification token", "err", err)
 		http.Error(w, http.StatusText(http.StatusServiceUnavailable), http.StatusServiceUnavailable)
 		return
 	}
@@ -44,7 +44,7 @@ func (a *Server) verifyByLogin(w http.ResponseWriter, r *http.Request) {
 	target := a.cfg.FilesOrigin.ResolveReference(linkURL).String()
 	body, err := a.returnToLinkPage.Render(web.View{Lang: lang, Title: lang.T("recipient.logged_in.title"), Data: target})
 	if err != nil {
-		a.cfg.Cluster.Log.ErrorContext(r.Context(), "failed to render the login verification page", "err", err)
+		a.cfg.Log.ErrorContext(r.Context(), "failed to render the login verification page", "err", err)
 		http.Error(w, http.StatusText(http.StatusInternalServerError), http.StatusInternalServerError)
 		return
 	}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -15,8 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -126,57 +124,12 @@ func MemberKey(id peer.ID) []byte { return append(slices.Clone(memberPrefix), id
 func TicketKey(id peer.ID) []byte { return append(slices.Clone(TicketPrefix), id...) }
 func formerKey(id peer.ID) []byte { return append(slices.Clone(FormerPrefix), id...) }
 
-// noLeaderTimeout is how long CatchUp waits if no leader is known.
-const noLeaderTimeout = 2 * time.Second
+// CatchUp calls [records.CatchUp] with this node's ledger.
+func (c *Cluster) CatchUp(ctx context.Context) error { return records.CatchUp(ctx, c.Ledger) }
 
-// CatchUp waits until the local ledger has applied everything that is committed. While a leader is known, it waits as
-// long as a write would, so that a busy cluster is not mistaken for an unreachable one.
-func (c *Cluster) CatchUp(ctx context.Context) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-
-	// After noLeaderTimeout, give up as soon as no leader is known.
-	watchdog := time.AfterFunc(noLeaderTimeout, func() {
-		const pollInterval = noLeaderTimeout / 10
-		for c.Ledger.Status().Leader != "" {
-			if !lifecycle.Sleep(ctx, pollInterval) {
-				break
-			}
-		}
-		cancel(context.DeadlineExceeded)
-	})
-	defer watchdog.Stop()
-	return c.Ledger.ReadIndex(ctx)
-}
-
-// StaleReadError means that a record is missing from the local ledger, which could not be confirmed to be current.
-type StaleReadError struct{ Missing error }
-
-func (e *StaleReadError) Error() string {
-	return fmt.Sprintf("%v, as far as this node knows: it cannot reach a quorum to confirm this", e.Missing)
-}
-
-// Hint returns advice for the operator.
-func (e *StaleReadError) Hint() string {
-	return `run "valise status" to see which nodes are offline; use a node that has a quorum, or try again later`
-}
-
-// Unwrap returns the retryable errors. It deliberately omits e.Missing.
-func (e *StaleReadError) Unwrap() []error {
-	return []error{replication.ErrNoQuorum, errkind.ErrTryLater}
-}
-
-// ViewFresh reads a record that another node may just have created. If fn fails with missing, ViewFresh catches up with
-// the cluster and calls fn again. If it cannot catch up in time, it returns a StaleReadError.
+// ViewFresh calls [records.ViewFresh] with this node's ledger.
 func (c *Cluster) ViewFresh(ctx context.Context, missing error, fn func(tx *replication.Tx) error) error {
-	err := c.Ledger.View(fn)
-	if !errors.Is(err, missing) {
-		return err
-	}
-	if c.CatchUp(ctx) != nil {
-		return &StaleReadError{err}
-	}
-	return c.Ledger.View(fn)
+	return records.ViewFresh(ctx, c.Ledger, missing, fn)
 }
 
 // BumpMembers marks that members or tickets changed.

@@ -1,11 +1,11 @@
 package httpserver
 
 import (
+	"context"
 	"net/http"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/unheard"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -19,8 +19,8 @@ const (
 
 // WithConfirmations adds unheard.ResponseHeader to the response to a change, if the client requests it or has submitted
 // a form that can take access away. The paths below write the ledger only for authenticated callers, so nobody else
-// learns the names of nodes.
-func WithConfirmations(c *cluster.Cluster, next http.Handler) http.Handler {
+// learns the names of nodes. unapplied waits for the other nodes, and returns those that have not confirmed the change.
+func WithConfirmations(unapplied func(context.Context) []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			next.ServeHTTP(w, takeUnheardCookie(w, r))
@@ -39,7 +39,7 @@ func WithConfirmations(c *cluster.Cluster, next http.Handler) http.Handler {
 			return
 		}
 		r = r.WithContext(unheard.WithReport(r.Context()))
-		writer := &confirmingWriter{ResponseWriter: w, request: r, cluster: c, isForm: isForm}
+		writer := &confirmingWriter{ResponseWriter: w, request: r, unapplied: unapplied, isForm: isForm}
 		next.ServeHTTP(writer, r)
 		writer.confirm() // if the handler has written nothing
 	})
@@ -60,10 +60,10 @@ func takeUnheardCookie(w http.ResponseWriter, r *http.Request) *http.Request {
 // A confirmingWriter waits for the other nodes before the response starts.
 type confirmingWriter struct {
 	http.ResponseWriter
-	request *http.Request
-	cluster *cluster.Cluster
-	isForm  bool
-	started bool
+	request   *http.Request
+	unapplied func(context.Context) []string
+	isForm    bool
+	started   bool
 }
 
 func (w *confirmingWriter) confirm() {
@@ -74,7 +74,7 @@ func (w *confirmingWriter) confirm() {
 	ctx := w.request.Context()
 	names, pending := unheard.From(ctx).Get()
 	if pending {
-		names = w.cluster.Unapplied(ctx)
+		names = w.unapplied(ctx)
 	}
 	if len(names) == 0 {
 		return

@@ -14,10 +14,10 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linkindex"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -122,7 +122,7 @@ func (a OrgAdmin) findLink(ctx context.Context, text string) (found apitypes.Fou
 		found.Links = []apitypes.FoundLink{link}
 		return err
 	})
-	if _, isStale := errors.AsType[*cluster.StaleReadError](err); isStale || errors.Is(err, authz.ErrNotFound) {
+	if _, isStale := errors.AsType[*records.StaleReadError](err); isStale || errors.Is(err, authz.ErrNotFound) {
 		return apitypes.FoundLinks{Links: []apitypes.FoundLink{}, Stale: isStale}, nil
 	}
 	return found, err

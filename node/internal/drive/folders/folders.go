@@ -23,6 +23,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -108,7 +109,7 @@ func retryAfterCatchUp(catchUp func() bool, op func() error) error {
 		return err
 	}
 	if !catchUp() && errors.Is(err, apitypes.ErrNotFound) {
-		return &cluster.StaleReadError{Missing: err}
+		return &records.StaleReadError{Missing: err}
 	}
 	return op()
 }

@@ -230,7 +230,8 @@ func TestRollbackIgnoresIfModifiedSince(t *testing.T) {
 	n, ann := s.resume()
 	caller := session.Caller{Account: s.ann, LogIn: authz.ParseSecret(s.token).Hash()}
 	doc := ann.Entry("d/doc")
-	editPath := must.Value[string](t)(officeedit.Handler{Cluster: n.Cluster, Drive: n.Folders}.Begin(t.Context(),
+	editing := officeedit.Handler{Ledger: n.Cluster.Ledger, Log: n.Cluster.Log, Now: n.Cluster.Now, Drive: n.Folders}
+	editPath := must.Value[string](t)(editing.Begin(t.Context(),
 		caller, doc.ID))
 	futureDate := time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)
 	ann.Do(200, "GET d/doc\nIf-Modified-Since: %s", futureDate)

@@ -12,6 +12,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
+	"log/slog"
 	"net/url"
 	"time"
 
@@ -23,8 +24,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -36,8 +37,10 @@ const (
 
 // Handler serves /edit/SECRET/NAME.
 type Handler struct {
-	Cluster *cluster.Cluster
-	Drive   api.Drive
+	Ledger *replication.DB
+	Log    *slog.Logger
+	Now    func() time.Time
+	Drive  api.Drive
 }
 
 var errLocked = errkind.Errorf(errkind.Locked, "another user has locked or changed this file")
@@ -53,7 +56,7 @@ func (h Handler) Begin(ctx context.Context, caller authtypes.Caller, file string
 	}
 
 	secret := rand.Text()
-	until := h.Cluster.Now().Add(sessionTTL)
+	until := h.Now().Add(sessionTTL)
 	// Add a second random string to the file name. Applications may write the folder's URL into the document, so that
 	// URL alone must not give access.
 	name := filename.Marked(shortName(found.Entry.Name), rand.Text()[:8])
@@ -65,7 +68,7 @@ func (h Handler) Begin(ctx context.Context, caller authtypes.Caller, file string
 		CID:     found.Entry.CID,
 		Name:    name,
 	}
-	err = h.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	err = h.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		drivetree.PutEditSession(tx, session, until)
 		return caller.Check(tx)
 	})
@@ -86,8 +89,8 @@ type edit struct {
 
 // find loads the editing session that a URL's secret identifies, and the current state of its file.
 func (h Handler) find(ctx context.Context, secret string) (*edit, error) {
-	e := &edit{Handler: h, now: h.Cluster.Now()}
-	err := h.Cluster.ViewFresh(ctx, apitypes.ErrNotFound, func(tx *replication.Tx) error {
+	e := &edit{Handler: h, now: h.Now()}
+	err := records.ViewFresh(ctx, h.Ledger, apitypes.ErrNotFound, func(tx *replication.Tx) error {
 		record, ok := drivetree.LoadEditSession(tx, sha256.Sum256([]byte(secret)), e.now)
 		e.record = record
 		e.caller = authtypes.Caller{Account: record.Account, LogIn: record.LogIn, Role: authz.Member}
@@ -112,7 +115,7 @@ func (h Handler) find(ctx context.Context, secret string) (*edit, error) {
 // locks of their own earlier sessions, for example after a crash. The holder keeps the lock if the file is changed by
 // other means, so that the application can still save.
 func (e *edit) lock(ctx context.Context) error {
-	return e.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	return e.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		entry, err := drivetree.FindAny(tx, e.record.File)
 		record, valid := drivetree.LoadEditSession(tx, e.record.Key, e.now)
 		if err != nil || !valid || drivetree.ContentRight(tx, e.caller.Account, entry.Resource()) < drivetree.Write {
@@ -156,7 +159,7 @@ func (e *edit) lockOn(file authz.FileID) drivetree.Lock {
 }
 
 func (e *edit) unlock(ctx context.Context) error {
-	return e.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	return e.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		drivetree.Unlock(tx, e.lockOn(e.record.File))
 		if record, valid := drivetree.LoadEditSession(tx, e.record.Key, e.now); valid {
 			drivetree.PutEditSession(tx, record, e.now.Add(closedSessionTTL))
@@ -193,7 +196,7 @@ func (e *edit) save(ctx context.Context, content io.Reader) (err error) {
 	saved := e.record
 	saved.File = authz.FileID(e.file.ID)
 	saved.CID = e.file.CID
-	return e.Cluster.Ledger.Update(context.WithoutCancel(ctx), func(tx *replication.Tx) error {
+	return e.Ledger.Update(context.WithoutCancel(ctx), func(tx *replication.Tx) error {
 		drivetree.PutEditSession(tx, saved, e.now.Add(sessionTTL))
 		if saved.File == e.record.File {
 			return nil

@@ -34,7 +34,7 @@ func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if err := h.route(w, r); err != nil {
-		h.Cluster.Log.DebugContext(r.Context(), "office editing request rejected", "method", r.Method, "err", err)
+		h.Log.DebugContext(r.Context(), "office editing request rejected", "method", r.Method, "err", err)
 		http.Error(w, http.StatusText(statusOf(err)), statusOf(err))
 	}
 }

@@ -136,7 +136,7 @@ func (h *Links) hasAddress(partner, text string) bool {
 	if err != nil {
 		return false
 	}
-	return records.ViewOr(h.Registry.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
+	return records.ViewOr(h.Registry.Ledger, false, func(tx *replication.Tx) (bool, error) {
 		record, err := partners.Load(tx, partner)
 		return err == nil && record.Owns(tx, address), err
 	})

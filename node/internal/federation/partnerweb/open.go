@@ -102,7 +102,7 @@ func parsePastedLink(text string) (link pastedLink, ok bool) {
 // prefixFor returns the path prefix under which we serve a link, or partners.ErrNotFound. It recognises a partner by
 // the URL and not by the token's signature, because a partner could publish another organisation's keys as its own.
 func (p *pages) prefixFor(link pastedLink) (string, error) {
-	if _, err := authz.VerifySignature(link.token, p.Registry.Cluster.SigningKeys); err == nil {
+	if _, err := authz.VerifySignature(link.token, p.Registry.SigningKeys); err == nil {
 		return "", nil // our own link
 	}
 	active, err := p.activePartners()

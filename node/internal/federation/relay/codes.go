@@ -44,7 +44,7 @@ func (l *Library) AskCode(ctx context.Context, r linktypes.Request, address stri
 	if err != nil {
 		return "", err
 	}
-	now := l.relay.cluster.Clock()
+	now := l.relay.config.Sealer.Now()
 	// Sending the parsed address ensures that both sides mean the same one. An invalid address matches no recipient.
 	parsed, _ := authz.ParseTypedAddress(strings.ToValidUTF8(address, ""))
 	request := protocol.AskCodeRequest{Link: link, Address: string(parsed), Language: string(lang)}
@@ -55,7 +55,7 @@ func (l *Library) AskCode(ctx context.Context, r linktypes.Request, address stri
 
 	// The owner is added later, or the cookie's length would reveal whether the address has an account.
 	pending := links.Verification{Address: parsed, Millis: now.UnixMilli()}
-	sealed, err := l.relay.cluster.Sealer().Write(l.challengePurpose(challenge), now.Add(mailbox.CodeRequestLifetime), pending)
+	sealed, err := l.relay.config.Sealer.Write(l.challengePurpose(challenge), now.Add(mailbox.CodeRequestLifetime), pending)
 	return challenge + "." + sealed, err
 }
 
@@ -65,7 +65,7 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, cookie, code
 	if err != nil {
 		return "", err
 	}
-	sealer := l.relay.cluster.Sealer()
+	sealer := l.relay.config.Sealer
 	challenge, sealed, _ := strings.Cut(cookie, ".")
 	var pending links.Verification
 	if sealer.Read(l.challengePurpose(challenge), sealed, &pending) != nil {
@@ -88,11 +88,11 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, cookie, code
 		return "", err
 	}
 
-	now := l.relay.cluster.Clock()
+	now := l.relay.config.Sealer.Now()
 	if mailbox.HasLongCodeLength(code) { // it is not tied to the request, and may have been sent much earlier
 		pending.Millis = now.Add(-mailbox.LongCodeLifetime).UnixMilli()
 	}
-	err = l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = l.relay.config.Ledger.View(func(tx *replication.Tx) error {
 		pending.Owner = links.OwnerOfAddress(tx, pending.Address)
 		if !pending.Valid(tx) {
 			return authz.ErrNoSuchCode
@@ -110,11 +110,11 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, cookie, code
 // empty once any of them has ended.
 func (l *Library) verifiedByCode(p proof) []links.Verification {
 	var codes codeProof
-	if p.codes == "" || l.relay.cluster.Sealer().Read(l.codeProofPurpose(p.fromIssuer), p.codes, &codes) != nil {
+	if p.codes == "" || l.relay.config.Sealer.Read(l.codeProofPurpose(p.fromIssuer), p.codes, &codes) != nil {
 		return nil
 	}
 	var ended bool
-	err := l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
+	err := l.relay.config.Ledger.View(func(tx *replication.Tx) error {
 		ended = slices.ContainsFunc(codes.Verified, func(v links.Verification) bool { return !v.Valid(tx) })
 		return nil
 	})

@@ -55,7 +55,7 @@ func newLibrary(r *Relay, peer *trust.Peer) *Library {
 		peer:  peer,
 		tasks: newTasks(),
 		cache: blockcache.New(blockcache.Config{
-			FS:         r.cluster.FS,
+			FS:         r.config.FS,
 			Dir:        r.cacheDir(peer.ID),
 			MaxSize:    r.config.CacheSize,
 			LowOnSpace: r.config.LowOnSpace,
@@ -165,19 +165,19 @@ func (l *Library) Unlock(ctx context.Context, r linktypes.Request, password stri
 // linkIfTokenValid is like wireLink, but first checks the token's signature and expiry. Forged and expired tokens, and
 // those of other organisations, are therefore never sent to the partner.
 func (l *Library) linkIfTokenValid(ctx context.Context, r linktypes.Request) (protocol.Link, error) {
-	if err := l.relay.cluster.CheckCurrent(ctx); err != nil { // the partner or the reader may have been removed
+	if err := l.relay.config.CheckCurrent(ctx); err != nil { // the partner or the reader may have been removed
 		return protocol.Link{}, fmt.Errorf("%w: %v", linktypes.ErrStale, err)
 	}
 	link, err := l.wireLink(r)
 	if err != nil {
 		return link, err
 	}
-	_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.cluster.LinkTime())
+	_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.config.LinkTime())
 	if errors.Is(err, authz.ErrUnknownKey) {
 		if err := l.keyRefreshes.Do(ctx, l.peer.RefreshKeys); err != nil {
 			return link, err
 		}
-		_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.cluster.LinkTime())
+		_, err = authz.Verify(r.Token, l.peer.LinkKeys, l.relay.config.LinkTime())
 	}
 	if errors.Is(err, authz.ErrExpired) {
 		err = fmt.Errorf("%w: %w", linktypes.ErrLinkInactive, err)

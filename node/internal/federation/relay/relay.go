@@ -5,19 +5,23 @@ package relay
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/valise-mail/valise/internal/base/lifecycle"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
 )
 
 // Config holds the dependencies and settings of a Relay.
@@ -26,6 +30,14 @@ type Config struct {
 	Blobs    *blobs.Service // only for its virus scanner; partners' blocks never enter the store
 	AuditLog *auditlog.Log
 
+	Ledger       *replication.DB
+	Log          *slog.Logger
+	Lifecycle    *lifecycle.Group
+	Sealer       keyring.Sealer
+	LinkTime     func() time.Time            // the time against which link expiry is checked
+	CheckCurrent func(context.Context) error // fails if the ledger is too outdated for an access decision
+
+	FS         vfs.FS
 	CacheDir   string
 	CacheSize  int64 // bytes per partner
 	LowOnSpace func() bool
@@ -35,7 +47,6 @@ type Config struct {
 // A Relay has one Library for each partnership. It is safe for concurrent use.
 type Relay struct {
 	config    Config
-	cluster   *cluster.Cluster
 	scanSlots chan struct{}
 
 	mu        sync.Mutex
@@ -46,7 +57,6 @@ type Relay struct {
 func New(config Config) *Relay {
 	return &Relay{
 		config:    config,
-		cluster:   config.Registry.Cluster,
 		scanSlots: make(chan struct{}, maxScans),
 		libraries: map[string]*Library{},
 	}
@@ -72,7 +82,7 @@ const cleanupInterval = 2 * time.Second
 // when ctx is done.
 func (r *Relay) Run(ctx context.Context) error {
 	if err := r.adoptCaches(); err != nil {
-		r.cluster.Log.WarnContext(ctx, "cleaning up the caches of partners failed", "err", err)
+		r.config.Log.WarnContext(ctx, "cleaning up the caches of partners failed", "err", err)
 	}
 	cleanUp := func(ctx context.Context) error {
 		for _, l := range r.allLibraries() {
@@ -83,13 +93,13 @@ func (r *Relay) Run(ctx context.Context) error {
 		}
 		return nil
 	}
-	r.cluster.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "partners' caches", Every: cleanupInterval, Aligned: true, Run: cleanUp})
+	r.config.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "partners' caches", Every: cleanupInterval, Aligned: true, Run: cleanUp})
 	return nil
 }
 
 // adoptCaches creates the libraries for the caches from before a restart, and deletes caches that have no partner.
 func (r *Relay) adoptCaches() error {
-	ids, err := r.cluster.FS.List(r.config.CacheDir)
+	ids, err := r.config.FS.List(r.config.CacheDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -105,7 +115,7 @@ func (r *Relay) adoptCaches() error {
 		if i := slices.IndexFunc(list, func(p partners.Partner) bool { return p.ID == id }); i >= 0 {
 			_, err = r.Library(list[i])
 		} else {
-			err = r.cluster.FS.RemoveAll(r.cacheDir(id))
+			err = r.config.FS.RemoveAll(r.cacheDir(id))
 		}
 		if err != nil {
 			return err
@@ -114,7 +124,7 @@ func (r *Relay) adoptCaches() error {
 	return nil
 }
 
-func (r *Relay) cacheDir(id string) string { return r.cluster.FS.PathJoin(r.config.CacheDir, id) }
+func (r *Relay) cacheDir(id string) string { return r.config.FS.PathJoin(r.config.CacheDir, id) }
 
 func (r *Relay) allLibraries() []*Library {
 	r.mu.Lock()
@@ -129,8 +139,8 @@ func (r *Relay) discard(ctx context.Context, l *Library) {
 	r.mu.Unlock()
 
 	l.tasks.stop()
-	if err := r.cluster.FS.RemoveAll(r.cacheDir(l.peer.ID)); err != nil {
-		r.cluster.Log.WarnContext(ctx, "deleting the cache of a former partner failed", "partner", l.peer.Name, "err", err)
+	if err := r.config.FS.RemoveAll(r.cacheDir(l.peer.ID)); err != nil {
+		r.config.Log.WarnContext(ctx, "deleting the cache of a former partner failed", "partner", l.peer.Name, "err", err)
 	}
 }
 

@@ -36,7 +36,7 @@ func (l *Library) Served(
 		Outcome: "part",
 		Content: links.RootOf(opened.Root),
 		Bytes:   sent,
-		Client:  l.relay.config.AuditLog.ClientTag(client, l.relay.cluster.Clock()),
+		Client:  l.relay.config.AuditLog.ClientTag(client, l.relay.config.Sealer.Now()),
 	}
 	if whole {
 		event.Outcome = "whole"
@@ -109,7 +109,7 @@ func (l *Library) sendBatch(ctx context.Context, batch []protocol.Report) {
 		return nil, l.peer.Client.Call(ctx, protocol.OpReport, protocol.ReportRequest{Reports: batch}, &protocol.Empty{})
 	})
 	if err != nil {
-		l.relay.cluster.Log.WarnContext(ctx, "reporting downloads to a partner failed",
+		l.relay.config.Log.WarnContext(ctx, "reporting downloads to a partner failed",
 			"partner", l.peer.Name, "reports", len(batch), "err", err)
 	}
 }

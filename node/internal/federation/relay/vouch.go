@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/partners"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -46,10 +47,10 @@ func (l *Library) loginPurpose() string { return "partner login " + l.peer.ID }
 // the link is not for that account. It is used as gateway.Config.LoggedIn.
 func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, err error) {
 	var login links.LoginPayload
-	if err := l.relay.cluster.Sealer().Read(links.LogInPurpose, token, &login); err != nil {
+	if err := l.relay.config.Sealer.Read(links.LogInPurpose, token, &login); err != nil {
 		return "", fmt.Errorf("%w: %w", linktypes.ErrVerificationRequired, err)
 	}
-	_ = l.relay.cluster.CatchUp(l.tasks.ctx) // another node may just have created the session
+	_ = records.CatchUp(l.tasks.ctx, l.relay.config.Ledger) // another node may just have created the session
 	r, err = l.WithAccount(r, authz.AccountID(login.Account), login.Session)
 	if err != nil {
 		return "", err
@@ -71,9 +72,9 @@ func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, er
 // WithAccount returns a request in which we vouch for the addresses of an account. The caller must have authenticated
 // its user.
 func (l *Library) WithAccount(r linktypes.Request, account authz.AccountID, session [32]byte) (linktypes.Request, error) {
-	now := l.relay.cluster.Clock()
+	now := l.relay.config.Sealer.Now()
 	login := loginProof{Account: account, Millis: now.UnixMilli(), Session: session}
-	sealed, err := l.relay.cluster.Sealer().Write(l.loginPurpose(), now.Add(links.SessionProofTTL), login)
+	sealed, err := l.relay.config.Sealer.Write(l.loginPurpose(), now.Add(links.SessionProofTTL), login)
 	p := parseProof(r.Proof)
 	p.login = sealed
 	r.Proof = p.String()
@@ -82,7 +83,7 @@ func (l *Library) WithAccount(r linktypes.Request, account authz.AccountID, sess
 
 // readLogin returns the login in a proof. Its account is empty if there is no valid one.
 func (l *Library) readLogin(p proof) (login loginProof) {
-	if p.login == "" || l.relay.cluster.Sealer().Read(l.loginPurpose(), p.login, &login) != nil {
+	if p.login == "" || l.relay.config.Sealer.Read(l.loginPurpose(), p.login, &login) != nil {
 		return loginProof{}
 	}
 	return login
@@ -96,7 +97,7 @@ func (l *Library) vouchedAddresses(partner partners.Partner, p proof) (addresses
 		return nil
 	}
 
-	err := l.relay.cluster.Ledger.View(func(tx *replication.Tx) error {
+	err := l.relay.config.Ledger.View(func(tx *replication.Tx) error {
 		account, err := authz.LoadAccount(tx, login.Account)
 		if err != nil || !account.CanLogIn() || !authz.HasLogIn(tx, login.Account, login.Session) {
 			return err

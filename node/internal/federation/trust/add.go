@@ -101,7 +101,7 @@ func (r *Registry) fetchCandidate(ctx context.Context, request apitypes.AddPartn
 			`use the URL that "valise partner list" shows at the partner; `+networkHint)
 	}
 
-	if bytes.Equal(document.OrganisationKey, r.Cluster.File.OrgKey) {
+	if bytes.Equal(document.OrganisationKey, r.File.OrgKey) {
 		return nil, errhint.Add(errkind.Invalidf("%s belongs to your own cluster", origin), "use the partner's URL")
 	}
 	// Without this check, anyone could republish a document to receive the requests that are meant for its owner.
@@ -115,7 +115,7 @@ func (r *Registry) fetchCandidate(ctx context.Context, request apitypes.AddPartn
 		document:   document,
 		published:  published,
 		newID:      strings.ToLower(rand.Text()),
-		now:        r.Cluster.Now(),
+		now:        r.Now(),
 		ownDomains: r.OwnDomains,
 	}, nil
 }

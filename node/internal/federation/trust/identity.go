@@ -14,7 +14,7 @@ import (
 // Identity returns the keys that sign our requests. The federation key is derived from the key that signs links, so it
 // is rotated, backed up and restored along with that key.
 func (r *Registry) Identity() (protocol.Identity, error) {
-	signingKey, epoch, err := r.Cluster.Keys.SigningKey()
+	signingKey, epoch, err := r.Keys.SigningKey()
 	if err != nil {
 		return protocol.Identity{}, err
 	}
@@ -23,7 +23,7 @@ func (r *Registry) Identity() (protocol.Identity, error) {
 		return protocol.Identity{}, err
 	}
 	return protocol.Identity{
-		OrganisationKey: r.Cluster.File.OrgKey,
+		OrganisationKey: r.File.OrgKey,
 		FederationKey:   ed25519.NewKeyFromSeed(seed),
 		Epoch:           epoch,
 	}, nil
@@ -35,13 +35,13 @@ func (r *Registry) KeyDocument() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	organisationKey, err := r.Cluster.Keys.OrganisationKey()
+	organisationKey, err := r.Keys.OrganisationKey()
 	if err != nil {
 		return nil, err
 	}
 
 	document := protocol.KeyDocument{
-		Organisation:    r.Cluster.File.Organisation,
+		Organisation:    r.File.Organisation,
 		Origin:          linktypes.BaseURL(r.Origin()),
 		Capabilities:    []string{protocol.CapabilityLinks},
 		OrganisationKey: identity.OrganisationKey,
@@ -49,7 +49,7 @@ func (r *Registry) KeyDocument() ([]byte, error) {
 		Epoch:           identity.Epoch,
 		LinkKeys:        map[authz.KeyID]ed25519.PublicKey{},
 	}
-	err = r.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = r.Ledger.View(func(tx *replication.Tx) error {
 		keys, err := authz.SigningKeys(tx)
 		for _, key := range keys {
 			document.LinkKeys[key.ID] = key.Public

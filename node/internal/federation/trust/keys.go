@@ -54,7 +54,7 @@ func (p *Peer) RefreshKeys(ctx context.Context) error {
 
 		// Downloads must work without a quorum, so a failed write is only logged. The next refresh repeats it.
 		if err := p.storeKeys(ctx, document, published); err != nil {
-			p.registry.Cluster.Log.WarnContext(ctx, "storing a partner's new keys failed", "partner", p.Name, "err", err)
+			p.registry.Log.WarnContext(ctx, "storing a partner's new keys failed", "partner", p.Name, "err", err)
 		}
 		return nil
 	})
@@ -84,7 +84,7 @@ func (p *Peer) storeKeys(ctx context.Context, document protocol.KeyDocument, pub
 
 	ctx, cancel := context.WithTimeout(ctx, storeKeysTimeout)
 	defer cancel()
-	event := p.registry.Cluster.NewEvent(adminlog.PartnerKeysRotated).WithDetail("%s, epoch %d", p.Name, document.Epoch)
+	event := p.registry.NewEvent(adminlog.PartnerKeysRotated).WithDetail("%s, epoch %d", p.Name, document.Epoch)
 	err = p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
 		if isOutdated(*record) { // another node may have been faster
 			record.KeyDocument = published

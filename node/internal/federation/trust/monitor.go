@@ -24,7 +24,7 @@ func (r *Registry) Run(ctx context.Context) error {
 	defer wg.Wait()
 
 	monitored := map[string]bool{} // by partnership ID
-	for change, err := range r.Cluster.Ledger.Watch(ctx, partners.RecordPrefix) {
+	for change, err := range r.Ledger.Watch(ctx, partners.RecordPrefix) {
 		if err != nil {
 			return nil // the node is closing
 		}
@@ -48,7 +48,7 @@ func (r *Registry) monitor(ctx context.Context, name, id string) {
 	var nextSync time.Time
 	var syncedEpoch uint32
 	for lifecycle.Tick(ctx, monitorInterval) {
-		_, epoch, _ := r.Cluster.Keys.SigningKey()
+		_, epoch, _ := r.Keys.SigningKey()
 		if epoch == syncedEpoch && time.Now().Before(nextSync) {
 			continue
 		}
@@ -59,7 +59,7 @@ func (r *Registry) monitor(ctx context.Context, name, id string) {
 
 		interval := syncInterval
 		if err := r.sync(ctx, record); err != nil {
-			r.Cluster.Log.DebugContext(ctx, "contacting a partner failed", "partner", name, "err", err)
+			r.Log.DebugContext(ctx, "contacting a partner failed", "partner", name, "err", err)
 			interval = retryInterval
 		}
 		nextSync = time.Now().Add(interval)

@@ -66,7 +66,7 @@ func newPeer(r *Registry, record partners.Partner) *Peer {
 
 // Record returns the partner's current record, or protocol.ErrEnded if this partnership has ended.
 func (p *Peer) Record() (record partners.Partner, err error) {
-	err = p.registry.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = p.registry.Ledger.View(func(tx *replication.Tx) error {
 		record, err = p.load(tx)
 		return err
 	})
@@ -110,7 +110,7 @@ func (p *Peer) Sync(ctx context.Context) error {
 		if ctx.Err() == nil {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.lastContact = Contact{At: p.registry.Cluster.Now(), RoundTrip: roundTrip, Err: err}
+			p.lastContact = Contact{At: p.registry.Now(), RoundTrip: roundTrip, Err: err}
 		}
 		return err
 	})
@@ -166,14 +166,14 @@ func (p *Peer) applyStatus(ctx context.Context, before partners.Partner, status 
 		return errhint.Add(errkind.Errorf(errkind.Internal, "the partner has changed its settings too often"), "try again in an hour")
 	}
 
-	event := p.registry.Cluster.NewEvent(adminlog.PartnerConfirmed).WithDetail("%s", p.Name)
+	event := p.registry.NewEvent(adminlog.PartnerConfirmed).WithDetail("%s", p.Name)
 	err := p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
 		record.RemoteName = status.Name
 		record.RemoteDomains = status.Domains
 		record.RemoteRewriteLinks = status.RewriteLinks
 		if record.State == partners.Pending {
 			record.State = partners.Active
-			record.Since = p.registry.Cluster.Now()
+			record.Since = p.registry.Now()
 			adminlog.Record(tx, event)
 		}
 		return nil
@@ -186,11 +186,11 @@ func (p *Peer) applyStatus(ctx context.Context, before partners.Partner, status 
 
 // markEnded records that the partner has ended the partnership.
 func (p *Peer) markEnded(ctx context.Context) error {
-	event := p.registry.Cluster.NewEvent(adminlog.PartnerRemoved).WithDetail("%s, ended by the partner", p.Name)
+	event := p.registry.NewEvent(adminlog.PartnerRemoved).WithDetail("%s, ended by the partner", p.Name)
 	return p.update(ctx, func(tx *replication.Tx, record *partners.Partner) error {
 		record.State = partners.Ended
 		record.EndedByPartner = true
-		record.Since = p.registry.Cluster.Now()
+		record.Since = p.registry.Now()
 		adminlog.Record(tx, event)
 		return nil
 	})
@@ -198,7 +198,7 @@ func (p *Peer) markEnded(ctx context.Context) error {
 
 // update changes the partner's record in a transaction, unless the partnership has ended.
 func (p *Peer) update(ctx context.Context, change func(*replication.Tx, *partners.Partner) error) error {
-	return p.registry.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	return p.registry.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		record, err := p.load(tx)
 		if err != nil {
 			return err

@@ -6,19 +6,34 @@ package trust
 
 import (
 	"crypto/ed25519"
+	"log/slog"
 	"net/url"
 	"slices"
 	"sync"
+	"time"
 
-	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/replication"
 )
 
+// Local holds what a Registry uses of its own node.
+type Local struct {
+	Ledger      *replication.DB
+	Log         *slog.Logger
+	Now         func() time.Time
+	Keys        *keyring.Ring
+	SigningKeys *authz.Keyring
+	File        keyring.ClusterFile
+	NewEvent    func(action string) adminlog.Event
+}
+
 // A Registry is a node's view of its organisation's partners. It is safe for concurrent use.
 type Registry struct {
-	Cluster    *cluster.Cluster
+	Local      // set once the ledger is open
 	Network    protocol.Network
 	Origin     func() *url.URL // of our files server
 	OwnDomains []string        // our mail domains
@@ -31,7 +46,7 @@ type Registry struct {
 
 // Load returns the record of the partner with the given name, or partners.ErrNotFound.
 func (r *Registry) Load(name string) (record partners.Partner, err error) {
-	err = r.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = r.Ledger.View(func(tx *replication.Tx) error {
 		record, err = partners.Load(tx, name)
 		return err
 	})
@@ -40,7 +55,7 @@ func (r *Registry) Load(name string) (record partners.Partner, err error) {
 
 // LoadByKey is like Load, for an organisation key.
 func (r *Registry) LoadByKey(key ed25519.PublicKey) (record partners.Partner, err error) {
-	err = r.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = r.Ledger.View(func(tx *replication.Tx) error {
 		record, err = partners.LoadByKey(tx, key)
 		return err
 	})
@@ -49,7 +64,7 @@ func (r *Registry) LoadByKey(key ed25519.PublicKey) (record partners.Partner, er
 
 // List returns the records of all current and former partners.
 func (r *Registry) List() (list []partners.Partner, err error) {
-	err = r.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = r.Ledger.View(func(tx *replication.Tx) error {
 		list, err = partners.List(tx)
 		return err
 	})

@@ -125,7 +125,7 @@ func (c *Composer) sendAttached(
 	if err != nil {
 		return result, err
 	}
-	err = c.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+	err = c.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		persons.Record(tx)
 		return caller.Check(tx)
 	})

@@ -41,7 +41,7 @@ func (c *Composer) sendOnce(
 		}
 	}
 	if err := c.Mailboxes.EndAttempt(ctx, id, attempt); err != nil {
-		c.Cluster.Log.WarnContext(ctx, "cannot record the result of sending files again", "err", err)
+		c.Log.WarnContext(ctx, "cannot record the result of sending files again", "err", err)
 	}
 	return result, err
 }

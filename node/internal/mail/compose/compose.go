@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/mail"
 	"strings"
@@ -29,6 +30,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/i18n/langdetect"
@@ -37,7 +39,6 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/audit"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -48,7 +49,11 @@ import (
 
 // Composer builds and sends messages for logged-in users.
 type Composer struct {
-	Cluster   *cluster.Cluster
+	Ledger    *replication.DB
+	Log       *slog.Logger
+	Now       func() time.Time
+	Net       *dht.Network
+	Lifecycle *lifecycle.Group
 	Links     *links.Links
 	Mailboxes *mailbox.Mailboxes
 	Gateway   *mailgw.Gateway // the one that serves the Listener
@@ -60,7 +65,7 @@ type Composer struct {
 // once, before the first Send.
 func (c *Composer) Listener() net.Listener {
 	c.listener = newListener()
-	c.Cluster.Net.Bulk().Handle(relayProtocol, dht.Member, c.serveRelay)
+	c.Net.Bulk().Handle(relayProtocol, dht.Member, c.serveRelay)
 	return c.listener
 }
 
@@ -74,7 +79,7 @@ const (
 // Senders lists the addresses that the caller can send from, and whether each needs a password.
 func (c *Composer) Senders(_ context.Context, caller authtypes.Caller) (result apitypes.Senders, err error) {
 	result.Senders = []apitypes.SenderAddress{}
-	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = c.Ledger.View(func(tx *replication.Tx) error {
 		for box, err := range authz.Mailboxes(tx, caller.Account) {
 			if err != nil {
 				return err
@@ -127,7 +132,7 @@ func (c *Composer) sendLinks(
 		Account:   caller.Account,
 		From:      authz.Address(msg.from.Address),
 		MessageID: msg.id,
-		Created:   c.Cluster.Now(),
+		Created:   c.Now(),
 	}
 	if len(r.Files) > 0 {
 		sentRecord.Subject = c.Links.SealSubject(sentRecord.ID, msg.subject)
@@ -222,12 +227,12 @@ func isOutcomeUnknown(err error) bool {
 
 // newMessage returns a message without addresses or files. Its language is the account's, or else that of its text.
 func (c *Composer) newMessage(account authz.AccountID, r apitypes.Message) *outgoingMessage {
-	branding := orgsettings.Source{Ledger: c.Cluster.Ledger}
+	branding := orgsettings.Source{Ledger: c.Ledger}
 	msg := &outgoingMessage{
 		subject: strings.Join(strings.Fields(r.Subject), " "),
 		text:    strings.TrimRight(r.Text, "\r\n"),
 		terms:   r.Terms,
-		at:      c.Cluster.Now(),
+		at:      c.Now(),
 		brand:   branding.Brand(),
 		logo:    branding.Logo(),
 	}
@@ -280,7 +285,7 @@ func (c *Composer) prepare(
 			"send a folder instead, which counts as one file")
 	}
 
-	err := c.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+	err := c.Ledger.View(func(tx *replication.Tx) (err error) {
 		msg.from, err = chooseSender(tx, caller.Account, r)
 		return err
 	})

@@ -22,7 +22,7 @@ func (c *Composer) Preview(
 	}
 
 	msg := c.newMessage(caller.Account, r)
-	viewErr := c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	viewErr := c.Ledger.View(func(tx *replication.Tx) error {
 		msg.from, _ = chooseSender(tx, caller.Account, r) // a preview does not need the mailbox's password
 		return nil
 	})

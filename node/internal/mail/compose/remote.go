@@ -35,7 +35,7 @@ func (streamConn) LocalAddr() net.Addr  { return loopback }
 func (streamConn) RemoteAddr() net.Addr { return loopback }
 
 func (c *Composer) serveRelay(stream network.Stream) {
-	ctx := c.Cluster.Lifecycle.Context()
+	ctx := c.Lifecycle.Context()
 	stopDeadline := dht.Deadline(ctx, stream, relayLoginTimeout)
 	var r relayRequest
 	err := frame.Read(stream, &r)
@@ -60,11 +60,11 @@ func (c *Composer) dialRelay(ctx context.Context, nodes []peer.ID, r relayReques
 }
 
 func (c *Composer) dialNode(ctx context.Context, node peer.ID, r relayRequest) (conn net.Conn, password string, err error) {
-	if node == c.Cluster.Identity.ID {
+	if node == c.Net.Self() {
 		conn, err = c.listener.dial(ctx)
 		return conn, c.Mailboxes.RelayPassword(r.Account, r.Mailbox), err
 	}
-	stream, err := c.Cluster.Net.Bulk().Dial(ctx, node, relayProtocol)
+	stream, err := c.Net.Bulk().Dial(ctx, node, relayProtocol)
 	if err != nil {
 		return nil, "", err
 	}

@@ -57,7 +57,7 @@ func (c *Composer) Resendable(ctx context.Context, id authz.AccountID, link, fro
 	slices.Sort(mailed.To)
 	mailed.To = slices.Compact(mailed.To)
 	r := &Resendable{MailedLink: mailed}
-	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error { return c.findSender(tx, id, from, r) })
+	err = c.Ledger.View(func(tx *replication.Tx) error { return c.findSender(tx, id, from, r) })
 	switch {
 	case err != nil:
 		return nil, err

@@ -24,7 +24,7 @@ func (c *Composer) SenderStatus(account string) (status mailhooks.SenderStatus, 
 	sending := mailgw.Sending{Sender: mailgw.Sender{Account: account}}
 	var entries []string
 	status.Filtered = map[string]bool{}
-	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = c.Ledger.View(func(tx *replication.Tx) error {
 		for box, err := range authz.Mailboxes(tx, id) {
 			if err != nil {
 				return err

@@ -73,7 +73,7 @@ func (c *Composer) testSubmission(
 	}
 
 	s = submission{account: account, from: string(from), to: []authz.Address{to}}
-	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = c.Ledger.View(func(tx *replication.Tx) error {
 		box, route, err := c.Mailboxes.RouteFor(tx, account, from)
 		s.login = string(box.Address)
 		switch {

@@ -10,7 +10,6 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -52,7 +51,7 @@ func (d Directory) Authenticate(ctx context.Context, login mailgw.Login) (mailgw
 
 	// A password that does not have the form of an app password (IsRevealed) can be rejected even with a stale ledger.
 	// That lets the gateway try pass-through authentication.
-	if stale, ok := errors.AsType[*cluster.StaleReadError](err); ok && !authz.IsRevealed(login.Password) {
+	if stale, ok := errors.AsType[*records.StaleReadError](err); ok && !authz.IsRevealed(login.Password) {
 		err = stale.Missing // the error that the lookup itself returned
 	}
 	if errors.Is(err, authz.ErrBadCredentials) {

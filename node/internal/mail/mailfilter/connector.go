@@ -33,6 +33,7 @@ const (
 
 var tenantPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
+// IsConnector reports whether the filter serves a mail host rather than an MTA.
 func (f *Filter) IsConnector() bool { return f.Protocol == microsoft365 || f.Protocol == google }
 
 func (f *Filter) hasConnectorSettings() bool {

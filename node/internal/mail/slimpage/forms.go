@@ -44,7 +44,7 @@ func (h *handler) preview(r *request) error {
 // start carries out the preview that the form names. Submitting the form twice therefore starts only one run.
 func (h *handler) start(r *request) error {
 	preview := r.status.Run
-	if !isCurrentPreview(preview, h.Cluster.Now()) || preview.ID != r.PostForm.Get("run") {
+	if !isCurrentPreview(preview, h.Now()) || preview.ID != r.PostForm.Get("run") {
 		return errStalePreview
 	}
 	return h.startRun(r, apitypes.SlimRequest{Mode: preview.Mode, OlderThan: preview.OlderThan, Folders: preview.Selected})

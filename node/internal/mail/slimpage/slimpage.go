@@ -9,14 +9,15 @@ import (
 	"context"
 	"embed"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -41,7 +42,9 @@ type Runs interface {
 
 // Config holds the dependencies of the page.
 type Config struct {
-	Cluster       *cluster.Cluster
+	Ledger        *replication.DB
+	Log           *slog.Logger
+	Now           func() time.Time
 	RunsOf        func(session.Caller) Runs
 	Authenticator *session.Authenticator
 	AskToLogIn    func(w http.ResponseWriter, r *http.Request, err error) // shows an error page for any other error
@@ -141,7 +144,7 @@ func (h *handler) authorize(r *request) (err error) {
 }
 
 func (h *handler) allowedMailboxes(account authz.AccountID) (addresses []string, err error) {
-	err = h.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = h.Ledger.View(func(tx *replication.Tx) error {
 		policy, err := orgsettings.LoadPolicy(tx)
 		if err != nil {
 			return err
@@ -172,14 +175,14 @@ func (h *handler) respond(w http.ResponseWriter, r *request, err error) {
 	default:
 		status, problem := explain(r.lang, err)
 		if status >= http.StatusInternalServerError {
-			h.Cluster.Log.WarnContext(r.Context(), "a form for slimming a mailbox failed", "err", err)
+			h.Log.WarnContext(r.Context(), "a form for slimming a mailbox failed", "err", err)
 		}
 		h.show(w, r, status, problem)
 	}
 }
 
 func (h *handler) show(w http.ResponseWriter, r *request, status int, problem string) {
-	v := newView(r, h.Cluster.Now())
+	v := newView(r, h.Now())
 	v.Problem = problem
 	body, err := h.page.RenderFramed(r.Request, web.View{
 		Lang: r.lang, Title: r.lang.T("slim.title"), Data: v, Account: string(r.caller.Account),
@@ -199,6 +202,6 @@ func (h *handler) show(w http.ResponseWriter, r *request, status int, problem st
 func (h *handler) refuse(w http.ResponseWriter, r *request, status int, text i18n.Key) {
 	refusal := web.Refusal{Lang: r.lang, Status: status, Title: http.StatusText(status), Home: true}.WithText(text)
 	if err := h.Theme.Refuse(w, r.Request, refusal); err != nil {
-		h.Cluster.Log.ErrorContext(r.Context(), "render error page", "err", err)
+		h.Log.ErrorContext(r.Context(), "render error page", "err", err)
 	}
 }
