@@ -29,14 +29,23 @@ func Contain(ctx context.Context, log *slog.Logger, name string, fn func() error
 		if startedInStorage() {
 			panic(value)
 		}
-		err = fmt.Errorf("%w: %v", ErrPanic, value)
-		log.ErrorContext(ctx, "recovered from a panic", "in", name, "panic", value, "stack", string(debug.Stack()))
-		if g, ok := ctx.Value(groupKey{}).(*Group); ok {
-			g.health.panicCount.Add(1)
-			g.health.panics.Store(name, Problem{Name: name, Kind: Panicked, Since: time.Now(), Err: err})
-		}
+		err = ReportPanic(ctx, log, name, value)
 	}()
 	return fn()
+}
+
+// PanicMessage is the log message for a contained panic.
+const PanicMessage = "recovered from a panic"
+
+// ReportPanic logs and reports a panic as Contain does, for a deferred function that has recovered from it.
+func ReportPanic(ctx context.Context, log *slog.Logger, name string, value any) error {
+	err := fmt.Errorf("%w: %v", ErrPanic, value)
+	log.ErrorContext(ctx, PanicMessage, "in", name, "panic", value, "stack", string(debug.Stack()))
+	if g, ok := ctx.Value(groupKey{}).(*Group); ok {
+		g.health.panicCount.Add(1)
+		g.health.panics.Store(name, Problem{Name: name, Kind: Panicked, Since: time.Now(), Err: err})
+	}
+	return err
 }
 
 // startedInStorage examines the innermost function of this module on a panicking stack. Libraries and the helpers in
