@@ -62,6 +62,8 @@ type Cluster struct {
 	cfg    Config
 	label  string // pprof label of the cluster's goroutines
 
+	firstPanic atomic.Pointer[error] // see panicWatcher
+
 	mu          sync.Mutex         // guards the fields below
 	partitions  []map[peer.ID]bool // for each partition, the nodes on one side
 	brokenPairs [][2]peer.ID       // pairs of nodes that cannot reach each other
@@ -262,6 +264,7 @@ func (c *Cluster) NewHost(i int, site string) (*Host, error) {
 	if c.cfg.Adjust != nil {
 		c.cfg.Adjust(i, &cfg)
 	}
+	cfg.Logger = c.watchPanics(cfg.Logger)
 	h.cfg = cfg
 	return h, nil
 }
@@ -475,7 +478,7 @@ func (c *Cluster) Wait(ctx context.Context, description string, done func() (boo
 	}
 }
 
-// Close stops all nodes and the mail sink.
+// Close stops all nodes and the mail sink. It also fails, on every call, if a node has recovered from a panic.
 func (c *Cluster) Close() error {
 	var errs []error
 	for i, h := range c.Houses {
@@ -490,6 +493,9 @@ func (c *Cluster) Close() error {
 	}
 	if c.Mail != nil {
 		errs = append(errs, c.Mail.Close())
+	}
+	if err := c.firstPanic.Load(); err != nil {
+		errs = append(errs, *err)
 	}
 	return errors.Join(errs...)
 }

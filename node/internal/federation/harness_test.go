@@ -28,6 +28,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/internal/types/linktypes"
@@ -115,7 +116,11 @@ func (o *org) startCluster(options ...func(*testnet.Config)) {
 	cluster, err := testnet.Open(o.ctx, config)
 	must.OK(o.t, err)
 	cluster.Mail.RequireSenderLogin(smtptest.Password)
-	o.t.Cleanup(func() { cluster.Close() })
+	o.t.Cleanup(func() {
+		if err := cluster.Close(); errors.Is(err, lifecycle.ErrPanic) {
+			o.t.Error(err)
+		}
+	})
 	o.Cluster = cluster
 	o.routeTo(0)
 }

@@ -48,7 +48,7 @@ func (n *Node) Close() error {
 		}
 	})
 	err := errors.Join(n.schemaErr, n.Node.Close())
-	if n.Cluster.Lifecycle.Panics() > 0 {
+	if n.Cluster.Lifecycle.Panics() > 0 && !n.AllowPanics {
 		return errors.Join(err, lifecycle.ErrPanic)
 	}
 	return err

@@ -26,6 +26,8 @@ type Node struct {
 	components.Set
 	Config node.Config // as passed to Open
 
+	// AllowPanics is for tests that cause a panic on purpose.
+	AllowPanics bool
 	// AllowUndeclaredKeys is for tests that write the records of a newer release.
 	AllowUndeclaredKeys bool
 	schemaCheck         sync.Once

@@ -4,12 +4,14 @@ package clustertest
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node"
@@ -55,7 +57,9 @@ func Start(t testing.TB, c testnet.Config) (*testnet.Cluster, context.Context) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		cluster.Close()
+		if err := cluster.Close(); errors.Is(err, lifecycle.ErrPanic) {
+			t.Error(err)
+		}
 		cluster = nil // the testing package keeps this function, and with it the disks, until the process exits
 	})
 	cluster.Mail.RequireSenderLogin(smtptest.Password)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -27,7 +28,11 @@ func startValise(t testing.TB, c testnet.Config) (*testnet.Cluster, context.Cont
 	}
 	cluster, err := testnet.Open(ctx, c)
 	check(t, err)
-	t.Cleanup(func() { cluster.Close() })
+	t.Cleanup(func() {
+		if err := cluster.Close(); errors.Is(err, lifecycle.ErrPanic) {
+			t.Error(err)
+		}
+	})
 	cluster.Mail.RequireSenderLogin(smtptest.Password)
 	return cluster, ctx
 }
