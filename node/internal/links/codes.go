@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"time"
 
@@ -125,19 +124,16 @@ func (l Library) decideIfVerified(tx *replication.Tx, t authz.Token, forOriginal
 	return authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, req, now)
 }
 
-// recoverPanic turns a panic into an error, so that an unauthenticated request cannot crash the node.
-func (l *Links) recoverPanic(err *error) {
-	if p := recover(); p != nil {
-		l.Cluster.Log.Error("panic while sending a verification code",
-			"panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-		*err = errPanic
+// MailCode sends a code if the address is a recipient of the link and the rate limit allows it.
+func (l Library) MailCode(ctx context.Context, req CodeRequest) error {
+	err := lifecycle.Contain(ctx, l.Core.Cluster.Log, "verification codes", func() error { return l.mailCode(ctx, req) })
+	if errors.Is(err, lifecycle.ErrPanic) {
+		return errPanic // without the details, because the request is unauthenticated
 	}
+	return err
 }
 
-// MailCode sends a code if the address is a recipient of the link and the rate limit allows it.
-func (l Library) MailCode(ctx context.Context, req CodeRequest) (err error) {
-	defer l.Core.recoverPanic(&err)
-
+func (l Library) mailCode(ctx context.Context, req CodeRequest) (err error) {
 	var landing authz.Landing
 	var author string
 	err = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {

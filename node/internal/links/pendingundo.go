@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -34,16 +35,20 @@ func (l *Links) OpenPublisher() {
 	l.hasPendingUndo.Store(true) // an earlier run may have left some
 	l.Lifecycle.StartJob(lifecycle.Job{
 		Name: "unsent links", Every: pendingUndoInterval, Aligned: true,
+		Retry:   backoff.Policy{First: pendingUndoInterval, Max: time.Minute},
 		Failure: "cannot undo the grant of an unsent message", Level: slog.LevelError,
 		Run: func(ctx context.Context) error {
 			if !l.hasPendingUndo.Swap(false) {
 				return nil
 			}
-			if err := l.undoPending(ctx); !lacksQuorum(err) {
-				return err
+			err := lifecycle.Contain(ctx, l.Cluster.Log, "unsent links", func() error { return l.undoPending(ctx) })
+			if err != nil {
+				l.hasPendingUndo.Store(true)
 			}
-			l.hasPendingUndo.Store(true)
-			return nil
+			if lacksQuorum(err) { // no backoff, so that the links end as soon as the quorum returns
+				return nil
+			}
+			return err
 		},
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -26,7 +27,8 @@ func (l *Links) runQuotaNotices(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case n := <-l.quotaNotices:
-			if err := l.sendQuotaNotice(ctx, n); err != nil && ctx.Err() == nil {
+			err := lifecycle.Contain(ctx, l.Cluster.Log, "quota notices", func() error { return l.sendQuotaNotice(ctx, n) })
+			if err != nil && ctx.Err() == nil {
 				l.Cluster.Log.WarnContext(ctx, "cannot notify a sender of a full quota", "account", n.account, "err", err)
 			}
 		}

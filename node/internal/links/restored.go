@@ -100,12 +100,18 @@ func (l *Links) AreClosed() bool {
 
 // AreClosedByRollback is like AreClosed, but false after a restore from a backup.
 func (l *Links) AreClosedByRollback() bool {
+	closed, err := ReadClosedByRollback(l.Cluster.Ledger)
+	return closed || err != nil
+}
+
+// ReadClosedByRollback is like Links.ReadClosed, but false after a restore from a backup.
+func ReadClosedByRollback(ledger *replication.DB) (bool, error) {
 	var r RestoredRecord
-	err := l.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+	err := ledger.View(func(tx *replication.Tx) (err error) {
 		r, err = LoadRestored(tx)
 		return err
 	})
-	return err == nil && r.Rollback != nil && r.AwaitsJournal()
+	return err == nil && r.Rollback != nil && r.AwaitsJournal(), err
 }
 
 // Restored returns when this cluster was last restored from a backup or rolled back, or zero if it was not.

@@ -335,7 +335,9 @@ func (r *Reporter) warnLedger(s apitypes.Status, ledger replication.Status, warn
 			"For the unreachable ones, run: %s",
 			ledger.Recovery, strings.Join(commands, "; "))
 	}
-	if r.Links.AreClosedByRollback() {
+	if rolledBack, err := links.ReadClosedByRollback(r.Cluster.Ledger); err != nil {
+		warn("cannot read whether links are open: %v", err)
+	} else if rolledBack {
 		warn(`rolled back to a snapshot: every link is closed. Run "valise check" to see how to open them`)
 	} else if r.Links.AreClosed() {
 		warn(`restored from a backup: every link is closed, because it is not known which ones were revoked after ` +

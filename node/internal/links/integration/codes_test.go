@@ -181,6 +181,7 @@ func TestCodeSenderRecoversFromPanic(t *testing.T) {
 		}
 	})
 	requests, _ := shareFiles(t, n, id, []authz.Address{"one@example.net"}, "a.txt")
+	n.AllowPanics = true
 	// Request one more code than there are mailer goroutines, so that the last needs one that has already panicked.
 	for i := range int32(links.CodeMailers + 1) {
 		_, err := (links.Library{Core: n.Links}).AskCode(t.Context(), requests[0], "one@example.net", web.English)
@@ -189,6 +190,7 @@ func TestCodeSenderRecoversFromPanic(t *testing.T) {
 		}
 		nodetest.Eventually(t, "a code to be mailed", func() bool { return dialled.Load() == i+1 })
 	}
+	nodetest.Eventually(t, "the panic to be reported", func() bool { return n.Cluster.Lifecycle.Panics() > 0 })
 	if !logs.Has("deliberate panic", "level=ERROR") || n.Err() != nil {
 		t.Errorf("the panic was not logged, or the node stopped: %v", n.Err())
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -23,4 +24,7 @@ func TestFailedReadIsNotAMissingRecord(t *testing.T) {
 	nodetest.WantEqual(t, "links are closed", n.Links.AreClosed(), false)
 	must.OK(t, n.Close())
 	nodetest.WantEqual(t, "links are closed while the ledger is unreadable", n.Links.AreClosed(), true)
+	if _, err := links.ReadClosedByRollback(n.Cluster.Ledger); err == nil || !n.Links.AreClosedByRollback() {
+		t.Error("ReadClosedByRollback hides the failed read")
+	}
 }
