@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -188,6 +189,8 @@ func (r *comparisons) add(err error, required bool) (retry bool) {
 // compareAll compares the ledger with targets and the journal file. Clients do not wait for an unreachable target without
 // a schedule, because such a disk is often stored elsewhere.
 func (b *Backups) compareAll(ctx context.Context, locations []string, base comparison) (r comparisons) {
+	ctx, end := lifecycle.Track(ctx, "rollback detection")
+	defer end()
 	r.add(b.awaitReplay(ctx, base), true)
 	file := b.readFile(base)
 	_, _ = b.isBehind(file) // reports to the gate, which must not time out while a target is tried
@@ -197,8 +200,10 @@ func (b *Backups) compareAll(ctx context.Context, locations []string, base compa
 		expected, _ := b.expectsBackup(location)
 		required := expected && location == scheduled
 		retry := true
-		switch {
-		case b.Links.AreClosed():
+		switch closed, err := b.Links.ReadClosed(); {
+		case err != nil:
+			r.add(err, true)
+		case closed:
 		case !b.isUnmounted(location):
 			err := b.compareLocation(ctx, location, base)
 			retry = r.add(err, required || errors.Is(err, errUnresolved))
@@ -209,14 +214,21 @@ func (b *Backups) compareAll(ctx context.Context, locations []string, base compa
 			r.pending = append(r.pending, location)
 		}
 	}
-	r.add(b.resolve(ctx, file), file.journalErr == nil || !b.Links.AreClosed() && slices.Contains(b.writers(), b.Cluster.Name))
+	fileErr := b.resolve(ctx, file)
+	closed, err := b.Links.ReadClosed()
+	r.add(err, true)
+	r.add(fileErr, file.journalErr == nil || !closed && slices.Contains(b.writers(), b.Cluster.Name))
 	r.add(b.awaitReplay(ctx, base), true) // a backup may have found the rollback first
 	return r
 }
 
 // awaitReplay returns once this node has no replay to finish.
 func (b *Backups) awaitReplay(ctx context.Context, c comparison) error {
-	if b.Links.AreClosedByRollback() {
+	closed, err := links.ReadClosedByRollback(b.Cluster.Ledger)
+	if err != nil {
+		return err
+	}
+	if closed {
 		c.report(cluster.ComparisonBehind)
 	}
 	return b.resumeRollback(ctx)

@@ -76,7 +76,9 @@ func (t *runTracker) get() (last run, request string) {
 // runTracked writes a backup, and keeps its progress and result for publishRuns. request is empty for a scheduled run.
 func (s *Schedule) runTracked(ctx context.Context, plan Plan, request string) error {
 	t := &s.runs
+	resume := lifecycle.Pause(ctx)
 	t.running.Lock()
+	resume()
 	defer t.running.Unlock()
 	t.update(func() {
 		t.last = run{State: apitypes.RunRunning, Started: s.Backups.Cluster.Now()}

@@ -52,17 +52,16 @@ const (
 
 // Start starts the background work on backups. Any access to a target can block, because it may be a network share.
 func (s *Schedule) Start() {
-	const stuckAfter = 24 * time.Hour // only the copying of files reports progress
 	b := s.Backups
 	runsInterval := b.Cluster.Interval(2*time.Second, 200*time.Millisecond)
 	b.Lifecycle.StartJob(lifecycle.Job{
 		Name: "scheduled backups", Every: b.Cluster.Interval(time.Minute, 200*time.Millisecond), Aligned: true,
-		Failure: "scheduled backup failed", HasOwnCheck: true, StuckAfter: stuckAfter, Uninterruptible: true,
+		Failure: "scheduled backup failed", HasOwnCheck: true, Uninterruptible: true,
 		Run: s.runIfDue,
 	})
 	b.Lifecycle.StartJob(lifecycle.Job{
 		Name: "requested backups", Every: runsInterval, Aligned: true,
-		Failure: "requested backup failed", HasOwnCheck: true, StuckAfter: stuckAfter, Uninterruptible: true,
+		Failure: "requested backup failed", HasOwnCheck: true, Uninterruptible: true,
 		Run: s.runIfRequested,
 	})
 	b.Lifecycle.StartJob(lifecycle.Job{

@@ -168,6 +168,7 @@ func (s *source) fetch(
 ) (fetched int, more bool, err error) {
 	retry := backoff.Policy{First: time.Second}
 	for wait := retry.First; ; wait = retry.Next(wait) {
+		lifecycle.Progress(ctx) // unavailable blocks cause no writes
 		err = nil
 		for b, blockErr := range s.backups.Blobs.Copies.Blocks(transfer.Scan(ctx), root, want[fetched:]) {
 			if blockErr != nil {

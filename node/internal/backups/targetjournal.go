@@ -35,8 +35,8 @@ func (b *Backups) following(location string) followed {
 
 // checkJournalReplayed keeps a restored cluster from backing up to a target whose journal would delete its data.
 func (b *Backups) checkJournalReplayed(ctx context.Context, target *backup.Target) error {
-	if b.Links.AreClosed() { // the replay is still to come, also for this backup
-		return nil
+	if closed, err := b.Links.ReadClosed(); err != nil || closed { // the replay is still to come, also for this backup
+		return err
 	}
 	stored, err := target.Journal(b.exportKeys())
 	if err != nil {
@@ -55,7 +55,11 @@ func (b *Backups) checkJournalReplayed(ctx context.Context, target *backup.Targe
 func (s *source) prepareJournal(ctx context.Context) (update func(*replication.Tx)) {
 	b := s.backups
 	isFollowed := b.followedTarget.Load() == b.following(s.dir)
-	if b.Links.AreClosed() || isFollowed && !b.journalNeedsRepair(s.target, s.dir) {
+	closed, err := b.Links.ReadClosed()
+	if err != nil {
+		return func(*replication.Tx) { s.journalErr = err }
+	}
+	if closed || isFollowed && !b.journalNeedsRepair(s.target, s.dir) {
 		return func(*replication.Tx) {}
 	}
 	stored, err := s.target.Journal(b.exportKeys())
@@ -79,7 +83,7 @@ func (s *Schedule) RunJournal(ctx context.Context) error {
 	delay := time.Second
 	for lifecycle.Sleep(ctx, delay) {
 		plan := s.Plan()
-		if !s.hasBackup(plan) || b.Links.AreClosed() {
+		if !s.hasBackup(plan) || b.awaitsReplay() {
 			s.journalResult.Store(nil)
 			delay = time.Second
 			if err := b.resumeRollback(ctx); err != nil && ctx.Err() == nil {
@@ -109,6 +113,12 @@ func (s *Schedule) RunJournal(ctx context.Context) error {
 	return nil
 }
 
+// awaitsReplay reports whether the links are known to be closed. followJournal reads that again, and reports an error.
+func (b *Backups) awaitsReplay() bool {
+	closed, err := b.Links.ReadClosed()
+	return err == nil && closed
+}
+
 // hasBackup reports whether this node has written a backup, even an incomplete one, to the plan's target.
 func (s *Schedule) hasBackup(plan Plan) bool {
 	location, err := CanonicalLocation(plan.Dir)
@@ -134,7 +144,13 @@ func (s *Schedule) followJournal(ctx context.Context, plan Plan) error {
 		}
 	})
 
-	err := s.Backups.followJournal(ctx, plan, func() { s.journalResult.Store(new(error)) })
+	// After the first write, the journal may be idle for any time, and watches each of its calls instead.
+	tracked, endTracking := lifecycle.Track(ctx, journal.TargetWriter)
+	defer endTracking()
+	err := s.Backups.followJournal(tracked, plan, func() {
+		endTracking()
+		s.journalResult.Store(new(error))
+	})
 	if ctx.Err() != nil || s.Backups.following(plan.Dir) != initial {
 		return nil
 	}
@@ -158,7 +174,10 @@ func (b *Backups) followJournal(ctx context.Context, plan Plan, onWrite func()) 
 		return err
 	}
 	defer target.Close()
-	if err := b.checkHistory(ctx, target, false); err != nil || b.Links.AreClosed() {
+	if err := b.checkHistory(ctx, target, false); err != nil {
+		return err
+	}
+	if closed, err := b.Links.ReadClosed(); err != nil || closed {
 		return err
 	}
 	if err := b.checkOwnTarget(target); err != nil {

@@ -44,12 +44,13 @@ func (w *conditionWatch) queue() chan chan struct{} {
 
 // openTarget opens a target whose evidence of damage reaches this node even if the target cannot be written.
 func (b *Backups) openTarget(ctx context.Context, fs vfs.FS, location string) (*backup.Target, error) {
-	target, err := backup.OpenTarget(ctx, fs, location, b.Plan().S3)
+	fs = cmp.Or(fs, vfs.Default)
+	target, err := backup.OpenTarget(ctx, progressFS{fs, ctx}, location, b.Plan().S3)
 	if err != nil {
 		return nil, err
 	}
 	target.ReportTo(b.Cluster.FS, b.Cluster.Dir)
-	b.watch.fileSystems.Store(location, cmp.Or(fs, vfs.Default))
+	b.watch.fileSystems.Store(location, fs)
 	return target, nil
 }
 
@@ -66,17 +67,29 @@ func (b *Backups) reopenTarget(ctx context.Context, location string) (*backup.Ta
 // WatchConditions copies the condition of this node's targets to the ledger until ctx is done: soon after the start,
 // every hour, and on request.
 func (b *Backups) WatchConditions(ctx context.Context) error {
-	for delay := time.Minute; ; delay = watchInterval {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(delay):
+	delay := time.Minute
+	var request chan struct{} // nil for a regular run
+	b.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "condition of backups",
+		Wait: func(ctx context.Context) bool {
+			select {
+			case <-ctx.Done():
+			case <-time.After(delay):
+			case request = <-b.watch.queue():
+			}
+			delay = watchInterval
+			return ctx.Err() == nil
+		},
+		Run: func(ctx context.Context) error {
+			if request != nil {
+				defer close(request)
+				request = nil
+			}
 			b.importConditions(ctx)
-		case done := <-b.watch.queue():
-			b.importConditions(ctx)
-			close(done)
-		}
-	}
+			return nil // an unreachable target is no failure, because its disk may be stored elsewhere
+		},
+	})
+	return nil
 }
 
 // RefreshConditions waits for WatchConditions to read the targets now. The wait is limited, because a network share
@@ -113,7 +126,8 @@ func (b *Backups) importConditions(ctx context.Context) {
 	defer imports.Wait()
 	for location, folder := range b.watchedTargets() {
 		imports.Go(func() {
-			if err := b.importCondition(ctx, location, folder); err != nil {
+			err := lifecycle.Contain(ctx, b.Cluster.Log, "condition of backups", func() error { return b.importCondition(ctx, location, folder) })
+			if err != nil {
 				b.Cluster.Log.DebugContext(ctx, "cannot read the condition of a backup", "target", location, "err", err)
 			}
 		})

@@ -188,7 +188,11 @@ func (a Admin) OpenLinks(ctx context.Context, r apitypes.OpenRequest, journal io
 
 	a.Service.replaying.Lock()
 	defer a.Service.replaying.Unlock()
-	if r.Lost && a.Service.Links.AreClosedByRollback() {
+	rolledBack, err := links.ReadClosedByRollback(a.Service.Cluster.Ledger)
+	if err != nil {
+		return apitypes.ReplayResult{}, err
+	}
+	if r.Lost && rolledBack {
 		result, err := a.Service.openKeepingDeleted(ctx)
 		return result, records.WithHint(err)
 	}

@@ -24,6 +24,8 @@ const (
 	fileCheckInterval = time.Second
 	fileMarkTimeout   = 2 * time.Second
 	maxBatch          = 4096 // lines that share one sync
+
+	workName = "journal of revocations" // under which a blocked call is reported
 )
 
 // Run appends each change to the configured file shortly after it is committed, and syncs the file. It first adds the
@@ -100,7 +102,9 @@ func (j *Journal) followFile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	_, endTracking := lifecycle.Track(ctx, workName)
 	file, err := openJournalFile(j.File, j.Cluster.File.Cluster, ours.Origin)
+	endTracking()
 	if err != nil {
 		return err
 	}
@@ -126,7 +130,7 @@ func (j *Journal) followFile(ctx context.Context) error {
 				return err
 			}
 		}
-		return file.append(entries)
+		return lifecycle.WatchCall(ctx, workName, func() error { return file.append(entries) })
 	}
 	check := func() error { return errors.Join(file.checkNotReplaced(), j.Cluster.Ledger.View(ours.checkCurrent)) }
 	return j.follow(ctx, write, check, fileCheckInterval)
@@ -175,7 +179,7 @@ func (j *Journal) follow(ctx context.Context, write func([]Entry) error, check f
 	defer cancel(nil)
 	fileChecks.Go(func() {
 		for lifecycle.Sleep(ctx, checkEvery) {
-			if err := lifecycle.WatchCall(ctx, "journal of revocations", check); err != nil {
+			if err := lifecycle.WatchCall(ctx, workName, check); err != nil {
 				cancel(err)
 			}
 		}
