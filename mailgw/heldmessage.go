@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime/debug"
 	"sync"
 
 	"github.com/d--j/go-milter"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/mailgw/internal/milterwire"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -169,7 +169,7 @@ func (hm *heldMessage) evict(cause error) { hm.cancel(cause) }
 // recoverPanic turns a panic into hm.err.
 func (hm *heldMessage) recoverPanic() {
 	if p := recover(); p != nil {
-		hm.log.Error("panic in the milter", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		_ = lifecycle.ReportPanic(hm.ctx, hm.log, "milter", p)
 		hm.err = errPanic
 	}
 }

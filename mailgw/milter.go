@@ -3,16 +3,15 @@ package mailgw
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
-	"runtime/debug"
 	"strings"
 	"time"
 
 	"github.com/d--j/go-milter"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/internal/milterwire"
 	"github.com/valise-mail/valise/mailgw/message"
@@ -204,7 +203,7 @@ func (s *milterSession) EndOfMessage(m milter.Modifier) (resp *milter.Response, 
 		if held.replied {
 			held.log.InfoContext(held.ctx, "message returned to the MTA",
 				"queue", queueID, "recipients", len(held.sending.Recipients), "files", held.linkedFiles)
-			held.reportOutcome(true)
+			s.contain(func() { held.reportOutcome(true) })
 		}
 		s.endMessage()
 	}
@@ -230,7 +229,7 @@ func (s *milterSession) endMessage() {
 	s.wire.SetBusy(false)
 	held.end()
 	if held.granted && !held.replied {
-		s.srv.wg.Go(held.undo) // in the background, since the MTA's timeout may be shorter
+		s.srv.wg.Go(func() { s.contain(held.undo) }) // in the background, since the MTA's timeout may be shorter
 	}
 }
 
@@ -314,7 +313,15 @@ func skipReason(cause error) mailreport.Reason {
 // recoverPanic turns a panic into a rejection. go-milter would let it crash the process.
 func (s *milterSession) recoverPanic(resp **milter.Response) {
 	if p := recover(); p != nil {
-		s.log.Error("panic in the milter", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		_ = lifecycle.ReportPanic(s.srv.ctx, s.log, "milter", p)
 		*resp, _ = s.reject(errPanic)
 	}
+}
+
+// contain runs a step whose panic cannot be turned into a reply.
+func (s *milterSession) contain(step func()) {
+	_ = lifecycle.Contain(s.srv.ctx, s.log, "milter", func() error {
+		step()
+		return nil
+	})
 }

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"runtime/debug"
 	"strings"
 
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 )
@@ -329,7 +329,7 @@ func (s *session) Logout() error {
 // recoverPanic turns a panic into an error, so that one message cannot affect other sessions.
 func (s *session) recoverPanic(err *error) {
 	if p := recover(); p != nil {
-		s.log.Error("panic in the mail gateway", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		_ = lifecycle.ReportPanic(s.srv.ctx, s.log, "mail gateway", p)
 		*err = errPanic
 	}
 }

@@ -276,6 +276,9 @@ func (a *attempt) finish(cause error) error {
 		}
 
 		entry.clearLease()
+		if errors.Is(cause, lifecycle.ErrPanic) {
+			entry.Uncertain = true // as after a crash
+		}
 		entry.Answer = a.reply
 		if entry.Answer != "" {
 			entry.Last = nil // no node has priority next time, since another one may be able to reach the next hop

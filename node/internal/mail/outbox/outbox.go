@@ -337,7 +337,7 @@ func (o *Outbox) Store(
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		w.CloseWithError(write(w))
+		w.CloseWithError(o.contain(func() error { return write(w) }))
 	}()
 	placed, err := o.blobs.StoreTrusted(ctx, account, "", r)
 	r.CloseWithError(err)

@@ -52,13 +52,15 @@ func (o *Outbox) Run(ctx context.Context) error {
 		for _, task := range tasks {
 			slots <- struct{}{}
 			workers.Go(func() {
-				err := task(ctx)
+				err := o.contain(func() error { return task(ctx) })
 				if err != nil && ctx.Err() == nil && !errors.Is(err, mailgw.ErrHoldExpired) {
 					o.cluster.Log.WarnContext(ctx, "cannot process an outbox entry; will retry",
 						"err", err, "hint", errhint.Of(err))
 				}
 				<-slots
-				o.wake()
+				if !errors.Is(err, lifecycle.ErrPanic) { // an immediate retry would flood the log
+					o.wake()
+				}
 			})
 		}
 		return err
@@ -70,6 +72,11 @@ func (o *Outbox) Run(ctx context.Context) error {
 		Run:      dispatch,
 	})
 	return nil
+}
+
+// contain keeps a panic from affecting other entries.
+func (o *Outbox) contain(step func() error) error {
+	return lifecycle.Contain(o.lifecycle.Context(), o.cluster.Log, "outbox", step)
 }
 
 // dueTasks returns up to limit tasks that should run now. It reserves their entries in memory with tryOwn, so that the
@@ -165,7 +172,11 @@ func (o *Outbox) isOurTurn(entry *Entry, now time.Time) bool {
 
 // process takes the lease on a reserved entry, makes one delivery attempt, and gives up the lease.
 func (o *Outbox) process(ctx context.Context, id EntryID, beat uint64, fromBackup bool) error {
-	entry, err := o.takeLease(ctx, id, beat, fromBackup)
+	var entry Entry
+	err := o.contain(func() (err error) {
+		entry, err = o.takeLease(ctx, id, beat, fromBackup)
+		return err
+	})
 	if err != nil {
 		o.disown(id)
 		return err
@@ -174,7 +185,7 @@ func (o *Outbox) process(ctx context.Context, id EntryID, beat uint64, fromBacku
 	ls := o.startLease(id)
 	defer ls.end()
 	delivery := attempt{lease: ls, entry: entry, now: o.cluster.Now()}
-	runErr := delivery.run()
+	runErr := o.contain(delivery.run) // a panic counts as a failed attempt
 	finishErr := delivery.finish(runErr)
 	return errors.Join(runErr, finishErr)
 }

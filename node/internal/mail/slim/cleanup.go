@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/imapconn"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -23,6 +24,7 @@ func (s *Service) cleanUp(ctx context.Context) error {
 		if ctx.Err() != nil || !s.isResponsible(state.Node) || s.isLeased(state) {
 			return
 		}
+		lifecycle.Progress(ctx)
 		first = cmp.Or(first, s.dropIfOrphaned(ctx, state.Address))
 		if state.Pending != nil {
 			s.finishInterrupted(ctx, state)
@@ -56,6 +58,7 @@ func (s *Service) finishInterrupted(ctx context.Context, state stateRecord) {
 		return
 	}
 	if j, err := a.begin(ctx, req, recovery); err == nil {
+		defer lifecycle.Pause(ctx)() // the run tracks its own progress
 		j.execute()
 	}
 }

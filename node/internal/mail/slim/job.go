@@ -46,7 +46,8 @@ type job struct {
 	leased, work    context.Context
 	abort, stopWork context.CancelCauseFunc
 
-	fence fence
+	fence       fence
+	endTracking func() // see lifecycle.Track
 
 	mu  sync.Mutex
 	run apitypes.SlimRun
@@ -77,9 +78,12 @@ func (a Admin) begin(ctx context.Context, req apitypes.SlimRequest, cause trigge
 		Started:   s.Cluster.Now(),
 		State:     apitypes.SlimRunning,
 	}
-	j.leased, j.abort = context.WithCancelCause(s.Cluster.Lifecycle.Context())
+	tracked, endTracking := lifecycle.Track(s.Cluster.Lifecycle.Context(), "mailbox slimming")
+	j.endTracking = endTracking
+	j.leased, j.abort = context.WithCancelCause(tracked)
 	j.work, j.stopWork = context.WithCancelCause(j.leased)
 	if err := s.register(j); err != nil {
+		endTracking()
 		j.abort(err)
 		return nil, err
 	}
@@ -142,7 +146,7 @@ func (j *job) engineConfig(store *archive.Archive) imapslim.Config {
 		SpoolDir:   j.service.Archive.SpoolDir,
 		Progress:   j.setProgress,
 	}
-	cfg.IMAP.Dial = j.fence.guard(j.login.Dial)
+	cfg.IMAP.Dial = withProgress(j.leased, j.fence.guard(j.login.Dial))
 	if j.request.OlderThan > 0 {
 		cfg.Before = j.service.Cluster.Now().Add(-j.request.OlderThan)
 	}
@@ -189,6 +193,7 @@ func (j *job) finishPending(cfg imapslim.Config) imapslim.Report {
 }
 
 func (j *job) setProgress(report imapslim.Report) {
+	lifecycle.Progress(j.leased)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.run.SlimCounts = countsOf(report.Counts)
@@ -201,13 +206,23 @@ func (j *job) snapshot() apitypes.SlimRun {
 	return j.run
 }
 
-// A containedArchive skips a message if restoring it causes a panic. Store does the same for each message of a batch.
+// A containedArchive skips a message if restoring it causes a panic. The archive's Store does the same for each message
+// of a batch, and any other panic in it fails the run.
 type containedArchive struct {
 	imapslim.Archive
 	log *slog.Logger
 }
 
+func (a containedArchive) Store(ctx context.Context, messages []imapslim.Message, copyOnly bool) (results []imapslim.Result, err error) {
+	err = lifecycle.Contain(ctx, a.log, "mailbox slimming", func() (err error) {
+		results, err = a.Archive.Store(ctx, messages, copyOnly)
+		return err
+	})
+	return results, err
+}
+
 func (a containedArchive) Original(ctx context.Context, m imapslim.Message) (result imapslim.Result, err error) {
+	lifecycle.Progress(ctx)
 	err = lifecycle.Contain(ctx, a.log, "mailbox slimming", func() (err error) {
 		result, err = a.Archive.Original(ctx, m)
 		return err

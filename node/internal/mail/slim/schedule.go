@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -38,6 +39,7 @@ func (s *Service) runSchedules(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
+		lifecycle.Progress(ctx)
 		err = cmp.Or(err, s.runIfDue(ctx, authz.Address(address)))
 	}
 	return err
@@ -67,6 +69,7 @@ func (s *Service) runIfDue(ctx context.Context, address authz.Address) error {
 	j, err := s.unattended().begin(ctx, req, scheduled)
 	switch obstacle := ObstacleOf(err); {
 	case err == nil:
+		defer lifecycle.Pause(ctx)() // the run tracks its own progress
 		j.execute()
 		return nil
 	case obstacle == apitypes.SlimBusy:

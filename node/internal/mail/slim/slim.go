@@ -57,7 +57,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 func (s *Service) repeat(ctx context.Context, name string, interval time.Duration, task func(context.Context) error) {
 	s.Cluster.Lifecycle.RunJob(ctx, lifecycle.Job{
-		Name: name, Every: s.Cluster.Interval(interval, time.Second), Aligned: true, StuckAfter: lifecycle.Never,
+		Name: name, Every: s.Cluster.Interval(interval, time.Second), Aligned: true,
 		Failure: "a background task of mailbox slimming failed; will retry",
 		Run:     task,
 	})
@@ -82,6 +82,7 @@ func (s *Service) unregister(j *job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.active, j.id)
+	j.endTracking()
 	s.jobs.Done()
 }
 

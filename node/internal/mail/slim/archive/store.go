@@ -92,7 +92,9 @@ func (a *Archive) Store(ctx context.Context, messages []imapslim.Message, copyOn
 	workers, workerCtx := errgroup.WithContext(ctx)
 	workers.SetLimit(min(runtime.GOMAXPROCS(0), maxWorkers))
 	for _, group := range groupsOf(items) {
-		workers.Go(func() error { return a.storeGroup(workerCtx, group) })
+		workers.Go(func() error {
+			return a.contain(ctx, func() error { return a.storeGroup(workerCtx, group) })
+		})
 	}
 	if err := workers.Wait(); err != nil {
 		return nil, err
@@ -179,8 +181,9 @@ func (a *Archive) storeGroup(ctx context.Context, group []*item) error {
 	return context.Cause(ctx)
 }
 
-// contain runs a step that parses one message. Anyone can send mail, so a panic must affect only that message.
+// contain runs one step, such as the parsing of a message. Anyone can send mail, so a panic must affect only that step.
 func (a *Archive) contain(ctx context.Context, step func() error) error {
+	lifecycle.Progress(ctx)
 	return lifecycle.Contain(ctx, a.links.Cluster.Log, "mailbox slimming", step)
 }
 
