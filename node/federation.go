@@ -49,7 +49,8 @@ func (c *Config) tooFullForPartnerCache() bool {
 func (n *Node) startFederation(context.Context) error {
 	c := n.cluster
 	n.federation.registry.Local = trust.Local{
-		Ledger: c.Ledger, Log: c.Log, Now: c.Now, Keys: c.Keys, SigningKeys: c.SigningKeys, File: c.File, NewEvent: c.NewEvent,
+		Lifecycle: n.lifecycle,
+		Ledger:    c.Ledger, Log: c.Log, Now: c.Now, Keys: c.Keys, SigningKeys: c.SigningKeys, File: c.File, NewEvent: c.NewEvent,
 	}
 	n.federation.relay = relay.New(relay.Config{
 		Registry:     n.federation.registry,

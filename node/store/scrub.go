@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/base/pebbleutil"
 )
 
@@ -62,7 +64,9 @@ func (r *scrubRun) run(ctx context.Context) error {
 		return err
 	}
 	s.reopenPacks()
+	resume := lifecycle.Pause(ctx) // a garbage collection may have to finish first
 	sample, err := s.startBucketScrub(ctx)
+	resume()
 	if err != nil {
 		return err
 	}
@@ -107,6 +111,7 @@ func (r *scrubRun) scrubPage(ctx context.Context) (lastPage bool, err error) {
 
 // scrubBlock verifies one block and advances the position to resumeAt.
 func (r *scrubRun) scrubBlock(ctx context.Context, e entry, resumeAt digest) error {
+	lifecycle.Progress(ctx)
 	s := r.store
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -142,6 +147,7 @@ func (r *scrubRun) scrubBlock(ctx context.Context, e entry, resumeAt digest) err
 	}
 	if r.rate > 0 {
 		timeAtRate := time.Duration(e.length) * time.Second / time.Duration(r.rate)
+		defer lifecycle.Pause(ctx)()
 		sleep(ctx, timeAtRate-time.Since(start))
 	}
 	return nil

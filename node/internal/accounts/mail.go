@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -74,7 +75,8 @@ func (p *PasswordResets) Run(ctx context.Context) error {
 	for {
 		select {
 		case r := <-p.queue:
-			if err := p.send(ctx, r); err != nil && !errors.Is(err, authz.ErrNoReset) {
+			err := lifecycle.Contain(ctx, p.accounts.Cluster.Log, "password resets", func() error { return p.send(ctx, r) })
+			if err != nil && !errors.Is(err, authz.ErrNoReset) {
 				p.accounts.Cluster.Log.WarnContext(ctx, "sending a password reset link failed", "err", err)
 			}
 		case <-ctx.Done():

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -140,7 +141,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	c.publishOwnRecord(ctx)
 	c.Lifecycle.Start("members", c.followMembers)
 	c.Lifecycle.Start("signing keys", c.followSigningKeys)
-	c.Lifecycle.Start("own record", c.maintainOwnRecord)
+	c.Lifecycle.StartJob(c.ownRecordJob())
 	c.Net.Bulk().Handle(LeavingProtocol, dht.Member, c.ServeLeaving)
 	// The first loop stops this node if it is removed. The second carries out the pending removals of any node.
 	c.Lifecycle.Start("removal", c.StopWhenRemoved)
@@ -385,29 +386,21 @@ func (c *Cluster) ownRecord(m MemberRecord) (_ MemberRecord, err error) {
 	return m, nil
 }
 
-// maintainOwnRecord keeps this node's addresses and store ID in the ledger up to date. Addresses can change at run
+// ownRecordJob keeps this node's addresses and store ID in the ledger up to date. Addresses can change at run
 // time, and a wiped store has a new ID. It stops writing once a duplicate node has overwritten the record, because the
 // two would otherwise overwrite each other forever.
-func (c *Cluster) maintainOwnRecord(ctx context.Context) error {
-	retry := backoff.Policy{First: 100 * time.Millisecond, Max: 10 * time.Second}
-	for wait := retry.First; ; wait = retry.Next(wait) {
-		err := c.updateOwnRecord(ctx)
-		if err == nil {
-			if !c.awaitOwnRecordOutdated(ctx) {
-				return nil
+func (c *Cluster) ownRecordJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "own member record", AtStart: true, Wait: c.awaitOwnRecordOutdated,
+		Retry:   backoff.Policy{First: 100 * time.Millisecond, Max: 10 * time.Second},
+		Failure: "cannot update this node's member record yet", Level: slog.LevelDebug,
+		Run: func(ctx context.Context) error {
+			err := c.updateOwnRecord(ctx)
+			if hint := errhint.Of(err); hint != "" {
+				c.Log.ErrorContext(ctx, "cannot update this node's member record", "err", err, "hint", hint)
 			}
-			wait = retry.First
-			continue
-		}
-
-		if hint := errhint.Of(err); hint != "" {
-			c.Log.ErrorContext(ctx, "cannot update this node's member record", "err", err, "hint", hint)
-		} else {
-			c.Log.DebugContext(ctx, "cannot update this node's member record yet", "err", err)
-		}
-		if !lifecycle.Sleep(ctx, wait) {
-			return nil
-		}
+			return err
+		},
 	}
 }
 

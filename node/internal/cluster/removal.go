@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -290,22 +291,34 @@ func (c *Cluster) isDisconnected(id peer.ID) bool {
 	return !listed && !c.Net.Bulk().Connected(id) && !c.Net.Ledger().Connected(id)
 }
 
-// removalJob completes pending removals. Each has its own retry delay.
+// errOnlyReplica means that a removal waits for files to be copied. That can take days, so it is no failure of the job.
+var errOnlyReplica = errkind.Invalidf("the node has the only replica of a file")
+
+// removalJob completes pending removals. Each has its own retry delay, during which the job repeats its last error.
 func (c *Cluster) removalJob() lifecycle.Job {
 	retryAt := map[peer.ID]time.Time{}
+	lastErr := map[peer.ID]error{}
 	return lifecycle.Job{
 		Name: "removals", AtStart: true, Every: removalPollInterval, Aligned: true, LeaderOnly: true,
-		Run: func(ctx context.Context) error {
+		Level: slog.LevelDebug, // each attempt logs its own warning
+		Run: func(ctx context.Context) (failures error) {
 			for _, m := range c.Members.All() {
-				if m.Removal == nil || time.Now().Before(retryAt[m.ID]) || !c.canFinishRemoval(m.ID) {
+				if m.Removal == nil || !c.canFinishRemoval(m.ID) {
 					continue
 				}
-				if err := c.FinishRemoval(ctx, m); err != nil && ctx.Err() == nil {
-					retryAt[m.ID] = time.Now().Add(removalRetry)
-					c.Log.WarnContext(ctx, "cannot complete a node removal yet", "peer", m.ID, "err", err, "hint", errhint.Of(err))
+				if !time.Now().Before(retryAt[m.ID]) {
+					err := c.FinishRemoval(ctx, m)
+					lastErr[m.ID] = err
+					if err != nil && ctx.Err() == nil {
+						retryAt[m.ID] = time.Now().Add(removalRetry)
+						c.Log.WarnContext(ctx, "cannot complete a node removal yet", "peer", m.ID, "err", err, "hint", errhint.Of(err))
+					}
+				}
+				if err := lastErr[m.ID]; err != nil && !errors.Is(err, errOnlyReplica) {
+					failures = errors.Join(failures, fmt.Errorf("remove %s: %w", m.Name, err))
 				}
 			}
-			return nil
+			return failures
 		},
 	}
 }
@@ -333,8 +346,8 @@ func (c *Cluster) FinishRemoval(ctx context.Context, m Member) error {
 			return err
 		}
 		if onlyReplicas > 0 {
-			return errhint.Add(errkind.Invalidf("the node has the only replica of %s",
-				errhint.Plural(onlyReplicas, "stored file", "stored files")),
+			err := errkind.Invalidf("the node has the only replica of %s", errhint.Plural(onlyReplicas, "stored file", "stored files"))
+			return errhint.Add(errhint.As(err, errOnlyReplica),
 				`keep it running until other nodes have copied them, or give them up with "valise cluster remove --force"`)
 		}
 	}

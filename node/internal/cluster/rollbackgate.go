@@ -220,7 +220,7 @@ func (c *Contacts) reportSince(id peer.ID, since time.Time) (Report, bool) {
 func (c *Cluster) WatchRollbackGate(ctx context.Context, writers func() []string) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	for {
+	update := func(ctx context.Context) error {
 		g := c.RollbackGate()
 		if !g.IsVerified() {
 			names := writers()
@@ -231,11 +231,12 @@ func (c *Cluster) WatchRollbackGate(ctx context.Context, writers func() []string
 				}
 			})
 			for !g.IsOpen() && c.RollbackGate() == g && lifecycle.Sleep(ctx, ProbeInterval/100) {
+				lifecycle.Progress(ctx) // a closed gate has its own check
 				c.UpdateRollbackGate(g, names)
 			}
 		}
-		if !lifecycle.Sleep(ctx, time.Second) {
-			return nil
-		}
+		return nil
 	}
+	c.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "rollback gate", AtStart: true, Every: time.Second, Critical: true, Run: update})
+	return nil
 }

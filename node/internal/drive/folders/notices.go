@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -27,7 +28,8 @@ func (f *Folders) watchNotices(ctx context.Context) error {
 		if !f.Cluster.IsLeader() {
 			continue
 		}
-		if err := f.sendNotices(ctx, key, f.Cluster.Now()); err != nil && ctx.Err() == nil {
+		err := lifecycle.Contain(ctx, f.Cluster.Log, "drive notifications", func() error { return f.sendNotices(ctx, key, f.Cluster.Now()) })
+		if err != nil && ctx.Err() == nil {
 			f.Cluster.Log.WarnContext(ctx, "sending shared-folder notifications failed; retrying", "err", err)
 		}
 	}

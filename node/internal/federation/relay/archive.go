@@ -97,7 +97,7 @@ func (m *archiveMember) startPrefetch() {
 	m.scheduled.Store(true)
 	l.tasks.start(func(ctx context.Context) {
 		defer func() { <-l.prefetchSlots }()
-		m.prefetch.Do(func() { m.fillCache(ctx) })
+		m.prefetch.Do(func() { _ = l.contain(func() { m.fillCache(ctx) }) })
 	})
 }
 

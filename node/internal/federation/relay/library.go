@@ -70,7 +70,10 @@ func newLibrary(r *Relay, peer *trust.Peer) *Library {
 		prefetchSlots:  make(chan struct{}, prefetchFiles),
 	}
 	l.messages, _ = lru.New[string, *messagePins](maxPinnedMessages) // it fails only if the size is not positive
-	l.leases = newLeases(l.checkLinks)
+	l.leases = newLeases(func(ctx context.Context, requests []linktypes.Request) (results []error) {
+		_ = l.contain(func() { results = l.checkLinks(ctx, requests) }) // without results, no lease is renewed
+		return results
+	})
 	l.scans = newScans(l)
 	l.tasks.start(l.leases.run)
 	l.tasks.start(l.sendReports)

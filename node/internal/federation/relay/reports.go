@@ -92,7 +92,7 @@ func (l *Library) sendReports(ctx context.Context) {
 			for len(batch) < protocol.MaxBatch && len(l.reports) > 0 {
 				batch = append(batch, <-l.reports)
 			}
-			l.sendBatch(sendCtx, batch)
+			_ = l.contain(func() { l.sendBatch(sendCtx, batch) })
 			lifecycle.Sleep(ctx, reportInterval)
 		case <-ctx.Done():
 		}

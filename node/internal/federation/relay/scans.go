@@ -115,7 +115,11 @@ func (s *scans) jobOrVerdict(id string, d *download) (*scanJob, error) {
 }
 
 func (s *scans) run(ctx context.Context, id string, job *scanJob) {
-	hasVerdict, err := s.scan(ctx, job.download)
+	var hasVerdict bool
+	var err error
+	if s.library.contain(func() { hasVerdict, err = s.scan(ctx, job.download) }) != nil {
+		err = errkind.ErrNotScanned
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

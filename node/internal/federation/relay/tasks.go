@@ -3,6 +3,8 @@ package relay
 import (
 	"context"
 	"sync"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 )
 
 // tasks owns the goroutines of a Library that outlive a reader's request.
@@ -35,4 +37,13 @@ func (t *tasks) stop() {
 	t.cancel()
 	t.mu.Unlock()
 	t.wg.Wait()
+}
+
+// contain runs a background step that handles a partner's data, and turns a panic into an error.
+func (l *Library) contain(step func()) error {
+	c := &l.relay.config
+	return lifecycle.Contain(c.Lifecycle.Context(), c.Log, "downloads from partners", func() error {
+		step()
+		return nil
+	})
 }

@@ -3,6 +3,7 @@ package trust
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -47,14 +48,20 @@ func (r *Registry) Run(ctx context.Context) error {
 func (r *Registry) monitor(ctx context.Context, name, id string) {
 	var nextSync time.Time
 	var syncedEpoch uint32
-	for lifecycle.Tick(ctx, monitorInterval) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	syncIfDue := func(ctx context.Context) error {
 		_, epoch, _ := r.Keys.SigningKey()
 		if epoch == syncedEpoch && time.Now().Before(nextSync) {
-			continue
+			return nil
 		}
 		record, err := r.Load(name)
+		if err != nil && !errors.Is(err, partners.ErrNotFound) {
+			return err
+		}
 		if err != nil || record.ID != id || record.HasEnded() {
-			return
+			stop()
+			return nil
 		}
 
 		interval := syncInterval
@@ -64,7 +71,9 @@ func (r *Registry) monitor(ctx context.Context, name, id string) {
 		}
 		nextSync = time.Now().Add(interval)
 		syncedEpoch = epoch
+		return nil // LastContact has the result
 	}
+	r.Lifecycle.RunJob(ctx, lifecycle.Job{Name: "partner " + name, Every: monitorInterval, Aligned: true, Run: syncIfDue})
 }
 
 func (r *Registry) sync(ctx context.Context, record partners.Partner) error {
@@ -72,7 +81,7 @@ func (r *Registry) sync(ctx context.Context, record partners.Partner) error {
 	if err != nil {
 		return err
 	}
-	return peer.Sync(ctx)
+	return lifecycle.Contain(r.Lifecycle.Context(), r.Log, "partner "+record.Name, func() error { return peer.Sync(ctx) })
 }
 
 // SyncAll contacts all current partners in parallel, and waits for the results.

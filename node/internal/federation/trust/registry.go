@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -24,6 +25,7 @@ import (
 type Local struct {
 	Ledger      *replication.DB
 	Log         *slog.Logger
+	Lifecycle   *lifecycle.Group
 	Now         func() time.Time
 	Keys        *keyring.Ring
 	SigningKeys *authz.Keyring

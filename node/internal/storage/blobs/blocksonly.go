@@ -2,9 +2,11 @@ package blobs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -72,6 +74,7 @@ type blocksOnlyManager struct {
 	nextCollection time.Time               // time of the next garbage collection
 	deletionEpochs map[authz.FileID]uint32 // the garbage collection epoch in which each pending deletion was first seen
 	deletionCount  int64                   // Service.DeletionCount at the last poll; -1 before the first
+	collectErr     error                   // of the last garbage collection
 }
 
 func newBlocksOnlyManager(svc *Service, id peer.ID) *blocksOnlyManager {
@@ -88,12 +91,23 @@ func newBlocksOnlyManager(svc *Service, id peer.ID) *blocksOnlyManager {
 func (m *blocksOnlyManager) run(ctx context.Context) {
 	svc := m.service
 	defer svc.blocksOnlyDisks.Delete(m.id)
-	for ctx.Err() == nil && svc.manages(m.id) {
-		if err := m.poll(ctx); err != nil && ctx.Err() == nil {
-			svc.Cluster.Log.InfoContext(ctx, "cannot manage a blocks-only node; retrying", "peer", m.id, "err", err)
-		}
-		lifecycle.Sleep(ctx, svc.Config.ManageInterval())
-	}
+	const failure = "cannot manage a blocks-only node; retrying"
+	member, _ := svc.Cluster.Members.Find(m.id)
+	svc.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "blocks-only node " + cmp.Or(member.Name, m.id.String()), AtStart: true,
+		Wait: func(ctx context.Context) bool {
+			return lifecycle.Sleep(ctx, svc.Config.ManageInterval()) && svc.manages(m.id)
+		},
+		Failure: failure, Level: slog.LevelInfo, StuckAfter: storePassTime, Critical: true,
+		Run: func(ctx context.Context) error {
+			err := m.poll(ctx)
+			if err != nil && ctx.Err() == nil && svc.Cluster.IsUnreachable(m.id) { // another check reports that
+				svc.Cluster.Log.InfoContext(ctx, failure, "peer", m.id, "err", err)
+				return nil
+			}
+			return err
+		},
+	})
 }
 
 // poll updates the node's member record, assesses reported damage, and collects garbage if that is due.
@@ -142,10 +156,11 @@ func (m *blocksOnlyManager) collectIfDue(ctx context.Context, storeID [16]byte, 
 	}
 
 	if time.Now().Before(m.nextCollection) {
-		return nil
+		return m.collectErr // the job is failing until a collection succeeds
 	}
 	m.nextCollection = time.Now().Add(svc.Config.CollectEvery)
 	err := m.collect(ctx, storeID, currentEpoch)
+	m.collectErr = err
 	if err != nil || len(m.deletionEpochs) > 0 {
 		m.collectSoon()
 	}

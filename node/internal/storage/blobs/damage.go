@@ -80,7 +80,7 @@ func (svc *Service) repairReads(ctx context.Context) error {
 			continue
 		}
 		if _, err := svc.Store.Block(ctx, block); errors.Is(err, store.ErrCorrupt) { // else it is repaired already
-			_ = svc.repairBlock(ctx, block)
+			_ = lifecycle.Contain(ctx, svc.Cluster.Log, "damaged reads", func() error { return svc.repairBlock(ctx, block) })
 		}
 	}
 }

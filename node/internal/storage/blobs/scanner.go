@@ -126,7 +126,11 @@ func (s *scanner) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case job := <-s.queue:
-			v, err := s.scanBlob(ctx, job)
+			var v scan.Verdict
+			err := lifecycle.Contain(ctx, s.service.Cluster.Log, "virus scan", func() (err error) {
+				v, err = s.scanBlob(ctx, job)
+				return err
+			})
 			if errors.Is(err, scan.ErrUnavailable) || err == nil {
 				s.setAvailability(err)
 			}

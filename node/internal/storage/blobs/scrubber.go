@@ -54,7 +54,7 @@ func (s *Scrubber) job() lifecycle.Job {
 	var retryAt time.Time
 	return lifecycle.Job{
 		Name: "scrub", Wait: func(ctx context.Context) bool { return s.waitUntilDue(ctx, retryAt) },
-		Failure: "scrub failed; it will resume where it stopped", StuckAfter: lifecycle.Never, Critical: true,
+		Failure: "scrub failed; it will resume where it stopped", Critical: true,
 		Run: func(ctx context.Context) error {
 			err := s.scrubOnce(ctx)
 			if err != nil {

@@ -7,9 +7,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -95,19 +97,28 @@ func (m *Mover) interval(d time.Duration) time.Duration {
 
 // move moves packs in one direction until ctx is done, or until a recall is complete.
 func (m *Mover) move(ctx context.Context, recall bool) {
-	for i := 0; ; i++ {
-		err := m.runRound(ctx, recall, isCheckDue(i, m.Store.BucketStatus()))
-		if ctx.Err() != nil {
-			return
-		}
-		current := round{err: err, recalled: recall && err == nil}
-		if previous := m.setLast(current); err != nil && previous.err == nil {
-			m.Cluster.Log.WarnContext(ctx, "cannot move pack files; will retry", "bucket", m.Location, "err", err)
-		}
-		if current.recalled || !lifecycle.Sleep(ctx, m.interval(time.Minute)) {
-			return
-		}
-	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	rounds := 0
+	m.Cluster.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "pack mover", AtStart: true, Every: m.interval(time.Minute), Critical: true,
+		StuckAfter: 24 * time.Hour, // a round may wait for a whole garbage collection
+		Run: func(ctx context.Context) error {
+			err := m.runRound(ctx, recall, isCheckDue(rounds, m.Store.BucketStatus()))
+			rounds++
+			if ctx.Err() != nil {
+				return nil
+			}
+			current := round{err: err, recalled: recall && err == nil}
+			if previous := m.setLast(current); err != nil && previous.err == nil {
+				m.Cluster.Log.WarnContext(ctx, "cannot move pack files; will retry", "bucket", m.Location, "err", err)
+			}
+			if current.recalled {
+				stop()
+			}
+			return nil // the bucket's findings report the error
+		},
+	})
 }
 
 func isCheckDue(round int, status store.BucketStatus) bool {
@@ -194,8 +205,11 @@ func ReleaseUnusedBucket(ctx context.Context, c *cluster.Cluster) error {
 	}
 	c.Log.WarnContext(ctx, "the bucket is no longer configured", "bucket", own.Bucket,
 		"hint", "check that its prefix is empty, because deletions no longer reach it")
-	for c.ReleaseBucket(ctx) != nil && lifecycle.Sleep(ctx, time.Second) {
-	}
+	c.Lifecycle.RunJob(ctx, lifecycle.Job{
+		Name: "bucket release", AtStart: true, Retry: backoff.Policy{First: time.Second},
+		Failure: "cannot release the bucket yet", Level: slog.LevelDebug,
+		Run: c.ReleaseBucket,
+	})
 	return nil
 }
 
