@@ -55,7 +55,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 		Run: c.ReleaseRestartLock,
 	})
 	m.schedule.Start()
-	c.Lifecycle.Start("link index", m.backups.Links.RunIndex)
+	c.Lifecycle.StartJob(m.backups.Links.IndexJob())
 	c.Lifecycle.StartJob(m.resumer.Job())
 	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
 	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)

@@ -89,6 +89,7 @@ var table = map[string][]Kind{
 		{"nf", 1, Restored, Watched, "former member"},
 		{"nm", 1, Dropped, Unwatched, "member"},
 		{"no", 1, Restored, Unwatched, "organisation"},
+		{"nsg", 1, Dropped, Unwatched, "completed migration"},
 		{"nst", 1, Dropped, Unwatched, "restart lock"},
 		{"nt", 1, Omitted, Unwatched, "join ticket"},
 		{"nv", 1, Dropped, Unwatched, "version of the member list"},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
@@ -29,14 +30,12 @@ const (
 	indexTimeout   = 2 * time.Second // how long a search waits for the index to be built
 )
 
-// RunIndex maintains the index for SearchLinks until ctx is done. A read error stops only searches, not the node.
-func (l *Links) RunIndex(ctx context.Context) error {
-	for {
-		err := l.index.Run(ctx, l.Cluster.Ledger)
-		if !lifecycle.Sleep(ctx, time.Minute) {
-			return nil
-		}
-		l.Cluster.Log.WarnContext(ctx, "indexing links failed; retrying", "err", err)
+// IndexJob builds the index for SearchLinks, and then follows the ledger. A read error stops only searches, not the node.
+func (l *Links) IndexJob() lifecycle.Job {
+	return lifecycle.Job{
+		Name: "link index", AtStart: true, Retry: backoff.Policy{First: time.Minute}, StuckAfter: lifecycle.Never,
+		Failure: "indexing links failed; retrying",
+		Run:     func(ctx context.Context) error { return l.index.Run(ctx, l.Cluster.Ledger) },
 	}
 }
 

@@ -6,14 +6,14 @@
 //   - A grant permits downloads through a link. The token in the link refers to it.
 //   - A replica record tracks the storage of the file's root, which is the CID of its content.
 //
-// No content is stored, so the roots are made up.
+// Unless the Ledger has a Store, the roots are made up.
 package ledgerfill
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"log/slog"
@@ -41,6 +41,10 @@ type Ledger struct {
 	DB          *replication.DB
 	signer      authz.Signer
 	signingKeys *authz.Keyring
+
+	FilesPerAccount int
+	// Store, if set, receives a few bytes of content for each file. The files then also appear in their owners' drives.
+	Store *store.Store
 
 	mu             sync.Mutex // guards the fields below
 	Tokens         []Token    // a sample of the issued tokens: one per SampleInterval files
@@ -74,6 +78,7 @@ func Open(b *testing.B, config replication.Config) *Ledger {
 
 	l := &Ledger{Config: config, signer: authz.Signer{ID: 1, Key: key}, signingKeys: authz.NewKeyring()}
 	l.signingKeys.Set(authz.SigningKey{ID: 1, Public: pub})
+	l.FilesPerAccount = 10
 	rand.Read(l.salt[:])
 	l.Config.Cache = cache
 	// Lane is the network that carries Raft traffic.
@@ -90,9 +95,6 @@ func Open(b *testing.B, config replication.Config) *Ledger {
 
 // Created is the creation time of every record.
 var Created = time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
-
-// FilesPerAccount is the number of files in each account.
-const FilesPerAccount = 10
 
 // AddSender adds the account and the mailbox that a sent-message record (an authz.Sending) names as its sender.
 func AddSender(tx *replication.Tx, sending authz.Sending) error {
@@ -141,19 +143,22 @@ func (l *Ledger) CountFiles(b *testing.B) (n int) {
 }
 
 // NewFile creates the records of the account's next file, without writing them.
-func (l *Ledger) NewFile(sender authz.AccountID) (File, error) {
+func (l *Ledger) NewFile(sender authz.AccountID) (File, error) { return l.newFile(sender, madeUpRoot) }
+
+func madeUpRoot(content []byte) (cid.Cid, error) {
+	return cid.V1Builder{Codec: cid.DagCBOR, MhType: multihash.SHA2_256}.Sum(content)
+}
+
+func (l *Ledger) newFile(sender authz.AccountID, rootOf func(content []byte) (cid.Cid, error)) (File, error) {
 	l.mu.Lock()
 	l.fileCount++
 	number := l.fileCount
 	l.mu.Unlock()
 
-	// Make up a unique root CID. No blocks are stored for it.
-	sum := sha256.Sum256(binary.BigEndian.AppendUint64(l.salt[:], number))
-	mh, err := multihash.Encode(sum[:], multihash.SHA2_256)
+	root, err := rootOf(binary.BigEndian.AppendUint64(l.salt[:], number))
 	if err != nil {
 		return File{}, err
 	}
-	root := cid.NewCidV1(cid.DagCBOR, mh)
 	content, err := drive.NewContent(fakeKeyWrapper{}, store.SealedContent{Root: root, Size: 1 << 20}, "application/pdf")
 	if err != nil {
 		return File{}, err
@@ -188,13 +193,23 @@ func (l *Ledger) NewFile(sender authz.AccountID) (File, error) {
 
 // AddFiles writes n files in one transaction.
 func (l *Ledger) AddFiles(ctx context.Context, n int) (err error) {
+	rootOf := madeUpRoot
+	if l.Store != nil {
+		batch := l.Store.NewBatch(store.Kept)
+		defer func() { err = errors.Join(err, batch.Commit(ctx)) }()
+		rootOf = func(content []byte) (cid.Cid, error) {
+			sealed, err := store.Seal(ctx, bytes.NewReader(content), store.ScopeKey{Epoch: 1, Scope: "fill"}, batch.Add)
+			return sealed.Root, err
+		}
+	}
+
 	files := make([]File, n)
 	var sender authz.AccountID
 	for i := range files {
-		if i%FilesPerAccount == 0 {
+		if i%l.FilesPerAccount == 0 {
 			sender = authz.AccountID(authz.NewID())
 		}
-		files[i], err = l.NewFile(sender)
+		files[i], err = l.newFile(sender, rootOf)
 		if err != nil {
 			return err
 		}
@@ -202,12 +217,12 @@ func (l *Ledger) AddFiles(ctx context.Context, n int) (err error) {
 
 	return l.DB.Update(ctx, func(tx *replication.Tx) error {
 		for i, f := range files {
-			if i%FilesPerAccount == 0 {
+			if i%l.FilesPerAccount == 0 {
 				if err := AddSender(tx, f.sending); err != nil {
 					return err
 				}
 			}
-			if _, err := drive.Attach(tx, f.id, f.sending, "report.pdf", f.content); err != nil {
+			if err := l.attach(tx, f); err != nil {
 				return err
 			}
 
@@ -220,10 +235,21 @@ func (l *Ledger) AddFiles(ctx context.Context, n int) (err error) {
 	})
 }
 
+func (l *Ledger) attach(tx *replication.Tx, f File) error {
+	if l.Store == nil {
+		_, err := drive.Attach(tx, f.id, f.sending, "report.pdf", f.content)
+		return err
+	}
+	if _, err := drive.Attach(tx, f.id, f.sending, string(f.id)+".pdf", f.content); err != nil {
+		return err
+	}
+	return drive.EnsureTreeEntry(tx, f.id, Created)
+}
+
 // putReplicaRecord imitates the two keys that replication/copies stores for a root: its record, and its entry in
 // the index of partitions.
 func putReplicaRecord(tx *replication.Tx, root []byte) {
-	partition := root[4:6]                                      // the first two bytes of the hash, which follows the CID's header
+	partition := []byte{root[4] & 0x0f, root[5]}                // twelve bits of the hash, which follows the CID's header
 	record := []byte{0xa1, 1, 0x19, partition[0], partition[1]} // CBOR for {1: uint16}
 	tx.Put(slices.Concat(replicaRecordPrefix, root), record)
 	tx.Put(slices.Concat([]byte("cp"), partition, root), []byte{1})

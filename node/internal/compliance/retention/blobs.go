@@ -100,14 +100,23 @@ func dropOriginal(tx *replication.Tx, key []byte, now time.Time) error {
 // at least as long as deleted files, so that a folder's history is complete for that period.
 func (r *Retention) scanVersions(
 	ctx context.Context, status *apitypes.RetentionStatus, emit func(expiredBatch) error,
-) error {
+) (read int, err error) {
 	cutoff := status.Counted.Add(-max(status.Versions, status.Deleted))
 	var lastPlannedFile authz.FileID
 	var scanErr error
-	paged := func(prefix []byte) iter.Seq2[[]byte, []byte] { return r.Cluster.Paged(prefix, nil, &scanErr) }
+	paged := func(prefix []byte) iter.Seq2[[]byte, []byte] {
+		return func(yield func(key, value []byte) bool) {
+			for key, value := range r.Cluster.Paged(prefix, nil, &scanErr) {
+				read++
+				if !yield(key, value) {
+					return
+				}
+			}
+		}
+	}
 	for v, readErr := range drive.AllReplaced(paged) {
 		if readErr != nil || ctx.Err() != nil {
-			return readErr
+			return 0, readErr
 		}
 		lifecycle.Progress(ctx)
 		status.Replaced++
@@ -124,16 +133,16 @@ func (r *Retention) scanVersions(
 			return err
 		})
 		if err != nil {
-			return err
+			return 0, err
 		}
 		status.OldVersions += len(found.versions)
 		if len(found.versions) > 0 {
 			if err := emit(found); err != nil {
-				return err
+				return 0, err
 			}
 		}
 	}
-	return scanErr
+	return read, scanErr
 }
 
 // An updateFunc runs its argument in a write transaction.

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/state/rescan"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -87,6 +88,11 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 
 	now := r.Cluster.Now()
 	deleting := r.Cluster.IsLeader() && max(periods.AuditLog, periods.Links, periods.Originals, periods.Versions) > 0
+	current := scanConditions{periods: periods, deleting: deleting, index: r.Cluster.Ledger.Status().Applied}
+	if !r.isScanDue(current) {
+		return false, nil
+	}
+	r.lastPass = rescan.Pass{}
 
 	// A wrong clock would delete data too early, so the other nodes must confirm the time.
 	var clockErr error
@@ -98,7 +104,7 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 		}
 	}
 
-	status, err := r.scan(ctx, periods, now, func(found expiredBatch) error {
+	status, read, err := r.scan(ctx, periods, now, func(found expiredBatch) error {
 		if !deleting || clockErr != nil {
 			return nil
 		}
@@ -110,6 +116,10 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 	}
 
 	r.lastScan.Store(&status)
+	if !deleted && clockErr == nil {
+		r.lastPass = rescan.Finished(read)
+		r.lastConditions = current
+	}
 	if deleted {
 		r.Cluster.Log.InfoContext(ctx, "deleted expired data", "links", status.OldLinks, "originals", status.OldMessages,
 			"versions", status.OldVersions, "audit_segments", status.OldSegments)
@@ -117,10 +127,27 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 	return deleted, clockErr
 }
 
+// scanConditions are the inputs of a scan, apart from the time.
+type scanConditions struct {
+	periods  policy
+	deleting bool
+	index    uint64 // of the last ledger entry
+}
+
+// isScanDue spaces the scans of a large ledger. Periods are at least 30 days, so a deletion may well be a day late.
+func (r *Retention) isScanDue(current scanConditions) bool {
+	const readsPerChange = 100
+	last := r.lastConditions
+	return r.lastPass.IsDue() ||
+		!current.periods.expiresLike(last.periods) || current.periods.Files != last.periods.Files ||
+		current.deleting && !last.deleting ||
+		(current.index-last.index)*readsPerChange >= uint64(r.lastPass.Records)
+}
+
 // errPolicyChanged aborts a deletion that was planned under other retention periods.
 var errPolicyChanged = errkind.Errorf(errkind.Unavailable, "the retention periods were changed during the scan")
 
-// LastScan returns the result of the last scan, or nil. It requests a new scan if that result is more than a minute old.
+// LastScan returns the result of the last scan, or nil. If that is more than a minute old, it wakes the job.
 func (r *Retention) LastScan() *apitypes.RetentionStatus {
 	status := r.lastScan.Load()
 	if status == nil || r.Cluster.Now().Sub(status.Counted).Abs() > time.Minute {
@@ -132,10 +159,11 @@ func (r *Retention) LastScan() *apitypes.RetentionStatus {
 	return status
 }
 
-// scan counts all data that is subject to retention, and passes the expired items to emit in batches.
+// scan counts all data that is subject to retention, and passes the expired items to emit in batches. It also
+// returns the number of records that it read.
 func (r *Retention) scan(
 	ctx context.Context, periods policy, now time.Time, emit func(expiredBatch) error,
-) (status apitypes.RetentionStatus, err error) {
+) (status apitypes.RetentionStatus, read int, err error) {
 	status = apitypes.RetentionStatus{
 		Counted:   now,
 		Trail:     periods.AuditLog,
@@ -149,11 +177,11 @@ func (r *Retention) scan(
 
 	segments, err := r.scanSegments(&status)
 	if err != nil {
-		return status, err
+		return status, 0, err
 	}
 	if len(segments) > 0 {
 		if err := emit(expiredBatch{segments: segments}); err != nil {
-			return status, err
+			return status, 0, err
 		}
 	}
 
@@ -161,14 +189,15 @@ func (r *Retention) scan(
 		status.Acts++ // administrative audit events, which never expire
 	}
 	if err != nil {
-		return status, err
+		return status, 0, err
 	}
 
 	// These scans are independent, so each runs even if another fails.
 	linksErr := r.scanLinks(ctx, &status, emit)
 	originalsErr := r.scanOriginals(ctx, &status, emit)
-	versionsErr := r.scanVersions(ctx, &status, emit)
-	return status, errors.Join(linksErr, originalsErr, versionsErr, context.Cause(ctx))
+	versions, versionsErr := r.scanVersions(ctx, &status, emit)
+	read = status.Segments + status.Acts + status.Granted + status.Messages + versions
+	return status, read, errors.Join(linksErr, originalsErr, versionsErr, context.Cause(ctx))
 }
 
 // scanSegments counts the audit log segments, and returns the names of those older than the audit log's retention
@@ -303,13 +332,7 @@ func (r *Retention) deleteExpired(ctx context.Context, periods policy, now time.
 			if err != nil {
 				return err
 			}
-			unchanged := current.AuditLog == periods.AuditLog &&
-				current.Links == periods.Links &&
-				current.Originals == periods.Originals &&
-				current.Versions == periods.Versions &&
-				current.Slimmed == periods.Slimmed &&
-				current.deletedFiles == periods.deletedFiles
-			if !unchanged {
+			if !current.expiresLike(periods) {
 				return errPolicyChanged
 			}
 			return change(tx)

@@ -2,8 +2,8 @@
 // old versions.
 //
 // The periods are stored in the ledger, the replicated metadata database; by default everything is kept forever. Every
-// node counts the affected data once an hour and on request. Only the leader deletes, in batches, and it stops if an
-// operator changes the periods meanwhile. Nothing of an account under a legal hold is deleted.
+// node counts the affected data, in a large ledger at least once a day. Only the leader deletes, in batches, and it stops
+// if an operator changes the periods meanwhile. Nothing of an account under a legal hold is deleted.
 //
 // A sent message expires when all its links have been revoked or expired for longer than the period. Its links and the
 // data that restores its original are deleted with it. If a file was shared without a message, the record of that share
@@ -30,6 +30,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/state/rescan"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -55,6 +56,16 @@ func loadPolicy(tx *replication.Tx) (periods policy, err error) {
 	}
 	periods.deletedFiles, err = drive.DeletedRetention(tx)
 	return periods, err
+}
+
+// expiresLike reports whether a scan finds the same items under both policies.
+func (p policy) expiresLike(other policy) bool {
+	return p.AuditLog == other.AuditLog &&
+		p.Links == other.Links &&
+		p.Originals == other.Originals &&
+		p.Versions == other.Versions &&
+		p.Slimmed == other.Slimmed &&
+		p.deletedFiles == other.deletedFiles
 }
 
 // FilePeriod returns how long an unmodified file is kept; 0 means forever.
@@ -116,6 +127,10 @@ type Retention struct {
 
 	lastScan     atomic.Pointer[apitypes.RetentionStatus] // result of the last scan
 	scanRequests chan struct{}                            // signalled to request a new scan
+
+	// The last scan that left nothing to delete. Only the job uses these fields.
+	lastPass       rescan.Pass
+	lastConditions scanConditions
 }
 
 // New returns the Retention of a node.
@@ -169,7 +184,7 @@ func (a Admin) Keep(ctx context.Context, r apitypes.RetentionRequest) (apitypes.
 	}
 
 	countOnly := func(expiredBatch) error { return nil }
-	status, err := a.Service.scan(ctx, periods, a.Cluster.Now(), countOnly)
+	status, _, err := a.Service.scan(ctx, periods, a.Cluster.Now(), countOnly)
 	return status, records.WithHint(err)
 }
 

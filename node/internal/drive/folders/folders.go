@@ -52,8 +52,7 @@ type Folders struct {
 	lastMaintenance atomic.Pointer[time.Time] // when Maintain last succeeded
 	maintenanceMu   sync.Mutex                // guards the fields below
 	lastExpiryScan  time.Time                 // when expire last scanned for old files
-	lastUploadScan  time.Time                 // likewise for markOldUploads
-	uploadsMarked   bool                      // no older release has been seen since that scan
+	uploadMarks     cluster.Migration
 }
 
 // Open starts the background tasks.

@@ -30,9 +30,11 @@ const (
 	batchSize           = 100 // files or changes in one transaction
 )
 
-// maintenanceJob calls PlaceAll once after this node becomes leader, and then calls Maintain every hour.
+// maintenanceJob places the attachments that are waiting when this node becomes leader, and then calls Maintain
+// every hour.
 func (f *Folders) maintenanceJob() lifecycle.Job {
 	var attachmentsPlaced bool
+	var migration cluster.Migration
 	return lifecycle.Job{
 		Name: "drive maintenance", Every: time.Second, Aligned: true, LeaderOnly: true,
 		Retry:   backoff.Policy{First: time.Minute, Max: maintenanceInterval / 4},
@@ -50,9 +52,9 @@ func (f *Folders) maintenanceJob() lifecycle.Job {
 				return err
 			}
 			if attachmentsPlaced {
-				return f.Maintain(ctx)
+				return errors.Join(f.placeQueuedAttachments(ctx), f.Maintain(ctx))
 			}
-			err := f.PlaceAll(ctx)
+			err := errors.Join(migration.Run(ctx, f.Cluster, "attachments", f.PlaceAll), f.placeQueuedAttachments(ctx))
 			attachmentsPlaced = err == nil
 			return err
 		},
@@ -111,8 +113,8 @@ func (f *Folders) placeAttachments(ctx context.Context, files []authz.FileID) er
 	})
 }
 
-// watchAttachments creates tree entries for new attachments while this node is the leader. PlaceAll picks up any that
-// it misses during a leader change.
+// watchAttachments creates tree entries for new attachments while this node is the leader. The maintenance job picks up
+// any that it misses.
 func (f *Folders) watchAttachments(ctx context.Context) error {
 	for _, err := range f.Cluster.Ledger.Touched(ctx, drivetree.QueuePrefix()) {
 		if err != nil {
@@ -169,7 +171,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 		f.syncAllGroupMembers(ctx),
 		f.dropUploads(ctx, now),
 		f.deleteAbandonedFolders(ctx, now),
-		f.markOldUploads(ctx, now),
+		f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads),
 		f.pruneVersions(ctx, now),
 		f.expire(ctx, now),
 		f.deleteExpiredOpenMarks(ctx, now),

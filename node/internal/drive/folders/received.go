@@ -91,15 +91,9 @@ func withReceivers(tx authz.Reader, entries []drivetree.Entry) (_ []drivetree.En
 	return entries, nil
 }
 
-// markOldUploads marks the files that older releases received: once after a start, and daily while such a release may
-// be running. Until then, they are recognised by their file request, whose record is deleted with its owner's account
-// or after a retention period.
-func (f *Folders) markOldUploads(ctx context.Context, now time.Time) error {
-	upgraded := f.Cluster.AllMarkUploads()
-	f.uploadsMarked = f.uploadsMarked && upgraded
-	if f.uploadsMarked || now.Sub(f.lastUploadScan) < 24*time.Hour {
-		return nil
-	}
+// markOldUploads marks the files that older releases received. Until then, they are recognised by their file request,
+// whose record is deleted with its owner's account or after a retention period.
+func (f *Folders) markOldUploads(ctx context.Context) error {
 	var receivers map[authz.FileID]authz.FileID
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		receivers, err = unmarkedUploads(ctx, tx)
@@ -126,8 +120,6 @@ func (f *Folders) markOldUploads(ctx context.Context, now time.Time) error {
 			return err
 		}
 	}
-	f.lastUploadScan = now
-	f.uploadsMarked = upgraded
 	return nil
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -123,8 +122,8 @@ func TestFolderLinksOmitFilesThatAnOlderReleaseReceived(t *testing.T) {
 	wantInArchive(t, link, "terms.txt")
 
 	ann.Save(bids.ID, "bid (conflict 2027-01-15 laptop).txt", "notes")
-	restarted := &folders.Folders{Cluster: n.Cluster, Blobs: n.Blobs, Links: n.Links, AuditLog: n.AuditLog}
-	must.OK(t, restarted.Maintain(t.Context()))
+	nodetest.PoseAsUpgraded(t, n)
+	must.OK(t, n.Folders.Maintain(t.Context()))
 	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error {
 		_, err := authz.EraseFile(tx, authz.FileID(bids.ID), 10, n.Now()) // deletes the request, as retention does
 		return err
@@ -190,8 +189,8 @@ func TestFolderLinksOmitRepliesThatAnOlderReleaseReceived(t *testing.T) {
 	link := ann.NewLink(reply.Parent, api.Terms{})
 	wantInArchive(t, link, "own.txt")
 
-	restarted := &folders.Folders{Cluster: n.Cluster, Blobs: n.Blobs, Links: n.Links, AuditLog: n.AuditLog}
-	must.OK(t, restarted.Maintain(t.Context()))
+	nodetest.PoseAsUpgraded(t, n)
+	must.OK(t, n.Folders.Maintain(t.Context()))
 	ann.Apply(api.DriveStep{Move: reply.Parent, Name: "Answers"})
 	wantInArchive(t, link, "own.txt")
 }

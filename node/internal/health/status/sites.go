@@ -2,8 +2,10 @@ package status
 
 import (
 	"cmp"
+	"sync"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/state/rescan"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -14,14 +16,7 @@ func (r *Reporter) sites(ledger replication.Status) ([]apitypes.SiteStatus, erro
 	if len(sites) < 2 {
 		return sites, nil
 	}
-	counts, err := r.soleSites.Get(func() (*map[string]int, error) {
-		var counts map[string]int
-		err := r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			counts, err = r.Blobs.Copies.CountBySoleSite(tx)
-			return err
-		})
-		return &counts, err
-	})
+	counts, err := r.soleSites.Get(r.countBySoleSite)
 	if err != nil {
 		return nil, err
 	}
@@ -35,4 +30,40 @@ func (r *Reporter) sites(ledger replication.Status) ([]apitypes.SiteStatus, erro
 		}
 	}
 	return sites, nil
+}
+
+// A soleSiteCount is the last result of countBySoleSite.
+type soleSiteCount struct {
+	mu     sync.Mutex
+	counts *map[string]int
+	index  uint64 // of the ledger
+	pass   rescan.Pass
+}
+
+// countBySoleSite reads a key for each blob that it counts, so it keeps a large result until the ledger changes.
+func (r *Reporter) countBySoleSite() (*map[string]int, error) {
+	last := &r.sole
+	last.mu.Lock()
+	defer last.mu.Unlock()
+	index := r.Cluster.Ledger.Status().Applied
+	if index == last.index && !last.pass.IsDue() {
+		return last.counts, nil
+	}
+
+	var counts map[string]int
+	err := r.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		counts, err = r.Blobs.Copies.CountBySoleSite(tx)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	total := 0
+	for _, n := range counts {
+		total += n
+	}
+	last.counts = &counts
+	last.index = index
+	last.pass = rescan.Finished(total)
+	return last.counts, nil
 }

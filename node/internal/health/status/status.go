@@ -39,7 +39,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/internal/storage/offload"
 	"github.com/valise-mail/valise/replication"
-	"github.com/valise-mail/valise/replication/copies"
 )
 
 // The status types have some short field names:
@@ -61,7 +60,10 @@ type Reporter struct {
 	Config    Config
 
 	counts    sync.Map // *slowcache.Value[int], keyed by what is counted
+	rootCount slowcache.Value[int]
+	roots     rootCounter
 	soleSites slowcache.Value[*map[string]int]
+	sole      soleSiteCount
 	repair    repairTracker
 }
 
@@ -234,7 +236,7 @@ func (r *Reporter) countReplicas(c *apitypes.ReplicationStatus) (err error) {
 	c.Holding = r.Cluster.ReplicationPolicy().Nodes // the nodes that accept replicas
 	c.Away = max(0, c.Holding-r.reachableHolders()) // those of them that are offline
 
-	c.Files, err = r.count("roots", func(tx *replication.Tx) (int, error) { return copies.Roots(tx), nil })
+	c.Files, err = r.rootCount.Get(func() (int, error) { return r.roots.count(r.Cluster.Ledger) })
 	if err != nil {
 		return err
 	}

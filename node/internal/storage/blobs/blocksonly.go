@@ -75,6 +75,8 @@ type blocksOnlyManager struct {
 	deletionEpochs map[authz.FileID]uint32 // the garbage collection epoch in which each pending deletion was first seen
 	deletionCount  int64                   // Service.DeletionCount at the last poll; -1 before the first
 	collectErr     error                   // of the last garbage collection
+	plan           sweepPlan
+	disk           apitypes.DiskHealth // as of the last poll
 }
 
 func newBlocksOnlyManager(svc *Service, id peer.ID) *blocksOnlyManager {
@@ -130,6 +132,7 @@ func (m *blocksOnlyManager) poll(ctx context.Context) error {
 		disk.RepairedAt = time.Unix(resp.RepairedAt, 0)
 	}
 	svc.blocksOnlyDisks.Store(m.id, disk)
+	m.disk = disk
 	// Unassessed is a token that identifies newly found damage, or 0 if there is none.
 	if resp.Unassessed != 0 {
 		if err := m.assess(ctx, storeID, resp.Unassessed); err != nil {
@@ -245,14 +248,20 @@ func (m *blocksOnlyManager) collect(ctx context.Context, storeID [16]byte, curre
 		return err
 	}
 	m.trackDeletions(deleted, epoch)
+	if !m.plan.isDue(epoch, svc.Collector.signsOf(m.id, m.disk, len(deleted) > 0)) {
+		return nil
+	}
 
+	var live int
 	req := ManageRequest{Op: OpCollect, Epoch: previousEpoch(epoch), Erase: len(deleted) > 0, Store: storeID[:]}
-	resp, err := svc.Call(ctx, m.id, req, func(stream network.Stream) error {
-		return m.sendLiveRoots(ctx, stream, storeID)
+	resp, err := svc.Call(ctx, m.id, req, func(stream network.Stream) (err error) {
+		live, err = m.sendLiveRoots(ctx, stream, storeID)
+		return err
 	})
 	if err != nil {
 		return err
 	}
+	m.plan.finished(live, resp.Epoch)
 
 	if resp.Dead > 0 || resp.Freed > 0 {
 		svc.Cluster.Log.InfoContext(ctx, "collected garbage on a blocks-only node", "peer", m.id, "epoch", epoch,
@@ -262,16 +271,18 @@ func (m *blocksOnlyManager) collect(ctx context.Context, storeID [16]byte, curre
 	return m.recordErased(ctx, storeID, epoch, resp.Epoch)
 }
 
-// sendLiveRoots streams the roots whose blocks the node must keep.
-func (m *blocksOnlyManager) sendLiveRoots(ctx context.Context, stream network.Stream, storeID [16]byte) error {
+// sendLiveRoots streams the roots whose blocks the node must keep, and returns their number.
+func (m *blocksOnlyManager) sendLiveRoots(ctx context.Context, stream network.Stream, storeID [16]byte) (int, error) {
+	count := 0
 	out := liveRootsWriter{stream: stream}
 	err := m.service.Copies.LiveOf(ctx, copies.Copy{Node: m.id, Store: storeID}, func(root cid.Cid, held bool) error {
+		count++
 		return out.add(root.Bytes(), held)
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return out.end()
+	return count, out.end()
 }
 
 // trackDeletions records the epoch in which each pending deletion was first seen, and drops those no longer pending.

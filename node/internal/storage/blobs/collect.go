@@ -10,13 +10,12 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/state/rescan"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -31,19 +30,24 @@ import (
 //   - A pending erasure: a file was permanently deleted, and this node has yet to remove its blocks from the disk and
 //     confirm that in the ledger.
 //   - A reclaim request: the blocks of aborted uploads use up an account's quota, and must be freed soon.
+//
+// A scheduled collection of a large store skips the sweep unless its sweepPlan expects garbage.
 type Collector struct {
 	service *Service
+	drops   *dropCounter
 	wakeup  chan struct{} // signalled for a new deletion, or by scheduleReclaim
 
 	// reclaimBefore is the pending reclaim request, or 0. It asks to free the garbage from before that epoch.
 	reclaimBefore atomic.Uint32
 	epochStart    atomic.Int64 // when the last epoch began, in Unix nanoseconds
 
-	collectMu sync.Mutex // held by a collection; guards deletionEpochs and hasDeferred
+	collectMu sync.Mutex // held by a collection; guards the fields below
 	// deletionEpochs maps each deleted file that is not yet erased here to the epoch in which its deletion was first seen. Losing
 	// it in a restart only delays the erasure.
 	deletionEpochs map[authz.FileID]uint32
 	hasDeferred    bool // an erasure waits for objects that the bucket retains
+	plan           sweepPlan
+	erasedAt       int64 // the DeletionCount at which no erasure was pending, or -1
 
 	mu   sync.Mutex // guards the field below
 	last Collection
@@ -57,7 +61,10 @@ type Collection struct {
 }
 
 func newCollector(svc *Service) *Collector {
-	return &Collector{service: svc, wakeup: make(chan struct{}, 1), deletionEpochs: make(map[authz.FileID]uint32)}
+	return &Collector{
+		service: svc, drops: newDropCounter(svc.Cluster.Ledger), wakeup: make(chan struct{}, 1),
+		deletionEpochs: make(map[authz.FileID]uint32), erasedAt: -1,
+	}
 }
 
 // storePassTime is the StuckAfter of the jobs that work through the whole store, which does not report its progress.
@@ -65,11 +72,28 @@ const storePassTime = 24 * time.Hour
 
 // run collects periodically, and more often while an erasure or a reclaim is pending.
 func (c *Collector) run(ctx context.Context) error {
+	finishedAt := int64(-1) // the DeletionCount at which no deletion was unfinished
+	finishDeletions := func(ctx context.Context) error {
+		count := c.service.DeletionCount.Load()
+		if !c.service.Cluster.IsLeader() {
+			finishedAt = -1
+			return nil
+		}
+		if count == finishedAt {
+			return nil
+		}
+		err := c.FinishDeletions(ctx)
+		if err == nil {
+			finishedAt = count
+		}
+		return err
+	}
+
 	c.service.Lifecycle.RunJob(ctx, lifecycle.Job{
 		Name: "garbage collection", Wait: c.waitUntilDue, StuckAfter: storePassTime, Critical: true,
 		Failure: "garbage collection failed; will retry later",
 		Run: func(ctx context.Context) error {
-			deletionErr := c.FinishDeletions(ctx)
+			deletionErr := finishDeletions(ctx)
 			if deletionErr != nil && ctx.Err() == nil {
 				c.service.Cluster.Log.WarnContext(ctx, "cannot finish file deletions; will retry", "err", deletionErr)
 			}
@@ -77,7 +101,7 @@ func (c *Collector) run(ctx context.Context) error {
 			if accountErr != nil && ctx.Err() == nil {
 				c.service.Cluster.Log.WarnContext(ctx, "cannot finish account deletions; will retry", "err", accountErr)
 			}
-			return cmp.Or(c.Collect(ctx), deletionErr, accountErr)
+			return cmp.Or(c.collect(ctx, true), deletionErr, accountErr)
 		},
 	})
 	return nil
@@ -162,7 +186,9 @@ func (c *Collector) wake() {
 
 // Collect frees blocks that nothing refers to. It begins an epoch in the store and the ledger before it scans, so no
 // later record relies on a block that it frees. A node that is cut off begins no epoch, and frees nothing.
-func (c *Collector) Collect(ctx context.Context) error {
+func (c *Collector) Collect(ctx context.Context) error { return c.collect(ctx, false) }
+
+func (c *Collector) collect(ctx context.Context, isScheduled bool) error {
 	c.collectMu.Lock()
 	defer c.collectMu.Unlock()
 	svc := c.service
@@ -172,18 +198,25 @@ func (c *Collector) Collect(ctx context.Context) error {
 	}
 	c.epochStart.Store(time.Now().UnixNano())
 
-	deleted, err := c.confirmDeferred(ctx)
-	if err != nil {
-		return err
+	var deleted []drive.Deletion
+	if count := svc.DeletionCount.Load(); !isScheduled || count != c.erasedAt {
+		c.erasedAt = -1
+		deleted, err = c.confirmDeferred(ctx)
+		if err != nil {
+			return err
+		}
+		if len(deleted) == 0 && !c.hasDeferred {
+			c.erasedAt = count
+		}
 	}
 	c.trackDeletions(deleted, epoch)
 
-	result, err := svc.Store.Collect(ctx, store.Collection{
-		Before: previousEpoch(epoch),
-		Live:   svc.MarkLiveBlocks,
-		Erase:  len(deleted) > 0,
-		Exists: svc.rootExists,
-	})
+	isUrgent := len(deleted) > 0 || c.hasDeferred || !svc.Unrecorded.isEmpty()
+	signs := c.signsOf(svc.Cluster.Identity.ID, DiskHealth(svc.Store.Health()), isUrgent)
+	var result store.Collected
+	if c.plan.isDue(epoch, signs) || !isScheduled {
+		result, err = c.sweep(ctx, epoch, len(deleted) > 0)
+	}
 	// A bucket can delay an erasure for weeks, which must not hold up the rest. "valise check" reports the reason.
 	isErased := err == nil
 	_, isRetained := errors.AsType[*store.RetainedError](err)
@@ -228,6 +261,27 @@ func (c *Collector) Collect(ctx context.Context) error {
 	defer c.mu.Unlock()
 	c.last = Collection{At: svc.Cluster.Now(), Epoch: epoch, Collected: result}
 	return nil
+}
+
+// sweep marks the live blocks and frees the others. The caller must hold collectMu.
+func (c *Collector) sweep(ctx context.Context, epoch uint32, erase bool) (store.Collected, error) {
+	svc := c.service
+	live := 0
+	mark := func(ctx context.Context, keep func(cid.Cid)) error {
+		return svc.MarkLiveBlocks(ctx, func(id cid.Cid) {
+			live++
+			keep(id)
+		})
+	}
+	result, err := svc.Store.Collect(ctx, store.Collection{
+		Before: previousEpoch(epoch), Live: mark, Erase: erase, Exists: svc.rootExists,
+	})
+	if err == nil && result.Packs == 0 { // a sweep rewrites only a limited number of a bucket's packs
+		c.plan.finished(live, result.Before)
+	} else {
+		c.plan.last = rescan.Pass{}
+	}
+	return result, err
 }
 
 // previousEpoch returns epoch-1, but not less than 0.
@@ -337,80 +391,4 @@ func (svc *Service) rootExists(root cid.Cid) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// PendingErasures lists the deleted files whose erasure this node has not yet confirmed for its current store.
-func (svc *Service) PendingErasures(context.Context) ([]drive.Deletion, error) {
-	return svc.pendingErasuresOf(svc.Cluster.Identity.ID, svc.Store.ID())
-}
-
-// pendingErasuresOf is PendingErasures for any node and store.
-func (svc *Service) pendingErasuresOf(node peer.ID, storeID [16]byte) (pending []drive.Deletion, err error) {
-	err = svc.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		pending = nil
-		for deletion, err := range drive.Deletions(tx) {
-			if err != nil {
-				return err
-			}
-			isPending, err := erasurePending(tx, deletion, node, storeID)
-			if err != nil {
-				return err
-			}
-			if isPending {
-				pending = append(pending, deletion)
-			}
-		}
-		return nil
-	})
-	return pending, err
-}
-
-// erasurePending reports whether a deletion is complete in the ledger, but a node has yet to confirm the erasure for
-// the given store.
-func erasurePending(tx *replication.Tx, deletion drive.Deletion, node peer.ID, storeID [16]byte) (bool, error) {
-	if !deletion.Done {
-		return false, nil
-	}
-	var erasure ErasureRecord
-	ok, err := records.Get(tx, ErasureKey(deletion.File, node), &erasure)
-	return !ok || !erasure.isForStore(storeID), err
-}
-
-// confirmErasure confirms in the ledger that a deleted file's blocks are gone from this node's disk.
-func (svc *Service) confirmErasure(ctx context.Context, file authz.FileID, epoch uint32) error {
-	id := svc.Store.ID()
-	return svc.putErasure(ctx, file, svc.Cluster.Identity.ID, ErasureRecord{At: svc.Cluster.Now(), Store: id[:], Epoch: epoch})
-}
-
-func (svc *Service) putErasure(ctx context.Context, file authz.FileID, node peer.ID, erasure ErasureRecord) error {
-	err := svc.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		if _, err := drive.LoadDeletion(tx, file); err != nil {
-			return err
-		}
-		records.Put(tx, ErasureKey(file, node), erasure)
-		return nil
-	})
-	if errors.Is(err, drive.ErrNoFile) {
-		return nil
-	}
-	return err
-}
-
-// An ErasureRecord is a node's confirmation that a deleted file's blocks are gone from its disk.
-type ErasureRecord struct {
-	At    time.Time `cbor:"1,keyasint"`
-	Store []byte    `cbor:"2,keyasint"`
-	Epoch uint32    `cbor:"3,keyasint"`
-	By    []byte    `cbor:"4,keyasint,omitempty"` // peer ID of the leader that wrote it for a blocks-only node
-	replication.Unknown
-}
-
-func (d ErasureRecord) isForStore(id [16]byte) bool { return string(d.Store) == string(id[:]) }
-
-const erasurePrefix = "nd"
-
-// ErasureKey returns the ledger key of a node's ErasureRecord for a file.
-func ErasureKey(file authz.FileID, id peer.ID) []byte {
-	k := append([]byte(erasurePrefix), file...)
-	return append(append(k, 0), id...)
 }

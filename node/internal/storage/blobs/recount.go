@@ -5,39 +5,32 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/replication"
 )
 
 const (
-	recountInterval  = 24 * time.Hour
 	recountBatchSize = 100     // corrections per transaction; each takes a few reads
 	recountScanLimit = 100_000 // corrections per scan; each scan starts at the first file
 )
 
-// recountJob corrects the accounts' storage usage when this node becomes leader, and then once a day. Older releases did
-// not count the files that they stored, and one may still be running. If all counts are right, it only reads.
+// recountJob corrects the accounts' storage usage, because older releases did not count the files that they stored.
 func (svc *Service) recountJob() lifecycle.Job {
-	var lastRecount time.Time
+	var migration cluster.Migration
+	recount := func(ctx context.Context) error {
+		corrected, err := svc.RecountAll(ctx)
+		if corrected > 0 {
+			svc.Cluster.Log.InfoContext(ctx, "corrected storage usage", "contents", corrected)
+		}
+		return err
+	}
 	return lifecycle.Job{
-		Name: "recount", Every: svc.Config.UrgentCollectInterval(), Failure: "cannot recount storage usage; retrying",
-		LeaderOnly: true, OnFollower: func() { lastRecount = time.Time{} },
-		Run: func(ctx context.Context) error {
-			if time.Since(lastRecount) < recountInterval {
-				return nil
-			}
-			corrected, err := svc.RecountAll(ctx)
-			if err == nil {
-				lastRecount = time.Now()
-			}
-			if corrected > 0 {
-				svc.Cluster.Log.InfoContext(ctx, "corrected storage usage", "contents", corrected)
-			}
-			return err
-		},
+		Name: "recount", Every: svc.Config.UrgentCollectInterval(), LeaderOnly: true,
+		Failure: "cannot recount storage usage; retrying",
+		Run:     func(ctx context.Context) error { return migration.Run(ctx, svc.Cluster, "usage", recount) },
 	}
 }
 

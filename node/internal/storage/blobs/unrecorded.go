@@ -75,6 +75,12 @@ func refundUsage(usage []epochUsage, n int64) []epochUsage {
 	return usage
 }
 
+func (u *UnrecordedUsage) isEmpty() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.Used) == 0
+}
+
 // DropEpochsBefore drops the counts of epochs before the given one, whose unrecorded blocks have been freed.
 func (u *UnrecordedUsage) DropEpochsBefore(before uint32) {
 	u.mu.Lock()
