@@ -288,24 +288,27 @@ func (tx *Tx) write(key []byte, w codec.Write) {
 // began. A nil to means no upper bound. Keys and values belong to the caller. If the loop stops early, only the scanned
 // part enters the read set.
 func (tx *Tx) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
-	return func(yield func([]byte, []byte) bool) {
-		emptyRange := to != nil && bytes.Compare(from, to) >= 0
-		if tx.err != nil || emptyRange {
-			return
-		}
-		s := &scan{tx: tx, writtenKeys: tx.writtenKeysIn(from, to), rangeRead: codec.RangeRead{From: bytes.Clone(from), To: to}}
-		if to != nil {
-			s.rangeRead.To = append([]byte{}, to...)
-		}
-		var err error
-		s.it, err = pebbleutil.UnwrapSnapshot(tx.snap).NewIter(userBounds(from, to))
-		if err != nil {
-			tx.fail(err)
-			return
-		}
-		defer s.close()
-		s.run(yield)
+	return func(yield func([]byte, []byte) bool) { tx.scan(from, to, yield) }
+}
+
+// scan is separate from Scan, which is inlined, so that callers do not compile Pebble's types.
+func (tx *Tx) scan(from, to []byte, yield func([]byte, []byte) bool) {
+	emptyRange := to != nil && bytes.Compare(from, to) >= 0
+	if tx.err != nil || emptyRange {
+		return
 	}
+	s := &scan{tx: tx, writtenKeys: tx.writtenKeysIn(from, to), rangeRead: codec.RangeRead{From: bytes.Clone(from), To: to}}
+	if to != nil {
+		s.rangeRead.To = append([]byte{}, to...)
+	}
+	var err error
+	s.it, err = pebbleutil.UnwrapSnapshot(tx.snap).NewIter(userBounds(from, to))
+	if err != nil {
+		tx.fail(err)
+		return
+	}
+	defer s.close()
+	s.run(yield)
 }
 
 func (tx *Tx) sortWrittenKeys() {

@@ -28,6 +28,14 @@ func TestServicesHideLargeGenericTypes(t *testing.T) {
 	}
 }
 
+// An inlined method exposes the types that its body uses. Package growth stands for the callers of the ledger.
+func TestCallersOfTheLedgerDoNotCompilePebble(t *testing.T) {
+	t.Parallel()
+	if bytes.Contains(compiledPackage(t, "node/internal/health/growth"), []byte("pebble/v2.memTable")) {
+		t.Error("an inlined function of package replication uses Pebble's types; see Tx.scan")
+	}
+}
+
 // compiledPackage returns a package's object code from the build cache.
 func compiledPackage(t *testing.T, path string) []byte {
 	t.Helper()
