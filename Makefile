@@ -171,7 +171,7 @@ release-check: ## all builds and packages, "go install", upgrades from every rel
 		VALISE_UPGRADE_FROM=$$release $(GO) test $(TESTFLAGS) -tags long -run '^TestRollingUpgrade$$' $(SUITES)/upgrade || exit; \
 	done
 	$(MAKE) test-external RETRY=
-	$(MAKE) fuzz FUZZTIME=5s
+	$(MAKE) fuzz FUZZTIME=1000x
 	$(MAKE) race
 
 COUNT ?= 5
