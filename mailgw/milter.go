@@ -120,7 +120,8 @@ func (s *milterSession) MailFrom(from, _ string, m milter.Modifier) (resp *milte
 }
 
 // RcptTo records a recipient.
-func (s *milterSession) RcptTo(to, _ string, _ milter.Modifier) (*milter.Response, error) {
+func (s *milterSession) RcptTo(to, _ string, _ milter.Modifier) (_ *milter.Response, err error) {
+	defer s.disconnectOnPanic(&err)
 	if s.held != nil {
 		s.held.rcpt(to)
 		if s.held.skipReason != nil && s.held.cfg.scanner != nil { // the envelope prevents links, but not a scan
@@ -132,7 +133,8 @@ func (s *milterSession) RcptTo(to, _ string, _ milter.Modifier) (*milter.Respons
 }
 
 // Header records one header field.
-func (s *milterSession) Header(name, value string, m milter.Modifier) (*milter.Response, error) {
+func (s *milterSession) Header(name, value string, m milter.Modifier) (_ *milter.Response, err error) {
+	defer s.disconnectOnPanic(&err)
 	if s.held != nil {
 		if m.Protocol()&milter.OptHeaderLeadingSpace == 0 {
 			value = " " + value // restore the space that the MTA stripped
@@ -211,13 +213,14 @@ func (s *milterSession) EndOfMessage(m milter.Modifier) (resp *milter.Response, 
 }
 
 // Abort ends the current message. MTAs also send it after a completed message.
-func (s *milterSession) Abort(milter.Modifier) error {
+func (s *milterSession) Abort(milter.Modifier) (err error) {
+	defer s.disconnectOnPanic(&err)
 	s.endMessage()
 	return nil
 }
 
 // Cleanup ends the current message when the connection closes.
-func (s *milterSession) Cleanup(milter.Modifier) { s.endMessage() }
+func (s *milterSession) Cleanup(milter.Modifier) { s.contain(s.endMessage) }
 
 // endMessage ends the current message, if any, and undoes its grant unless the MTA got the final reply.
 func (s *milterSession) endMessage() {
@@ -315,6 +318,13 @@ func (s *milterSession) recoverPanic(resp **milter.Response) {
 	if p := recover(); p != nil {
 		_ = lifecycle.ReportPanic(s.srv.ctx, s.log, "milter", p)
 		*resp, _ = s.reject(errPanic)
+	}
+}
+
+// disconnectOnPanic is recoverPanic for the commands to which the MTA may expect no reply.
+func (s *milterSession) disconnectOnPanic(err *error) {
+	if p := recover(); p != nil {
+		*err = lifecycle.ReportPanic(s.srv.ctx, s.log, "milter", p)
 	}
 }
 

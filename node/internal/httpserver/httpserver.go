@@ -41,7 +41,7 @@ type Group struct {
 // header has a deadline here.
 func (g *Group) Serve(name string, l net.Listener, h http.Handler, adjust ...func(*http.Server)) {
 	s := &http.Server{
-		Handler:           g.requests.track(inflight.Handler(h)),
+		Handler:           g.requests.track(inflight.Handler(g.reportPanics(name+" server", h))),
 		ReadHeaderTimeout: 15 * time.Second,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    16 << 10,
@@ -58,6 +58,23 @@ func (g *Group) Serve(name string, l net.Listener, h http.Handler, adjust ...fun
 			return fmt.Errorf("%s server: %w", name, err)
 		}
 		return nil
+	})
+}
+
+// reportPanics reports a handler's panic, which net/http would only write to the debug log, and aborts the response.
+func (g *Group) reportPanics(name string, h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer func() {
+			value := recover()
+			if value == nil {
+				return
+			}
+			if value != http.ErrAbortHandler {
+				_ = lifecycle.ReportPanic(g.Lifecycle.Context(), g.Lifecycle.Log, name, value)
+			}
+			panic(http.ErrAbortHandler)
+		}()
+		h.ServeHTTP(w, r)
 	})
 }
 

@@ -100,7 +100,7 @@ func (s Server) newRegistry() *prometheus.Registry {
 		func() float64 { return s.countJobs(lifecycle.Stuck) })
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "valise", Name: "job_panics_total",
-		Help: "Number of panics in background jobs and in requests from other nodes since this node started.",
+		Help: "Number of panics in background jobs, requests and mail sessions since this node started.",
 	}, func() float64 { return float64(s.Cluster.Lifecycle.Panics()) }))
 	reg.MustRegister(mailCollector(s.Mail.SinceStart))
 
