@@ -35,7 +35,7 @@ var outsideRestoreModel = map[string]string{
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		admin.Overview admin.SiteConnections
-		user.Message user.MyShared user.Original user.Preview user.Search user.Senders user.UploadState admin.SearchLinks
+		user.Message user.MyShared user.Preview user.Search user.Senders user.UploadState admin.SearchLinks
 		admin.SendInvitation user.Colleagues user.Favourites user.FileMembers user.FolderActivity
 		user.Link user.LinkPolicy user.Version user.Versions admin.MailDecisions admin.MailStats
 		admin.ExplainMail admin.MailRules user.Access user.PreviewAccess
@@ -52,7 +52,7 @@ var outsideRestoreModel = map[string]string{
 		authz.RevokeLogIn authz.RevokeVerifications authz.ApproveDevice authz.PutDeviceRequest authz.DenyDevice
 		authz.SpendSecret`,
 	"runs the same code as an operation that the model covers": `
-		admin.AddInvitedAccount user.Delete user.Put user.Revoke user.RotateKeys user.Share user.ShareForMessage user.UpdateMessage
+		admin.AddInvitedAccount user.Delete user.Put user.Revoke user.Share user.ShareForMessage user.UpdateMessage
 		user.StoreBatch`,
 	"saves the list of recipients who get attachments, a preference that grants no access": `
 		authz.PutAccount`,
