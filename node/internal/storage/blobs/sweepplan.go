@@ -96,7 +96,7 @@ func (p *sweepPlan) finished(live int, before uint32) {
 
 // signsOf returns the signs of a member's store.
 func (c *Collector) signsOf(id peer.ID, disk apitypes.DiskHealth, isUrgent bool) storeSigns {
-	members := c.service.Cluster.Members
+	members := &c.service.Cluster.Members
 	member, _ := members.Find(id)
 	space := members.SpaceOf(member)
 	return storeSigns{
