@@ -12,10 +12,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"runtime"
 	"strconv"
 	"sync/atomic"
-	"syscall"
 )
 
 // Localhost is the loopback address that every system has.
@@ -52,17 +50,11 @@ func ListenBase() (int, error) {
 
 // Check listens on a port and closes it again. It returns nil if the port is free.
 func Check(ip string, port int) error {
-	// A child process that is forked meanwhile would keep the port in use until it executes its program. On some
-	// other systems, net.Listen takes this lock itself, and it is not reentrant.
-	if runtime.GOOS == "linux" {
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
-	}
 	l, err := listen(ip, port)
 	if err != nil {
 		return err
 	}
-	return l.Close()
+	return closeListener(l)
 }
 
 // A Range hands out blocks of consecutive ports in turn, because a port that is free now may belong to a server that
@@ -98,14 +90,14 @@ func (r *Range) Reserve(ip string) (base int, release func(), err error) {
 			return err
 		}
 		if err := checkPorts(ip, base, last); err != nil {
-			return errors.Join(err, guard.Close())
+			return errors.Join(err, closeListener(guard))
 		}
 		return nil
 	})
 	if err != nil {
 		return 0, nil, err
 	}
-	return base, func() { guard.Close() }, nil
+	return base, func() { _ = closeListener(guard) }, nil
 }
 
 // find returns the first port of the next block for which try succeeds.
