@@ -19,7 +19,7 @@ endif
 
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean
 .PHONY: test test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
-.PHONY: check lint api jitter bench fuzz soak chaos
+.PHONY: test-upgrades test-go-install check lint api jitter bench fuzz soak chaos
 
 # Building
 
@@ -163,16 +163,22 @@ api: ## compare the exported Go names with those of each release
 
 # Longer runs, which CI does not include
 
-release-check: ## all builds and packages, "go install", upgrades from every release, external tests without retries, fuzzers and the full race run
-	$(MAKE) cross clients
-	$(MAKE) packages
-	$(GO) test $(TESTFLAGS) -tags external,release -run '^TestGoInstall$$' $(SUITES)/install
+# The check takes hours, so a part that fails does not stop the others.
+RELEASE_PARTS ?= race test-external test-upgrades fuzz cross clients packages test-go-install
+release-check: ## the full race run, external tests without retries, upgrades, fuzzers, all builds and packages, and "go install"
+	@failed=; for part in $(RELEASE_PARTS); do \
+		echo "=== make $$part ($$(date +%T))"; \
+		$(MAKE) $$part RETRY= FUZZTIME=1000x || failed="$$failed $$part"; \
+	done; \
+	test -z "$$failed" || { echo "to repeat the parts that failed: make release-check RELEASE_PARTS='$${failed# }'"; exit 1; }
+
+test-upgrades: # a rolling upgrade from every release
 	for release in $(RELEASES); do \
 		VALISE_UPGRADE_FROM=$$release $(GO) test $(TESTFLAGS) -tags long -run '^TestRollingUpgrade$$' $(SUITES)/upgrade || exit; \
 	done
-	$(MAKE) test-external RETRY=
-	$(MAKE) fuzz FUZZTIME=1000x
-	$(MAKE) race
+
+test-go-install:
+	$(GO) test $(TESTFLAGS) -tags external,release -run '^TestGoInstall$$' $(SUITES)/install
 
 COUNT ?= 5
 jitter: ## tests with random goroutine delays, which expose flaky tests; PKG=./node selects packages
