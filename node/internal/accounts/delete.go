@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -158,12 +159,16 @@ func (a Admin) DeleteAccount(ctx context.Context, r apitypes.DeleteAccountReques
 }
 
 // checkCanDelete returns an error with a hint if the account cannot be deleted now.
-func checkCanDelete(tx authz.Reader, id authz.AccountID, now time.Time) error {
+func checkCanDelete(tx *replication.Tx, id authz.AccountID, now time.Time) error {
 	if err := checkNotOffboarding(tx, id); err != nil {
 		return err
 	}
 	if err := drive.MayDeleteAll(tx, id, now); err != nil {
 		return errhint.Add(err, `"valise account disable" disables the account and its links, and keeps its files`)
+	}
+	if err := retention.MailAt(tx, now).CheckAccount(id); err != nil {
+		return errhint.Add(err, `keep the account offboarded or disabled while its mail is retained; `+
+			`see "valise cluster retention" and "valise hold"`)
 	}
 	return nil
 }

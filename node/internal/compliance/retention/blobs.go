@@ -22,15 +22,6 @@ import (
 //   - Messages and Replaced count all stored originals and replaced versions.
 //   - OldMessages and OldVersions count the expired ones.
 
-// isOnLegalHold reports whether nothing of an account may be deleted.
-func (r *Retention) isOnLegalHold(account authz.AccountID) (held bool, err error) {
-	err = r.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		held = drive.Held(tx, account)
-		return nil
-	})
-	return held, err
-}
-
 // scanOriginals counts the stored original messages, and passes the expired ones to emit.
 func (r *Retention) scanOriginals(
 	ctx context.Context, status *apitypes.RetentionStatus, emit func(expiredBatch) error,
@@ -59,7 +50,7 @@ func (r *Retention) scanOriginals(
 		if status.Originals == 0 || status.Counted.Sub(content.Created) < status.Originals {
 			continue
 		}
-		held, err := r.isOnLegalHold(blobs.SenderOf(key))
+		held, err := mustKeepMessage(r.Cluster.Ledger, key, status.Counted)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package retention
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -281,7 +282,7 @@ type messageCollector struct {
 	pending []expiredMessage
 }
 
-// addIfExpired collects a message if all its links ended before the cutoff and no legal hold or exemption applies.
+// addIfExpired collects a message if all its links ended before the cutoff and it is neither retained nor exempt.
 func (c *messageCollector) addIfExpired(message expiredMessage) (expired bool, err error) {
 	if expired, known := c.checked[message.id]; known {
 		return expired, nil
@@ -292,12 +293,18 @@ func (c *messageCollector) addIfExpired(message expiredMessage) (expired bool, e
 		if err != nil || exempt {
 			return err
 		}
-		allEnded, err := authz.EndedBefore(tx, message.id, c.cutoff)
-		expired = allEnded && !drive.Held(tx, message.account)
+		expired, err = authz.EndedBefore(tx, message.id, c.cutoff)
 		return err
 	})
 	if err != nil {
 		return false, err
+	}
+	if expired {
+		kept, err := mustKeepMessage(c.ledger, blobs.MessageKey(message.account, message.id), c.status.Counted)
+		if err != nil {
+			return false, err
+		}
+		expired = !kept
 	}
 	if len(c.checked) == maxPending {
 		clear(c.checked)
@@ -341,6 +348,20 @@ func (r *Retention) deleteExpired(ctx context.Context, periods policy, now time.
 
 	err := deleteInBatches(update, found.segments, func(tx *replication.Tx, name []byte) error {
 		return deleteSegment(tx, name, now)
+	})
+	if err != nil {
+		return err
+	}
+
+	// The transactions recheck only the hold on a message's account. One may have been placed on its files, too.
+	isKept := func(key []byte) bool {
+		kept, checkErr := mustKeepMessage(r.Cluster.Ledger, key, now)
+		err = cmp.Or(err, checkErr)
+		return kept
+	}
+	found.originals = slices.DeleteFunc(found.originals, isKept)
+	found.messages = slices.DeleteFunc(found.messages, func(m expiredMessage) bool {
+		return isKept(blobs.MessageKey(m.account, m.id))
 	})
 	if err != nil {
 		return err

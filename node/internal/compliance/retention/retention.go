@@ -4,6 +4,7 @@
 // The periods are stored in the ledger, the replicated metadata database; by default everything is kept forever. Every
 // node counts the affected data, in a large ledger at least once a day. Only the leader deletes, in batches, and it stops
 // if an operator changes the periods meanwhile. Nothing of an account under a legal hold is deleted.
+// [Mail] decides which messages are retained, and every permanent deletion asks it first.
 //
 // A sent message expires when all its links have been revoked or expired for longer than the period. Its links and the
 // data that restores its original are deleted with it. If a file was shared without a message, the record of that share

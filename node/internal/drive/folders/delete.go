@@ -22,6 +22,9 @@ import (
 // versions are gone. Garbage collection removes the blocks later, as the receipt reports. The leader completes an
 // interrupted deletion, and repeating the call is safe.
 func (f *Folders) DeleteFile(ctx context.Context, actor operator.Operator, owner authz.AccountID, id authz.FileID) error {
+	if _, err := f.withoutRetained(ctx, owner, id); err != nil {
+		return err
+	}
 	_, err := f.Blobs.DeleteFile(ctx, actor, actor.NewEvent(adminlog.FileDeleted), owner, id, actor.Title())
 	return err
 }

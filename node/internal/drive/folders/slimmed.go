@@ -124,7 +124,7 @@ func expirableIn(tx *replication.Tx, e drivetree.Entry, now time.Time) (expirabl
 	}
 	var others []authz.FileID
 	for _, file := range files {
-		exempt, err := retention.IsExemptFile(tx, file, now)
+		exempt, err := retention.MustKeepFile(tx, file, now)
 		if err != nil {
 			return nil, false, err
 		}
@@ -147,7 +147,7 @@ func hasExemptFile(tx *replication.Tx, id authz.AccountID, now time.Time) (bool,
 		if err != nil {
 			return false, err
 		}
-		if exempt, err := retention.IsExemptFile(tx, file.ID, now); err != nil || exempt {
+		if exempt, err := retention.MustKeepFile(tx, file.ID, now); err != nil || exempt {
 			return exempt, err
 		}
 	}

@@ -25,7 +25,7 @@ import (
 
 // emptyTrash permanently deletes the entries that have been in a drive's trash for the retention period.
 func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, now time.Time) error {
-	kept := map[authz.FileID]bool{} // for slimmed messages
+	kept := map[authz.FileID]bool{} // for slimmed or retained messages
 	for {
 		var old []drivetree.Entry
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
@@ -252,12 +252,14 @@ func (f *Folders) purgeFiles(
 	ctx context.Context, by purger, owner authz.AccountID, files []authz.FileID, deletedBy string,
 ) error {
 	event, now := by.NewEvent(adminlog.FileDeleted), f.Cluster.Now()
-	return blobs.DeleteEach(ctx, f.Cluster.Ledger, files, func(tx *replication.Tx, id authz.FileID) error {
+	files, refusal := f.withoutRetained(ctx, owner, files...)
+	err := blobs.DeleteEach(ctx, f.Cluster.Ledger, files, func(tx *replication.Tx, id authz.FileID) error {
 		if err := checkStillTrashed(tx, by, id); err != nil {
 			return err
 		}
 		return blobs.BeginDeletion(tx, event.WithNewKey(), owner, id, now, deletedBy)
 	})
+	return cmp.Or(err, refusal)
 }
 
 // purgeFolder permanently deletes a folder whose contents are gone. It first erases the folder from its links, one

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -240,6 +241,9 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 			return err
 		}
 		if err := checkVersionNotOnlyCopy(tx, id, root); err != nil {
+			return err
+		}
+		if err := retention.MailAt(tx, now).CheckVersion(id, root); err != nil {
 			return err
 		}
 		return checkNotLinked(tx, id, root, now)
