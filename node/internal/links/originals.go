@@ -11,12 +11,10 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
-	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -24,7 +22,7 @@ import (
 )
 
 // An original is a message as it was before its attachments were replaced by links. This file serves originals to
-// operators, senders and recipients. A link's token leads to its grant (the record that lists the link's files), and
+// senders and recipients. A link's token leads to its grant (the record that lists the link's files), and
 // the grant's Sending field leads to the record of the message.
 
 // Limits for finding link tokens among the words of a message. The shortest token has a root certificate of 131 bytes.
@@ -66,44 +64,6 @@ func MessageID(h *message.Header) string {
 	return ""
 }
 
-// Original returns the original of a message whose attachments were replaced by links, and records the access in the
-// audit log. The links only identify the message, so the organisation can restore its own mail even if they were
-// revoked.
-func (a Admin) Original(ctx context.Context, rewritten io.Reader) (io.ReadSeekCloser, error) {
-	header, links, err := a.Core.FindLinks(rewritten)
-	if err != nil {
-		return nil, errkind.Invalidf("read the message: %w", err)
-	}
-	if len(links) == 0 {
-		return nil, errhint.Add(errkind.Invalidf("the message contains no links from this organisation"),
-			"pass the whole message as a mail client saves it (.eml); changes made in transit do not matter")
-	}
-
-	event := a.NewEvent(adminlog.MailRead)
-	var original *SentOriginal
-	err = a.Core.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) error {
-		g, err := a.Core.grantOfMessage(tx, links, header)
-		if err != nil {
-			return err
-		}
-		event = event.OfGrant(g)
-		original, err = a.Core.Original(tx, g.Account, g.Sending)
-		return err
-	})
-	if err != nil {
-		return nil, originalHint(err)
-	}
-
-	err = a.Update(ctx, func(tx *replication.Tx) error {
-		adminlog.Record(tx, event)
-		return nil
-	})
-	if err != nil {
-		return nil, records.WithHint(err)
-	}
-	return a.Core.OpenOriginal(ctx, original)
-}
-
 // Message returns the original of the message that carried one of the account's links.
 func (s UserService) Message(ctx context.Context, account, link string) (io.ReadSeekCloser, error) {
 	var original *SentOriginal
@@ -126,38 +86,6 @@ func (s UserService) Message(ctx context.Context, account, link string) (io.Read
 		return nil, err
 	}
 	return s.Core.OpenOriginal(ctx, original)
-}
-
-var errOnlyQuoted = errhint.Add(errkind.Invalidf("the message is a reply or forward that only quotes the links of other messages"),
-	"to restore a quoted message, pass that message or only its link")
-
-// grantOfMessage selects the grant that belongs to the message with the given Message-ID, because a reply may also
-// quote the links of other messages. If no grant matches, for example because the ID was rewritten, it selects the
-// first of a message that this one neither answers nor forwards.
-func (l *Links) grantOfMessage(tx *replication.Tx, links []FoundLink, h *message.Header) (first authz.Grant, err error) {
-	messageID := MessageID(h)
-	notFoundErr := errOnlyQuoted
-	for _, link := range links {
-		g, err := authz.LoadGrant(tx, link.grant)
-		if errors.Is(err, authz.ErrNotFound) {
-			notFoundErr = err
-			continue
-		}
-		if err != nil {
-			return g, err
-		}
-		s, err := authz.LoadSending(tx, g.Sending)
-		if err == nil && s.MessageID == messageID && messageID != "" {
-			return g, nil
-		}
-		if first.ID == (authz.GrantID{}) && !h.RespondsTo(s.MessageID, l.openSubject(s.ID, s.Subject)) {
-			first = g
-		}
-	}
-	if first.ID == (authz.GrantID{}) {
-		return first, notFoundErr
-	}
-	return first, nil
 }
 
 // originalAccess reports whether a link gives access to the original message. That requires all of the message's files
@@ -294,22 +222,4 @@ func (s *traceSkipper) Seek(offset int64, whence int) (int64, error) {
 	}
 	_, err = io.CopyN(io.Discard, s.ReadSeekCloser, s.traceBytes)
 	return 0, err
-}
-
-// originalHint adds a hint for the operator to an error from restoring a message.
-func originalHint(err error) error {
-	switch {
-	case errors.Is(err, authz.ErrNotFound):
-		return errhint.Add(errkind.Invalidf(
-			"the original message cannot be restored, because all of its files and links were permanently deleted"),
-			`"valise audit list --message-id ID" shows who deleted them, and when`)
-	case errors.Is(err, ErrPartGone):
-		return errhint.Add(err, `"valise files" lists the remaining files`)
-	case errors.Is(err, errNotStored):
-		return errhint.Add(err,
-			`originals are stored if "restore" is true in the [mail] section of the sending node's configuration, `+
-				`for the period that "valise cluster retention" shows; `+
-				`links from "valise put" or "valise share" have no message`)
-	}
-	return err
 }

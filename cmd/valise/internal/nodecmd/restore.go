@@ -72,6 +72,9 @@ later mail servers changed the message, or whether its links were revoked. If a
 mail server changed the message before it reached Valise, as in a filter setup,
 the result includes those changes.
 
+If a security gateway has replaced the links, the message is found by its
+Message-ID instead.
+
 Originals are available only if "restore" is enabled in the [mail] section.`,
 	Examples: `
 valise message restore < delivered.eml > original.eml`,

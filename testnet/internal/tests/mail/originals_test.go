@@ -72,7 +72,8 @@ func TestOriginalIsRestoredUntilFileIsDeleted(t *testing.T) {
 			t.Errorf("%s: restored message differs: %d bytes, want %d, %v", name, len(original), len(sent), err)
 		}
 	}
-	if _, err := clustertest.Original(ctx, cluster, 1, sent); err == nil || !strings.Contains(err.Error(), "no link") {
+	unrelated := []byte("Message-ID: <other@example.net>\r\n\r\nHello.\r\n")
+	if _, err := clustertest.Original(ctx, cluster, 1, unrelated); err == nil || !strings.Contains(err.Error(), "no link") {
 		t.Errorf("message without a link: got %v, want a \"no link\" error", err)
 	}
 
