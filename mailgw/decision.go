@@ -22,11 +22,12 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 		}
 		return nil
 	}
+	d.secondPass = d.relayed && !d.explaining && (d.alreadyProcessed(h) || d.isForArchive())
 	if d.scanOnly != "" {
 		d.disable(opts, d.scanOnly)
 		return nil
 	}
-	if d.relayed && !d.explaining && d.alreadyProcessed(h) {
+	if d.secondPass {
 		d.log.DebugContext(d.ctx, "passing message through unchanged: already processed")
 		d.disable(opts, mailreport.AlreadyProcessed)
 		return nil

@@ -1,11 +1,8 @@
 package mailgw
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/transfer"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -59,7 +57,9 @@ type delivery struct {
 	fingerprints map[int][32]byte  // replaces stored in a forecast
 	disabledBy   mailreport.Reason // why the threshold is extractNothing
 	report       mailreport.Report
-	quotedLinks  []string // the organisation's links that the text already had
+	quotedLinks  []string              // the organisation's links that the text already had
+	archiveCopy  mailhooks.ArchiveCopy // must be settled, unless it is nil
+	secondPass   bool                  // a gateway has handled the message before, or it is an archive copy
 }
 
 func newDelivery(ctx context.Context, cfg *Config, log *slog.Logger, p *Port, s Sender, from string) *delivery {
@@ -76,19 +76,7 @@ func newDelivery(ctx context.Context, cfg *Config, log *slog.Logger, p *Port, s 
 	return d
 }
 
-// idRandomBytes is the length of the random prefix of a SendingID. The rest may be a mark: a keyed hash of the prefix,
-// by which the gateway recognises its own IDs in Received fields.
-const idRandomBytes = 10
-
-// newSendingID returns 128 random bits or, if mark is not nil, 80 random bits followed by their keyed hash.
-func newSendingID(mark func([]byte) []byte) SendingID {
-	var id [16]byte
-	rand.Read(id[:])
-	if mark != nil {
-		copy(id[idRandomBytes:], mark(id[:idRandomBytes]))
-	}
-	return SendingID(hex.EncodeToString(id[:]))
-}
+func newSendingID(mark func([]byte) []byte) SendingID { return SendingID(mailhooks.NewMarkedID(mark)) }
 
 var receivedID = regexp.MustCompile(`\sid ([0-9a-f]{32});`)
 
@@ -100,15 +88,7 @@ func (d *delivery) alreadyProcessed(h *message.Header) bool {
 	}
 	for _, f := range h.All("Received") {
 		m := receivedID.FindStringSubmatch(f.Value())
-		if m == nil {
-			continue
-		}
-		id, err := hex.DecodeString(m[1])
-		if err != nil {
-			continue
-		}
-		random, mark := id[:idRandomBytes], id[idRandomBytes:]
-		if bytes.HasPrefix(d.cfg.Mark(random), mark) {
+		if m != nil && mailhooks.IsMarkedID(m[1], d.cfg.Mark) {
 			return true
 		}
 	}
@@ -308,13 +288,16 @@ func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Write
 	}
 	// Taken lists the extracted attachments.
 	if len(m.Taken()) == 0 {
-		return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), message.Block{}) }, nil
+		return d.withoutNewLinks(ctx, m)
 	}
 	var files []StoredAttachment
 	var links Links
 	err := d.tryStore(ctx, func(ctx context.Context) (err error) {
 		files, links, err = d.createGrant(ctx, m)
-		return err
+		if err != nil {
+			return err
+		}
+		return d.holdArchiveCopy(ctx, m)
 	})
 	if err != nil {
 		return nil, err
@@ -325,6 +308,14 @@ func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Write
 	}
 	b := d.linkBlock(m, files, links)
 	return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), b) }, nil
+}
+
+// withoutNewLinks is the end of grant for a message that keeps its attachments. Its text may still have links.
+func (d *delivery) withoutNewLinks(ctx context.Context, m *message.Message) (func(io.Writer) error, error) {
+	if err := d.holdArchiveCopy(ctx, m); err != nil {
+		return nil, err
+	}
+	return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), message.Block{}) }, nil
 }
 
 // createGrant waits until the extracted attachments are durable, calls Publisher.Grant and validates the returned

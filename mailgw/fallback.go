@@ -147,7 +147,7 @@ func (d *delivery) sendUnchanged(ctx context.Context, m *message.Message) (func(
 	d.granted = false
 	d.linkedFiles = 0
 	f.used = true
-	return func(w io.Writer) error { return m.WriteRewritten(w, d.trace(), message.Block{}) }, nil
+	return d.withoutNewLinks(ctx, m)
 }
 
 func (f *fallbackState) reason() mailreport.Reason {

@@ -3,7 +3,7 @@
 //
 // A message is submitted to the mailbox's own server (the next hop) while the mail client waits, and that server's
 // reply is relayed to the client. Status 250 therefore means that the next hop has the message. Nothing is queued,
-// except for per-recipient copies in an [Outbox].
+// except for per-recipient copies and archive copies in an [Outbox].
 package mailgw
 
 import (

@@ -231,6 +231,9 @@ func (s *milterSession) endMessage() {
 	s.held = nil
 	s.wire.SetBusy(false)
 	held.end()
+	if held.archiveCopy != nil {
+		s.srv.wg.Go(func() { s.contain(func() { held.settleArchiveCopy(held.replied) }) })
+	}
 	if held.granted && !held.replied {
 		s.srv.wg.Go(func() { s.contain(held.undo) }) // in the background, since the MTA's timeout may be shorter
 	}

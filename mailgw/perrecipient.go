@@ -48,6 +48,9 @@ func (t *transaction) deliverEach(timer *storeDeadline, m *message.Message) (smt
 	if err != nil {
 		return smtpclient.Reply{}, timer.withCause(err)
 	}
+	if err := t.holdArchiveCopy(timer.ctx, m); err != nil {
+		return smtpclient.Reply{}, timer.withCause(err)
+	}
 	firstLinks := links.Each[0]
 	otherLinks := links.Each[1:len(unsent)]
 	senderLinks := links.Each[len(unsent):] // empty unless a copy goes to the Sent folder

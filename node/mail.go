@@ -73,7 +73,7 @@ func (n *Node) openMail() error {
 		Filing:   n.mailboxes.Filing,  // for saving a copy in the sender's Sent folder
 		Unfiled:  n.mailboxes.Unfiled, // called if that copy could not be saved
 		Fallback: links.Fallback{Core: n.links},
-		Outbox:   n.outbox,
+		Outbox:   n.servers.composer.Archiver,
 		LinkEach: n.cfg.Mail.Links == linksEach,
 	})
 	if err != nil {

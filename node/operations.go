@@ -84,6 +84,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.ExplainMail.Bind(a.ExplainMail),
 		adminapi.Outbox.Bind(a.Outbox),
 		adminapi.ChangeOutbox.Bind(a.ChangeOutbox),
+		adminapi.MailArchive.Bind(a.MailArchive),
 		adminapi.Original.Bind(a.Original),
 		adminapi.Chats.Bind(a.Chats),
 		adminapi.AddChat.Bind(a.AddChat),

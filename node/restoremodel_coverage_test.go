@@ -74,6 +74,8 @@ var outsideRestoreModel = map[string]string{
 		admin.UnlockLink`,
 	"TestRestoreKeepsTheSystemSender restores it": `
 		admin.SetSystemSender`,
+	"TestRestoreKeepsTheArchiveAddressAndItsCopies restores it": `
+		admin.MailArchive`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

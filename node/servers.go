@@ -115,6 +115,7 @@ func (n *Node) openServers(ctx context.Context) error {
 	n.servers.composer = &compose.Composer{
 		Ledger: n.cluster.Ledger, Log: n.cluster.Log, Now: n.cluster.Now, Net: n.cluster.Net,
 		Lifecycle: n.lifecycle, Links: n.links, Mailboxes: n.mailboxes,
+		Archiver: compose.Archiver{Outbox: n.outbox, Links: n.links},
 	}
 	authErr := n.openAuthenticator()
 	mailErr := n.openMail()

@@ -69,7 +69,7 @@ var groups = []cli.Group{
 			"domain add", "domain list", "domain remove",
 			"mailbox add", "mailbox list", "mailbox test", "mailbox rotate", "mailbox alias", "mailbox remove",
 			"mailbox slim", "mailbox unslim", "domain slimming",
-			"outbox", "outbox retry", "outbox drop", "mail stats", "trace", "message restore",
+			"outbox", "outbox retry", "outbox drop", "mail archive", "mail stats", "trace", "message restore",
 			"chat add", "chat list", "chat remove",
 		},
 	},

@@ -162,6 +162,8 @@ var (
 	Outbox = call[apitypes.OutboxRequest, apitypes.OutboxResponse]("/v1/outbox/list")
 	// ChangeOutbox retries queued messages immediately, or drops one.
 	ChangeOutbox = call[apitypes.OutboxChange, apitypes.OutboxChanged]("/v1/outbox")
+	// MailArchive shows or changes the archive address.
+	MailArchive = call[apitypes.MailArchiveRequest, apitypes.MailArchive]("/v1/mail/archive")
 	// Original returns the original of a rewritten message.
 	Original = messageExchange("/v1/originals")
 	// Chats lists chats.

@@ -27,6 +27,8 @@ var eventMessages = map[string]i18n.Key{
 	"mail.sent":                "audit.event.mail.sent",
 	"mail.unknown":             "audit.event.mail.unknown",
 	"mail.limited":             "audit.event.mail.limited",
+	"mail.archive_changed":     "audit.event.mail.archive_changed",
+	"mail.archive_dropped":     "audit.event.mail.archive_dropped",
 	"mail.attached":            "audit.event.mail.attached",
 	"mail.unchanged":           "audit.event.mail.unchanged",
 	"mail.uncopied":            "audit.event.mail.uncopied",

@@ -140,6 +140,7 @@ var table = map[string][]Kind{
 		{"nis", 1, Restored, Unwatched, "daily mail statistics"},
 	},
 	"node/internal/mail/outbox": {
+		{"niq", 1, Restored, Unwatched, "queued archive copy"},
 		{"nql", 1, Restored, Unwatched, "queued message"},
 		{"nqr", 1, Restored, Unwatched, "queued recipient"},
 		{"nqs", 1, Dropped, Unwatched, "settled recipients"},
@@ -191,6 +192,7 @@ var table = map[string][]Kind{
 		{"nk", 1, Omitted, Unwatched, "secret, wrapped for a node"},
 	},
 	"node/internal/state/orgsettings": {
+		{"nia", 1, Restored, Watched, "archive address"},
 		{"nib", 1, Restored, Unwatched, "branding"},
 		{"nie", 1, Restored, Watched, "system sender"},
 		{"nil", 1, Restored, Unwatched, "logo"},

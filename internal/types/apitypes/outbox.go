@@ -28,7 +28,7 @@ type OutboxMessage struct {
 	From      string    `json:"from"`
 	MessageID string    `json:"message_id,omitempty"`
 	Created   time.Time `json:"created"`
-	Until     time.Time `json:"until"` // when delivery is abandoned and the sender is notified
+	Until     time.Time `json:"until"` // when delivery is abandoned and the sender is notified; zero for an archive copy
 	Next      time.Time `json:"next"`  // time of the next attempt
 	Tries     int       `json:"tries"`
 	// Waits, sending, or first (the mail client is waiting for the first copy).
@@ -55,4 +55,18 @@ type OutboxChange struct {
 // OutboxChanged reports the number of affected messages.
 type OutboxChanged struct {
 	Letters int `json:"letters"` // number of affected messages
+}
+
+// MailArchiveRequest sets the archive address, or removes it. The zero value changes nothing.
+type MailArchiveRequest struct {
+	Address string `json:"address,omitempty"`
+	Off     bool   `json:"off,omitempty"`
+}
+
+// MailArchive describes the archive address and the copies that it has not accepted yet.
+type MailArchive struct {
+	Address string    `json:"address"` // empty if none is set
+	Waiting int       `json:"waiting"`
+	Refused int       `json:"refused"` // those of Waiting whose last attempt was rejected permanently
+	Oldest  time.Time `json:"oldest,omitzero"`
 }

@@ -105,15 +105,7 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 	state.BackupRefusal = c.Backups.Refusal()
 	state.JobProblems = c.Cluster.Lifecycle.Problems()
 
-	// Count the messages (Letters) that wait in the outbox. The context is cancelled in advance so that Outbox reads
-	// local data without waiting for the cluster's leader.
-	cancelled, cancel := context.WithCancel(ctx)
-	cancel()
-	queued, outboxErr := c.Outbox.Outbox(cancelled, apitypes.OutboxRequest{})
-	state.Waiting = len(queued.Letters)
-	if state.Waiting > 0 {
-		state.Oldest = queued.Letters[0].Created
-	}
+	outboxErr := c.addOutboxState(&state)
 
 	partnerList, partnersErr := c.Partners.Partners(ctx)
 	state.Partners = partnerList.Partners
@@ -123,4 +115,14 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 		return errors.Join(c.addDamage(tx, &state, withFiles), c.addLedgerState(tx, &state))
 	})
 	return state, errors.Join(outboxErr, partnersErr, configErr, ledgerErr)
+}
+
+func (c *Collector) addOutboxState(state *checks.State) (err error) {
+	state.Waiting, state.Oldest, err = c.Outbox.Service.Backlog()
+	if err != nil {
+		return err
+	}
+	state.NotArchiving = c.Cluster.MembersBefore04()
+	state.Archive, err = c.Outbox.Service.ArchiveStatus()
+	return err
 }

@@ -69,6 +69,7 @@ func Commands() []cli.Command {
 		declare(chatListCommand),
 		declare(chatRemoveCommand),
 		declare(mailStatsCommand),
+		declare(mailArchiveCommand),
 		declare(outboxRetryCommand),
 		declare(outboxDropCommand),
 		declare(outboxCommand),

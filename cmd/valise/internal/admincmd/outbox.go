@@ -28,7 +28,9 @@ for five days by default (see "retry-for").
 
 For each message, the list shows the pending recipients, the server's last reply,
 and the time of the next attempt. A message leaves the outbox when it has reached
-all recipients, or when the sender has been told which ones it did not reach.`,
+all recipients, or when the sender has been told which ones it did not reach.
+
+Copies for the archive (see "valise mail archive") are listed too. They never expire.`,
 	Examples: `
 valise outbox --account ann@example.org`,
 	Flags: func(c *outboxCall) {
@@ -71,8 +73,11 @@ func printOutboxMessage(w io.Writer, msg api.OutboxMessage) {
 	case "sending":
 		fmt.Fprintf(w, "  %s is sending it\n", msg.Node)
 	default:
-		fmt.Fprintf(w, "  tried %s; next attempt at %s, giving up at %s\n",
-			output.Times(msg.Tries), formatTime(msg.Next), formatTime(msg.Until))
+		end := "giving up at " + formatTime(msg.Until)
+		if msg.Until.IsZero() {
+			end = "kept until the archive accepts it"
+		}
+		fmt.Fprintf(w, "  tried %s; next attempt at %s, %s\n", output.Times(msg.Tries), formatTime(msg.Next), end)
 	}
 	if msg.Answer != "" {
 		fmt.Fprintf(w, "  %s\n", msg.Answer)
@@ -123,7 +128,7 @@ one. Pending recipients do not receive the message, and their links are revoked.
 The sender is not notified.
 
 Copies that were already delivered are not affected. To revoke their links, use
-"valise revoke".`,
+"valise revoke". Dropping an archive copy revokes no links.`,
 	Examples: `
 valise outbox drop ID`,
 	RemovesAccess: true,

@@ -199,14 +199,16 @@ func visitNonFileBlobs(tx *replication.Tx, visit func(encoded []byte, found apit
 		})
 	}
 
-	for _, value := range tx.Scan(outbox.EntryPrefix, replication.PrefixEnd(outbox.EntryPrefix)) {
-		var queued outbox.Entry
-		if err := replication.Unmarshal(value, &queued); err != nil {
-			return fmt.Errorf("read outbox record: %w", err)
+	for _, prefix := range [][]byte{outbox.EntryPrefix, outbox.ArchivePrefix} {
+		for _, value := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+			var queued outbox.Entry
+			if err := replication.Unmarshal(value, &queued); err != nil {
+				return fmt.Errorf("read outbox record: %w", err)
+			}
+			owner := ownerName(tx, authz.AccountID(queued.Account))
+			messageID := queued.Sending
+			visit(queued.Bundle, apitypes.LostFile{Kind: apitypes.LostOutbox, Owner: owner, Path: messageID})
 		}
-		owner := ownerName(tx, authz.AccountID(queued.Account))
-		messageID := queued.Sending
-		visit(queued.Bundle, apitypes.LostFile{Kind: apitypes.LostOutbox, Owner: owner, Path: messageID})
 	}
 
 	for _, value := range tx.Scan(auditlog.SegmentPrefix, replication.PrefixEnd(auditlog.SegmentPrefix)) {

@@ -31,6 +31,7 @@ func settings() []settingKind {
 		{name: "login policy", key: authz.LoginPolicyKey(), tightens: tightensLoginPolicy},
 		{name: "mail rules", key: orgsettings.MailRulesKey},
 		{name: "system sender", key: orgsettings.SystemSenderKey},
+		{name: "mail archive", key: orgsettings.MailArchiveKey},
 		{name: "scim", key: provisioning.SettingsKey, tightens: tightensSCIMSettings},
 	}
 }

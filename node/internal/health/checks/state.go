@@ -44,6 +44,9 @@ type State struct {
 	MailProblems      []apitypes.Finding  // settings that stop mail
 	Slimming          []apitypes.Finding  // failed and interrupted runs on mailboxes
 
+	Archive      apitypes.MailArchive
+	NotArchiving []string // the nodes whose release ignores the archive address
+
 	Leaf               *x509.Certificate // the servers' TLS certificate
 	Names              []string          // the host names that it must cover
 	CertificateWarning string
@@ -117,6 +120,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	findings = append(findings, s.ConnectorRefusal.findings(s.Now)...)
 	findings = append(findings, s.missingConnectors()...)
 	findings = append(findings, s.MailProblems...)
+	findings = append(findings, s.mailArchive()...)
 	findings = append(findings, s.Slimming...)
 	if s.Previews != nil {
 		findings = append(findings, s.Previews.finding())

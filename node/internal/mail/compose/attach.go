@@ -204,15 +204,15 @@ func (c *Composer) writeAttached(ctx context.Context, w io.Writer, msg *outgoing
 	}
 	_, _ = body.Write(text.encoded)
 	for _, f := range files {
-		if err := c.writeFile(ctx, parts, f); err != nil {
+		if err := writeFile(ctx, c.Links, parts, f); err != nil {
 			return unreadable(err) // the SMTP client reports a failed write itself
 		}
 	}
 	return errors.Join(parts.Close(), out.Flush())
 }
 
-func (c *Composer) writeFile(ctx context.Context, parts *multipart.Writer, f links.Attachment) error {
-	content, err := c.Links.OpenAttachment(ctx, f)
+func writeFile(ctx context.Context, l *links.Links, parts *multipart.Writer, f links.Attachment) error {
+	content, err := l.OpenAttachment(ctx, f)
 	if err != nil {
 		return err
 	}

@@ -56,6 +56,7 @@ type Composer struct {
 	Lifecycle *lifecycle.Group
 	Links     *links.Links
 	Mailboxes *mailbox.Mailboxes
+	Archiver  Archiver
 	Gateway   *mailgw.Gateway // the one that serves the Listener
 
 	listener *listener
@@ -134,6 +135,7 @@ func (c *Composer) sendLinks(
 		MessageID: msg.id,
 		Created:   c.Now(),
 	}
+	maybeSent := true
 	if len(r.Files) > 0 {
 		sentRecord.Subject = c.Links.SealSubject(sentRecord.ID, msg.subject)
 		// Terms are the conditions of the links. Their recipients are always those of the message.
@@ -141,6 +143,13 @@ func (c *Composer) sendLinks(
 		linkSets, msg.files, err = c.Links.ForMessage(ctx, sentRecord, r.Files, r.Terms, caller.Check)
 		if err != nil {
 			return result, records.WithHint(err)
+		}
+		archiveCopy, err := c.Archiver.holdComposed(ctx, msg, linkSets[0], s)
+		if err != nil {
+			return result, errors.Join(records.WithHint(err), c.Links.Undo(context.WithoutCancel(ctx), sentRecord.ID))
+		}
+		if archiveCopy != nil {
+			defer func() { archiveCopy.Settle(maybeSent) }()
 		}
 	}
 
@@ -173,6 +182,7 @@ func (c *Composer) sendLinks(
 	if sent > 0 {
 		return result, nil
 	}
+	maybeSent = false
 	if len(r.Files) > 0 {
 		err = errors.Join(err, c.Links.Undo(ctx, sentRecord.ID))
 	}
@@ -229,7 +239,7 @@ func isOutcomeUnknown(err error) bool {
 func (c *Composer) newMessage(account authz.AccountID, r apitypes.Message) *outgoingMessage {
 	branding := orgsettings.Source{Ledger: c.Ledger}
 	msg := &outgoingMessage{
-		subject: strings.Join(strings.Fields(r.Subject), " "),
+		subject: oneLine(r.Subject),
 		text:    strings.TrimRight(r.Text, "\r\n"),
 		terms:   r.Terms,
 		at:      c.Now(),

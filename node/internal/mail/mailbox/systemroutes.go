@@ -140,3 +140,34 @@ func serverRoute(tx *replication.Tx, from authz.Address) (systemRoute, error) {
 	lacksLogin := err == nil && domain.NextHop == box.NextHop && box.User == ""
 	return systemRoute{from: from, owner: box.Account, box: box, lacksLogin: lacksLogin}, nil
 }
+
+// A SystemHop is a mail server to which this node can submit mail from a system sender.
+type SystemHop struct {
+	From    authz.Address
+	NextHop mailgw.NextHop
+}
+
+// LocalSystemHops returns the system senders' routes for messages that are too large to pass between nodes. It returns
+// neither a hop nor an error if only other nodes have a route.
+func (m *Mailboxes) LocalSystemHops(ctx context.Context) (hops []SystemHop, err error) {
+	routes, err := m.currentRoutes(ctx, "", "")
+	hasRemoteRelay := false
+	for _, route := range routes {
+		switch relay := m.relayFor(route.from); {
+		case route.relay != "" && relay != nil:
+			hops = append(hops, SystemHop{route.from, relay.NextHop})
+		case route.relay != "":
+			hasRemoteRelay = true
+		case !route.lacksLogin || !hasRemoteRelay:
+			hop, hopErr := Directory{m}.nextHopWithCredentials(route.box)
+			if hopErr == nil {
+				hops = append(hops, SystemHop{route.from, hop})
+			}
+			err = errors.Join(err, hopErr)
+		}
+	}
+	if len(hops) > 0 {
+		return hops, nil
+	}
+	return nil, err
+}

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -41,7 +42,7 @@ func (a Admin) Outbox(ctx context.Context, req apitypes.OutboxRequest) (apitypes
 	_ = a.Service.cluster.CatchUp(ctx) // stale data is better than none
 	resp := apitypes.OutboxResponse{Letters: []apitypes.OutboxMessage{}}
 	err := a.Service.cluster.Ledger.View(func(tx *replication.Tx) error {
-		found := findEntries(tx, account, req)
+		found := a.findEntries(tx, account, req)
 		resp.Total = len(found)
 		for _, e := range found[min(max(req.Offset, 0), len(found)):] {
 			if len(resp.Letters) == maxListedEntries || req.Limit > 0 && len(resp.Letters) == req.Limit {
@@ -65,8 +66,8 @@ type foundEntry struct {
 }
 
 // findEntries returns all entries that match a request, oldest first. An empty account matches all.
-func findEntries(tx *replication.Tx, account authz.AccountID, req apitypes.OutboxRequest) (found []foundEntry) {
-	for id, entry := range entries(tx, EntryPrefix) {
+func (a Admin) findEntries(tx *replication.Tx, account authz.AccountID, req apitypes.OutboxRequest) (found []foundEntry) {
+	for id, entry := range a.visibleEntries(tx) {
 		if (account == "" || account == drivetree.CurrentAccount(tx, authz.AccountID(entry.Account))) &&
 			(req.Letter == "" || req.Letter == entry.Sending) &&
 			(req.MessageID == "" || req.MessageID == strings.Trim(entry.MessageID, "<>")) {
@@ -75,6 +76,34 @@ func findEntries(tx *replication.Tx, account authz.AccountID, req apitypes.Outbo
 	}
 	slices.SortStableFunc(found, func(a, b foundEntry) int { return a.Created.Compare(b.Created) })
 	return found
+}
+
+// visibleEntries includes archive copies only for the operator, so that an administrator cannot drop them.
+func (a Admin) visibleEntries(tx *replication.Tx) iter.Seq2[EntryID, Entry] {
+	return func(yield func(EntryID, Entry) bool) {
+		for id, entry := range entries(tx, EntryPrefix) {
+			if !yield(id, entry) {
+				return
+			}
+		}
+		if a.By == "" {
+			entries(tx, ArchivePrefix)(yield)
+		}
+	}
+}
+
+// Backlog counts the messages that wait for their recipients, from local data.
+func (o *Outbox) Backlog() (waiting int, oldest time.Time, err error) {
+	err = o.cluster.Ledger.View(func(tx *replication.Tx) error {
+		for _, entry := range entries(tx, EntryPrefix) {
+			if waiting == 0 || entry.Created.Before(oldest) {
+				oldest = entry.Created
+			}
+			waiting++
+		}
+		return nil
+	})
+	return waiting, oldest, err
 }
 
 // entries yields the entries with a key prefix. It skips those that it cannot decode, which a newer version may have
@@ -120,6 +149,12 @@ func (o *Outbox) entryStatus(tx *replication.Tx, id EntryID, entry *Entry) (apit
 		status.State = "first"
 	}
 
+	if id.isArchiveCopy() {
+		to, err := archiveRecipient(tx, entry)
+		status.To = append(status.To, apitypes.OutboxCopy{To: to})
+		return status, err
+	}
+
 	recipients, err := ListRecipients(tx, id, 0, maxListedRecipients+1)
 	if len(recipients) > maxListedRecipients {
 		recipients = recipients[:maxListedRecipients]
@@ -147,7 +182,10 @@ func (a Admin) ChangeOutbox(ctx context.Context, req apitypes.OutboxChange) (res
 	}
 
 	for id, entry := range found {
-		if req.Drop {
+		switch {
+		case req.Drop && id.isArchiveCopy():
+			err = a.dropArchiveCopy(ctx, id)
+		case req.Drop:
 			err = a.Service.discard(ctx, id, discardOptions{
 				sendingID: entry.Sending,
 				revoke:    true,
@@ -157,7 +195,7 @@ func (a Admin) ChangeOutbox(ctx context.Context, req apitypes.OutboxChange) (res
 					return a.NewEvent(adminlog.LinkRevoked).WithDetail("dropped from the outbox")
 				},
 			})
-		} else {
+		default:
 			err = a.retryNow(ctx, id)
 		}
 		if err != nil {
@@ -173,7 +211,7 @@ func (a Admin) ChangeOutbox(ctx context.Context, req apitypes.OutboxChange) (res
 func (a Admin) findReleased(idPrefix string) (map[EntryID]Entry, error) {
 	found := map[EntryID]Entry{}
 	err := a.Service.cluster.Ledger.View(func(tx *replication.Tx) error {
-		for id, entry := range entries(tx, EntryPrefix) {
+		for id, entry := range a.visibleEntries(tx) {
 			if strings.HasPrefix(entry.Sending, idPrefix) && entry.Released {
 				found[id] = entry
 			}
@@ -213,6 +251,7 @@ func (a Admin) retryNow(ctx context.Context, id EntryID) error {
 	clear(o.unreachable)
 	o.mu.Unlock()
 	o.wake()
+	notify(o.archiveWakeup)
 	return err
 }
 

@@ -141,15 +141,15 @@ func (a *attempt) eachRecipient(fn func(rcpt recipient) error) error {
 	}
 }
 
-// openBundle opens the entry's bundle, fetching blocks from other nodes if necessary.
-func (a *attempt) openBundle() (*store.File, *mailgw.Bundle, error) {
+// openContent opens the entry's stored file, fetching blocks from other nodes if necessary.
+func (a *attempt) openContent() (*store.File, error) {
 	content, err := drive.DecodeContent(a.entry.Bundle)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	key, err := content.RootKey(a.outbox.cluster.Keys)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
 	f, err := store.OpenFile(a.ctx, content.Root, key, blobs.Source{
@@ -158,7 +158,15 @@ func (a *attempt) openBundle() (*store.File, *mailgw.Bundle, error) {
 		Root:   content.Root,
 	})
 	if err != nil {
-		return nil, nil, blobs.Unavailable(err)
+		return nil, blobs.Unavailable(err)
+	}
+	return f, nil
+}
+
+func (a *attempt) openBundle() (*store.File, *mailgw.Bundle, error) {
+	f, err := a.openContent()
+	if err != nil {
+		return nil, nil, err
 	}
 	bundle, err := mailgw.OpenBundle(f, f.Size())
 	if err != nil {

@@ -1,4 +1,5 @@
 // Package outbox queues and delivers the per-recipient copies of a message when every recipient gets separate links.
+// It does the same with the copies for the organisation's mail archive.
 //
 //   - An entry is one submitted message with copies that are still to be sent.
 //   - An entry is held back while the gateway itself sends the first recipient's copy.
@@ -43,6 +44,8 @@ type Outbox struct {
 	lifecycle *lifecycle.Group
 	wakeup    chan struct{}
 
+	archiveWakeup chan struct{}
+
 	mu             sync.Mutex                // guards the fields below
 	owned          map[EntryID]bool          // entries that this process is working on
 	observedLeases map[EntryID]observedLease // entries leased by other nodes
@@ -79,6 +82,7 @@ func New(mailboxes *mailbox.Mailboxes, blobService *blobs.Service, cfg Config) *
 		mailboxes:      mailboxes,
 		lifecycle:      mailboxes.Lifecycle,
 		wakeup:         make(chan struct{}, 1),
+		archiveWakeup:  make(chan struct{}, 1),
 		owned:          map[EntryID]bool{},
 		observedLeases: map[EntryID]observedLease{},
 		unreachable:    map[string]unreachableHop{},
@@ -345,9 +349,11 @@ func (o *Outbox) Store(
 	return placed, err
 }
 
-func (o *Outbox) wake() {
+func (o *Outbox) wake() { notify(o.wakeup) }
+
+func notify(wakeup chan<- struct{}) {
 	select {
-	case o.wakeup <- struct{}{}:
+	case wakeup <- struct{}{}:
 	default:
 	}
 }

@@ -29,10 +29,12 @@ import (
 //	"nql" <entry ID>                     Entry
 //	"nqr" <entry ID> <number, 4 bytes>   RecipientRecord, by the number of its copy in the bundle
 //	"nqs" <day, 4 bytes> <entry ID>      the settled recipients, as concatenated recipientHash values
+//	"niq" <entry ID>                     Entry of an archive copy, where older releases neither send nor discard it
 var (
 	EntryPrefix     = []byte("nql")
 	RecipientPrefix = []byte("nqr")
 	settledPrefix   = []byte("nqs")
+	ArchivePrefix   = []byte("niq")
 )
 
 // EntryID is the first half of the message key followed by a hash of the recipients. A repeated submission has the
@@ -76,6 +78,10 @@ type Entry struct {
 	Warned bool      `cbor:"21,keyasint,omitempty"` // the sender has been sent a delay warning
 	// An attempt was interrupted, so any remaining copy may have been sent.
 	Uncertain bool `cbor:"20,keyasint,omitempty"`
+
+	// An archive copy has no recipient records and no Until, and its Bundle is a single message.
+	Archive string `cbor:"22,keyasint,omitempty"` // the archive address when the copy was queued
+	Refused bool   `cbor:"23,keyasint,omitempty"` // its last attempt was rejected permanently
 	replication.Unknown
 }
 
@@ -100,8 +106,18 @@ func messagePrefix(prefix []byte, key mailgw.MessageKey) []byte {
 	return slices.Concat(prefix, key[:messagePrefixLen])
 }
 
+// archiveIDStart takes the place of the message key in the ID of an archive copy. The rest is random.
+const archiveIDStart = "copy for archive"
+
+func (id EntryID) isArchiveCopy() bool { return string(id[:messagePrefixLen]) == archiveIDStart }
+
 // EntryKey returns the ledger key of an Entry.
-func EntryKey(id EntryID) []byte { return append(slices.Clone(EntryPrefix), id[:]...) }
+func EntryKey(id EntryID) []byte {
+	if id.isArchiveCopy() {
+		return slices.Concat(ArchivePrefix, id[:])
+	}
+	return slices.Concat(EntryPrefix, id[:])
+}
 
 func recipientsPrefix(id EntryID) []byte { return append(slices.Clone(RecipientPrefix), id[:]...) }
 

@@ -46,6 +46,7 @@ func (o *Outbox) pollInterval() time.Duration {
 func (o *Outbox) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
+	workers.Go(func() { o.lifecycle.RunJob(ctx, o.archiveJob()) })
 	slots := make(chan struct{}, maxWorkers)
 	dispatch := func(ctx context.Context) error {
 		tasks, err := o.dueTasks(maxWorkers - len(slots))
@@ -112,7 +113,7 @@ func (o *Outbox) dueTasks(limit int) (tasks []func(context.Context) error, err e
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.observedLeases, func(id EntryID, _ observedLease) bool { return !present[id] })
+	maps.DeleteFunc(o.observedLeases, func(id EntryID, _ observedLease) bool { return !id.isArchiveCopy() && !present[id] })
 	return tasks, err
 }
 

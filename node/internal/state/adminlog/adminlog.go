@@ -39,6 +39,8 @@ const (
 	PolicyChanged       = "policy.changed" // the sharing policy
 	MailRulesChanged    = "mail.rules_changed"
 	SystemSenderChanged = "mail.sender_changed"
+	ArchiveChanged      = "mail.archive_changed"
+	ArchiveCopyDropped  = "mail.archive_dropped"
 	LoginPolicyChanged  = "login.policy_changed"
 	SCIMChanged         = "scim.changed" // its token or settings
 	BrandingChanged     = "branding.changed"

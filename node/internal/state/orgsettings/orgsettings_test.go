@@ -29,6 +29,7 @@ func TestSystemSenderAndInternalMailEncoding(t *testing.T) {
 	for want, record := range map[string]any{
 		"\xa1\x09\xf5":            &Policy{ProtectInternal: true},
 		"\xa2\x01\x63a@b\x02\xf5": &SystemSender{Address: "a@b", WithoutLogin: true},
+		"\xa1\x01\x63a@b":         &MailArchive{Address: "a@b"},
 	} {
 		if got, err := replication.Marshal(record); err != nil || string(got) != want {
 			t.Errorf("%+v: got %q, %v; want %q", record, got, err, want)

@@ -1,0 +1,33 @@
+package mailhooks
+
+import (
+	"context"
+	"io"
+)
+
+// An Outgoing is a message that is about to leave with links.
+type Outgoing struct {
+	Account    string
+	From       string
+	Recipients []string // of the envelope
+	MessageID  string
+	Subject    string   // decoded
+	Links      []string // the organisation's links that the text already had
+	Composed   bool     // Valise built the message
+	// Write writes the message as its sender wrote it. It may be called repeatedly.
+	Write func(io.Writer) error
+}
+
+// An Archiver is a mailgw.Outbox that also queues copies for the organisation's mail archive.
+type Archiver interface {
+	// IsArchive reports whether a recipient is the archive address.
+	IsArchive(recipient string) bool
+	// HoldArchiveCopy stores the copy durably. It returns nil if the message needs none.
+	HoldArchiveCopy(ctx context.Context, m Outgoing) (ArchiveCopy, error)
+}
+
+// An ArchiveCopy waits for the outcome of its message. After a crash it is delivered, since the message may have left.
+type ArchiveCopy interface {
+	// Settle must be called once. It releases the copy without blocking or, if the message was not sent, discards it.
+	Settle(maybeSent bool)
+}

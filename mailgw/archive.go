@@ -1,0 +1,50 @@
+package mailgw
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/valise-mail/valise/internal/types/mailhooks"
+	"github.com/valise-mail/valise/mailgw/message"
+)
+
+// isForArchive recognises an archive copy that comes back from a mail server which removes Received fields.
+func (d *delivery) isForArchive() bool {
+	archiver, ok := d.cfg.Outbox.(mailhooks.Archiver)
+	return ok && len(d.sending.Recipients) == 1 && archiver.IsArchive(d.sending.Recipients[0])
+}
+
+// holdArchiveCopy queues the archive's copy of a user's outgoing message, if that has new or existing links.
+func (d *delivery) holdArchiveCopy(ctx context.Context, m *message.Message) error {
+	archiver, ok := d.cfg.Outbox.(mailhooks.Archiver)
+	hasLinks := d.linkedFiles > 0 || len(d.quotedLinks) > 0
+	if !ok || !hasLinks || d.sending.Incoming || d.unowned() || d.secondPass {
+		return nil
+	}
+	held, err := archiver.HoldArchiveCopy(ctx, mailhooks.Outgoing{
+		Account:    d.sending.Sender.Account,
+		From:       d.senderAddress(),
+		Recipients: d.uniqueRecipients(),
+		MessageID:  d.sending.MessageID,
+		Subject:    m.Subject(),
+		Links:      d.quotedLinks,
+		Composed:   d.port.composed,
+		Write:      func(w io.Writer) error { return m.WriteOriginal(w, nil) },
+	})
+	switch {
+	case err == nil:
+		d.archiveCopy = held
+	case d.observing: // this mode never stops mail
+		d.log.ErrorContext(ctx, "cannot queue the archive copy of an observed message", "err", err)
+	default:
+		return fmt.Errorf("queue archive copy: %w", err)
+	}
+	return nil
+}
+
+func (d *delivery) settleArchiveCopy(maybeSent bool) {
+	if d.archiveCopy != nil {
+		d.archiveCopy.Settle(maybeSent)
+	}
+}
