@@ -225,8 +225,10 @@ var operations = map[string]operation{
 		response: Settings{},
 	},
 	"DELETE /api/v1/links/{id}": {
-		summary:  "Revokes a link.",
-		query:    "recipient: revoke it only for this address",
+		summary: "Revokes a link, or withdraws a file from its message.",
+		query: "recipient: revoke it only for this address; " +
+			"file: withdraw only the file with this ID or name, from all links of the message; " +
+			"as_sent: 1 to withdraw only the sent version of that file",
 		response: RevokeResponse{},
 	},
 	"GET /api/v1/links/{id}/message": {

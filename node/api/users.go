@@ -430,10 +430,18 @@ func (s *userServer) revoke(w http.ResponseWriter, r *http.Request, c session.Ca
 	if q := r.URL.Query(); q.Has("recipient") && strings.TrimSpace(q.Get("recipient")) == "" {
 		return errkind.Invalidf("recipient is empty: omit it to revoke the link for everyone")
 	}
+	if q := r.URL.Query(); q.Has("file") && q.Get("file") == "" {
+		return errkind.Invalidf("file is empty: omit it to revoke the whole link")
+	}
+	if q := r.URL.Query(); q.Has("as_sent") && (!q.Has("file") || q.Get("as_sent") != "1" && q.Get("as_sent") != "true") {
+		return errkind.Invalidf("as_sent must be 1 or true, and requires file")
+	}
 	result, err := s.service.Revoke(r.Context(), c, RevokeRequest{
 		Account:   string(c.Account),
 		Link:      r.PathValue("id"),
 		Recipient: r.URL.Query().Get("recipient"),
+		File:      r.URL.Query().Get("file"),
+		AsSent:    r.URL.Query().Has("as_sent"),
 	})
 	return s.writeJSON(w, result, err)
 }

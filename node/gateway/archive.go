@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/format/zipstream"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -186,11 +187,12 @@ func (t *transfer) beginPart(p *transferPart) error {
 		return nil
 	}
 	// Still fails if the link is no longer valid.
-	if err := t.g.config.Library.Still(t.ctx, p.req); err != nil {
+	req := linktypes.Running(p.req, p.file.AsSent)
+	if err := t.g.config.Library.Still(t.ctx, req); err != nil {
 		return err
 	}
 	t.parts = append(t.parts, p)
-	t.currentRequest.Store(&p.req)
+	t.currentRequest.Store(&req)
 	return nil
 }
 

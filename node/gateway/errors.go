@@ -22,7 +22,7 @@ type errorResponse struct {
 	text   i18n.Key // the translated explanation for browsers
 }
 
-// The error responses. The reason for a denial only appears in the log.
+// The error responses. The reason for a denial only appears in the log, except on withdrawnPage.
 var (
 	accessDenied = &errorResponse{
 		status: http.StatusForbidden, title: authz.ErrAccessDenied.Error(),
@@ -306,6 +306,10 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 		level = slog.LevelWarn
 	}
 	g.log.Log(r.Context(), level, "refused", "status", response.status, "client", g.proxies.client(r), "error", err)
+	if errors.Is(err, linktypes.ErrWithdrawn) && web.WantsPage(r) {
+		g.withdrawnPage(w, r, err)
+		return
+	}
 	if response == scanRejected {
 		g.refuse(w, r, RefusalFor(err, g.language(r)))
 		return

@@ -43,7 +43,7 @@ var (
 )
 
 // pages holds the parsed templates.
-type pages struct{ file, folder, landing, verify, reshare, scanning, password, document, upload *web.Page }
+type pages struct{ file, folder, landing, verify, reshare, scanning, password, document, upload, withdrawn *web.Page }
 
 func parsePages(theme *web.Theme) (p pages, err error) {
 	sources := []struct {
@@ -61,6 +61,7 @@ func parsePages(theme *web.Theme) (p pages, err error) {
 		{&p.password, "password.html"},
 		{&p.document, "document.html"},
 		{&p.upload, "upload.html"},
+		{&p.withdrawn, "withdrawn.html"},
 	}
 	for _, source := range sources {
 		*source.into, err = theme.PageWithParts(templates, source.name, "parts.html")
@@ -116,6 +117,7 @@ type landingView struct {
 	Until   timeView
 	Size    string
 	List    *fileList
+	Missing string // explains that the list omits files
 	// Message is whether to offer the original email message for download.
 	Message bool
 
@@ -204,6 +206,8 @@ func (view *fileView) describeVersion(req Request, opened *Opened, lang web.Lang
 		view.Note = lang.T("recipient.version.in_folder")
 		view.Other = "."
 		view.OtherText = lang.T("recipient.folder.show")
+	case opened.Updatable:
+		view.Note = lang.T("recipient.version.kept")
 	case opened.Pinned: // the link only allows the version that was sent
 		view.Note = lang.T("recipient.version.pinned")
 	case opened.Incoming && opened.AsSent && opened.Newest:
@@ -278,6 +282,12 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 	view.Heading = lang.T("recipient.files.title", "count", len(landing.Files))
 	if len(landing.Files) == 0 {
 		view.Heading = lang.T("recipient.files.withdrawn")
+	}
+	switch {
+	case landing.InTrash:
+		view.Missing = lang.T("recipient.in_trash.note")
+	case landing.Withdrawn:
+		view.Missing = lang.T("recipient.withdrawn.note")
 	}
 
 	var total int64

@@ -179,7 +179,7 @@ func (g *Gateway) render(w http.ResponseWriter, r *http.Request, req Request, op
 		Lang: g.language(r),
 	})
 	if err == nil {
-		err = g.config.Library.Still(r.Context(), req) // the link may have been revoked meanwhile
+		err = g.config.Library.Still(r.Context(), linktypes.Running(req, opened.AsSent)) // the link may have been revoked meanwhile
 	}
 	if err == nil && g.config.Served != nil {
 		g.config.Served(r.Context(), req, opened, int64(len(data)), false, g.proxies.client(r))

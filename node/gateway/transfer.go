@@ -16,6 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/netio/connlimit"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 )
 
 // Downloads are copied in steps of largeBufferSize bytes, each of which the client must read within Config.Stall. Beyond
@@ -60,7 +61,8 @@ func (g *Gateway) newTransfer(w http.ResponseWriter, r *http.Request, req Reques
 		rc:             http.NewResponseController(w),
 		started:        time.Now(),
 	}
-	t.currentRequest.Store(&req)
+	running := linktypes.Running(req, opened.AsSent)
+	t.currentRequest.Store(&running)
 	t.ctx, t.cancel = context.WithCancelCause(r.Context())
 	t.body = g.files.File(t.ctx, opened.Size, opened.Content)
 	return t

@@ -110,6 +110,8 @@ var eventMessages = map[string]i18n.Key{
 	"let through":              "audit.outcome.allowed",
 	"gone":                     "audit.outcome.gone",
 	"not genuine":              "audit.outcome.invalid",
+	"one file":                 "audit.outcome.one_file",
+	"the version sent":         "audit.outcome.sent_version",
 	"one recipient":            "audit.outcome.one_recipient",
 	"token":                    "audit.outcome.token_expired",
 	"S301":                     "audit.outcome.no_sender",

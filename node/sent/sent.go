@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/unheard"
 	"github.com/valise-mail/valise/internal/types/losttext"
 	"github.com/valise-mail/valise/node/api"
@@ -67,6 +68,7 @@ func (p *Pages) Mount(mux *http.ServeMux) {
 	mux.Handle("GET /links", p.requireUser(authz.List, p.showLinks))
 	// The Revoke permission covers every change that these pages make, including those to chats.
 	mux.Handle("POST /links", csrf.Handler(p.requireUser(authz.Revoke, p.revoke)))
+	mux.Handle("POST /links/withdraw", csrf.Handler(p.requireUser(authz.Revoke, p.withdraw)))
 	mux.Handle("POST /links/pass", csrf.Handler(p.requireUser(authz.Revoke, p.postToChat)))
 	mux.Handle("GET /chats", p.requireUser(authz.List, p.showChats))
 	mux.Handle("POST /chats", csrf.Handler(p.requireUser(authz.Revoke, p.changeChats)))
@@ -138,6 +140,8 @@ type linkRow struct {
 	Name, Recipient, Activity string
 	File                      string
 	OtherSenders              []string // other mailboxes from which the file was sent
+	Withdrawn, Unavailable    bool
+	Replaced                  bool // the version that was sent can be withdrawn alone
 }
 
 // showLinks renders one page of the caller's links.
@@ -211,6 +215,11 @@ func confirmation(lang web.Lang, done string, offlineNodes []string) string {
 		return ""
 	case "passed": // a link was posted to a chat
 		return lang.T("sent.chat.done")
+	case "withdrawn":
+		if len(offlineNodes) > 0 {
+			return lang.T("sent.withdraw.pending", "nodes", strings.Join(offlineNodes, ", "))
+		}
+		return lang.T("sent.withdraw.done")
 	}
 	if nodes := strings.Join(offlineNodes, ", "); nodes != "" {
 		return lang.T("sent.revoke.pending", "nodes", nodes)
@@ -243,7 +252,10 @@ func linkOf(lang web.Lang, zone *time.Location, status api.LinkStatus) link {
 // was fetched directly.
 func fileRows(lang web.Lang, zone *time.Location, file api.LinkFile) []linkRow {
 	name := web.Printable(file.Name)
-	fileRow := linkRow{Name: name, File: file.File, OtherSenders: file.Also}
+	fileRow := linkRow{
+		Name: name, File: file.File, OtherSenders: file.Also,
+		Withdrawn: file.Revoked, Unavailable: file.Unavailable != "", Replaced: file.Replaced,
+	}
 	if file.Limit > 0 {
 		fileRow.Downloads = lang.T("sent.downloads", "count", file.Taken, "limit", file.Limit)
 	}
@@ -291,6 +303,31 @@ func (p *Pages) revoke(w http.ResponseWriter, r *http.Request, caller session.Ca
 	http.Redirect(w, r, "/links?done=1", http.StatusSeeOther)
 }
 
+// withdraw withdraws a file, or its sent version, from a link's message.
+func (p *Pages) withdraw(w http.ResponseWriter, r *http.Request, caller session.Caller) {
+	lang := web.ChooseLang(r.Header.Get("Accept-Language"), p.config.Language)
+	request := api.RevokeRequest{
+		Account: string(caller.Account),
+		Link:    r.PostFormValue("from"),
+		File:    r.PostFormValue("file"),
+		AsSent:  r.PostFormValue("as_sent") != "",
+	}
+	if request.Link == "" || request.File == "" { // either alone would revoke more
+		p.fail(w, r, lang, api.ErrNotFound)
+		return
+	}
+	_, err := p.config.Links.Revoke(r.Context(), caller, request)
+	switch {
+	case err == nil:
+		http.Redirect(w, r, "/links?done=withdrawn", http.StatusSeeOther)
+	case errkind.Of(err) == errkind.Invalid:
+		refusal := web.Refusal{Lang: lang, Status: http.StatusConflict, Title: "file has changed", Home: true}
+		p.reject(w, r, refusal.WithText("sent.error.not_withdrawn"))
+	default:
+		p.fail(w, r, lang, err)
+	}
+}
+
 // fail responds to an error with the login page or an error page.
 func (p *Pages) fail(w http.ResponseWriter, r *http.Request, lang web.Lang, err error) {
 	if errors.Is(err, session.ErrUnauthenticated) { // the login has just been revoked
@@ -298,7 +335,7 @@ func (p *Pages) fail(w http.ResponseWriter, r *http.Request, lang web.Lang, err 
 		return
 	}
 
-	formLacksLink := r.Method == http.MethodPost && r.PostFormValue("link") == ""
+	formLacksLink := r.Method == http.MethodPost && r.PostFormValue("link") == "" && r.PostFormValue("from") == ""
 	if errors.Is(err, api.ErrNotFound) || formLacksLink {
 		refusal := web.Refusal{Lang: lang, Status: http.StatusNotFound, Title: "not found", Home: true}
 		p.reject(w, r, refusal.WithText("sent.error.link_not_found"))

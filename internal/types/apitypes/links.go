@@ -168,6 +168,7 @@ type LinkFile struct {
 	Uses    []LinkUse `json:"uses"`
 
 	Unavailable string `json:"unavailable,omitempty"` // why the link does not currently serve the file
+	Replaced    bool   `json:"replaced,omitempty"`    // the link serves a newer version, and still offers the one that was sent
 }
 
 // LinkUse counts one recipient's accesses to a file. Downloads started with the button on the link's page are counted
@@ -188,16 +189,17 @@ type LinkUse struct {
 	ViewedAt time.Time `json:"viewed_at,omitzero"`
 }
 
-// RevokeRequest revokes one link, all links to a file, or all links sent from a mailbox.
+// RevokeRequest revokes one link, all links to a file, or all links sent from a mailbox. Link together with File
+// withdraws that file from all links of the link's message and from their forwards.
 type RevokeRequest struct {
 	Link      string `json:"link,omitempty"`      // a link URL, or an id from LinksResponse
 	Recipient string `json:"recipient,omitempty"` // with Link: only for that address
 	Account   string `json:"account,omitempty"`   // with File
-	File      string `json:"file,omitempty"`      // its id, or a link to it
+	File      string `json:"file,omitempty"`      // its id, or a link to it; with Link, its id or its name there
 	Mailbox   string `json:"mailbox,omitempty"`
 
 	// AsSent, with Link, withdraws only the versions that were sent, for all recipients of the message. The link still
-	// serves the newest version of each file that has changed since.
+	// serves the newest version of each file that has changed since. File limits it to one file and one message.
 	AsSent bool `json:"as_sent,omitempty"`
 }
 

@@ -47,6 +47,10 @@ var (
 	ErrLinkInactive = errors.New("the link has expired or was revoked")
 	// ErrLinkLost accompanies authz.ErrAccessDenied if the token is genuine, and a restore or a rollback has lost its grant.
 	ErrLinkLost = errkind.Errorf(errkind.Forbidden, "the link was lost when the server was restored")
+	// ErrWithdrawn accompanies a denial if the token is genuine, and the requested content was withdrawn or deleted.
+	ErrWithdrawn = errkind.Errorf(errkind.Forbidden, "the file was withdrawn")
+	// ErrInTrash accompanies ErrWithdrawn if the visitor owns the link, and can find the file in the trash.
+	ErrInTrash = errkind.Errorf(errkind.Forbidden, "the file is in the trash")
 	// ErrWrongCode means that the verification code is incorrect, or that there were too many attempts.
 	ErrWrongCode = errors.New("incorrect verification code")
 
@@ -106,6 +110,15 @@ type Request struct {
 	Through *Through
 }
 
+// Running returns the request with which a running transfer is checked. If it has the content that was sent, it must
+// end when that version is withdrawn, even if it began as a download of the newest version.
+func Running(r Request, hasSentContent bool) Request {
+	if hasSentContent && r.Version == Newest {
+		r.Version = AsSent
+	}
+	return r
+}
+
 // Through identifies the partner organisation that has forwarded a request.
 type Through struct {
 	Partner       string
@@ -122,6 +135,7 @@ type Opened struct {
 	AsSent      bool    // the served version is the one that was sent
 	Newest      bool    // the served version is the newest; AsSent may be true as well
 	Pinned      bool    // the grant covers only the version that was sent
+	Updatable   bool    // with Pinned: edits do not reach the link, but the sender can update its message
 	Withdrawn   bool    // the version that was sent is no longer available
 	Incoming    bool    // an attachment of incoming mail, stored by the recipient's organisation
 	Limited     bool    // there is a download limit, so reading the content requires a claim
@@ -132,7 +146,7 @@ type Opened struct {
 	AllowsReply bool    // the holder may send files back
 	Siblings    bool    // the link has other files too, which its landing page lists
 	Folder      *Folder // set for a folder, which has no Root, MediaType or Content
-	Message     bool    // the original message is available too
+	Message     bool    // the original message is available too; only set for a page
 	Sender      string  // mail address
 	SenderName  string
 	PageNote    string // plain text that the sender wrote for the page
@@ -191,6 +205,8 @@ type Landing struct {
 	Message    bool          // the original message is available too
 
 	AllowsReply bool // the holder may send files back
+	Withdrawn   bool // Files omits a file that was withdrawn or deleted
+	InTrash     bool // the visitor owns the link, and can find such a file in the trash
 	Limited     bool // the files have a download limit
 	Incoming    bool // attachments of incoming mail, stored by the recipient's organisation
 }

@@ -52,6 +52,14 @@ func TestNoteIsShownAtPartner(t *testing.T) {
 	}
 }
 
+func TestWithdrawalIsShownAtPartner(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	link := a.share([]byte("x"), api.Terms{})
+	must.Value[api.RevokeResponse](t)(a.admin().Revoke(a.ctx, api.RevokeRequest{Link: link, File: parseLink(t, link).Name}))
+	b.newReader().page(b.relayed(a, link)).want(http.StatusForbidden, "A file was withdrawn")
+}
+
 func TestPartnerShowsAnIconForADamagedImage(t *testing.T) {
 	t.Parallel()
 	a, b := startPartners(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/replication"
 )
@@ -97,12 +98,29 @@ func (l *Links) MailCodes(ctx context.Context) error {
 	}
 }
 
-// errNotRecipient means that verifying an address would not give access: the link is for other recipients, or needs no
-// verification.
+// errNotRecipient means that verifying an address would not give access: the link is for other recipients, needs no
+// verification, or no longer serves the files.
 var errNotRecipient = errkind.Invalidf("verifying this address does not give access")
 
 // decideIfVerified returns the access that verifying address a would give, or errNotRecipient.
 func (l Library) decideIfVerified(tx *replication.Tx, t authz.Token, forOriginal bool, a authz.Address) (authz.Landing, error) {
+	d, err := l.admitIfVerified(tx, t, forOriginal, a)
+	if err != nil {
+		return d, err
+	}
+	offer := linkstate.Anything
+	if forOriginal {
+		offer = linkstate.Original
+	}
+	err = linkstate.Check(tx, &d.Grant, offer)
+	if errors.Is(err, authz.ErrAccessDenied) {
+		return d, errNotRecipient // any other error would reveal that a is a recipient
+	}
+	return d, err
+}
+
+// admitIfVerified is the part of decideIfVerified that does not depend on the link's files.
+func (l Library) admitIfVerified(tx *replication.Tx, t authz.Token, forOriginal bool, a authz.Address) (authz.Landing, error) {
 	now := l.Core.Cluster.Clock()
 	req := authz.Request{Token: t, Proven: []authz.Address{a}, KnowsPassword: authz.IgnorePassword}
 	if forOriginal {
@@ -141,6 +159,10 @@ func (l Library) mailCode(ctx context.Context, req CodeRequest) (err error) {
 		if err != nil {
 			return err
 		}
+		landing.Files = slices.DeleteFunc(landing.Files, func(f authz.GrantFile) bool {
+			_, err := linkstate.Served(tx, &landing.Grant, f)
+			return err != nil
+		})
 		author, err = authorOf(tx, &landing.Grant)
 		return err
 	})

@@ -75,7 +75,7 @@ func (s *Sharing) grantFolder(tx authz.Reader, id authz.FileID) (authz.GrantFile
 
 // resolveInFolder returns the entry that a request's path selects within a linked folder.
 func resolveInFolder(tx authz.Reader, d *authz.Decision) (drivetree.Entry, linkstate.Access, error) {
-	state, err := servedFile(tx, d)
+	state, err := linkstate.Served(tx, &d.Grant, d.File)
 	e, allowed := state.Folder, state.Access
 	if err != nil {
 		return e, allowed, err

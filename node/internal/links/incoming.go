@@ -122,7 +122,7 @@ func (l Library) LoggedIn(r linktypes.Request, token string) (string, error) {
 		return "", err
 	}
 	if len(addresses) == 0 {
-		return "", linktypes.ErrVerificationRequired
+		return "", l.denyLogin(r, authz.AccountID(login.Account))
 	}
 	return l.IssueProof(r, addresses...)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/mailedfiles"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -55,7 +56,7 @@ func (l Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Open
 		return err
 	})
 	l.Core.auditDenied(r, err)
-	return o, l.withRestriction(r, l.explainDenial(r.Token, err))
+	return o, l.withRestriction(r, l.explainDenial(r, err))
 }
 
 // Landing returns the content of a link's landing page, which lists its files.
@@ -92,12 +93,19 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 			}
 		}
 
+		sentCount, err := sentFileCount(tx, &decision.Grant)
+		if err != nil {
+			return err
+		}
+		landing.Withdrawn = len(landing.Files) < sentCount
+		landing.InTrash = landing.Withdrawn && l.isOwner(tx, r, &decision.Grant) && requestsTrash(tx, r, &decision.Grant)
+
 		// Message says whether the original email can be downloaded.
 		landing.Message, err = l.offersOriginal(tx, r, &decision.Grant)
 		return err
 	})
 	l.Core.auditDenied(r, err)
-	return landing, l.withRestriction(r, l.explainDenial(r.Token, err))
+	return landing, l.withRestriction(r, l.explainDenial(r, err))
 }
 
 // landingFile returns the line for a file or folder on a landing page, and whether the link still serves it.
@@ -106,47 +114,49 @@ func landingFile(tx authz.Reader, g *authz.Grant, f authz.GrantFile) (line linkt
 	if err != nil {
 		return line, false, fmt.Errorf("grant %s: %w", g.ID, err)
 	}
-	state, err := linkstate.FileOf(tx, g, f)
+	state, err := linkstate.Served(tx, g, f)
+	if errors.Is(err, linktypes.ErrWithdrawn) {
+		return line, false, nil
+	}
 	line = linktypes.LandingFile{CID: root.String(), Name: f.Name, Size: f.Size, Folder: f.Mode == authz.Folder}
 	if state.Follows {
 		line.Size = state.Newest.Size
 	}
-	return line, state.Unavailable == "", err
+	return line, err == nil, err
 }
 
-// servedFile returns the state of a request's file or folder, and denies access if the link serves nothing of it.
-func servedFile(tx authz.Reader, d *authz.Decision) (linkstate.File, error) {
-	state, err := linkstate.FileOf(tx, &d.Grant, d.File)
-	if err == nil && state.Unavailable != "" {
-		err = fmt.Errorf("%w: %s", authz.ErrAccessDenied, state.Unavailable)
-	}
-	return state, err
-}
-
-// Still checks during a download that the link is still valid.
+// Still checks during a download that the link is still valid. The version linktypes.AsSent means that the download has
+// the content that was sent, whichever version its URL names.
 func (l Library) Still(ctx context.Context, r linktypes.Request) error {
 	ctx, cancel := context.WithTimeout(ctx, downloadCatchUpWait)
 	defer cancel()
 	if err := l.CheckFresh(ctx); err != nil {
 		return err
 	}
-	return l.Core.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		if r.Version == linktypes.Message {
-			_, _, err = l.decideMessage(tx, r)
-			return err
-		}
-
-		d, err := l.decideRunning(tx, r)
-		if err != nil {
-			return err
-		}
-		if d.File.Mode == authz.Folder {
-			return recheckFolder(tx, &d)
-		}
-		_, err = servedFile(tx, &d)
-		return err
-	})
+	return l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error { return l.recheck(tx, r) })
 }
+
+func (l Library) recheck(tx *replication.Tx, r linktypes.Request) error {
+	if r.Version == linktypes.Message {
+		_, _, err := l.decideMessage(tx, r)
+		return err
+	}
+
+	d, err := l.decideRunning(tx, r)
+	if err != nil {
+		return err
+	}
+	if d.File.Mode == authz.Folder {
+		return recheckFolder(tx, &d)
+	}
+	state, err := linkstate.Served(tx, &d.Grant, d.File)
+	if err == nil && r.Version == linktypes.AsSent && state.Sent.Number == 0 && state.HasOtherVersion() {
+		return errSentWithdrawn
+	}
+	return err
+}
+
+var errSentWithdrawn = linkstate.Withdrawn("the version that was sent")
 
 // viewFresh runs fn in a read-only transaction. If the token's grant or signing key is unknown, it waits until this
 // node's ledger is up to date and runs fn again before it denies access.
@@ -251,7 +261,7 @@ func (l Library) decideWith(
 	now := l.Core.Cluster.LinkTime()
 	d, err := authz.Decide(tx, l.Core.Cluster.SigningKeys, req, now)
 	if !errors.Is(err, authz.ErrNotVerified) && !errors.Is(err, authz.ErrPasswordRequired) {
-		return d, err
+		return d, l.checkTakenBack(tx, r.Token, err)
 	}
 
 	if c, _, ok := l.readClaim(r); ok {
@@ -262,7 +272,7 @@ func (l Library) decideWith(
 			return claimed, nil
 		}
 	}
-	return d, markVerificationRequired(err)
+	return d, l.checkTakenBack(tx, r.Token, err)
 }
 
 // decideHolder checks a link, its password and its recipient. It does not authorise reading.
@@ -271,7 +281,7 @@ func (l Library) decideHolder(tx *replication.Tx, r linktypes.Request) (authz.La
 		return authz.Landing{}, err
 	}
 	d, err := authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, l.credentials(r), l.Core.Cluster.LinkTime())
-	return d, markVerificationRequired(err)
+	return d, l.checkLanding(tx, r.Token, &d, err)
 }
 
 // decideLanding authorises a request for a link's list of files.
@@ -280,7 +290,7 @@ func (l Library) decideLanding(tx *replication.Tx, r linktypes.Request) (authz.L
 		return authz.Landing{}, err
 	}
 	d, err := authz.DecideListing(tx, l.Core.Cluster.SigningKeys, l.credentials(r), l.Core.Cluster.LinkTime())
-	return d, markVerificationRequired(err)
+	return d, l.checkLanding(tx, r.Token, &d, err)
 }
 
 // markInactive adds ErrLinkInactive to a denial that only a genuine token can get. The client does not learn the exact
@@ -326,7 +336,7 @@ type versionChoice struct {
 
 // chooseVersion selects the newest version of a file, unless the request or the link asks for the one that was sent.
 func chooseVersion(tx *replication.Tx, r linktypes.Request, decision *authz.Decision) (versionChoice, error) {
-	state, err := servedFile(tx, decision)
+	state, err := linkstate.Served(tx, &decision.Grant, decision.File)
 	if err != nil {
 		return versionChoice{}, err
 	}
@@ -335,7 +345,7 @@ func chooseVersion(tx *replication.Tx, r linktypes.Request, decision *authz.Deci
 		version = state.Sent
 	}
 	if version.Number == 0 {
-		return versionChoice{}, fmt.Errorf("%w: the version sent was withdrawn", authz.ErrAccessDenied)
+		return versionChoice{}, errSentWithdrawn
 	}
 	return versionChoice{
 		File:     state,
@@ -373,17 +383,12 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 	if err != nil {
 		return nil, err
 	}
-	offersOriginal, err := l.offersOriginal(tx, r, &decision.Grant)
-	if err != nil {
-		return nil, err
-	}
 
-	return &linktypes.Opened{
+	opened := &linktypes.Opened{
 		Limited:     decision.Grant.MaxDownloads > 0,
 		Left:        choice.Left,
 		Claimed:     claimed,
 		PassOn:      decision.Claims.PassOn, // the link may be reshared
-		Message:     offersOriginal,
 		Siblings:    len(decision.Grant.Files) > 1,
 		Name:        decision.File.Name,
 		MediaType:   version.MediaType,
@@ -405,7 +410,33 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 		Content: func(ctx context.Context) (io.ReadSeekCloser, error) {
 			return l.Core.Blobs.Open(ctx, version.Root, key)
 		},
-	}, nil
+	}
+	if r.ForPage || opened.Limited && !claimed { // without a claim, a browser gets the page
+		if err := l.describeForPage(tx, r, &decision.Grant, choice, opened); err != nil {
+			return nil, err
+		}
+	}
+	return opened, nil
+}
+
+// describeForPage adds the facts that only a page shows. They depend on the link's other files and the file's other
+// links, which a download does not read.
+func (l Library) describeForPage(
+	tx *replication.Tx, r linktypes.Request, g *authz.Grant, choice versionChoice, opened *linktypes.Opened,
+) error {
+	kept, err := choice.KeepsVersion(tx, g, func() (bool, error) { return mailedfiles.InSeveralMessages(tx, choice.ID) })
+	if err != nil {
+		return err
+	}
+	if kept && !choice.Frozen && !choice.HasOtherVersion() {
+		opened.Pinned = true
+		opened.Updatable = true
+	}
+	if r.ForPage && choice.Sent.Number == 0 {
+		opened.Withdrawn = true // or deleted
+	}
+	opened.Message, err = l.offersOriginal(tx, r, g)
+	return err
 }
 
 // isIncoming reports whether a grant is for the attachments of incoming mail. Only then does the record of its message

@@ -12,16 +12,17 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// explainDenial adds ErrLinkLost to the denial of a link that a restore has lost, and otherwise calls markInactive.
-func (l Library) explainDenial(token authz.Token, denial error) error {
+// explainDenial adds ErrLinkLost to the denial of a link that a restore has lost, and otherwise calls markInactive and
+// markInTrash.
+func (l Library) explainDenial(r linktypes.Request, denial error) error {
 	// After a key rotation, a missing grant is reported as a distrusted key.
 	if !errors.Is(denial, authz.ErrUnknownGrant) && !errors.Is(denial, authz.ErrDistrustedKey) {
-		return markInactive(denial)
+		return l.markInTrash(r, "", markInactive(denial))
 	}
 	c := l.Core.Cluster
 	lost := false
 	err := c.Ledger.View(func(tx *replication.Tx) error {
-		claims, err := authz.VerifySignature(token, c.SigningKeys)
+		claims, err := authz.VerifySignature(r.Token, c.SigningKeys)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package links
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -88,37 +90,45 @@ func (s UserService) Message(ctx context.Context, account, link string) (io.Read
 	return s.Core.OpenOriginal(ctx, original)
 }
 
-// originalAccess reports whether a link gives access to the original message. That requires all of the message's files
-// to be available as sent. A link that a recipient derived from theirs by resharing, or one with a download limit,
-// gives access only to files.
-func originalAccess(tx *replication.Tx, t authz.Token, g *authz.Grant) (r blobs.MessageRecord, allowed bool, err error) {
+var errNoOriginal = fmt.Errorf("%w: this link does not give access to the message", authz.ErrInvalidAccess)
+
+// checkOriginal returns errNoOriginal unless a link gives access to the original message. That requires it to serve all
+// of the message's files as sent. A link that a recipient derived from theirs by resharing, or one with a download
+// limit, gives access only to files.
+func checkOriginal(tx *replication.Tx, t authz.Token, g *authz.Grant) error {
 	isDerived := sha256.Sum256([]byte(t)) != g.TokenHash
 	if isDerived || g.MaxDownloads > 0 {
-		return r, false, nil
+		return errNoOriginal
 	}
+	var r blobs.MessageRecord
 	ok, err := records.Get(tx, blobs.MessageKey(g.Account, g.Sending), &r)
 	// Private hides the original from recipients. Rest refers to the stored message without its attachments.
 	if err != nil || !ok || r.Private || len(r.Rest) == 0 {
-		return r, false, err
+		return cmp.Or(err, errNoOriginal)
 	}
 
 	for i, id := range r.Files {
-		servedAsSent := func(f authz.GrantFile) bool {
-			return string(f.File) == id && bytes.Equal(f.Root, r.Roots[i]) && f.RevokedAt.IsZero() && f.Withdrawn.IsZero()
-		}
-		if !slices.ContainsFunc(g.Files, servedAsSent) {
-			return r, false, nil
+		isSame := func(f authz.GrantFile) bool { return string(f.File) == id && bytes.Equal(f.Root, r.Roots[i]) }
+		if !slices.ContainsFunc(g.Files, isSame) {
+			return errNoOriginal
 		}
 	}
-	return r, true, nil
+	err = linkstate.Check(tx, g, linkstate.Original)
+	if errors.Is(err, linktypes.ErrWithdrawn) {
+		return fmt.Errorf("%w: %w", errNoOriginal, linktypes.ErrWithdrawn)
+	}
+	return err
 }
 
 // offersOriginal reports whether a link's page offers the original message. A restricted link knows its visitor, who may be
 // the owner or a colleague instead of a recipient.
 func (l Library) offersOriginal(tx *replication.Tx, r linktypes.Request, g *authz.Grant) (bool, error) {
-	_, allowed, err := originalAccess(tx, r.Token, g)
-	if err != nil || !allowed || len(g.Recipients) == 0 {
-		return allowed, err
+	err := checkOriginal(tx, r.Token, g)
+	if errors.Is(err, errNoOriginal) {
+		return false, nil
+	}
+	if err != nil || len(g.Recipients) == 0 {
+		return err == nil, err
 	}
 	verified, _ := l.verifiedAddresses(r)
 	return slices.ContainsFunc(verified, func(a authz.Address) bool { return wasRecipient(tx, g, a) }), nil
@@ -132,12 +142,8 @@ func (l Library) decideMessage(tx *replication.Tx, r linktypes.Request) (d authz
 	if err != nil {
 		return d, "", err
 	}
-	_, allowed, err := originalAccess(tx, r.Token, &d.Grant)
-	if err != nil {
+	if err := checkOriginal(tx, r.Token, &d.Grant); err != nil {
 		return d, "", err
-	}
-	if !allowed {
-		return d, "", fmt.Errorf("%w: this link does not give access to the message", authz.ErrInvalidAccess)
 	}
 
 	verified, _ := l.verifiedAddresses(r)

@@ -67,11 +67,11 @@ func (l Library) Unlock(ctx context.Context, r linktypes.Request, password strin
 			grant = *g
 			return true
 		}}
-		_, err := authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, req, l.Core.Cluster.LinkTime())
-		return err
+		d, err := authz.DecideHolder(tx, l.Core.Cluster.SigningKeys, req, l.Core.Cluster.LinkTime())
+		return l.checkLanding(tx, r.Token, &d, err)
 	})
 	if err != nil && !errors.Is(err, authz.ErrNotVerified) {
-		return "", l.explainDenial(r.Token, err)
+		return "", l.explainDenial(r, err)
 	}
 
 	unlocked := l.unlockedLinks(r)

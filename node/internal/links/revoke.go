@@ -73,14 +73,14 @@ func (a Admin) revoke(ctx context.Context, r apitypes.RevokeRequest) (apitypes.R
 }
 
 // revokeLink revokes one link, or only the access of r.Recipient. In that case the response lists the remaining
-// recipients in Still. With r.AsSent, it withdraws only the version that was sent.
+// recipients in Still. With r.File or r.AsSent, it withdraws only a file or the version that was sent.
 func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now time.Time) (apitypes.RevokeResponse, error) {
 	id, err := a.GrantNamed(r.Link)
 	if err != nil {
 		return apitypes.RevokeResponse{}, err
 	}
-	if r.AsSent {
-		return a.withdrawSent(ctx, id, r, now)
+	if r.AsSent || r.File != "" {
+		return a.withdraw(ctx, id, r, now)
 	}
 
 	var to authz.Address

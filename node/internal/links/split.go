@@ -8,17 +8,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
-	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
-	"github.com/valise-mail/valise/node/internal/links/linkstate"
-	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -292,130 +286,4 @@ func (l *Links) ServesOlderVersion(file authz.FileID, newest cid.Cid) (serves bo
 		return nil
 	})
 	return serves, err
-}
-
-// withdrawSent withdraws the sent version of each of a link's files that has a newer version, for all recipients of the
-// link's message.
-func (a Admin) withdrawSent(
-	ctx context.Context, link authz.GrantID, r apitypes.RevokeRequest, now time.Time,
-) (resp apitypes.RevokeResponse, err error) {
-	if r.Recipient != "" {
-		return resp, errhint.Add(errkind.Invalidf("a version can only be withdrawn from all recipients of the message"),
-			"omit the recipient, or omit --as-sent to revoke that recipient's link")
-	}
-
-	// For each file that has a newer version, find the grants that were sent with the same version.
-	var g authz.Grant
-	affected := map[authz.FileID][]authz.GrantID{}
-	err = a.Core.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) (err error) {
-		g, err = authz.LoadGrant(tx, link)
-		if err != nil {
-			return err
-		}
-		if r.Account != "" && g.Account != authz.AccountID(r.Account) {
-			return authz.ErrNotFound // another account's link
-		}
-
-		for _, f := range g.Files {
-			_, newest, err := drive.Newest(tx, f.File)
-			if err != nil || f.Mode == authz.Pinned || bytes.Equal(f.Root, newest.Root.Bytes()) {
-				continue // the link has no other version to serve
-			}
-			grants, err := a.Core.audienceOfVersion(tx, link, f)
-			if err != nil {
-				return err
-			}
-			affected[f.File] = append(affected[f.File], grants...)
-			resp.Files = append(resp.Files, f.Name)
-		}
-		return nil
-	})
-	if err != nil {
-		return resp, err
-	}
-	if len(affected) == 0 {
-		return resp, errhint.Add(
-			errkind.Invalidf("the version that was sent is the newest, or the only one that the link serves"),
-			`upload a newer version first with "valise put --replace LINK", or revoke the link with "valise revoke LINK"`)
-	}
-
-	for file, links := range affected {
-		for batch := range slices.Chunk(links, moveBatch) {
-			event := a.NewEvent(adminlog.LinkRevoked).OfGrant(g) // an event can be recorded only once
-			event.Outcome = "the version sent"
-			err := a.Update(ctx, func(tx *replication.Tx) error {
-				adminlog.Record(tx, event)
-				for _, id := range batch {
-					if err := authz.WithdrawSent(tx, id, file, now); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-			if err != nil {
-				return resp, records.WithHint(err)
-			}
-		}
-	}
-
-	resp.Grant = link.String()
-	err = a.Core.Cluster.Ledger.View(func(tx *replication.Tx) error { return countWithdrawn(tx, affected, &resp) })
-	return resp, err
-}
-
-// audienceOfVersion returns link and the grants with the same audience that were sent with the same version of f.
-func (l *Links) audienceOfVersion(tx *replication.Tx, link authz.GrantID, f authz.GrantFile) ([]authz.GrantID, error) {
-	usage, err := l.usageOf(tx, link, f.File, isDirect)
-	if err != nil {
-		return nil, err
-	}
-	var grants []authz.GrantID
-	for _, id := range usage.audience {
-		g, err := authz.LoadGrant(tx, id)
-		if err != nil {
-			return nil, err
-		}
-		if id == link || wasSentWithVersion(&g, f) {
-			grants = append(grants, id)
-		}
-	}
-	return grants, nil
-}
-
-// countWithdrawn counts the links that lost a version, and lists those that no longer serve the file at all.
-func countWithdrawn(tx authz.Reader, affected map[authz.FileID][]authz.GrantID, resp *apitypes.RevokeResponse) error {
-	links := map[authz.GrantID]bool{}
-	for file, ids := range affected {
-		for _, id := range ids {
-			links[id] = true
-			g, err := authz.LoadGrant(tx, id)
-			if err != nil {
-				return err
-			}
-			for _, f := range g.Files {
-				if f.File != file {
-					continue
-				}
-				state, err := linkstate.FileOf(tx, &g, f)
-				if err != nil {
-					return err
-				}
-				if state.Unavailable != "" {
-					resp.Unavailable = append(resp.Unavailable, id.String())
-				}
-			}
-		}
-	}
-
-	resp.Links = len(links)
-	slices.Sort(resp.Unavailable)
-	resp.Unavailable = slices.Compact(resp.Unavailable)
-	return nil
-}
-
-// wasSentWithVersion reports whether a grant is unrevoked and was sent with the given version of a file.
-func wasSentWithVersion(g *authz.Grant, file authz.GrantFile) bool {
-	return g.RevokedAt.IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool {
-		return f.File == file.File && bytes.Equal(f.Root, file.Root)
-	})
 }

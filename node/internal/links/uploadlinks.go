@@ -54,7 +54,7 @@ func (l Library) AuthoriseUpload(ctx context.Context, r linktypes.Request) (acce
 		return nil
 	})
 	l.Core.auditDenied(r, err)
-	return access, l.explainDenial(r.Token, err)
+	return access, l.explainDenial(r, err)
 }
 
 // senderName returns the display name of a link's owner, or "" for the attachments of incoming mail.

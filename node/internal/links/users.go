@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -43,9 +44,12 @@ func (s UserService) Share(
 	return s.adminFor(caller).Share(ctx, r)
 }
 
-// Revoke revokes one of the caller's links.
+// Revoke revokes one of the caller's links, or withdraws a file from its message.
 func (s UserService) Revoke(
 	ctx context.Context, caller authtypes.Caller, r apitypes.RevokeRequest,
 ) (apitypes.RevokeResponse, error) {
+	if r.Link == "" { // only operators revoke by file or mailbox
+		return apitypes.RevokeResponse{}, errkind.Invalidf("no link to revoke was specified")
+	}
 	return s.adminFor(caller).Revoke(ctx, r)
 }

@@ -180,6 +180,9 @@ func TestForwardEndsWithItsSource(t *testing.T) {
 			must.Value[api.PutDone](c.T)(c.node.Admin().Put(c.Context(), r, strings.NewReader("Corrected.")))
 			c.revoke(api.RevokeRequest{Link: link, AsSent: true})
 		},
+		"file withdrawn": func(c *company, _ nodetest.Employee, link, file string) {
+			c.revoke(api.RevokeRequest{Link: link, File: file})
+		},
 		"deleted through the link": func(c *company, _ nodetest.Employee, link, _ string) {
 			_, err := c.node.Admin().Delete(c.Context(), api.DeleteRequest{Account: annAddress, File: link})
 			must.OK(c.T, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -189,11 +188,15 @@ working, but no longer offers the originally sent version of files that have bee
 replaced since. Instead of a link, you can give --file to revoke all links to a
 file, or --mailbox to revoke all links that were sent from an address.
 
+With both a link and --file, that file is withdrawn from all links of the message,
+and from no other message. Add --as-sent to withdraw only its sent version.
+
 This is an operator command; users revoke their own links with
 "valise sent --revoke".`,
 	Examples: `
 valise revoke "$LINK"
 valise revoke --recipient carl@example.com "$LINK"
+valise revoke --file salaries.xlsx "$LINK"
 valise revoke --mailbox ann@example.org`,
 	Flags: func(c *revokeCall) {
 		c.DirFlag()
@@ -202,13 +205,13 @@ valise revoke --mailbox ann@example.org`,
 		c.Flags.BoolVar(&c.revoke.AsSent, "as-sent", false,
 			"withdraw only the version that was sent, from all links of that message or shared file")
 		c.Flags.StringVar(&c.revoke.File, "file", "",
-			"revoke all links to this `FILE`, given by its ID or by a link to it")
+			"revoke all links to this `FILE`, given by its ID or by a link to it; with LINK, the ID or name of the file to withdraw")
 		c.Flags.StringVar(&c.revoke.Mailbox, "mailbox", "", "revoke all links that were sent from this `ADDRESS`")
 	},
 	Run: func(ctx context.Context, c *revokeCall) error {
 		r := c.revoke
 		targets := c.Flags.NArg()
-		if r.File != "" {
+		if r.File != "" && c.Flags.Arg(0) == "" {
 			targets++
 		}
 		if r.Mailbox != "" {
@@ -217,7 +220,7 @@ valise revoke --mailbox ann@example.org`,
 		needsLink := r.Recipient != "" || r.AsSent
 		if targets != 1 || (needsLink && c.Flags.NArg() == 0) {
 			return c.UsageError(
-				"expected exactly one of a link, --file and --mailbox; --recipient and --as-sent require a link")
+				"expected exactly one of a link, --file and --mailbox, or a link with --file; --recipient and --as-sent require a link")
 		}
 
 		r.Link = c.Flags.Arg(0)
@@ -231,29 +234,13 @@ valise revoke --mailbox ann@example.org`,
 			fmt.Fprintf(c.Stdout, "Links revoked: %d\n", resp.Links)
 			return nil
 		}
-		if r.AsSent {
-			printWithdrawn(c.Stdout, resp)
+		if r.AsSent || r.File != "" {
+			output.Withdrawn(c.Stdout, r.AsSent, resp)
 			return nil
 		}
 		fmt.Fprintln(c.Stdout, output.Revoked(r.Recipient, resp))
 		return nil
 	},
-}
-
-// printWithdrawn prints the result of "revoke --as-sent". resp.Grant is the ID of the link that the operator named, and
-// resp.Unavailable lists the IDs of links that have no version left to serve.
-func printWithdrawn(w io.Writer, resp api.RevokeResponse) {
-	fmt.Fprintf(w, "Withdrew the sent version of %s.", strings.Join(resp.Files, ", "))
-	if !slices.Contains(resp.Unavailable, resp.Grant) {
-		fmt.Fprint(w, " The link serves the newest version.")
-	}
-	fmt.Fprintln(w)
-	if resp.Links > 1 {
-		fmt.Fprintf(w, "The same version was also withdrawn from %s.\n", output.Plural(resp.Links-1, "other link"))
-	}
-	for _, id := range resp.Unavailable {
-		fmt.Fprintf(w, "Link %s served only that version, and no longer serves the file.\n", id)
-	}
 }
 
 // loggedOutNotice explains how a key rotation affects users.

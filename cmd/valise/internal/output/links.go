@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -34,6 +35,9 @@ func Link(w io.Writer, link api.LinkStatus) {
 			fmt.Fprintf(t, "  %s\t%d of %d downloads used\n", f.Name, f.Taken, f.Limit)
 		} else {
 			fmt.Fprintf(t, "  %s\n", f.Name)
+		}
+		if f.Revoked {
+			fmt.Fprintln(t, "    not served: it was withdrawn")
 		}
 		if f.Unavailable != "" {
 			fmt.Fprintf(t, "    not served: %s\n", f.Unavailable)
@@ -131,4 +135,23 @@ func Revoked(recipient string, resp api.RevokeResponse) string {
 		return fmt.Sprintf("%s can no longer open %s; the link's other recipients still can.", recipient, files)
 	}
 	return fmt.Sprintf("%s can no longer open %s; %s still can.", recipient, files, strings.Join(resp.Still, ", "))
+}
+
+// Withdrawn prints the result of withdrawing a file or, with asSent, the version that was sent.
+func Withdrawn(w io.Writer, asSent bool, resp api.RevokeResponse) {
+	if !asSent {
+		fmt.Fprintf(w, "Withdrew %s from the message (%s).\n", strings.Join(resp.Files, ", "), Plural(resp.Links, "link"))
+		return
+	}
+	fmt.Fprintf(w, "Withdrew the sent version of %s.", strings.Join(resp.Files, ", "))
+	if !slices.Contains(resp.Unavailable, resp.Grant) {
+		fmt.Fprint(w, " The link serves the newest version.")
+	}
+	fmt.Fprintln(w)
+	if resp.Links > 1 {
+		fmt.Fprintf(w, "The same version was also withdrawn from %s.\n", Plural(resp.Links-1, "other link"))
+	}
+	for _, id := range resp.Unavailable {
+		fmt.Fprintf(w, "Link %s served only that version, and no longer serves the file.\n", id)
+	}
 }

@@ -70,6 +70,8 @@ type options struct {
 	details       bool
 	force         bool
 	revokeID      string
+	revokeFile    string
+	asSent        bool
 	noBrowser     bool
 	shareTo       string
 	note          string

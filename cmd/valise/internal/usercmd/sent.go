@@ -30,18 +30,27 @@ Operators can list and revoke the links of any account with "valise links" and
 valise sent anna@example.net
 
 # Revoke a link, using its ID from the list
-valise sent --revoke LINK-ID`,
+valise sent --revoke LINK-ID
+
+# Withdraw one file from that message
+valise sent --revoke LINK-ID --file salaries.xlsx`,
 	Flags: func(c *call) {
 		c.JSONFlag()
 		c.Flags.BoolVar(&c.opt.details, "details", false, "also show each link's expiry, protection, views and downloads")
 		c.Flags.IntVar(&c.opt.limit, "limit", 100, "maximum `NUMBER` of entries (default: 100)")
 		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the link with this `ID` for all its recipients")
 		c.FlagAlias("end", "revoke")
+		c.Flags.StringVar(&c.opt.revokeFile, "file", "",
+			"with --revoke, withdraw only the `FILE` with this name or ID, from all links of the message")
+		c.Flags.BoolVar(&c.opt.asSent, "as-sent", false, "with --file, withdraw only the version that was sent")
 	},
 	Run: func(ctx context.Context, c *call) error {
 		revokeWithAddress := c.opt.revokeID != "" && c.Flags.NArg() > 0
 		if c.Flags.NArg() > 1 || c.opt.limit < 1 || revokeWithAddress {
 			return c.UsageError("expected at most one address and a --limit above 0, or --revoke without an address")
+		}
+		if c.opt.revokeFile != "" && c.opt.revokeID == "" || c.opt.asSent && c.opt.revokeFile == "" {
+			return c.UsageError("--file requires --revoke, and --as-sent requires --file")
 		}
 		client, err := cli.DriveClient()
 		if err != nil {
@@ -69,6 +78,9 @@ valise sent --revoke LINK-ID`,
 			fmt.Fprintf(c.Stdout, "%s  %s  %s  %s\n", l.Created.Local().Format("2006-01-02 15:04"),
 				cmp.Or(strings.Join(l.To, ", "), "anyone with the link"), l.Link, l.State)
 			for _, f := range l.Files {
+				if f.Revoked {
+					f.Name += " (withdrawn)"
+				}
 				fmt.Fprintf(c.Stdout, "    %s\n", f.Name)
 			}
 		}
@@ -78,15 +90,27 @@ valise sent --revoke LINK-ID`,
 
 // revokeLink revokes the link given by --revoke. collection is the API path that lists the link.
 func (c *call) revokeLink(ctx context.Context, client *driveapi.Client, collection string) error {
+	query := url.Values{}
+	if c.opt.revokeFile != "" {
+		query.Set("file", c.opt.revokeFile)
+	}
+	if c.opt.asSent {
+		query.Set("as_sent", "1")
+	}
 	var revoked api.RevokeResponse
 	err := client.Call(ctx, driveapi.Request{
 		Method: http.MethodDelete,
 		Path:   collection + "/" + url.PathEscape(c.opt.revokeID),
+		Query:  query,
 	}, nil, &revoked)
 	if err != nil || c.JSON {
 		return c.PrintResult(revoked, err)
 	}
-	fmt.Fprintf(c.Stdout, "Revoked the link to %s.\n", strings.Join(revoked.Files, ", "))
+	if c.opt.revokeFile != "" {
+		output.Withdrawn(c.Stdout, c.opt.asSent, revoked)
+	} else {
+		fmt.Fprintf(c.Stdout, "Revoked the link to %s.\n", strings.Join(revoked.Files, ", "))
+	}
 	if unreachable := revoked.Unheard; len(unreachable) > 0 {
 		fmt.Fprintf(c.Stdout, "It may keep working on these nodes until they catch up: %s.\n",
 			strings.Join(unreachable, ", "))

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -322,7 +323,7 @@ func checkUploadUnchanged(tx authz.Reader, upload *drive.Incoming) error {
 
 // checkWriteAccess returns an error if the uploader may not write to the upload's destination.
 func checkWriteAccess(tx authz.Reader, upload drive.Incoming) error {
-	if upload.Link != (authz.GrantID{}) && !authz.AcceptsUploads(tx, upload.Link) {
+	if upload.Link != (authz.GrantID{}) && !linkstate.MayContinueUpload(tx, upload.Link) {
 		return errReadOnly
 	}
 	destination := drivetree.Resource{Drive: upload.Owner, ID: upload.Folder}

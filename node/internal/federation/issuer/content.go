@@ -59,6 +59,7 @@ func (s *Server) blocks(ctx context.Context, c *call, request protocol.BlocksReq
 	if s.cluster.Sealer().Read(ticketPurpose(req, request.Root), request.Ticket, &ticket{}) != nil {
 		return protocol.ErrBadTicket
 	}
+	req = linktypes.Running(req, request.Root == req.CID)
 	root, err := cid.Decode(request.Root)
 	if err != nil {
 		return err

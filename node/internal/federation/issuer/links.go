@@ -92,6 +92,7 @@ func describeFile(opened *linktypes.Opened) protocol.File {
 		AsSent:        opened.AsSent,
 		Newest:        opened.Newest,
 		Pinned:        opened.Pinned,
+		Updatable:     opened.Updatable,
 		Withdrawn:     opened.Withdrawn,
 		Limited:       opened.Limited,
 		DownloadsLeft: opened.Left,
@@ -138,6 +139,7 @@ func (s *Server) landing(ctx context.Context, c *call, link protocol.Link) (prot
 		Limited:     landing.Limited,
 		HasMessage:  landing.Message,
 		AllowsReply: landing.AllowsReply,
+		Withdrawn:   landing.Withdrawn,
 	}
 	for _, f := range landing.Files {
 		response.Entries = append(response.Entries, protocol.Entry{Name: f.Name, Folder: f.Folder, Size: f.Size, Root: f.CID})

@@ -132,6 +132,8 @@ type problem struct {
 	Code   string `json:"code"`
 	// Lost refines access_denied. It is not a code, because older releases treat an unknown code as a server failure.
 	Lost bool `json:"lost,omitempty"`
+	// Withdrawn refines a denial in the same way; see linktypes.ErrWithdrawn.
+	Withdrawn bool `json:"withdrawn,omitempty"`
 	// Forward refines verification_required; see linktypes.Restriction.
 	Forward string `json:"forward,omitempty"`
 }
@@ -149,6 +151,7 @@ func WriteError(w http.ResponseWriter, err error) {
 	_ = json.NewEncoder(w).Encode(problem{
 		Title: ErrorOf(code).Error(), Status: status, Code: code,
 		Lost: errors.Is(err, linktypes.ErrLinkLost), Forward: linktypes.RestrictionOf(err).Forward,
+		Withdrawn: errors.Is(err, linktypes.ErrWithdrawn),
 	})
 }
 
@@ -160,6 +163,9 @@ func readError(resp *http.Response) (answered bool, err error) {
 	if json.Unmarshal(body, &p) == nil && p.Code != "" {
 		if p.Lost {
 			return true, fmt.Errorf("%w: %w", linktypes.ErrLinkLost, ErrorOf(p.Code))
+		}
+		if p.Withdrawn {
+			return true, fmt.Errorf("%w: %w", ErrorOf(p.Code), linktypes.ErrWithdrawn)
 		}
 		if p.Forward != "" {
 			return true, linktypes.Restriction{Err: ErrorOf(p.Code), Forward: p.Forward}

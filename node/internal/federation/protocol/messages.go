@@ -94,6 +94,7 @@ type File struct {
 	AsSent        bool      `cbor:"as_sent,omitempty"`
 	Newest        bool      `cbor:"newest,omitempty"`
 	Pinned        bool      `cbor:"pinned,omitempty"`
+	Updatable     bool      `cbor:"updatable,omitempty"`
 	Withdrawn     bool      `cbor:"withdrawn,omitempty"`
 	Limited       bool      `cbor:"limited,omitempty"`
 	DownloadsLeft int       `cbor:"downloads_left,omitempty"`
@@ -142,6 +143,7 @@ type Landing struct {
 	Limited     bool      `cbor:"limited,omitempty"`
 	HasMessage  bool      `cbor:"has_message,omitempty"`
 	AllowsReply bool      `cbor:"allows_reply,omitempty"`
+	Withdrawn   bool      `cbor:"withdrawn,omitempty"`
 	Entries     []Entry   `cbor:"entries,omitempty"`
 }
 

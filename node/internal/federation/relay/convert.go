@@ -89,6 +89,7 @@ func convertFile(file protocol.File) (*linktypes.Opened, error) {
 		AsSent:      file.AsSent,
 		Newest:      file.Newest,
 		Pinned:      file.Pinned,
+		Updatable:   file.Updatable,
 		Withdrawn:   file.Withdrawn,
 		Limited:     file.Limited,
 		Left:        max(file.DownloadsLeft, 0),
@@ -128,6 +129,7 @@ func convertLanding(response protocol.Landing) (*linktypes.Landing, error) {
 		Limited:     response.Limited,
 		Message:     response.HasMessage,
 		AllowsReply: response.AllowsReply,
+		Withdrawn:   response.Withdrawn,
 	}
 	for _, e := range response.Entries {
 		if !validEntry(e) || archivePath(e.Name) != e.Name || !parseRoot(e.Root).Defined() {

@@ -27,10 +27,14 @@ type download struct {
 	library  *Library
 	request  linktypes.Request
 	approved approval
+	asSent   bool // as in Opened
 	name     string
 	content  content
 	scanned  atomic.Bool // a verdict may expire while a slow download is running
 }
+
+// running returns the request that the download's lease is for.
+func (d *download) running() linktypes.Request { return linktypes.Running(d.request, d.asSent) }
 
 // scan is used as Opened.Scan.
 func (d *download) scan(ctx context.Context) error {
@@ -64,7 +68,7 @@ func (d *download) open(ctx context.Context) (io.ReadSeekCloser, error) {
 }
 
 func (d *download) openUnscanned(ctx context.Context) (io.ReadSeekCloser, error) {
-	d.library.leases.approve(d.request, d.approved)
+	d.library.leases.approve(d.running(), d.approved)
 	reader, err := d.content.open(ctx)
 	if err != nil {
 		return nil, blamePartner(err)
@@ -85,7 +89,7 @@ func (r leasedReader) Read(p []byte) (int, error) {
 	if n == 0 {
 		return 0, blamePartner(err)
 	}
-	if err := r.download.library.leases.await(r.ctx, r.download.request); err != nil {
+	if err := r.download.library.leases.await(r.ctx, r.download.running()); err != nil {
 		return 0, err
 	}
 	return n, blamePartner(err)

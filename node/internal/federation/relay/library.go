@@ -110,7 +110,7 @@ func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Ope
 		return opened, nil
 	}
 
-	d := &download{library: l, request: r, approved: approved, name: opened.Name}
+	d := &download{library: l, request: r, approved: approved, name: opened.Name, asSent: opened.AsSent}
 	if isMessage {
 		d.content = l.newMessage(r, file)
 	} else {

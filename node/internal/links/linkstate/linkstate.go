@@ -71,7 +71,7 @@ func Of(tx authz.Reader, g *authz.Grant, now time.Time) (State, error) {
 	default:
 		s.Name = Open
 	}
-	if s.Name == Revoked || s.Name == Expired || senderErr != nil || isLocked {
+	if s.Name == Revoked || s.Name == Expired || senderErr != nil || isLocked || !slices.ContainsFunc(s.Files, File.isServed) {
 		s.Uploads.Allowed = false
 	}
 	return s, nil
@@ -83,7 +83,7 @@ func (s State) Serves(id authz.FileID) bool {
 		slices.ContainsFunc(s.Files, func(f File) bool { return f.ID == id && f.downloadable() })
 }
 
-// AcceptsUploads reports whether a holder of the link can start an upload. Replies do not depend on the link's files.
+// AcceptsUploads reports whether a holder of the link can start an upload.
 func (s State) AcceptsUploads() bool { return s.Uploads.Allowed && !s.Uploads.Full }
 
 // A File is the state of one file or folder of a link, apart from the link's expiry and its owner's account.
@@ -109,7 +109,7 @@ type File struct {
 	Access Access
 }
 
-func (f File) downloadable() bool { return !f.Revoked && f.Unavailable == "" && !f.UsedUp }
+func (f File) downloadable() bool { return f.isServed() && !f.UsedUp }
 
 // FileOf returns the part of a link's state that concerns one file or folder.
 func FileOf(tx authz.Reader, g *authz.Grant, granted authz.GrantFile) (File, error) {
@@ -199,7 +199,7 @@ type Uploads struct {
 	Full    bool // running uploads may finish, but no other can start
 }
 
-// UploadsOf returns the part of a link's state that concerns uploads, apart from its expiry and revocation.
+// UploadsOf returns the part of a link's state that concerns uploads, apart from its expiry, its revocation and Check.
 func UploadsOf(tx authz.Reader, g *authz.Grant) Uploads {
 	if g.MaxUploadBytes == 0 {
 		return Uploads{}

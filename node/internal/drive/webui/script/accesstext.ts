@@ -16,7 +16,10 @@ export function linkOrigin(link: AccessLink) {
 
 export function linkTerms(link: AccessLink) {
   const followsFile = link.kind === 'mail' && !link.pinned
+  // Without verification, the recipients that linkHolders names are not the only ones with access.
+  const namesRecipients = link.kind === 'mail' || !!link.to?.length
   return [
+    namesRecipients && !link.proof && t('drive.links.anyone'),
     link.title && t('drive.common.quoted', { name: link.title }),
     link.kind === 'request' && t('drive.access.upload_only'),
     link.password && t('drive.links.has_password'),
