@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/valise-mail/valise/internal/format/filepattern"
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
@@ -141,13 +142,7 @@ func (c *Choice) decide(attachment message.Attachment) message.Decision {
 }
 
 func onList(list []string, attachment message.Attachment) bool {
-	return slices.ContainsFunc(list, func(pattern string) bool {
-		text := attachment.Name
-		if strings.Contains(pattern, "/") {
-			text = attachment.MediaType
-		}
-		return matches(pattern, text)
-	})
+	return filepattern.MatchAny(list, attachment.Name, attachment.MediaType)
 }
 
 func inDomains(address string, domains []string) bool {
