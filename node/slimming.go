@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/mail/slim"
 	"github.com/valise-mail/valise/node/internal/mail/slim/archive"
@@ -11,12 +13,18 @@ func (n *Node) newSlimmingService() *slim.Service {
 	return &slim.Service{
 		Cluster:   n.cluster,
 		Mailboxes: n.mailboxes,
-		HasBackup: func(tx *replication.Tx) bool { return backups.Exists(tx, n.cluster.Now()) },
-		Archive: archive.Config{
-			Links:     n.links,
-			Threshold: int64(n.cfg.Mail.Threshold),
-			SpoolDir:  n.cfg.spoolDir(),
-			Language:  n.cfg.Language,
+		IsBackedUp: func(tx *replication.Tx, at time.Time, index uint64) bool {
+			return backups.Contains(tx, at, index, n.cluster.Now())
+		},
+		Archive: func() archive.Config {
+			current, _ := n.settings.get()
+			return archive.Config{
+				Links:     n.links,
+				Threshold: int64(current.Mail.Threshold),
+				Never:     current.Mail.Never,
+				SpoolDir:  n.cfg.spoolDir(),
+				Language:  n.cfg.Language,
+			}
 		},
 	}
 }

@@ -126,6 +126,9 @@ type AccountInvited struct {
 	// If the invitation was to be emailed, one of these is set.
 	SentTo    string `json:"sent_to,omitempty"`
 	SendError string `json:"send_error,omitempty"`
+
+	// Slimmed counts the slimmed messages that a predecessor has left in the mailbox.
+	Slimmed int `json:"slimmed,omitempty"`
 }
 
 // CredentialsRequest lists an account's credentials, after revoking those that End or EndAll select. End holds ids or

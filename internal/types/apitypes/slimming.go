@@ -25,6 +25,8 @@ type SlimRequest struct {
 	Password  string        `json:"password,omitempty"`   // replaces any stored login, and is not stored
 	// Bulk marks a run that is one of a whole domain's. It does not slim a mailbox that is SlimStatus.Excluded.
 	Bulk bool `json:"bulk,omitempty"`
+	// Count makes a status have Slimmed instead of the latest run.
+	Count bool `json:"count,omitempty"`
 
 	// Only the operator can override the server and the user name.
 	IMAP    string `json:"imap,omitempty"`
@@ -68,7 +70,9 @@ type SlimStatus struct {
 	Address  string       `json:"address"`
 	Server   string       `json:"server,omitempty"`   // host:port
 	Obstacle SlimObstacle `json:"obstacle,omitempty"` // to a new run
-	// Unprotected means that stored files have neither a second replica nor a backup.
+	// Slimmed counts the messages that have not been put back; see SlimRequest.Count.
+	Slimmed int `json:"slimmed,omitempty"`
+	// Unprotected means that new files have no second copy until the next backup.
 	Unprotected bool `json:"unprotected,omitempty"`
 	// Excluded means that the mailbox was unslimmed. Schedules and domain runs skip it until it is slimmed by itself.
 	Excluded bool `json:"excluded,omitempty"`
@@ -113,6 +117,8 @@ type SlimRun struct {
 	Total int `json:"total"` // messages to examine
 	// NoAccess means that the owner cannot open the links yet: the account has no login, and no code can be sent.
 	NoAccess bool `json:"no_access,omitempty"`
+	// Protected counts the messages that still count as slimmed after the whole mailbox was unslimmed.
+	Protected int `json:"protected,omitempty"`
 
 	// The remaining fields are set when the run ends. The reasons are those of package imapslim.
 	Folders    []SlimFolder   `json:"folders,omitempty"`  // the largest first; at most 500
@@ -172,5 +178,6 @@ type DomainSlimming struct {
 	OlderThan   time.Duration `json:"older_than,omitempty"`
 	Suspended   string        `json:"suspended,omitempty"` // why the schedule must be set again
 	Unprotected bool          `json:"unprotected,omitempty"`
-	Mailboxes   []string      `json:"mailboxes"` // sorted
+	Mailboxes   []string      `json:"mailboxes"`        // sorted
+	Former      []string      `json:"former,omitempty"` // removed mailboxes that still have slimmed mail
 }

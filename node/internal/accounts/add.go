@@ -71,6 +71,11 @@ func (a Admin) AddInvitedAccount(ctx context.Context, r apitypes.AccountRequest)
 	invitation, resp := a.Invitation(id)
 	added := a.NewEvent(adminlog.AccountAdded).Of(id)
 	invited := a.NewEvent(adminlog.AccountInvited).Of(id)
+	if address, err := authz.ParseTypedAddress(r.Address); err == nil && r.Successor {
+		resp.Slimmed = records.ViewOr(a.Service.Cluster.Ledger, 0, func(tx *replication.Tx) (int, error) {
+			return blobs.UnrestoredAt(tx, address)
+		})
+	}
 	_, err := a.addAccountWith(ctx, added, r, func(tx *replication.Tx) error {
 		adminlog.Record(tx, invited)
 		return authz.PutInvitation(tx, invitation)

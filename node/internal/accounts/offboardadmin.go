@@ -404,7 +404,7 @@ func (a Admin) offboardingWarnings(
 	if slimmed > 0 {
 		warnings = append(warnings, "The files include the only copy of the attachments of "+which+
 			`. Their links will not open for anybody. If the mailbox is kept or handed over, run "valise mailbox unslim" `+
-			"before the colleague deletes files, and before the address passes to a successor.")
+			"before the colleague deletes files, and before the account is deleted.")
 	}
 
 	systemSenders, err := a.Service.Mailboxes.SystemSenders(tx)

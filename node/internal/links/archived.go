@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -108,15 +110,61 @@ func (l *Links) ArchivedBlock(tx *replication.Tx, id authz.SendingID) (message.B
 	return message.Block{}, fmt.Errorf("working link of message %s: %w", id, authz.ErrNotFound)
 }
 
-// SentBlock returns the record of the account's message for which a link was created, and the block that replaced its
-// attachments, without the language and the branding. It returns authz.ErrNotFound for another account's link.
-func (l *Links) SentBlock(tx *replication.Tx, account authz.AccountID, link FoundLink) (authz.Sending, message.Block, error) {
-	g, err := ownGrant(tx, account, link.grant)
+// SentBlock returns the record of the message for which a link was created, and the block that replaced its attachments,
+// without the language and the branding. It does not check access.
+func (l *Links) SentBlock(tx *replication.Tx, link FoundLink) (authz.Sending, message.Block, error) {
+	g, err := authz.LoadGrant(tx, link.grant)
 	if err != nil {
 		return authz.Sending{}, message.Block{}, err
 	}
 	sent, err := authz.LoadSending(tx, g.Sending)
 	return sent, l.blockOf(tx, &g, link.token), err
+}
+
+// ServesAttachments reports whether a user who has verified their addresses could download all of the given contents
+// through a link, without a password or a download limit.
+func (l *Links) ServesAttachments(account authz.AccountID, link FoundLink, roots [][]byte) (bool, error) {
+	var addresses []authz.Address
+	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for box, err := range authz.Mailboxes(tx, account) {
+			if err != nil {
+				return err
+			}
+			addresses = append(append(addresses, box.Address), box.Aliases...)
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	library := Library{Core: l}
+	r := linktypes.Request{Token: link.token, Version: linktypes.AsSent}
+	r.Proof, err = library.IssueProof(r, addresses...)
+	if err != nil {
+		return false, err
+	}
+
+	served := map[string]bool{}
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		g, err := authz.LoadGrant(tx, link.grant)
+		if err != nil {
+			return err
+		}
+		for _, f := range g.Files {
+			root, err := cid.Cast(f.Root)
+			if err != nil {
+				continue // not an attachment
+			}
+			r.CID = root.String()
+			r.Name = f.Name
+			if opened, err := library.resolve(tx, r); err == nil && !opened.Limited && opened.Root == r.CID {
+				served[string(f.Root)] = true
+			}
+		}
+		return nil
+	})
+	isDenied := func(root []byte) bool { return !served[string(root)] }
+	return err == nil && !slices.ContainsFunc(roots, isDenied), err
 }
 
 // BlockWith returns the block of an archived message as it would be with another link.

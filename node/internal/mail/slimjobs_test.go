@@ -206,12 +206,12 @@ func TestSuccessorGetsNoneOfTheLeaversMail(t *testing.T) {
 	o.setMaster()
 	o.complete(apitypes.SlimRequest{}, "slimmed")
 	nodetest.Offboard(t, ann, bob, apitypes.KeepLinks)
-	_, err := o.node.Admin().AddAccount(t.Context(), apitypes.AccountRequest{Address: annAddress, Successor: true})
+	successor, err := o.node.Admin().AddAccount(t.Context(), apitypes.AccountRequest{Address: annAddress, Successor: true})
 	must.OK(t, err)
 
 	nodetest.WantEqual(t, "the leaver's report", o.status(annAddress).Run, nil)
 	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimNeedsPassword)
-	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, "slimmed")
+	o.as(authz.AccountID(successor.Account)).complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, "slimmed")
 	nodetest.WantEqual(t, "obstacle after a login with the password", o.status(annAddress).Obstacle, "")
 }
 
@@ -226,6 +226,44 @@ func TestOperatorUnslimsTheMailboxOfALeaver(t *testing.T) {
 	o.as(ann.ID).wantObstacle(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, apitypes.SlimInactive)
 	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim}, "original")
 	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimInactive)
+}
+
+func TestOperatorUnslimsAPredecessorsMail(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	ann := o.addUser("ann")
+	o.setMaster()
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	users := accounts.Admin{Operator: o.Operator, Service: o.node.Accounts}
+	invited, err := users.AddInvitedAccount(t.Context(), apitypes.AccountRequest{Address: annAddress, Successor: true})
+	must.OK(t, err)
+	nodetest.WantEqual(t, "reported messages", invited.Slimmed, 1)
+
+	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim, Password: ownPassword}, "original")
+	plan, err := o.node.Admin().DeleteAccount(t.Context(), apitypes.DeleteAccountRequest{Account: string(ann.ID), Plan: true})
+	must.OK(t, err)
+	nodetest.WantEqual(t, "protected messages", plan.Slimmed, 0)
+}
+
+func TestOperatorUnslimsARemovedMailbox(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	o.addUser("ann")
+	o.setMaster()
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	people := directory.Admin{Operator: o.Operator, Service: o.node.Directory}
+	must.OK(t, people.SetPrimaryAddress(t.Context(), apitypes.PrimaryAddressRequest{Account: annAddress, Address: "new@example.org"}))
+	status := must.Value[apitypes.SlimStatus](t)(o.SlimStatus(t.Context(), apitypes.SlimRequest{Address: annAddress, Count: true}))
+	nodetest.WantEqual(t, "dependent messages", status.Slimmed, 1)
+	must.OK(t, o.node.Admin().RemoveMailbox(t.Context(), apitypes.RemoveMailboxRequest{Address: annAddress}))
+
+	former := func() string {
+		return strings.Join(must.Value[apitypes.DomainSlimming](t)(o.configure(apitypes.DomainSlimmingRequest{})).Former, " ")
+	}
+	nodetest.WantEqual(t, "former mailboxes", former(), annAddress)
+	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim}, "original")
+	nodetest.WantEqual(t, "former mailboxes after the run", former(), "")
+	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimOtherError)
 }
 
 func TestTurningTheSettingOffStopsAUsersRun(t *testing.T) {
@@ -267,7 +305,7 @@ func TestScheduleWaitsForTheOperatorIfAnAdministratorAddedTheAddress(t *testing.
 	nodetest.WantEqual(t, "unapproved after a dry run", o.status(added).Unapproved, true)
 	o.complete(apitypes.SlimRequest{Address: added, Bulk: true}, "slimmed")
 	nodetest.WantEqual(t, "unapproved after a run", o.status(added).Unapproved, false)
-	nodetest.WantEqual(t, "still reported", strings.Contains(o.findings(), added), false)
+	nodetest.WantEqual(t, "only the others are reported", strings.Contains(o.findings(), "added: 2 mailboxes: "+imported), true)
 }
 
 func TestSlimLeaseSpansNodes(t *testing.T) {
@@ -392,10 +430,10 @@ func TestInterruptedSlimIsReportedAndFinished(t *testing.T) {
 
 	o = o.on(nodetest.Start(t, o.node.Config))
 	nodetest.WantEqual(t, "state", o.status(annAddress).Run.State, apitypes.SlimInterrupted)
-	nodetest.WantEqual(t, "reported", strings.Contains(o.findings(), annAddress), true)
+	nodetest.WantEqual(t, "reported", strings.Contains(o.findings(), "interrupted in 1 mailbox: "+annAddress), true)
 	o.setMaster()
 	o.awaitVersions(annAddress, "slimmed")
-	nodetest.Eventually(t, "the warning to end", func() bool { return o.findings() == "[]" })
+	nodetest.Eventually(t, "the warning to end", func() bool { return !strings.Contains(o.findings(), "interrupted") })
 }
 
 func TestSlimRerunFinishesUnderAnotherServerName(t *testing.T) {
@@ -442,7 +480,7 @@ func TestSlimScheduleSkipsExclusionsAndReportsFailures(t *testing.T) {
 	advance(2 * time.Hour)
 	o.awaitVersions("absent@example.org", "slimmed")
 	o.awaitEnd("absent@example.org")
-	nodetest.WantEqual(t, "findings", o.findings(), "[]")
+	nodetest.WantEqual(t, "still reported", strings.Contains(o.findings(), "failed"), false)
 
 	must.OK(t, adminapi.DeclareRollback.On(n.Node.Admin().(adminapi.Provider).Operations())(t.Context()))
 	nodetest.WantEqual(t, "suspended", strings.Contains(o.findings(), "suspended"), true)
@@ -510,7 +548,7 @@ func TestRestoreDropsTheScheduleAndKeepsExclusions(t *testing.T) {
 	o.awaitEnd(annAddress)
 	nodetest.WantEqual(t, "unprotected", o.status(annAddress).Unprotected, true)
 	f.Backup()
-	nodetest.WantEqual(t, "unprotected after a backup", o.status(annAddress).Unprotected, false)
+	nodetest.WantEqual(t, "unprotected after an earlier backup", o.status(annAddress).Unprotected, true)
 	must.OK(t, o.start(apitypes.SlimRequest{Mode: apitypes.ModeUnslim})) // excludes it, although the fixture has no network
 	o.awaitEnd(annAddress)
 

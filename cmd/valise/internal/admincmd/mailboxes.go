@@ -184,11 +184,13 @@ valise mailbox remove --yes ann.old@example.org`,
 		if err != nil {
 			return err
 		}
+		slimmed := c.slimmedWarning(ctx, address)
 		// With Plan, the node only checks whether the mailbox can be removed.
 		request := api.RemoveMailboxRequest{Address: address, Plan: !c.yes}
 		if err := adminapi.RemoveMailbox.On(c.Client())(ctx, request); err != nil {
 			return err
 		}
+		fmt.Fprint(c.Stderr, slimmed)
 		if !c.yes {
 			return c.UsageError("links that were sent from %s will stop working; confirm with --yes", address)
 		}

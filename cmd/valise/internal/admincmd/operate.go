@@ -199,7 +199,9 @@ valise account add --name "Ann Lee" ann@example.org`,
 		}
 
 		var previous api.AccountsResponse
+		var slimmed string
 		if c.successor {
+			slimmed = c.slimmedWarning(ctx, c.Flags.Arg(0))
 			// The address may be free.
 			previous, _ = adminapi.Accounts.On(c.Client())(ctx, api.AccountsRequest{Account: c.Flags.Arg(0)})
 		}
@@ -211,6 +213,7 @@ valise account add --name "Ann Lee" ann@example.org`,
 		if err != nil {
 			return err
 		}
+		fmt.Fprint(c.Stderr, slimmed)
 		for _, predecessor := range previous.Accounts {
 			c.warnIfStillInUse(ctx, predecessor.Account)
 		}

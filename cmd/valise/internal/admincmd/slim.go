@@ -64,8 +64,10 @@ var mailboxUnslimCommand = cli.Spec[*slimCall]{
 	Name: "mailbox unslim", Args: "ADDRESS|DOMAIN", Short: "put the attachments back into a mailbox's messages",
 	Long: `
 Restores the messages that "valise mailbox slim" changed, byte for byte, in their
-current folders and with their current flags. It also restores the owner's messages
-that the incoming filter or the Sent copy changed, if their originals are stored.
+current folders and with their current flags. It covers every folder that the user
+can write to. It also restores the owner's messages that the incoming filter or the
+Sent copy changed, and mail from colleagues whose files the owner may still download.
+The address may since have been removed from its account, or given to a successor.
 It shows how much space that needs, and asks first. The files stay in the drive.
 
 Schedules and domain runs then skip the mailbox, until it is slimmed by its address.
@@ -155,11 +157,15 @@ func runSlim(ctx context.Context, c *slimCall) error {
 			return err
 		}
 	}
-	return c.report(c.forEach(ctx, addresses, c.perform))
+	results := c.forEach(ctx, addresses, c.perform)
+	if c.request.Mode == apitypes.ModeUnslim && !c.request.DryRun {
+		c.revisit(ctx, results)
+	}
+	return c.report(results)
 }
 
-const unprotectedWarning = "Warning: Valise has neither a second replica nor a backup. " +
-	"If its disk fails, slimmed attachments are lost."
+const unprotectedWarning = "Warning: Valise has neither a second replica nor a backup of newly slimmed attachments. " +
+	"If its disk fails before the next backup, they are lost."
 
 func (c *call) requireConsent(ctx context.Context, question string) error {
 	confirmed, err := c.Confirm(ctx, question)
@@ -173,6 +179,9 @@ func (c *call) requireConsent(ctx context.Context, question string) error {
 func (c *slimCall) prepare(ctx context.Context, target string) (addresses []string, unprotected bool, err error) {
 	if c.request.Bulk {
 		domain, err := adminapi.DomainSlimming.On(c.node)(ctx, apitypes.DomainSlimmingRequest{Domain: target})
+		if c.request.Mode == apitypes.ModeUnslim {
+			domain.Mailboxes = append(domain.Mailboxes, domain.Former...)
+		}
 		return domain.Mailboxes, domain.Unprotected, err
 	}
 	status, err := c.statusOf(ctx, target)
@@ -202,4 +211,15 @@ func (c *slimCall) preview(ctx context.Context, addresses []string) (hasWork boo
 		return r.err == nil && r.Run != nil && (r.Run.Changed > 0 || needsRun)
 	})
 	return hasWork, dry.report(results)
+}
+
+// slimmedWarning describes the slimmed mail that depends on an address staying with its account, or returns "".
+func (c *call) slimmedWarning(ctx context.Context, address string) string {
+	status, err := adminapi.SlimStatus.On(c.Client())(ctx, apitypes.SlimRequest{Address: address, Count: true})
+	if err != nil || status.Slimmed == 0 {
+		return "" // the address may be free, and the command itself reports any other error
+	}
+	return fmt.Sprintf("Warning: %s has %s, whose links open only while the address belongs to the same account. "+
+		"\"valise mailbox unslim %[1]s\" puts the attachments back, until that account is deleted.\n",
+		status.Address, errhint.Plural(status.Slimmed, "slimmed message", "slimmed messages"))
 }

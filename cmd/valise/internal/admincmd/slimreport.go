@@ -45,17 +45,21 @@ var slimReasons = map[string]struct {
 	"not-restorable":    {"the server would not take the original back unchanged", false},
 	"changed":           {"moved or deleted during the run", false},
 	"small":             {"the attachments are small", false},
+	"never-list":        {`the attachments match "never" under [mail]`, false},
 	"inline":            {"only embedded images", false},
 	"no-saving":         {"links would save no space", false},
 	"infected":          {"an attachment has a virus", false},
 	"shared":            {"shared with other users", false},
 	"trash":             {"trash or junk", false},
+	"append-limit":      {"the server might not take back a message of this size", false},
+	"other-links":       {"links remain that have no original to restore, such as quoted ones", false},
+	"no-access":         {"this user may not download its files, so its links remain", true},
 	"rejected":          {"the server rejected the replacement", true},
 	"altered":           {"the server altered the replacement", true},
 	"unreadable":        {"the server could not deliver it", true},
 	"both-kept":         {"both versions are in the mailbox", true},
 	"no-space":          {"the mailbox has no space for the replacement", true},
-	"quota-full":        {"the account's quota in Valise is used up", true},
+	"quota-full":        {"the account's quota in Valise has no space for the attachments", true},
 	"store-unavailable": {"the attachments could not be stored", true},
 	"not-verified":      {"the stored copy could not be verified", true},
 	"original-gone":     {"the original is not available", true},
@@ -111,6 +115,10 @@ func (c *slimCall) printResult(r slimResult) {
 		}
 		printLine(summaryText(run))
 		printSkipped(c.Stdout, run)
+		if run.Protected > 0 {
+			fmt.Fprintf(c.Stdout, "  Still protected from deletion: the files of %s (not found, or links remain)\n",
+				output.Plural(run.Protected, "slimmed message"))
+		}
 		if run.NoAccess {
 			fmt.Fprintf(c.Stderr, "Warning: %s cannot open the links yet. Give the user a login with \"valise account invite\".\n",
 				r.Address)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
@@ -45,6 +46,24 @@ func (c *slimCall) forEach(
 		results[i] = result
 	}
 	return results
+}
+
+// revisit repeats the runs that saw another user's messages, which a later run may have restored in a shared folder.
+func (c *slimCall) revisit(ctx context.Context, results []slimResult) {
+	hasChanges := func(r slimResult) bool { return r.Run != nil && r.Run.Changed > 0 }
+	for i, first := range results {
+		if first.Run == nil || first.Run.Skipped["no-access"] == 0 || !slices.ContainsFunc(results[i+1:], hasChanges) {
+			continue
+		}
+		fmt.Fprintf(c.Stderr, "Checking %s again, now that its colleagues are done.\n", first.Address)
+		second := c.forEach(ctx, []string{first.Address}, c.perform)[0]
+		if second.Run != nil {
+			second.Run.Changed += first.Run.Changed
+			second.Run.Files += first.Run.Files
+			second.Run.Freed += first.Run.Freed
+			results[i] = second
+		}
+	}
 }
 
 func (c *slimCall) requestFor(address string) apitypes.SlimRequest {

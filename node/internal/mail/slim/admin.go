@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -85,10 +86,13 @@ func (a Admin) mailboxFor(ctx context.Context, req apitypes.SlimRequest) (box au
 		return box, err
 	}
 	err = a.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) (err error) {
-		if a.By == "" {
-			box, err = authz.FindMailbox(tx, address)
-		} else {
+		switch {
+		case a.By != "":
 			box, err = authz.MailboxOf(tx, a.By, address)
+		case req.Mode == apitypes.ModeSlim, req.Mode == apitypes.ModeCopyOnly:
+			box, err = authz.FindMailbox(tx, address)
+		default:
+			box, err = currentOrFormerMailbox(tx, address)
 		}
 		return err
 	})
@@ -135,9 +139,13 @@ func (a Admin) status(box authz.Mailbox, req apitypes.SlimRequest) (status apity
 			Address:     string(box.Address),
 			Server:      login.Addr,
 			Obstacle:    ObstacleOf(obstacle),
-			Unprotected: s.isUnprotected(tx),
+			Unprotected: s.isUnprotected(),
 			Excluded:    owner.Excluded,
 			Unapproved:  needsApproval(login, box, owner),
+		}
+		if req.Count {
+			status.Slimmed, err = blobs.UnrestoredAt(tx, box.Address)
+			return err
 		}
 		if !belongsTo(tx, state.Account, box) {
 			return nil

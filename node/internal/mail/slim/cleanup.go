@@ -63,13 +63,16 @@ func (s *Service) finishInterrupted(ctx context.Context, state stateRecord) {
 	}
 }
 
-// isOrphaned reports whether the records of an address describe an account that no longer has it.
+// isOrphaned reports whether the records of an address describe an account that is gone, or has a successor.
 func isOrphaned(tx *replication.Tx, address authz.Address) (stateRecord, bool) {
 	state, err := loadState(tx, address)
 	if err != nil || state.Account == "" {
 		return state, false
 	}
 	box, err := authz.LoadMailbox(tx, authz.MailboxKey(address))
+	if errors.Is(err, authz.ErrNotFound) {
+		box, err = formerMailbox(tx, address)
+	}
 	return state, errors.Is(err, authz.ErrNotFound) || err == nil && !belongsTo(tx, state.Account, box)
 }
 

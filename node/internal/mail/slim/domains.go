@@ -168,9 +168,13 @@ func (a Admin) describeDomain(domain string) (status apitypes.DomainSlimming, er
 		if err := cmp.Or(err, settingsErr); err != nil {
 			return err
 		}
+		former, err := formerAddresses(tx, domain)
+		if err != nil {
+			return err
+		}
 		_, hasSettings := tx.Get(orgsettings.DomainSlimmingKey(domain))
 		_, serverErr := authz.LoadDomain(tx, domain)
-		if len(addresses) == 0 && !hasSettings && serverErr != nil {
+		if len(addresses)+len(former) == 0 && !hasSettings && serverErr != nil {
 			return errhint.Add(errkind.Invalidf("there are no mailboxes in the domain %s", domain),
 				`run "valise mailbox list" to see the mailboxes`)
 		}
@@ -183,8 +187,9 @@ func (a Admin) describeDomain(domain string) (status apitypes.DomainSlimming, er
 			Every:       d.Every,
 			OlderThan:   d.OlderThan,
 			Suspended:   a.Service.suspension(tx, d),
-			Unprotected: a.Service.isUnprotected(tx),
+			Unprotected: a.Service.isUnprotected(),
 			Mailboxes:   append([]string{}, addresses...),
+			Former:      former,
 		}
 		if d.IMAP != "" {
 			status.IMAPTLS = d.TLS.String()

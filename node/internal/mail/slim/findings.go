@@ -12,6 +12,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/slimowner"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -51,6 +53,15 @@ func (s *Service) Findings() (findings []apitypes.Finding, err error) {
 	}
 
 	err = s.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		single, err := s.withSingleCopy(tx)
+		if err != nil {
+			return err
+		}
+		if len(single) > 0 {
+			warn("backup", "slimmed attachments are in no backup, for "+listMailboxes(single),
+				"they have no second replica either, so they are lost if the disk fails", `run "valise backup"`)
+		}
+
 		domains, err := orgsettings.AllDomainSlimming(tx)
 		for _, d := range domains {
 			switch reason := s.suspension(tx, d); {
@@ -70,6 +81,35 @@ func (s *Service) Findings() (findings []apitypes.Finding, err error) {
 		return err
 	})
 	return findings, err
+}
+
+// withSingleCopy returns the mailboxes whose latest slimmed attachments have neither a second replica nor a backup.
+func (s *Service) withSingleCopy(tx *replication.Tx) (addresses []string, err error) {
+	if !s.isUnprotected() {
+		return nil, nil
+	}
+	owners, err := allOwners(tx)
+	if err != nil {
+		return nil, err
+	}
+	for key, owner := range owners {
+		if owner.Batch == "" || s.IsBackedUp(tx, owner.BatchAt, owner.BatchIndex) {
+			continue
+		}
+		for m, err := range blobs.ArchivedMessages(tx, owner.Account, "") {
+			if err != nil {
+				return nil, err
+			}
+			if !m.IsSlimmed() || m.Archived.Restored {
+				continue
+			}
+			if sent, err := authz.LoadSending(tx, m.ID); err == nil && string(slimowner.Key(sent.From)) == key {
+				addresses = append(addresses, string(sent.From))
+				break
+			}
+		}
+	}
+	return addresses, nil
 }
 
 // isExempt reports whether a mode may not touch a mailbox, so that an operator could not resolve a warning about it.

@@ -34,13 +34,14 @@ var errCancelled = errkind.Errorf(errkind.Conflict, "the run was cancelled")
 
 // A job is a run in this process.
 type job struct {
-	service *Service
-	caller  Admin
-	id      string
-	trigger trigger
-	box     authz.Mailbox
-	request apitypes.SlimRequest
-	login   imapconn.Config
+	service  *Service
+	caller   Admin
+	id       string
+	trigger  trigger
+	box      authz.Mailbox
+	request  apitypes.SlimRequest
+	login    imapconn.Config
+	settings archive.Config
 
 	// leased ends when the job must no longer touch the mailbox. work also ends when a user cancels the job.
 	leased, work    context.Context
@@ -101,10 +102,13 @@ func (j *job) execute() {
 	defer j.service.unregister(j)
 	var heartbeat sync.WaitGroup
 	heartbeat.Go(j.keepLease)
-	settings := j.service.Archive
-	settings.Account = j.box.Account
-	settings.Address = j.box.Address
-	store := archive.New(settings)
+	j.settings = j.service.Archive()
+	j.settings.Account = j.box.Account
+	j.settings.Address = j.box.Address
+	if j.caller.By == "" {
+		j.settings.Inherited = append([]authz.Address{j.box.Address}, j.box.Aliases...)
+	}
+	store := archive.New(j.settings)
 	noAccess := j.request.Mode == apitypes.ModeSlim && !store.OwnerCanOpen(j.leased)
 	var report imapslim.Report
 	err := lifecycle.Contain(j.leased, j.service.Cluster.Log, "mailbox slimming", func() (err error) {
@@ -140,10 +144,10 @@ func (j *job) engineConfig(store *archive.Archive) imapslim.Config {
 		Mode:       imapslim.Mode(j.request.Mode),
 		FinishOnly: j.trigger == recovery,
 		Folders:    j.request.Folders,
-		Threshold:  j.service.Archive.Threshold,
-		Rules:      store.Rules(),
+		Threshold:  j.settings.Threshold,
+		Rules:      store.Rules(imapslim.Mode(j.request.Mode)),
 		LinkTexts:  store.LinkTexts(),
-		SpoolDir:   j.service.Archive.SpoolDir,
+		SpoolDir:   j.settings.SpoolDir,
 		Progress:   j.setProgress,
 	}
 	cfg.IMAP.Dial = withProgress(j.leased, j.fence.guard(j.login.Dial))
@@ -163,7 +167,7 @@ func (j *job) process(store *archive.Archive) (imapslim.Report, error) {
 	report, err := perform(j.work, cfg)
 	wholeMailbox := len(cfg.Folders) == 0 && cfg.Before.IsZero()
 	if err == nil && cfg.Mode == imapslim.Unslim && !j.request.DryRun && wholeMailbox {
-		err = store.Settle(j.work, report)
+		err = j.settle(store, report)
 	}
 	if err != nil && j.work.Err() != nil {
 		err = context.Cause(j.work)
@@ -175,6 +179,18 @@ func (j *job) process(store *archive.Archive) (imapslim.Report, error) {
 		report.Freed += finished.Freed
 	}
 	return report, err
+}
+
+// settle ends the protection of the messages that have no link left, and counts the others.
+func (j *job) settle(store *archive.Archive, report imapslim.Report) error {
+	if err := store.Settle(j.work, report); err != nil {
+		return err
+	}
+	protected, err := store.Protected()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.run.Protected = protected
+	return err
 }
 
 func (j *job) replacesMessages() bool {

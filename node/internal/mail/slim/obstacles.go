@@ -55,7 +55,8 @@ func ObstacleOf(err error) apitypes.SlimObstacle {
 	return apitypes.SlimOtherError
 }
 
-// checkAllowed fails unless a run may work on the mailbox now. The operator can still unslim that of a user who has left.
+// checkAllowed fails unless a run may work on the mailbox now. The operator can still unslim that of a user who has left,
+// and one that was removed from its account.
 func (a Admin) checkAllowed(tx *replication.Tx, box authz.Mailbox, mode apitypes.SlimMode) error {
 	if err := records.RequireKind(tx, statePrefix); err != nil {
 		return blocked(apitypes.SlimUnavailable, err, "")
@@ -74,15 +75,15 @@ func (a Admin) checkAllowed(tx *replication.Tx, box authz.Mailbox, mode apitypes
 	if err != nil && !errors.Is(err, authz.ErrNotFound) {
 		return err
 	}
-	if current.Account != box.Account {
+	operatorUnslims := a.By == "" && mode == apitypes.ModeUnslim
+	if current.Account != box.Account && (current.Account != "" || !operatorUnslims) {
 		return blocked(apitypes.SlimInactive, errkind.Invalidf("%s was removed from its account", box.Address), "")
 	}
 	account, err := authz.LoadAccount(tx, box.Account)
 	if err != nil {
 		return err
 	}
-	hasData := account.Status == authz.Active || account.Status == authz.Disabled
-	if !account.CanLogIn() && (!hasData || a.By != "" || mode != apitypes.ModeUnslim) {
+	if !account.CanLogIn() && (!hasData(account) || !operatorUnslims) {
 		return blocked(apitypes.SlimInactive, errkind.Invalidf("the account of %s is not active", box.Address),
 			`"valise account enable" enables it`)
 	}

@@ -44,6 +44,20 @@ func loadOwner(tx *replication.Tx, box authz.Mailbox) (slimowner.Record, error) 
 	return slimowner.Record{Account: box.Account, Trusted: trusted}, nil
 }
 
+// allOwners returns the record of every address that had a run, by its ledger key.
+func allOwners(tx *replication.Tx) (map[string]slimowner.Record, error) {
+	owners := map[string]slimowner.Record{}
+	for key, value := range tx.Scan(slimowner.Prefix, replication.PrefixEnd(slimowner.Prefix)) {
+		var owner slimowner.Record
+		if err := replication.Unmarshal(value, &owner); err != nil {
+			return nil, fmt.Errorf("decode record %q: %w", key, err)
+		}
+		owner.Account = drivetree.CurrentAccount(tx, owner.Account)
+		owners[string(key)] = owner
+	}
+	return owners, nil
+}
+
 // belongsTo reports whether an account has the mailbox, or was merged into the account that has it.
 func belongsTo(tx *replication.Tx, account authz.AccountID, box authz.Mailbox) bool {
 	return drivetree.CurrentAccount(tx, account) == box.Account

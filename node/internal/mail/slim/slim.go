@@ -29,8 +29,9 @@ import (
 type Service struct {
 	Cluster   *cluster.Cluster
 	Mailboxes *mailbox.Mailboxes
-	Archive   archive.Config // without Account and Address
-	HasBackup func(*replication.Tx) bool
+	Archive   func() archive.Config // the node's current settings, without those of the mailbox
+	// IsBackedUp reports whether a backup has the ledger's change at a time and index.
+	IsBackedUp func(tx *replication.Tx, at time.Time, index uint64) bool
 
 	mu     sync.Mutex
 	active map[string]*job // by run ID
@@ -119,8 +120,8 @@ func (s *Service) isResponsible(preferred []byte) bool {
 	return id == self || s.Cluster.IsUnreachable(id) && s.Cluster.Ledger.Status().Leader == self
 }
 
-// isUnprotected reports whether new files would have neither a second replica nor a backup.
-func (s *Service) isUnprotected(tx *replication.Tx) bool {
+// isUnprotected reports whether new files have no second replica. No existing backup can have them either.
+func (s *Service) isUnprotected() bool {
 	policy := s.Cluster.ReplicationPolicy()
-	return min(policy.Wanted, policy.Nodes) < 2 && !s.HasBackup(tx)
+	return min(policy.Wanted, policy.Nodes) < 2
 }

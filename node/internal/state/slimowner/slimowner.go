@@ -4,6 +4,7 @@ package slimowner
 import (
 	"crypto/sha256"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/replication"
@@ -29,5 +30,8 @@ type Record struct {
 	Batch string `cbor:"4,keyasint,omitempty"`
 	// Approved means that the operator has started a run, so the schedule need not wait for that.
 	Approved bool `cbor:"5,keyasint,omitempty"`
+	// BatchAt and BatchIndex are the time and the ledger index of Batch. Earlier backups lack its attachments.
+	BatchAt    time.Time `cbor:"6,keyasint,omitzero"`
+	BatchIndex uint64    `cbor:"7,keyasint,omitempty"`
 	replication.Unknown
 }

@@ -2,6 +2,7 @@ package blobs
 
 import (
 	"bytes"
+	"errors"
 	"iter"
 	"math"
 	"time"
@@ -75,6 +76,46 @@ func ArchivedMessages(tx authz.Reader, account authz.AccountID, idStart string) 
 			}
 		}
 	}
+}
+
+// UnrestoredByMailbox counts an account's slimmed messages that have not been put back, by the address under which they
+// were slimmed. It needs a read-only transaction.
+func UnrestoredByMailbox(tx authz.Reader, account authz.AccountID) (map[authz.Address]int, error) {
+	counts := map[authz.Address]int{}
+	for m, err := range ArchivedMessages(tx, account, "") {
+		if err != nil {
+			return nil, err
+		}
+		if !m.IsSlimmed() || m.Archived.Restored {
+			continue
+		}
+		sent, err := authz.LoadSending(tx, m.ID)
+		if err != nil && !errors.Is(err, authz.ErrNotFound) {
+			return nil, err
+		}
+		counts[sent.From]++
+	}
+	return counts, nil
+}
+
+// UnrestoredAt counts those messages of UnrestoredByMailbox that depend on an address staying with its account. For a
+// mailbox's own address, that includes its aliases.
+func UnrestoredAt(tx authz.Reader, address authz.Address) (int, error) {
+	box, err := authz.FindMailbox(tx, address)
+	if errors.Is(err, authz.ErrNotFound) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	counts, err := UnrestoredByMailbox(tx, box.Account)
+	count := counts[address]
+	if box.Address == address {
+		for _, alias := range box.Aliases {
+			count += counts[alias]
+		}
+	}
+	return count, err
 }
 
 // SlimmedWith yields the slimmed messages that depend on a file. A file can have more links than a write transaction

@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/valise-mail/valise/authz"
@@ -25,6 +26,8 @@ const (
 	Infected    imapslim.Reason = "infected"     // the virus scanner rejected an attachment
 	NotVerified imapslim.Reason = "not-verified" // the store did not give the message back
 	Modified    imapslim.Reason = "modified"     // it differs from what Valise wrote, so restoring could lose text
+	NoAccess    imapslim.Reason = "no-access"    // its files are another account's, and the link does not give them to this one
+	OnHold      imapslim.Reason = "legal-hold"   // of the account that had the address before
 )
 
 // Config describes one mailbox.
@@ -32,9 +35,13 @@ type Config struct {
 	Links   *links.Links
 	Account authz.AccountID
 	Address authz.Address
+	// Inherited lists the mailbox's addresses whose mail is restored even if an earlier account stored it. Only the
+	// operator's runs have any.
+	Inherited []authz.Address
 
 	// These are the mail gateway's settings; see mailgw.Config.
 	Threshold int64
+	Never     []string
 	SpoolDir  string
 	Language  string
 }
@@ -44,8 +51,10 @@ type Archive struct {
 	config Config
 	links  *links.Links
 
-	commitMu   sync.Mutex // serialises the workers' transactions, which would conflict
-	unrestored sync.Map   // has the authz.SendingID of each message of which Original could not restore a copy
+	commitMu     sync.Mutex // serialises the workers' transactions, which would conflict
+	unrestored   sync.Map   // has the authz.SendingID of each message whose link Original has left in the mailbox
+	predecessors sync.Map   // has the authz.AccountID of each earlier account whose mail was seen
+	planned      plannedUsage
 }
 
 var _ imapslim.Archive = (*Archive)(nil)
@@ -54,7 +63,12 @@ var _ imapslim.Archive = (*Archive)(nil)
 func New(c Config) *Archive { return &Archive{config: c, links: c.Links} }
 
 // Rules returns the value for imapslim.Config.Rules.
-func (a *Archive) Rules() string { return fmt.Sprintf("1 %d", a.config.Threshold) }
+func (a *Archive) Rules(mode imapslim.Mode) string {
+	if mode == imapslim.Unslim {
+		return "2"
+	}
+	return strings.Join(append([]string{fmt.Sprintf("1 %d", a.config.Threshold)}, a.config.Never...), "\x00")
+}
 
 // LinkTexts returns the value for imapslim.Config.LinkTexts. The host name is what a server's full-text index can find,
 // and the start of a token is also in links to a former host.

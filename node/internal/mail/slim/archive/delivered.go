@@ -28,11 +28,14 @@ func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, curren
 	if err != nil {
 		return result, err
 	}
+	if len(found) > 0 {
+		result = imapslim.Result{Skip: imapslim.OtherLinks, Retry: true}
+	}
 	for _, link := range found {
 		var sent authz.Sending
 		var block message.Block
 		err := a.links.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-			sent, block, err = a.links.SentBlock(tx, a.config.Account, link)
+			sent, block, err = a.links.SentBlock(tx, link)
 			return err
 		})
 		if err != nil && !errors.Is(err, authz.ErrNotFound) {
@@ -41,6 +44,17 @@ func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, curren
 		// A server adds a Message-ID to a message that has none.
 		hasSameID := sent.MessageID == links.MessageID(parsed)
 		if err != nil || !sent.OfMessage() || !hasSameID && sent.MessageID != "" {
+			a.unrestored.Store(sent.ID, true)
+			continue
+		}
+		skip, err := a.checkAccess(m, sent, link)
+		if err != nil {
+			return result, err
+		}
+		if skip != "" {
+			if hasSameID {
+				result = imapslim.Result{Skip: skip, Retry: true}
+			}
 			continue
 		}
 
@@ -51,9 +65,9 @@ func (a *Archive) originalByLink(ctx context.Context, m imapslim.Message, curren
 		case err == nil && matches:
 			return original.result(sent.ID, len(block.Files)), nil
 		case hasSameID:
-			a.unrestored.Store(sent.ID, true)
 			result = imapslim.Result{Skip: Modified, Retry: true}
 		}
+		a.unrestored.Store(sent.ID, true)
 	}
 	return result, context.Cause(ctx)
 }
@@ -155,7 +169,11 @@ func (a *Archive) parseAgain(ctx context.Context, original rebuilt, files []mess
 	}
 	defer r.Close()
 	wish := func(p message.Attachment) message.Decision {
-		if slices.ContainsFunc(files, func(f message.File) bool { return f.Name == authz.CleanName(p.Name) }) {
+		hasName := func(f message.File) bool {
+			// An unnamed part gets its extension after this decision.
+			return f.Name == authz.CleanName(p.Name) || p.Name == "" && strings.HasPrefix(f.Name, authz.CleanName("")+".")
+		}
+		if slices.Contains(original.parts, p.Index) || original.parts == nil && slices.ContainsFunc(files, hasName) {
 			return message.Link
 		}
 		return message.Leave

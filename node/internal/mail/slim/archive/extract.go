@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/filepattern"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
@@ -68,13 +69,35 @@ func (a *Archive) findEarlier(it *item) (files map[int]links.File, usable []blob
 	return files, usable, err
 }
 
-// extract parses a message, and adds the content that is not stored yet to batch.
+// extract adds the content of a message that is not stored yet to batch.
 func (a *Archive) extract(ctx context.Context, batch *blobs.Batch, it *item) error {
+	placed := map[int]*blobs.PlacedContent{}
+	err := a.decide(ctx, it, func(ctx context.Context, p message.Attachment, r io.Reader) (err error) {
+		placed[p.Index], err = batch.Add(ctx, a.config.Account, p.MediaType, r)
+		return err
+	})
+	if err != nil || it.upload == nil {
+		return err
+	}
+	it.upload.placed = placed
+	if it.copyOnly {
+		return nil
+	}
+	rest, err := it.parsed.Record()
+	if err != nil {
+		return err
+	}
+	it.upload.rest, err = batch.AddMessage(ctx, a.config.Account, it.id, rest)
+	return err
+}
+
+// decide parses a message, and determines whether it is slimmed, and which parts. Store and Forecast both use it. take
+// receives the attachments that no earlier run has stored.
+func (a *Archive) decide(ctx context.Context, it *item, take message.Take) error {
 	reused, usable, err := a.findEarlier(it)
 	if err != nil {
 		return err
 	}
-	up := &upload{reused: reused, placed: map[int]*blobs.PlacedContent{}}
 	options := message.Options{
 		Threshold: a.config.Threshold,
 		SpoolDir:  a.config.SpoolDir,
@@ -83,12 +106,14 @@ func (a *Archive) extract(ctx context.Context, batch *blobs.Batch, it *item) err
 		Delivered: true,
 		OwnLink:   a.links.IsOwnLink,
 	}
-	it.parsed, err = message.Read(ctx, it.Reader(), options, func(ctx context.Context, p message.Attachment, r io.Reader) (err error) {
+	if len(a.config.Never) > 0 {
+		options.Wish = a.applyNever
+	}
+	it.parsed, err = message.Read(ctx, it.Reader(), options, func(ctx context.Context, p message.Attachment, r io.Reader) error {
 		if _, ok := reused[p.Index]; ok {
 			return discard(ctx, p, r)
 		}
-		up.placed[p.Index], err = batch.Add(ctx, a.config.Account, p.MediaType, r)
-		return err
+		return take(ctx, p, r)
 	})
 	if err != nil {
 		return err
@@ -112,33 +137,29 @@ func (a *Archive) extract(ctx context.Context, batch *blobs.Batch, it *item) err
 
 	const randomLength = 12
 	it.id = authz.SendingID(blobs.ArchivedIDStart + a.fingerprint(it) + "-" + authz.NewID()[:randomLength])
-	it.upload = up
-	if it.copyOnly {
-		return nil
+	if !it.copyOnly {
+		size, err := a.forecastSize(it)
+		if err != nil {
+			return err
+		}
+		if size >= it.Size {
+			it.result = imapslim.Result{Skip: NoSaving}
+			return nil
+		}
 	}
-	return a.addRest(ctx, batch, it)
+	it.upload = &upload{reused: reused}
+	return nil
+}
+
+func (a *Archive) applyNever(p message.Attachment) message.Decision {
+	if filepattern.MatchAny(a.config.Never, p.Name, p.MediaType) {
+		return message.Leave
+	}
+	return message.BySize
 }
 
 func discard(_ context.Context, _ message.Attachment, r io.Reader) error {
 	_, err := io.Copy(io.Discard, r)
-	return err
-}
-
-// addRest uploads everything but the attachments, unless the message is not worth replacing.
-func (a *Archive) addRest(ctx context.Context, batch *blobs.Batch, it *item) error {
-	forecast, err := a.rewrite(it, a.forecastBlock(it.parsed))
-	if err != nil {
-		return err
-	}
-	if forecast.size() >= it.Size {
-		it.result = imapslim.Result{Skip: NoSaving}
-		return nil
-	}
-	rest, err := it.parsed.Record()
-	if err != nil {
-		return err
-	}
-	it.upload.rest, err = batch.AddMessage(ctx, a.config.Account, it.id, rest)
 	return err
 }
 

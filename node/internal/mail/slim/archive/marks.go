@@ -3,6 +3,7 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -17,13 +18,6 @@ import (
 )
 
 // This file records on which stored messages the mailbox depends. In doubt, a message stays marked as slimmed.
-
-// load returns a stored message of the account. Its Archived field is nil unless it exists and is archived.
-func (a *Archive) load(tx authz.Reader, id authz.SendingID) (blobs.StoredMessage, error) {
-	m := blobs.StoredMessage{Account: a.config.Account, ID: id}
-	_, err := records.Get(tx, blobs.MessageKey(m.Account, id), &m.MessageRecord)
-	return m, err
-}
 
 // markSlimmed skips the messages of which anything has been deleted since they were verified.
 func (a *Archive) markSlimmed(ctx context.Context, items []*item) error {
@@ -63,6 +57,8 @@ func (a *Archive) markSlimmed(ctx context.Context, items []*item) error {
 // noteBatch tells the revocation journal that earlier backups lack some marks.
 func (a *Archive) noteBatch(ctx context.Context) error {
 	batch := authz.NewID()
+	now := a.links.Cluster.Now()
+	index := a.links.Cluster.Ledger.Status().Applied
 	key := slimowner.Key(a.config.Address)
 	return a.links.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		var owner slimowner.Record
@@ -71,6 +67,8 @@ func (a *Archive) noteBatch(ctx context.Context) error {
 		}
 		owner.Account = cmp.Or(owner.Account, a.config.Account)
 		owner.Batch = batch
+		owner.BatchAt = now
+		owner.BatchIndex = index
 		records.Put(tx, key, owner)
 		return nil
 	})
@@ -92,27 +90,22 @@ func (a *Archive) Release(ctx context.Context, unused, restored []string) error 
 // Settle unmarks the restored messages after an Unslim run that has covered the whole mailbox. It does nothing if the
 // report shows that copies of their replacements may remain.
 func (a *Archive) Settle(ctx context.Context, report imapslim.Report) error {
-	for _, folder := range report.Folders {
-		if folder.Skip == imapslim.Unreadable || folder.Skip == imapslim.ReadOnly {
-			return nil
-		}
+	if slices.ContainsFunc(report.Folders, func(f imapslim.FolderReport) bool { return f.Skip == imapslim.Unreadable }) ||
+		slices.ContainsFunc(report.Problems, func(p imapslim.Problem) bool { return p.Reason == imapslim.Unreadable }) {
+		return nil
 	}
+	// With these reasons, Original has noted which stored messages are affected.
+	noted := []imapslim.Reason{imapslim.OriginalIsGone, imapslim.OtherLinks, Modified, NoAccess}
 	for reason, count := range report.Skipped {
-		if count > 0 && reason != imapslim.OriginalIsGone && reason != Modified {
+		if count > 0 && !slices.Contains(noted, reason) {
 			return nil
 		}
 	}
 	var restored []string
-	err := a.links.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		for m, err := range blobs.ArchivedMessages(tx, a.config.Account, "") {
-			if err != nil {
-				return err
-			}
-			if _, hasCopy := a.unrestored.Load(m.ID); m.Archived.Restored && !hasCopy {
-				restored = append(restored, string(m.ID))
-			}
+	err := a.eachSlimmed(func(m blobs.StoredMessage) {
+		if _, hasLink := a.unrestored.Load(m.ID); m.Archived.Restored && !hasLink {
+			restored = append(restored, string(m.ID))
 		}
-		return nil
 	})
 	if err != nil {
 		return err
@@ -132,16 +125,60 @@ func (a *Archive) change(ctx context.Context, ids []string, edit func(*blobs.Arc
 		if err != nil || m.Archived == nil {
 			return err
 		}
-		sent, err := authz.LoadSending(tx, m.ID)
-		if err != nil {
+		if here, err := a.isFromMailbox(tx, m); !here {
 			return err
-		}
-		if source, err := authz.MailboxOf(tx, m.Account, sent.From); err == nil && !source.Has(a.config.Address) {
-			return nil
 		}
 		edit(m.Archived)
 		records.Put(tx, blobs.MessageKey(m.Account, m.ID), m.MessageRecord)
 		return nil
 	})
 	return cmp.Or(errs...)
+}
+
+// isFromMailbox reports whether a message was slimmed in this mailbox. One from an address that the account no longer
+// has is assumed to have been migrated here.
+func (a *Archive) isFromMailbox(tx authz.Reader, m blobs.StoredMessage) (bool, error) {
+	sent, err := authz.LoadSending(tx, m.ID)
+	if errors.Is(err, authz.ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if sent.From == a.config.Address || slices.Contains(a.config.Inherited, sent.From) {
+		return true, nil
+	}
+	source, err := authz.MailboxOf(tx, m.Account, sent.From)
+	return m.Account == a.config.Account && (err != nil || source.Has(a.config.Address)), nil
+}
+
+// eachSlimmed visits the messages on which the mailbox may depend.
+func (a *Archive) eachSlimmed(visit func(blobs.StoredMessage)) error {
+	accounts := []authz.AccountID{a.config.Account}
+	for account := range a.predecessors.Range {
+		accounts = append(accounts, account.(authz.AccountID))
+	}
+	return a.links.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for _, account := range accounts {
+			for m, err := range blobs.ArchivedMessages(tx, account, "") {
+				if err != nil {
+					return err
+				}
+				here, err := a.isFromMailbox(tx, m)
+				if err != nil {
+					return err
+				}
+				if here && m.IsSlimmed() {
+					visit(m)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// Protected counts the mailbox's messages that are still marked as slimmed.
+func (a *Archive) Protected() (count int, err error) {
+	err = a.eachSlimmed(func(blobs.StoredMessage) { count++ })
+	return count, err
 }

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -17,7 +18,7 @@ import (
 
 var errDiffers = errkind.Errorf(errkind.Internal, "the rebuilt message differs from the one that was in the mailbox")
 
-// Original implements imapslim.Archive. It does not depend on whether the message's link still works.
+// Original implements imapslim.Archive. For the mailbox's own mail, it does not depend on whether the link still works.
 func (a *Archive) Original(ctx context.Context, m imapslim.Message) (imapslim.Result, error) {
 	current, err := readHeader(m.Reader())
 	if errors.Is(err, errLongHeader) {
@@ -32,11 +33,13 @@ func (a *Archive) Original(ctx context.Context, m imapslim.Message) (imapslim.Re
 	}
 
 	var stored blobs.StoredMessage
+	var skip imapslim.Reason
 	err = a.links.Cluster.ViewFresh(ctx, authz.ErrNotFound, func(tx *replication.Tx) (err error) {
 		stored, err = a.load(tx, id)
-		if err == nil && stored.Archived == nil {
-			return authz.ErrNotFound
+		if err != nil || stored.Archived == nil {
+			return cmp.Or(err, authz.ErrNotFound)
 		}
+		skip, err = a.checkOwn(tx, stored)
 		return err
 	})
 	switch {
@@ -44,6 +47,8 @@ func (a *Archive) Original(ctx context.Context, m imapslim.Message) (imapslim.Re
 		return a.originalByFingerprint(ctx, m, current, id)
 	case err != nil:
 		return imapslim.Result{}, err
+	case skip != "":
+		return imapslim.Result{Skip: skip, Retry: true}, nil
 	case !slices.Contains(stored.Archived.Replacements, m.Sum):
 		// A mail client or a migration may only have added header fields.
 		result, err := a.originalByLink(ctx, m, current)
@@ -73,12 +78,20 @@ type rebuilt struct {
 	original *links.SentOriginal
 	header   []byte
 	from, to int64
+	parts    []int // as in blobs.Archived; nil for a message from the gateway
 }
 
 func (a *Archive) rebuild(id authz.SendingID) (rebuilt, error) {
 	r := rebuilt{links: a.links}
 	err := a.links.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		r.original, err = a.links.Original(tx, a.config.Account, id)
+		stored, err := a.load(tx, id)
+		if err != nil {
+			return err
+		}
+		if stored.Archived != nil {
+			r.parts = stored.Archived.Parts
+		}
+		r.original, err = a.links.Original(tx, stored.Account, id)
 		return err
 	})
 	if err != nil {

@@ -38,6 +38,12 @@ func (a *Archive) rewrite(it *item, block message.Block) (replacement, error) {
 	return replacement{source: it.Message, pieces: append(start, pieces...)}, nil
 }
 
+// forecastSize returns an upper bound for the size of a message's replacement.
+func (a *Archive) forecastSize(it *item) (int64, error) {
+	forecast, err := a.rewrite(it, a.forecastBlock(it.parsed))
+	return forecast.size(), err
+}
+
 // forecastBlock returns a block that is at least as long as the one that m will get.
 func (a *Archive) forecastBlock(m *message.Message) message.Block {
 	const tokenAndRoot = 350 // characters

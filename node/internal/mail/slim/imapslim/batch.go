@@ -108,7 +108,7 @@ func (v *visit) consultArchive(ctx context.Context, b *batch) (err error) {
 	var messages []Message
 	for _, c := range b.candidates {
 		m := Message{
-			Folder: v.folder.Name, Sent: v.folder.Has(`\Sent`), Date: c.date,
+			Folder: v.folder.Name, Sent: v.folder.Has(`\Sent`), Shared: v.folder.shared, Date: c.date,
 			Size: c.body.size, Sum: c.body.sum, Content: b.spool.reader(c.body),
 		}
 		if v.Mode != Unslim {
@@ -120,7 +120,11 @@ func (v *visit) consultArchive(ctx context.Context, b *batch) (err error) {
 	if len(messages) == 0 {
 		return nil
 	}
-	results, err := v.Archive.Store(ctx, messages, v.Mode == CopyOnly)
+	store := v.Archive.Store
+	if v.survey {
+		store = v.Archive.Forecast
+	}
+	results, err := store(ctx, messages, v.Mode == CopyOnly)
 	if err != nil {
 		return fmt.Errorf("store attachments: %w", err)
 	}
@@ -136,7 +140,7 @@ func (v *visit) awaitArchive() error {
 	b.cancel()
 	v.storing = nil
 	for _, c := range b.candidates {
-		if v.Mode == Slim && c.result.ID != "" && c.result.Skip == "" && !c.result.Reused {
+		if v.Mode == Slim && !v.survey && c.result.ID != "" && c.result.Skip == "" && !c.result.Reused {
 			v.uses[c.result.ID] = 0
 		}
 	}
@@ -161,7 +165,9 @@ func (v *visit) finishBatch(ctx context.Context, b *batch) error {
 			v.skip(c, result.Skip, result.Detail)
 		case result.Skip != "":
 			v.skipAlways(c, result.Skip, result.Detail)
-		case v.survey:
+		case v.exclusion(c) != "":
+			v.skip(c, v.exclusion(c), "")
+		case v.survey && v.Mode != CopyOnly:
 			v.countChange(v.folder.Name, result.Files, c.size-result.Size)
 		case v.Mode == CopyOnly:
 			v.countChange(v.folder.Name, result.Files, result.Size)

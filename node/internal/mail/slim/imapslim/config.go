@@ -35,7 +35,8 @@ type Config struct {
 	// FinishOnly makes Run return once it has finished the replacements of an interrupted run.
 	FinishOnly bool
 
-	// Folders limits the work to these folders, without their subfolders. Empty means all personal folders.
+	// Folders limits the work to these folders, without their subfolders. Empty means all personal folders, and
+	// for Unslim also those of other namespaces.
 	Folders []string
 	// Before limits the work to messages that arrived before it. Zero means all.
 	Before time.Time
@@ -55,6 +56,7 @@ type Config struct {
 type Message struct {
 	Folder  string
 	Sent    bool      // the folder has the \Sent attribute
+	Shared  bool      // the folder is public, or another user's
 	Date    time.Time // when it arrived (INTERNALDATE)
 	Size    int64
 	Sum     [sha256.Size]byte
@@ -80,14 +82,16 @@ type Result struct {
 }
 
 // An Archive stores the attachments and originals of one mailbox. An error stops the run, so a problem with a single
-// message belongs in its Result. Calls may be concurrent, but calls of Store do not overlap.
+// message belongs in its Result. Calls may be concurrent, but calls of Store and Forecast do not overlap.
 type Archive interface {
 	// Store returns one result per message. A replacement has Header, and is returned only once the original is durable
 	// and has been rebuilt from the store and compared. A message is stored again after a crash, or if it has a twin;
 	// that should not duplicate its files.
 	Store(ctx context.Context, messages []Message, copyOnly bool) ([]Result, error)
+	// Forecast returns what Store would return after the messages of the earlier calls, but stores nothing.
+	Forecast(ctx context.Context, messages []Message, copyOnly bool) ([]Result, error)
 	// Original returns the original of m as its replacement, on an exact match only. It skips a message that Valise
-	// did not change with NotSlimmed. It changes nothing, because surveys also call it.
+	// did not change with NotSlimmed or OtherLinks. It changes nothing, because surveys also call it.
 	Original(ctx context.Context, m Message) (Result, error)
 	// Release reports stored messages whose replacement certainly never reached the mailbox (unused), and those whose
 	// original is back in it (restored). Original must keep working for the latter, because the user may have copies

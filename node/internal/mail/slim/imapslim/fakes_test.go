@@ -71,6 +71,10 @@ func (a *memoryArchive) Store(_ context.Context, messages []Message, _ bool) (re
 	return results, nil
 }
 
+func (*memoryArchive) Forecast(ctx context.Context, messages []Message, copyOnly bool) ([]Result, error) {
+	return (&memoryArchive{originals: map[string]string{}}).Store(ctx, messages, copyOnly)
+}
+
 func (a *memoryArchive) Original(_ context.Context, m Message) (Result, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -50,7 +50,7 @@ func parseFetch(r imapconn.Response) (f fetched, items imapconn.List) {
 // fetch tolerates a NO, with which servers report that some of the messages were expunged or are damaged (RFC 2180,
 // section 4.1). The absence of a message from its responses therefore proves nothing.
 func (s *session) fetch(set, items string, h imapconn.Handler) (complete bool, err error) {
-	results, err := s.conn.Pipeline(h, imapconn.Line("UID FETCH %s (UID %s)", set, items))
+	results, err := s.pipeline(h, imapconn.Line("UID FETCH %s (UID %s)", set, items))
 	if err != nil {
 		return false, err
 	}

@@ -2,6 +2,7 @@ package imapslim
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,13 +24,15 @@ var (
 	}
 )
 
-// A folder is a listed folder. The status is known only for the user's own folders.
+// A folder is a listed folder. The status is known only in the session's namespaces.
 type folder struct {
 	imapconn.Folder
-	kind     Reason // empty for an ordinary folder
-	id       folderID
-	next     uint32 // UIDNEXT
-	messages int
+	kind        Reason // empty for an ordinary folder
+	id          folderID
+	next        uint32 // UIDNEXT
+	messages    int
+	shared      bool  // it is public, or another user's
+	appendLimit int64 // 0 unless the folder states one
 }
 
 // listFolders returns all folders with their kind and status.
@@ -48,32 +51,52 @@ func (s *session) listFolders() ([]folder, error) {
 
 	folders := make([]folder, len(listed))
 	byName := make(map[string]*folder)
+	items := "MESSAGES UIDNEXT UIDVALIDITY"
+	if s.conn.Has("APPENDLIMIT") {
+		items += " APPENDLIMIT"
+	}
+	var asked []*folder
 	var commands []imapconn.Command
 	for i, f := range listed {
-		folders[i] = folder{Folder: f, kind: kindOf(f, namespaces), id: folderID{Name: f.Encoded}}
+		kind := kindOf(f, namespaces)
 		if f.Has(`\All`) && s.copyOnlyReason() == Gmail {
-			folders[i].kind = ""
+			kind = ""
 		}
-		if kind := folders[i].kind; kind != Shared && kind != Virtual {
+		folders[i] = folder{Folder: f, kind: kind, shared: kind == Shared, id: folderID{Name: f.Encoded}}
+		if kind != Shared && kind != Virtual || s.allNamespaces && !isView(f) {
 			byName[f.Encoded] = &folders[i]
-			commands = append(commands, imapconn.Line("STATUS").Quoted(f.Encoded).Text("(MESSAGES UIDNEXT UIDVALIDITY)"))
+			asked = append(asked, &folders[i])
+			commands = append(commands, imapconn.Line("STATUS").Quoted(f.Encoded).Text("(%s)", items))
 		}
 	}
-	_, err = s.conn.Pipeline(imapconn.Handler{Data: func(r imapconn.Response) {
+	results, err := s.pipeline(imapconn.Handler{Data: func(r imapconn.Response) {
 		if f := byName[r.Args.At(0).Text]; f != nil && r.Name == "STATUS" {
-			status := r.Args.At(1).List
-			f.id.Validity = status.Get("UIDVALIDITY").Uint32()
-			f.next = status.Get("UIDNEXT").Uint32()
-			f.messages = int(status.Get("MESSAGES").Int())
+			f.setStatus(r.Args.At(1).List)
 		}
 	}}, commands...)
-	for _, f := range byName {
-		if f.id.Validity == 0 {
+	for i, f := range asked {
+		// Users commonly see the names of shared folders that they may not read.
+		isFault := slices.Contains([]string{"UNAVAILABLE", "SERVERBUG", "INUSE", "CORRUPTION"}, results[i].Code)
+		if f.id.Validity == 0 && (!f.shared || isFault) {
 			f.kind = Unreadable
 		}
 	}
 	return folders, err
 }
+
+func (f *folder) setStatus(status imapconn.List) {
+	f.id.Validity = status.Get("UIDVALIDITY").Uint32()
+	f.next = status.Get("UIDNEXT").Uint32()
+	f.messages = int(status.Get("MESSAGES").Int())
+	if limit := status.Get("APPENDLIMIT"); strings.EqualFold(limit.Text, "NIL") {
+		f.appendLimit = math.MaxInt64
+	} else if limit.Text != "" {
+		f.appendLimit = max(limit.Int(), 1)
+	}
+}
+
+// isView reports whether a folder only shows the messages of other folders (RFC 6154).
+func isView(f imapconn.Folder) bool { return f.Has(`\All`, `\Flagged`, `\Important`) }
 
 // namespaces maps each prefix to the kind of its folders (RFC 2342). A personal namespace other than the main one is
 // how Dovecot offers virtual folders and aliases.
@@ -117,7 +140,7 @@ func kindOf(f imapconn.Folder, namespaces map[string]Reason) Reason {
 		return ""
 	case namespaces[namespace] != "":
 		return namespaces[namespace]
-	case f.Has(`\All`, `\Flagged`, `\Important`):
+	case isView(f):
 		return Virtual
 	case f.Has(`\Drafts`, `\Scheduled`, `\Snoozed`), slices.Contains(draftNames, name):
 		return Draft
@@ -152,7 +175,7 @@ func (r *run) checkFolderNames() error {
 
 // chosenFolders returns the folders that the run covers. Those that it must leave alone keep their kind.
 func (r *run) chosenFolders() []folder {
-	var chosen []folder
+	var chosen, last []folder
 	for _, f := range r.folders {
 		named := slices.ContainsFunc(r.Folders, f.isCalled)
 		if len(r.Folders) > 0 && !named {
@@ -161,12 +184,17 @@ func (r *run) chosenFolders() []folder {
 		if !named && f.kind == "" && f.Has(`\All`) {
 			return []folder{f} // Gmail's other folders are labels on the same messages
 		}
-		if f.kind == Trash && (named || r.Mode == Unslim) {
+		mayBeVirtual := f.kind == Virtual
+		if f.kind == Trash && named || r.Mode == Unslim && f.id.Validity != 0 {
 			f.kind = ""
 		}
-		chosen = append(chosen, f)
+		if mayBeVirtual { // if so, its messages have been restored by then
+			last = append(last, f)
+		} else {
+			chosen = append(chosen, f)
+		}
 	}
-	return chosen
+	return append(chosen, last...)
 }
 
 // checkAccess says why the messages of the selected folder must not be replaced, or returns "" (RFC 4314).
@@ -177,7 +205,7 @@ func (r *run) checkAccess(f folder) (reason Reason, err error) {
 		return Virtual, err
 	case r.Mode == CopyOnly:
 		return "", nil
-	case !r.readOnly && !r.selected.writable:
+	case !r.selected.writable:
 		return ReadOnly, nil
 	case !r.conn.Has("ACL"):
 		return "", nil

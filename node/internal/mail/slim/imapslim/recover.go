@@ -18,6 +18,8 @@ func (r *run) resume(ctx context.Context, entry []byte) error {
 	if err != nil {
 		return err
 	}
+	r.allNamespaces = p.Mode == Unslim
+	defer func() { r.allNamespaces = r.Mode == Unslim }()
 	if err := r.settle(ctx, p); err != nil {
 		return fmt.Errorf("finish the interrupted run: %w", err)
 	}
@@ -111,7 +113,7 @@ func (p *pending) followFolders(folders []folder) error {
 	exists := make(map[folderID]bool)
 	newcomers := make(map[uint32][]folderID)
 	for _, f := range folders {
-		if f.kind == Unreadable && f.id.Name == p.Home.Name {
+		if f.id.Validity == 0 && f.id.Name == p.Home.Name {
 			return fmt.Errorf("%w: the server cannot open %q", errFolderChanged, f.Name)
 		}
 		exists[f.id] = true

@@ -184,7 +184,7 @@ func (v *visit) prepare(ctx context.Context, group []*candidate, to *spool) (*pe
 
 	p := &pending{Version: pendingVersion, Mode: v.Mode, Home: v.folder.id}
 	for _, f := range v.folders {
-		if f.kind != Shared && f.kind != Virtual {
+		if f.id.Validity != 0 || f.kind == Unreadable {
 			p.Folders = append(p.Folders, watermark{f.id, f.next})
 		}
 	}

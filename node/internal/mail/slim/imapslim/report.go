@@ -12,21 +12,23 @@ type Reason string
 
 // Reasons for messages.
 const (
-	TooRecent      Reason = "too-recent"
-	Draft          Reason = "draft"   // also for the Drafts folder
-	MarkedDeleted  Reason = "deleted" // it has the \Deleted flag
-	Signed         Reason = "signed"
-	Encrypted      Reason = "encrypted"
-	AlreadyCopied  Reason = "already-copied"
-	NotRestorable  Reason = "not-restorable" // the server would not take the original back unchanged
-	Rejected       Reason = "rejected"       // the server rejected the replacement
-	Altered        Reason = "altered"        // the server changed the replacement's content, date or flags
-	Unreadable     Reason = "unreadable"     // the server could not deliver the message
-	Changed        Reason = "changed"        // the user moved or deleted it during the run
-	BothKept       Reason = "both-kept"      // the mailbox holds both versions
-	NoSpace        Reason = "no-space"       // the mailbox has no space for the replacement
-	OriginalIsGone Reason = "original-gone"  // the archive cannot supply the original
-	NotSlimmed     Reason = "not-slimmed"    // there is nothing to restore; never reported
+	TooRecent       Reason = "too-recent"
+	Draft           Reason = "draft"   // also for the Drafts folder
+	MarkedDeleted   Reason = "deleted" // it has the \Deleted flag
+	Signed          Reason = "signed"
+	Encrypted       Reason = "encrypted"
+	AlreadyCopied   Reason = "already-copied"
+	NotRestorable   Reason = "not-restorable" // the server would not take the original back unchanged
+	Rejected        Reason = "rejected"       // the server rejected the replacement
+	Altered         Reason = "altered"        // the server changed the replacement's content, date or flags
+	Unreadable      Reason = "unreadable"     // the server could not deliver the message
+	Changed         Reason = "changed"        // the user moved or deleted it during the run
+	BothKept        Reason = "both-kept"      // the mailbox holds both versions
+	NoSpace         Reason = "no-space"       // the mailbox has no space for the replacement
+	OriginalIsGone  Reason = "original-gone"  // the archive cannot supply the original
+	OtherLinks      Reason = "other-links"    // it has links, for example in a quotation, but no original
+	OverAppendLimit Reason = "append-limit"   // the server might not take back a message of this size
+	NotSlimmed      Reason = "not-slimmed"    // there is nothing to restore; never reported
 )
 
 // Reasons for folders.
@@ -42,6 +44,7 @@ const (
 	Gmail     Reason = "gmail"
 	Exchange  Reason = "exchange"
 	NoUIDPlus Reason = "no-uidplus"
+	NoUIDNext Reason = "no-uidnext" // Unslim still works
 )
 
 var (

@@ -1,6 +1,7 @@
 package imapslim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/imapconn"
 )
 
@@ -45,7 +47,7 @@ type run struct {
 	uses map[string]int
 }
 
-// Survey reports what Run would do. It changes nothing and downloads no attachments.
+// Survey reports what Run would do. It downloads the same messages, because their content decides, but changes nothing.
 func Survey(ctx context.Context, cfg Config) (Report, error) { return newRun(cfg, true).execute(ctx) }
 
 // Run processes a mailbox. Unless the mode is CopyOnly, it first finishes the replacements of an interrupted run. It
@@ -60,6 +62,10 @@ func newRun(cfg Config, survey bool) *run {
 			hashed:   make(map[location]fetched),
 			readOnly: survey || cfg.Mode == CopyOnly && !cfg.FinishOnly,
 			delays:   backoff.Policy{First: time.Second, Max: 30 * time.Second},
+			sleep:    lifecycle.Sleep,
+
+			needsRights:   cfg.Mode != CopyOnly,
+			allNamespaces: cfg.Mode == Unslim,
 		},
 		tally:      tally{report: Report{Skipped: make(map[Reason]int)}},
 		survey:     survey,
@@ -124,6 +130,17 @@ func (r *run) process(ctx context.Context) error {
 	}
 	if err := r.checkFolderNames(); err != nil {
 		return err
+	}
+	// Without UIDNEXT, recovery cannot follow a version that the user has moved.
+	lacksNext := func(f folder) bool { return f.kind == "" && f.next == 0 }
+	if r.Mode == Slim && slices.ContainsFunc(r.folders, lacksNext) {
+		r.report.CopyOnly = cmp.Or(r.report.CopyOnly, NoUIDNext)
+	}
+	if r.report.CopyOnly != "" && r.Mode != CopyOnly {
+		if r.survey {
+			return nil
+		}
+		return fmt.Errorf("%w (%s)", ErrCopyOnly, r.report.CopyOnly)
 	}
 	r.skips = loadSkips(entries, r.Config, r.folders)
 	if err := r.visitFolders(ctx); err != nil {

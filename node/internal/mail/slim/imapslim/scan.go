@@ -153,6 +153,7 @@ func (v *visit) fetchAll(
 	ctx context.Context, candidates []*candidate, arrived func(*candidate) bool, fetch func([]uint32) error,
 ) error {
 	missing := slices.Clone(candidates)
+	pauses := 0
 	for failures := 0; len(missing) > 0; {
 		first := missing[0]
 		if err := v.inFolder(ctx, v.folder.id, func() error { return nil }); err != nil {
@@ -162,10 +163,20 @@ func (v *visit) fetchAll(
 		if failures > 0 {
 			uids = uids[:1]
 		}
-		if err := fetch(uids); err != nil && !imapconn.Failed(err) {
+		err := fetch(uids)
+		if err != nil && !imapconn.Failed(err) {
 			return err
 		}
 		missing = slices.DeleteFunc(missing, arrived)
+		if arrived(first) {
+			pauses = 0
+		}
+		if isThrottled(err) {
+			if err := v.backOff(ctx, err, &pauses); err != nil {
+				return err
+			}
+			continue
+		}
 		if err := v.refreshFlags(ctx, missing); err != nil { // reconnects if necessary
 			return err
 		}
@@ -253,10 +264,9 @@ func (c *candidate) readHeader(fields string) {
 
 // needsDownload reports whether a message goes to the archive. Otherwise it accounts for the message.
 func (v *visit) needsDownload(c *candidate) bool {
-	hasAttachments := c.files > 0 && c.decoded > v.Threshold
-	relevant := hasAttachments && !c.slimmed
+	relevant := c.files > 0 && c.decoded > v.Threshold && !c.slimmed
 	if v.Mode == Unslim {
-		relevant = c.slimmed || c.linked && v.folder.kind != Draft
+		relevant = c.slimmed || c.linked
 	}
 	switch {
 	case c.gone:
@@ -275,23 +285,20 @@ func (v *visit) needsDownload(c *candidate) bool {
 	}
 
 	switch reason := v.exclusion(c); {
+	case v.Mode == Unslim && reason != TooRecent:
+		return true // only the archive can tell whether an excluded message is one to report
 	case reason != "":
 		v.skip(c, reason, "")
-	case !v.survey, v.Mode == Unslim && !hasAttachments:
-		return true
-	case v.Mode == Slim:
-		v.countChange(v.folder.Name, c.files, c.encoded)
-	case v.Mode == CopyOnly:
+	case v.survey && v.report.CopyOnly == Gmail: // the run needs Gmail's daily allowance of downloads
 		v.countChange(v.folder.Name, c.files, c.decoded)
 	default:
-		v.countChange(v.folder.Name, 0, 0) // its original could only be found by downloading attachments
+		return true
 	}
 	return false
 }
 
 // exclusion says why a message must be left alone whatever its content, or returns "".
 func (v *visit) exclusion(c *candidate) Reason {
-	limit, limited := v.conn.AppendLimit()
 	switch {
 	case v.counts.Skip != "":
 		return v.counts.Skip
@@ -303,10 +310,19 @@ func (v *visit) exclusion(c *candidate) Reason {
 		return TooRecent
 	case v.Mode != Slim:
 		return ""
-	case limited && c.size > limit:
-		return NotRestorable
+	case c.size > v.appendLimit():
+		return OverAppendLimit
 	}
 	return c.protection
+}
+
+// appendLimit returns the size of the largest message that the folder can be trusted to take back (RFC 7889).
+func (v *visit) appendLimit() int64 {
+	const unstated = 25_000_000 // QQ Mail states no limit, but is reported to reject about 30 MB
+	if limit, stated := v.conn.AppendLimit(); stated {
+		return limit
+	}
+	return cmp.Or(v.folder.appendLimit, unstated)
 }
 
 func (v *visit) skip(c *candidate, reason Reason, detail string) {

@@ -143,5 +143,9 @@ func TestDovecotVirtualFoldersAreLeftAlone(t *testing.T) {
 		view.folder = "A/All"
 		expectReport(t, m.run(Slim), 1, nil)
 		m.expect(want, view)
+		expectReport(t, m.run(Unslim), 1, nil)
+		want.text = mail("a", 10)
+		view.text = want.text
+		m.expect(want, view)
 	}
 }

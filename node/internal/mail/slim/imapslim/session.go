@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errkind"
@@ -28,6 +29,11 @@ type session struct {
 	config   imapconn.Config
 	readOnly bool
 	delays   backoff.Policy
+	sleep    func(context.Context, time.Duration) bool // as lifecycle.Sleep
+	// needsRights makes a read-only session find out which folders are writable.
+	needsRights bool
+	// allNamespaces extends the session to the folders outside the main personal namespace.
+	allNamespaces bool
 
 	conn         *imapconn.Conn
 	stopWatching func() bool
@@ -38,12 +44,18 @@ type session struct {
 // A selection describes the selected folder.
 type selection struct {
 	id       folderID
-	writable bool
+	writable bool // as far as is known
 	modSeqs  bool // it supports conditional STORE (RFC 7162)
 }
 
 func (s *session) connect(ctx context.Context) error {
 	conn, err := imapconn.Open(ctx, s.config)
+	for pauses := 0; isThrottled(err); {
+		if err := s.backOff(ctx, err, &pauses); err != nil {
+			return err
+		}
+		conn, err = imapconn.Open(ctx, s.config)
+	}
 	if imapconn.Refused(err) {
 		return fmt.Errorf("%w: %v", ErrLogin, err)
 	}
@@ -73,7 +85,19 @@ func (s *session) logOut() {
 func (s *session) retry(ctx context.Context, op func() error) error {
 	err := op()
 	wasRefused := false
+	pauses := 0
 	for attempt := 1; attempt < maxAttempts && imapconn.Failed(err); attempt++ {
+		if isThrottled(err) {
+			s.disconnect()
+			if err := s.backOff(ctx, err, &pauses); err != nil {
+				return err
+			}
+			attempt--
+			if err = s.connect(ctx); err == nil {
+				err = op()
+			}
+			continue
+		}
 		if imapconn.Refused(err) && wasRefused {
 			break
 		}
@@ -108,8 +132,10 @@ func (s *session) open(id folderID) error {
 	if s.selected.id == id {
 		return nil
 	}
+	// Without ACL, only SELECT reveals a read-only folder. It clears \Recent, which matters in the inbox.
+	examine := s.readOnly && (!s.needsRights || id.Name == "INBOX" || s.conn.Has("ACL"))
 	verb := "SELECT"
-	if s.readOnly {
+	if examine {
 		verb = "EXAMINE"
 	}
 	command := imapconn.Line("%s", verb).Quoted(id.Name)
@@ -133,14 +159,14 @@ func (s *session) open(id folderID) error {
 		}
 	})
 	switch {
-	case imapconn.Refused(err):
+	case imapconn.Refused(err) && !isThrottled(err):
 		return fmt.Errorf("%w: open %q: %v", errFolderChanged, imapconn.DecodeName(id.Name), err)
 	case err != nil:
 		return err
 	case found.id != id:
 		return errFolderChanged
 	}
-	found.writable = found.writable && result.Code != "READ-ONLY"
+	found.writable = examine || found.writable && result.Code != "READ-ONLY"
 	s.selected = found
 	return nil
 }
@@ -169,7 +195,7 @@ func (s *session) quotaOf(folder string) (tightest quota, err error) {
 	if !s.conn.Has("QUOTA") {
 		return quota{}, nil
 	}
-	_, err = s.conn.Pipeline(imapconn.Handler{Data: func(r imapconn.Response) {
+	_, err = s.pipeline(imapconn.Handler{Data: func(r imapconn.Response) {
 		for resource := range slices.Chunk(r.Args.At(1).List, 3) {
 			q := quota{used: resource.At(1).Int() * 1024, limit: resource.At(2).Int() * 1024}
 			isStorage := r.Name == "QUOTA" && strings.EqualFold(resource[0].Text, "STORAGE")

@@ -11,9 +11,9 @@ import (
 // An outline summarises a BODYSTRUCTURE (RFC 3501, section 7.4.2). It counts every part that might be an attachment,
 // because only the archive can decide.
 type outline struct {
-	files            int
-	encoded, decoded int64
-	protection       Reason // Signed or Encrypted
+	files      int
+	decoded    int64
+	protection Reason // Signed or Encrypted
 }
 
 func (o *outline) add(part imapconn.List) {
@@ -37,7 +37,6 @@ func (o *outline) add(part imapconn.List) {
 
 	size := part.At(6).Int()
 	o.files++
-	o.encoded += size
 	if strings.EqualFold(part.At(5).Text, "base64") {
 		size = size / 4 * 3
 	}

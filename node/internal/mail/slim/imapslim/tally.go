@@ -44,7 +44,7 @@ func (t *tally) countSkip(mode Mode, p Problem) {
 	}
 	t.report.Skipped[p.Reason]++
 	isFault := slices.Contains([]Reason{Rejected, Altered, Unreadable, BothKept}, p.Reason)
-	if isFault || mode == Unslim && p.Reason != TooRecent {
+	if isFault || mode == Unslim && p.Reason != TooRecent && p.Reason != OtherLinks {
 		t.list(p)
 	}
 }

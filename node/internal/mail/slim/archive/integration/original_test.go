@@ -28,9 +28,9 @@ func checkOnlyExactMatch(t *testing.T, owner box, rewritten string) {
 	reply := headerOf("Thanks") + fmt.Sprintf("In-Reply-To: <%x@example.net>\r\n", "plan") + quote
 	forward := headerOf("Fwd: plan") + rewritten[strings.Index(rewritten, "Content-Type"):]
 	for text, want := range map[string]imapslim.Reason{
-		reply:   imapslim.NotSlimmed,
-		forward: imapslim.NotSlimmed,
-		multipart("attached", "Content-Type: message/rfc822\r\n\r\n"+rewritten): imapslim.NotSlimmed,
+		reply:   imapslim.OtherLinks,
+		forward: imapslim.OtherLinks,
+		multipart("attached", "Content-Type: message/rfc822\r\n\r\n"+rewritten): imapslim.OtherLinks,
 		headerOf("plan") + quote:                              archive.Modified,
 		strings.Replace(rewritten, "Hello.", "Hullo.", 1):     archive.Modified,
 		rewritten + "PS\r\n":                                  archive.Modified,

@@ -207,7 +207,7 @@ func TestLinkOpensOnlyForItsOwner(t *testing.T) {
 	must.OK(t, n.Admin().RemoveMailbox(ctx, api.RemoveMailboxRequest{Address: ann.Address}))
 	successor := newBox(t, n, "ann")
 	wantReader("new@example.org")
-	nodetest.WantEqual(t, "for the successor", successor.original(slimmed).Skip, imapslim.OriginalIsGone)
+	nodetest.WantEqual(t, "for the successor", successor.original(slimmed).Skip, archive.NoAccess)
 	ann.Address = "new@example.org"
 	boxOf(ann.Employee).wantOriginal(slimmed, text)
 }
