@@ -273,6 +273,10 @@ type GrantFile struct {
 	Chosen bool `cbor:"8,keyasint,omitempty"`
 	// Newest means that the sender asked for later versions to be served, even if other messages have the file too.
 	Newest bool `cbor:"9,keyasint,omitempty"`
+	// Moves counts how often a move has given the file another ID. Kept is what the link serves since the first time: the
+	// CID of a later version than the one sent, if any, or the name of a folder's snapshot.
+	Moves uint32 `cbor:"10,keyasint,omitempty"`
+	Kept  []byte `cbor:"11,keyasint,omitempty"`
 }
 
 // Opens reports whether a link with the given root and name refers to this file. A link to a folder may refer to an

@@ -63,6 +63,7 @@ type Content struct {
 
 	mailed      uint32 // see Version.Mailed
 	forMessages bool   // the owner wants every message to serve it
+	onlyFor     string // see Version.OnlyFor
 }
 
 // withAuthor returns a copy of c that records actor as the author.
@@ -124,6 +125,7 @@ func (c Content) record(now time.Time) versionRecord {
 		Passing:    c.prunable,
 		Samples:    c.samples,
 		Mailed:     c.mailed,
+		OnlyFor:    c.onlyFor,
 		Attributes: c.Attributes,
 	}
 }
@@ -160,6 +162,7 @@ type Version struct {
 	wrappedKey []byte
 	samples    []byte
 	mailed     uint32
+	onlyFor    string
 }
 
 // RootKey unwraps the key that opens the version's manifest.

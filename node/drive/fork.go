@@ -55,6 +55,7 @@ func ForkVersions(tx Tx, sourceID, forkID authz.FileID, sentID authz.SendingID, 
 			Key:       v.wrappedKey,
 			Created:   v.Created,
 			Mailed:    v.mailed,
+			OnlyFor:   v.onlyFor,
 		})
 		tx.Put(versionByRootKey(forkID, root), encodeNumber(fork.Newest))
 		tx.Put(refKey(root, forkID), []byte{1})

@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -105,9 +106,17 @@ func DueForPruning(tx authz.Reader, now time.Time, limit int) (files []authz.Fil
 	return files
 }
 
-// SentRoots returns a function that reports whether a root of the file was sent in any link, active or not.
+// SentRoots returns a function that reports whether a root of the file was sent in any link, active or not, or is
+// what a link has served since a move.
 func SentRoots(tx authz.Reader, id authz.FileID) (func(cid.Cid) bool, error) {
 	sent := map[string]bool{}
+	snapshots, err := drivetree.Snapshots(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	for _, root := range snapshots {
+		sent[string(root)] = true
+	}
 	// A grant is the stored record of a link.
 	for grant, err := range authz.GrantsOfFile(tx, id) {
 		if err != nil {
@@ -116,6 +125,7 @@ func SentRoots(tx authz.Reader, id authz.FileID) (func(cid.Cid) bool, error) {
 		for _, f := range grant.Files {
 			if f.File == id {
 				sent[string(f.Root)] = true
+				sent[string(f.Kept)] = true
 			}
 		}
 	}

@@ -81,6 +81,7 @@ type versionRecord struct {
 	Passing   bool      `cbor:"10,keyasint,omitempty"` // may be pruned
 	Samples   []byte    `cbor:"11,keyasint,omitempty"`
 	Mailed    uint32    `cbor:"12,keyasint,omitempty"` // see mailed.go
+	OnlyFor   string    `cbor:"13,keyasint,omitempty"` // see carried.go
 	drivetree.Attributes
 	replication.Unknown
 }
@@ -236,6 +237,7 @@ func DecodeContent(data []byte) (Version, error) {
 		wrappedKey: r.Key,
 		samples:    r.Samples,
 		mailed:     r.Mailed,
+		onlyFor:    r.OnlyFor,
 		Attributes: r.Attributes,
 	}, nil
 }

@@ -60,6 +60,9 @@ func Survivors(tx authz.Reader, key, value []byte) (RootDigest, []File, error) {
 		if err != nil {
 			return digest, nil, err
 		}
+		if _, v, err := WithRoot(tx, f.ID, root); err == nil && v.onlyFor != "" {
+			continue // a replay must not make it the file's content
+		}
 		files = append(files, f)
 		if len(files) == maxSurvivors {
 			break

@@ -122,6 +122,9 @@ var table = map[string][]Kind{
 		{"nr", 1, Rebuilt, Unwatched, "restore marker"},
 		{"nu", 1, Restored, Unwatched, "cancelled message"},
 	},
+	"node/internal/links/filing": {
+		{"nif", 1, Restored, Watched, "link that followed a moved file"},
+	},
 	"node/internal/links/lostlinks": {
 		{"nigl", 1, Restored, Unwatched, "link that a restore lost"},
 		{"nigm", 1, Restored, Unwatched, "lost links by sender"},

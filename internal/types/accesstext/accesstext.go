@@ -109,3 +109,8 @@ func enumerate(items []string, limit, more int) string {
 	}
 	return text
 }
+
+// Frozen describes the links that stop following changes because their file or folder moves to another drive.
+func Frozen(links int) string {
+	return errhint.Plural(links, "link keeps", "links keep") + " working, but will not serve later changes"
+}

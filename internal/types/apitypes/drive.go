@@ -116,7 +116,7 @@ type CopyRequest struct {
 	Version uint32    `json:"version,omitempty"` // for a single file; absent: the newest
 	At      time.Time `json:"at,omitzero"`       // copy the source as it was at this time
 	Replace bool      `json:"replace,omitempty"` // add a version to existing files that differ, instead of failing
-	// move to another drive: the source goes to the trash with its versions and links
+	// move to another drive: the links go to the copy, and the source to the trash with its versions
 	Move bool `json:"move,omitempty"`
 }
 

@@ -68,6 +68,9 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 		if link.Account == g.Account && !mayShare(tx, g.Account, g.Files[i]) {
 			return Sharing{}, ErrCannotForward // the user was removed from its shared folder
 		}
+		if f.Folder.Folder && len(g.Files[i].Kept) > 0 {
+			return Sharing{}, ErrCannotForward // a new link would also serve what was added since the folder was moved
+		}
 		version := f.Sent
 		if f.Follows {
 			version = f.Newest

@@ -92,7 +92,8 @@ func isCurrent(tx authz.Reader, g *authz.Grant, now time.Time) bool {
 	// A locked link is returned too, because its replacement would have no password.
 	isLocked := state.Name == linkstate.Unavailable && g.Password == authz.LockedPassword
 	f := state.Files[0]
-	return (state.Serves(f.ID) || isLocked) && !f.EditsWithheld && (f.Follows || f.Sent.Number == f.Newest.Number)
+	isOutdated := f.EditsWithheld || len(g.Files[0].Kept) > 0 || !f.Follows && f.Sent.Number != f.Newest.Number
+	return (state.Serves(f.ID) || isLocked) && !isOutdated
 }
 
 // withdrawIfChanged stops a link from offering its first version if the file has changed. The link is about to go to new

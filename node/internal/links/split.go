@@ -13,8 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
-	"github.com/valise-mail/valise/node/internal/state/records"
-	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -89,12 +88,12 @@ func (l *Links) usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileI
 		if !movesToFork {
 			continue
 		}
-		for _, f := range g.Files {
-			root, err := cid.Cast(f.Root)
-			if err != nil {
-				return usage, err
-			}
-			if f.File == file && !slices.ContainsFunc(usage.forkRoots, root.Equals) {
+		roots, err := filing.RootsOf(tx, &g, file)
+		if err != nil {
+			return usage, err
+		}
+		for _, root := range roots {
+			if !slices.ContainsFunc(usage.forkRoots, root.Equals) {
 				usage.forkRoots = append(usage.forkRoots, root)
 			}
 		}
@@ -243,26 +242,7 @@ func splitFileID(file authz.FileID, parts ...string) authz.FileID {
 // MoveLink repoints a grant, and the record of its original message, from one file to another.
 func MoveLink(tx *replication.Tx, id authz.GrantID, from, to authz.FileID) error {
 	drive.NoteLinkMoved(tx, id, from, to)
-	if err := authz.MoveFile(tx, id, from, to); err != nil {
-		return err
-	}
-
-	g, err := authz.LoadGrant(tx, id)
-	if err != nil {
-		return err
-	}
-	var r blobs.MessageRecord
-	key := blobs.MessageKey(g.Account, g.Sending)
-	if ok, err := records.Get(tx, key, &r); err != nil || !ok {
-		return err
-	}
-	for i := range r.Files {
-		if r.Files[i] == string(from) {
-			r.Files[i] = string(to)
-		}
-	}
-	records.Put(tx, key, r)
-	return nil
+	return filing.Repoint(tx, id, from, to)
 }
 
 // ServesOlderVersion reports whether any link to a file still serves a version other than newest.

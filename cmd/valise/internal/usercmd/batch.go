@@ -152,8 +152,8 @@ var mvCommand = command{
 Moves files and folders into the folder DESTINATION, or renames a single file or
 folder to DESTINATION. Existing links keep working. Nothing is overwritten.
 
-A move into or out of a shared folder is the exception: it creates a copy. The
-original is moved to the trash, together with its older versions and its links.`,
+After a move into or out of a shared folder, links serve no later changes. Older
+versions stay in the trash of the original location.`,
 	Examples: `
 valise mv plan.pdf budget.ods Projects
 

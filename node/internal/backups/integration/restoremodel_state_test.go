@@ -35,11 +35,12 @@ type modelState struct {
 	mayRead  map[driveAccess]bool
 
 	// readTree leaves these empty.
-	readable  map[readAccess]bool
-	withdrawn map[readAccess]bool // sent versions that their link no longer serves
-	rights    map[string]bool     // all other forms of access, each described in a sentence
-	retention string
-	directory string // the login policy, the SCIM settings and the provisioned groups
+	readable    map[readAccess]bool
+	withdrawn   map[readAccess]bool // sent versions that their link no longer serves
+	rights      map[string]bool     // all other forms of access, each described in a sentence
+	folderMoves map[string]uint32   // by link: how often its folder has changed drives
+	retention   string
+	directory   string // the login policy, the SCIM settings and the provisioned groups
 }
 
 type modelEntry struct {
@@ -52,8 +53,9 @@ type modelEntry struct {
 type modelFile struct {
 	drive    authz.AccountID
 	path     string
-	roots    []cid.Cid // oldest first
-	expiring bool      // in the trash, or in a shared folder that is scheduled for deletion
+	roots    []cid.Cid         // oldest first
+	onlyFor  []authz.AccountID // for each root that a move has carried along for links: who may read it
+	expiring bool              // in the trash, or in a shared folder that is scheduled for deletion
 }
 
 func (f modelFile) newest() cid.Cid { return f.roots[len(f.roots)-1] }
@@ -79,8 +81,10 @@ func (s *modelState) has(id authz.FileID) bool {
 
 func (s *modelState) roots() map[cid.Cid]bool {
 	roots := map[cid.Cid]bool{}
-	for root := range s.versions {
-		roots[root] = true
+	for _, f := range s.files {
+		for i, root := range f.roots {
+			roots[root] = roots[root] || f.onlyFor[i] == "" // a carried version is lost with its link
+		}
 	}
 	return roots
 }
@@ -182,6 +186,7 @@ func (m *model) readEntries(tx *replication.Tx, s *modelState, abandoned map[aut
 				return fmt.Errorf("%s does not count against the quota", path)
 			}
 			f.roots = append(f.roots, v.Root)
+			f.onlyFor = append(f.onlyFor, drivetree.CurrentAccount(tx, v.OnlyFor()))
 			s.versions[v.Root] = v
 		}
 		if len(f.roots) == 0 {
@@ -244,7 +249,15 @@ func (m *model) observe(n *nodetest.Node) *modelState {
 
 // observeLinks opens each link anonymously, and as each of its recipients with a verified address.
 func (m *model) observeLinks(n *nodetest.Node, s *modelState) {
+	s.folderMoves = map[string]uint32{}
 	for _, l := range m.links {
+		s.folderMoves[l.name] = nodetest.ReadLedger(m.T, n, func(tx *replication.Tx) (uint32, error) {
+			claims, _ := authz.VerifySignature(l.request.Token, n.Cluster.SigningKeys)
+			if g, err := authz.LoadGrant(tx, claims.Grant); err == nil && g.Files[0].Mode == authz.Folder {
+				return g.Files[0].Moves, nil
+			}
+			return 0, nil
+		})
 		m.observeLink(n, s, l.name, l.request)
 		for _, address := range l.terms.To {
 			r := l.request
@@ -312,8 +325,10 @@ func (m *model) observeUser(tx *replication.Tx, s *modelState, u *modelUser) {
 		if right == 0 && !s.mayRead[driveAccess{u.id, e.Drive}] {
 			continue
 		}
-		for _, root := range s.files[e.ID].roots {
-			s.readable[readAccess{u.name, root}] = true
+		for i, root := range s.files[e.ID].roots {
+			if cmp.Or(s.files[e.ID].onlyFor[i], u.id) == u.id {
+				s.readable[readAccess{u.name, root}] = true
+			}
 		}
 	}
 }

@@ -397,7 +397,7 @@ func (m *model) checkNoNewAccess(scenario string, got, end *modelState) {
 	}
 
 	for id := range got.drives {
-		if !end.drives[id] {
+		if !end.drives[id] && id != journal.LinkOnlyDrive {
 			m.T.Errorf("%s: the deleted drive %s is back", scenario, m.driveName(id))
 		}
 	}
@@ -458,7 +458,7 @@ func (m *model) servedUntilTrashed(r readAccess) bool {
 func (m *model) checkNothingLost(scenario string, got, end *modelState) {
 	endRoots, gotRoots := end.roots(), got.roots()
 	for root := range m.atBackup.roots() {
-		if endRoots[root] && !gotRoots[root] {
+		if _, exists := gotRoots[root]; endRoots[root] && !exists {
 			m.T.Errorf("%s: %q was in the backup and still existed, but is lost", scenario, m.texts[root])
 		}
 	}
@@ -478,6 +478,7 @@ func (m *model) checkNothingLost(scenario string, got, end *modelState) {
 			for _, u := range m.users {
 				r := readAccess{u.name, root}
 				shouldRead := got.rights[u.name+" can log in"] && end.mayRead[driveAccess{u.id, atEnd.drive}]
+				shouldRead = shouldRead && atEnd.onlyFor[slices.Index(atEnd.roots, root)] == ""
 				if shouldRead && !got.readable[r] && !m.mayBeWithheld(u.id, atEnd.drive, got, end) {
 					m.T.Errorf("%s: %s has lost access to %q in %s, now %s",
 						scenario, u.name, m.texts[root], atEnd.path, f.path)
@@ -488,11 +489,11 @@ func (m *model) checkNothingLost(scenario string, got, end *modelState) {
 }
 
 // checkLinksStillWork checks that a link serves the content that it served both at the backup and at the end. It skips
-// two kinds of link that a replay may revoke to be safe: those with a withdrawn version, and those to a whole shared
-// folder.
+// the links that a replay may revoke to be safe: those with a withdrawn version, those to a whole shared folder, and those
+// to a folder that has moved to another drive.
 func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 	for _, l := range m.links {
-		if got.drives[authz.AccountID(l.target)] {
+		if got.drives[authz.AccountID(l.target)] || end.folderMoves[l.name] > m.atBackup.folderMoves[l.name] {
 			continue
 		}
 		for r := range m.atBackup.readable {
@@ -513,7 +514,7 @@ func (m *model) checkHolds(scenario string, got, end *modelState) {
 		}
 	}
 	for id, f := range got.files {
-		if atEnd, exists := end.files[id]; exists && end.held[atEnd.drive] && !got.held[f.drive] {
+		if atEnd, exists := end.files[id]; exists && end.held[atEnd.drive] && !got.held[f.drive] && f.drive != journal.LinkOnlyDrive {
 			m.T.Errorf("%s: %s is no longer under a legal hold", scenario, f.path)
 		}
 	}

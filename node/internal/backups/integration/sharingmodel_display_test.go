@@ -158,6 +158,7 @@ type previewedAction struct {
 	change apitypes.AccessChange
 	err    error
 	before map[exposure]bool
+	moved  map[*worldEntry]*worldEntry // to another drive
 }
 
 func (s *sharingModel) preview(u *worldUser, action apitypes.AccessAction) {
@@ -184,6 +185,9 @@ func (s *sharingModel) checkPreview(p *previewedAction) {
 	}
 	check("now", p.before, after, p.change.Gained, func(x exposure) bool { return x.text != "" })
 	check("no longer", after, p.before, p.change.Lost, func(x exposure) bool {
+		if moved := p.moved[x.file]; moved != nil && after[exposure{link: x.link, visitor: x.visitor, file: moved}] {
+			return false
+		}
 		return x.file != nil && !after[exposure{link: x.link, visitor: x.visitor, text: x.file.newest()}]
 	})
 

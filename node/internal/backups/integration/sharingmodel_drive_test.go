@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/replication"
 )
 
 // sharingDriveOperations are the operations of TestSharingModel that write, move and delete.
@@ -31,6 +32,7 @@ var sharingDriveOperations = []sharingOperation{
 	{"move", 1, 7, (*sharingModel).moveInDrive},
 	{"move a shared folder", 1, 2, (*sharingModel).moveMount},
 	{"copy or move to any drive", 0, 3, (*sharingModel).transfer},
+	{"file a linked entry", 2, 8, (*sharingModel).fileLinked},
 	{"move to the trash", 1, 4, (*sharingModel).moveToTrash},
 	{"restore from the trash", 2, 5, (*sharingModel).takeFromTrash},
 	{"delete permanently", 0, 4, (*sharingModel).deletePermanently},
@@ -157,7 +159,7 @@ func (s *sharingModel) versionNumbers(e *worldEntry) (numbers []uint32) {
 }
 
 func (s *sharingModel) pickOlderVersion() (e *worldEntry, index int) {
-	e = s.pickEntry(func(e *worldEntry) bool { return e.isLive() && len(e.versions) > 1 })
+	e = s.pickEntry(func(e *worldEntry) bool { return e.isLive() && len(e.versions) > 1 && len(e.carried) == 0 })
 	index = s.random.IntN(len(e.versions) - 1)
 	s.note(e.versions[index])
 	return e, index
@@ -177,7 +179,7 @@ func (s *sharingModel) dropVersion() {
 	e, index := s.pickOlderVersion()
 	text := e.versions[index]
 	offersIt := func(f *linkedEntry) bool { return f.sentText == text && !f.withdrawn || f.heldAs == text }
-	if text == e.leftAs || slices.ContainsFunc(s.linksTo(e), offersIt) {
+	if text == e.leftAs || s.isNeeded(e, text) || slices.ContainsFunc(s.linksTo(e), offersIt) {
 		panic(errNothingToChoose)
 	}
 	u := s.pickActor(mayManage, e)
@@ -226,19 +228,66 @@ func (s *sharingModel) moveMount() {
 	e.mountedIn[u] = to
 }
 
-// transfer copies an entry. A move to another drive also puts the original into the trash, with its links and members.
-func (s *sharingModel) transfer() {
+func (s *sharingModel) isTransferable(e *worldEntry) bool {
 	const maxEntries = 4 // keeps the world small
-	e := s.pickEntry(func(e *worldEntry) bool { return s.isRemovable(e) && len(s.subtree(e)) <= maxEntries })
+	return s.isRemovable(e) && len(s.subtree(e)) <= maxEntries
+}
+
+// fileLinked moves an entry with a link to another drive.
+func (s *sharingModel) fileLinked() {
+	e := s.pickLink(func(f *linkedEntry) bool { return s.isTransferable(f.entry) }).entry
+	u := pickNoted(s, s.usersWith(mayWrite, e.drive()))
+	to := s.pickDestination(func(to *worldEntry) bool { return s.right(u, to) >= mayWrite && to.drive() != e.drive() })
+	s.copyTo(u, e, to, true)
+}
+
+func (s *sharingModel) transfer() {
+	e := s.pickEntry(s.isTransferable)
 	u := pickNoted(s, s.usersWith(mayRead, e))
 	to := s.pickDestination(func(to *worldEntry) bool { return s.right(u, to) >= mayWrite && !to.isWithin(e) })
-	r := api.CopyRequest{In: to.id, Name: s.newName("copy"), Move: to.drive() != e.drive() && !s.oneIn(3)}
+	s.copyTo(u, e, to, to.drive() != e.drive() && !s.oneIn(3))
+}
+
+// copyTo copies an entry. A move also gives its links to the copy, and puts the original into the trash, with its members.
+func (s *sharingModel) copyTo(u *worldUser, e, to *worldEntry, isMove bool) {
+	r := api.CopyRequest{In: to.id, Name: s.newName("copy"), Move: isMove}
 	s.note(r.Name, "move:", r.Move)
-	s.preview(u, apitypes.AccessAction{ID: e.id, Copy: &r})
-	_, err := s.clients[u].Copy(s.T.Context(), e.id, r)
-	if s.outcome(!r.Move || s.driveRight(u, e) >= mayWrite, err) {
-		s.addCopy(u, e, to, r.Name, map[*worldEntry]*worldEntry{})
-		e.trashed = r.Move
+	if isMove && !e.isFolder() && s.oneIn(2) {
+		if !s.apply(u, e, api.DriveStep{Move: e.id, In: to.id, Name: r.Name}) {
+			return
+		}
+	} else {
+		s.preview(u, apitypes.AccessAction{ID: e.id, Copy: &r})
+		if _, err := s.clients[u].Copy(s.T.Context(), e.id, r); !s.outcome(!isMove || s.driveRight(u, e) >= mayWrite, err) {
+			return
+		}
+	}
+
+	copies := map[*worldEntry]*worldEntry{}
+	s.addCopy(u, e, to, r.Name, copies)
+	if !isMove {
+		return
+	}
+	s.moveLinks(copies)
+	e.trashed = true
+	s.focus = copies[e]
+	s.previewed.moved = copies
+	for source, copied := range copies {
+		s.addCarried(u, source, copied)
+	}
+	for i, r := range s.kept.resumeURLs {
+		s.kept.resumeURLs[i].mayFail = r.mayFail || r.from.moved
+	}
+}
+
+// addCarried lets the node bring along the older versions that links need.
+func (s *sharingModel) addCarried(u *worldUser, source, copied *worldEntry) {
+	copied.versions = nodetest.ReadLedger(s.T, s.Node, func(tx *replication.Tx) ([]string, error) { return s.storedVersions(tx, copied), nil })
+	for _, text := range matching(copied.versions, func(text string) bool { return text != source.newest() }) {
+		copied.carried[text] = cmp.Or(source.carried[text], u)
+		if !s.isNeeded(copied, text) || text == copied.newest() {
+			s.T.Errorf("%s has got the versions %q of %q", copied, copied.versions, source.versions)
+		}
 	}
 }
 

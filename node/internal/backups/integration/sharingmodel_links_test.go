@@ -156,6 +156,9 @@ func (s *sharingModel) copyLink() {
 		return l.sender == u && !l.revoked && !f.revoked && !l.isMail && !l.isRequest && len(l.recipients) == 0
 	})
 	isCurrent := func(f *linkedEntry) bool {
+		if f.moved && (e.isFolder() || f.keptAs != "") {
+			return false
+		}
 		return s.isOpen(f) && (e.isFolder() || s.offered(f, false) == e.newest()) && s.complies(f.link) && !f.link.allowsResharing
 	}
 	hasRestricted := slices.ContainsFunc(own, func(f *linkedEntry) bool {
@@ -389,6 +392,7 @@ func (s *sharingModel) separate(moved []*linkedEntry, hasNewVersion bool) {
 	l, source := moved[0].link, moved[0].entry
 	fork := s.add(l.sender.attachments, source.name, s.storedFileID(moved[0]))
 	fork.isHeld = source.isHeld
+	fork.carried = maps.Clone(source.carried)
 	stored := nodetest.ReadLedger(s.T, s.Node, func(tx *replication.Tx) ([]string, error) { return s.storedVersions(tx, fork), nil })
 	fork.versions = stored
 	if hasNewVersion {

@@ -122,6 +122,14 @@ func (s *sharingModel) storedVersions(tx *replication.Tx, e *worldEntry) (texts 
 
 func (s *sharingModel) loadVersions(tx *replication.Tx, e *worldEntry) {
 	e.versions = s.storedVersions(tx, e)
+	clear(e.carried)
+	for v := range drive.Versions(tx, authz.FileID(e.id)) {
+		if v.OnlyFor() != "" {
+			e.carried[s.textOf(v)] = s.userByID(drivetree.CurrentAccount(tx, v.OnlyFor()))
+		} else if len(e.carried) > 0 {
+			e.carried[s.textOf(v)] = nil
+		}
+	}
 	e.leftAs = ""
 	if v, err := drive.InheritedVersion(tx, authz.FileID(e.id)); err == nil {
 		e.leftAs = s.textOf(v)
@@ -178,6 +186,9 @@ func (s *sharingModel) loadLink(tx *replication.Tx, l *worldLink) {
 		}
 		stored := g.Files[i]
 		f.entry = s.entryByID(string(stored.File))
+		if !slices.Contains(f.entry.versions, f.keptAs) || len(stored.Kept) == 0 {
+			f.keptAs = ""
+		}
 		f.heldAs = s.backup.linked[f].heldAs
 		if !f.entry.isHeld {
 			f.heldAs = ""

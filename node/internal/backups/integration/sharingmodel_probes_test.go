@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/links"
 )
@@ -136,6 +137,13 @@ func (s *sharingModel) probeAsUsers(e *worldEntry) {
 		}
 		if got != want {
 			s.T.Errorf("%s reads %q from %s, want %q", u, got, e, want)
+		}
+		if got == "" || len(e.carried) == 0 {
+			continue
+		}
+		listed := must.Value[api.FileVersions](s.T)(s.clients[u].Versions(s.T.Context(), e.id)).Versions
+		if len(listed) > len(e.versionsFor(u)) {
+			s.T.Errorf("%s sees %d versions of %s, want %q", u, len(listed), e, e.versionsFor(u))
 		}
 	}
 }

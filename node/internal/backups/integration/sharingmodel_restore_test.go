@@ -64,7 +64,7 @@ func (s *sharingModel) exposuresByFile() map[exposure]bool {
 	all := map[exposure]bool{}
 	for _, e := range s.entries {
 		for _, u := range s.usersWith(mayRead, e) {
-			for _, text := range e.versions {
+			for _, text := range e.versionsFor(u) {
 				all[exposure{user: u, file: e, text: text}] = true
 			}
 		}
@@ -115,6 +115,7 @@ func (s *sharingModel) recordExposure() {
 
 func (s *sharingModel) restore() {
 	end := s.exposures()
+	filed := matching(s.linkedEntries(), func(f *linkedEntry) bool { return f.moved && s.offered(f, true) != "" })
 	rules := restoreRules{world: &s.world, backup: s.backup.snapshot, end: s.snapshot(), errorf: s.T.Errorf}
 	rules.predict()
 	oldNode := s.Node
@@ -143,6 +144,11 @@ func (s *sharingModel) restore() {
 		x.file = nil
 		if !got[x] && !mayBeLost {
 			s.T.Errorf("from the backup until the restore, but not after it, %s", x)
+		}
+	}
+	for _, f := range filed { // allowedSettings has judged the settings
+		if !f.link.lost && (f.link.revoked || f.revoked || !f.entry.isLive()) {
+			s.T.Errorf("%s has survived a move, but not the restore", f)
 		}
 	}
 	s.backup = nil

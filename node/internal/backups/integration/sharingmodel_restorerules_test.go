@@ -152,6 +152,8 @@ func (r restoreRules) checkPlace(e *worldEntry, got entrySnapshot) {
 	final, existed := r.end.entries[e]
 	switch {
 	case !existed:
+	case before.versions == nil && len(r.linksTo(e)) > 0 && got.in.isSharedFolder() && len(got.in.members) == 0:
+		// It was edited and then moved, and is kept only for its links.
 	case got.in != final.in && !final.in.deleted:
 		r.errorf("%s has left %s", e, final.in)
 	case final.live && !got.live:
@@ -229,7 +231,7 @@ func (r restoreRules) allowedSettings(l *worldLink) []linkSettings {
 			last := r.end.entries[e]
 			replacement := last.replacementFor(f)
 			wasReplaced := replacement != r.backup.entries[e].replacementFor(f)
-			servesOlder := isBelow && !f.revoked && r.isOutdated(e)
+			servesOlder := isBelow && !f.revoked && !f.moved && r.isOutdated(e)
 			edited = true
 			outdated = outdated || servesOlder
 			mayLock = mayLock || wasReplaced || r.backup.linked[f].entry != f.entry

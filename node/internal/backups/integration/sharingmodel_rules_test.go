@@ -85,6 +85,10 @@ type worldEntry struct {
 	receivedIn *worldEntry // the folder to which an outsider uploaded it
 	isHeld     bool        // it was edited while several messages had it as their attachment
 
+	// The older contents that a move brought along for links, and who alone may read them. That is nil for a content that
+	// was also saved again.
+	carried map[string]*worldUser
+
 	// The last content that was stored with "put --replace", and the last that reached the messages.
 	replacement, mailedReplacement string
 
@@ -184,6 +188,11 @@ type linkedEntry struct {
 	withdrawn bool // sentText is no longer offered
 	revoked   bool
 	downloads int
+
+	// After a move to another drive, a link serves what it had followed, or these entries of its folder.
+	moved    bool
+	keptAs   string
+	snapshot map[*worldEntry]string
 }
 
 func (f *linkedEntry) String() string { return f.link.name + " to " + f.entry.String() }
@@ -246,7 +255,7 @@ func (w *world) mayLink(u *worldUser, e *worldEntry) bool {
 func (w *world) isExpired(l *worldLink) bool { return !l.expires.IsZero() && !l.expires.After(w.now) }
 
 // isFrozen reports whether a link serves its entry as an offboarded sender left it.
-func (f *linkedEntry) isFrozen() bool { return f.entry.drive() == f.link.sender.estate }
+func (f *linkedEntry) isFrozen() bool { return !f.moved && f.entry.drive() == f.link.sender.estate }
 
 func (w *world) isInForce(f *linkedEntry) bool {
 	l := f.link
@@ -261,7 +270,7 @@ func (w *world) isValid(f *linkedEntry) bool {
 	case !w.isInForce(f) || !f.entry.isLive():
 		return false
 	case f.entry.isFolder():
-		return w.mayLink(l.sender, f.entry) || f.isFrozen() && !l.isRequest
+		return w.mayLink(l.sender, f.entry) || (f.isFrozen() || f.moved) && !l.isRequest
 	}
 	return !f.withdrawn || w.followed(f) != ""
 }
@@ -271,6 +280,8 @@ func (w *world) isOpen(f *linkedEntry) bool { return w.isValid(f) && !f.isUsedUp
 // followed returns the content that a link to a file has followed, or "" if it is limited to the version that was sent.
 func (w *world) followed(f *linkedEntry) string {
 	switch {
+	case f.moved:
+		return f.keptAs
 	case f.pinned || !f.isFrozen() && !w.mayLink(f.link.sender, f.entry):
 		return ""
 	case f.heldAs == f.sentText:
@@ -285,7 +296,7 @@ func (w *world) followed(f *linkedEntry) string {
 
 // servesNextWrite reports whether an ordinary write would reach a link's visitors.
 func (w *world) servesNextWrite(f *linkedEntry) bool {
-	if f.isFrozen() || w.keepsVersion(f) {
+	if f.moved || f.isFrozen() || w.keepsVersion(f) {
 		return false
 	}
 	return f.entry.isFolder() || w.followed(f) != ""
@@ -304,14 +315,18 @@ func (w *world) offered(f *linkedEntry, asSent bool) string {
 
 // reaches reports whether a link shows an entry. It never reaches a shared subfolder, which is a drive of its own.
 func (w *world) reaches(f *linkedEntry, e *worldEntry) bool {
-	if !w.isOpen(f) || f.link.isRequest || !e.isLive() || !e.isWithin(f.entry) {
+	return w.isOpen(f) && f.covers(e)
+}
+
+func (f *linkedEntry) covers(e *worldEntry) bool {
+	if f.link.isRequest || !e.isLive() || !e.isWithin(f.entry) {
 		return false
 	}
 	if e.receivedIn != nil && e.isWithin(e.receivedIn) && e.receivedIn.isWithin(f.entry) {
 		return false // uploaders must not see each other's files
 	}
-	for ; f.isFrozen() && e != f.entry; e = e.parent {
-		if e.leftIn != e.parent {
+	for ; e != f.entry; e = e.parent {
+		if _, inSnapshot := f.snapshot[e]; f.moved && !inSnapshot || f.isFrozen() && e.leftIn != e.parent {
 			return false
 		}
 	}
@@ -325,12 +340,55 @@ func (w *world) served(f *linkedEntry, e *worldEntry) []string {
 	case e.isFolder() || !w.reaches(f, e):
 	case e == f.entry:
 		texts = []string{w.offered(f, false), w.offered(f, true)}
-	case f.isFrozen():
-		texts = []string{e.leftAs}
 	default:
-		texts = []string{e.newest()}
+		texts = []string{f.contentOf(e)}
 	}
 	return matching(texts, func(text string) bool { return text != "" })
+}
+
+// contentOf returns what a link to a folder serves of an entry that it covers.
+func (f *linkedEntry) contentOf(e *worldEntry) string {
+	switch {
+	case f.moved || e.isFolder():
+		return f.snapshot[e]
+	case f.isFrozen():
+		return e.leftAs
+	}
+	return e.newest()
+}
+
+// moveLinks makes the links to entries follow them to another drive. copies has the entries' new selves.
+func (w *world) moveLinks(copies map[*worldEntry]*worldEntry) {
+	for _, f := range matching(w.linkedEntries(), func(f *linkedEntry) bool { return copies[f.entry] != nil && !f.link.lost }) {
+		switch l := f.link; {
+		case !f.entry.isFolder():
+			if text := w.followed(f); text != f.sentText || f.withdrawn {
+				f.keptAs = text
+			}
+			f.pinned = true
+		case l.revoked || f.revoked || !w.mayLink(l.sender, f.entry) && !f.isFrozen() && (!f.moved || l.isRequest):
+			continue
+		default:
+			snapshot := map[*worldEntry]string{}
+			for _, e := range matching(w.entries, f.covers) {
+				snapshot[copies[e]] = f.contentOf(e)
+			}
+			f.snapshot = snapshot
+		}
+		f.moved = true
+		f.entry = copies[f.entry]
+	}
+}
+
+// isNeeded reports whether a moved link depends on a content of a file.
+func (w *world) isNeeded(e *worldEntry, text string) bool {
+	return slices.ContainsFunc(w.linkedEntries(), func(f *linkedEntry) bool {
+		return f.snapshot[e] == text || f.entry == e && f.moved && (f.sentText == text || f.keptAs == text)
+	})
+}
+
+func (e *worldEntry) versionsFor(u *worldUser) []string {
+	return matching(e.versions, func(text string) bool { return cmp.Or(e.carried[text], u) == u })
 }
 
 // acceptsUploads is true for replies even while the link's files are in the trash.
@@ -378,6 +436,9 @@ func (w *world) write(e *worldEntry, text string) {
 			}
 		}
 	}
+	if e.carried[text] != nil {
+		e.carried[text] = nil
+	}
 	e.versions = append(e.versions, text)
 }
 
@@ -423,7 +484,7 @@ func (w *world) sharedBelow(folder *worldEntry) []*worldEntry {
 func (w *world) add(parent *worldEntry, name, id string, versions ...string) *worldEntry {
 	e := &worldEntry{
 		name: name, id: id, parent: parent, versions: versions,
-		members: map[*worldUser]permission{}, mountedIn: map[*worldUser]*worldEntry{},
+		members: map[*worldUser]permission{}, mountedIn: map[*worldUser]*worldEntry{}, carried: map[string]*worldUser{},
 	}
 	w.entries = append(w.entries, e)
 	return e
@@ -479,6 +540,11 @@ func (w *world) merge(second, main *worldUser) {
 	for _, e := range w.entries {
 		e.members[main] = max(e.members[main], e.members[second])
 		delete(e.members, second)
+		for text, u := range e.carried {
+			if u == second {
+				e.carried[text] = main
+			}
+		}
 		if e != second.attachments {
 			e.parent = cmp.Or(moved[e.parent], e.parent)
 		}

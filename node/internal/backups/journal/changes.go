@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -49,6 +50,7 @@ type changes struct {
 	// These fields come from events.
 	linkEvents      map[string]Entry // revocations, restrictions and download counts, by subject
 	linkMoves       []linkMove
+	filings         map[string]filing.Record            // by subject
 	offboardings    map[string]drivetree.Offboarding    // by subject
 	merges          map[authz.AccountID]drivetree.Merge // by the merged account
 	deletedFiles    map[authz.FileID]Entry
@@ -79,6 +81,7 @@ func newChanges(restored links.RestoredRecord, since newHistory) *changes {
 		since:              since,
 		undeleted:          map[authz.FileID]bool{},
 		linkEvents:         map[string]Entry{},
+		filings:            map[string]filing.Record{},
 		offboardings:       map[string]drivetree.Offboarding{},
 		merges:             map[authz.AccountID]drivetree.Merge{},
 		deletedFiles:       map[authz.FileID]Entry{},
@@ -261,6 +264,8 @@ func (c *changes) addEvent(tx *replication.Tx, e Entry) error {
 		return c.addLinkEvent(tx, e.Downloaded.Grant, e)
 	case e.LinkMoved != nil:
 		c.linkMoves = append(c.linkMoves, *e.LinkMoved)
+	case e.LinkFiled != nil:
+		return c.addFiling(tx, e)
 	case e.Offboarded != nil:
 		o := e.Offboarded
 		c.offboardings[e.Subject()] = drivetree.Offboarding{

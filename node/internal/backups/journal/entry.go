@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
@@ -46,6 +47,7 @@ type Entry struct {
 	Full           bool                 `json:"full,omitempty"` // with Edited: the upload limit is reached
 	Downloaded     *downloadCount       `json:"downloaded,omitempty"`
 	LinkMoved      *linkMove            `json:"link_moved,omitempty"`
+	LinkFiled      *filing.Record       `json:"link_filed,omitempty"`
 	Offboarded     *offboarding         `json:"offboarded,omitempty"`
 	Merged         *accountMerge        `json:"merged,omitempty"`
 
@@ -205,6 +207,8 @@ func (e Entry) Subject() string {
 		return join("downloaded", e.Downloaded.Grant, string(e.Downloaded.File))
 	case e.LinkMoved != nil:
 		return join("link", e.LinkMoved.Grant, string(e.LinkMoved.From))
+	case e.LinkFiled != nil:
+		return join("filed", e.LinkFiled.Grant, string(e.LinkFiled.From))
 	case e.Offboarded != nil:
 		return join("offboarded", string(e.Offboarded.Account), string(e.Offboarded.Folder))
 	case e.Merged != nil:

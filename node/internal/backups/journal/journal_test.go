@@ -16,6 +16,8 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
@@ -133,6 +135,10 @@ func TestGoldenJournal(t *testing.T) {
 		{"journal-2-groups.txt", 2, []Entry{{At: directorySample()[0].At, Index: 100, Group: "sales", GroupName: "Trade", PermanentID: "Sales"}}},
 		{"journal-2-directory.txt", 2, directorySample()},
 		{"journal-2-versions.txt", 2, versionsSample()},
+		{"journal-2-filed.txt", 2, []Entry{{At: directorySample()[0].At, Index: 100, LinkFiled: &filing.Record{
+			Grant: "0001", From: "file", To: "copy", Number: 2, By: "account",
+			Content: "cc", Versions: []drive.RootDigest{"aa", "bb"}, Kept: "bb",
+		}}}},
 	} {
 		stored, err := os.ReadFile(filepath.Join("testdata", golden.name))
 		if err != nil {

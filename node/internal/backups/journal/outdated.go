@@ -94,7 +94,7 @@ func (r *replay) findOutdatedLinks(context.Context) error {
 }
 
 func followsChanges(g *authz.Grant, f authz.GrantFile) bool {
-	return !g.UploadOnly && f.RevokedAt.IsZero() && f.Mode != authz.Pinned
+	return !g.UploadOnly && f.RevokedAt.IsZero() && f.Mode != authz.Pinned && f.Moves == 0
 }
 
 // mayRelax reports whether a link serves the same content as when its edit e was journaled.
@@ -168,7 +168,7 @@ func (r *replay) lockIfReplaced(tx *replication.Tx, link string, replaced map[au
 		return err
 	}
 	for _, f := range g.Files {
-		if !replaced[f.File] || !f.RevokedAt.IsZero() {
+		if !replaced[f.File] || !f.RevokedAt.IsZero() || f.Moves > 0 {
 			continue
 		}
 		served, err := r.servedUntilTheEnd(tx, &g, f)

@@ -443,6 +443,9 @@ func (p *planner) planEntry(e drivetree.Entry) (zone, bool) {
 	}
 
 	loc := p.finalLocation(e)
+	if p.isOnlyForLinks(e) {
+		loc = p.withoutReaders(loc)
+	}
 	final := p.finalZone(loc)
 	if p.revertedFiles[e.ID] {
 		final.linkedFolders = nil

@@ -76,7 +76,8 @@ func (r *replay) keepVersions(ctx context.Context, id authz.FileID) error {
 			f, _ := grantFile(g, id)
 			serves := func(v drive.Version) bool {
 				isCurrent := v.Number == newest.Number || v.Number == newest.Mailed()
-				return isCurrent && followsChanges(&g, f) || f.Withdrawn.IsZero() && bytes.Equal(f.Root, v.Root.Bytes())
+				isSent := f.Withdrawn.IsZero() && bytes.Equal(f.Root, v.Root.Bytes())
+				return isCurrent && followsChanges(&g, f) || isSent || bytes.Equal(f.Kept, v.Root.Bytes())
 			}
 			if slices.ContainsFunc(deleted, serves) {
 				exposing = append(exposing, g.ID)

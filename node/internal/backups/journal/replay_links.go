@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -37,7 +38,11 @@ func (r *replay) moveLinks(ctx context.Context) error {
 	// A link can move more than once and the moves are unordered, so repeat until none applies.
 	progress := true
 	for progress {
-		progress = false
+		var err error
+		progress, err = r.refileLinks(ctx)
+		if err != nil {
+			return err
+		}
 		for filePair, grants := range grantsByFilePair {
 			moved, err := r.moveLinksBetween(ctx, filePair.From, filePair.To, grants)
 			if err != nil {
@@ -97,24 +102,22 @@ func grantsReferringTo(
 		if err != nil {
 			return nil, nil, err
 		}
-		linked, ok := grantFile(grant, file)
-		if !ok {
+		if _, ok := grantFile(grant, file); !ok {
 			continue
 		}
 		grants = append(grants, grant)
 
-		root, err := cid.Cast(linked.Root)
+		roots, err := filing.RootsOf(tx, &grant, file)
 		if err != nil {
 			return nil, nil, err
 		}
-		_, version, err := drive.WithRoot(tx, file, root)
-		if errors.Is(err, drive.ErrNoVersion) || errors.Is(err, drive.ErrNoFile) {
-			continue
+		for _, root := range roots {
+			_, version, err := drive.WithRoot(tx, file, root)
+			if err != nil {
+				return nil, nil, err
+			}
+			rootsByVersion[version.Number] = root
 		}
-		if err != nil {
-			return nil, nil, err
-		}
-		rootsByVersion[version.Number] = root
 	}
 	return grants, rootsByVersion, nil
 }
@@ -262,7 +265,7 @@ func (r *replay) revokeIfWithdrawnIsNewest(tx *replication.Tx, grant authz.Grant
 		return err
 	}
 	f, ok := grantFile(g, id)
-	if !ok || f.Withdrawn.IsZero() {
+	if !ok || f.Withdrawn.IsZero() || f.Moves > 0 {
 		return nil
 	}
 

@@ -51,7 +51,7 @@ func OpenLinksAfterAttack(
 
 // discardContentChanges drops the lines that would make links withhold the content in the backup.
 func (r *replay) discardContentChanges() {
-	r.linkMoves = nil
+	r.cancelLinkMoves()
 	clear(r.locations)
 	clear(r.lostVersions)
 	// Deleting the last file of a link can revoke it.

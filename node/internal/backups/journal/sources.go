@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -44,6 +45,7 @@ func sources() []source {
 		{prefix: authz.DownloadCounterPrefix(), recordLines: downloadLines},
 		{prefix: authz.UploadCounterPrefix(), recordLines: uploadCounterLines, triggerOnly: true},
 		{prefix: drive.LinkMovePrefix(), recordLines: linkMoveLines},
+		{prefix: filing.Prefix, recordLines: filingLines},
 		{prefix: drivetree.EntryPrefix(), recordLines: locationLines},
 		{prefix: drive.VersionPrefix(), recordLines: droppedVersionLines, triggerOnly: true},
 		{prefix: drive.SurvivorPrefix(), recordLines: survivorLines},

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -53,6 +54,7 @@ func (f *Folders) PreviewAccess(
 				compared:     map[authz.FileID]bool{},
 				moved:        map[authz.FileID]bool{},
 			}
+			p.after.linkBudget = math.MaxInt
 			if err := p.run(action); err != nil {
 				return err
 			}
@@ -168,7 +170,7 @@ func (p *preview) isUnlinkedMove(from, to drivetree.Entry) bool {
 }
 
 func (p *preview) copy(id authz.FileID, r apitypes.CopyRequest) (err error) {
-	job := &copyJob{CopyRequest: r, caller: p.before.caller, now: p.before.Now, copyOf: map[authz.FileID]authz.FileID{}}
+	job := p.before.folders.newCopyJob(p.before.caller, string(id), r)
 	job.sourceEntries, err = job.list(p.before.Tx, id)
 	if err != nil {
 		return err
@@ -190,6 +192,13 @@ func (p *preview) copy(id authz.FileID, r apitypes.CopyRequest) (err error) {
 		p.moved[copied.ID] = true
 		sources = append(sources, e)
 		copies = append(copies, copied)
+	}
+	linkTasks, err := job.planLinks(p.before)
+	if err == nil {
+		_, err = runWithin(p.after.Tx, linkTasks, math.MaxInt)
+	}
+	if err != nil {
+		return err
 	}
 
 	for i, copied := range copies {
@@ -341,6 +350,9 @@ func (p *preview) compare(source drivetree.Entry, result authz.FileID) error {
 	}
 	p.compared[source.Resource().ID] = true
 	p.change.Compare(before, after)
+	if source.ID != result {
+		p.change.AddFrozen(before, after)
+	}
 	return nil
 }
 
@@ -388,6 +400,9 @@ func (p *preview) describe() (result apitypes.AccessChange, err error) {
 	result.Kept = len(p.change.Kept)
 	result.Incomplete = p.incomplete
 	result.Warnings = accesstext.Warnings(result)
+	if n := len(p.change.Frozen); n > 0 {
+		result.Warnings = append(result.Warnings, accesstext.Frozen(n))
+	}
 	return result, err
 }
 

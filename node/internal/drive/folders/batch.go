@@ -108,10 +108,8 @@ func (tx *Tx) step(s apitypes.DriveStep, ids []authz.FileID) (drivetree.Entry, e
 	case e.Folder:
 		tx.placedFolders = append(tx.placedFolders, e)
 		tx.movedFolder = tx.movedFolder || s.Move != ""
-	case s.Move != "" && !e.Folder && string(e.ID) != s.Move: // moved to another drive, so the source is in the trash
-		var old drivetree.Entry
-		old, err = drivetree.FindAny(tx, authz.FileID(s.Move))
-		tx.deleted = append(tx.deleted, old)
+	case s.Move != "" && string(e.ID) != s.Move: // moved to another drive
+		return tx.replaceByCopy(authz.FileID(s.Move), e.ID, true /* isNew */)
 	}
 	return e, err
 }
@@ -273,8 +271,7 @@ func makeFolders(
 	return drivetree.MakeFolders(tx, drive, folder, strings.Join(names, "/"), ids, actor)
 }
 
-// copyFile copies a file within a drive or to another one. For a move to another drive, it then moves the source to the
-// trash.
+// copyFile copies a file within a drive or to another one.
 func copyFile(
 	tx *replication.Tx,
 	target viewEntry,
@@ -288,15 +285,15 @@ func copyFile(
 			target.Name, apitypes.ErrInvalidLocation)
 		return drivetree.Entry{}, errhint.Add(err, "use POST /api/v1/drive/{id}/copy")
 	}
+	if _, err := visibleVersion(tx, actor.Account, target.ID, cmp.Or(s.Version, target.Version)); err != nil {
+		return drivetree.Entry{}, err
+	}
 	if err := blobs.EnforceQuota(tx, destDrive); err != nil {
 		return drivetree.Entry{}, err
 	}
 
 	created, err := drive.Copy(tx, target.ID, s.Version, destDrive, id, folder, cmp.Or(s.Name, target.Name), actor)
 	drivetree.CopyProperties(tx, target.Resource(), created.Resource())
-	if err == nil && s.Move != "" {
-		_, err = drive.Trash(tx, target.Drive, target.ID, actor)
-	}
 	return created, err
 }
 

@@ -35,7 +35,7 @@ var errCopyTooLarge = errhint.Add(errkind.Invalidf("a copy is limited to 200,000
 // drive is the tree of an account or a shared folder. The request has these fields:
 //   - In is the destination folder, and Name is the name of the copy.
 //   - At, if set, selects the state of the source at a past time.
-//   - Move also moves the source to the trash.
+//   - Move also moves the links to the copy, and the source to the trash.
 //   - Replace adds a version to an existing file of the same name.
 type copyJob struct {
 	apitypes.CopyRequest
@@ -45,6 +45,23 @@ type copyJob struct {
 
 	sourceEntries []drivetree.Entry             // from one ledger snapshot, parents before children
 	copyOf        map[authz.FileID]authz.FileID // maps the id of a source folder to that of its copy
+
+	// For a move.
+	moved      map[authz.FileID]drivetree.Entry // the copy of each entry
+	keepCopy   bool                             // the copy has links, or the source is gone
+	olderNodes bool                             // as in filing.Move
+}
+
+func (f *Folders) newCopyJob(caller authtypes.Caller, id string, r apitypes.CopyRequest) *copyJob {
+	return &copyJob{
+		CopyRequest: r,
+		sourceID:    id,
+		caller:      caller,
+		now:         f.Cluster.Now(),
+		copyOf:      map[authz.FileID]authz.FileID{},
+		moved:       map[authz.FileID]drivetree.Entry{},
+		olderNodes:  f.hasOlderNodes(),
+	}
 }
 
 // Copy copies a file or folder, or moves it to another drive. Repeating an interrupted request resumes it.
@@ -77,8 +94,8 @@ func (f *Folders) CopyReplacing(
 
 	_, err = f.runCopy(ctx, job)
 	// After ErrUnavailable the outcome is unknown. The source of a move may be in the trash already, so the copy must
-	// stay.
-	if err == nil || errkind.Of(err) == errkind.Unavailable {
+	// stay, as it must once links have moved to it.
+	if err == nil || errkind.Of(err) == errkind.Unavailable || job.keepCopy {
 		return err
 	}
 	if undoErr := f.undoCopy(ctx, job, replacedID); undoErr != nil {
@@ -118,7 +135,7 @@ func (f *Folders) planCopy(
 		return nil, errkind.Invalidf("a past state or an older version can be copied, but not moved")
 	}
 
-	job := &copyJob{CopyRequest: r, sourceID: id, caller: caller, now: f.Cluster.Now(), copyOf: map[authz.FileID]authz.FileID{}}
+	job := f.newCopyJob(caller, id, r)
 	f.catchUp(ctx)
 	err := f.view(ctx, func(tx *replication.Tx) (err error) {
 		job.sourceEntries, err = job.list(tx, folderID(id))
@@ -252,6 +269,13 @@ func (c *copyJob) checkMove(tx authz.Reader, source viewEntry) error {
 
 // copy copies one entry, unless an earlier attempt already did.
 func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID) (drivetree.Entry, error) {
+	if c.Move {
+		return c.copyForMove(tx, e, newID)
+	}
+	return c.copyEntry(tx, e, newID)
+}
+
+func (c *copyJob) copyEntry(tx *replication.Tx, e drivetree.Entry, newID authz.FileID) (drivetree.Entry, error) {
 	destFolderID, name := string(c.copyOf[e.Parent]), e.Name
 	if e.ID == c.sourceEntries[0].ID {
 		destFolderID, name = c.In, cmp.Or(c.Name, e.Name)
@@ -284,7 +308,7 @@ func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID
 		return created, err
 	}
 
-	v, err := drive.VersionByNumber(tx, e.ID, e.Version)
+	v, err := visibleVersion(tx, c.caller.Account, e.ID, e.Version)
 	// Root is the hash of the content. Content that the drive already stores needs no more quota.
 	if err == nil && !drive.Stores(tx, destDrive, v.Root) {
 		err = blobs.EnforceQuota(tx, destDrive)
@@ -313,21 +337,37 @@ func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID
 	return drivetree.Find(tx, destDrive, existing.ID)
 }
 
-// deleteCopied completes a move by moving the source to the trash. If the source changed during the copy, both are
-// kept.
-func (f *Folders) deleteCopied(ctx context.Context, c *copyJob) (apitypes.BatchResult, error) {
-	top := c.sourceEntries[0]
-	err := f.view(ctx, func(tx *replication.Tx) error {
-		current, err := c.list(tx, top.ID)
-		if err == nil && !reflect.DeepEqual(current, c.sourceEntries) {
-			err = errhint.As(fmt.Errorf("%q changed while it was copied, so both the copy and the original were kept",
-				top.Name), apitypes.ErrChanged)
-		}
-		return err
-	})
-	if err != nil {
-		return apitypes.BatchResult{}, err
+// deleteCopied completes a move by moving the links to the copy, and the source to the trash. If the source changed
+// meanwhile, both are kept.
+func (f *Folders) deleteCopied(ctx context.Context, c *copyJob) (result apitypes.BatchResult, err error) {
+	if err := f.view(ctx, c.checkSourceUnchanged); err != nil {
+		return result, err
 	}
+	if err := f.moveLinks(ctx, c); err != nil {
+		return result, err
+	}
+	if c.keepCopy { // there were links, and moving them has taken time
+		if err := f.view(ctx, c.checkSourceUnchanged); err != nil {
+			return result, err
+		}
+	}
+
 	// Arrange runs a batch update. The If field makes it fail if the file has got a new version.
-	return f.Arrange(ctx, c.caller, []apitypes.DriveStep{{Delete: string(top.ID), If: apiEntry(top).CID}})
+	top := c.sourceEntries[0]
+	result, err = f.Arrange(ctx, c.caller, []apitypes.DriveStep{{Delete: string(top.ID), If: apiEntry(top).CID}})
+	if err != nil {
+		return result, err
+	}
+	c.keepCopy = true
+	return result, f.moveLinks(ctx, c) // for the files that were mailed meanwhile
+}
+
+func (c *copyJob) checkSourceUnchanged(tx *replication.Tx) error {
+	top := c.sourceEntries[0]
+	current, err := c.list(tx, top.ID)
+	if err == nil && !reflect.DeepEqual(current, c.sourceEntries) {
+		err = errhint.As(fmt.Errorf("%q changed while it was copied, so both the copy and the original were kept",
+			top.Name), apitypes.ErrChanged)
+	}
+	return err
 }

@@ -119,7 +119,7 @@ func (c *copyCheck) checkFolder(e drivetree.Entry, dest destination, existing *d
 
 // checkFile checks the copy of a file, and records the storage that it would add.
 func (c *copyCheck) checkFile(e drivetree.Entry, dest destination, existing *drivetree.Entry) error {
-	v, err := drive.VersionByNumber(c.view.tx, e.ID, e.Version)
+	v, err := visibleVersion(c.view.tx, c.caller.Account, e.ID, e.Version)
 	if err != nil {
 		return err
 	}

@@ -170,7 +170,7 @@ func (pv *pastView) withPastVersion(e drivetree.Entry) (drivetree.Entry, error) 
 		if err != nil {
 			return e, err
 		}
-		if v.Number >= e.Version {
+		if v.Number >= e.Version && v.OnlyFor() == "" {
 			e.Newest = drivetree.Newest{Version: v.Number, Size: v.Size, Root: v.Root.Bytes()}
 			e.Changed = v.Created.UTC()
 			return e, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -41,12 +42,15 @@ type Tx struct {
 	movedFolder   bool
 
 	quotaDrives []authz.AccountID // the drives that received copies; for the text of a quota error
+
+	linkBudget int           // how many more links may follow moved files in this transaction
+	linkTasks  []filing.Task // for the others
 }
 
 // begin prepares a Tx, which withLedger completes. It chooses the time and the new ID in advance, because a transaction
 // may run twice.
 func (f *Folders) begin(caller authtypes.Caller) Tx {
-	return Tx{Now: f.Cluster.Now(), folders: f, caller: caller, newID: drive.NewFileID()}
+	return Tx{Now: f.Cluster.Now(), folders: f, caller: caller, newID: drive.NewFileID(), linkBudget: filing.BatchSize}
 }
 
 // withLedger returns a copy of tx for one attempt, bound to a transaction of the ledger (the metadata database).
@@ -102,7 +106,7 @@ func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*
 
 	if err == nil {
 		tx.audit()
-		return nil
+		return records.WithHint(f.runLinkTasks(ctx, caller, tx.linkTasks))
 	}
 
 	// A quota error can name the full drive only if a single drive was charged.

@@ -44,6 +44,9 @@ func (f *Folders) Versions(
 			if err != nil {
 				return err
 			}
+			if !isVisible(tx, caller.Account, v) {
+				continue
+			}
 			author := displayName(tx, cmp.Or(v.By, owner))
 			result.Versions = append(result.Versions, apitypes.FileVersion{
 				Version:  v.Number,
@@ -60,6 +63,20 @@ func (f *Folders) Versions(
 		return nil
 	})
 	return result, err
+}
+
+// isVisible reports whether a reader of a file may see one of its versions.
+func isVisible(tx authz.Reader, reader authz.AccountID, v drive.Version) bool {
+	return v.OnlyFor() == "" || drivetree.CurrentAccount(tx, v.OnlyFor()) == reader
+}
+
+// visibleVersion loads a version whose number a user has chosen.
+func visibleVersion(tx authz.Reader, reader authz.AccountID, id authz.FileID, number uint32) (drive.Version, error) {
+	v, err := drive.VersionByNumber(tx, id, number)
+	if err == nil && !isVisible(tx, reader, v) {
+		return drive.Version{}, errkind.Errorf(drive.ErrNoVersion, "the file has no version %d", number)
+	}
+	return v, err
 }
 
 // checkReadable checks that the caller may read a file, which may be in the trash, and returns the file's drive.
@@ -91,7 +108,7 @@ func (f *Folders) Version(
 		if number == 0 { // fails for a file in the trash
 			_, v, err = drive.Newest(tx, authz.FileID(file))
 		} else {
-			v, err = drive.VersionByNumber(tx, authz.FileID(file), number)
+			v, err = visibleVersion(tx, caller.Account, authz.FileID(file), number)
 		}
 		if err != nil {
 			return err
@@ -168,6 +185,9 @@ func (f *Folders) Restore(
 		if c != nil && !c.Allows(apiEntry(e.Entry).CID) {
 			return changedError(e.Entry)
 		}
+		if _, err := visibleVersion(tx, caller.Account, id, number); err != nil {
+			return err
+		}
 		if err := drive.RestoreVersion(tx, e.Drive, id, number, actorOf(tx, caller, now)); err != nil {
 			return err
 		}
@@ -204,6 +224,9 @@ func (f *Folders) NameVersion(ctx context.Context, caller authtypes.Caller, file
 		if err := e.require(drivetree.Write); err != nil {
 			return err
 		}
+		if _, err := visibleVersion(tx, caller.Account, e.ID, number); err != nil {
+			return err
+		}
 		return drive.NameVersion(tx, authz.FileID(file), number, name)
 	})
 	return records.WithHint(err)
@@ -228,7 +251,7 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		if err := e.require(drivetree.Manage); err != nil {
 			return err
 		}
-		v, err := drive.VersionByNumber(tx, id, number)
+		v, err := visibleVersion(tx, caller.Account, id, number)
 		if err != nil {
 			return err
 		}
@@ -273,8 +296,11 @@ func checkNotLinked(tx authz.Reader, id authz.FileID, root cid.Cid, now time.Tim
 			return err
 		}
 		for _, file := range g.Files {
-			sameVersion := file.File == id && string(file.Root) == string(root.Bytes())
-			if sameVersion && !g.Archived && file.RevokedAt.IsZero() && file.Withdrawn.IsZero() && g.Ended(now).IsZero() {
+			switch {
+			case file.File != id || g.Archived || !file.RevokedAt.IsZero() || !g.Ended(now).IsZero():
+			case string(file.Kept) == root.KeyString():
+				return errhint.Add(errVersionLinked, `revoke it first with "valise revoke LINK"`)
+			case string(file.Root) == root.KeyString() && file.Withdrawn.IsZero():
 				return errhint.Add(errVersionLinked, `withdraw it first with "valise revoke --as-sent LINK"`)
 			}
 		}

@@ -253,8 +253,7 @@ func (t *transfer) replaceFile(tx *folders.Tx, source, dest resource) error {
 	if !t.move {
 		return nil
 	}
-	_, err := tx.Step(apitypes.DriveStep{Delete: source.ID})
-	return err
+	return tx.MoveOver(source.Item, dest.Item)
 }
 
 // place moves or copies the source to the destination, which must be free.

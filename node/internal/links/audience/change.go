@@ -14,6 +14,7 @@ type Change struct {
 	Gained, Lost Set
 	Omissions    []Omission             // new ones
 	Kept         map[authz.GrantID]bool // mailed links that do not serve a new version
+	Frozen       map[authz.GrantID]bool // links that stop following changes
 
 	compared map[[2]*Audience]bool
 }
@@ -28,7 +29,11 @@ func newSet() Set { return Set{Members: map[string]Member{}, Links: map[authz.Gr
 
 // NewChange returns an empty Change.
 func NewChange() *Change {
-	return &Change{Gained: newSet(), Lost: newSet(), Kept: map[authz.GrantID]bool{}, compared: map[[2]*Audience]bool{}}
+	return &Change{
+		Gained: newSet(), Lost: newSet(),
+		Kept: map[authz.GrantID]bool{}, Frozen: map[authz.GrantID]bool{},
+		compared: map[[2]*Audience]bool{},
+	}
 }
 
 // Compare adds the difference for one entry.
@@ -84,6 +89,17 @@ func (c *Change) AddKept(a *Audience) {
 	}
 }
 
+// AddFrozen notes the links that follow changes before a move, and keep their content after it.
+func (c *Change) AddFrozen(before, after *Audience) {
+	stopped := newSet()
+	stopped.addUnpinned(before, after)
+	for _, l := range after.Links() {
+		if stopped.Links[l.Grant.ID] != nil {
+			c.Frozen[l.Grant.ID] = true
+		}
+	}
+}
+
 // addUnpinned adds the links that serve the newest version in a, but do not follow changes in other.
 func (s Set) addUnpinned(a, other *Audience) {
 	follows := map[authz.GrantID]bool{}
@@ -114,7 +130,7 @@ func (s Set) addDifference(a, other *Audience) {
 		ids[l.Grant.ID] = true
 	}
 	for _, l := range a.Links() {
-		if !ids[l.Grant.ID] {
+		if !ids[l.Grant.ID] && !l.Grant.Archived { // the link in a slimmed message opens only for its owner
 			s.Links[l.Grant.ID] = l
 		}
 	}

@@ -19,9 +19,10 @@ import (
 // A link serves newer versions only while its sender has access to the drive. If an offboarded user's links were kept,
 // they are frozen: they serve the files as the user left them, without the colleague's later work.
 type Access struct {
-	right  drivetree.Right // 0: only the versions that were sent
-	frozen bool            // the sender was offboarded, so the link does not follow changes
-	folder authz.FileID    // the linked folder, if any
+	right    drivetree.Right // 0: only the versions that were sent
+	frozen   bool            // the sender was offboarded, so the link does not follow changes
+	folder   authz.FileID    // the linked folder, if any
+	snapshot string          // set if that folder has moved to another drive
 }
 
 // accessOf returns the access that a grant has to a drive.
@@ -63,6 +64,9 @@ func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 	if receiver, err := a.OmitsReceived(tx, e); err != nil || receiver != "" {
 		return e, cmp.Or(err, drivetree.ErrNotFound)
 	}
+	if a.snapshot != "" {
+		return a.inSnapshot(tx, e)
+	}
 	if !a.frozen {
 		return e, nil
 	}
@@ -81,6 +85,11 @@ func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 
 	// The inherited version is the one that was newest at the offboarding.
 	v, err := drive.InheritedVersion(tx, e.ID)
+	return withVersion(e, v, err)
+}
+
+// withVersion returns e with the version that a lookup has returned, or drivetree.ErrNotFound if that was deleted.
+func withVersion(e drivetree.Entry, v drive.Version, err error) (drivetree.Entry, error) {
 	if errors.Is(err, drive.ErrNoVersion) {
 		return e, drivetree.ErrNotFound
 	}
@@ -113,7 +122,7 @@ func (a Access) newestOf(tx authz.Reader, id authz.FileID, newest drive.Version)
 // unless KeepsVersion applies.
 func (f File) ServesChanges(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (bool, error) {
 	a, err := accessOf(tx, g, driveID)
-	return !a.frozen && (f.Follows || f.EditsWithheld || f.Folder.Folder), err
+	return !a.frozen && !f.Frozen && (f.Follows || f.EditsWithheld || f.Folder.Folder), err
 }
 
 // LiveFolder finds a folder that is not in the trash, in any drive. A shared folder is named by its drive.

@@ -97,7 +97,8 @@ type File struct {
 	// For a file. Sent has number 0 if it was withdrawn or deleted. The link serves Newest only if Follows is set.
 	Sent, Newest drive.Version
 	Follows      bool
-	// Frozen means that the sender was offboarded, so Newest is their last version.
+	// Frozen means that the link serves no further changes, because its sender was offboarded, or the file or folder has
+	// moved to another drive. Newest is the last version before that.
 	Frozen bool
 	// EditsWithheld means that the file has versions after Newest, which may be meant for another message.
 	EditsWithheld bool
@@ -140,6 +141,11 @@ func (f *File) loadFolder(tx authz.Reader, g *authz.Grant) (err error) {
 	if err != nil {
 		return err
 	}
+	if snapshot := string(f.granted.Kept); snapshot != "" { // like a sent version, it needs no right to the drive
+		f.Access = Access{folder: f.ID, snapshot: snapshot}
+		f.Frozen = true
+		return nil
+	}
 	f.Access, err = accessOf(tx, g, f.Folder.Drive)
 	f.Access.folder = f.ID
 	if f.Access.right < drivetree.Manage {
@@ -170,6 +176,9 @@ func (f *File) loadVersions(tx authz.Reader, g *authz.Grant, granted authz.Grant
 		return fmt.Errorf("grant %s: %w", g.ID, err)
 	}
 	if err := f.withholdEdits(tx, g, sentRoot); err != nil {
+		return err
+	}
+	if err := f.loadKeptVersion(tx); err != nil {
 		return err
 	}
 	switch {

@@ -43,7 +43,7 @@ func (f *File) withholdEdits(tx authz.Reader, g *authz.Grant, sentRoot cid.Cid) 
 // KeepsVersion reports whether the link would serve changes to f if other messages did not have the file too.
 // inSeveralMessages is mailedfiles.InSeveralMessages for f, whose result the caller can reuse for other links.
 func (f File) KeepsVersion(tx authz.Reader, g *authz.Grant, inSeveralMessages func() (bool, error)) (bool, error) {
-	if f.EditsWithheld || !f.Follows {
+	if f.EditsWithheld || !f.Follows || f.granted.Moves > 0 {
 		return f.EditsWithheld, nil
 	}
 	if mayKeep, err := mailedfiles.MayKeepVersion(tx, g, f.granted, f.drive); err != nil || !mayKeep {

@@ -168,6 +168,8 @@ type record struct {
 	ReceivedIn   string `cbor:"15,keyasint,omitempty"`
 	FormerName   string `cbor:"16,keyasint,omitempty"` // of a received file, before its last rename
 	HasReceived  bool   `cbor:"17,keyasint,omitempty"` // a file's ReceivedIn has named this folder
+	// Snapshots is described in snapshots.go.
+	Snapshots map[string][]byte `cbor:"18,keyasint,omitempty"`
 	Attributes
 
 	Parent string     `cbor:"20,keyasint,omitempty"` // this and the following fields are used only in a Change

@@ -27,9 +27,13 @@ export async function newFolder(parent: Entry) {
  * intoShared means that the action copies files into a shared folder. Undo leaves those copies in the folder's trash,
  * because other members may have edited them, and tells the user so.
  */
-async function withUndo(action: (undoSteps: Step[], consequences: string[]) => Promise<string>, intoShared = false) {
+async function withUndo(
+  action: (undoSteps: Step[], consequences: string[]) => Promise<string>,
+  intoShared = false,
+  undo: (steps: Step[]) => Promise<unknown> = batchUpdate,
+) {
   const undoSteps: Step[] = []
-  const revert = () => batchUpdate(undoSteps).then(() => intoShared && t('drive.trash.shared_note'))
+  const revert = () => undo(undoSteps).then(() => intoShared && t('drive.trash.shared_note'))
   try {
     const consequences: string[] = []
     const message = await action(undoSteps, consequences)
@@ -144,13 +148,24 @@ export async function uniqueNamer(folder: { id: string }) {
   }
 }
 
-async function copyEach(copies: { id: string; copy: CopyRequest }[], undoSteps: Step[]) {
+/** For a move, it adds the ID of each copy to moved, under the ID of its original. */
+async function copyEach(copies: { id: string; copy: CopyRequest }[], undoSteps: Step[], moved?: Map<string, string>) {
   for (const [i, { id, copy: body }] of copies.entries()) {
     notifySticky(t('drive.copy.progress', { number: i + 1, count: copies.length }))
     const result = await request<BatchResult>('POST', `drive/${id}/copy`, body)
     const created = result.entries[0]!
-    undoSteps.push({ delete: created.id, if: created.cid })
-    if (body.move) undoSteps.push({ undelete: id })
+    undoSteps.push(body.move ? { undelete: id } : { delete: created.id, if: created.cid })
+    moved?.set(id, created.id)
+  }
+}
+
+/** Applies the steps, which restore the originals. Moving each copy onto its original then returns the links to that. */
+async function undoMove(steps: Step[], moved: Map<string, string>) {
+  const restored: Entry[] = []
+  await batchUpdate(steps, result => restored.push(...result.entries))
+  for (const original of restored) {
+    const id = moved.get(original.id)
+    if (id) await request('POST', `drive/${id}/copy`, { in: original.parent, name: original.name, move: true })
   }
 }
 
@@ -189,14 +204,15 @@ export async function move(all: Entry[], destination: Entry) {
     return
   }
   const intoShared = entersSharedFolder(entries, destination)
+  const copyIds = new Map<string, string>()
   await withUndo(async undoSteps => {
     await batchUpdate(steps, result => {
       const moved = sameDrive.slice(undoSteps.length, undoSteps.length + result.entries.length)
       undoSteps.push(...moved.map(e => ({ move: e.id, in: e.parent, name: e.name })))
     })
-    await copyEach(copies, undoSteps)
+    await copyEach(copies, undoSteps, copyIds)
     return t('drive.move.done', { name: describeEntries(entries), folder: displayName(destination) })
-  }, intoShared)
+  }, intoShared, undoSteps => undoMove(undoSteps, copyIds))
 }
 
 /** The entries that were cut or copied. `at` is set if they were copied from the folder's history. */

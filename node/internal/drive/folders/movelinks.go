@@ -1,0 +1,135 @@
+package folders
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/filing"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A move to another drive, or onto an existing file, copies its source. This file moves the links to the copy before the
+// source goes to the trash. An interruption leaves both in place, and each link works through one of them.
+
+func (f *Folders) hasOlderNodes() bool { return len(f.Cluster.MembersBefore04()) > 0 }
+
+// MoveOver completes the move of a file whose content CopyOver has added to another.
+func (tx *Tx) MoveOver(from, to Item) error {
+	if err := checkStep(tx.view, apitypes.DriveStep{Delete: from.ID}, from.entry); err != nil {
+		return err
+	}
+	_, err := tx.replaceByCopy(from.Resource.ID, to.Resource.ID, false /* isNew */)
+	return err
+}
+
+// replaceByCopy moves a file's links to its copy, and the file to the trash. If there are too many links for this
+// transaction, Update does the rest after the commit. It returns the copy.
+func (tx *Tx) replaceByCopy(sourceID, copyID authz.FileID, isNew bool) (drivetree.Entry, error) {
+	source, err := drivetree.FindAny(tx, sourceID)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	m := filing.Move{From: sourceID, By: actorOf(tx, tx.caller, tx.Now), OlderNodes: tx.folders.hasOlderNodes()}
+	m.To, err = drivetree.FindAny(tx, copyID)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	if err := m.CarryVersions(tx.Tx, isNew); err != nil {
+		return drivetree.Entry{}, err
+	}
+
+	task := moveLinksAndTrash(m, source)
+	done, err := task(tx.Tx, &tx.linkBudget)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	if !done {
+		tx.linkTasks = append(tx.linkTasks, task)
+	}
+	tx.deleted = append(tx.deleted, source)
+	return drivetree.FindAny(tx, copyID)
+}
+
+func moveLinksAndTrash(m filing.Move, source drivetree.Entry) filing.Task {
+	return func(tx *replication.Tx, budget *int) (bool, error) {
+		current, err := drivetree.Find(tx, source.Drive, source.ID)
+		if err != nil {
+			return false, err
+		}
+		if current.Version != source.Version {
+			return false, changedError(current)
+		}
+		done, err := m.FileLinks(tx, budget)
+		if err == nil && done {
+			_, err = drive.Trash(tx, source.Drive, source.ID, m.By)
+		}
+		return done, err
+	}
+}
+
+// runLinkTasks completes tasks in their order, in as many transactions as they need.
+func (f *Folders) runLinkTasks(ctx context.Context, caller authtypes.Caller, tasks []filing.Task) error {
+	for len(tasks) > 0 {
+		var remaining []filing.Task
+		err := f.update(ctx, caller, func(tx *replication.Tx) (err error) {
+			remaining, err = runWithin(tx, tasks, filing.BatchSize)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		tasks = remaining
+	}
+	return nil
+}
+
+func runWithin(tx *replication.Tx, tasks []filing.Task, budget int) (remaining []filing.Task, err error) {
+	for ; len(tasks) > 0 && budget > 0; tasks = tasks[1:] {
+		if done, err := tasks[0](tx, &budget); err != nil || !done {
+			return tasks, err
+		}
+	}
+	return tasks, nil
+}
+
+// planLinks returns the tasks that move the links of all entries that have been copied.
+func (c *copyJob) planLinks(tx authz.Reader) ([]filing.Task, error) {
+	actor := actorOf(tx, c.caller, c.now)
+	return filing.PlanTree(tx, c.sourceEntries, func(id authz.FileID) (filing.Move, bool) {
+		copied, ok := c.moved[id]
+		return filing.Move{From: id, To: copied, By: actor, OlderNodes: c.olderNodes}, ok
+	})
+}
+
+// moveLinks moves the links of a job's source to the copy.
+func (f *Folders) moveLinks(ctx context.Context, c *copyJob) error {
+	var tasks []filing.Task
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		tasks, err = c.planLinks(tx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	c.keepCopy = c.keepCopy || len(tasks) > 0
+	return f.runLinkTasks(ctx, c.caller, tasks)
+}
+
+// copyForMove is copyEntry for a move. A file also gets the versions that its links need, so that a full quota stops the
+// move before any link depends on the copy.
+func (c *copyJob) copyForMove(tx *replication.Tx, e drivetree.Entry, newID authz.FileID) (drivetree.Entry, error) {
+	copied, err := c.copyEntry(tx, e, newID)
+	c.moved[e.ID] = copied
+	if err != nil || e.Version <= 1 {
+		return copied, err
+	}
+	m := filing.Move{From: e.ID, To: copied, By: actorOf(tx, c.caller, c.now), OlderNodes: c.olderNodes}
+	if err := m.CarryVersions(tx, copied.ID == newID && copied.Version == 1); err != nil {
+		return copied, err
+	}
+	return drivetree.FindAny(tx, copied.ID)
+}

@@ -1,0 +1,54 @@
+package linkstate
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+)
+
+// This file decides what a link serves after package filing has moved it to another drive.
+
+// loadKeptVersion selects the version that the link had followed until the move, unless that has been deleted.
+func (f *File) loadKeptVersion(tx authz.Reader) error {
+	if len(f.granted.Kept) == 0 {
+		return nil
+	}
+	kept, err := versionWithRoot(tx, f.ID, f.granted.Kept)
+	if errors.Is(err, drive.ErrNoVersion) {
+		return nil
+	}
+	f.Newest = kept
+	f.Follows = true
+	f.Frozen = true
+	return err
+}
+
+// inSnapshot returns an entry as it was when its folder was moved, or drivetree.ErrNotFound.
+func (a Access) inSnapshot(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
+	snapshots, err := drivetree.Snapshots(tx, e.ID)
+	root, included := snapshots[a.snapshot]
+	switch {
+	case err != nil:
+		return e, err
+	case !included:
+		return e, drivetree.ErrNotFound
+	case e.Folder:
+		return e, nil
+	}
+	v, err := versionWithRoot(tx, e.ID, root)
+	return withVersion(e, v, err)
+}
+
+func versionWithRoot(tx authz.Reader, id authz.FileID, binaryRoot []byte) (drive.Version, error) {
+	root, err := cid.Cast(binaryRoot)
+	if err != nil {
+		return drive.Version{}, fmt.Errorf("file %s: %w", id, err)
+	}
+	_, v, err := drive.WithRoot(tx, id, root)
+	return v, err
+}
