@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
 )
 
 // version1Sample has the kinds of line that format version 1 defines: a revoked link, one revoked file of a link, and a
@@ -147,7 +148,7 @@ func TestGoldenJournal(t *testing.T) {
 		if diff := cmp.Diff(string(stored), string(encodeJournal(golden.version, golden.entries))); diff != "" {
 			t.Errorf("%s is encoded differently (-stored +now):\n%s", golden.name, diff)
 		}
-		if diff := cmp.Diff(golden.entries, readAll(t, stored)); diff != "" {
+		if diff := cmp.Diff(golden.entries, readAll(t, stored), cmp.AllowUnexported(replication.Unknown{})); diff != "" {
 			t.Errorf("%s is decoded differently (-want +got):\n%s", golden.name, diff)
 		}
 	}
