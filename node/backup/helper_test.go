@@ -136,7 +136,8 @@ func (src *fakeSource) Blocks(_ context.Context, _ cid.Cid, want []cid.Cid) iter
 				return
 			}
 			src.blocksServed++
-			if !yield(must(blocks.NewBlockWithCid(data, id)), nil) {
+			// With the race detector, the in-memory file system scrambles each buffer that it has written.
+			if !yield(must(blocks.NewBlockWithCid(bytes.Clone(data), id)), nil) {
 				return
 			}
 		}
