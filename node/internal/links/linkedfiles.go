@@ -1,6 +1,7 @@
 package links
 
 import (
+	"bytes"
 	"context"
 	"errors"
 
@@ -59,8 +60,11 @@ func (l *Links) addLinkedFiles(tx *replication.Tx, linked *LinkedFiles, g *authz
 		if f.Mode == authz.Following && (f.Newest || f.Chosen && !sent.OfMessage() || !f.Withdrawn.IsZero()) {
 			root = nil // the link may be much older than the message
 		}
+		if len(f.Kept) > 0 && f.Mode != authz.Folder { // it has served this version since its file was moved
+			root = f.Kept
+		}
 		file, err := l.attachment(tx, g.Account, f.File, root)
-		ended := !g.Ended(l.Cluster.Now()).IsZero() || !f.RevokedAt.IsZero() || root != nil && !f.Withdrawn.IsZero()
+		ended := !g.Ended(l.Cluster.Now()).IsZero() || !f.RevokedAt.IsZero() || bytes.Equal(root, f.Root) && !f.Withdrawn.IsZero()
 		omit := func(reason string) { linked.Omitted = append(linked.Omitted, OmittedFile{f.Name, reason}) }
 		switch {
 		case isQuoted:

@@ -73,6 +73,7 @@ func TestRetainedMailOutlastsItsSenderAndItsFiles(t *testing.T) {
 			switch reason {
 			case "originals":
 				periods.Originals = 12 * month
+				periods.Deleted = month
 			case "deleted":
 				periods.Originals = 0
 				periods.Deleted = 12 * month
@@ -119,6 +120,20 @@ func TestRetainedMailOutlastsItsSenderAndItsFiles(t *testing.T) {
 			nodetest.DeleteAccountOf(t, ann)
 		})
 	}
+}
+
+func TestPeriodForOriginalsAloneAllowsDeletingAFile(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	c := connectCompany(t, n)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	c.deliver(annAddress, writtenMail(annAddress, "1@example.org", margins))
+	must.Value[api.RetentionStatus](t)(n.Admin().Keep(t.Context(), api.RetentionRequest{Originals: 365 * 24 * time.Hour}))
+
+	if _, err := n.Admin().DeleteAccount(t.Context(), api.DeleteAccountRequest{Account: string(ann.ID)}); !errors.Is(err, drive.ErrHeld) {
+		t.Errorf("deleting the sender: got %v, want it blocked", err)
+	}
+	ann.DeleteAndPurge(c.linksOfAnn()[0].Files[0].File)
 }
 
 func TestRestoreFallsBackOnTheMessageID(t *testing.T) {

@@ -25,11 +25,12 @@ import (
 //
 // The Check methods return an error that wraps drive.ErrHeld if a retained message forbids a deletion.
 type Mail struct {
-	tx     *replication.Tx
-	now    time.Time
-	period time.Duration
-	holds  []drive.Hold
-	err    error // from loading period and holds
+	tx           *replication.Tx
+	now          time.Time
+	period       time.Duration
+	keepsDeleted bool // a period for deleted files is set
+	holds        []drive.Hold
+	err          error // from loading period and holds
 }
 
 // MailAt needs a read-only transaction, because a file can have more links than a write transaction may read.
@@ -37,7 +38,16 @@ func MailAt(tx *replication.Tx, now time.Time) Mail {
 	periods, policyErr := loadPolicy(tx)
 	holds, holdsErr := drive.Holds(tx)
 	period := cmp.Or(periods.Originals, periods.deletedFiles)
-	return Mail{tx: tx, now: now, period: period, holds: holds, err: errors.Join(policyErr, holdsErr)}
+	return Mail{tx: tx, now: now, period: period, keepsDeleted: periods.deletedFiles > 0, holds: holds, err: errors.Join(policyErr, holdsErr)}
+}
+
+// OnRequest returns the rules for a file or version that somebody has chosen to delete. Only a legal hold or a period for
+// deleted files takes that choice away; an organisation may have set the period for originals in order to keep less.
+func (m Mail) OnRequest() Mail {
+	if !m.keepsDeleted {
+		m.period = 0
+	}
+	return m
 }
 
 func (m Mail) retainsNothing() bool { return m.period == 0 && len(m.holds) == 0 }

@@ -18,7 +18,7 @@ func (f *Folders) withoutRetained(
 ) (deletable []authz.FileID, refusal error) {
 	f.catchUp(ctx)
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		mail := retention.MailAt(tx, f.Cluster.Now())
+		mail := retention.MailAt(tx, f.Cluster.Now()).OnRequest()
 		for _, id := range files {
 			err := mail.CheckFile(id)
 			if err != nil && !isOutsideDrive(tx, id, owner) {

@@ -266,7 +266,7 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		if err := checkVersionNotOnlyCopy(tx, id, root); err != nil {
 			return err
 		}
-		if err := retention.MailAt(tx, now).CheckVersion(id, root); err != nil {
+		if err := retention.MailAt(tx, now).OnRequest().CheckVersion(id, root); err != nil {
 			return err
 		}
 		return checkNotLinked(tx, id, root, now)
