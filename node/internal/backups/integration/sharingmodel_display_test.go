@@ -42,7 +42,7 @@ func (s *sharingModel) checkSentList(u *worldUser) {
 		states[status.Link] = status.State
 	}
 	for _, l := range s.sent {
-		if l.sender == u {
+		if l.sender == u && !l.isSlimmed {
 			s.checkState("the list of links", l, states[l.id])
 		}
 	}
@@ -52,6 +52,11 @@ func (s *sharingModel) checkState(where string, l *worldLink, state string) {
 	if works := slices.ContainsFunc(l.files, s.isOpen); works != (state == "open") {
 		s.T.Errorf("%s calls %s %q, but it works: %t", where, l, state, works)
 	}
+}
+
+// isShownFor omits the link in a slimmed message while only the file's owner can use it.
+func (s *sharingModel) isShownFor(f *linkedEntry, e *worldEntry) bool {
+	return s.reaches(f, e) && (!f.link.isSlimmed || e.drive().owner != f.link.sender)
 }
 
 func (s *sharingModel) isRequestFor(f *linkedEntry, e *worldEntry) bool {
@@ -85,7 +90,7 @@ func (s *sharingModel) checkShownLinks(u *worldUser, e *worldEntry, shown []apit
 	}
 	for _, f := range s.linkedEntries() {
 		l := f.link
-		if !s.reaches(f, e) && !s.isRequestFor(f, e) {
+		if !s.isShownFor(f, e) && !s.isRequestFor(f, e) {
 			continue
 		}
 		want = append(want, fmt.Sprintf(format, s.linkName(l.id), l.isRequest, l.sender == u, l.password != "", len(l.recipients) > 0, l.limit))
@@ -142,7 +147,7 @@ func (s *sharingModel) checkMarks(u *worldUser, folder *worldEntry) {
 		}
 		want := apitypes.Outsiders{Omitted: listed.Outsiders.Omitted}
 		for _, f := range s.linkedEntries() {
-			want.Read = want.Read || s.reaches(f, e)
+			want.Read = want.Read || s.isShownFor(f, e)
 			want.Upload = want.Upload || s.isRequestFor(f, e)
 		}
 		if listed.Outsiders != want {
@@ -174,7 +179,7 @@ func (s *sharingModel) checkPreview(p *previewedAction) {
 	after := s.exposures()
 	check := func(when string, from, to map[exposure]bool, announced apitypes.Audience, isAffected func(exposure) bool) {
 		for x := range to {
-			if x.link == nil || !isAffected(x) || from[x] {
+			if x.link == nil || x.link.isSlimmed || !isAffected(x) || from[x] {
 				continue
 			}
 			isNamed := slices.ContainsFunc(announced.Links, func(l apitypes.AccessLink) bool { return l.Link == x.link.id })

@@ -41,6 +41,7 @@ var sharingLinkOperations = []sharingOperation{
 	{"relax a link", 0, 5, (*sharingModel).relax},
 	{"restrict a link", 2, 4, (*sharingModel).restrict},
 	{"withdraw the sent version", 0, 4, (*sharingModel).withdraw},
+	{"withdraw a file or its version from one message", 0, 4, (*sharingModel).withdrawFromMessage},
 	{"revoke a link", 0, 1, (*sharingModel).revokeOne},
 	{"revoke a recipient", 0, 2, (*sharingModel).removeRecipient},
 	{"revoke a file's links", 0, 1, (*sharingModel).revokeFile},
@@ -281,6 +282,8 @@ func (s *sharingModel) submit(u *worldUser, name, text string) {
 	terms, _ := s.underPolicy(u, api.Terms{}, to) // verification also replaces a required password
 	l := s.trackAttachment(u, terms, s.urlsInMail(subject), name, text)
 	l.expiryInURL = l.expires
+	l.hasOriginal = true
+	l.addressee = to
 }
 
 // receiveAttachment makes the calls of a filter for incoming mail. Often a customer returns an attachment unchanged.
@@ -535,12 +538,28 @@ func hasChanged(f *linkedEntry) bool {
 	return f.entry.isLiveFile() && !f.pinned && f.entry.newest() != f.sentText
 }
 
+func (s *sharingModel) hasOtherVersion(f *linkedEntry) bool {
+	return f.entry.isLiveFile() && !f.revoked && s.followed(f) != "" && s.followed(f) != f.sentText
+}
+
+func (s *sharingModel) withdrawFromMessage() {
+	f := s.pickLink(func(f *linkedEntry) bool { return f.link.isMail && f.link.sender.isActive() })
+	request := "DELETE links/" + f.link.id + "?file=" + f.entry.id
+	if s.hasOtherVersion(f) && !f.withdrawn {
+		request += "&as_sent=1"
+		f.withdrawn = true
+	} else {
+		f.revoked = true
+	}
+	must.OK(s.T, s.call(f.link.sender, request, nil, nil))
+}
+
 func (s *sharingModel) withdraw() {
 	l := s.pickLink(func(f *linkedEntry) bool {
-		return hasChanged(f) && !f.withdrawn && s.isValid(f) && s.followed(f) == f.entry.newest()
+		return !f.withdrawn && s.isValid(f) && s.hasOtherVersion(f)
 	}).link
 	must.OK(s.T, s.revoke(api.RevokeRequest{Link: l.id, AsSent: true}))
-	for _, f := range matching(l.files, hasChanged) {
+	for _, f := range matching(l.files, s.hasOtherVersion) {
 		for _, other := range s.linksTo(f.entry) {
 			other.withdrawn = other.withdrawn || sameAudience(f, other) && other.sentText == f.sentText
 		}

@@ -76,6 +76,7 @@ func (s *sharingModel) checkRealAccess() {
 }
 
 func (s *sharingModel) probeLink(l *worldLink) {
+	s.probeMessage(l)
 	for _, v := range s.probingVisitors(l) {
 		if l.uploadLimit > 0 || v == l.intendedVisitor() {
 			s.probeUpload(l, v)
@@ -85,6 +86,39 @@ func (s *sharingModel) probeLink(l *worldLink) {
 				s.probeFolder(f, v)
 			} else {
 				s.probeFile(f, v)
+			}
+		}
+	}
+}
+
+// probeMessage tries the routes that concern all files of a link.
+func (s *sharingModel) probeMessage(l *worldLink) {
+	v, list := l.intendedVisitor(), "/m/"+tokenOf(l)
+	response, _ := s.visit(v, s.newRequest(http.MethodGet, s.urlOf(list), ""))
+	if got, want := response.StatusCode == http.StatusOK, l.admits(v) && s.servesAnything(l); got != want {
+		s.T.Errorf("the list of %s has status %d, but must be served: %t", l, response.StatusCode, want)
+	}
+	if len(l.files) > 1 && l.limit == 0 {
+		var want []string
+		for _, f := range l.files {
+			if f.entry.isFolder() {
+				want = append(want, s.servedTo(v, f)...)
+			} else if text := s.offered(f, false); text != "" && l.admits(v) {
+				want = append(want, text)
+			}
+		}
+		slices.Sort(want)
+		if got := slices.Sorted(maps.Values(s.fetchArchive(&linkedEntry{link: l, path: list}, v))); !slices.Equal(got, want) {
+			s.T.Errorf("the archive of %s has %q, want %q", l, got, want)
+		}
+	}
+	if !l.hasOriginal {
+		return
+	}
+	for _, v.address = range []string{l.addressee, "other@example.net"} {
+		for _, path := range []string{list, l.files[0].path} {
+			if got := s.fetch(v, path+"?v=message"); strings.Contains(got, l.files[0].sentText) != s.offersOriginal(l, v) {
+				s.T.Errorf("%s serves the original %q to %+v, but must serve it: %t", l, got, v, s.offersOriginal(l, v))
 			}
 		}
 	}

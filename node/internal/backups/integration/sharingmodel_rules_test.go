@@ -137,11 +137,14 @@ func (e *worldEntry) isWithin(folder *worldEntry) bool {
 
 // A worldLink is a link, the links of a message, or a file request.
 type worldLink struct {
-	name, id  string
-	sender    *worldUser
-	files     []*linkedEntry
-	isMail    bool
-	isRequest bool
+	name, id    string
+	sender      *worldUser
+	files       []*linkedEntry
+	isMail      bool
+	isRequest   bool
+	isSlimmed   bool // it replaces the attachments of a message in its sender's own mailbox
+	hasOriginal bool
+	addressee   string // of the original
 
 	revoked    bool
 	lost       bool     // it was not in the backup that was restored
@@ -391,12 +394,23 @@ func (e *worldEntry) versionsFor(u *worldUser) []string {
 	return matching(e.versions, func(text string) bool { return cmp.Or(e.carried[text], u) == u })
 }
 
-// acceptsUploads is true for replies even while the link's files are in the trash.
+// servesAnything reports whether a link has a list of files. Used-up downloads take nothing back.
+func (w *world) servesAnything(l *worldLink) bool {
+	return !l.isRequest && slices.ContainsFunc(l.files, w.isValid)
+}
+
+// offersOriginal reports whether a visitor can download the message with its attachments.
+func (w *world) offersOriginal(l *worldLink, v visitor) bool {
+	isTakenBack := func(f *linkedEntry) bool { return w.offered(f, true) == "" }
+	return l.hasOriginal && l.admits(v) && v.address == l.addressee && l.limit == 0 && !slices.ContainsFunc(l.files, isTakenBack)
+}
+
+// acceptsUploads is true for replies as long as the link serves a file.
 func (w *world) acceptsUploads(l *worldLink) bool {
 	if l.isRequest {
 		return l.sender.isActive() && w.isOpen(l.files[0])
 	}
-	return l.allowsReply() && !l.isFull() && l.sender.isActive() && slices.ContainsFunc(l.files, w.isInForce)
+	return l.allowsReply() && !l.isFull() && l.sender.isActive() && w.servesAnything(l)
 }
 
 func (w *world) linkedEntries() (all []*linkedEntry) {

@@ -59,6 +59,7 @@ func TestSharingModel(t *testing.T) {
 				s.step("RESTORE", (*sharingModel).restore)
 			}
 			s.playChanges(5)
+			s.step("years pass", (*sharingModel).letYearsPass)
 			played.Add(1)
 		})
 	}
@@ -225,7 +226,7 @@ func (s *sharingModel) pickEntry(match func(*worldEntry) bool) *worldEntry {
 
 func (s *sharingModel) pickLink(match func(*linkedEntry) bool) *linkedEntry {
 	usable := matching(s.linkedEntries(), func(f *linkedEntry) bool {
-		return !f.link.revoked && !f.revoked && !f.entry.deleted && match(f)
+		return !f.link.revoked && !f.link.isSlimmed && !f.revoked && !f.entry.deleted && match(f)
 	})
 	return pickNearFocus(s, usable, func(f *linkedEntry) *worldEntry { return f.entry })
 }
