@@ -38,10 +38,10 @@ but its files are kept. The period should outlast your backups; otherwise a rest
 could reactivate a revoked link whose record is gone.
 
 --originals is how long a sent message can still be restored to its original form.
-During that time, nobody can permanently delete its files, its link records or its
-sender's account, even if other periods are shorter. Afterwards, only the original
-is deleted. If it is not set, or is forever, originals do not expire, and are
-protected in this way for the period of --deleted.
+During that time, its files and link records do not expire, and its sender's
+account cannot be deleted. If --deleted is set, nobody can permanently delete its
+files either. Afterwards, only the original is deleted. If --originals is not set,
+or is forever, originals do not expire, and are protected for the period of --deleted.
 
 --versions is how long a version is kept after it has been replaced. If --deleted
 is longer, that period applies. Named versions and sent versions are always kept.
