@@ -118,6 +118,8 @@ export type AccountInvited = {
   send_error?: string
   /** If the invitation was to be emailed, one of these is set. */
   sent_to?: string
+  /** Slimmed counts the slimmed messages that a predecessor has left in the mailbox. */
+  slimmed?: number
 }
 
 /** AccountRequest adds an account with its first address. */
@@ -299,7 +301,7 @@ export type CopyRequest = {
   at?: string
   /** id of a folder; absent: the root folder */
   in?: string
-  /** move to another drive: the source goes to the trash with its versions and links */
+  /** move to another drive: the links go to the copy, and the source to the trash with its versions */
   move?: boolean
   /** absent: the source's name */
   name?: string
@@ -713,6 +715,8 @@ export type LinkFile = {
   limit?: number
   name: string
   pinned?: boolean
+  /** the link serves a newer version, and still offers the one that was sent */
+  replaced?: boolean
   revoked?: boolean
   /** downloads counted against Limit */
   taken?: number

@@ -164,9 +164,9 @@ func (r restoreRules) mayBeLost(x exposure) bool {
 	if hasMoved && x.link.files[0].entry.isFolder() || x.link.password == lostPassword {
 		return true
 	}
-	// Links with a withdrawn version, or to a whole shared folder, may be revoked. A raised limit may be reset.
+	// Links with a withdrawn version, or to a moved or a whole shared folder, may be revoked. A raised limit may be reset.
 	return slices.ContainsFunc(x.link.files, func(f *linkedEntry) bool {
-		return f.withdrawn || f.entry.isSharedFolder() || f.isUsedUp() || f.link.isFull()
+		return f.withdrawn || f.entry.isSharedFolder() || f.moved && f.entry.isFolder() || f.isUsedUp() || f.link.isFull()
 	})
 }
 
