@@ -77,6 +77,9 @@ func (v *visit) advance(ctx context.Context) error {
 
 // download moves the queued messages into b.
 func (v *visit) download(ctx context.Context, b *batch) error {
+	if v.survey && v.Mode != Unslim {
+		return v.sketchQueue(b)
+	}
 	found := make(map[uint32]fetched)
 	arrived := func(c *candidate) bool { return found[c.uid].uid != 0 }
 	err := v.fetchAll(ctx, v.queue, arrived, func(missing []uint32) error { return v.bodies(missing, b.spool, found) })
@@ -168,7 +171,7 @@ func (v *visit) finishBatch(ctx context.Context, b *batch) error {
 		case v.exclusion(c) != "":
 			v.skip(c, v.exclusion(c), "")
 		case v.survey && v.Mode != CopyOnly:
-			v.countChange(v.folder.Name, result.Files, c.size-result.Size)
+			v.countChange(v.folder.Name, result.Files, c.body.size-result.Size)
 		case v.Mode == CopyOnly:
 			v.countChange(v.folder.Name, result.Files, result.Size)
 			v.skips.add(v.folder.id, c.uid, AlreadyCopied)

@@ -88,7 +88,8 @@ type Archive interface {
 	// and has been rebuilt from the store and compared. A message is stored again after a crash, or if it has a twin;
 	// that should not duplicate its files.
 	Store(ctx context.Context, messages []Message, copyOnly bool) ([]Result, error)
-	// Forecast returns what Store would return after the messages of the earlier calls, but stores nothing.
+	// Forecast returns what Store would return after the messages of the earlier calls, but stores nothing. It gets
+	// sketches, which have the structure of the messages without their content.
 	Forecast(ctx context.Context, messages []Message, copyOnly bool) ([]Result, error)
 	// Original returns the original of m as its replacement, on an exact match only. It skips a message that Valise
 	// did not change with NotSlimmed or OtherLinks. It changes nothing, because surveys also call it.

@@ -47,7 +47,7 @@ type run struct {
 	uses map[string]int
 }
 
-// Survey reports what Run would do. It downloads the same messages, because their content decides, but changes nothing.
+// Survey reports what Run would do. It changes nothing, and downloads messages only for Unslim.
 func Survey(ctx context.Context, cfg Config) (Report, error) { return newRun(cfg, true).execute(ctx) }
 
 // Run processes a mailbox. Unless the mode is CopyOnly, it first finishes the replacements of an interrupted run. It

@@ -95,6 +95,7 @@ func (m *mailbox) expectNoAttachmentDownloaded() {
 func testNoRepeatedDownloads(t *testing.T, m *mailbox) {
 	invoice, other := m.add("INBOX", mail("invoice", 100)), m.add("INBOX", mail("other", 100))
 	expectReport(t, m.survey(Slim), 1, map[Reason]int{"invoice": 1})
+	m.expectNoAttachmentDownloaded()
 
 	expectReport(t, m.run(CopyOnly), 1, map[Reason]int{"invoice": 1})
 	expectReport(t, m.run(CopyOnly), 0, map[Reason]int{"invoice": 1, AlreadyCopied: 1})
@@ -105,11 +106,10 @@ func testNoRepeatedDownloads(t *testing.T, m *mailbox) {
 	expectReport(t, m.run(Slim), 0, map[Reason]int{"invoice": 1})
 	m.expectNoAttachmentDownloaded()
 	m.config.Rules = "changed"
-	m.survey(Slim)
+	m.run(Slim)
 	if m.downloaded.Load() < 100<<10 {
 		t.Error("the invoice was not examined under the new rules")
 	}
-	m.run(Slim)
 	if len(m.journal.entries) != 2 {
 		t.Errorf("want one entry for each mode, got %s", m.journal.entries)
 	}

@@ -35,10 +35,11 @@ type visit struct {
 type candidate struct {
 	fetched
 	outline
-	subject string
-	slimmed bool // it has Header
-	gone    bool // it was expunged during the run
-	linked  bool // its text contains one of Config.LinkTexts
+	structure imapconn.List // only in a survey
+	subject   string
+	slimmed   bool // it has Header
+	gone      bool // it was expunged during the run
+	linked    bool // its text contains one of Config.LinkTexts
 
 	result   Result
 	attempts int // appends that were cut off
@@ -131,6 +132,9 @@ func (v *visit) describe(ctx context.Context, uids []uint32) ([]*candidate, erro
 		if i, ok := slices.BinarySearch(uids, f.uid); ok && structure != nil && !r.Truncated {
 			*candidates[i] = candidate{fetched: f}
 			candidates[i].add(structure)
+			if v.survey {
+				candidates[i].structure = structure
+			}
 			candidates[i].readHeader(items.Get("BODY[HEADER.FIELDS").Text)
 		}
 	}}
@@ -289,8 +293,6 @@ func (v *visit) needsDownload(c *candidate) bool {
 		return true // only the archive can tell whether an excluded message is one to report
 	case reason != "":
 		v.skip(c, reason, "")
-	case v.survey && v.report.CopyOnly == Gmail: // the run needs Gmail's daily allowance of downloads
-		v.countChange(v.folder.Name, c.files, c.decoded)
 	default:
 		return true
 	}

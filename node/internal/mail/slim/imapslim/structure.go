@@ -17,13 +17,9 @@ type outline struct {
 }
 
 func (o *outline) add(part imapconn.List) {
-	children := 0
-	for ; part.At(children).List != nil; children++ {
-		o.add(part[children].List)
-	}
-	mediaType := strings.ToLower(part.At(0).Text + "/" + part.At(1).Text)
-	if children > 0 {
-		mediaType = "multipart/" + strings.ToLower(part.At(children).Text)
+	mediaType, children := typeOf(part)
+	for _, child := range children {
+		o.add(child.List)
 	}
 	switch mediaType {
 	case "multipart/signed":
@@ -31,7 +27,7 @@ func (o *outline) add(part imapconn.List) {
 	case "multipart/encrypted":
 		o.protection = Encrypted
 	}
-	if children > 0 || (mediaType == "text/plain" || mediaType == "text/html") && !isTextFile(part) {
+	if len(children) > 0 || (mediaType == "text/plain" || mediaType == "text/html") && !isTextFile(part) {
 		return
 	}
 
@@ -43,8 +39,31 @@ func (o *outline) add(part imapconn.List) {
 	o.decoded += size
 }
 
+// typeOf returns a part's media type in lower case, and the parts of a multipart.
+func typeOf(part imapconn.List) (mediaType string, children imapconn.List) {
+	count := 0
+	for part.At(count).List != nil {
+		count++
+	}
+	if count > 0 {
+		return "multipart/" + strings.ToLower(part.At(count).Text), part[:count]
+	}
+	return strings.ToLower(part.At(0).Text + "/" + part.At(1).Text), nil
+}
+
+// dispositionOf returns the disposition and its parameters, for a part that is not a multipart.
+func dispositionOf(part imapconn.List) imapconn.List {
+	switch {
+	case strings.EqualFold(part.At(0).Text, "text"):
+		return part.At(9).List
+	case part.At(7).List != nil: // an attached message has an envelope, a structure and a line count
+		return part.At(11).List
+	}
+	return part.At(8).List
+}
+
 func isTextFile(part imapconn.List) bool {
-	disposition := part.At(9).List
+	disposition := dispositionOf(part)
 	isName := func(v imapconn.Value) bool {
 		return strings.HasPrefix(strings.TrimPrefix(strings.ToLower(v.Text), "file"), "name")
 	}
