@@ -125,7 +125,7 @@ RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|^TestShar
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
 race: race-core ## the race detector, on all packages that start goroutines
-	$(GO_TEST_RACE) -tags long $(TESTFLAGS) -parallel 4 -skip '$(RACE_SKIP)' \
+	$(GO_TEST_RACE) -tags long $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)' \
 		$$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
 
 race-core: ## the race detector, on whole clusters with concurrent users and faults

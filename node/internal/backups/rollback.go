@@ -305,12 +305,18 @@ func (b *Backups) saveAbandonedJournal(c comparison) (journal.Fork, error) {
 	}
 	var fork journal.Fork
 	if c.target == nil {
-		fork, err = b.Journal.ReadFileFork(c.tail, f)
+		fork, err = b.Journal.ReadFileFork(c.tail, copyingWriter{f})
 	} else {
-		fork, err = b.Journal.ReadFork(c.journal, c.tail, f)
+		fork, err = b.Journal.ReadFork(c.journal, c.tail, copyingWriter{f})
 	}
 	return fork, errors.Join(err, f.Sync(), f.Close(), atomicfile.SyncDir(b.Cluster.FS, b.Cluster.Dir))
 }
+
+// A copyingWriter makes a vfs.File, which may modify the buffer that it writes, an io.Writer, which must not.
+type copyingWriter struct{ file vfs.File }
+
+// Write implements io.Writer.
+func (w copyingWriter) Write(p []byte) (int, error) { return w.file.Write(slices.Clone(p)) }
 
 // replayRollback replays the saved journal, if this node has recorded a rollback and not done so yet. b.rollback must be
 // held.

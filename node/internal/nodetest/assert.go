@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// Eventually polls done until it returns true, and fails the test after a minute.
+// Eventually polls done until it returns true, and fails the test after maxWait.
 func Eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	began := time.Now()
 	for !done() {
 		waited := time.Since(began)
-		if waited > time.Minute {
-			t.Fatalf("waited a minute for %s", what)
+		if waited > maxWait {
+			t.Fatalf("waited %s for %s", maxWait, what)
 		}
 		pause := min(max(waited/10, 10*time.Millisecond), 200*time.Millisecond) // long waits poll less often
 		select {

@@ -1,0 +1,7 @@
+//go:build !race
+
+package nodetest
+
+import "time"
+
+const maxWait = time.Minute
