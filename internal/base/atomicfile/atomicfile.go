@@ -2,6 +2,7 @@
 package atomicfile
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -45,7 +46,7 @@ func Write(fs vfs.FS, name string, data []byte) error {
 		}
 	}
 
-	_, err = f.Write(data)
+	_, err = f.Write(bytes.Clone(data)) // a vfs.File may modify the buffer
 	if err == nil {
 		err = f.Sync()
 	}
