@@ -19,7 +19,7 @@ endif
 
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean
 .PHONY: test test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
-.PHONY: test-upgrades test-go-install check lint api jitter bench fuzz soak chaos
+.PHONY: race-clusters test-upgrades test-go-install check lint api jitter bench fuzz soak chaos
 
 # Building
 
@@ -124,11 +124,17 @@ RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./ma
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
-race: race-core ## the race detector, on all packages that start goroutines
-	$(GO_TEST_RACE) -tags long $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)' \
-		$$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
+RACE := $(GO_TEST_RACE) $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)'
+race: race-clusters ## the race detector, on all packages that start goroutines
+	$(RACE) -tags long $$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
 
-race-core: ## the race detector, on whole clusters with concurrent users and faults
+# These packages share the most state between goroutines. Those whose tests start many nodes are left to "make race".
+RACE_CORE_PKG := ./dht ./internal/base/... ./internal/client/... ./internal/netio/... ./node/audit ./node/gateway ./node/store
+RACE_CORE_PKG += ./node/internal/cluster ./node/internal/mail/outbox ./node/internal/storage/... ./replication/...
+race-core: race-clusters ## the race detector, on clusters and on the ledger, the store, replication, jobs and clients
+	$(RACE) -p 2 $$($(GO) list $(RACE_CORE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
+
+race-clusters: # whole clusters with concurrent users and faults
 	VALISE_CHAOS_USERS=2 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -p 1 -run '^(TestChaos|TestSendAndDownloadEndToEnd)$$' \
 		$(SUITES)/chaos $(SUITES)/mail
 	VALISE_SCALE=6000 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -run '^TestSyncConvergesUnderRandomFaults$$' $(SUITES)/sync
