@@ -168,6 +168,9 @@ func (s *sharingModel) passwordsByHash() map[string]string {
 // loadLink keeps the revocations, recipients and download counts of the world, which must survive a restore.
 func (s *sharingModel) loadLink(tx *replication.Tx, l *worldLink) {
 	g, exists := s.storedGrant(tx, l)
+	for _, f := range l.files { // a link to a folder that has moved since the backup is revoked
+		f.revoked = f.revoked || f.moved && f.entry.isFolder() && f.entry != s.backup.linked[f].entry
+	}
 	if !exists {
 		return
 	}

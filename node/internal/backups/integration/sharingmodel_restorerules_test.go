@@ -152,8 +152,8 @@ func (r restoreRules) checkPlace(e *worldEntry, got entrySnapshot) {
 	final, existed := r.end.entries[e]
 	switch {
 	case !existed:
-	case before.versions == nil && len(r.linksTo(e)) > 0 && got.in.isSharedFolder() && len(got.in.members) == 0:
-		// It was edited and then moved, and is kept only for its links.
+	case before.versions == nil && (len(r.linksTo(e)) > 0 || !final.live) && got.in.isSharedFolder() && len(got.in.members) == 0:
+		// It was edited and then moved, and is kept only for its links, which may have moved on.
 	case got.in != final.in && !final.in.deleted:
 		r.errorf("%s has left %s", e, final.in)
 	case final.live && !got.live:

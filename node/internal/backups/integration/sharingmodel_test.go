@@ -65,10 +65,8 @@ func TestSharingModel(t *testing.T) {
 	}
 }
 
-// usualSharingSeeds exercise every operation. They also restore a link that was relaxed after a redaction (23), resume a
-// download of a changed file (23), and edit an attachment of several messages (3). Changing an operation or a weight
-// changes all histories.
-var usualSharingSeeds = []uint64{1, 2, 3, 4, 18, 23}
+// usualSharingSeeds exercise every operation. Changing an operation or a weight changes all histories.
+var usualSharingSeeds = []uint64{1, 2, 3, 4, 9, 18, 23, 25}
 
 // A sharingOperation picks its objects from the world, performs the operation on the node, and updates the world. It takes
 // nothing but IDs and URLs from the node.
