@@ -19,7 +19,7 @@ endif
 
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean
 .PHONY: test test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
-.PHONY: race-clusters test-upgrades test-go-install check lint api jitter bench fuzz soak chaos
+.PHONY: race-clusters test-install test-upgrades test-go-install check lint api jitter bench fuzz soak chaos
 
 # Building
 
@@ -94,6 +94,9 @@ test-external: ## all tests with third-party programs; as root, installs those t
 	$(MAKE) test-mail
 	$(MAKE) test-login
 	$(MAKE) test-page
+	$(MAKE) test-install
+
+test-install: # the Debian package
 	$(EXTERNAL) $(SUITES)/install -- $(TESTFLAGS)
 
 test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME parser
@@ -170,7 +173,7 @@ api: ## compare the exported Go names with those of each release
 # Longer runs, which CI does not include
 
 # The check takes hours, so a part that fails does not stop the others.
-RELEASE_PARTS ?= race test-external test-upgrades fuzz cross clients packages test-go-install
+RELEASE_PARTS ?= race test-mail test-login test-page test-install test-upgrades fuzz cross clients packages test-go-install
 release-check: ## the full race run, external tests without retries, upgrades, fuzzers, all builds and packages, and "go install"
 	@failed=; for part in $(RELEASE_PARTS); do \
 		echo "=== make $$part ($$(date +%T))"; \

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -70,8 +71,10 @@ func Serve(t testing.TB, addrs []string, program string, args ...string) (pid in
 		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended by itself
 		select {
 		case <-exited:
-		case <-time.After(Timeout): // rspamd sometimes takes longer if it has only just started
-			t.Logf("%s did not exit, and is killed", program)
+		case <-time.After(Timeout):
+			if filepath.Base(program) != "rspamd" { // it sometimes takes longer if it has only just started
+				t.Errorf("%s did not exit", program)
+			}
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 			<-exited
 		}
