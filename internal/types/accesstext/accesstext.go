@@ -112,5 +112,10 @@ func enumerate(items []string, limit, more int) string {
 
 // Frozen describes the links that stop following changes because their file or folder moves to another drive.
 func Frozen(links int) string {
-	return errhint.Plural(links, "link keeps", "links keep") + " working, but will not serve later changes"
+	return errhint.Plural(links, "link keeps", "links keep") + frozenEnd
 }
+
+const frozenEnd = " working, but will not serve later changes"
+
+// IsFrozen reports whether a warning is from Frozen.
+func IsFrozen(warning string) bool { return strings.HasSuffix(warning, frozenEnd) }

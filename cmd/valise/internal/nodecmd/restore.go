@@ -323,7 +323,7 @@ func (c *call) printReplayed(r api.ReplayResult) {
 		fmt.Fprintf(c.Stdout, "Placed %s.\n", output.Plural(r.Holds, "legal hold"))
 	}
 	if r.Restricted > 0 {
-		fmt.Fprintf(c.Stdout, "Restored the settings, withdrawn versions or recipients of %s.\n", output.Plural(r.Restricted, "link"))
+		fmt.Fprintf(c.Stdout, "Repeated the later edits, withdrawals or removals of recipients for %s.\n", output.Plural(r.Restricted, "link"))
 	}
 
 	if r.Details == nil { // older nodes send none

@@ -145,7 +145,7 @@ func Withdrawn(w io.Writer, asSent bool, resp api.RevokeResponse) {
 	}
 	fmt.Fprintf(w, "Withdrew the sent version of %s.", strings.Join(resp.Files, ", "))
 	if !slices.Contains(resp.Unavailable, resp.Grant) {
-		fmt.Fprint(w, " The link serves the newest version.")
+		fmt.Fprint(w, " The link still serves the version that replaced it.")
 	}
 	fmt.Fprintln(w)
 	if resp.Links > 1 {

@@ -24,7 +24,11 @@ func (c *call) sideEffects(ctx context.Context, client *driveapi.Client, action 
 		change.Lost.Members = nil
 		change.Lost.Links = slices.DeleteFunc(change.Lost.Links, func(l apitypes.AccessLink) bool { return !l.Inherited })
 	}
-	return accesstext.Warnings(change)
+	warnings := accesstext.Warnings(change)
+	if i := slices.IndexFunc(change.Warnings, accesstext.IsFrozen); i >= 0 { // no other field has this
+		warnings = append(warnings, change.Warnings[i])
+	}
+	return warnings
 }
 
 // warn prints the warnings that this command has not printed yet.

@@ -196,3 +196,20 @@ func TestLateJournalEndsTheLinkToAMovedAndDeletedFile(t *testing.T) {
 	must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{}, bytes.NewReader(exported)))
 	f.wantServedBy(n, nodetest.LinkForbidden)
 }
+
+func TestRestoreListsTheMovedLinksThatServeOlderContent(t *testing.T) {
+	f := newFilingFixture(t)
+	unchanged := f.ann.Save(f.offers, "terms.txt", "terms").ID
+	f.ann.NewLink(unchanged, api.Terms{})
+	f.Backup()
+	f.move(f.edit("corrected"), f.team)
+	f.move(unchanged, f.team)
+	f.bob.Save(f.team, "terms.txt", "Bob's notes")
+	f.emptyTrash()
+	exported, _ := f.Journals()
+
+	result := must.Value[api.ReplayResult](t)(f.Restore(nil).Admin().OpenLinks(t.Context(), api.OpenRequest{}, bytes.NewReader(exported)))
+	if listed := result.Details.Outdated; len(listed) != 1 || listed[0].Files[0] != "offer.txt" {
+		t.Errorf("the restore lists %+v, want only offer.txt", listed)
+	}
+}

@@ -96,6 +96,8 @@ func (r *replay) refile(tx *replication.Tx, m filing.Record) (applied bool, err 
 	var kept []byte
 	if v, ok := versions[m.Kept]; ok {
 		kept = v.Root.Bytes()
+	} else if m.Kept != "" {
+		r.lostKept[[2]string{m.Grant, granted.Name}] = true
 	}
 	return true, m.Apply(tx, kept)
 }

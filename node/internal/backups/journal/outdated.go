@@ -65,6 +65,7 @@ func anyChange(lostVersion) bool { return true }
 // findOutdatedLinks notes the links that follow an outdated entry. It runs before the replay moves anything.
 func (r *replay) findOutdatedLinks(context.Context) error {
 	r.outdatedLinks = map[string][]authz.FileID{}
+	r.lostKept = map[[2]string]bool{}
 	return r.ledger.View(func(tx *replication.Tx) error {
 		entries, err := r.outdatedEntries(tx, anyChange)
 		if err != nil {
@@ -213,6 +214,9 @@ func (r *replay) listOutdated(context.Context) error {
 			candidates = append(candidates, e.Edited.Grant)
 		}
 	}
+	for key := range r.lostKept {
+		candidates = append(candidates, key[0])
+	}
 	slices.Sort(candidates)
 
 	return r.ledger.View(func(tx *replication.Tx) error {
@@ -243,7 +247,11 @@ func (r *replay) describeOutdated(tx authz.Reader, link string, outdated map[aut
 	older, isStricter := whole, r.hasStricterSettings(&g)
 	for _, f := range g.Files {
 		whole.Files = append(whole.Files, f.Name)
-		if len(r.outdatedLinks[link]) > 0 && outdated[f.File] && (state.Serves(f.File) || isStricter) {
+		isOlder := len(r.outdatedLinks[link]) > 0 && outdated[f.File] && (state.Serves(f.File) || isStricter)
+		if f.Moves > 0 {
+			isOlder = r.lostKept[[2]string{link, f.Name}] && f.RevokedAt.IsZero()
+		}
+		if isOlder {
 			older.Files = append(older.Files, f.Name)
 		}
 	}

@@ -34,6 +34,7 @@ type replay struct {
 
 	olderFiles    map[authz.FileID]authz.AccountID // see plan
 	outdatedLinks map[string][]authz.FileID        // by grant, the entries that it follows and that changed after the backup
+	lostKept      map[[2]string]bool               // the grants and file names whose content at a move is not in the backup
 }
 
 // Replay applies a journal to a ledger. It changes nothing until it has read the whole journal. If it fails, call it

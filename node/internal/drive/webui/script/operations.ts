@@ -154,7 +154,9 @@ async function copyEach(copies: { id: string; copy: CopyRequest }[], undoSteps: 
     notifySticky(t('drive.copy.progress', { number: i + 1, count: copies.length }))
     const result = await request<BatchResult>('POST', `drive/${id}/copy`, body)
     const created = result.entries[0]!
-    undoSteps.push(body.move ? { undelete: id } : { delete: created.id, if: created.cid })
+    // A move without a destination changes nothing. It prevents the undo if the file has been edited since.
+    if (body.move) undoSteps.push({ move: created.id, if: created.cid }, { undelete: id })
+    else undoSteps.push({ delete: created.id, if: created.cid })
     moved?.set(id, created.id)
   }
 }
