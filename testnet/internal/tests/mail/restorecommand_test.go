@@ -37,9 +37,9 @@ func TestMessageRestoreCommandIsByteExact(t *testing.T) {
 			len(restored), len(sent), clustertest.Excerpt([]byte(restored)))
 	}
 
-	// The original has no link, so restoring it must fail with a hint.
+	// A message with no link and an unknown Message-ID must fail with a hint.
 	cmd := exec.CommandContext(ctx, cluster.Binary, "restore", "--dir", cluster.Daemons[0].Dir) // the deprecated alias
-	cmd.Stdin = bytes.NewReader(sent)
+	cmd.Stdin = bytes.NewReader(bytes.Replace(sent, []byte("Message-ID: <"), []byte("Message-ID: <other"), 1))
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "hint: pass the whole message as a mail client saves it") {
 		t.Errorf("got %v, want a failure with a hint: %s", err, out)
