@@ -122,10 +122,26 @@ func (m *Manager) Load() (due bool) {
 		return false // this node has not yet loaded the secret that encrypts the key
 	}
 	m.Use(tls.Certificate{Certificate: cert.Chain, PrivateKey: key})
+	return !matchesConfig || m.needsRenewal(cert, epochs)
+}
 
+func (m *Manager) needsRenewal(cert certificateRecord, epochs keyring.EpochsRecord) bool {
 	// The private key is encrypted with the mail secret, which is rotated whenever a full node is removed.
-	secretRotated := cert.Key.Epoch != epochs.Of(keyring.Mail)
-	return !matchesConfig || secretRotated || m.Cluster.Clock().After(cert.RenewAt)
+	return cert.Key.Epoch != epochs.Of(keyring.Mail) || m.Cluster.Clock().After(cert.RenewAt)
+}
+
+// checkStillDue returns errAttemptDeferred if another node has just stored a certificate. A needless lock would delay
+// the next renewal if this node stopped before releasing it.
+func (m *Manager) checkStillDue(tx *replication.Tx) error {
+	var cert certificateRecord
+	if _, err := records.Get(tx, m.ledgerKey(certificatePrefix), &cert); err != nil || cert.Chain == nil {
+		return err
+	}
+	epochs, err := keyring.LoadEpochs(tx)
+	if err == nil && !m.needsRenewal(cert, epochs) {
+		return errAttemptDeferred
+	}
+	return err
 }
 
 var errAttemptDeferred = errors.New("another attempt is under way, or has just failed")
@@ -171,6 +187,9 @@ func (m *Manager) renew(ctx context.Context) error {
 func (m *Manager) beginAttempt(ctx context.Context, now time.Time) (attemptRecord, error) {
 	attempt := attemptRecord{Node: []byte(m.Cluster.Identity.ID), LockedUntil: now.Add(orderTimeout)}
 	err := m.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		if err := m.checkStillDue(tx); err != nil {
+			return err
+		}
 		var previous attemptRecord
 		if _, err := records.Get(tx, m.ledgerKey(attemptPrefix), &previous); err != nil {
 			return err
