@@ -44,7 +44,7 @@ func (c *chaos) heal(ctx context.Context) bool {
 		return false
 	}
 
-	waitCtx, cancel := context.WithTimeout(ctx, time.Minute) // the other checks run even after a timeout
+	waitCtx, cancel := context.WithTimeout(ctx, repairTimeout) // the other checks run even after a timeout
 	defer cancel()
 	err := c.cluster.Wait(waitCtx, "all replicas", func() (bool, error) {
 		s, err := c.cluster.Node(0).Admin().Status(ctx)
