@@ -11,7 +11,6 @@ import (
 	"path"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
