@@ -127,6 +127,8 @@ RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./ma
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
+# This test needs a count that is quick enough not to be cached.
+RACE_SKIP := ^TestSiteLossCountsTheReplicasThatExist$$|$(RACE_SKIP)
 RACE := $(GO_TEST_RACE) $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)'
 race: race-clusters ## the race detector, on all packages that start goroutines
 	$(RACE) -tags long $$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
