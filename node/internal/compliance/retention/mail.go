@@ -41,7 +41,7 @@ func MailAt(tx *replication.Tx, now time.Time) Mail {
 	return Mail{tx: tx, now: now, period: period, keepsDeleted: periods.deletedFiles > 0, holds: holds, err: errors.Join(policyErr, holdsErr)}
 }
 
-// OnRequest returns the rules for a file or version that somebody has chosen to delete. Only a legal hold or a period for
+// OnRequest returns the rules for a file or version that a user has chosen to delete. Only a legal hold or a period for
 // deleted files takes that choice away; an organisation may have set the period for originals in order to keep less.
 func (m Mail) OnRequest() Mail {
 	if !m.keepsDeleted {

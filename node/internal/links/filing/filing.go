@@ -131,7 +131,7 @@ func (m Move) FileLinks(tx *replication.Tx, budget *int) (done bool, err error) 
 		return done, nil
 	}
 
-	if _, _, err := drive.Newest(tx, m.To.ID); err != nil { // somebody has deleted the copy meanwhile
+	if _, _, err := drive.Newest(tx, m.To.ID); err != nil { // the copy may have been deleted concurrently
 		return false, err
 	}
 	for _, g := range grants {
