@@ -83,7 +83,7 @@ type AccessLink struct {
 	Downloads uint32    `json:"downloads,omitempty"` // download limit
 	Title     string    `json:"title,omitempty"`     // of a file request
 	PageNote  bool      `json:"page_note,omitempty"` // its page shows a note or instructions
-	// OlderVersion is the version that was sent, if the file has changed and the link still serves it.
+	// OlderVersion is an earlier version that the link still serves, usually the one that was sent.
 	OlderVersion uint32 `json:"older_version,omitempty"`
 
 	To       []string `json:"to,omitempty"`       // the recipients; only for the caller's own links

@@ -106,6 +106,8 @@ type DriveStep struct {
 	New     bool   `json:"new,omitempty"`     // with Make: fail if the folder exists
 
 	Modified time.Time `json:"modified,omitzero"` // with Touch: the new modification time
+	// with Delete: id of a file onto which this file was moved; it gets the links, as in a move to another drive
+	Successor string `json:"successor,omitempty"`
 }
 
 // CopyRequest describes the destination of a copy. Existing folders are reused, and existing files with the same

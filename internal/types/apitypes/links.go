@@ -169,6 +169,7 @@ type LinkFile struct {
 
 	Unavailable string `json:"unavailable,omitempty"` // why the link does not currently serve the file
 	Replaced    bool   `json:"replaced,omitempty"`    // the link serves a newer version, and still offers the one that was sent
+	Withdrawn   bool   `json:"withdrawn,omitempty"`   // the version that was sent is withdrawn
 }
 
 // LinkUse counts one recipient's accesses to a file. Downloads started with the button on the link's page are counted

@@ -67,7 +67,7 @@ export type AccessLink = {
   kind: string
   /** its id */
   link: string
-  /** OlderVersion is the version that was sent, if the file has changed and the link still serves it. */
+  /** OlderVersion is an earlier version that the link still serves, usually the one that was sent. */
   older_version?: number
   /** it has kept an older version, because several messages have the file */
   outdated?: boolean
@@ -440,6 +440,8 @@ export type DriveStep = {
   new?: boolean
   /** with Delete: fail if the folder has changed since this cursor */
   since?: string
+  /** with Delete: id of a file onto which this file was moved; it gets the links, as in a move to another drive */
+  successor?: string
   /** id of a file whose newest version gets another modification time */
   touch?: string
   /** id of an entry to restore from the trash */
@@ -723,6 +725,8 @@ export type LinkFile = {
   /** why the link does not currently serve the file */
   unavailable?: string
   uses: LinkUse[]
+  /** the version that was sent is withdrawn */
+  withdrawn?: boolean
 }
 
 /** LinkPolicy is the sharing policy as it applies to one user. */

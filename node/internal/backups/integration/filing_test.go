@@ -66,6 +66,9 @@ func TestLinkSurvivesEveryKindOfMove(t *testing.T) {
 		"folder":        {"Offers/offer.txt", func(f filingFixture) { f.move(f.offers, f.team) }},
 		"twice":         {"offer.txt", func(f filingFixture) { f.move(f.move(f.move(f.file, f.team), f.offers), f.team) }},
 		"WebDAV folder": {"New/offer.txt", func(f filingFixture) { f.moveOverWebDAV(http.StatusCreated, "Offers", "Team/New") }},
+		"successor": {"old.txt", func(f filingFixture) {
+			f.ann.Apply(api.DriveStep{Delete: f.file, Successor: f.bob.Save(f.team, "old.txt", "old").ID})
+		}},
 		"WebDAV onto a file": {"old.txt", func(f filingFixture) {
 			f.bob.Save(f.team, "old.txt", "old")
 			f.moveOverWebDAV(http.StatusNoContent, "Offers/offer.txt", "Team/old.txt")
@@ -85,6 +88,24 @@ func TestLinkSurvivesEveryKindOfMove(t *testing.T) {
 			nodetest.WantServed(t, f.link, nodetest.LinkForbidden)
 		})
 	}
+}
+
+func TestSuccessorMustBeAFileThatTheUserCanChange(t *testing.T) {
+	f := newFilingFixture(t)
+	readOnly := f.bob.NewSharedFolder("Board", f.ann.Address, "read").ID
+	trashed := f.ann.Apply(api.DriveStep{Delete: f.ann.Save(f.offers, "old.txt", "old").ID}).ID
+	for successor, status := range map[string]int{
+		f.file:   http.StatusUnprocessableEntity,
+		f.offers: http.StatusUnprocessableEntity,
+		trashed:  http.StatusNotFound,
+		f.bob.Save(api.DriveTop, "a.txt", "a").ID: http.StatusNotFound,
+		f.bob.Save(readOnly, "b.txt", "b").ID:     http.StatusForbidden,
+	} {
+		_, err := f.ann.BatchUpdate(t.Context(), api.DriveStep{Delete: f.file, Successor: successor})
+		nodetest.WantEqual(t, fmt.Sprint("the status of ", err), driveapi.Status(err), status)
+	}
+	f.edit("corrected")
+	nodetest.WantServed(t, f.link, "corrected")
 }
 
 func TestMoveRevealsNoOlderVersion(t *testing.T) {
@@ -168,8 +189,11 @@ func TestRestoreRepeatsTheMoveOfALink(t *testing.T) {
 		"edited before the move":  {"sent", 0, func(f filingFixture) { f.move(f.edit("redacted"), f.team); f.emptyTrash() }},
 		"undone":                  {"corrected", 0, func(f filingFixture) { undo(f, f.move(f.file, f.team)) }},
 		"undone, and moved again": {"corrected", 1, func(f filingFixture) { undo(f, f.move(f.file, f.team)); f.move(f.file, f.team) }},
-		"deleted":                 {nodetest.LinkForbidden, 0, func(f filingFixture) { f.bob.DeleteAndPurge(f.move(f.file, f.team)) }},
-		"in the trash":            {nodetest.LinkForbidden, 0, func(f filingFixture) { f.bob.Apply(api.DriveStep{Delete: f.move(f.file, f.team)}) }},
+		"onto a new upload": {"corrected", 0, func(f filingFixture) {
+			f.ann.Apply(api.DriveStep{Delete: f.file, Successor: f.ann.Save(f.team, "new.txt", "corrected").ID})
+		}},
+		"deleted":      {nodetest.LinkForbidden, 0, func(f filingFixture) { f.bob.DeleteAndPurge(f.move(f.file, f.team)) }},
+		"in the trash": {nodetest.LinkForbidden, 0, func(f filingFixture) { f.bob.Apply(api.DriveStep{Delete: f.move(f.file, f.team)}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFilingFixture(t)

@@ -147,6 +147,8 @@ func (p *preview) steps(steps []apitypes.DriveStep) error {
 			return err
 		case s.Copy != "":
 			err = p.compareCopy(source.Entry, s.Version, results[i].ID)
+		case s.Successor != "":
+			err = p.compare(source.Entry, authz.FileID(s.Successor))
 		case source.ID != results[i].ID: // moved to another drive
 			err = p.compare(source.Entry, results[i].ID)
 		case s.Move != "" && p.isUnlinkedMove(source.Entry, results[i]):

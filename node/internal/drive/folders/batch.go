@@ -72,6 +72,9 @@ func newStepIDs(s apitypes.DriveStep) []authz.FileID {
 
 // step applies one step, and records which entries it deleted and which folders it created or moved.
 func (tx *Tx) step(s apitypes.DriveStep, ids []authz.FileID) (drivetree.Entry, error) {
+	if s.Successor != "" {
+		return tx.deleteWithSuccessor(s)
+	}
 	actor := actorOf(tx, tx.caller, tx.Now)
 	var renamed drivetree.Entry
 	if s.Move != "" && s.Name != "" {

@@ -1,9 +1,12 @@
 package folders
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
@@ -24,6 +27,43 @@ func (tx *Tx) MoveOver(from, to Item) error {
 	}
 	_, err := tx.replaceByCopy(from.Resource.ID, to.Resource.ID, false /* isNew */)
 	return err
+}
+
+// deleteWithSuccessor is MoveOver for a sync client, which has uploaded the content itself. It returns the deleted file.
+func (tx *Tx) deleteWithSuccessor(s apitypes.DriveStep) (drivetree.Entry, error) {
+	if s.Delete == "" || s.Delete == s.Successor || cmp.Or(s.Make, s.Move, s.Copy, s.Undelete, s.Touch) != "" {
+		return drivetree.Entry{}, errkind.Invalidf("successor requires a step that deletes another file")
+	}
+	source, err := tx.findLiveFile(s.Delete)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	successor, err := tx.findLiveFile(s.Successor)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	if err := cmp.Or(checkStep(tx.view, s, source), successor.require(drivetree.Write)); err != nil {
+		return drivetree.Entry{}, err
+	}
+	if _, err := tx.replaceByCopy(source.ID, successor.ID, false /* isNew */); err != nil {
+		return drivetree.Entry{}, err
+	}
+	return drivetree.FindAny(tx, source.ID)
+}
+
+func (tx *Tx) findLiveFile(id string) (viewEntry, error) {
+	e, err := tx.view.find(authz.FileID(id))
+	if err != nil {
+		return e, err
+	}
+	if e.Folder {
+		return e, errkind.Invalidf("%q is a folder, but successor applies only to files", e.Name)
+	}
+	live, err := drivetree.IsLive(tx, e.ID)
+	if err == nil && !live {
+		err = fmt.Errorf("%q is in the trash: %w", e.Name, drivetree.ErrNotFound)
+	}
+	return e, err
 }
 
 // replaceByCopy moves a file's links to its copy, and the file to the trash. If there are too many links for this
