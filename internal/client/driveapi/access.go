@@ -10,8 +10,13 @@ import (
 )
 
 // Access reports who has access to the entry at a path.
-func (c *Client) Access(ctx context.Context, path string) (result apitypes.Access, err error) {
-	request := Request{Method: http.MethodGet, Path: drivePath(apitypes.DriveTop) + "/access", Query: url.Values{"path": {Path(path)}}}
+func (c *Client) Access(ctx context.Context, path string) (apitypes.Access, error) {
+	return c.AccessIn(ctx, apitypes.DriveTop, Path(path))
+}
+
+// AccessIn is like Access, for a path that is relative to a folder.
+func (c *Client) AccessIn(ctx context.Context, folder, path string) (result apitypes.Access, err error) {
+	request := Request{Method: http.MethodGet, Path: drivePath(folder) + "/access", Query: url.Values{"path": {path}}}
 	err = c.Call(ctx, request, nil, &result)
 	return result, err
 }

@@ -35,24 +35,46 @@ func (s *scanner) identify(where place, existing syncItem, info localfs.Info) sy
 		return item
 	}
 
-	// Look for an item that was moved here.
+	if moved := s.movedHere(where, info); moved.ID != 0 {
+		return moved
+	}
+
+	// For a new hard link, the first link's folder gets no event.
+	if linked := s.byIdentity(info.Identity); linked.Has(local) && !isFolder {
+		s.scheduleScan(linked.On[local].Parent, linked.On[local].Name)
+	}
+	return syncItem{ID: s.NewID(), Folder: isFolder}
+}
+
+// movedHere returns the item that was moved to a place, or the zero item.
+func (s *scanner) movedHere(where place, info localfs.Info) syncItem {
+	isFolder := info.Mode.IsDir()
 	item := s.byIdentity(info.Identity)
 	// An identity is an inode and a birth time (Born). Without a birth time, a new file may have reused the inode, so
 	// the size and modification time must match too.
 	sameInode := info.Born != 0 || (!isFolder && item.Disk.WithoutCtime() == info.WithoutCtime())
 	// The lookup must have found an item (its ID is 0 otherwise) that is not the root.
 	isCandidate := item.ID > reconcile.Root && item.Folder == isFolder
-	if isCandidate && sameInode && s.hasMoved(item, where) {
+	switch {
+	case isCandidate && sameInode && s.hasMoved(item, where):
 		return item
+	case isFolder:
+		return syncItem{}
 	}
-	if renamed := s.renamedFrom(where); !isFolder && renamed.ID != 0 {
-		return renamed
-	}
+	return s.renamedFrom(where)
+}
 
-	if item.Has(local) && !isFolder { // a new hard link; the first link's folder gets no event for it
-		s.scheduleScan(item.On[local].Parent, item.On[local].Name)
+// noteMoveOnto is called with the item that identify has returned. If another file has taken that item's name, it records
+// the move, so that the other file's links survive its deletion.
+func (s *scanner) noteMoveOnto(item syncItem, where place, info localfs.Info) {
+	isKnown := item.Has(local) || item.Has(remote)
+	if item.Folder || !isKnown || item.Disk.Identity == info.Identity {
+		return
 	}
-	return syncItem{ID: s.NewID(), Folder: isFolder}
+	if moved := s.movedHere(where, info); moved.ID != 0 && moved.ID != item.ID {
+		moved.Disk.MovedOnto = item.ID
+		s.Put(moved)
+	}
 }
 
 // renamedFrom returns the file that was renamed to a place, as the watcher reports it. The inode does not identify

@@ -14,6 +14,8 @@ import (
 // This file applies local changes that need no upload to the drive: new folders, moves, deletions and new dates. Each
 // is a step that the planner (package reconcile) has chosen for one item, that is, a file or folder.
 
+var errIncompleteResponse = errors.New("the server's response is incomplete")
+
 // applyRemoteSteps sends steps that transfer no content to the server, as one atomic batch. A rejected batch is
 // bisected, so that one bad step does not block the others.
 func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
@@ -51,7 +53,7 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 		return
 	}
 	if err == nil && len(result.Entries) != len(steps) {
-		err = errors.New("the server's response is incomplete")
+		err = errIncompleteResponse
 	}
 	if err == nil {
 		e.warnAboutBatch(warnings, result)
@@ -75,6 +77,8 @@ func (e *engine) handleFailedStep(step reconcile.Step, err error) {
 		e.change(step.Item, func(item *syncItem) { item.Dates[remote] = unknownDate })
 	case step.Kind == reconcile.SetDate && status == http.StatusBadRequest:
 		e.record(step) // an older server cannot set dates
+	case step.Partner != 0 && status == http.StatusBadRequest:
+		e.change(step.Item, func(item *syncItem) { item.Disk.MovedOnto = 0 }) // an older server cannot move links
 	case step.Kind != reconcile.Create && status == http.StatusForbidden:
 		e.reportf("Restoring %s: you have read-only access there.", e.path(remote, step.Item))
 		// Split turns a moved local copy into a separate item, and KeepAll causes the original to be downloaded again.
@@ -101,7 +105,7 @@ func (e *engine) driveStep(step reconcile.Step) apitypes.DriveStep {
 		if item.Folder {
 			return apitypes.DriveStep{Delete: item.Drive.ID, Since: e.Cursor}
 		}
-		return apitypes.DriveStep{Delete: item.Drive.ID, If: item.Drive.CID}
+		return apitypes.DriveStep{Delete: item.Drive.ID, If: item.Drive.CID, Successor: e.Get(step.Partner).Drive.ID}
 	default:
 		return apitypes.DriveStep{Move: item.Drive.ID, In: parentID, Name: step.To.Name, If: item.Drive.CID}
 	}

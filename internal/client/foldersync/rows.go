@@ -133,6 +133,10 @@ func (c *codec) item(item *syncItem) {
 	varints(c, &item.Dates[local], &item.Dates[remote], &drive.Changed)
 	varints(c, &drive.OldPlaceDigest)
 	c.flags(&item.Unverified, &disk.RoutineDeletion, &drive.Stale, &drive.OlderThanSynced, &drive.Purged, &drive.Guessed)
+
+	if c.decoding && len(c.data) > 0 || disk.MovedOnto != 0 { // optional, and ignored by earlier releases
+		varints(c, &disk.MovedOnto)
+	}
 }
 
 // varints encodes or decodes numbers. It is not a method, because it has a type parameter.

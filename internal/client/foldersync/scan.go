@@ -329,6 +329,7 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 	if item.ID != existing.ID {
 		s.moveToLimbo(existing)
 	}
+	s.noteMoveOnto(item, where, info)
 	unwrittenSinceRename := renamed && s.watcher.Quiet(localfs.Event{Folder: dir.Info.Identity, Name: name})
 	s.updateItem(item, where, info, unwrittenSinceRename)
 }
@@ -352,6 +353,7 @@ func problemOf(info localfs.Info, err error, folder localfs.Info) string {
 func (s *scanner) updateItem(item syncItem, where place, info localfs.Info, renamed bool) {
 	old := item
 	item.Disk.RoutineDeletion = false
+	item.Disk.MovedOnto = 0
 	item.On[local].Place = where
 	item.Disk.Problem = ""
 	if item.Disk.Stamp != info.Stamp {

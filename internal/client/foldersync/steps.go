@@ -140,7 +140,7 @@ func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 		e.reportOnce(item.ID, "%s: %s.", e.displayPath(item.ID), step.Reason)
 	}
 
-	// The step may be for another item that is in the way. Partner is the second item of a step that joins two.
+	// The step may be for another item that is in the way. Some steps involve a second item, Partner.
 	if step.Kind == reconcile.Wait || blocked(step.Item) || blocked(step.Partner) {
 		return reconcile.Step{Kind: reconcile.Wait}
 	}
@@ -170,6 +170,8 @@ func (e *engine) execute(ctx context.Context, step reconcile.Step) bool {
 	switch {
 	case step.Kind == reconcile.CheckDeleted:
 		err = e.feed.resolveUnsure(ctx, item)
+	case step.Kind == reconcile.Split && step.To.Parent != 0:
+		err = e.moveAcrossShares(ctx, step)
 	case changesOnlyState:
 		e.applyStateStep(step, item)
 	case needsContent:

@@ -88,6 +88,7 @@ type Disk struct {
 	Renamed         bool   // renamed into place and not written since, so complete even if still open
 	Problem         string // why the entry could not be scanned
 	RoutineDeletion bool   // its deletion is a program's housekeeping, and needs no confirmation
+	MovedOnto       ID     // the file whose name it has taken; that file counts as edited, and this one as deleted
 }
 
 // Drive holds an item's remote metadata.

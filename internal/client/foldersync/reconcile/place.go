@@ -44,7 +44,7 @@ func (p planner) planMove(item Item) Step {
 	case item.Drive.Shared:
 		return item.step(DropMove, Local)
 	}
-	return item.step(Split, Local) // files cross a shared folder's boundary one by one
+	return Step{Kind: Split, Item: item.ID, To: step.To} // files cross a shared folder's boundary one by one
 }
 
 // planPlacement returns the step that creates or moves an item at its target on a side, or that frees the name first.

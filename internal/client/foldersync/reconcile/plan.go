@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"fmt"
+	"slices"
 )
 
 // This file decides how to sync one item, that is, a file or folder. It compares the item's state on the disk
@@ -43,8 +44,8 @@ type Step struct {
 	Kind    Kind
 	Item    ID // may differ from the ID passed to Next
 	Side    Side
-	To      Place  // the destination of Create and Move
-	Partner ID     // the other item of a Join
+	To      Place  // the destination of Create and Move, and of a Split that stands for a folder's move
+	Partner ID     // the other item of a Join, or the file that gets the links in a Delete
 	Reason  string // for Wait: what blocks the item, if the user needs to know
 }
 
@@ -196,6 +197,13 @@ func (p planner) planDeletion(item Item, side Side) Step {
 		return item.blocked(reasonPurged)
 	}
 
+	if successor := p.successorOf(item); successor.ID != 0 {
+		if !successor.Has(Remote) || successor.edited(Local) { // it must be uploaded first
+			return item.wait()
+		}
+		return Step{Kind: Delete, Item: item.ID, Side: Remote, Partner: successor.ID}
+	}
+
 	// Keep a folder that has a new child, or one that was moved into it.
 	children := p.Children(side, item.ID, "")
 	for _, id := range children {
@@ -221,6 +229,19 @@ func (p planner) planDeletion(item Item, side Side) Step {
 		return item.wait()
 	}
 	return item.step(Delete, side)
+}
+
+// successorOf returns the local file onto which a missing one was moved, possibly by way of others, or the zero Item.
+func (p planner) successorOf(item Item) Item {
+	var visited []ID
+	for item.DeletedLocally() && item.Disk.MovedOnto != 0 && !slices.Contains(visited, item.ID) {
+		visited = append(visited, item.ID)
+		item = p.Get(item.Disk.MovedOnto)
+		if item.Has(Local) {
+			return item
+		}
+	}
+	return Item{}
 }
 
 // coveredByAncestor reports whether an ancestor is missing on the other side too, and its step may delete or keep
@@ -262,7 +283,7 @@ func deletionOverride(item Item, side Side) Kind {
 func (p planner) allDeleted(remote []ID) bool {
 	for _, id := range remote {
 		item := p.Get(id)
-		if !item.DeletedLocally() || deletionOverride(item, Remote) != Wait {
+		if !item.DeletedLocally() || deletionOverride(item, Remote) != Wait || p.successorOf(item).ID != 0 {
 			return false
 		}
 		if item.Folder && !p.allDeleted(p.Children(Remote, id, "")) {

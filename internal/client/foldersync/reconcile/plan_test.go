@@ -109,6 +109,10 @@ func (m *model) mutate(side Side) {
 	case roll > 4: // move
 		if m.canPlace(side, item.ID, where) {
 			m.items[item.ID].On[side].Place = where
+		} else if onto := m.randomItem(side); side == Local && !item.Folder && !onto.Folder && onto.ID != item.ID {
+			m.remove(side, item.ID)
+			m.items[item.ID].Disk.MovedOnto = onto.ID
+			m.save(side, onto)
 		}
 	default: // edit
 		m.save(side, item)

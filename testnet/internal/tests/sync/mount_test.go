@@ -493,3 +493,8 @@ func TestMountKeepsMailedVersionsAndLogsAccessChanges(t *testing.T) {
 	t.Parallel()
 	testAccessChanges(t, newMountClient)
 }
+
+func TestMovesOnAMountKeepLinks(t *testing.T) {
+	t.Parallel()
+	testMovesKeepLinks(t, newMountClient)
+}

@@ -1,0 +1,166 @@
+package foldersync
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// A folder usually moves into or out of a shared folder file by file, which survives any interruption. But that would end
+// a link to the folder itself, so the server moves such a folder as a whole. If that is interrupted, the planner joins the
+// copy with the local folder by name, or keeps both.
+
+// folderMoveTimeout allows for the largest folder that a server copies.
+const folderMoveTimeout = 30 * time.Minute
+
+// moveAcrossShares executes a Split step that stands for the move of a folder.
+func (e *engine) moveAcrossShares(ctx context.Context, step reconcile.Step) error {
+	folder := e.Get(step.Item)
+	linked, err := e.mayHaveLink(ctx, folder)
+	if err != nil {
+		return err
+	}
+	if linked {
+		err = e.moveWholeFolder(ctx, folder, step.To)
+	}
+	// The steps for single files know how to undo a move that is not allowed.
+	if !linked || driveapi.Status(err) == http.StatusForbidden {
+		e.applyStateStep(step, folder)
+		return nil
+	}
+	return err
+}
+
+func (e *engine) mayHaveLink(ctx context.Context, folder syncItem) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	access, err := e.feed.client.AccessIn(ctx, folder.Drive.ID, "")
+	switch driveapi.Status(err) {
+	case http.StatusForbidden: // the token may not see links
+		return true, nil
+	case http.StatusNotFound: // an older server
+		return false, nil
+	}
+	return access.More > 0 || slices.ContainsFunc(access.Links, func(l apitypes.AccessLink) bool { return !l.Inherited }), err
+}
+
+// moveWholeFolder moves a folder, unless it first has to move some of its entries out.
+func (e *engine) moveWholeFolder(ctx context.Context, folder syncItem, to place) error {
+	if leftBehind := e.leftBehind(folder.ID, folder.ID); len(leftBehind) > 0 {
+		return e.moveOut(ctx, leftBehind, folder.On[remote].Parent)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, folderMoveTimeout)
+	defer cancel()
+	request := apitypes.CopyRequest{In: e.Get(to.Parent).Drive.ID, Name: to.Name, Move: true}
+	change := previewAccess(ctx, e.feed.client, apitypes.AccessAction{ID: folder.Drive.ID, Copy: &request}, movePreviewTimeout)
+	result, err := e.feed.client.Copy(ctx, folder.Drive.ID, request)
+	e.feed.aheadOfCursor = true
+	if err != nil {
+		return err
+	}
+	if len(result.Entries) != 1 {
+		return errIncompleteResponse
+	}
+	copies := map[itemID]apitypes.DriveEntry{}
+	if err := e.findCopies(ctx, folder.ID, result.Entries[0].ID, copies); err != nil {
+		return err
+	}
+
+	e.reportLeftShared(folder)
+	for _, warning := range change.Warnings {
+		if e.Warn != nil {
+			e.Warn(fmt.Sprintf("Moved %q: %s", e.path(remote, folder.ID), warning))
+		}
+	}
+	e.adoptCopies(folder.ID, copies)
+	e.recordRemoteStep(reconcile.Step{Kind: reconcile.Move, Item: folder.ID, Side: remote, To: to}, result.Entries[0])
+	e.hasUnsavedStep = true
+	return nil
+}
+
+// leftBehind returns the remote entries below a folder that must not reach the destination of top: shared folders, and
+// those that the user has deleted or taken out of top.
+func (e *engine) leftBehind(top, folder itemID) (ids []itemID) {
+	for _, id := range e.allChildren(remote, folder) {
+		item := e.Get(id)
+		ancestor := id
+		for ancestor != 0 && ancestor != top {
+			ancestor = e.Get(ancestor).On[local].Parent
+		}
+		switch {
+		case item.Drive.Shared, item.WasSynced() && ancestor != top:
+			ids = append(ids, id)
+		case item.Folder:
+			ids = append(ids, e.leftBehind(top, id)...)
+		}
+	}
+	return ids
+}
+
+// moveOut moves entries to another folder of their drive, where they wait for their own steps. Those steps cannot always
+// come first, because they may need the name of the folder that is moving.
+func (e *engine) moveOut(ctx context.Context, ids []itemID, parent itemID) error {
+	for _, id := range ids {
+		item := e.Get(id)
+		wasInPlace := item.On[remote].Place == item.Synced.Place
+		item.On[remote].Parent = parent
+		step := reconcile.Step{Kind: reconcile.MoveAside, Item: id, Side: remote, To: e.freeName(item, remote, "moved")}
+
+		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		result, err := e.feed.client.BatchUpdate(requestCtx, e.driveStep(step))
+		cancel()
+		e.feed.aheadOfCursor = true
+		if err != nil {
+			return err
+		}
+		if wasInPlace && len(result.Entries) == 1 { // otherwise the feed reports it as a move in the drive, which wins
+			e.recordRemoteStep(step, result.Entries[0])
+			e.hasUnsavedStep = true
+		}
+	}
+	return nil
+}
+
+// findCopies lists the copy of a folder recursively, and matches its entries with the folder's by name.
+func (e *engine) findCopies(ctx context.Context, folder itemID, copyID string, copies map[itemID]apitypes.DriveEntry) error {
+	client := *e.feed.client
+	client.Fresh = true
+	for entry, err := range client.List(ctx, copyID) {
+		if err != nil {
+			return err
+		}
+		for _, id := range e.Children(remote, folder, entry.Name) {
+			if e.Get(id).Folder != entry.Folder {
+				continue
+			}
+			copies[id] = entry
+			if !entry.Folder {
+				continue
+			}
+			if err := e.findCopies(ctx, id, entry.ID, copies); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// adoptCopies gives the entries below a folder the IDs of their copies. One without a copy is looked up by its old ID.
+func (e *engine) adoptCopies(folder itemID, copies map[itemID]apitypes.DriveEntry) {
+	for _, id := range e.allChildren(remote, folder) {
+		entry, found := copies[id]
+		if !found {
+			e.feed.drop(id, true /* unsure */)
+			continue
+		}
+		e.change(id, func(item *syncItem) { e.feed.updateMetadata(item, entry) })
+		e.adoptCopies(id, copies)
+	}
+}
