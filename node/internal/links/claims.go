@@ -47,6 +47,7 @@ type ClaimPayload struct {
 	Address  string           `cbor:"3,keyasint,omitempty"` // the verified address, if any
 	Password authz.PasswordID `cbor:"4,keyasint,omitzero"`  // the password that was entered, if any
 	Content  contentID        `cbor:"5,keyasint,omitzero"`
+	Entry    contentID        `cbor:"6,keyasint,omitzero"` // the name and content as sent; unlike File, a move keeps them
 	replication.Unknown
 }
 
@@ -126,7 +127,8 @@ func (l Library) readClaim(r linktypes.Request) (c ClaimPayload, until time.Time
 
 // covers reports whether the claim is for the grant and file of a decision.
 func (c *ClaimPayload) covers(d *authz.Decision) bool {
-	return string(c.Grant) == string(d.Grant.ID[:]) && c.File == string(d.File.File)
+	isSameFile := c.File == string(d.File.File) || c.Entry == contentIDOf(d.File.Name, d.File.Root)
+	return string(c.Grant) == string(d.Grant.ID[:]) && isSameFile
 }
 
 // verifiedRecipient returns the grant's recipient whose address the request has verified, if any, and when that verification
@@ -205,6 +207,7 @@ func (l Library) Take(ctx context.Context, r linktypes.Request) (string, error) 
 		Address:  string(recipient),
 		Password: decision.Grant.PasswordID(),
 		Content:  content,
+		Entry:    contentIDOf(decision.File.Name, decision.File.Root),
 	})
 }
 
