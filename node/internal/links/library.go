@@ -340,8 +340,8 @@ func chooseVersion(tx *replication.Tx, r linktypes.Request, decision *authz.Deci
 	if err != nil {
 		return versionChoice{}, err
 	}
-	version := state.Newest
-	if !state.Follows || r.Version == linktypes.AsSent {
+	version := state.Default()
+	if r.Version == linktypes.AsSent {
 		version = state.Sent
 	}
 	if version.Number == 0 {

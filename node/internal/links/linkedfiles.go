@@ -1,11 +1,12 @@
 package links
 
 import (
-	"bytes"
 	"context"
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -56,29 +57,31 @@ func (l *Links) addLinkedFiles(tx *replication.Tx, linked *LinkedFiles, g *authz
 	isQuoted := g.Archived || sent.MessageID != "" && sent.MessageID != messageID
 
 	for _, f := range g.Files {
-		root := f.Root
-		if f.Mode == authz.Following && (f.Newest || f.Chosen && !sent.OfMessage() || !f.Withdrawn.IsZero()) {
-			root = nil // the link may be much older than the message
-		}
-		if len(f.Kept) > 0 && f.Mode != authz.Folder { // it has served this version since its file was moved
-			root = f.Kept
-		}
-		file, err := l.attachment(tx, g.Account, f.File, root)
-		ended := !g.Ended(l.Cluster.Now()).IsZero() || !f.RevokedAt.IsZero() || bytes.Equal(root, f.Root) && !f.Withdrawn.IsZero()
+		file, err := l.servedAttachment(tx, g, f)
 		omit := func(reason string) { linked.Omitted = append(linked.Omitted, OmittedFile{f.Name, reason}) }
 		switch {
 		case isQuoted:
 			omit("quoted from <" + sent.MessageID + ">")
 		case f.Mode == authz.Folder:
 			omit("folder")
-		case ended, errors.Is(err, ErrFileUnavailable):
+		case !g.Ended(l.Cluster.Now()).IsZero(), errors.Is(err, linktypes.ErrWithdrawn):
 			omit("no longer available")
 		case err != nil:
 			return err
 		default:
-			file.Name = f.Name
 			linked.Files = append(linked.Files, file)
 		}
 	}
 	return nil
+}
+
+// servedAttachment returns the version that a recipient gets now, since the link may be much older than the message.
+func (l *Links) servedAttachment(tx authz.Reader, g *authz.Grant, f authz.GrantFile) (Attachment, error) {
+	state, err := linkstate.Served(tx, g, f)
+	if err != nil || f.Mode == authz.Folder {
+		return Attachment{}, err
+	}
+	version := state.Default()
+	content, err := l.sentContent(version)
+	return Attachment{FileSummary{f.Name, version.Size}, f.File, version.MediaType, content}, err
 }

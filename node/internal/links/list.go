@@ -287,6 +287,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		file.Pinned = file.Pinned || state.Files[i].EditsWithheld
 		file.Unavailable = state.Files[i].Unavailable
 		file.Replaced = state.Files[i].Sent.Number > 0 && state.Files[i].HasOtherVersion()
+		file.Withdrawn = !f.Withdrawn.IsZero()
 		status.Files = append(status.Files, file)
 	}
 	linksettings.Show(g.Settings(), &status)

@@ -128,7 +128,7 @@ func (l *Links) planWithdrawal(tx *replication.Tx, link authz.GrantID, r apitype
 	if len(w.names) == 0 {
 		return w, errhint.Add(
 			errkind.Invalidf("the version that was sent is the newest, or the only one that the link serves"),
-			`upload a newer version first with "valise put --replace LINK", or omit --as-sent`)
+			"give the link a newer version first, or omit --as-sent")
 	}
 	return w, nil
 }

@@ -280,6 +280,9 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 		if !bytes.Equal(file.Sent.Root.Bytes(), e.Root) {
 			link.OlderVersion = file.Sent.Number
 		}
+		if served := file.Default(); link.OlderVersion == 0 && !bytes.Equal(served.Root.Bytes(), e.Root) {
+			link.OlderVersion = served.Number
+		}
 		i := slices.IndexFunc(readers, func(set linkSet) bool { return set.access == file.Access })
 		if i < 0 {
 			i = len(readers)

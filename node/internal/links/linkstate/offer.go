@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
@@ -30,6 +31,14 @@ func Served(tx authz.Reader, g *authz.Grant, granted authz.GrantFile) (File, err
 }
 
 func (f File) isServed() bool { return !f.Revoked && f.Unavailable == "" }
+
+// Default returns the version that the link serves unless a visitor asks for the one that was sent.
+func (f File) Default() drive.Version {
+	if f.Follows {
+		return f.Newest
+	}
+	return f.Sent
+}
 
 // HasOtherVersion reports whether the link serves a version of the file other than the one that was sent.
 func (f File) HasOtherVersion() bool {

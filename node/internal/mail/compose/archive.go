@@ -151,7 +151,9 @@ func envelopeText(m mailhooks.Outgoing, omitted []links.OmittedFile) string {
 	line := func(name, value string) { fmt.Fprintf(&text, "%s: %s\n", name, oneLine(value)) }
 	line("Sender", m.From)
 	line("Subject", m.Subject)
-	line("Message-Id", "<"+m.MessageID+">")
+	if m.MessageID != "" {
+		line("Message-Id", "<"+m.MessageID+">")
+	}
 	for _, to := range m.Recipients {
 		line("Recipient", to)
 	}
