@@ -66,7 +66,7 @@ func (s *sharingModel) addFolder() {
 func (s *sharingModel) addFile() {
 	parent := s.pickEntry(isDestination)
 	u := s.pickActor(mayWrite, parent)
-	name := s.newName("file")
+	name := s.newName("file") + ".txt"
 	s.note(name)
 	text := s.newText()
 	s.preview(u, apitypes.AccessAction{ID: parent.id, Upload: true})
@@ -274,9 +274,6 @@ func (s *sharingModel) copyTo(u *worldUser, e, to *worldEntry, isMove bool) {
 	s.previewed.moved = copies
 	for source, copied := range copies {
 		s.addCarried(u, source, copied)
-	}
-	for i, r := range s.kept.resumeURLs {
-		s.kept.resumeURLs[i].mayFail = r.mayFail || r.from.moved
 	}
 }
 

@@ -43,6 +43,16 @@ func (s *sharingModel) letYearsPass() {
 	}
 }
 
+// scan is large enough to be worth slimming.
+var scan = strings.Repeat("a line of the scan\r\n", 400) + "end"
+
+// playSlimmedMail slims a message, and continues with random changes to the drive, most of them near its attachment.
+func (s *sharingModel) playSlimmedMail() {
+	s.step("slim", func(s *sharingModel) { s.slim(pickNoted(s, s.activeUsers()), "scan", scan) })
+	weights := map[string]int{"copy or move to any drive": 4, "move": 1, "save": 2, "move to the trash": 1, "restore from the trash": 1}
+	s.playSteps(5, func(op sharingOperation) int { return weights[op.name] })
+}
+
 // slim moves the attachment of an old message in a user's mailbox to their drive.
 func (s *sharingModel) slim(u *worldUser, name, text string) *worldEntry {
 	raw := fmt.Sprintf("From: %s\r\nMessage-ID: <%s@example.net>\r\nMIME-Version: 1.0\r\n"+
@@ -73,7 +83,6 @@ func TestSharingCaseFiledMailLastsForYears(t *testing.T) {
 	bob := s.people[1]
 	team := s.add(nil, "Team", s.employee(bob).NewSharedFolder("Team", ann.address, "write").ID)
 	team.members = map[*worldUser]permission{ann: mayWrite, bob: mayManage}
-	scan := strings.Repeat("a line of the scan\r\n", 400) + "end"
 	step("slim", func() { s.slim(ann, "scan", scan) })
 	step("send it on", func() { s.submit(ann, "scan", scan) })
 	step("save", func() { s.saveTo(s.focus, mayWrite) })

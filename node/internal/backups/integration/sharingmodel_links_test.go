@@ -260,7 +260,7 @@ func (s *sharingModel) urlsInMail(subject string) (urls []string) {
 }
 
 func (s *sharingModel) sendNewAttachment() {
-	s.submit(pickNoted(s, s.activeUsers()), s.newName("offer"), s.newText())
+	s.submit(pickNoted(s, s.activeUsers()), s.newName("offer")+".txt", s.newText())
 }
 
 func (s *sharingModel) sendAttachmentAgain() {
@@ -406,9 +406,6 @@ func (s *sharingModel) separate(moved []*linkedEntry, hasNewVersion bool) {
 	}
 	for _, f := range moved {
 		f.entry = fork
-	}
-	for i, r := range s.kept.resumeURLs {
-		s.kept.resumeURLs[i].mayFail = r.mayFail || r.from.entry == fork
 	}
 }
 

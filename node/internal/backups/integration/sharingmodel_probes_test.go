@@ -2,6 +2,7 @@ package integration
 
 import (
 	"archive/zip"
+	"cmp"
 	"io"
 	"io/fs"
 	"maps"
@@ -24,6 +25,7 @@ type keptByVisitors struct {
 	unlocks    map[string]*http.Cookie      // by password
 	proofs     map[string]string            // by address
 	paths      map[string]map[string]string // by the path of the folder
+	ended      map[string]bool              // by the path of the link
 	resumeURLs []resumeURL
 	reshared   []resharedLink
 }
@@ -34,6 +36,7 @@ func newKeptByVisitors() keptByVisitors {
 		unlocks:   map[string]*http.Cookie{},
 		proofs:    map[string]string{},
 		paths:     map[string]map[string]string{},
+		ended:     map[string]bool{},
 	}
 }
 
@@ -51,7 +54,7 @@ type resumeURL struct {
 	from       *linkedEntry
 	by         visitor
 	path, text string
-	mayFail    bool // after forgetCookies, or after the link has got its own copy of the file
+	mayFail    bool // after forgetCookies
 }
 
 func (s *sharingModel) checkRealAccess() {
@@ -77,6 +80,8 @@ func (s *sharingModel) checkRealAccess() {
 
 func (s *sharingModel) probeLink(l *worldLink) {
 	s.probeMessage(l)
+	s.probePreviews(l)
+	s.probeForms(l)
 	for _, v := range s.probingVisitors(l) {
 		if l.uploadLimit > 0 || v == l.intendedVisitor() {
 			s.probeUpload(l, v)
@@ -120,6 +125,41 @@ func (s *sharingModel) probeMessage(l *worldLink) {
 			if got := s.fetch(v, path+"?v=message"); strings.Contains(got, l.files[0].sentText) != s.offersOriginal(l, v) {
 				s.T.Errorf("%s serves the original %q to %+v, but must serve it: %t", l, got, v, s.offersOriginal(l, v))
 			}
+		}
+	}
+}
+
+func (s *sharingModel) probePreviews(l *worldLink) {
+	v := l.intendedVisitor()
+	for _, f := range matching(l.files, func(f *linkedEntry) bool { return strings.HasSuffix(f.name, ".txt") }) {
+		for query, asSent := range map[string]bool{"?preview=text": false, "?v=sent&preview=text": true} {
+			want := s.offered(f, asSent)
+			response, body := s.visit(v, s.newRequest(http.MethodGet, s.urlOf(f.path+query), ""))
+			isShown := response.StatusCode == http.StatusOK
+			if isShown != (want != "" && l.admits(v) && l.limit == 0) || isShown && !strings.Contains(body, strings.TrimSpace(want)) {
+				s.T.Errorf("%s%s has status %d, and the link offers %q: %.200s", f, query, response.StatusCode, want, body)
+			}
+		}
+	}
+}
+
+// probeForms submits each form of a link that has just ended. Forms are rate-limited, so it does that only once.
+func (s *sharingModel) probeForms(l *worldLink) {
+	hadEnded := s.kept.ended[l.files[0].path]
+	s.kept.ended[l.files[0].path] = !s.servesAnything(l)
+	if l.isRequest || s.servesAnything(l) || hadEnded {
+		return
+	}
+	v := l.intendedVisitor()
+	for form, path := range map[string]string{
+		"do=get":                           l.files[0].path,
+		"do=all":                           "/m/" + tokenOf(l),
+		"do=narrow&hours=1":                l.files[0].path,
+		"do=unlock&password=" + v.password: l.files[0].path,
+		"do=ask&address=" + cmp.Or(v.address, l.addressee, customers[0]): l.files[0].path,
+	} {
+		if response, _ := s.visit(v, s.post(path, formType, form)); response.StatusCode < http.StatusBadRequest {
+			s.T.Errorf("%s serves nothing, but answers %q with status %d", l, form, response.StatusCode)
 		}
 	}
 }

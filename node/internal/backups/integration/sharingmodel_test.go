@@ -59,6 +59,7 @@ func TestSharingModel(t *testing.T) {
 				s.step("RESTORE", (*sharingModel).restore)
 			}
 			s.playChanges(5)
+			s.playSlimmedMail()
 			s.step("years pass", (*sharingModel).letYearsPass)
 			played.Add(1)
 		})
