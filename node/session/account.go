@@ -125,6 +125,9 @@ func (pages *Pages) sendAccount(w http.ResponseWriter, r *http.Request, status i
 		v.NameManaged = pages.isNameManaged(tx, caller)
 		return v.load(tx, caller, lang, web.TimeZone(r), config.Sealer.Epoch(), config.Folders)
 	})
+	if err == nil {
+		err = v.countSlimmed(config.Mailboxes)
+	}
 	if err != nil {
 		pages.fail(w, r, err)
 		return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -50,6 +51,7 @@ type mailboxItem struct {
 	Login   string // the suggested user name
 	Only    bool   // the last mailbox, which cannot be removed
 	Tokens  bool   // uses access tokens, which an administrator configures
+	Slimmed int    // messages whose links would stop working if it were removed
 }
 
 // loadMailboxes adds the account's mailboxes to the page.
@@ -80,6 +82,21 @@ func (v *accountView) loadMailboxes(tx authz.Reader, id authz.AccountID) error {
 
 	if len(v.Mailboxes) == 1 {
 		v.Mailboxes[0].Only = true
+	}
+	return nil
+}
+
+// countSlimmed completes the mailboxes that the user can remove.
+func (v *accountView) countSlimmed(source Mailboxes) (err error) {
+	counter, ok := source.(mailhooks.SlimmedCounter)
+	for i, m := range v.Mailboxes {
+		if !ok || !m.Added || m.Only {
+			continue
+		}
+		v.Mailboxes[i].Slimmed, err = counter.CountSlimmed(m.Address)
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }

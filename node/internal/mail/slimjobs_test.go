@@ -25,6 +25,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/replication"
 )
 
 const (
@@ -264,6 +265,23 @@ func TestOperatorUnslimsARemovedMailbox(t *testing.T) {
 	o.complete(apitypes.SlimRequest{Mode: apitypes.ModeUnslim}, "original")
 	nodetest.WantEqual(t, "former mailboxes after the run", former(), "")
 	o.wantObstacle(apitypes.SlimRequest{}, apitypes.SlimOtherError)
+}
+
+func TestAccountPageCountsTheSlimmedMailOfARemovableMailbox(t *testing.T) {
+	t.Parallel()
+	o := newSlimOperator(t, nodetest.New(t))
+	o.addUser("ann")
+	o.setMaster()
+	o.complete(apitypes.SlimRequest{}, "slimmed")
+	people := directory.Admin{Operator: o.Operator, Service: o.node.Directory}
+	must.OK(t, people.SetPrimaryAddress(t.Context(), apitypes.PrimaryAddressRequest{Account: annAddress, Address: "new@example.org"}))
+	must.OK(t, o.Cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+		box := must.Value[authz.Mailbox](t)(authz.FindMailbox(tx, annAddress))
+		box.ProvenHow = authz.ByCode
+		return authz.ReplaceMailbox(tx, box)
+	}))
+	tab := nodetest.AcceptInvitation(t, o.node, "new@example.org")
+	tab.Open("/account").WantText("replaced with links: 1.")
 }
 
 func TestTurningTheSettingOffStopsAUsersRun(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -47,6 +48,17 @@ var _ mailhooks.SystemSenderSource = SelfService{}
 
 // HasSystemSender implements mailhooks.SystemSenderSource.
 func (s SelfService) HasSystemSender() bool { return s.Mailboxes.HasSystemSender() }
+
+var _ mailhooks.SlimmedCounter = SelfService{}
+
+// CountSlimmed implements mailhooks.SlimmedCounter.
+func (s SelfService) CountSlimmed(address string) (count int, err error) {
+	err = s.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		count, err = blobs.UnrestoredAt(tx, authz.Address(address))
+		return err
+	})
+	return count, err
+}
 
 // AskCode mails a code to an address that the caller wants to add, and returns the sealed request for Claim. The code
 // comes from the system sender, never from the user's own mailbox, where they could read it in the Sent folder or in a
