@@ -142,6 +142,7 @@ type linkRow struct {
 	OtherSenders              []string // other mailboxes from which the file was sent
 	Withdrawn, Unavailable    bool
 	Replaced                  bool // the version that was sent can be withdrawn alone
+	VersionWithdrawn          bool
 }
 
 // showLinks renders one page of the caller's links.
@@ -254,7 +255,7 @@ func fileRows(lang web.Lang, zone *time.Location, file api.LinkFile) []linkRow {
 	name := web.Printable(file.Name)
 	fileRow := linkRow{
 		Name: name, File: file.File, OtherSenders: file.Also,
-		Withdrawn: file.Revoked, Unavailable: file.Unavailable != "", Replaced: file.Replaced,
+		Withdrawn: file.Revoked, Unavailable: file.Unavailable != "", Replaced: file.Replaced, VersionWithdrawn: file.Withdrawn,
 	}
 	if file.Limit > 0 {
 		fileRow.Downloads = lang.T("sent.downloads", "count", file.Taken, "limit", file.Limit)

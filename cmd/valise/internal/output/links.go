@@ -41,6 +41,8 @@ func Link(w io.Writer, link api.LinkStatus) {
 		}
 		if f.Unavailable != "" {
 			fmt.Fprintf(t, "    not served: %s\n", f.Unavailable)
+		} else if f.Withdrawn && !f.Revoked {
+			fmt.Fprintln(t, "    the version that was sent is withdrawn")
 		}
 		for _, use := range f.Uses {
 			printLinkUse(t, use)

@@ -78,8 +78,13 @@ valise sent --revoke LINK-ID --file salaries.xlsx`,
 			fmt.Fprintf(c.Stdout, "%s  %s  %s  %s\n", l.Created.Local().Format("2006-01-02 15:04"),
 				cmp.Or(strings.Join(l.To, ", "), "anyone with the link"), l.Link, l.State)
 			for _, f := range l.Files {
-				if f.Revoked {
+				switch {
+				case f.Revoked:
 					f.Name += " (withdrawn)"
+				case f.Unavailable != "" && l.State == "open":
+					f.Name += " (unavailable)"
+				case f.Withdrawn:
+					f.Name += " (sent version withdrawn)"
 				}
 				fmt.Fprintf(c.Stdout, "    %s\n", f.Name)
 			}
