@@ -23,7 +23,7 @@ import (
 // database) lists the nodes that hold one.
 
 // repairTimeout is the time that scrubs and repair workers get to restore all replicas.
-const repairTimeout = 3 * time.Minute // filling a new node takes over a minute with the race detector
+const repairTimeout = slowdown * time.Minute
 
 // checkDisks inspects the disks instead of trusting the nodes' status. Every file must have the replicas that the
 // policy requires, and every node that the ledger lists as a holder must have all of its blocks intact.

@@ -35,7 +35,7 @@ import (
 const (
 	numSlots       = 6 // maximum number of nodes
 	minNodes       = 3
-	taskTimeout    = 4 * time.Minute
+	taskTimeout    = slowdown * 2 * time.Minute
 	requestTimeout = 4 * time.Second // after this, the operator tries another node
 	retryDelay     = 300 * time.Millisecond
 	joinTimeout    = 30 * time.Second // after this, the operator retries the join

@@ -1,0 +1,5 @@
+//go:build long && !race
+
+package chaos
+
+const slowdown = 1
