@@ -26,6 +26,9 @@ import (
 
 const scheme = "s3://"
 
+// bucketLabel at the start of an endpoint's host name selects virtual-hosted addressing.
+const bucketLabel = "{bucket}."
+
 // A Location is a bucket and a prefix in it.
 type Location struct {
 	Bucket string
@@ -63,7 +66,7 @@ func (l Location) String() string { return strings.TrimSuffix(scheme+l.Bucket+"/
 // instance not if AWS_EC2_METADATA_DISABLED is true.
 type Config struct {
 	URL      string // s3://BUCKET/PREFIX
-	Endpoint string // http[s]://HOST[:PORT]; default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3
+	Endpoint string // http[s]://[{bucket}.]HOST[:PORT]; default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3
 	Region   string // default AWS_REGION, AWS_DEFAULT_REGION, or the region that the server reports
 
 	AccessKey, SecretKey string
@@ -99,7 +102,7 @@ func Open(cfg Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	endpoint, err := cfg.endpoint()
+	endpoint, lookup, err := cfg.endpoint()
 	if err != nil {
 		return nil, err
 	}
@@ -117,11 +120,12 @@ func Open(cfg Config) (*Bucket, error) {
 		return nil, fmt.Errorf("open %s: %w", location, err)
 	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
-		Creds:      creds,
-		Secure:     secure,
-		Region:     cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		Transport:  &stallTransport{next: transport, timeout: cmp.Or(cfg.StallTimeout, time.Minute)},
-		MaxRetries: 1,
+		Creds:        creds,
+		Secure:       secure,
+		Region:       cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Transport:    &stallTransport{next: transport, timeout: cmp.Or(cfg.StallTimeout, time.Minute)},
+		MaxRetries:   1,
+		BucketLookup: lookup,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", location, err)
@@ -146,14 +150,20 @@ func (b *Bucket) Location() Location { return b.location }
 // Endpoint returns the URL of the server.
 func (b *Bucket) Endpoint() string { return b.client.EndpointURL().String() }
 
-func (c Config) endpoint() (*url.URL, error) {
+func (c Config) endpoint() (*url.URL, minio.BucketLookupType, error) {
 	raw := cmp.Or(c.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	raw = strings.TrimSuffix(raw, "/")
+	lookup := minio.BucketLookupAuto
+	if protocol, host, found := strings.Cut(raw, "://"+bucketLabel); found {
+		raw = protocol + "://" + host
+		lookup = minio.BucketLookupDNS
+	}
 	u, err := url.Parse(raw)
 	if err != nil || u.Host == "" || raw != "https://"+u.Host && raw != "http://"+u.Host {
-		return nil, errors.New("an S3 endpoint must have the form https://HOST[:PORT], without credentials or a path")
+		return nil, lookup, errors.New("an S3 endpoint must have the form https://HOST[:PORT] or https://{bucket}.HOST[:PORT], " +
+			"without credentials or a path")
 	}
-	return u, nil
+	return u, lookup, nil
 }
 
 func (c Config) credentials(endpoint *url.URL) (*credentials.Credentials, error) {

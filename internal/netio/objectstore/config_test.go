@@ -1,7 +1,9 @@
 package objectstore
 
 import (
+	"context"
 	"errors"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -19,6 +21,35 @@ func TestParse(t *testing.T) {
 	} {
 		if got, err := Parse(in); got != want || (err != nil) != (want == Location{}) {
 			t.Errorf("Parse(%q) = %v, %v", in, got, err)
+		}
+	}
+}
+
+func TestEndpointSelectsTheAddressing(t *testing.T) {
+	t.Parallel()
+	requested := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requested <- r.Host + r.URL.Path
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer server.Close()
+	for endpoint, want := range map[string]string{
+		"http://localhost":           "localhost/photos/2026/key",
+		"http://{bucket}.localhost/": "photos.localhost/2026/key",
+	} {
+		b, err := Open(Config{URL: "s3://photos/2026", Endpoint: endpoint, Region: "eu", AccessKey: "id", SecretKey: "secret", Attempts: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.transport.Proxy = nil
+		b.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+			return net.Dial("tcp", server.Listener.Addr().String())
+		}
+		if _, err := b.Get(t.Context(), "key", 0, -1); !errors.Is(err, ErrDenied) {
+			t.Fatal(err)
+		}
+		if got := <-requested; got != want {
+			t.Errorf("%s: requested %s, want %s", endpoint, got, want)
 		}
 	}
 }
