@@ -24,7 +24,7 @@ import (
 
 // pruneStages is the schedule for thinning out old versions. After a day, only the last version of each hour is kept;
 // after a week, the last of each day; and after 30 days, the last of each week. Versions that are named or were sent
-// are never pruned, nor are those created by "valise put --replace" or by a release without folders.
+// are never pruned, nor are first versions, and those created by "valise put --replace" or by a release without folders.
 var pruneStages = []struct{ after, interval time.Duration }{
 	{24 * time.Hour, time.Hour},
 	{7 * 24 * time.Hour, 24 * time.Hour},
