@@ -127,6 +127,7 @@ func (f folder) createTemp(name string) (*tempFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.giveToOwner(file, name)
 	return &tempFile{File: file, fs: f.fs, temp: temp, path: f.path(name)}, nil
 }
 
