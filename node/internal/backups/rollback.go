@@ -43,6 +43,8 @@ const (
 type comparison struct {
 	verdict verdict
 	gate    *cluster.RollbackGate // receives the progress; may be nil
+	// isManual means that the target has no schedule, so that its journal ends with its newest generation.
+	isManual bool
 
 	target  *backup.Target // nil for the journal file
 	newest  backup.Header  // zero if it is unreadable
@@ -121,7 +123,10 @@ func (b *Backups) compareTarget(ctx context.Context, c comparison) (err error) {
 	case c.newest.Cluster != b.Cluster.File.Cluster:
 		return nil
 	}
-	c.report(cluster.ComparisonReading)
+	isAhead := func(tx *replication.Tx) (bool, error) { return hasAbandoned(tx, c.newest) }
+	if !c.isManual || records.ViewOr(b.Cluster.Ledger, true, isAhead) {
+		c.report(cluster.ComparisonReading)
+	}
 	c.journal, c.journalErr = c.target.Journal(b.exportKeys())
 	if c.journalErr == nil {
 		c.tail, c.journalErr = journal.ReadTail(c.journal)

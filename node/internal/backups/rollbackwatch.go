@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -37,7 +38,7 @@ func (b *Backups) WatchForRollback(ctx context.Context) {
 	b.recordStart(ctx, len(b.knownTargets()) > 0 || b.Journal.File != "")
 	attempted := make(chan struct{})
 	b.Lifecycle.Start("rollback gate", func(ctx context.Context) error {
-		return b.Cluster.WatchRollbackGate(ctx, b.writers)
+		return b.Cluster.WatchRollbackGate(ctx, b.awaitedNodes)
 	})
 	b.Lifecycle.StartUninterruptible("rollback detection", func(ctx context.Context) error {
 		notify := sync.OnceFunc(func() { close(attempted) })
@@ -106,7 +107,7 @@ func (b *Backups) updateGate(gate *cluster.RollbackGate, outstanding error) {
 	default:
 		gate.Finish(0)
 	}
-	b.Cluster.UpdateRollbackGate(gate, b.writers())
+	b.Cluster.UpdateRollbackGate(gate, b.awaitedNodes())
 }
 
 // writers returns the names of the nodes that have written a journal file or a recorded generation.
@@ -129,6 +130,24 @@ func (b *Backups) writers() (names []string) {
 		}
 	}
 	return slices.Compact(names)
+}
+
+// awaitedNodes returns the writers. None counts as manual if the ledger cannot be read.
+func (b *Backups) awaitedNodes() cluster.BackupWriters {
+	manual := records.ViewOr(b.Cluster.Ledger, nil, func(tx *replication.Tx) (names []string, _ error) {
+		fileWriters, err := journal.FileWriters(tx)
+		for _, m := range b.Cluster.Members.All() {
+			_, hasSchedule := tx.Get(planKey(m.ID))
+			if m.ID == b.Cluster.Identity.ID {
+				hasSchedule = b.Plan().Dir != "" || b.Journal.File != ""
+			}
+			if !hasSchedule && !slices.Contains(fileWriters, m.Name) {
+				names = append(names, m.Name)
+			}
+		}
+		return names, err
+	})
+	return cluster.BackupWriters{All: b.writers(), Manual: manual}
 }
 
 // recordStart adds this start to b.starts. Without the earlier ones, a late replay is only more cautious.
@@ -193,12 +212,16 @@ func (b *Backups) compareAll(ctx context.Context, locations []string, base compa
 	defer end()
 	r.add(b.awaitReplay(ctx, base), true)
 	file := b.readFile(base)
-	_, _ = b.isBehind(file) // reports to the gate, which must not time out while a target is tried
+	fileIsAhead, fileErr := b.isBehind(file) // reports to the gate, which must not time out while a target is tried
 
 	scheduled, _ := CanonicalLocation(b.Plan().Dir)
 	for _, location := range locations {
 		expected, _ := b.expectsBackup(location)
 		required := expected && location == scheduled
+		base.isManual = location != scheduled
+		if base.isManual && base.gate != nil && r.outstanding == nil && !fileIsAhead && fileErr == nil {
+			defer time.AfterFunc(cluster.ManualTargetTimeout, base.gate.GiveUp).Stop() // any access to it may block
+		}
 		retry := true
 		switch closed, err := b.Links.ReadClosed(); {
 		case err != nil:
@@ -214,7 +237,7 @@ func (b *Backups) compareAll(ctx context.Context, locations []string, base compa
 			r.pending = append(r.pending, location)
 		}
 	}
-	fileErr := b.resolve(ctx, file)
+	fileErr = b.resolve(ctx, file)
 	closed, err := b.Links.ReadClosed()
 	r.add(err, true)
 	r.add(fileErr, file.journalErr == nil || !closed && slices.Contains(b.writers(), b.Cluster.Name))

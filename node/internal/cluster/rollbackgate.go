@@ -21,8 +21,10 @@ import (
 const (
 	gateTimeout        = 2 * time.Minute  // for a node or a backup target that does not respond
 	gateReadingTimeout = 15 * time.Minute // for a target that does
-	gateRequestTimeout = 5 * time.Second  // how long one request waits
-	minPause           = 30 * time.Second // a longer gap in the wall clock may be a resumed snapshot
+	// ManualTargetTimeout is for a target without a schedule, whose disk may be anywhere. No request fails because of it.
+	ManualTargetTimeout = 3 * time.Second
+	gateRequestTimeout  = 5 * time.Second  // how long one request waits
+	minPause            = 30 * time.Second // a longer gap in the wall clock may be a resumed snapshot
 )
 
 // A Comparison is a node's progress in comparing the ledger with its backups. Older releases report 0.
@@ -52,6 +54,7 @@ type RollbackGate struct {
 	ownErr   error
 	index    uint64 // at which the ledger has the replayed revocations; 0 without a rollback
 	verified bool
+	isBehind bool // some node has found a rollback
 	awaited  []string
 }
 
@@ -87,6 +90,19 @@ func (c *Cluster) CheckCurrent(ctx context.Context) error {
 		case <-time.After(gateRequestTimeout):
 			return errNotCompared
 		}
+	}
+	return c.Ledger.CheckMissed(ctx)
+}
+
+// CheckNotBehind is like CheckCurrent, but does not wait for backups unless they have revealed a rollback. It is for
+// decisions that give access to no file.
+func (c *Cluster) CheckNotBehind(ctx context.Context) error {
+	g := c.RollbackGate()
+	g.mu.Lock()
+	isBehind := g.isBehind || g.own == ComparisonBehind
+	g.mu.Unlock()
+	if isBehind {
+		return c.CheckCurrent(ctx)
 	}
 	return c.Ledger.CheckMissed(ctx)
 }
@@ -128,6 +144,15 @@ func (g *RollbackGate) Finish(index uint64) {
 	g.index = max(g.index, index)
 }
 
+// GiveUp ends this node's comparison, unless a target has responded with something to read.
+func (g *RollbackGate) GiveUp() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.own == ComparisonPending {
+		g.own = ComparisonDone
+	}
+}
+
 // Outstanding returns the reason why the gate is not verified, or nil.
 func (g *RollbackGate) Outstanding() error {
 	g.mu.Lock()
@@ -154,6 +179,7 @@ func (g *RollbackGate) report() (Comparison, uint64) {
 type nodeComparison struct {
 	name     string
 	isWriter bool
+	isManual bool // it has neither a schedule nor a journal file
 	state    Comparison
 	index    uint64
 }
@@ -163,7 +189,7 @@ func (g *RollbackGate) update(nodes []nodeComparison, applied uint64, timeout ti
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.awaited = nil
-	furthest := ComparisonPending
+	furthest, allManual := ComparisonPending, true
 	for _, n := range nodes {
 		if n.state >= ComparisonDone && n.index > applied {
 			n.state = ComparisonReading
@@ -175,28 +201,39 @@ func (g *RollbackGate) update(nodes []nodeComparison, applied uint64, timeout ti
 		} else if n.isWriter {
 			g.awaited = append(g.awaited, n.name)
 			furthest = max(furthest, n.state)
+			allManual = allManual && n.isManual
 		}
 	}
 	g.verified = g.verified || len(g.awaited) == 0
+	g.isBehind = furthest == ComparisonBehind || slices.ContainsFunc(nodes, func(n nodeComparison) bool { return n.index > applied })
 
 	if furthest == ComparisonReading {
 		timeout = gateReadingTimeout
+	} else if allManual {
+		timeout = ManualTargetTimeout
 	}
 	if g.verified || furthest != ComparisonBehind && time.Since(g.began) > timeout {
 		g.open()
 	}
 }
 
-// UpdateRollbackGate applies the latest reports to g. writers names the nodes that write backups or a journal file.
-func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers []string) {
-	own := nodeComparison{name: c.Name, isWriter: true}
+// BackupWriters names the nodes that write backups or a journal file.
+type BackupWriters struct {
+	All    []string
+	Manual []string // those that have neither a schedule nor a journal file
+}
+
+// UpdateRollbackGate applies the latest reports to g.
+func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
+	own := nodeComparison{name: c.Name, isWriter: true, isManual: slices.Contains(writers.Manual, c.Name)}
 	own.state, own.index = g.report()
 	nodes := []nodeComparison{own}
 	for _, m := range c.Members.All() {
 		if !c.isOtherFullNode(m) {
 			continue
 		}
-		n := nodeComparison{name: m.Name, isWriter: slices.Contains(writers, m.Name), state: ComparisonPending}
+		n := nodeComparison{name: m.Name, isWriter: slices.Contains(writers.All, m.Name), state: ComparisonPending}
+		n.isManual = slices.Contains(writers.Manual, m.Name)
 		if report, ok := c.Contacts.reportSince(m.ID, g.began); ok && c.Reaches(m.ID) {
 			n.state = cmp.Or(report.Comparison, ComparisonDone)
 			n.index = report.ComparisonIndex
@@ -217,7 +254,7 @@ func (c *Contacts) reportSince(id peer.ID, since time.Time) (Report, bool) {
 }
 
 // WatchRollbackGate updates the current gate until ctx is done.
-func (c *Cluster) WatchRollbackGate(ctx context.Context, writers func() []string) error {
+func (c *Cluster) WatchRollbackGate(ctx context.Context, writers func() BackupWriters) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	update := func(ctx context.Context) error {

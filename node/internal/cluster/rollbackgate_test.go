@@ -14,9 +14,12 @@ func TestRollbackGate(t *testing.T) {
 		index          uint64
 		age            time.Duration
 		open, verified bool
+		manual         bool
 	}{
 		{name: "writer boots later", writer: ComparisonPending, peer: ComparisonDone, age: time.Minute},
 		{name: "writer is down", writer: ComparisonPending, age: 3 * time.Minute, open: true},
+		{name: "manual writer is down", manual: true, writer: ComparisonPending, age: gateRequestTimeout, open: true},
+		{name: "manual target is ahead", manual: true, writer: ComparisonReading, age: time.Minute},
 		{name: "peer kept running", writer: ComparisonPending, peer: comparisonVerified, open: true, verified: true},
 		{name: "target is slow", writer: ComparisonReading, age: 10 * time.Minute},
 		{name: "target hangs", writer: ComparisonReading, age: time.Hour, open: true},
@@ -26,7 +29,7 @@ func TestRollbackGate(t *testing.T) {
 	} {
 		g := (&Cluster{MachineClock: time.Now}).RollbackGate()
 		g.began = g.began.Add(-tc.age)
-		g.update([]nodeComparison{{isWriter: true, state: tc.writer, index: tc.index}, {state: tc.peer}}, applied, gateTimeout)
+		g.update([]nodeComparison{{isWriter: true, isManual: tc.manual, state: tc.writer, index: tc.index}, {state: tc.peer}}, applied, gateTimeout)
 		if g.IsOpen() != tc.open || g.IsVerified() != tc.verified || (g.Outstanding() == nil) != tc.verified {
 			t.Errorf("%s: open %t, verified %t, outstanding: %v", tc.name, g.IsOpen(), g.IsVerified(), g.Outstanding())
 		}

@@ -81,6 +81,11 @@ func (p Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.S
 	ctx, cancel := p.Core.Lifecycle.UntilAbandoned(ctx)
 	defer cancel()
 
+	if !s.Incoming { // after a rollback, the sender may lose the right to share
+		if err := p.Core.Cluster.CheckCurrent(ctx); err != nil {
+			return mailgw.Links{}, GrantError(err)
+		}
+	}
 	sharing, err := p.newSharing(ctx, s)
 	if err != nil {
 		return mailgw.Links{}, err

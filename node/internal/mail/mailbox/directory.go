@@ -63,7 +63,7 @@ func (d Directory) Authenticate(ctx context.Context, login mailgw.Login) (mailgw
 // checkStaleness defers mail if this node's ledger is known to lack changes or is older than max-staleness, because the
 // sender may have been disabled since.
 func (d Directory) checkStaleness() error {
-	if err := d.Mailboxes.Cluster.CheckCurrent(d.Mailboxes.Cluster.Lifecycle.Context()); err != nil {
+	if err := d.Mailboxes.Cluster.CheckNotBehind(d.Mailboxes.Cluster.Lifecycle.Context()); err != nil {
 		return fmt.Errorf("%w: %v", mailgw.ErrTryLater, err)
 	}
 	limit := d.Mailboxes.Config.MaxStaleness
@@ -76,6 +76,14 @@ func (d Directory) checkStaleness() error {
 			mailgw.ErrTryLater, status.Age.Round(time.Second), limit)
 	}
 	return nil
+}
+
+// CheckCurrent defers the mail that the node sends by itself, with links or codes, until a rollback is ruled out.
+func (m *Mailboxes) CheckCurrent(ctx context.Context) error {
+	if err := m.Cluster.CheckCurrent(ctx); err != nil {
+		return fmt.Errorf("%w: %v", mailgw.ErrTryLater, err)
+	}
+	return Directory{m}.checkStaleness()
 }
 
 // errNoNextHop means that this node's ledger names no outgoing mail server for a mailbox.

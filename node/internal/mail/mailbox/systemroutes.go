@@ -89,7 +89,7 @@ func (m *Mailboxes) systemRoutes(tx *replication.Tx, account authz.AccountID, se
 func (m *Mailboxes) currentRoutes(
 	ctx context.Context, account authz.AccountID, sender authz.Address,
 ) (routes []systemRoute, err error) {
-	if err := (Directory{m}).checkStaleness(); err != nil {
+	if err := m.CheckCurrent(ctx); err != nil {
 		return nil, err
 	}
 	err = m.Cluster.ViewFresh(ctx, ErrNoSystemRoute, func(tx *replication.Tx) error {

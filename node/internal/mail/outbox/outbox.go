@@ -106,6 +106,9 @@ func (o *Outbox) Serves(ctx context.Context, s mailgw.Sender, from string) bool 
 
 // upstream returns the next hop: the mail server, with credentials, through which a mailbox sends.
 func (o *Outbox) upstream(ctx context.Context, account, box, from string) (mailgw.NextHop, error) {
+	if err := o.mailboxes.CheckCurrent(ctx); err != nil {
+		return mailgw.NextHop{}, err
+	}
 	return mailbox.Directory{Mailboxes: o.mailboxes}.Upstream(ctx, mailgw.Sender{Account: account, Mailbox: box}, from)
 }
 
