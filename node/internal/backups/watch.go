@@ -16,6 +16,8 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
 )
 
 // This file fetches the evidence of damage that other processes have left in this node's targets.
@@ -165,9 +167,14 @@ func (b *Backups) importCondition(ctx context.Context, location, folder string) 
 		return findErr
 	}
 
+	if outdated, err := b.isIntactOldCopy(newest, found); err != nil || outdated {
+		return err
+	}
 	recorded, err := b.updateCondition(limited, folder, func(c *Condition) {
-		c.Location = location
-		c.set(found)
+		if len(found.Faults) > 0 || cmp.Or(c.Location, location) == location { // an intact copy elsewhere repairs nothing
+			c.Location = location
+			c.set(found)
+		}
 	})
 	if err != nil {
 		return fmt.Errorf("record the condition: %w", err)
@@ -175,17 +182,33 @@ func (b *Backups) importCondition(ctx context.Context, location, folder string) 
 	return b.nameAffected(ctx, folder, recorded)
 }
 
-// checkJournalEnd lets the continuous writer of a journal store the evidence if its last records have vanished.
-func (b *Backups) checkJournalEnd(location string) {
-	value, _ := b.watch.journals.Load(location)
-	if stored, ok := value.(*backup.Journal); ok {
-		_ = stored.Check() // the writer handles other changes itself
+// isIntactOldCopy reports whether a target without damage lacks the last generation of its folder ID. Its condition then
+// says nothing about the copy that has received that generation.
+func (b *Backups) isIntactOldCopy(newest backup.Header, found backup.Condition) (bool, error) {
+	var r Record
+	err := b.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		_, err := records.Get(tx, Key(newest.Folder), &r)
+		return err
+	})
+	isLater := func(s State) bool {
+		return s.State > newest.State && (s.Done || s.Incomplete) && !slices.Contains(found.GivenUp, s.State)
 	}
+	return len(found.Faults) == 0 && slices.ContainsFunc(r.States, isLater), err
 }
 
-// journalNeedsRepair reports whether the journal in a target has known damage.
+// checkJournalEnd lets the continuous writer of a journal store the evidence if its last records have vanished. It reports
+// whether the target has the records that the writer expects, which another disk at the same mount point does not.
+func (b *Backups) checkJournalEnd(location string) bool {
+	value, _ := b.watch.journals.Load(location)
+	stored, ok := value.(*backup.Journal)
+	return ok && stored.Check() == nil
+}
+
+// journalNeedsRepair reports whether the journal in a target has known damage, or is not the one that is being written.
 func (b *Backups) journalNeedsRepair(target *backup.Target, location string) bool {
-	b.checkJournalEnd(location)
+	if !b.checkJournalEnd(location) {
+		return true
+	}
 	known, _ := target.Condition() // the run fails on the same error
 	return slices.ContainsFunc(known.Faults, func(f backup.Fault) bool { return f.File == "journal" })
 }
