@@ -95,7 +95,11 @@ const ScratchDir = "scratch" // subdirectory of the data directory for a backup'
 // If some blocks cannot be read, Write backs up everything else and returns the result together with an error that
 // names the affected files and matches apitypes.ErrPartial.
 func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone, error) {
-	if !b.busy.TryLock() {
+	if opts.scheduled || opts.extra { // no operator is there to try again
+		resume := lifecycle.Pause(ctx)
+		b.busy.Lock()
+		resume()
+	} else if !b.busy.TryLock() {
 		return apitypes.BackupDone{}, errhint.Add(errkind.Errorf(errkind.Unavailable, "this node is already busy with a backup"),
 			"wait for it to finish")
 	}
@@ -196,7 +200,13 @@ func (b *Backups) writeConfig(opts Options) backup.Config {
 		Scheduled: opts.scheduled,
 	}
 	cfg.Record = func(ctx context.Context, inventory backup.Inventory) error {
-		return b.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return RecordInventory(tx, inventory) })
+		orphans := records.ViewOr(b.Cluster.Ledger, nil, func(tx *replication.Tx) ([][]byte, error) { return b.orphanedPlans(tx), nil })
+		return b.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+			for _, key := range orphans {
+				tx.Delete(key)
+			}
+			return RecordInventory(tx, inventory)
+		})
 	}
 	if opts.Progress != nil {
 		cfg.Progress = func(p backup.Progress) { opts.Progress(apitypes.BackupProgress(p)) }

@@ -39,6 +39,10 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 	if err != nil {
 		return err
 	}
+	state.BackupNode, err = c.Backups.FindLostNode(tx)
+	if err != nil {
+		return err
+	}
 	state.Restored, err = links.LoadRestored(tx)
 	if err != nil {
 		return err

@@ -45,17 +45,25 @@ func (s State) backupJournal() apitypes.Finding {
 	return subj.good("the revocation journal is written to the backup")
 }
 
-// backupsAfterRestore warns until a restored cluster is backed up. Its old backups would satisfy the other checks for days.
-func (s State) backupsAfterRestore() []apitypes.Finding {
+// backupSchedule warns if backups have stopped, because of a lost node or a restore. The old backups would satisfy the other
+// checks for days.
+func (s State) backupSchedule() []apitypes.Finding {
+	const (
+		why   = "new files and revocations are not backed up"
+		setUp = `run "valise setup --backup DIR", and then "valise reload"`
+	)
 	subj := subject{check: "backup schedule", clusterWide: true}
 	switch {
+	case s.BackupNode.Removed:
+		return []apitypes.Finding{subj.finding(apitypes.Warning, "the node that made the backups has been removed", why, setUp)}
+	case s.BackupNode.Unreachable != "":
+		return []apitypes.Finding{subj.finding(apitypes.Warning, s.BackupNode.Unreachable+" makes the backups, and is unreachable", why,
+			"start that node, or check its connection. If it is lost, "+setUp)}
 	case s.Restored.At.IsZero() || s.Restored.Rollback != nil:
 		return nil
 	case s.BackupEvery > 0 || s.Backup.After(s.Restored.At):
 		return []apitypes.Finding{subj.good("backups have resumed since the restore")}
 	}
 	return []apitypes.Finding{subj.finding(apitypes.Warning,
-		"the restore turned scheduled backups off, and no backup has been made since",
-		"new files and revocations are not backed up",
-		`run "valise setup --backup DIR", and then "valise reload"`)}
+		"the restore turned scheduled backups off, and no backup has been made since", why, setUp)}
 }

@@ -41,6 +41,6 @@ func TestRestoredClusterWarnsUntilBackupsResume(t *testing.T) {
 		})
 	}
 	if !warns(restored) || warns(scheduled) || warns(manual) || warns(healthyState()) {
-		t.Errorf("got %v, want a warning for this state only", restored.backupsAfterRestore())
+		t.Errorf("got %v, want a warning for this state only", restored.backupSchedule())
 	}
 }

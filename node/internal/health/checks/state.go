@@ -63,6 +63,7 @@ type State struct {
 	BackupIncomplete time.Time // of the last backup, if that is incomplete
 
 	BackupHistory        backups.History
+	BackupNode           backups.LostNode
 	BackupDamage         []apitypes.BackupDamage
 	BackupHasJournal     bool // this node writes the revocation journal to its backup target
 	BackupJournalFailure error
@@ -136,7 +137,7 @@ func (s State) Evaluate() []apitypes.Finding {
 		findings = append(findings, s.restoreTest(), s.backupHistory())
 	}
 	findings = append(findings, s.rollback()...)
-	findings = append(findings, s.backupsAfterRestore()...)
+	findings = append(findings, s.backupSchedule()...)
 
 	if !s.Backup.IsZero() || len(s.BackupDamage) > 0 {
 		findings = append(findings, s.backupDamage())

@@ -1,0 +1,59 @@
+package backups
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A LostNode explains why no node can continue the backups. It is zero if one can, or if none ever made any.
+type LostNode struct {
+	Unreachable string // the name of a node that has a schedule
+	Removed     bool   // the node that made the backups is no longer a member
+}
+
+// FindLostNode reads only the ledger and the state of the connections.
+func (b *Backups) FindLostNode(tx *replication.Tx) (lost LostNode, err error) {
+	if b.Plan().Dir != "" {
+		return lost, nil
+	}
+	members := b.Cluster.Members.All()
+	for _, m := range members {
+		if _, hasSchedule := tx.Get(planKey(m.ID)); !hasSchedule {
+			continue
+		}
+		if !b.Cluster.IsUnreachable(m.ID) {
+			return LostNode{}, nil
+		}
+		lost.Unreachable = m.Name
+	}
+	if lost.Unreachable != "" {
+		return lost, nil
+	}
+	if len(b.orphanedPlans(tx)) > 0 {
+		return LostNode{Removed: true}, nil
+	}
+
+	// A cron job leaves no plan, but its generations name their node. A restore has its own check.
+	byMember, err := newestWhere(tx, func(s State) bool {
+		return s.Done && slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == s.Node })
+	})
+	newest, newestErr := NewestComplete(tx)
+	restored, restoredErr := links.Restored(tx)
+	return LostNode{Removed: newest.After(byMember) && newest.After(restored)}, errors.Join(err, newestErr, restoredErr)
+}
+
+// orphanedPlans returns the keys of the plans of former members. The next backup deletes them.
+func (b *Backups) orphanedPlans(tx *replication.Tx) (keys [][]byte) {
+	for key := range tx.Scan(planPrefix, replication.PrefixEnd(planPrefix)) {
+		if _, isMember := b.Cluster.Members.Find(peer.ID(key[len(planPrefix):])); !isMember {
+			keys = append(keys, slices.Clone(key))
+		}
+	}
+	return keys
+}
