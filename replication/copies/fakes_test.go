@@ -66,6 +66,9 @@ func (l *memLedger) View(fn func(tx scanner) error) error {
 }
 
 func (l *memLedger) Update(ctx context.Context, fn func(tx ledgerTx) error) error {
+	if err := ctx.Err(); err != nil {
+		return err // the real ledger withdraws a proposal that it has not sent yet
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.updateErr != nil && !l.applyAnyway {

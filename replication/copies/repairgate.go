@@ -62,15 +62,19 @@ func (g *repairGate) interrupt(ctx context.Context, fn func() error) error {
 
 // uninterrupted returns the context for a transaction that records replicas. An interruption does not cancel it, because
 // a cancelled transaction could still commit while the damage report runs.
+//
+// That includes a transaction that begins after the interruption, or frequent reports would discard the work of every
+// pass. The report waits for the pass, and then checks the replicas that it has recorded.
 func (c *Copies) uninterrupted(pass context.Context) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(c.ctx)
-	stop := context.AfterFunc(pass, func() {
+	cancelUnlessInterrupted := func() {
 		if !errors.Is(context.Cause(pass), errInterrupted) {
 			cancel()
 		}
-	})
+	}
+	stop := context.AfterFunc(pass, cancelUnlessInterrupted)
 	if pass.Err() != nil {
-		cancel() // the transaction has not begun
+		cancelUnlessInterrupted() // AfterFunc calls it asynchronously
 	}
 	return ctx, func() {
 		stop()
