@@ -222,7 +222,7 @@ func (s *Store) writeAndRequestAssessment(fill func(pebbleutil.Batch) error) err
 	s.health.mu.Lock()
 	s.health.damageSeq++
 	s.health.mu.Unlock()
-	s.health.notify()
+	trySend(s.health.tokenChanged)
 	return nil
 }
 
@@ -311,7 +311,12 @@ func (s *Store) markDamaged(d digest, seen *location) error {
 	}
 	// condemned stops deduplication against the block, and damaged tells the collector that it is not garbage.
 	loc.flags |= condemned | damaged
-	return s.writeAndRequestAssessment(func(b pebbleutil.Batch) error { return putLocation(b, Kept, d, loc) })
+	err = s.writeAndRequestAssessment(func(b pebbleutil.Batch) error { return putLocation(b, Kept, d, loc) })
+	if err != nil {
+		return err
+	}
+	trySend(s.health.newDamage)
+	return nil
 }
 
 // differsOnDisk reports whether the bytes at loc are unreadable or differ from data. It trusts a pack that has just

@@ -67,3 +67,24 @@ func TestCollectionReportsACorruptBlockThatItMoves(t *testing.T) {
 		t.Error("the block is not reported")
 	}
 }
+
+// Each assessment interrupts the repairs, so frequent scrubs must not keep the repetitions at their shortest pause.
+func TestOnlyNewDamageRestartsTheAssessmentBackoff(t *testing.T) {
+	t.Parallel()
+	s, _, blks := storeWithFourBlocks(t)
+	noError(t, s.MarkDamaged(t.Context(), blks[0].Cid()))
+	if len(s.health.newDamage) == 0 {
+		t.Fatal("new damage did not restart the backoff")
+	}
+	<-s.health.newDamage
+	<-s.DamageFound()
+	noError(t, s.FinishAssessment(s.PendingAssessment()))
+
+	noError(t, s.Scrub(t.Context(), 0, s.MarkDamaged))
+	if s.PendingAssessment() == 0 || len(s.DamageFound()) == 0 {
+		t.Error("the scrub did not request an assessment")
+	}
+	if len(s.health.newDamage) > 0 {
+		t.Error("a scrub that found no new damage restarted the backoff")
+	}
+}
