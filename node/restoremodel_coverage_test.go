@@ -76,6 +76,8 @@ var outsideRestoreModel = map[string]string{
 		admin.SetSystemSender`,
 	"TestRestoreKeepsTheArchiveAddressAndItsCopies restores it": `
 		admin.MailArchive`,
+	"TestRestoreRepeatsTheMoveOfALink restores it": `
+		step.Successor`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

@@ -256,6 +256,8 @@ func (f *feed) updateMetadata(item *syncItem, entry apitypes.DriveEntry) {
 	versionChanged := drive.ID != entry.ID || drive.Version != entry.Version
 	// A placeholder refers to a version number, which may be pruned, so it is replaced even if the content is the same.
 	if contentChanged || (f.virtual && versionChanged) {
+		wasSynced := content.Hash == item.Synced.Hash || !content.HasHash() && drive.Renumbered
+		drive.Renumbered = !contentChanged && wasSynced && item.Synced.HasHash() && !item.Unverified
 		content.Hash = reconcile.Hash{}
 	}
 	if contentChanged || versionChanged {

@@ -13,8 +13,8 @@ import (
 )
 
 // A folder usually moves into or out of a shared folder file by file, which survives any interruption. But that would end
-// a link to the folder itself, so the server moves such a folder as a whole. If that is interrupted, the planner joins the
-// copy with the local folder by name, or keeps both.
+// a link to the folder itself, so the server moves such a folder as a whole. An interrupted move is resumed. If only the
+// response was lost, the planner joins the copy with the local folder by name.
 
 // folderMoveTimeout allows for the largest folder that a server copies.
 const folderMoveTimeout = 30 * time.Minute
@@ -22,19 +22,66 @@ const folderMoveTimeout = 30 * time.Minute
 // moveAcrossShares executes a Split step that stands for the move of a folder.
 func (e *engine) moveAcrossShares(ctx context.Context, step reconcile.Step) error {
 	folder := e.Get(step.Item)
-	linked, err := e.mayHaveLink(ctx, folder)
-	if err != nil {
-		return err
-	}
-	if linked {
-		err = e.moveWholeFolder(ctx, folder, step.To)
-	}
-	// The steps for single files know how to undo a move that is not allowed.
-	if !linked || driveapi.Status(err) == http.StatusForbidden {
+	moved, err := e.moveIfLinked(ctx, folder, step.To)
+	if err == nil && !moved {
 		e.applyStateStep(step, folder)
-		return nil
 	}
 	return err
+}
+
+// resumeMove executes a Conflict step for a folder whose name is taken by a partial copy of it.
+func (e *engine) resumeMove(ctx context.Context, conflict reconcile.Step) error {
+	folder := e.Get(conflict.Item)
+	moved, err := e.moveIfLinked(ctx, folder, folder.On[local].Place)
+	if err != nil || moved {
+		return err
+	}
+	return e.applyAndReport(conflict, folder)
+}
+
+// moveIfLinked returns false for a move that is not allowed too, because the steps for single files know how to undo that.
+func (e *engine) moveIfLinked(ctx context.Context, folder syncItem, to place) (handled bool, err error) {
+	if linked, err := e.mayHaveLink(ctx, folder); err != nil || !linked {
+		return false, err
+	}
+	err = e.moveWholeFolder(ctx, folder, to)
+	if driveapi.Status(err) == http.StatusForbidden {
+		return false, nil
+	}
+	return true, err
+}
+
+// partialCopyOf returns the remote folder that an interrupted move of a folder may have left at its destination, or 0.
+func (e *engine) partialCopyOf(folder syncItem) itemID {
+	from, to := folder.On[remote].Place, folder.On[local].Place
+	if !folder.Folder || !folder.WasSynced() || folder.Drive.Shared || folder.Drive.Immovable || from != folder.Synced.Place {
+		return 0
+	}
+	share := reconcile.ShareOf(e, remote, to.Parent)
+	if share == reconcile.ShareOf(e, remote, from.Parent) || share != reconcile.ShareOf(e, local, to.Parent) {
+		return 0
+	}
+	for _, id := range e.Children(remote, to.Parent, to.Name) {
+		if e.isPartOf(e.Get(id), folder) {
+			return id
+		}
+	}
+	return 0
+}
+
+// isPartOf reports whether part is new in the drive, and has nothing that whole lacks there.
+func (e *engine) isPartOf(part, whole syncItem) bool {
+	if part.Has(local) || part.WasSynced() || part.Drive.Shared || part.Folder != whole.Folder || part.Drive.CID != whole.Drive.CID {
+		return false
+	}
+	for _, id := range e.allChildren(remote, part.ID) {
+		child := e.Get(id)
+		originals := e.Children(remote, whole.ID, child.On[remote].Name)
+		if len(originals) == 0 || !e.isPartOf(child, e.Get(originals[0])) {
+			return false
+		}
+	}
+	return true
 }
 
 func (e *engine) mayHaveLink(ctx context.Context, folder syncItem) (bool, error) {
@@ -79,6 +126,7 @@ func (e *engine) moveWholeFolder(ctx context.Context, folder syncItem, to place)
 			e.Warn(fmt.Sprintf("Moved %q: %s", e.path(remote, folder.ID), warning))
 		}
 	}
+	e.feed.drop(e.partialCopyOf(folder), false /* unsure */)
 	e.adoptCopies(folder.ID, copies)
 	e.recordRemoteStep(reconcile.Step{Kind: reconcile.Move, Item: folder.ID, Side: remote, To: to}, result.Entries[0])
 	e.hasUnsavedStep = true
@@ -111,7 +159,10 @@ func (e *engine) moveOut(ctx context.Context, ids []itemID, parent itemID) error
 		item := e.Get(id)
 		wasInPlace := item.On[remote].Place == item.Synced.Place
 		item.On[remote].Parent = parent
-		step := reconcile.Step{Kind: reconcile.MoveAside, Item: id, Side: remote, To: e.freeName(item, remote, "moved")}
+		step := reconcile.Step{Kind: reconcile.MoveAside, Item: id, Side: remote, To: item.On[remote].Place}
+		if e.Children(local, parent, step.To.Name) != nil || e.Children(remote, parent, step.To.Name) != nil {
+			step.To = e.freeName(item, remote, "moved")
+		}
 
 		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		result, err := e.feed.client.BatchUpdate(requestCtx, e.driveStep(step))

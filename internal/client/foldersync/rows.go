@@ -132,7 +132,8 @@ func (c *codec) item(item *syncItem) {
 	}
 	varints(c, &item.Dates[local], &item.Dates[remote], &drive.Changed)
 	varints(c, &drive.OldPlaceDigest)
-	c.flags(&item.Unverified, &disk.RoutineDeletion, &drive.Stale, &drive.OlderThanSynced, &drive.Purged, &drive.Guessed)
+	c.flags(&item.Unverified, &disk.RoutineDeletion, &drive.Stale, &drive.OlderThanSynced, &drive.Purged, &drive.Guessed,
+		&drive.Renumbered)
 
 	if c.decoding && len(c.data) > 0 || disk.MovedOnto != 0 { // optional, and ignored by earlier releases
 		varints(c, &disk.MovedOnto)

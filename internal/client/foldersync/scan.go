@@ -40,8 +40,9 @@ type scanner struct {
 	polled   map[localfs.Identity]bool
 	onChange func(syncItem) // called for each changed item
 
-	foldersWithIgnored map[localfs.Identity]bool // folders that had an ignored entry when they were last read
-	renames            localfs.Renames           // rename events for the current scan
+	foldersWithIgnored map[localfs.Identity]bool     // folders that had an ignored entry when they were last read
+	renames            localfs.Renames               // rename events for the current scan
+	displaced          map[localfs.Identity]syncItem // the files that got another inode in the current scan, as they were before
 
 	lastDeletion time.Time // when a deletion was last detected
 	watchErr     error     // the last error from adding a watch
@@ -81,6 +82,7 @@ func (s *scanner) poll() {
 func (s *scanner) takeEvents() {
 	events, renames, overflow := s.watcher.Take()
 	s.renames = renames
+	s.displaced = map[localfs.Identity]syncItem{}
 	if overflow {
 		clear(s.polled)
 		s.scheduleFolderScan(reconcile.Root)
@@ -329,7 +331,7 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 	if item.ID != existing.ID {
 		s.moveToLimbo(existing)
 	}
-	s.noteMoveOnto(item, where, info)
+	s.noteReplacement(item, where, info)
 	unwrittenSinceRename := renamed && s.watcher.Quiet(localfs.Event{Folder: dir.Info.Identity, Name: name})
 	s.updateItem(item, where, info, unwrittenSinceRename)
 }

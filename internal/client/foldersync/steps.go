@@ -172,6 +172,8 @@ func (e *engine) execute(ctx context.Context, step reconcile.Step) bool {
 		err = e.feed.resolveUnsure(ctx, item)
 	case step.Kind == reconcile.Split && step.To.Parent != 0:
 		err = e.moveAcrossShares(ctx, step)
+	case step.Kind == reconcile.Conflict && e.partialCopyOf(item) != 0:
+		err = e.resumeMove(ctx, step)
 	case changesOnlyState:
 		e.applyStateStep(step, item)
 	case needsContent:
@@ -181,15 +183,21 @@ func (e *engine) execute(ctx context.Context, step reconcile.Step) bool {
 	case step.Side == remote:
 		return false
 	default:
-		err = e.applyLocalStep(step)
-		if err == nil && step.Kind == reconcile.Conflict {
-			e.reportConflict(item.On[local].Name, step.To)
-		}
+		err = e.applyAndReport(step, item)
 	}
 	if err != nil {
 		e.retryLater(item.ID, err)
 	}
 	return true
+}
+
+// applyAndReport applies a step to the disk, and notifies the user of a conflict.
+func (e *engine) applyAndReport(step reconcile.Step, item syncItem) error {
+	err := e.applyLocalStep(step)
+	if err == nil && step.Kind == reconcile.Conflict {
+		e.reportConflict(item.On[local].Name, step.To)
+	}
+	return err
 }
 
 // applyStateStep applies a step that changes only the sync state, and notifies the user of surprising ones.

@@ -195,6 +195,7 @@ func (e *engine) recordVerdict(item syncItem, t *transfer) {
 	}
 
 	item.Unverified = false
+	item.Drive.Renumbered = false
 	item.Drive.OlderThanSynced = false
 	item.Drive.Guessed = false
 	e.Put(item)

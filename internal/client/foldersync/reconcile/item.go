@@ -112,6 +112,7 @@ type Drive struct {
 	OlderThanSynced bool // the server's version precedes the one that was last synced
 	Purged          bool // the server reports that it was permanently deleted
 	Guessed         bool // ID was matched by path or date, so the local file may be unrelated to it
+	Renumbered      bool // on a mount: it has the synced content under another ID or version, and so another hash
 }
 
 // Has reports whether the item exists on a side.

@@ -60,7 +60,7 @@ func (p planner) planPlacement(item Item, kind Kind, side Side) Step {
 	}
 
 	// Wait while the parent is in different shared folders on the two sides, or the wrong people would get the item.
-	if side == Remote && p.shareOf(Local, to.Parent) != p.shareOf(Remote, to.Parent) {
+	if side == Remote && ShareOf(p.Trees, Local, to.Parent) != ShareOf(p.Trees, Remote, to.Parent) {
 		return item.wait()
 	}
 
@@ -112,14 +112,14 @@ func (p planner) isAncestor(ancestor, folder ID, placeOf func(*Item) Place) bool
 
 // crossesShares reports whether an item is in different shared folders on the two sides, or in one on only one side.
 func (p planner) crossesShares(item Item) bool {
-	return p.shareOf(Local, item.On[Local].Parent) != p.shareOf(Remote, item.On[Remote].Parent)
+	return ShareOf(p.Trees, Local, item.On[Local].Parent) != ShareOf(p.Trees, Remote, item.On[Remote].Parent)
 }
 
-// shareOf returns the shared folder that is or contains folder on a side, or Root if there is none.
-func (p planner) shareOf(side Side, folder ID) ID {
-	item := p.Get(folder)
+// ShareOf returns the shared folder that is or contains folder on a side, or Root if there is none.
+func ShareOf(t Trees, side Side, folder ID) ID {
+	item := t.Get(folder)
 	for item.ID > Root && !item.Drive.Shared {
-		item = p.Get(item.On[side].Parent)
+		item = t.Get(item.On[side].Parent)
 	}
 	return item.ID
 }

@@ -114,6 +114,8 @@ func planContent(item Item) Step {
 	case remote.same(synced), remote.same(Content{Hash: item.SentHash}):
 		// The drive has the synced content, or an earlier upload of ours whose response was lost.
 		return item.step(Update, Remote)
+	case item.Drive.Renumbered && !remote.HasHash() && synced.HasHash():
+		return item.step(Update, Remote)
 	case local.differs(remote) && (remote.HasHash() || item.SentHash == Hash{}):
 		// Both sides have edited the file, so both versions are kept.
 		return item.step(Split, Local)
