@@ -347,9 +347,9 @@ func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts
 }
 
 // linksToSharedFolder reports whether an item of a link is an unrevoked folder outside the account's own drive.
-// Folders that received the account's files in an offboarding do not count.
+// Folders that received the account's files in an offboarding do not count, nor do moved ones, which serve a snapshot.
 func linksToSharedFolder(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
-	if f.Mode != authz.Folder || !f.RevokedAt.IsZero() {
+	if f.Mode != authz.Folder || !f.RevokedAt.IsZero() || len(f.Kept) > 0 {
 		return false
 	}
 	owner := authz.AccountID(f.File) // the top of a shared folder has the id of its drive

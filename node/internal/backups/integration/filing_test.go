@@ -160,6 +160,17 @@ func TestLinkToAMovedFolderServesWhatItServed(t *testing.T) {
 	nodetest.WantServed(t, link+"/offer.txt", nodetest.LinkForbidden)
 }
 
+func TestOffboardingKeepsTheLinkToAMovedFolder(t *testing.T) {
+	f := newFilingFixture(t)
+	link := f.ann.NewLink(f.offers, api.Terms{})
+	f.move(f.offers, f.team)
+	request := api.OffboardRequest{Account: f.ann.Address, To: f.bob.Address, Links: "keep", DryRun: true}
+	plan := must.Value[api.Offboarding](t)(f.Node.Admin().Offboard(t.Context(), request))
+	nodetest.WantEqual(t, "links that are reported as lost", plan.LinksLost, 0)
+	nodetest.Offboard(t, f.ann, f.bob, "keep")
+	nodetest.WantServed(t, link+"/offer.txt", "sent")
+}
+
 func TestMoveBeyondTheQuotaChangesNoLink(t *testing.T) {
 	f := newFilingFixture(t)
 	shared := f.bob.Save(f.team, "plan.txt", string(make([]byte, 2<<20))).ID
