@@ -129,6 +129,9 @@ func (e *engine) moveWholeFolder(ctx context.Context, folder syncItem, to place)
 	e.feed.drop(e.partialCopyOf(folder), false /* unsure */)
 	e.adoptCopies(folder.ID, copies)
 	e.recordRemoteStep(reconcile.Step{Kind: reconcile.Move, Item: folder.ID, Side: remote, To: to}, result.Entries[0])
+	// In a resumed move, the feed has reported the copy already.
+	delete(e.Expected, result.Entries[0].ID)
+	e.feed.expectWrite(apitypes.DriveEntry{ID: folder.Drive.ID}, true /* deleted */)
 	e.hasUnsavedStep = true
 	return nil
 }

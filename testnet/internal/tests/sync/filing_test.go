@@ -3,6 +3,7 @@ package sync
 import (
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -75,6 +76,9 @@ func testMovesKeepLinks(t *testing.T, newClient func(testing.TB, *driveapi.Clien
 			c.restart()
 			c.Restore()
 			expectBoth(c, peer, test.files)
+			if log := c.logTail(); strings.Contains(log, "restored to an earlier state") {
+				t.Errorf("the client has assumed a rollback:\n%s", log)
+			}
 			for e, err := range drive.Trash(ctx, team) {
 				if must.OK(t, err); e.Name != "old" {
 					t.Errorf("%s has been in the shared folder", e.Path)
