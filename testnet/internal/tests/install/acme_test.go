@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -230,6 +231,10 @@ func TestACMEFailureIsReportedAndRetried(t *testing.T) {
 // The authority moves the renewal window of a certificate into the past. The order that follows names that certificate.
 func TestACMERenewalInformation(t *testing.T) {
 	t.Parallel()
+	testRenewalInformation(t)
+}
+
+func testRenewalInformation(t *testing.T) {
 	server := startACMEServer(t, 90*24*3600)
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}, Adjust: server.adjust("dns-01", 0)})
 	firstSerial := server.waitForNewCertificate(t, ctx, cluster, "", 0)
@@ -239,6 +244,11 @@ func TestACMERenewalInformation(t *testing.T) {
 		&tls.Config{RootCAs: server.roots, ServerName: "app.example.test"})
 	must.OK(t, err)
 	defer c.Close()
+	// Pebble 2.10 cannot find the order of a certificate whose serial number has a leading zero in DER, which is one in 256.
+	if c.ConnectionState().PeerCertificates[0].SerialNumber.Bytes()[0] >= 0x80 {
+		testRenewalInformation(t)
+		return
+	}
 	override, err := json.Marshal(map[string]string{
 		"Certificate": string(pem.EncodeToMemory(&pem.Block{
 			Type:  "CERTIFICATE",
@@ -251,16 +261,19 @@ func TestACMERenewalInformation(t *testing.T) {
 	proctest.RunScript(t, server.dir, `
 		curl -fsS --cacert cert --data-binary @override https://`+server.addr(acmeManagementPort)+`/set-renewal-info/`)
 
-	// Pebble's Retry-After is six hours. The clock moves on until the node has fetched the window again.
+	// Pebble's Retry-After is six hours. The clock moves on until the node has fetched the window again. It must
+	// neither stop while the node backs off, nor reach the regular renewal.
+	const hourEvery = 250 * time.Millisecond
+	started := time.Now()
 	must.OK(t, cluster.Wait(ctx, "an order that replaces the certificate", func() (bool, error) {
 		log, err := os.ReadFile(server.log)
 		if strings.Contains(string(log), "is a replacement of") {
 			return true, nil
 		}
-		if h := cluster.Host(0); h.ClockSkew() < 30*24*time.Hour {
+		if h := cluster.Host(0); h.ClockSkew() < min(time.Since(started)/hourEvery, 30*24)*time.Hour {
 			h.AdvanceClock(time.Hour)
 		}
-		return false, err
+		return false, errors.Join(err, fmt.Errorf("the authority's log ends with:\n%s", log[max(0, len(log)-2000):]))
 	}))
 	server.waitForNewCertificate(t, ctx, cluster, firstSerial, 0)
 }
