@@ -3,6 +3,7 @@ package foldersync
 import (
 	"errors"
 	"io/fs"
+	"strings"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
@@ -55,13 +56,14 @@ func (s *scanner) identify(where place, existing syncItem, info localfs.Info) sy
 	return syncItem{ID: s.NewID(), Folder: isFolder}
 }
 
-// isFiling reports whether a file's move is the user's, rather than an editor's backup: it keeps its name in another folder, or
-// crosses the boundary of a shared folder. Its links must then not serve the next file that gets its old name.
+// isFiling reports whether a file's move is the user's. An editor's backup stays in its folder or gets a suffix, and never
+// crosses the boundary of a shared folder. The links of a filed file must not serve the next file that gets its old name.
 func (s *scanner) isFiling(from, to place) bool {
 	if from.Parent == to.Parent || !s.reachable(from.Parent) || !s.reachable(to.Parent) {
 		return false
 	}
-	return from.Name == to.Name || reconcile.ShareOf(s, local, from.Parent) != reconcile.ShareOf(s, local, to.Parent)
+	hasBackupName := to.Name != from.Name && strings.HasPrefix(to.Name, from.Name)
+	return !hasBackupName || reconcile.ShareOf(s, local, from.Parent) != reconcile.ShareOf(s, local, to.Parent)
 }
 
 // isSameInode checks an item that has the identity of info, which is an inode and a birth time (Born). Without a birth time, a

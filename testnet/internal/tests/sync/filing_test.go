@@ -36,6 +36,10 @@ func testMovesKeepLinks(t *testing.T, newClient func(testing.TB, *driveapi.Clien
 			"d/e/offer", "", "rm d/secret; mv d/e/offer Team/filed; echo other >d/e/offer",
 			"Team/ Team/filed=sent Team/old=old d/ d/e/ d/e/offer=other", "sent",
 		},
+		"renamed-and-name-reused": {
+			"d/e/offer", "", "rm d/secret; mv d/e/offer d/filed; echo other >d/e/offer",
+			"Team/ Team/old=old d/ d/e/ d/e/offer=other d/filed=sent", "sent",
+		},
 		"name-reused-above": {
 			"d/e/offer", "", "rm d/secret; mkdir d/e/f; mv d/e/offer d/e/f; echo other >d/e/offer",
 			"Team/ Team/old=old d/ d/e/ d/e/f/ d/e/f/offer=sent d/e/offer=other", "sent",
