@@ -40,6 +40,9 @@ type Config struct {
 	// s. QUIC has its own limits: 5 s idle and 10 s in total.
 	HandshakeTimeout time.Duration
 
+	// RemovalNotices applies to TCP connections. By default, a former member is rejected like any unknown peer.
+	RemovalNotices RemovalNotices
+
 	// Reach is a test hook that simulates a network partition: a peer for which it returns false is unreachable. It is
 	// called for every dial, connection and stream. Use Disconnect to close existing connections. By default all peers
 	// are reachable.

@@ -193,6 +193,7 @@ func (n *Network) openLane(
 		resources: l.handshakes,
 		listen:    listen,
 		quic:      quic,
+		notifier:  notifier{n.config.RemovalNotices, n.gate},
 		handshake: n.config.HandshakeTimeout,
 	})
 	if err != nil {

@@ -27,6 +27,7 @@ type secureTLS struct {
 	identity *libp2ptls.Identity
 	self     peer.ID
 	alpn     []string // names the multiplexer, which saves a round trip
+	notifier notifier
 }
 
 var _ sec.SecureTransport = (*secureTLS)(nil)
@@ -93,6 +94,9 @@ func (t *secureTLS) handshake(
 	if chosen := c.ConnectionState().NegotiatedProtocol; chosen == t.alpn[0] {
 		conn.state = network.ConnectionState{StreamMultiplexer: protocol.ID(chosen), UsedEarlyMuxerNegotiation: true}
 	}
+	if err := t.notifier.screen(conn); err != nil {
+		return nil, err
+	}
 	return conn, nil
 }
 
@@ -104,6 +108,7 @@ type secureConn struct {
 	self, peer peer.ID
 	key        crypto.PubKey
 	state      network.ConnectionState
+	onNotice   func([]byte) // nil once data has arrived; see removed.go
 }
 
 // maxTLSRecord is the maximum plaintext size of a record (RFC 8446, 5.1).

@@ -53,6 +53,7 @@ type netConfig struct {
 	resources network.ResourceManager
 	listen    []multiaddr.Multiaddr
 	quic      bool
+	notifier  notifier
 	// handshake bounds incoming handshakes over TCP; default handshakeTimeout.
 	handshake time.Duration
 	// keepAlive enables yamux's own keep-alive, for a host whose connections no Network watches. It closes a connection
@@ -137,6 +138,7 @@ func addTCPTransport(s *swarm.Swarm, c netConfig) error {
 	if err != nil {
 		return err
 	}
+	tls.notifier = c.notifier
 	connUpgrader, err := upgrader.New([]sec.SecureTransport{tls}, muxers, nil, c.resources, c.gater,
 		upgrader.WithAcceptTimeout(cmp.Or(c.handshake, handshakeTimeout)))
 	if err != nil {

@@ -183,6 +183,11 @@ func Check(ctx context.Context, file string) api.Checked {
 		checks.Memory(syslimits.Memory()),
 	}
 
+	if reason, hint := c.dataDir().StopReason(); reason != "" {
+		findings[0].What += ": " + reason
+		findings[0].Mend = hint
+	}
+
 	for _, l := range c.Listen.all() {
 		if l.addr != "" {
 			findings = append(findings, checks.Port(l.key, l.addr))

@@ -367,6 +367,11 @@ func (n *Node) openIdentity(ctx context.Context) error {
 		return errhint.Add(fmt.Errorf("lock %s: %w", n.cfg.Dir, err), "is another valise running in this data directory?")
 	}
 	n.lifecycle.AddCloser("lock", lock)
+	dir := n.cfg.dataDir()
+	if err := dir.ClearStopReason(); err != nil {
+		return err
+	}
+	n.lifecycle.AddCloser("stop reason", lifecycle.CloseFunc(func() error { return dir.SaveStopReason(n.lifecycle.Err()) }))
 
 	n.cluster.Identity, err = n.cfg.keyFile().Load(ctx)
 	if err != nil {
@@ -404,6 +409,10 @@ func (n *Node) openNetwork(ctx context.Context) error {
 		return err
 	}
 
+	var notices dht.RemovalNotices
+	if !n.cluster.File.BlocksOnly() {
+		notices = &n.cluster.Former
+	}
 	n.cluster.Net, err = dht.Open(n.lifecycle.Attach(ctx), dht.Config{
 		Key:          n.cluster.Identity.P2P,
 		ClusterID:    n.cluster.File.Cluster,
@@ -416,6 +425,8 @@ func (n *Node) openNetwork(ctx context.Context) error {
 		Reach:        n.cfg.Seams.Reach,
 		Clock:        n.cfg.clock(),
 		Logger:       n.cluster.Log,
+
+		RemovalNotices: notices,
 	})
 	if err != nil {
 		return portHint(err, n.cfg.Listen.Libp2p+" or "+n.cfg.Listen.Ledger)

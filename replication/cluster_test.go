@@ -158,6 +158,8 @@ type testCluster struct {
 	testing.TB
 	members []*member
 	dir     string
+
+	primarySite string
 }
 
 func testLogger(tb testing.TB) *slog.Logger {
@@ -257,7 +259,7 @@ func wantVoters(sites []string) int {
 
 func (tc *testCluster) servers() (all []Server) {
 	for _, m := range tc.members {
-		all = append(all, Server{ID: m.id(), Site: m.conf.Site})
+		all = append(all, Server{ID: m.id(), Site: m.conf.Site, Primary: tc.primarySite != "" && m.conf.Site == tc.primarySite})
 	}
 	return all
 }

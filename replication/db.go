@@ -33,12 +33,14 @@ type DB struct {
 	dir        *ledgerDir
 	logDB      pebbleutil.DB
 	log        *raftstore.LogStore
+	logCache   *raftstore.LogCache
 	states     *states
 	snapshots  *snapshotStore
 	machine    *machine           // the Raft state machine
 	fatal      *raftstore.Failure // collects errors that stop this replica
 	generation *localGeneration   // identifies the last disaster recovery
 	handshaker *raftnet.Handshaker
+	diverged   *divergences
 
 	streams     *raftnet.StreamLayer
 	transport   *raftnet.Transport
@@ -130,7 +132,7 @@ func (db *DB) open() error {
 	if err := db.openFiles(); err != nil {
 		return err
 	}
-	if err := db.generation.checkSuperseded(); err != nil {
+	if err := db.checkExcluded(); err != nil {
 		return errors.Join(err, db.closeFiles())
 	}
 	if err := db.openRecovered(); err != nil {

@@ -16,16 +16,22 @@ import (
 )
 
 // openRaft builds the transport, starts Raft, and sets up the forwarding of requests to the leader.
-func (db *DB) openRaft() error {
+func (db *DB) openRaft() (err error) {
+	db.diverged, err = openDivergences(db)
+	if err != nil {
+		return err
+	}
 	db.handshaker = raftnet.NewHandshaker(db.ownHello, db.checkHello, db.config.Logger)
+	db.handshaker.Histories = db.diverged
 	db.generation.hadQuorumAfter = db.hadQuorumAfter
 	logger := raftstore.NewLogger(db.config.Logger)
 	contacts := raftnet.NewContacts() // records the followers' responses
 	db.openTransport(contacts, logger)
 
 	db.log.Applied = db.machine.applied.Load
-	logCache := &raftstore.LogCache{LogStore: db.log}
-	r, err := raft.NewRaft(db.raftConfig(logger), db.machine, logCache, db.log, db.snapshots, db.transport)
+	db.transport.Votes.Histories = db.diverged
+	db.logCache = &raftstore.LogCache{LogStore: db.log}
+	r, err := raft.NewRaft(db.raftConfig(logger), db.machine, db.logCache, db.log, db.snapshots, db.transport)
 	if err != nil {
 		return errors.Join(err, db.transport.Close())
 	}

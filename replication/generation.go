@@ -129,6 +129,26 @@ func (g *localGeneration) checkPeer(theirs raftnet.Generation, peerIsEmpty bool)
 	return &RecoveredError{theirs.Number, g.current().Number}
 }
 
+// Supersede permanently stops this replica with a RecoveredError, because a cluster with more recoveries has removed its
+// node. That holds even if this side has a quorum. It returns the error, or nil if recoveries is not higher than
+// Status.Recovery.
+func (db *DB) Supersede(recoveries uint64) error {
+	if err := db.beginOp(); err != nil {
+		return err
+	}
+	defer db.ops.Done()
+	g := db.generation
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if recoveries <= g.current().Number {
+		return nil
+	}
+	setGeneration(g.log, keySupersededBy, raftnet.Generation{Number: recoveries})
+	err := &RecoveredError{recoveries, g.current().Number}
+	db.fatal.Stop(err)
+	return err
+}
+
 func getGeneration(s *raftstore.LogStore, key string) (raftnet.Generation, error) {
 	stored, err := s.Get([]byte(key))
 	if errors.Is(err, raftstore.ErrStableMissing) {

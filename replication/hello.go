@@ -20,7 +20,8 @@ import (
 //   - the format that its ledger uses (Active), and the first release that can read it (Program);
 //   - its generation, which is the number (Recovery), ID (Lineage) and time (At) of the last disaster recovery in its
 //     history;
-//   - whether its replica is still empty (Fresh).
+//   - whether its replica is still empty (Fresh);
+//   - its last applied entry (History), and its clock (Now).
 
 // errOldRelease rejects a peer whose release cannot read the active format.
 var errOldRelease = errors.New("peer's program cannot read this ledger's format")
@@ -38,6 +39,7 @@ func (db *DB) ownHello() raftnet.Hello {
 		Lineage:  []byte(generation.ID),
 		At:       generation.At,
 		Fresh:    db.isFresh(),
+		Now:      time.Now().UnixMilli(),
 	}
 }
 
@@ -48,7 +50,7 @@ func (db *DB) checkHello(id peer.ID, theirs raftnet.Hello) error {
 		return errWiped
 	}
 
-	err := db.generation.checkPeer(theirs.Generation(), theirs.Fresh)
+	err := db.generation.checkPeer(generationByLocalClock(theirs), theirs.Fresh)
 	if errors.Is(err, raftnet.ErrOtherGeneration) {
 		return err // reject the peer, but keep running
 	}
@@ -67,7 +69,22 @@ func (db *DB) checkHello(id peer.ID, theirs raftnet.Hello) error {
 	if theirs.Highest < activeFormat || theirs.Lowest > activeFormat {
 		return fmt.Errorf("%w: it reads %d to %d, not %d", errOldRelease, theirs.Lowest, theirs.Highest, activeFormat)
 	}
-	return nil
+
+	err = db.diverged.checkPeer(id, theirs)
+	if errors.Is(err, ErrLostHistory) {
+		db.fatal.Stop(err)
+	}
+	return err
+}
+
+// generationByLocalClock returns a peer's generation, with its time corrected if the two clocks clearly differ.
+func generationByLocalClock(theirs raftnet.Hello) raftnet.Generation {
+	generation := theirs.Generation()
+	skew := time.Since(time.UnixMilli(theirs.Now))
+	if theirs.Now != 0 && generation.At != 0 && skew.Abs() > time.Minute {
+		generation.At += skew.Milliseconds()
+	}
+	return generation
 }
 
 // quorumLostFactor times Config.SiteLive is how long a node must be without a quorum before it considers the quorum
@@ -86,7 +103,8 @@ func (db *DB) hadQuorumAfter(recoveredAt time.Time) (yes, sure bool) {
 	}
 	// This node has restarted since the recovery, so only the entries appended before the restart count.
 	if db.openedAt.After(recoveredAt) {
-		return db.lastAppendAtOpen.After(recoveredAt), true
+		clockWentBack := db.lastAppendAtOpen.Sub(db.openedAt) > time.Minute
+		return db.lastAppendAtOpen.After(recoveredAt) && !clockWentBack, true
 	}
 
 	lostAfter := quorumLostFactor * db.config.SiteLive

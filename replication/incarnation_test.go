@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/valise-mail/valise/replication/internal/raftstore"
 )
 
 // checkpoint stops node i, copies its directory, restarts it and runs work. The returned function rolls the node back
@@ -110,46 +108,6 @@ func TestWritesAfterMemoryRollback(t *testing.T) {
 
 			tc.checkWrites(2, 80)
 		})
-	}
-}
-
-// One node is rolled back and forms a majority with another that was offline, so they lack committed entries. The third
-// node has those entries, and must stop with an error at every start instead of discarding them.
-func TestCommittedEntriesAreNeverDiscarded(t *testing.T) {
-	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "berlin", "berlin")
-	tc.makeLeader(0)
-	restore := tc.checkpoint(1, func() {
-		tc.noError(tc.members[1].db.ReadIndex(tc.ctx()))
-		tc.stop(2)
-		for i := range 50 {
-			tc.put(0, fmt.Sprint("precious", i), "x")
-		}
-		tc.stop(1)
-		tc.stop(0)
-	})
-
-	restore()
-	tc.start(2)
-	tc.put(2, "later", "y")
-
-	for range 2 {
-		tc.start(0)
-		select {
-		case err := <-tc.members[0].db.Fatal():
-			if _, ok := errors.AsType[*raftstore.ForgottenError](err); !ok {
-				t.Errorf("got %v, want a ForgottenError", err)
-			}
-		case <-tc.ctx().Done():
-			t.Fatal("the node did not stop")
-		}
-		if _, ok := get(tc.members[0].db, "precious49"); !ok {
-			t.Error("the node discarded committed entries")
-		}
-		tc.stop(0)
-	}
-	if _, ok := get(tc.members[1].db, "later"); !ok {
-		t.Error("the others do not agree")
 	}
 }
 

@@ -108,12 +108,22 @@ func (p *puller) pull(ctx context.Context, id peer.ID, request pullRequest) uint
 		return 0
 	}
 	request.term = term
+	if hello, _ := db.handshaker.LastHello(id.String()); hello.History != nil {
+		_, request.fingerprint = db.logCache.Identify(request.index)
+	}
 	body, err := db.caller.Query(ctx, id, request.frame(), maxPullResponse)
 	if err != nil {
 		return 0
 	}
 	response, err := decodePullResponse(body, request.index)
+	if err != nil && request.fingerprint != 0 {
+		db.caller.DropIdle(id) // the next stream's hellos show whether the histories differ
+	}
 	if err != nil || response.lastChange <= p.committed() {
+		return 0
+	}
+	if db.contradictsEntries(&raft.AppendEntriesRequest{Term: response.currentTerm, Entries: response.entries}, 0) {
+		db.diverged.add(id)
 		return 0
 	}
 	// After a rollback, a peer may have applied entries that the cluster has lost. They must not replace later ones.

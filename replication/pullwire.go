@@ -24,20 +24,29 @@ const (
 type pullRequest struct {
 	index, term uint64
 	bulk        bool
+	fingerprint raftstore.Fingerprint // of that entry; older releases reject any but 0
 }
 
 func (r pullRequest) frame() []byte {
 	b := binary.AppendUvarint(raftnet.Frame(raftnet.RequestEntries, 0), r.index)
 	b = binary.AppendUvarint(b, r.term)
+	var mode byte
 	if r.bulk {
-		return raftnet.SealFrame(append(b, 1))
+		mode = 1
 	}
-	return raftnet.SealFrame(append(b, 0))
+	b = append(b, mode)
+	if r.fingerprint != 0 {
+		b = binary.AppendUvarint(b, uint64(r.fingerprint))
+	}
+	return raftnet.SealFrame(b)
 }
 
 func decodePullRequest(content []byte) (pullRequest, error) {
 	d := codec.Decoder{Rest: content}
 	r := pullRequest{index: d.Uvarint(), term: d.Uvarint(), bulk: d.Byte() != 0}
+	if len(d.Rest) > 0 {
+		r.fingerprint = raftstore.Fingerprint(d.Uvarint())
+	}
 	return r, d.End()
 }
 
@@ -74,7 +83,8 @@ func (db *DB) serveEntries(content []byte) []byte {
 		return raftnet.EncodeResponse(raftnet.StatusRefused, 0)
 	}
 	lastChange := db.lastChange()
-	if term, ok := db.termAt(request.index); ok && term != request.term {
+	term, ok := db.termAt(request.index)
+	if ok && term != request.term || db.appliedFingerprint(request.index).Contradicts(request.fingerprint) {
 		return raftnet.EncodeResponse(raftnet.StatusRefused, 0) // the logs have diverged
 	}
 

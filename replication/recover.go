@@ -71,8 +71,8 @@ const keyRecovered = "valise-recovered"
 // Call it on only one node, the one with the newest replica. If it is called on two, one of them stops when they
 // connect. Recover is atomic, and repeating it only returns the report again.
 //
-// It returns ErrWhole if this node is already the only voter. If Config.Lane is set, it first probes the other servers,
-// and returns ErrAlive if they have a leader.
+// It returns ErrWhole if this node is already the only voter and can be opened. If Config.Lane is set, it first probes
+// the other servers, and returns ErrAlive if they have a leader.
 func Recover(c Config) (Recovered, error) { return withOfflineDB(c, (*DB).recover) }
 
 // Recoverable reports what Recover would keep of a stopped node's replica, without recovering it. Use it to choose the
@@ -113,7 +113,7 @@ func (db *DB) recover() (recoveredRecord, error) {
 	if err != nil {
 		return recoveredRecord{}, err
 	}
-	if isOnlyVoter(conf, db.self) {
+	if isOnlyVoter(conf, db.self) && db.checkExcluded() == nil {
 		return db.lastRecovery()
 	}
 	if db.othersHaveLeader(probeBeforeRecover, serversOf(conf), db.generation.current()) {
@@ -389,6 +389,8 @@ func recoverLog(log *raftstore.LogStore, rec recoveredRecord, previous, next raf
 		b.Set(stableKey(keyOwnGeneration), nextGen, nil),
 		b.Set(stableKey(keyRecovered), report, nil),
 		b.Set(stableKey(keyPendingRecovery), prevGen, nil),
+		b.Delete(stableKey(keyLostHistory), nil),
+		b.Delete(stableKey(keyDiverged), nil),
 		b.Delete(stableKey(keySupersededBy), nil))
 	if err == nil {
 		err = b.Commit(pebble.Sync)

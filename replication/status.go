@@ -39,6 +39,9 @@ type Status struct {
 	Age time.Duration
 	// SyncTime is how long recent log syncs took, or 0 if there were too few.
 	SyncTime time.Duration
+	// Diverged names the servers whose logs contradict this one after a rollback. The value is true if the server is
+	// known to be the one that lost history.
+	Diverged map[peer.ID]bool
 }
 
 // Status reports what this node knows about the ledger now. After Close it is empty.
@@ -65,6 +68,7 @@ func (db *DB) Status() Status {
 	s.Waits, _ = db.removalWait.Load().(string)
 	s.SyncTime = db.disk.syncTime()
 	s.Apart = db.handshaker.Diverged()
+	s.Diverged = db.diverged.servers()
 
 	s.Servers = db.serverStatuses(s.Term, s.Last)
 

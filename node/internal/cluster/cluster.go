@@ -41,6 +41,7 @@ type Cluster struct {
 	Placement   *copies.Copies // decides and records which nodes hold replicas
 
 	Members       MemberList
+	Former        FormerMembers
 	Contacts      Contacts   // the members' last responses to liveness probes
 	Duplicates    Duplicates // detects nodes that run with the same key
 	Skew          skewTracker

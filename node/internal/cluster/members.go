@@ -122,6 +122,9 @@ func (c *Cluster) Start(ctx context.Context) error {
 	if err := c.Refresh(); err != nil {
 		return err
 	}
+	if err := c.obeyRemovalNotice(); err != nil {
+		return err
+	}
 
 	c.Net.Bulk().Handle(AliveProtocol, dht.Member|dht.BlocksOnly, c.ServeAlive)
 	c.Net.Ledger().Handle(AliveProtocol, dht.Member, c.ServeAlive)
@@ -146,6 +149,10 @@ func (c *Cluster) Start(ctx context.Context) error {
 	// The first loop stops this node if it is removed. The second carries out the pending removals of any node.
 	c.Lifecycle.Start("removal", c.StopWhenRemoved)
 	c.Lifecycle.StartJob(c.removalJob())
+	if c.Ledger.Status().Recovery > 0 {
+		c.Lifecycle.StartJob(c.replacedNodesJob())
+		c.Lifecycle.StartJob(c.listNumberJob())
+	}
 	c.Net.Bulk().Handle(joinProtocol, dht.TicketHolder, c.serveJoin)
 	return nil
 }
@@ -208,6 +215,7 @@ func (c *Cluster) Refresh() error {
 	}
 
 	c.Members.Set(members, former, policy)
+	c.Former.set(former, c.Ledger.Status().Recovery)
 	if own, ok := c.Members.Find(c.Identity.ID); ok {
 		c.checkOwnRecord(lastWrittenOwnRecord, own)
 	}

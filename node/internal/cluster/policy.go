@@ -26,6 +26,7 @@ type PolicyRecord struct {
 	RepairDelay time.Duration `cbor:"3,keyasint"` // how long a node may be offline before its replicas are recreated
 
 	PrimarySite string `cbor:"4,keyasint,omitempty"` // the site that holds the majority of the votes, if any
+	ListOffset  uint64 `cbor:"5,keyasint,omitempty"` // see listNumberJob
 	replication.Unknown
 }
 

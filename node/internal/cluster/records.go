@@ -82,6 +82,7 @@ type formerRecord struct {
 	Name    string    `cbor:"1,keyasint,omitempty"`
 	Site    string    `cbor:"2,keyasint,omitempty"`
 	Removed time.Time `cbor:"3,keyasint"`
+	Bulk    [][]byte  `cbor:"4,keyasint,omitempty"` // its addresses, for replacedNodesJob
 	replication.Unknown
 }
 
@@ -164,7 +165,7 @@ func formerMembers(tx *replication.Tx) ([]Member, error) {
 		}
 		members = append(members, Member{
 			ID:           peer.ID(k[len(FormerPrefix):]),
-			MemberRecord: MemberRecord{Name: f.Name, Site: f.Site},
+			MemberRecord: MemberRecord{Name: f.Name, Site: f.Site, Bulk: f.Bulk},
 		})
 	}
 	return members, nil
@@ -173,7 +174,11 @@ func formerMembers(tx *replication.Tx) ([]Member, error) {
 // peerList builds the member list, which names the peers that the network admits. All full nodes at the same ledger
 // index build and sign identical bytes.
 func peerList(tx *replication.Tx, cluster string) (dht.List, error) {
-	list := dht.List{Number: tx.ChangeIndex(membershipVersionKey), ClusterID: cluster}
+	policy, err := loadPolicy(tx)
+	if err != nil {
+		return dht.List{}, err
+	}
+	list := dht.List{Number: listNumber(tx, policy), ClusterID: cluster}
 	members, err := MembersIn(tx)
 	if err != nil {
 		return dht.List{}, err

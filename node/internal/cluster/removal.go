@@ -448,7 +448,11 @@ func dropMember(tx *replication.Tx, rotation *Rotation, id peer.ID, now time.Tim
 		return err
 	}
 	if known {
-		records.Put(tx, formerKey(id), formerRecord{Name: member.Name, Site: member.Site, Removed: now})
+		former := formerRecord{Name: member.Name, Site: member.Site, Removed: now}
+		if member.HasLedger() && (member.Removal == nil || member.Removal.Force) {
+			former.Bulk = member.Bulk
+		}
+		records.Put(tx, formerKey(id), former)
 	}
 	tx.Delete(MemberKey(id))
 	tx.Delete(settingsKey(id))

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -11,6 +10,8 @@ import (
 
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/cluster/frame"
 )
 
@@ -80,15 +81,25 @@ func (c *Cluster) ServeLeaving(s network.Stream) {
 
 // StopWhenRemoved waits until this node is removed from the cluster, and then returns an error to stop it.
 func (c *Cluster) StopWhenRemoved(ctx context.Context) error {
-	select {
-	case <-c.Net.Removed():
-		if c.leaving.Load() {
-			return errhint.Add(ErrLeft,
-				"its data directory can be deleted; to rejoin, use a new ticket and a new data directory")
+	for {
+		select {
+		case <-c.Net.Removed():
+			return c.removedError()
+		case <-time.After(lifecycle.UntilTick(time.Second)):
+			if err := c.obeyRemovalNotice(); err != nil {
+				return WatchEnded(ctx, err)
+			}
+		case <-ctx.Done():
+			return nil
 		}
-		return errhint.Add(errors.New("this node was removed from the cluster"),
-			"its data directory can be deleted; to rejoin, use a new ticket and a new data directory")
-	case <-ctx.Done():
-		return nil
 	}
+}
+
+func (c *Cluster) removedError() error {
+	const hint = "its data directory can be deleted; to rejoin, use a new ticket and a new data directory"
+	if c.leaving.Load() {
+		return errhint.Add(ErrLeft, hint)
+	}
+	return errhint.Add(datadir.ErrRemoved, `unless "valise check" on another node reports lost files, `+hint+
+		". Move store/ into it to bring such files back")
 }

@@ -97,6 +97,7 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 	state.Memory = syslimits.Memory()
 	state.DescriptorWarning = c.Reporter.Config.DescriptorWarning
 	state.ClockWarnings = c.Reporter.ClockWarnings()
+	state.Histories = c.Reporter.HistoryFindings(c.Cluster.Ledger.Status())
 	state.UnreachableFrom = c.Cluster.MembersNotReachingUs()
 	// Readiness returns the reason why the node cannot accept attachments, or "" if it can.
 	state.Unready = c.Reporter.Readiness()

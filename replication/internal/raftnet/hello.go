@@ -36,6 +36,10 @@ type Hello struct {
 	Lineage  []byte `cbor:"6,keyasint,omitempty"` // Generation.ID
 	Fresh    bool   `cbor:"7,keyasint,omitempty"` // the replica is empty
 	At       int64  `cbor:"8,keyasint,omitempty"` // Generation.At
+
+	// Releases before 0.4 send neither of these.
+	History *History `cbor:"9,keyasint,omitempty"`
+	Now     int64    `cbor:"10,keyasint,omitempty"` // the sender's clock, in Unix milliseconds
 }
 
 // Generation identifies the sender's latest recovery from a lost quorum.
@@ -66,6 +70,8 @@ type Handshaker struct {
 	ownHello func() Hello
 	Check    func(id peer.ID, theirs Hello) error // returns nil if the peer is compatible
 	log      *slog.Logger
+
+	Histories Histories // may be nil
 
 	checking sync.RWMutex // read-locked during Check, which may write to disk; Wait locks it
 	closed   atomic.Bool  // no new Check may start
@@ -170,7 +176,11 @@ func limitHandshake(ctx context.Context, s network.Stream) func() {
 }
 
 func (hs *Handshaker) send(s network.Stream) error {
-	data, err := EncodeHello(hs.ownHello())
+	hello := hs.ownHello()
+	if hs.Histories != nil {
+		hello.History = hs.Histories.Describe(s.Conn().RemotePeer())
+	}
+	data, err := EncodeHello(hello)
 	if err != nil {
 		return fmt.Errorf("ledger hello: %w", err)
 	}

@@ -175,6 +175,9 @@ func (c *Caller) exchange(
 
 // stream returns an idle stream to a peer, or opens a new one.
 func (c *Caller) stream(ctx context.Context, id peer.ID) (network.Stream, error) {
+	if c.handshaker.isDiverged(id) {
+		c.DropIdle(id)
+	}
 	c.mu.Lock()
 	if c.idle == nil {
 		c.mu.Unlock()
@@ -269,7 +272,7 @@ func (r *Responder) Serve(s network.Stream) {
 	for {
 		s.SetReadDeadline(time.Now().Add(streamIdleTimeout))
 		request, err := ReadFrame(s, MaxFrame)
-		if err != nil || !r.Allowed(from) {
+		if err != nil || !r.Allowed(from) || r.Handshaker.isDiverged(from) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Ctx, ResponseTimeout)

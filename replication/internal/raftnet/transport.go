@@ -84,7 +84,7 @@ func (l *StreamLayer) Serve(s network.Stream) {
 func (l *StreamLayer) track(s network.Stream, incoming bool) *streamConn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.conns == nil || l.silent {
+	if l.conns == nil || l.silent || l.handshaker.isDiverged(s.Conn().RemotePeer()) {
 		s.Reset()
 		return nil
 	}
@@ -238,6 +238,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 {
 		return t.heartbeat(id, target, req, resp)
 	}
+	t.addFingerprint(req)
 	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 	if err == nil {
@@ -279,6 +280,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 		AppendPipeline: inner,
 		id:             string(id),
 		contacts:       t.Contacts,
+		prepare:        t.addFingerprint,
 		out:            make(chan raft.AppendFuture),
 		stop:           make(chan struct{}),
 	}
@@ -291,6 +293,7 @@ type pipeline struct {
 	raft.AppendPipeline
 	id       string
 	contacts *Contacts
+	prepare  func(*raft.AppendEntriesRequest)
 	out      chan raft.AppendFuture
 	stop     chan struct{}
 	once     sync.Once

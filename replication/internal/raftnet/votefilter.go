@@ -17,6 +17,7 @@ import (
 // As the only source of Raft's requests, the filter also delivers pulled entries (see pulled.go).
 type voteFilter struct {
 	CurrentTerm func() uint64 // Raft's term; must be set before entries are pulled
+	Histories   Histories     // must be set before requests arrive, or be nil
 
 	pulled chan pulledEntries
 	in     <-chan raft.RPC
@@ -46,7 +47,7 @@ func (f *voteFilter) forward() {
 			}
 			p.accepted <- accepted
 		case rpc := <-f.in:
-			if f.skipOvertakenSnapshot(rpc, pulledThrough) {
+			if f.skipOvertakenSnapshot(rpc, pulledThrough) || f.rejectDiverged(rpc) {
 				continue
 			}
 			f.rewrite(rpc)

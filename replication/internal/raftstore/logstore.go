@@ -209,6 +209,11 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 		s.Fatal.Stop(err)
 		return err
 	}
+	if last, _ := s.LastIndex(); high < last { // a compaction, so the entries are committed
+		if err := s.keepFingerprints(low, high); err != nil {
+			s.Fatal.Park(fmt.Errorf("compact ledger log: %w", err))
+		}
+	}
 	if err := pebbleutil.Unwrap(s.Pebble).DeleteRange(LogKey(low), LogKey(high+1), pebble.Sync); err != nil {
 		s.Fatal.Park(fmt.Errorf("truncate ledger log: %w", err))
 	}

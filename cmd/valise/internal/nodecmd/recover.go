@@ -83,6 +83,9 @@ func printRecovered(w io.Writer, dir string, r node.Recovered) {
 		for _, id := range lost {
 			fmt.Fprintf(w, "  valise cluster remove --dir %s --force %s\n", dir, id)
 		}
+		fmt.Fprintf(w, "\nThen create a ticket for each:\n  valise cluster invite --dir %s --site SITE > ticket\n"+
+			"and run this on its machine, where OLD is its data directory:\n"+
+			"  mkdir NEW && mv OLD/store NEW/\n  valise join --dir NEW --ticket ticket\n", dir)
 	}
 }
 

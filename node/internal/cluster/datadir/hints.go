@@ -16,11 +16,17 @@ func IsClusterMismatch(err error) bool {
 	_, recoveredWithoutUs := errors.AsType[*replication.RecoveredError](err)
 	_, formatTooNew := errors.AsType[*replication.FormatError](err)
 	_, clusterLostEntries := errors.AsType[*replication.ForgottenError](err)
-	return recoveredWithoutUs || formatTooNew || clusterLostEntries || errors.Is(err, replication.ErrAlive)
+	return recoveredWithoutUs || formatTooNew || clusterLostEntries ||
+		errors.Is(err, replication.ErrAlive) || errors.Is(err, replication.ErrLostHistory)
 }
 
 // LedgerStopHint returns the hint for a fatal ledger error.
 func LedgerStopHint(err error) string {
+	if errors.Is(err, replication.ErrLostHistory) {
+		return `keep this data directory, and run "valise check" on a node that is still running: it names the steps. ` +
+			`To keep this node's state instead, and lose the changes that it lacks, stop all nodes and run ` +
+			`"valise cluster recover --yes" here`
+	}
 	if errors.Is(err, replication.ErrAlive) {
 		return `the other nodes are not affected: run "valise cluster remove --force" on one of them, ` +
 			`move this node's store/ into a new data directory, and join from there with a new ticket`
@@ -28,7 +34,8 @@ func LedgerStopHint(err error) string {
 	if _, ok := errors.AsType[*replication.RecoveredError](err); ok {
 		return `the cluster lost its quorum and was recovered without this node: ` +
 			`run "valise cluster remove --force" on another node, move this node's store/ into a new data directory ` +
-			`(some files may exist only on this disk), and join from there with a new ticket`
+			`(some files may exist only on this disk), and join from there with a new ticket. ` +
+			`To keep this node's state instead, stop all nodes and run "valise cluster recover --yes" here`
 	}
 	// A ForgottenError means that the cluster has lost committed entries that this node still has.
 	if _, ok := errors.AsType[*replication.ForgottenError](err); ok {

@@ -58,7 +58,10 @@ func (d Dir) Recover() (Recovered, error) {
 	if errors.Is(err, replication.ErrWhole) {
 		return result, errhint.Add(err, `start the node: it has a quorum on its own`)
 	}
-	return result, err
+	if err != nil {
+		return result, err
+	}
+	return result, d.ClearStopReason()
 }
 
 // openProbeNetwork opens the network of a stopped node, for outgoing connections only.

@@ -100,7 +100,7 @@ func Sorted(lists ...[]apitypes.Finding) apitypes.Checked {
 	findings := slices.Concat(lists...)
 	// Within a level, these checks come first, the last of them at the top. A full disk ranks above "ready" and "node",
 	// because it often causes their failures.
-	urgent := []string{"ready", "node", "disk", dataCheck}
+	urgent := []string{"ready", "node", "disk", dataCheck, "history"}
 	slices.SortStableFunc(findings, func(a, b apitypes.Finding) int {
 		return cmp.Or(
 			cmp.Compare(slices.Index(levels, a.Level), slices.Index(levels, b.Level)),

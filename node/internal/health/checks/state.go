@@ -31,6 +31,7 @@ type State struct {
 	Memory            int64
 	DescriptorWarning string // warning about a low file descriptor limit
 	ClockWarnings     []string
+	Histories         []apitypes.Finding  // members with a contradicting ledger
 	UnreachableFrom   map[string]bool     // nodes that report that they cannot reach this one
 	PendingConfigKeys []string            // changed config keys that need a restart
 	DifferingSettings map[string][]string // config keys, by node ID
@@ -101,6 +102,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	findings = append(findings, s.capacity(), s.jobs())
 	findings = append(findings, s.Mixed.findings()...)
 	findings = append(findings, s.partners()...)
+	findings = append(findings, s.Histories...)
 
 	if s.JournalFailure != nil {
 		findings = append(findings, subject{check: "revocation journal"}.finding(apitypes.Failure,

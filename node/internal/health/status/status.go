@@ -315,18 +315,15 @@ func (r *Reporter) warnDamage(s apitypes.Status, warn warnFunc) {
 
 // warnLedger warns of a missing quorum, and of the aftermath of a recovery or a restore.
 func (r *Reporter) warnLedger(s apitypes.Status, ledger replication.Status, warn warnFunc) {
+	for _, f := range r.HistoryFindings(ledger) {
+		warn("%s: %s; %s", f.What, f.Why, f.Mend)
+	}
 	problem := ledgerWarning(s.Started, ledger, r.linksWithoutQuorum(ledger))
 	if problem == "" {
 		problem = r.writeQuorumWarning()
 	}
 	if problem != "" {
 		warn("%s", problem)
-	}
-	for _, id := range ledger.Apart {
-		warn(`%s and this node have belonged to separate clusters since a recovery, and do not share data. `+
-			`Keep the cluster with the most nodes: save any new data from the other node, `+
-			`run "valise cluster remove --force" for it, move its store/ into a new data directory, `+
-			`and join from there with a new ticket`, r.Cluster.Members.ReplaceIDs(id.String()))
 	}
 	if ledger.Waits != "" { // the reason why a node cannot be removed yet
 		warn("%s", ledger.Waits)

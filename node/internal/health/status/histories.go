@@ -1,0 +1,61 @@
+package status
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/replication"
+)
+
+// HistoryFindings reports the members whose ledgers contradict this node's, and how to reunite them.
+func (r *Reporter) HistoryFindings(ledger replication.Status) (findings []apitypes.Finding) {
+	const rejoin = "move its store/ into a new data directory, and join from there with a new ticket"
+	add := func(what, why, fix string) {
+		findings = append(findings, apitypes.Finding{
+			Check: "history", Level: apitypes.Failure, What: what, Why: why, Mend: fix,
+		})
+	}
+
+	if names := r.memberNames(ledger.Apart); len(names) > 0 {
+		add(strings.Join(names, ", ")+" and this node have belonged to separate clusters since a recovery",
+			"they do not share files or revocations",
+			fmt.Sprintf(`keep the cluster with the most nodes. If that is this one, save any new data from each other node, `+
+				`stop it, run "valise cluster remove --force %s", %s`, names[0], rejoin))
+		return findings
+	}
+
+	names := r.memberNames(slices.Collect(maps.Keys(ledger.Diverged)))
+	if len(names) == 0 {
+		return nil
+	}
+	list := strings.Join(names, ", ")
+	const recoverHere = `stop all nodes, run "valise cluster recover --yes" on %s, and follow the steps that it prints`
+	switch isDecided := slices.Contains(slices.Collect(maps.Values(ledger.Diverged)), true); {
+	case !isDecided:
+		add("the ledger of "+list+" contradicts this node's, because a node was rolled back to a snapshot",
+			"they do not share files or revocations", fmt.Sprintf(recoverHere, "the one whose data you want to keep"))
+	case ledger.Quorum:
+		add(list+" lost changes in a rollback to a snapshot, and was stopped", "one more failure may stop the cluster",
+			fmt.Sprintf(`run "valise cluster remove --force %s", %s`, names[0], rejoin))
+	default:
+		add(list+" lost changes in a rollback to a snapshot, and was stopped",
+			"this node has those changes and serves links, but nothing can be changed", fmt.Sprintf(recoverHere, "this one"))
+	}
+	return findings
+}
+
+// memberNames returns the sorted names of those peers that are still members.
+func (r *Reporter) memberNames(ids []peer.ID) (names []string) {
+	for _, id := range ids {
+		if _, ok := r.Cluster.Members.Find(id); ok {
+			names = append(names, r.Cluster.Members.Label(id))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
