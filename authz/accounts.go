@@ -1,11 +1,13 @@
 package authz
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 )
 
 // This file stores accounts and their mailboxes in the ledger, the replicated metadata database. A mailbox is an email
@@ -300,7 +302,10 @@ func Mailboxes(r Reader, id AccountID) iter.Seq2[Mailbox, error] {
 			return
 		}
 
-		slices.SortStableFunc(mailboxes, func(a, b Mailbox) int { return a.ProvenAt.Compare(b.ProvenAt) })
+		if len(mailboxes) > 1 {
+			clocks := timeline.Load(r)
+			slices.SortStableFunc(mailboxes, func(a, b Mailbox) int { return cmp.Compare(clocks.Sub(a.ProvenAt, b.ProvenAt), 0) })
+		}
 		for _, m := range mailboxes {
 			if !yield(m, nil) {
 				return

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 )
 
 // A LogInKind is the type of client that holds a login's secret. The values are stored, so never renumber them.
@@ -104,6 +105,7 @@ func pruneLogIns(rw ReadWriter, id AccountID, now time.Time) error {
 		return err
 	}
 
+	now = timeline.Load(rw).Confirmed(now)
 	var logins []LogIn
 	for _, l := range stored {
 		if l.expired(now) {

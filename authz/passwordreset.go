@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 )
 
 // resetInterval is the least time between two password reset links for one account.
@@ -42,7 +43,7 @@ func resetAddress(r Reader, id AccountID) Address {
 		return ""
 	}
 	for m := range Mailboxes(r, id) {
-		if m.ProvenAt.Sub(a.Created) <= time.Minute {
+		if timeline.Load(r).Sub(m.ProvenAt, a.Created) <= time.Minute {
 			return m.Address
 		}
 	}
@@ -61,6 +62,7 @@ func PutPasswordReset(rw ReadWriter, i Invitation) (Address, error) {
 		return "", err
 	}
 	mustKeep := pending.Expires.After(i.Created) && (pending.ResetAddress == "" || i.Created.Sub(pending.Created) < resetInterval)
+	mustKeep = mustKeep && !timeline.IsFuture(pending.Created, i.Created)
 	i.ResetAddress = resetAddress(rw, a.ID)
 	if mustKeep || !a.CanLogIn() || i.ResetAddress == "" || checkResettable(rw, a.ID, i.ResetAddress) != nil {
 		return "", ErrNoReset

@@ -3,12 +3,14 @@ package authz
 import (
 	"errors"
 	"time"
+
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 )
 
 // SentToCurrentOwner reports whether something sent to an address at the given time was meant for its current owner. It
 // is false if the address has been reassigned since.
 func SentToCurrentOwner(r Reader, a Address, sent time.Time) bool {
-	if lost, err := LoadReassignment(r, a); err != nil || sent.Before(lost) {
+	if lost, err := LoadReassignment(r, a); err != nil || mayPrecede(r, sent, lost) {
 		return false
 	}
 	m, err := FindMailbox(r, a)
@@ -19,7 +21,16 @@ func SentToCurrentOwner(r Reader, a Address, sent time.Time) bool {
 		return false
 	}
 	reassignedAt := m.TakenOver
-	return !sent.Before(reassignedAt)
+	return !mayPrecede(r, sent, reassignedAt)
+}
+
+// mayPrecede reports whether t is before an event, if there was one, or only seems later because a clock was wrong.
+func mayPrecede(r Reader, t, event time.Time) bool {
+	if event.IsZero() {
+		return false
+	}
+	clocks := timeline.Load(r)
+	return clocks.Earliest(t).Before(clocks.Actual(event, time.Now()))
 }
 
 // VerificationValid reports whether an email verification made at the given time still counts. It stops counting when
@@ -39,7 +50,8 @@ func VerificationValid(r Reader, a Address, at time.Time) bool {
 
 	ownedSince := m.ProvenAt
 	revokedUpTo := owner.ProveAnew // set by RevokeVerifications
-	return !at.Before(ownedSince) && at.UnixMilli() > revokedUpTo
+	clocks := timeline.Load(r)
+	return !clocks.IsAfter(ownedSince, at) && !clocks.IsAfter(time.UnixMilli(revokedUpTo+1), at)
 }
 
 // RevokeVerifications invalidates all email verifications that browsers hold for an account's addresses.

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 )
@@ -65,7 +66,7 @@ func (s *connectorSession) checkDeferred(to string) error {
 	now := s.srv.gateway.cfg.Clock()
 	isDeferred, isOverLimit := s.srv.deferrals.contains(s.from, to, now), false
 	for _, split := range s.split.ofSender {
-		if now.Before(split.Until) {
+		if !timeline.IsDue(split.Until, now, deferralLifetime) {
 			isDeferred = isDeferred || slices.Contains(split.Deferred, shortHash(to))
 			isOverLimit = isOverLimit || split.Limit > 0 && len(s.recipients) >= split.Limit
 		}

@@ -42,7 +42,7 @@ func (c *Config) packBucket() objectstore.Config {
 
 // openPackBucket returns the store's bucket, or nil if none is configured. It sends no request.
 func (n *Node) openPackBucket() (*store.BucketConfig, error) {
-	c := n.cfg.Store
+	c := n.storeConfig()
 	if c.S3URL == "" {
 		return nil, nil
 	}
@@ -51,6 +51,7 @@ func (n *Node) openPackBucket() (*store.BucketConfig, error) {
 			"remove store.s3-url and the other s3- keys from the config file")
 	}
 	config := n.cfg.packBucket()
+	config.URL = c.S3URL
 	config.Attempts = 4
 	client, err := objectstore.Open(config)
 	if err != nil {
@@ -73,7 +74,7 @@ func (n *Node) createPackMover(bucket *store.BucketConfig) error {
 	if bucket == nil {
 		return nil
 	}
-	location, err := objectstore.Parse(n.cfg.Store.S3URL)
+	location, err := objectstore.Parse(n.storeConfig().S3URL)
 	if err != nil {
 		return err
 	}

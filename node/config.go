@@ -189,6 +189,8 @@ type TestHooks struct {
 	Listen func(network, addr string) (net.Listener, error)
 	Free   func() (int64, error)
 	Clock  func() time.Time
+	// ClockError makes the clock wrong by its result. In contrast, moving Clock while the node runs makes time pass.
+	ClockError func() time.Duration
 	// CheckEvery is the interval of the background health checks. Zero means one minute, or never if Fast is set. A
 	// negative value means never.
 	CheckEvery time.Duration

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/syslimits"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/clockwatch"
 	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
@@ -61,12 +62,16 @@ func (c *Config) log() *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
-func (c *Config) clock() func() time.Time {
-	if c.Seams.Clock != nil {
-		return c.Seams.Clock
+// newClockWatch returns a watch that knows nothing about earlier runs yet.
+func (c *Config) newClockWatch() *clockwatch.Watch {
+	w := &clockwatch.Watch{Source: c.Seams.Clock, Error: c.Seams.ClockError}
+	if w.Source == nil {
+		w.Source = time.Now
 	}
-	return time.Now
+	return w
 }
+
+func (c *Config) clock() func() time.Time { return c.newClockWatch().Now }
 
 // now returns the timestamp for ledger records, in UTC and whole seconds.
 func (c *Config) now() time.Time { return c.clock()().UTC().Truncate(time.Second) }

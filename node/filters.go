@@ -71,6 +71,9 @@ type boundFilter struct {
 
 // bindFilters binds the listeners of all filters, or none.
 func (n *Node) bindFilters() (bound []boundFilter, err error) {
+	if n.trial != nil { // it would put its links into real mail
+		return nil, nil
+	}
 	c := &n.cfg
 	defer func() {
 		if err != nil {

@@ -73,7 +73,7 @@ func (n *Node) addConfigState(state *checks.State) error {
 	state.PendingConfigKeys = keysNeedingRestart
 	state.ConnectorRefusal = n.servers.connectorRefusal.Load()
 	state.Contact = config.Check.Contact
-	state.BackupEvery = config.backupPlan().Every
+	state.BackupEvery = n.backupPlan().Every
 
 	// Leaf is the TLS certificate, Names are the host names that it must cover, and Certificate is its expiry time.
 	state.Leaf = n.servers.certificate.Leaf()
@@ -146,6 +146,9 @@ const maxCheckedServers = 32
 func (n *Node) externalChecks(context.Context) (checks.External, error) {
 	config, _ := n.settings.get()
 	targets := config.externalChecks()
+	if n.trial != nil {
+		return checks.External{Dir: targets.Dir}, nil
+	}
 	targets.Client = config.httpClient()
 	targets.Connectors = config.connectorChecks(n.servers.tls, n.servers.certificate.Leaf())
 	// No listen address is passed as a fallback, because only the configured public URLs are of interest.

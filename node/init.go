@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/clockwatch"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -57,6 +58,9 @@ func Init(ctx context.Context, c Config) error {
 	}
 	if err := c.bootstrapLedger(ctx, identity, clusterFile, orgKey); err != nil {
 		return fmt.Errorf("bootstrap ledger: %w", err)
+	}
+	if err := clockwatch.Create(fs, c.Dir, c.now(), c.now()); err != nil {
+		return err
 	}
 	return clusterFile.Save(fs, c.Dir)
 }

@@ -33,13 +33,7 @@ type maintenance struct {
 func initMaintenance(n *Node) {
 	n.settings = &settings{current: n.cfg, reloaded: make(chan struct{}, 1)}
 	n.exports = &export.Service{Links: n.links, Folders: n.folders}
-	n.schedule = &backups.Schedule{
-		Backups: n.backups,
-		Plan: func() backups.Plan {
-			config, _ := n.settings.get()
-			return config.backupPlan()
-		},
-	}
+	n.schedule = &backups.Schedule{Backups: n.backups, Plan: n.backupPlan}
 	n.backups.Plan = n.schedule.Plan
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
 	n.slimming = n.newSlimmingService()

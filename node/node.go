@@ -56,6 +56,10 @@ type Node struct {
 	cfg     Config
 	cluster *cluster.Cluster
 
+	trial *keyring.Trial // nil unless this is a trial restore
+	// dialReadOnly is for the virus scanner and the identity providers, which a trial may use too.
+	dialReadOnly func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	blobs     *blobs.Service
 	mailboxes *mailbox.Mailboxes
 	links     *links.Links
@@ -133,6 +137,8 @@ func newNode(c Config) (*Node, error) {
 	}
 
 	n := &Node{cfg: c, lifecycle: lifecycle.New(c.log())}
+	n.isolateIfTrial()
+	c = n.cfg
 	n.componentSource = n.components
 	n.servers.budget = budgetFor(memoryLimit()).capToDescriptors(syslimits.Descriptors())
 	n.servers.web.Lifecycle = n.lifecycle
@@ -154,12 +160,13 @@ func newNode(c Config) (*Node, error) {
 
 // wireStorage creates the lowest components: the cluster state, the audit log and the storage of file contents.
 func (n *Node) wireStorage(c Config) {
+	clock := c.newClockWatch()
 	n.cluster = &cluster.Cluster{
 		Lifecycle:     n.lifecycle,
 		Log:           c.log(),
 		FS:            c.fs(),
-		MachineClock:  c.clock(),
-		Started:       c.clock()(),
+		MachineClock:  clock.Now,
+		ClockWatch:    clock,
 		WrapBatchSize: cluster.DefaultWrapBatchSize,
 		Self: cluster.Self{
 			Dir:              c.Dir,
@@ -203,7 +210,7 @@ func (n *Node) wireStorage(c Config) {
 				AllowIfUnavailable: c.Scan.Away == failOpen,
 				AllowIfIncomplete:  c.Scan.Unfinished == failOpen,
 			},
-			Dial:           c.dial,
+			Dial:           n.dialReadOnly,
 			ShortIntervals: c.Seams.Fast,
 		},
 		RecordEvent:    n.auditLog.RecordWhenOpen,
@@ -288,7 +295,7 @@ func (n *Node) wireUserServices(c Config) {
 		Config: accounts.Config{
 			Origin:     n.appOrigin,
 			HasNoPages: func() bool { return n.servers.app == "" && c.Public.App == "" },
-			Dial:       c.dial,
+			Dial:       n.dialReadOnly,
 		},
 	}
 }
@@ -302,7 +309,7 @@ func (n *Node) wireOperations(c Config) {
 		Links:     n.links,
 		AuditLog:  n.auditLog,
 		Lifecycle: n.lifecycle,
-		Journal:   &journal.Journal{Cluster: n.cluster, Links: n.links, File: c.journalPath()},
+		Journal:   &journal.Journal{Cluster: n.cluster, Links: n.links, File: n.journalPath()},
 	}
 
 	n.status = &status.Reporter{
@@ -385,6 +392,17 @@ func (n *Node) openIdentity(ctx context.Context) error {
 		return err
 	}
 
+	if n.cluster.File.Trial != nil && n.trial == nil {
+		return errors.New(keyring.ClusterFileName + " changed during the start; try again")
+	}
+
+	n.cluster.ClockWatch.Load(n.cluster.FS, n.cfg.Dir)
+	n.cluster.Started = n.cluster.MachineClock()
+	n.lifecycle.AddCloser("clock", lifecycle.CloseFunc(func() error {
+		_ = n.cluster.ClockWatch.Save(n.cluster.FS, n.cfg.Dir) // on a full disk, the last regular reading suffices
+		return nil
+	}))
+
 	handler := cluster.NamingHandler{Handler: n.cfg.log().Handler(), Members: &n.cluster.Members}
 	n.cluster.Log = slog.New(handler).With("node", n.cfg.name())
 	n.lifecycle.Log = n.cluster.Log
@@ -423,7 +441,7 @@ func (n *Node) openNetwork(ctx context.Context) error {
 		BulkListen:   []multiaddr.Multiaddr{dataAddr},
 		LedgerListen: []multiaddr.Multiaddr{controlAddr},
 		Reach:        n.cfg.Seams.Reach,
-		Clock:        n.cfg.clock(),
+		Clock:        n.cluster.MachineClock,
 		Logger:       n.cluster.Log,
 
 		RemovalNotices: notices,

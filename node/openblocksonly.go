@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/node/internal/blocksonly"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
@@ -12,8 +11,8 @@ import (
 // BlocksOnly reports whether c.Dir belongs to a blocks-only node, which must be started with OpenBlocksOnly instead of
 // Open. If there is no node in c.Dir it returns false, and leaves it to Open to report that.
 func BlocksOnly(c Config) (bool, error) {
-	class, err := keyring.LoadNodeClass(c.fs(), c.Dir)
-	return class == dht.BlocksOnly.String(), err
+	file, err := keyring.PeekCluster(c.fs(), c.Dir)
+	return file.BlocksOnly(), err
 }
 
 // requireFullNode fails if the data directory belongs to a blocks-only node.

@@ -37,8 +37,8 @@ func Restore(ctx context.Context, c Config, o RestoreOptions) (Restored, error) 
 	return c.restore(ctx, o, false)
 }
 
-// restore implements Restore. A trial stores only a sample of the content.
-func (c Config) restore(ctx context.Context, o RestoreOptions, trial bool) (Restored, error) {
+// restore implements Restore. A restore test stores only a sample of the content.
+func (c Config) restore(ctx context.Context, o RestoreOptions, isTest bool) (Restored, error) {
 	source, err := restore.Open(ctx, o)
 	if err != nil {
 		return Restored{}, backups.Hint(err)
@@ -61,7 +61,7 @@ func (c Config) restore(ctx context.Context, o RestoreOptions, trial bool) (Rest
 		Free:        c.freeSpace,
 		SaveConfig:  c.save,
 		PackSize:    c.Seams.PackSize,
-		Trial:       trial,
+		Sample:      isTest,
 	}
 	if c.Store.S3URL != "" {
 		client, err := objectstore.Open(c.packBucket())
@@ -73,7 +73,7 @@ func (c Config) restore(ctx context.Context, o RestoreOptions, trial bool) (Rest
 		to.BucketURL = client.Location().String()
 	}
 	restored, err := source.Restore(ctx, to)
-	if err == nil && trial && (len(restored.Damaged) > 0 || restored.Lacking > 0) {
+	if err == nil && isTest && (len(restored.Damaged) > 0 || restored.Lacking > 0) {
 		err = restore.DamageError(restored)
 	}
 	return restored, backups.Hint(source.RecordFailure(err))

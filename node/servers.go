@@ -336,7 +336,7 @@ func (n *Node) openCertificate() error {
 		return errhint.Add(err,
 			"tls.cert and tls.key must be PEM files; relative paths are resolved against the data directory")
 	}
-	if n.cfg.TLS.ACME {
+	if n.cfg.TLS.ACME && n.trial == nil {
 		n.servers.acme = n.cfg.newACMEManager(n.cluster, c)
 		n.servers.acme.Load()
 	}

@@ -17,13 +17,13 @@ import (
 )
 
 // Nodes whose logs contradict each other exchange nothing but hellos, in which they work out which of them has lost
-// history. It takes a quorum to write a second history, and any two quorums share a node. The side that has a quorum now
+// history. It takes a quorum to commit a second history, and any two quorums share a node. The side that has a quorum now
 // is therefore the one that was rolled back. No clock is involved.
 
 // ErrLostHistory means that another node has committed entries that this replica lacks, and that their places in the log
 // were used again. The replica keeps its data, but only Recover makes it open again.
 var ErrLostHistory = errors.New("this node lacks changes that another node has, " +
-	"because it or the nodes that it follows were rolled back to a snapshot")
+	"because it or its leader was rolled back to a snapshot")
 
 // Keys in Raft's stable store.
 const (
@@ -40,6 +40,8 @@ type divergedRecord struct {
 type divergence struct {
 	Run      uint64 `cbor:"1,keyasint,omitempty"` // 0 for a release that does not compare histories
 	MustStop bool   `cbor:"2,keyasint,omitempty"` // the peer is the one that lost history
+	// Committed means that applied entries differ. Otherwise only the end of one log may.
+	Committed bool `cbor:"3,keyasint,omitempty"`
 
 	noticed time.Time // zero if that was before Open
 }
@@ -111,6 +113,7 @@ func (d *divergences) Describe(to peer.ID) *raftnet.History {
 		h.HasQuorum = d.hasQuorumSince(known.noticed)
 		h.ConfigIndex = configIndex
 		h.MustStop = known.MustStop
+		h.Committed = known.Committed
 	}
 	return h
 }
@@ -136,7 +139,8 @@ func (d *divergences) checkPeer(id peer.ID, hello raftnet.Hello) error {
 		theirs = *hello.History
 	}
 	peerKnows := theirs.DivergedFrom == d.run
-	differs := peerKnows || d.db.contradictsHello(theirs)
+	isCommitted := peerKnows && theirs.Committed || d.db.contradictsHello(theirs)
+	differs := peerKnows || isCommitted
 	if !differs && !d.IsDiverged(id) {
 		return nil
 	}
@@ -152,13 +156,19 @@ func (d *divergences) checkPeer(id peer.ID, hello raftnet.Hello) error {
 		known = divergence{Run: theirs.Run, noticed: time.Now()}
 		d.set(id, &known)
 	}
+	if isCommitted && !known.Committed {
+		known.Committed = true
+		d.set(id, &known)
+	}
 
+	// A leader that is resumed with its memory can append entries, without a quorum, that Raft will never replace.
+	hasStrayEntries := !known.Committed && theirs.HasQuorum && theirs.Applied > d.db.machine.applied.Load() && !d.mayHaveQuorum()
 	switch {
 	case !peerKnows || known.MustStop:
-	case theirs.MustStop:
+	case theirs.MustStop || hasStrayEntries:
 		_ = d.db.log.Set([]byte(keyLostHistory), []byte(id)) // a failure stops the replica
 		return ErrLostHistory
-	case d.peerLostHistory(theirs, known.noticed):
+	case known.Committed && d.peerLostHistory(theirs, known.noticed):
 		known.MustStop = true
 		d.set(id, &known)
 	}

@@ -208,3 +208,23 @@ func TestReusedTermIsDetected(t *testing.T) {
 		t.Error("a deposed leader counts as rolled back")
 	}
 }
+
+// The leader of three is resumed with its memory, and appends an entry before it notices that it has been deposed.
+func TestStrayEntryStopsOnlyItsNode(t *testing.T) {
+	t.Parallel()
+	tc := newTestCluster(t, nil, "berlin", "berlin", "berlin")
+	tc.makeLeader(0)
+	tc.put(2, "before", "x")
+	tc.stop(2)
+	tc.putMany(0, "precious", 5)
+	_, err := withOfflineDB(tc.members[2].conf, func(db *DB) (recoveredRecord, error) {
+		var stray raft.Log
+		err := tc.members[0].db.log.Read(db.log.Last+1, &stray)
+		stray.AppendedAt = time.Now()
+		return recoveredRecord{}, errors.Join(err, db.log.StoreLog(&stray))
+	})
+	tc.noError(err)
+	tc.start(2)
+	tc.expectLostHistory(2)
+	tc.put(1, "after", "x")
+}

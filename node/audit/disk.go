@@ -17,9 +17,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -143,7 +145,7 @@ func (d *disk) sign(buf []byte, t *tip, closesSegment bool) []byte {
 func (d *disk) rotationDue() bool { return d.expired(d.tip()) }
 
 func (d *disk) expired(t tip) bool {
-	return t.firstEventAt != 0 && !t.head.Last && d.cfg.Clock().UnixMicro()-t.firstEventAt >= d.cfg.Age.Microseconds()
+	return t.firstEventAt != 0 && !t.head.Last && timeline.IsDue(time.UnixMicro(t.firstEventAt).Add(d.cfg.Age), d.cfg.Clock(), d.cfg.Age)
 }
 
 // beginSegment atomically creates the segment that follows the given head, with its header and a first head.

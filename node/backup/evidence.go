@@ -182,6 +182,9 @@ func (t *Target) loadReports() (faults []storedFault, names []string) {
 
 // record stores the notes, the waiting reports and a change in the target. If that fails, it replaces the reports.
 func (t *Target) record(change func(*conditionFile)) error {
+	if t.Passive {
+		return nil
+	}
 	faults, reportNames := t.loadReports()
 	faults = append(faults, t.takeNotes()...)
 	apply := func(c *conditionFile) {
@@ -217,7 +220,7 @@ func (t *Target) saveReport(faults []storedFault) bool {
 // StoreEvidence stores the evidence of damage that was found while reading, as Close does. If that reaches neither the
 // target nor the directory of ReportTo, it returns an error that tells the operator what to do.
 func (t *Target) StoreEvidence() error {
-	if !t.hasNotes() {
+	if !t.hasNotes() || t.Passive {
 		return nil
 	}
 	// The survey finds the generations of each fault. If it cannot reach the target, the notes are not reliable.
@@ -242,7 +245,7 @@ func (t *Target) hasNotes() bool {
 // storeVerified records a successful restore or restore test. It leaves the target of an older release untouched.
 func (t *Target) storeVerified() {
 	generation := t.evidence().verified.Swap(0)
-	if generation == 0 {
+	if generation == 0 || t.Passive {
 		return
 	}
 	_ = t.updateCondition(func(c *conditionFile) { // a restore needs no permission to write

@@ -29,7 +29,7 @@ func (w *writer) keepEarlier(now time.Time) time.Time {
 		return w.previous.At.Add(keepAbandonedFor)
 	case w.abandonsPrevious():
 		return now.Add(keepAbandonedFor)
-	case now.Before(w.previous.KeepEarlier):
+	case now.Before(w.previous.KeepEarlier) || w.cfg.ClockJumped:
 		return w.previous.KeepEarlier
 	}
 	return time.Time{}
@@ -39,7 +39,7 @@ func (w *writer) keepEarlier(now time.Time) time.Time {
 func (r Retention) keepAbandoned(generations []Header, kept map[uint64]bool) {
 	newest := generations[len(generations)-1]
 	start := slices.IndexFunc(generations, func(h Header) bool { return h.Restored.Equal(newest.Restored) })
-	if start > 0 && newest.At.Before(newest.KeepEarlier) {
+	if start > 0 && !newest.KeepEarlier.IsZero() {
 		maps.Copy(kept, r.keep(generations[:start]))
 	}
 }

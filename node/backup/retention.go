@@ -129,6 +129,9 @@ func (r Retention) Expiry(generations []Header) map[uint64]time.Time {
 			step = time.Hour
 		}
 		next = Header{State: next.State + 1, At: next.At.Add(step), Restored: next.Restored, KeepEarlier: next.KeepEarlier}
+		if !next.At.Before(next.KeepEarlier) {
+			next.KeepEarlier = time.Time{}
+		}
 		remaining = append(slices.DeleteFunc(remaining, func(h Header) bool { return !kept[h.State] }), next)
 	}
 	return expiry

@@ -14,6 +14,9 @@ type Target struct {
 	name   string
 	remote bool // each request has a latency and a price
 
+	// Passive keeps a reader from recording damage and successful restores in the target. Set it before any use.
+	Passive bool
+
 	noted atomic.Pointer[evidence]
 }
 

@@ -77,6 +77,10 @@ type Config struct {
 	// was restored from. Generations with changes that the cluster lost in either way are kept for 30 days.
 	RolledBack   bool
 	RestoredFrom time.Time
+	// ClockJumped means that the current time is not confirmed, so that it cannot end those 30 days.
+	ClockJumped bool
+	// IsKnown, if set, reports whether the cluster has a record of a generation. If so, that predates Restored.
+	IsKnown func(Header) bool
 
 	// Scheduled makes the run verify a part of the target first, so that all of it is read about once a month.
 	Scheduled bool
@@ -274,6 +278,7 @@ func (w *writer) checkNotDiverged() error {
 	case theirRestore.After(ourRestore):
 		return fmt.Errorf("%w: a cluster that was restored on %s has written to it, and this cluster is the original",
 			ErrDiverged, theirRestore.Format(time.RFC3339))
+	case w.cfg.IsKnown != nil && w.cfg.IsKnown(w.previous):
 	case theirRestore.Before(ourRestore) && w.previous.At.After(ourRestore) && !w.cfg.RolledBack:
 		return fmt.Errorf("%w: node %s of the original cluster wrote to it on %s, after this cluster was restored",
 			ErrDiverged, w.previous.Node, w.previous.At.Format(time.RFC3339))

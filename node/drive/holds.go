@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -185,7 +186,7 @@ func MayDelete(tx authz.Reader, drive authz.AccountID, id authz.FileID, now time
 		days := retention / (24 * time.Hour)
 		return fmt.Errorf("%w until the file has been in the trash for %d days: move it to the trash first", ErrHeld, days)
 	}
-	if retainUntil := trashedAt.Add(retention); now.Before(retainUntil) {
+	if retainUntil := timeline.Load(tx).AgeFrom(trashedAt, now).Add(retention); now.Before(retainUntil) {
 		return fmt.Errorf("%w until %s", ErrHeld, i18n.English.Day(retainUntil))
 	}
 	return nil
@@ -219,7 +220,7 @@ func MayDeleteVersion(tx authz.Reader, drive authz.AccountID, v Version, now tim
 	if err != nil {
 		return err
 	}
-	if retainUntil := v.Created.Add(retention); now.Before(retainUntil) {
+	if retainUntil := timeline.Load(tx).AgeFrom(v.Created, now).Add(retention); retention > 0 && now.Before(retainUntil) {
 		return fmt.Errorf("%w until %s", ErrHeld, i18n.English.Day(retainUntil))
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -28,8 +29,10 @@ import (
 var pruneStages = []struct{ after, interval time.Duration }{
 	{24 * time.Hour, time.Hour},
 	{7 * 24 * time.Hour, 24 * time.Hour},
-	{30 * 24 * time.Hour, 7 * 24 * time.Hour},
+	{lastStageAfter, 7 * 24 * time.Hour},
 }
+
+const lastStageAfter = 30 * 24 * time.Hour
 
 // SelectPrunable returns the numbers of the versions to prune, oldest first, and the time of the next check, which is
 // zero if none is needed. wasSent reports whether a link refers to a root.
@@ -96,7 +99,7 @@ func SchedulePrune(tx authz.Writer, id authz.FileID, at time.Time) {
 // DueForPruning returns up to limit files whose pruning check is due.
 func DueForPruning(tx authz.Reader, now time.Time, limit int) (files []authz.FileID) {
 	for k, v := range tx.Scan(pruneKeys, replication.PrefixEnd(pruneKeys)) {
-		if len(v) == 8 && int64(binary.BigEndian.Uint64(v)) <= now.Unix() {
+		if len(v) == 8 && timeline.IsDue(time.Unix(int64(binary.BigEndian.Uint64(v)), 0), now, lastStageAfter) {
 			files = append(files, authz.FileID(k[len(pruneKeys):]))
 			if len(files) == limit {
 				break
@@ -134,16 +137,33 @@ func SentRoots(tx authz.Reader, id authz.FileID) (func(cid.Cid) bool, error) {
 
 // PlanPruning returns the versions of a file to prune now, and the time of the next check.
 func PlanPruning(tx authz.Reader, id authz.FileID, now time.Time) (drop []DropPlan, nextCheck time.Time, err error) {
-	return planDrops(tx, id, now, SelectPrunable)
+	clocks := timeline.Load(tx)
+	selectPrunable := func(versions []Version, _ time.Time, wasSent func(cid.Cid) bool) ([]uint32, time.Time) {
+		numbers, next := SelectPrunable(versions, now, wasSent)
+		for _, v := range versions {
+			// The stage of a version with a doubtful date is unknown until it has certainly reached the last.
+			start := clocks.AgeFrom(v.Created, now)
+			if i := slices.Index(numbers, v.Number); i >= 0 && start.After(v.Created) && now.Sub(start) < lastStageAfter {
+				numbers = slices.Delete(numbers, i, i+1)
+				next = earliest(next, start.Add(lastStageAfter))
+			}
+		}
+		if next.Sub(now) > lastStageAfter {
+			next = now.Add(lastStageAfter)
+		}
+		return numbers, next
+	}
+	return planDrops(tx, id, now, selectPrunable)
 }
 
 // PlanExpiry returns the versions of a file that were replaced before the given time, except those that are named or
 // were sent.
 func PlanExpiry(tx authz.Reader, id authz.FileID, before, now time.Time) ([]DropPlan, error) {
+	clocks := timeline.Load(tx)
 	selectExpired := func(versions []Version, _ time.Time, wasSent func(cid.Cid) bool) ([]uint32, time.Time) {
 		var expired []uint32
 		for i, v := range versions[:len(versions)-1] {
-			replacedAt := versions[i+1].Created
+			replacedAt := clocks.AgeFrom(versions[i+1].Created, now)
 			if replacedAt.Before(before) && v.Name == "" && !wasSent(v.Root) {
 				expired = append(expired, v.Number)
 			}

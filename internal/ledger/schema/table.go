@@ -53,6 +53,9 @@ var table = map[string][]Kind{
 		{"ct", 1, Dropped, Unwatched, "placement table"},
 		{"cx", 1, Dropped, Unwatched, "extra replicas by node"},
 	},
+	"internal/ledger/timeline": {
+		{"nit", 1, Restored, Watched, "periods with a wrong clock"},
+	},
 	"node/drive": {
 		{"da", 3, Restored, Unwatched, "versions by chunk sample"},
 		{"dc", 1, Restored, Unwatched, "file by content"},

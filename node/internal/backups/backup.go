@@ -95,6 +95,9 @@ const ScratchDir = "scratch" // subdirectory of the data directory for a backup'
 // If some blocks cannot be read, Write backs up everything else and returns the result together with an error that
 // names the affected files and matches apitypes.ErrPartial.
 func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone, error) {
+	if err := b.Cluster.File.CheckNotTrial(); err != nil {
+		return apitypes.BackupDone{}, err
+	}
 	if opts.scheduled || opts.extra { // no operator is there to try again
 		resume := lifecycle.Pause(ctx)
 		b.busy.Lock()
@@ -126,13 +129,16 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	}
 	defer cfg.Target.Close()
 	cfg.Retention = cmp.Or(opts.Retention, plan.retentionFor(dir))
-	if err := b.prepareHistory(ctx, &cfg); err != nil {
+	if err := b.prepareHistory(ctx, &cfg, opts.StartOver); err != nil {
 		return apitypes.BackupDone{}, Hint(fmt.Errorf("backup to %s: %w", opts.Dir, err))
 	}
 
 	// The audit log is stored in segments. Close the unfinished ones, so that the backup has the whole log.
 	b.Cluster.FlushAuditLogs(ctx, b.Cluster.Members.All()...)
 	src := &source{backups: b, target: cfg.Target, retention: opts.Keep, dir: dir, extra: opts.extra}
+	if b.Cluster.ClockWatch.Status().Jump != 0 { // its date must displace no other generation
+		src.extra = true
+	}
 	summary, err := backup.Write(ctx, cfg, src)
 	if errors.Is(err, backup.ErrVanished) {
 		return apitypes.BackupDone{}, b.refuse(ctx, dir, opts.scheduled)
@@ -266,8 +272,8 @@ func Hint(err error) error {
 		return errhint.Add(err, "use a separate folder for each organisation")
 	case errors.Is(err, backup.ErrDiverged):
 		return errhint.Add(err,
-			"stop the cluster that should not be running, then back up to a new folder: "+
-				"this folder holds the other cluster's backup")
+			`stop the cluster that should not be running. If that was a restore drill, run "valise backup --start-over TARGET" `+
+				"on the original, which keeps the generations. Otherwise back up to a new folder")
 	case errors.Is(err, backup.ErrIncomplete):
 		return errhint.Add(err, incompleteHint)
 	case errors.Is(err, backup.ErrDamaged) && !errors.Is(err, backup.ErrJournalDamaged):

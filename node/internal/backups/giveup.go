@@ -20,6 +20,9 @@ func (a Admin) GiveUpGenerations(ctx context.Context, r apitypes.GiveUpRequest) 
 		return errkind.Invalidf("expected an absolute backup folder or an s3:// URL, and at least one generation")
 	}
 	b := a.Service
+	if err := b.Cluster.File.CheckNotTrial(); err != nil {
+		return err
+	}
 	target, err := b.reopenTarget(ctx, r.Dir)
 	if err != nil {
 		return Hint(err)

@@ -40,12 +40,10 @@ func (b *Backups) FindLostNode(tx *replication.Tx) (lost LostNode, err error) {
 	}
 
 	// A cron job leaves no plan, but its generations name their node. A restore has its own check.
-	byMember, err := newestWhere(tx, func(s State) bool {
-		return s.Done && slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == s.Node })
-	})
-	newest, newestErr := NewestComplete(tx)
+	newest, err := newestWhere(tx, func(s State) bool { return s.Done })
+	byMember := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == newest.Node })
 	restored, restoredErr := links.Restored(tx)
-	return LostNode{Removed: newest.After(byMember) && newest.After(restored)}, errors.Join(err, newestErr, restoredErr)
+	return LostNode{Removed: !byMember && newest.Index > 0 && newest.At.After(restored)}, errors.Join(err, restoredErr)
 }
 
 // orphanedPlans returns the keys of the plans of former members. The next backup deletes them.

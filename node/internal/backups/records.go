@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,9 +9,11 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -93,31 +96,47 @@ func recordPending(tx *replication.Tx, h backup.Header) error {
 
 // NewestComplete returns the time of the last complete backup, or the zero time if there is none.
 func NewestComplete(tx *replication.Tx) (time.Time, error) {
-	return newestWhere(tx, func(s State) bool { return s.Done })
+	newest, err := newestWhere(tx, func(s State) bool { return s.Done })
+	return newest.At, err
 }
 
 // NewestIncomplete returns the time of the last finished backup if that backup is incomplete, and zero otherwise.
 func NewestIncomplete(tx *replication.Tx) (time.Time, error) {
-	complete, err := NewestComplete(tx)
-	if err != nil {
+	newest, err := newestWhere(tx, func(s State) bool { return s.Done || s.Incomplete })
+	if !newest.Incomplete {
 		return time.Time{}, err
 	}
-	return newestWhere(tx, func(s State) bool { return s.Incomplete && !s.At.Before(complete) })
+	return newest.At, err
 }
 
-func newestWhere(tx *replication.Tx, match func(State) bool) (at time.Time, err error) {
+// newestWhere returns the matching state that was taken last, with its time corrected. Generation numbers order the
+// states of one target, and ledger indexes those of different ones, unless a restore or a rollback has set them back.
+func newestWhere(tx *replication.Tx, match func(State) bool) (newest State, _ error) {
+	restored, err := links.LoadRestored(tx)
+	if err != nil {
+		return newest, err
+	}
 	for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
 		var r Record
 		if err := replication.Unmarshal(v, &r); err != nil {
-			return at, fmt.Errorf("backup %q: %w", k, err)
+			return newest, fmt.Errorf("backup %q: %w", k, err)
 		}
+		var last State
 		for _, s := range r.States {
-			if match(s) && s.At.After(at) {
-				at = s.At
+			if match(s) && s.State >= last.State {
+				last = s
 			}
 		}
+		last.At = timeline.Load(tx).Actual(last.At, time.Now())
+		order := last.At.Compare(newest.At)
+		if restored.Rollback == nil {
+			order = cmp.Or(cmp.Compare(last.Index, newest.Index), order)
+		}
+		if order > 0 || order == 0 && last.Incomplete {
+			newest = last
+		}
 	}
-	return at, nil
+	return newest, nil
 }
 
 // MayContain lists the unexpired backups that may still contain a deleted file: those taken after the file was created and
@@ -126,19 +145,25 @@ func MayContain(tx *replication.Tx, deletion drive.Deletion, now time.Time) ([]a
 	out := []apitypes.ReceiptBackup{}
 	// A ledger index is a position in the sequence of all changes, so it orders the deletion and the snapshots.
 	deletionIndex := tx.ChangeIndex(append(drive.DeletionPrefix(), deletion.File...))
+	clocks := timeline.Load(tx)
+	created := clocks.Earliest(deletion.Created)
+	if timeline.IsFuture(created, deletion.At) { // so the file may be of any age
+		created = time.Time{}
+	}
 	for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
 		var r Record
 		if err := replication.Unmarshal(v, &r); err != nil {
 			return nil, fmt.Errorf("backup %q: %w", k, err)
 		}
 
+		afterCreation := false // stays true for later generations, whatever their dates
 		for _, s := range r.States {
 			beforeDeletion := s.Index < deletionIndex
 			if s.Index == 0 { // taken before a restore, so only times can be compared
-				beforeDeletion = !s.At.After(deletion.At)
+				beforeDeletion = !clocks.IsAfter(s.At, deletion.At)
 			}
-			afterCreation := !s.At.Before(deletion.Created)
-			expired := !s.Until.IsZero() && now.After(s.Until)
+			afterCreation = afterCreation || !clocks.Actual(s.At, now).Before(created)
+			expired := !s.Until.IsZero() && clocks.Confirmed(now).After(s.Until)
 			if !afterCreation || !beforeDeletion || expired {
 				continue
 			}

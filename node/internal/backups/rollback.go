@@ -45,6 +45,8 @@ type comparison struct {
 	gate    *cluster.RollbackGate // receives the progress; may be nil
 	// isManual means that the target has no schedule, so that its journal ends with its newest generation.
 	isManual bool
+	// byRestoredCopy means that the verdict concerns a cluster that was restored from this one's backup.
+	byRestoredCopy bool
 
 	target  *backup.Target // nil for the journal file
 	newest  backup.Header  // zero if it is unreadable
@@ -72,9 +74,9 @@ func (b *Backups) loadRestored() (marker links.RestoredRecord, err error) {
 var errJournalUnread = errors.New("cannot read the revocation journal")
 
 // prepareHistory checks that the cluster may continue the target, and describes its history in cfg.
-func (b *Backups) prepareHistory(ctx context.Context, cfg *backup.Config) error {
+func (b *Backups) prepareHistory(ctx context.Context, cfg *backup.Config, startOver bool) error {
 	c := comparison{target: cfg.Target}
-	if b.startsOver(cfg) {
+	if startOver {
 		c.verdict = original
 	}
 	// A fault of the journal does not prevent a backup. The append repeats the check, and reports it.
@@ -85,20 +87,20 @@ func (b *Backups) prepareHistory(ctx context.Context, cfg *backup.Config) error 
 	cfg.Restored = marker.At
 	cfg.RestoredFrom = marker.Backup
 	cfg.RolledBack = marker.Rollback != nil
+	cfg.ClockJumped = !b.Cluster.ClockIsSteady()
+	cfg.IsKnown = b.isRecorded
 	if err != nil || marker.At.IsZero() || cfg.RolledBack {
 		return err
 	}
 	return b.checkJournalReplayed(ctx, cfg.Target)
 }
 
-// startsOver reports whether Options.StartOver has waived the backup that this node expects in the target.
-func (b *Backups) startsOver(cfg *backup.Config) bool {
-	location, err := CanonicalLocation(cfg.Target.String())
-	if err != nil || cfg.RequireState || cfg.Scheduled {
-		return false
-	}
-	expected, _ := b.expectsBackup(location)
-	return expected
+func (b *Backups) isRecorded(h backup.Header) bool {
+	return records.ViewOr(b.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
+		var r Record
+		_, err := records.Get(tx, Key(h.Folder), &r)
+		return slices.ContainsFunc(r.States, func(s State) bool { return s.State == h.State && s.At.Unix() == h.At.Unix() }), err
+	})
 }
 
 // checkHistory handles a rollback that a target reveals. It must precede every write to the target. declared means that
@@ -135,6 +137,16 @@ func (b *Backups) compareTarget(ctx context.Context, c comparison) (err error) {
 		c.tail = c.tail.WithoutDamage()
 	}
 
+	if c.verdict == original {
+		marker, err := b.loadRestored()
+		if err != nil {
+			return err
+		}
+		if c.tail.IsFromRestoreAfter(marker.At) || c.newest.Restored.After(marker.At) && c.tail.IsFromHistory(marker.At) {
+			return b.reclaimFromRestoredCopy(ctx, c)
+		}
+	}
+
 	// The newest journal comes first, because a second replay takes the changes of the first for the work of users.
 	if file := b.readFile(c); file.journalErr == nil && file.tail.IsNewerThan(c.tail) {
 		if err := b.resolve(ctx, file); err != nil {
@@ -142,6 +154,18 @@ func (b *Backups) compareTarget(ctx context.Context, c comparison) (err error) {
 		}
 	}
 	return b.resolve(ctx, c)
+}
+
+// reclaimFromRestoredCopy begins a history that follows that of a restore drill, so that the target accepts it.
+func (b *Backups) reclaimFromRestoredCopy(ctx context.Context, c comparison) error {
+	if err := errors.Join(c.journalErr, b.Cluster.Ledger.ReadIndex(ctx)); err != nil {
+		return err
+	}
+	b.rollback.Lock()
+	defer b.rollback.Unlock()
+	c.byRestoredCopy = true
+	c.tail = c.tail.WithRestoredCopies()
+	return b.recordRollback(ctx, c)
 }
 
 // readFile returns the comparison for the journal file.
@@ -261,14 +285,15 @@ func (b *Backups) recordRollback(ctx context.Context, c comparison) (err error) 
 
 	return cl.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		lostGeneration, err := hasAbandoned(tx, inventory.Generations...)
-		byCopy := ranMeanwhile || fork.IsTakenOver() && !lostGeneration
+		lostNoLines := fork.IsTakenOver() || c.byRestoredCopy && fork.FirstMark() == ""
+		byCopy := ranMeanwhile || lostNoLines && !lostGeneration
 		switch {
 		case err != nil:
 		case byCopy && c.verdict == undecided:
 			err = b.takenOverError(c)
 		case byCopy && c.verdict == original:
 			adminlog.Record(tx, event.WithDetail("took %s back from a copy of the cluster; no data was changed", source))
-			err = fork.Begin(tx, reclaimed(marker))
+			err = fork.Begin(tx, reclaimed(marker, fork))
 		case fork.IsReplayed() && !lostGeneration:
 			err = fork.Acknowledge(tx)
 		default:
@@ -292,10 +317,11 @@ func (b *Backups) takenOverError(c comparison) error {
 }
 
 // reclaimed turns the marker of a rollback into that of a history which needs no replay.
-func reclaimed(marker links.RestoredRecord) links.RestoredRecord {
+func reclaimed(marker links.RestoredRecord, fork journal.Fork) links.RestoredRecord {
 	marker.Opened = marker.At
 	marker.Rollback = new(*marker.Rollback)
 	marker.Rollback.Reclaimed = true
+	marker.Rollback.Discards = fork.FirstMark()
 	return marker
 }
 

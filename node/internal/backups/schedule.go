@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
@@ -108,7 +109,7 @@ func (s *Schedule) isDue(plan Plan, now time.Time) bool {
 	if marker, err := s.Backups.loadRestored(); err == nil && lastAt.Before(marker.Opened) && !now.Before(marker.Opened) {
 		upToDate = false
 	}
-	return !upToDate && now.Unix() >= s.retryAt.Load()
+	return !upToDate && timeline.IsDue(time.Unix(s.retryAt.Load(), 0), now, retryAfter)
 }
 
 // backUp writes one backup and records its success in lastScheduledFile.

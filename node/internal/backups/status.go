@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -41,8 +43,9 @@ func addGenerations(tx *replication.Tx, status *apitypes.BackupStatus) (err erro
 		status.Damaged = status.Damaged || r.Condition.FileCount > 0
 	}
 	status.Generations = list.Backups
+	clocks, now := timeline.Load(tx), time.Now()
 	slices.SortStableFunc(status.Generations, func(a, b apitypes.ReceiptBackup) int {
-		return cmp.Or(b.At.Compare(a.At), cmp.Compare(b.State, a.State))
+		return cmp.Or(clocks.Actual(b.At, now).Compare(clocks.Actual(a.At, now)), cmp.Compare(b.State, a.State))
 	})
 	for _, g := range status.Generations {
 		if g.Verified != nil && g.Verified.After(status.LastVerified) {

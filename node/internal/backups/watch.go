@@ -52,6 +52,7 @@ func (b *Backups) openTarget(ctx context.Context, fs vfs.FS, location string) (*
 		return nil, err
 	}
 	target.ReportTo(b.Cluster.FS, b.Cluster.Dir)
+	target.Passive = b.Cluster.File.Trial != nil
 	b.watch.fileSystems.Store(location, fs)
 	return target, nil
 }

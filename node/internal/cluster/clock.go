@@ -43,9 +43,10 @@ var ErrClocks = errkind.Errorf(errkind.Unavailable,
 
 // VerifiedNow is like Now, for callers that delete data by age. It probes the members first, because the local clock
 // may just have been changed. It returns ErrClocks if no majority of the clocks agrees, or if there are other full
-// nodes and no member responds.
+// nodes and no member responds. It returns ErrClockJumped while the agreed time is on probation.
 func (c *Cluster) VerifiedNow(ctx context.Context) (time.Time, error) {
 	before := c.MachineClock().Round(0) // without the monotonic reading
+	probed := time.Now()
 	skews := c.ProbeMembers(ctx)
 	skew, agreed := agreedSkew(skews)
 	if !agreed {
@@ -58,6 +59,9 @@ func (c *Cluster) VerifiedNow(ctx context.Context) (time.Time, error) {
 
 	if skew.Abs() <= MaxSkew {
 		skew = 0
+	}
+	if err := c.confirmClock(ctx, probed, before, skew); err != nil {
+		return time.Time{}, err
 	}
 	return before.Add(-skew).UTC().Truncate(time.Second), nil
 }
@@ -98,6 +102,12 @@ func (s *skewTracker) record(id peer.ID, ahead time.Duration) {
 		s.ahead = map[peer.ID]time.Duration{}
 	}
 	s.ahead[id] = ahead
+}
+
+func (s *skewTracker) aheadOf(id peer.ID) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ahead[id]
 }
 
 // Of returns how far a member's clock was ahead of the median at the last probe.

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/base/pebbleutil"
+	"github.com/valise-mail/valise/node/internal/cluster/clockwatch"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/replication"
@@ -28,8 +29,9 @@ type Cluster struct {
 	Lifecycle    *lifecycle.Group
 	Log          *slog.Logger
 	FS           vfs.FS
-	Cache        pebbleutil.Cache // shared by the ledger and the block index
-	MachineClock func() time.Time // the uncorrected system time; most code uses Clock
+	Cache        pebbleutil.Cache  // shared by the ledger and the block index
+	MachineClock func() time.Time  // this machine's time, whatever other nodes say; most code uses Clock
+	ClockWatch   *clockwatch.Watch // detects its jumps
 	Started      time.Time
 
 	Identity    *keyring.Identity

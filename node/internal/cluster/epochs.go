@@ -24,8 +24,8 @@ import (
 // ID is its hash.
 var RotatedKinds = []string{keyring.Content, keyring.Mail, keyring.Signing, keyring.Cookie}
 
-// signingKeyGrace allows for clock errors: the old signing key stays valid for grants dated up to this long after a
-// rotation. This is safe, because creating a grant under an old epoch fails regardless of the time.
+// signingKeyGrace is for older releases, which reject grants of the old signing key that are dated after its cut-off.
+// See loadSigningKeys.
 const signingKeyGrace = 24 * time.Hour
 
 // WithCurrentKeys calls fn. If fn fails because the keys were rotated meanwhile, it reloads them and retries, up to

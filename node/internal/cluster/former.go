@@ -62,6 +62,11 @@ func (f *FormerMembers) HandleNotice(notice []byte) {
 
 // obeyRemovalNotice durably stops this node if it has received a notice, unless the sender's own cluster was replaced.
 func (c *Cluster) obeyRemovalNotice() error {
+	select {
+	case <-c.Net.Removed():
+		return c.removedError()
+	default:
+	}
 	c.Former.mu.Lock()
 	received, own := c.Former.received, c.Former.recoveries
 	c.Former.mu.Unlock()

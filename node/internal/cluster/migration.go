@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -39,7 +40,7 @@ func (m *Migration) Run(ctx context.Context, c *Cluster, name string, pass func(
 	}
 
 	upgraded := c.AllMarkUploads()
-	if !upgraded && current == m.lastFor && c.Now().Before(m.nextRun) {
+	if !upgraded && current == m.lastFor && !timeline.IsDue(m.nextRun, c.Now(), 24*time.Hour) {
 		return nil
 	}
 	if err := pass(ctx); err != nil {

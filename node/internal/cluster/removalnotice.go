@@ -100,6 +100,5 @@ func (c *Cluster) removedError() error {
 	if c.leaving.Load() {
 		return errhint.Add(ErrLeft, hint)
 	}
-	return errhint.Add(datadir.ErrRemoved, `unless "valise check" on another node reports lost files, `+hint+
-		". Move store/ into it to bring such files back")
+	return errhint.Add(datadir.ErrRemoved, hint+`. Keep store/ for that if "valise check" on another node reports lost files`)
 }

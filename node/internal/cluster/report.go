@@ -36,6 +36,8 @@ type Report struct {
 	// See RollbackGate.
 	Comparison      Comparison `cbor:"20,keyasint,omitempty"`
 	ComparisonIndex uint64     `cbor:"21,keyasint,omitempty"`
+
+	Clock ClockState `cbor:"22,keyasint,omitempty"`
 }
 
 // currentLevel is the version of the access rules that this release enforces. Unlike a ledger format version, it does
@@ -110,7 +112,7 @@ func (c *Cluster) encodeOwnReport(request byte) []byte {
 	if c.Ledger == nil && request < wantReport {
 		return nil
 	}
-	r := Report{LedgerAgeMillis: -1, DiskFull: c.LowOnSpace(), UptimeMillis: time.Since(c.Started).Milliseconds()}
+	r := Report{LedgerAgeMillis: -1, DiskFull: c.LowOnSpace(), UptimeMillis: c.ClockWatch.Status().Uptime.Milliseconds()}
 	r.Level = currentLevel
 	r.FreeBytes, _ = c.FreeSpace() // 0 means unknown
 	if disk, known := c.Members.diskOf(c.Identity.ID); known {
@@ -144,6 +146,7 @@ func (c *Cluster) addFullNodeStatus(r *Report) {
 	r.KnowsPrimarySite = true
 	r.KnowsMailRules = true
 	r.KnowsInternalLinks = true
+	r.Clock = c.clockState()
 	r.Comparison, r.ComparisonIndex = c.RollbackGate().report()
 	c.addConnectivity(r)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -34,7 +35,7 @@ func (c *Cluster) AcquireRestartLock(ctx context.Context) (other string, err err
 		if _, err := records.Get(tx, restartLockKey, &lock); err != nil {
 			return err
 		}
-		if holder := peer.ID(lock.Node); now.Before(lock.Until) && holder != c.Identity.ID {
+		if holder := peer.ID(lock.Node); !timeline.IsDue(lock.Until, now, restartLockTTL) && holder != c.Identity.ID {
 			other = c.Members.Label(holder)
 			return nil
 		}

@@ -28,6 +28,9 @@ const (
 // key, whose peer ID the network then admits for the join protocol.
 func (c *Cluster) Invite(ctx context.Context, request apitypes.InviteRequest) (apitypes.InviteResponse, error) {
 	out := apitypes.InviteResponse{}
+	if err := c.File.CheckNotTrial(); err != nil {
+		return out, err
+	}
 	var replaces peer.ID
 	if request.Replace != "" {
 		m, err := c.MemberNamed(ctx, request.Replace)

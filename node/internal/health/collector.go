@@ -68,6 +68,10 @@ func (c *Collector) ConsoleReport(ctx context.Context) (apitypes.Health, error) 
 }
 
 func (c *Collector) evaluate(s checks.State) apitypes.Health {
+	if s.IsTrial {
+		s.Checked = checks.Sorted(s.Evaluate())
+		return s.Health
+	}
 	s.Checked = checks.Sorted(s.Evaluate(), s.PeerFindings(), c.Monitor.ExternalFindings(),
 		c.Monitor.MailFindings(), c.Blobs.Mover.Load().Findings(),
 		offload.ClusterFindings(c.Cluster))
@@ -97,6 +101,8 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 	state.Memory = syslimits.Memory()
 	state.DescriptorWarning = c.Reporter.Config.DescriptorWarning
 	state.ClockWarnings = c.Reporter.ClockWarnings()
+	state.ClockProbation = c.Cluster.ClockWatch.Status().Probation
+	state.IsTrial = c.Cluster.File.Trial != nil
 	state.Histories = c.Reporter.HistoryFindings(c.Cluster.Ledger.Status())
 	state.UnreachableFrom = c.Cluster.MembersNotReachingUs()
 	// Readiness returns the reason why the node cannot accept attachments, or "" if it can.

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -109,7 +110,7 @@ func (l *Links) sendDueNotices(ctx context.Context) error {
 			if err := replication.Unmarshal(value, &n); err != nil {
 				return err
 			}
-			if !n.Due.After(now) {
+			if timeline.IsDue(n.Due, now, noticeRetryDelay) {
 				due[string(key)] = n
 			}
 		}

@@ -48,7 +48,8 @@ type Rollback struct {
 	RetiredEpoch uint32   `cbor:"11,keyasint,omitempty"` // a content key epoch that the abandoned history had replaced
 	RemovedNodes []string `cbor:"12,keyasint,omitempty"` // the peer IDs of members that it had removed
 	// Reclaimed means that the abandoned history is that of a copy of the cluster, so nothing was lost or replayed.
-	Reclaimed bool `cbor:"13,keyasint,omitempty"`
+	Reclaimed bool   `cbor:"13,keyasint,omitempty"`
+	Discards  string `cbor:"14,keyasint,omitempty"` // if Reclaimed, where the copy's lines begin in the journal
 	replication.Unknown
 }
 

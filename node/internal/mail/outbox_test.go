@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
@@ -291,4 +295,24 @@ func TestOutboxAfterRestore(t *testing.T) {
 		triedOnce := entry.Tries == 1 && entry.Answer != ""
 		return !expiredExists && unexpiredExists && triedOnce && entry.Uncertain
 	})
+}
+
+func TestOutboxNeitherWaitsNorBouncesBecauseOfAWrongClock(t *testing.T) {
+	t.Parallel()
+	var wrong atomic.Int64
+	n, id, _ := nodetest.StartMailNode(t, func(c *node.Config) {
+		c.Seams.ClockError = func() time.Duration { return time.Duration(wrong.Load()) }
+	})
+	m, to := mailgw.MessageKey{1}, []string{"bob@example.net", "eve@example.net"}
+	must.OK(t, must.Value[mailgw.Held](t)(n.Outbox.Hold(t.Context(), pendingCopies(m, "1", id, to...))).Release(t.Context()))
+	for _, d := range []time.Duration{0, 3650 * 24 * time.Hour, 0} {
+		wrong.Store(int64(d))
+		nodetest.Eventually(t, "an attempt that leaves the copy pending", func() bool {
+			return nodetest.ReadLedger(t, n, func(tx *replication.Tx) (bool, error) {
+				var entry outbox.Entry
+				_, err := records.Get(tx, outbox.EntryKey(outbox.EntryIDOf(m, to)), &entry)
+				return entry.Tries > 0 && entry.Next.Sub(n.Now()).Abs() < time.Hour && strings.HasPrefix(entry.Answer, "4"), err
+			})
+		})
+	}
 }

@@ -27,6 +27,7 @@ type RestoreFixture struct {
 	Node        *Node
 	baseClock   func() time.Time
 	clockOffset atomic.Int64
+	clockError  atomic.Int64
 	mailServer  atomic.Pointer[FakeMailServer]
 	JournalFile string
 	BackupFS    vfs.FS
@@ -52,6 +53,7 @@ func NewRestoreFixtureWithClock(t *testing.T, clock func() time.Time) *RestoreFi
 func (f *RestoreFixture) Config() node.Config {
 	c := Config(f.T)
 	c.Seams.Clock = func() time.Time { return f.baseClock().Add(time.Duration(f.clockOffset.Load())) }
+	c.Seams.ClockError = func() time.Duration { return time.Duration(f.clockError.Load()) }
 	c.Seams.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if server := f.mailServer.Load(); server == nil || server.Addr != address {
 			return nil, errors.New("no mail server")
@@ -69,6 +71,25 @@ func (f *RestoreFixture) StartMailServer() *FakeMailServer {
 }
 
 func (f *RestoreFixture) Advance(d time.Duration) { f.clockOffset.Add(int64(d)) }
+
+// SetClockError makes the clock wrong by d, and waits until the node has recorded the jump.
+func (f *RestoreFixture) SetClockError(d time.Duration) {
+	f.clockError.Store(int64(d))
+	Eventually(f.T, "the jump to be recorded", func() bool {
+		_, _ = f.Node.Cluster.VerifiedNow(f.T.Context())
+		return len(f.Node.Cluster.ClockWatch.Status().Unpublished) == 0
+	})
+}
+
+// WithClockError calls fn while the clock is wrong by d.
+func (f *RestoreFixture) WithClockError(d time.Duration, fn func()) {
+	f.Advance(2 * time.Second)
+	f.SetClockError(d)
+	fn()
+	f.Advance(2 * time.Second)
+	f.SetClockError(0)
+	f.Advance(2 * time.Second)
+}
 
 func (f *RestoreFixture) Backup() {
 	f.T.Helper()

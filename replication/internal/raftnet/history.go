@@ -23,6 +23,7 @@ type History struct {
 	HasQuorum    bool   `cbor:"6,keyasint,omitempty"` // a quorum has confirmed the sender since it found out
 	ConfigIndex  uint64 `cbor:"7,keyasint,omitempty"` // index of its Raft configuration
 	MustStop     bool   `cbor:"8,keyasint,omitempty"` // it has concluded that the receiver lost history
+	Committed    bool   `cbor:"9,keyasint,omitempty"` // the difference is known to concern applied entries
 }
 
 // Histories keeps nodes with different logs apart.

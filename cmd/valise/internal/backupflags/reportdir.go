@@ -1,6 +1,7 @@
 package backupflags
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 
@@ -14,4 +15,11 @@ func ReportDir(c *cli.Call) string {
 		return ""
 	}
 	return c.Dir
+}
+
+// IsTrial reports whether --dir is a trial restore, whose commands must not change a backup.
+func IsTrial(c *cli.Call) bool {
+	var file struct{ Trial *struct{} }
+	data, err := os.ReadFile(filepath.Join(c.Dir, "cluster.json"))
+	return err == nil && json.Unmarshal(data, &file) == nil && file.Trial != nil
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/nodedir"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
@@ -65,7 +67,12 @@ func (p *Program) Run(ctx context.Context, args []string, stdin io.Reader, stdou
 	if err := c.resolveArguments(ctx, cmd); err != nil {
 		return c.report(err)
 	}
-	return c.report(run(ctx))
+	started := time.Now()
+	err = run(ctx)
+	if cmd.OpensNode || cmd.CreatesNode != nil && cmd.CreatesNode(c) {
+		err = cmp.Or(err, nodedir.GiveToOwner(c.Dir, started))
+	}
+	return c.report(err)
 }
 
 // find returns the command with the longest name that args begin with, and the arguments after that name.

@@ -22,10 +22,10 @@ import (
 
 // backupOptions holds the flags of the backup and restore commands.
 type backupOptions struct {
-	keep, from, keysFile, passphraseFile, journalFile, file string
-	path, sharedFolder, storeURL                            string
-	journalLost, damaged, all, startOver, revocationsOnly   bool
-	journalFromBackup, includeDeleted, dryRun               bool
+	keep, from, keysFile, passphraseFile, journalFile, file      string
+	path, sharedFolder, storeURL                                 string
+	journalLost, damaged, all, startOver, revocationsOnly, trial bool
+	journalFromBackup, includeDeleted, dryRun                    bool
 
 	at        backup.Selector
 	retention backup.Retention
@@ -66,7 +66,7 @@ valise backup s3://backups/valise`,
 		c.Flags.StringVar(&c.opt.backup.keep, "keep", "",
 			"record that this backup will be kept for this `DURATION`, such as 90d; deletion receipts show the date")
 		c.Flags.BoolVar(&c.opt.backup.startOver, "start-over", false,
-			"begin a new backup in a directory whose previous backup is gone")
+			"use a target whose previous backup is gone, or take it back from a drill")
 		backupRetentionFlags(c)
 		c.JSONFlag()
 	},

@@ -3,6 +3,7 @@ package nodecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,6 +42,7 @@ func (c *call) openTarget(ctx context.Context) (*backup.Target, error) {
 		return nil, node.WithBackupHint(err)
 	}
 	target.ReportTo(nil, backupflags.ReportDir(c.Call))
+	target.Passive = backupflags.IsTrial(c.Call)
 	return target, nil
 }
 
@@ -183,6 +185,9 @@ valise backup prune --keep-daily 7 --keep-weekly 4 --dry-run s3://backups/valise
 			return err
 		}
 		defer c.closeTarget(target)
+		if target.Passive && !opts.dryRun {
+			return errors.New("a trial restore cannot prune a backup; run this on the real cluster")
+		}
 		pruned, err := target.Prune(backup.PruneOptions{Retention: opts.retention, DryRun: opts.dryRun})
 		if err != nil {
 			return node.WithBackupHint(err)

@@ -85,7 +85,9 @@ func printRecovered(w io.Writer, dir string, r node.Recovered) {
 		}
 		fmt.Fprintf(w, "\nThen create a ticket for each:\n  valise cluster invite --dir %s --site SITE > ticket\n"+
 			"and run this on its machine, where OLD is its data directory:\n"+
-			"  mkdir NEW && mv OLD/store NEW/\n  valise join --dir NEW --ticket ticket\n", dir)
+			"  mkdir NEW && mv OLD/store NEW/\n  valise join --dir NEW --ticket ticket\n"+
+			"Give join the --name, --advertise and --listen-base of the old node. Before you start the\n"+
+			"new one, copy valise.toml and any certificate files from OLD to NEW.\n", dir)
 	}
 }
 

@@ -34,6 +34,10 @@ valise.toml.
 
 DO NOT START THE NODES OF THE OLD CLUSTER AGAIN. They have a different ledger.
 
+For a drill while the real cluster keeps running, add --trial. A trial serves its
+files and pages, but makes no backups, sends no mail, and contacts no mail server
+or partner, whatever its valise.toml says. It cannot become a real cluster.
+
 --revocations replays the revocation journal, which records what was revoked,
 deleted, moved or transferred to another owner after the backup. It is written by
 "valise revocations", or continuously if "journal" is set in the [backup] section.
@@ -123,6 +127,7 @@ func backupRestoreFlags(c *call) {
 		"after an attack: replay the journal's revocations, but not its deletions and moves")
 	c.Flags.BoolVar(&c.opt.backup.damaged, "damaged", false,
 		"skip damaged parts of the backup; the affected files will be unreadable")
+	c.Flags.BoolVar(&c.opt.backup.trial, "trial", false, "for a drill: create a cluster that has no effect on other systems")
 	c.Flags.StringVar(&c.opt.backup.storeURL, "store-s3-url", "",
 		"store the restored content at this empty `LOCATION`, given as s3://BUCKET/PREFIX")
 }
@@ -147,6 +152,7 @@ func restoreCluster(ctx context.Context, c *call) error {
 	r := node.RestoreOptions{From: opts.from, Lost: opts.journalLost, Damaged: opts.damaged}
 	r.At = opts.at
 	r.RevocationsOnly = opts.revocationsOnly
+	r.Trial = opts.trial
 	r.JournalFromBackup = opts.journalFromBackup
 	if opts.journalFile != "" {
 		f, err := os.Open(opts.journalFile)
@@ -170,6 +176,9 @@ func restoreCluster(ctx context.Context, c *call) error {
 	if err := configureRestoredStore(&cfg, opts.storeURL); err != nil {
 		return err
 	}
+	if opts.trial { // a bucket in a copied config is that of the real cluster
+		cfg.Store.S3URL = opts.storeURL
+	}
 
 	bar := progress.New(c.Stderr.Writer, 0)
 	r.Progress = cli.BackupProgress(bar)
@@ -180,7 +189,7 @@ func restoreCluster(ctx context.Context, c *call) error {
 		return err
 	}
 	c.printRestored(cfg, restored)
-	if restored, err := node.LoadConfig(filepath.Join(cfg.Dir, node.ConfigName)); err == nil {
+	if restored, err := node.LoadConfig(filepath.Join(cfg.Dir, node.ConfigName)); err == nil && !opts.trial {
 		c.printSetupNotes(restored)
 	}
 	return nil
@@ -234,6 +243,15 @@ func (b *headerBuffer) messageID() string {
 	return ""
 }
 
+func (c *call) printRestoreReminders() {
+	fmt.Fprintln(c.Stdout, "Links from after the backup are lost. Senders are notified only about those recorded in the journal.")
+	fmt.Fprintln(c.Stdout, "All users must log in again. The nodes of the old cluster must not be started again.")
+	fmt.Fprintln(c.Stdout, "Only mail rules and scanner settings were restored to valise.toml.")
+	fmt.Fprintln(c.Stdout, "Mail filters, connectors, scheduled backups and the revocation journal are off.")
+	fmt.Fprintln(c.Stdout, "Set dir and journal under [backup], and your other settings, before you start it.")
+	fmt.Fprintln(c.Stdout, "\nIf this is only a drill, do not start this node: delete its directory, and restore with --trial.")
+}
+
 // printRestored summarises the restore of a cluster, and lists the steps that are left to the operator.
 func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	fmt.Fprintf(c.Stdout, "Restored %s as of %s, with one node, %s, at site %s.\n", cfg.Organisation,
@@ -273,12 +291,12 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	if c.opt.backup.revocationsOnly {
 		fmt.Fprintln(c.Stdout, "Back up to a new target, because the journal in the old one has the intruder's changes.")
 	}
-	fmt.Fprintln(c.Stdout, "Links from after the backup are lost. Senders are notified only about those recorded in the journal.")
-
-	fmt.Fprintln(c.Stdout, "All users must log in again. The nodes of the old cluster must not be started again.")
-	fmt.Fprintln(c.Stdout, "Only mail rules and scanner settings were restored to valise.toml.")
-	fmt.Fprintln(c.Stdout, "Mail filters, connectors, scheduled backups and the revocation journal are off.")
-	fmt.Fprintln(c.Stdout, "Set dir and journal under [backup], and your other settings, before you start it.")
+	if c.opt.backup.trial {
+		fmt.Fprintln(c.Stdout, "This is a trial: it makes no backups, sends no mail and contacts no partner.")
+		fmt.Fprintln(c.Stdout, "The real cluster can keep running. When you have finished, stop this node and delete its directory.")
+	} else {
+		c.printRestoreReminders()
+	}
 	if cfg.Store.S3URL != "" {
 		fmt.Fprintf(c.Stdout, "The content is stored in %s.\n", cfg.Store.S3URL)
 		if cfg.Store.S3CredentialsFile == "" {

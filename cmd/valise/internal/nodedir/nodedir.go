@@ -10,7 +10,9 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
+	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 )
@@ -38,6 +40,39 @@ func SwitchToOwner(dir string) error {
 	gidErr := syscall.Setgid(gid)
 	uidErr := syscall.Setuid(ownerOf(info)) // last, because the other calls need root
 	return errors.Join(groupsErr, gidErr, uidErr)
+}
+
+// GiveToOwner passes the files that root has written in a data directory since a time to the directory's owner. The
+// store is included in any case, since a restore resumes with it. It does nothing for other users.
+func GiveToOwner(dir string, since time.Time) error {
+	top, err := os.Stat(dir)
+	if err != nil || os.Geteuid() != 0 || ownerOf(top) == 0 {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(dir, "valise.toml")); err != nil {
+		return nil
+	}
+	root, err := os.OpenRoot(dir) // the owner must not be able to redirect this with a link
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = entry.Info()
+		}
+		if errors.Is(err, fs.ErrNotExist) { // a running node has removed it
+			return nil
+		}
+		if err != nil || ownerOf(info) != 0 || !info.IsDir() && info.Sys().(*syscall.Stat_t).Nlink > 1 {
+			return err
+		}
+		if first, _, _ := strings.Cut(name, "/"); first != "store" && info.ModTime().Before(since.Add(-time.Second)) {
+			return nil
+		}
+		return root.Lchown(name, ownerOf(top), int(top.Sys().(*syscall.Stat_t).Gid))
+	})
 }
 
 // Owner returns the user name of dir's owner, or "" if dir does not exist.

@@ -2,6 +2,8 @@
 
 package nodedir
 
+import "time"
+
 // OwnerWarning returns "", because nodes do not run on this platform.
 func OwnerWarning(string, int) string { return "" }
 
@@ -13,3 +15,6 @@ func SwitchToOwner(string) error { return nil }
 
 // Owner returns "".
 func Owner(string) string { return "" }
+
+// GiveToOwner does nothing.
+func GiveToOwner(string, time.Time) error { return nil }

@@ -88,7 +88,7 @@ valise export --account ann@example.org /srv/export-ann`,
 
 func fileProgress(bar *progress.Progress) func(api.BackupProgress) {
 	return func(p api.BackupProgress) {
-		bar.Show(fmt.Sprintf("%d files, %s", p.Contents, units.FormatBinary(p.Bytes)))
+		bar.Show(fmt.Sprintf("%s, %s", output.Plural(p.Contents, "file"), units.FormatBinary(p.Bytes)))
 	}
 }
 
@@ -140,6 +140,7 @@ valise backup test-restore --keys valise-keys.age /mnt/backup/valise`,
 		bar := progress.New(c.Stderr.Writer, 0)
 		o := node.RestoreOptions{From: c.Flags.Arg(0), At: c.opt.generation, Progress: fileProgress(bar)}
 		o.ReportDir = backupflags.ReportDir(c.Call)
+		o.Trial = backupflags.IsTrial(c.Call)
 		o.S3, err = backupflags.S3(c.Call, o.From)
 		if err != nil {
 			return err

@@ -627,7 +627,9 @@ func TestOriginalTakesTargetBackFromTrialCopy(t *testing.T) {
 		f.wantFinding("")
 		f.wantServed(true, link)
 		if copyIsOutdated {
-			f.owner.On(f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})).WantDrive("linked: linked", "plan: plan")
+			restored := f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})
+			f.owner.On(restored).WantDrive("linked: linked", "plan: plan")
+			nodetest.WantEqual(t, "the link that only the copy revoked works", serves(t, restored, link), true)
 		}
 		f.Backup()
 		f.Node = f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})

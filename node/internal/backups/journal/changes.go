@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/links/filing"
@@ -39,6 +40,7 @@ type changes struct {
 
 	// These fields concern rollbacks.
 	reading         history // of the line that is being read
+	isMarked        bool    // its header has a mark
 	since           newHistory
 	onlyRevocations bool // the replay grants nothing, although the cluster awaits its journal
 	// undeleted has the entries with deleted content that the replay keeps. The value is false if only older versions
@@ -59,9 +61,16 @@ type changes struct {
 	deletedAccounts map[authz.AccountID]time.Time
 	erasedPersons   []Entry
 
-	// These fields come from states.
+	earlyLogins map[authz.AccountID]bool // accounts with a login before the backup that it has no record of
+	states
+}
+
+// states is the part of changes that comes from state lines.
+type states struct {
+	// The reasons why the lines count as newer than the backup.
+	newerByPosition, newerByTime bool
+
 	accountStates      map[authz.AccountID]Entry
-	earlyLogins        map[authz.AccountID]bool // accounts with a login before the backup that it has no record of
 	sharedFolderStates map[authz.AccountID]Entry
 	sharedFileStates   map[authz.FileID]Entry
 	groupStates        map[string]Entry
@@ -76,20 +85,26 @@ type changes struct {
 
 func newChanges(restored links.RestoredRecord, since newHistory) *changes {
 	return &changes{
-		restored:           restored,
-		awaitingJournal:    restored.AwaitsJournal(),
-		since:              since,
-		undeleted:          map[authz.FileID]bool{},
-		linkEvents:         map[string]Entry{},
-		filings:            map[string]filing.Record{},
-		offboardings:       map[string]drivetree.Offboarding{},
-		merges:             map[authz.AccountID]drivetree.Merge{},
-		deletedFiles:       map[authz.FileID]Entry{},
-		deletedVersions:    map[authz.FileID][]drive.VersionTombstone{},
-		deletedFolders:     map[authz.FileID]time.Time{},
-		deletedAccounts:    map[authz.AccountID]time.Time{},
+		restored:        restored,
+		awaitingJournal: restored.AwaitsJournal(),
+		since:           since,
+		undeleted:       map[authz.FileID]bool{},
+		linkEvents:      map[string]Entry{},
+		filings:         map[string]filing.Record{},
+		offboardings:    map[string]drivetree.Offboarding{},
+		merges:          map[authz.AccountID]drivetree.Merge{},
+		deletedFiles:    map[authz.FileID]Entry{},
+		deletedVersions: map[authz.FileID][]drive.VersionTombstone{},
+		deletedFolders:  map[authz.FileID]time.Time{},
+		deletedAccounts: map[authz.AccountID]time.Time{},
+		earlyLogins:     map[authz.AccountID]bool{},
+		states:          newStates(),
+	}
+}
+
+func newStates() states {
+	return states{
 		accountStates:      map[authz.AccountID]Entry{},
-		earlyLogins:        map[authz.AccountID]bool{},
 		sharedFolderStates: map[authz.AccountID]Entry{},
 		sharedFileStates:   map[authz.FileID]Entry{},
 		groupStates:        map[string]Entry{},
@@ -117,13 +132,16 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 	}
 
 	c := newChanges(restored, since)
-	_, err = readLines(journal, cluster, func(e Entry) error {
+	startOver := func() { *c = *newChanges(restored, since) }
+	err = readWithoutCopies(journal, cluster, restored.BackupRestored, startOver, func(e Entry) error {
 		if e.Version != 0 {
 			c.addHeader(tx, e)
 			return nil
 		}
 		e.History = c.reading
-		if e.At.After(c.endTime) {
+		e.IsMarked = c.isMarked
+		// A state is dated when it is written, so it also shows that an earlier line's date was wrong.
+		if e.At.After(c.endTime) || e.isState() && e.Index > 0 && timeline.IsFuture(c.endTime, e.At) {
 			c.endTime = e.At
 		}
 		if isLinkLine, err := c.noteLink(tx, e); isLinkLine || err != nil {
@@ -143,6 +161,7 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 
 // addHeader follows the rollbacks in the journal.
 func (c *changes) addHeader(tx *replication.Tx, e Entry) {
+	c.isMarked = e.Mark != nil
 	if e.Mark == nil {
 		return
 	}
@@ -150,6 +169,7 @@ func (c *changes) addHeader(tx *replication.Tx, e Entry) {
 	if c.reading.follow(e) && !e.Mark.Start.After(c.restored.BackupRestored) {
 		*c = *newChanges(c.restored, c.since)
 		c.reading = e.Mark.history
+		c.isMarked = true
 	}
 	for _, subject := range e.Mark.Kept {
 		c.cancel(tx, subject)
@@ -158,7 +178,7 @@ func (c *changes) addHeader(tx *replication.Tx, e Entry) {
 
 // isFromEarlierLedger reports whether a line is from a history that had ended before that of the backup began.
 func (c *changes) isFromEarlierLedger(e Entry) bool {
-	return e.At.Before(c.restored.BackupRestored) && e.History.Start.Before(c.restored.BackupRestored)
+	return (e.IsMarked || e.At.Before(c.restored.BackupRestored)) && e.History.Start.Before(c.restored.BackupRestored)
 }
 
 // newerThanBackup reports whether a state line was produced after the backup was made. It prefers the ledger index,
@@ -196,12 +216,20 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 	// Version 1 lines have no index, and their times are unreliable, so they are kept even if they seem too old. They
 	// can then only take access away.
 	if e.Index > 0 && !c.newerThanBackup(e) {
-		// A session from an earlier release can be the only record of a login, and backups contain no sessions.
-		id := authz.AccountID(e.Account)
-		if e.AccountState != nil && e.AccountState.LoggedIn && authz.LastLogIn(tx, id).IsZero() {
-			c.earlyLogins[id] = true
+		c.noteEarlyLogin(tx, e)
+		// The lines before this one are older still, so their dates were wrong.
+		if c.newerByTime && !c.newerByPosition {
+			for _, line := range c.accountStates {
+				c.noteEarlyLogin(tx, line)
+			}
+			c.states = newStates()
 		}
 		return nil
+	}
+	if e.IsMarked && e.Index > 0 && e.Index <= c.restored.BackupIndex && !e.History.Start.After(c.restored.BackupRestored) {
+		c.newerByTime = true
+	} else {
+		c.newerByPosition = true
 	}
 
 	switch {
@@ -227,6 +255,15 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 		c.settings[e.Setting.Name] = e.Setting.Value
 	}
 	return nil
+}
+
+// noteEarlyLogin handles a line from before the backup. A session from an earlier release can be the only record of a
+// login, and backups contain no sessions.
+func (c *changes) noteEarlyLogin(tx *replication.Tx, e Entry) {
+	id := authz.AccountID(e.Account)
+	if e.AccountState != nil && e.AccountState.LoggedIn && authz.LastLogIn(tx, id).IsZero() {
+		c.earlyLogins[id] = true
+	}
 }
 
 // noteExisting adds a record that was written after the last inventory of its kind.

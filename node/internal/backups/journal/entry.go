@@ -79,6 +79,8 @@ type Entry struct {
 
 	// History is not stored. A replay takes it from the preceding mark.
 	History history `json:"-"`
+	// IsMarked means that History is certain. Exports and older releases write no marks.
+	IsMarked bool `json:"-"`
 }
 
 // An accountState records whether an account is enabled, its roles, and its credentials.

@@ -35,7 +35,7 @@ func (r *replay) setFileMembers(ctx context.Context, known granteeIndex, line En
 		current, err := drivetree.FileGrantees(tx, line.SharedFile)
 		for _, g := range current {
 			right := line.Members[memberDigest(g)]
-			if right < g.Right && (mayGrant || !g.Since.After(line.At)) {
+			if right < g.Right && (mayGrant || !r.isLater(g.Since, line.At)) {
 				lowered = true
 				g.Right = right
 				err = errors.Join(err, drivetree.SetFileGrantee(tx, line.SharedFile, g))

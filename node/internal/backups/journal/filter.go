@@ -41,7 +41,8 @@ func (f *lineFilter) load(r io.Reader, cluster string, restoredAt time.Time) (si
 		version = max(version, e.Version)
 		f.noteMark(e)
 		isHeader := e.Version != 0
-		staleState := e.isState() && !e.At.After(restoredAt.Add(time.Second))
+		precedesRestore := !e.At.After(restoredAt.Add(time.Second)) || f.lastMark.Number > 0 && f.history.Origin.Before(restoredAt)
+		staleState := e.isState() && precedesRestore
 		delete(f.large, e.Group) // a delta must not refer to a line that a stale one superseded
 		if !isHeader && !staleState {
 			f.remember(e)

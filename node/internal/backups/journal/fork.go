@@ -75,7 +75,8 @@ func (f *Fork) add(tx *replication.Tx, e Entry) error {
 		return nil
 	}
 	abandoned, err := e.Mark.isAbandoned(tx, historyOf(f.before))
-	if !abandoned {
+	byRestoredCopy := f.tail.hasRestoredCopies && e.Mark.Origin.After(f.before.At)
+	if !abandoned && !byRestoredCopy {
 		if f.first.Mark == nil && e.Mark.Origin.Equal(f.before.Origin()) {
 			f.known = e
 		}

@@ -21,7 +21,7 @@ func (r *replay) restoreLinkSettings(ctx context.Context) error {
 			}
 			// After an edit in the restored cluster, revisions cannot be compared, and only restrictions are applied.
 			asInBackup := r.isUnchangedSinceRestore(tx, authz.GrantKey(g.ID))
-			mayHaveDiverged := !asInBackup && r.newerThanBackup(e) && !e.At.After(r.restored.At)
+			mayHaveDiverged := !asInBackup && r.newerThanBackup(e) && !r.isLater(e.At, r.restored.At)
 			if e.Edited.Revision <= g.Revision && !mayHaveDiverged {
 				return false, nil
 			}

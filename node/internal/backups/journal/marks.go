@@ -25,9 +25,17 @@ import (
 type history struct {
 	Origin time.Time `json:"origin,omitzero"` // the last restore from a backup
 	Start  time.Time `json:"start,omitzero"`  // the last restore or rollback
+	// Discards is the nonce of the first mark of a copy from which this history took the journal back.
+	Discards string `json:"discards,omitempty"`
 }
 
-func historyOf(r links.RestoredRecord) history { return history{Origin: r.Origin(), Start: r.At} }
+func historyOf(r links.RestoredRecord) history {
+	h := history{Origin: r.Origin(), Start: r.At}
+	if r.Rollback != nil {
+		h.Discards = r.Rollback.Discards
+	}
+	return h
+}
 
 func (h history) beganWithRollback() bool { return !h.Start.Equal(h.Origin) }
 

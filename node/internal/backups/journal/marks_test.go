@@ -30,7 +30,7 @@ func TestGoldenRollbackRecords(t *testing.T) {
 		}
 	}
 
-	m := mark{history: history{at, at}, Journal: "j", Number: 7, Nonce: "x", Complete: true, Kept: []string{"deleted/f"}}
+	m := mark{history: history{Origin: at, Start: at}, Journal: "j", Number: 7, Nonce: "x", Complete: true, Kept: []string{"deleted/f"}}
 	const golden = `{"valise_revocations":2,"cluster":"c","mark":{"origin":"2027-01-15T08:00:00Z","start":"2027-01-15T08:00:00Z",` +
 		`"journal":"j","number":7,"nonce":"x","complete":true,"kept":["deleted/f"]}}` + "\n"
 	if got := EncodeLine(Entry{Version: Version, Cluster: "c", Mark: &m}); string(got[9:]) != golden {

@@ -25,13 +25,13 @@ func mergeLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
 }
 
 // mergeAccounts repeats the merges that were not replayed before an offboarding.
-func (r *replay) mergeAccounts(ctx context.Context) error { return r.mergeUntil(ctx, r.endTime) }
+func (r *replay) mergeAccounts(ctx context.Context) error { return r.mergeUntil(ctx, time.Time{}) }
 
-// mergeUntil repeats the merges up to a time, oldest first, and removes them from r.merges.
+// mergeUntil repeats the merges up to a time, or all if that is zero, oldest first, and removes them from r.merges.
 func (r *replay) mergeUntil(ctx context.Context, until time.Time) error {
-	oldestFirst := func(a, b drivetree.Merge) int { return a.At.Compare(b.At) }
+	oldestFirst := func(a, b drivetree.Merge) int { return r.actual(a.At).Compare(r.actual(b.At)) }
 	for _, m := range slices.SortedFunc(maps.Values(r.merges), oldestFirst) {
-		if m.At.After(until) {
+		if !until.IsZero() && r.actual(m.At).After(r.actual(until)) {
 			break
 		}
 		if err := accounts.ReplayMerge(ctx, r.ledger, m); err != nil {

@@ -1,11 +1,13 @@
 package journal
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"maps"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -36,7 +38,7 @@ func readNewHistory(tx *replication.Tx, index uint64) (newHistory, error) {
 	}
 	for _, s := range append(sources(), source{prefix: drivetree.EntryPrefix(), recordLines: n.entrySubjects}) {
 		for key, value := range tx.Scan(s.prefix, replication.PrefixEnd(s.prefix)) {
-			if tx.ChangeIndex(key) <= index {
+			if tx.ChangeIndex(key) <= index || bytes.Equal(key, timeline.Key) { // a start records its downtime
 				continue
 			}
 			n.changed = true
@@ -172,13 +174,13 @@ func (c *changes) spareNewWork(tx *replication.Tx) error {
 
 // usedSinceRollback reports whether a file got a version or a link after the abandoned history ended.
 func (c *changes) usedSinceRollback(tx *replication.Tx, id authz.FileID) (bool, error) {
-	until := c.restored.Rollback.Until
+	until, clocks := c.restored.Rollback.Until, timeline.Load(tx)
 	for g, err := range authz.GrantsOfFile(tx, id) {
-		if err != nil || g.Created.After(until) {
+		if err != nil || clocks.IsAfter(g.Created, until) {
 			return err == nil, err
 		}
 	}
-	return hasVersion(tx, id, func(v drive.Version) bool { return v.Created.After(until) })
+	return hasVersion(tx, id, func(v drive.Version) bool { return clocks.IsAfter(v.Created, until) })
 }
 
 // disableInstead replaces the deletion of an account.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -26,6 +27,7 @@ type replay struct {
 	*changes
 	ledger *replication.DB
 	now    time.Time
+	clocks timeline.Timeline
 	result apitypes.ReplayResult
 
 	keepDeleted bool             // see cancelDeletions
@@ -68,6 +70,7 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		name string
 		run  func(context.Context) error
 	}{
+		{"restore the record of clock jumps", r.restoreTimeline},
 		{"restore retention periods and policies", r.restoreSettings},
 		{"restore legal holds", r.restoreHolds},
 		{"remove providers and domains", r.removeLoginSources},

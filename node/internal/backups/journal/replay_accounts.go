@@ -55,7 +55,7 @@ func (r *replay) removeRecords(ctx context.Context, kind recordKind, remove func
 // offboard repeats the offboardings in the journal, oldest first. An offboarding moves a departing user's files to a
 // shared folder.
 func (r *replay) offboard(ctx context.Context) error {
-	oldestFirst := func(a, b drivetree.Offboarding) int { return a.At.Compare(b.At) }
+	oldestFirst := func(a, b drivetree.Offboarding) int { return r.actual(a.At).Compare(r.actual(b.At)) }
 	for _, o := range slices.SortedFunc(maps.Values(r.offboardings), oldestFirst) {
 		if err := r.mergeUntil(ctx, o.At); err != nil {
 			return err
@@ -259,13 +259,13 @@ func (r *replay) revokeCredentials(tx *replication.Tx, id authz.AccountID, line 
 
 	// Times in the ledger are truncated to seconds, so a credential that seems slightly older than the line may be
 	// newer. That cannot happen if the line is known to be newer than the backup.
-	cutoff := line.At.Add(-time.Second)
-	if r.supersedesLedger(line) && line.Index > 0 {
-		cutoff = line.At
+	cutoff := r.actual(line.At)
+	if !r.supersedesLedger(line) || line.Index == 0 {
+		cutoff = cutoff.Add(-time.Second)
 	}
 
 	for _, credential := range credentials {
-		if slices.Contains(line.AccountState.Credentials, credential.Digest) || credential.Made.After(cutoff) {
+		if slices.Contains(line.AccountState.Credentials, credential.Digest) || r.isLater(credential.Made, cutoff) {
 			continue
 		}
 		if err := credential.End(tx); err != nil {

@@ -309,7 +309,7 @@ func (r *replay) removedSharedFolders(tx *replication.Tx) (removed []authz.Accou
 	neverCreated := map[authz.AccountID]bool{}
 	for _, o := range r.offboardings {
 		_, hasLine := r.sharedFolderStates[o.Folder]
-		neverCreated[o.Folder] = !hasLine && !o.At.Before(r.restored.Backup)
+		neverCreated[o.Folder] = !hasLine && !r.actual(o.At).Before(r.actual(r.restored.Backup))
 	}
 
 	existing := r.inventories[sharedFolders.name]
@@ -319,7 +319,7 @@ func (r *replay) removedSharedFolders(tx *replication.Tx) (removed []authz.Accou
 		}
 		notInInventory := existing != nil && !existing[digest(string(folder.Drive))]
 		missing := neverCreated[folder.Drive] || notInInventory
-		if missing && !folder.Created.After(r.restored.At) && !hasFiles(tx, folder.Drive) {
+		if missing && !r.isLater(folder.Created, r.restored.At) && !hasFiles(tx, folder.Drive) {
 			removed = append(removed, folder.Drive)
 		}
 	}

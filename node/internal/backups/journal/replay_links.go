@@ -12,6 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -191,7 +192,7 @@ func grantFile(g authz.Grant, id authz.FileID) (authz.GrantFile, bool) {
 // restrictLinks applies revocations, withdrawn versions, removed recipients and used downloads.
 func (r *replay) restrictLinks(ctx context.Context) error {
 	entries := slices.SortedFunc(maps.Values(r.linkEvents), func(a, b Entry) int {
-		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Subject(), b.Subject()))
+		return cmp.Or(r.actual(a.At).Compare(r.actual(b.At)), cmp.Compare(a.Subject(), b.Subject()))
 	})
 	for _, e := range entries {
 		err := r.updateAndCount(ctx, &r.result.Restricted, func(tx *replication.Tx) (bool, error) {
@@ -338,6 +339,7 @@ type recipientRemoval struct {
 
 // findReassignedRecipients scans all grants for recipients whose address was reassigned after the grant was created.
 func findReassignedRecipients(tx *replication.Tx, reassignedAt map[authz.Address]time.Time) ([]recipientRemoval, error) {
+	clocks := timeline.Load(tx)
 	var removals []recipientRemoval
 	for _, value := range tx.Scan(authz.GrantPrefix(), replication.PrefixEnd(authz.GrantPrefix())) {
 		grant, err := authz.DecodeGrant(value)
@@ -350,7 +352,7 @@ func findReassignedRecipients(tx *replication.Tx, reassignedAt map[authz.Address
 		}
 		for address, since := range reassignedAt {
 			recipient := authz.RecipientHash(grant.ID, address)
-			if grant.Created.Before(since) && slices.Contains(grant.Recipients, recipient) {
+			if clocks.Earliest(grant.Created).Before(since) && slices.Contains(grant.Recipients, recipient) {
 				removals = append(removals, recipientRemoval{grant.ID, recipient})
 			}
 		}
@@ -364,7 +366,7 @@ func (r *replay) newlyReassigned(tx *replication.Tx) (map[authz.Address]time.Tim
 	byDigest := map[string]time.Time{}
 	for _, e := range r.accountStates {
 		for address, at := range e.AccountState.TakenOver {
-			if at.After(byDigest[address]) {
+			if at := r.actual(at); at.After(byDigest[address]) {
 				byDigest[address] = at
 			}
 		}
@@ -380,7 +382,7 @@ func (r *replay) newlyReassigned(tx *replication.Tx) (map[authz.Address]time.Tim
 				return nil, err
 			}
 			for _, address := range append(mailbox.Aliases, mailbox.Address) {
-				if since := byDigest[digest(string(address))]; since.After(mailbox.TakenOver) {
+				if since := byDigest[digest(string(address))]; since.After(r.actual(mailbox.TakenOver)) {
 					reassignedAt[address] = since
 				}
 			}

@@ -380,7 +380,7 @@ func (r *replay) lowerRights(ctx context.Context, id authz.AccountID, line Entry
 	slices.SortStableFunc(current, func(a, b drivetree.Grantee) int { return cmp.Compare(a.Right, b.Right) })
 	for _, grantee := range current {
 		right := line.Members[memberDigest(grantee)]
-		newerThanLine := !mayGrant && grantee.Since.After(line.At)
+		newerThanLine := !mayGrant && r.isLater(grantee.Since, line.At)
 		if right >= grantee.Right || newerThanLine {
 			continue
 		}

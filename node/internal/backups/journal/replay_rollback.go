@@ -44,7 +44,7 @@ func (j *Journal) ReplayRollback(ctx context.Context, journal io.ReadSeeker) (ap
 	if err != nil || !r.awaitingJournal {
 		return r.result, err
 	}
-	if err := errors.Join(r.revokeLogins(ctx), r.dropSecrets(ctx)); err != nil {
+	if err := errors.Join(r.restoreTimeline(ctx), r.revokeLogins(ctx), r.dropSecrets(ctx)); err != nil {
 		return r.result, err
 	}
 

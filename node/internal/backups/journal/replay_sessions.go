@@ -57,10 +57,10 @@ func (r *replay) revokeLogins(ctx context.Context) error {
 
 func (r *replay) mayHaveBeenRevoked(l authz.LogIn) bool {
 	if rollback := r.restored.Rollback; l.Kind != authz.Device || rollback.Damaged {
-		return !l.Created.After(rollback.Until)
+		return !r.isLater(l.Created, rollback.Until)
 	}
 	line, changed := r.accountStates[l.Account]
-	return changed && !l.Created.After(line.At) && !slices.Contains(line.AccountState.Devices, digest(string(l.Hash[:])))
+	return changed && !r.isLater(l.Created, line.At) && !slices.Contains(line.AccountState.Devices, digest(string(l.Hash[:])))
 }
 
 // dropSecrets deletes the other secrets that a backup omits, because they may have been used up or revoked.

@@ -40,7 +40,7 @@ func OpenLinksAfterAttack(
 	r.discardContentChanges()
 
 	for _, step := range []func(context.Context) error{
-		r.repeatRevocations, r.recordEarlyLogins, r.resumeDeletion, r.erasePeople,
+		r.restoreTimeline, r.repeatRevocations, r.recordEarlyLogins, r.resumeDeletion, r.erasePeople,
 	} {
 		if err := step(ctx); err != nil {
 			return r.result, fmt.Errorf("replay the revocations: %w", err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -66,6 +67,7 @@ func sources() []source {
 		{prefix: partners.RecordPrefix, recordLines: partnerLines},
 		{prefix: authz.GrantPrefix(), recordLines: linkLines, withDeleted: true},
 		{prefix: keyring.EpochsKey, recordLines: settingKind{name: keyEpochsSetting}.lines},
+		{prefix: timeline.Key, recordLines: settingKind{name: timelineSetting}.lines},
 		{prefix: cluster.FormerPrefix, recordLines: removedNodeLines},
 		{prefix: slimowner.Prefix, recordLines: slimmingLines},
 	}

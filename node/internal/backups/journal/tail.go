@@ -19,6 +19,8 @@ type Tail struct {
 	line Entry // with the last readable committed mark, if any
 	// damagedEnd is the number of a target's last record, if records after line are unreadable.
 	damagedEnd uint64
+
+	hasRestoredCopies bool // see WithRestoredCopies
 }
 
 func (t *Tail) scan(r io.Reader) error {

@@ -46,7 +46,7 @@ func (r *restorer) restoreBlocks(ctx context.Context) error {
 	}
 	addBlock := func(b blocks.Block) error {
 		r.countBlock(len(b.RawData()))
-		if r.to.Trial {
+		if r.to.Sample {
 			failed := r.trial.decrypt(b)
 			if !failed && b.Cid().Type() == cid.Raw && r.result.Bytes > sampleBytes {
 				return nil
@@ -70,7 +70,7 @@ func (r *restorer) restoreBlocks(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if r.to.Trial {
+	if r.to.Sample {
 		err = r.backup.BlocksWhenReady(ctx, r.trial.isReady, addBlock, recordDamage)
 	} else {
 		err = r.backup.BlocksExcept(ctx, have, addBlock, recordDamage)
@@ -109,7 +109,7 @@ func (r *restorer) isIntact(ctx context.Context, c cid.Cid) bool {
 // isComplete reports whether c and all blocks below it are in the store.
 func (r *restorer) isComplete(ctx context.Context, c cid.Cid) (bool, error) {
 	if !r.store.Has(c) {
-		return r.to.Trial && r.trial.read.has(c), nil
+		return r.to.Sample && r.trial.read.has(c), nil
 	}
 	if remote, readable := r.store.InBucket(c); remote && !readable {
 		return false, nil
@@ -141,7 +141,7 @@ func (r *restorer) checkBlob(ctx context.Context, root cid.Cid) error {
 	if err != nil {
 		return fmt.Errorf("content %s: %w", root, err)
 	}
-	if complete && r.to.Trial {
+	if complete && r.to.Sample {
 		if err := r.trial.checkDecrypted(ctx, root, r.store); err != nil {
 			complete = false
 			r.result.Damaged = append(r.result.Damaged, fmt.Errorf("decrypt content %s: %w", root, err))

@@ -32,7 +32,7 @@ func (r *restorer) checkJournal() error {
 		return errhint.Add(errors.New("replaying only the revocations needs a journal"),
 			"add --revocations-from-backup or --revocations FILE")
 	}
-	if state := r.backup.Header.State; state != r.inventory.Newest().State && !r.opts.decidesOnJournal() && !r.to.Trial {
+	if state := r.backup.Header.State; state != r.inventory.Newest().State && !r.opts.decidesOnJournal() && !r.to.Sample {
 		return errhint.Add(
 			fmt.Errorf("generation %d is not the newest, and may contain files that were permanently deleted", state),
 			"add --revocations-from-backup or --revocations FILE to delete them again")

@@ -24,7 +24,7 @@ func (r *restorer) restoreLedger(ctx context.Context) error {
 	if err := r.copyRecords(ctx); err != nil {
 		return err
 	}
-	if r.to.Trial {
+	if r.to.Sample {
 		if err := db.View(func(tx *replication.Tx) error { return r.tryBlocks(ctx, tx) }); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (r *restorer) copyRecords(ctx context.Context) error {
 		if !isRoot && schema.TreatmentOf(key) != schema.Restored {
 			return nil
 		}
-		if isRoot && !r.to.Trial {
+		if isRoot && !r.to.Sample {
 			if err := r.checkBlob(ctx, root); err != nil {
 				return err
 			}

@@ -109,6 +109,9 @@ func (r *restorer) restoreMarker(now time.Time, index uint64) links.RestoredReco
 		BackupIndex:    header.Index,
 		BackupRestored: header.Restored,
 	}
+	if previous := r.inventory.Newest().Restored; !now.After(previous) { // histories are ordered by their start
+		marker.At = previous.Add(time.Second)
+	}
 	// A cluster that was still waiting for its journal lacked every change since the backup that it came from.
 	if previous := r.previousRestore; !previous.At.IsZero() && previous.Opened.IsZero() {
 		marker.Backup = previous.Backup

@@ -16,8 +16,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/clockwatch"
 	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -44,6 +48,9 @@ type Options struct {
 	JournalFromBackup bool
 	// RevocationsOnly replays only the changes that took access away, and so undoes an intruder's deletions and moves.
 	RevocationsOnly bool
+
+	// Trial creates a cluster that has no effect on anything outside itself, whatever its config says.
+	Trial bool
 
 	// Damaged skips damaged blocks instead of failing. The files that contain them will be unreadable.
 	Damaged  bool
@@ -80,11 +87,15 @@ type Destination struct {
 	PackSize  int64        // as in store.Config
 	Bucket    store.Bucket // receives the finished packs; may be nil
 	BucketURL string       // its location
-	Trial     bool         // decrypt all content, and store only a sample
+	Sample    bool         // for a restore test: decrypt all content, and store only a sample
 }
 
 // Restore creates the first node of a new cluster. It resumes an interrupted restore in the same directory.
 func (s *Source) Restore(ctx context.Context, to Destination) (Result, error) {
+	if now := to.Clock(); timeline.IsUnset(now) && now.Before(s.Header().At) {
+		return Result{}, errhint.Add(fmt.Errorf("this machine's clock shows %s, but the backup is from %s",
+			now.Format(time.DateOnly), s.Header().At.Format(time.DateOnly)), cluster.ClockHint)
+	}
 	inventory, err := s.target.Inventory()
 	if err != nil {
 		return Result{}, err
@@ -110,7 +121,7 @@ type restorer struct {
 	result    Result
 
 	incompleteBlobs map[cid.Cid]bool // the roots of the blobs with missing blocks
-	trial           *trial           // set while a trial reads the blocks
+	trial           *trial           // set while a restore test reads the blocks
 
 	previousRestore links.RestoredRecord // set if the backup is of a cluster that was itself restored
 }
@@ -143,7 +154,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 		return err
 	}
 
-	if !r.to.Trial { // a trial needs the ledger first
+	if !r.to.Sample { // a restore test needs the ledger first
 		if err := r.restoreBlocks(ctx); err != nil {
 			return err
 		}
@@ -156,7 +167,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	}
 	if r.result.Closed {
 		err := r.saveJournal(fs)
-		if err != nil && r.to.Trial {
+		if err != nil && r.to.Sample {
 			return err
 		}
 		if err != nil { // the operator may have another journal
@@ -164,12 +175,18 @@ func (r *restorer) run(ctx context.Context) (err error) {
 		}
 	}
 
+	if err := clockwatch.Create(fs, r.to.Path, r.Header().At, r.to.Clock()); err != nil {
+		return err
+	}
 	clusterFile := keyring.ClusterFile{
 		Version:      1,
 		Cluster:      r.keys.Cluster,
 		Organisation: r.to.Organisation,
 		OrgKey:       r.keys.OrgKey,
 		Node:         r.identity.ID.String(),
+	}
+	if r.opts.Trial {
+		clusterFile.MakeTrial(r.to.BucketURL)
 	}
 	return clusterFile.Save(fs, r.to.Path)
 }

@@ -26,6 +26,7 @@ func Open(ctx context.Context, o Options) (*Source, error) {
 		return nil, err
 	}
 	target.ReportTo(nil, o.ReportDir)
+	target.Passive = o.Trial
 	s := &Source{opts: o, target: target}
 	if err := s.openGeneration(); err != nil {
 		defer s.Close()

@@ -62,7 +62,7 @@ func (r *restorer) offload(ctx context.Context) error {
 // storeHint tells the operator how to continue after an error of the store.
 func (r *restorer) storeHint(err error) error {
 	switch {
-	case errors.Is(err, store.ErrNoSpace) && r.to.Trial:
+	case errors.Is(err, store.ErrNoSpace) && r.to.Sample:
 		return errhint.Add(err, "choose a larger disk with --scratch")
 	case errors.Is(err, store.ErrNoSpace) && r.to.Bucket == nil:
 		return errhint.Add(err, "free some space, or add --store-s3-url s3://BUCKET/PREFIX to restore into a bucket; "+

@@ -23,7 +23,8 @@ func IsClusterMismatch(err error) bool {
 // LedgerStopHint returns the hint for a fatal ledger error.
 func LedgerStopHint(err error) string {
 	if errors.Is(err, replication.ErrLostHistory) {
-		return `keep this data directory, and run "valise check" on a node that is still running: it names the steps. ` +
+		return `run "valise check" on a node that is still running, and follow its advice. That discards the changes made ` +
+			`here since the rollback, so copy this data directory first if users have worked with it. ` +
 			`To keep this node's state instead, and lose the changes that it lacks, stop all nodes and run ` +
 			`"valise cluster recover --yes" here`
 	}

@@ -52,6 +52,9 @@ func (s SessionCheck) Check(tx authz.Reader) error {
 
 // Update runs a ledger transaction that first checks the caller's session.
 func (o Operator) Update(ctx context.Context, fn func(tx *replication.Tx) error) error {
+	if err := o.Cluster.PublishClockJumps(ctx); err != nil { // a retention period must not seem to have ended
+		return err
+	}
 	return o.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		if err := o.Session.Check(tx); err != nil {
 			return err

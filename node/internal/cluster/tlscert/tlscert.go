@@ -65,7 +65,7 @@ func (c *Certificate) renewSelfSigned() error {
 	if c.issued {
 		return nil
 	}
-	if c.current != nil && !c.expiresSoon() {
+	if c.current != nil && !c.expiresSoon() && !c.current.Leaf.NotBefore.After(c.Config.Clock()) {
 		return nil
 	}
 	cert, err := c.Config.selfSigned()

@@ -26,6 +26,10 @@ import (
 func (r *Retention) scanOriginals(
 	ctx context.Context, status *apitypes.RetentionStatus, emit func(expiredBatch) error,
 ) error {
+	clocks, err := r.Cluster.Timeline()
+	if err != nil {
+		return err
+	}
 	var keys [][]byte
 	var scanErr error
 	for key, value := range r.Cluster.Paged(blobs.MessagePrefix, nil, &scanErr) {
@@ -43,11 +47,11 @@ func (r *Retention) scanOriginals(
 
 		status.Messages++
 		status.MessageBytes += content.Size
-		if isExempt(&m, status.Slimmed, status.Counted) {
+		if isExempt(clocks, &m, status.Slimmed, status.Counted) {
 			status.SlimmedMessages++
 			continue
 		}
-		if status.Originals == 0 || status.Counted.Sub(content.Created) < status.Originals {
+		if status.Originals == 0 || status.Counted.Sub(clocks.AgeFrom(content.Created, status.Counted)) < status.Originals {
 			continue
 		}
 		held, err := mustKeepMessage(r.Cluster.Ledger, key, status.Counted)

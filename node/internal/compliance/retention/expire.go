@@ -13,8 +13,10 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -125,6 +127,9 @@ func (r *Retention) runOnce(ctx context.Context) (deleted bool, err error) {
 		r.Cluster.Log.InfoContext(ctx, "deleted expired data", "links", status.OldLinks, "originals", status.OldMessages,
 			"versions", status.OldVersions, "audit_segments", status.OldSegments)
 	}
+	if errors.Is(clockErr, cluster.ErrClockJumped) { // for up to a day, which "valise check" reports
+		return false, nil
+	}
 	return deleted, clockErr
 }
 
@@ -204,6 +209,10 @@ func (r *Retention) scan(
 // scanSegments counts the audit log segments, and returns the names of those older than the audit log's retention
 // period (Trail).
 func (r *Retention) scanSegments(status *apitypes.RetentionStatus) (names [][]byte, err error) {
+	clocks, err := r.Cluster.Timeline()
+	if err != nil {
+		return nil, err
+	}
 	// A log may only be deleted from its start, so once a segment is kept, all later ones of its node are kept too.
 	nodeWithKeptSegment := peer.ID("")
 	for key, value := range r.Cluster.Paged(auditlog.SegmentPrefix, nil, &err) {
@@ -220,7 +229,8 @@ func (r *Retention) scanSegments(status *apitypes.RetentionStatus) (names [][]by
 			status.Since = &since
 		}
 
-		if owner == nodeWithKeptSegment || status.Trail == 0 || status.Counted.Sub(v.Created) < status.Trail {
+		age := status.Counted.Sub(clocks.AgeFrom(v.Created, status.Counted))
+		if owner == nodeWithKeptSegment || status.Trail == 0 || age < status.Trail {
 			nodeWithKeptSegment = owner
 			continue
 		}
@@ -293,7 +303,7 @@ func (c *messageCollector) addIfExpired(message expiredMessage) (expired bool, e
 		if err != nil || exempt {
 			return err
 		}
-		expired, err = authz.EndedBefore(tx, message.id, c.cutoff)
+		expired, err = endedBefore(tx, message.id, c.cutoff, c.status.Counted)
 		return err
 	})
 	if err != nil {
@@ -318,6 +328,26 @@ func (c *messageCollector) addIfExpired(message expiredMessage) (expired bool, e
 		return expired, c.flush()
 	}
 	return expired, nil
+}
+
+// endedBefore is like authz.EndedBefore, but allows for dates from a wrong clock.
+func endedBefore(tx authz.Reader, id authz.SendingID, cutoff, now time.Time) (bool, error) {
+	clocks := timeline.Load(tx)
+	for g, err := range authz.GrantsOfSending(tx, id) {
+		if err != nil {
+			return false, err
+		}
+		if !g.RevokedAt.IsZero() {
+			g.RevokedAt = clocks.AgeFrom(g.RevokedAt, now)
+		}
+		if !g.Expires.IsZero() { // it is as wrong as the date of the grant
+			g.Expires = g.Expires.Add(max(0, clocks.AgeFrom(g.Created, now).Sub(g.Created)))
+		}
+		if end := g.Ended(cutoff); end.IsZero() || !end.Before(cutoff) {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 func (c *messageCollector) flush() error {

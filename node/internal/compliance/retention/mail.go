@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -110,7 +111,7 @@ func (m Mail) checkMessage(key []byte, root cid.Cid) error {
 	if err != nil {
 		return err
 	}
-	if until := original.Created.Add(m.period); m.period > 0 && m.now.Before(until) {
+	if until := timeline.Load(m.tx).AgeFrom(original.Created, m.now).Add(m.period); m.period > 0 && m.now.Before(until) {
 		return fmt.Errorf("%w by a message that the organisation retains until %s", drive.ErrHeld, i18n.English.Day(until))
 	}
 	return m.checkHolds(blobs.SenderOf(key), message.Files)

@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -38,7 +39,7 @@ func warnedKey(account authz.AccountID) []byte { return append(slices.Clone(Warn
 
 // expire scans every account's drive for expired files, at most once a day.
 func (f *Folders) expire(ctx context.Context, now time.Time) error {
-	if now.Sub(f.lastExpiryScan) < expiryScanInterval {
+	if now.Sub(f.lastExpiryScan).Abs() < expiryScanInterval {
 		return nil
 	}
 
@@ -86,6 +87,7 @@ func (f *Folders) expireAccount(ctx context.Context, id authz.AccountID, maxAge 
 		}
 		before := now.Add(-maxAge)
 		if !warned.At.IsZero() {
+			warned.At = timeline.Load(tx).Actual(warned.At, now)
 			before = warned.At.Add(-maxAge) // only the files that the warning covered
 		}
 		old, err = oldFiles(tx, id, before, now)
@@ -159,11 +161,12 @@ func (f *Folders) TrashUnchanged(ctx context.Context, id authz.AccountID, files 
 // oldFiles returns a drive's files that were last modified before the given time, except those whose newest version is
 // named and those on which slimmed messages depend.
 func oldFiles(tx *replication.Tx, id authz.AccountID, before, now time.Time) (old []drivetree.Entry, err error) {
+	clocks := timeline.Load(tx)
 	for e, err := range drivetree.Search(tx, id, drivetree.Query{Until: before}) {
 		if err != nil {
 			return nil, err
 		}
-		if e.Folder || !e.Changed.Before(before) {
+		if e.Folder || !clocks.AgeFrom(e.Changed, now).Before(before) {
 			continue
 		}
 		v, err := drive.VersionByNumber(tx, e.ID, e.Version)

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/paging"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -23,7 +24,7 @@ const (
 	TrashRetention = 30 * 24 * time.Hour
 	// ChangeRetention is how long the change feed is kept. A client that is offline for longer must list the drive
 	// again.
-	ChangeRetention = 180 * 24 * time.Hour
+	ChangeRetention = drivetree.ChangeRetention
 
 	placementDelay      = 50 * time.Millisecond // lets consecutive attachments share a transaction
 	maintenanceInterval = time.Hour
@@ -156,6 +157,13 @@ func (f *Folders) Maintain(ctx context.Context) error {
 	defer f.maintenanceMu.Unlock()
 
 	now, err := f.Cluster.VerifiedNow(ctx)
+	if errors.Is(err, cluster.ErrClockJumped) { // for up to a day, which "valise check" reports
+		if err := f.maintainWithoutAges(ctx); err != nil {
+			return err
+		}
+		f.lastMaintenance.Store(new(time.Now()))
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -168,18 +176,14 @@ func (f *Folders) Maintain(ctx context.Context) error {
 		return err
 	}
 	err = errors.Join(
-		f.syncAllGroupMembers(ctx),
+		f.maintainWithoutAges(ctx),
 		f.dropUploads(ctx, now),
 		f.deleteAbandonedFolders(ctx, now),
-		f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads),
 		f.pruneVersions(ctx, now),
 		f.expire(ctx, now),
 		f.deleteExpiredOpenMarks(ctx, now),
 	)
 	err = errors.Join(err, f.pruneHistory(ctx, now.Add(-ChangeRetention)))
-	if err := f.sendNotices(ctx, nil, now); err != nil {
-		f.Cluster.Log.InfoContext(ctx, "sending shared-folder notifications failed", "err", err)
-	}
 
 	for _, d := range drives {
 		if ctx.Err() != nil || !f.Cluster.IsLeader() {
@@ -197,6 +201,15 @@ func (f *Folders) Maintain(ctx context.Context) error {
 	}
 	if err == nil {
 		f.lastMaintenance.Store(new(time.Now()))
+	}
+	return err
+}
+
+// maintainWithoutAges runs the tasks to which a wrong clock does no harm.
+func (f *Folders) maintainWithoutAges(ctx context.Context) error {
+	err := errors.Join(f.syncAllGroupMembers(ctx), f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads))
+	if err := f.sendNotices(ctx, nil, f.Cluster.Now()); err != nil {
+		f.Cluster.Log.InfoContext(ctx, "sending shared-folder notifications failed", "err", err)
 	}
 	return err
 }
@@ -259,7 +272,8 @@ func checkAbandoned(tx *replication.Tx, id authz.AccountID, now time.Time) error
 	if err := cmp.Or(folderErr, err); err != nil {
 		return err
 	}
-	if folder.AbandonedAt.IsZero() || now.Sub(folder.AbandonedAt) <= retention || drive.Held(tx, id) {
+	age := now.Sub(timeline.Load(tx).AgeFrom(folder.AbandonedAt, now))
+	if folder.AbandonedAt.IsZero() || age <= retention || drive.Held(tx, id) {
 		return errNotAbandoned
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -37,7 +38,7 @@ func (v view) at(tx *replication.Tx, at, now time.Time) (*pastView, error) {
 	if err != nil {
 		return nil, err
 	}
-	restoredAt := restored.Origin() // a rollback keeps the change feed
+	restoredAt := timeline.Load(tx).Actual(restored.Origin(), now) // a rollback keeps the change feed
 	retention, err := trashRetention(tx)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (pv *pastView) driveState(drive authz.AccountID) (state drivetree.PastState
 	if cached, ok := pv.drives[drive]; ok {
 		return cached, nil
 	}
-	if s, err := drivetree.LoadShared(pv.tx, drive); err == nil && pv.at.Before(s.Created) {
+	if s, err := drivetree.LoadShared(pv.tx, drive); err == nil && pv.at.Before(timeline.Load(pv.tx).Actual(s.Created, time.Now())) {
 		return state, fmt.Errorf("%w: the folder was shared on %s; use its files' version history instead",
 			errPastUnavailable, s.Created.Format(time.RFC3339))
 	}

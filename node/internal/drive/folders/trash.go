@@ -36,7 +36,7 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, now t
 			if err != nil {
 				return err
 			}
-			for e, err := range drivetree.TrashedBefore(tx, driveID, now.Add(-retention)) {
+			for e, err := range drivetree.ExpiredTrash(tx, driveID, retention, now) {
 				if err != nil {
 					return err
 				}
@@ -183,7 +183,7 @@ func checkStillTrashed(tx *replication.Tx, by purger, id authz.FileID) error {
 	if err != nil {
 		return err
 	}
-	expired, err := drivetree.WasTrashedBefore(tx, id, by.expiredAt.Add(-retention))
+	expired, err := drivetree.IsExpiredTrash(tx, id, retention, by.expiredAt)
 	if err == nil && !expired { // it was restored and deleted again, or the period was extended
 		return errRestored
 	}
@@ -252,6 +252,9 @@ func (f *Folders) purgeFiles(
 	ctx context.Context, by purger, owner authz.AccountID, files []authz.FileID, deletedBy string,
 ) error {
 	event, now := by.NewEvent(adminlog.FileDeleted), f.Cluster.Now()
+	if err := f.Cluster.PublishClockJumps(ctx); err != nil {
+		return err
+	}
 	files, refusal := f.withoutRetained(ctx, owner, files...)
 	err := blobs.DeleteEach(ctx, f.Cluster.Ledger, files, func(tx *replication.Tx, id authz.FileID) error {
 		if err := checkStillTrashed(tx, by, id); err != nil {

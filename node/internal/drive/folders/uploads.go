@@ -581,8 +581,12 @@ func (f *Folders) cancelIfDenied(ctx context.Context, upload drive.Incoming) err
 func (f *Folders) dropUploads(ctx context.Context, now time.Time) error {
 	const allAccounts = ""
 	f.cancelDeniedUploads(ctx, allAccounts)
+	clocks, err := f.Cluster.Timeline()
+	if err != nil {
+		return err
+	}
 	return blobs.DropUploads(ctx, f.Cluster.Ledger, allAccounts, func(upload drive.Incoming) bool {
-		idle := now.Sub(upload.Changed)
+		idle := now.Sub(clocks.AgeFrom(upload.Changed, now))
 		if isFormUpload(upload) {
 			return idle > formUploadExpiry
 		}

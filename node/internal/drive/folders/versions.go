@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
@@ -291,6 +292,7 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 // checkNotLinked fails if an active link was sent with the version that has the given root, and still serves it. A
 // grant is the record behind a link.
 func checkNotLinked(tx authz.Reader, id authz.FileID, root cid.Cid, now time.Time) error {
+	now = timeline.Load(tx).Confirmed(now)
 	for g, err := range authz.GrantsOfFile(tx, id) {
 		if err != nil {
 			return err

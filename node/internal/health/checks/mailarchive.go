@@ -22,7 +22,7 @@ func (s State) mailArchive() (findings []apitypes.Finding) {
 	if archive.Refused > 0 {
 		warn(errhint.Plural(archive.Refused, "archive copy was refused", "archive copies were refused"), why, fix)
 	}
-	if archive.Waiting > archive.Refused && s.Now.Sub(archive.Oldest) > maxOutboxAge {
+	if archive.Waiting > archive.Refused && s.Now.Sub(archive.Oldest).Abs() > maxOutboxAge {
 		waiting := errhint.Plural(archive.Waiting, "archive copy is waiting", "archive copies are waiting")
 		warn(fmt.Sprintf("%s, the oldest since %s", waiting, i18n.English.Time(archive.Oldest)), why, fix)
 	}

@@ -39,7 +39,8 @@ func (s State) rollback() []apitypes.Finding {
 		}
 		findings = append(findings, subject{check: "rollback detection"}.finding(apitypes.Warning,
 			"the comparison of the cluster with its backups is outstanding: "+err.Error(), effect,
-			"start the node that writes the backups, and make sure that it reaches its target and a quorum"))
+			"start the node that writes the backups, and make sure that it reaches its target and a quorum. "+
+				`If it is lost, run "valise cluster remove --force" for it`))
 	}
 	return findings
 }
@@ -49,7 +50,7 @@ func (s State) rollbackReplay() []apitypes.Finding {
 	subj := subject{check: "rollback", clusterWide: true}
 	r := s.Restored.Rollback
 	switch {
-	case r == nil || r.Reclaimed || !s.Restored.AwaitsJournal() && s.Now.Sub(s.Restored.Opened) > rollbackWarningFor:
+	case r == nil || r.Reclaimed || !s.Restored.AwaitsJournal() && s.Now.Sub(s.Restored.Opened).Abs() > rollbackWarningFor:
 		return nil
 	case !s.Restored.AwaitsJournal():
 		return []apitypes.Finding{subj.finding(apitypes.Warning,

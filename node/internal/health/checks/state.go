@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -31,6 +32,8 @@ type State struct {
 	Memory            int64
 	DescriptorWarning string // warning about a low file descriptor limit
 	ClockWarnings     []string
+	ClockProbation    time.Duration // the running time until data is deleted by age again
+	IsTrial           bool
 	Histories         []apitypes.Finding  // members with a contradicting ledger
 	UnreachableFrom   map[string]bool     // nodes that report that they cannot reach this one
 	PendingConfigKeys []string            // changed config keys that need a restart
@@ -94,6 +97,12 @@ const (
 
 // Evaluate runs the local checks.
 func (s State) Evaluate() []apitypes.Finding {
+	if s.IsTrial { // its mail, backups and partners are meant to fail
+		trial := subject{check: "trial"}.finding(apitypes.Warning, "this cluster is a trial restore",
+			"it makes no backups, sends no mail and contacts no partner",
+			"when you have finished, stop it and delete its data directory. For real use, restore again without --trial")
+		return append(s.disks(), trial, s.ready(), s.lostData(), s.sharedFolders(), s.clockSkew())
+	}
 	findings := []apitypes.Finding{
 		s.ready(), s.replicas(), s.backup(), s.outbox(), Space(s.Store.Free, s.Store.Reserve), Memory(s.Memory),
 	}
@@ -203,8 +212,19 @@ func (s State) descriptorLimit() apitypes.Finding {
 func (s State) clockSkew() apitypes.Finding {
 	subj := subject{check: "clock", clusterWide: true}
 	problem := strings.Join(s.ClockWarnings, "; ")
-	if problem == "" {
+	pause := "deletion of expired data is paused for another " +
+		errhint.Plural(int((s.ClockProbation+time.Hour-1)/time.Hour), "hour", "hours") + " of uptime"
+	switch {
+	case problem == "" && s.ClockProbation > 0:
+		return subj.good("the clock looks correct; as a precaution, %s", pause)
+	case problem == "" && len(s.Members) == 1:
+		return subj.good("the clock looks correct")
+	case problem == "":
 		return subj.good("the nodes' clocks agree")
+	case s.ClockProbation > 0:
+		return subject{check: "clock"}.finding(apitypes.Warning, problem,
+			"with a wrong clock, links expire at the wrong time; "+pause,
+			"if the time is correct, this warning ends with the pause. Otherwise run on that machine: timedatectl set-ntp true")
 	}
 	return subj.finding(apitypes.Warning, problem,
 		"unless most clocks are correct, links expire at the wrong time and expired data is not deleted",
@@ -323,7 +343,7 @@ func (s State) backup() apitypes.Finding {
 			"the exported keys cannot decrypt new backups", "valise backup keys FILE")
 	case runFailed:
 		return subj.finding(apitypes.Warning, "the last backup failed: "+s.BackupRunError, why, "fix the cause, and back up again")
-	case s.Backup.Sub(s.Now) > time.Hour:
+	case timeline.IsFuture(s.Backup, s.Now):
 		return subj.finding(apitypes.Warning,
 			"a backup is dated "+i18n.English.Day(s.Backup)+", so the age of the last one is unknown", why,
 			`check the clocks and "valise backup list"`)
@@ -338,7 +358,7 @@ func (s State) backup() apitypes.Finding {
 // restoreTest keeps the check name "rehearsal", which is part of the JSON output and of the saved alert state.
 func (s State) restoreTest() apitypes.Finding {
 	subj := subject{check: "rehearsal", clusterWide: true}
-	if s.Now.Sub(s.Rehearsed) > maxRestoreTestAge {
+	if s.Now.Sub(s.Rehearsed) > maxRestoreTestAge || timeline.IsFuture(s.Rehearsed, s.Now) {
 		return subj.finding(apitypes.Warning, "no restore was tested in the last six months",
 			"the backup, the keys and the passphrase may not work together", "valise backup test-restore --keys FILE DIR")
 	}
@@ -347,7 +367,7 @@ func (s State) restoreTest() apitypes.Finding {
 
 func (s State) outbox() apitypes.Finding {
 	subj := subject{check: "outbox", clusterWide: true}
-	if s.Waiting > 0 && s.Now.Sub(s.Oldest) > maxOutboxAge {
+	if s.Waiting > 0 && s.Now.Sub(s.Oldest).Abs() > maxOutboxAge {
 		return subj.finding(apitypes.Warning,
 			fmt.Sprintf("%s, the oldest since %s",
 				errhint.Plural(s.Waiting, "message is waiting", "messages are waiting"),

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/health"
@@ -161,9 +162,9 @@ var healthGauges = []struct {
 	{"certificate_end_timestamp_seconds", "Unix time when the certificate expires, or 0 if there is none.",
 		func(h api.Health) float64 { return unixSeconds(h.Certificate) }},
 	{"backup_timestamp_seconds", "Unix time when the latest complete backup started, or 0 if there is none.",
-		func(h api.Health) float64 { return unixSeconds(h.Backup) }},
+		func(h api.Health) float64 { return pastUnixSeconds(h.Backup) }},
 	{"rehearsal_timestamp_seconds", "Unix time of the last successful restore test, or 0 if there was none.",
-		func(h api.Health) float64 { return unixSeconds(h.Rehearsed) }},
+		func(h api.Health) float64 { return pastUnixSeconds(h.Rehearsed) }},
 	{"check_failures", "Number of failures that valise check currently reports.",
 		func(h api.Health) float64 { return float64(h.Count(api.Failure)) }},
 	{"check_warnings", "Number of warnings that valise check currently reports.",
@@ -208,4 +209,12 @@ func writeHealth(w http.ResponseWriter, ok bool, reason string, notes ...string)
 		Why   string   `json:"why,omitempty"`
 		Notes []string `json:"notes,omitempty"` // problems that do not affect readiness
 	}{ok, reason, notes})
+}
+
+// pastUnixSeconds returns 0 for a date from a wrong clock, which would otherwise silence alerts until that date.
+func pastUnixSeconds(t time.Time) float64 {
+	if timeline.IsFuture(t, time.Now()) {
+		return 0
+	}
+	return unixSeconds(t)
 }

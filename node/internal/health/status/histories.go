@@ -34,17 +34,19 @@ func (r *Reporter) HistoryFindings(ledger replication.Status) (findings []apityp
 		return nil
 	}
 	list := strings.Join(names, ", ")
+	contradiction := "the ledger of " + list + " has diverged from this node's, because a node was rolled back to a snapshot"
 	const recoverHere = `stop all nodes, run "valise cluster recover --yes" on %s, and follow the steps that it prints`
 	switch isDecided := slices.Contains(slices.Collect(maps.Values(ledger.Diverged)), true); {
-	case !isDecided:
-		add("the ledger of "+list+" contradicts this node's, because a node was rolled back to a snapshot",
-			"they do not share files or revocations", fmt.Sprintf(recoverHere, "the one whose data you want to keep"))
+	case !isDecided && !ledger.Quorum:
+		add(contradiction, "they do not share files or revocations", fmt.Sprintf(recoverHere, "the one whose data you want to keep"))
 	case ledger.Quorum:
-		add(list+" lost changes in a rollback to a snapshot, and was stopped", "one more failure may stop the cluster",
-			fmt.Sprintf(`run "valise cluster remove --force %s", %s`, names[0], rejoin))
+		add(contradiction, "one more failure may stop the cluster",
+			fmt.Sprintf(`once that node has stopped, run "valise cluster remove --force %s", %s`, names[0], rejoin))
 	default:
-		add(list+" lost changes in a rollback to a snapshot, and was stopped",
-			"this node has those changes and serves links, but nothing can be changed", fmt.Sprintf(recoverHere, "this one"))
+		add(list+" stopped after losing changes in a rollback to a snapshot",
+			"this node has those changes and serves links, but nothing can be changed",
+			fmt.Sprintf(recoverHere, "this one")+". Files stored and links revoked on "+list+" since the rollback are not merged, "+
+				"so users must repeat those changes")
 	}
 	return findings
 }

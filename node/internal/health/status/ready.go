@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/replication"
 )
@@ -68,6 +69,22 @@ func (r *Reporter) DiskFull() bool {
 
 // ClockWarnings returns a warning for each node whose clock is wrong.
 func (r *Reporter) ClockWarnings() (warnings []string) {
+	const day = 24 * time.Hour
+	clock := r.Cluster.ClockWatch.Status()
+	size := errhint.Plural(int(clock.Jump.Abs()/time.Hour), "hour", "hours")
+	if clock.Jump.Abs() > 2*day {
+		size = errhint.Plural(int(clock.Jump.Abs().Round(day)/day), "day", "days")
+	}
+	date := r.Cluster.MachineClock().UTC().Format("2006-01-02 15:04 MST")
+	switch {
+	case clock.Unset:
+		warnings = append(warnings, "this machine's clock is not set, so the node assumes that it is "+date)
+	case clock.Jump < 0:
+		warnings = append(warnings, fmt.Sprintf("this node's clock went back by %s, and now shows %s", size, date))
+	case clock.Jump > 0:
+		warnings = append(warnings, fmt.Sprintf("this node's clock shows %s: it has jumped ahead by %s, "+
+			"unless the node was stopped for that long", date, size))
+	}
 	if skew := r.Cluster.Skew.Get(); skew.Abs() > cluster.MaxSkew {
 		warnings = append(warnings,
 			fmt.Sprintf("this node's clock is off by %s from the other nodes", skew.Round(time.Second)))

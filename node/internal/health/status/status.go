@@ -93,7 +93,7 @@ func (r *Reporter) Status(ctx context.Context) (apitypes.Status, error) {
 		Name:         r.Cluster.Name,
 		Site:         r.Cluster.Site(),
 		Class:        dht.Member.String(),
-		Started:      r.Cluster.Started,
+		Started:      r.started(),
 		Ledger: apitypes.LedgerStatus{
 			State:   ledgerState(ledger),
 			Leader:  r.Cluster.Members.Label(ledger.Leader),
@@ -202,7 +202,7 @@ func (r *Reporter) memberStatus(m cluster.Member, leader peer.ID, ownLedgerAge f
 	}
 
 	member.LedgerAge = r.Cluster.LedgerAge(m.ID, ownLedgerAge)
-	member.Stale = member.LedgerAge != nil && ledgerIsStale(*member.LedgerAge, r.Cluster.Started)
+	member.Stale = member.LedgerAge != nil && ledgerIsStale(*member.LedgerAge, r.started())
 	if report, ok := r.Cluster.Contacts.ReportOf(m.ID); ok {
 		member.Full = report.DiskFull
 		member.Free = report.FreeBytes
@@ -315,6 +315,9 @@ func (r *Reporter) warnDamage(s apitypes.Status, warn warnFunc) {
 
 // warnLedger warns of a missing quorum, and of the aftermath of a recovery or a restore.
 func (r *Reporter) warnLedger(s apitypes.Status, ledger replication.Status, warn warnFunc) {
+	if err := r.Cluster.File.CheckNotTrial(); err != nil {
+		warn("%v", err)
+	}
 	for _, f := range r.HistoryFindings(ledger) {
 		warn("%s: %s; %s", f.What, f.Why, f.Mend)
 	}
@@ -347,7 +350,7 @@ func (r *Reporter) warnLedger(s apitypes.Status, ledger replication.Status, warn
 // warnMachine warns of wrong clocks, a cloned node, and a lack of disk space or file descriptors.
 func (r *Reporter) warnMachine(s apitypes.Status, warn warnFunc) {
 	for _, skew := range r.ClockWarnings() {
-		warn("%s: %s", skew, cluster.ClockHint)
+		warn("%s: if the time is wrong, %s", skew, cluster.ClockHint)
 	}
 	if duplicate := r.Cluster.Duplicates.OwnDuplicate(); duplicate != "" {
 		warn("another running node, at %s, has this node's identity: %s", duplicate, cluster.DuplicateHint)
@@ -548,4 +551,13 @@ func describeLedgerAge(age float64) string {
 		return "has had no ledger since it started"
 	}
 	return fmt.Sprintf("its copy of the ledger is %s old", (time.Duration(age) * time.Second))
+}
+
+// started returns when the node started, by what the machine's clock shows now.
+func (r *Reporter) started() time.Time {
+	started := time.Now().Add(-r.Cluster.ClockWatch.Status().Uptime)
+	if started.Round(0).Sub(r.Cluster.Started).Abs() < cluster.MaxSkew {
+		return r.Cluster.Started
+	}
+	return started
 }

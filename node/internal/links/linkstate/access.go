@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
@@ -49,7 +50,7 @@ func accessOf(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (Access,
 		return Access{}, nil
 	case err != nil:
 		return Access{}, err
-	case !offboarding.KeepLinks || g.Created.After(offboarding.At):
+	case !offboarding.KeepLinks || timeline.Load(tx).IsAfter(g.Created, offboarding.At):
 		return Access{}, nil
 	}
 	return Access{right: drivetree.Manage, frozen: true}, nil

@@ -6,6 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/mailedfiles"
 )
@@ -31,8 +32,9 @@ func (f *File) withholdEdits(tx authz.Reader, g *authz.Grant, sentRoot cid.Cid) 
 
 	// A message that was sent with a later version never had the mailed one. Version numbers alone cannot tell, because
 	// an edit may have brought back the sent content.
-	hasEarlierVersion := sent.Number < mailed.Number && (sent.Number > 0 || !g.Created.After(mailed.Created))
-	f.Follows = (hasEarlierVersion || g.Created.Before(mailed.Created)) && !mailed.Root.Equals(sentRoot)
+	clocks := timeline.Load(tx)
+	hasEarlierVersion := sent.Number < mailed.Number && (sent.Number > 0 || !clocks.IsAfter(g.Created, mailed.Created))
+	f.Follows = (hasEarlierVersion || clocks.IsAfter(mailed.Created, g.Created)) && !mailed.Root.Equals(sentRoot)
 	f.Newest = sent
 	if f.Follows {
 		f.Newest = mailed

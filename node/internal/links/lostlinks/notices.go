@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/ledger/paging"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/losttext"
 	"github.com/valise-mail/valise/mailgw"
@@ -79,9 +80,9 @@ func (f Notifier) SendDue(ctx context.Context, now time.Time) error {
 			switch {
 			case err != nil:
 				return err
-			case !exists || now.After(n.Expires):
+			case !exists || timeline.Load(tx).Confirmed(now).After(n.Expires):
 				obsolete = append(obsolete, n)
-			case owner.Status == authz.Active && !n.Due.IsZero() && !n.Due.After(now):
+			case owner.Status == authz.Active && !n.Due.IsZero() && timeline.IsDue(n.Due, now, retryDelay):
 				due = append(due, n)
 			}
 		}

@@ -43,6 +43,8 @@ type Log struct {
 	Dir      string
 	Clock    func() time.Time
 	MaxBytes int64 // the limit for all segments besides the open one
+	// ClockIsSteady, if set, returns false to keep segments from expiring.
+	ClockIsSteady func() bool
 
 	queueMu sync.Mutex // is never held during disk access
 	queue   []byte
@@ -166,7 +168,9 @@ func ignoreMissing(err error) error {
 }
 
 // expired is also true for a segment from the distant future, which a wrong clock has left behind.
-func (l *Log) expired(segment int64) bool { return l.Clock().Sub(time.Unix(0, segment)).Abs() > maxAge }
+func (l *Log) expired(segment int64) bool {
+	return l.Clock().Sub(time.Unix(0, segment)).Abs() > maxAge && (l.ClockIsSteady == nil || l.ClockIsSteady())
+}
 
 // Prune deletes the segments that are too old or exceed MaxBytes.
 func (l *Log) Prune() error {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -35,7 +36,8 @@ func (m *Mailboxes) NotifyQuotaOnce(ctx context.Context, quota int64, n Notice) 
 	load := func(tx *replication.Tx) error {
 		record = quotaNoticeRecord{}
 		_, err := records.Get(tx, key, &record)
-		isDue = record.Quota != quota || !now.Before(record.Expires) || !record.Retry.IsZero() && !now.Before(record.Retry)
+		isDue = record.Quota != quota || timeline.IsDue(record.Expires, now, quotaNoticeInterval) ||
+			!record.Retry.IsZero() && timeline.IsDue(record.Retry, now, quotaNoticeRetry)
 		return err
 	}
 	suppress := func(tx *replication.Tx, d time.Duration) error {

@@ -51,6 +51,7 @@ func (s *Service) Open(ctx context.Context) error {
 	s.recent = days{}
 	s.changed = make(chan struct{}, 1)
 	s.decisions = &decisionlog.Log{FS: c.FS, Dir: s.path(decisionDir), Clock: c.Clock, MaxBytes: maxDecisionBytes}
+	s.decisions.ClockIsSteady = c.ClockIsSteady
 	if err := s.loadCheckpoint(); err != nil {
 		c.Log.WarnContext(ctx, "cannot read the latest mail statistics; continuing from those in the ledger", "err", err)
 	}

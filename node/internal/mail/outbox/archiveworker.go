@@ -97,7 +97,7 @@ func (o *Outbox) dueArchiveCopies() (due []foundEntry, err error) {
 			if len(entry.Node) > 0 {
 				leased[id] = true
 			}
-			if o.leaseExpired(id, &entry) && !now.Before(entry.Next) {
+			if o.leaseExpired(id, &entry) && entry.isDue(now) {
 				due = append(due, foundEntry{id, &entry})
 			}
 		}

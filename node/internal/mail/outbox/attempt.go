@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -52,7 +53,7 @@ var errCancelled = errors.New("the copy was cancelled")
 // deliverCopies submits the remaining copies to the sender's server, or fails them all if the entry has expired. It
 // returns only local errors; those of the next hop are recorded.
 func (a *attempt) deliverCopies() error {
-	if !a.now.Before(a.entry.Until) {
+	if a.hasPassed(a.entry.Until) {
 		const maybeSent = false
 		return a.eachPending(func(rcpt recipient) error { return a.fail(rcpt, a.lastReply(rcpt), maybeSent) })
 	}
@@ -327,7 +328,7 @@ func (ls *lease) updateWithRetry(fn func(tx *replication.Tx, entry *Entry) error
 func (o *Outbox) unreachableReply(hop mailgw.NextHop, now time.Time) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s := o.unreachable[hop.Addr+" "+hop.User]; now.Before(s.until) {
+	if s := o.unreachable[hop.Addr+" "+hop.User]; !timeline.IsDue(s.until, now, unreachableBackoff) {
 		return s.reply
 	}
 	return ""

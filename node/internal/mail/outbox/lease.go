@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -193,7 +194,7 @@ func (e *Entry) clearLease() {
 // dropOldSettled deletes a batch of settled records from before yesterday, which keeps about two days' worth.
 func dropOldSettled(tx *replication.Tx, now time.Time) {
 	const batchSize = 20
-	yesterday := dayOf(now) - 1
+	yesterday := dayOf(timeline.Load(tx).Confirmed(now)) - 1
 	var old [][]byte
 	for k := range tx.Scan(settledPrefix, settledDayPrefix(yesterday)) {
 		old = append(old, slices.Clone(k))

@@ -43,7 +43,7 @@ func (a *attempt) reportFailures() error {
 	switch {
 	case err == nil:
 		log.InfoContext(a.ctx, "sent a delivery failure report")
-	case a.now.Before(a.entry.Until.Add(reportRetryPeriod)):
+	case !a.hasPassed(a.entry.Until.Add(reportRetryPeriod)):
 		log.WarnContext(a.ctx, "cannot send a delivery failure report yet", "err", err)
 		if a.reply == "" {
 			a.reply = "report: " + err.Error()

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -31,7 +32,7 @@ const maxWorkers = 16
 
 // RetryDelay returns the delay before the next attempt, given the number of earlier ones.
 func RetryDelay(tries uint32) time.Duration {
-	return backoff.Policy{First: 30 * time.Second, Max: 30 * time.Minute}.Delay(int(tries))
+	return backoff.Policy{First: 30 * time.Second, Max: maxRetryDelay}.Delay(int(tries))
 }
 
 // pollInterval returns how often this node scans all entries.
@@ -90,12 +91,15 @@ func (o *Outbox) dueTasks(limit int) (tasks []func(context.Context) error, err e
 		if _, err := records.Get(tx, links.RestoredKey, &restored); err != nil {
 			return err
 		}
+		clocks := timeline.Load(tx)
+		restored.At = clocks.Actual(restored.At, now)
 
 		for k, v := range tx.Scan(EntryPrefix, replication.PrefixEnd(EntryPrefix)) {
 			var entry Entry
 			if err := replication.Unmarshal(v, &entry); err != nil {
 				return fmt.Errorf("decode outbox entry: %w", err)
 			}
+			entry.correctDates(clocks, now)
 			// A message restored from a backup may have been cancelled after the backup was made. It waits until the
 			// later revocations have been replayed and links work again, which sets restored.Opened.
 			if entry.Created.Before(restored.At) && restored.Opened.IsZero() {
@@ -132,7 +136,7 @@ func (o *Outbox) Task(tx *replication.Tx, id EntryID, entry Entry, now, restored
 		return o.discardTask(id, entry, opts)
 	case fromBackup && expired: // it was delivered or reported after the backup was made
 		return o.discardTask(id, entry, opts)
-	case now.Before(entry.Next) || !o.isOurTurn(&entry, now):
+	case !entry.isDue(now) || !o.isOurTurn(&entry, now):
 		return nil
 	default:
 		return func(ctx context.Context) error { return o.process(ctx, id, entry.Beat, fromBackup) }
@@ -168,7 +172,7 @@ func (o *Outbox) isOurTurn(entry *Entry, now time.Time) bool {
 		return true
 	}
 	gracePeriod := 3*o.pollInterval() + time.Second
-	return now.Sub(entry.Next) > gracePeriod
+	return now.Sub(entry.Next).Abs() > gracePeriod
 }
 
 // process takes the lease on a reserved entry, makes one delivery attempt, and gives up the lease.
@@ -204,6 +208,7 @@ func (a *attempt) run() error {
 
 // takeLease takes the lease on an entry, provided that its heartbeat counter is still beat.
 func (o *Outbox) takeLease(ctx context.Context, id EntryID, beat uint64, fromBackup bool) (entry Entry, err error) {
+	now := o.cluster.Now()
 	err = o.cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		entry = Entry{}
 		ok, err := records.Get(tx, EntryKey(id), &entry)
@@ -214,6 +219,7 @@ func (o *Outbox) takeLease(ctx context.Context, id EntryID, beat uint64, fromBac
 			return mailgw.ErrHoldExpired
 		}
 
+		entry.correctDates(timeline.Load(tx), now)
 		holderInterrupted := len(entry.Node) > 0
 		if fromBackup || holderInterrupted {
 			entry.Uncertain = true // any remaining copy may already have been sent

@@ -3,11 +3,13 @@ package slim
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
@@ -62,7 +64,11 @@ func (s *Service) runIfDue(ctx context.Context, address authz.Address) error {
 	if err != nil || !due {
 		return err
 	}
-	if _, err := s.Cluster.VerifiedNow(ctx); err != nil { // a wrong clock would select recent mail
+	_, err = s.Cluster.VerifiedNow(ctx) // a wrong clock would select recent mail
+	if errors.Is(err, cluster.ErrClockJumped) {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 

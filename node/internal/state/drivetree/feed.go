@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -231,13 +232,21 @@ func lastPrunedKey(drive authz.AccountID) []byte {
 	return append(slices.Clone(lastPrunedKeys), drive...)
 }
 
+// ChangeRetention is how long the change feed and the history marks are kept.
+const ChangeRetention = 180 * 24 * time.Hour
+
+func wasMadeBefore(clocks timeline.Timeline, dated, cutoff time.Time) bool {
+	now := cutoff.Add(ChangeRetention)
+	return clocks.AgeFrom(dated, now).Before(cutoff)
+}
+
 // HasChangesBefore reports whether PruneChanges would delete anything.
 func HasChangesBefore(tx authz.Reader, drive authz.AccountID, before time.Time) (bool, error) {
 	prefix := drivePrefix(changeKeys, drive)
 	for _, data := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
 		var oldest record
 		err := replication.Unmarshal(data, &oldest)
-		return oldest.At.Before(before), err
+		return wasMadeBefore(timeline.Load(tx), oldest.At, before), err
 	}
 	return false, nil
 }
@@ -245,6 +254,7 @@ func HasChangesBefore(tx authz.Reader, drive authz.AccountID, before time.Time) 
 // PruneChanges deletes up to limit changes of a drive from before the given time, and reports whether more may remain.
 func PruneChanges(tx authz.ReadWriter, drive authz.AccountID, before time.Time, limit int) (more bool, err error) {
 	prefix := drivePrefix(changeKeys, drive)
+	clocks := timeline.Load(tx)
 	var old [][]byte
 	for k, data := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
 		var rec record
@@ -252,7 +262,7 @@ func PruneChanges(tx authz.ReadWriter, drive authz.AccountID, before time.Time, 
 			return false, fmt.Errorf("change %x: %w", k, err)
 		}
 		more = len(old) == limit
-		if more || !rec.At.Before(before) {
+		if more || !wasMadeBefore(clocks, rec.At, before) {
 			break
 		}
 		old = append(old, k)

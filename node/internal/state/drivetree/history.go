@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -94,13 +95,14 @@ func HistoryPruned(tx authz.Reader, index uint64) bool {
 // PruneHistory deletes up to limit marks that were made before a time, and reports whether there may be more.
 // It keeps the last of those marks, which still identifies the positions that follow it.
 func PruneHistory(tx authz.ReadWriter, before time.Time, limit int) (more bool, err error) {
+	clocks := timeline.Load(tx)
 	var expired []Position
 	for key, data := range tx.Scan(markKeys, replication.PrefixEnd(markKeys)) {
 		var r markRecord
 		if err := replication.Unmarshal(data, &r); err != nil {
 			return false, fmt.Errorf("history mark %x: %w", key, err)
 		}
-		if !r.At.Before(before) {
+		if !wasMadeBefore(clocks, r.At, before) {
 			break
 		}
 		expired = append(expired, Position(key[len(markKeys):]))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -33,7 +34,8 @@ func encodeExpiry(until time.Time) []byte {
 }
 
 func unexpired(value []byte, now time.Time) bool {
-	return len(value) >= 8 && int64(binary.BigEndian.Uint64(value)) > now.Unix()
+	const maxLifetime = 48 * time.Hour
+	return len(value) >= 8 && !timeline.IsDue(time.Unix(int64(binary.BigEndian.Uint64(value)), 0), now, maxLifetime)
 }
 
 // OpenBy returns the accounts that have a file open or locked.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -31,12 +32,11 @@ const maxClockSkew = time.Hour
 func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (PastState, error) {
 	p := PastState{tx: tx, drive: drive, previous: map[authz.FileID]Entry{}, byParent: map[authz.FileID][]authz.FileID{}}
 	prefix := drivePrefix(changeKeys, drive)
-	first, err := changeKeyAtTime(tx, prefix, at.Add(-maxClockSkew), index)
+	first, err := firstChangeAfter(tx, prefix, at, index)
 	if err != nil {
 		return p, err
 	}
 
-	undoing := false
 	for k, data := range tx.Scan(first, replication.PrefixEnd(prefix)) {
 		var r record
 		if err := replication.Unmarshal(data, &r); err != nil {
@@ -45,8 +45,7 @@ func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (P
 		id := authz.FileID(r.ID)
 		// Undo the first change after at, and all that follow it whatever their timestamps, so that the result is a
 		// state that the drive really had. Only an entry's first such change matters, because it has the past state.
-		undoing = undoing || r.At.After(at)
-		if _, known := p.previous[id]; known || !undoing {
+		if _, known := p.previous[id]; known {
 			continue
 		}
 
@@ -62,6 +61,44 @@ func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (P
 		}
 	}
 	return p, nil
+}
+
+// firstChangeAfter returns the key of the first change that was made after a time, or the end of the drive's changes.
+// Where timestamps contradict the order in the ledger, the order counts.
+func firstChangeAfter(tx authz.Reader, prefix []byte, at time.Time, index uint64) ([]byte, error) {
+	from, err := changeKeyAtTime(tx, prefix, at.Add(-maxClockSkew), index)
+	if err != nil {
+		return nil, err
+	}
+	clocks, end := timeline.Load(tx), replication.PrefixEnd(prefix)
+	var first []byte
+	var isCertain bool // a clock that is not known to have been wrong has dated a change after at
+	for k, data := range tx.Scan(from, end) {
+		var r record
+		if err := replication.Unmarshal(data, &r); err != nil {
+			return nil, fmt.Errorf("change %x: %w", k, err)
+		}
+		made, wasWrong := timeOfChange(clocks, r.At, binary.BigEndian.Uint64(k[len(prefix):]), at)
+		switch {
+		case made.After(at):
+			if first == nil {
+				first = slices.Clone(k)
+			}
+			isCertain = isCertain || !wasWrong
+		case !wasWrong && (!isCertain || made.Before(at.Add(-maxClockSkew))): // the changes before it are older too
+			first, isCertain = nil, false
+		}
+	}
+	if first == nil {
+		return end, nil
+	}
+	return first, nil
+}
+
+// timeOfChange estimates when a change was made, for comparison with at.
+func timeOfChange(clocks timeline.Timeline, dated time.Time, index uint64, at time.Time) (_ time.Time, wasWrong bool) {
+	made, wasWrong := clocks.ActualAt(dated, index)
+	return made, wasWrong || timeline.IsUnset(dated) && !timeline.IsUnset(at)
 }
 
 // stateBeforeChange returns an entry as it was at the given time, from its first later change. Parent is empty if the
@@ -97,6 +134,7 @@ func stateBeforeChange(change *record, drive authz.AccountID, at time.Time) Entr
 // search over log indexes.
 func changeKeyAtTime(tx authz.Reader, prefix []byte, at time.Time, index uint64) ([]byte, error) {
 	key := func(number uint64) []byte { return binary.BigEndian.AppendUint64(slices.Clone(prefix), number) }
+	clocks := timeline.Load(tx)
 	low, high := uint64(0), index+1
 	for low < high {
 		middle := low + (high-low)/2
@@ -109,8 +147,9 @@ func changeKeyAtTime(tx authz.Reader, prefix []byte, at time.Time, index uint64)
 		if err := replication.Unmarshal(data, &change); err != nil {
 			return nil, fmt.Errorf("change %x: %w", changeKey, err)
 		}
-		if change.At.Before(at) {
-			low = binary.BigEndian.Uint64(changeKey[len(prefix):]) + 1
+		changeIndex := binary.BigEndian.Uint64(changeKey[len(prefix):])
+		if made, wasWrong := timeOfChange(clocks, change.At, changeIndex, at); !wasWrong && made.Before(at) {
+			low = changeIndex + 1
 		} else {
 			high = middle
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -203,18 +204,31 @@ func CollectSubtree(tx authz.Reader, e Entry, limit int) (files, folders []authz
 	return files, folders, true, nil
 }
 
-// WasTrashedBefore reports whether TrashedBefore yields an entry in the trash, or one of its ancestors.
-func WasTrashedBefore(tx authz.Reader, id authz.FileID, before time.Time) (bool, error) {
-	for {
-		loc, err := loadLocation(tx, id)
-		if err != nil {
-			return false, err
+// ExpiredTrash yields the entries that have been in the trash for the retention period.
+func ExpiredTrash(tx authz.Reader, drive authz.AccountID, retention time.Duration, now time.Time) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		clocks := timeline.Load(tx)
+		isExpired := func(e Entry) bool { return now.Sub(clocks.AgeFrom(e.Deleted, now)) >= retention }
+		for e, err := range TrashedBefore(tx, drive, now.Add(-retention)) {
+			if (err != nil || isExpired(e)) && !yield(e, err) {
+				return
+			}
 		}
-		id = authz.FileID(loc.Parent)
-		if id == Trash {
-			return loc.Folded >= trashName(before, ""), nil
+		// Those with a date in the future come first.
+		for _, data := range tx.Scan(folderPrefix(drive, Trash), entryKey(drive, Trash, trashName(now, ""))) {
+			var r record
+			err := replication.Unmarshal(data, &r)
+			if e := r.entry(drive, Trash); (err != nil || isExpired(e)) && !yield(e, err) {
+				return
+			}
 		}
 	}
+}
+
+// IsExpiredTrash reports whether ExpiredTrash yields an entry, or one of its ancestors.
+func IsExpiredTrash(tx authz.Reader, id authz.FileID, retention time.Duration, now time.Time) (bool, error) {
+	deleted, err := DeletedAt(tx, id)
+	return err == nil && !deleted.IsZero() && now.Sub(timeline.Load(tx).AgeFrom(deleted, now)) >= retention, err
 }
 
 // TrashedBefore yields the entries that were moved to the trash before the given time.

@@ -48,6 +48,7 @@ type ClusterFile struct {
 	OrgKey       []byte `json:"organisation_key"` // Ed25519 public key
 	Node         string `json:"node"`             // peer ID, to detect a swapped key
 	Class        string `json:"class,omitempty"`  // "blocks-only", or empty for a full node
+	Trial        *Trial `json:"trial,omitempty"`
 }
 
 // BlocksOnly reports whether the file belongs to a blocks-only node, which stores encrypted data but has no keys.
@@ -149,20 +150,19 @@ func (c ClusterFile) Save(fs vfs.FS, dir string) error {
 	return atomicfile.Write(fs, fs.PathJoin(dir, ClusterFileName), append(data, '\n'))
 }
 
-// LoadNodeClass returns the class in a directory's cluster.json. It is empty for a full node, and if the file does not exist.
-func LoadNodeClass(fs vfs.FS, dir string) (string, error) {
+// PeekCluster reads a directory's cluster.json without checking it. The result is zero if the file does not exist.
+func PeekCluster(fs vfs.FS, dir string) (c ClusterFile, _ error) {
 	data, err := atomicfile.Read(fs, fs.PathJoin(dir, ClusterFileName))
 	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
+		return c, nil
 	}
-	var c ClusterFile
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}
 	if err != nil {
-		return "", fmt.Errorf("read %s: %w", ClusterFileName, err)
+		return c, fmt.Errorf("read %s: %w", ClusterFileName, err)
 	}
-	return c.Class, nil
+	return c, nil
 }
 
 // LoadCluster reads cluster.json and checks it against the key beside it and
@@ -183,7 +183,7 @@ func LoadCluster(fs vfs.FS, dir string, id *Identity, organisation string) (Clus
 	if err := json.Unmarshal(data, &file); err != nil {
 		return ClusterFile{}, fmt.Errorf("%s: %w", name, err)
 	}
-	if file.Version != 1 {
+	if file.Version != 1 && (file.Version != trialVersion || file.Trial == nil) {
 		return ClusterFile{}, errhint.Add(fmt.Errorf("%s has version %d", name, file.Version),
 			"this data directory was written by a newer valise; use that version")
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -87,7 +88,8 @@ func MayKeepVersion(tx authz.Reader, g *authz.Grant, granted authz.GrantFile, dr
 	if errors.Is(err, drivetree.ErrNotFound) {
 		return true, nil
 	}
-	return !g.Created.After(shared.Created.Add(handoverTime)), err
+	clocks := timeline.Load(tx)
+	return !clocks.Earliest(g.Created).After(clocks.Actual(shared.Created, time.Now()).Add(handoverTime)), err
 }
 
 // handoverTime is how long a folder's files may still be in their owner's drive after the folder was shared.

@@ -127,7 +127,7 @@ func (c *Collector) waitUntilDue(ctx context.Context) bool {
 		case <-c.wakeup:
 			pause := c.service.Config.UrgentCollectInterval() // let further deletions accumulate
 			if c.reclaimBefore.Load() > 0 {                   // uploads are blocked, so count the pause from the last collection
-				pause -= time.Since(time.Unix(0, c.epochStart.Load()))
+				pause -= time.Since(time.Unix(0, c.epochStart.Load())).Abs()
 			}
 			return lifecycle.Sleep(ctx, pause)
 		case <-ctx.Done():

@@ -4,7 +4,7 @@ package membership
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -242,9 +242,17 @@ func TestReplaceADeadNode(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The dead node returns, which must not affect the cluster.
-	if err := cluster.Start(ctx, dead); err != nil {
-		t.Fatal(err)
+	// The dead node returns. It must stop, and not affect the cluster.
+	err = cluster.Start(ctx, dead)
+	if err == nil {
+		select {
+		case <-dead.Node().Done():
+		case <-ctx.Done():
+		}
+		err = errors.Join(dead.Node().Err(), dead.Node().Close())
+	}
+	if err == nil || !strings.Contains(err.Error(), "this node was removed from the cluster") {
+		t.Errorf("the replaced node ended with %v", err)
 	}
 	clustertest.SendFile(t, ctx, cluster, 2, user, "after.bin", clustertest.RandomBytes(1<<20))
 	resp, _, err := cluster.Fetch(ctx, 2, oldLink, nil)
@@ -252,27 +260,5 @@ func TestReplaceADeadNode(t *testing.T) {
 		t.Errorf("a link from before, through the new node: %v, %v", resp, err)
 	}
 
-	// The old node's TLS handshakes briefly appear to succeed, so poll.
-	err = cluster.Wait(ctx, "the replaced node to have no connections and to warn of a possible removal",
-		func() (bool, error) {
-			status, err := dead.Node().Admin().Status(ctx)
-			connected := slices.ContainsFunc(status.Members, func(m api.MemberStatus) bool {
-				return m.Connected && !m.Self
-			})
-			warned := slices.ContainsFunc(status.Warnings, func(w string) bool {
-				return strings.Contains(w, "whether this node was removed while it was offline")
-			})
-			// Wait reports this error only if it times out.
-			timeoutDetail := fmt.Errorf("quorum %v, connected %v, %q, %v", status.Ledger.Quorum, connected, status.Warnings, err)
-			isolated := !status.Ledger.Quorum && !connected
-			return err == nil && isolated && warned, timeoutDetail
-		})
-	if err != nil {
-		t.Error(err)
-	}
-
-	if err := dead.Node().Close(); err != nil {
-		t.Fatal(err)
-	}
 	clustertest.Verify(t, ctx, cluster)
 }
