@@ -6,6 +6,7 @@ require (
 	filippo.io/age v1.3.2 // node keys and the organisation's secrets, sealed with a passphrase
 	github.com/PlakarKorp/go-cdc-chunkers v1.0.3 // content-defined chunks (gear table and its tests)
 	github.com/anishathalye/porcupine v1.0.3 // tests: linearizability of the ledger
+	github.com/cespare/xxhash/v2 v2.3.0 // words in the search index
 	github.com/cockroachdb/pebble/v2 v2.1.7 // on-disk state, log and block index; tests inject faults through its vfs package
 	github.com/coreos/go-oidc/v3 v3.21.0 // verifying OpenID Connect ID tokens
 	github.com/d--j/go-milter v0.10.1 // the milter protocol (emersion/go-milter stops at version 2: no progress, no leading blanks)
@@ -24,6 +25,7 @@ require (
 	github.com/ipfs/boxo v0.41.0 // Bitswap, the fallback when fetching from one node at a time fails
 	github.com/ipfs/go-cid v0.6.2 // content addresses
 	github.com/ipld/go-car/v2 v2.17.0 // tests: checking that packs and streams are valid CAR files
+	github.com/klauspost/compress v1.20.1 // text in the search index
 	github.com/libp2p/go-libp2p v0.51.0 // the network between nodes
 	github.com/libp2p/go-libp2p-kad-dht v0.42.2 // finding replicas that the ledger does not list
 	github.com/minio/minio-go/v7 v7.4.1 // S3-compatible object stores
@@ -44,7 +46,7 @@ require (
 	go.etcd.io/bbolt v1.4.3 // sync state; it does no background work, and reports a full disk as an ordinary error
 	golang.org/x/crypto v0.58.0 // argon2id: passwords
 	golang.org/x/image v0.47.0 // thumbnails: scaling, WebP
-	golang.org/x/net v0.62.0 // host names in addresses (IDNA); tests: HTML
+	golang.org/x/net v0.62.0 // host names in addresses (IDNA), and HTML
 	golang.org/x/oauth2 v0.37.0 // OAuth for mail servers that do not accept passwords
 	golang.org/x/sys v0.49.0 // peer credentials of the admin socket
 	golang.org/x/term v0.47.0 // passwords from the terminal
@@ -106,7 +108,6 @@ require (
 	github.com/RaduBerinde/btreemap v0.0.0-20250419174037-3d62b7205d54 // indirect
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
-	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cockroachdb/crlib v0.0.0-20241112164430-1264a2edc35b // indirect
 	github.com/cockroachdb/errors v1.11.3 // indirect
 	github.com/cockroachdb/logtags v0.0.0-20230118201751-21c54148d20b // indirect
@@ -139,7 +140,6 @@ require (
 	github.com/ipld/go-ipld-prime v0.24.0 // indirect
 	github.com/jackpal/go-nat-pmp v1.0.2 // indirect
 	github.com/jbenet/go-temp-err-catcher v0.1.0 // indirect
-	github.com/klauspost/compress v1.20.1 // indirect
 	github.com/klauspost/cpuid/v2 v2.4.0 // indirect
 	github.com/koron/go-ssdp v0.9.1 // indirect
 	github.com/kr/pretty v0.3.1 // indirect

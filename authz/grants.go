@@ -267,11 +267,13 @@ func EraseFile(rw ReadWriter, id FileID, limit int, at time.Time) (int, error) {
 
 func eraseSubject(rw ReadWriter, id SendingID) error {
 	var s Sending
-	if err := loadIfPresent(rw, idKey(sendingPrefix, id), &s, "sent message"); err != nil || s.Subject == nil && s.PageNote == nil {
+	err := loadIfPresent(rw, idKey(sendingPrefix, id), &s, "sent message")
+	if err != nil || s.Subject == nil && s.PageNote == nil && s.Names == nil {
 		return err
 	}
 	s.Subject = nil
 	s.PageNote = nil
+	s.Names = nil
 	return save(rw, idKey(sendingPrefix, id), &s)
 }
 

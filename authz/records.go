@@ -234,6 +234,10 @@ type Sending struct {
 	Subject *Sealed `cbor:"9,keyasint,omitempty"`
 	// PageNote is the text that the pages of the links show. It is erased with Subject.
 	PageNote *Sealed `cbor:"10,keyasint,omitempty"`
+	// Names has the display names of the correspondents, for searching. It is erased with Subject.
+	Names *Sealed `cbor:"11,keyasint,omitempty"`
+	// Addressees is like To, for a message from an existing mailbox. They have no link.
+	Addressees [][]byte `cbor:"12,keyasint,omitempty"`
 }
 
 // A Mode selects which versions of a file a grant gives access to. The values are stored, so never renumber them.

@@ -322,6 +322,11 @@ func (d *delivery) withoutNewLinks(ctx context.Context, m *message.Message) (fun
 // links.
 func (d *delivery) createGrant(ctx context.Context, m *message.Message) (files []StoredAttachment, links Links, err error) {
 	d.sending.Subject = m.Subject()
+	if d.sending.Incoming {
+		d.sending.Correspondents = m.Header().Addresses("From")
+	} else {
+		d.sending.Correspondents = m.Header().Addresses("To", "Cc")
+	}
 	// Taken lists the extracted attachments.
 	for _, p := range m.Taken() {
 		stored, ok := d.stored[p.Index]

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/mail"
 	"net/netip"
 	"slices"
 	"strings"
@@ -103,6 +104,8 @@ func TestIncomingAttachmentsBelongToRecipient(t *testing.T) {
 					MessageID:  "2@example.org",
 					Message:    s.Message,
 					Date:       s.Date,
+
+					Correspondents: []*mail.Address{{Name: "Bob", Address: "bob@example.net"}},
 				}
 				if diff := cmp.Diff(want, s); diff != "" {
 					t.Error(diff)

@@ -10,6 +10,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net/mail"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -91,20 +92,21 @@ type StoredAttachment struct {
 
 // A Sending describes an outgoing message.
 type Sending struct {
-	ID         SendingID
-	Sender     Sender
-	From       string   // the reverse path, without angle brackets; empty for <>
-	HeaderFrom string   // the first address in the originator field; may be empty
-	Recipients []string // accepted by the next hop, without angle brackets
-	Incoming   bool     // Sender is the recipient and will own the files; From is their address and HeaderFrom the author's
-	MessageID  string   // the Message-ID field, without angle brackets; may be empty
-	Subject    string   // decoded
-	Message    []byte   // a digest that, with MessageID, identifies the message across repeated deliveries
-	Date       time.Time
-	Pinned     bool      // links open the versions that were sent, not the newest
-	Expires    time.Time // when the links expire; zero means never
-	Each       bool      // every recipient gets separate links
-	Original   *Original // the record for restoring the message; nil if originals are not kept
+	ID             SendingID
+	Sender         Sender
+	From           string          // the reverse path, without angle brackets; empty for <>
+	HeaderFrom     string          // the first address in the originator field; may be empty
+	Recipients     []string        // accepted by the next hop, without angle brackets
+	Incoming       bool            // Sender is the recipient and will own the files; From is their address and HeaderFrom the author's
+	MessageID      string          // the Message-ID field, without angle brackets; may be empty
+	Subject        string          // decoded
+	Correspondents []*mail.Address // in To and Cc, or in From if Incoming
+	Message        []byte          // a digest that, with MessageID, identifies the message across repeated deliveries
+	Date           time.Time
+	Pinned         bool      // links open the versions that were sent, not the newest
+	Expires        time.Time // when the links expire; zero means never
+	Each           bool      // every recipient gets separate links
+	Original       *Original // the record for restoring the message; nil if originals are not kept
 }
 
 // An Original is the stored record of a message as received, without the extracted attachments. The Publisher decides

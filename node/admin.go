@@ -154,17 +154,18 @@ func (n *Node) userAPI() userAPI {
 			// Sensitive operations require that the caller has logged in recently.
 			AuthenticatedRecently: func(c session.Caller) bool { return n.authenticator.AuthenticatedRecently(c) },
 		},
-		Attachments:    folders.Attachments{Folders: n.folders},
-		Drive:          n.folders,
-		Uploads:        n.folders,
-		BatchUploads:   n.folders,
-		SharedFolders:  n.folders,
-		Activity:       n.folders,
-		Workspace:      n.folders,
-		Composer:       n.servers.composer,
-		ForcePurger:    n.folders,
-		UploadFollower: n.folders,
-		folders:        n.folders,
+		Attachments:     folders.Attachments{Folders: n.folders},
+		Drive:           n.folders,
+		Uploads:         n.folders,
+		BatchUploads:    n.folders,
+		SharedFolders:   n.folders,
+		Activity:        n.folders,
+		Workspace:       n.folders,
+		Composer:        n.servers.composer,
+		ForcePurger:     n.folders,
+		ContentSearcher: n.folders,
+		UploadFollower:  n.folders,
+		folders:         n.folders,
 	}
 }
 
@@ -174,6 +175,7 @@ type userAPI struct {
 	folders.Attachments
 	api.Drive
 	apitypes.ForcePurger
+	apitypes.ContentSearcher
 	apitypes.UploadFollower
 	api.Uploads
 	api.BatchUploads

@@ -49,6 +49,7 @@ type Config struct {
 	Mail   Mail         `toml:"mail" comment:"How the mail gateway handles messages and their attachments."`
 	Scan   ScanConfig   `toml:"scan" comment:"Virus scanning with ClamAV."`
 	Store  StoreConfig  `toml:"store" comment:"How this node uses its disk and memory."`
+	Search SearchConfig `toml:"search" comment:"Searching inside documents."`
 	Ledger LedgerConfig `toml:"ledger" comment:"This node's copy of the ledger, the metadata database that all full nodes share."`
 	Backup BackupConfig `toml:"backup" comment:"Scheduled backups and the revocation journal."`
 	Check  CheckConfig  `toml:"check" comment:"Settings for \"valise check\", the console, and the alerts that are emailed to administrators."`

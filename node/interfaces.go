@@ -27,8 +27,9 @@ var (
 	_ api.Workspace       = userAPI{}
 	_ api.SettingsService = roleAPI{}
 
-	_ apitypes.ForcePurger    = userAPI{}
-	_ apitypes.UploadFollower = userAPI{}
+	_ apitypes.ForcePurger     = userAPI{}
+	_ apitypes.ContentSearcher = userAPI{}
+	_ apitypes.UploadFollower  = userAPI{}
 
 	_ gateway.Unlocker = links.Library{}
 	_ gateway.Unlocker = (*relay.Library)(nil)

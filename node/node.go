@@ -98,12 +98,14 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		{"open the ledger", n.openLedger},         // needs the control network
 		{"look for nodes that have moved", n.cluster.ApplyAddressOverrides},
 		{"open the store", n.openStore},
+		{"prepare the search index", n.folders.Searcher.Indexer.Init},
 		{"start block replication", n.blobs.OpenReplication}, // from here on other nodes may send blocks
 		{"load the cluster state", n.loadClusterState},       // keys and members, from the local ledger
 		{"start moving pack files", n.startPackMover},
 		{"open the audit log", n.auditLog.Open},
 		{"open the virus scanner", n.blobs.OpenScanner},
 		{"open the drives", n.folders.Open},
+		{"start indexing", n.folders.Searcher.Start},
 		{"open the mail statistics", n.mailStats.Open},
 		{"open the outbox", n.startOutbox},
 		{"start federation", n.startFederation},
@@ -148,6 +150,7 @@ func newNode(c Config) (*Node, error) {
 	// The components' callbacks may refer to components that are created later. They run only after newNode returns.
 	n.wireStorage(c)
 	n.wireUserServices(c)
+	n.wireSearch(c)
 	n.wireFederation(c)
 	n.wireOperations(c)
 	initMaintenance(n)

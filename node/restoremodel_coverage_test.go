@@ -35,7 +35,7 @@ var outsideRestoreModel = map[string]string{
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
 		admin.Overview admin.SiteConnections
-		user.Message user.MyShared user.Preview user.Search user.Senders user.UploadState admin.SearchLinks
+		user.Message user.MyShared user.Preview user.Search user.Searchability user.Senders user.UploadState admin.SearchLinks
 		admin.SendInvitation user.Colleagues user.Favourites user.FileMembers user.FolderActivity
 		user.Link user.LinkPolicy user.Version user.Versions admin.MailDecisions admin.MailStats
 		admin.ExplainMail admin.MailRules user.Access user.PreviewAccess

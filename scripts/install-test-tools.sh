@@ -61,6 +61,7 @@ need heif-thumbnailer heif-thumbnailer
 need ffmpeg ffmpeg
 need libreoffice-writer-nogui soffice
 [ -e /usr/lib/libreoffice/program/libsclo.so ] || want="$want libreoffice-calc-nogui"
+[ -e /usr/lib/libreoffice/share/registry/impress.xcd ] || want="$want libreoffice-impress-nogui"
 /usr/bin/python3 -c 'import uno' 2>/dev/null || want="$want python3-uno"
 
 # install installs packages and prevents their services from starting, now or at boot.

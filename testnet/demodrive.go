@@ -28,6 +28,7 @@ Some things to try:
 - Drag files from your desktop onto the list to upload them.
 - Share a file, and open the link in a private browser window.
 - Look at the versions of Projects/Budget.csv, and restore the older one.
+- Search for "foundation", which is a word in that file.
 - Delete a file, and restore it from the trash.
 
 The folder Attachments has the files that you sent by email.

@@ -214,6 +214,17 @@ func anyCharset(name string, r io.Reader) (io.Reader, error) {
 	return strings.NewReader("\ufffd"), nil
 }
 
+// Addresses returns the addresses in the first field of each name. It skips a field that cannot be parsed.
+func (h *Header) Addresses(names ...string) (all []*mail.Address) {
+	for _, name := range names {
+		if field, ok := h.First(name); ok {
+			addresses, _ := field.Addresses()
+			all = append(all, addresses...)
+		}
+	}
+	return all
+}
+
 // Subject returns the decoded Subject field as it is sent, or "" if there is none.
 func (m *Message) Subject() string {
 	field, ok := m.header.First("Subject")

@@ -40,6 +40,7 @@ func (s *userServer) driveRoutes(d Drive) map[string]route {
 		"POST /api/v1/batch/download":                       {right: right{authz.Get, authz.Drive}, handle: h.limitedBatchDownload()},
 		"GET /api/v1/zip":                                   {right: right{authz.Get, authz.Drive}, handle: h.archive},
 		"GET /api/v1/search":                                {right: right{authz.List, authz.Drive}, handle: h.search},
+		"GET /api/v1/files/{id}/searchability":              {right: right{authz.Get, authz.Drive}, handle: h.searchability},
 		"GET /api/v1/files/{id}/versions":                   {right: right{authz.List, authz.Drive}, handle: h.versions},
 		"GET /api/v1/files/{id}/versions/{version}":         {right: right{authz.Get, authz.Drive}, handle: h.downloadVersion},
 		"GET /api/v1/files/{id}/versions/{version}/chunks":  {right: right{authz.Get, authz.Drive}, handle: h.versionChunks},
@@ -338,7 +339,16 @@ func (h driveHandler) search(w http.ResponseWriter, r *http.Request, c session.C
 		Limit:  limit,
 
 		Outsiders: isSet(q, "outsiders"),
+		Content:   isSet(q, "content"),
 	})
+	return h.writeJSON(w, result, err)
+}
+
+func (h driveHandler) searchability(w http.ResponseWriter, r *http.Request, c session.Caller) (err error) {
+	result := apitypes.Searchability{State: "disabled"}
+	if searcher, ok := h.drive.(apitypes.ContentSearcher); ok {
+		result, err = searcher.Searchability(r.Context(), c, r.PathValue("id"))
+	}
 	return h.writeJSON(w, result, err)
 }
 

@@ -337,8 +337,13 @@ var operations = map[string]operation{
 		query: "q: words in the name; kind: image, video, audio, document, table, presentation, archive, " +
 			"mail or folder; since: earliest modification time; until: latest modification time; " +
 			"with: address of a recipient or folder member; shared: only entries that others can open; " +
+			"content: also match the text of documents, subjects and correspondents, with quotes for phrases; " +
 			"limit: maximum number of entries, 100 by default" + outsidersParam,
 		response: SearchResult{},
+	},
+	"GET /api/v1/files/{id}/searchability": {
+		summary:  "Says whether a search finds a file by its contents, or why not.",
+		response: apitypes.Searchability{},
 	},
 	"GET /api/v1/files/{id}/versions": {
 		summary:  "Lists the versions of a file, the newest first.",

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -45,9 +45,11 @@ func (l *link) summarise(lang web.Lang) {
 
 // matches reports whether a link's subject, files, recipients or status contain text.
 func (l *link) matches(text string) bool {
-	contains := func(s string) bool { return strings.Contains(filename.Fold(s), filename.Fold(text)) }
-	return contains(l.Subject) || contains(l.Recipients) || contains(l.Status) ||
-		slices.ContainsFunc(l.Files, func(f api.LinkFile) bool { return contains(f.Name) })
+	fields := []string{l.Subject, l.Recipients, l.Status}
+	for _, f := range l.Files {
+		fields = append(fields, f.Name)
+	}
+	return textmatch.Parse(text).Matches(fields...)
 }
 
 func sortLinks(r *http.Request, lang web.Lang, links []link) []web.Heading {

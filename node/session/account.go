@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/web"
@@ -159,7 +159,7 @@ func (v *accountView) arrangeTables(r *http.Request, lang web.Lang) {
 	const minRowsForFilter = 6
 	v.Filter = strings.TrimSpace(r.URL.Query().Get("filter"))
 	isHidden := func(c credentialItem) bool {
-		return !strings.Contains(filename.Fold(c.Label+" "+c.How+" "+c.Scope), filename.Fold(v.Filter))
+		return !textmatch.Parse(v.Filter).Matches(c.Label, c.How, c.Scope)
 	}
 	rows := 0
 	for _, table := range []*[]credentialItem{&v.Browsers, &v.Devices, &v.AppPasswords, &v.Passkeys} {

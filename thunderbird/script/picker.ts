@@ -57,7 +57,7 @@ const openFolder = (folder: string, after = '', previousRows: HTMLElement[] = []
 
 const showSearchResults = (terms: string) =>
   showRows(async () => {
-    const { entries } = await callApi<SearchResult>(login, 'GET', `search?${new URLSearchParams({ q: terms })}`)
+    const { entries } = await callApi<SearchResult>(login, 'GET', `search?${new URLSearchParams({ q: terms, content: '1' })}`)
     return entries.map(rowOf)
   })
 

@@ -435,6 +435,9 @@ func (c *Client) Search(ctx context.Context, r apitypes.SearchRequest) (result a
 	if r.Shared {
 		q.Set("shared", "1")
 	}
+	if r.Content {
+		q.Set("content", "1")
+	}
 	err = c.Call(ctx, Request{Method: http.MethodGet, Path: "search", Query: q}, nil, &result)
 	return result, err
 }

@@ -121,8 +121,8 @@ func TestForbiddenImports(t *testing.T) {
 // clusterImporters lists the packages under node/internal that may import package cluster.
 var clusterImporters = []string{
 	"accounts", "backups", "backups/journal", "backups/restore", "blocksonly", "cluster/acmecert", "cluster/operator",
-	"compliance/auditlog", "compliance/retention", "components", "directory", "drive/folders", "federation/issuer",
-	"health", "health/growth", "health/metrics", "health/status", "links", "mail/mailbox", "mail/mailstats",
+	"compliance/auditlog", "compliance/retention", "components", "directory", "drive/folders", "drive/search/indexer",
+	"federation/issuer", "health", "health/growth", "health/metrics", "health/status", "links", "mail/mailbox", "mail/mailstats",
 	"mail/outbox", "mail/slim", "nodetest", "storage/blobs", "storage/offload",
 }
 

@@ -50,7 +50,8 @@ type DriveEntry struct {
 	Owner        string `json:"owner,omitempty"`         // in "Shared with me": the owner's name or address, unless a shared folder owns it
 	OwnerAddress string `json:"owner_address,omitempty"` // set if Owner is a name
 
-	Outsiders Outsiders `json:"outsiders,omitzero"` // only in listings and searches that request it
+	Outsiders Outsiders    `json:"outsiders,omitzero"` // only in listings and searches that request it
+	Match     *SearchMatch `json:"match,omitempty"`    // only in content searches
 }
 
 // Attributes are the file attributes that the uploading client reported for a version.
@@ -213,12 +214,15 @@ type SearchRequest struct {
 	Limit  int    // 0: 100
 
 	Outsiders bool // set DriveEntry.Outsiders
+	Content   bool // also match contents and messages, and set DriveEntry.Match
 }
 
 // SearchResult lists the matching entries with their paths.
 type SearchResult struct {
 	Entries []DriveEntry `json:"entries"`
 	More    bool         `json:"more,omitempty"`
+
+	Coverage *SearchCoverage `json:"coverage,omitempty"` // only in content searches
 }
 
 // FileVersions are the versions of a file.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/mail"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -24,6 +25,7 @@ type ArchivedMessage struct {
 	blobs.Archived
 	ID                                 authz.SendingID
 	MessageID, Subject, From, FromName string
+	To                                 []*mail.Address
 	Files                              []File
 	Rest                               *SentMessage // nil if the attachments are only copied
 }
@@ -35,7 +37,13 @@ func (l *Links) Archive(
 ) ([]error, error) {
 	var sharings []Sharing
 	for _, m := range messages {
-		author, err := l.AuditLog.Recipients([]string{m.From})
+		const maxRecipients = 20
+		m.To = m.To[:min(len(m.To), maxRecipients)]
+		addresses := []string{m.From}
+		for _, to := range m.To {
+			addresses = append(addresses, to.Address)
+		}
+		author, err := l.AuditLog.Recipients(addresses)
 		if err != nil {
 			return nil, err
 		}
@@ -47,6 +55,7 @@ func (l *Links) Archive(
 				MessageID: m.MessageID,
 				Message:   m.Sum[:16],
 				Subject:   l.SealSubject(m.ID, m.Subject),
+				Names:     l.SealNames(m.ID, m.To),
 				From:      box,
 				Created:   l.Cluster.Now(),
 			},

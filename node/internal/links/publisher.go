@@ -187,6 +187,7 @@ func (p Publisher) newSharing(ctx context.Context, s mailgw.Sending) (Sharing, e
 		MessageID: s.MessageID,
 		Message:   s.Message,
 		Subject:   p.Core.SealSubject(s.ID, s.Subject),
+		Names:     p.Core.SealNames(s.ID, s.Correspondents),
 		From:      sender,
 		Created:   p.Core.Cluster.Now(),
 	}

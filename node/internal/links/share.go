@@ -36,7 +36,7 @@ type Sharing struct {
 	Mode         authz.Mode
 	Terms        Terms
 	To           *auditlog.Recipients // nil if no recipients are named
-	author       *auditlog.Recipients // for incoming mail; nil: the sender
+	author       *auditlog.Recipients // for incoming mail; nil: the sender. Further ones are the Addressees.
 	Message      *SentMessage
 	archived     *blobs.Archived // for a message from an existing mailbox
 	sessionCheck operator.SessionCheck
@@ -377,7 +377,7 @@ func (s *Sharing) issueGrants(tx *replication.Tx, grants []authz.Grant, files []
 	sent := s.Sending
 	sent.To = s.To.IDs()
 	if authors := s.author.IDs(); len(authors) > 0 {
-		sent.By = authors[0]
+		sent.By, sent.Addressees = authors[0], authors[1:]
 	}
 	return authz.IssueGrants(tx, sent, grants...)
 }

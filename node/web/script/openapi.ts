@@ -333,6 +333,8 @@ export type DriveChange = {
   folder?: boolean
   /** never changes */
   id: string
+  /** only in content searches */
+  match?: SearchMatch
   /** in "Shared with me": the caller's right, read or write */
   may?: string
   /** according to the client's clock */
@@ -388,6 +390,8 @@ export type DriveEntry = {
   folder?: boolean
   /** never changes */
   id: string
+  /** only in content searches */
+  match?: SearchMatch
   /** in "Shared with me": the caller's right, read or write */
   may?: string
   /** according to the client's clock */
@@ -584,8 +588,19 @@ export type FolderMembers = {
 
 /** SearchResult lists the matching entries with their paths. */
 export type Found = {
+  /** only in content searches */
+  coverage?: SearchCoverage
   entries: DriveEntry[]
   more?: boolean
+}
+
+/** A FoundMessage is a message that carried a file. Correspondents have the form "Name <address>" or "address". */
+export type FoundMessage = {
+  date: string
+  /** of a received or slimmed message */
+  from?: string
+  subject?: string
+  to?: string[]
 }
 
 /** GroupNames are names of groups. */
@@ -913,6 +928,8 @@ export type MySharedFolder = {
   folder?: boolean
   /** never changes */
   id: string
+  /** only in content searches */
+  match?: SearchMatch
   /** read, write or manage */
   may: string
   /** according to the client's clock */
@@ -1107,6 +1124,34 @@ export type RunningUpload = {
   size: number
 }
 
+/** SearchCoverage says which of the caller's documents a content search could not look into. */
+export type SearchCoverage = {
+  /** false if the node has no index, or the token may not read files */
+  contents: boolean
+  /** not indexed yet */
+  pending: number
+  /** without text or a converter, encrypted, damaged or too large */
+  unreadable: number
+}
+
+/** A SearchMatch says why a content search found an entry. */
+export type SearchMatch = {
+  /** of the last modification, or of the message for a slimmed attachment */
+  date: string
+  /** the matches in Passage, in order */
+  marks?: TextRange[]
+  /** one of the caller's own */
+  message?: FoundMessage
+  /** plain text from the file */
+  passage?: string
+}
+
+/** Searchability says whether a search finds a file by its contents. */
+export type Searchability = {
+  /** searchable, partial, pending, no_text, encrypted, damaged, too_large, unsupported, no_converter or disabled */
+  state: string
+}
+
 /** A SenderAddress is an address that an account can send from. */
 export type SenderAddress = {
   address: string
@@ -1184,6 +1229,8 @@ export type ShareFolderResponse = {
   folder?: boolean
   /** never changes */
   id: string
+  /** only in content searches */
+  match?: SearchMatch
   /** in "Shared with me": the caller's right, read or write */
   may?: string
   /** according to the client's clock */
@@ -1278,6 +1325,12 @@ export type Terms = {
   to?: string[]
   /** total bytes that may be uploaded; 0: 10 GB */
   upload_limit?: number
+}
+
+/** A TextRange is a part of a text, counted in Unicode code points from 0. It excludes its end. */
+export type TextRange = {
+  end: number
+  start: number
 }
 
 /** TokenAccess holds the OAuth 2.0 settings for refreshing a mailbox's access token (RFC 6749, section 6). */

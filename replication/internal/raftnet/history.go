@@ -61,7 +61,8 @@ func (t *Transport) addFingerprint(request *raft.AppendEntriesRequest) {
 		return
 	}
 	fingerprint := t.Votes.Histories.Fingerprint(request.PrevLogEntry, request.PrevLogTerm)
-	request.Leader = binary.BigEndian.AppendUint32(nil, fingerprint) //nolint:staticcheck // see above
+	//lint:ignore SA1019 see above
+	request.Leader = binary.BigEndian.AppendUint32(nil, fingerprint)
 }
 
 // AppendEntries sends a request through the pipeline.
@@ -77,7 +78,8 @@ func (f *voteFilter) rejectDiverged(rpc raft.RPC) bool {
 		return false
 	}
 	var previous uint32
-	if field := request.Leader; len(field) == 4 { //nolint:staticcheck // older releases send a peer ID, which is longer
+	//lint:ignore SA1019 older releases send a peer ID, which is longer
+	if field := request.Leader; len(field) == 4 {
 		previous = binary.BigEndian.Uint32(field)
 	}
 	err := f.Histories.CheckEntries(request, previous)

@@ -173,7 +173,7 @@ func (l *Ledger) newFile(sender authz.AccountID, rootOf func(content []byte) (ci
 	f.grant.TokenHash = token.Hash()
 	// With the mode Following, the link serves the file's newest version.
 	f.grant.Files = []authz.GrantFile{
-		{File: f.id, Name: "report.pdf", Root: root.Bytes(), Mode: authz.Following, Size: 1 << 20},
+		{File: f.id, Name: "report.dwg", Root: root.Bytes(), Mode: authz.Following, Size: 1 << 20},
 	}
 	f.sending = authz.Sending{
 		ID:      authz.SendingID(authz.NewID()),
@@ -237,10 +237,10 @@ func (l *Ledger) AddFiles(ctx context.Context, n int) (err error) {
 
 func (l *Ledger) attach(tx *replication.Tx, f File) error {
 	if l.Store == nil {
-		_, err := drive.Attach(tx, f.id, f.sending, "report.pdf", f.content)
+		_, err := drive.Attach(tx, f.id, f.sending, "report.dwg", f.content)
 		return err
 	}
-	if _, err := drive.Attach(tx, f.id, f.sending, string(f.id)+".pdf", f.content); err != nil {
+	if _, err := drive.Attach(tx, f.id, f.sending, string(f.id)+".dwg", f.content); err != nil {
 		return err
 	}
 	return drive.EnsureTreeEntry(tx, f.id, Created)
@@ -259,7 +259,7 @@ func putReplicaRecord(tx *replication.Tx, root []byte) {
 // version.
 func (l *Ledger) Decide(b *testing.B, token Token, lookUpNewest bool) {
 	must.OK(b, l.DB.View(func(tx *replication.Tx) error {
-		decision, err := authz.Decide(tx, l.signingKeys, authz.Request{Token: token.text, Root: token.root, Name: "report.pdf"}, Created)
+		decision, err := authz.Decide(tx, l.signingKeys, authz.Request{Token: token.text, Root: token.root, Name: "report.dwg"}, Created)
 		if err != nil || !lookUpNewest {
 			return err
 		}

@@ -1,12 +1,18 @@
 package usercmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/format/units"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/searchtext"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -16,9 +22,16 @@ var searchCommand = command{
 Lists the files and folders whose names contain all of the words, in any order and
 ignoring case. Attachments from a slimmed mailbox also match by their message's
 sender and subject. The flags restrict the results further. You must give at least
-one word or flag.`,
+one word or flag.
+
+With --content, the words may also be in a document's text, or in the subject,
+sender or recipients of an email that it was attached to. Use quotation marks to
+search for a phrase.`,
 	Examples: `
 valise search budget 2026
+
+# A phrase in a document that you sent to or received from Dupont
+valise search --content dupont '"terms of payment"'
 
 # Images that changed in the last 30 days
 valise search --kind image --since 30d
@@ -27,6 +40,7 @@ valise search --kind image --since 30d
 valise search --with partner@example.net quote`,
 	Flags: func(c *call) {
 		c.JSONFlag()
+		c.Flags.BoolVar(&c.opt.search.Content, "content", false, "also search the text of documents, subjects and correspondents")
 		c.Flags.StringVar(&c.opt.search.Kind, "kind", "",
 			"only this `KIND`: image, video, audio, document, spreadsheet (or table), presentation, archive, "+
 				"mail or folder")
@@ -45,7 +59,7 @@ valise search --with partner@example.net quote`,
 			r.Kind = "table" // its name in the API
 		}
 		r.Words = strings.Join(c.Flags.Args(), " ")
-		if r == (api.SearchRequest{}) && c.opt.modifiedSince == "" && c.opt.until == "" {
+		if r == (api.SearchRequest{Content: r.Content}) && c.opt.modifiedSince == "" && c.opt.until == "" {
 			return c.UsageError("expected at least one word or flag")
 		}
 		r.Since, err = cli.ParseTime("--since", c.opt.modifiedSince, now)
@@ -68,13 +82,49 @@ valise search --with partner@example.net quote`,
 			return err
 		}
 
+		if r.Content && found.Coverage == nil {
+			return errors.New("the server runs an older release, which cannot search contents: omit --content")
+		}
 		if c.JSON {
 			return c.PrintJSON(found)
 		}
-		c.printEntries(found.Entries, func(e api.DriveEntry) string { return e.Path })
+		if r.Content {
+			c.printMatches(found)
+		} else {
+			c.printEntries(found.Entries, func(e api.DriveEntry) string { return e.Path })
+		}
 		if found.More {
 			fmt.Fprintln(c.Stderr, "There are more results. Add a word to narrow the search, or raise --limit.")
 		}
 		return nil
 	},
+}
+
+// printMatches prints the result of a content search.
+func (c *call) printMatches(found api.SearchResult) {
+	for _, e := range found.Entries {
+		match := cmp.Or(e.Match, &apitypes.SearchMatch{})
+		details := match.Date.Local().Format(time.DateOnly)
+		if e.Folder {
+			e.Path += "/"
+		} else {
+			details += ", " + units.FormatBinary(e.Size)
+		}
+		if mark := describeMark(e.Outsiders); mark != "" {
+			details += ", " + mark
+		}
+		fmt.Fprintf(c.Stdout, "%s  (%s)\n", e.Path, details)
+		if match.Passage != "" {
+			fmt.Fprintf(c.Stdout, "    %s\n", i18n.Printable(match.Passage))
+		}
+		if m := match.Message; m != nil {
+			fmt.Fprintf(c.Stdout, "    %s\n", searchtext.Message(i18n.English, m))
+		}
+	}
+	if len(found.Entries) == 0 {
+		fmt.Fprintln(c.Stderr, "No results found.")
+	}
+	if notice := searchtext.Coverage(i18n.English, found.Coverage); notice != "" {
+		fmt.Fprintln(c.Stderr, notice)
+	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -25,7 +25,7 @@ func (x *Index) Find(q apitypes.AccountQuery, among map[authz.AccountID]bool, de
 		rank  int // in byName
 	}
 	var matches []match
-	words := strings.Fields(filename.Fold(q.Find))
+	words := textmatch.Parse(q.Find)
 	column, descending := strings.CutPrefix(q.Sort, "-")
 	for rank, u := range x.byName {
 		if u.matches(words, q.Filter) && (among == nil || among[u.id]) {
@@ -44,11 +44,11 @@ func (x *Index) Find(q apitypes.AccountQuery, among map[authz.AccountID]bool, de
 	return ids, nil
 }
 
-func (u *user) matches(words []string, filter string) bool {
+func (u *user) matches(words textmatch.Query, filter string) bool {
 	if !u.exists || filter == "role" && u.roles == 0 || filter == "inactive" && u.active {
 		return false
 	}
-	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(u.text, word) })
+	return words.MatchesFolded(u.text)
 }
 
 // value returns the number by which a column is sorted. Users with equal numbers are sorted by name.
@@ -93,7 +93,7 @@ func (u *user) searchText() string {
 	for _, address := range append(addresses, u.former...) {
 		parts = append(parts, string(address))
 	}
-	return filename.Fold(strings.TrimSpace(strings.Join(parts, "\n")))
+	return strings.TrimSpace(textmatch.FoldAll(parts...))
 }
 
 // naturalKey puts its length before each number, so that "user9" sorts before "user10".

@@ -288,7 +288,7 @@ func (s *sharingModel) submit(u *worldUser, name, text string) {
 
 // receiveAttachment makes the calls of a filter for incoming mail. Often a customer returns an attachment unchanged.
 func (s *sharingModel) receiveAttachment() {
-	u, name, text := choose(s.model, s.activeUsers()), s.newName("invoice"), s.newName("content")
+	u, name, text := choose(s.model, s.activeUsers()), s.newName("invoice"), s.newName("content-")
 	if s.oneIn(2) {
 		f := s.pickLink(func(f *linkedEntry) bool { return isAttached(f) && f.link.sender.isActive() })
 		u, name, text = f.link.sender, f.name, f.sentText

@@ -15,6 +15,9 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
 )
 
 // This file compares what users and visitors really get over HTTP with the world of TestSharingModel.
@@ -58,6 +61,7 @@ type resumeURL struct {
 }
 
 func (s *sharingModel) checkRealAccess() {
+	s.probeSearch()
 	for _, e := range s.entries {
 		if !e.isFolder() {
 			s.probeAsUsers(e)
@@ -198,6 +202,30 @@ func (s *sharingModel) learnPassword(l *worldLink) {
 	response, _ := s.visit(visitor{}, s.post(l.files[0].path, formType, "do=unlock&password="+l.password))
 	for _, cookie := range response.Cookies() {
 		s.kept.unlocks[l.password] = cookie
+	}
+}
+
+// probeSearch compares the passages that each user finds with the newest versions that they can read.
+func (s *sharingModel) probeSearch() {
+	must.Value[bool](s.T)(s.Node.Folders.Searcher.Indexer.Scan(s.T.Context()))
+	isText := func(e *worldEntry) bool { // e.name is only a label, which renames do not change
+		find := func(tx *replication.Tx) (drivetree.Entry, error) { return drivetree.FindAny(tx, authz.FileID(e.id)) }
+		return strings.HasSuffix(nodetest.ReadLedger(s.T, s.Node, find).Name, ".txt")
+	}
+	for _, u := range s.people {
+		got, want := map[string]string{}, map[string]string{}
+		for _, e := range s.entries {
+			if !e.isFolder() && e.isLive() && s.right(u, e) >= mayRead && isText(e) {
+				want[e.id] = strings.TrimSpace(e.newest())
+			}
+		}
+		found, err := s.clients[u].Search(s.T.Context(), api.SearchRequest{Words: "content", Content: true, Limit: 1000})
+		for _, e := range found.Entries {
+			got[e.ID] = e.Match.Passage
+		}
+		if !maps.Equal(got, want) {
+			s.T.Errorf("%s finds %q, %v; want %q", u, got, err, want)
+		}
 	}
 }
 

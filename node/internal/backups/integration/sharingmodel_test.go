@@ -246,7 +246,7 @@ func (s *sharingModel) pickActor(needed permission, e *worldEntry) *worldUser {
 }
 
 func (s *sharingModel) newText() string {
-	text := s.newName("content")
+	text := s.newName("content-")
 	s.note(text)
 	return text
 }

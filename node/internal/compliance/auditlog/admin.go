@@ -18,7 +18,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -54,7 +54,7 @@ func (a Admin) nameMatcher(text string) func(file string) bool {
 		if err != nil {
 			return true
 		}
-		matches := strings.Contains(filename.Fold(name), filename.Fold(text))
+		matches := textmatch.Parse(text).Matches(name)
 		cache.Store(file, matches)
 		return matches
 	}

@@ -2,10 +2,9 @@ package folders
 
 import (
 	"context"
-	"strings"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -16,11 +15,11 @@ const maxColleagues = 20
 
 // Colleagues returns active users whose name or first address contains text, unless an administrator has turned that off.
 func (f *Folders) Colleagues(ctx context.Context, caller authtypes.Caller, text string) (result apitypes.Colleagues, err error) {
-	text = filename.Fold(strings.TrimSpace(text))
+	query := textmatch.Parse(text)
 	err = f.view(ctx, func(tx *replication.Tx) error {
 		policy, err := orgsettings.LoadPolicy(tx)
 		result = apitypes.Colleagues{Enabled: !policy.HideDirectory, Users: []apitypes.Colleague{}}
-		if err != nil || policy.HideDirectory || text == "" {
+		if err != nil || policy.HideDirectory || len(query) == 0 {
 			return err
 		}
 		for a, err := range authz.Accounts(tx) {
@@ -31,7 +30,7 @@ func (f *Folders) Colleagues(ctx context.Context, caller authtypes.Caller, text 
 				continue
 			}
 			for box, err := range authz.Mailboxes(tx, a.ID) {
-				if err == nil && strings.Contains(filename.Fold(a.Name+" "+string(box.Address)), text) {
+				if err == nil && query.Matches(a.Name, string(box.Address)) {
 					result.Users = append(result.Users, apitypes.Colleague{Name: a.Name, Address: string(box.Address)})
 				}
 				break

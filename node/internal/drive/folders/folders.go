@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/drive/search"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -36,6 +37,7 @@ type Folders struct {
 	Links     *links.Links
 	AuditLog  *auditlog.Log
 	Lifecycle *lifecycle.Group
+	Searcher  *search.Service
 
 	// App returns the URL of the app server. The function or its result is nil if the URL is unknown.
 	App func() *url.URL

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -17,11 +17,11 @@ import (
 
 // FindGroups returns a page of the groups whose name contains a text.
 func (a Admin) FindGroups(_ context.Context, q apitypes.GroupQuery) (page apitypes.GroupPage, err error) {
-	text := filename.Fold(q.Find)
+	query := textmatch.Parse(q.Find)
 	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		groups, groupsErr := drivetree.AllGroups(tx)
 		uses, usesErr := loadGroupUses(tx)
-		groups = slices.DeleteFunc(groups, func(g drivetree.Group) bool { return !strings.Contains(filename.Fold(g.Name), text) })
+		groups = slices.DeleteFunc(groups, func(g drivetree.Group) bool { return !query.Matches(g.Name) })
 		page.Total = len(groups)
 		for _, g := range apitypes.Page(groups, q.Offset, q.Limit) {
 			page.Groups = append(page.Groups, uses.summarise(g, apitypes.MaxCountedMembers))

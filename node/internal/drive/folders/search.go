@@ -63,11 +63,14 @@ func parseQuery(r apitypes.SearchRequest) (q drivetree.Query, err error) {
 
 // Search returns the entries that match a request, from all drives that the caller r.By can see. r.Shared limits it to
 // entries that are shared with anyone, and r.With to those that are shared with an address or group.
-func (f *Folders) Search(_ context.Context, r apitypes.SearchRequest) (result apitypes.SearchResult, err error) {
+func (f *Folders) Search(ctx context.Context, r apitypes.SearchRequest) (result apitypes.SearchResult, err error) {
 	limit := cmp.Or(r.Limit, defaultSearchLimit)
 	q, err := parseQuery(r)
 	if err != nil {
 		return result, err
+	}
+	if r.Content {
+		return f.searchContent(ctx, r, q)
 	}
 
 	now := f.Cluster.Now()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/drive/webdav"
@@ -254,7 +255,7 @@ func (s *Server) sharees(c call) (any, error) {
 		users = append(users, sharee(userShare, user.Address, user.Name))
 	}
 	for _, name := range groupNames.Groups {
-		if strings.Contains(filename.Fold(name), filename.Fold(text)) {
+		if textmatch.Parse(text).Matches(name) {
 			groups = append(groups, sharee(groupShare, name, ""))
 		}
 	}

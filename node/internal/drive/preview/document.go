@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 )
 
 const (
@@ -21,32 +20,12 @@ const (
 	pagePixels     = 1800 // of a page's longer side
 )
 
-// sandbox holds bubblewrap's arguments: read-only system programs and fonts, a tmpfs, no network, and none of the
-// node's files.
-var sandbox = strings.Fields(`
-	--unshare-all --unshare-user --uid 65534 --gid 65534 --cap-drop ALL --die-with-parent
-	--ro-bind /usr /usr --tmpfs /usr/local --remount-ro /usr/local
-	--ro-bind-try /bin /bin --ro-bind-try /lib /lib --ro-bind-try /lib64 /lib64
-	--ro-bind-try /etc/fonts /etc/fonts --ro-bind-try /var/cache/fontconfig /var/cache/fontconfig
-	--ro-bind-try /etc/libreoffice /etc/libreoffice
-	--ro-bind-try /etc/alternatives /etc/alternatives --ro-bind-try /etc/ld.so.cache /etc/ld.so.cache
-	--proc /proc --dev /dev --remount-ro /dev --size 402653184 --tmpfs /tmp --remount-ro / --chdir /tmp`)
-
-// convert runs a fixed shell script in the sandbox and returns its output. The sandbox is needed because the converters
-// are large C++ programs that parse untrusted input.
+// convert runs a fixed shell script in the sandbox and returns its output.
 func convert(ctx context.Context, in io.Reader, script string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, convertTimeout)
 	defer cancel()
-	// Allow no core dumps and 1 GiB of memory, and make the OOM killer pick the converter before the node.
-	const limits = "ulimit -c 0; ulimit -d 1048576; echo 1000 >/proc/self/oom_score_adj; "
-	cmd := exec.CommandContext(ctx, "bwrap",
-		slices.Concat(sandbox, []string{"/bin/sh", "-c", limits + script, "sh"}, args)...)
 	var out boundedBuffer
-	cmd.WaitDelay = time.Second // a leftover process must not block all further previews by holding the pipes
-	cmd.Stdin = in
-	cmd.Stdout = &out
-	cmd.Env = []string{"PATH=/usr/bin:/bin", "HOME=/tmp", "LANG=C.UTF-8"}
-	if err := runWithoutCapabilities(cmd); err != nil {
+	if err := sandbox.Run(ctx, &out, in, script, args...); err != nil {
 		return nil, fmt.Errorf("%w: %w", errNoPreview, err)
 	}
 	return out.data, nil
@@ -54,13 +33,12 @@ func convert(ctx context.Context, in io.Reader, script string, args ...string) (
 
 // findConverters returns the converter programs that are installed and visible in the sandbox.
 func findConverters(log *slog.Logger) []string {
-	found, err := convert(context.Background(), nil,
-		`for p in pdftoppm soffice tiff2pdf heif-thumbnailer ffmpeg; do ! command -v $p >/dev/null || echo $p; done`)
+	found, err := sandbox.Find("pdftoppm", "soffice", "tiff2pdf", "heif-thumbnailer", "ffmpeg")
 	if len(found) == 0 {
 		log.Info("document previews are disabled on this node", "err", err,
 			"hint", "they require bubblewrap with user namespaces and poppler-utils, and LibreOffice for office documents")
 	}
-	return strings.Fields(string(found))
+	return found
 }
 
 // renderDocument renders a PDF, TIFF or office document. form is "pages" for the page count, a page number for an image of

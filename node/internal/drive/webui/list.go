@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/searchtext"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -25,6 +26,7 @@ type listView struct {
 	Folder         apitypes.DriveEntry
 	Entries        []apitypes.DriveEntry
 	Next           string // address of the next page
+	Coverage       string // what a search has omitted
 	AcceptsUploads bool
 	Script, Nonce  string
 	InitialState   initialState
@@ -139,6 +141,7 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 		search.Since = p.config.Now().AddDate(0, 0, -30)
 	case "search":
 		v.Title = v.T("drive.place.search")
+		search.Content = true
 		if search.Words == "" {
 			return nil
 		}
@@ -148,6 +151,9 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 
 	result, err := p.config.Drive.Search(r.Context(), search)
 	v.Entries = result.Entries
+	if result.Coverage != nil {
+		v.Coverage = searchtext.Coverage(v.Lang, result.Coverage)
+	}
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/searchtext"
 )
 
 // A translator gives views and their templates the messages of one language.
@@ -21,6 +22,11 @@ func (t translator) NameOf(e apitypes.DriveEntry) string {
 		return t.T("drive.place.trash")
 	}
 	return i18n.Printable(e.Name)
+}
+
+// MessageText describes the message of a search result.
+func (t translator) MessageText(m *apitypes.FoundMessage) string {
+	return searchtext.Message(t.Lang, m)
 }
 
 // explain returns the HTTP status and the translated message for an error.

@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"net"
 	"net/mail"
+	"slices"
 	"strings"
 	"time"
 
@@ -138,6 +139,8 @@ func (c *Composer) sendLinks(
 	maybeSent := true
 	if len(r.Files) > 0 {
 		sentRecord.Subject = c.Links.SealSubject(sentRecord.ID, msg.subject)
+		named, _ := mail.ParseAddressList(strings.Join(slices.Concat(msg.to, msg.cc), ",")) // only searches use them
+		sentRecord.Names = c.Links.SealNames(sentRecord.ID, named)
 		// Terms are the conditions of the links. Their recipients are always those of the message.
 		r.Terms.To = addressStrings(s.to)
 		linkSets, msg.files, err = c.Links.ForMessage(ctx, sentRecord, r.Files, r.Terms, caller.Check)

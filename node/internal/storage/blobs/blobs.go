@@ -49,6 +49,8 @@ type Service struct {
 
 	// RecordEvent adds an event to the audit log. It blocks until the log has been opened.
 	RecordEvent func(audit.Event)
+	// PruneDerived erases what this node has derived from content that no longer exists.
+	PruneDerived func(context.Context) error
 	// FinishAccounts resumes interrupted account deletions.
 	FinishAccounts func(context.Context) error
 }

@@ -214,7 +214,8 @@ func (c *Collector) collect(ctx context.Context, isScheduled bool) error {
 	isUrgent := len(deleted) > 0 || c.hasDeferred || !svc.Unrecorded.isEmpty()
 	signs := c.signsOf(svc.Cluster.Identity.ID, DiskHealth(svc.Store.Health()), isUrgent)
 	var result store.Collected
-	if c.plan.isDue(epoch, signs) || !isScheduled {
+	isSwept := c.plan.isDue(epoch, signs) || !isScheduled
+	if isSwept {
 		result, err = c.sweep(ctx, epoch, len(deleted) > 0)
 	}
 	// A bucket can delay an erasure for weeks, which must not hold up the rest. "valise check" reports the reason.
@@ -232,6 +233,11 @@ func (c *Collector) collect(ctx context.Context, isScheduled bool) error {
 
 	if err := svc.ReadCache.prune(); err != nil {
 		return err
+	}
+	if isSwept || len(deleted) > 0 {
+		if err := svc.PruneDerived(ctx); err != nil {
+			return err
+		}
 	}
 	// The store caches the uploads that passed through this node. They get the space that downloads leave.
 	cacheLimit := max(0, svc.Config.CacheSize-svc.ReadCache.Files.Size())

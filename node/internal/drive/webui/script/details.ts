@@ -5,6 +5,7 @@ import { dialog } from './dialogs'
 import { byId, element, icon, setChildren, type Child } from './dom'
 import { iconOf, thumbnail } from './files'
 import { membersLinksSection } from './members'
+import { searchabilityNote } from './search'
 import { isLive, on, selection, state } from './state'
 import { coalesce } from './timing'
 import type { Entry } from './types'
@@ -21,6 +22,7 @@ function sections(entry: Entry, signal: AbortSignal): Child[] {
     entry.owner && mutedText(t('drive.list.access.owner', { name: withAddress(entry.owner, entry.owner_address) })),
     !entry.folder && versionsSection(entry),
     access && access.node,
+    !entry.folder && searchabilityNote(entry),
   ]
 }
 

@@ -2,6 +2,7 @@
 // and the browser lays out only the groups near the viewport.
 import { button, byId, changeDetector, element, icon, setChildren, smallScreen } from './dom'
 import { Row, showsLocation } from './row'
+import { coverageText } from './search'
 import { emit, on, select, selection, sortBy, state, writableFolder, type Column } from './state'
 import { t } from './format'
 
@@ -171,6 +172,7 @@ function renderEntries() {
   renderedOrder = order
   fillGroups(nodes)
   table.classList.toggle('tiles', state.gridView)
+  table.classList.toggle('matches', !state.gridView && state.shown.some(e => e.match?.passage || e.match?.message))
   table.hidden = !nodes.length
   if (hadFocus && document.activeElement === document.body) {
     const target = current?.link ?? byId('main')
@@ -265,12 +267,17 @@ function renderEmpty() {
 }
 
 export function mountList() {
+  const coverage = element('p', { id: 'coverage', class: 'soft' })
+  on(['entries'], () => {
+    coverage.hidden = !state.coverage
+    coverage.textContent = state.coverage ? coverageText(state.coverage) : ''
+  })
   selectAll.onchange = () => select(selectAll.checked ? state.shown : [])
   table.addEventListener('focusin', event => setCurrent(rowAt(event.target) ?? current))
   on(['place'], () => {
     scrollPositions.set(renderedView, scroller.scrollTop)
     pendingScrollTop = scrollPositions.get(viewKey()) ?? 0
-    if (!table.isConnected) scroller.replaceChildren(table, empty)
+    if (!table.isConnected) scroller.replaceChildren(coverage, table, empty)
     rows.clear()
     currentIndex = 0
     scroller.scrollTop = 0

@@ -38,10 +38,10 @@ export async function showCurrentUrl() {
 
 /** Resets the state for a new view. It runs only once the first page has arrived, so the list is never blank. */
 function enterView(mode: Mode) {
-  const sortsByTime = (m: Mode) => m === 'recent' || m === 'trash'
-  if (sortsByTime(mode) !== sortsByTime(state.mode)) {
-    state.sort = sortsByTime(mode) ? 'changed' : 'name'
-    state.descending = sortsByTime(mode)
+  const orders: Partial<Record<Mode, typeof state.sort>> = { recent: 'changed', trash: 'changed', search: 'rank' }
+  if (orders[mode] !== orders[state.mode]) {
+    state.sort = orders[mode] ?? 'name'
+    state.descending = state.sort === 'changed'
   }
   state.mode = mode
   state.at = mode === 'past' ? urlParam('at') : ''
@@ -64,12 +64,12 @@ async function search(): Promise<SearchResult> {
   const days = Number(urlParam('days'))
   const filters = { kind: urlParam('kind'), since: days && new Date(now() - days * dayMs).toISOString() }
   if (!terms && !filters.kind && !days) return { entries: [] }
-  // An email address is searched for both as a file name and as a person.
-  const fields = /^\S+@\S+\.\S+$/.test(terms) ? ['q', 'with'] : ['q']
+  // An email address is searched for both as text and as a person.
+  const fields = /^\S+@\S+\.\S+$/.test(terms) ? ['with', 'q'] : ['q']
   const found = await Promise.all(
-    fields.map(field => get<SearchResult>('search', { ...filters, [field]: terms, limit: 300 })),
+    fields.map(field => get<SearchResult>('search', { ...filters, [field]: terms, content: 1, limit: 300 })),
   )
-  return { entries: found.flatMap(f => f.entries), more: found.some(f => f.more) }
+  return { entries: found.flatMap(f => f.entries), more: found.some(f => f.more), coverage: found.at(-1)?.coverage }
 }
 
 /**
@@ -119,6 +119,9 @@ const startLoad = requestSequence()
 /** Changes that arrived while the list was loading and may be missing from it. */
 let pendingChanges: Change[] = []
 
+/** Milliseconds until a search is repeated because some files are not indexed yet. */
+let indexDelay = 2000
+
 /** Loads the current view. After a temporary error it retries, and keeps showing the view's old entries if any. */
 export async function load() {
   const isLatest = startLoad()
@@ -139,6 +142,9 @@ export async function load() {
       for (const entry of page.entries) {
         entries.set(entry.id, entry)
       }
+      state.coverage = page.coverage
+      indexDelay = isNewView || !page.coverage?.pending ? 2000 : indexDelay * 1.5
+      if (page.coverage?.pending) setTimeout(() => isLatest() && load(), indexDelay)
       if (isNewView || !page.next) {
         show({ entries, folder: page.entry, truncated: !!page.more, loading: !!page.next, error: '' })
       }
@@ -147,7 +153,7 @@ export async function load() {
     const retryable = error instanceof ApiError && error.retryable
     if (retryable) setTimeout(() => isLatest() && load(), 3000)
     if (isLatest() && (isNewView || !retryable)) {
-      show({ entries: new Map(), folder: undefined, loading: false, error: (error as Error).message })
+      show({ entries: new Map(), folder: undefined, coverage: undefined, loading: false, error: (error as Error).message })
     }
   }
 }

@@ -61,7 +61,7 @@ export async function pick(kind: 'folder' | 'files', title: string, submitLabel:
   }
   const fetchEntries = async (query: string) => {
     if (!query) return listFolder(folder.id)
-    const params = { q: query, kind: kind === 'folder' ? kind : '', limit: maxShown + 1 }
+    const params = { q: query, content: 1, kind: kind === 'folder' ? kind : '', limit: maxShown + 1 }
     return (await get<SearchResult>('search', params)).entries
   }
   const show = async () => {

@@ -3,6 +3,7 @@
 import { element, icon, setChildren, smallScreen } from './dom'
 import { fileUrl, iconOf, thumbnail } from './files'
 import { folderUrl } from './navigation'
+import { matchLines } from './search'
 import { accessTo, sharedFolder, state, timeOf } from './state'
 import type { Entry, Outsiders } from './types'
 import { displayName, formatList, formatRelativeDate, formatSize, t } from './format'
@@ -66,6 +67,7 @@ export class Row {
   private parts?: ReturnType<Row['createCells']>
   private pictureKey = ''
   private marksKey?: string
+  private shownMatch?: Entry['match']
 
   constructor(public entry: Entry) {
     this.node.id = entry.id
@@ -138,6 +140,12 @@ export class Row {
       link.after(...outsiderMarks(activity?.outsiders))
     }
     this.marksKey = marksKey
+    if (entry.match !== this.shownMatch) {
+      this.node.querySelector('.match')?.remove()
+      const lines = matchLines(entry.match)
+      if (lines.some(Boolean)) this.node.append(element('td', { class: 'match', role: 'gridcell', tabindex: -1 }, ...lines))
+    }
+    this.shownMatch = entry.match
     const pictureKey = `${state.gridView} ${entry.version} ${entry.shared} ${entry.name}`
     if (pictureKey !== this.pictureKey) {
       const showThumbnail = state.gridView || (smallScreen.matches && iconOf(entry) === 'image')

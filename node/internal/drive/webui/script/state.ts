@@ -1,7 +1,8 @@
 // The app's state. Code that modifies it calls emit, and components subscribe with on.
 import { get, sharedFolderIdOf } from './api'
 import { initialState } from './initialstate'
-import type { Access, Activity, Entry, SharedOverview } from './types'
+import { matcher } from './textmatch'
+import type { Access, Activity, Entry, SearchCoverage, SharedOverview } from './types'
 import { compareNames, displayName } from './format'
 
 export type Mode = 'folder' | 'past' | 'trash' | 'search' | 'recent' | 'shared' | 'favourites'
@@ -15,6 +16,7 @@ export const state = {
   loading: true,
   /** Whether the search has more results than were loaded. */
   truncated: false,
+  coverage: undefined as SearchCoverage | undefined,
   error: '',
   entries: new Map<string, Entry>(),
   /** The entries that match the filter, in display order. */
@@ -27,7 +29,8 @@ export const state = {
   changedByOthers: new Set<string>(),
   activity: new Map<string, Activity>(),
   shared: initialState.shared,
-  sort: 'name' as Column,
+  /** "rank" keeps the order of a search's results. */
+  sort: 'name' as Column | 'rank',
   descending: false,
   filter: '',
   gridView: localStorage.getItem('tiles') === 'true',
@@ -60,23 +63,18 @@ export function entriesChanged() {
 }
 
 export const timeOf = (entry: Entry) =>
-  entry.deleted ?? (state.mode === 'recent' ? entry.changed : (entry.modified ?? entry.changed)) ?? ''
+  entry.deleted ?? (state.mode === 'recent' ? entry.changed : (entry.match?.date ?? entry.modified ?? entry.changed)) ?? ''
 
 function compareTimes(a: Entry, b: Entry) {
   if (timeOf(a) === timeOf(b)) return 0
   return timeOf(a) < timeOf(b) ? -1 : 1
 }
 
-const unaccented = (text: string) =>
-  text
-    .toLowerCase()
-    .normalize('NFD')
-    .replace(/[\u0300-\u036f]/g, '')
-
 /** Rebuilds state.shown from the filter and sort order. Folders come first, except in the trash. */
 export function orderChanged() {
-  const words = unaccented(state.filter).split(/\s+/).filter(Boolean)
-  const shown = alphabetical.filter(e => words.every(word => unaccented(displayName(e)).includes(word)))
+  const matches = matcher(state.filter)
+  const isRanked = state.sort === 'rank'
+  const shown = (isRanked ? [...state.entries.values()] : alphabetical).filter(e => matches(displayName(e)))
   if (state.sort === 'size') shown.sort((a, b) => a.size - b.size)
   if (state.sort === 'changed') shown.sort(compareTimes)
   if (state.descending) shown.reverse()

@@ -173,6 +173,7 @@ func (it *item) describe() links.ArchivedMessage {
 		Subject:   it.parsed.Subject(),
 	}
 	m.From, m.FromName = authorOf(header)
+	m.To = header.Addresses("To", "Cc")
 	for _, p := range it.parsed.Taken() {
 		file, isReused := it.upload.reused[p.Index]
 		if !isReused {

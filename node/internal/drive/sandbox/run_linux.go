@@ -1,4 +1,4 @@
-package preview
+package sandbox
 
 import (
 	"os/exec"

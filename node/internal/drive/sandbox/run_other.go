@@ -1,6 +1,6 @@
 //go:build !linux
 
-package preview
+package sandbox
 
 import "os/exec"
 

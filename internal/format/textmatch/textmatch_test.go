@@ -1,0 +1,38 @@
+package textmatch
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestMatches(t *testing.T) {
+	fields := []string{"Devis  e\u0301té ＲＥ-2026-0815.pdf", "Müller, Straße, Łódź, oﬃce, Œuvre, ｶﾞｽ合同"}
+	for query, want := range map[string]bool{
+		"": true, "ETE devis": true, "0815 muller": true, "re-2026": true, "strasse lodz office oeuvre": true, "ガス\u3000合同": true,
+		`"devis été"`: true, "„devis ete": true, `"été devis"`: false, "“pdf müller”": false, "devis hiver": false, "カス": false,
+	} {
+		if got := Parse(query).Matches(fields...); got != want {
+			t.Errorf("%q: got %v", query, got)
+		}
+	}
+}
+
+func TestWords(t *testing.T) {
+	got := Parse("\"RE-２０２６/0815: l’E\u0301té Miet\u00advertrag PDF⽂件，ｶﾞｽ Valise™\"")[0].Words
+	if want := strings.Fields("re 2026 0815 l ete mietvertrag pdf 文 件 ガ ス valise"); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The index relies on this to start reading in the middle of a text.
+func FuzzWordsDoNotDependOnEarlierText(f *testing.F) {
+	f.Add("a\u0301b 合\xff同x")
+	f.Fuzz(func(t *testing.T, text string) {
+		for word := range Words(text) {
+			if start, end := nextWord(text[word.Start:], 0); start != 0 || end != word.End-word.Start {
+				t.Fatalf("%q: word at %d-%d became %d-%d", text, word.Start, word.End, start, end)
+			}
+		}
+	})
+}

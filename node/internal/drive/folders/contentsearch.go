@@ -1,0 +1,80 @@
+package folders
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/search"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+// searchContent is Search for a request with Content.
+func (f *Folders) searchContent(ctx context.Context, r apitypes.SearchRequest, q drivetree.Query) (apitypes.SearchResult, error) {
+	result, err := f.Searcher.Search(ctx, search.Request{
+		Words: r.Words, Filter: q, Limit: cmp.Or(r.Limit, defaultSearchLimit),
+		Contents: r.By.May(authz.Get, authz.Drive), Mail: mailReader(r.By),
+		Space: func(tx *replication.Tx) (search.Space, error) {
+			v := viewOf(tx, r.By)
+			drives, singles, err := v.searchSpace(r, f.Cluster.Now())
+			return v.spaceOf(drives, singles), err
+		},
+	})
+	if err == nil && r.Outsiders {
+		err = f.markEntries(r.By, nil, result.Entries)
+	}
+	return result, err
+}
+
+func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) search.Space {
+	space := search.Space{Drives: drives, Open: v.openFound}
+	seen := map[authz.FileID]bool{}
+	for _, e := range singles {
+		if inside, err := v.inScope(e); err == nil && inside && !seen[e.ID] && !slices.Contains(drives, e.Drive) {
+			seen[e.ID] = true
+			space.Singles = append(space.Singles, e)
+		}
+	}
+	if v.scope == "" {
+		return space
+	}
+
+	included := map[authz.FileID]bool{}
+	space.Includes = func(drive authz.AccountID, folder authz.FileID) bool {
+		if _, isKnown := included[folder]; !isKnown {
+			inside, err := v.inScope(drivetree.Entry{Drive: drive, Parent: folder})
+			included[folder] = err == nil && inside
+		}
+		return included[folder]
+	}
+	return space
+}
+
+func (v view) openFound(id authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error) {
+	e, err := v.findLive(id)
+	if errors.Is(err, drivetree.ErrHandover) {
+		err = drivetree.ErrNotFound
+	}
+	if err != nil {
+		return e.Entry, apitypes.DriveEntry{}, err
+	}
+	found, err := v.entryWithPath(e.Entry)
+	return e.Entry, found, err
+}
+
+// Searchability implements apitypes.ContentSearcher.
+func (f *Folders) Searchability(ctx context.Context, caller authtypes.Caller, file string) (result apitypes.Searchability, err error) {
+	err = f.view(ctx, func(tx *replication.Tx) error {
+		e, err := viewOf(tx, caller).find(authz.FileID(file))
+		if err == nil {
+			result.State = f.Searcher.StateOf(e.Entry)
+		}
+		return err
+	})
+	return result, err
+}

@@ -1,0 +1,201 @@
+package integration
+
+import (
+	"fmt"
+	"net/http"
+	"net/mail"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
+	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+)
+
+const searchIndexDir = "/node/store/search-index"
+
+// wantFound waits for the index, and compares the names in a content search, in alphabetical order.
+func wantFound(t *testing.T, c *driveapi.Client, words string, want ...string) (found api.SearchResult) {
+	t.Helper()
+	nodetest.Eventually(t, "the index", func() bool {
+		found = must.Value[api.SearchResult](t)(c.Search(t.Context(), api.SearchRequest{Words: words, Content: true}))
+		return found.Coverage.Pending == 0 && len(found.Entries) >= len(want)
+	})
+	var names []string
+	for _, e := range found.Entries {
+		names = append(names, e.Name)
+	}
+	if slices.Sort(names); !slices.Equal(names, want) {
+		t.Fatalf("%q finds %q, want %q", words, names, want)
+	}
+	return found
+}
+
+func searchability(e nodetest.Employee, file string) (string, error) {
+	var result apitypes.Searchability
+	err := e.Call(e.T.Context(), driveapi.Request{Method: http.MethodGet, Path: "files/" + file + "/searchability"}, nil, &result)
+	return result.State, err
+}
+
+func TestContentSearchFollowsTheDrive(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	for i := range 40 { // so that the catalog is updated rather than read again
+		ann.Save("", fmt.Sprint(i), "other")
+	}
+	folder := ann.Apply(api.DriveStep{Make: "Folder"})
+	lease := ann.Save(folder.ID, "Lease.txt", "Invoice RE-2026-0815 for Müller: 本合同生效")
+	ann.Save("", "Müller.bin", "invoice")
+	for _, words := range []string{"0815", "leas MULLER", `"for muller"`, "合同", "效", "ＲＥ-2026"} {
+		wantFound(t, ann.Client, words, "Lease.txt")
+	}
+	for _, words := range []string{"0815 absent", `"muller for"`, "同合"} {
+		wantFound(t, ann.Client, words)
+	}
+	best := must.Value[api.SearchResult](t)(ann.Search(t.Context(), api.SearchRequest{Words: "muller", Content: true, Limit: 1}))
+	if !best.More || best.Entries[0].Name != "Müller.bin" {
+		t.Errorf("a name does not come first: %+v", best)
+	}
+	if old := must.Value[api.SearchResult](t)(ann.Search(t.Context(), api.SearchRequest{Words: "0815"})); len(old.Entries) > 0 || old.Coverage != nil {
+		t.Errorf("a search by name returned %+v", old)
+	}
+
+	nodetest.StoreText(t, ann.Client, folder.ID, lease.Name, lease.CID, "cancelled")
+	wantFound(t, ann.Client, "0815")
+	for _, id := range []string{lease.ID, folder.ID} {
+		ann.Apply(api.DriveStep{Delete: id})
+		wantFound(t, ann.Client, "cancelled")
+		ann.Apply(api.DriveStep{Undelete: id})
+		wantFound(t, ann.Client, "cancelled", "Lease.txt")
+	}
+	_, err := ann.Search(t.Context(), api.SearchRequest{Words: strings.Repeat("a ", 33), Content: true})
+	nodetest.WantEqual(t, "status of a long query", driveapi.Status(err), http.StatusUnprocessableEntity)
+}
+
+func TestContentSearchRevealsOnlyWhatTheCallerCanRead(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	team := ann.NewSharedFolder("Team", bob.Address, "read")
+	ann.Save(team.ID, "team.txt", "budget")
+	damaged := ann.Save("", "damaged.docx", "budget")
+	sent := ann.PrepareMail("Devis été.txt", "budget")
+	sent.To = must.Value[*auditlog.Recipients](t)(n.AuditLog.Recipients([]string{"jd@client.example"}))
+	sent.Sending.Subject = n.Links.SealSubject(sent.Sending.ID, "Merger")
+	sent.Sending.Names = n.Links.SealNames(sent.Sending.ID, []*mail.Address{{Name: "Jean Dupont", Address: "JD@client.example"}})
+	ann.Send(sent)
+
+	found := wantFound(t, ann.Client, "dupont merger @client ete budget", "Devis été.txt")
+	nodetest.WantEqual(t, "recipient", found.Entries[0].Match.Message.To[0], "Jean Dupont <jd@client.example>")
+	nodetest.WantEqual(t, "unreadable files", found.Coverage.Unreadable, 1)
+	nodetest.WantEqual(t, "state", must.Value[string](t)(searchability(ann, damaged.ID)), "damaged")
+	_, err := searchability(bob, damaged.ID)
+	nodetest.WantEqual(t, "status for a colleague", driveapi.Status(err), http.StatusNotFound)
+	for _, c := range []*driveapi.Client{bob.Client, nodetest.ScopedClient(t, n, ann.ID, authz.Reading, team.ID)} {
+		nodetest.WantEqual(t, "unreadable files", wantFound(t, c, "budget", "team.txt").Coverage.Unreadable, 0)
+	}
+
+	ann.ShareFile(found.Entries[0].ID, bob, "read")
+	for _, c := range []*driveapi.Client{bob.Client, nodetest.ScopedClient(t, n, ann.ID, authz.Reading, "")} {
+		wantFound(t, c, "merger")
+		nodetest.WantEqual(t, "message", wantFound(t, c, "devis budget", "Devis été.txt").Entries[0].Match.Message, nil)
+	}
+}
+
+func TestContentSearchCoversSlimmedMail(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, date := nodetest.NewEmployee(t, n, "ann"), time.Date(2019, 5, 1, 0, 0, 0, 0, time.UTC)
+	files := slices.Concat(ann.PrepareMail("a.txt", "one").Files, ann.PrepareMail("b.txt", "two").Files)
+	must.OK(t, must.Value[[]error](t)(n.Links.Archive(t.Context(), ann.ID, authz.Address(ann.Address), []links.ArchivedMessage{{
+		Archived: blobs.Archived{Date: date, Parts: []int{1, 2}}, ID: blobs.ArchivedIDStart + "1", Files: files,
+		Subject: "Merger", From: "s@example.com", FromName: "Sales", To: []*mail.Address{{Name: "Purchasing", Address: "p@example.net"}},
+	}}))[0])
+	found := wantFound(t, ann.Client, "merger sales purchasing two", "b.txt")
+	for since, want := range map[time.Time]int{date: 2, date.Add(time.Hour): 0} {
+		dated := must.Value[api.SearchResult](t)(ann.Search(t.Context(), api.SearchRequest{Since: since, Content: true}))
+		nodetest.WantEqual(t, "files since "+since.String(), len(dated.Entries), want)
+	}
+	ann.DeleteAndPurge(found.Entries[0].ID) // erases the subject
+	wantFound(t, ann.Client, "merger")
+}
+
+func TestDeletionReceiptCoversTheSearchIndex(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	deleted, kept := ann.Save("", "deleted.txt", "budget one"), ann.Save("", "kept.txt", "budget two")
+	wantFound(t, ann.Client, "budget", "deleted.txt", "kept.txt")
+	ann.DeleteAndPurge(deleted.ID)
+	nodetest.Eventually(t, "the erasure", func() bool {
+		must.OK(t, n.Blobs.Collector.Collect(t.Context()))
+		receipt, _, err := n.Folders.Receipt(authz.FileID(deleted.ID))
+		return err == nil && receipt.Nodes[0].Dropped != nil
+	})
+	must.OK(t, n.Close())
+
+	onDisk := textindex.Index{FS: n.Cluster.FS, Dir: searchIndexDir, Secret: n.Cluster.Identity.Key.Seed(), OnLoss: func(err error) { t.Error(err) }}
+	must.OK(t, onDisk.Load())
+	for root, want := range map[string]string{deleted.CID: "", kept.CID: "budget two"} {
+		nodetest.WantEqual(t, "text", onDisk.Get(textindex.Key{Root: cid.MustParse(root).Bytes(), Format: extract.Text}).Text, want)
+	}
+}
+
+func TestSearchIndexIsRebuiltAndCanBeDisabled(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Config(t)
+	c.Search.DisableIndex = true
+	ann := nodetest.NewEmployee(t, nodetest.InitAndStart(t, c), "ann")
+	ann.Save("", "a.txt", "budget")
+	restart := func(disable bool) {
+		must.OK(t, ann.Node.Close())
+		c.Search.DisableIndex = disable
+		ann = ann.On(nodetest.Start(t, c))
+	}
+	segments := func() []string { return must.Value[[]string](t)(c.Seams.FS.List(searchIndexDir)) }
+	restart(false)
+	for range 2 {
+		wantFound(t, ann.Client, "budget", "a.txt")
+		for _, name := range segments() {
+			must.OK(t, atomicfile.Write(c.Seams.FS, "/damage", []byte("damage")))
+			must.OK(t, c.Seams.FS.Rename("/damage", searchIndexDir+"/"+name))
+		}
+	}
+	restart(false)
+	wantFound(t, ann.Client, "budget", "a.txt")
+
+	restart(true)
+	nodetest.WantEqual(t, "contents searched", wantFound(t, ann.Client, "budget").Coverage.Contents, false)
+	nodetest.Eventually(t, "the index to be deleted", func() bool { return len(segments()) == 0 })
+}
+
+func TestOnlyTextReachesANodeWithoutAReplica(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Config(t)
+	c.Copies.Wanted, c.Copies.Ack = 1, 1
+	berlin := nodetest.InitAndStart(t, c)
+	paris := nodetest.JoinNode(t, berlin, func(*node.Config) {})
+	ann := nodetest.NewEmployee(t, berlin, "ann")
+	var file api.DriveEntry
+	nodetest.Eventually(t, "a file that only berlin holds", func() bool {
+		file = ann.Save("", authz.NewID()+".txt", "budget "+authz.NewID())
+		_, isHolder := nodetest.HeldBy(t, berlin, cid.MustParse(file.CID))
+		return isHolder
+	})
+	wantFound(t, ann.On(paris).Client, "budget "+file.Name, file.Name)
+	nodetest.WantEqual(t, "bytes in the read cache", paris.Blobs.ReadCache.Files.Size(), 0)
+}

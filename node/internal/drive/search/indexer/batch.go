@@ -1,0 +1,205 @@
+package indexer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
+	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/node/store"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A task is a document that the index lacks.
+type task struct {
+	change
+	document textindex.Key
+	version  drive.Version
+	isHeld   bool      // this node has a replica
+	readers  []peer.ID // the nodes that extract its text; the others ask them for it
+}
+
+// appendTask adds the task for an entry's record, if it needs one.
+func (x *Indexer) appendTask(tasks []task, tx *replication.Tx, c change, record []byte) []task {
+	e, _, err := drivetree.DecodeEntry(c.key, record)
+	t := task{change: c, document: KeyOf(e)}
+	if err == nil && (x.Index.Outcome(t.document.ID()) != extract.NotRead || !t.document.Format.CanRead()) {
+		return tasks
+	}
+	if err == nil {
+		t.version, err = drive.VersionByNumber(tx, e.ID, e.Version)
+	}
+	var holders []peer.ID
+	if err == nil {
+		holders, err = x.Blobs.Copies.Holders(tx, t.version.Root)
+	}
+	if err != nil { // one file must not stop the others
+		x.Cluster.Log.Debug("cannot index a file", "file", e.ID, "err", err)
+		return tasks
+	}
+	t.document.Root = t.version.Root.Bytes()
+	t.isHeld = slices.Contains(holders, x.Cluster.Identity.ID)
+	t.readers = readersAmong(x.Cluster.Members.All(), holders)
+	return append(tasks, t)
+}
+
+// readersAmong returns the full nodes that have a replica. If only blocks-only nodes have one, it returns a single full
+// node, at one of their sites if possible.
+func readersAmong(members []cluster.Member, holders []peer.ID) (readers []peer.ID) {
+	var sites []string
+	var candidates []cluster.Member
+	for _, m := range members {
+		canRead := m.HasLedger() && !m.Witness
+		switch isHolder := slices.Contains(holders, m.ID); {
+		case isHolder && canRead:
+			readers = append(readers, m.ID)
+		case isHolder:
+			sites = append(sites, m.Site)
+		case canRead:
+			candidates = append(candidates, m)
+		}
+	}
+	if len(readers) > 0 || len(sites) == 0 || len(candidates) == 0 {
+		return readers
+	}
+	nearby := slices.IndexFunc(candidates, func(m cluster.Member) bool { return slices.Contains(sites, m.Site) })
+	return []peer.ID{candidates[max(0, nearby)].ID}
+}
+
+// flushInterval is how long documents are collected before they become searchable.
+const flushInterval = 2 * time.Second
+
+// A batch collects the documents of one run of a job.
+type batch struct {
+	*Indexer
+	documents []textindex.Document
+	has       map[textindex.ID]bool
+	weight    int
+	flushedAt time.Time
+	added     int64
+
+	postponed   []change
+	unreachable map[peer.ID]bool
+
+	busySince   time.Time
+	ledgerIndex uint64 // at busySince
+}
+
+func (x *Indexer) newBatch() (*batch, error) {
+	now := time.Now()
+	return &batch{
+		Indexer: x, has: map[textindex.ID]bool{}, unreachable: map[peer.ID]bool{},
+		flushedAt: now, busySince: now, ledgerIndex: x.Cluster.Ledger.Status().Applied,
+	}, x.Index.Load()
+}
+
+func (b *batch) isDone(t task) bool {
+	id := t.document.ID()
+	return b.has[id] || b.Index.Outcome(id) != extract.NotRead
+}
+
+// process reads or fetches each document, and postpones those that are not available.
+func (b *batch) process(ctx context.Context, tasks []task) error {
+	if len(tasks) > 0 && b.LowOnSpace() {
+		return errors.New("the disk is almost full")
+	}
+	self := b.Cluster.Identity.ID
+	var missing []task
+	for _, t := range tasks {
+		if b.isDone(t) {
+			continue
+		}
+		if !slices.Contains(t.readers, self) {
+			missing = append(missing, t)
+			continue
+		}
+		d, err := b.read(ctx, t)
+		if err != nil {
+			b.Cluster.Log.DebugContext(ctx, "cannot index a document yet", "root", t.version.Root, "err", err)
+			missing = append(missing, t)
+		} else if err := b.add(d); err != nil {
+			return err
+		}
+		if err := b.pace(ctx); err != nil {
+			return err
+		}
+	}
+
+	err := b.fetch(ctx, missing)
+	for _, t := range slices.DeleteFunc(missing, b.isDone) {
+		b.postponed = append(b.postponed, t.change)
+	}
+	return errors.Join(err, b.pace(ctx))
+}
+
+func (b *batch) read(ctx context.Context, t task) (textindex.Document, error) {
+	d := textindex.Document{Key: t.document}
+	key, err := t.version.RootKey(b.Cluster.Keys)
+	if err != nil {
+		return d, err
+	}
+	var source store.Source = b.Blobs.Store
+	if !t.isHeld {
+		source = blobs.Source{Store: b.Blobs.Store, Copies: b.Blobs.Copies, Root: t.version.Root}
+	}
+	file, err := store.OpenFile(ctx, t.version.Root, key, source)
+	if err != nil {
+		return d, err
+	}
+	defer file.Close()
+
+	d.Outcome = extract.Damaged // if a parser panics
+	_ = lifecycle.Contain(ctx, b.Cluster.Log, "text extraction", func() error {
+		d.Text, d.Outcome, err = extract.Read(ctx, d.Format, file, file.Size())
+		return nil
+	})
+	return d, err
+}
+
+func (b *batch) add(d textindex.Document) error {
+	b.documents = append(b.documents, d)
+	b.has[d.ID()] = true
+	b.weight += d.Weight()
+	if b.weight >= textindex.BatchWeight || time.Since(b.flushedAt) >= flushInterval {
+		return b.flush()
+	}
+	return nil
+}
+
+func (b *batch) flush() (err error) {
+	if len(b.documents) > 0 {
+		err = b.Index.Add(b.documents)
+	}
+	if err == nil {
+		b.added += int64(len(b.documents))
+	}
+	b.documents, b.weight, b.flushedAt = nil, 0, time.Now()
+	clear(b.has)
+	return err
+}
+
+// pace pauses while the cluster is busy with mail or uploads, so that indexing takes little from them.
+func (b *batch) pace(ctx context.Context) error {
+	const (
+		workPeriod           = 200 * time.Millisecond
+		pause                = 4 * time.Second
+		busyCommitsPerSecond = 20
+	)
+	lifecycle.Progress(ctx)
+	if worked := time.Since(b.busySince); worked >= workPeriod {
+		if float64(b.Cluster.Ledger.Status().Applied-b.ledgerIndex) >= busyCommitsPerSecond*worked.Seconds() {
+			lifecycle.Sleep(ctx, pause)
+		}
+		b.busySince, b.ledgerIndex = time.Now(), b.Cluster.Ledger.Status().Applied
+	}
+	return ctx.Err()
+}

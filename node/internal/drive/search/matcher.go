@@ -1,0 +1,206 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textmatch"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
+	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A matcher runs one search. The catalogs only propose candidates; each result is matched again against the ledger.
+type matcher struct {
+	Request
+	service *Service
+	tx      *replication.Tx
+	query   textmatch.Query
+	text    *textindex.Lookup
+	mail    mailCatalog
+
+	coverage apitypes.SearchCoverage
+	best     []candidate
+	cutoff   *candidate // the best one that was dropped
+}
+
+type candidate struct {
+	id   authz.FileID
+	rank int // lower is better
+	date int64
+}
+
+func compareCandidates(a, b candidate) int {
+	if order := cmp.Or(a.rank-b.rank, cmp.Compare(b.date, a.date)); order != 0 {
+		return order
+	}
+	return cmp.Compare(a.id, b.id)
+}
+
+func (m *matcher) run(ctx context.Context) (apitypes.SearchResult, error) {
+	result := apitypes.SearchResult{Entries: []apitypes.DriveEntry{}, Coverage: &m.coverage}
+	m.coverage.Contents = m.Contents
+	space, err := m.Space(m.tx)
+	if err != nil {
+		return result, err
+	}
+	for _, e := range space.Singles {
+		m.consider(new(itemOf(e)))
+	}
+	for _, drive := range space.Drives {
+		err := m.service.eachItem(m.tx, drive, func(it *item) {
+			if space.Includes == nil || space.Includes(drive, it.parent) {
+				m.consider(it)
+			}
+		})
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return result, err
+		}
+	}
+
+	slices.SortFunc(m.best, compareCandidates)
+	result.More = m.cutoff != nil
+	for _, c := range m.best {
+		e, found, err := space.Open(c.id)
+		if err == nil {
+			found.Match, err = m.confirm(itemOf(e))
+		}
+		switch {
+		case err != nil && !errors.Is(err, drivetree.ErrNotFound):
+			return result, err
+		case found.Match == nil:
+		case len(result.Entries) == m.Limit:
+			result.More = true
+			return result, nil
+		default:
+			result.Entries = append(result.Entries, found)
+		}
+	}
+	return result, nil
+}
+
+// consider counts an item that is not searchable, and keeps one that is among the best matches so far.
+func (m *matcher) consider(it *item) {
+	if !m.hasKind(it) {
+		return
+	}
+	inName := m.termsIn(it.name)
+	inText, outcome := m.termsInText(it)
+	if outcome == extract.NotRead && it.format.CanRead() {
+		m.coverage.Pending++
+	} else if outcome != extract.Complete {
+		m.coverage.Unreadable++
+	}
+
+	_, date, matches := m.match(it, inName|inText, m.mail.byFile[it.id])
+	c := candidate{id: it.id, date: date}
+	if !m.isAll(inName) {
+		c.rank = 1
+	}
+	if !matches || (m.cutoff != nil && compareCandidates(c, *m.cutoff) > 0) {
+		return
+	}
+	keep := m.Limit + 200 // the ledger may reject some
+	if m.best = append(m.best, c); len(m.best) == 2*keep {
+		slices.SortFunc(m.best, compareCandidates)
+		m.best, m.cutoff = m.best[:keep], new(m.best[keep])
+	}
+}
+
+func (m *matcher) hasKind(it *item) bool {
+	if m.Filter.Extensions != nil {
+		return !it.isFolder && m.Filter.Extensions[strings.TrimPrefix(path.Ext(it.name), ".")]
+	}
+	return it.isFolder || !m.Filter.Folders
+}
+
+func (m *matcher) isAll(terms textindex.Terms) bool { return uint64(terms) == 1<<len(m.query)-1 }
+
+func (m *matcher) termsIn(folded string) (terms textindex.Terms) {
+	for i := range m.query {
+		if strings.Contains(folded, m.query[i].Text) {
+			terms |= 1 << i
+		}
+	}
+	return terms
+}
+
+func (m *matcher) termsInText(it *item) (textindex.Terms, extract.Outcome) {
+	if !m.Contents || it.format == extract.Unsupported || len(m.query) == 0 {
+		return 0, extract.Complete
+	}
+	return m.text.Match(it.document)
+}
+
+// match reports whether a file's own terms and those of one message satisfy the request. It prefers a message that has a
+// term, and then the newest.
+func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (best *message, date int64, matches bool) {
+	isInPeriod := func(date int64) bool {
+		at := time.Unix(date, 0)
+		return !at.Before(m.Filter.Since) && (m.Filter.Until.IsZero() || !at.After(m.Filter.Until))
+	}
+	if len(messages) == 0 {
+		return nil, it.changed, m.isAll(own) && isInPeriod(it.changed)
+	}
+	var bestTerms textindex.Terms
+	for _, msg := range messages {
+		terms, at := m.termsIn(msg.text), it.changed
+		if msg.isSlimmed && !it.isEdited {
+			at = msg.date
+		}
+		if !m.isAll(own|terms) || !isInPeriod(at) {
+			continue
+		}
+		if best == nil || cmp.Or(cmp.Compare(min(terms, 1), min(bestTerms, 1)), cmp.Compare(msg.date, best.date)) > 0 {
+			best, bestTerms, date = msg, terms, at
+		}
+	}
+	return best, date, best != nil
+}
+
+// confirm describes the match of an entry that was read from the ledger, or returns nil.
+func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
+	inText, _ := m.termsInText(&it)
+	own := m.termsIn(it.name) | inText
+	messages := slices.Clone(m.mail.byFile[it.id])
+	described := map[*message]*apitypes.FoundMessage{}
+	for {
+		best, date, matches := m.match(&it, own, messages)
+		if !matches || !m.hasKind(&it) {
+			return nil, nil
+		}
+		if best == nil || described[best] != nil {
+			match := &apitypes.SearchMatch{Date: time.Unix(date, 0).UTC(), Message: described[best]}
+			if inText != 0 {
+				match.Passage, match.Marks = m.text.Passage(it.document)
+			}
+			return match, nil
+		}
+
+		// Replace the cached message with what the ledger has now, and choose again.
+		messages = slices.DeleteFunc(messages, func(other *message) bool { return other == best })
+		g, err := authz.LoadGrant(m.tx, best.grant)
+		if err != nil && !errors.Is(err, authz.ErrNotFound) {
+			return nil, err
+		}
+		if g.Account != m.Mail || !slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == it.id }) {
+			continue
+		}
+		found, isMail, err := m.service.links.MessageOf(m.tx, &g)
+		if err != nil {
+			return nil, err
+		}
+		if isMail {
+			current := messageOf(&g, found)
+			messages, described[current] = append(messages, current), &found
+		}
+	}
+}

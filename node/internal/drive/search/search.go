@@ -1,0 +1,114 @@
+// Package search finds files by their names, their contents and the messages that carried them. See DESIGN.md.
+package search
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/format/textmatch"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
+	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
+	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+const (
+	maxQueryLength = 500 // bytes
+	maxConcurrent  = 4
+)
+
+// A Service answers searches.
+type Service struct {
+	Indexer *indexer.Indexer
+
+	links    *links.Links
+	slots    chan struct{}
+	catalogs cache[catalog]
+	mail     cache[mailCatalog]
+	grants   grantWatch
+}
+
+// New returns a Service that caches up to cacheSize bytes.
+func New(x *indexer.Indexer, l *links.Links, cacheSize int) *Service {
+	return &Service{
+		Indexer: x, links: l, slots: make(chan struct{}, maxConcurrent),
+		catalogs: cache[catalog]{maxSize: cacheSize / 2}, mail: cache[mailCatalog]{maxSize: cacheSize / 2},
+	}
+}
+
+// Start starts the background work.
+func (s *Service) Start(ctx context.Context) error {
+	c := s.Indexer.Cluster
+	c.Lifecycle.Start("watch links for searches", func(ctx context.Context) error { return s.grants.run(ctx, c.Ledger) })
+	return s.Indexer.Start(ctx)
+}
+
+// A Request is a search for one caller.
+type Request struct {
+	Words    string
+	Filter   drivetree.Query // its Words are ignored
+	Limit    int
+	Contents bool            // the caller may read files
+	Mail     authz.AccountID // whose messages the caller may see, if any
+	Space    func(*replication.Tx) (Space, error)
+}
+
+// A Space is what a caller may find, according to one transaction.
+type Space struct {
+	Drives  []authz.AccountID
+	Singles []drivetree.Entry // outside those drives
+	// Includes reports whether the caller may see a folder's children. It is nil if there is no restriction.
+	Includes func(drive authz.AccountID, folder authz.FileID) bool
+	// Open returns an entry, or drivetree.ErrNotFound if the caller cannot see it.
+	Open func(authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error)
+}
+
+// Search returns the best matches: those by name first, and then the newest.
+func (s *Service) Search(ctx context.Context, r Request) (result apitypes.SearchResult, err error) {
+	query := textmatch.Parse(r.Words[:min(len(r.Words), maxQueryLength)])
+	if len(r.Words) > maxQueryLength || len(query) > textindex.MaxTerms {
+		return result, errkind.Invalidf("a search can have up to %d words or phrases, and %d bytes", textindex.MaxTerms, maxQueryLength)
+	}
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	case <-ctx.Done():
+		return result, ctx.Err()
+	}
+
+	r.Contents = r.Contents && s.Indexer.IsEnabled()
+	log := s.grants.current()
+	err = s.Indexer.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		m := matcher{Request: r, service: s, tx: tx, query: query, text: s.Indexer.Index.Lookup(query)}
+		if r.Mail != "" {
+			if m.mail, err = s.mailOf(tx, r.Mail, log); err != nil {
+				return err
+			}
+		}
+		result, err = m.run(ctx)
+		return err
+	})
+	return result, err
+}
+
+// StateOf returns the value for apitypes.Searchability.State.
+func (s *Service) StateOf(file drivetree.Entry) string {
+	key := indexer.KeyOf(file)
+	outcome := s.Indexer.Index.Outcome(key.ID())
+	switch {
+	case !s.Indexer.IsEnabled():
+		return "disabled"
+	case key.Format == extract.Unsupported:
+		return "unsupported"
+	case outcome == extract.NotRead && !key.Format.CanRead():
+		return "no_converter"
+	}
+	return [...]string{
+		extract.NotRead: "pending", extract.Complete: "searchable", extract.Partial: "partial", extract.NoText: "no_text",
+		extract.Encrypted: "encrypted", extract.Damaged: "damaged", extract.TooLarge: "too_large",
+	}[outcome]
+}

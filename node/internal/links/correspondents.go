@@ -1,0 +1,101 @@
+package links
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"net/mail"
+	"strings"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+)
+
+const (
+	maxNames      = 100
+	maxNameLength = 100 // bytes
+)
+
+// displayNames maps the hashes of addresses to names. Once an address is erased, its name can no longer be looked up.
+type displayNames map[uint32]string
+
+func nameKey(id authz.SendingID, address string) uint32 {
+	sum := sha256.Sum256([]byte(string(id) + auditlog.PersonAddress(address)))
+	return binary.BigEndian.Uint32(sum[:])
+}
+
+func namesContext(id authz.SendingID) []byte { return []byte("valise names 1\x00" + id) }
+
+// SealNames returns the value for authz.Sending.Names. A message is sent even if they cannot be stored.
+func (l *Links) SealNames(id authz.SendingID, correspondents []*mail.Address) *authz.Sealed {
+	names := displayNames{}
+	for _, c := range correspondents {
+		if c.Name != "" && !strings.Contains(c.Name, c.Address) && len(names) < maxNames {
+			names[nameKey(id, c.Address)] = textinput.Truncate(strings.ToValidUTF8(c.Name, "\ufffd"), maxNameLength)
+		}
+	}
+	encoded, err := cbor.Marshal(names)
+	if err != nil || len(names) == 0 {
+		return nil
+	}
+	epoch, box, err := l.Cluster.Keys.SealUnder(keyring.Content, namesContext(id), encoded)
+	if err != nil {
+		return nil
+	}
+	return &authz.Sealed{Epoch: epoch, Box: box}
+}
+
+// correspondents returns the names and addresses of a message's pseudonyms, except for those that were erased.
+func (l *Links) correspondents(tx authz.Reader, sent authz.Sending, persons ...[]byte) ([]string, error) {
+	var names displayNames
+	if sent.Names != nil { // like a subject, they are omitted if they cannot be decrypted
+		encoded, _ := l.Cluster.Keys.OpenUnder(keyring.Content, sent.Names.Epoch, namesContext(sent.ID), sent.Names.Box)
+		_ = cbor.Unmarshal(encoded, &names)
+	}
+	addresses, err := addressesOf(tx, authz.Sending{To: persons})
+	for i, address := range addresses {
+		if name := names[nameKey(sent.ID, address)]; name != "" {
+			addresses[i] = name + " <" + address + ">"
+		}
+	}
+	return addresses, err
+}
+
+// MessageOf describes the message that carried a link, for the link's owner. isMail is false if it was sent to nobody.
+func (l *Links) MessageOf(tx authz.Reader, g *authz.Grant) (m apitypes.FoundMessage, isMail bool, err error) {
+	sent, err := authz.LoadSending(tx, g.Sending)
+	if errors.Is(err, authz.ErrNotFound) || (err == nil && sent.Account != g.Account) {
+		return m, false, nil
+	}
+	if err != nil {
+		return m, false, err
+	}
+	if g.Archived {
+		stored := blobs.StoredMessage{ID: sent.ID}
+		if _, err := records.Get(tx, blobs.MessageKey(g.Account, sent.ID), &stored.MessageRecord); err != nil {
+			return m, false, err
+		}
+		if stored.Archived != nil {
+			slimmed, err := l.DescribeArchived(tx, stored)
+			to, toErr := l.correspondents(tx, sent, sent.Addressees...)
+			m = apitypes.FoundMessage{Date: slimmed.Date, Subject: slimmed.Subject, From: slimmed.From, To: to}
+			return m, true, errors.Join(err, toErr)
+		}
+	}
+
+	m = apitypes.FoundMessage{Date: sent.Created, Subject: l.openSubject(sent.ID, sent.Subject)}
+	if sent.By != nil {
+		author, err := l.correspondents(tx, sent, sent.By)
+		m.From = strings.Join(author, "")
+		return m, true, err
+	}
+	m.To, err = l.correspondents(tx, sent, sent.To...)
+	return m, m.Subject != "" || len(m.To) > 0, err
+}

@@ -1,0 +1,26 @@
+package node
+
+import (
+	"github.com/valise-mail/valise/node/internal/cluster/datadir"
+	"github.com/valise-mail/valise/node/internal/drive/search"
+	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
+)
+
+// SearchConfig configures the search index.
+type SearchConfig struct {
+	DisableIndex bool `toml:"disable-index" comment:"Stops this node from indexing the contents of documents, and deletes its index. Searches still cover names, subjects and correspondents. Use the same value on all nodes."`
+}
+
+func (n *Node) wireSearch(c Config) {
+	x := &indexer.Indexer{
+		Cluster: n.cluster, Blobs: n.blobs, Disabled: c.Search.DisableIndex,
+		Dir: c.fs().PathJoin(c.Dir, datadir.Store, "search-index"),
+		LowOnSpace: func() bool {
+			const margin = 32 << 20 // for a few segments
+			free, err := n.spaceForReplicas()
+			return err == nil && free < int64(c.Store.Reserve)+margin
+		},
+	}
+	n.blobs.PruneDerived = x.Prune
+	n.folders.Searcher = search.New(x, n.links, int(min(memoryLimit()/6, 512<<20)))
+}
