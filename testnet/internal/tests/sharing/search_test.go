@@ -16,5 +16,5 @@ func TestAttachmentIsFoundByItsRecipientsName(t *testing.T) {
 	message := fmt.Appendf(nil, "From: %s\r\nTo: =?iso-8859-1?q?Soci=E9t=E9?= <s@example.net>\r\n%s", s.ann.Address, rest)
 	must.OK(t, s.Send(s.ctx, 0, s.ann.User, []string{"s@example.net"}, message))
 	s.ann.call("GET search?content=1&q=societe", nil).want(http.StatusOK, "quote.bin", "Société")
-	s.ann.browser.page(s.app("/drive/search?q=societe")).want(http.StatusOK, "To Société &lt;s@example.net&gt;")
+	s.ann.browser.page(s.app("/drive/search?q=societe")).want(http.StatusOK, "To Société <s@example.net>")
 }
