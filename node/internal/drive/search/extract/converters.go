@@ -45,7 +45,7 @@ func (f Format) CanRead() bool {
 }
 
 func readPDF(ctx context.Context, out *textBuilder, file *io.SectionReader) error {
-	const script = `nice pdftotext -enc UTF-8 in - 2>errors || { code=$?; ! grep -q 'Incorrect password' errors || exit 71; fail $code; }`
+	const script = `nice -n 5 pdftotext -enc UTF-8 in - 2>errors || { code=$?; ! grep -q 'Incorrect password' errors || exit 71; fail $code; }`
 	return convert(ctx, file, script, "", func(r io.Reader) error {
 		text, _ := io.ReadAll(io.LimitReader(r, maxSource+1))
 		if err := out.add(text); err != nil || len(text) > maxSource {
@@ -57,7 +57,7 @@ func readPDF(ctx context.Context, out *textBuilder, file *io.SectionReader) erro
 
 // readLegacy converts to flat OpenDocument, and removes the lines of embedded images.
 func readLegacy(ctx context.Context, out *textBuilder, format Format, file *io.SectionReader) error {
-	const script = `nice soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to "$1" in >/dev/null && ` +
+	const script = `nice -n 5 soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to "$1" in >/dev/null && ` +
 		`LC_ALL=C grep -avE '^ *[A-Za-z0-9+/]{72}$' "in.$1" || fail $?`
 	target := map[Format]string{LegacyWord: "fodt", LegacyExcel: "fods", LegacyPowerPoint: "fodp"}[format]
 	reader := xmlReader{out: out, remaining: maxXML}
