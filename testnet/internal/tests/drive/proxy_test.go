@@ -21,12 +21,16 @@ func TestUnwritableDataDirectoryHints(t *testing.T) {
 		service="setpriv --reuid nobody --regid nogroup --clear-groups ./valise"
 		$service init --org example.org --site berlin --dir n --listen-base $BASE
 
-		# Run the node once as root, which leaves files that the service user cannot write.
+		# Run the node once as root. When it stops, it gives its files to the service user.
 		./valise serve --dir n 2>log &
 		until ./valise status --dir n; do kill -0 $!; sleep 0.1; done
 		kill $!
 		wait
 		grep 'warning: n belongs to nobody' log
+		test -z "$(find n -user root)"
+
+		# A run that is killed cannot do that.
+		chown -R root n/store
 		says 'hint: .* belongs to root.*chown -R nobody n' $service serve --dir n
 
 		# Remove the write permission.
