@@ -94,22 +94,40 @@ func withReceivers(tx authz.Reader, entries []drivetree.Entry) (_ []drivetree.En
 // markOldUploads marks the files that older releases received. Until then, they are recognised by their file request,
 // whose record is deleted with its owner's account or after a retention period.
 func (f *Folders) markOldUploads(ctx context.Context) error {
-	var receivers map[authz.FileID]authz.FileID
+	var uploads map[authz.FileID]authz.FileID
 	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		receivers, err = unmarkedUploads(ctx, tx)
-		if err != nil {
-			return err
-		}
-		return tx.DryRun(func(marked *replication.Tx) error { return addDerived(ctx, marked, receivers) })
+		uploads, err = unmarkedUploads(ctx, tx)
+		return err
 	})
 	if err != nil {
 		return err
 	}
+	// Derived files come first, because a later run finds them only through an unmarked upload.
+	if err := f.markDerived(ctx, uploads); err != nil {
+		return err
+	}
+	if err := f.markReceived(ctx, uploads); err != nil {
+		return err
+	}
+	return f.markDerived(ctx, uploads) // those that were saved meanwhile
+}
 
+func (f *Folders) markDerived(ctx context.Context, uploads map[authz.FileID]authz.FileID) error {
+	derived := map[authz.FileID]authz.FileID{}
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		return tx.DryRun(func(marked *replication.Tx) error { return addDerived(ctx, marked, uploads, derived) })
+	})
+	if err != nil {
+		return err
+	}
+	return f.markReceived(ctx, derived)
+}
+
+func (f *Folders) markReceived(ctx context.Context, receivers map[authz.FileID]authz.FileID) error {
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(receivers)), batchSize) {
 		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			for _, file := range batch {
-				err := drivetree.SetReceivedIn(tx, file, receivers[file])
+				err := cmp.Or(drivetree.SetReceivedIn(tx, file, receivers[file]), drivetree.RerunSavesBeside(tx, file))
 				if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
 					return err
 				}
@@ -123,11 +141,14 @@ func (f *Folders) markOldUploads(ctx context.Context) error {
 	return nil
 }
 
-// addDerived adds the files that were made from unmarked uploads, in the same folders. It needs a dry run.
-func addDerived(ctx context.Context, tx *replication.Tx, receivers map[authz.FileID]authz.FileID) error {
+// addDerived adds to receivers the files that were made from uploads, in the same folders. It needs a dry run.
+func addDerived(ctx context.Context, tx *replication.Tx, uploads, receivers map[authz.FileID]authz.FileID) error {
 	firstUpload := map[drivetree.Resource]time.Time{}
-	for file, receiver := range receivers {
+	for file, receiver := range uploads {
 		e, err := drivetree.FindAny(tx, file)
+		if errors.Is(err, drivetree.ErrNotFound) {
+			continue
+		}
 		if err := cmp.Or(err, drivetree.SetReceivedIn(tx, file, receiver)); err != nil {
 			return err
 		}

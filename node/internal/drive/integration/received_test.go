@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -129,6 +130,26 @@ func TestFolderLinksOmitFilesThatAnOlderReleaseReceived(t *testing.T) {
 		return err
 	})
 	wantInArchive(t, link, "terms.txt")
+}
+
+func TestFolderLinksOmitACopySavedWhileOldUploadsAreMarked(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	bids := ann.Apply(api.DriveStep{Make: "Bids"})
+	link := ann.NewLink(bids.ID, api.Terms{})
+	sendBid(t, ann.NewLink(bids.ID, api.Terms{FileRequest: true}))
+	bid := authz.FileID(findBid(ann).ID)
+	for i := range 30 {
+		nodetest.WriteLedger(t, n, func(tx *replication.Tx) error { return drivetree.SetReceivedIn(tx, bid, "") })
+		nodetest.PoseAsUpgraded(t, n)
+		maintained := make(chan error, 1)
+		time.AfterFunc(time.Duration(i)*50*time.Microsecond, func() { maintained <- n.Folders.Maintain(t.Context()) })
+		copied := ann.Save(bids.ID, "bid (conflict 2027-01-15 laptop).txt", fmt.Sprint("notes ", i))
+		must.OK(t, <-maintained)
+		wantInArchive(t, link)
+		ann.DeleteAndPurge(copied.ID)
+	}
 }
 
 func TestFolderLinksOmitFilesMadeFromReceivedOnes(t *testing.T) {

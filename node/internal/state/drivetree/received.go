@@ -40,6 +40,20 @@ func (r *record) rename(name string) {
 	r.Name = name
 }
 
+// RerunSavesBeside rewrites the record of a file's folder, so that concurrent saves into it conflict with tx, and then
+// see the file's new mark. It returns ErrNotFound for a root folder, which has no record.
+func RerunSavesBeside(tx authz.ReadWriter, file authz.FileID) error {
+	loc, _, err := loadEntry(tx, file)
+	if err != nil {
+		return err
+	}
+	loc, rec, err := loadEntry(tx, authz.FileID(loc.Parent))
+	if err == nil {
+		tx.Put(loc.key(), encode(rec))
+	}
+	return err
+}
+
 // Receivers returns the folders above a file that have received uploads from outsiders, the nearest first. It may scan
 // all links to a shared folder.
 func Receivers(tx authz.Reader, file Entry) (folders []authz.FileID, err error) {
