@@ -163,6 +163,30 @@ func TestDamagedPackIsFoundAtStartAndRefilled(t *testing.T) {
 	}
 }
 
+// Reads and scrubs locate a block through the index, so they do not notice damage to the length and CID before it.
+func TestPackWithADamagedSectionHeadIsRewritten(t *testing.T) {
+	t.Parallel()
+	for offset := range 8 { // the length, the CID's prefix and the start of its digest
+		for _, live := range []int{0, 3} {
+			s, fs, blks := storeWithFourBlocks(t)
+			noError(t, s.Close())
+			data := readWhole(t, fs, firstPack)
+			data[len(packHeader(Kept))+offset] ^= 1
+			writeWhole(t, fs, firstPack, data)
+
+			s = openStore(t, smallPackConfig(t, fs))
+			s.closeActiveIf(Kept, func(*pack) bool { return true })
+			collectTwice(t, s, withoutErase, blks[live])
+			if _, err := fs.Stat(firstPack); err == nil {
+				t.Errorf("byte %d, block %d: the pack was not rewritten", offset, live)
+			}
+			if err := s.CheckBlock(t.Context(), blks[live].Cid()); err != nil {
+				t.Errorf("byte %d, block %d: %v", offset, live, err)
+			}
+		}
+	}
+}
+
 func TestPackThatIsPutBackCountsAgain(t *testing.T) {
 	t.Parallel()
 	for _, damage := range packDamages {

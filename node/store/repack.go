@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -76,10 +77,11 @@ func (gc *collector) shouldRewrite(p packInfo) bool {
 }
 
 func (gc *collector) rewrite(ctx context.Context, id uint64) (freed int64, err error) {
+	size := int64(math.MaxInt64)
 	if fault := gc.faults[id]; fault.Problem == PackTruncated && fault == gc.currentFault(id) {
-		return gc.store.emptyAndDeletePackUpTo(ctx, Kept, id, fault.readable)
+		size = fault.readable
 	}
-	return gc.store.emptyAndDeletePack(ctx, Kept, id)
+	return gc.store.emptyAndDeletePackUpTo(ctx, Kept, id, size, gc.liveBytes[id])
 }
 
 func (gc *collector) currentFault(id uint64) PackFault {
@@ -163,12 +165,12 @@ func (s *Store) closedPacks(k Kind) (packs []packInfo, err error) {
 // the index, and only then removes the file. After a crash, each block is therefore in the old or the new pack, and the
 // next collection resumes.
 func (s *Store) emptyAndDeletePack(ctx context.Context, k Kind, id uint64) (freed int64, err error) {
-	return s.emptyAndDeletePackUpTo(ctx, k, id, math.MaxInt64)
+	return s.emptyAndDeletePackUpTo(ctx, k, id, math.MaxInt64, 0)
 }
 
 // emptyAndDeletePackUpTo is emptyAndDeletePack for a file that may be truncated at size. No index entry may point past
-// that.
-func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, size int64) (freed int64, err error) {
+// that. liveBytes is the size of its live blocks according to the index.
+func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, size, liveBytes int64) (freed int64, err error) {
 	if s.hasPending(k, id) {
 		return 0, nil // leave the pack until its last blocks are committed
 	}
@@ -180,7 +182,7 @@ func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, s
 	m := mover{store: s, kind: k, id: id, batch: s.NewBatch(k)}
 	defer m.batch.Abort()
 	m.truncated = size < record.indexed
-	if err := m.walk(ctx, min(size, record.indexed)); err != nil {
+	if err := m.empty(ctx, min(size, record.indexed), liveBytes); err != nil {
 		return 0, err
 	}
 	if err := m.batch.commit(ctx); err != nil {
@@ -238,8 +240,10 @@ type mover struct {
 	truncated bool // the file may end in the middle of a section
 }
 
-// walk passes each section (length, CID and data of a block) up to the offset end to moveOrDiscard.
-func (m *mover) walk(ctx context.Context, end int64) error {
+var errSectionHead = errors.New("damaged section head")
+
+// empty passes each block up to the offset end to moveOrDiscard.
+func (m *mover) empty(ctx context.Context, end, liveBytes int64) error {
 	f, err := m.store.files.acquire(m.kind, m.id)
 	if errors.Is(err, os.ErrNotExist) && m.kind == Cached {
 		return nil
@@ -250,6 +254,35 @@ func (m *mover) walk(ctx context.Context, end int64) error {
 	defer m.store.files.release(f)
 
 	m.walkedBytes = end
+	err = m.walk(ctx, f, end)
+	// A damaged head ends the walk or hides its block, which reads still find through the index.
+	if errors.Is(err, errSectionHead) || err == nil && m.movedBytes < liveBytes {
+		return m.walkIndex(ctx, f)
+	}
+	return err
+}
+
+// walkIndex is like walk, but finds the blocks by reading the whole index.
+func (m *mover) walkIndex(ctx context.Context, f *packFile) error {
+	m.movedBytes = 0
+	for from := (digest{}); ; {
+		page, next, done, err := m.store.index.page(m.kind, from, indexPageSize)
+		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+			return err
+		}
+		for _, e := range slices.DeleteFunc(page, func(e entry) bool { return e.pack != m.id }) {
+			if err := m.moveOrDiscard(ctx, f, cidOf(cid.Raw, e.digest), e); err != nil {
+				return err
+			}
+		}
+		if from = next; done {
+			return nil
+		}
+	}
+}
+
+// walk finds the blocks by reading the head (length and CID) of each section.
+func (m *mover) walk(ctx context.Context, f *packFile, end int64) error {
 	for at := int64(len(packHeader(m.kind))); at < end; {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -265,12 +298,9 @@ func (m *mover) walk(ctx context.Context, end int64) error {
 		if m.truncated && (headCutOff || dataCutOff) {
 			return nil
 		}
-		if headLength == 0 {
-			return fmt.Errorf("%w: no section at offset %d", ErrCorrupt, at)
-		}
 		d, err := digestOf(c)
 		if err != nil {
-			return fmt.Errorf("%w: section at offset %d: %w", ErrCorrupt, at, err)
+			return errSectionHead
 		}
 
 		e := entry{d, location{pack: m.id, offset: at + int64(headLength), length: length}}
@@ -293,6 +323,9 @@ func (m *mover) readVerified(ctx context.Context, f *packFile, c cid.Cid, e entr
 		m.store.reportCorrupt(ctx, "block on disk is corrupt", c, e.location, ErrCorrupt)
 		return nil, fmt.Errorf("block %s: %w", c, ErrCorrupt)
 	}
+	if _, _, err := decodeManifest(data); err == nil { // the index does not store the codec
+		c = cidOf(cid.DagCBOR, e.digest)
+	}
 	return blocks.NewBlockWithCid(data, c)
 }
 
@@ -305,6 +338,9 @@ func (m *mover) moveOrDiscard(ctx context.Context, f *packFile, c cid.Cid, e ent
 	}
 	if !ok || loc.pack != m.id || loc.offset != e.offset {
 		return nil // the index does not refer to this section
+	}
+	if loc.length != e.length {
+		return errSectionHead
 	}
 
 	if loc.flags&damaged != 0 { // flagged since the sweep
