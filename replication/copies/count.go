@@ -45,13 +45,28 @@ func (c *Copies) Missing(tx Scanner) (missing int, err error) {
 		}
 	}
 
-	missing = countKeys(tx, []byte(records.MissingPrefix))
-	for partition, assignments := range unfilled {
-		if assignments > 0 {
-			missing += assignments * countKeys(tx, records.PartitionKeys(uint16(partition)))
+	return countKeys(tx, []byte(records.MissingPrefix)) + sumOverRoots(tx, unfilled[:]), nil
+}
+
+// sumOverRoots adds up the weight of each root's partition. It starts a new scan only to skip roots of weight zero,
+// because a scan costs much more than a key, and most partitions of a small cluster are empty.
+func sumOverRoots(tx Scanner, weights []int) (sum int) {
+	end := records.PartitionKeys(placement.Partitions)
+	for partition := 0; partition < len(weights); partition++ {
+		if weights[partition] == 0 {
+			continue
+		}
+		for key := range tx.Scan(records.PartitionKeys(uint16(partition)), end) {
+			if partition = records.PartitionOfKey(key); weights[partition] == 0 {
+				break
+			}
+			sum += weights[partition]
+		}
+		if weights[partition] != 0 { // the scan has reached the end
+			break
 		}
 	}
-	return missing, nil
+	return sum
 }
 
 func countKeys(tx Scanner, prefix []byte) (n int) {

@@ -54,6 +54,9 @@ func OneSiteKey(root cid.Cid) []byte { return append([]byte(OneSitePrefix), root
 // SpokeKey marks a site that cannot reach some other site.
 func SpokeKey(site string) []byte { return []byte(SpokePrefix + site) }
 
+// PartitionOfKey returns the partition in a result of PartitionKey.
+func PartitionOfKey(key []byte) int { return int(binary.BigEndian.Uint16(key[len(partitionPrefix):])) }
+
 // PartitionKeys is the prefix of the list of roots in a partition.
 func PartitionKeys(partition uint16) []byte {
 	return binary.BigEndian.AppendUint16([]byte(partitionPrefix), partition)
