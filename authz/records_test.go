@@ -97,6 +97,10 @@ func goldenRecords() map[string]record {
 		},
 		"sendingnote.hex": &Sending{ID: "s1", Account: "alice", From: "alice@example.org", Created: t0, PageNote: &Sealed{Epoch: 2, Box: []byte{7}}},
 		"sendingby.hex":   &Sending{ID: "s1", Account: "alice", From: "alice@example.org", Created: t0, By: []byte{4, 5, 6}},
+		"sendingnames.hex": &Sending{
+			ID: "s1", Account: "alice", From: "alice@example.org", Created: t0,
+			Names: &Sealed{Epoch: 2, Box: []byte{7}}, Addressees: [][]byte{{4, 5, 6}},
+		},
 		"grantgiven.hex": &Grant{
 			ID:        GrantID{1},
 			Account:   "alice",

@@ -15,6 +15,10 @@ func (n *Node) wireSearch(c Config) {
 	x := &indexer.Indexer{
 		Cluster: n.cluster, Blobs: n.blobs, Disabled: c.Search.DisableIndex,
 		Dir: c.fs().PathJoin(c.Dir, datadir.Store, "search-index"),
+		CountMessages: func() int64 {
+			figures := n.mailStats.SinceStart()
+			return figures.Actual.Messages + figures.Forecast.Messages
+		},
 		LowOnSpace: func() bool {
 			const margin = 32 << 20 // for a few segments
 			free, err := n.spaceForReplicas()

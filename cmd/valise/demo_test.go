@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 )
@@ -86,6 +88,16 @@ func TestDemoInstructionsWork(t *testing.T) {
 		resp.Body.Close()
 		if !strings.Contains(string(page), want) {
 			t.Errorf("%s does not show %q: %s\n%s", target, want, resp.Status, page)
+		}
+	}
+
+	// A search finds a sample file by its text.
+	for deadline := time.Now().Add(time.Minute); !bytes.Contains(page, []byte(",9400")); <-time.After(100 * time.Millisecond) {
+		resp := must.Value[*http.Response](t)(browser.Get(origin + "/drive/search?q=roof"))
+		page = must.Value[[]byte](t)(io.ReadAll(resp.Body))
+		resp.Body.Close()
+		if time.Now().After(deadline) {
+			t.Fatalf("the search shows no passage:\n%s", page)
 		}
 	}
 

@@ -24,12 +24,13 @@ type Query []Term
 // Phones and input methods type these in place of straight quotes.
 var straightQuotes = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`, "＂", `"`, "「", `"`, "」", `"`)
 
-// Parse splits a search string. An unclosed quote extends to the end.
+// Parse splits a search string. An unclosed quote extends to the end. An asterisk counts as a space, so that
+// "*.pdf" finds the names that a wildcard would.
 func Parse(text string) (q Query) {
 	for i, part := range strings.Split(straightQuotes.Replace(text), `"`) {
 		terms := []string{part}
 		if i%2 == 0 {
-			terms = strings.Fields(part)
+			terms = strings.Fields(strings.ReplaceAll(part, "*", " "))
 		}
 		for _, typed := range terms {
 			term := Term{Text: Fold(typed)}

@@ -92,6 +92,9 @@ valise search --with partner@example.net quote`,
 			c.printMatches(found)
 		} else {
 			c.printEntries(found.Entries, func(e api.DriveEntry) string { return e.Path })
+			if len(found.Entries) == 0 && r.Words != "" {
+				fmt.Fprintln(c.Stderr, "No names match. Add --content to search inside documents.")
+			}
 		}
 		if found.More {
 			fmt.Fprintln(c.Stderr, "There are more results. Add a word to narrow the search, or raise --limit.")

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/drive/search"
 	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -88,7 +89,15 @@ func TestContentSearchFollowsTheDrive(t *testing.T) {
 
 func TestContentSearchRevealsOnlyWhatTheCallerCanRead(t *testing.T) {
 	t.Parallel()
-	n := nodetest.New(t)
+	t.Run("cached", func(t *testing.T) { testSearchAccess(t, nodetest.New(t)) })
+	t.Run("too large for the cache", func(t *testing.T) {
+		n := nodetest.New(t)
+		n.Folders.Searcher = search.New(n.Folders.Searcher.Indexer, n.Links, 600)
+		testSearchAccess(t, n)
+	})
+}
+
+func testSearchAccess(t *testing.T, n *nodetest.Node) {
 	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
 	team := ann.NewSharedFolder("Team", bob.Address, "read")
 	ann.Save(team.ID, "team.txt", "budget")

@@ -50,11 +50,13 @@ func (c *catalog) add(it item) {
 }
 
 // eachItem visits a drive's catalog, or reads the drive and caches that if it fits.
-func (s *Service) eachItem(tx *replication.Tx, drive authz.AccountID, visit func(*item)) error {
+func (s *Service) eachItem(tx *replication.Tx, drive authz.AccountID, visit func(*item) error) error {
 	if c, isCached := s.catalogs.get(drive); isCached && c.update(tx, drive) {
 		s.catalogs.put(drive, c)
 		for i := range c.items {
-			visit(&c.items[i])
+			if err := visit(&c.items[i]); err != nil {
+				return err
+			}
 		}
 		return nil
 	}
@@ -65,7 +67,9 @@ func (s *Service) eachItem(tx *replication.Tx, drive authz.AccountID, visit func
 			return err
 		}
 		it := itemOf(e)
-		visit(&it)
+		if err := visit(&it); err != nil {
+			return err
+		}
 		if c.size() <= s.catalogs.maxSize {
 			c.add(it)
 		}

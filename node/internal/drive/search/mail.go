@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -32,6 +33,8 @@ type mailCatalog struct {
 	byFile   map[authz.FileID][]*message
 	bytes    int
 	position int // in the grantLog
+
+	isTooLarge bool // for the cache, so it is empty; use messagesOf
 }
 
 func (c mailCatalog) size() int { return c.bytes + 256 }
@@ -74,16 +77,23 @@ func (w *grantWatch) run(ctx context.Context, ledger *replication.DB) error {
 }
 
 // mailOf returns an account's catalog. log must be older than tx.
-func (s *Service) mailOf(tx *replication.Tx, account authz.AccountID, log grantLog) (mailCatalog, error) {
+func (s *Service) mailOf(ctx context.Context, tx *replication.Tx, account authz.AccountID, log grantLog) (mailCatalog, error) {
 	c, isCached := s.mail.get(account)
+	if c.isTooLarge && c.position >= log.first {
+		return c, nil
+	}
 	if !isCached || c.position < log.first || log.end()-c.position >= len(c.byFile) {
 		c = mailCatalog{byFile: map[authz.FileID][]*message{}, position: log.end()}
 		for g, err := range authz.ListGrants(tx, account) {
 			if err == nil {
 				err = s.addMessage(tx, &c, &g)
 			}
-			if err != nil {
+			if err := cmp.Or(err, ctx.Err()); err != nil {
 				return c, err
+			}
+			if c.size() > s.mail.maxSize {
+				c = mailCatalog{position: log.end(), isTooLarge: true}
+				break
 			}
 		}
 	}
@@ -104,6 +114,20 @@ func (s *Service) mailOf(tx *replication.Tx, account authz.AccountID, log grantL
 	}
 	s.mail.put(account, c)
 	return c, nil
+}
+
+// messagesOf reads an account's messages with one file from the ledger.
+func (s *Service) messagesOf(tx *replication.Tx, account authz.AccountID, file authz.FileID) ([]*message, error) {
+	c := mailCatalog{byFile: map[authz.FileID][]*message{}}
+	for g, err := range authz.GrantsOfFile(tx, file) {
+		if err == nil && g.Account == account {
+			err = s.addMessage(tx, &c, &g)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return c.byFile[file], nil
 }
 
 func (s *Service) addMessage(tx *replication.Tx, c *mailCatalog, g *authz.Grant) error {

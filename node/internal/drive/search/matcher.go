@@ -53,15 +53,18 @@ func (m *matcher) run(ctx context.Context) (apitypes.SearchResult, error) {
 		return result, err
 	}
 	for _, e := range space.Singles {
-		m.consider(new(itemOf(e)))
+		if err := m.consider(new(itemOf(e))); err != nil {
+			return result, err
+		}
 	}
 	for _, drive := range space.Drives {
-		err := m.service.eachItem(m.tx, drive, func(it *item) {
-			if space.Includes == nil || space.Includes(drive, it.parent) {
-				m.consider(it)
+		err := m.service.eachItem(m.tx, drive, func(it *item) error {
+			if ctx.Err() != nil || space.Includes != nil && !space.Includes(drive, it.parent) {
+				return ctx.Err()
 			}
+			return m.consider(it)
 		})
-		if err := cmp.Or(err, ctx.Err()); err != nil {
+		if err != nil {
 			return result, err
 		}
 	}
@@ -88,9 +91,9 @@ func (m *matcher) run(ctx context.Context) (apitypes.SearchResult, error) {
 }
 
 // consider counts an item that is not searchable, and keeps one that is among the best matches so far.
-func (m *matcher) consider(it *item) {
+func (m *matcher) consider(it *item) error {
 	if !m.hasKind(it) {
-		return
+		return nil
 	}
 	inName := m.termsIn(it.name)
 	inText, outcome := m.termsInText(it)
@@ -100,19 +103,31 @@ func (m *matcher) consider(it *item) {
 		m.coverage.Unreadable++
 	}
 
-	_, date, matches := m.match(it, inName|inText, m.mail.byFile[it.id])
+	messages, err := m.messagesOf(it.id)
+	if err != nil {
+		return err
+	}
+	_, date, matches := m.match(it, inName|inText, messages)
 	c := candidate{id: it.id, date: date}
 	if !m.isAll(inName) {
 		c.rank = 1
 	}
 	if !matches || (m.cutoff != nil && compareCandidates(c, *m.cutoff) > 0) {
-		return
+		return nil
 	}
 	keep := m.Limit + 200 // the ledger may reject some
 	if m.best = append(m.best, c); len(m.best) == 2*keep {
 		slices.SortFunc(m.best, compareCandidates)
 		m.best, m.cutoff = m.best[:keep], new(m.best[keep])
 	}
+	return nil
+}
+
+func (m *matcher) messagesOf(file authz.FileID) ([]*message, error) {
+	if m.mail.isTooLarge {
+		return m.service.messagesOf(m.tx, m.Mail, file)
+	}
+	return m.mail.byFile[file], nil
 }
 
 func (m *matcher) hasKind(it *item) bool {
@@ -170,7 +185,11 @@ func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (bes
 func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
 	inText, _ := m.termsInText(&it)
 	own := m.termsIn(it.name) | inText
-	messages := slices.Clone(m.mail.byFile[it.id])
+	messages, err := m.messagesOf(it.id)
+	if err != nil {
+		return nil, err
+	}
+	messages = slices.Clone(messages)
 	described := map[*message]*apitypes.FoundMessage{}
 	for {
 		best, date, matches := m.match(&it, own, messages)

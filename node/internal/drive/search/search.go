@@ -85,7 +85,7 @@ func (s *Service) Search(ctx context.Context, r Request) (result apitypes.Search
 	err = s.Indexer.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		m := matcher{Request: r, service: s, tx: tx, query: query, text: s.Indexer.Index.Lookup(query)}
 		if r.Mail != "" {
-			if m.mail, err = s.mailOf(tx, r.Mail, log); err != nil {
+			if m.mail, err = s.mailOf(ctx, tx, r.Mail, log); err != nil {
 				return err
 			}
 		}

@@ -108,6 +108,8 @@ func TestIncomingAttachmentOpensOnlyForOwner(t *testing.T) {
 	phone.Open(invited.Link)
 	phone.Type("#password", "four words of mine\n")
 	phone.WaitForText("Your password has been set")
+	phone.Open(cluster.Host(0).Config().Public.App + "/drive/search?q=bob@") // she finds the file by its sender
+	phone.WaitForText("From bob@example.net")
 	phone.OpenAccount()
 	phone.LogOut()
 	phone.WaitForText("Forgotten your password")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os/exec"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,20 +29,27 @@ const (
 // scriptStart limits the CPU time, and defines fail for a converter's exit code. The shell adds 128 to a signal's number.
 const scriptStart = `ulimit -t 20; fail() { [ $1 -ne 137 ] || exit 72; exit 70; }; cat >in || exit; `
 
+// ErrTimeout means that a converter did not finish, although it stayed within its CPU time.
+var ErrTimeout = fmt.Errorf("%w: timed out", errSandbox)
+
+// installed lists the converters. LibreOffice's components are packaged separately.
 var installed = sync.OnceValue(func() []string {
-	found, _ := sandbox.Find("pdftotext", "soffice") // package preview logs why the sandbox does not work
-	return found
+	const script = `! command -v pdftotext >/dev/null || echo pdftotext; ` +
+		`office=$(command -v soffice) && ls "$(dirname "$(readlink -f "$office")")/../share/registry/"`
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	var found strings.Builder
+	_ = sandbox.Run(ctx, &found, nil, script) // package preview logs why the sandbox does not work
+	return strings.Fields(found.String())
 })
 
 // CanRead reports whether a format is supported, and this machine has the converter that it needs.
 func (f Format) CanRead() bool {
-	switch {
-	case f < PDF:
+	if f < PDF {
 		return f != Unsupported
-	case f == PDF:
-		return slices.Contains(installed(), "pdftotext")
 	}
-	return slices.Contains(installed(), "soffice")
+	needs := [...]string{PDF: "pdftotext", LegacyWord: "writer.xcd", LegacyExcel: "calc.xcd", LegacyPowerPoint: "impress.xcd"}
+	return slices.Contains(installed(), needs[f])
 }
 
 func readPDF(ctx context.Context, out *textBuilder, file *io.SectionReader) error {
@@ -96,8 +104,10 @@ func convert(ctx context.Context, file *io.SectionReader, script, arg string, co
 		return errDamaged
 	case code == exitEncrypted:
 		return errEncrypted
-	case code == exitLimit, ctx.Err() != nil:
+	case code == exitLimit:
 		return errLimit
+	case ctx.Err() != nil:
+		return ErrTimeout
 	}
 	return fmt.Errorf("%w: %w", errSandbox, err)
 }

@@ -38,6 +38,9 @@ func TestDocumentsSavedByLibreOffice(t *testing.T) {
 		{"a.fodp", strings.ReplaceAll(slides, "URN", "urn:oasis:names:tc:opendocument:xmlns"), "pptx odp ppt"},
 	} {
 		for target := range strings.FieldsSeq(c[2]) {
+			if !FormatOf("a." + target).CanRead() {
+				t.Errorf("%s: the converter is not detected", target)
+			}
 			if text, outcome := save(c[0], c[1], target); !strings.Contains(text, sentence) || outcome != Complete {
 				t.Errorf("%s: %q, outcome %d", target, text, outcome)
 			}

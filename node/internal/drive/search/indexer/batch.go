@@ -25,6 +25,7 @@ type task struct {
 	document textindex.Key
 	version  drive.Version
 	isHeld   bool      // this node has a replica
+	isRemote bool      // this node is a reader, but would read it over the network
 	readers  []peer.ID // the nodes that extract its text; the others ask them for it
 }
 
@@ -49,6 +50,8 @@ func (x *Indexer) appendTask(tasks []task, tx *replication.Tx, c change, record 
 	t.document.Root = t.version.Root.Bytes()
 	t.isHeld = slices.Contains(holders, x.Cluster.Identity.ID)
 	t.readers = readersAmong(x.Cluster.Members.All(), holders)
+	inBucket, _ := x.Blobs.Store.InBucket(t.version.Root)
+	t.isRemote = slices.Contains(t.readers, x.Cluster.Identity.ID) && (inBucket || !t.isHeld)
 	return append(tasks, t)
 }
 
@@ -90,15 +93,13 @@ type batch struct {
 	postponed   []change
 	unreachable map[peer.ID]bool
 
-	busySince   time.Time
-	ledgerIndex uint64 // at busySince
+	pacer pacer
 }
 
 func (x *Indexer) newBatch() (*batch, error) {
-	now := time.Now()
 	return &batch{
 		Indexer: x, has: map[textindex.ID]bool{}, unreachable: map[peer.ID]bool{},
-		flushedAt: now, busySince: now, ledgerIndex: x.Cluster.Ledger.Status().Applied,
+		flushedAt: time.Now(), pacer: newPacer(x.activity),
 	}, x.Index.Load()
 }
 
@@ -112,6 +113,11 @@ func (b *batch) process(ctx context.Context, tasks []task) error {
 	if len(tasks) > 0 && b.LowOnSpace() {
 		return errors.New("the disk is almost full")
 	}
+	// Another node's text is cheaper than the document from a bucket or a blocks-only node.
+	if err := b.fetch(ctx, tasks, func(t task, _ peer.ID) bool { return t.isRemote }); err != nil {
+		return err
+	}
+
 	self := b.Cluster.Identity.ID
 	var missing []task
 	for _, t := range tasks {
@@ -129,20 +135,23 @@ func (b *batch) process(ctx context.Context, tasks []task) error {
 		} else if err := b.add(d); err != nil {
 			return err
 		}
-		if err := b.pace(ctx); err != nil {
+		if err := b.pacer.pace(ctx); err != nil {
 			return err
 		}
 	}
 
-	err := b.fetch(ctx, missing)
+	err := b.fetch(ctx, missing, func(t task, node peer.ID) bool { return slices.Contains(t.readers, node) })
 	for _, t := range slices.DeleteFunc(missing, b.isDone) {
 		b.postponed = append(b.postponed, t.change)
 	}
-	return errors.Join(err, b.pace(ctx))
+	return errors.Join(err, b.pacer.pace(ctx))
 }
 
 func (b *batch) read(ctx context.Context, t task) (textindex.Document, error) {
 	d := textindex.Document{Key: t.document}
+	if b.timeouts.isWaiting(d.ID()) {
+		return d, extract.ErrTimeout
+	}
 	key, err := t.version.RootKey(b.Cluster.Keys)
 	if err != nil {
 		return d, err
@@ -162,6 +171,9 @@ func (b *batch) read(ctx context.Context, t task) (textindex.Document, error) {
 		d.Text, d.Outcome, err = extract.Read(ctx, d.Format, file, file.Size())
 		return nil
 	})
+	if errors.Is(err, extract.ErrTimeout) && b.timeouts.record(d.ID()) {
+		d.Outcome, err = extract.TooLarge, nil
+	}
 	return d, err
 }
 
@@ -187,19 +199,6 @@ func (b *batch) flush() (err error) {
 	return err
 }
 
-// pace pauses while the cluster is busy with mail or uploads, so that indexing takes little from them.
-func (b *batch) pace(ctx context.Context) error {
-	const (
-		workPeriod           = 200 * time.Millisecond
-		pause                = 4 * time.Second
-		busyCommitsPerSecond = 20
-	)
-	lifecycle.Progress(ctx)
-	if worked := time.Since(b.busySince); worked >= workPeriod {
-		if float64(b.Cluster.Ledger.Status().Applied-b.ledgerIndex) >= busyCommitsPerSecond*worked.Seconds() {
-			lifecycle.Sleep(ctx, pause)
-		}
-		b.busySince, b.ledgerIndex = time.Now(), b.Cluster.Ledger.Status().Applied
-	}
-	return ctx.Err()
+func (x *Indexer) activity() activity {
+	return activity{commits: x.Cluster.Ledger.Status().Applied, messages: x.CountMessages()}
 }

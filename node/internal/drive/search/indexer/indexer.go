@@ -33,11 +33,14 @@ type Indexer struct {
 	Dir        string
 	Disabled   bool
 	LowOnSpace func() bool
+	// CountMessages returns the number of messages that this node has relayed.
+	CountMessages func() int64
 
 	Index textindex.Index
 
 	changed, scanDue chan struct{}
 	addedByScans     atomic.Int64
+	timeouts         timeouts
 
 	mu     sync.Mutex
 	recent []change // retries first, and the newest last

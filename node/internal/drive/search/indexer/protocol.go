@@ -51,12 +51,12 @@ func (x *Indexer) serve(stream network.Stream) {
 	}
 }
 
-// fetch asks the readers of each document for its text, those at this site first.
-func (b *batch) fetch(ctx context.Context, tasks []task) error {
+// fetch asks other nodes for the text of documents, those at this site first.
+func (b *batch) fetch(ctx context.Context, tasks []task, shouldAsk func(task, peer.ID) bool) error {
 	var peers []peer.ID
 	for _, m := range b.Cluster.Members.All() {
 		switch {
-		case m.ID == b.Cluster.Identity.ID, b.unreachable[m.ID]:
+		case m.ID == b.Cluster.Identity.ID, b.unreachable[m.ID], !m.HasLedger(), m.Witness:
 		case m.Site == b.Cluster.Site():
 			peers = slices.Insert(peers, 0, m.ID)
 		default:
@@ -66,7 +66,7 @@ func (b *batch) fetch(ctx context.Context, tasks []task) error {
 	for _, id := range peers {
 		var keys []textindex.Key
 		for _, t := range tasks {
-			if slices.Contains(t.readers, id) && !b.isDone(t) {
+			if shouldAsk(t, id) && !b.isDone(t) {
 				keys = append(keys, t.document)
 			}
 		}

@@ -14,7 +14,7 @@ const fold = (text: string) =>
 export function matcher(query: string) {
   const terms = fold(query)
     .split(/["“”„«»「」]/)
-    .flatMap((part, i) => (i % 2 ? part.trim() : part.split(' ')))
+    .flatMap((part, i) => (i % 2 ? part.trim() : part.split(/[ *]/)))
     .filter(Boolean)
   return (text: string) => terms.every(term => fold(text).includes(term))
 }

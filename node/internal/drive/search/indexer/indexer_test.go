@@ -1,0 +1,41 @@
+package indexer
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+)
+
+func TestIndexingYieldsToMailWithoutLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shareOfTime := func(messageInterval time.Duration) float64 {
+			start := time.Now()
+			p := newPacer(func() activity { return activity{messages: int64(time.Since(start) / messageInterval)} })
+			for range 1000 {
+				<-time.After(10 * time.Millisecond) // one document
+				must.OK(t, p.pace(t.Context()))
+			}
+			return 10 / time.Since(start).Seconds()
+		}
+		if busy, idle := shareOfTime(700*time.Millisecond), shareOfTime(time.Hour); busy > 0.06 || idle != 1 {
+			t.Errorf("indexing takes %.2f of a busy node's time, and %.2f of an idle one's", busy, idle)
+		}
+	})
+}
+
+func TestTimedOutDocumentGetsOneMoreAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log timeouts
+		id := textindex.ID{1}
+		if log.record(id) || !log.isWaiting(id) || log.isWaiting(textindex.ID{2}) {
+			t.Error("the first timeout does not postpone exactly that document")
+		}
+		<-time.After(timeoutRetryDelay)
+		if log.isWaiting(id) || !log.record(id) {
+			t.Error("the second attempt is not due, or not the last")
+		}
+	})
+}
