@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
@@ -53,13 +54,14 @@ func BenchmarkMailDuringIndexing(b *testing.B) {
 	for i := range 2 * rounds {
 		isIndexing := i%2 == 1
 		c.StopNode(b, 0)
-		check(b, os.WriteFile(configFile, fmt.Appendf(nil, "%s\n[search]\ndisable-index = %t\n", config, !isIndexing), 0o600))
+		config = regexp.MustCompile(`(?m)^#? ?disable-index =.*`).ReplaceAll(config, fmt.Append(nil, "disable-index = ", !isIndexing))
+		check(b, os.WriteFile(configFile, config, 0o600))
 		c.StartNode(b, 0)
 		c.WaitReady(b, ctx)
 		text[isIndexing] += rate(500, func() []byte { return textMessage(sender.Address, 10<<10) })
 		attachments[isIndexing] += rate(8, func() []byte { return attachmentMessage(sender.Address, 5<<20) })
 		found := must.Value[api.SearchResult](b)(client.Search(ctx, api.SearchRequest{Words: "w1", Content: true}))
-		if pending := found.Coverage.Pending; isIndexing && (pending == 0 || pending == documents) {
+		if pending := found.Coverage.Pending; isIndexing != (pending > 0) || pending == documents {
 			b.Fatalf("indexing did not run throughout: %d documents are pending", pending)
 		}
 	}
