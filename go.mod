@@ -54,10 +54,14 @@ require (
 	golang.org/x/time v0.15.0 // rate limits for partners and handshakes
 )
 
-require golang.org/x/sync v0.24.0
+require (
+	github.com/go-ldap/ldap/v3 v3.4.15
+	golang.org/x/sync v0.24.0
+)
 
 require (
 	filippo.io/hpke v0.4.0 // indirect
+	github.com/Azure/go-ntlmssp v0.1.1 // indirect
 	github.com/cskr/pubsub v1.0.2 // indirect
 	github.com/danieljoos/wincred v1.2.3 // indirect
 	github.com/dustin/go-humanize v1.0.1 // indirect
@@ -65,6 +69,7 @@ require (
 	github.com/evanw/esbuild v0.28.2 // indirect
 	github.com/gammazero/chanqueue v1.1.2 // indirect
 	github.com/gammazero/deque v1.2.1 // indirect
+	github.com/go-asn1-ber/asn1-ber v1.5.8 // indirect
 	github.com/go-viper/mapstructure/v2 v2.5.0 // indirect
 	github.com/go-webauthn/x v0.3.1 // indirect
 	github.com/goccy/go-json v0.10.3 // indirect

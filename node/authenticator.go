@@ -67,6 +67,7 @@ func (n *Node) openAuthenticator() error {
 			return drive.Space(tx, id), quota, err
 		},
 		IsProvisioned:        provisioning.HasUser,
+		Directory:            n.ldap,
 		Provider:             n.accounts.Provider,
 		Registered:           n.accounts.Registered,
 		Reevaluated:          n.accounts.RecordAdmissionChange,

@@ -277,6 +277,22 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 	})
 }
 
+func TestGoldenLDAPRecords(t *testing.T) {
+	t.Parallel()
+	noon := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
+	checkGoldenRecords(t, "ldap.hex", []namedRecord{
+		{"server", provisioning.LDAPServer{
+			URLs: []string{"ldaps://dc"}, BindDN: "cn=v", Password: authz.Sealed{Epoch: 1, Box: []byte{2}}, BaseDN: "dc=org", CA: "pem",
+			Group: "Staff", GroupID: "g",
+		}},
+		{"state", provisioning.LDAPState{
+			Run: "r", Renewed: noon, Synced: noon, Rejected: noon, Error: "e", Waiting: 1, Conflicts: 2, Users: 3, Groups: 4,
+		}},
+		{"failures", provisioning.LDAPFailures{Count: 2, Last: noon}},
+		{"user", provisioning.User{UserName: "ldap:1", Address: "ann@example.org", Aliases: []authz.Address{"li@example.org"}, Removed: true}},
+	})
+}
+
 // The audit log's ledger records keep their encoding.
 func TestGoldenAuditRecords(t *testing.T) {
 	t.Parallel()

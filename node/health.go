@@ -83,6 +83,11 @@ func (n *Node) addConfigState(state *checks.State) error {
 		state.Certificate = state.Leaf.NotAfter
 	}
 
+	ldap, err := n.ldap.Status(n.lifecycle.Context())
+	if err != nil {
+		return err
+	}
+	state.LDAP = ldap
 	if n.servers.files != "" {
 		state.Previews = new(checks.Previews(preview.ConvertersOf(n.servers.previews)))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/export"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/mail/slim"
@@ -27,6 +28,7 @@ type maintenance struct {
 	resumer  *accounts.Resumer // resumes interrupted offboardings of users
 	exports  *export.Service
 	slimming *slim.Service
+	ldap     ldapsync.Service
 }
 
 // initMaintenance creates the background tasks without starting them.
@@ -37,6 +39,7 @@ func initMaintenance(n *Node) {
 	n.backups.Plan = n.schedule.Plan
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
 	n.slimming = n.newSlimmingService()
+	n.ldap = ldapsync.Service{Service: n.directoryService()}
 	n.wireHealth()
 }
 
@@ -52,6 +55,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.StartJob(m.backups.Links.IndexJob())
 	c.Lifecycle.StartJob(m.resumer.Job())
 	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
+	c.Lifecycle.StartJob(m.ldap.Job())
 	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)
 	c.Lifecycle.StartJob(m.settings.publishJob(c))
 	c.Lifecycle.StartJob(m.health.History.Job())

@@ -58,6 +58,8 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.AddProvider.Bind(a.AddProvider),
 		adminapi.RemoveProvider.Bind(a.RemoveProvider),
 		adminapi.ConfigureSCIM.Bind(a.ConfigureSCIM),
+		adminapi.LDAPStatus.Bind(a.maintenance.ldap.Status),
+		adminapi.SyncLDAP.Bind(a.maintenance.ldap.Sync),
 		adminapi.LoginPolicy.Bind(a.LoginPolicy),
 
 		adminapi.Domains.Bind(a.Domains),

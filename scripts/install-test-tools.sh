@@ -24,6 +24,7 @@ need xvfb Xvfb
 need ejabberd ejabberdctl
 need slapd slapd
 need ldap-utils ldapadd
+need "samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind" samba
 need npm npm
 need curl curl
 need wget wget
@@ -77,6 +78,7 @@ install() (
 	apt-get install -y -q --no-install-recommends "$@" fonts-wqy-microhei # for screenshots of East Asian pages
 	case "$*" in *ejabberd*) systemctl disable ejabberd.service epmd.service epmd.socket || true ;; esac
 	for server in prometheus haproxy caddy slapd; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
+	case "$*" in *samba*) systemctl disable smbd.service nmbd.service samba-ad-dc.service winbind.service || true ;; esac
 	case "$*" in *nginx*) systemctl disable nginx.service || true ;; esac
 )
 if [ -n "$want" ]; then

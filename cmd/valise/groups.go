@@ -59,7 +59,7 @@ var groups = []cli.Group{
 			"account role", "account quota", "account language",
 			"account disable", "account enable", "account merge", "account offboard", "account delete",
 			"group", "provider add", "provider list", "provider remove",
-			"account import", "account login-policy", "scim",
+			"account import", "account login-policy", "ldap", "scim",
 		},
 	},
 	{

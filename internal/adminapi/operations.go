@@ -108,6 +108,10 @@ var (
 	RemoveProvider = action[apitypes.ProviderName]("/v1/providers/remove")
 	// ConfigureSCIM applies any changes to the SCIM settings, and returns them.
 	ConfigureSCIM = call[apitypes.SCIMRequest, apitypes.SCIMStatus]("/v1/scim")
+	// LDAPStatus describes the LDAP directory without contacting it.
+	LDAPStatus = query[apitypes.LDAPStatus]("/v1/ldap/status")
+	// SyncLDAP applies any changes to the LDAP settings, and synchronises users and groups.
+	SyncLDAP = percentJob[apitypes.LDAPRequest, apitypes.LDAPStatus]("/v1/ldap")
 	// LoginPolicy applies any changes to the login policy, and returns it.
 	LoginPolicy = call[apitypes.LoginPolicy, apitypes.LoginPolicy]("/v1/login-policy")
 )

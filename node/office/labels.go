@@ -66,6 +66,7 @@ var eventMessages = map[string]i18n.Key{
 	"mail.sender_changed":      "audit.event.mail.sender_changed",
 	"login.policy_changed":     "audit.event.login.policy_changed",
 	"scim.changed":             "audit.event.scim.changed",
+	"ldap.changed":             "audit.event.ldap.changed",
 	"branding.changed":         "audit.event.branding.changed",
 	"file.received":            "audit.event.file.received",
 	"file.previewed":           "audit.event.file.previewed",

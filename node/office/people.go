@@ -28,6 +28,7 @@ type peopleView struct {
 	Taken        bool // its address may belong to another account
 	Manages      bool // see managesUsers
 	DefaultQuota int64
+	LDAP         apitypes.LDAPStatus
 }
 
 // A userList is one page of users.
@@ -91,6 +92,9 @@ func showPeople(r *request) error {
 			return err
 		}
 		view.DefaultQuota = quota.Quota
+		if view.LDAP, err = adminapi.LDAPStatus.On(r.ops)(r.Context()); err != nil {
+			return err
+		}
 	}
 	return r.render("people.html", r.T("users.title"), view)
 }

@@ -56,6 +56,7 @@ type accountView struct {
 
 	Providers        []providerButton
 	HasPassword      bool
+	PasswordManaged  bool          // by a directory
 	FolderTokens     bool          // tokens can be restricted to folders
 	Stored           string        // storage use and quota
 	NeedsReauth      bool          // the login is too old to create credentials
@@ -123,6 +124,7 @@ func (pages *Pages) sendAccount(w http.ResponseWriter, r *http.Request, status i
 			return err
 		}
 		v.NameManaged = pages.isNameManaged(tx, caller)
+		v.PasswordManaged = pages.auth.hasDirectoryPassword(tx, caller.Account)
 		return v.load(tx, caller, lang, web.TimeZone(r), config.Sealer.Epoch(), config.Folders)
 	})
 	if err == nil {

@@ -70,6 +70,9 @@ func (pages *Pages) changePassword(w http.ResponseWriter, r *http.Request, calle
 		if err != nil {
 			return err
 		}
+		if pages.auth.hasDirectoryPassword(tx, caller.Account) {
+			return errDirectoryPassword
+		}
 		stored, err = authz.LoadPassword(tx, caller.Account)
 		if errors.Is(err, authz.ErrNotFound) {
 			return nil

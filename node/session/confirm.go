@@ -38,6 +38,9 @@ func (auth *Authenticator) confirmationAddress(id authz.AccountID) (address stri
 		return ""
 	}
 	err := auth.config.Ledger.View(func(tx authz.Reader) error {
+		if auth.hasDirectoryPassword(tx, id) {
+			return nil
+		}
 		if _, err := authz.LoadPassword(tx, id); !errors.Is(err, authz.ErrNotFound) {
 			return err
 		}

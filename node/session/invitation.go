@@ -25,10 +25,12 @@ type invitationView struct {
 	Problem     string
 	Credentials []credential
 	Kept        map[string]bool // the credentials whose "keep" box is ticked
+
+	PasswordManaged bool // by a directory, so the link only logs the user in
 }
 
-// invitedAccount verifies the invitation in the request's path, and returns the account and its first address.
-func (pages *Pages) invitedAccount(r *http.Request) (id authz.AccountID, address string, err error) {
+// invitedAccount verifies the invitation in the request's path, and returns the account and its page.
+func (pages *Pages) invitedAccount(r *http.Request) (id authz.AccountID, v invitationView, err error) {
 	id = authz.AccountID(r.PathValue("account"))
 	secret := authz.ParseSecret(r.PathValue("secret"))
 	err = pages.auth.viewOrCatchUp(r.Context(), func(tx authz.Reader) error {
@@ -36,10 +38,11 @@ func (pages *Pages) invitedAccount(r *http.Request) (id authz.AccountID, address
 		if err != nil {
 			return err
 		}
-		address, err = firstAddress(tx, id)
+		v.PasswordManaged = pages.auth.hasDirectoryPassword(tx, id)
+		v.Address, err = firstAddress(tx, id)
 		return err
 	})
-	return id, address, err
+	return id, v, err
 }
 
 // firstAddress returns the address of an account's oldest mailbox, or "" if it has none.
@@ -52,12 +55,12 @@ func firstAddress(tx authz.Reader, id authz.AccountID) (string, error) {
 
 // showInvitation shows the form. It does not consume the invitation, because link scanners open links too.
 func (pages *Pages) showInvitation(w http.ResponseWriter, r *http.Request) {
-	id, address, err := pages.invitedAccount(r)
+	id, v, err := pages.invitedAccount(r)
 	if err != nil {
 		pages.invitationError(w, r, err)
 		return
 	}
-	pages.sendInvitation(w, r, http.StatusOK, id, invitationView{Address: address})
+	pages.sendInvitation(w, r, http.StatusOK, id, v)
 }
 
 // sendInvitation renders the password form, with the account's existing credentials to keep or revoke.
@@ -101,15 +104,17 @@ func (pages *Pages) invitationError(w http.ResponseWriter, r *http.Request, err 
 // acceptInvitation handles the submitted form. It redirects to Pages.Home, or shows the form again if the user
 // can correct the error.
 func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
-	id, address, err := pages.invitedAccount(r)
+	id, v, err := pages.invitedAccount(r)
 	if err != nil {
 		pages.invitationError(w, r, err)
 		return
 	}
 
-	revoked, err := pages.redeemInvitation(w, r, id, address)
+	revoked, err := pages.redeemInvitation(w, r, id, v.Address, v.PasswordManaged)
 	problem := pages.userMessage(pages.langOf(r), err)
 	switch {
+	case err == nil && v.PasswordManaged:
+		http.Redirect(w, r, "/account", http.StatusSeeOther)
 	case err == nil && revoked > 0:
 		http.Redirect(w, r, "/account?done=anew", http.StatusSeeOther) // confirms a password reset
 	case err == nil:
@@ -117,19 +122,23 @@ func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, authz.ErrBadCredentials) || problem == "":
 		pages.invitationError(w, r, err)
 	default:
-		pages.sendInvitation(w, r, rejectionStatus(w, err), id, invitationView{Address: address, Problem: problem})
+		v.Problem = problem
+		pages.sendInvitation(w, r, rejectionStatus(w, err), id, v)
 	}
 }
 
 // redeemInvitation sets the password, revokes existing sessions and all credentials that the user did not choose to
 // keep, and logs the browser in. It uses one transaction, so an invitation works only once. It returns the number
-// of revoked credentials.
+// of revoked credentials. It sets no password if a directory manages that.
 func (pages *Pages) redeemInvitation(
-	w http.ResponseWriter, r *http.Request, id authz.AccountID, address string,
+	w http.ResponseWriter, r *http.Request, id authz.AccountID, address string, isManaged bool,
 ) (revoked int, err error) {
-	hash, err := pages.auth.hashNewPassword(r.Context(), r.PostFormValue("password"), pages.contextWords(address)...)
-	if err != nil {
-		return 0, err
+	var hash string
+	if !isManaged {
+		hash, err = pages.auth.hashNewPassword(r.Context(), r.PostFormValue("password"), pages.contextWords(address)...)
+		if err != nil {
+			return 0, err
+		}
 	}
 
 	now := pages.auth.config.Clock()
@@ -145,6 +154,10 @@ func (pages *Pages) redeemInvitation(
 		revoked, err = revokeCredentials(tx, id, r.PostForm["keep"])
 		if err != nil {
 			return err
+		}
+		if isManaged {
+			authz.RemoveInvitation(tx, id)
+			return nil
 		}
 		return authz.SetPassword(tx, authz.Password{Account: id, PHC: hash, Changed: now})
 	})

@@ -18,6 +18,9 @@ func (auth *Authenticator) logInWithPassword(w http.ResponseWriter, r *http.Requ
 	}
 
 	id := verified.account.ID
+	if verified.inDirectory {
+		return auth.startSession(w, r, authz.NewSecret(), id, "password", nil)
+	}
 	newHash := ""
 	if verified.rehash {
 		newHash, err = auth.rehashPassword(r.Context(), password)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 )
 
 // A loginView is the data of the login page.
@@ -117,6 +118,9 @@ func rejectionStatus(w http.ResponseWriter, err error) int {
 		seconds := (throttled.wait + time.Second - 1) / time.Second // rounded up
 		w.Header().Set("Retry-After", strconv.Itoa(int(seconds)))
 		return http.StatusTooManyRequests
+	}
+	if errors.Is(err, authtypes.ErrDirectoryUnavailable) {
+		return http.StatusServiceUnavailable
 	}
 	return http.StatusForbidden
 }

@@ -297,6 +297,9 @@ var errorMessages = []struct {
 	key i18n.Key
 }{
 	{authz.ErrDisabled, "login.error.disabled"},
+	{authtypes.ErrPasswordExpired, "login.error.password_expired"},
+	{authtypes.ErrDirectoryUnavailable, "login.error.directory_unavailable"},
+	{errDirectoryPassword, "account.password.managed"},
 	{authz.ErrProviderRequired, "login.error.requires_provider"},
 	{authz.ErrPasskeyRequired, "login.error.requires_passkey"},
 	{authz.ErrProviderOrPasskeyRequired, "login.error.requires_provider_or_passkey"},

@@ -313,6 +313,6 @@ func (pages *Pages) removePasskey(_ http.ResponseWriter, r *http.Request, caller
 		if err := authz.RemovePasskey(tx, caller.Account, id); err != nil {
 			return err
 		}
-		return checkHasLoginMethod(tx, caller.Account)
+		return pages.auth.checkHasLoginMethod(tx, caller.Account)
 	})
 }

@@ -30,11 +30,13 @@ type passwordRecord struct {
 	account authz.Account
 	stored  authz.Password
 	rehash  bool // the hash has outdated parameters
+
+	inDirectory bool // Config.Directory checks the password instead
 }
 
 // verifyPassword verifies an address and a password. A wrong password, an unknown address and an account without a
 // password all yield authz.ErrBadCredentials after about the same work. Only the correct password reveals
-// authz.ErrDisabled. A throttled attempt yields a *waitError. Failures never write to the ledger.
+// authz.ErrDisabled. A throttled attempt yields a *waitError. Only Config.Directory writes failures to the ledger.
 func (auth *Authenticator) verifyPassword(r *http.Request, typed, password string) (passwordRecord, error) {
 	address, err := authz.ParseTypedAddress(typed)
 	if err != nil {
@@ -44,6 +46,9 @@ func (auth *Authenticator) verifyPassword(r *http.Request, typed, password strin
 	var found passwordRecord
 	lookup := func(tx authz.Reader) (err error) {
 		found, err = loadPasswordRecord(tx, address)
+		if found.inDirectory = auth.hasDirectoryPassword(tx, found.account.ID); found.inDirectory {
+			found.stored = authz.Password{}
+		}
 		if errors.Is(err, authz.ErrNotFound) {
 			return nil // the hash is empty, and matches no password
 		}
@@ -62,6 +67,11 @@ func (auth *Authenticator) verifyPassword(r *http.Request, typed, password strin
 	correct, err := try()
 	if err != nil {
 		return passwordRecord{}, err
+	}
+
+	if found.inDirectory { // the attempt above has counted as a failure, and has taken as long as for an unknown address
+		counters := countersFor(address, auth.config.Source(r), knownBrowserID)
+		return found, auth.askDirectory(r.Context(), found.account, password, counters, knownBrowserID != nil)
 	}
 
 	// The password may just have been changed on another node. Catch up, and retry if the hash (PHC) differs.

@@ -406,13 +406,16 @@ func (pages *Pages) removeIdentity(_ http.ResponseWriter, r *http.Request, calle
 		if err := authz.RemoveIdentity(tx, caller.Account, hash); err != nil {
 			return err
 		}
-		return checkHasLoginMethod(tx, caller.Account)
+		return pages.auth.checkHasLoginMethod(tx, caller.Account)
 	})
 }
 
 // checkHasLoginMethod returns errLastLoginMethod unless the account has a passkey, an identity at a configured
 // provider, or both a password and an address.
-func checkHasLoginMethod(tx authz.Reader, id authz.AccountID) error {
+func (auth *Authenticator) checkHasLoginMethod(tx authz.Reader, id authz.AccountID) error {
+	if auth.hasDirectoryPassword(tx, id) {
+		return nil
+	}
 	for _, err := range authz.Passkeys(tx, id) {
 		return err // nil if there is a passkey
 	}

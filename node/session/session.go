@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 )
 
 // A Ledger is the replicated database that stores accounts and their logins. It must be safe for concurrent use.
@@ -66,6 +67,8 @@ type Config struct {
 	Space func(tx authz.Reader, id authz.AccountID) (stored, quota int64, err error)
 	// IsProvisioned reports whether a directory manages an account's name. It may be nil.
 	IsProvisioned func(tx authz.Reader, id authz.AccountID) bool
+	// Directory, if set, checks the passwords of the accounts that it manages.
+	Directory authtypes.PasswordDirectory
 	// Provider returns the client for one of authz.Providers, or authz.ErrNotFound. If it is nil, login through
 	// identity providers is disabled.
 	Provider func(name string) (*login.Provider, error)

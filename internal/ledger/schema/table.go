@@ -215,8 +215,11 @@ var table = map[string][]Kind{
 	},
 	"node/internal/state/provisioning": {
 		{"nide", 4, Restored, Unwatched, "SCIM users by external ID"},
+		{"nidf", 4, Dropped, Unwatched, "failed LDAP logins"},
+		{"nidl", 4, Restored, Watched, "LDAP server"},
 		{"nidn", 4, Restored, Unwatched, "SCIM user by name"},
 		{"nids", 4, Restored, Watched, "SCIM settings"},
+		{"nidt", 4, Dropped, Unwatched, "state of the LDAP synchronisation"},
 		{"nidu", 4, Restored, Unwatched, "SCIM user"},
 	},
 	"node/internal/state/records": {

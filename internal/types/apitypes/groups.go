@@ -20,7 +20,7 @@ const MaxCountedMembers = 1000
 type GroupSummary struct {
 	Name      string `json:"name"`
 	Members   int    `json:"members"`
-	Directory string `json:"directory,omitempty"` // "SCIM" or the name of the provider that manages the group
+	Directory string `json:"directory,omitempty"` // "SCIM", "LDAP" or the name of the provider that manages the group
 
 	Folders     int      `json:"folders"`
 	Files       int      `json:"files"`

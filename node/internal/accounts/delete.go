@@ -54,6 +54,7 @@ func (d departure) deleteAccount(ctx context.Context, actor string) error {
 		return fmt.Errorf("delete messages of account %s: %w", id, err)
 	}
 	err = blobs.DeleteDrive(ctx, ledger, id, d.at, actor, func(tx *replication.Tx) error {
+		tx.Delete(provisioning.LDAPFailuresKey(id))
 		if err := provisioning.DeleteUser(tx, id); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -95,7 +96,7 @@ func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
 	notice := mailbox.Notice{Lang: r.lang} // it has no sender, so the system sender is used
 	err := c.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		box, err := authz.FindMailbox(tx, r.address)
-		if errors.Is(err, authz.ErrNotFound) {
+		if errors.Is(err, authz.ErrNotFound) || provisioning.HasLDAPPassword(tx, box.Account) {
 			return authz.ErrNoReset
 		}
 		if err != nil {

@@ -213,7 +213,7 @@ func checkDirectoryOptions(tx *replication.Tx, p authz.Provider) error {
 			return err
 		}
 		if drivetree.IsSCIMGroup(tx, name) {
-			return errkind.Invalidf("the group %q is already provisioned through SCIM", name)
+			return errkind.Invalidf("the group %q is already provisioned through SCIM or LDAP", name)
 		}
 	}
 	return records.RequireDirectory(tx)

@@ -59,6 +59,7 @@ var reading = []adminapi.Operation{
 	adminapi.DescribeGroup,
 	adminapi.FindAccounts,
 	adminapi.AccountDetails,
+	adminapi.LDAPStatus,
 
 	// Links and backups
 	adminapi.SearchLinks,

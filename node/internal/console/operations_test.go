@@ -14,6 +14,7 @@ func TestOperatorOperationsAreUnreachable(t *testing.T) {
 	operatorOnly := []adminapi.Operation{
 		// Keys and credentials
 		adminapi.BackupKeys, adminapi.RotateKeys, adminapi.AddPassword, adminapi.AddAccount, adminapi.ConfigureSCIM,
+		adminapi.SyncLDAP,
 		// Content, file names and link tokens
 		adminapi.Original, adminapi.Share, adminapi.Put, adminapi.Files, adminapi.DriveFiles, adminapi.LostFiles,
 		// Paths on the server, and restores

@@ -30,11 +30,18 @@ func addressOf(u provisioning.User) (authz.Address, error) {
 // updateAddress makes a renamed user's new address the account's first one.
 func updateAddress(tx *replication.Tx, id authz.AccountID, u *provisioning.User, now time.Time) error {
 	address, err := addressOf(*u)
-	if err != nil || address == u.Address {
+	if err != nil {
 		return err
+	}
+	box, err := authz.MailboxOf(tx, id, address)
+	if isAlias := err == nil && box.Address != address; address == u.Address && !isAlias {
+		return nil
 	}
 	u.Address = address
 
+	if err := cmp.Or(detachAlias(tx, "", id, address, now), reclaimAddresses(tx, id, address)); err != nil {
+		return err
+	}
 	err = makePrimary(tx, "", id, address, now)
 	if errors.Is(err, authz.ErrAddressTaken) {
 		return renameConflict(tx, id, address)

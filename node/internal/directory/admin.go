@@ -1,10 +1,12 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
@@ -61,6 +63,9 @@ func changeSCIM(tx *replication.Tx, r apitypes.SCIMRequest, token authz.Secret, 
 
 	tokenChange := "unchanged"
 	if r.NewToken {
+		if server, err := provisioning.LoadLDAPServer(tx); err != nil || server.IsConnected() {
+			return cmp.Or(err, errhint.Add(errkind.Invalidf("an LDAP directory already provisions the users"), `run "valise ldap --disconnect" first`))
+		}
 		tokenChange = "created"
 		authz.SetSCIMToken(tx, token)
 	} else if r.RevokeToken {

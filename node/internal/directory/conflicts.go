@@ -1,6 +1,8 @@
 package directory
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/valise-mail/valise/authz"
@@ -25,9 +27,23 @@ func isProvisioned(tx authz.Reader, id authz.AccountID) bool {
 	return provisioned
 }
 
+// FindAdoptable returns the account whose first address this is, if any, and the conflict that CreateUser would report.
+func FindAdoptable(tx authz.Reader, address authz.Address) (authz.Account, error) {
+	account, err := authz.AccountByFirstAddress(tx, address)
+	if !errors.Is(err, authz.ErrNotFound) {
+		return account, cmp.Or(err, checkAdoptable(tx, account, address))
+	}
+	if _, err := authz.FindMailbox(tx, address); err == nil {
+		return account, secondaryAddressConflict(address)
+	}
+	return account, nil
+}
+
 // checkAdoptable returns authz.ErrExists unless a new user of the directory may take over an account.
 func checkAdoptable(tx authz.Reader, account authz.Account, address authz.Address) error {
-	switch {
+	switch u, err := provisioning.LoadUser(tx, account.ID); {
+	case err == nil && u.Removed && account.Status == authz.Disabled:
+		return errkind.Errorf(authz.ErrExists, "%s belongs to a user who was removed from the directory; %s", address, returnHint(address))
 	case isProvisioned(tx, account.ID):
 		return errkind.Errorf(authz.ErrExists, "%s belongs to the provisioned user %s; if this is the same person, "+
 			"update or delete that user in the directory; %s", address, account.ID, successorHint)

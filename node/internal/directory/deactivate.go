@@ -22,7 +22,7 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 	now := p.Cluster.Clock()
 	event := p.NewEvent(adminlog.AccountChanged).Of(id)
 	err := p.Update(ctx, func(tx *replication.Tx) error {
-		u, err := loadUser(tx, id)
+		u, err := LoadUser(tx, id)
 		if err != nil || u.Account.Deactivated && u.Account.Status != authz.Active {
 			return err
 		}
@@ -39,7 +39,7 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 		u.Account.Offboarded = false // an older release leaves it set when it enables an account
 		u.Account.Deactivated = true
 		u.Account.KeepLinks = settings.KeepLinks
-		adminlog.Record(tx, event.WithDetail("deactivated through SCIM, keep links: %t", settings.KeepLinks))
+		adminlog.Record(tx, event.WithDetail("deactivated through %s, keep links: %t", p.protocol, settings.KeepLinks))
 		if err := authz.PutAccount(tx, u.Account); err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 // revokeSecrets revokes the sessions, tokens and app passwords of an account, if it is deactivated.
 func (p Provisioner) revokeSecrets(ctx context.Context, id authz.AccountID) error {
 	return paging.UpdateUntilDone(ctx, p.Update, func(tx *replication.Tx) (more bool, err error) {
-		u, err := loadUser(tx, id)
+		u, err := LoadUser(tx, id)
 		if err != nil || !u.Account.Deactivated {
 			return false, err
 		}
@@ -74,7 +74,11 @@ func (p Provisioner) DeleteUser(ctx context.Context, id authz.AccountID) error {
 	if err := p.deactivate(ctx, id); err != nil {
 		return err
 	}
+	return p.ReleaseUser(ctx, id)
+}
 
+// ReleaseUser is like DeleteUser, but leaves the account's status unchanged.
+func (p Provisioner) ReleaseUser(ctx context.Context, id authz.AccountID) error {
 	var groups []string
 	err := p.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		all := drivetree.GroupRefsOf(tx, id)
@@ -91,9 +95,9 @@ func (p Provisioner) DeleteUser(ctx context.Context, id authz.AccountID) error {
 		}
 	}
 
-	event := p.NewEvent(adminlog.AccountChanged).Of(id).WithDetail("removed from the directory through SCIM")
+	event := p.NewEvent(adminlog.AccountChanged).Of(id).WithDetail("removed from the directory through %s", p.protocol)
 	return p.Update(ctx, func(tx *replication.Tx) error {
-		u, err := loadUser(tx, id)
+		u, err := LoadUser(tx, id)
 		if err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-// Package directory keeps accounts and groups in line with the organisation's user directory, through SCIM, a
+// Package directory keeps accounts and groups in line with the organisation's user directory, through SCIM, LDAP, a
 // provider's group claims or an imported list. It also manages the login policy.
 package directory
 
@@ -35,11 +35,17 @@ type Service struct {
 // SCIMURL returns the base URL of the SCIM endpoint.
 func (s Service) SCIMURL() string { return s.Origin().JoinPath(SCIMPath).String() }
 
-// A Provisioner performs the operations of one SCIM request. Each of its transactions checks the token again.
+// A Provisioner performs the operations of one SCIM request or LDAP synchronisation.
 type Provisioner struct {
 	operator.Operator
 	accounts *accounts.Accounts
 	drives   *folders.Folders
+	protocol string // for the audit log
+}
+
+// NewProvisioner returns a Provisioner that begins each transaction with check.
+func (s Service) NewProvisioner(protocol string, check operator.SessionCheck) Provisioner {
+	return Provisioner{Operator: operator.Operator{Cluster: s.Cluster, Session: check}, accounts: s.Accounts, drives: s.Folders, protocol: protocol}
 }
 
 // Authenticate returns a Provisioner, or authz.ErrBadCredentials. It first catches up with the cluster, because a
@@ -55,7 +61,7 @@ func (s Service) Authenticate(ctx context.Context, token string) (Provisioner, e
 	if err := s.Cluster.Ledger.View(func(tx *replication.Tx) error { return check(tx) }); err != nil {
 		return Provisioner{}, err
 	}
-	return Provisioner{Operator: operator.Operator{Cluster: s.Cluster, Session: check}, accounts: s.Accounts, drives: s.Folders}, nil
+	return s.NewProvisioner("SCIM", check), nil
 }
 
 func checkAttributes(values ...string) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -80,7 +81,7 @@ func (p Provisioner) CreateGroup(ctx context.Context, change GroupChange) (drive
 			return err
 		}
 		drivetree.SaveGroup(tx, g)
-		adminlog.Record(tx, event.WithDetail("%s, created through SCIM", g.Name))
+		adminlog.Record(tx, event.WithDetail("%s, created through %s", g.Name, p.protocol))
 		return nil
 	})
 	if err != nil {
@@ -95,6 +96,11 @@ func (p Provisioner) UpdateGroup(ctx context.Context, id string, change GroupCha
 	if err != nil {
 		return g, err
 	}
+	return p.ChangeGroup(ctx, g, change)
+}
+
+// ChangeGroup is like UpdateGroup, for one of the results of Groups.
+func (p Provisioner) ChangeGroup(ctx context.Context, g drivetree.Group, change GroupChange) (drivetree.Group, error) {
 	p = p.forGroup(g)
 	before := g.SCIM
 	if err := p.prepare(&g.SCIM, change); err != nil {
@@ -156,7 +162,7 @@ func (p Provisioner) setAttributes(ctx context.Context, ref string, attributes d
 		}
 		drivetree.SaveGroup(tx, g)
 		drivetree.DropUnusedGroup(tx, ref)
-		adminlog.Record(tx, event.WithDetail("%s, %s through SCIM", before.Name, detail))
+		adminlog.Record(tx, event.WithDetail("%s, %s through %s", before.Name, detail, p.protocol))
 		return nil
 	})
 }
@@ -175,7 +181,7 @@ func (p Provisioner) prepare(attributes *drivetree.SCIMGroup, change GroupChange
 
 	return p.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for id, add := range change.Members {
-			_, err := loadUser(tx, id)
+			_, err := LoadUser(tx, id)
 			if !add {
 				_, err = authz.LoadAccount(tx, id)
 			}
@@ -191,6 +197,9 @@ func (p Provisioner) prepare(attributes *drivetree.SCIMGroup, change GroupChange
 
 // checkUnique returns authz.ErrExists if another provisioned group has the same displayName.
 func (p Provisioner) checkUnique(attributes drivetree.SCIMGroup) error {
+	if provisioning.IsFromLDAP(attributes.ExternalID) { // names are unique only within an organisational unit
+		return nil
+	}
 	groups, err := p.Groups()
 	for _, other := range groups {
 		if other.SCIM.ID != attributes.ID && strings.EqualFold(other.SCIM.DisplayName, attributes.DisplayName) {

@@ -31,7 +31,7 @@ func (p Provisioner) findDuplicate(id authz.AccountID, change UserChange) (*acco
 	if address == previous && !activates && before.Account.Status != authz.Active {
 		return nil, nil
 	}
-	return accounts.Admin{Operator: p.Operator, Service: p.accounts}.FindDuplicate(id, address, true, "SCIM")
+	return accounts.Admin{Operator: p.Operator, Service: p.accounts}.FindDuplicate(id, address, true, p.protocol)
 }
 
 // SyncLogin applies a provider's claims about a user who has just logged in: their address and their groups.

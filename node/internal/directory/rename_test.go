@@ -151,3 +151,18 @@ func TestRenameDoesNotMergeWhileAnOlderNodeMayWriteTheJournal(t *testing.T) {
 	c.Rename(409, ann, "taylor@example.org")
 	nodetest.WantAccounts(t, n, "active[ann] active[taylor]")
 }
+
+func TestRenameToAnAliasChangesTheMainAddress(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	scim := nodetest.NewSCIMClient(t, n)
+	ann := scim.AddUser("ann")
+	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error {
+		box := must.Value[authz.Mailbox](t)(authz.FindMailbox(tx, authz.Address(ann.Address)))
+		box.Aliases = []authz.Address{"li@example.org"}
+		return authz.ReplaceMailbox(tx, box)
+	})
+	scim.Rename(200, ann, "li@example.org")
+	listed := must.Value[api.AccountsResponse](t)(n.Admin().Accounts(t.Context(), api.AccountsRequest{Account: ann.Address}))
+	nodetest.WantEqual(t, "the main address", listed.Accounts[0].Addresses[0], "li@example.org")
+}

@@ -29,9 +29,9 @@ type UserChange struct {
 	Active *bool                    // nil: unchanged, or active for a new user
 }
 
-// loadUser returns authz.ErrNotFound for a user whose address has passed to a successor, so that the directory does
+// LoadUser returns authz.ErrNotFound for a user whose address has passed to a successor, so that the directory does
 // not mistake one for the other.
-func loadUser(tx authz.Reader, id authz.AccountID) (User, error) {
+func LoadUser(tx authz.Reader, id authz.AccountID) (User, error) {
 	attributes, err := provisioning.LoadUser(tx, id)
 	if err != nil {
 		return User{}, err
@@ -59,7 +59,7 @@ func loadUser(tx authz.Reader, id authz.AccountID) (User, error) {
 // User returns a user, or authz.ErrNotFound.
 func (p Provisioner) User(id authz.AccountID) (u User, err error) {
 	err = p.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		u, err = loadUser(tx, id)
+		u, err = LoadUser(tx, id)
 		return err
 	})
 	return u, err
@@ -79,7 +79,7 @@ func (p Provisioner) Users(userName, externalID string, visit func(User)) error 
 			ids = provisioning.AllUsers(tx)
 		}
 		for _, id := range ids {
-			u, err := loadUser(tx, id)
+			u, err := LoadUser(tx, id)
 			if err == nil {
 				visit(u)
 			} else if !errors.Is(err, authz.ErrNotFound) {
@@ -108,8 +108,8 @@ func (p Provisioner) CreateUser(ctx context.Context, change UserChange) (User, e
 		account.Deactivated = true
 	}
 	now := p.Cluster.Clock()
-	added := p.NewEvent(adminlog.AccountAdded).WithDetail("through SCIM")
-	adopted := p.NewEvent(adminlog.AccountChanged).WithDetail("adopted through SCIM")
+	added := p.NewEvent(adminlog.AccountAdded).WithDetail("through %s", p.protocol)
+	adopted := p.NewEvent(adminlog.AccountChanged).WithDetail("adopted through %s", p.protocol)
 
 	var id authz.AccountID
 	err = p.Update(ctx, func(tx *replication.Tx) error {
@@ -123,6 +123,9 @@ func (p Provisioner) CreateUser(ctx context.Context, change UserChange) (User, e
 			err = checkAdoptable(tx, existing, address)
 		}
 		if err != nil {
+			return err
+		}
+		if err := p.updateAliases(tx, id, nil, attributes); err != nil {
 			return err
 		}
 		return saveUser(tx, id, attributes)
@@ -158,10 +161,10 @@ func (p Provisioner) UpdateUser(ctx context.Context, id authz.AccountID, change 
 	}
 
 	now := p.Cluster.Clock()
-	updated := p.NewEvent(adminlog.AccountChanged).Of(id).WithDetail("updated through SCIM")
-	activated := p.NewEvent(adminlog.AccountChanged).Of(id).WithDetail("activated through SCIM")
+	updated := p.NewEvent(adminlog.AccountChanged).Of(id).WithDetail("updated through %s", p.protocol)
+	activated := p.NewEvent(adminlog.AccountChanged).Of(id).WithDetail("activated through %s", p.protocol)
 	err = p.Update(ctx, func(tx *replication.Tx) error {
-		before, err := loadUser(tx, id)
+		before, err := LoadUser(tx, id)
 		if err != nil {
 			return err
 		}
@@ -192,6 +195,9 @@ func (p Provisioner) UpdateUser(ctx context.Context, id authz.AccountID, change 
 		}
 		if reflect.DeepEqual(after, before.User) {
 			return nil
+		}
+		if err := p.updateAliases(tx, id, before.Aliases, after); err != nil {
+			return err
 		}
 		adminlog.Record(tx, updated)
 		return saveUser(tx, id, after)
@@ -224,7 +230,7 @@ func saveUser(tx *replication.Tx, id authz.AccountID, u provisioning.User) error
 		return err
 	}
 	for _, other := range provisioning.UsersByName(tx, u.UserName) {
-		if _, err := loadUser(tx, other); other != id && !errors.Is(err, authz.ErrNotFound) {
+		if _, err := LoadUser(tx, other); other != id && !errors.Is(err, authz.ErrNotFound) {
 			return cmp.Or(err, fmt.Errorf("userName %q: %w", u.UserName, authz.ErrExists))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -84,7 +85,7 @@ func hasNoLogin(tx authz.Reader, account authz.AccountID) bool {
 		return false
 	}
 	_, err := authz.LoadPassword(tx, account)
-	return errors.Is(err, authz.ErrNotFound)
+	return errors.Is(err, authz.ErrNotFound) && !provisioning.HasLDAPPassword(tx, account)
 }
 
 // LoggedIn exchanges a login token from the app server for a proof, the cookie that lists a browser's verified

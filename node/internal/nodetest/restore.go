@@ -23,6 +23,8 @@ import (
 
 // A RestoreFixture is a cluster with a backup and a journal file, from which tests restore.
 type RestoreFixture struct {
+	DirectoryAddr string // an LDAP server that the nodes may reach
+
 	T           *testing.T
 	Node        *Node
 	baseClock   func() time.Time
@@ -55,7 +57,7 @@ func (f *RestoreFixture) Config() node.Config {
 	c.Seams.Clock = func() time.Time { return f.baseClock().Add(time.Duration(f.clockOffset.Load())) }
 	c.Seams.ClockError = func() time.Duration { return time.Duration(f.clockError.Load()) }
 	c.Seams.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if server := f.mailServer.Load(); server == nil || server.Addr != address {
+		if server := f.mailServer.Load(); (server == nil || server.Addr != address) && address != f.DirectoryAddr {
 			return nil, errors.New("no mail server")
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)

@@ -47,6 +47,7 @@ func Commands() []cli.Command {
 		declare(canStopMail(accountImportCommand)),
 		declare(loginPolicyCommand),
 		declare(scimCommand),
+		declare(ldapCommand),
 		declare(canStopMail(domainAddCommand)),
 		declare(domainListCommand),
 		declare(canStopMail(domainRemoveCommand)),

@@ -82,6 +82,9 @@ func encodeSCIMUser(tx authz.Reader, account authz.Account) ([]byte, error) {
 	if u.Email != "" {
 		resource.Emails = []scimEmail{{Value: u.Email}}
 	}
+	for _, alias := range u.Aliases {
+		resource.Emails = append(resource.Emails, scimEmail{Value: string(alias)})
+	}
 	data, err := json.MarshalIndent(resource, "", "  ")
 	return append(data, '\n'), err
 }

@@ -33,6 +33,8 @@ func settings() []settingKind {
 		{name: "system sender", key: orgsettings.SystemSenderKey},
 		{name: "mail archive", key: orgsettings.MailArchiveKey},
 		{name: "scim", key: provisioning.SettingsKey, tightens: tightensSCIMSettings},
+		// A server that was replaced must not receive passwords again.
+		{name: "ldap", key: provisioning.LDAPServerKey, tightens: func(authz.Reader, []byte) (bool, error) { return true, nil }},
 	}
 }
 

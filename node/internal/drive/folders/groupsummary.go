@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -87,7 +88,9 @@ func (u groupUses) summarise(g drivetree.Group, maxCounted int) apitypes.GroupSu
 		MailRules:   u.mailRules[ref],
 		PublicLinks: u.publicLinks == ref,
 	}
-	if g.SCIM.ID != "" {
+	if provisioning.IsFromLDAP(g.SCIM.ExternalID) {
+		s.Directory = "LDAP"
+	} else if g.SCIM.ID != "" {
 		s.Directory = "SCIM"
 	}
 	for range drivetree.FilesOfGrantee(u.tx, drivetree.Grantee{Name: ref, Group: true}) {

@@ -48,6 +48,8 @@ type State struct {
 	MailProblems      []apitypes.Finding  // settings that stop mail
 	Slimming          []apitypes.Finding  // failed and interrupted runs on mailboxes
 
+	LDAP apitypes.LDAPStatus
+
 	Archive      apitypes.MailArchive
 	NotArchiving []string // the nodes whose release ignores the archive address
 
@@ -134,6 +136,9 @@ func (s State) Evaluate() []apitypes.Finding {
 	findings = append(findings, s.MailProblems...)
 	findings = append(findings, s.mailArchive()...)
 	findings = append(findings, s.Slimming...)
+	if len(s.LDAP.URLs) > 0 {
+		findings = append(findings, s.directory())
+	}
 	if s.Previews != nil {
 		findings = append(findings, s.Previews.finding())
 	}

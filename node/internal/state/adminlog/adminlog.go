@@ -43,6 +43,7 @@ const (
 	ArchiveCopyDropped  = "mail.archive_dropped"
 	LoginPolicyChanged  = "login.policy_changed"
 	SCIMChanged         = "scim.changed" // its token or settings
+	LDAPChanged         = "ldap.changed"
 	BrandingChanged     = "branding.changed"
 	FileDeleted         = "file.deleted"
 	GroupChanged        = "group.changed"

@@ -1,9 +1,12 @@
-// Package provisioning stores the SCIM settings and the SCIM attributes of users in the ledger. Its keys are:
+// Package provisioning stores the settings for SCIM and LDAP, and the attributes of their users, in the ledger. Its keys are:
 //
 //	n i d s                                  Settings
 //	n i d u <account>                        User
 //	n i d n <hash of userName> <account>     index
 //	n i d e <hash of externalId> <account>   index
+//	n i d l                                  LDAPServer
+//	n i d t                                  LDAPState
+//	n i d f <account>                        LDAPFailures
 package provisioning
 
 import (
@@ -25,7 +28,7 @@ const (
 	externalIDPrefix = "nide"
 )
 
-// Settings control the effect of SCIM requests.
+// Settings control the effect of a directory's changes.
 type Settings struct {
 	KeepLinks bool `cbor:"1,keyasint,omitempty"` // the links of a deactivated user keep working
 	replication.Unknown
@@ -48,6 +51,9 @@ type User struct {
 	Email         string `cbor:"7,keyasint,omitempty"`
 	// Address is the address that the directory last gave the account.
 	Address authz.Address `cbor:"8,keyasint"`
+	// Aliases and Removed are used only with LDAP. Removed means that the directory has stopped listing the user.
+	Aliases []authz.Address `cbor:"9,keyasint,omitempty"`
+	Removed bool            `cbor:"10,keyasint,omitempty"`
 	replication.Unknown
 }
 

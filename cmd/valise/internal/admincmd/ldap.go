@@ -1,0 +1,158 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"reflect"
+	"strconv"
+	"strings"
+
+	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+type ldapCall struct {
+	call
+	request      apitypes.LDAPRequest
+	passwordFile string
+	sync         bool
+}
+
+var ldapCommand = cli.Spec[*ldapCall]{
+	Name: "ldap", Short: "show or connect Active Directory or another LDAP directory",
+	Long: `
+Connects a directory, whose users then log in with their email address and their
+directory password. Accounts, aliases and groups follow the directory, and users
+who are disabled, expired or removed there lose access within five minutes.
+
+Without flags, it shows the state. Otherwise it tests the settings, saves them and
+synchronises. Settings that you omit are unchanged. The exit status is 1 if a
+change cannot be made or needs a confirmation.`,
+	Examples: `
+# Preview the changes; repeat without --dry-run to connect
+valise ldap --dry-run --url ldaps://dc1.example.org --ca-file ca.pem \
+    --bind-dn valise@example.org --password-file secret
+
+valise ldap --sync`,
+	RemovesAccess: true,
+	Flags: func(c *ldapCall) {
+		r := &c.request
+		c.DirAndJSONFlags()
+		c.Flags.Func("url", "the server's `URL`: ldaps://HOST, or ldap://HOST for StartTLS; repeat it for fallback servers",
+			func(s string) error {
+				r.URLs = append(r.URLs, s)
+				return nil
+			})
+		c.Flags.StringVar(&r.BindDN, "bind-dn", "", "the `NAME` of a service account that can read users and groups")
+		c.Flags.StringVar(&c.passwordFile, "password-file", "", "the `FILE` with that account's password")
+		c.Flags.Func("ca-file", "the `FILE` with the certificate authority, or none for the system's", cli.Optional(&r.CA, readAuthorities))
+		c.Flags.StringVar(&r.BaseDN, "base-dn", "", "the `DN` that contains the users and groups (default: the whole directory)")
+		c.Flags.Func("group", "admit only the members of this `GROUP` and its nested groups, or all users with none",
+			cli.Optional(&r.Group, func(s string) (string, error) {
+				if s == "none" {
+					return "", nil
+				}
+				return s, nil
+			}))
+		c.Flags.BoolFunc("keep-links", "keep the links of deactivated users working; add =false to turn that off",
+			cli.Optional(&r.KeepLinks, strconv.ParseBool))
+		c.Flags.BoolVar(&r.DryRun, "dry-run", false, "test the settings and list the changes, without saving anything")
+		c.Flags.BoolVar(&c.sync, "sync", false, "synchronise now")
+		c.Flags.IntVar(&r.Confirm, "confirm", 0, "allow up to this `NUMBER` of users and groups to be removed at once")
+		c.Flags.BoolVar(&r.Disconnect, "disconnect", false, "stop using the directory, and keep the accounts and groups")
+	},
+	Run: func(ctx context.Context, c *ldapCall) (err error) {
+		if c.passwordFile != "" {
+			if c.request.Password, err = textinput.Line(c.passwordFile); err != nil || c.request.Password == "" {
+				return cmp.Or(err, fmt.Errorf("the password file %s is empty", c.passwordFile))
+			}
+		}
+		var status apitypes.LDAPStatus
+		if c.sync || !reflect.ValueOf(c.request).IsZero() {
+			status, err = adminapi.SyncLDAP.On(c.Client())(ctx, c.request, func(int) {})
+		} else {
+			status, err = adminapi.LDAPStatus.On(c.Client())(ctx)
+		}
+		if err != nil || c.JSON {
+			return cmp.Or(c.PrintResult(status, err), ldapProblem(status))
+		}
+		c.print(status)
+		return ldapProblem(status)
+	},
+}
+
+// readAuthorities returns only a file's certificates, as PEM. Windows exports them as DER by default.
+func readAuthorities(name string) (string, error) {
+	if name == "none" {
+		return "", nil
+	}
+	data, err := os.ReadFile(name)
+	if err != nil {
+		return "", err
+	}
+	if text, err := textinput.Text(data); err == nil && strings.Contains(string(text), "-----BEGIN") {
+		data = nil
+		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+			if block.Type == "CERTIFICATE" {
+				data = append(data, block.Bytes...)
+			}
+		}
+	}
+	certificates, err := x509.ParseCertificates(data)
+	if len(certificates) == 0 {
+		return "", fmt.Errorf("expected a certificate in PEM or DER format: %w", cmp.Or(err, errors.New("found none")))
+	}
+	var encoded []byte
+	for _, c := range certificates {
+		encoded = append(encoded, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	return string(encoded), nil
+}
+
+func (c *ldapCall) print(s apitypes.LDAPStatus) {
+	if len(s.URLs) == 0 {
+		fmt.Fprintln(c.Stdout, "No directory is connected.")
+		return
+	}
+	for _, change := range s.Changes {
+		line := strings.TrimSuffix(change.Name+": "+change.Problem, ": ")
+		fmt.Fprintf(c.Stdout, "%-13s %s\n", change.Action, i18n.Printable(line))
+	}
+	if len(s.Changes) > 0 {
+		fmt.Fprintln(c.Stdout)
+	}
+	synced := "not yet"
+	if !s.Synced.IsZero() {
+		synced = s.Synced.Local().Format(dateTimeLayout)
+	}
+	fmt.Fprintf(c.Stdout, "Server:       %s\nBind DN:      %s\nBase DN:      %s\nAdmitted:     %s\n",
+		strings.Join(s.URLs, ", "), s.BindDN, s.BaseDN, cmp.Or(s.Group, "all users"))
+	fmt.Fprintf(c.Stdout, "Keep links:   %s\nFound:        %s, %s\nSynchronised: %s\n",
+		cli.YesOrNo(s.KeepLinks), output.Plural(s.Users, "active user"), output.Plural(s.Groups, "group"), synced)
+	if c.request.DryRun {
+		fmt.Fprintln(c.Stdout, "This was a preview. Nothing has been changed.")
+	}
+}
+
+func ldapProblem(s apitypes.LDAPStatus) error {
+	switch {
+	case s.Error != "":
+		return errhint.Add(errors.New("the last synchronisation failed: "+s.Error), `run "valise ldap --sync" to try again`)
+	case s.Waiting > 0:
+		return errhint.Add(fmt.Errorf("the removal of %d users or groups needs a confirmation", s.Waiting),
+			fmt.Sprintf(`review them with --dry-run; if they are intended, run "valise ldap --confirm %d"`, s.Waiting))
+	case s.Conflicts > 0:
+		return errhint.Add(fmt.Errorf("%s cannot be made", output.Plural(s.Conflicts, "change")), `"valise ldap --sync" lists the reasons`)
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package ldapsync
+
+import (
+	"context"
+	"slices"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/directory"
+	"github.com/valise-mail/valise/node/internal/directory/ldapclient"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/replication"
+)
+
+// addGroups flattens nested groups. It creates a group only once it has a member.
+func (p *plan) addGroups(tx *replication.Tx, listing ldapclient.Listing) error {
+	stored, err := drivetree.AllGroups(tx)
+	if err != nil {
+		return err
+	}
+	known, seen := map[string]drivetree.Group{}, map[string]bool{}
+	for _, g := range stored {
+		if provisioning.IsFromLDAP(g.SCIM.ExternalID) {
+			known[g.SCIM.ExternalID] = g
+		}
+	}
+	p.groupsBefore = len(known)
+
+	for i, listed := range listing.Groups {
+		id := provisioning.LDAPPrefix + listed.ID
+		if listed.IsBuiltIn || seen[id] {
+			continue
+		}
+		seen[id] = true
+		users := slices.DeleteFunc(listing.Members(i), func(user int) bool { return p.members[user] == member{} })
+		attributes := directory.GroupChange{DisplayName: new(shortName(listed.Name)), ExternalID: &id, Replace: true}
+		if g, isKnown := known[id]; isKnown || len(users) > 0 {
+			if err := p.addGroup(tx, g, attributes, users); err != nil {
+				return err
+			}
+		}
+	}
+	for id, g := range known {
+		if !seen[id] {
+			p.add(deleteGroup, g.Name, func(ctx context.Context, by directory.Provisioner) error {
+				return by.DeleteGroup(ctx, g.SCIM.ID)
+			}).absentID = id
+		}
+	}
+	return nil
+}
+
+// addGroup plans the change of one group. g is zero for a new one.
+func (p *plan) addGroup(tx *replication.Tx, g drivetree.Group, attributes directory.GroupChange, users []int) error {
+	p.groups++
+	withMembers := func() directory.GroupChange {
+		change := attributes
+		change.Members = make(map[authz.AccountID]bool, len(users))
+		for _, user := range users {
+			if id := p.members[user].account; id != "" {
+				change.Members[id] = true
+			}
+		}
+		return change
+	}
+	if g.SCIM.ID == "" {
+		p.add(createGroup, *attributes.DisplayName, func(ctx context.Context, by directory.Provisioner) error {
+			_, err := by.CreateGroup(ctx, withMembers())
+			return err
+		})
+		return nil
+	}
+
+	current, err := drivetree.GroupMembers(tx, g.Ref())
+	wanted := withMembers().Members
+	isSame := len(current) == len(users) && !slices.ContainsFunc(current, func(id authz.AccountID) bool { return !wanted[id] })
+	if !isSame || g.SCIM.DisplayName != *attributes.DisplayName {
+		p.add(updateGroup, g.Name, func(ctx context.Context, by directory.Provisioner) error {
+			_, err := by.ChangeGroup(ctx, g, withMembers())
+			return err
+		})
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package ldapsync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/directory/ldapclient"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
+)
+
+const (
+	loginTimeout = 20 * time.Second
+	clockMargin  = time.Minute
+)
+
+// HasPassword implements authtypes.PasswordDirectory.
+func (Service) HasPassword(tx authz.Reader, id authz.AccountID) bool {
+	return provisioning.HasLDAPPassword(tx, id)
+}
+
+// CheckPassword implements authtypes.PasswordDirectory.
+func (s Service) CheckPassword(ctx context.Context, id authz.AccountID, password string, isKnownBrowser bool) (time.Duration, error) {
+	if password == "" {
+		return 0, authz.ErrWrongSecret
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), loginTimeout) // a double click must not count as a failure
+	defer cancel()
+	conn, entryID, err := s.openFor(ctx, id)
+	if err != nil {
+		return 0, s.loginError(ctx, err)
+	}
+	defer conn.Close()
+	login, err := conn.FindLogin(entryID, s.Cluster.Now())
+	if err != nil {
+		return 0, s.loginError(ctx, err)
+	}
+
+	if wait, err := s.reserveAttempt(ctx, id, login, isKnownBrowser); wait > 0 || err != nil {
+		return wait, err
+	}
+	err = conn.CheckPassword(login, password)
+	if err != nil && !errors.Is(err, authtypes.ErrPasswordExpired) {
+		return 0, s.loginError(ctx, err)
+	}
+	return 0, cmp.Or(s.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		tx.Delete(provisioning.LDAPFailuresKey(id))
+		return nil
+	}), err)
+}
+
+// loginError keeps an outage apart from the directory's decisions.
+func (s Service) loginError(ctx context.Context, err error) error {
+	if errors.Is(err, authz.ErrWrongSecret) || errors.Is(err, authz.ErrDisabled) {
+		return err
+	}
+	s.Cluster.Log.WarnContext(ctx, "cannot check a password with the directory", "err", err)
+	return fmt.Errorf("%w: %w", authtypes.ErrDirectoryUnavailable, err)
+}
+
+// openFor connects to the directory, and returns an account's ID there.
+func (s Service) openFor(ctx context.Context, id authz.AccountID) (conn *ldapclient.Conn, entryID string, err error) {
+	if err := s.Cluster.CatchUp(ctx); err != nil { // the server may have been replaced
+		return nil, "", err
+	}
+	var c connection
+	err = s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		user, userErr := provisioning.LoadUser(tx, id)
+		entryID = strings.TrimPrefix(user.ExternalID, provisioning.LDAPPrefix)
+		c, err = loadConnection(tx)
+		return cmp.Or(err, userErr, checkReplayed(tx))
+	})
+	if err != nil || c.isRejected(s.Cluster.Now()) {
+		return nil, "", cmp.Or(err, ldapclient.ErrServiceLogin)
+	}
+	conn, err = s.open(ctx, c.server)
+	if errors.Is(err, ldapclient.ErrServiceLogin) {
+		err = errors.Join(err, s.recordFailure(ctx, c.state.Run, err))
+	}
+	return conn, entryID, err
+}
+
+// reserveAttempt counts an attempt before it is made, so that concurrent ones on any nodes cannot lock the account.
+func (s Service) reserveAttempt(ctx context.Context, id authz.AccountID, login ldapclient.Login, isKnownBrowser bool) (wait time.Duration, err error) {
+	if login.LockoutThreshold == 0 {
+		return 0, nil
+	}
+	limit := max(1, login.LockoutThreshold-1)
+	if limit > 2 && !isKnownBrowser { // someone else's guesses must not keep the user out
+		limit--
+	}
+	now, window, key := s.Cluster.Now(), login.LockoutWindow+clockMargin, provisioning.LDAPFailuresKey(id)
+	err = s.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		var failures provisioning.LDAPFailures
+		if _, err := records.Get(tx, key, &failures); err != nil {
+			return err
+		}
+		if hasPassed(window, failures.Last, now) {
+			failures.Count = 0
+		}
+		if login.Failures > failures.Count && !hasPassed(window, login.LastFailure, now) {
+			failures.Count, failures.Last = login.Failures, login.LastFailure
+		}
+		if wait = 0; failures.Count >= limit {
+			wait = failures.Last.Add(window).Sub(now)
+			return nil
+		}
+		failures.Count, failures.Last = failures.Count+1, now
+		records.Put(tx, key, failures)
+		return nil
+	})
+	return wait, err
+}

@@ -1,0 +1,162 @@
+package ldapsync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/directory"
+	"github.com/valise-mail/valise/node/internal/directory/ldapclient"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/replication"
+)
+
+// The values of apitypes.LDAPChange.Action.
+const (
+	deactivate  = "deactivate"
+	release     = "release"
+	reactivate  = "reactivate"
+	update      = "update"
+	adopt       = "adopt"
+	create      = "create"
+	deleteGroup = "delete group"
+	updateGroup = "update group"
+	createGroup = "create group"
+	skip        = "skip"
+)
+
+// actionOrder removes access first, and changes groups once their members have accounts.
+var actionOrder = []string{deactivate, release, reactivate, update, adopt, create, deleteGroup, updateGroup, createGroup, skip}
+
+const unconfirmed = "waiting for a confirmation"
+
+type change struct {
+	apitypes.LDAPChange
+	absentID string // the external ID of a user or group that the listing lacks
+	apply    func(context.Context, directory.Provisioner) error
+}
+
+// A plan has the changes that make the ledger match a listing.
+type plan struct {
+	changes []*change
+	members []member // for each user of the listing
+
+	users, groups             int // the active ones in the directory
+	usersBefore, groupsBefore int // the active ones in the ledger
+	waiting                   int
+}
+
+// A member is a user who can be in groups. The account of a new one is set when it is created.
+type member struct {
+	account authz.AccountID
+	isNew   bool
+}
+
+func (s Service) newPlan(server provisioning.LDAPServer, listing ldapclient.Listing) (*plan, error) {
+	p := &plan{members: make([]member, len(listing.Users))}
+	return p, s.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		if err := p.addUsers(tx, listing, server.GroupID); err != nil {
+			return err
+		}
+		return p.addGroups(tx, listing)
+	})
+}
+
+func (p *plan) add(action, name string, apply func(context.Context, directory.Provisioner) error) *change {
+	c := &change{LDAPChange: apitypes.LDAPChange{Action: action, Name: name}, apply: apply}
+	p.changes = append(p.changes, c)
+	return c
+}
+
+func (p *plan) count(matches func(*change) bool) (n int) {
+	for _, c := range p.changes {
+		if matches(c) {
+			n++
+		}
+	}
+	return n
+}
+
+func (p *plan) absent() map[string]bool {
+	ids := map[string]bool{}
+	for _, c := range p.changes {
+		if c.absentID != "" {
+			ids[c.absentID] = true
+		}
+	}
+	return ids
+}
+
+// isMany reports whether removing n of total users or groups needs a confirmation.
+func isMany(n, total int) bool { return n > min(max(5, total/10), 100) || n > 1 && n >= total }
+
+// holdMassRemoval stops a plan whose listing may be incomplete. A few users who are listed as disabled still lose access.
+func (p *plan) holdMassRemoval(confirmed int) {
+	users := p.count(func(c *change) bool { return c.Action == deactivate })
+	groups := p.count(func(c *change) bool { return c.Action == deleteGroup })
+	if users+groups <= confirmed || !isMany(users, p.usersBefore) && !isMany(groups, p.groupsBefore) {
+		return
+	}
+	isDisabled := func(c *change) bool { return c.Action == deactivate && c.absentID == "" }
+	holdsAll := isMany(p.count(isDisabled), p.usersBefore)
+	for _, c := range p.changes {
+		if holdsAll || !isDisabled(c) {
+			c.Problem = cmp.Or(c.Problem, unconfirmed)
+		}
+	}
+	p.waiting = users + groups
+}
+
+// apply makes the changes. One that is rejected does not stop the others.
+func (p *plan) apply(ctx context.Context, by directory.Provisioner, progress func(percent int)) error {
+	const concurrency = 32 // transactions share their disk writes
+	begun, reported := 0, 0
+	for _, action := range actionOrder {
+		running, ctx := errgroup.WithContext(ctx)
+		running.SetLimit(concurrency)
+		for _, c := range p.changes {
+			if c.Action != action || c.Problem != "" || ctx.Err() != nil {
+				continue
+			}
+			running.Go(func() error { return c.run(ctx, by) })
+			if begun++; 100*begun/len(p.changes) > reported {
+				reported = 100 * begun / len(p.changes)
+				progress(reported)
+			}
+		}
+		if err := running.Wait(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (c *change) run(ctx context.Context, by directory.Provisioner) error {
+	err := c.apply(ctx, by)
+	if err == nil || errors.Is(err, errSuperseded) || errors.Is(err, replication.ErrNoQuorum) || errors.Is(err, replication.ErrUnknown) {
+		return err
+	}
+	c.Problem = err.Error()
+	return nil
+}
+
+func (p *plan) summarise(state *provisioning.LDAPState) {
+	state.Error = ""
+	state.Users, state.Groups, state.Waiting = p.users, p.groups, p.waiting
+	state.Conflicts = p.count(func(c *change) bool { return c.Action != skip && c.Problem != "" && c.Problem != unconfirmed })
+}
+
+func (p *plan) report() (changes []apitypes.LDAPChange) {
+	for _, c := range p.changes {
+		changes = append(changes, c.LDAPChange)
+	}
+	slices.SortFunc(changes, func(a, b apitypes.LDAPChange) int {
+		return cmp.Or(slices.Index(actionOrder, a.Action)-slices.Index(actionOrder, b.Action), cmp.Compare(a.Name, b.Name))
+	})
+	return changes
+}

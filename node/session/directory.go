@@ -1,0 +1,34 @@
+package session
+
+import (
+	"context"
+	"errors"
+
+	"github.com/valise-mail/valise/authz"
+)
+
+var errDirectoryPassword = errors.New("the directory manages this password")
+
+func (auth *Authenticator) hasDirectoryPassword(tx authz.Reader, id authz.AccountID) bool {
+	return auth.config.Directory != nil && auth.config.Directory.HasPassword(tx, id)
+}
+
+// askDirectory checks a password, and refunds the attempt that counters have recorded if it is correct.
+func (auth *Authenticator) askDirectory(
+	ctx context.Context, account authz.Account, password string, counters []counter, isKnownBrowser bool,
+) error {
+	wait, err := auth.config.Directory.CheckPassword(ctx, account.ID, password, isKnownBrowser)
+	switch {
+	case errors.Is(err, authz.ErrWrongSecret):
+		return errWrongPassword
+	case err != nil:
+		return err
+	case wait > 0:
+		return &waitError{wait, errThrottled}
+	case !account.CanLogIn():
+		return authz.ErrDisabled
+	}
+	const isCorrect = true
+	auth.logThrottleError(ctx, auth.throttle.refund(counters, isCorrect))
+	return nil
+}
