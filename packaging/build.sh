@@ -76,7 +76,7 @@ cat >config <<END
 END
 tag=$(echo "$version" | sed 's/[~+]/-/g')
 echo "{\"schemaVersion\":2,\"config\":{$(blob config config.v1+json)},\"layers\":[{$(blob layer.gz layer.v1.tar+gzip)}]}" >manifest
-echo "{\"schemaVersion\":2,\"manifests\":[{$(blob manifest manifest.v1+json),\"annotations\":{\"org.opencontainers.image.ref.name\":\"valise:$tag\"}}]}" >image/index.json
+echo "{\"schemaVersion\":2,\"manifests\":[{$(blob manifest manifest.v1+json),\"annotations\":{\"io.containerd.image.name\":\"docker.io/library/valise:$tag\",\"org.opencontainers.image.ref.name\":\"valise:$tag\"}}]}" >image/index.json
 echo '{"imageLayoutVersion":"1.0.0"}' >image/oci-layout
 echo "[{\"Config\":\"blobs/sha256/$(digest config)\",\"RepoTags\":[\"valise:$tag\"],\"Layers\":[\"blobs/sha256/$(digest layer.gz)\"]}]" >image/manifest.json
 pack --owner=0 --group=0 -C image -cf "$out/valise_${version}_$arch.oci.tar" blobs index.json manifest.json oci-layout

@@ -32,7 +32,6 @@ type Report struct {
 	KnowsPrimarySite   bool     `cbor:"15,keyasint,omitempty"` // as the leader, it applies PolicyRecord.PrimarySite
 	KnowsMailRules     bool     `cbor:"16,keyasint,omitempty"` // it applies the cluster's mail rules
 	KnowsInternalLinks bool     `cbor:"17,keyasint,omitempty"` // it applies the policy for internal mail
-	KnowsLDAP          bool     `cbor:"23,keyasint,omitempty"`
 
 	// See RollbackGate.
 	Comparison      Comparison `cbor:"20,keyasint,omitempty"`
@@ -74,11 +73,6 @@ func (c *Cluster) MembersBefore03() []string {
 // MembersBefore04 is like MembersBefore03, for the members that do not protect internal mail.
 func (c *Cluster) MembersBefore04() []string {
 	return c.membersWithout(func(r Report) bool { return r.KnowsInternalLinks })
-}
-
-// MembersWithoutLDAP returns the names of the members that would not check passwords with an LDAP directory.
-func (c *Cluster) MembersWithoutLDAP() []string {
-	return c.membersWithout(func(r Report) bool { return r.KnowsLDAP })
 }
 
 func (c *Cluster) membersWithout(feature func(Report) bool) (names []string) {
@@ -152,7 +146,6 @@ func (c *Cluster) addFullNodeStatus(r *Report) {
 	r.KnowsPrimarySite = true
 	r.KnowsMailRules = true
 	r.KnowsInternalLinks = true
-	r.KnowsLDAP = true
 	r.Clock = c.clockState()
 	r.Comparison, r.ComparisonIndex = c.RollbackGate().report()
 	c.addConnectivity(r)

@@ -32,13 +32,13 @@ func convert(ctx context.Context, in io.Reader, script string, args ...string) (
 }
 
 // findConverters returns the converter programs that are installed and visible in the sandbox.
-func findConverters(log *slog.Logger) []string {
+func findConverters(log *slog.Logger) ([]string, error) {
 	found, err := sandbox.Find("pdftoppm", "soffice", "tiff2pdf", "heif-thumbnailer", "ffmpeg")
 	if len(found) == 0 {
 		log.Info("document previews are disabled on this node", "err", err,
 			"hint", "they require bubblewrap with user namespaces and poppler-utils, and LibreOffice for office documents")
 	}
-	return found
+	return found, err
 }
 
 // renderDocument renders a PDF, TIFF or office document. form is "pages" for the page count, a page number for an image of

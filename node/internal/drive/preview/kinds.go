@@ -90,23 +90,31 @@ func (p *Previews) Kinds() Kinds {
 }
 
 // Converters tells which of the optional previews work on a node.
-type Converters struct{ PDF, Office, TIFF, HEIC, Video bool }
+type Converters struct {
+	PDF, Office, TIFF, HEIC, Video bool
+	SandboxErr                     error
+}
 
 // Converters reports whether PDF files and office documents can be previewed on this node. ConvertersOf covers all types.
 func (p *Previews) Converters() (pdf, office bool) { return p.hasPages("pdf"), p.hasPages("docx") }
 
 // ConvertersOf returns the previews for which a node has converters.
 func ConvertersOf(p *Previews) Converters {
+	_, err := p.converters()
 	return Converters{
-		PDF:    p.hasPages("pdf"),
-		Office: p.hasPages("docx"),
-		TIFF:   p.hasPages("tiff"),
-		HEIC:   p.stillConverter("heic") != nil,
-		Video:  p.stillConverter("mp4") != nil,
+		SandboxErr: err,
+		PDF:        p.hasPages("pdf"),
+		Office:     p.hasPages("docx"),
+		TIFF:       p.hasPages("tiff"),
+		HEIC:       p.stillConverter("heic") != nil,
+		Video:      p.stillConverter("mp4") != nil,
 	}
 }
 
-func (p *Previews) has(program string) bool { return slices.Contains(p.converters(), program) }
+func (p *Previews) has(program string) bool {
+	found, _ := p.converters() // ConvertersOf reports the error
+	return slices.Contains(found, program)
+}
 
 // hasPages reports whether the converters are available that render a file type as images of its pages.
 func (p *Previews) hasPages(extension string) bool {

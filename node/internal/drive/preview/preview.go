@@ -73,7 +73,7 @@ type Previews struct {
 	decoding     chan struct{} // held while an image or a text is processed
 	converting   chan struct{} // held while a converter runs; guards the field below
 	lastDocument convertedDocument
-	converters   func() []string // the converters that are installed and work in the sandbox
+	converters   func() ([]string, error) // the converters that are installed and work in the sandbox
 
 	linkLimits                   *linkLimits
 	linkDecoding, linkConverting chan struct{} // held by the one request for a link that may wait for its namesake
@@ -86,7 +86,7 @@ func New(c Config) *Previews {
 		cache:      cache{limit: int(c.Memory / 4)},
 		decoding:   make(chan struct{}, 1),
 		converting: make(chan struct{}, 1),
-		converters: sync.OnceValue(func() []string { return findConverters(c.Log) }),
+		converters: sync.OnceValues(func() ([]string, error) { return findConverters(c.Log) }),
 
 		linkLimits:     newLinkLimits(),
 		linkDecoding:   make(chan struct{}, 1),

@@ -23,6 +23,10 @@ var isolation = strings.Fields(`
 
 // Run runs a fixed shell script in the sandbox, until it exits or ctx ends.
 func Run(ctx context.Context, out io.Writer, in io.Reader, script string, args ...string) error {
+	return runWithoutCapabilities(command(ctx, out, in, script, args))
+}
+
+func command(ctx context.Context, out io.Writer, in io.Reader, script string, args []string) *exec.Cmd {
 	// Allow no core dumps and 1 GiB of memory, and make the OOM killer pick the converter before the node.
 	const limits = "ulimit -c 0; ulimit -d 1048576; echo 1000 >/proc/self/oom_score_adj; "
 	cmd := exec.CommandContext(ctx, "bwrap",
@@ -31,14 +35,5 @@ func Run(ctx context.Context, out io.Writer, in io.Reader, script string, args .
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Env = []string{"PATH=/usr/bin:/bin", "HOME=/tmp", "LANG=C.UTF-8"}
-	return runWithoutCapabilities(cmd)
-}
-
-// Find returns those of the programs that are installed and visible in the sandbox.
-func Find(programs ...string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	var found strings.Builder
-	err := Run(ctx, &found, nil, `for p; do ! command -v $p >/dev/null || echo $p; done`, programs...)
-	return strings.Fields(found.String()), err
+	return cmd
 }

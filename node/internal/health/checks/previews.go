@@ -8,7 +8,10 @@ import (
 )
 
 // Previews describes the converters that work on a node.
-type Previews struct{ PDF, Office, TIFF, HEIC, Video bool }
+type Previews struct {
+	PDF, Office, TIFF, HEIC, Video bool
+	SandboxErr                     error
+}
 
 // finding names the missing converters. They are optional, so their absence is not a warning that would be emailed.
 func (p Previews) finding() apitypes.Finding {
@@ -34,8 +37,8 @@ func (p Previews) finding() apitypes.Finding {
 		return subj.good("all previews are on")
 	}
 	text := "previews are off for " + strings.Join(missing, ", ")
-	if len(missing) == len(converters) {
-		text += "; all of them also need bubblewrap with user namespaces"
+	if p.SandboxErr != nil {
+		text = "previews and search are off for the files that need a converter, because " + p.SandboxErr.Error()
 	}
 	return subj.good(`%s; see "Enable document previews" in the manual`, text)
 }
