@@ -23,9 +23,7 @@ func linkByEmail(rw ReadWriter, p Provider, identity Identity, now time.Time) (a
 		return Account{}, false, err
 	}
 
-	// An address that a user added later, or verified only with a code, does not identify the account's owner.
-	fromOrganisation := m.ProvenHow == "administrator" || m.ProvenHow == ByServer
-	prepared := a.Provisioned || fromOrganisation && m.ProvenAt.Equal(a.Created)
+	prepared := a.Provisioned || isPreparedWith(a, m)
 	if !prepared || a.AddressUntrusted || len(a.Former) > 0 || hasLoginRecords(rw, a.ID) {
 		return Account{}, false, nil
 	}
@@ -42,6 +40,12 @@ func linkByEmail(rw ReadWriter, p Provider, identity Identity, now time.Time) (a
 	identity.Provider = p.Name
 	identity.Created = now
 	return a, true, AddIdentity(rw, identity)
+}
+
+// isPreparedWith reports whether the organisation created an account with a mailbox. An address that a user added later,
+// or verified only with a code, does not identify the account's owner.
+func isPreparedWith(a Account, m Mailbox) bool {
+	return (m.ProvenHow == "administrator" || m.ProvenHow == ByServer) && m.ProvenAt.Equal(a.Created)
 }
 
 // AccountByFirstAddress returns the account whose oldest mailbox has exactly this address, or ErrNotFound. Aliases and

@@ -13,8 +13,8 @@ const resetInterval = 15 * time.Minute
 // ErrNoReset means that no password reset link is to be sent.
 var ErrNoReset = errkind.Invalidf("the password cannot be reset by email")
 
-// checkResettable fails unless a password is the account's only login method, and to is its first address. Otherwise,
-// access to a mailbox would bypass a passkey or an identity provider.
+// checkResettable fails unless a password is the account's only login method or it has had none yet, and to is its first
+// address. Otherwise, access to a mailbox would bypass a passkey or an identity provider.
 func checkResettable(r Reader, id AccountID, to Address) error {
 	a, err := LoadAccount(r, id)
 	if err != nil || a.AddressUntrusted {
@@ -29,10 +29,22 @@ func checkResettable(r Reader, id AccountID, to Address) error {
 	for range Identities(r, id) {
 		return ErrNoReset
 	}
+	if awaitsFirstLogin(r, a, to) {
+		return nil
+	}
 	if p, err := LoadPassword(r, id); err != nil || p.NoReset || resetAddress(r, id) != to {
 		return ErrNoReset
 	}
 	return nil
+}
+
+// awaitsFirstLogin reports whether the organisation created an account for an address, and nobody has logged in to it. It
+// is false after a change of address, which would otherwise give the account to any mailbox.
+func awaitsFirstLogin(r Reader, a Account, address Address) bool {
+	for m, err := range Mailboxes(r, a.ID) {
+		return err == nil && m.Address == address && isPreparedWith(a, m) && len(a.Former) == 0 && !HasLoggedIn(r, a)
+	}
+	return false
 }
 
 // resetAddress returns the address that the account was created with, if it still has it. Later ones may be mailboxes

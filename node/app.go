@@ -66,6 +66,7 @@ func (n *Node) submission() appserver.Submission {
 		Addr:           n.servers.smtp,
 		Host:           n.cfg.SubmissionHost(),
 		HasPassThrough: mailbox.PassThrough{Mailboxes: n.mailboxes}.IsEnabled,
+		IsFiltered:     n.mailboxes.IsFiltered,
 	}
 	if n.servers.tls != nil {
 		s.Security = "STARTTLS"

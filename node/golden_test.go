@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/node/internal/accounts/invitations"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/frame"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -291,6 +292,13 @@ func TestGoldenLDAPRecords(t *testing.T) {
 		{"failures", provisioning.LDAPFailures{Count: 2, Last: noon}},
 		{"user", provisioning.User{UserName: "ldap:1", Address: "ann@example.org", Aliases: []authz.Address{"li@example.org"}, Removed: true}},
 	})
+}
+
+func TestGoldenInvitationProgress(t *testing.T) {
+	t.Parallel()
+	checkGoldenRecords(t, "invitations.hex", []namedRecord{{"progress", invitations.Record{
+		ID: "i", By: "a", Group: "/g", OnlyNew: true, Last: "b", Attempts: 1, Total: 4, Sent: 2, Failed: 1, Unsent: []authz.AccountID{"b"},
+	}}})
 }
 
 // The audit log's ledger records keep their encoding.

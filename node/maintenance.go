@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/accounts/invitations"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/export"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -56,6 +57,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.StartJob(m.resumer.Job())
 	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
 	c.Lifecycle.StartJob(m.ldap.Job())
+	c.Lifecycle.StartJob(invitations.Job(m.resumer.Accounts, m.backups.Links.Config.Language))
 	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)
 	c.Lifecycle.StartJob(m.settings.publishJob(c))
 	c.Lifecycle.StartJob(m.health.History.Job())

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/node/internal/accounts/invitations"
 	"github.com/valise-mail/valise/node/internal/links"
 )
 
@@ -40,6 +41,8 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.AddAccount.Bind(a.AddAccount),
 		adminapi.ChangeAccount.Bind(a.ChangeAccount),
 		adminapi.InviteAccount.Bind(a.InviteAccount),
+		adminapi.InviteUsers.Bind(invitations.Admin(a.accountsAdmin).InviteUsers),
+		adminapi.InvitationProgress.Bind(invitations.Admin(a.accountsAdmin).InvitationProgress),
 		adminapi.DeleteAccount.Bind(a.DeleteAccount),
 		adminapi.MergeAccounts.Bind(a.MergeAccounts),
 		adminapi.Offboard.Bind(a.Offboard),

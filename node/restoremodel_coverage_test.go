@@ -50,7 +50,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Invitation admin.Invite admin.Move admin.OpenLinks admin.Rehearsed admin.Reload admin.Remove
 		admin.RestoreFile admin.Revocations admin.Scrub admin.SetCapacity admin.SetPrimarySite admin.Turn admin.Witness
 		authz.RevokeLogIn authz.RevokeVerifications authz.ApproveDevice authz.PutDeviceRequest authz.DenyDevice
-		authz.SpendSecret`,
+		authz.SpendSecret authz.RemoveInvitation admin.InviteUsers admin.InvitationProgress`,
 	"runs the same code as an operation that the model covers": `
 		admin.AddInvitedAccount user.Delete user.Put user.Revoke user.Share user.ShareForMessage user.UpdateMessage
 		user.StoreBatch`,
@@ -78,6 +78,8 @@ var outsideRestoreModel = map[string]string{
 		admin.MailArchive`,
 	"TestRestoreRepeatsTheMoveOfALink restores it": `
 		step.Successor`,
+	"needs an LDAP server, so TestRestoreKeepsTheDirectoryAndItsLeavers restores it": `
+		admin.Sync`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

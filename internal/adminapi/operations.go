@@ -72,6 +72,10 @@ var (
 	ChangeAccount = call[apitypes.ChangeAccountRequest, apitypes.AccountStatus]("/v1/accounts/change")
 	// InviteAccount creates an invitation.
 	InviteAccount = call[apitypes.InviteAccountRequest, apitypes.AccountInvited]("/v1/accounts/invite")
+	// InviteUsers starts or cancels emailing invitations to many users.
+	InviteUsers = action[apitypes.InviteUsersRequest]("/v1/accounts/invite-many")
+	// InvitationProgress describes the latest call of InviteUsers.
+	InvitationProgress = query[apitypes.InvitationProgress]("/v1/accounts/invite-many/progress")
 	// DeleteAccount starts or resumes the deletion of an account.
 	DeleteAccount = call[apitypes.DeleteAccountRequest, apitypes.AccountDeletion]("/v1/accounts/delete")
 	// MergeAccounts starts or continues the merge of two accounts of one user.

@@ -69,6 +69,7 @@ func TestDirectoryGroupsAreReadOnly(t *testing.T) {
 		}
 	}
 	root.Open("/admin/groups/new").Submit("/admin/groups/new", "name", "Future").WantInvalid("name")
+	root.Open("/admin/groups/new").Submit("/admin/groups/new", "name", "a/b").WantText("invalid group name")
 	nodetest.WantGroups(t, n, "Board[ann] Sales[ann]")
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/accountcsv"
@@ -30,6 +31,7 @@ type importView struct {
 
 	Started          bool // part of the file has been imported
 	Packed, Encoding string
+	Created, Joined  int // accounts and group memberships, in all steps so far
 }
 
 type importCounts struct{ New, Existing, Errors, Warnings, Groups, Roles int }
@@ -55,11 +57,23 @@ func runImport(r *request) error {
 }
 
 func importUsers(r *request, job apitypes.ImportFileRequest) error {
-	plan, err := adminapi.ImportFile.On(r.ops)(r.Context(), job)
+	preview := job
+	preview.DryRun = true
+	before, err := adminapi.ImportFile.On(r.ops)(r.Context(), preview)
+	plan := before
+	if err == nil && !job.DryRun {
+		plan, err = adminapi.ImportFile.On(r.ops)(r.Context(), job)
+	}
 	if err != nil {
 		return err
 	}
 	view := importViewOf(plan)
+	view.Created, _ = strconv.Atoi(r.field("created"))
+	view.Joined, _ = strconv.Atoi(r.field("joined"))
+	view.Created += len(before.New) - len(plan.New)
+	for group, joins := range before.Joins {
+		view.Joined += joins - plan.Joins[group]
+	}
 	view.Started = !job.DryRun
 	switch {
 	case len(plan.Errors) > 0:

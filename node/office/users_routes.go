@@ -10,6 +10,7 @@ func (p *Pages) usersRoutes() []route {
 	user := page("/people/{id}", showPerson).allow(authz.List, authz.AllAccounts).explainedBy(userMessage)
 	offboarding := formPage("/people/{id}/offboard", showOffboarding).explainedBy(userMessage)
 	upload := formPage("/people/import", showImport)
+	invite := page(invitePath, showInvitations).explainedBy(groupMessage)
 	basic := []route{
 		list,
 		list.action("/people", addUser).allow(authz.Put, authz.AllAccounts),
@@ -30,6 +31,9 @@ func (p *Pages) usersRoutes() []route {
 		user.action("/people/{id}/revoke", revokeDevice),
 		offboarding,
 		offboarding.action(offboarding.path, offboardUser),
+		invite,
+		invite.action(invitePath, inviteUsers),
+		invite.action(invitePath+"/cancel", cancelInvitations),
 		upload,
 		upload.action(upload.path, previewImport).withUpload(accountcsv.MaxSize),
 		upload.action(upload.path+"/run", runImport).withUpload(maxPackedFile),

@@ -11,6 +11,7 @@ import (
 type forgotView struct {
 	Address, Problem string
 	Sent             bool
+	Expired          bool // the visitor has opened an invitation that no longer works
 }
 
 // ifSystemSender hides a page while no system sender is set.

@@ -98,6 +98,10 @@ func (pages *Pages) invitationError(w http.ResponseWriter, r *http.Request, err 
 		pages.fail(w, r, err)
 		return
 	}
+	if pages.auth.config.RequestPasswordReset != nil && pages.auth.hasSystemSender() && web.WantsPage(r) {
+		pages.sendForgotPassword(w, r, http.StatusForbidden, forgotView{Expired: true})
+		return
+	}
 	pages.reject(w, r, http.StatusForbidden, "not invited", i18n.Key("invitation.error.expired"))
 }
 
@@ -117,6 +121,8 @@ func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/account", http.StatusSeeOther)
 	case err == nil && revoked > 0:
 		http.Redirect(w, r, "/account?done=anew", http.StatusSeeOther) // confirms a password reset
+	case err == nil && r.FormValue("next") != "":
+		http.Redirect(w, r, safeRedirectPath(r.FormValue("next")), http.StatusSeeOther)
 	case err == nil:
 		http.Redirect(w, r, pages.Home+"?done=welcome", http.StatusSeeOther)
 	case errors.Is(err, authz.ErrBadCredentials) || problem == "":

@@ -25,7 +25,14 @@ var ErrInvalid = errkind.Errorf(errkind.InvalidName, "invalid file or folder nam
 // Check returns an error wrapping ErrInvalid if name is not allowed. It accepts any UTF-8 name that a file system can
 // store, unless it has characters that would make it display misleadingly.
 func Check(name string) error {
-	reason := ""
+	if reason := Problem(name); reason != "" {
+		return fmt.Errorf("%q: %w: %s", name, ErrInvalid, reason)
+	}
+	return nil
+}
+
+// Problem returns why Check rejects a name, or "".
+func Problem(name string) (reason string) {
 	switch {
 	case name == "":
 		reason = "it is empty"
@@ -40,10 +47,7 @@ func Check(name string) error {
 	case strings.ContainsFunc(name, isDeceptive):
 		reason = "it contains control or text direction characters"
 	}
-	if reason == "" {
-		return nil
-	}
-	return fmt.Errorf("%q: %w: %s", name, ErrInvalid, reason)
+	return reason
 }
 
 // isDeceptive reports whether r is a control character, a line or paragraph separator, or a bidi embedding, override or

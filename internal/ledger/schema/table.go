@@ -209,6 +209,9 @@ var table = map[string][]Kind{
 	"node/internal/state/slimowner": {
 		{"nio", 4, Restored, Watched, "owner of a slimmed mailbox"},
 	},
+	"node/internal/accounts/invitations": {
+		{"nsi", 1, Dropped, Unwatched, "progress of inviting many users"},
+	},
 	"node/internal/state/partners": {
 		{"npk", 1, Restored, Unwatched, "partner by key"},
 		{"npn", 1, Restored, Watched, "partner"},

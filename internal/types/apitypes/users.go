@@ -63,3 +63,20 @@ type PrimaryAddressRequest struct {
 	Account string `json:"account"` // an address or id
 	Address string `json:"address"`
 }
+
+// InviteUsersRequest emails invitations to active users, in the background.
+type InviteUsersRequest struct {
+	Group   string `json:"group,omitempty"`    // only its members
+	OnlyNew bool   `json:"only_new,omitempty"` // only those who have never logged in
+	Cancel  bool   `json:"cancel,omitempty"`   // stop the running request instead
+}
+
+// InvitationProgress describes the latest InviteUsersRequest.
+type InvitationProgress struct {
+	Running bool     `json:"running"`
+	Total   int      `json:"total"`
+	Sent    int      `json:"sent"`
+	Failed  int      `json:"failed"`
+	Unsent  []string `json:"unsent,omitempty"` // the addresses of the first failures
+	Delayed bool     `json:"delayed"`          // the next message is waiting for another attempt
+}

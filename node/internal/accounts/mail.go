@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -101,6 +103,11 @@ func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
 		}
 		if err != nil {
 			return err
+		}
+		// Until the journal is replayed, a restored account may seem unused although its address has a new owner.
+		restored, err := links.LoadRestored(tx)
+		if _, noPassword := authz.LoadPassword(tx, box.Account); err != nil || restored.AwaitsJournal() && noPassword != nil {
+			return cmp.Or(err, authz.ErrNoReset)
 		}
 		invitation.Account = box.Account
 		notice.To, err = authz.PutPasswordReset(tx, invitation)

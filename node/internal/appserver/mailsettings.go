@@ -17,6 +17,8 @@ type Submission struct {
 	Host           string      // the public host name
 	Security       string      // "STARTTLS", "SSL/TLS" or "" for none
 	HasPassThrough func() bool // reports whether clients may log in with the password for their own mail server
+	// IsFiltered reports whether mail from an address passes through Valise without any change to the mail client.
+	IsFiltered func(*replication.Tx, authz.Address) bool
 }
 
 type homeView struct {
@@ -24,8 +26,7 @@ type homeView struct {
 	After                            string // a note below the settings
 }
 
-// serveHome serves the page with the settings for mail clients.
-func (a *Server) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang) {
+func (a *Server) mailSettings(lang web.Lang) homeView {
 	host, port, err := net.SplitHostPort(a.cfg.Submission.Addr)
 	if err != nil {
 		port = "-"
@@ -43,18 +44,29 @@ func (a *Server) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang
 		password = lang.T("home.password.own_or_app")
 	}
 
-	body, err := a.homePage.RenderFramed(r, web.View{Lang: lang, Title: "Valise", Data: homeView{
+	return homeView{
 		Server: server, Port: port, Security: cmp.Or(a.cfg.Submission.Security, lang.T("home.encryption_none")),
 		Password: password, After: note,
-	}})
+	}
+}
+
+// serveHome serves the page with the settings for mail clients.
+func (a *Server) serveHome(w http.ResponseWriter, r *http.Request, lang web.Lang) {
+	a.sendPage(w, r, a.homePage, web.View{Lang: lang, Title: "Valise", Data: a.mailSettings(lang)})
+}
+
+func (a *Server) sendPage(w http.ResponseWriter, r *http.Request, page *web.Page, view web.View) {
+	lang := view.Lang
+	body, err := page.RenderFramed(r, view)
 	if err != nil {
-		a.cfg.Log.ErrorContext(r.Context(), "failed to render the home page", "err", err)
+		a.cfg.Log.ErrorContext(r.Context(), "failed to render a page", "err", err)
 		a.reject(w, r, web.Refusal{
 			Lang: lang, Status: http.StatusInternalServerError, Title: "internal error",
 		}.WithText("error.internal"))
 		return
 	}
 	web.Headers(w.Header(), lang)
+	web.AllowForms(w.Header(), "") // for the frame's search box
 	web.Send(w, r, http.StatusOK, body)
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/netio/connlimit"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/httpserver"
 	"github.com/valise-mail/valise/node/internal/mail/autoconfig"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -27,7 +28,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-//go:embed home.html proven.html
+//go:embed home.html proven.html welcome.html
 var templates embed.FS
 
 // Config holds the dependencies and settings of a Server.
@@ -55,6 +56,7 @@ type Server struct {
 
 	cfg              Config
 	homePage         *web.Page
+	welcomePage      *web.Page
 	returnToLinkPage *web.Page       // sends a logged-in recipient back to a link
 	currentHosts     map[string]bool // accepted host names, normalised
 	misdirected      web.Misdirected // logs requests for unknown host names
@@ -67,6 +69,7 @@ func New(cfg Config) (a *Server, err error) {
 		a.currentHosts[web.CanonicalHost(cfg.Origin.Scheme, host)] = true
 	}
 	a.Mux.HandleFunc("GET /prove", a.verifyByLogin)
+	a.Mux.HandleFunc("GET "+authtypes.WelcomePath, a.serveWelcome)
 
 	a.Theme, err = web.New(cfg.Organisation)
 	if err != nil {
@@ -74,6 +77,10 @@ func New(cfg Config) (a *Server, err error) {
 	}
 	a.Theme.SetBranding(orgsettings.Source{Ledger: cfg.Ledger})
 	a.homePage, err = a.Theme.Page(templates, "home.html")
+	if err != nil {
+		return nil, err
+	}
+	a.welcomePage, err = a.Theme.Page(templates, "welcome.html")
 	if err != nil {
 		return nil, err
 	}

@@ -60,6 +60,7 @@ var reading = []adminapi.Operation{
 	adminapi.FindAccounts,
 	adminapi.AccountDetails,
 	adminapi.LDAPStatus,
+	adminapi.InvitationProgress,
 
 	// Links and backups
 	adminapi.SearchLinks,
@@ -91,6 +92,7 @@ var changing = []adminapi.Operation{
 	adminapi.Credentials,
 	adminapi.Offboard,
 	adminapi.ImportFile,
+	adminapi.InviteUsers,
 
 	// Links and backups
 	adminapi.Revoke,

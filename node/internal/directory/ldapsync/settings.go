@@ -95,7 +95,7 @@ func (s Service) preview(c connection, listing ldapclient.Listing, confirmed int
 
 // save also stops a run that uses the previous settings.
 func (s Service) save(ctx context.Context, c connection) error {
-	if older := s.Cluster.MembersWithoutLDAP(); len(older) > 0 {
+	if older := s.Cluster.MembersBefore04(); len(older) > 0 {
 		return errhint.Add(apitypes.ErrUpgradePending, "upgrade "+strings.Join(older, ", ")+" first")
 	}
 	event := s.Cluster.NewEvent(adminlog.LDAPChanged).WithDetail("%s, base: %s, group: %s, keep links: %t",

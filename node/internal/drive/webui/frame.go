@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -66,7 +67,7 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 	} else if caller.May(authz.Get, authz.AuditLog) {
 		v.Settings = append(v.Settings, link("/audit", "list", v.T("nav.audit")))
 	}
-	v.Settings = append(v.Settings, link("/mail-settings", "info", v.T("nav.mail_settings")))
+	v.Settings = append(v.Settings, link(authtypes.WelcomePath, "info", v.T("start.title")), link("/mail-settings", "mail", v.T("nav.mail_settings")))
 
 	v.Shared, err = p.config.Shared.MyShared(r.Context(), caller)
 	if err != nil {

@@ -115,7 +115,10 @@ func CheckGroupName(name string) error {
 	if strings.ContainsAny(name, "@,") {
 		return errkind.Invalidf(`%q: a group name must not contain "@" or ",", because it is used in address lists`, name)
 	}
-	return filename.Check(name)
+	if problem := filename.Problem(name); problem != "" {
+		return errkind.Errorf(filename.ErrInvalid, "%q: invalid group name: %s", name, problem)
+	}
+	return nil
 }
 
 // hasDirectoryGroup reports whether a folder is shared with a group whose members a directory has changed.

@@ -82,4 +82,4 @@ type LDAPFailures struct {
 }
 
 // LDAPFailuresKey returns the ledger key of an account's LDAPFailures.
-func LDAPFailuresKey(id authz.AccountID) []byte { return append([]byte("nidf"), id...) }
+func LDAPFailuresKey(id authz.AccountID) []byte { return append([]byte(ldapFailuresPrefix), id...) }

@@ -26,6 +26,8 @@ const (
 	userPrefix       = "nidu"
 	userNamePrefix   = "nidn"
 	externalIDPrefix = "nide"
+
+	ldapFailuresPrefix = "nidf"
 )
 
 // Settings control the effect of a directory's changes.

@@ -36,6 +36,12 @@ maximiliane.schwarzenberger-lichtenstein@example.org;Maximiliane Schwarzenberger
 	u.checkView("users-preview")
 	u.Click(`main button.main`)
 	u.WaitForText("The import is complete")
+	u.checkView("users-imported")
+	u.checkPage("users-invite", "/people/invite")
+	u.checkPage("get-started", "/get-started")
+	u.Open(u.site + "/drive")
+	u.WaitForText("connect your computer and phone")
+	u.checkView("drive-unused")
 
 	_, err := u.cluster.Node(0).Admin().AddPassword(u.ctx, api.PasswordRequest{Account: "omar@example.org", Label: "Thunderbird"})
 	must.OK(t, err)

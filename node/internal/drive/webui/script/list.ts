@@ -257,12 +257,16 @@ function emptyText() {
 }
 
 function renderEmpty() {
-  if (state.shown.length || state.loading) return setChildren(empty)
+  const isTop = state.folder?.id === 'top' && state.mode !== 'search' && !state.filter && !state.loading && !state.error
+  const isUnused = isTop && state.shown.every(entry => entry.id === 'attachments')
+  const welcome = isUnused && element('a', { href: '/get-started' }, t('drive.list.empty.welcome'))
+  if (state.shown.length || state.loading) return setChildren(empty, welcome)
   setChildren(
     empty,
     icon(state.error ? 'info' : 'folder'),
     element('p', { role: 'status' }, state.error || emptyText()),
     state.error && element('a', { href: '/drive' }, t('drive.place.my_files')),
+    welcome,
   )
 }
 
