@@ -36,6 +36,7 @@ func BenchmarkMailDuringIndexing(b *testing.B) {
 
 	configFile := filepath.Join(c.Daemons[0].Dir, node.ConfigName)
 	config := must.Value[[]byte](b)(os.ReadFile(configFile))
+	config = regexp.MustCompile(`(?m)^#? ?(daily-\w+) =.*`).ReplaceAll(config, []byte("$1 = 0"))
 	rate := func(count int, message func() []byte) float64 {
 		source, sent, elapsed := startSource(b, c.Host(0).Config().Listen.SMTP, 4, sender), 0, time.Duration(0)
 		for ; elapsed < period; sent += count {
