@@ -64,7 +64,9 @@ func (d *delivery) finalReport() mailreport.Report {
 	r.Time = d.sending.Date
 	r.Account = d.sending.Sender.Account
 	r.From = d.sending.From
-	r.Recipients = len(d.uniqueRecipients())
+	r.To = d.uniqueRecipients()
+	r.Recipients = len(r.To)
+	r.Composed = d.port.composed
 	r.Incoming = d.port.Direction == In
 	r.Observed = d.observing
 	return r

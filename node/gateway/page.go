@@ -16,6 +16,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/valise-mail/valise/internal/format/timescript"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -350,6 +351,7 @@ func (g *Gateway) renderPageWith(w http.ResponseWriter, r *http.Request, p *web.
 
 	web.Headers(w.Header(), v.Lang)
 	web.AllowForms(w.Header(), policy.script, g.formTargets()...)
+	body = timescript.Convert(w.Header(), body)
 	if policy.previews {
 		web.AllowPreviews(w.Header())
 	}

@@ -2,12 +2,15 @@ package gateway
 
 import (
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/net/html"
 	"golang.org/x/net/html/atom"
+
+	"github.com/valise-mail/valise/internal/format/timescript"
 )
 
 // A document is a parsed page.
@@ -343,7 +346,7 @@ func TestGermanPages(t *testing.T) {
 	}
 }
 
-// wantSafeAndAccessible checks a page's structure and labels, and that it has no scripts, external resources or bidi
+// wantSafeAndAccessible checks a page's structure and labels, and that it has no foreign scripts, external resources or bidi
 // controls.
 func wantSafeAndAccessible(t *testing.T, g *Gateway, d document) {
 	t.Helper()
@@ -357,10 +360,16 @@ func wantSafeAndAccessible(t *testing.T, g *Gateway, d document) {
 	wantAccessible(t, d)
 }
 
-// wantNoActiveContent checks that a page has no scripts, inline styles, external resources or bidi controls.
+// wantNoActiveContent checks that a page has no foreign scripts, inline styles, external resources or bidi controls.
 func wantNoActiveContent(t *testing.T, g *Gateway, d document) {
 	t.Helper()
-	for _, a := range []atom.Atom{atom.Script, atom.Style, atom.Iframe, atom.Object, atom.Embed, atom.Base} {
+	allowed := string(timescript.Convert(http.Header{}, []byte("<time ></body>")))
+	for _, script := range d.elements(atom.Script) {
+		if script.FirstChild == nil || !strings.Contains(allowed, "<script>"+script.FirstChild.Data+"</script>") {
+			t.Error("a script on a page, other than the one for local times")
+		}
+	}
+	for _, a := range []atom.Atom{atom.Style, atom.Iframe, atom.Object, atom.Embed, atom.Base} {
 		if len(d.elements(a)) > 0 {
 			t.Errorf("<%s> on a page", a)
 		}

@@ -72,6 +72,12 @@ func TestMailTestMessageIsSentAndTraced(t *testing.T) {
 	})
 	c.wantHidden(trace, "valise-test", "Test message from", link[1][len(link[1])-16:])
 	c.Open("/admin/mail/trace?all=1&id=unknown").WantText("No record")
+	for query, want := range map[string]string{
+		"to=Bob@example.net": "Delivery and downloads", "from=bob@example.net": "No record", "to=bob@example.net&day=2026-01-01": "No record",
+		"to=bob@example.net&from=other@example.org": "No record", "to=bob": "not an email address",
+	} {
+		c.Open("/admin/mail/trace?" + query).WantText(want)
+	}
 	if !slices.ContainsFunc(nodetest.AuditEvents(t, c.node, api.AuditRequest{MessageID: id}), func(e api.AuditEvent) bool {
 		return e.Act == "mail.traced" && e.ByAddress == mailAdmin
 	}) {

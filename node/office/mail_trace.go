@@ -5,8 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/mailtrace"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/console"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -23,6 +26,16 @@ type traceView struct {
 	Decisions []decisionView // those among Steps
 	Pending   []pendingCopy
 	Missing   []string
+
+	Search mailtrace.Search
+	Found  []foundMessage // newest first
+	IsCut  bool
+}
+
+type foundMessage struct {
+	At       time.Time
+	ID       string // empty for a message without links
+	Decision decisionView
 }
 
 type traceStep struct {
@@ -38,7 +51,28 @@ func showTrace(r *request) error {
 			return err
 		}
 	}
+	v.Search = mailtrace.Search{From: r.query("from"), To: r.query("to"), Day: r.query("day")}
+	if v.Search != (mailtrace.Search{}) {
+		if err := v.search(r); isBadInput(err) {
+			r.report(err)
+		} else if err != nil {
+			return err
+		}
+	}
 	return r.render("mail_trace.html", r.T("console.mail.title"), v)
+}
+
+func (v *traceView) search(r *request) error {
+	found, err := v.Search.Run(r.Context(), r.ops, r.zone())
+	if err != nil {
+		return err
+	}
+	v.Missing, v.IsCut = found.Missing, len(found.Decisions) == apitypes.MaxFoundDecisions
+	for _, d := range slices.Backward(found.Decisions) {
+		v.Found = append(v.Found, foundMessage{d.At, d.MessageID, loggedDecision(r.lang, &d)})
+	}
+	recipient, _ := authz.ParseTypedAddress(v.Search.To) // it may be empty
+	return r.pages.backend.AuditSearch(r.Context(), r.caller, console.Search{Action: adminlog.MailTraced, Owner: v.Search.From, Recipient: recipient})
 }
 
 func (v *traceView) load(r *request) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
+	"github.com/valise-mail/valise/internal/format/timescript"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/web"
@@ -247,6 +248,9 @@ func (pages *Pages) send(
 	web.Headers(w.Header(), lang)
 	scriptBody := strings.TrimSuffix(strings.TrimPrefix(string(pages.script), "<script>"), "</script>")
 	web.AllowForms(w.Header(), scriptBody, formTargets...)
+	if p == pages.login || p == pages.invitation {
+		body = timescript.Remember(w.Header(), body)
+	}
 	web.Send(w, r, status, body)
 }
 

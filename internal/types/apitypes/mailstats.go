@@ -44,10 +44,18 @@ type MailCounts struct {
 	Unchanged map[string]int64 `json:"unchanged"`
 }
 
-// MailDecisionsRequest names a sent message.
+// MailDecisionsRequest names a sent message, or searches by its sender or recipient.
 type MailDecisionsRequest struct {
 	MessageID string `json:"message_id"`
+
+	From  string    `json:"from,omitempty"`
+	To    string    `json:"to,omitempty"`
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"` // exclusive
 }
+
+// MaxFoundDecisions limits a search to the newest decisions.
+const MaxFoundDecisions = 50
 
 // MailDecisions lists each time that a node sent a message, oldest first.
 type MailDecisions struct {
@@ -55,7 +63,7 @@ type MailDecisions struct {
 	Missing   []string       `json:"missing,omitempty"` // a sentence for each node that could not be searched
 }
 
-// A MailDecision records which attachments of a message became links, and why. It has no personal data. Its JSON form
+// A MailDecision records which attachments of a message became links, and why. It has no addresses or names. Its JSON form
 // is also stored in each node's decision log.
 type MailDecision struct {
 	At          time.Time          `json:"at"`
@@ -68,6 +76,9 @@ type MailDecision struct {
 	Reason      string             `json:"reason,omitempty"`      // for the message as a whole
 	Parts       []MailPartDecision `json:"parts,omitempty"`       // in message order
 	MoreParts   int                `json:"more_parts,omitempty"`  // the number of parts that are not listed
+
+	Sending   string `json:"sending,omitempty"`    // the ID of the sent-message record, if it has links
+	MessageID string `json:"message_id,omitempty"` // from that record; only in the results of a search
 }
 
 // A MailPartDecision records what happened to one part of a message.

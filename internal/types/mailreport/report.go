@@ -16,6 +16,9 @@ type Report struct {
 	Incoming   bool   `json:"incoming,omitempty"`
 	// Unconfirmed means that the next hop did not reply, so the message may not have been sent.
 	Unconfirmed bool `json:"-"`
+	// To has the envelope recipients. Composed means that Valise wrote the message, which may already contain links.
+	To       []string `json:"-"`
+	Composed bool     `json:"-"`
 
 	// Observed means that the message passed unchanged in observe mode. Reason, Parts and Files are then a forecast.
 	Observed bool `json:"observed"`

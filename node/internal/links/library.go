@@ -89,7 +89,6 @@ func (l Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.L
 			}
 			if served {
 				landing.Files = append(landing.Files, file)
-				l.recordView(r, &authz.Decision{Grant: decision.Grant, File: f})
 			}
 		}
 

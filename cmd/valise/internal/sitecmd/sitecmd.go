@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/mailtrace"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/backup"
 )
@@ -40,6 +41,7 @@ type options struct {
 	fast       bool
 	list       bool
 	collector  string
+	trace      mailtrace.Search
 	account    string
 	folder     string
 	keys       string

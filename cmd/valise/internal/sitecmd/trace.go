@@ -19,7 +19,7 @@ import (
 )
 
 var traceCommand = command{
-	Name: "trace", Args: "MESSAGE-ID", Short: "show what happened to an email message",
+	Name: "trace", Args: "[MESSAGE-ID]", Short: "show what happened to an email message",
 	Long: `
 Shows the history of a message that was sent with links: which node accepted it,
 how the mail server responded, which recipients are still pending, and who
@@ -27,18 +27,26 @@ downloaded which file from which node. It reads the audit log of all nodes.
 
 For up to 30 days, it also shows why each attachment was linked or stayed attached,
 with the same reasons as "valise mail explain". This includes messages that were
-left unchanged or passed in observe mode.
+left unchanged or passed in observe mode. Use --from, --to and --day to find these
+recent messages without their Message-ID.
 
 With --otlp, the history is also sent to an OpenTelemetry collector as one trace,
 with a span for each event. The trace contains no file names or email addresses.`,
 	Examples: `
+valise trace --from ann@example.org --to bob@example.net --day 2026-12-01
 valise trace '<20261201.4711@example.org>'`,
 	Flags: func(c *call) {
 		c.DirFlag()
+		c.Flags.StringVar(&c.opt.trace.From, "from", "", "find the messages from this `ADDRESS`")
+		c.Flags.StringVar(&c.opt.trace.To, "to", "", "find the messages to this `ADDRESS`")
+		c.Flags.StringVar(&c.opt.trace.Day, "day", "", "only those of this `DATE`, such as 2026-12-01")
 		c.Flags.StringVar(&c.opt.collector, "otlp", "",
 			"`URL` of a collector that accepts OTLP over HTTP, such as http://localhost:4318")
 	},
 	Run: func(ctx context.Context, c *call) error {
+		if c.opt.trace != (mailtrace.Search{}) {
+			return c.findMessages(ctx)
+		}
 		if c.Flags.NArg() != 1 {
 			return c.UsageError("expected one Message-ID")
 		}

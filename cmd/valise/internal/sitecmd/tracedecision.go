@@ -2,8 +2,11 @@ package sitecmd
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/format/units"
@@ -68,4 +71,28 @@ func describeDecision(d apitypes.MailDecision) string {
 
 func describeReason(reason string) string {
 	return "(" + reason + "): " + mailreport.Reason(reason).Sentence()
+}
+
+// findMessages prints the decisions about the messages that the flags select.
+func (c *call) findMessages(ctx context.Context) error {
+	if c.Flags.NArg() > 0 || c.opt.collector != "" {
+		return c.UsageError("--from, --to and --day cannot be combined with a Message-ID or --otlp")
+	}
+	found, err := c.opt.trace.Run(ctx, c.Client(), time.Local)
+	for _, m := range found.Missing {
+		fmt.Fprintln(c.Stderr, "Missing:", m)
+	}
+	if len(found.Decisions) == 0 {
+		return cmp.Or(err, errors.New("no message of the last 30 days matches; rejected messages are not recorded"))
+	}
+	for _, d := range found.Decisions {
+		c.printLine("%s  at %s: %s", d.At.Local().Format(time.DateTime), d.Node, describeDecision(d))
+		if d.MessageID != "" {
+			c.printLine("    Message-ID: <%s>", d.MessageID)
+		}
+	}
+	if len(found.Decisions) == apitypes.MaxFoundDecisions {
+		fmt.Fprintln(c.Stderr, "Only the newest messages are shown. Narrow the search to see others.")
+	}
+	return nil
 }

@@ -3,7 +3,7 @@
 // The log is a directory of segments, each named after the Unix time of its creation in nanoseconds. Version 1 has one
 // line for each decision:
 //
-//	1 <digest of the Message-ID> <CRC-32 of the JSON> <apitypes.MailDecision as JSON>
+//	[#<tag>...#]1 <digest of the Message-ID> <CRC-32 of the JSON> <apitypes.MailDecision as JSON>
 //
 // A torn or damaged line is skipped, and affects no other. Whole segments are deleted, by age and by total size.
 package decisionlog
@@ -18,6 +18,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -60,12 +61,15 @@ func linePrefix(digest []byte) []byte { return fmt.Appendf(nil, "1 %x ", digest)
 func checksum(data []byte) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE(data)) }
 
 // Add queues a decision until the next Flush. It drops the decision if the queue is full.
-func (l *Log) Add(digest []byte, decision apitypes.MailDecision) {
+func (l *Log) Add(digest []byte, decision apitypes.MailDecision, tags ...string) {
 	data, err := json.Marshal(decision)
 	if err != nil { // the clock is outside the years 0 to 9999
 		return
 	}
 	line := fmt.Appendf(linePrefix(digest), "%s %s\n", checksum(data), data)
+	if len(tags) > 0 {
+		line = append([]byte("#"+strings.Join(tags, "#")+"#"), line...)
+	}
 
 	l.queueMu.Lock()
 	defer l.queueMu.Unlock()
@@ -189,31 +193,57 @@ func (l *Log) Prune() error {
 
 // Find returns the latest decisions about a message, oldest first. If some segments are unreadable, it returns the
 // results from the others together with an error.
-func (l *Log) Find(ctx context.Context, digest []byte) (found []apitypes.MailDecision, err error) {
+func (l *Log) Find(ctx context.Context, digest []byte) ([]apitypes.MailDecision, error) {
+	return l.find(ctx, maxResults, func(segment []byte) []apitypes.MailDecision { return search(segment, digest) })
+}
+
+// FindTagged is like Find, for up to limit decisions that have all the tags and that matches accepts.
+func (l *Log) FindTagged(ctx context.Context, tags []string, limit int, matches func(apitypes.MailDecision) bool) ([]apitypes.MailDecision, error) {
+	return l.find(ctx, limit, func(segment []byte) (found []apitypes.MailDecision) {
+		for line := range strings.Lines(string(segment)) {
+			head, rest, _ := strings.Cut(line, " ")
+			if slices.ContainsFunc(tags, func(tag string) bool { return !strings.Contains(head, "#"+tag+"#") }) {
+				continue
+			}
+			_, rest, _ = strings.Cut(rest, " ") // the digest
+			if decision, ok := decode([]byte(rest)); ok && matches(decision) {
+				found = append(found, decision)
+			}
+		}
+		return found
+	})
+}
+
+func (l *Log) find(ctx context.Context, limit int, search func(segment []byte) []apitypes.MailDecision) (found []apitypes.MailDecision, err error) {
 	flushErr := l.Flush()
 	segments, err := l.segments()
 	for _, segment := range slices.DeleteFunc(segments, l.expired) {
-		if len(found) >= maxResults || ctx.Err() != nil {
+		if len(found) >= limit || ctx.Err() != nil {
 			break
 		}
 		data, readErr := atomicfile.Read(l.FS, l.path(segment))
 		if ignoreMissing(readErr) != nil {
 			err = fmt.Errorf("read the decision log: %w", readErr)
 		}
-		found = append(search(data, digest), found...)
+		found = append(search(data), found...)
 	}
-	return found[max(0, len(found)-maxResults):], errors.Join(flushErr, err, ctx.Err())
+	return found[max(0, len(found)-limit):], errors.Join(flushErr, err, ctx.Err())
 }
 
 // search returns the intact decisions about a message in one segment.
 func search(segment, digest []byte) (found []apitypes.MailDecision) {
 	for _, rest := range bytes.Split(segment, linePrefix(digest))[1:] {
-		line, _, _ := bytes.Cut(rest, []byte("\n"))
-		sum, data, _ := bytes.Cut(line, []byte(" "))
-		var decision apitypes.MailDecision
-		if string(sum) == checksum(data) && json.Unmarshal(data, &decision) == nil {
+		if decision, ok := decode(rest); ok {
 			found = append(found, decision)
 		}
 	}
 	return found
+}
+
+// decode reads the rest of a line, from its checksum.
+func decode(rest []byte) (decision apitypes.MailDecision, ok bool) {
+	line, _, _ := bytes.Cut(rest, []byte("\n"))
+	sum, data, _ := bytes.Cut(line, []byte(" "))
+	ok = string(sum) == checksum(data) && json.Unmarshal(data, &decision) == nil
+	return decision, ok
 }

@@ -10,13 +10,17 @@ import (
 	"github.com/valise-mail/valise/node/internal/links"
 )
 
-// Record counts a sent message and logs the decision about it. It waits for neither the disk nor the ledger.
+// Record counts a sent message and logs the decision about it. It waits for no write to the disk or the ledger.
 func (s *Service) Record(report mailreport.Report) {
+	report = s.withComposedLinks(report)
 	now := s.Cluster.Clock().UTC()
 	if digest := audit.MessageDigest(report.MessageID); digest != nil {
 		decision := decisionOf(report)
 		decision.At = now
-		s.decisions.Add(digest, decision)
+		if decision.Linked > 0 && !decision.Observed {
+			decision.Sending = report.ID
+		}
+		s.decisions.Add(digest, decision, s.tagsOfReport(report)...)
 	}
 	// The client sends an unconfirmed message again, and that attempt is counted. A message that passes a second
 	// gateway was counted at the first.

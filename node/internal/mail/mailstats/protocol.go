@@ -15,6 +15,7 @@ import (
 	"github.com/multiformats/go-multistream"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/frame"
 )
@@ -28,6 +29,8 @@ const (
 type request struct {
 	// Message is the digest of a Message-ID, and requests its decisions. Without it, the recent counts are requested.
 	Message []byte `cbor:"1,keyasint,omitempty"`
+	// Search requests decisions instead.
+	Search *apitypes.MailDecisionsRequest `cbor:"2,keyasint,omitempty"`
 }
 
 type response struct {
@@ -38,8 +41,8 @@ type response struct {
 
 func (s *Service) handle(ctx context.Context, req request) (resp response) {
 	var err error
-	if len(req.Message) > 0 {
-		found, findErr := s.decisions.Find(ctx, req.Message)
+	if len(req.Message) > 0 || req.Search != nil {
+		found, findErr := s.findDecisions(ctx, req)
 		resp.Decisions, err = json.Marshal(found)
 		err = errors.Join(findErr, err)
 	} else {
@@ -50,6 +53,16 @@ func (s *Service) handle(ctx context.Context, req request) (resp response) {
 		resp.Error = err.Error()
 	}
 	return resp
+}
+
+func (s *Service) findDecisions(ctx context.Context, req request) ([]apitypes.MailDecision, error) {
+	q := req.Search
+	if q == nil {
+		return s.decisions.Find(ctx, req.Message)
+	}
+	return s.decisions.FindTagged(ctx, s.tagsOf(q.From, q.To), apitypes.MaxFoundDecisions, func(d apitypes.MailDecision) bool {
+		return !d.At.Before(q.Since) && (q.Until.IsZero() || d.At.Before(q.Until))
+	})
 }
 
 func (s *Service) serve(stream network.Stream) {

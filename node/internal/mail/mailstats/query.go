@@ -9,6 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/audit"
@@ -93,9 +94,9 @@ func (s *Service) Collect(ctx context.Context, members ...cluster.Member) {
 // MailDecisions searches the decision logs of all nodes for a message.
 func (s *Service) MailDecisions(ctx context.Context, req apitypes.MailDecisionsRequest) (apitypes.MailDecisions, error) {
 	var found apitypes.MailDecisions
-	digest := audit.MessageDigest(req.MessageID)
-	if digest == nil {
-		return found, errkind.Invalidf("the Message-ID is empty")
+	query, err := requestFor(req)
+	if err != nil {
+		return found, err
 	}
 	add := func(node peer.ID, resp response) error {
 		var decisions []apitypes.MailDecision
@@ -108,7 +109,32 @@ func (s *Service) MailDecisions(ctx context.Context, req apitypes.MailDecisionsR
 		}
 		return nil
 	}
-	found.Missing = s.callAll(ctx, s.Cluster.Members.All(), request{Message: digest}, "the decisions", add)
+	found.Missing = s.callAll(ctx, s.Cluster.Members.All(), query, "the decisions", add)
 	slices.SortStableFunc(found.Decisions, func(a, b apitypes.MailDecision) int { return a.At.Compare(b.At) })
-	return found, nil
+	if query.Search == nil {
+		return found, nil
+	}
+	found.Decisions = found.Decisions[max(0, len(found.Decisions)-apitypes.MaxFoundDecisions):]
+	return found, s.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		for i, d := range found.Decisions {
+			sent, _ := authz.LoadSending(tx, authz.SendingID(d.Sending)) // it need not exist
+			found.Decisions[i].MessageID = sent.MessageID
+		}
+		return nil
+	})
+}
+
+func requestFor(req apitypes.MailDecisionsRequest) (request, error) {
+	if digest := audit.MessageDigest(req.MessageID); digest != nil {
+		return request{Message: digest}, nil
+	}
+	if req.From+req.To == "" {
+		return request{}, errkind.Invalidf("the Message-ID is empty")
+	}
+	for _, address := range []string{req.From, req.To} {
+		if _, err := authz.ParseTypedAddress(address); err != nil && address != "" {
+			return request{}, errkind.Invalidf("%q is not an email address", address)
+		}
+	}
+	return request{Search: &req}, nil
 }

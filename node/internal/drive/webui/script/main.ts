@@ -20,7 +20,7 @@ import { mountTray } from './upload/tray'
 addEventListener('unhandledrejection', event => notifySticky(event.reason.message))
 watchHistory(showCurrentUrl)
 // The other pages have no script, so the server needs the time zone to format their dates.
-document.cookie = `valise-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; samesite=lax`
+document.cookie = `valise-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; samesite=lax; max-age=31536000`
 
 const serverError = document.getElementById('problem')?.textContent
 mountFrame()
