@@ -77,11 +77,10 @@ func (gc *collector) shouldRewrite(p packInfo) bool {
 }
 
 func (gc *collector) rewrite(ctx context.Context, id uint64) (freed int64, err error) {
-	size := int64(math.MaxInt64)
 	if fault := gc.faults[id]; fault.Problem == PackTruncated && fault == gc.currentFault(id) {
-		size = fault.readable
+		return gc.store.emptyAndDeletePackUpTo(ctx, Kept, id, fault.readable)
 	}
-	return gc.store.emptyAndDeletePackUpTo(ctx, Kept, id, size, gc.liveBytes[id])
+	return gc.store.emptyAndDeletePack(ctx, Kept, id)
 }
 
 func (gc *collector) currentFault(id uint64) PackFault {
@@ -165,12 +164,12 @@ func (s *Store) closedPacks(k Kind) (packs []packInfo, err error) {
 // the index, and only then removes the file. After a crash, each block is therefore in the old or the new pack, and the
 // next collection resumes.
 func (s *Store) emptyAndDeletePack(ctx context.Context, k Kind, id uint64) (freed int64, err error) {
-	return s.emptyAndDeletePackUpTo(ctx, k, id, math.MaxInt64, 0)
+	return s.emptyAndDeletePackUpTo(ctx, k, id, math.MaxInt64)
 }
 
 // emptyAndDeletePackUpTo is emptyAndDeletePack for a file that may be truncated at size. No index entry may point past
-// that. liveBytes is the size of its live blocks according to the index.
-func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, size, liveBytes int64) (freed int64, err error) {
+// that.
+func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, size int64) (freed int64, err error) {
 	if s.hasPending(k, id) {
 		return 0, nil // leave the pack until its last blocks are committed
 	}
@@ -181,8 +180,7 @@ func (s *Store) emptyAndDeletePackUpTo(ctx context.Context, k Kind, id uint64, s
 
 	m := mover{store: s, kind: k, id: id, batch: s.NewBatch(k)}
 	defer m.batch.Abort()
-	m.truncated = size < record.indexed
-	if err := m.empty(ctx, min(size, record.indexed), liveBytes); err != nil {
+	if err := m.empty(ctx, min(size, record.indexed)); err != nil {
 		return 0, err
 	}
 	if err := m.batch.commit(ctx); err != nil {
@@ -236,14 +234,12 @@ type mover struct {
 	deadEntries []entry // index entries to delete; at most indexPageSize
 	walkedBytes int64
 	movedBytes  int64
-
-	truncated bool // the file may end in the middle of a section
 }
 
 var errSectionHead = errors.New("damaged section head")
 
 // empty passes each block up to the offset end to moveOrDiscard.
-func (m *mover) empty(ctx context.Context, end, liveBytes int64) error {
+func (m *mover) empty(ctx context.Context, end int64) error {
 	f, err := m.store.files.acquire(m.kind, m.id)
 	if errors.Is(err, os.ErrNotExist) && m.kind == Cached {
 		return nil
@@ -255,8 +251,7 @@ func (m *mover) empty(ctx context.Context, end, liveBytes int64) error {
 
 	m.walkedBytes = end
 	err = m.walk(ctx, f, end)
-	// A damaged head ends the walk or hides its block, which reads still find through the index.
-	if errors.Is(err, errSectionHead) || err == nil && m.movedBytes < liveBytes {
+	if errors.Is(err, errSectionHead) { // reads still find the blocks through the index
 		return m.walkIndex(ctx, f)
 	}
 	return err
@@ -293,13 +288,8 @@ func (m *mover) walk(ctx context.Context, f *packFile, end int64) error {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		length, headLength, c := parseSection(head[:n])
-		headCutOff := headLength == 0 && n < len(head)
-		dataCutOff := at+int64(headLength+length) > end
-		if m.truncated && (headCutOff || dataCutOff) {
-			return nil
-		}
 		d, err := digestOf(c)
-		if err != nil {
+		if err != nil || at+int64(headLength+length) > end { // or the file is truncated
 			return errSectionHead
 		}
 
@@ -336,11 +326,12 @@ func (m *mover) moveOrDiscard(ctx context.Context, f *packFile, c cid.Cid, e ent
 	if err != nil {
 		return err
 	}
+	// A live block with a damaged CID must not be mistaken for an erased one.
+	if ok && loc.length != e.length || !ok && m.kind == Kept && !readMatching(f, make([]byte, e.length), e.offset, e.digest) {
+		return errSectionHead
+	}
 	if !ok || loc.pack != m.id || loc.offset != e.offset {
 		return nil // the index does not refer to this section
-	}
-	if loc.length != e.length {
-		return errSectionHead
 	}
 
 	if loc.flags&damaged != 0 { // flagged since the sweep
