@@ -289,7 +289,7 @@ func TestGoldenLDAPRecords(t *testing.T) {
 		{"state", provisioning.LDAPState{
 			Run: "r", Renewed: noon, Synced: noon, Rejected: noon, Error: "e", Waiting: 1, Conflicts: 2, Users: 3, Groups: 4,
 		}},
-		{"failures", provisioning.LDAPFailures{Count: 2, Last: noon}},
+		{"failures", provisioning.LDAPFailures{Count: 2, Last: noon, Pending: 1}},
 		{"user", provisioning.User{UserName: "ldap:1", Address: "ann@example.org", Aliases: []authz.Address{"li@example.org"}, Removed: true}},
 	})
 }

@@ -236,7 +236,7 @@ type mover struct {
 	movedBytes  int64
 }
 
-var errSectionHead = errors.New("damaged section head")
+var errSectionHead = fmt.Errorf("%w: damaged section head", ErrCorrupt)
 
 // empty passes each block up to the offset end to moveOrDiscard.
 func (m *mover) empty(ctx context.Context, end int64) error {

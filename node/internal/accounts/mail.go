@@ -1,7 +1,6 @@
 package accounts
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -104,10 +103,8 @@ func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
 		if err != nil {
 			return err
 		}
-		// Until the journal is replayed, a restored account may seem unused although its address has a new owner.
-		restored, err := links.LoadRestored(tx)
-		if _, noPassword := authz.LoadPassword(tx, box.Account); err != nil || restored.AwaitsJournal() && noPassword != nil {
-			return cmp.Or(err, authz.ErrNoReset)
+		if _, noPassword := authz.LoadPassword(tx, box.Account); noPassword != nil && !MayMailFirstPassword(tx, box.Account) {
+			return authz.ErrNoReset
 		}
 		invitation.Account = box.Account
 		notice.To, err = authz.PutPasswordReset(tx, invitation)
@@ -124,4 +121,18 @@ func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
 		return lang.T("mail.reset.subject", "organisation", name), lang.T("mail.reset.body", "organisation", name, "link", link)
 	}
 	return p.accounts.Mailboxes.Notify(ctx, notice)
+}
+
+// MayMailFirstPassword reports whether a link that sets an account's first password may go to its mailbox without an
+// administrator's review.
+func MayMailFirstPassword(tx *replication.Tx, id authz.AccountID) bool {
+	account, accountErr := authz.LoadAccount(tx, id)
+	restored, restoredErr := links.LoadRestored(tx)
+	ldap, ldapErr := provisioning.LoadLDAPServer(tx)
+	mayHaveNewOwner := account.AddressUntrusted || len(account.Former) > 0 || restored.AwaitsJournal()
+	for box, err := range authz.Mailboxes(tx, id) {
+		bypassesDirectory := ldap.IsConnected() && box.ProvenHow == authz.ByServer && !account.Provisioned
+		return errors.Join(accountErr, restoredErr, ldapErr, err) == nil && !mayHaveNewOwner && !bypassesDirectory
+	}
+	return false
 }

@@ -25,7 +25,7 @@ func (p Provisioner) updateAliases(tx *replication.Tx, id authz.AccountID, befor
 
 	added := slices.DeleteFunc(slices.Clone(u.Aliases), func(alias authz.Address) bool {
 		_, err := authz.MailboxOf(tx, id, alias)
-		return err == nil || slices.Contains(before, alias)
+		return err == nil
 	})
 	if len(added) == 0 {
 		return nil

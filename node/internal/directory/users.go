@@ -193,11 +193,11 @@ func (p Provisioner) UpdateUser(ctx context.Context, id authz.AccountID, change 
 				return err
 			}
 		}
-		if reflect.DeepEqual(after, before.User) {
-			return nil
-		}
 		if err := p.updateAliases(tx, id, before.Aliases, after); err != nil {
 			return err
+		}
+		if reflect.DeepEqual(after, before.User) {
+			return nil
 		}
 		adminlog.Record(tx, updated)
 		return saveUser(tx, id, after)

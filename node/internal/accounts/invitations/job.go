@@ -151,7 +151,7 @@ const (
 	logInDirectory = i18n.Key("mail.invitation.body_directory")
 )
 
-func messageFor(tx authz.Reader, id authz.AccountID) (i18n.Key, error) {
+func messageFor(tx *replication.Tx, id authz.AccountID) (i18n.Key, error) {
 	account, accountErr := authz.LoadAccount(tx, id)
 	policy, policyErr := authz.LoadLoginPolicy(tx)
 	isRestricted := (policy.Provider || policy.Passkey) && (!policy.AdministratorsOnly || account.Office&authz.Administrator != 0)
@@ -160,7 +160,7 @@ func messageFor(tx authz.Reader, id authz.AccountID) (i18n.Key, error) {
 		return "", cmp.Or(err, authz.ErrDisabled)
 	case provisioning.HasLDAPPassword(tx, id) && !isRestricted:
 		return logInDirectory, nil
-	case authz.HasLoggedIn(tx, account), account.AddressUntrusted:
+	case authz.HasLoggedIn(tx, account), !accounts.MayMailFirstPassword(tx, id):
 		return logIn, nil
 	}
 	for provider, err := range authz.Providers(tx) {

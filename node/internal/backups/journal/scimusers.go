@@ -10,7 +10,8 @@ import (
 
 const scimUserDeleted = "deleted"
 
-// scimUserState returns the digest of a user's externalId, scimUserDeleted, or "" if the user was never provisioned.
+// scimUserState returns the digest of a user's externalId, scimUserDeleted, or "" if the user was never provisioned. An ID
+// from LDAP is random, and is returned as it is.
 func scimUserState(tx authz.Reader, account authz.Account) (string, error) {
 	if !account.Provisioned {
 		return "", nil
@@ -18,6 +19,9 @@ func scimUserState(tx authz.Reader, account authz.Account) (string, error) {
 	user, err := provisioning.LoadUser(tx, account.ID)
 	if errors.Is(err, authz.ErrNotFound) {
 		return scimUserDeleted, nil
+	}
+	if provisioning.IsFromLDAP(user.ExternalID) {
+		return user.ExternalID, err
 	}
 	return digest(user.ExternalID), err
 }
@@ -32,6 +36,9 @@ func (r *replay) restoreSCIMUser(tx *replication.Tx, id authz.AccountID, state s
 		return provisioning.DeleteUser(tx, id)
 	}
 	user, err := provisioning.LoadUser(tx, id)
+	if provisioning.IsFromLDAP(state) {
+		return restoreLDAPUser(tx, id, user, state)
+	}
 	if errors.Is(err, authz.ErrNotFound) {
 		return nil
 	}
@@ -40,4 +47,19 @@ func (r *replay) restoreSCIMUser(tx *replication.Tx, id authz.AccountID, state s
 	}
 	user.ExternalID = ""
 	return provisioning.PutUser(tx, id, user)
+}
+
+// restoreLDAPUser repeats an adoption, so that the account does not pass to another entry with its address.
+func restoreLDAPUser(tx *replication.Tx, id authz.AccountID, user provisioning.User, externalID string) error {
+	account, err := authz.LoadAccount(tx, id)
+	if err != nil || user.ExternalID == externalID {
+		return err
+	}
+	for box, err := range authz.Mailboxes(tx, id) {
+		account.Provisioned = true
+		user.UserName, user.ExternalID = externalID, externalID
+		user.Address, user.Email = box.Address, string(box.Address)
+		return errors.Join(err, authz.PutAccount(tx, account), provisioning.PutUser(tx, id, user))
+	}
+	return nil
 }

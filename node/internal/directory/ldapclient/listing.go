@@ -2,6 +2,7 @@ package ldapclient
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -87,6 +88,9 @@ type listingBuilder struct {
 }
 
 func (b *listingBuilder) addUser(e entry) error {
+	if b.conn.isActiveDirectory && e.value("userAccountControl") == "" && len(e.addresses()) > 0 {
+		return fmt.Errorf("the service account may not read userAccountControl of %q, which shows whether the user is disabled", e.DN)
+	}
 	id, err := e.id()
 	isActive := e.isActive(b.now)
 	if err != nil || !isActive && e.isSharedMailbox() {

@@ -3,6 +3,7 @@ package ldapsync
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/directory"
@@ -22,6 +23,8 @@ func (p *plan) addGroups(tx *replication.Tx, listing ldapclient.Listing) error {
 	for _, g := range stored {
 		if provisioning.IsFromLDAP(g.SCIM.ExternalID) {
 			known[g.SCIM.ExternalID] = g
+		} else if g.SCIM.ID != "" {
+			known[scimKey(g.SCIM.DisplayName)] = g
 		}
 	}
 	p.groupsBefore = len(known)
@@ -32,6 +35,10 @@ func (p *plan) addGroups(tx *replication.Tx, listing ldapclient.Listing) error {
 			continue
 		}
 		seen[id] = true
+		if g, found := known[scimKey(listed.Name)]; found && known[id].SCIM.ID == "" {
+			delete(known, scimKey(listed.Name))
+			known[id] = g
+		}
 		users := slices.DeleteFunc(listing.Members(i), func(user int) bool { return p.members[user] == member{} })
 		attributes := directory.GroupChange{DisplayName: new(shortName(listed.Name)), ExternalID: &id, Replace: true}
 		if g, isKnown := known[id]; isKnown || len(users) > 0 {
@@ -49,6 +56,9 @@ func (p *plan) addGroups(tx *replication.Tx, listing ldapclient.Listing) error {
 	}
 	return nil
 }
+
+// scimKey identifies a group that SCIM has provisioned until now. It is taken over or deleted, or it would keep its members.
+func scimKey(name string) string { return "scim:" + strings.ToLower(name) }
 
 // addGroup plans the change of one group. g is zero for a new one.
 func (p *plan) addGroup(tx *replication.Tx, g drivetree.Group, attributes directory.GroupChange, users []int) error {
@@ -74,11 +84,11 @@ func (p *plan) addGroup(tx *replication.Tx, g drivetree.Group, attributes direct
 	current, err := drivetree.GroupMembers(tx, g.Ref())
 	wanted := withMembers().Members
 	isSame := len(current) == len(users) && !slices.ContainsFunc(current, func(id authz.AccountID) bool { return !wanted[id] })
-	if !isSame || g.SCIM.DisplayName != *attributes.DisplayName {
+	if !isSame || g.SCIM.DisplayName != *attributes.DisplayName || g.SCIM.ExternalID != *attributes.ExternalID {
 		p.add(updateGroup, g.Name, func(ctx context.Context, by directory.Provisioner) error {
 			_, err := by.ChangeGroup(ctx, g, withMembers())
 			return err
-		})
+		}).emptiesGroup = len(users) == 0 && len(current) > 1 // the service account may be unable to read the members
 	}
 	return err
 }

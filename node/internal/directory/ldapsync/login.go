@@ -47,13 +47,27 @@ func (s Service) CheckPassword(ctx context.Context, id authz.AccountID, password
 		return wait, err
 	}
 	err = conn.CheckPassword(login, password)
-	if err != nil && !errors.Is(err, authtypes.ErrPasswordExpired) {
-		return 0, s.loginError(ctx, err)
+	if isCorrect := err == nil || errors.Is(err, authtypes.ErrPasswordExpired); isCorrect {
+		return 0, cmp.Or(s.finishAttempt(ctx, id, isCorrect), err)
 	}
-	return 0, cmp.Or(s.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		tx.Delete(provisioning.LDAPFailuresKey(id))
+	_ = s.finishAttempt(ctx, id, false) // the attempt stays counted either way
+	return 0, s.loginError(ctx, err)
+}
+
+// finishAttempt forgets the failures before a correct password, but not the attempts that are still under way.
+func (s Service) finishAttempt(ctx context.Context, id authz.AccountID, isCorrect bool) error {
+	key := provisioning.LDAPFailuresKey(id)
+	return s.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		var failures provisioning.LDAPFailures
+		if found, err := records.Get(tx, key, &failures); !found {
+			return err
+		}
+		if failures.Pending = max(0, failures.Pending-1); isCorrect {
+			failures.Count = failures.Pending
+		}
+		records.Put(tx, key, failures)
 		return nil
-	}), err)
+	})
 }
 
 // loginError keeps an outage apart from the directory's decisions.
@@ -103,7 +117,7 @@ func (s Service) reserveAttempt(ctx context.Context, id authz.AccountID, login l
 			return err
 		}
 		if hasPassed(window, failures.Last, now) {
-			failures.Count = 0
+			failures.Count, failures.Pending = 0, 0
 		}
 		if login.Failures > failures.Count && !hasPassed(window, login.LastFailure, now) {
 			failures.Count, failures.Last = login.Failures, login.LastFailure
@@ -112,7 +126,9 @@ func (s Service) reserveAttempt(ctx context.Context, id authz.AccountID, login l
 			wait = failures.Last.Add(window).Sub(now)
 			return nil
 		}
-		failures.Count, failures.Last = failures.Count+1, now
+		failures.Count++
+		failures.Pending++
+		failures.Last = now
 		records.Put(tx, key, failures)
 		return nil
 	})

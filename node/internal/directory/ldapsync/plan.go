@@ -37,8 +37,9 @@ const unconfirmed = "waiting for a confirmation"
 
 type change struct {
 	apitypes.LDAPChange
-	absentID string // the external ID of a user or group that the listing lacks
-	apply    func(context.Context, directory.Provisioner) error
+	absentID     string // the external ID of a user or group that the listing lacks
+	emptiesGroup bool
+	apply        func(context.Context, directory.Provisioner) error
 }
 
 // A plan has the changes that make the ledger match a listing.
@@ -95,17 +96,19 @@ func (p *plan) absent() map[string]bool {
 // isMany reports whether removing n of total users or groups needs a confirmation.
 func isMany(n, total int) bool { return n > min(max(5, total/10), 100) || n > 1 && n >= total }
 
-// holdMassRemoval stops a plan whose listing may be incomplete. A few users who are listed as disabled still lose access.
+// holdMassRemoval stops a plan whose listing may be incomplete. A few leavers still lose access.
 func (p *plan) holdMassRemoval(confirmed int) {
 	users := p.count(func(c *change) bool { return c.Action == deactivate })
-	groups := p.count(func(c *change) bool { return c.Action == deleteGroup })
+	groups := p.count(func(c *change) bool { return c.Action == deleteGroup || c.emptiesGroup })
 	if users+groups <= confirmed || !isMany(users, p.usersBefore) && !isMany(groups, p.groupsBefore) {
 		return
 	}
-	isDisabled := func(c *change) bool { return c.Action == deactivate && c.absentID == "" }
-	holdsAll := isMany(p.count(isDisabled), p.usersBefore)
+	isLeaver := func(c *change) bool {
+		return c.Action == deactivate && (c.absentID == "" || !isMany(users, p.usersBefore))
+	}
+	holdsAll := isMany(p.count(isLeaver), p.usersBefore)
 	for _, c := range p.changes {
-		if holdsAll || !isDisabled(c) {
+		if holdsAll || !isLeaver(c) {
 			c.Problem = cmp.Or(c.Problem, unconfirmed)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
@@ -76,7 +77,7 @@ func (s site) wantLogin(name string, want bool) {
 	nodetest.WantEqual(s.t, "login of "+name, s.logIn(name, password).IsLoggedIn(), want)
 }
 
-// newSite returns a node whose clock stands still, so that it synchronises only on request or after advance.
+// newSite returns a node whose clock stands still, so that it synchronises only on request, after advance or after a failure.
 func newSite(t *testing.T, adjust ...func(*node.Config)) (_ site, advance func(time.Duration)) {
 	c, start, offset := nodetest.Config(t), time.Now(), new(atomic.Int64)
 	c.Seams.Clock = func() time.Time { return start.Add(time.Duration(offset.Load())) }
@@ -134,7 +135,11 @@ func TestActiveDirectory(t *testing.T) {
 			id := authz.AccountID(sites[0].account(name).Account)
 			for i := range 20 {
 				guesses.Go(func() {
-					_, _ = sites[i%2].service().CheckPassword(t.Context(), id, fmt.Sprint("guess", i), isKnownBrowser)
+					for range 10 { // a busy server may time out
+						if _, err := sites[i%2].service().CheckPassword(t.Context(), id, fmt.Sprint("guess", i), isKnownBrowser); !errors.Is(err, authtypes.ErrDirectoryUnavailable) {
+							break
+						}
+					}
 				})
 			}
 			guesses.Wait()
@@ -201,6 +206,21 @@ func TestReusedAddressesAndAliases(t *testing.T) {
 	s.wantSync("adopt ann")
 	s.wantLogin("ann", true)
 	nodetest.WantEqual(t, "the successor has the old account", s.account("ann").Account == first, false)
+}
+
+func TestLDAPTakesOverFromSCIM(t *testing.T) {
+	t.Parallel()
+	ldap := startOpenLDAP(t, person("ann")+person("bob")+group("groupOfNames", "Sales", "cn=ann,BASE"))
+	ldap.apply(replace("cn=bob,BASE", "shadowExpire", "1"))
+	s, _ := newSite(t)
+	scim := nodetest.NewSCIMClient(t, s.Node)
+	scim.AddGroup("Sales", scim.AddUser("ann"), scim.AddUser("bob"))
+	must.Value[api.SCIMStatus](t)(s.Admin().(api.DirectoryAdmin).ConfigureSCIM(t.Context(), api.SCIMRequest{RevokeToken: true}))
+	ldap.request.Group = new("Sales")
+	s.send(ldap.request)
+	nodetest.WantEqual(t, "the group and the leaver", fmt.Sprint(s.members("Sales"), s.account("bob").Status), "[ann@example.org]disabled")
+	s.wantLogin("ann", true)
+	s.wantSync("")
 }
 
 // A cutConn fails after a number of bytes.
@@ -271,14 +291,19 @@ func TestRestoreKeepsTheDirectoryAndItsLeavers(t *testing.T) {
 	f := nodetest.NewRestoreFixture(t)
 	f.DirectoryAddr = strings.TrimPrefix(ldap.request.URLs[0], "ldap://")
 	s := site{t, f.Node}
-	s.send(ldap.request)
+	ann := nodetest.NewEmployee(t, f.Node, "ann")
+	nodetest.NewEmployee(t, f.Node, "bob")
 	f.Backup()
+	s.send(ldap.request)
 	ldap.apply(remove("cn=bob,BASE") + replace("cn=valise,BASE", "userPassword", "changed"))
 	s.send(apitypes.LDAPRequest{Password: "changed"})
+	ldap.apply(replace("cn=ann,BASE", "mail", "li@example.org")) // while the cluster is down
 	f.EachRestore(func(restored *nodetest.Node) {
 		s := site{t, restored}
 		nodetest.WantEqual(t, "the leaver", s.account("bob").Status, "disabled")
 		s.wantLogin("ann", true)
+		s.send(apitypes.LDAPRequest{})
+		nodetest.WantEqual(t, "the renamed user", s.account("li").Account, string(ann.ID))
 		s.send(apitypes.LDAPRequest{Disconnect: true})
 		s.wantLogin("ann", false)
 	})

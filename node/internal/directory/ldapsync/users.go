@@ -1,6 +1,7 @@
 package ldapsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -58,7 +59,8 @@ func (e entry) change() directory.UserChange {
 	}}
 }
 
-// admittedEntries returns the members of a group, or all users if groupID is empty.
+// admittedEntries returns the members of a group, or all users if groupID is empty. It includes all inactive users,
+// who may still have an account from before.
 func admittedEntries(listing ldapclient.Listing, groupID string) (entries []entry) {
 	var members []int
 	if group := slices.IndexFunc(listing.Groups, func(g ldapclient.Group) bool { return g.ID == groupID }); group >= 0 {
@@ -66,7 +68,7 @@ func admittedEntries(listing ldapclient.Listing, groupID string) (entries []entr
 	}
 	seen := map[string]bool{} // an entry that moves during a paged search can appear twice
 	for i, u := range listing.Users {
-		if _, isMember := slices.BinarySearch(members, i); (isMember || groupID == "") && !seen[u.ID] {
+		if _, isMember := slices.BinarySearch(members, i); (isMember || groupID == "" || !u.IsActive) && !seen[u.ID] {
 			seen[u.ID] = true
 			entries = append(entries, entryOf(i, u))
 		}
@@ -125,15 +127,23 @@ func (p userPlanner) addUpdate(action string, u directory.User, change directory
 	id := u.Account.ID
 	return p.add(action, string(u.Address), func(ctx context.Context, by directory.Provisioner) error {
 		_, err := by.UpdateUser(ctx, id, change)
+		if errors.Is(err, authz.ErrAddressTaken) { // make the rest of the change
+			_, restErr := by.UpdateUser(ctx, id, directory.UserChange{Active: change.Active, Edit: func(u *provisioning.User) {
+				change.Edit(u)
+				u.Email = string(u.Address)
+			}})
+			return cmp.Or(restErr, err)
+		}
 		return err
 	})
 }
 
-// addAbsent deactivates a user, who is reactivated if the entry returns. Enabling the account makes it a local one.
+// addAbsent deactivates a user, who is reactivated if the entry returns. Enabling the account lets a new
+// entry with its address adopt it.
 func (p userPlanner) addAbsent(u directory.User) {
 	remove := directory.UserChange{Active: new(false), Edit: func(u *provisioning.User) { u.Removed = true }}
 	switch isActive := u.Account.Status == authz.Active; {
-	case isActive && u.Removed:
+	case isActive && u.Removed && p.asMain[u.Address] > 0:
 		p.add(release, string(u.Address), func(ctx context.Context, by directory.Provisioner) error {
 			return by.ReleaseUser(ctx, u.Account.ID)
 		})
@@ -157,7 +167,7 @@ func (p userPlanner) addKnown(u directory.User, e entry) error {
 		p.add(update, string(e.address), nil).Problem = sharedAddress
 		e.address = u.Address
 	}
-	p.dropTakenAliases(&e, u.Account.ID)
+	gainsAlias := p.dropTakenAliases(&e, u.Account.ID)
 
 	switch {
 	case isActive && !e.isActive:
@@ -166,7 +176,7 @@ func (p userPlanner) addKnown(u directory.User, e entry) error {
 		p.addUpdate(reactivate, u, e.change())
 	case u.ExternalID != e.id:
 		p.addUpdate(adopt, u, e.change())
-	case u.Removed || u.DisplayName != e.name || u.Address != e.address || !slices.Equal(u.Aliases, e.aliases):
+	case gainsAlias || u.Removed || u.DisplayName != e.name || u.Address != e.address || !slices.Equal(u.Aliases, e.aliases):
 		p.addUpdate(update, u, e.change())
 	}
 	return err
@@ -218,11 +228,12 @@ func (p userPlanner) addNew(e entry) error {
 }
 
 // dropTakenAliases keeps an alias that several users share, such as a team's address, from blocking other changes.
-func (p userPlanner) dropTakenAliases(e *entry, account authz.AccountID) {
+func (p userPlanner) dropTakenAliases(e *entry, account authz.AccountID) (gainsAlias bool) {
 	e.aliases = slices.DeleteFunc(e.aliases, func(alias authz.Address) bool {
 		box, err := authz.FindMailbox(p.tx, alias)
 		isFree := errors.Is(err, authz.ErrNotFound) && e.isActive && p.asMain[alias]+p.asAlias[alias] <= 1
 		if isFree || err == nil && box.Account == account {
+			gainsAlias = gainsAlias || isFree
 			return false
 		}
 		if e.isActive {
@@ -230,4 +241,5 @@ func (p userPlanner) dropTakenAliases(e *entry, account authz.AccountID) {
 		}
 		return true
 	})
+	return gainsAlias
 }

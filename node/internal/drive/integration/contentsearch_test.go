@@ -92,7 +92,7 @@ func TestContentSearchRevealsOnlyWhatTheCallerCanRead(t *testing.T) {
 	t.Run("cached", func(t *testing.T) { testSearchAccess(t, nodetest.New(t)) })
 	t.Run("too large for the cache", func(t *testing.T) {
 		n := nodetest.New(t)
-		n.Folders.Searcher = search.New(n.Folders.Searcher.Indexer, n.Links, 600)
+		n.Folders.Searcher = search.New(n.Folders.Searcher.Indexer, n.Links, 600) // only requests use this field
 		testSearchAccess(t, n)
 	})
 }

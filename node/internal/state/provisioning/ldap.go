@@ -76,8 +76,9 @@ func LoadLDAPState(tx authz.Reader) (s LDAPState, err error) {
 
 // LDAPFailures counts the passwords that all nodes have sent to the directory since a user's last correct one.
 type LDAPFailures struct {
-	Count int       `cbor:"1,keyasint"`
-	Last  time.Time `cbor:"2,keyasint"`
+	Count   int       `cbor:"1,keyasint"`
+	Last    time.Time `cbor:"2,keyasint"`
+	Pending int       `cbor:"3,keyasint,omitempty"` // those in Count that have no answer yet
 	replication.Unknown
 }
 
