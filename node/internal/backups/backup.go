@@ -154,6 +154,7 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	}
 	if !opts.scheduled {
 		b.clearRefusals(ctx)
+		b.watch.manualBackups.Add(1)
 	}
 
 	result := summaryToAPI(summary)

@@ -42,6 +42,7 @@ type Schedule struct {
 	runs    runTracker
 	failure atomic.Pointer[error] // result of the last attempt
 	retryAt atomic.Int64          // Unix time before which a failed backup is not retried
+	history int64                 // remedies.historyStart, as runIfDue last saw it
 
 	journalResult atomic.Pointer[error] // of the last write to the target's journal; nil while none is written
 }
@@ -87,6 +88,10 @@ func (s *Schedule) runIfDue(ctx context.Context) error {
 	if plan.Dir == "" {
 		s.failure.Store(nil)
 		return nil
+	}
+	if history := s.Backups.remedies().historyStart; history != s.history { // the target may have been taken back
+		s.history = history
+		s.TryNow()
 	}
 	if !s.isDue(plan, now) {
 		return nil

@@ -81,7 +81,8 @@ func (s *Schedule) RunJournal(ctx context.Context) error {
 	const maxDelay = 2 * time.Minute
 	b := s.Backups
 	delay := time.Second
-	for lifecycle.Sleep(ctx, delay) {
+	for seen := b.remedies(); b.sleepUnlessRemedied(ctx, delay, seen); {
+		seen = b.remedies()
 		plan := s.Plan()
 		if !s.hasBackup(plan) || b.awaitsReplay() {
 			s.journalResult.Store(nil)
@@ -111,6 +112,24 @@ func (s *Schedule) RunJournal(ctx context.Context) error {
 			"target", plan.Dir, "err", err)
 	}
 	return nil
+}
+
+// remedies changes when an operator has done something that can make a target writable again.
+type remedies struct{ manualBackups, historyStart int64 }
+
+func (b *Backups) remedies() remedies {
+	marker, _ := b.loadRestored() // the next attempt fails on the same error
+	return remedies{b.watch.manualBackups.Load(), marker.At.Unix()}
+}
+
+// sleepUnlessRemedied is like lifecycle.Sleep. A restore would undo the revocations that are made in the meantime.
+func (b *Backups) sleepUnlessRemedied(ctx context.Context, delay time.Duration, seen remedies) bool {
+	for ; lifecycle.Sleep(ctx, time.Second); delay -= time.Second {
+		if delay <= time.Second || b.remedies() != seen {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitsReplay reports whether the links are known to be closed. followJournal reads that again, and reports an error.

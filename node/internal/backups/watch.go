@@ -37,6 +37,7 @@ type conditionWatch struct {
 
 	journals       sync.Map     // by location, the *backup.Journal that is being written continuously
 	journalRepairs atomic.Int64 // each one makes the continuous writer open its journal again
+	manualBackups  atomic.Int64 // each one ends its wait after a failure
 }
 
 func (w *conditionWatch) queue() chan chan struct{} {

@@ -128,3 +128,23 @@ func TestReclaimingCoversAllTargetsOfADrill(t *testing.T) {
 	f.Node = f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})
 	f.wantServed(true, link)
 }
+
+func TestScheduleResumesOnceTheTargetIsTakenBack(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	f.schedule()
+	f.awaitJournal()
+	original := f.Node
+	f.Advance(time.Minute)
+	f.Node = f.RestoreWith(node.RestoreOptions{JournalFromBackup: true})
+	f.AddGeneration()
+	must.OK(t, f.Node.Close())
+
+	f.Node = original
+	f.Advance(f.Node.Schedule.Plan().Every)
+	nodetest.Eventually(t, "the scheduled backup to fail", func() bool { return f.Node.Schedule.Failure() != nil })
+	must.Value[api.BackupDone](t)(f.Node.Backup(t.Context(), node.BackupOptions{FS: f.BackupFS, Dir: "/backup", StartOver: true}))
+	f.Advance(time.Minute)
+	nodetest.Eventually(t, "the failure to end", func() bool { return f.Node.Schedule.Failure() == nil })
+	f.awaitJournal()
+}

@@ -41,7 +41,8 @@ func (r *Reporter) HistoryFindings(ledger replication.Status) (findings []apityp
 		add(contradiction, "they do not share files or revocations", fmt.Sprintf(recoverHere, "the one whose data you want to keep"))
 	case ledger.Quorum:
 		add(contradiction, "one more failure may stop the cluster",
-			fmt.Sprintf(`once that node has stopped, run "valise cluster remove --force %s", %s`, names[0], rejoin))
+			fmt.Sprintf(`wait until the node that lost changes stops, which may be this one. `+
+				`If %s stops instead, run "valise cluster remove --force %[1]s", %s`, names[0], rejoin))
 	default:
 		add(list+" stopped after losing changes in a rollback to a snapshot",
 			"this node has those changes and serves links, but nothing can be changed",
