@@ -13,14 +13,17 @@ func (auth *Authenticator) hasDirectoryPassword(tx authz.Reader, id authz.Accoun
 	return auth.config.Directory != nil && auth.config.Directory.HasPassword(tx, id)
 }
 
-// askDirectory checks a password, and refunds the attempt that counters have recorded if it is correct.
+// askDirectory checks a password, and refunds the attempt that counters have recorded unless it is wrong.
 func (auth *Authenticator) askDirectory(
 	ctx context.Context, account authz.Account, password string, counters []counter, isKnownBrowser bool,
 ) error {
 	wait, err := auth.config.Directory.CheckPassword(ctx, account.ID, password, isKnownBrowser)
-	switch {
-	case errors.Is(err, authz.ErrWrongSecret):
+	if errors.Is(err, authz.ErrWrongSecret) {
 		return errWrongPassword
+	}
+	isCorrect := err == nil && wait == 0
+	auth.logThrottleError(ctx, auth.throttle.refund(counters, isCorrect))
+	switch {
 	case err != nil:
 		return err
 	case wait > 0:
@@ -28,7 +31,5 @@ func (auth *Authenticator) askDirectory(
 	case !account.CanLogIn():
 		return authz.ErrDisabled
 	}
-	const isCorrect = true
-	auth.logThrottleError(ctx, auth.throttle.refund(counters, isCorrect))
 	return nil
 }

@@ -23,9 +23,9 @@ import (
 
 type ldapCall struct {
 	call
-	request      apitypes.LDAPRequest
-	passwordFile string
-	sync         bool
+	request              apitypes.LDAPRequest
+	passwordFile, caFile string
+	sync                 bool
 }
 
 var ldapCommand = cli.Spec[*ldapCall]{
@@ -37,7 +37,7 @@ who are disabled, expired or removed there lose access within five minutes.
 
 Without flags, it shows the state. Otherwise it tests the settings, saves them and
 synchronises. Settings that you omit are unchanged. The exit status is 1 if a
-change cannot be made or needs a confirmation.`,
+change cannot be made or needs confirmation.`,
 	Examples: `
 # Preview the changes; repeat without --dry-run to connect
 valise ldap --dry-run --url ldaps://dc1.example.org --ca-file ca.pem \
@@ -54,11 +54,14 @@ valise ldap --sync`,
 				return nil
 			})
 		c.Flags.StringVar(&r.BindDN, "bind-dn", "", "the `NAME` of a service account that can read users and groups")
-		c.Flags.StringVar(&c.passwordFile, "password-file", "", "the `FILE` with that account's password")
-		c.Flags.Func("ca-file", "the `FILE` with the certificate authority, or none for the system's", cli.Optional(&r.CA, readAuthorities))
+		c.Flags.StringVar(&c.passwordFile, "password-file", "", "the `FILE` with the service account's password")
+		c.Flags.StringVar(&c.caFile, "ca-file", "", "the `FILE` with the certificate authority, or \"none\" for the system's")
 		c.Flags.StringVar(&r.BaseDN, "base-dn", "", "the `DN` that contains the users and groups (default: the whole directory)")
-		c.Flags.Func("group", "admit only the members of this `GROUP` and its nested groups, or all users with none",
+		c.Flags.Func("group", "admit only the members of this `GROUP` and its nested groups, or \"none\" for all users",
 			cli.Optional(&r.Group, func(s string) (string, error) {
+				if r.Group != nil {
+					return "", errors.New("only one group can be given; nest the others in it")
+				}
 				if s == "none" {
 					return "", nil
 				}
@@ -76,6 +79,13 @@ valise ldap --sync`,
 			if c.request.Password, err = textinput.Line(c.passwordFile); err != nil || c.request.Password == "" {
 				return cmp.Or(err, fmt.Errorf("the password file %s is empty", c.passwordFile))
 			}
+		}
+		if c.caFile != "" {
+			authorities, err := readAuthorities(c.caFile)
+			if err != nil {
+				return fmt.Errorf("--ca-file: %w", err)
+			}
+			c.request.CA = &authorities
 		}
 		var status apitypes.LDAPStatus
 		if c.sync || !reflect.ValueOf(c.request).IsZero() {
@@ -110,7 +120,7 @@ func readAuthorities(name string) (string, error) {
 	}
 	certificates, err := x509.ParseCertificates(data)
 	if len(certificates) == 0 {
-		return "", fmt.Errorf("expected a certificate in PEM or DER format: %w", cmp.Or(err, errors.New("found none")))
+		return "", fmt.Errorf("expected a valid certificate in PEM or DER format: %w", cmp.Or(err, errors.New("found none")))
 	}
 	var encoded []byte
 	for _, c := range certificates {
@@ -149,8 +159,10 @@ func ldapProblem(s apitypes.LDAPStatus) error {
 	case s.Error != "":
 		return errhint.Add(errors.New("the last synchronisation failed: "+s.Error), `run "valise ldap --sync" to try again`)
 	case s.Waiting > 0:
-		return errhint.Add(fmt.Errorf("the removal of %d users or groups needs a confirmation", s.Waiting),
+		return errhint.Add(fmt.Errorf("the removal of %d users or groups needs confirmation", s.Waiting),
 			fmt.Sprintf(`review them with --dry-run; if they are intended, run "valise ldap --confirm %d"`, s.Waiting))
+	case s.Conflicts > 0 && len(s.Changes) > 0:
+		return fmt.Errorf("%s cannot be made; see the reasons above", output.Plural(s.Conflicts, "change"))
 	case s.Conflicts > 0:
 		return errhint.Add(fmt.Errorf("%s cannot be made", output.Plural(s.Conflicts, "change")), `"valise ldap --sync" lists the reasons`)
 	}

@@ -121,7 +121,7 @@ func (s sender) invite(ctx context.Context, id authz.AccountID) error {
 	}
 	invitation, invited := s.Invitation(id)
 	event := s.NewEvent(adminlog.AccountInvited).Of(id)
-	var body i18n.Key
+	var body message
 	err = s.Update(ctx, func(tx *replication.Tx) (err error) {
 		if body, err = messageFor(tx, id); body != setPassword {
 			adminlog.Record(tx, event.WithDetail("link to the login page"))
@@ -135,29 +135,36 @@ func (s sender) invite(ctx context.Context, id authz.AccountID) error {
 	}
 
 	name := s.Service.Mailboxes.OrganisationName()
+	welcome := s.Service.Config.Origin().JoinPath(authtypes.WelcomePath).String()
 	compose := func(lang i18n.Lang) (subject, text string) {
 		subject = lang.T("mail.invitation.subject", "organisation", name)
-		if body == setPassword {
-			return subject, lang.T(body, "organisation", name, "link", invited.Link+"?next="+authtypes.WelcomePath, "date", lang.Time(invited.Expires))
+		switch body {
+		case setPassword:
+			link := invited.Link + "?next=" + authtypes.WelcomePath
+			return subject, lang.T("mail.invitation.body", "organisation", name, "link", link, "date", lang.Time(invited.Expires))
+		case logInDirectory:
+			return subject, lang.T("mail.invitation.body_directory", "organisation", name, "link", welcome)
 		}
-		return subject, lang.T(body, "organisation", name, "link", s.Service.Config.Origin().JoinPath(authtypes.WelcomePath).String())
+		return subject, lang.T("mail.invitation.body_login", "organisation", name, "link", welcome)
 	}
 	return s.Service.Mailboxes.Notify(ctx, mailbox.Notice{To: to, Lang: s.lang, Compose: compose})
 }
 
+type message int
+
 const (
-	setPassword    = i18n.Key("mail.invitation.body")
-	logIn          = i18n.Key("mail.invitation.body_login")
-	logInDirectory = i18n.Key("mail.invitation.body_directory")
+	logIn message = iota
+	logInDirectory
+	setPassword
 )
 
-func messageFor(tx *replication.Tx, id authz.AccountID) (i18n.Key, error) {
+func messageFor(tx *replication.Tx, id authz.AccountID) (message, error) {
 	account, accountErr := authz.LoadAccount(tx, id)
 	policy, policyErr := authz.LoadLoginPolicy(tx)
 	isRestricted := (policy.Provider || policy.Passkey) && (!policy.AdministratorsOnly || account.Office&authz.Administrator != 0)
 	switch err := cmp.Or(accountErr, policyErr); {
 	case err != nil || !account.CanLogIn():
-		return "", cmp.Or(err, authz.ErrDisabled)
+		return logIn, cmp.Or(err, authz.ErrDisabled)
 	case provisioning.HasLDAPPassword(tx, id) && !isRestricted:
 		return logInDirectory, nil
 	case authz.HasLoggedIn(tx, account), !accounts.MayMailFirstPassword(tx, id):

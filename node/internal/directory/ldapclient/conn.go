@@ -147,7 +147,8 @@ func explainTLS(err error) error {
 func (c *Conn) logIn(config Config) error {
 	err := c.ldap.Bind(config.BindDN, config.Password)
 	if ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInvalidDNSyntax) {
-		return errhint.Add(ErrServiceLogin, `check that the account is enabled, and run "valise ldap --bind-dn NAME --password-file FILE"`)
+		return errhint.Add(ErrServiceLogin,
+			`check that the account is enabled, and run "valise ldap --bind-dn NAME --password-file FILE"; NAME is USER@DOMAIN or a full DN`)
 	}
 	if err != nil {
 		return err

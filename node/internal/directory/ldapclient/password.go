@@ -76,7 +76,7 @@ func (c *Conn) readLockoutPolicy(login *Login, policyDN string) error {
 		login.LockoutThreshold = int(policy.number(threshold))
 		login.LockoutWindow = -100 * time.Duration(policy.number(window)) // it is stored as a negative count of 100 ns
 	case err == nil, ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInsufficientAccessRights):
-		login.LockoutThreshold = 3 // such policies are usually stricter, and only administrators can read them
+		login.LockoutThreshold = 2 // by default, only administrators can read such a policy, so assume a strict one
 	default:
 		return err
 	}

@@ -33,7 +33,7 @@ const (
 // actionOrder removes access first, and changes groups once their members have accounts.
 var actionOrder = []string{deactivate, release, reactivate, update, adopt, create, deleteGroup, updateGroup, createGroup, skip}
 
-const unconfirmed = "waiting for a confirmation"
+const unconfirmed = "waiting for confirmation"
 
 type change struct {
 	apitypes.LDAPChange
@@ -93,7 +93,7 @@ func (p *plan) absent() map[string]bool {
 	return ids
 }
 
-// isMany reports whether removing n of total users or groups needs a confirmation.
+// isMany reports whether removing n of total users or groups needs confirmation.
 func isMany(n, total int) bool { return n > min(max(5, total/10), 100) || n > 1 && n >= total }
 
 // holdMassRemoval stops a plan whose listing may be incomplete. A few leavers still lose access.
@@ -159,7 +159,8 @@ func (p *plan) report() (changes []apitypes.LDAPChange) {
 		changes = append(changes, c.LDAPChange)
 	}
 	slices.SortFunc(changes, func(a, b apitypes.LDAPChange) int {
-		return cmp.Or(slices.Index(actionOrder, a.Action)-slices.Index(actionOrder, b.Action), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(slices.Index(actionOrder, a.Action)-slices.Index(actionOrder, b.Action), cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.Problem, b.Problem))
 	})
 	return changes
 }

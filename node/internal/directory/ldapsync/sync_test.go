@@ -129,8 +129,11 @@ func TestActiveDirectory(t *testing.T) {
 		berlin, paris, _ := nodetest.StartPair(t, nil)
 		sites := []site{{t, berlin}, {t, paris}}
 		sites[0].send(dc.request)
+		for _, args := range []string{"create strict 1 --account-lockout-threshold=2", "apply strict user12"} {
+			dc.run("", "samba-tool", strings.Fields("domain passwordsettings pso "+args+" --configfile=etc/smb.conf")...)
+		}
 		known := sites[0].logIn("user10", password)
-		for name, isKnownBrowser := range map[string]bool{"user10": false, "user11": true} {
+		for name, isKnownBrowser := range map[string]bool{"user10": false, "user11": true, "user12": true} {
 			var guesses sync.WaitGroup
 			id := authz.AccountID(sites[0].account(name).Account)
 			for i := range 20 {
