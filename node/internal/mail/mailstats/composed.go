@@ -5,6 +5,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/mailreport"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -14,10 +15,10 @@ func (s *Service) withComposedLinks(report mailreport.Report) mailreport.Report 
 	if !report.Composed || report.Reason != mailreport.NoAttachments {
 		return report
 	}
-	_ = s.Cluster.Ledger.View(func(tx *replication.Tx) error { // after an error, it counts as a message without links
+	return records.ViewOr(s.Cluster.Ledger, report, func(tx *replication.Tx) (mailreport.Report, error) {
 		for g, err := range authz.ListGrants(tx, authz.AccountID(report.Account)) {
 			if err != nil || g.Archived || s.Cluster.Now().Sub(g.Created) > time.Hour {
-				return err
+				return report, err
 			}
 			if sent, err := authz.LoadSending(tx, g.Sending); err == nil && sent.MessageID == report.MessageID {
 				report.ID, report.Reason, report.Observed = string(sent.ID), mailreport.LinksRequested, false
@@ -25,7 +26,6 @@ func (s *Service) withComposedLinks(report mailreport.Report) mailreport.Report 
 				break
 			}
 		}
-		return nil
+		return report, nil
 	})
-	return report
 }
