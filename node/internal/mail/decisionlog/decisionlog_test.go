@@ -86,3 +86,20 @@ func TestSizeIsBounded(t *testing.T) {
 	wantFound(t, l, "first", 0)
 	wantFound(t, l, "later", maxResults)
 }
+
+func TestGoldenSegmentWithTags(t *testing.T) {
+	t.Parallel()
+	l, _ := newLog()
+	l.Add([]byte("id"), example, "from", "to")
+	if golden := must.Value[[]byte](t)(os.ReadFile("testdata/segment-v1-tags")); !bytes.Equal(l.queue, golden) {
+		t.Errorf("the format has changed: %s", l.queue)
+	}
+	l.Add([]byte("id"), example)
+	wantFound(t, l, "id", 2)
+	for tags, want := range map[string]int{"to": 1, "to from": 1, "from other": 0, "fro": 0} {
+		found, err := l.FindTagged(t.Context(), strings.Fields(tags), 10, func(apitypes.MailDecision) bool { return true })
+		if err != nil || len(found) != want {
+			t.Errorf("%q finds %d decisions, want %d (%v)", tags, len(found), want, err)
+		}
+	}
+}
