@@ -123,7 +123,7 @@ func TestOwnerSeesViewsAndIsToldOfTheFirstDownload(t *testing.T) {
 	s := start(t)
 	link := s.ann.link(s.ann.put("plan.txt", "plan"), api.Terms{Notify: true})
 	use := func() api.LinkUse { return append(s.ann.details(link).Files[0].Uses, api.LinkUse{})[0] }
-	s.visitor().page(link.Link) // a link scanner
+	s.visitor().page(link.Link)                                                                               // a link scanner
 	s.visitor().send(http.MethodGet, landingOf(link.Link), "", "Accept", "text/html", "Sec-Fetch-User", "?1") // only the list
 	s.visitor().send(http.MethodGet, link.Link, "", "Accept", "text/html", "Sec-Fetch-User", "?1")
 	s.curl(link.Link+"?preview=text").want(http.StatusOK, "plan")
