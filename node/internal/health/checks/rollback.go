@@ -55,7 +55,7 @@ func (s State) rollbackReplay() []apitypes.Finding {
 	case !s.Restored.AwaitsJournal():
 		return []apitypes.Finding{subj.finding(apitypes.Warning,
 			"the cluster was rolled back to a snapshot; the revocations until "+r.Until.UTC().Format(time.RFC3339)+" apply again",
-			"files stored since the snapshot are missing, and browser sessions, invitations and the SCIM token were revoked",
+			"files stored since the snapshot may be missing, and browser sessions, invitations and the SCIM token were revoked",
 			`"valise backup list" shows the earlier generations, which are kept for 30 days: `+
 				`recover files with "valise restore-file --at GENERATION"`)}
 	}

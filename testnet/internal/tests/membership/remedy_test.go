@@ -4,6 +4,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -11,24 +12,60 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
+// offices has the nodes hq, which is the only voter, and paris.
+type offices struct {
+	*proctest.Cluster
+	t   *testing.T
+	ctx context.Context
+}
+
+func startOffices(t *testing.T) offices {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
+	t.Cleanup(cancel)
+	o := offices{proctest.Start(t, ctx, []string{"hq", "paris"}), t, ctx}
+	o.shell(o.Daemons[0].Dir, "valise cluster primary-site hq")
+	o.WaitStatus(t, ctx, 1, "to lose its vote", func(s api.Status) bool { return s.Ledger.Voters == 1 })
+	return o
+}
+
+func (o offices) shell(dir, command string) string {
+	return o.Run(o.t, o.ctx, "", "sh", "-c", `cd `+dir+`; valise() { `+o.Binary+` "$@"; }; `+command)
+}
+
+// recoverAndRejoin runs a recovery on paris, and the steps that it prints. The new hq becomes node 1, and is not started.
+func (o offices) recoverAndRejoin(recovery string) (printed string) {
+	t, c, ctx, hq, paris, shell := o.t, o.Cluster, o.ctx, o.Daemons[0], o.Daemons[1], o.shell
+	printed = shell(paris.Dir, recovery)
+	newDir := filepath.Join(c.LogDir, "new")
+	fillIn := strings.NewReplacer("SITE", "hq", "OLD", hq.Dir, "NEW", newDir,
+		"valise join", "valise join --listen-base "+strconv.Itoa(proctest.FreePorts(t)))
+	for line := range strings.Lines(printed) {
+		switch command, isCommand := strings.CutPrefix(line, "  "); {
+		case strings.HasPrefix(command, "valise serve"):
+			c.StartNode(t, 1)
+			c.WaitStatus(t, ctx, 1, "to lead", func(s api.Status) bool { return s.Ledger.Quorum })
+		case isCommand:
+			shell(paris.Dir, fillIn.Replace(command))
+		}
+	}
+
+	c.Daemons, c.Houses = c.Daemons[1:], c.Houses[1:]
+	c.Register(t, "hq", &proctest.Daemon{Dir: newDir, Binary: c.Binary})
+	return fillIn.Replace(printed)
+}
+
 // The only voter is reverted to a snapshot. The operator runs the commands that Valise prints, and nothing else.
 func TestPrintedStepsReuniteOffices(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
-	defer cancel()
-	c := proctest.Start(t, ctx, []string{"hq", "paris"})
-	hq, paris := c.Daemons[0], c.Daemons[1]
-	shell := func(dir, command string) string {
-		return c.Run(t, ctx, "", "sh", "-c", `cd `+dir+`; valise() { `+c.Binary+` "$@"; }; `+command)
-	}
+	o := startOffices(t)
+	c, ctx, hq, paris, shell := o.Cluster, o.ctx, o.Daemons[0], o.Daemons[1], o.shell
 	user := c.AddUser(t, ctx, "sender@example.org")
-	shell(hq.Dir, "valise cluster primary-site hq")
-	c.WaitStatus(t, ctx, 1, "to lose its vote", func(s api.Status) bool { return s.Ledger.Voters == 1 })
 	revoked := c.Put(t, ctx, user, "revoked.bin", []byte("revoked")).Link
 	c.StopNode(t, 0)
 	shell(c.LogDir, "cp -a "+hq.Dir+" snapshot")
@@ -60,23 +97,57 @@ func TestPrintedStepsReuniteOffices(t *testing.T) {
 		t.Fatal(said)
 	}
 	c.StopNode(t, 1)
-	newDir := filepath.Join(c.LogDir, "new")
-	fillIn := strings.NewReplacer("SITE", "hq", "OLD", hq.Dir, "NEW", newDir,
-		"valise join", "valise join --listen-base "+strconv.Itoa(proctest.FreePorts(t)))
-	for line := range strings.Lines(shell(paris.Dir, remedy[1])) {
-		switch command, isCommand := strings.CutPrefix(line, "  "); {
-		case strings.HasPrefix(command, "valise serve"):
-			c.StartNode(t, 1)
-			c.WaitStatus(t, ctx, 1, "to lead", func(s api.Status) bool { return s.Ledger.Quorum })
-		case isCommand:
-			shell(paris.Dir, fillIn.Replace(command))
-		}
-	}
-
-	c.Daemons, c.Houses = c.Daemons[1:], c.Houses[1:]
-	c.Register(t, "hq", &proctest.Daemon{Dir: newDir, Binary: c.Binary})
+	o.recoverAndRejoin(remedy[1])
 	c.StartNode(t, 1)
 	c.WaitReady(t, ctx)
 	wantLinks(1)
 	c.Finish(t, ctx)
+}
+
+// The reverted node makes the backups, and revokes a link while the other office is offline.
+func TestPrintedStepsResumeBackupsAfterARecovery(t *testing.T) {
+	t.Parallel()
+	o, target := startOffices(t), t.TempDir()
+	hq, user := o.Daemons[0].Dir, o.AddUser(t, o.ctx, "sender@example.org")
+	schedule := `sed -i "s|^dir = ''|dir = '` + target + `'|" valise.toml`
+	eventually := func(dir, command string) {
+		t.Helper()
+		must.OK(t, o.Wait(o.ctx, command, func() (bool, error) {
+			said := o.shell(dir, command+" 2>&1 && echo SUCCESS || true")
+			if !strings.Contains(said, "SUCCESS") {
+				return false, errors.New(said)
+			}
+			return true, nil
+		}))
+	}
+	early, late := o.Put(t, o.ctx, user, "a.bin", []byte("a")).Link, o.Put(t, o.ctx, user, "b.bin", []byte("b")).Link
+	o.shell(hq, "valise backup "+target)
+	o.StopNode(t, 0)
+	o.shell(hq, schedule+" && cp -a . ../snapshot")
+	o.StartNode(t, 0)
+	o.WaitReady(t, o.ctx)
+	newer := o.Put(t, o.ctx, user, "c.bin", []byte("c")).Link
+	o.shell(o.Daemons[1].Dir, "valise revoke '"+early+"'")
+	eventually(hq, "valise backup "+target) // a scheduled backup may be running
+
+	o.KillNodes(0, 1)
+	o.shell(o.LogDir, "rm -r "+hq+" && mv snapshot "+hq)
+	o.StartNode(t, 0)
+	eventually(hq, "valise backup "+target)
+	o.shell(hq, "valise revoke '"+late+"'")
+	eventually(hq, "valise backup "+target)
+	o.StopNode(t, 0)
+
+	lastStep := regexp.MustCompile(`"(valise cluster rolled-back[^"]*)"`).FindStringSubmatch(o.recoverAndRejoin("valise cluster recover --yes"))
+	hq = o.Daemons[1].Dir
+	o.shell(hq, schedule)
+	o.StartNode(t, 1)
+	o.WaitReady(t, o.ctx)
+	o.shell(hq, lastStep[1])
+	eventually(hq, "valise backup "+target)
+	for link, want := range map[string]int{early: http.StatusForbidden, late: http.StatusForbidden, newer: http.StatusOK} {
+		if got := clustertest.Get(t, o.ctx, o.Cluster.Cluster, 1, link, nil).Status; got != want {
+			t.Errorf("%s: status %d, want %d", link, got, want)
+		}
+	}
 }
