@@ -40,7 +40,7 @@ func initMaintenance(n *Node) {
 	n.backups.Plan = n.schedule.Plan
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
 	n.slimming = n.newSlimmingService()
-	n.ldap = ldapsync.Service{Service: n.directoryService()}
+	n.ldap = ldapsync.New(n.directoryService())
 	n.wireHealth()
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -317,6 +318,9 @@ func setStatus(tx *replication.Tx, id authz.AccountID, newStatus authz.Status) (
 		}
 		if account.Status == authz.Active {
 			return true, nil
+		}
+		if user, err := provisioning.LoadUser(tx, id); err == nil && account.Deactivated && !user.Removed && provisioning.HasLDAPPassword(tx, id) {
+			return false, errkind.Errorf(errkind.Forbidden, "this user is disabled or expired in the directory, so enable them there")
 		}
 		if err := checkNotOffboarding(tx, id); err != nil {
 			return false, err

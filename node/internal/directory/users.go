@@ -171,8 +171,9 @@ func (p Provisioner) UpdateUser(ctx context.Context, id authz.AccountID, change 
 		after := before.User
 		change.Edit(&after)
 		after.ExternalID = cmp.Or(after.ExternalID, before.ExternalID)
-		if before.ExternalID != "" && after.ExternalID != before.ExternalID {
-			if err := guardAgainstSuccessor(tx, before.Account); err != nil {
+		// LDAP changes the ID only to adopt an account from SCIM, which the operator has asked for.
+		if before.ExternalID != "" && after.ExternalID != before.ExternalID && p.protocol != "LDAP" {
+			if err := guardAgainstSuccessor(tx, before.Account, before.Address); err != nil {
 				return err
 			}
 		}
@@ -211,10 +212,10 @@ func (p Provisioner) UpdateUser(ctx context.Context, id authz.AccountID, change 
 
 // guardAgainstSuccessor handles a new externalId, which can mean that the directory has matched another person to the
 // account by name. That person must not get its files.
-func guardAgainstSuccessor(tx *replication.Tx, account authz.Account) error {
+func guardAgainstSuccessor(tx *replication.Tx, account authz.Account, address authz.Address) error {
 	if account.AddressUntrusted {
 		return errkind.Errorf(authz.ErrExists, "the externalId of this user cannot change; if this is the same person, "+
-			`delete the user through SCIM, run "valise account enable %s" and provision them again; %s`, account.ID, successorHint)
+			`delete the user through SCIM, run "valise account enable %s" and provision them again; %s`, account.ID, successorHint(address))
 	}
 	account.AddressUntrusted = drive.Space(tx, account.ID) > 0
 	return authz.PutAccount(tx, account)

@@ -39,6 +39,8 @@ type Config struct {
 	BaseDN           string // if empty, the server's default
 	CA               string // PEM; if empty, the system's authorities
 	Dial             func(ctx context.Context, network, addr string) (net.Conn, error)
+	// GuardLogin calls logIn, unless the password is known to be wrong.
+	GuardLogin func(logIn func() error) error
 }
 
 // A Conn is a connection to one server. It is not safe for concurrent use.
@@ -145,11 +147,14 @@ func explainTLS(err error) error {
 }
 
 func (c *Conn) logIn(config Config) error {
-	err := c.ldap.Bind(config.BindDN, config.Password)
-	if ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInvalidDNSyntax) {
-		return errhint.Add(ErrServiceLogin,
-			`check that the account is enabled, and run "valise ldap --bind-dn NAME --password-file FILE"; NAME is USER@DOMAIN or a full DN`)
-	}
+	err := config.GuardLogin(func() error {
+		err := c.ldap.Bind(config.BindDN, config.Password)
+		if ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInvalidDNSyntax) {
+			return errhint.Add(ErrServiceLogin,
+				`check that the account is enabled, and run "valise ldap --bind-dn NAME --password-file FILE"; NAME is USER@DOMAIN or a full DN`)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func BenchmarkSync(b *testing.B) {
 			n := nodetest.InitAndStart(b, c)
 			measure := func(name string, r apitypes.LDAPRequest, wantChanges int) {
 				start := time.Now()
-				status := must.Value[apitypes.LDAPStatus](b)(ldapsync.Service{Service: n.Directory}.Sync(b.Context(), r, func(int) {}))
+				status := must.Value[apitypes.LDAPStatus](b)(ldapsync.New(n.Directory).Sync(b.Context(), r, func(int) {}))
 				b.ReportMetric(time.Since(start).Seconds(), "s-"+name)
 				if len(status.Changes) != wantChanges || status.Conflicts > 0 {
 					b.Fatalf("%d changes and %d conflicts", len(status.Changes), status.Conflicts)

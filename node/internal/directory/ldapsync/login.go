@@ -94,7 +94,7 @@ func (s Service) openFor(ctx context.Context, id authz.AccountID) (conn *ldapcli
 	if err != nil || c.isRejected(s.Cluster.Now()) {
 		return nil, "", cmp.Or(err, ldapclient.ErrServiceLogin)
 	}
-	conn, err = s.open(ctx, c.server)
+	conn, err = s.open(ctx, c.server, func(logIn func() error) error { return s.guard.try(c.state.Run, logIn) })
 	if errors.Is(err, ldapclient.ErrServiceLogin) {
 		err = errors.Join(err, s.recordFailure(ctx, c.state.Run, err))
 	}

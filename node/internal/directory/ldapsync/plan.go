@@ -100,19 +100,26 @@ func isMany(n, total int) bool { return n > min(max(5, total/10), 100) || n > 1 
 func (p *plan) holdMassRemoval(confirmed int) {
 	users := p.count(func(c *change) bool { return c.Action == deactivate })
 	groups := p.count(func(c *change) bool { return c.Action == deleteGroup || c.emptiesGroup })
-	if users+groups <= confirmed || !isMany(users, p.usersBefore) && !isMany(groups, p.groupsBefore) {
+	if !isMany(users, p.usersBefore) && !isMany(groups, p.groupsBefore) {
 		return
 	}
 	isLeaver := func(c *change) bool {
 		return c.Action == deactivate && (c.absentID == "" || !isMany(users, p.usersBefore))
 	}
 	holdsAll := isMany(p.count(isLeaver), p.usersBefore)
+	waiting := users + groups
+	if !holdsAll {
+		waiting -= p.count(isLeaver)
+	}
+	if waiting <= confirmed {
+		return
+	}
 	for _, c := range p.changes {
 		if holdsAll || !isLeaver(c) {
 			c.Problem = cmp.Or(c.Problem, unconfirmed)
 		}
 	}
-	p.waiting = users + groups
+	p.waiting = waiting
 }
 
 // apply makes the changes. One that is rejected does not stop the others.

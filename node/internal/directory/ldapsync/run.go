@@ -138,7 +138,7 @@ func (s Service) readPlan(ctx context.Context, server provisioning.LDAPServer) (
 
 // list reads the directory, and completes the server's BaseDN and GroupID.
 func (s Service) list(ctx context.Context, server *provisioning.LDAPServer) (listing ldapclient.Listing, err error) {
-	conn, err := s.open(ctx, *server)
+	conn, err := s.open(ctx, *server, func(logIn func() error) error { return logIn() })
 	if err != nil {
 		return listing, err
 	}

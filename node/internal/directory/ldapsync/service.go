@@ -28,8 +28,14 @@ import (
 // rejectionPause is how long a rejected service password is not tried again, so that its account is not locked.
 const rejectionPause = time.Hour
 
-// Service has no state outside the ledger.
-type Service struct{ directory.Service }
+// Service keeps its state in the ledger.
+type Service struct {
+	directory.Service
+	guard *loginGuard
+}
+
+// New returns a node's only Service.
+func New(d directory.Service) Service { return Service{d, new(loginGuard)} }
 
 // Status describes the directory without contacting it.
 func (s Service) Status(context.Context) (status apitypes.LDAPStatus, err error) {
@@ -85,14 +91,15 @@ func passwordContext(server provisioning.LDAPServer) []byte {
 	return fmt.Appendf(nil, "valise ldap 1\x00%q", server.URLs)
 }
 
-func (s Service) open(ctx context.Context, server provisioning.LDAPServer) (*ldapclient.Conn, error) {
+func (s Service) open(ctx context.Context, server provisioning.LDAPServer, guard func(logIn func() error) error) (*ldapclient.Conn, error) {
 	password, err := s.Cluster.Keys.OpenUnder(keyring.Mail, server.Password.Epoch, passwordContext(server), server.Password.Box)
 	if err != nil {
 		return nil, errhint.Add(fmt.Errorf("decrypt the service account's password: %w", err), `run "valise ldap --password-file FILE"`)
 	}
 	return ldapclient.Open(ctx, ldapclient.Config{
 		URLs: server.URLs, BindDN: server.BindDN, Password: string(password), BaseDN: server.BaseDN, CA: server.CA,
-		Dial: s.Accounts.Config.Dial,
+		Dial:       s.Accounts.Config.Dial,
+		GuardLogin: guard,
 	})
 }
 

@@ -31,7 +31,7 @@ type site struct {
 	*nodetest.Node
 }
 
-func (s site) service() ldapsync.Service { return ldapsync.Service{Service: s.Directory} }
+func (s site) service() ldapsync.Service { return ldapsync.New(s.Directory) }
 
 func (s site) try(r apitypes.LDAPRequest) (apitypes.LDAPStatus, error) {
 	return s.service().Sync(s.t.Context(), r, func(int) {})
@@ -152,6 +152,28 @@ func TestActiveDirectory(t *testing.T) {
 		known.Open("/login?again=1").Submit("/login", "address", "user10@example.org", "password", password)
 		sites[1].wantLogin("user10", true)
 	})
+
+	t.Run("an old service password does not lock its account", func(t *testing.T) {
+		s, _ := newSite(t)
+		request := dc.request
+		request.BindDN = "user20@example.org"
+		s.send(request)
+		const changed = "Changed-horse-"
+		for _, suffix := range []string{"1", "2", "3"} { // the last two passwords do not count as failures
+			dc.run("", "samba-tool", "user", "setpassword", "user20", "--newpassword="+changed+suffix, "--configfile=etc/smb.conf")
+		}
+		var logins sync.WaitGroup
+		service, id := s.service(), authz.AccountID(s.account("user21").Account)
+		for range 20 {
+			logins.Go(func() {
+				_, err := service.CheckPassword(t.Context(), id, password, false)
+				nodetest.WantEqual(t, "unavailable", errors.Is(err, authtypes.ErrDirectoryUnavailable), true)
+			})
+		}
+		logins.Wait()
+		s.send(apitypes.LDAPRequest{Password: changed + "3"})
+		must.Value[time.Duration](t)(service.CheckPassword(t.Context(), id, password, false))
+	})
 }
 
 func TestOpenLDAPAdmitsANestedGroup(t *testing.T) {
@@ -217,12 +239,20 @@ func TestLDAPTakesOverFromSCIM(t *testing.T) {
 	ldap.apply(replace("cn=bob,BASE", "shadowExpire", "1"))
 	s, _ := newSite(t)
 	scim := nodetest.NewSCIMClient(t, s.Node)
-	scim.AddGroup("Sales", scim.AddUser("ann"), scim.AddUser("bob"))
+	ann := scim.AddUser("ann")
+	scim.AddGroup("Sales", ann, scim.AddUser("bob"))
+	scim.SetActive(ann, false)
+	scim.SetActive(ann, true)
 	must.Value[api.SCIMStatus](t)(s.Admin().(api.DirectoryAdmin).ConfigureSCIM(t.Context(), api.SCIMRequest{RevokeToken: true}))
 	ldap.request.Group = new("Sales")
 	s.send(ldap.request)
 	nodetest.WantEqual(t, "the group and the leaver", fmt.Sprint(s.members("Sales"), s.account("bob").Status), "[ann@example.org]disabled")
 	s.wantLogin("ann", true)
+
+	// The next run would undo these changes.
+	_, enableErr := s.Admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: "bob@example.org", Status: "active"})
+	_, groupErr := s.Admin().(api.DriveAdmin).ChangeGroup(t.Context(), api.GroupRequest{Name: "Sales", Remove: []string{"ann@example.org"}})
+	nodetest.WantEqual(t, "refusals", strings.Count(fmt.Sprint(enableErr, groupErr), "directory"), 2)
 	s.wantSync("")
 }
 
@@ -271,7 +301,7 @@ func TestIncompleteListingsChangeNothing(t *testing.T) {
 	s.wantSync("")
 
 	ldap.apply(people(70, func(name string) string { return remove("cn=" + name + ",BASE") }) + replace("cn=user99,BASE", "shadowExpire", "1"))
-	s.send(apitypes.LDAPRequest{})
+	nodetest.WantEqual(t, "waiting at first", s.send(apitypes.LDAPRequest{}).Waiting, 70)
 	nodetest.WantEqual(t, "waiting", s.send(apitypes.LDAPRequest{Confirm: 69}).Waiting, 70)
 	nodetest.WantEqual(t, "accounts", s.account("user0").Status+" "+s.account("user99").Status, "active disabled")
 	nodetest.NewTab(t, s.Node).LogInAsAdmin("admin@example.org").Open("/people").WantText("70 users or groups")

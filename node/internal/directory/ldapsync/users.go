@@ -237,7 +237,7 @@ func (p userPlanner) dropTakenAliases(e *entry, account authz.AccountID) (gainsA
 			return false
 		}
 		if e.isActive {
-			p.add(skip, string(alias), nil).Problem = "not added to " + string(e.address) + ", because several users share this address"
+			p.add(skip, string(alias), nil).Problem = "not added to " + string(e.address) + ", because another user also has this address"
 		}
 		return true
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -34,9 +35,14 @@ type GroupUpdate struct {
 }
 
 // CheckGroupChange checks that by may change the members of the group with a name, which need not exist yet. Only an
-// operator can override the directory.
+// operator can override SCIM. Nobody can override LDAP, since its next run would undo the change.
 func CheckGroupChange(tx authz.Reader, by operator.Operator, name string) error {
-	if err := cmp.Or(drivetree.CheckGroupName(name), drivetree.CheckNotFormerName(tx, name)); err != nil || by.By == "" {
+	if err := cmp.Or(drivetree.CheckGroupName(name), drivetree.CheckNotFormerName(tx, name)); err != nil {
+		return err
+	}
+	group, _ := drivetree.LoadGroup(tx, name)
+	server, err := provisioning.LoadLDAPServer(tx)
+	if followsLDAP := server.IsConnected() && provisioning.IsFromLDAP(group.SCIM.ExternalID); err != nil || by.By == "" && !followsLDAP {
 		return err
 	}
 	return drivetree.CheckLocalGroup(tx, name)

@@ -2,9 +2,9 @@ package mailbox
 
 import (
 	"fmt"
-	"regexp"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -28,14 +28,7 @@ func (m *Mailboxes) Reassigned(box authz.Mailbox, to authz.AccountID) (authz.Mai
 // MergeHint names the command that joins the account of an address with another account.
 func MergeHint(into authz.AccountID, address authz.Address) string {
 	return fmt.Sprintf(`if both accounts belong to the same person, run "valise account merge --into %s --yes %s"`,
-		into, ShellArgument(address))
-}
-
-var shellSpecial = regexp.MustCompile(`[^\pL\d@._+-]`)
-
-// ShellArgument escapes an address such as o'neil@example.org for a command that an operator copies.
-func ShellArgument(address authz.Address) string {
-	return shellSpecial.ReplaceAllString(string(address), `\$0`)
+		into, shelltext.Argument(address))
 }
 
 // aliasTakenHint explains how to proceed if one of the aliases for an account is in use.
