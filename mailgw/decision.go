@@ -77,6 +77,7 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 
 	d.linkEach = choice.Each && !d.relayed // mail from an MTA is forwarded as one message for all recipients
 	ruleLinksAll := d.cfg.linksAll(choice)
+	d.report.RuleLinksAll = ruleLinksAll
 	opts.LinksRequested = req.link || ruleLinksAll
 	d.fallback.permitted = req == request{} && !ruleLinksAll && !d.linkEach
 	d.fallback.choice = choice

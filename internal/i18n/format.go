@@ -80,6 +80,9 @@ func (l Lang) ExactTimeIn(t time.Time, zone *time.Location) string {
 // Day formats the UTC date of t: "2 Mar 2026", in German "2. März 2026".
 func (l Lang) Day(t time.Time) string { return l.date(t.UTC()) }
 
+// DayIn is like Day in the given zone.
+func (l Lang) DayIn(t time.Time, zone *time.Location) string { return l.date(t.In(zone)) }
+
 // Month formats the month of t: "Mar 2026".
 func Month(l Lang, t time.Time) string {
 	return l.T("format.month_year", "year", t.Format("2006"), "month", l.T(months[t.Month()-1]))

@@ -51,7 +51,7 @@ func explainMessage(r *request) error {
 	}
 
 	d := decisionView{
-		Lang: r.lang, Linked: len(e.Files), Observed: e.Observed, Reason: reasonText(r.lang, e.Reason),
+		Lang: r.lang, Linked: len(e.Files), Observed: e.Observed, Reason: reasonWithRule(r.lang, e.Reason, e.Rule, e.RuleLinksAll),
 		Rule: e.Rule, ModeRule: e.ModeRule,
 	}
 	for _, part := range e.Parts {
@@ -61,7 +61,8 @@ func explainMessage(r *request) error {
 			d.MoreParts++
 		default:
 			name := web.Printable(cmp.Or(part.Name, part.MediaType))
-			d.Attachments = append(d.Attachments, decisionPart{name, reasonText(r.lang, part.Reason), part.Size, part.Linked})
+			reason := reasonWithRule(r.lang, part.Reason, e.Rule, e.RuleLinksAll)
+			d.Attachments = append(d.Attachments, decisionPart{name, reason, part.Size, part.Linked})
 		}
 	}
 	return r.render("mail_explain.html", r.T("console.mail.title"), explainView{Result: &e, To: abridge(e.To), Decision: d})

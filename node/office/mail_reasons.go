@@ -50,3 +50,8 @@ func reasonText[R ~string](lang web.Lang, reason R) string {
 	}
 	return mailreport.Reason(reason).Sentence()
 }
+
+// reasonWithRule is like reasonText, but also names the rule that is responsible.
+func reasonWithRule[R ~string](lang web.Lang, reason R, rule string, ruleLinksAll bool) string {
+	return mailreport.Reason(reason).NameRule(lang, reasonText(lang, reason), rule, ruleLinksAll)
+}

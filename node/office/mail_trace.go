@@ -113,11 +113,12 @@ func (v *traceView) load(r *request) error {
 
 func loggedDecision(lang web.Lang, d *apitypes.MailDecision) decisionView {
 	v := decisionView{
-		Lang: lang, Linked: d.Linked, Observed: d.Observed, Reason: reasonText(lang, d.Reason),
+		Lang: lang, Linked: d.Linked, Observed: d.Observed, Reason: reasonWithRule(lang, d.Reason, d.Rule, d.RuleLinksAll),
 		Rule: d.Rule, ModeRule: d.ModeRule, MoreParts: d.MoreParts,
 	}
 	for _, part := range d.Parts {
-		v.Attachments = append(v.Attachments, decisionPart{part.MediaType, reasonText(lang, part.Reason), part.Size, part.Linked})
+		reason := reasonWithRule(lang, part.Reason, d.Rule, d.RuleLinksAll)
+		v.Attachments = append(v.Attachments, decisionPart{part.MediaType, reason, part.Size, part.Linked})
 	}
 	return v
 }

@@ -77,6 +77,8 @@ type MailDecision struct {
 	Parts       []MailPartDecision `json:"parts,omitempty"`       // in message order
 	MoreParts   int                `json:"more_parts,omitempty"`  // the number of parts that are not listed
 
+	RuleLinksAll bool `json:"rule_links_all,omitempty"` // Rule requires links for attachments of any size
+
 	Sending   string `json:"sending,omitempty"`    // the ID of the sent-message record, if it has links
 	MessageID string `json:"message_id,omitempty"` // from that record; only in the results of a search
 }

@@ -28,6 +28,8 @@ type Report struct {
 	// is empty if the default applied.
 	Rule     string `json:"rule,omitempty"`
 	ModeRule string `json:"mode_rule,omitempty"`
+	// RuleLinksAll means that Rule requires links for attachments of any size.
+	RuleLinksAll bool `json:"rule_links_all,omitempty"`
 
 	Size int64 `json:"size"` // bytes as received; 0 if a milter did not read the message
 	// Reason is why the message has links or, if there are no Files, why it has none.

@@ -52,7 +52,7 @@ valise mail explain --from anna@example.org --to bob@example.net offer.eml`,
 			return c.PrintResult(result, err)
 		}
 		printExplanation(c.Stdout, result)
-		return c.printParts(result.Parts)
+		return c.printParts(result.Report)
 	},
 }
 
@@ -87,7 +87,7 @@ func printExplanation(w io.Writer, e apitypes.MailExplanation) {
 		}
 	}
 	if linked == 0 {
-		line("Result", "no links. "+e.Reason.Sentence())
+		line("Result", "no links. "+e.Reason.Explain(e.Rule, e.RuleLinksAll))
 		if e.Reason == mailreport.NoAccount {
 			line("Hint", "name one of your users with --from")
 		}
@@ -104,16 +104,16 @@ func printExplanation(w io.Writer, e apitypes.MailExplanation) {
 	}
 }
 
-func (c *mailExplainCall) printParts(parts []mailreport.Part) error {
+func (c *mailExplainCall) printParts(e mailreport.Report) error {
 	fmt.Fprintln(c.Stdout)
 	table := c.Table("PART", "TYPE", "SIZE", "RESULT", "REASON")
-	for _, part := range parts {
+	for _, part := range e.Parts {
 		result := "stays"
 		if part.Linked {
 			result = "link"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s: %s\n", output.Escape(cmp.Or(part.Name, "-")), cmp.Or(part.MediaType, "-"),
-			units.FormatBinary(part.Size), result, part.Reason, part.Reason.Sentence())
+			units.FormatBinary(part.Size), result, part.Reason, part.Reason.Explain(e.Rule, e.RuleLinksAll))
 	}
 	return table.Flush()
 }

@@ -35,7 +35,7 @@ func eventsOf(trace mailtrace.Trace) (events []api.AuditEvent) {
 
 // describeDecision returns a summary, followed by a line for each attachment.
 func describeDecision(d apitypes.MailDecision) string {
-	summary := "left the message unchanged " + describeReason(d.Reason)
+	summary := "left the message unchanged " + describeReason(d, d.Reason)
 	if d.Linked > 0 {
 		summary = "linked " + output.Plural(d.Linked, "attachment")
 	}
@@ -58,7 +58,7 @@ func describeDecision(d apitypes.MailDecision) string {
 			action = linked
 		}
 		lines = append(lines, fmt.Sprintf("Attachment %d (%s, %s) %s %s", i+1,
-			cmp.Or(part.MediaType, "invalid type"), units.FormatBinary(part.Size), action, describeReason(part.Reason)))
+			cmp.Or(part.MediaType, "invalid type"), units.FormatBinary(part.Size), action, describeReason(d, part.Reason)))
 	}
 	if d.MoreParts > 0 {
 		lines = append(lines, "Not recorded: "+output.Plural(d.MoreParts, "more attachment")+".")
@@ -69,8 +69,8 @@ func describeDecision(d apitypes.MailDecision) string {
 	return strings.Join(lines, "\n    ")
 }
 
-func describeReason(reason string) string {
-	return "(" + reason + "): " + mailreport.Reason(reason).Sentence()
+func describeReason(d apitypes.MailDecision, reason string) string {
+	return "(" + reason + "): " + mailreport.Reason(reason).Explain(d.Rule, d.RuleLinksAll)
 }
 
 // findMessages prints the decisions about the messages that the flags select.

@@ -16,3 +16,15 @@ func TestTraceMarksWhatItDoesNotKnow(t *testing.T) {
 		}
 	}
 }
+
+func TestReasonNamesOnlyTheResponsibleRule(t *testing.T) {
+	t.Parallel()
+	for reason, want := range map[string]string{
+		"disabled": "The rule “Fax” turns links off.", "links-requested": "The rule “Fax” requires links.",
+		"never-list": "never list. The rule “Fax” applies.", "encrypted": "The message is encrypted.",
+	} {
+		if got := describeReason(apitypes.MailDecision{Rule: "Fax", RuleLinksAll: true}, reason); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -90,13 +90,14 @@ func decisionOf(report mailreport.Report) apitypes.MailDecision {
 		return p.Reason == mailreport.Text
 	})
 	decision := apitypes.MailDecision{
-		Observed:    report.Observed,
-		Unconfirmed: report.Unconfirmed,
-		Rule:        report.Rule,
-		ModeRule:    report.ModeRule,
-		Linked:      len(report.Files),
-		Reason:      string(report.Reason),
-		MoreParts:   max(0, len(parts)-maxLoggedParts),
+		Observed:     report.Observed,
+		Unconfirmed:  report.Unconfirmed,
+		Rule:         report.Rule,
+		ModeRule:     report.ModeRule,
+		RuleLinksAll: report.RuleLinksAll,
+		Linked:       len(report.Files),
+		Reason:       string(report.Reason),
+		MoreParts:    max(0, len(parts)-maxLoggedParts),
 	}
 	for _, part := range parts[:len(parts)-decision.MoreParts] {
 		decision.Parts = append(decision.Parts, apitypes.MailPartDecision{
