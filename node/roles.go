@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path/filepath"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/adminapi"
@@ -21,9 +22,12 @@ import (
 type roleAPI struct {
 	admin         admin
 	isRecentLogin func(session.Caller) bool // reports whether the caller authenticated recently
+	dataDir       string
 }
 
-func (n *Node) roleAPI() roleAPI { return roleAPI{n.admin(), n.userAPI().AuthenticatedRecently} }
+func (n *Node) roleAPI() roleAPI {
+	return roleAPI{n.admin(), n.userAPI().AuthenticatedRecently, n.cfg.Dir}
+}
 
 var (
 	_ api.RoleService = roleAPI{}
@@ -44,6 +48,12 @@ func (ra roleAPI) Act(ctx context.Context, c session.Caller) (context.Context, a
 		return ctx, nil, err
 	}
 	return cluster.WithRequester(ctx, c.Account, c.Check), console.Acting(a.Operations()), nil
+}
+
+// DataDir implements console.Backend.
+func (ra roleAPI) DataDir() string {
+	dir, _ := filepath.Abs(ra.dataDir)
+	return dir
 }
 
 // IsRecentLogin implements console.Backend.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/unheard"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/internal/console"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -137,3 +138,14 @@ func markCurrent(links []console.Link, pageURL string) {
 	}
 	current.IsCurrent = true
 }
+
+// Command completes an operator's command with this node's data directory.
+func (s *screen) Command(command string) string {
+	if s.request.pages.backend == nil {
+		return command
+	}
+	return shelltext.WithDir(command, s.request.pages.backend.DataDir())
+}
+
+// Advice completes the commands that text quotes.
+func (s *screen) Advice(text string) string { return shelltext.EditCommands(text, s.Command) }

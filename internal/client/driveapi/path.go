@@ -10,6 +10,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -128,7 +129,7 @@ func (c *Client) Destination(
 
 	if mustBeFolder || strings.HasSuffix(arg, "/") {
 		return dir, "", errhint.Add(fmt.Errorf("there is no folder %q in the drive", cleaned),
-			fmt.Sprintf(`run "valise mkdir %s" to create it`, cleaned))
+			fmt.Sprintf(`run "valise mkdir %s" to create it`, shelltext.Argument(cleaned)))
 	}
 	parent, name := path.Split(cleaned)
 	dir, err = c.Find(ctx, strings.Trim(parent, "/"))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
@@ -164,5 +165,5 @@ func vanishedError(dir string) error {
 		fix = "check the endpoint, and whether the objects were deleted"
 	}
 	return errhint.Add(fmt.Errorf("refused to back up to %s: %w", dir, backup.ErrVanished),
-		fmt.Sprintf(`%s. To begin a new backup there instead, run "valise backup --start-over %s"`, fix, dir))
+		fmt.Sprintf(`%s. To begin a new backup there instead, run "valise backup --start-over %s"`, fix, shelltext.Argument(dir)))
 }

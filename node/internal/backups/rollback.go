@@ -14,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/cluster"
@@ -310,7 +311,7 @@ func (b *Backups) recordRollback(ctx context.Context, c comparison) (err error) 
 func (b *Backups) takenOverError(c comparison) error {
 	remedy := "move " + b.Journal.File + " away and restart the node"
 	if c.target != nil {
-		remedy = fmt.Sprintf(`run "valise backup --start-over %s", which keeps the generations`, c.target)
+		remedy = fmt.Sprintf(`run "valise backup --start-over %s", which keeps the generations`, shelltext.Argument(c.target.String()))
 	}
 	return errhint.Add(fmt.Errorf("%w: another snapshot of this cluster has written to it", backup.ErrDiverged),
 		"stop that copy. If it was a trial, "+remedy+`. If it was in real use, run "valise cluster rolled-back"`)

@@ -20,6 +20,8 @@ type Backend interface {
 	Act(ctx context.Context, caller authtypes.Caller) (context.Context, adminapi.Table, error)
 	// IsRecentLogin reports whether Act would accept the caller.
 	IsRecentLogin(caller authtypes.Caller) bool
+	// DataDir returns the node's data directory, for the commands that pages show.
+	DataDir() string
 	// AuditSearch records in this node's log that the caller is about to see who sent mail to whom. It needs no quorum.
 	AuditSearch(ctx context.Context, caller authtypes.Caller, search Search) error
 }

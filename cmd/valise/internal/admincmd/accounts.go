@@ -129,7 +129,7 @@ func (c *call) printAccount(account api.AccountStatus) error {
 		fmt.Fprintf(c.Stdout, "Language:   %s\n", account.Language)
 	}
 	for _, m := range account.Mailboxes {
-		fmt.Fprintf(c.Stdout, "Mail from:  %s\n", describeMailbox(m))
+		fmt.Fprintf(c.Advice(), "Mail from:  %s\n", describeMailbox(m))
 	}
 	fmt.Fprintf(c.Stdout, "Login:      password: %s; %s, %s, %s\n",
 		yesNo(account.Password), output.Plural(account.Passkeys, "passkey"),
@@ -434,7 +434,7 @@ valise account delete --yes ann@example.org`,
 			return err
 		}
 		if !c.JSON {
-			printDeletion(c.Stdout, deletion)
+			printDeletion(c.Advice(), deletion)
 		}
 		if !c.yes {
 			if c.JSON {

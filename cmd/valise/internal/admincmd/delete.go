@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -78,7 +79,8 @@ valise delete --account ann@example.org --yes FILE-ID`,
 				output.Plural(resp.Others, "other message"))
 			sameContentFiles := resp.Also
 			for _, file := range sameContentFiles {
-				fmt.Fprintf(c.Stderr, "    valise delete --dir %s --account %s --yes %s\n", c.Dir, c.account, file)
+				fmt.Fprintf(c.Stderr, "    valise delete --dir %s --account %s --yes %s\n",
+					shelltext.Argument(c.Dir), shelltext.Argument(c.account), shelltext.Argument(file))
 			}
 		}
 		return c.printReceipt(resp)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
+	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/format/textinput"
@@ -89,7 +90,9 @@ valise ldap --sync`,
 		}
 		var status apitypes.LDAPStatus
 		if c.sync || !reflect.ValueOf(c.request).IsZero() {
-			status, err = adminapi.SyncLDAP.On(c.Client())(ctx, c.request, func(int) {})
+			bar := progress.New(c.Stderr.Writer, 0)
+			status, err = adminapi.SyncLDAP.On(c.Client())(ctx, c.request, func(percent int) { bar.Show(fmt.Sprintf("%d %%", percent)) })
+			bar.End()
 		} else {
 			status, err = adminapi.LDAPStatus.On(c.Client())(ctx)
 		}
@@ -120,7 +123,8 @@ func readAuthorities(name string) (string, error) {
 	}
 	certificates, err := x509.ParseCertificates(data)
 	if len(certificates) == 0 {
-		return "", fmt.Errorf("expected a valid certificate in PEM or DER format: %w", cmp.Or(err, errors.New("found none")))
+		err = fmt.Errorf("expected a valid certificate in PEM or DER format: %w", cmp.Or(err, errors.New("found none")))
+		return "", errhint.Add(err, "export the certificate of the authority that issued the server's; those that Samba generates are not valid")
 	}
 	var encoded []byte
 	for _, c := range certificates {
@@ -136,7 +140,7 @@ func (c *ldapCall) print(s apitypes.LDAPStatus) {
 	}
 	for _, change := range s.Changes {
 		line := strings.TrimSuffix(change.Name+": "+change.Problem, ": ")
-		fmt.Fprintf(c.Stdout, "%-13s %s\n", change.Action, i18n.Printable(line))
+		fmt.Fprintf(c.Advice(), "%-13s %s\n", change.Action, i18n.Printable(line))
 	}
 	if len(s.Changes) > 0 {
 		fmt.Fprintln(c.Stdout)

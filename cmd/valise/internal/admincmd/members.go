@@ -63,7 +63,7 @@ valise cluster remove paris`,
 			return err
 		}
 		if !c.JSON {
-			output.Removal(c.Stdout, plan)
+			output.Removal(c.Advice(), plan)
 		}
 		// Refused is the reason why the node cannot be removed, if any.
 		if plan.Refused != "" {
@@ -82,7 +82,7 @@ valise cluster remove paris`,
 			return c.PrintJSON(plan)
 		}
 		if plan.Done {
-			printRemovedNode(c.Stdout, plan)
+			printRemovedNode(c.Advice(), plan)
 		}
 		return nil
 	},
@@ -142,7 +142,7 @@ func (c *call) drain(ctx context.Context, undo bool) error {
 	case resp.Left == 0:
 		fmt.Fprintf(c.Stdout, "%s is drained: no data depends on it.\n", resp.Name)
 	default:
-		fmt.Fprintf(c.Stdout, "%s is draining; %s on it. \"valise status\" shows the progress.\n",
+		fmt.Fprintf(c.Advice(), "%s is draining; %s on it. \"valise status\" shows the progress.\n",
 			resp.Name, output.Plural(resp.Left, "stored file still depends", "stored files still depend"))
 	}
 	return nil
@@ -186,7 +186,7 @@ valise node witness oslo on`,
 		case resp.Left == 0:
 			fmt.Fprintf(c.Stdout, "%s is a witness: it votes, and no data depends on it.\n", resp.Name)
 		default:
-			fmt.Fprintf(c.Stdout,
+			fmt.Fprintf(c.Advice(),
 				"%s is a witness and receives no new replicas; %s on it. \"valise status\" shows the progress.\n",
 				resp.Name, output.Plural(resp.Left, "stored file still depends", "stored files still depend"))
 		}
@@ -232,7 +232,7 @@ valise node leave`,
 		if plan.Bucket != "" {
 			fmt.Fprintf(c.Stdout, "Empty %s too, because deletions no longer reach it.\n", plan.Bucket)
 		}
-		output.KnownSecrets(c.Stdout, plan)
+		output.KnownSecrets(c.Advice(), plan)
 		return nil
 	},
 }

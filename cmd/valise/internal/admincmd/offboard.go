@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -178,7 +179,7 @@ func (c *call) warnIfStillInUse(ctx context.Context, id string) {
 			fmt.Fprintf(c.Stderr,
 				"Warning: the previous account still has %s, so it keeps its login, groups and shared folders.\n"+
 					"If its user has left, run \"valise account offboard %s\".\n", strings.Join(s.Addresses, ", "),
-				s.Addresses[0])
+				shelltext.Argument(s.Addresses[0]))
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -232,11 +233,11 @@ valise account add --name "Ann Lee" ann@example.org`,
 			fmt.Fprintf(c.Stdout,
 				"To send mail, set the mailbox's outgoing mail server:\n"+
 					"  valise mailbox add --dir %s --next-hop smtp.example.org:587 --user %s %s\n",
-				c.Dir, resp.Address, resp.Address)
+				shelltext.Argument(c.Dir), shelltext.Argument(resp.Address), shelltext.Argument(resp.Address))
 		}
 		fmt.Fprintf(c.Stdout,
 			"To let the user log in with a browser, create an invitation:\n  valise account invite --dir %s %s\n",
-			c.Dir, resp.Address)
+			shelltext.Argument(c.Dir), shelltext.Argument(resp.Address))
 		return nil
 	},
 }

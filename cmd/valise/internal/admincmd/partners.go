@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -112,7 +113,7 @@ func confirmFingerprint(ctx context.Context, c *partnerAddCall, r api.AddPartner
 	}
 	if !confirmed {
 		return "", errhint.Add(errors.New("the partner was not added, because its fingerprint was not confirmed"),
-			`get the fingerprint that "valise partner list" shows at the partner, and pass it with --fingerprint`)
+			`ask the partner to run "valise partner list" there, and pass the fingerprint with --fingerprint`)
 	}
 	return preview.Fingerprint, nil
 }
@@ -134,7 +135,7 @@ func printAddedPartner(c *partnerAddCall, p api.Partner, own api.PartnerList) {
 	fmt.Fprintf(c.Stdout, "The partnership with %s is pending.\n\n", p.Name)
 	printPartnerSettings(c.Stdout, p)
 	fmt.Fprintf(c.Stdout, "\nIt starts when the partner's administrator has run:\n\n  %s %s\n\n", command, own.URL)
-	fmt.Fprintf(c.Stdout, "To check the connection afterwards, run: valise partner test %s\n", p.Name)
+	fmt.Fprintf(c.Advice(), "To check the connection afterwards, run: %s\n", shelltext.WithDir("valise partner test "+p.Name, c.Dir))
 }
 
 func printPartnerSettings(w io.Writer, p api.Partner) {
@@ -173,7 +174,7 @@ valise partner list`,
 		}
 		fmt.Fprintf(c.Stdout, "Your URL:         %s\nYour fingerprint: %s\n\n", list.URL, list.Fingerprint)
 		if len(list.Partners) == 0 {
-			fmt.Fprintln(c.Stdout, `There are no partners. To add one, run "valise partner add URL".`)
+			fmt.Fprintln(c.Advice(), `There are no partners. To add one, run "valise partner add URL".`)
 			return nil
 		}
 

@@ -61,10 +61,10 @@ valise cluster primary-site --clear`,
 		}
 		fmt.Fprintf(c.Stdout, "Primary site: %s\n", cmp.Or(status.PrimarySite, "none"))
 		if !changes {
-			output.Sites(c.Stdout, status)
+			output.Sites(c.Advice(), status)
 			return nil
 		}
-		fmt.Fprintln(c.Stdout, `The votes move in the background. "valise status" shows which site losses the cluster survives.`)
+		fmt.Fprintln(c.Advice(), `The votes move in the background. "valise status" shows which site losses the cluster survives.`)
 		if site != "" {
 			fmt.Fprintf(c.Stdout, "\nNote: other sites can change nothing while they cannot reach %s\n", site)
 		}

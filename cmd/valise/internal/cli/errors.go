@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/credentials"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -72,7 +73,7 @@ func (c *Call) hintFor(err error) string {
 		if c.Dir == "." {
 			return `no --dir was given, so the current directory was used; add --dir, or start a node with "valise serve"`
 		}
-		return fmt.Sprintf(`start it with "valise serve --dir %s", or check --dir`, c.Dir)
+		return fmt.Sprintf(`start it with "valise serve --dir %s", or check --dir`, shelltext.Argument(c.Dir))
 	}
 
 	// Only operators' commands have --dir, and their hints need no adjustment.

@@ -60,7 +60,7 @@ func (c *Call) WarnOfRemainingAccess(remaining []api.RemainingAccess) {
 func (c *Call) WarnOfAbandonedFolder(id, name string) {
 	fmt.Fprintf(c.Stderr, "Warning: %s has no members left. It will be deleted with all its files %s.\n", name,
 		AfterRetention)
-	fmt.Fprintf(c.Stderr, "Until then an operator can assign it to a user: valise cluster folders %s ADDRESS\n", id)
+	fmt.Fprintf(c.Stderr, "Until then an operator can assign it to a user with \"valise cluster folders %s ADDRESS\".\n", id)
 }
 
 // FormatUsage formats the used part of a quota. A quota of 0 is unlimited.

@@ -53,6 +53,7 @@ func (p *Program) Run(ctx context.Context, args []string, stdin io.Reader, stdou
 		Stdout:  output.Terminal{Writer: stdout},
 		Stderr:  output.Terminal{Writer: stderr},
 	}
+	c.Stderr.Edit = c.CompleteCommands
 	run := cmd.Prepare(c)
 	err := c.parseFlags(rest)
 	if errors.Is(err, flag.ErrHelp) {

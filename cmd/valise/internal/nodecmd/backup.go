@@ -132,7 +132,7 @@ func (c *call) printBackup(dir string, resp api.BackupDone) {
 		fmt.Fprintf(c.Stdout, "Repaired: %s of older generations\n", output.Plural(resp.Repaired, "block"))
 	}
 	if resp.Damaged > 0 {
-		fmt.Fprintf(c.Stdout, "Damaged:  %s could not be repaired; run \"valise check\"\n", output.Plural(resp.Damaged, "generation"))
+		fmt.Fprintf(c.Advice(), "Damaged:  %s could not be repaired; run \"valise check\"\n", output.Plural(resp.Damaged, "generation"))
 	}
 	policy := backup.Retention(resp.Retention)
 	if resp.Generations > 0 { // older nodes send none
@@ -146,7 +146,7 @@ func (c *call) printBackup(dir string, resp api.BackupDone) {
 		fmt.Fprintf(c.Stdout, "Keep:     until %s; delete the directory after that\n",
 			resp.Until.Local().Format("2006-01-02"))
 	}
-	fmt.Fprintf(c.Stdout, "To restore it, you need the keys file from \"valise backup keys\".\n")
+	fmt.Fprintf(c.Advice(), "To restore it, you need the keys file from \"valise backup keys\".\n")
 }
 
 // warnOfMissingParent warns if the parent of dir has to be created too. This often means that a disk is not mounted,

@@ -55,7 +55,7 @@ valise backup verify /mnt/backup/valise`,
 			fmt.Fprintf(c.Stdout, "Given up, and not completely restorable: %s.\n", formatGenerations(result.GivenUp))
 		}
 		if result.Unchecked > 0 {
-			fmt.Fprintf(c.Stdout, "Not verified: %s of an older release. \"valise backup test-restore\" checks them with the keys.\n",
+			fmt.Fprintf(c.Advice(), "Not verified: %s of an older release. \"valise backup test-restore\" checks them with the keys.\n",
 				output.Plural(result.Unchecked, "journal record"))
 		}
 		return nil

@@ -52,7 +52,7 @@ func (c *call) promptNewPassphrase(ctx context.Context, purpose string) (string,
 func (c *call) printKeyProtection(cfg node.Config) {
 	switch {
 	case cfg.NewPassphrase == "":
-		fmt.Fprintf(c.Stdout,
+		fmt.Fprintf(c.Advice(),
 			"The node's key is stored unencrypted in %s, so anyone who steals the disk can read its data. "+
 				"To encrypt it, run \"valise node passphrase\".\n", cfg.Dir)
 	case c.PassphraseFile != "" && localfs.SameDisk(c.PassphraseFile, cfg.Dir):

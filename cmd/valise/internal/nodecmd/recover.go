@@ -6,6 +6,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node"
 )
 
@@ -63,7 +64,7 @@ valise cluster recover --yes`,
 		if err != nil {
 			return err
 		}
-		printRecovered(c.Stdout, c.Dir, r)
+		printRecovered(c.Stdout, shelltext.Argument(c.Dir), r)
 		return nil
 	},
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/output"
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -264,7 +265,7 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 		}
 	}
 	if r.Lacking > 0 {
-		fmt.Fprintf(c.Stdout,
+		fmt.Fprintf(c.Advice(),
 			"%s cannot be read because blocks are missing:\n  %s\n"+
 				`Delete these files permanently with "valise delete". `+
 				"Until then, their links ask recipients to try again, and all backups are incomplete.\n",
@@ -274,7 +275,7 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 	switch {
 	// Links stay disabled if the operator gave neither a journal nor --revocations-lost.
 	case r.Closed:
-		fmt.Fprintf(c.Stdout,
+		fmt.Fprintf(c.Advice(),
 			"All links are disabled until you run \"valise links open\", which applies later revocations.\n")
 		if r.SavedJournal != "" {
 			fmt.Fprintf(c.Stdout, "Unless you have a newer journal, use the one from the backup: --revocations %s\n",
@@ -303,7 +304,7 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 			fmt.Fprintln(c.Stdout, "Give the node the same AWS credentials, or set s3-credentials-file under [store].")
 		}
 	}
-	fmt.Fprintf(c.Stdout, "\nStart the node:  valise serve --dir %s\n", cfg.Dir)
+	fmt.Fprintf(c.Stdout, "\nStart the node:  valise serve --dir %s\n", shelltext.Argument(cfg.Dir))
 }
 
 // printReplayed summarises the changes that were applied from the revocation journal.
@@ -354,7 +355,7 @@ func (c *call) printReplayed(r api.ReplayResult) {
 	if r.Details.LostSenders > 0 {
 		fmt.Fprintf(c.Stdout, "%s cannot be told, because accounts from after the backup are lost too.\n",
 			output.Plural(r.Details.LostSenders, "sender"))
-		fmt.Fprintln(c.Stdout, `Search your mail server's log for the Message-IDs of the link.lost events in "valise audit list".`)
+		fmt.Fprintln(c.Advice(), `Search your mail server's log for the Message-IDs of the link.lost events in "valise audit list".`)
 	}
 	if len(r.Details.Undeleted) > 0 {
 		fmt.Fprintf(c.Stdout, "These permanent deletions were undone. Repeat any that were intended:\n  %s\n",
@@ -584,7 +585,7 @@ valise restore-file --from /mnt/backup/valise --keys valise-keys.age \
 			return errors.Join(err, c.PrintJSON(resp))
 		}
 		if opts.damaged && err == nil && len(resp.Repaired) == 0 {
-			fmt.Fprintln(c.Stdout, `No lost files have been detected. "valise scrub" checks every block.`)
+			fmt.Fprintln(c.Advice(), `No lost files have been detected. "valise scrub" checks every block.`)
 		}
 		if !opts.damaged && err == nil && len(resp.Files) == 0 {
 			fmt.Fprintln(c.Stdout,

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/sitecmd"
 	"github.com/valise-mail/valise/internal/base/spoolfile"
 	"github.com/valise-mail/valise/internal/base/syslimits"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/node"
 )
@@ -85,7 +86,7 @@ valise init --dir ./berlin --org example.org --site berlin`,
 		c.printKeyProtection(cfg)
 		fmt.Fprintf(c.Stdout,
 			"\nStart the node:       valise serve --dir %s\n"+
-				"Then add an account:  valise account add --dir %s user@example.org\n", cfg.Dir, cfg.Dir)
+				"Then add an account:  valise account add --dir %[1]s user@example.org\n", shelltext.Argument(cfg.Dir))
 		return nil
 	},
 }
@@ -195,7 +196,7 @@ valise join --dir /var/lib/valise --ticket ticket.txt --advertise paris.example.
 		}
 		c.printKeyProtection(cfg)
 		c.printSetupNotes(cfg)
-		fmt.Fprintf(c.Stdout, "\nStart the node:  valise serve --dir %s\n", cfg.Dir)
+		fmt.Fprintf(c.Stdout, "\nStart the node:  valise serve --dir %s\n", shelltext.Argument(cfg.Dir))
 		return nil
 	},
 }
@@ -268,7 +269,7 @@ valise serve --dir /var/lib/valise`,
 			return err
 		}
 		sdnotify.Notify(sdnotify.Ready)
-		sitecmd.Announce(ctx, n, c.Stdout, c.Stderr)
+		sitecmd.Announce(ctx, n, c.Advice(), c.Stderr)
 		return c.waitForShutdown(ctx, n, hangup)
 	},
 }

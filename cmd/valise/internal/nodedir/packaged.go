@@ -1,10 +1,14 @@
 // Package nodedir locates a node's data directory and diagnoses problems with its permissions.
 package nodedir
 
-import "os"
+import (
+	"os"
+
+	"github.com/valise-mail/valise/internal/format/shelltext"
+)
 
 // Packaged is the data directory used by the Debian package.
-const Packaged = "/var/lib/valise"
+const Packaged = shelltext.PackagedDir
 
 // Default returns the data directory to use without --dir. It is the current directory, unless that has no valise.toml
 // and Packaged is readable.

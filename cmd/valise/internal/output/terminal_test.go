@@ -18,7 +18,7 @@ func TestTerminalEscapesControlAndBidiCharacters(t *testing.T) {
 	}
 	for text, want := range tests {
 		var got strings.Builder
-		n, err := Terminal{&got}.Write([]byte(text))
+		n, err := Terminal{Writer: &got}.Write([]byte(text))
 		if n != len(text) || err != nil || got.String() != want {
 			t.Errorf("Write(%q) = %d, %v and printed %q; want %q", text, n, err, got.String(), want)
 		}

@@ -51,7 +51,7 @@ valise check`,
 			}
 		} else {
 			for _, finding := range report.Findings {
-				fmt.Fprint(c.Stdout, apitypes.FormatFinding(finding))
+				fmt.Fprint(c.Advice(), apitypes.FormatFinding(finding))
 			}
 		}
 

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/nodedir"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -437,7 +438,7 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 
 	startCommand, dirFlag := "systemctl restart valise", ""
 	if s.Dir != nodedir.Packaged {
-		dirFlag = " --dir " + s.Dir
+		dirFlag = " --dir " + shelltext.Argument(s.Dir)
 		startCommand = "valise serve" + dirFlag + " &"
 	}
 	needsRestart := slices.ContainsFunc(changed, func(key string) bool { return !strings.HasPrefix(key, "backup.") })
@@ -463,13 +464,14 @@ func (s *setup) printNextSteps(chosen answers, changed []string, running bool) e
 		s.printLine("    valise setup%s --system-sender ADDRESS --protect-internal yes", dirFlag)
 	}
 	if admin := cmp.Or(chosen["admin"], none); admin != none {
-		s.printLine("\nTo get a login link for the administrator, run:\n\n    valise account invite%s %s", dirFlag, admin)
+		s.printLine("\nTo get a login link for the administrator, run:\n\n    valise account invite%s %s", dirFlag, shelltext.Argument(admin))
 		s.printLine("\nThe link leads to the administration console, where a checklist shows what is left to set up.")
 		if mailServer := cmp.Or(chosen["next-hop"], none); mailServer != none {
 			s.printLine(
 				"\nIf %s requires a login, store the mailbox's password. "+
 					"The node needs it to forward mail that is sent with the app password:\n", mailServer)
-			s.printLine("    valise mailbox add%s --next-hop %s --tls %s --user %s %[4]s", dirFlag, mailServer, tlsModeFor(mailServer), admin)
+			s.printLine("    valise mailbox add%s --next-hop %s --tls %s --user %s %[4]s",
+				dirFlag, mailServer, tlsModeFor(mailServer), shelltext.Argument(admin))
 		}
 	} else if !s.nodeExists && s.ticket == "" {
 		s.printLine("\nTo continue with a checklist in the browser, create an administrator:\n")

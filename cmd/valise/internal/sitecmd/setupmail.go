@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -49,7 +50,7 @@ func (s *setup) protectInternal(chosen answers) *bool {
 func (s *setup) configureMail(ctx context.Context, client adminapi.Target, sender, admin string, protect *bool) error {
 	if sender != none {
 		if err := s.setSystemSender(ctx, client, sender, admin); err != nil {
-			retry := fmt.Sprintf("valise setup --dir %s --system-sender %s", s.Dir, sender)
+			retry := fmt.Sprintf("valise setup --dir %s --system-sender %s", shelltext.Argument(s.Dir), shelltext.Argument(sender))
 			if protect != nil {
 				retry += " --protect-internal " + cli.YesOrNo(*protect)
 			}

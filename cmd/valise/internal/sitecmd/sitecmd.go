@@ -53,4 +53,4 @@ type options struct {
 
 func (c *call) configFile() string { return filepath.Join(c.Dir, node.ConfigName) }
 
-func (c *call) printLine(format string, args ...any) { fmt.Fprintf(c.Stdout, format+"\n", args...) }
+func (c *call) printLine(format string, args ...any) { fmt.Fprintf(c.Advice(), format+"\n", args...) }

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 )
@@ -156,7 +157,7 @@ func (c *call) filesToSend(ctx context.Context, client *driveapi.Client) (ids []
 		if info.IsDir() {
 			return nil, &errhint.Error{
 				Err:  fmt.Errorf("%s is a folder", arg),
-				Hint: fmt.Sprintf(`upload it with "valise cp -r %s drive:", and then send it from the drive`, arg),
+				Hint: fmt.Sprintf(`upload it with "valise cp -r %s drive:", and then send it from the drive`, shelltext.Argument(arg)),
 			}
 		}
 		localPaths = append(localPaths, arg)

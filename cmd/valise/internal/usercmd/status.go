@@ -56,6 +56,6 @@ valise status --dir /var/lib/valise`,
 		if c.JSON {
 			return c.PrintJSON(s)
 		}
-		return output.Status(c.Stdout, s)
+		return output.Status(c.Advice(), s)
 	},
 }

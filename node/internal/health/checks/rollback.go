@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -61,7 +62,7 @@ func (s State) rollbackReplay() []apitypes.Finding {
 	}
 
 	problem := "its revocation journal has not been replayed yet"
-	fix := fmt.Sprintf(`on node %s, run "valise links open --revocations %s"`, r.Node, r.Journal)
+	fix := fmt.Sprintf(`run "valise links open --revocations %s" on node %s`, shelltext.Argument(r.Journal), r.Node)
 	switch {
 	case r.Damaged:
 		problem = "the revocation journal is damaged"

@@ -8,7 +8,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-const recallRemedy = `set store.s3-recall = true on one of the nodes that share the bucket and run "valise reload", ` +
+const recallRemedy = `set store.s3-recall = true on one of the nodes that share the bucket and run "valise reload" there, ` +
 	`or undo the last change to the nodes or to "valise cluster replication"`
 
 // ClusterFindings reports the buckets that keep nodes from giving up replicas. It works on every full node.
