@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/unheard"
+	"github.com/valise-mail/valise/internal/client/connection"
 )
 
 // A Site holds a server's OAuth metadata (RFC 8414).
@@ -56,13 +58,14 @@ const requestTimeout = 30 * time.Second
 // siteClient does not follow redirects, because a token must be sent to only one host.
 var siteClient = &http.Client{
 	Timeout:       requestTimeout,
+	Transport:     connection.NewTransport(connection.Timeout),
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
 // Discover fetches a server's OAuth metadata, and checks that all endpoints are on that server.
 func Discover(ctx context.Context, address string) (Site, error) {
 	invalidAddress := func(err error) error {
-		return errhint.Add(fmt.Errorf("%s: %w", address, err), "use the URL at which you log in with a browser")
+		return errhint.Add(fmt.Errorf("%s: %w", address, err), cmp.Or(errhint.Of(err), "use the URL at which you log in with a browser"))
 	}
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || !isSecure(u) {
@@ -114,17 +117,20 @@ func getJSON(ctx context.Context, address, token string, v any) error {
 
 	resp, err := siteClient.Do(req)
 	if err != nil {
-		return err
+		return cmp.Or(connection.Intercepted(err), err)
 	}
 	defer resp.Body.Close()
+	isJSON := strings.Contains(resp.Header.Get("Content-Type"), "json")
 	switch {
+	case !isJSON && resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusServiceUnavailable:
+		return connection.Foreign(resp)
 	case resp.StatusCode == http.StatusUnauthorized:
 		return errhint.Add(errors.New("this device is no longer logged in"), `run "valise login" again`)
 	case resp.StatusCode != http.StatusOK:
 		return fmt.Errorf("unexpected response: %s", resp.Status)
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(v); err != nil {
-		return errors.New("no Valise server found at that address")
+		return errors.New("no Valise server found at that address, or a captive portal answered instead")
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func Forget(dir string) error {
 	}
 	listErr := os.RemoveAll(filepath.Join(configDir, "bound", folderKey(dir)))
 	storeErr := os.RemoveAll(filepath.Join(configDir, "stores", folderKey(dir)))
-	return cmp.Or(listErr, storeErr)
+	return cmp.Or(listErr, storeErr, os.RemoveAll(filepath.Join(configDir, "stopped", folderKey(dir))))
 }
 
 // Folders returns the user's synced folders and mount points, sorted.
@@ -88,12 +88,31 @@ Description=Valise shows the drive in a folder
 
 [Service]
 ExecStart=%s
-Restart=on-failure
+%sRestart=on-failure
 RestartSec=30
 
 [Install]
 WantedBy=default.target
-`, strings.ReplaceAll(strconv.Quote(program)+quotedArgs, "%", "%%"))
+`, strings.ReplaceAll(strconv.Quote(program)+quotedArgs, "%", "%%"), strings.ReplaceAll(networkEnvironment(), "%", "%%"))
+}
+
+// networkEnvironment returns the unit's lines for the current proxy and certificate settings, which a service does not
+// inherit from the shell.
+func networkEnvironment() (lines string) {
+	for name := range strings.FieldsSeq("HTTPS_PROXY https_proxy HTTP_PROXY http_proxy NO_PROXY no_proxy SSL_CERT_FILE SSL_CERT_DIR") {
+		value := os.Getenv(name)
+		if strings.HasPrefix(name, "SSL") {
+			paths := filepath.SplitList(value)
+			for i := range paths {
+				paths[i], _ = filepath.Abs(paths[i])
+			}
+			value = strings.Join(paths, string(filepath.ListSeparator))
+		}
+		if value != "" {
+			lines += "Environment=" + strconv.Quote(name+"="+value) + "\n"
+		}
+	}
+	return lines
 }
 
 func quoteArgs(args []string) (line string) {
@@ -129,8 +148,14 @@ func InstallService(ctx context.Context, dir string, args ...string) (string, er
 	}
 
 	name := folderKey(dir) + ".service"
-	writeErr := writeConfig(unitFile(program, args), "systemd", "user", name)
+	unit := unitFile(program, args)
+	path, _ := configPath("systemd", "user", name)
+	previous, _ := os.ReadFile(path)
+	writeErr := writeConfig(unit, "systemd", "user", name)
 	enableErr := systemctl(ctx, "enable", "--now", name)
+	if enableErr == nil && previous != nil && string(previous) != unit {
+		enableErr = systemctl(ctx, "restart", name)
+	}
 	return name, cmp.Or(writeErr, enableErr)
 }
 

@@ -104,10 +104,14 @@ func (c *Client) transfer(ctx context.Context, t *smallTransfer, size int64) err
 	} else {
 		c.batcher.downloads.Do(t, size)
 	}
-	if !t.done {
-		return t.alone()
+	if t.done {
+		return t.err
 	}
-	return t.err
+	err := t.alone()
+	if t.err != nil && isClientError(err) { // the batch may have stored the file
+		return t.err
+	}
+	return err
 }
 
 // A batchSender makes one batch request, and finishes the transfers whose results it receives.
@@ -137,7 +141,8 @@ func (b *Batcher) run(batch []*smallTransfer, send batchSender) {
 	if err != nil && first.upload != nil && !isClientError(err) {
 		for _, t := range batch {
 			if !t.done {
-				t.finish(err)
+				t.err = err
+				t.done = !IsBlocked(err)
 			}
 		}
 	}

@@ -8,7 +8,7 @@
 // change. A file of at least 256 KiB, or with the same size as its target, is first split into chunks (plan.go). Only
 // the chunks that the drive lacks are sent, and nothing if the target is identical. The last bytes are withheld if the
 // file's size or modification time has changed since it was opened. Uploads of at least 8 MiB are resumable, and their
-// IDs are kept in the user's cache directory (resume.go).
+// IDs are kept in marker files (resume.go).
 //
 // # Downloads
 //
@@ -43,7 +43,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -78,7 +78,7 @@ type Request struct {
 }
 
 // Send sends a request and returns the response if its status is 2xx. Status 401 yields ErrLoggedOut, and any other an
-// *apitypes.Problem.
+// *apitypes.Problem, unless the response is not from Valise.
 func (c *Client) Send(ctx context.Context, request Request) (*http.Response, error) {
 	address := strings.TrimSuffix(c.Site, "/") + "/api/v1/" + request.Path
 	if len(request.Query) > 0 {
@@ -110,41 +110,6 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 	return resp, nil
 }
 
-// describeTransportError rewords an error of the HTTP client. It drops the request URL, which does not help users.
-func (c *Client) describeTransportError(ctx context.Context, err error) error {
-	urlErr, ok := errors.AsType[*url.Error](err)
-	if !ok {
-		return err
-	}
-	cause := urlErr.Err
-	if errors.Is(cause, errModified) { // the local file changed during its upload
-		return errModified
-	}
-	if isPermanent(cause) || ctx.Err() != nil {
-		return cause
-	}
-	return errhint.Add(fmt.Errorf("no response from %s: %w", c.Site, cause),
-		`check your network connection, or run "valise login" with the URL of another node`)
-}
-
-// responseError converts a response whose status is not 2xx to an error.
-func responseError(resp *http.Response) error {
-	var problem apitypes.Problem
-	err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(&problem)
-	if err != nil || problem.Error() == "" { // the response is probably from a proxy
-		problem = apitypes.Problem{Detail: "unexpected response: " + resp.Status}
-	}
-	problem.Status = resp.StatusCode
-	return problemError(&problem)
-}
-
-func problemError(p *apitypes.Problem) error {
-	if p.Status == http.StatusUnauthorized {
-		return errhint.Add(ErrLoggedOut, `run "valise login" again`)
-	}
-	return p
-}
-
 // Call sends body as JSON unless it is nil, and decodes the JSON response into result.
 func (c *Client) Call(ctx context.Context, request Request, body, result any) error {
 	if body != nil {
@@ -161,7 +126,7 @@ func (c *Client) Call(ctx context.Context, request Request, body, result any) er
 		return err
 	}
 	defer resp.Body.Close()
-	return json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(result)
+	return decodeResult(resp, result)
 }
 
 // Status returns the HTTP status of an error response, or 0 for any other error.
@@ -314,6 +279,10 @@ func (c *Client) OpenPart(
 func (c *Client) get(ctx context.Context, path string, header map[string]string, offset int64) (*http.Response, error) {
 	resp, err := c.Send(ctx, Request{Method: http.MethodGet, Path: path, Header: header})
 	if err == nil && resp.StatusCode != http.StatusPartialContent {
+		if resp.Header.Get("Content-Disposition") == "" { // a login page must not become a file's content
+			resp.Body.Close()
+			return nil, connection.Foreign(resp)
+		}
 		if _, err = io.CopyN(io.Discard, resp.Body, offset); err != nil {
 			resp.Body.Close()
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -206,7 +207,7 @@ func isPermanent(err error) bool {
 	if errors.Is(err, ErrLoggedOut) || errors.Is(err, errModified) {
 		return true
 	}
-	status := Status(err)
+	status := max(Status(err), connection.ForeignStatus(err))
 	rejected := status != 0 && status < http.StatusInternalServerError
 	return rejected || status == http.StatusInsufficientStorage
 }

@@ -201,9 +201,14 @@ func (c *Copier) downloadFile(ctx context.Context, e apitypes.DriveEntry, to str
 	}
 	defer f.Close()
 	c.adjustTotal(-offset)
-	if err := c.fetch(ctx, e, offset, f, c); err != nil {
+	err = localfs.CheckSpace(filepath.Dir(to), e.Size-offset)
+	isUnused := err != nil && offset == 0
+	if err == nil {
+		err = c.fetch(ctx, e, offset, f, c)
+	}
+	if err != nil {
 		// Keep the partial file only if a later run can resume it.
-		if e.Size < minResumableSize || isClientError(err) {
+		if e.Size < minResumableSize || isClientError(err) || isUnused {
 			_ = os.Remove(f.Name())
 		}
 		return err

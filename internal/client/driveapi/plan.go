@@ -88,7 +88,7 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 	request := Request{Method: http.MethodGet, Path: drivePath(entryID) + "/chunks"}
 	var serverKeys apitypes.ChunkKeys
 	if err := c.Call(ctx, request, nil, &serverKeys); err != nil {
-		return plan{file: f, interrupted: !isPermanent(err)}
+		return plan{file: f, interrupted: !isClientError(err)}
 	}
 
 	var chunks []chunking.Chunk
@@ -106,7 +106,7 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 	for batch := range slices.Chunk(names, apitypes.MaxChunkNames) {
 		var resp apitypes.KnownChunks
 		if err := c.Call(ctx, request, apitypes.ChunkNames{Names: batch}, &resp); err != nil {
-			return plan{file: f, interrupted: !isPermanent(err)}
+			return plan{file: f, interrupted: !isClientError(err)}
 		}
 		if f.changed() {
 			return plan{file: f}

@@ -1,6 +1,7 @@
 package driveapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -10,8 +11,10 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 
+	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -61,13 +64,22 @@ func uploadPath(id string) string { return "uploads/" + url.PathEscape(id) }
 // storeResumable uploads a large file in a resumable session, continuing an earlier one if possible.
 func (c *Copier) storeResumable(ctx context.Context, uploadPlan plan, t target) (entry apitypes.DriveEntry, err error) {
 	size := uploadPlan.file.stamp.Size
-	marker := c.markerPath(uploadPlan.file.Name(), t.folder, t.name, c.baseCID(t), fmt.Sprint(uploadPlan.file.stamp))
-	id, _ := os.ReadFile(marker) // without a marker, a new upload is started
-	state := apitypes.UploadState{ID: string(id)}
+	session := uploadSession{
+		marker: cmp.Or(t.marker, c.markerPath(uploadPlan.file.Name(), t.folder, t.name)),
+		key:    fmt.Sprintf("%q %q %q %v", t.folder, t.name, c.baseCID(t), uploadPlan.file.stamp),
+	}
+	id, key := readSession(session.marker)
+	if key != session.key { // the file has been changed or moved
+		if err := c.CancelUpload(ctx, session.marker); err != nil && !IsBlocked(err) {
+			return entry, err
+		}
+		id = ""
+	}
+	state := apitypes.UploadState{ID: id}
 
 	var adjustOnce sync.Once
 	err = c.retry(ctx, func() (int64, error) {
-		if err := c.resumeOrBeginUpload(ctx, &state, t, size, marker); err != nil {
+		if err := c.resumeOrBeginUpload(ctx, &state, t, size, session); err != nil {
 			return 0, err
 		}
 
@@ -89,18 +101,55 @@ func (c *Copier) storeResumable(ctx context.Context, uploadPlan plan, t target) 
 		return state.Offset, err
 	})
 
-	permanent := isClientError(err) || errors.Is(err, errModified)
-	// Cancel a session that cannot succeed, or it would count against the quota for a week.
-	if permanent && state.ID != "" {
-		if resp, err := c.Send(ctx, Request{Method: http.MethodDelete, Path: uploadPath(state.ID)}); err == nil {
-			resp.Body.Close()
-		}
-	}
-	if err == nil || permanent {
-		_ = os.Remove(marker)
+	// Cancel a session that cannot succeed or be resumed, or it would count against the quota for a week.
+	savedID, _ := readSession(session.marker)
+	isAbandoned := isClientError(err) || errors.Is(err, errModified) || savedID != state.ID
+	if err == nil || isAbandoned && c.deleteUpload(ctx, state.ID) == nil {
+		_ = os.Remove(session.marker)
 	}
 	return entry, err
 }
+
+// An uploadSession identifies a resumable upload. Its marker contains the upload's ID, a line break and the key.
+type uploadSession struct{ marker, key string }
+
+func readSession(marker string) (id, key string) {
+	text, _ := os.ReadFile(marker) // without a marker, a new upload is started
+	id, key, _ = strings.Cut(string(text), "\n")
+	return id, key
+}
+
+// CancelUpload frees the storage of the upload that a File.Marker records, if any, and removes the marker.
+func (c *Client) CancelUpload(ctx context.Context, marker string) error {
+	id, _ := readSession(marker)
+	err := c.deleteUpload(ctx, id)
+	if err == nil {
+		_ = os.Remove(marker)
+	}
+	return err
+}
+
+// deleteUpload fails only if a retry can succeed.
+func (c *Client) deleteUpload(ctx context.Context, id string) error {
+	if id == "" {
+		return nil
+	}
+	resp, err := c.Send(ctx, Request{Method: http.MethodDelete, Path: uploadPath(id)})
+	if isClientError(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusNoContent {
+		return connection.Foreign(resp)
+	}
+	return nil
+}
+
+// IsResumable reports whether an upload of this size can leave an unfinished session on the server.
+func IsResumable(size int64) bool { return size >= minResumableSize }
 
 // sendRemainder sends the rest of an upload. If the node cannot read a version that the plan copies from, the session
 // continues with the file's own bytes.
@@ -125,7 +174,7 @@ func (c *Copier) sendRemainder(ctx context.Context, p *plan, state *apitypes.Upl
 // resumeOrBeginUpload updates state with the session's progress on the server. If there is no usable session, it
 // begins a new one and saves its ID in the marker.
 func (c *Copier) resumeOrBeginUpload(
-	ctx context.Context, state *apitypes.UploadState, t target, size int64, marker string,
+	ctx context.Context, state *apitypes.UploadState, t target, size int64, session uploadSession,
 ) (err error) {
 	if state.ID != "" {
 		err = c.Call(ctx, Request{Method: http.MethodGet, Path: uploadPath(state.ID)}, nil, state)
@@ -140,7 +189,7 @@ func (c *Copier) resumeOrBeginUpload(
 	if err != nil {
 		return err
 	}
-	writeMarker(marker, state.ID)
+	writeMarker(session.marker, state.ID+"\n"+session.key)
 	return nil
 }
 

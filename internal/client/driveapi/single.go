@@ -33,6 +33,7 @@ type File struct {
 	Copy delta.Source // if set, the server copies this version, and the file is not read
 
 	Progress io.Writer // if set, it receives the uploaded bytes
+	Marker   string    // the path of a file that records an unfinished upload; by default, it is in the user's cache
 }
 
 // Put uploads the chunks of f that the drive lacks. It retries only while it makes progress. A later call resumes a
@@ -48,6 +49,7 @@ func (c *Client) Put(ctx context.Context, f File) (e apitypes.DriveEntry, err er
 		name:       f.Name,
 		existing:   apitypes.DriveEntry{CID: f.Replaces, Size: -1},
 		attributes: f.Attributes,
+		marker:     f.Marker,
 	}
 
 	if f.Copy.File == "" {

@@ -79,7 +79,7 @@ func TestStallTimeoutWaitsWhileServerMakesProgress(t *testing.T) {
 			}))
 			started := time.Now()
 			request := httptest.NewRequest(http.MethodPut, "http://node.example.org/", body)
-			resp, err := stallTransport{handlerTransport{server}, 20 * time.Second}.RoundTrip(request)
+			resp, err := (&stallTransport{next: handlerTransport{server}, timeout: 20 * time.Second}).RoundTrip(request)
 			if err == nil {
 				resp.Body.Close()
 			}

@@ -95,6 +95,7 @@ type target struct {
 	existing     apitypes.DriveEntry // the current file at the destination, if any
 	attributes   apitypes.Attributes // not sent if zero
 	isNewFolder  bool                // this copy has just created existing
+	marker       string              // see File.Marker
 }
 
 // query adds the target's attributes to q.

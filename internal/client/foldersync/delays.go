@@ -20,7 +20,6 @@ const (
 
 	diskFullDelay        = 10 * time.Second // the minimum delay if either side is out of space
 	delayPerRejectedItem = 20 * time.Millisecond
-	maxReportedItems     = 20 // further failures cause no notification
 )
 
 // A delay is the backoff state of an item that failed, or of the connection.
@@ -31,6 +30,7 @@ type delay struct {
 	localParent itemID
 	reason      string // the error, as shown to the user
 	rejected    bool   // see isRejected
+	forbidden   bool   // the user lacks the permission
 }
 
 // isRejected reports whether err means missing permission or an exceeded quota. No local change fixes those, and they
@@ -44,6 +44,7 @@ func (e *engine) retryLater(id itemID, err error) {
 	item := e.Get(id)
 	pause := backoff.Policy{First: minRetryDelay, Max: e.scaled(maxRetryDelay)}.Next(e.delays[id].length)
 	d := delay{length: pause, localParent: item.On[local].Parent, reason: errorReason(err), rejected: isRejected(err)}
+	d.forbidden = driveapi.Status(err) == http.StatusForbidden
 	if d.rejected {
 		// A change in the local folder cannot help. The more items are delayed, the longer each waits, which limits the
 		// rate of rejected requests.
@@ -67,8 +68,8 @@ func (e *engine) retryLater(id itemID, err error) {
 	e.scanner.scheduleAncestorScans(item.On[remote].Parent)
 	e.feed.hasUnreadChanges = true
 
-	if d.length > time.Second && len(e.reported) < maxReportedItems {
-		e.reportOnce(id, "Cannot sync %s yet: %s.", e.displayPath(id), d.reason)
+	if d.length > time.Second {
+		e.reportStuck(id, d.reason)
 	}
 }
 
@@ -100,6 +101,7 @@ func (e *engine) reviewDelays() {
 	if e.Count[unsettled] == 0 && e.hasAllOfflineFiles() {
 		clear(e.delays)
 		clear(e.reported)
+		clear(e.reportedCauses)
 	}
 
 	if len(e.recentlyChanged) == 0 {

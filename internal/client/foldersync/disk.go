@@ -27,21 +27,6 @@ import (
 
 var errOpenForWriting = errors.New("a program has it open for writing")
 
-// findEditorLock returns the name of an editor's lock file for name, or "" if there is none.
-func findEditorLock(dir *localfs.Dir, name string) string {
-	// These are the lock files of LibreOffice, Microsoft Office, Vim and Emacs.
-	locks := []string{".~lock." + name + "#", "~$" + name, "." + name + ".swp", ".#" + name}
-	if runes := []rune(name); len(runes) > 10 { // Word replaces the first characters of a long name
-		locks = append(locks, "~$"+string(runes[1:]), "~$"+string(runes[2:]))
-	}
-	for _, lock := range locks {
-		if _, err := dir.Lookup(lock); err == nil {
-			return lock
-		}
-	}
-	return ""
-}
-
 // checkUntouched returns an error unless it is safe to move, replace or delete an item. A file that is open in an
 // editor is left alone, because the next save would overwrite the downloaded version.
 func checkUntouched(dir *localfs.Dir, item syncItem) error {
@@ -54,7 +39,8 @@ func checkUntouched(dir *localfs.Dir, item syncItem) error {
 	}
 
 	if lock := findEditorLock(dir, name); lock != "" {
-		return fmt.Errorf("it was changed elsewhere, but is open in a program on this computer (%s); close it", lock)
+		return fmt.Errorf("it was changed elsewhere, but is open in a program on this computer (%s); "+
+			"close it, or delete that lock file if the program has crashed", lock)
 	}
 	if isBeingWritten(dir, name, item.Disk.Stamp) {
 		return errOpenForWriting
@@ -173,7 +159,8 @@ func (e *engine) move(from, to *localfs.Dir, target place, item *syncItem) error
 	if item.Folder && e.rules.DependOnPaths() {
 		oldPath := e.path(local, item.ID)
 		newPath := path.Join(e.path(local, target.Parent), target.Name)
-		if err := e.checkStaysIgnored(oldPath, newPath); err != nil {
+		e.copyRules(oldPath, newPath)
+		if err := cmp.Or(e.err, e.checkStaysIgnored(oldPath, newPath)); err != nil {
 			return err
 		}
 	}
@@ -233,7 +220,8 @@ func restamp(dir *localfs.Dir, name string, item *syncItem) {
 func removeFolder(parent *localfs.Dir, name string) error {
 	entries, _ := fs.ReadDir(parent.FS(), name)
 	for _, entry := range entries {
-		if !ignore.IsJunk(entry.Name()) {
+		info, err := parent.Lookup(name + "/" + entry.Name())
+		if isLeftover := err == nil && isLeftoverLock(entry.Name(), info); !isLeftover && !ignore.IsJunk(entry.Name()) {
 			return errors.New(reconcile.LeftoverReason(entry.Name()))
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,8 +41,15 @@ type engine struct {
 	feed    *feed
 
 	inFlight               map[itemID]*transfer
-	pendingCreates         map[place]int  // counts the running transfers of new files, by destination
-	smallQueue, largeQueue queue          // for small and large files
+	pendingCreates         map[place]int // counts the running transfers of new files, by destination
+	smallQueue, largeQueue queue         // for small and large files
+	urgentQueue            queue         // for documents that overtake those
+	priorities             priorities
+	quota                  *quotaGate
+	limitsWanted           chan struct{}
+	reservedDisk           int64 // by the running downloads
+	unfinishedUploads      map[itemID]time.Time
+	documents              openDocuments
 	done                   chan *transfer // finished transfers whose results are not recorded yet
 	workers                sync.WaitGroup
 	batching               batching
@@ -54,7 +60,8 @@ type engine struct {
 	deletions       deletions
 	delays          map[itemID]delay // backoff of failed items
 	recentlyChanged map[itemID]bool
-	reported        map[itemID]string    // the last notification about each item
+	reported        map[itemID]string // the last notification about each item
+	reportedCauses  map[string][]itemID
 	toSweep         map[string]time.Time // replaced or deleted files that are kept briefly, by name
 	toEvict         []string             // on a mount, the files whose local content should be dropped
 	kept            offlineFiles
@@ -94,7 +101,11 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		},
 		inFlight:        map[itemID]*transfer{},
 		pendingCreates:  map[place]int{},
-		done:            make(chan *transfer, maxSmallQueued+maxLargeQueued),
+		done:            make(chan *transfer, maxSmallQueued+maxLargeQueued+maxUrgentRunning),
+		urgentQueue:     queue{running: make(chan struct{}, maxUrgentRunning), free: maxUrgentRunning},
+		limitsWanted:    make(chan struct{}, 1),
+		documents:       openDocuments{locks: map[localfs.Event]itemID{}, changed: make(chan struct{}, 1)},
+		reportedCauses:  map[string][]itemID{},
 		smallQueue:      queue{running: make(chan struct{}, maxSmallRunning), free: maxSmallQueued},
 		largeQueue:      queue{running: make(chan struct{}, maxLargeRunning), free: maxLargeQueued},
 		uploadChecks:    uploadChecks{pending: map[string]string{}, added: make(chan struct{}, 1)},
@@ -114,11 +125,19 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		pendingScans: map[itemID]map[string]bool{},
 		polled:       map[localfs.Identity]bool{},
 		onChange:     e.onLocalChange,
+		onLock:       e.documents.noteLock,
 	}
 	e.scanner.foldersWithIgnored = map[localfs.Identity]bool{}
 	e.onDemand = onDemand{partial: f.Virtual.inFirstListing(), requested: map[*folderRequest][]itemID{}}
 	e.nextPage = map[itemID]string{}
 	e.feed.await = e.await
+	e.feed.onChange = e.onRemoteChange
+	e.onMove = e.copyRules
+	e.unfinishedUploads = loadUnfinishedUploads(f.Dir)
+	e.quota = &quotaGate{
+		limits: &driveLimits{client: client, root: f.marker.Folder, onChange: e.wakeUp, fetching: make(chan struct{}, 1)},
+		usage:  map[string]*quotaUsage{},
+	}
 	e.feed.localCopies = map[string]reconcile.Drive{}
 	e.changedBeforeStart = map[itemID]bool{}
 	return e
@@ -137,6 +156,8 @@ func (e *engine) run(ctx context.Context) error {
 
 	client := e.feed.client
 	e.workers.Go(func() { e.runUploadChecks(ctx, client) })
+	e.workers.Go(func() { e.runOpenMarks(ctx, client) })
+	e.workers.Go(func() { e.runLimitRefresh(ctx) })
 	err := e.runRounds(ctx)
 
 	// On an orderly exit, record the finished transfers and save.
@@ -201,6 +222,9 @@ func (e *engine) prepare() error {
 		e.applyRules(reconcile.Root)
 		e.Rules = rulesText
 	}
+	e.forgetUnmentioned()
+	e.excludeSyncedTrash()
+	e.publishAccess()
 
 	// Finish the removals from the remote tree that a crash interrupted. limbo is their temporary parent.
 	for _, id := range e.allChildren(remote, limbo) {
@@ -259,6 +283,8 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	e.reviewDelays()
 	e.reviewDeletions()
 	e.sweepRetired()
+	e.reviewLocks()
+	e.publishAccess()
 	e.serveRequests()
 
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
@@ -268,6 +294,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	if e.onDemand.partial {
 		more = e.isOnline() && len(e.inFlight) == 0
 	} else if e.isOnline() {
+		e.cancelAbandonedUploads(ctx)
 		more = e.plan(ctx)
 		e.startPrefetches(ctx)
 		if !more {
@@ -443,6 +470,7 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 		}
 		if !e.isOnline() {
 			clear(e.delays)
+			notify(e.limitsWanted)
 		}
 		e.offline = delay{}
 		e.reportPaused(nil)
@@ -546,13 +574,5 @@ func (e *engine) wait(ctx context.Context) {
 
 	if len(e.inFlight) > 2*maxSmallRunning { // the workers are saturated, so batch their results
 		time.Sleep(4 * debounceTime)
-	}
-}
-
-// reportOnce notifies the user, unless the message repeats the last one about that item.
-func (e *engine) reportOnce(id itemID, format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); e.reported[id] != text {
-		e.reported[id] = text
-		e.Notify(text)
 	}
 }

@@ -29,9 +29,10 @@ const (
 // Listings only add entries; a deletion has to be reported by a change.
 type feed struct {
 	*trees
-	client  *driveapi.Client
-	virtual bool                          // the folder backs a mount, so its files are placeholders without content
-	await   func(context.Context, func()) // runs a request, which must not access the trees
+	client   *driveapi.Client
+	virtual  bool                          // the folder backs a mount, so its files are placeholders without content
+	await    func(context.Context, func()) // runs a request, which must not access the trees
+	onChange func(syncItem)
 
 	polled           *pollResult          // see takePolled
 	hasUnreadChanges bool                 // there may be unread changes
@@ -205,8 +206,9 @@ func (f *feed) applyEntry(entry apitypes.DriveEntry, isChange bool) {
 		return
 	}
 
+	f.followRemoteEntry(entry, item, parent)
 	ignored := parent.Has(remote) &&
-		(filename.Check(entry.Name) != nil || f.rules.Match(f.path(remote, parent.ID), entry.Name, entry.Folder))
+		(filename.Check(entry.Name) != nil || f.rules.Match(f.displayPath(parent.ID), entry.Name, entry.Folder))
 	entryPlace := place{Parent: parent.ID, Name: entry.Name}
 	if ignored && !ignore.IsJunk(entry.Name) {
 		f.addIgnoredRemote(entry.ID, entryPlace)
@@ -241,6 +243,9 @@ func (f *feed) applyEntry(entry apitypes.DriveEntry, isChange bool) {
 	}
 	f.Put(item)
 	f.markShared(item.ID)
+	if isChange {
+		f.onChange(item)
+	}
 }
 
 // updateMetadata copies everything except the parent and name from the entry to the item, unless the item already has a

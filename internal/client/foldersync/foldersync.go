@@ -27,7 +27,7 @@ type Config struct {
 	Client  func() (*driveapi.Client, error) // called again after a logout, to pick up a new token
 	Host    string                           // appears in the names of conflict copies
 	Umask   fs.FileMode                      // applied to downloaded files
-	Notify  func(string)                     // shows a message to the user
+	Notify  func(string)                     // shows a message to the user; called concurrently
 	Warn    func(string)                     // if set, logs a change's side effect on access; called concurrently
 	Started func(Marker)                     // called once this process has locked the folder
 	Speedup int                              // for tests: divides all delays
@@ -46,7 +46,7 @@ type folder struct {
 	traits   localfs.Traits // what the file system supports
 	control  *controlServer
 	settings Settings // as they were when the engine started
-	problem  string   // the reported reason why syncing is paused, if it is
+	pausedBy []string // the causes of the current pause that the user has been told
 }
 
 // Run syncs the folder until ctx is done, the folder disappears, or its state turns out to be damaged.
@@ -185,7 +185,8 @@ func (f *folder) runEngine(ctx context.Context, db *bbolt.DB) error {
 	client := *base
 	client.Account = f.marker.Account
 	client.Fresh = true
-	client.HTTP = driveapi.WithBandwidth(driveapi.WithStallTimeout(base.HTTP, stallTimeout), f.settings.UploadLimit, f.settings.DownloadLimit)
+	client.HTTP = driveapi.WithBandwidth(driveapi.WithGrowingStallTimeout(base.HTTP, stallTimeout),
+		f.settings.UploadLimit, f.settings.DownloadLimit)
 
 	s, err := openState(db, file.Identity)
 	if err != nil {
@@ -236,18 +237,6 @@ func (f *folder) recoverPartialDownloads() {
 func (f *folder) scaled(d time.Duration) time.Duration { return d / time.Duration(max(f.Speedup, 1)) }
 
 func (f *folder) reportf(format string, args ...any) { f.Notify(fmt.Sprintf(format, args...)) }
-
-// reportPaused notifies the user once when syncing pauses because of err, and once when it resumes (err is nil).
-// An expired login is reported even during another pause, because the user has to act.
-func (f *folder) reportPaused(err error) {
-	if err == nil && f.problem != "" {
-		f.problem = ""
-		f.Notify("Syncing has resumed.")
-	} else if err != nil && (f.problem == "" || errors.Is(err, driveapi.ErrLoggedOut) && f.problem != errorWithHint(err)) {
-		f.problem = errorWithHint(err)
-		f.reportf("Syncing is paused: %s.", f.problem)
-	}
-}
 
 func errorWithHint(err error) string {
 	if h := errhint.Of(err); h != "" {

@@ -105,7 +105,7 @@ func hasUpload(uploads []apitypes.RunningUpload, id string) bool {
 func (e *engine) startPrefetches(ctx context.Context) {
 	e.prefetching.unstarted = slices.DeleteFunc(e.prefetching.unstarted, func(upload apitypes.RunningUpload) bool {
 		target, wanted := e.prefetchTarget(upload)
-		if wanted {
+		if wanted && e.checkDiskSpace(e.reservedDisk+upload.Size) == nil {
 			e.startPrefetch(ctx, upload, target)
 		}
 		return wanted

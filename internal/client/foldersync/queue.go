@@ -26,7 +26,7 @@ const (
 	largeFileSize = 1 << 20
 
 	// MaxConnections is the number of HTTP connections that one synced folder may use.
-	MaxConnections  = maxSmallRunning + maxLargeRunning + maxPrefetches + 2
+	MaxConnections  = maxSmallRunning + maxLargeRunning + maxUrgentRunning + maxPrefetches + 2
 	maxSmallRunning = 32 // apart from the files that are small enough for batches
 	maxLargeRunning = 3
 	maxSmallQueued  = 512
@@ -34,7 +34,7 @@ const (
 )
 
 // stallTimeout aborts a request that transfers no data, so that it frees its slot in the queue.
-const stallTimeout = 5 * time.Minute
+const stallTimeout = 20 * time.Second
 
 // A queue limits the number of running transfers, and the total number of running and waiting ones.
 type queue struct {
@@ -63,10 +63,14 @@ func isSmall(item syncItem) bool {
 }
 
 func (e *engine) queueOf(step reconcile.Step, item syncItem) *queue {
+	q, isBusy := &e.smallQueue, maxSmallQueued-e.smallQueue.free >= maxSmallRunning
 	if max(item.On[local].Size, item.On[remote].Size) > largeFileSize && !e.createsPlaceholder(step, item) {
-		return &e.largeQueue
+		q, isBusy = &e.largeQueue, maxLargeQueued-e.largeQueue.free >= maxLargeRunning
 	}
-	return &e.smallQueue
+	if isBusy && e.mayOvertake(item.ID) {
+		return &e.urgentQueue
+	}
+	return q
 }
 
 // mayBeEcho reports whether a new remote item may be the echo of a running upload.
@@ -114,9 +118,14 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		prefetch:      e.takePrefetch(step, item),
 		knownContent:  e.prefetching.contentOf(item),
 	}
+	t.quota, t.share = e.quota, e.Get(reconcile.ShareOf(e, local, parent)).Drive.ID
+	if !e.reserveDisk(t) {
+		return
+	}
 	ctx, t.cancel = context.WithCancel(ctx)
 	q.free--
 	e.inFlight[item.ID] = t
+	e.noteResumableUpload(t)
 	if step.Kind == reconcile.Create {
 		e.pendingCreates[step.To]++
 	}
@@ -125,7 +134,9 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 	}
 
 	running := q.running
-	if isSmall(item) || t.skipContent {
+	if q == &e.urgentQueue {
+		t.client = e.feed.client // it does not wait for a batch
+	} else if isSmall(item) || t.skipContent {
 		running = e.batching.running
 	}
 	e.workers.Go(func() {
@@ -148,6 +159,7 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 func (e *engine) finishTransfer(t *transfer) {
 	item := e.Get(t.item.ID)
 	t.queue.free++
+	e.reservedDisk -= t.reservedDisk
 	delete(e.inFlight, item.ID)
 	e.pendingCreates[t.step.To]--
 	if e.pendingCreates[t.step.To] <= 0 {
@@ -203,7 +215,9 @@ func (e *engine) finishTransfer(t *transfer) {
 func isClientError(err error) bool { return driveapi.Status(err)/100 == 4 }
 
 // surelyFailed reports whether a request that returned err cannot have changed the drive.
-func surelyFailed(err error) bool { return isClientError(err) || errors.Is(err, localfs.ErrChanged) }
+func surelyFailed(err error) bool {
+	return isClientError(err) || errors.Is(err, localfs.ErrChanged) || errors.Is(err, errNotSent)
+}
 
 func (t *transfer) replacesRemote() bool {
 	return t.step.Kind == reconcile.Update && t.step.Side == remote

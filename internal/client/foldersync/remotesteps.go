@@ -47,7 +47,7 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 
 	// A single step may be the cause, and must not hold up the others.
 	isServerFault := driveapi.Status(err) == http.StatusInternalServerError
-	if (isClientError(err) || isRejected(err) || isServerFault) && len(steps) > 1 {
+	if (isClientError(err) || driveapi.IsBlocked(err) || isRejected(err) || isServerFault) && len(steps) > 1 {
 		e.applyRemoteSteps(ctx, steps[:len(steps)/2])
 		e.applyRemoteSteps(ctx, steps[len(steps)/2:])
 		return
@@ -80,12 +80,13 @@ func (e *engine) handleFailedStep(step reconcile.Step, err error) {
 	case step.Partner != 0 && status == http.StatusBadRequest:
 		e.change(step.Item, func(item *syncItem) { item.Disk.MovedOnto = 0 }) // an older server cannot move links
 	case step.Kind != reconcile.Create && status == http.StatusForbidden:
-		e.reportf("Restoring %s: you have read-only access there.", e.path(remote, step.Item))
-		// Split turns a moved local copy into a separate item, and KeepAll causes the original to be downloaded again.
-		if item := e.Get(step.Item); item.Has(local) {
-			reconcile.Record(e, reconcile.Step{Kind: reconcile.Split, Item: item.ID})
+		e.undoRefused(step.Item)
+	case status == http.StatusForbidden:
+		if hasNewFiles := e.undoRefusedFolder(step.Item); hasNewFiles {
+			e.retryLater(step.Item, err)
+		} else {
+			e.reportf("Removing the new folder %s: you have read-only access there.", e.displayPath(step.Item))
 		}
-		e.record(reconcile.Step{Kind: reconcile.KeepAll, Item: step.Item, Side: remote})
 	default:
 		e.retryLater(step.Item, err)
 	}

@@ -78,8 +78,12 @@ func SetExcluded(ctx context.Context, path string, excluded bool) error {
 	if err != nil {
 		return err
 	}
-	// The engine must never read an incomplete file, because it would upload ignored files.
-	temporary := filepath.Join(dir, metaDirName, "ignore.new")
+	return writeIgnoreFile(dir, name, text)
+}
+
+// writeIgnoreFile is atomic. The engine must never read an incomplete file, because it would upload ignored files.
+func writeIgnoreFile(dir, name string, text []byte) error {
+	temporary := filepath.Join(dir, metaDirName, fmt.Sprint("ignore.new.", os.Getpid())) // the engine and a command may both write
 	if err := writeSynced(temporary, text); err != nil {
 		return err
 	}

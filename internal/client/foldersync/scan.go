@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -38,7 +39,8 @@ type scanner struct {
 	pendingScans map[itemID]map[string]bool
 	// folders that are scanned periodically, because the watcher may miss their events
 	polled   map[localfs.Identity]bool
-	onChange func(syncItem) // called for each changed item
+	onChange func(syncItem)      // called for each changed item
+	onLock   func(localfs.Event) // called when an office program's lock file may have changed
 
 	foldersWithIgnored map[localfs.Identity]bool     // folders that had an ignored entry when they were last read
 	renames            localfs.Renames               // rename events for the current scan
@@ -302,6 +304,12 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 	where := place{Parent: dir.id, Name: name}
 	existing := s.localAt(where)
 	info, err := dir.Lookup(name)
+	if isOfficeLock(name) {
+		s.onLock(localfs.Event{Folder: dir.Info.Identity, Name: name})
+	}
+	if err == nil && info.Mode.IsDir() {
+		s.followLocalFolder(path.Join(dir.path, name), info.Identity, existing)
+	}
 	ignored := err == nil && s.rules.Match(dir.path, name, info.Mode.IsDir())
 	if ignored || errors.Is(err, fs.ErrNotExist) {
 		if ignored {

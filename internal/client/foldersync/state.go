@@ -74,6 +74,9 @@ type meta struct {
 	Unmatched bool              // the state is new, and engine.match has not finished
 	Copied    bool              // the folder was copied here together with its old state
 	Expected  map[string]string // drive ID -> CID, for our writes that the feed has not reported yet
+
+	Mentioned map[string]string `cbor:",omitempty"` // inode and birth time -> path, for the local folders that ignore rules name
+	ReadOnly  map[string]bool   `cbor:",omitempty"` // on a mount: by the drive ID of each shared folder
 }
 
 // A state stores the three trees in bbolt, and always has a write transaction open. The first error is sticky and

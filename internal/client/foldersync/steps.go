@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -84,7 +85,7 @@ func (e *engine) plan(ctx context.Context) (more bool) {
 	var remoteSteps []reconcile.Step
 	planned := map[itemID]bool{}
 	planItem := func(id itemID) (canContinue bool) {
-		roundIsFull := e.smallQueue.free == 0 || len(remoteSteps) == apitypes.MaxSteps
+		roundIsFull := e.smallQueue.free == 0 && !e.mayOvertake(id) || len(remoteSteps) == apitypes.MaxSteps
 		// The record of the drive is consistent only once all folders are listed and the change feed is read to its
 		// end.
 		remoteIncomplete := e.feed.aheadOfCursor || e.Count[unlisted] > 0
@@ -101,6 +102,9 @@ func (e *engine) plan(ctx context.Context) (more bool) {
 		return true
 	}
 
+	for _, id := range e.pendingSaves() {
+		planItem(id)
+	}
 	touched := e.touched
 	e.touched = nil
 	for _, id := range touched {
@@ -138,6 +142,11 @@ func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 	item := e.Get(step.Item)
 	if step.Reason != "" && item.Drive.Shared {
 		e.reportOnce(item.ID, "%s: %s.", e.displayPath(item.ID), step.Reason)
+	} else if step.Reason != "" {
+		e.reportStuck(item.ID, step.Reason)
+	}
+	if step.Kind == reconcile.Wait && e.isMovedOntoRefused(item) {
+		e.undoRefused(item.ID)
 	}
 
 	// The step may be for another item that is in the way. Some steps involve a second item, Partner.
@@ -247,14 +256,24 @@ func (e *engine) onLocalChange(item syncItem) {
 		e.recentlyChanged[item.ID] = true
 		return
 	}
+	e.noteSave(item, local)
 	delete(e.delays, item.ID)
 	if where := item.On[local]; where.Parent == item.Synced.Parent && where.Name != item.Synced.Name {
 		e.delays[item.ID] = delay{until: time.Now().Add(e.scaled(renameDelay))}
 	}
 	// A transfer of a file that has changed will fail, so cancel a large one early.
-	const minCancelSize = 64 << 20
 	t := e.inFlight[item.ID]
-	if t != nil && t.item.Disk.Size > minCancelSize && t.item.Disk.Stamp != item.Disk.Stamp {
+	if t != nil && driveapi.IsResumable(t.item.Disk.Size) && t.item.Disk.Stamp != item.Disk.Stamp {
 		t.cancel()
+	}
+}
+
+// onRemoteChange is called for each item that the change feed reports.
+func (e *engine) onRemoteChange(item syncItem) {
+	if item.Drive.Shared {
+		notify(e.limitsWanted)
+	}
+	if e.inFlight[item.ID] == nil && !e.mayBeEcho(item) {
+		e.noteSave(item, remote)
 	}
 }

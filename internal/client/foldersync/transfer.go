@@ -43,6 +43,9 @@ type transfer struct {
 	syncs         *localfs.SyncGroup
 	skipContent   bool // a download writes only a placeholder
 	transferred   byteCounter
+	quota         *quotaGate
+	share         string // the drive ID of the enclosing shared folder, or of the root
+	reservedDisk  int64
 	prefetch      *prefetch // may have the beginning of a download
 	prefetched    int64     // its verified bytes
 	knownContent  []byte    // of the remote version, if the change feed has included it
@@ -186,6 +189,12 @@ func (t *transfer) hashLocalFile(ctx context.Context, f *os.File) (err error) {
 
 // upload stores the local file in the drive. For a placeholder, the server copies the version that it refers to.
 func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
+	finish, err := t.reserveQuota(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { finish(err) }()
+
 	item := t.item
 	if !item.On[local].HasHash() { // hash first, because the file may change right after the upload
 		if err := t.hashLocalFile(ctx, f); err != nil {
@@ -202,6 +211,7 @@ func (t *transfer) upload(ctx context.Context, f *os.File) (err error) {
 	}
 
 	file := driveapi.File{File: f, Stamp: item.Disk.Stamp, In: t.parentDriveID, Name: t.step.To.Name, Progress: &t.transferred}
+	file.Marker = uploadMarker(t.Dir, item.ID)
 	file.Modified = time.Unix(0, item.Disk.Modified)
 	file.Executable = item.On[local].Executable
 	if !t.traits.KeepsModes && item.Drive.Executable { // this file system cannot store the bit

@@ -19,6 +19,7 @@ type trees struct {
 	rootDir    *localfs.Dir
 	diskTraits localfs.Traits
 	rules      ignore.Rules
+	onMove     func(from, to string) // lets the rules follow a folder; see exclusions.go
 
 	dirtyDirs map[localfs.Identity]*localfs.Dir // directories that we have modified, and that need an fsync
 

@@ -41,6 +41,7 @@ type Virtual struct {
 	control      atomic.Pointer[controlServer]
 	offlinePaths atomic.Pointer[[]string]
 	listing      firstListing
+	access       atomic.Pointer[mountAccess]
 }
 
 // MetaDirName is the directory in which other commands look for the ControlFiles.

@@ -33,3 +33,9 @@ func SameDisk(a, b string) bool {
 	var x, y unix.Stat_t
 	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
 }
+
+func freeSpace(dir string) (bytes int64, known bool) {
+	var s unix.Statfs_t
+	err := unix.Statfs(dir, &s)
+	return int64(s.Bavail * uint64(s.Bsize)), err == nil && s.Blocks > 0
+}

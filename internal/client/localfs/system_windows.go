@@ -128,3 +128,9 @@ func BeginSync(*os.File, int64, int64) {}
 
 // ReleaseMapped does nothing on this system.
 func ReleaseMapped(uintptr, int64) {}
+
+func freeSpace(dir string) (bytes int64, known bool) {
+	var free uint64
+	err := windows.GetDiskFreeSpaceEx(widePath(dir+`\`), &free, nil, nil)
+	return int64(free), err == nil
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/placeholder"
 )
@@ -100,7 +101,8 @@ func (c *cache) read(ctx context.Context, v placeholder.Version, ahead *readAhea
 
 		// The pauses are 100 ms and 400 ms, so this is true after the third failure.
 		outOfAttempts := pause > time.Second
-		failedSlowly := time.Since(started) > stallTimeout/2
+		mayReconnect := pause == retry.First && errors.Is(err, connection.ErrLost)
+		failedSlowly := time.Since(started) > stallTimeout/2 && !mayReconnect
 		if driveapi.IsGone(err) || outOfAttempts || failedSlowly {
 			return err
 		}

@@ -121,12 +121,17 @@ func waitForUploads(ctx context.Context, dir string, lastStatus foldersync.Statu
 }
 
 // StatusOf returns the status of a synced folder, or of a mount point even if it is not mounted.
-func StatusOf(ctx context.Context, dir string) foldersync.Status {
+func StatusOf(ctx context.Context, dir string) (s foldersync.Status) {
+	defer func() {
+		if reason := desktop.StopReason(dir); !s.Running && reason != "" && reason != s.Problem {
+			s.Problem += "; it stopped with the error: " + reason
+		}
+	}()
 	store := desktop.StoreOf(dir)
 	if store == "" {
 		return foldersync.StatusOf(ctx, dir)
 	}
-	s := foldersync.StatusOf(ctx, backingDir(store))
+	s = foldersync.StatusOf(ctx, backingDir(store))
 	s.Dir = dir
 	if !s.Running {
 		s.Problem = `it is not mounted, and some files may not be uploaded; "valise mount" resumes the sync`

@@ -47,6 +47,9 @@ func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, u
 		return nil, 0, errno
 	}
 	if flags&unix.O_ACCMODE != unix.O_RDONLY {
+		if errno := n.checkWritable(); errno != 0 {
+			return nil, 0, errno
+		}
 		n.showRealTimes()
 	}
 	h, errno := n.openHandle(int(flags) & unix.O_ACCMODE)

@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"time"
@@ -29,6 +30,7 @@ func (n *node) childInode(ctx context.Context, dirFD int, name string, out *fuse
 	}
 	child := n.nodeOf(ctx, name, identity, &out.Attr)
 	child.hideFirstListing(&out.Attr)
+	n.showAccess(identity, &out.Attr)
 	return &child.Inode, nil
 }
 
@@ -79,6 +81,9 @@ func (n *node) withDirFD(ctx context.Context, name string, fn func(dirFD int) er
 func (n *node) addChild(
 	ctx context.Context, name string, out *fuse.EntryOut, create func(dirFD int) error,
 ) (child *fs.Inode, errno unix.Errno) {
+	if errno := n.checkNewEntry(name); errno != 0 {
+		return nil, errno
+	}
 	errno = n.withDirFD(ctx, name, func(dirFD int) (err error) {
 		if err := create(dirFD); err != nil {
 			return err
@@ -177,6 +182,9 @@ func (n *node) Link(
 func (n *node) Create(
 	ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut,
 ) (child *fs.Inode, f fs.FileHandle, _ uint32, errno unix.Errno) {
+	if errno := n.checkNewEntry(name); errno != 0 {
+		return nil, nil, 0, errno
+	}
 	errno = n.withDirFD(ctx, name, func(dirFD int) error {
 		fd, err := unix.Openat(dirFD, name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, mode)
 		if err == unix.EEXIST && flags&unix.O_EXCL == 0 { // just created by the sync engine; make the kernel retry
@@ -224,6 +232,9 @@ func (n *node) finishCreate(
 
 // Unlink removes a file.
 func (n *node) Unlink(ctx context.Context, name string) unix.Errno {
+	if errno := n.checkRemovable(name); errno != 0 {
+		return errno
+	}
 	return n.remove(ctx, name, 0)
 }
 
@@ -248,6 +259,9 @@ func (n *node) Rename(
 	to, ok := newParent.(*node)
 	if !ok || to.isMetaDir(newName) {
 		return unix.EPERM
+	}
+	if errno := cmp.Or(n.checkWritable(), to.checkNewEntry(newName)); errno != 0 {
+		return errno
 	}
 	if errno := n.awaitRename(ctx, name, to, newName, flags); errno != 0 {
 		return errno

@@ -56,6 +56,7 @@ func (n *node) lookupIndexed(ctx context.Context, entry foldersync.IndexEntry, o
 	child := &node{fileSystem: n.fileSystem, indexed: &indexedEntry{IndexEntry: entry, folder: n.identity()}}
 	out.Attr = child.indexed.attr()
 	child.firstTimes = newFirstTimes(&out.Attr)
+	n.showAccess(n.identity(), &out.Attr)
 
 	// go-fuse returns the existing node if it has one with the same ID. The generation differs if the entry has been
 	// changed or moved since.

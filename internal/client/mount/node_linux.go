@@ -49,9 +49,10 @@ func (n *node) identity() localfs.Identity {
 	return localfs.Identity{}
 }
 
+const maxDepth = 2048 // guards against a cycle
+
 // path returns the node's path relative to the root, or "" if it was unlinked.
 func (n *node) path() string {
-	const maxDepth = 2048 // guards against a cycle
 	var names []string
 	inode := &n.Inode
 	for !inode.IsRoot() {
@@ -228,6 +229,7 @@ func statx(fd int, name string, out *fuse.Attr) (localfs.Identity, error) {
 
 // Getattr returns the attributes of the backing file.
 func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) unix.Errno {
+	defer n.showAccess(n.identity(), &out.Attr)
 	if n.isOnlyIndexed() {
 		out.Attr = n.indexed.attr()
 		return 0
@@ -241,6 +243,11 @@ func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) un
 
 // Setattr changes the size, mode, owner and times, as far as they are set in the request.
 func (n *node) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn, out *fuse.AttrOut) unix.Errno {
+	if h, ok := f.(*handle); !ok || !h.writable { // a save that has begun may finish
+		if errno := n.checkWritable(); errno != 0 {
+			return errno
+		}
+	}
 	if errno := n.prepareChange(ctx); errno != 0 { // the sync engine could not fill a read-only folder
 		return errno
 	}

@@ -10,6 +10,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 )
@@ -26,6 +27,7 @@ type Proxy struct {
 	transport   http.RoundTripper
 	interceptor atomic.Pointer[Interceptor]
 	transferred atomic.Int64
+	conns       sync.Map // the open *countingConn
 }
 
 // Start starts a proxy for the node at target, and stops it when the test ends.
@@ -41,7 +43,7 @@ func Start(t testing.TB, target string, transport http.RoundTripper) *Proxy {
 		Transport: p,
 		ErrorLog:  slog.NewLogLogger(slog.DiscardHandler, 0),
 	})
-	p.server.Listener = countingListener{p.server.Listener, &p.transferred}
+	p.server.Listener = countingListener{p.server.Listener, p}
 	p.server.Start()
 	t.Cleanup(p.server.Close)
 	p.URL = p.server.URL
@@ -78,6 +80,15 @@ func ServerFault() *http.Response {
 	return w.Result()
 }
 
+// Foreign returns a response such as a captive portal or a firewall sends, for an Interceptor.
+func Foreign(status int, body string) *http.Response {
+	w := httptest.NewRecorder()
+	w.Header().Set("Content-Type", http.DetectContentType([]byte(body)))
+	w.WriteHeader(status)
+	w.Body.WriteString(body)
+	return w.Result()
+}
+
 // Before calls action just before the node receives the next request with this method whose path contains part. The
 // test fails if no such request is made.
 func (p *Proxy) Before(method, part string, action func()) {
@@ -108,29 +119,46 @@ func (p *Proxy) TransfersAtMost(limit int64, action func()) {
 	}
 }
 
-// countingListener adds the traffic of all its connections to bytes.
+// countingListener lets the proxy track its connections and their traffic.
 type countingListener struct {
 	net.Listener
-	bytes *atomic.Int64
+	proxy *Proxy
 }
 
 func (l countingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return countingConn{c, l.bytes}, err
+	if err != nil {
+		return nil, err
+	}
+	conn := &countingConn{Conn: c, proxy: l.proxy}
+	l.proxy.conns.Store(conn, nil)
+	return conn, nil
 }
 
 type countingConn struct {
 	net.Conn
-	bytes *atomic.Int64
+	proxy *Proxy
+	lost  atomic.Bool // nothing reaches the client any more
 }
 
-func (c countingConn) Read(p []byte) (int, error) {
+func (c *countingConn) Close() error {
+	c.proxy.conns.Delete(c)
+	if c.lost.Load() {
+		return nil
+	}
+	return c.Conn.Close()
+}
+
+func (c *countingConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.bytes.Add(int64(n))
+	c.proxy.transferred.Add(int64(n))
 	return n, err
 }
 
-func (c countingConn) Write(p []byte) (int, error) {
-	c.bytes.Add(int64(len(p)))
+func (c *countingConn) Write(p []byte) (int, error) {
+	c.proxy.transferred.Add(int64(len(p)))
+	if c.lost.Load() {
+		return len(p), nil
+	}
 	return c.Conn.Write(p)
 }

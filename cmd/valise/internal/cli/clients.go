@@ -5,6 +5,7 @@ import (
 
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/adminapi"
+	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/credentials"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
@@ -22,7 +23,7 @@ func DriveClient() (*driveapi.Client, error) {
 		return nil, err
 	}
 
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport := connection.NewTransport(connection.Timeout)
 	transport.MaxIdleConnsPerHost = foldersync.MaxConnections
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &driveapi.Client{

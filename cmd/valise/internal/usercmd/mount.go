@@ -59,7 +59,7 @@ valise mount --service --cache 50GiB ~/Drive`,
 			Warn:   c.logWarning,
 		}
 		if !c.opt.sync.service {
-			return mount.Mount(ctx, config, c.Stdout)
+			return reportingStop(ctx, config.Dir, func(ctx context.Context) error { return mount.Mount(ctx, config, c.Stdout) })
 		}
 
 		// Check the login and the settings now, because the service would fail in the background.

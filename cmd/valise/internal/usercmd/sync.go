@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/desktop"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
@@ -20,6 +23,7 @@ import (
 type syncOptions struct {
 	service, resume, delete, restore bool
 	uploadLimit, downloadLimit       *int64
+	exclude                          []string
 }
 
 var syncCommand = command{
@@ -44,8 +48,8 @@ deletes them from the drive; answer with --delete or --restore.
 # Sync the drive folder Projects until you press Ctrl-C
 valise sync ~/Projects Projects
 
-# Sync the whole drive in the background, and again at every login
-valise sync --service ~/Valise`,
+# Sync all but one folder in the background, and again at every login
+valise sync --service --exclude Attachments ~/Valise`,
 	Flags: func(c *call) {
 		c.Flags.BoolVar(&c.opt.sync.service, "service", false,
 			"run in the background as a systemd user service, now and whenever you log in")
@@ -55,6 +59,10 @@ valise sync --service ~/Valise`,
 			"confirm a mass deletion: delete the missing files from the drive too")
 		c.Flags.BoolVar(&c.opt.sync.restore, "restore", false,
 			"reject a mass deletion: download the missing files again")
+		c.Flags.Func("exclude", "do not sync this `PATH` inside DIR, as with \"valise exclude\"; can be repeated", func(s string) error {
+			c.opt.sync.exclude = append(c.opt.sync.exclude, s)
+			return nil
+		})
 	},
 	Run: func(ctx context.Context, c *call) error {
 		opts := c.opt.sync
@@ -72,19 +80,45 @@ valise sync --service ~/Valise`,
 		if err != nil {
 			return err
 		}
+		if err := c.excludeAll(ctx, dir); err != nil {
+			return err
+		}
 		if opts.service {
 			// "bind" is an alias of "sync".
 			return c.installService(ctx, dir, "syncs %s", "bind", "--resume")
 		}
 
 		host, _ := os.Hostname()
-		return foldersync.Run(ctx, foldersync.Config{
+		config := foldersync.Config{
 			Dir: dir, Client: cli.DriveClient, Host: host, Umask: c.Umask, Notify: c.notifier(ctx), Warn: c.logWarning,
 			Started: func(m foldersync.Marker) {
 				fmt.Fprintf(c.Stdout, "Syncing %s with %s. Press Ctrl-C to stop.\n", dir, m)
 			},
-		})
+		}
+		return reportingStop(ctx, dir, func(ctx context.Context) error { return foldersync.Run(ctx, config) })
 	},
+}
+
+// reportingStop runs a sync or mount, and notifies the user if it ends for any reason but their request.
+func reportingStop(ctx context.Context, dir string, run func(context.Context) error) error {
+	attached := ctx
+	if !signal.Ignored(syscall.SIGHUP) { // as by nohup
+		var stop func()
+		attached, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
+	started := time.Now()
+	err := run(attached)
+	switch {
+	case ctx.Err() != nil:
+		desktop.ReportStop(ctx, dir, started, nil)
+	case attached.Err() != nil:
+		err = errhint.Add(fmt.Errorf("%s: the terminal was closed", dir), "start it with --service to keep it running")
+		desktop.ReportStop(ctx, dir, started, err)
+	case !mount.StatusOf(ctx, dir).Running: // otherwise this was a second process
+		desktop.ReportStop(ctx, dir, started, err)
+	}
+	return err
 }
 
 // resolveMassDeletion confirms or rejects a mass deletion in the synced folder that contains dir.
@@ -165,6 +199,9 @@ valise unsync ~/Projects`,
 		// A known folder that no longer exists is only removed from the list.
 		missing := foldersync.FindRoot(dir) != dir && slices.Contains(desktop.Folders(), dir)
 		if !missing {
+			if client, err := cli.DriveClient(); err == nil && !foldersync.StatusOf(ctx, dir).Running {
+				foldersync.CancelUploads(ctx, client, dir)
+			}
 			if err := foldersync.Unsync(ctx, dir); err != nil {
 				return err
 			}

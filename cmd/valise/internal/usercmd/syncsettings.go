@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/client/desktop"
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/mount"
 	"github.com/valise-mail/valise/internal/format/units"
@@ -117,9 +119,9 @@ var excludeCommand = command{
 	Long: `
 Adds a path inside a synced folder to that folder's .valiseignore file. The path
 need not exist on this device yet. If the folder was in sync, you can then delete the
-local copy to free space, and the files stay in your drive. The rule applies to the
-path, so a folder that is renamed in the drive is synced again. "valise status" lists
-the excluded paths that exist, and "valise include" removes a rule.`,
+local copy to free space, and the files stay in your drive. A folder stays excluded
+if it is renamed or moved. "valise status" lists the excluded paths that exist, and
+"valise include" removes a rule. Before the first sync, use "valise sync --exclude".`,
 	Examples: `
 valise exclude ~/Valise/Photos`,
 	Run: func(ctx context.Context, c *call) error {
@@ -154,6 +156,22 @@ func (c *call) setExcluded(ctx context.Context, excluded bool, doneFormat string
 	}
 	_, err := fmt.Fprintf(c.Stdout, doneFormat, c.Flags.Arg(0))
 	return err
+}
+
+// excludeAll applies the --exclude flags of "valise sync".
+func (c *call) excludeAll(ctx context.Context, dir string) error {
+	for _, path := range c.opt.sync.exclude {
+		if inside, err := filepath.Rel(dir, foldersync.RealPath(path)); err == nil && filepath.IsAbs(path) {
+			path = inside
+		}
+		if !filepath.IsLocal(path) || strings.HasPrefix(path, driveapi.PathPrefix) {
+			return c.UsageError("--exclude: expected a path inside %s, such as Attachments", dir)
+		}
+		if err := foldersync.SetExcluded(ctx, filepath.Join(dir, path), true); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var keepOfflineCommand = command{

@@ -97,8 +97,16 @@ func (rules Rules) Match(dir, name string, folder bool) bool {
 			return !r.negated
 		}
 	}
-	return !folder && (IsJunk(name) || isTemporary(name))
+	if folder {
+		return dir == "." && IsTrash(name)
+	}
+	return IsJunk(name) || isTemporary(name)
 }
+
+var trashName = regexp.MustCompile(`^(\.Trash-\d+|\.Trashes|(?i:\$Recycle\.Bin))$`)
+
+// IsTrash reports whether file managers move deleted files into a folder of this name at the top of a file system.
+func IsTrash(name string) bool { return trashName.MatchString(name) }
 
 // isOwnFile reports whether name is one of Valise's own files, which are always ignored.
 func isOwnFile(name string) bool {

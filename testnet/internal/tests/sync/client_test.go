@@ -21,6 +21,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/desktop"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
@@ -56,10 +57,12 @@ func runClientProcess(dir, serverURL, token, mountStore string) {
 		os.Exit(1)
 	}()
 
+	transport := connection.NewTransport(connection.Timeout / 4)
+	transport.MaxIdleConnsPerHost = foldersync.MaxConnections
 	client := &driveapi.Client{
 		Site:  serverURL,
 		Token: token,
-		HTTP:  &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: foldersync.MaxConnections}},
+		HTTP:  &http.Client{Transport: transport},
 	}
 	config := foldersync.Config{
 		Dir:     dir,

@@ -25,6 +25,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet/internal/faultproxy"
 )
 
 // A saveLog is the model for the randomised tests, in which workers change one folder concurrently while faults are
@@ -63,7 +64,9 @@ type worker struct {
 	saves         *saveLog
 	hasSmallDisk  bool // the client's disk can be filled
 	diskFull      bool
-	davOperations int // number of successful WebDAV operations
+	roams         bool  // the client changes networks
+	team          *team // if set, the worker changes its own access and the quota
+	davOperations int   // number of successful WebDAV operations
 }
 
 func (w *worker) randomName() string { return string(rune('a' + w.IntN(5))) }
@@ -271,7 +274,7 @@ func (w *worker) apiOperation() {
 
 	if err == nil {
 		w.saves.record(content, oldContent...)
-	} else if driveapi.Status(err)/100 != 4 {
+	} else if status := driveapi.Status(err); status/100 != 4 && status != http.StatusInsufficientStorage {
 		w.t.Error(err)
 	}
 }
@@ -297,7 +300,7 @@ func (w *worker) davRequest(method, relPath, body string, header ...string) (*ht
 	defer resp.Body.Close()
 	got, err := io.ReadAll(resp.Body)
 	must.OK(w.t, err)
-	if resp.StatusCode >= 500 {
+	if resp.StatusCode >= 500 && resp.StatusCode != http.StatusInsufficientStorage {
 		w.t.Errorf("%s %s: %s", method, relPath, resp.Status)
 	}
 	return resp, string(got)
@@ -352,15 +355,48 @@ func (w *worker) injectRandomFault() {
 	case choice == 2 && w.hasSmallDisk:
 		err := os.WriteFile(w.fillerPath(), make([]byte, smallDiskSize), 0o600)
 		w.diskFull = errors.Is(err, syscall.ENOSPC)
+	case choice == 3 && w.roams:
+		w.Intercept(answerRandomly)
 	default:
 		w.endFaults()
 	}
+}
+
+// changeCircumstances sometimes changes the client's address, its access or the quota.
+func (w *worker) changeCircumstances() {
+	switch choice := w.IntN(900); {
+	case choice == 0 && w.roams:
+		w.ChangeAddress()
+	case choice < 12 && w.team != nil:
+		w.team.letBob("read")
+	case choice < 18 && w.team != nil:
+		w.team.setQuota("1B")
+	}
+}
+
+// answerRandomly is a proxy hook that answers a third of the requests itself, some of them after the node has executed them.
+func answerRandomly(_ *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+	switch rand.IntN(6) {
+	case 0:
+		if resp, err := pass(); err == nil {
+			resp.Body.Close()
+		}
+	case 1:
+	default:
+		return pass()
+	}
+	statuses := []int{200, 302, 400, 401, 403, 404, 407, 409, 410, 412, 507, 511}
+	return faultproxy.Foreign(statuses[rand.IntN(len(statuses))], []string{portalPage, "{}"}[rand.IntN(2)]), nil
 }
 
 // endFaults repairs the client's network and frees its disk.
 func (w *worker) endFaults() {
 	// Restore removes the proxy's interceptor.
 	w.Restore()
+	if w.team != nil {
+		w.team.letBob("write")
+		w.team.setQuota("none")
+	}
 	w.diskFull = false
 	must.OK(w.t, os.RemoveAll(w.fillerPath()))
 }
@@ -409,6 +445,7 @@ func (w *worker) runLocalRound() {
 		if w.IntN(60) == 0 {
 			w.injectRandomFault()
 		}
+		w.changeCircumstances()
 		if w.IntN(100) == 0 { // deletions are synced only after a quiet period
 			time.Sleep(250 * time.Millisecond)
 		}

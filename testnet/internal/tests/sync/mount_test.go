@@ -445,7 +445,7 @@ func TestMountCommands(t *testing.T) {
 // This is TestSyncConvergesUnderRandomFaults with a mount as the third client.
 func TestMountConvergesUnderRandomFaults(t *testing.T) {
 	t.Parallel()
-	runRandomWorkload(t, newMountClient)
+	runRandomWorkload(t, newMountClient, false /* asTeam */)
 }
 
 // The folder is larger than the cache, and gets files by upload and by a move.

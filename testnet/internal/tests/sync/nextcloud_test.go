@@ -26,7 +26,7 @@ import (
 // files that it has not uploaded yet, and a server cannot prevent that.
 func TestSyncConvergesWithNextcloud(t *testing.T) {
 	t.Parallel()
-	load := newWorkload(t, newSyncClient)
+	load := newWorkload(t, newSyncClient, false /* asTeam */)
 	load.saves.filesOnly = true
 	dir := filepath.Join(t.TempDir(), "Work")
 	must.OK(t, os.Mkdir(dir, 0o700))

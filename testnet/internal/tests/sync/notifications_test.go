@@ -5,6 +5,7 @@ package sync
 import (
 	"fmt"
 	"net/url"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -12,7 +13,9 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
+	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
 // startDesktop runs a session bus with a notification service. It returns the bus's address, and the texts shown so far.
@@ -71,4 +74,37 @@ func TestDesktopIsNotified(t *testing.T) {
 	resp.Body.Close()
 	c.Restore()
 	waitFor("valise login")
+}
+
+func TestCommandExcludesFromTheStartAndReportsItsEnd(t *testing.T) {
+	c := startOneClient(t, newSyncClient)
+	c.save("mkdir Videos; echo 1 >Videos/a; echo 2 >b")
+	address, shown := startDesktop(t)
+	home := t.TempDir()
+	must.OK(t, os.MkdirAll(home+"/.config/valise", 0o700))
+	must.OK(t, os.WriteFile(home+"/.config/valise/login.json", fmt.Appendf(nil, `{"site": %q, "token": %q}`, c.drive.Site, c.drive.Token), 0o600))
+	valise := func(args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(t.Context(), proctest.Binary(t), args...)
+		cmd.Dir, cmd.Env = home, []string{"HOME=" + home, "DBUS_SESSION_BUS_ADDRESS=" + address}
+		return cmd
+	}
+	running := valise("sync", "--exclude", "Videos/", "Work", "Work")
+	must.OK(t, running.Start())
+	c.waitFor("the first sync", func() bool { return foldersync.StatusOf(t.Context(), home+"/Work").Same })
+	if got := outline(filesIn(os.DirFS(home + "/Work"))); got != "b=2" {
+		t.Errorf("got the files %s", got)
+	}
+
+	must.OK(t, os.Rename(home+"/Work", home+"/Renamed"))
+	c.waitFor("the notification", func() bool { return strings.Contains(shown(), "the folder was moved") })
+	_ = running.Wait()
+	if status, _ := valise("status").Output(); !strings.Contains(string(status), "the folder was moved") {
+		t.Errorf("the status lacks the cause: %s", status)
+	}
+	for range 3 { // as a service does
+		_ = valise("sync", "--resume", "Work").Run()
+	}
+	if strings.Count(shown(), "Syncing has stopped") != 2 {
+		t.Errorf("want one notification for each cause, got %q", shown())
+	}
 }

@@ -10,22 +10,26 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
 
 // Files are changed on three clients, through the API and over WebDAV, while clients are killed, requests are dropped
-// and disks fill up. All must end up with the same files. Every file must have been saved by some worker, and every
+// and disks fill up. Addresses change, proxies answer in the node's place, and a user's access and the quota vary.
+// All must end up with the same files. Every file must have been saved by some worker, and every
 // save must survive unless a worker that had read it discarded it.
 //
 // The seed determines the operations, but not their timing. VALISE_SCALE sets their number. Full disks are simulated
 // only when running as root.
 func TestSyncConvergesUnderRandomFaults(t *testing.T) {
 	t.Parallel()
-	runRandomWorkload(t, newSyncClient)
+	runRandomWorkload(t, newSyncClient, true /* asTeam */)
 }
 
 // Large files are created and replaced in both directions. Once a prefetch is under way, clients are killed and requests
@@ -65,7 +69,7 @@ func TestPrefetchingConvergesUnderRandomFaults(t *testing.T) {
 	}
 }
 
-func TestPrefetchThatFillsTheDiskIsRemoved(t *testing.T) {
+func startPeerWithSmallDisk(t *testing.T) (client, peer *syncClient, resize func(int)) {
 	t.Parallel()
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
 	drive := addUserWithDrive(t, ctx, cluster, "you@example.org")
@@ -73,12 +77,31 @@ func TestPrefetchThatFillsTheDiskIsRemoved(t *testing.T) {
 	if !mountSmallDisk(t, disk) {
 		t.Skip("mounting a small disk needs root")
 	}
-	client := newSyncClient(t, drive, "Work", t.TempDir()).start()
-	peer := newSyncClient(t, drive, "Work", disk).start()
+	client = newSyncClient(t, drive, "Work", t.TempDir()).start()
+	peer = newSyncClient(t, drive, "Work", disk).start()
 	waitConverged(client, peer)
+	return client, peer, func(size int) {
+		must.OK(t, syscall.Mount("none", disk, "tmpfs", syscall.MS_REMOUNT, "size="+strconv.Itoa(size)))
+	}
+}
+
+func TestPrefetchThatFillsTheDiskIsRemoved(t *testing.T) {
+	client, peer, resize := startPeerWithSmallDisk(t)
+	resize(2 * filmSize)
+	peer.Before("GET", "/content", func() { resize(smallDiskSize) })
 
 	beginFilm(client, "film")
 	peer.waitFor("the prefetch to fail", func() bool { return peer.Transferred() > smallDiskSize-1<<20 && peer.prefetched() == 0 })
 	client.sh("echo 1 >note")
 	peer.waitForFiles("note=1")
+}
+
+func TestFilesBeyondTheFreeSpaceAreNotDownloaded(t *testing.T) {
+	client, peer, resize := startPeerWithSmallDisk(t)
+	peer.TransfersAtMost(11<<20, func() {
+		peer.whileStopped(func() { client.save("for i in 1 2 3; do head -c 10M /dev/urandom >$i; done") })
+		peer.waitFor("two to wait", func() bool { return strings.Count(peer.status().String(), "no space left") == 2 })
+	})
+	resize(2 * filmSize)
+	waitConverged(client, peer)
 }

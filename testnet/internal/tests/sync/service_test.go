@@ -54,6 +54,12 @@ dir='Büro: 100% "$HOME"'
 echo 1 >"$dir/a"
 wait_for './valise cp drive:Work/a - | grep 1'
 
+# Installing it again applies the current proxy and certificate settings.
+HTTPS_PROXY='http://ann:50%25$@127.0.0.1:9' SSL_CERT_FILE='our ca.pem' ./valise sync --service "$dir"
+service_has() { grep -zFx "$1" /proc/$(systemctl --user show -P MainPID 'valise*')/environ; }
+wait_for 'service_has "SSL_CERT_FILE=$HOME/our ca.pem"'
+service_has 'HTTPS_PROXY=http://ann:50%25$@127.0.0.1:9'
+
 # It stops at logout and resumes at login.
 log_out
 ./valise status | grep 'is not running'

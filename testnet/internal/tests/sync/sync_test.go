@@ -258,7 +258,7 @@ func TestSyncFilesAndChanges(t *testing.T) {
 
 		"a folder is renamed so that its ignore rule no longer matches": func(t *testing.T, client, peer *syncClient) {
 			// The deletion of d/b is ignored, so the file returns once the rule no longer covers it.
-			client.sh("echo '/d/*' >.valiseignore")
+			client.sh("echo '/[d]/*' >.valiseignore")
 			client.waitReportsSynced()
 			client.sh("rm d/b; mv d e")
 			expectBoth(client, peer, "a=1 e/ e/b=2")
@@ -271,7 +271,7 @@ func TestSyncFilesAndChanges(t *testing.T) {
 		},
 
 		"a remote rename does not upload ignored files": func(t *testing.T, client, peer *syncClient) {
-			client.whileStopped(func() { client.sh("echo /d/private >.valiseignore; echo 0 >d/private") })
+			client.whileStopped(func() { client.sh("echo '/[d]/private' >.valiseignore; echo 0 >d/private") })
 			peer.sh("mv d e")
 			client.waitForMessage("add /e/private to .valiseignore")
 			client.sh("echo /e/private >>.valiseignore")

@@ -21,8 +21,8 @@ import (
 
 // runRandomWorkload runs rounds of random operations and faults on three clients, and checks after each round that they
 // converge without losing a save.
-func runRandomWorkload(t *testing.T, newThirdClient clientFactory) {
-	load := newWorkload(t, newThirdClient)
+func runRandomWorkload(t *testing.T, newThirdClient clientFactory, asTeam bool) {
+	load := newWorkload(t, newThirdClient, asTeam)
 	for round := 1; load.continues(); round++ {
 		load.runRound()
 		load.check(round)
@@ -41,7 +41,7 @@ type workload struct {
 	apiWorker, davWorker *worker
 }
 
-func newWorkload(t *testing.T, newThirdClient clientFactory) *workload {
+func newWorkload(t *testing.T, newThirdClient clientFactory, asTeam bool) *workload {
 	seed, _ := strconv.ParseUint(cmp.Or(os.Getenv("VALISE_CHAOS_SEED"), "1"), 10, 64)
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
 	drive := addUserWithDrive(t, ctx, cluster, "you@example.org")
@@ -51,8 +51,16 @@ func newWorkload(t *testing.T, newThirdClient clientFactory) *workload {
 	for i, newClient := range []clientFactory{newSyncClient, newSyncClient, newThirdClient} {
 		disk := t.TempDir()
 		hasSmallDisk := i > 0 && mountSmallDisk(t, disk)
+		var sharing *team
+		if asTeam && i == 2 { // this client is Bob's
+			sharing = &team{ann: l.clients[0], id: l.clients[0].folder.ID, admin: cluster.Node(0).Admin()}
+			share(t, drive, sharing.id)
+			drive = addUserWithDrive(t, ctx, cluster, "bob@example.org")
+			sharing.letBob("write")
+		}
 		client := newClient(t, drive, "Work", disk).start()
 		w := l.newWorker(client)
+		w.team, w.roams = sharing, asTeam
 		w.hasSmallDisk = hasSmallDisk
 		l.clients = append(l.clients, client)
 		l.localWorkers = append(l.localWorkers, w)

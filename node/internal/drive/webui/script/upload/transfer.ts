@@ -11,7 +11,9 @@ import { savePlans } from './storage'
 
 /** Larger files use a resumable upload. */
 const maxSingleRequestBytes = 2 << 20
-const stallTimeoutMs = 45_000
+const stallTimeoutMs = 20_000
+const scanTimeoutMs = 900_000
+const requestTimeoutMs = 180_000
 const probeTimeoutMs = 10_000
 
 interface BodyRequest {
@@ -55,7 +57,7 @@ export async function sendBody<T>(options: BodyRequest, signal: AbortSignal) {
     onProgress(event.loaded)
     clearTimeout(timer)
     // Allow more time after the last byte, because the node may scan the file before it responds.
-    timer = setTimeout(onStall, isLast && event.loaded === body.size ? 20 * stallTimeoutMs : stallTimeoutMs)
+    timer = setTimeout(onStall, isLast && event.loaded === body.size ? scanTimeoutMs : stallTimeoutMs)
   }
   signal.addEventListener('abort', abort)
   await new Promise(resolve => {
@@ -142,7 +144,7 @@ function sendResumably(job: Job, signal: AbortSignal) {
   }
   return uploadResumably(upload, {
     request: (method, path, headers) =>
-      request(method, path, undefined, { headers, signal: withTimeout(signal, 4 * stallTimeoutMs) }),
+      request(method, path, undefined, { headers, signal: withTimeout(signal, requestTimeoutMs) }),
     async patch(path, headers, start, end) {
       job.sent = start
       const entry = await send(job, 'PATCH', path, headers, end, signal)

@@ -1,0 +1,28 @@
+package driveapi
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// SetOpen shows a file's other users that the caller has it open, for 150 seconds, or clears that mark.
+func (c *Client) SetOpen(ctx context.Context, file string, open bool) error {
+	request := Request{Method: http.MethodDelete, Path: "files/" + url.PathEscape(file) + "/open"}
+	if open {
+		request.Method = http.MethodPut
+	}
+	return c.Call(ctx, request, nil, &struct{}{})
+}
+
+// Activity returns the activity on one entry, which is empty if the caller cannot see it.
+func (c *Client) Activity(ctx context.Context, id string) (apitypes.EntryActivity, error) {
+	var result apitypes.Activities
+	err := c.Call(ctx, Request{Method: http.MethodGet, Path: "activity", Query: url.Values{"id": {id}}}, nil, &result)
+	if len(result.Entries) == 0 {
+		return apitypes.EntryActivity{}, err
+	}
+	return result.Entries[0], err
+}

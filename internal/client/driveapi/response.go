@@ -1,0 +1,93 @@
+package driveapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/client/connection"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// This file tells Valise's responses from those of proxies, firewalls and captive portals.
+
+// describeTransportError rewords an error of the HTTP client. It drops the request URL, which does not help users.
+func (c *Client) describeTransportError(ctx context.Context, err error) error {
+	urlErr, ok := errors.AsType[*url.Error](err)
+	if !ok {
+		return err
+	}
+	cause := urlErr.Err
+	if errors.Is(cause, errModified) { // the local file changed during its upload
+		return errModified
+	}
+	if isPermanent(cause) || ctx.Err() != nil {
+		return cause
+	}
+	return cmp.Or(connection.Intercepted(cause), errhint.Add(fmt.Errorf("no response from %s: %w", c.Site, cause),
+		`check your network connection, or run "valise login" with the URL of another node`))
+}
+
+// responseError converts a response whose status is not 2xx to an error.
+func responseError(resp *http.Response) error {
+	var problem apitypes.Problem
+	status, mediaType := resp.StatusCode, resp.Header.Get("Content-Type")
+	err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(&problem)
+	if err == nil && strings.HasPrefix(mediaType, "application/problem+json") && problem.Status == status && problem.Detail != "" {
+		return problemError(&problem)
+	}
+
+	// These need no proof. A server error only causes a retry, and a download's precondition changes nothing.
+	isServerError := status >= http.StatusInternalServerError && status <= http.StatusGatewayTimeout
+	isUnmet := status == http.StatusPreconditionFailed || status == http.StatusRequestedRangeNotSatisfiable
+	if isServerError || isUnmet && resp.Request.Method == http.MethodGet {
+		return &apitypes.Problem{Status: status, Detail: "unexpected response: " + resp.Status}
+	}
+	return connection.Foreign(resp)
+}
+
+func problemError(p *apitypes.Problem) error {
+	if p.Status == http.StatusUnauthorized {
+		return errhint.Add(ErrLoggedOut, `run "valise login" again`)
+	}
+	return p
+}
+
+func decodeResult(resp *http.Response, result any) error {
+	err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(result)
+	if _, isNotJSON := errors.AsType[*json.SyntaxError](err); isNotJSON || err == nil && lacksRequiredField(result) {
+		return connection.Foreign(resp)
+	}
+	return err
+}
+
+// lacksRequiredField keeps someone else's JSON from passing as an empty folder or a successful change.
+func lacksRequiredField(result any) bool {
+	switch r := result.(type) {
+	case *apitypes.DriveChanges:
+		return r.Cursor == ""
+	case *apitypes.Listing:
+		return r.Entry.ID == ""
+	case *apitypes.DriveEntry:
+		return r.ID == "" && r.Name == ""
+	case *apitypes.BatchResult:
+		return r.Entries == nil
+	case *apitypes.FileVersions:
+		return r.Versions == nil
+	case *apitypes.UploadState:
+		return r.ID == ""
+	case *apitypes.MyShared:
+		return r.Account == ""
+	}
+	return false
+}
+
+// IsBlocked reports whether a proxy or firewall has responded with a 4xx status, which may concern only this request.
+func IsBlocked(err error) bool { return connection.ForeignStatus(err)/100 == 4 }

@@ -1,0 +1,112 @@
+package foldersync
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"path"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/shelltext"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// Ignore rules name paths, but users mean folders. When a folder that a rule mentions gets another path, the rule is
+// copied to that path before anything there is compared. A local folder is recognised by its identity, and an excluded
+// one in the drive by its ID.
+
+// copyRules makes the rules for one path apply to another too. A failure stops the engine.
+func (e *engine) copyRules(from, to string) {
+	if from == "" || from == to || !e.rules.Mention(from) || !utf8.ValidString(to) {
+		return
+	}
+	text, err := ignore.Follow(e.Rules, from, to)
+	e.setError(err)
+	rules, err := ignore.Parse(text)
+	e.setError(err)
+	if bytes.Equal(text, e.Rules) {
+		return
+	}
+	e.setError(e.checkRules()) // do not overwrite the user's edit
+	if _, name, _ := readIgnoreFile(e.Dir); e.err == nil && !e.rulesMissing {
+		e.setError(writeIgnoreFile(e.Dir, name, text))
+		e.setError(e.root.Sync())
+	}
+	if e.err != nil {
+		return
+	}
+	e.Rules, e.rules = text, rules
+	e.unsaved++
+	if e.Virtual != nil {
+		e.Virtual.rules.Store(&rules)
+	}
+	e.reportf("The exclusions for %s now also apply to its new path, %s. They are listed in %s.", from, to, ignore.FileName)
+}
+
+// followLocalFolder is called for each folder that the scanner finds. replaced is the item that had its place.
+func (s *scanner) followLocalFolder(current string, folder localfs.Identity, replaced syncItem) {
+	key := fmt.Sprint(folder.Inode, " ", folder.Born)
+	previous := s.Mentioned[key]
+	if previous == current || filename.Check(path.Base(current)) != nil {
+		return
+	}
+	// An excluded folder that replaces a synced one takes its role. Without birth times, its inode may have been reused.
+	if previous != "" && (s.byIdentity(folder).ID != 0 || replaced.ID == 0 && folder.Born != 0) {
+		s.onMove(previous, current)
+	}
+	delete(s.Mentioned, key)
+	if s.rules.Mention(current) {
+		s.Mentioned[key] = current
+		s.unsaved++
+	}
+}
+
+// followRemoteEntry is called before an entry is given its place in the remote tree. It handles those without a local
+// item; the others are followed when they move on the disk.
+func (f *feed) followRemoteEntry(entry apitypes.DriveEntry, item, parent syncItem) {
+	if !f.rules.DependOnPaths() || item.Has(local) || !parent.Has(remote) {
+		return
+	}
+	was := item.On[remote].Place
+	if excluded := f.bucket[ignoredRemote].Get([]byte(entry.ID)); excluded != nil {
+		parentID, name, _ := strings.Cut(string(excluded), "\x00")
+		was = place{Parent: f.byDriveID(parentID).ID, Name: name}
+	}
+	// If a local item has the name, the new rule would make it look deleted.
+	if dir := f.displayPath(was.Parent); dir != "" && f.Children(local, parent.ID, entry.Name) == nil {
+		f.onMove(path.Join(dir, was.Name), path.Join(f.displayPath(parent.ID), entry.Name))
+	}
+}
+
+// forgetUnmentioned keeps meta.Mentioned from growing.
+func (e *engine) forgetUnmentioned() {
+	if e.Mentioned == nil || len(e.Mentioned) > planBatchSize { // the scan records the existing folders again
+		e.Mentioned = map[string]string{}
+	}
+	maps.DeleteFunc(e.Mentioned, func(_, relPath string) bool { return !e.rules.Mention(relPath) })
+}
+
+// excludeSyncedTrash stops syncing a file manager's trash that an earlier release has uploaded, and deletes nothing.
+func (e *engine) excludeSyncedTrash() {
+	for _, side := range []reconcile.Side{local, remote} {
+		var trash []itemID
+		for _, start := range []string{".trash", "$recycle"} {
+			prefix := append(encodeUint64(reconcile.Root), filename.Fold(start)...)
+			for key := range e.rows(localNames+int(side), prefix, prefix) {
+				trash = append(trash, trailingID(key))
+			}
+		}
+		for _, id := range trash {
+			if item := e.Get(id); e.rules.Match(".", item.On[side].Name, item.Folder) {
+				e.forgetIgnored(item)
+				e.reportf(`Files that were deleted in a file manager are still in your drive, and their links work. `+
+					`To delete them, run "valise rm drive:%s".`, shelltext.Argument(path.Join(e.marker.Path, item.On[side].Name)))
+			}
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package foldersync
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+const (
+	limitsMaxAge = 2 * time.Second // when they are about to hold an upload back
+	// probeInterval is the time between uploads that the server has refused although the known limits allow them.
+	probeInterval = time.Minute
+)
+
+// errNotSent marks a refusal that the client has anticipated.
+var errNotSent = errors.New("the upload was not started")
+
+// A quotaGate keeps transfers from sending files that the server would refuse. It is safe for concurrent use.
+type quotaGate struct {
+	limits *driveLimits
+
+	mu    sync.Mutex
+	usage map[string]*quotaUsage // by shared folder
+}
+
+type quotaUsage struct {
+	limit             driveLimit // as last seen
+	running, finished int64      // bytes that it may not include
+
+	refusal     error // the last one by the server
+	refusedSize int64
+	nextProbe   time.Time
+}
+
+// reserveQuota returns an error if the upload cannot succeed now. Otherwise, finish must be called with its result.
+func (t *transfer) reserveQuota(ctx context.Context) (finish func(error), err error) {
+	size := t.item.Disk.Size
+	if t.placeholder != nil || t.item.Synced.HasHash() && t.item.On[local].Hash == t.item.Synced.Hash {
+		size = 0 // content that the drive has is free
+	} else if driveapi.IsResumable(size) {
+		if _, err := os.Stat(uploadMarker(t.Dir, t.item.ID)); err == nil {
+			size = 0 // the usage includes a part of it, and the server checks the rest before receiving it
+		}
+	}
+
+	g := t.quota
+	if err = g.admit(t, size); err != nil {
+		g.limits.refresh(ctx, t.scaled(limitsMaxAge))
+		err = g.admit(t, size)
+	}
+	if err != nil {
+		return nil, errhint.As(err, errNotSent)
+	}
+	return func(result error) {
+		if isRejected(result) {
+			g.limits.refresh(ctx, t.scaled(limitsMaxAge))
+		}
+		g.record(t, size, result)
+	}, nil
+}
+
+// usageOf requires g.mu.
+func (g *quotaGate) usageOf(share string) *quotaUsage {
+	if g.usage[share] == nil {
+		g.usage[share] = new(quotaUsage)
+	}
+	u := g.usage[share]
+	if limit, _ := g.limits.of(share); limit != u.limit {
+		if limit.quota != u.limit.quota || limit.stored < u.limit.stored {
+			u.refusal = nil
+		}
+		u.limit, u.finished = limit, 0
+	}
+	return u
+}
+
+func (g *quotaGate) admit(t *transfer, size int64) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	u := g.usageOf(t.share)
+	switch {
+	case u.limit.isReadOnly && t.step.Kind == reconcile.Create: // the user may be an editor of an existing file
+		return &apitypes.Problem{Status: http.StatusForbidden, Detail: "you have read-only access to this folder"}
+	case size > 0 && u.limit.quota > 0 && u.limit.stored+u.running+u.finished+size > u.limit.quota:
+		owner := "your account"
+		if u.limit.isShared {
+			owner = "the shared folder"
+		}
+		return &apitypes.Problem{
+			Status: http.StatusInsufficientStorage,
+			Detail: "it does not fit into the quota of " + owner + "; old versions and the trash count too",
+		}
+	case u.refusal != nil && size >= u.refusedSize:
+		if time.Now().Before(u.nextProbe) {
+			return u.refusal
+		}
+		u.nextProbe = time.Now().Add(t.scaled(probeInterval))
+	}
+	u.running += size
+	return nil
+}
+
+func (g *quotaGate) record(t *transfer, size int64, result error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	u := g.usageOf(t.share)
+	u.running -= size
+	switch {
+	case result == nil:
+		u.finished += size
+		if size >= u.refusedSize {
+			u.refusal = nil
+		}
+	case size > 0 && driveapi.Status(result) == http.StatusInsufficientStorage && (u.refusal == nil || size < u.refusedSize):
+		u.refusal, u.refusedSize = result, size
+		u.nextProbe = time.Now().Add(t.scaled(probeInterval))
+	}
+}

@@ -1,0 +1,59 @@
+package foldersync
+
+import (
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+)
+
+// This file undoes the moves and deletions that the user may not make. If they stayed pending, they would take effect for
+// everyone when the user gets write access. New and edited files stay, because they may be the only copy.
+
+// undoRefused plans to return an item to its place in the drive.
+func (e *engine) undoRefused(id itemID) {
+	item := e.Get(id)
+	e.reportf("Restoring %s: you have read-only access there.", e.path(remote, id))
+	share := reconcile.ShareOf(e, remote, item.On[remote].Parent)
+	if item.Has(local) && (share == reconcile.Root || share == reconcile.ShareOf(e, local, item.On[local].Parent)) {
+		e.record(reconcile.Step{Kind: reconcile.DropMove, Item: id})
+		return
+	}
+	// What has left a shared folder may have private content by now, so it stays as a copy, and is downloaded again.
+	if item.Has(local) {
+		e.detachCopy(item, share)
+	}
+	e.record(reconcile.Step{Kind: reconcile.KeepAll, Item: id, Side: remote})
+}
+
+// detachCopy separates a local item, and its descendants from the same shared folder, from their originals.
+func (e *engine) detachCopy(item syncItem, share itemID) {
+	for _, id := range e.allChildren(local, item.ID) {
+		if child := e.Get(id); child.Has(remote) && reconcile.ShareOf(e, remote, id) == share {
+			e.detachCopy(child, share)
+		}
+	}
+	e.record(reconcile.Step{Kind: reconcile.Split, Item: item.ID})
+	e.record(reconcile.Step{Kind: reconcile.Keep, Item: item.ID})
+}
+
+// undoRefusedFolder takes back the moves into a folder that the user may not create. It plans to remove the folder too,
+// unless that contains new files.
+func (e *engine) undoRefusedFolder(folder itemID) (hasNewFiles bool) {
+	for _, id := range e.allChildren(local, folder) {
+		if child := e.Get(id); child.Has(remote) && child.On[local].Place != child.Synced.Place {
+			e.undoRefused(id)
+		}
+	}
+	for _, id := range e.allChildren(local, folder) {
+		if child := e.Get(id); !child.Has(remote) && (!child.Folder || e.undoRefusedFolder(id)) {
+			hasNewFiles = true
+		}
+	}
+	if !hasNewFiles { // it now counts as deleted in the drive
+		e.change(folder, func(item *syncItem) { item.Synced.Place = item.On[local].Place })
+	}
+	return hasNewFiles
+}
+
+// isMovedOntoRefused reports whether a file's deletion waits for an upload that the user may not make.
+func (e *engine) isMovedOntoRefused(item syncItem) bool {
+	return item.DeletedLocally() && e.delays[item.Disk.MovedOnto].forbidden
+}

@@ -1,0 +1,141 @@
+package sync
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
+)
+
+// A team is Ann's shared folder "Team" with startFiles, in which Bob may write. Each has a client for the whole drive.
+type team struct {
+	ann, bob *syncClient
+	id       string
+	admin    api.Admin
+}
+
+func share(t testing.TB, owner *driveapi.Client, folder string) {
+	must.OK(t, owner.Call(t.Context(), driveapi.Request{Method: http.MethodPost, Path: "shared"}, api.ShareFolderRequest{Folder: folder}, &struct{}{}))
+}
+
+func setBobsRight(t testing.TB, owner *driveapi.Client, folder, may string) {
+	request := driveapi.Request{Method: http.MethodPost, Path: "shared/" + folder + "/members"}
+	must.OK(t, owner.Call(t.Context(), request, api.FolderMember{Address: "bob@example.org", May: may}, &struct{}{}))
+}
+
+func startTeam(t *testing.T) team {
+	t.Parallel()
+	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
+	clientOf := func(address string) *syncClient {
+		c := newSyncClient(t, addUserWithDrive(t, ctx, cluster, address), "", t.TempDir())
+		c.sh("echo /Attachments >.valiseignore")
+		return c.start()
+	}
+	m := team{ann: clientOf("ann@example.org"), bob: clientOf("bob@example.org"), admin: cluster.Node(0).Admin()}
+	m.ann.save("mkdir -p Team/d; echo 1 >Team/a; echo 2 >Team/d/b")
+	m.id = m.ann.entry("Team").ID
+	share(t, m.ann.drive, m.id)
+	m.letBob("write")
+	expectBoth(m.ann, m.bob, teamStart)
+	return m
+}
+
+const teamStart = "Team/ Team/a=1 Team/d/ Team/d/b=2"
+
+func (m team) letBob(may string) { setBobsRight(m.ann.t, m.ann.drive, m.id, may) }
+
+func (m team) setQuota(quota string) {
+	must.OK(m.ann.t, m.admin.(api.DriveAdmin).SharedQuota(m.ann.t.Context(), api.SharedQuotaRequest{Folder: m.id, Quota: quota}))
+}
+
+// waitForOpen waits until exactly these other users have a file open.
+func (c *syncClient) waitForOpen(name, users string) {
+	c.t.Helper()
+	c.waitFor(fmt.Sprintf("%q to have %s open", users, name), func() bool {
+		activity, err := c.drive.Activity(c.t.Context(), c.entry(name).ID)
+		return err == nil && strings.Join(activity.Open, " ") == users
+	})
+}
+
+func TestRefusedChangesLeaveNothingBehind(t *testing.T) {
+	m := startTeam(t)
+	m.bob.save("mkdir -p own/sub; echo 3 >own/sub/c")
+	const bobsFiles = teamStart + " own/ own/sub/ own/sub/c=3"
+	m.letBob("read")
+	for _, script := range []string{
+		"mv Team/d Team/e", "mv Team/a Team/d/z", "mv Team/d Team/e; rm Team/e/b", "mkdir -p Team/x/y; mv Team/d Team/a Team/x/y",
+		"mv own/sub/c Team", "mv own Team/d", "mkdir Team/new", "mv Team/a x; mv Team/d Team/a; mv x Team/d",
+	} {
+		t.Log(script)
+		m.bob.whileStopped(func() { m.bob.sh(script) })
+		m.bob.waitInSync()
+		m.bob.waitForFiles(bobsFiles)
+	}
+	m.bob.save("mv Team/d taken")
+	m.bob.waitForFiles(bobsFiles + " taken/ taken/b=2")
+
+	// An edit stays, but not the deletion that depends on it.
+	m.bob.sh("mv Team/a Team/d/b")
+	m.bob.waitFor("the moved file to return", func() bool { return m.bob.files()["Team/a"] != "" })
+	m.letBob("write")
+	m.bob.waitInSync()
+	m.ann.waitInSync()
+	m.ann.waitForFiles("Team/ Team/a=1 Team/d/ Team/d/b=1")
+}
+
+func TestFilesBeyondTheQuotaAreNotSent(t *testing.T) {
+	m := startTeam(t)
+	m.setQuota("100kB")
+	m.bob.sh("head -c 150000 /dev/urandom >Team/first")
+	m.bob.waitForMessage("does not fit into the quota of the shared folder")
+	m.bob.TransfersAtMost(400_000, func() {
+		m.bob.sh("for i in $(seq 8); do head -c 200000 /dev/urandom >Team/$i; done; echo 3 >Team/a")
+		m.bob.waitFor("all to wait", func() bool { return strings.Count(m.bob.status().String(), "does not fit") == 9 })
+		m.ann.waitFor("the file that fits", func() bool { return m.ann.files()["Team/a"] == "3\n" })
+	})
+	m.setQuota("none")
+	waitConverged(m.bob, m.ann)
+}
+
+func TestAbandonedUploadFreesItsQuota(t *testing.T) {
+	c := startOneClient(t, newSyncClient)
+	stored := func() int64 { return must.Value[api.MyShared](t)(c.drive.Shared(t.Context())).Stored }
+	for _, script := range []string{"rm film", "echo /film >.valiseignore", "mv clip renamed"} {
+		name, want := "film", int64(0)
+		if strings.HasPrefix(script, "mv") {
+			name, want = "clip", filmSize
+		}
+		sent := c.Transferred()
+		upload := beginFilm(c, name)
+		c.waitFor("the upload", func() bool { return c.Transferred() > sent+4<<20 })
+		c.stop(os.Kill)
+		upload.released.Store(true)
+		c.waitFor("its part to be stored", func() bool { return stored() > 0 })
+		c.sh(script)
+		c.start().waitInSync()
+		c.waitFor("the quota after "+script, func() bool { return stored() == want })
+	}
+}
+
+func TestLockFileMarksItsDocumentAsOpen(t *testing.T) {
+	m := startTeam(t)
+	m.ann.save("echo 3 >Team/long-report.docx; touch -d '2 days ago' 'Team/d/~$b' 'Team/.~lock.a#'")
+	m.ann.sh("touch 'Team/~$ng-report.docx'")
+	m.bob.waitForOpen("Team/long-report.docx", "ann@example.org")
+	m.bob.sh("touch 'Team/.~lock.long-report.docx#'")
+	m.bob.waitForMessage("long-report.docx is also in use by ann@example.org")
+	m.ann.sh("rm Team/~*")
+	m.bob.waitForOpen("Team/long-report.docx", "")
+
+	// The old locks neither mark nor block anything.
+	m.bob.waitForOpen("Team/a", "")
+	m.bob.sh("echo 4 >Team/a; rm -r Team/d")
+	m.ann.waitForFiles("Team/ Team/.~lock.a# Team/a=4 Team/long-report.docx=3")
+}
