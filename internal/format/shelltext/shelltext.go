@@ -13,7 +13,7 @@ const PackagedDir = "/var/lib/valise"
 var (
 	special = regexp.MustCompile(`[^\pL\pM\d@._+:/=,%-]`)
 	// The last group marks a command for another node, whose directory is unknown.
-	quotedCommand = regexp.MustCompile(`(["“„])(valise [a-z](?:\\.|[^"”“\n])*)(["”“])( on | there)?`)
+	quotedCommand = regexp.MustCompile(`(["“„])(valise [a-z](?:\\.|[^"”“\n])*)(["”“])( on this node| on | there)?`)
 	needsNoDir    = regexp.MustCompile(` (--dir|--ticket|-h)\b|^valise (init|join|help|login|restore|backup restore)( |$)`)
 )
 
@@ -37,8 +37,8 @@ func WithDir(command, dir string) string {
 // EditCommands replaces each quoted command in text, unless "on" or "there" follows it and so names another node.
 func EditCommands(text string, edit func(command string) string) string {
 	return quotedCommand.ReplaceAllStringFunc(text, func(match string) string {
-		if parts := quotedCommand.FindStringSubmatch(match); parts[4] == "" {
-			return parts[1] + edit(parts[2]) + parts[3]
+		if parts := quotedCommand.FindStringSubmatch(match); parts[4] == "" || parts[4] == " on this node" {
+			return parts[1] + edit(parts[2]) + parts[3] + parts[4]
 		}
 		return match
 	})

@@ -8,11 +8,13 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -105,6 +107,9 @@ func (a Admin) addAccountWith(
 	account := authz.Account{ID: authz.AccountID(event.Account), Name: r.Name, Status: authz.Active, Created: now}
 	// A successor takes the address over from its current account, the predecessor, and inherits nothing else.
 	if r.Successor {
+		if err := a.checkLeftDirectory(address); err != nil {
+			return apitypes.AccountAdded{}, err
+		}
 		if err := a.beforeReassign(ctx, address); err != nil {
 			return apitypes.AccountAdded{}, err
 		}
@@ -226,4 +231,14 @@ func (a Admin) revokePredecessorLogins(
 	}
 	done, err = authz.RevokeSecrets(tx, mailbox.Account, blobs.DeleteBatchSize)
 	return predecessor, done, err
+}
+
+// checkLeftDirectory refuses a successor to a user whom the LDAP directory still lists as active with this address.
+func (a Admin) checkLeftDirectory(address authz.Address) error {
+	return a.Service.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		if current, err := authz.AccountByFirstAddress(tx, address); err == nil && current.CanLogIn() && provisioning.HasLDAPPassword(tx, current.ID) {
+			return errkind.Invalidf("%s belongs to an active user of the directory; disable or rename that user there first", address)
+		}
+		return nil
+	})
 }

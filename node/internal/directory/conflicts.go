@@ -15,7 +15,7 @@ import (
 // The texts in this file appear in the directory's provisioning log, so the commands are part of the error itself.
 
 func successorHint(address authz.Address) string {
-	return fmt.Sprintf(`if this is a new person, an operator must run "valise account offboard %s" and `+
+	return fmt.Sprintf(`if this is a new person, an operator must run "valise account offboard --to COLLEAGUE %s" and then `+
 		`"valise account add --successor %[1]s"`, shelltext.Argument(address))
 }
 

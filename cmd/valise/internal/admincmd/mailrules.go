@@ -106,8 +106,8 @@ func (c *mailRulesCall) ruleFlags() {
 	field("to", "match this `AUDIENCE`: internal if all recipients are, otherwise external", setText(&r.To))
 	field("recipients", "match if any recipient fits these `PATTERNS`, such as *@fax.example.org", commaList(&r.Recipients))
 	field("threshold", "link attachments above this `SIZE`", cli.Optional(&r.Threshold, parseThreshold))
-	field("never", "keep files that fit these `PATTERNS` attached, such as *.key or image/*, or \"none\"", fileList(&r.Never))
-	field("always", "link files that fit these `PATTERNS` at any size, or \"none\"", fileList(&r.Always))
+	field("never", "keep files that match these `PATTERNS` attached, such as *.key or image/*, or \"none\"", fileList(&r.Never))
+	field("always", "link files that match these `PATTERNS` at any size, or \"none\"", fileList(&r.Always))
 	field("links", "the `KIND` of links: shared, or each for one per recipient", setText(&r.Links))
 	c.Flags.BoolFunc("observe", "only observe matching mail; add =false to exempt it from observe mode",
 		c.fieldSetter("observe", cli.Optional(&r.Observe, strconv.ParseBool)))

@@ -349,7 +349,7 @@ func (c *call) printReplayed(r api.ReplayResult) {
 		return
 	}
 	if r.Details.Lost > 0 {
-		fmt.Fprintf(c.Stdout, "Lost %s from after the backup. Each sender gets a list by email and in the web app.\n",
+		fmt.Fprintf(c.Stdout, "Lost %s from after the backup. Each active sender gets a list by email and in the web app.\n",
 			output.Plural(r.Details.Lost, "link"))
 	}
 	if r.Details.LostSenders > 0 {

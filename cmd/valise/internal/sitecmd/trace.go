@@ -39,7 +39,7 @@ valise trace '<20261201.4711@example.org>'`,
 		c.DirFlag()
 		c.Flags.StringVar(&c.opt.trace.From, "from", "", "find the messages from this `ADDRESS`")
 		c.Flags.StringVar(&c.opt.trace.To, "to", "", "find the messages to this `ADDRESS`")
-		c.Flags.StringVar(&c.opt.trace.Day, "day", "", "only those of this `DATE`, such as 2026-12-01")
+		c.Flags.StringVar(&c.opt.trace.Day, "day", "", "only messages sent on this `DATE`, such as 2026-12-01")
 		c.Flags.StringVar(&c.opt.collector, "otlp", "",
 			"`URL` of a collector that accepts OTLP over HTTP, such as http://localhost:4318")
 	},

@@ -83,7 +83,7 @@ func (c *call) findMessages(ctx context.Context) error {
 		fmt.Fprintln(c.Stderr, "Missing:", m)
 	}
 	if len(found.Decisions) == 0 {
-		return cmp.Or(err, errors.New("no message of the last 30 days matches; rejected messages are not recorded"))
+		return cmp.Or(err, errors.New("no message matches; each node keeps 30 days, without rejected messages and those from before a restore"))
 	}
 	for _, d := range found.Decisions {
 		c.printLine("%s  at %s: %s", d.At.Local().Format(time.DateTime), d.Node, describeDecision(d))

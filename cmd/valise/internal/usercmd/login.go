@@ -10,7 +10,7 @@ import (
 )
 
 var loginCommand = command{
-	Name: "login", Args: "URL", Short: "log in to a Valise server from this device",
+	Name: "login", Args: "[URL]", Short: "log in to a Valise server from this device",
 	Long: `
 Opens a browser at URL, the address where you normally log in to Valise, and asks
 you to authorise this device. Log in as usual, with a password, a passkey or your
@@ -24,6 +24,9 @@ page. Logging in again replaces the previous login.`,
 	Examples: `
 valise login https://drive.example.org
 
+# Log in to the same server again
+valise login
+
 # On a machine without a browser
 valise login --no-browser https://drive.example.org`,
 	Flags: func(c *call) {
@@ -32,10 +35,15 @@ valise login --no-browser https://drive.example.org`,
 			"the `NAME` under which your account lists this device (default: its host name)")
 	},
 	Run: func(ctx context.Context, c *call) error {
-		if c.Flags.NArg() != 1 {
+		server := c.Flags.Arg(0)
+		if server == "" {
+			saved, _ := credentials.Load()
+			server = saved.Site
+		}
+		if server == "" || c.Flags.NArg() > 1 {
 			return c.UsageError("expected the URL of your server, such as https://drive.example.org")
 		}
-		site, err := credentials.Discover(ctx, c.Flags.Arg(0))
+		site, err := credentials.Discover(ctx, server)
 		if err != nil {
 			return err
 		}

@@ -76,7 +76,7 @@ func (s Service) applyRequest(c *connection, r apitypes.LDAPRequest) (err error)
 	server.CA = *cmp.Or(r.CA, &server.CA)
 	c.settings.KeepLinks = *cmp.Or(r.KeepLinks, &c.settings.KeepLinks)
 	if err == nil && (!server.IsConnected() || server.BindDN == "" || server.Password.Box == nil) {
-		return errkind.Invalidf("connecting a server needs --url, --bind-dn and --password-file")
+		return errkind.Invalidf("connecting a directory requires --url, --bind-dn and --password-file")
 	}
 	return err
 }

@@ -252,7 +252,8 @@ func TestLDAPTakesOverFromSCIM(t *testing.T) {
 	// The next run would undo these changes.
 	_, enableErr := s.Admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: "bob@example.org", Status: "active"})
 	_, groupErr := s.Admin().(api.DriveAdmin).ChangeGroup(t.Context(), api.GroupRequest{Name: "Sales", Remove: []string{"ann@example.org"}})
-	nodetest.WantEqual(t, "refusals", strings.Count(fmt.Sprint(enableErr, groupErr), "directory"), 2)
+	_, successorErr := s.Admin().AddAccount(t.Context(), api.AccountRequest{Address: "ann@example.org", Successor: true})
+	nodetest.WantEqual(t, "refusals", strings.Count(fmt.Sprint(enableErr, groupErr, successorErr), "directory"), 3)
 	s.wantSync("")
 }
 

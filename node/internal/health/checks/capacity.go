@@ -36,7 +36,7 @@ func (s State) capacity() apitypes.Finding {
 	}
 
 	subj := subject{check: "capacity", clusterWide: true}
-	const setOne = "valise node capacity NODE auto"
+	const setOne = `run "valise node capacity NODE auto"`
 	switch {
 	case len(nearlyFull) > 0:
 		return subj.finding(apitypes.Warning, "nearly full: "+strings.Join(nearlyFull, ", "),
@@ -56,7 +56,7 @@ func (s State) capacity() apitypes.Finding {
 		problem := fmt.Sprintf("the nodes have between %s and %s for replicas, but get equal shares",
 			units.FormatBinary(slices.Min(sizes)), units.FormatBinary(slices.Max(sizes)))
 		return subj.finding(apitypes.Warning, problem, "the smallest disk fills up before the others",
-			"valise node capacity --all auto")
+			`run "valise node capacity --all auto"`)
 	}
 	return subj.good("the storage nodes get equal shares")
 }

@@ -164,7 +164,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	if s.Ledger.Voters == 2 {
 		findings = append(findings, subject{check: "voters", clusterWide: true}.finding(apitypes.Warning,
 			"the cluster has only two voters", "both must be up to send links or change anything",
-			"valise cluster invite --site NAME; with --witness, a small machine is enough"))
+			`run "valise cluster invite --site NAME"; with --witness, a small machine is enough`))
 	}
 
 	for _, m := range s.Members {
@@ -182,7 +182,7 @@ func (s State) PeerFindings() (findings []apitypes.Finding) {
 		if name := cmp.Or(m.Name, m.Node); m.Full && m.Connected && !m.Self {
 			findings = append(findings, subject{check: "disk", target: name, clusterWide: true}.finding(apitypes.Warning,
 				name+" has no free space for replicas", "files have fewer replicas than the target",
-				"free up space on that node, or run: valise node drain "+name))
+				`free up space on that node, or run "valise node drain `+name+`"`))
 		}
 	}
 	return findings
@@ -279,7 +279,7 @@ func (s State) member(m apitypes.MemberStatus) apitypes.Finding {
 		return subj.finding(apitypes.Warning, fmt.Sprintf("%s at site %s is unreachable", name, m.Site),
 			"one more failure may stop the cluster",
 			fmt.Sprintf(
-				`start the node, and check the network. If it is permanently lost: valise cluster remove --force %s`, name))
+				`start the node, and check the network. If it is permanently lost, run "valise cluster remove --force %s"`, name))
 	case m.Stale && s.Ledger.Quorum:
 		return subj.finding(apitypes.Warning, name+" is reachable, but does not follow the ledger",
 			"it misses changes and cannot make any", "check its log, and that it can reach the leader's ledger port")
@@ -296,7 +296,7 @@ func (s State) replicas() apitypes.Finding {
 	switch {
 	case s.Copies.Holding == 1:
 		return subj.finding(apitypes.Warning, "one node holds all files", "they are lost if its disk fails",
-			"valise cluster invite --site NAME")
+			`run "valise cluster invite --site NAME"`)
 	case s.Copies.OneSite > 0:
 		return subj.finding(apitypes.Warning,
 			errhint.Plural(s.Copies.OneSite, "file is", "files are")+" stored at one site only",
@@ -345,7 +345,7 @@ func (s State) backup() apitypes.Finding {
 			`run "valise setup --backup DIR", and then "valise reload" and "valise backup keys FILE"`)
 	case s.KeyExportOutdated:
 		return subj.finding(apitypes.Failure, "the keys have changed since they were exported",
-			"the exported keys cannot decrypt new backups", "valise backup keys FILE")
+			"the exported keys cannot decrypt new backups", `run "valise backup keys FILE"`)
 	case runFailed:
 		return subj.finding(apitypes.Warning, "the last backup failed: "+s.BackupRunError, why, "fix the cause, and back up again")
 	case timeline.IsFuture(s.Backup, s.Now):
@@ -365,7 +365,7 @@ func (s State) restoreTest() apitypes.Finding {
 	subj := subject{check: "rehearsal", clusterWide: true}
 	if s.Now.Sub(s.Rehearsed) > maxRestoreTestAge || timeline.IsFuture(s.Rehearsed, s.Now) {
 		return subj.finding(apitypes.Warning, "no restore was tested in the last six months",
-			"the backup, the keys and the passphrase may not work together", "valise backup test-restore --keys FILE DIR")
+			"the backup, the keys and the passphrase may not work together", `run "valise backup test-restore --keys FILE TARGET"`)
 	}
 	return subj.good("a restore test succeeded on %s", i18n.English.Day(s.Rehearsed))
 }
