@@ -67,7 +67,7 @@ func Of(c net.Conn) *Conn {
 	return conn
 }
 
-// Progress returns a counter that increases while data arrives, or while buffered data is slowly being delivered.
+// Progress counts the bytes that have arrived, and those that were delivered while more were waiting in the buffer.
 func (c *Conn) Progress() uint64 { return c.progress.Load() }
 
 // Abandon closes a connection that has stopped working. It also closes the idle ones, which have probably stopped too.
@@ -116,14 +116,14 @@ type sendState struct {
 func (c *Conn) check() {
 	c.watching.Store(false)
 	state := sendStateOf(c.Conn)
-	advanced := c.acknowledged.Swap(state.acknowledged) != state.acknowledged
+	delivered := state.acknowledged - c.acknowledged.Swap(state.acknowledged)
 	switch {
 	case !state.hasData:
 	case state.isRetrying && state.silence >= c.timeout-c.checkInterval():
 		c.Abandon()
 	default:
-		if advanced && state.silence < c.checkInterval() {
-			c.progress.Add(1)
+		if state.silence < c.checkInterval() {
+			c.progress.Add(delivered)
 		}
 		c.watch()
 	}

@@ -103,7 +103,8 @@ func (c *Copier) storeResumable(ctx context.Context, uploadPlan plan, t target) 
 
 	// Cancel a session that cannot succeed or be resumed, or it would count against the quota for a week.
 	savedID, _ := readSession(session.marker)
-	isAbandoned := isClientError(err) || errors.Is(err, errModified) || savedID != state.ID
+	blocksOthers := t.marker != "" && Status(err) == http.StatusInsufficientStorage // a sync has smaller files that may fit
+	isAbandoned := blocksOthers || isClientError(err) || errors.Is(err, errModified) || savedID != state.ID
 	if err == nil || isAbandoned && c.deleteUpload(ctx, state.ID) == nil {
 		_ = os.Remove(session.marker)
 	}

@@ -73,6 +73,9 @@ func (t *stallTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	labelled := r.Clone(ctx)
 	labelled.Header.Set(inflight.Header, rand.Text())
 	w := &stallWatch{timeout: t.currentTimeout(), started: time.Now()}
+	if deadline, ok := ctx.Deadline(); ok { // a deadline would leave a dead connection open
+		w.timeout = max(t.timeout, min(w.timeout, time.Until(deadline)*3/4))
+	}
 	go func() {
 		if err := w.awaitStall(ctx, func() bool { return inflight.IsActive(t.next, labelled) }); err != nil {
 			t.recordStall(w.timeout)
@@ -113,8 +116,12 @@ func (w *stallWatch) awaitStall(ctx context.Context, isActive func() bool) error
 	connAdvanced := w.started
 	for lifecycle.Sleep(ctx, w.timeout/10) {
 		conn := w.conn.Load()
-		if conn != nil && conn.Progress() != connProgress {
-			connProgress, connAdvanced = conn.Progress(), time.Now()
+		if conn != nil {
+			const minProgress = 500 // bytes; with HTTP/2, the answers to probes arrive on this connection too
+			previous := connProgress
+			if connProgress = conn.Progress(); connProgress-previous > minProgress {
+				connAdvanced = time.Now()
+			}
 		}
 		silence := time.Since(w.started) - time.Duration(w.advancedAt.Load())
 		stalled := min(silence, time.Since(connAdvanced)) >= w.timeout

@@ -98,10 +98,10 @@ func (e *engine) isDelayed(id itemID) bool {
 // reviewDelays clears all delays once every item is in sync, and cuts long ones short if the item or its folder has
 // changed.
 func (e *engine) reviewDelays() {
+	e.forgetSolved()
 	if e.Count[unsettled] == 0 && e.hasAllOfflineFiles() {
 		clear(e.delays)
 		clear(e.reported)
-		clear(e.reportedCauses)
 	}
 
 	if len(e.recentlyChanged) == 0 {

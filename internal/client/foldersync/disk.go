@@ -159,7 +159,9 @@ func (e *engine) move(from, to *localfs.Dir, target place, item *syncItem) error
 	if item.Folder && e.rules.DependOnPaths() {
 		oldPath := e.path(local, item.ID)
 		newPath := path.Join(e.path(local, target.Parent), target.Name)
-		e.copyRules(oldPath, newPath)
+		if !e.rulesMissing { // the file may come back without the copies
+			e.copyRules(oldPath, newPath)
+		}
 		if err := cmp.Or(e.err, e.checkStaysIgnored(oldPath, newPath)); err != nil {
 			return err
 		}

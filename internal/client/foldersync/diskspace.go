@@ -18,11 +18,17 @@ func (e *engine) reserveDisk(t *transfer) bool {
 	}
 	size := t.item.On[remote].Size
 	err := e.checkDiskSpace(e.reservedDisk + size)
-	if err != nil && e.reservedDisk > 0 { // the next round decides
-		return false
-	}
-	if err != nil && e.incoming.Remove(t.partialName()) == nil { // resuming needs space for both attempts
-		err = e.checkDiskSpace(size)
+	if err != nil {
+		var unwritten int64
+		for _, running := range e.inFlight {
+			unwritten += max(0, running.reservedDisk-running.transferred.Load())
+		}
+		err = e.checkDiskSpace(unwritten + size)
+
+		// Resuming needs space for both attempts.
+		if earlier, _ := e.incoming.Lookup(t.partialName()); err != nil && e.checkDiskSpace(unwritten+size-earlier.Size) == nil {
+			err = e.incoming.Remove(t.partialName())
+		}
 	}
 	if err != nil {
 		e.retryLater(t.item.ID, err)

@@ -8,6 +8,7 @@ import (
 )
 
 // maxLockAge is the age from which a lock file counts only while a program has it or its document open for writing.
+// The same goes for one from before the computer was started.
 const maxLockAge = 24 * time.Hour
 
 // lockNames returns the names that LibreOffice, Microsoft Office, Vim and Emacs give to a document's lock file.
@@ -25,7 +26,7 @@ func isOfficeLock(name string) bool {
 
 // isOld reports whether a lock file may be left from a crash.
 func isOld(lock localfs.Info) bool {
-	return time.Since(time.Unix(0, lock.Modified)).Abs() > maxLockAge
+	return time.Since(time.Unix(0, lock.Modified)).Abs() > min(maxLockAge, localfs.Uptime()+time.Minute)
 }
 
 // findEditorLock returns the name of the lock file of an editor that has a document open, or "" if there is none.

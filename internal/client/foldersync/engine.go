@@ -218,11 +218,11 @@ func (e *engine) prepare() error {
 	e.upgrade()
 
 	// e.Rules is the text of the rules with which the state was saved.
+	e.updateMentioned(!bytes.Equal(rulesText, e.Rules))
 	if !bytes.Equal(rulesText, e.Rules) {
 		e.applyRules(reconcile.Root)
 		e.Rules = rulesText
 	}
-	e.forgetUnmentioned()
 	e.excludeSyncedTrash()
 	e.publishAccess()
 

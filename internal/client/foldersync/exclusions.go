@@ -50,7 +50,7 @@ func (e *engine) copyRules(from, to string) {
 
 // followLocalFolder is called for each folder that the scanner finds. replaced is the item that had its place.
 func (s *scanner) followLocalFolder(current string, folder localfs.Identity, replaced syncItem) {
-	key := fmt.Sprint(folder.Inode, " ", folder.Born)
+	key := mentionKey(folder)
 	previous := s.Mentioned[key]
 	if previous == current || filename.Check(path.Base(current)) != nil {
 		return
@@ -83,12 +83,26 @@ func (f *feed) followRemoteEntry(entry apitypes.DriveEntry, item, parent syncIte
 	}
 }
 
-// forgetUnmentioned keeps meta.Mentioned from growing.
-func (e *engine) forgetUnmentioned() {
-	if e.Mentioned == nil || len(e.Mentioned) > planBatchSize { // the scan records the existing folders again
-		e.Mentioned = map[string]string{}
+func mentionKey(folder localfs.Identity) string { return fmt.Sprint(folder.Inode, " ", folder.Born) }
+
+// updateMentioned applies new rules to meta.Mentioned before the first scan, because a folder may have moved already.
+func (e *engine) updateMentioned(hasNewRules bool) {
+	if e.Mentioned == nil || len(e.Mentioned) > planBatchSize {
+		e.Mentioned, hasNewRules = map[string]string{}, true
+	}
+	if hasNewRules && e.rules.DependOnPaths() {
+		e.addMentioned(reconcile.Root)
 	}
 	maps.DeleteFunc(e.Mentioned, func(_, relPath string) bool { return !e.rules.Mention(relPath) })
+}
+
+func (e *engine) addMentioned(folder itemID) {
+	for _, id := range e.allChildren(local, folder) {
+		if item := e.Get(id); item.Folder && e.rules.Mention(e.path(local, id)) {
+			e.Mentioned[mentionKey(item.Disk.Identity)] = e.path(local, id)
+			e.addMentioned(id)
+		}
+	}
 }
 
 // excludeSyncedTrash stops syncing a file manager's trash that an earlier release has uploaded, and deletes nothing.

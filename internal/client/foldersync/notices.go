@@ -2,6 +2,7 @@ package foldersync
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 )
@@ -32,6 +33,16 @@ func (e *engine) reportStuck(id itemID, reason string) {
 		e.reportedCauses[cause] = append(told, id)
 		e.reportf("Cannot sync %s yet: %s.", e.displayPath(id), reason)
 	}
+}
+
+// forgetSolved lets a cause be reported again once it has ended for the files that were named.
+func (e *engine) forgetSolved() {
+	maps.DeleteFunc(e.reportedCauses, func(_ string, told []itemID) bool {
+		return !slices.ContainsFunc(told, func(id itemID) bool {
+			item := e.Get(id)
+			return (item.Has(local) || item.Has(remote)) && !item.Settled() || e.lacksOfflineContent(item)
+		})
+	})
 }
 
 // reportOnce notifies the user, unless the message repeats the last one about that item.

@@ -78,7 +78,7 @@ func (e *engine) lockedDocument(lock localfs.Event) (document syncItem, isLive b
 	if known := e.Get(e.documents.locks[lock]); document.ID == 0 && known.Has(remote) { // a save may have renamed it
 		document = known
 	}
-	if document.ID == 0 {
+	if document.ID == 0 && isLiveLock(dir, lock.Name, name) { // Word keeps its lock file open
 		for _, id := range e.allChildren(local, folder) { // several names can end alike
 			other := e.Get(id).On[local].Name
 			if slices.Contains(lockNames(other), lock.Name) && (document.ID == 0 || hasWriter(dir, other)) {

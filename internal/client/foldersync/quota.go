@@ -32,8 +32,9 @@ type quotaGate struct {
 }
 
 type quotaUsage struct {
-	limit             driveLimit // as last seen
-	running, finished int64      // bytes that it may not include
+	limit             driveLimit          // as last seen
+	running, finished int64               // bytes that it may not include
+	reserved          map[*transfer]int64 // the parts of running
 
 	refusal     error // the last one by the server
 	refusedSize int64
@@ -70,7 +71,7 @@ func (t *transfer) reserveQuota(ctx context.Context) (finish func(error), err er
 // usageOf requires g.mu.
 func (g *quotaGate) usageOf(share string) *quotaUsage {
 	if g.usage[share] == nil {
-		g.usage[share] = new(quotaUsage)
+		g.usage[share] = &quotaUsage{reserved: map[*transfer]int64{}}
 	}
 	u := g.usage[share]
 	if limit, _ := g.limits.of(share); limit != u.limit {
@@ -78,6 +79,12 @@ func (g *quotaGate) usageOf(share string) *quotaUsage {
 			u.refusal = nil
 		}
 		u.limit, u.finished = limit, 0
+		for t, before := range u.reserved {
+			if driveapi.IsResumable(t.item.Disk.Size) { // the server counts it as it arrives
+				u.reserved[t] = max(0, min(before, t.item.Disk.Size-t.transferred.Load()))
+				u.running -= before - u.reserved[t]
+			}
+		}
 	}
 	return u
 }
@@ -105,6 +112,7 @@ func (g *quotaGate) admit(t *transfer, size int64) error {
 		u.nextProbe = time.Now().Add(t.scaled(probeInterval))
 	}
 	u.running += size
+	u.reserved[t] = size
 	return nil
 }
 
@@ -112,10 +120,11 @@ func (g *quotaGate) record(t *transfer, size int64, result error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	u := g.usageOf(t.share)
-	u.running -= size
+	defer delete(u.reserved, t)
+	u.running -= u.reserved[t]
 	switch {
 	case result == nil:
-		u.finished += size
+		u.finished += u.reserved[t]
 		if size >= u.refusedSize {
 			u.refusal = nil
 		}

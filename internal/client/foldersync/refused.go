@@ -2,6 +2,7 @@ package foldersync
 
 import (
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"slices"
 )
 
 // This file undoes the moves and deletions that the user may not make. If they stayed pending, they would take effect for
@@ -10,9 +11,10 @@ import (
 // undoRefused plans to return an item to its place in the drive.
 func (e *engine) undoRefused(id itemID) {
 	item := e.Get(id)
-	e.reportf("Restoring %s: you have read-only access there.", e.path(remote, id))
+	e.reportf("Restoring %s: that change needs write access to a folder that is read-only for you.", e.path(remote, id))
 	share := reconcile.ShareOf(e, remote, item.On[remote].Parent)
-	if item.Has(local) && (share == reconcile.Root || share == reconcile.ShareOf(e, local, item.On[local].Parent)) {
+	target := reconcile.ShareOf(e, local, item.On[local].Parent)
+	if item.Has(local) && (share == reconcile.Root || share == target || target != reconcile.Root && e.isOnlyMoved(item, share)) {
 		e.record(reconcile.Step{Kind: reconcile.DropMove, Item: id})
 		return
 	}
@@ -21,6 +23,13 @@ func (e *engine) undoRefused(id itemID) {
 		e.detachCopy(item, share)
 	}
 	e.record(reconcile.Step{Kind: reconcile.KeepAll, Item: id, Side: remote})
+}
+
+// isOnlyMoved reports whether a local item and its descendants are all unedited, and from one shared folder.
+func (e *engine) isOnlyMoved(item syncItem, share itemID) bool {
+	isEdited := !item.Folder && (item.Disk.Size != item.Synced.Size || item.Disk.Modified != item.Dates[local])
+	return item.Has(remote) && !isEdited && reconcile.ShareOf(e, remote, item.ID) == share &&
+		!slices.ContainsFunc(e.allChildren(local, item.ID), func(id itemID) bool { return !e.isOnlyMoved(e.Get(id), share) })
 }
 
 // detachCopy separates a local item, and its descendants from the same shared folder, from their originals.

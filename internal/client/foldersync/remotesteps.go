@@ -46,8 +46,13 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 	e.hasUnsavedStep = true
 
 	// A single step may be the cause, and must not hold up the others.
+	if driveapi.IsBlocked(err) {
+		e.pass.blockedBatches++
+	}
+	const maxBlockedBatches = 32 // a firewall may block one name, or everything
+	isBlocked := driveapi.IsBlocked(err) && e.pass.blockedBatches < maxBlockedBatches
 	isServerFault := driveapi.Status(err) == http.StatusInternalServerError
-	if (isClientError(err) || driveapi.IsBlocked(err) || isRejected(err) || isServerFault) && len(steps) > 1 {
+	if (isClientError(err) || isBlocked || isRejected(err) || isServerFault) && len(steps) > 1 {
 		e.applyRemoteSteps(ctx, steps[:len(steps)/2])
 		e.applyRemoteSteps(ctx, steps[len(steps)/2:])
 		return

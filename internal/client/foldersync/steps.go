@@ -28,6 +28,8 @@ type pass struct {
 
 	backlog    []itemID // large files whose queue was full
 	finishedAt time.Time
+
+	blockedBatches int // requests of this round that a proxy or firewall has refused
 }
 
 // passInterval returns the minimum pause between passes over waiting items. It is roughly twenty times the duration of
@@ -116,6 +118,7 @@ func (e *engine) plan(ctx context.Context) (more bool) {
 	remoteSteps = slices.DeleteFunc(remoteSteps, func(step reconcile.Step) bool {
 		return step.Kind != reconcile.MoveAside && reconcile.Next(e, step.Item) != step
 	})
+	e.pass.blockedBatches = 0
 	e.applyRemoteSteps(ctx, remoteSteps)
 
 	if e.feed.aheadOfCursor { // the server's change feed must be read next

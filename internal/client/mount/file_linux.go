@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/client/placeholder"
 )
 
@@ -185,6 +186,9 @@ func (h *handle) fillPlaceholder(ctx context.Context, v placeholder.Version, end
 		return err
 	}
 
+	if err := h.node.evictOnENOSPC(func() error { return localfs.CheckSpace(h.node.Store, end) }); err != nil {
+		return err
+	}
 	written, err := h.writeContent(ctx, v, end)
 	if !written {
 		return err

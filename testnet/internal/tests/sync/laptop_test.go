@@ -120,6 +120,12 @@ func TestExclusionsFollowTheirFolder(t *testing.T) {
 	}
 	const inD, inE = startFiles + " d/v/ d/v/", "a=1 e/ e/b=2 e/v/ e/v/"
 	runWithTwoClients(t, map[string]func(*testing.T, *syncClient, *syncClient){
+		"excluded and renamed while stopped": func(t *testing.T, client, peer *syncClient) {
+			client.whileStopped(func() { client.sh("echo /d/own >.valiseignore; echo 0 >d/own; mv d e") })
+			client.waitInSync()
+			peer.waitInSync()
+			peer.waitForFiles("a=1 e/ e/b=2")
+		},
 		"parent renamed here":      following("mv d e", "", inE+"own=0", inE+"big=3"),
 		"parent renamed elsewhere": following("", "mv d e", inE+"own=0", inE+"big=3"),
 		"parent renamed on both":   following("mv d x", "mv d e", inE+"own=0", inE+"big=3"),

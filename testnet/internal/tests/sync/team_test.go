@@ -67,11 +67,14 @@ func (c *syncClient) waitForOpen(name, users string) {
 func TestRefusedChangesLeaveNothingBehind(t *testing.T) {
 	m := startTeam(t)
 	m.bob.save("mkdir -p own/sub; echo 3 >own/sub/c")
-	const bobsFiles = teamStart + " own/ own/sub/ own/sub/c=3"
+	m.bob.save("mkdir -p hr/sub; echo 4 >hr/sub/e")
+	share(t, m.bob.drive, m.bob.entry("hr").ID)
+	const bobsFiles = teamStart + " hr/ hr/sub/ hr/sub/e=4 own/ own/sub/ own/sub/c=3"
 	m.letBob("read")
 	for _, script := range []string{
 		"mv Team/d Team/e", "mv Team/a Team/d/z", "mv Team/d Team/e; rm Team/e/b", "mkdir -p Team/x/y; mv Team/d Team/a Team/x/y",
 		"mv own/sub/c Team", "mv own Team/d", "mkdir Team/new", "mv Team/a x; mv Team/d Team/a; mv x Team/d",
+		"mv hr/sub/e Team", "mv hr/sub Team",
 	} {
 		t.Log(script)
 		m.bob.whileStopped(func() { m.bob.sh(script) })
