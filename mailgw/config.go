@@ -92,7 +92,7 @@ type Config struct {
 // Limits bounds the resources that clients can use. Zero values select the defaults.
 type Limits struct {
 	Sessions   int // concurrent sessions; default 500
-	PerSource  int // concurrent sessions per IPv4 address or IPv6 /64, except loopback; default 50
+	PerSource  int // concurrent sessions per IPv4 address or IPv6 /64, except loopback; default 50, or more while half of Sessions are free
 	PerAccount int // concurrent sending sessions per account; default 50
 	Messages   int // messages being received at once; others wait for Timeouts.Room; default 500
 	Recipients int // recipients per message; default 1,000
@@ -180,7 +180,7 @@ func (c Config) withDefaults() Config {
 
 func (l *Limits) setDefaults() {
 	l.Sessions = cmp.Or(l.Sessions, 500)
-	l.PerSource = cmp.Or(l.PerSource, 50)
+	l.PerSource = cmp.Or(l.PerSource, defaultPerSource)
 	l.PerAccount = cmp.Or(l.PerAccount, 50)
 	l.Messages = cmp.Or(l.Messages, 500)
 	l.Recipients = cmp.Or(l.Recipients, 1000)

@@ -304,7 +304,7 @@ func TestFailedLoginsAreLimitedPerSource(t *testing.T) {
 	}
 
 	for i := range 4 {
-		if got := logInWith("wrong"); !strings.HasPrefix(got, "535") {
+		if got := logInWith(fmt.Sprint("wrong", i)); !strings.HasPrefix(got, "535") {
 			t.Fatalf("failed login %d: got %q, want 535", i, got)
 		}
 		// The fourth failure reaches the limit, so the correct password works only before it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,11 +16,14 @@ import (
 // maxBuckets bounds the memory that unauthenticated clients can make a limiter use.
 const maxBuckets = 16384
 
+const defaultPerSource = 50
+
 // A limiter limits sessions per source and per account, and rate-limits failed logins per source and user name. A
 // source is an IPv4 address or an IPv6 /64 network.
 type limiter struct {
 	sessions *connlimit.Sources
 	limits   Limits
+	rejected *rejectedLogins
 	clock    func() time.Time
 
 	// mu guards the fields below.
@@ -32,9 +36,10 @@ type limiter struct {
 // A bucketKey identifies a source, or a hashed user name as tried from that source. User names are never counted across
 // sources, because anybody could then lock a user out.
 type bucketKey struct {
-	src   netip.Prefix
-	user  [sha256.Size]byte
-	dials bool // the bucket counts connections to a user's own mail server that led to no login
+	src     netip.Prefix
+	user    [sha256.Size]byte
+	dials   bool // the bucket counts connections to a user's own mail server that led to no login
+	repeats bool // the bucket counts credentials that were rejected before
 }
 
 // A tokenBucket holds the number of failures still allowed. It refills over time.
@@ -45,8 +50,11 @@ type tokenBucket struct {
 }
 
 func newLimiter(l Limits, clock func() time.Time) *limiter {
+	sessions := connlimit.NewSources(l.Sessions, l.PerSource)
+	sessions.Lenient = l.PerSource == defaultPerSource
 	return &limiter{
-		sessions: connlimit.NewSources(l.Sessions, l.PerSource),
+		sessions: sessions,
+		rejected: newRejectedLogins(),
 		limits:   l,
 		clock:    clock,
 		senders:  make(map[string]int),
@@ -124,6 +132,13 @@ func (lim *limiter) beginAttempt(ctx context.Context, keys []bucketKey) (finish 
 			return nil, false
 		}
 	}
+}
+
+// isExhausted reports whether one of the buckets is empty.
+func (lim *limiter) isExhausted(keys []bucketKey) bool {
+	lim.mu.Lock()
+	defer lim.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key bucketKey) bool { return lim.refilled(key, lim.clock()).tokens == 0 })
 }
 
 // tryTake takes a token from every bucket or from none. If waiting may help, it returns a channel that is closed when

@@ -91,7 +91,7 @@ func (s *session) dialMailboxServer(ctx context.Context, login Login) error {
 // dialKeys returns the bucket that limits pass-through connections for the client's source. It stops a client from
 // making the gateway dial a failing or rate-limiting server indefinitely. Successful logins do not count.
 func (s *session) dialKeys() []bucketKey {
-	return []bucketKey{{src: connlimit.SourceOf(s.cc.RemoteAddr()), dials: true}}
+	return []bucketKey{{src: connlimit.SourceOf(s.cc.RemoteAddr()), dials: true, repeats: s.repeatsLogin}}
 }
 
 // finishPassThrough completes a login, given the server's reply. The mailbox's owner is looked up only if the server
@@ -234,7 +234,7 @@ func (b *bearerServer) begin(ctx context.Context, response []byte) (token string
 		return "", errBadSASL
 	}
 	b.login = b.session.newLogin(user)
-	finish, err := b.session.beginLogin(ctx, b.login)
+	finish, err := b.session.beginLogin(ctx, Login{User: user, Password: token})
 	if err != nil {
 		return "", err
 	}

@@ -31,6 +31,7 @@ type session struct {
 	passThrough     *passThrough        // set after a pass-through login
 	pendingLogin    *passThrough        // set during a pass-through login
 	finishAttempt   func(attemptResult) // ends the login attempt in progress, if any
+	repeatsLogin    bool                // that attempt has been rejected before; see rejectedLogins
 	authFailures    int
 	countedAsSender bool               // limiter.beginSending has been called
 	idleHop         *smtpclient.Hop    // a connection to reuse for the next message, or nil
@@ -131,7 +132,13 @@ func (s *session) newLogin(user string) Login {
 // failed until finish is called with its result.
 func (s *session) beginLogin(ctx context.Context, login Login) (finish func(error), err error) {
 	s.endLogin(attemptFailed) // go-smtp does not report that the client cancelled the previous AUTH
-	buckets := loginKeys(connlimit.SourceOf(s.cc.RemoteAddr()), login.User)
+	src, rejected := connlimit.SourceOf(s.cc.RemoteAddr()), s.srv.gateway.limiter.rejected
+	buckets, digest := loginKeys(src, login.User), rejected.digest(login)
+	// At the ordinary limit, a different reply would reveal a colleague's old password.
+	s.repeatsLogin = rejected.has(src, digest) && !s.srv.gateway.limiter.isExhausted(buckets)
+	for i := range buckets {
+		buckets[i].repeats = s.repeatsLogin
+	}
 	finishAttempt, ok := s.srv.gateway.limiter.beginAttempt(ctx, buckets)
 	if !ok {
 		return nil, errSourceLoginLimit
@@ -149,6 +156,7 @@ func (s *session) beginLogin(ctx context.Context, login Login) (finish func(erro
 			// the server accepts no access tokens, and finding that out cost a connection
 			result = attemptFailed
 		}
+		rejected.record(src, digest, errors.Is(err, ErrBadCredentials))
 		s.endLogin(result)
 	}, nil
 }

@@ -31,11 +31,14 @@ const (
 // replicated database). It allows ten requests without delay, and forgets one every minute.
 var deviceRule = rule{tag: 'd', free: 10, decay: time.Minute}
 
+func (pages *Pages) deviceCounters(r *http.Request) []counter {
+	return []counter{{deviceRule, sourceKey(pages.auth.config.Source(r))}}
+}
+
 // newDeviceRequest stores a request for the approval of a device.
 func (pages *Pages) newDeviceRequest(r *http.Request, label string) (request authz.DeviceRequest, deviceCode string, err error) {
 	now := pages.auth.config.Clock()
-	counters := []counter{{deviceRule, sourceKey(pages.auth.config.Source(r))}}
-	if wait, _ := pages.auth.throttle.try(now, counters); wait > 0 {
+	if wait, _ := pages.auth.throttle.try(now, pages.deviceCounters(r)); wait > 0 {
 		return request, "", &oauthError{
 			code:   "slow_down",
 			status: http.StatusTooManyRequests,
@@ -105,6 +108,8 @@ func (pages *Pages) tokenForDevice(r *http.Request) (map[string]any, error) {
 	switch {
 	// No pending request was loaded, so the secret is already a valid token.
 	case err == nil && pending.Code == "":
+		// A user has approved it, so it does not count against the colleagues at this address.
+		pages.auth.logThrottleError(r.Context(), pages.auth.throttle.refund(pages.deviceCounters(r), false))
 		return tokenResponse(secret.Reveal()), nil
 	case err == nil && pending.Refused:
 		return nil, oauthErrorf("access_denied", "the request was denied")

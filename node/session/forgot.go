@@ -51,7 +51,11 @@ func (pages *Pages) requestPasswordReset(w http.ResponseWriter, r *http.Request)
 		}
 	}
 
-	wait, err := auth.throttle.try(auth.config.Clock(), sourceCounters("reset "+string(address), auth.config.Source(r)))
+	counters := sourceCounters("reset "+string(address), auth.config.Source(r))
+	for i := range counters { // on a company's first day, these requests must not delay its logins
+		counters[i].subject += " reset"
+	}
+	wait, err := auth.throttle.try(auth.config.Clock(), counters)
 	auth.logThrottleError(r.Context(), err)
 	if wait > 0 {
 		throttled := &waitError{wait, errThrottled}
