@@ -25,7 +25,7 @@ require (
 	github.com/ipfs/boxo v0.41.0 // Bitswap, the fallback when fetching from one node at a time fails
 	github.com/ipfs/go-cid v0.6.2 // content addresses
 	github.com/ipld/go-car/v2 v2.17.0 // tests: checking that packs and streams are valid CAR files
-	github.com/klauspost/compress v1.20.1 // text in the search index
+	github.com/klauspost/compress v1.20.1 // HTTP compression, and text in the search index
 	github.com/libp2p/go-libp2p v0.51.0 // the network between nodes
 	github.com/libp2p/go-libp2p-kad-dht v0.42.2 // finding replicas that the ledger does not list
 	github.com/minio/minio-go/v7 v7.4.1 // S3-compatible object stores

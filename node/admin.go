@@ -154,18 +154,19 @@ func (n *Node) userAPI() userAPI {
 			// Sensitive operations require that the caller has logged in recently.
 			AuthenticatedRecently: func(c session.Caller) bool { return n.authenticator.AuthenticatedRecently(c) },
 		},
-		Attachments:     folders.Attachments{Folders: n.folders},
-		Drive:           n.folders,
-		Uploads:         n.folders,
-		BatchUploads:    n.folders,
-		SharedFolders:   n.folders,
-		Activity:        n.folders,
-		Workspace:       n.folders,
-		Composer:        n.servers.composer,
-		ForcePurger:     n.folders,
-		ContentSearcher: n.folders,
-		UploadFollower:  n.folders,
-		folders:         n.folders,
+		Attachments:       folders.Attachments{Folders: n.folders},
+		Drive:             n.folders,
+		Uploads:           n.folders,
+		BatchUploads:      n.folders,
+		SharedFolders:     n.folders,
+		Activity:          n.folders,
+		Workspace:         n.folders,
+		Composer:          n.servers.composer,
+		ForcePurger:       n.folders,
+		ContentSearcher:   n.folders,
+		UploadFollower:    n.folders,
+		TransferOptimiser: n.folders,
+		folders:           n.folders,
 	}
 }
 
@@ -177,6 +178,7 @@ type userAPI struct {
 	apitypes.ForcePurger
 	apitypes.ContentSearcher
 	apitypes.UploadFollower
+	apitypes.TransferOptimiser
 	api.Uploads
 	api.BatchUploads
 	api.SharedFolders

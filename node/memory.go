@@ -14,6 +14,7 @@ type budget struct {
 	conns         int // connections per web server
 	tlsConns      int // connections per web server with TLS
 	metricsConns  int
+	waitingConns  int // further connections that wait for changes
 	mailSessions  int
 	openFiles     int   // files being read
 	messages      int   // incoming messages; also blobs being encrypted, half for mail and half for uploads
@@ -25,11 +26,15 @@ type budget struct {
 // maxConns is the connection limit of a web server when memory is plentiful.
 const maxConns = 4096
 
+// baseMemory is what a node needs before any goes to clients that wait for changes. They can have half of the rest.
+const baseMemory = 256 << 20
+
 // Approximate memory costs in bytes. An open file holds up to four chunks. A message holds its current chunks and those
 // that slower peers have not received yet.
 const (
 	connCost     = 24 << 10
 	tlsConnCost  = 64 << 10
+	waitingCost  = 64 << 10
 	openFileCost = 8 << 20
 	messageCost  = 12 << 20
 	hashCost     = 64 << 20
@@ -50,6 +55,7 @@ func budgetFor(limit int64) budget {
 	return budget{
 		conns:         share(limit/8, connCost, 256, maxConns),
 		tlsConns:      share(limit/8, tlsConnCost, 128, maxConns),
+		waitingConns:  share((limit-baseMemory)/2, waitingCost, 0, 100_000),
 		openFiles:     share(limit/6, openFileCost, 4, 256),
 		messages:      share(limit/3, messageCost, 4, 500),
 		spoolMemory:   min(max(limit/4096, 64<<10), 1<<20),
@@ -73,6 +79,8 @@ func (b budget) capToDescriptors(descriptors int) budget {
 	// Reserve three eighths for the node itself (between 128 and 3200), but leave clients at least 48.
 	reserved := min(max(descriptors/8*3, 128), 3200)
 	forClients := max(descriptors-reserved, 48)
+	b.waitingConns = min(b.waitingConns, max(forClients-3000, 0)/4*3)
+	forClients -= b.waitingConns
 	b.conns = min(b.conns, forClients/5)
 	b.tlsConns = min(b.tlsConns, forClients/5)
 	b.metricsConns = min(b.conns, max(forClients/32, 4))

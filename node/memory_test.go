@@ -45,6 +45,7 @@ func TestBudget(t *testing.T) {
 			budget{
 				conns:         maxConns,
 				tlsConns:      2048,
+				waitingConns:  6144,
 				openFiles:     21,
 				messages:      28,
 				spoolMemory:   256 << 10,
@@ -58,6 +59,7 @@ func TestBudget(t *testing.T) {
 			budget{
 				conns:         maxConns,
 				tlsConns:      maxConns,
+				waitingConns:  30720,
 				openFiles:     85,
 				messages:      113,
 				spoolMemory:   1 << 20,
@@ -71,6 +73,7 @@ func TestBudget(t *testing.T) {
 			budget{
 				conns:         maxConns,
 				tlsConns:      maxConns,
+				waitingConns:  100000,
 				openFiles:     256,
 				messages:      500,
 				spoolMemory:   1 << 20,
@@ -96,7 +99,7 @@ func TestDescriptorBudget(t *testing.T) {
 		beingRejected := webConns / 4
 		uploadSpools := b.conns
 		mail := 3 * b.mailSessions // the client, a spool file and the next hop
-		used := webConns + beingRejected + uploadSpools + mail
+		used := webConns + beingRejected + uploadSpools + mail + b.waitingConns
 		if used > descriptors-reserve {
 			t.Errorf("of %d descriptors, clients may use %d, want %d reserved: %+v", descriptors, used, reserve, b)
 		}

@@ -191,9 +191,13 @@ func (n *Node) wrapListener(l net.Listener, port serverPort, balancers []netip.P
 		// The plain HTTP port has the same limit as the metrics port.
 		return connlimit.Listen(l, nil, s.budget.metricsConns)
 	case s.tls == nil: // there is no certificate
-		return connlimit.Listen(l, nil, s.budget.conns)
+		limited := connlimit.Listen(l, nil, s.budget.conns)
+		limited.MaxWaiting = s.budget.waitingConns
+		return limited
 	default:
-		return tls.NewListener(connlimit.Listen(l, s.tls, s.budget.tlsConns), s.tls)
+		limited := connlimit.Listen(l, s.tls, s.budget.tlsConns)
+		limited.MaxWaiting = s.budget.waitingConns
+		return tls.NewListener(limited, s.tls)
 	}
 }
 

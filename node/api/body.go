@@ -19,7 +19,7 @@ func (s *userServer) uploadBody(w http.ResponseWriter, r *http.Request, c sessio
 	}
 	sum, digestErr := httpdigest.OfBody(r.Header)
 	stopper := web.NewStopper(w, r) // can interrupt a blocked read of the body
-	body := UploadBody{Reader: sum.Check(r.Body), Closer: stopper, Stop: stopper.Stop, Checked: sum != ""}
+	body := UploadBody{Reader: decoded(r, c, sum.Check(r.Body)), Closer: stopper, Stop: stopper.Stop, Checked: sum != ""}
 	if d, ok := s.service.(Drive); ok && requestMediaType(r) == delta.MediaType {
 		body = expandDelta(r.Context(), d, c, body)
 	}

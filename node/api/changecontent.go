@@ -32,14 +32,28 @@ func (h driveHandler) contentOfChanges(ctx context.Context, c session.Caller, ch
 		if change.What != "changed" || change.Folder || change.Size == 0 || change.Size > remaining {
 			continue
 		}
-		data, cid, err := h.readSmallFile(ctx, c, apitypes.WantedVersion{ID: change.ID, Version: change.Version, CID: change.CID})
+		content, err := h.changedContent(ctx, c, apitypes.WantedVersion{ID: change.ID, Version: change.Version, CID: change.CID})
 		if err != nil { // the client's own download reports it
 			continue
 		}
-		sum := sha256.Sum256(data)
-		found = append(found, apitypes.ChangedContent{CID: cid, Data: append([]byte(nil), data...), SHA256: sum[:]})
-		bufpool.Put(data)
+		found = append(found, content)
 		remaining -= change.Size
 	}
 	return found
+}
+
+func (h driveHandler) changedContent(ctx context.Context, c session.Caller, want apitypes.WantedVersion) (apitypes.ChangedContent, error) {
+	load := func() (apitypes.ChangedContent, error) {
+		data, cid, err := h.readSmallFile(ctx, c, want)
+		if err != nil {
+			return apitypes.ChangedContent{}, err
+		}
+		defer bufpool.Put(data)
+		sum := sha256.Sum256(data)
+		return apitypes.ChangedContent{CID: cid, Data: append([]byte(nil), data...), SHA256: sum[:]}, nil
+	}
+	if sharer, ok := h.drive.(apitypes.TransferOptimiser); ok {
+		return sharer.SharedContent(c, want, load)
+	}
+	return load()
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/zipstream"
+	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/session"
 )
@@ -223,8 +224,14 @@ func (h driveHandler) purge(w http.ResponseWriter, r *http.Request, c session.Ca
 
 // changes serves the drive's change feed, by long polling or as an event stream.
 func (h driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.Caller) error {
-	req := ChangesRequest{By: c, Since: r.URL.Query().Get("since"), Fresh: isSet(r.URL.Query(), "fresh")}
-	if strings.Contains(r.Header.Get("Accept"), eventStream) {
+	query := r.URL.Query()
+	req := ChangesRequest{By: c, Since: query.Get("since"), Fresh: isSet(query, "fresh")}
+	isStream := strings.Contains(r.Header.Get("Accept"), eventStream)
+	if (isStream || isSet(query, "wait")) && !connlimit.MayWait(r.Context()) {
+		w.Header().Set("Connection", "close")
+		return errkind.Errorf(errkind.Unavailable, "too many devices are connected to this node")
+	}
+	if isStream {
 		return h.streamChanges(w, r, req)
 	}
 
@@ -233,7 +240,7 @@ func (h driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.
 	if err != nil {
 		return err
 	}
-	req.From, err = parseTime(r.URL.Query().Get("from"))
+	req.From, err = parseTime(query.Get("from"))
 	if err != nil {
 		return err
 	}
@@ -242,12 +249,12 @@ func (h driveHandler) changes(w http.ResponseWriter, r *http.Request, c session.
 		return err
 	}
 	req.Wait = min(time.Duration(seconds)*time.Second, maxWait)
-	if r.URL.Query().Has("uploads") && c.May(authz.Get, authz.Drive) {
-		req.Uploads = new(r.URL.Query().Get("uploads"))
+	if query.Has("uploads") && c.May(authz.Get, authz.Drive) {
+		req.Uploads = new(query.Get("uploads"))
 	}
 
 	result, err := h.drive.Changes(r.Context(), req)
-	if err == nil && isSet(r.URL.Query(), "content") && c.May(authz.Get, authz.Drive) {
+	if err == nil && isSet(query, "content") && c.May(authz.Get, authz.Drive) {
 		result.Contents = h.contentOfChanges(r.Context(), c, result.Changes)
 	}
 	return h.writeJSON(w, result, err)

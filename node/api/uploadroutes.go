@@ -225,7 +225,7 @@ func announcedSize(r *http.Request, isTus bool) (int64, error) {
 
 	// A delta body leaves out the chunks that the server already has, so its length is not that of the file.
 	bodyIsWholeFile := r.Header.Get("Upload-Complete") == uploadComplete && requestMediaType(r) != delta.MediaType
-	if !bodyIsWholeFile || r.ContentLength < 0 {
+	if !bodyIsWholeFile || isCompressed(r) || r.ContentLength < 0 {
 		return size, nil
 	}
 	if size >= 0 && size != r.ContentLength {

@@ -122,7 +122,7 @@ func UserHandler(
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		s.ProblemAt(slog.LevelDebug, w, r, http.StatusNotFound, ErrNotFound)
 	})
-	return normaliseTus(http.NewCrossOriginProtection().Handler(mux))
+	return withCompressedPrefix(normaliseTus(http.NewCrossOriginProtection().Handler(mux)))
 }
 
 // supportedRoutes returns the basic routes, and those of each optional interface that the service implements.
@@ -198,7 +198,7 @@ func (s *userServer) serveRoute(w http.ResponseWriter, r *http.Request, route ro
 		}
 		return nil
 	})
-	handlerErr := route.handle(watcher, r, caller)
+	handlerErr := s.handleCompressed(watcher, r, caller, route)
 	if err := watcher.Finish(handlerErr); err != nil {
 		s.writeError(w, r, err)
 	}
@@ -335,7 +335,7 @@ func (s *userServer) put(w http.ResponseWriter, r *http.Request, c session.Calle
 
 	content, err := s.wholeFileBody(w, r, c)
 	if errors.Is(err, httpdigest.ErrSyntax) { // release 0.1.0 ignored malformed digests, and clients may rely on that
-		content, err = io.NopCloser(r.Body), nil
+		content, err = io.NopCloser(decoded(r, c, r.Body)), nil
 	}
 	if err != nil {
 		return err

@@ -6,8 +6,6 @@ import (
 	"iter"
 	"slices"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -48,7 +46,7 @@ func (c *Copies) blocks(
 		ctx, cancel := context.WithCancelCause(ctx)
 		stopWatchingClose := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
 		defer stopWatchingClose()
-		r := &blockReader{c: c, root: root, purpose: purpose, startedAt: time.Now()}
+		r := &blockReader{c: c, root: root, purpose: purpose, tally: transfer.TallyOf(ctx)}
 		defer r.end()
 		defer cancel(nil)
 
@@ -70,8 +68,7 @@ type blockReader struct {
 	purpose peers.Purpose
 	windows []*window // started, but not completely yielded
 
-	startedAt   time.Time
-	remoteBytes atomic.Int64 // fetched from other sites
+	tally *transfer.Tally
 
 	mu            sync.Mutex
 	queriedLedger bool

@@ -47,9 +47,11 @@ func (c *Copies) loadCached(ctx context.Context, e *inflight.Entry) {
 func (r *blockReader) publishFetched(e *inflight.Entry, b blocks.Block, fromThisSite bool) {
 	// The cache comes first, because a reader may overwrite the block as soon as it is published.
 	if r.c.cfg.Cache != nil && r.purpose == peers.ForReader && e.Cacheable.Load() && !fromThisSite {
-		fetched := r.remoteBytes.Add(int64(len(b.RawData())))
-		if isWorthCaching(fetched, time.Since(r.startedAt)) {
+		fetched := r.tally.Bytes.Add(int64(len(b.RawData())))
+		if isWorthCaching(fetched, time.Since(r.tally.Started)-time.Duration(r.tally.Caching.Load())) {
+			began := time.Now()
 			r.c.cfg.Cache.Put(r.root, b)
+			r.tally.Caching.Add(int64(time.Since(began)))
 		}
 	}
 	if r.c.cfg.CacheReads {

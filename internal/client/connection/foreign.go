@@ -2,6 +2,7 @@ package connection
 
 import (
 	"cmp"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -46,8 +47,11 @@ func Intercepted(err error) error {
 		issuer := unknown.Cert.Issuer
 		return errhint.Add(
 			fmt.Errorf("the server's certificate is from an unknown certificate authority, %.100q", cmp.Or(issuer.CommonName, issuer.String())),
-			"if that is your organisation's, add it to the system's certificates or set SSL_CERT_FILE, and restart valise; "+
+			"if your organisation runs this authority, add it to the system's certificates or set SSL_CERT_FILE, and restart valise; "+
 				"on a public network, open a browser to log in to its captive portal")
+	}
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, http.ErrSchemeMismatch) {
+		return errors.New("the answer was not encrypted, so a captive portal may have answered instead of Valise")
 	}
 	if other, ok := errors.AsType[x509.HostnameError](err); ok {
 		return errhint.Add(fmt.Errorf("a captive portal or proxy may have answered instead of Valise: %w", other),

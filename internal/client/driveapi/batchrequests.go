@@ -55,7 +55,8 @@ func (c *Client) uploadBatch(ctx context.Context, batch []*smallTransfer) error 
 
 	header := map[string]string{"Content-Type": filebatch.MediaType}
 	var results apitypes.UploadResults
-	err := c.Call(ctx, Request{Method: http.MethodPost, Path: "batch/upload", Header: header, Body: body}, nil, &results)
+	request := Request{Method: http.MethodPost, Path: "batch/upload", Header: header, Body: body, sendsContent: true}
+	err := c.Call(ctx, request, nil, &results)
 	body.Close()
 	writer.Wait()
 	if err != nil {
@@ -117,7 +118,9 @@ func (c *Client) downloadBatch(ctx context.Context, batch []*smallTransfer) erro
 	}
 	text, _ := json.Marshal(wanted) // cannot fail for this type
 	header := map[string]string{"Content-Type": "application/json"}
-	resp, err := c.Send(ctx, Request{Method: http.MethodPost, Path: "batch/download", Header: header, Body: bytes.NewReader(text)})
+	resp, err := c.Send(ctx, Request{
+		Method: http.MethodPost, Path: "batch/download", Header: header, Body: bytes.NewReader(text), receivesContent: true,
+	})
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,8 @@ type Client struct {
 
 	Outsiders bool // listings and searches mark what outsiders can reach
 
-	batcher *Batcher // optional
+	Compression *Compression // optional
+	batcher     *Batcher     // optional
 }
 
 // ErrLoggedOut means that the token was revoked or has expired.
@@ -75,6 +76,8 @@ type Request struct {
 	Header       map[string]string
 	Body         io.Reader
 	Size         int64 // length of Body, or 0 if unknown
+
+	sendsContent, receivesContent bool // of files, which may be compressed
 }
 
 // Send sends a request and returns the response if its status is 2xx. Status 401 yields ErrLoggedOut, and any other an
@@ -99,7 +102,7 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 		req.Header.Set("Valise-Account", c.Account)
 	}
 
-	resp, err := c.do(req)
+	resp, err := c.doCompressed(req, request)
 	if err != nil {
 		return resp, c.describeTransportError(ctx, err)
 	}
@@ -277,7 +280,7 @@ func (c *Client) OpenPart(
 
 // get requests a file's content. The body starts at offset, even if a proxy has ignored the Range header.
 func (c *Client) get(ctx context.Context, path string, header map[string]string, offset int64) (*http.Response, error) {
-	resp, err := c.Send(ctx, Request{Method: http.MethodGet, Path: path, Header: header})
+	resp, err := c.Send(ctx, Request{Method: http.MethodGet, Path: path, Header: header, receivesContent: true})
 	if err == nil && resp.StatusCode != http.StatusPartialContent {
 		if resp.Header.Get("Content-Disposition") == "" { // a login page must not become a file's content
 			resp.Body.Close()

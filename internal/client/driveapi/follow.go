@@ -12,7 +12,7 @@ import (
 // Follow writes the content of a running upload to dst as it arrives. The content may end anywhere. It is unverified until
 // CopyMatchingPrefix has found it in a version of a file.
 func (c *Client) Follow(ctx context.Context, upload apitypes.RunningUpload, dst io.Writer) error {
-	resp, err := c.Send(ctx, Request{Method: http.MethodGet, Path: uploadPath(upload.ID) + "/content"})
+	resp, err := c.Send(ctx, Request{Method: http.MethodGet, Path: uploadPath(upload.ID) + "/content", receivesContent: true})
 	if err != nil {
 		return err
 	}

@@ -226,6 +226,7 @@ func (p plan) setBody(request Request, offset int64, progress io.Writer) Request
 		}
 	}
 	request.Body = &stableBody{r: io.MultiReader(readers...), file: p.file, remaining: request.Size}
+	request.sendsContent = true
 	return request
 }
 

@@ -62,7 +62,9 @@ func problemError(p *apitypes.Problem) error {
 
 func decodeResult(resp *http.Response, result any) error {
 	err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseSize)).Decode(result)
-	if _, isNotJSON := errors.AsType[*json.SyntaxError](err); isNotJSON || err == nil && lacksRequiredField(result) {
+	_, isInvalid := errors.AsType[*json.SyntaxError](err)
+	isPage := isInvalid && !strings.Contains(resp.Header.Get("Content-Type"), "json") // otherwise it was damaged on the way
+	if isPage || err == nil && lacksRequiredField(result) {
 		return connection.Foreign(resp)
 	}
 	return err

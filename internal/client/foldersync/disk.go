@@ -160,7 +160,7 @@ func (e *engine) move(from, to *localfs.Dir, target place, item *syncItem) error
 		oldPath := e.path(local, item.ID)
 		newPath := path.Join(e.path(local, target.Parent), target.Name)
 		if !e.rulesMissing { // the file may come back without the copies
-			e.copyRules(oldPath, newPath)
+			e.moveRules(oldPath, newPath)
 		}
 		if err := cmp.Or(e.err, e.checkStaysIgnored(oldPath, newPath)); err != nil {
 			return err

@@ -69,7 +69,8 @@ type engine struct {
 	requests        []queuedRequest // control requests to serve in this round
 
 	wakeup         chan struct{}
-	longPolling    atomic.Bool // a long poll is in flight
+	longPolling    atomic.Bool   // a long poll is in flight
+	pollPause      time.Duration // after the last failed one; only the long poll uses it
 	remoteChanged  atomic.Bool
 	polled         atomic.Pointer[pollResult]
 	wakeAt         time.Time // zero if no timer is needed
@@ -81,7 +82,8 @@ type engine struct {
 
 	changedBeforeStart map[itemID]bool // in the drive; see recordRemoteHash
 
-	rulesMissing bool // the ignore file is missing, but its rules still apply
+	vacated      []string // paths whose rules have moved with their folder
+	rulesMissing bool     // the ignore file is missing, but its rules still apply
 }
 
 // newEngine returns an engine that continues from the saved state s.
@@ -133,6 +135,8 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 	e.feed.await = e.await
 	e.feed.onChange = e.onRemoteChange
 	e.onMove = e.copyRules
+	e.onRemoteMove = e.moveRules
+	e.scanner.notifyf = e.reportf
 	e.unfinishedUploads = loadUnfinishedUploads(f.Dir)
 	e.quota = &quotaGate{
 		limits: &driveLimits{client: client, root: f.marker.Folder, onChange: e.wakeUp, fetching: make(chan struct{}, 1)},
@@ -296,6 +300,7 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 	} else if e.isOnline() {
 		e.cancelAbandonedUploads(ctx)
 		more = e.plan(ctx)
+		e.dropVacatedRules(ctx)
 		e.startPrefetches(ctx)
 		if !more {
 			e.expirePrefetches()

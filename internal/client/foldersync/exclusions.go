@@ -2,9 +2,12 @@ package foldersync
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -25,6 +28,7 @@ func (e *engine) copyRules(from, to string) {
 	if from == "" || from == to || !e.rules.Mention(from) || !utf8.ValidString(to) {
 		return
 	}
+	e.vacated = slices.DeleteFunc(e.vacated, func(old string) bool { return isWithin(to, old) })
 	text, err := ignore.Follow(e.Rules, from, to)
 	e.setError(err)
 	rules, err := ignore.Parse(text)
@@ -45,7 +49,46 @@ func (e *engine) copyRules(from, to string) {
 	if e.Virtual != nil {
 		e.Virtual.rules.Store(&rules)
 	}
-	e.reportf("The exclusions for %s now also apply to its new path, %s. They are listed in %s.", from, to, ignore.FileName)
+	e.reportf("The exclusions for %s now apply to its new path, %s. They are listed in %s.", from, to, ignore.FileName)
+}
+
+func isWithin(relPath, folder string) bool {
+	return strings.HasPrefix(filename.Fold(relPath)+"/", filename.Fold(folder)+"/")
+}
+
+// moveRules is copyRules for a move in the drive. After the user's own move, the old rules stay: they may be about to
+// create the same private files there again.
+func (e *engine) moveRules(from, to string) {
+	e.copyRules(from, to)
+	if e.rules.Mention(from) && e.rules.Mention(to) && !isWithin(to, from) && !slices.Contains(e.vacated, from) {
+		e.vacated = append(e.vacated, from)
+	}
+}
+
+func (e *engine) hasLocalCopy(relPath string) bool {
+	entries, err := fs.ReadDir(e.root.FS(), path.Dir(relPath))
+	return err != nil || slices.ContainsFunc(entries, func(entry fs.DirEntry) bool { return filename.Same(entry.Name(), path.Base(relPath)) })
+}
+
+// dropVacatedRules frees the old paths for other folders, unless a local copy is left there. The engine then restarts.
+func (e *engine) dropVacatedRules(ctx context.Context) {
+	defer func() { e.vacated = nil }()
+	// The user may have just moved a copy away. The scan lets the rules follow it first.
+	if e.vacated = slices.DeleteFunc(e.vacated, e.hasLocalCopy); len(e.vacated) == 0 {
+		return
+	}
+	e.wakeUp()
+	if e.observeDisk(ctx, true /* force */) != nil || len(e.scanner.pendingScans) > 0 {
+		return
+	}
+	text := e.Rules
+	for _, old := range e.vacated {
+		text = ignore.Drop(text, old)
+	}
+	if !bytes.Equal(text, e.Rules) && e.checkRules() == nil && !e.rulesMissing && e.save() == nil {
+		_, name, _ := readIgnoreFile(e.Dir)
+		_ = writeIgnoreFile(e.Dir, name, text) // otherwise they stay
+	}
 }
 
 // followLocalFolder is called for each folder that the scanner finds. replaced is the item that had its place.
@@ -79,7 +122,7 @@ func (f *feed) followRemoteEntry(entry apitypes.DriveEntry, item, parent syncIte
 	}
 	// If a local item has the name, the new rule would make it look deleted.
 	if dir := f.displayPath(was.Parent); dir != "" && f.Children(local, parent.ID, entry.Name) == nil {
-		f.onMove(path.Join(dir, was.Name), path.Join(f.displayPath(parent.ID), entry.Name))
+		f.onRemoteMove(path.Join(dir, was.Name), path.Join(f.displayPath(parent.ID), entry.Name))
 	}
 }
 

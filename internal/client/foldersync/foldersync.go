@@ -207,7 +207,7 @@ func (f *folder) runEngine(ctx context.Context, db *bbolt.DB) error {
 }
 
 var errGone = errhint.Add(errors.New("the folder was moved or deleted, or its disk is gone"),
-	`nothing was deleted in the drive; run "valise sync" with the folder's current path to resume`)
+	`nothing was deleted in the drive; to resume, run "valise sync" with the folder's current path, or mount the drive again`)
 
 // checkMetaDir fails if the path no longer leads to the folder that was opened. Missing files must then not be taken
 // for deletions.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -32,11 +33,14 @@ func (e *engine) longPoll(ctx context.Context, since string, knownUploads []apit
 		cancel()
 		if err != nil {
 			result = pollResult{}
-			lifecycle.Sleep(ctx, e.scaled(time.Second))
+			e.pollPause = backoff.Policy{First: time.Second, Max: 10 * time.Second}.Next(e.pollPause) // the node may be full
+			lifecycle.Sleep(ctx, e.scaled(e.pollPause))
+		} else {
+			e.pollPause = 0
 		}
 		cursorRejected := result.Anew != ""
 		changed = err != nil || cursorRejected || len(result.Changes) > 0
-		if apitypes.UploadIDs(result.Uploads) != apitypes.UploadIDs(knownUploads) {
+		if apitypes.UploadIDs(result.Uploads) != apitypes.UploadIDs(knownUploads) || e.checkMetaDir() != nil { // detaching a disk causes no event
 			break
 		}
 	}

@@ -3,6 +3,8 @@ package foldersync
 import (
 	"path"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -31,8 +33,9 @@ type recentSaves struct {
 }
 
 type priorities struct {
-	groups map[saveGroup]recentSaves
-	urgent []itemID // newest first
+	groups     map[saveGroup]recentSaves
+	urgent     []itemID      // newest first
+	rightOfWay [2]rightOfWay // by the side that a transfer changes
 }
 
 // noteSave records that a file has changed on one side.
@@ -72,4 +75,42 @@ func (e *engine) pendingSaves() []itemID {
 
 func (e *engine) mayOvertake(id itemID) bool {
 	return e.urgentQueue.free > 0 && slices.Contains(e.priorities.urgent, id)
+}
+
+// A rightOfWay gives the link to saved documents, which would otherwise share it with dozens of transfers.
+type rightOfWay struct {
+	mu      sync.Mutex
+	holders int
+	free    chan struct{} // closed when the last holder has finished
+	usedAt  atomic.Int64  // Unix nanoseconds; a holder that waits for the server holds nobody back
+}
+
+func (r *rightOfWay) take() (release func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.holders++; r.holders == 1 {
+		r.free = make(chan struct{})
+	}
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.holders--; r.holders == 0 {
+			close(r.free)
+			r.free = nil
+		}
+	}
+}
+
+// yield delays a bulk transfer's next bytes, but not so long that it would count as stalled.
+func (r *rightOfWay) yield() {
+	const maxYield = 4 * time.Second
+	r.mu.Lock()
+	free := r.free
+	r.mu.Unlock()
+	if free != nil && time.Since(time.Unix(0, r.usedAt.Load())) < maxYield {
+		select {
+		case <-free:
+		case <-time.After(maxYield):
+		}
+	}
 }

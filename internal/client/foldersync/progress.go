@@ -3,6 +3,7 @@ package foldersync
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/i18n"
@@ -28,10 +29,19 @@ func (p Progress) String() string {
 }
 
 // A byteCounter counts the bytes that are written to it.
-type byteCounter struct{ atomic.Int64 }
+type byteCounter struct {
+	atomic.Int64
+	holds, yieldTo *rightOfWay // optional
+}
 
 // Write implements io.Writer.
 func (c *byteCounter) Write(p []byte) (int, error) {
+	if c.holds != nil {
+		c.holds.usedAt.Store(time.Now().UnixNano())
+	}
+	if c.yieldTo != nil {
+		c.yieldTo.yield()
+	}
 	c.Add(int64(len(p)))
 	return len(p), nil
 }

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -31,6 +34,9 @@ const (
 	maxLargeRunning = 3
 	maxSmallQueued  = 512
 	maxLargeQueued  = 6
+
+	// On a slow link, dozens of uploads would all finish at the end, and other computers would only then begin.
+	maxSlowUploadBytes = 8 << 20
 )
 
 // stallTimeout aborts a request that transfers no data, so that it frees its slot in the queue.
@@ -44,16 +50,18 @@ type queue struct {
 
 // batching lets the transfers of the smallest files share requests and disk flushes.
 type batching struct {
-	running  chan struct{} // replaces the queue's semaphore
-	requests *driveapi.Batcher
-	syncs    *localfs.SyncGroup
+	running     chan struct{} // replaces the queue's semaphore
+	requests    *driveapi.Batcher
+	syncs       *localfs.SyncGroup
+	slowUploads *semaphore.Weighted // bytes of the files that are too large for a batch
 }
 
 func newBatching() batching {
 	return batching{
-		running:  make(chan struct{}, driveapi.SmallConcurrency()),
-		requests: driveapi.NewBatcher(maxSmallRunning + maxLargeRunning),
-		syncs:    localfs.NewSyncGroup(),
+		running:     make(chan struct{}, driveapi.SmallConcurrency()),
+		requests:    driveapi.NewBatcher(maxSmallRunning + maxLargeRunning),
+		syncs:       localfs.NewSyncGroup(),
+		slowUploads: semaphore.NewWeighted(maxSlowUploadBytes),
 	}
 }
 
@@ -133,26 +141,45 @@ func (e *engine) startTransfer(ctx context.Context, step reconcile.Step) {
 		e.feed.unconfirmed.add(item)
 	}
 
-	running := q.running
-	if q == &e.urgentQueue {
-		t.client = e.feed.client // it does not wait for a batch
-	} else if isSmall(item) || t.skipContent {
-		running = e.batching.running
-	}
+	isUrgent := slices.Contains(e.priorities.urgent, item.ID)
 	e.workers.Go(func() {
-		defer t.cancel()
-		running <- struct{}{}
-		t.err = ctx.Err()
-		if t.err == nil {
-			t.err = t.run(ctx)
-		}
-		if t.prefetch != nil {
-			t.prefetch.discard(t.folder)
-		}
-		<-running
+		e.runTransfer(ctx, t, isUrgent)
 		e.done <- t
 		e.wakeUp()
 	})
+}
+
+// runTransfer waits for a transfer's turn, and runs it. It is called on a worker.
+func (e *engine) runTransfer(ctx context.Context, t *transfer, isUrgent bool) {
+	defer t.cancel()
+	running := t.queue.running
+	switch size := min(t.item.Disk.Size, largeFileSize); {
+	case t.queue == &e.urgentQueue:
+		t.client = t.client.WithBatcher(nil)
+	case isSmall(t.item) || t.skipContent:
+		running = e.batching.running
+	case t.queue == &e.smallQueue && t.step.Side == remote && !isUrgent && e.batching.slowUploads.Acquire(ctx, size) == nil:
+		if t.client.HasSlowUplink() {
+			defer e.batching.slowUploads.Release(size)
+		} else {
+			e.batching.slowUploads.Release(size)
+		}
+	}
+	running <- struct{}{}
+	defer func() { <-running }()
+
+	if way := &e.priorities.rightOfWay[t.step.Side]; isUrgent && t.step.Kind >= reconcile.Create && !t.skipContent {
+		defer way.take()()
+		t.transferred.holds = way
+	} else if !isSmall(t.item) { // a batch may contain an urgent file
+		t.transferred.yieldTo = way
+	}
+	if t.err = ctx.Err(); t.err == nil {
+		t.err = t.run(ctx)
+	}
+	if t.prefetch != nil {
+		t.prefetch.discard(t.folder)
+	}
 }
 
 // finishTransfer records the result of a transfer in the trees, which may have changed since it started.

@@ -48,7 +48,7 @@ func (t *transfer) reserveQuota(ctx context.Context) (finish func(error), err er
 		size = 0 // content that the drive has is free
 	} else if driveapi.IsResumable(size) {
 		if _, err := os.Stat(uploadMarker(t.Dir, t.item.ID)); err == nil {
-			size = 0 // the usage includes a part of it, and the server checks the rest before receiving it
+			size = 0 // the usage includes a part of it; if the rest does not fit, it is cancelled
 		}
 	}
 
@@ -97,13 +97,13 @@ func (g *quotaGate) admit(t *transfer, size int64) error {
 	case u.limit.isReadOnly && t.step.Kind == reconcile.Create: // the user may be an editor of an existing file
 		return &apitypes.Problem{Status: http.StatusForbidden, Detail: "you have read-only access to this folder"}
 	case size > 0 && u.limit.quota > 0 && u.limit.stored+u.running+u.finished+size > u.limit.quota:
-		owner := "your account"
+		quota := "your quota"
 		if u.limit.isShared {
-			owner = "the shared folder"
+			quota = "the shared folder's quota"
 		}
 		return &apitypes.Problem{
 			Status: http.StatusInsufficientStorage,
-			Detail: "it does not fit into the quota of " + owner + "; old versions and the trash count too",
+			Detail: "it would exceed " + quota + "; old versions and the trash count too",
 		}
 	case u.refusal != nil && size >= u.refusedSize:
 		if time.Now().Before(u.nextProbe) {

@@ -41,6 +41,7 @@ type scanner struct {
 	polled   map[localfs.Identity]bool
 	onChange func(syncItem)      // called for each changed item
 	onLock   func(localfs.Event) // called when an office program's lock file may have changed
+	notifyf  func(format string, args ...any)
 
 	foldersWithIgnored map[localfs.Identity]bool     // folders that had an ignored entry when they were last read
 	renames            localfs.Renames               // rename events for the current scan
@@ -314,6 +315,9 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 	if ignored || errors.Is(err, fs.ErrNotExist) {
 		if ignored {
 			s.foldersWithIgnored[dir.Info.Identity] = true
+			if moved := s.byIdentity(info.Identity); moved.Folder && moved.WasSynced() && moved.Has(local) {
+				s.notifyf("%s was moved to the excluded path %s, so it goes to the drive's trash.", moved.Synced.Name, path.Join(dir.path, name))
+			}
 		}
 		s.moveToLimbo(existing)
 		s.onChange(s.Get(dir.id)) // an editor's lock file may have been removed

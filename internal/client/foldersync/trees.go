@@ -16,10 +16,10 @@ import (
 // agreed (synced).
 type trees struct {
 	*state
-	rootDir    *localfs.Dir
-	diskTraits localfs.Traits
-	rules      ignore.Rules
-	onMove     func(from, to string) // lets the rules follow a folder; see exclusions.go
+	rootDir              *localfs.Dir
+	diskTraits           localfs.Traits
+	rules                ignore.Rules
+	onMove, onRemoteMove func(from, to string) // lets the rules follow a folder; see exclusions.go
 
 	dirtyDirs map[localfs.Identity]*localfs.Dir // directories that we have modified, and that need an fsync
 

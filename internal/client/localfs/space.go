@@ -10,7 +10,7 @@ import (
 // CheckSpace returns ENOSPC if size bytes do not fit into a directory. It returns nil if the free space is unknown.
 func CheckSpace(dir string, size int64) error {
 	if free, known := freeSpace(dir); known && size > free {
-		return fmt.Errorf("%w: %s are needed", syscall.ENOSPC, units.FormatBinary(size))
+		return fmt.Errorf("%w: the file needs %s", syscall.ENOSPC, units.FormatBinary(size))
 	}
 	return nil
 }

@@ -10,16 +10,22 @@ import (
 )
 
 // maxPerSource is the maximum number of connections to a web server from one source (an IPv4 address or an IPv6 /64
-// network) or one logged-in user. It is reduced to half of the overall limit if that is smaller.
+// network) or one logged-in user. It is reduced to half of the overall limit if that is smaller. A source can
+// exceed it while the server is less than half full.
 const maxPerSource = 128
 
-// A Listener limits the connections to a web server. Connections beyond the per-source limit are closed immediately.
+// A Listener limits the connections to a web server. At a limit, a new connection replaces an idle one if possible.
+// Connections beyond the per-source limit are closed immediately.
 // Connections beyond the overall limit get status 503 with Retry-After. None is left waiting in the kernel's backlog,
 // because clients that hold all the slots could then make everybody else wait until they time out.
 type Listener struct {
 	net.Listener
 	sources  *Sources
 	rejecter *rejecter
+	idle     idleConns
+
+	// MaxWaiting is the additional number of connections for MayWait. Set it before the first Accept.
+	MaxWaiting int
 }
 
 // Listen limits the HTTP listener l to maxConns connections. If the server uses TLS, tlsConfig must be set so that 503
@@ -30,9 +36,11 @@ func Listen(l net.Listener, tlsConfig *tls.Config, maxConns int) *Listener {
 
 // listen is like Listen, with a configurable timeout for reading the request of a rejected client.
 func listen(l net.Listener, tlsConfig *tls.Config, maxConns int, requestTimeout time.Duration) *Listener {
+	sources := NewSources(maxConns, min(maxPerSource, maxConns/2))
+	sources.Lenient = true
 	return &Listener{
 		Listener: l,
-		sources:  NewSources(maxConns, min(maxPerSource, maxConns/2)),
+		sources:  sources,
 		rejecter: newRejecter(l.Addr(), tlsConfig, min(maxRejecting, maxConns/4+1), requestTimeout),
 	}
 }
@@ -46,9 +54,9 @@ func (l *Listener) Accept() (net.Conn, error) {
 		}
 
 		from := SourceOf(c.RemoteAddr())
-		switch l.sources.Enter(from) {
+		switch l.admit(from) {
 		case Admitted:
-			return &conn{Conn: c, sources: l.sources, from: from}, nil
+			return &conn{Conn: c, listener: l, sources: l.sources, from: from}, nil
 		case Full:
 			l.rejecter.reject(c)
 		case SourceFull:
@@ -67,12 +75,15 @@ func (l *Listener) Close() error {
 // A conn is counted until it is closed.
 type conn struct {
 	net.Conn
-	sources *Sources
-	from    netip.Prefix
+	sources  *Sources
+	from     netip.Prefix
+	listener *Listener
 
-	mu     sync.Mutex
-	user   string // set by AssignToUser
-	closed bool
+	mu        sync.Mutex
+	user      string // set by AssignToUser
+	closed    bool
+	isWaiting bool   // set by MayWait
+	leaveIdle func() // set between two requests
 }
 
 func (c *conn) Close() error {
@@ -83,8 +94,9 @@ func (c *conn) Close() error {
 	if c.closed {
 		return err
 	}
+	c.endIdle()
 	if c.user != "" {
-		c.sources.leaveUser(c.user)
+		c.sources.leaveUser(c.user, c.isWaiting, c.listener.MaxWaiting)
 	} else {
 		c.sources.Leave(c.from)
 	}
@@ -104,10 +116,7 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 // limit. A connection that a proxy shares among several users counts against the first.
 func AssignToUser(ctx context.Context, user string) bool {
 	c, _ := ctx.Value(connKey{}).(net.Conn)
-	if tlsConn, ok := c.(*tls.Conn); ok {
-		c = tlsConn.NetConn()
-	}
-	counted, ok := c.(*conn)
+	counted, ok := countedConn(c)
 	if !ok {
 		return true
 	}
@@ -122,6 +131,32 @@ func AssignToUser(ctx context.Context, user string) bool {
 	}
 	counted.user = user
 	return true
+}
+
+func countedConn(c net.Conn) (*conn, bool) {
+	if tlsConn, ok := c.(*tls.Conn); ok {
+		c = tlsConn.NetConn()
+	}
+	counted, ok := c.(*conn)
+	return counted, ok
+}
+
+// MayWait reports whether a request may keep its connection open to wait for changes. It must follow AssignToUser. Such
+// connections have their own limit from then on, so they never take the place of a login or a download.
+func MayWait(ctx context.Context) bool {
+	raw, _ := ctx.Value(connKey{}).(net.Conn)
+	c, ok := countedConn(raw)
+	return !ok || c.tryWait() || c.listener.idle.closeOldest(idleGroup{isWaiting: true}) && c.tryWait()
+}
+
+func (c *conn) tryWait() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isWaiting || c.closed || c.user == "" {
+		return true
+	}
+	c.isWaiting = c.sources.moveToWaiting(c.listener.MaxWaiting)
+	return c.isWaiting
 }
 
 // A Wrapper is a connection that gives access to the one beneath it, as a *tls.Conn does.

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // A fakeListener returns connections that appear to come from one remote address.
@@ -53,6 +56,7 @@ func TestConnectionsOfOneSourceAreBounded(t *testing.T) {
 
 			// Twice as many connections as the limit are waiting. Accept all that the listener admits.
 			l := Listen(inner, nil, 4096)
+			l.sources.total = 2048 // below half of the overall limit, a source may exceed its own
 			defer l.Close()
 			var accepted []net.Conn
 			for {
@@ -70,7 +74,7 @@ func TestConnectionsOfOneSourceAreBounded(t *testing.T) {
 				conn.Close()
 				conn.Close() // a second Close must not be counted
 			}
-			if l.sources.total != 0 || len(l.sources.bySource) != 0 {
+			if l.sources.total != 2048 || len(l.sources.bySource) != 0 {
 				t.Errorf("after closing all connections: %d slots and %d sources are still counted",
 					l.sources.total, len(l.sources.bySource))
 			}
@@ -127,4 +131,44 @@ func TestLoggedInUsersAreCountedSeparately(t *testing.T) {
 		t.Errorf("after closing all connections: total %d, by source %v, by user %v; want none",
 			l.sources.total, l.sources.bySource, l.sources.byUser)
 	}
+}
+
+func TestIdleAndWaitingConnectionsBlockNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inner := fakeListener{"203.0.113.7:1000", make(chan net.Conn, 1)}
+		l := Listen(inner, nil, 1000)
+		l.MaxWaiting = 2000
+		defer l.Close()
+		open := func() net.Conn { // a rejection ends the test with a deadlock
+			a, _ := net.Pipe()
+			inner.conns <- a
+			c, _ := l.Accept()
+			return c
+		}
+		for i := range 2000 {
+			if ctx := ConnContext(t.Context(), open()); !AssignToUser(ctx, fmt.Sprint(i)) || !MayWait(ctx) {
+				t.Fatalf("device %d may not wait", i)
+			}
+		}
+
+		first := open()
+		for range 499 {
+			open()
+		}
+		ConnState(first, http.StateIdle)
+		if l.admit(SourceOf(first.RemoteAddr())) != SourceFull {
+			t.Error("one address got more than half of the connections")
+		}
+		<-time.After(minIdle)
+		last := ConnContext(t.Context(), open())
+		if _, err := first.Read(make([]byte, 1)); err == nil {
+			t.Error("the idle connection is still open")
+		}
+		for range 500 {
+			l.sources.moveToWaiting(l.MaxWaiting)
+		}
+		if AssignToUser(last, "last"); MayWait(last) {
+			t.Error("a waiting device took a connection that others need")
+		}
+	})
 }

@@ -2,7 +2,8 @@
 // unauthenticated clients can hold, and stops any one of them from taking all.
 //
 // A source is an IPv4 address or an IPv6 /64 network. The mail ports count connections with [Sources]. The web servers
-// use a [Listener], with a limit of 4,096 connections, or fewer on machines with little memory.
+// use a [Listener], with a limit of 4,096 connections, or fewer on machines with little memory. Clients that wait for
+// changes have a separate limit.
 //
 // The web servers speak only HTTP/1.1. With HTTP/2, one connection carries many requests, each with its own buffers,
 // and tight limits on either would slow down uploads. A reverse proxy can still offer HTTP/2 to browsers.
@@ -18,9 +19,12 @@ import (
 // total.
 type Sources struct {
 	maxConns, maxPerSource int
+	// Lenient lets a source, which may be a whole office, exceed its limit while half of the connections are free.
+	Lenient bool
 
 	mu       sync.Mutex // guards the fields below
 	total    int
+	waiting  int // see moveToWaiting
 	bySource map[netip.Prefix]int
 	byUser   map[string]int // connections of logged-in users, which are not in bySource
 }
@@ -50,6 +54,7 @@ func (s *Sources) Enter(from netip.Prefix) Admission {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case s.Lenient && s.total < s.maxConns/2:
 	case from.IsValid() && !from.Addr().IsLoopback() && s.bySource[from] >= s.maxPerSource:
 		return SourceFull
 	case s.total >= s.maxConns:
@@ -86,11 +91,29 @@ func (s *Sources) moveToUser(from netip.Prefix, user string) bool {
 	return true
 }
 
-// leaveUser is like Leave for a connection that was moved to a user.
-func (s *Sources) leaveUser(user string) {
+// moveToWaiting takes a user's connection out of the total. Those beyond maxWaiting stay in it, and can fill half of it.
+func (s *Sources) moveToWaiting(maxWaiting int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.total--
+	if s.waiting >= maxWaiting+s.maxConns/2 {
+		return false
+	}
+	if s.waiting++; s.waiting <= maxWaiting {
+		s.total--
+	}
+	return true
+}
+
+// leaveUser is like Leave for a connection that was moved to a user.
+func (s *Sources) leaveUser(user string, isWaiting bool, maxWaiting int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if isWaiting {
+		s.waiting--
+	}
+	if !isWaiting || s.waiting >= maxWaiting {
+		s.total--
+	}
 	s.byUser[user]--
 	if s.byUser[user] == 0 {
 		delete(s.byUser, user)

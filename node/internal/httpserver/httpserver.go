@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/internal/netio/inflight"
 )
 
@@ -44,6 +45,7 @@ func (g *Group) Serve(name string, l net.Listener, h http.Handler, adjust ...fun
 		Handler:           g.requests.track(inflight.Handler(g.reportPanics(name+" server", h))),
 		ReadHeaderTimeout: 15 * time.Second,
 		IdleTimeout:       idleTimeout,
+		ConnState:         connlimit.ConnState,
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(g.Lifecycle.Log.Handler(), slog.LevelDebug),
 

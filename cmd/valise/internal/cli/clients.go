@@ -27,8 +27,9 @@ func DriveClient() (*driveapi.Client, error) {
 	transport.MaxIdleConnsPerHost = foldersync.MaxConnections
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &driveapi.Client{
-		Site:  login.Site,
-		Token: login.Secret,
-		HTTP:  &http.Client{Transport: transport, CheckRedirect: noRedirect},
+		Site:        login.Site,
+		Token:       login.Secret,
+		Compression: new(driveapi.Compression),
+		HTTP:        &http.Client{Transport: transport, CheckRedirect: noRedirect},
 	}, nil
 }

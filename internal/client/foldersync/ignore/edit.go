@@ -1,6 +1,7 @@
 package ignore
 
 import (
+	"bytes"
 	"fmt"
 	"path"
 	"slices"
@@ -107,4 +108,14 @@ func Follow(data []byte, from, to string) ([]byte, error) {
 		}
 	}
 	return []byte(strings.Join(result, "\n")), nil
+}
+
+// Drop returns the result of Follow without the rules that mention a path.
+func Drop(text []byte, relPath string) (kept []byte) {
+	for line := range bytes.Lines(text) {
+		if rules, _ := Parse(line); !rules.Mention(relPath) {
+			kept = append(kept, line...)
+		}
+	}
+	return kept
 }

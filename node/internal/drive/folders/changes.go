@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -47,52 +45,76 @@ func (f *Folders) Changes(ctx context.Context, r apitypes.ChangesRequest) (resul
 		defer stop()
 	}
 
+	mayWait := r.Since != "" && r.Wait != 0
+	mayCombine := mayWait && !r.Fresh
 	for {
-		var wake <-chan struct{}
-		unsubscribe := func() {}
-		// Subscribe before reading, so that no change is missed.
-		err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-			wake, unsubscribe = f.notifier.subscribe(viewOf(tx, r.By).drives())
-			return nil
-		})
-		if err == nil {
-			err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-				result, err = f.readChanges(ctx, tx, r, caughtUp)
-				if err == nil && r.Uploads != nil {
-					result.Uploads, err = f.followableUploads(tx, r.By)
-				}
-				return err
-			})
-		}
+		result, wait, err := f.pollChanges(ctx, r, pollOptions{caughtUp: caughtUp, mayWait: mayWait, mayCombine: mayCombine})
 		if errors.Is(err, errCursorAhead) {
-			unsubscribe()
-			caughtUp = f.catchUp(ctx)
-			if !caughtUp {
+			if caughtUp = f.catchUp(ctx); !caughtUp {
 				return result, replication.ErrNoQuorum
 			}
 			continue
 		}
-
-		hasNews := len(result.Changes) > 0 || result.Anew != "" ||
-			r.Uploads != nil && *r.Uploads != apitypes.UploadIDs(result.Uploads)
-		mayWait := r.Since != "" && r.Wait != 0
-		if err != nil || hasNews || !mayWait {
-			unsubscribe()
+		if wait == nil {
 			return result, err
 		}
 		select {
-		case <-wake:
-			unsubscribe()
+		case <-wait.wake:
 		case <-uploadChanged:
-			unsubscribe()
 		case <-timeout.C:
-			unsubscribe()
-			return result, nil
+			mayWait = false
 		case <-ctx.Done():
-			unsubscribe()
-			return result, context.Cause(ctx)
+			wait.stop()
+			return apitypes.DriveChanges{}, context.Cause(ctx)
 		}
+		wait.stop()
+		mayCombine = false
 	}
+}
+
+type pollOptions struct {
+	caughtUp, mayWait bool
+	mayCombine        bool // changes in a drive with a burst may wait for its next notification
+}
+
+type subscription struct {
+	wake <-chan struct{}
+	stop func()
+}
+
+// pollChanges returns either a result or a subscription.
+func (f *Folders) pollChanges(
+	ctx context.Context, r apitypes.ChangesRequest, o pollOptions,
+) (result apitypes.DriveChanges, wait *subscription, err error) {
+	if r.Wait != 0 {
+		defer f.notifier.takeTurn()()
+	}
+	seen := f.notifier.sequence.Load() // before the snapshot, so that no change is missed
+	err = f.viewFeed(func(tx feedTx) error {
+		drives := tx.drivesOf(r.By.Account)
+		var postponed []authz.AccountID
+		if o.mayCombine {
+			postponed = f.notifier.postponed(drives)
+		}
+
+		result, err = f.sharedChanges(ctx, tx, r, o.caughtUp, postponed)
+		hasNews := len(result.Changes) > 0 || result.Anew != "" ||
+			r.Uploads != nil && *r.Uploads != apitypes.UploadIDs(result.Uploads)
+		switch {
+		case err != nil:
+		case !hasNews && o.mayWait:
+			wake, stop := f.notifier.subscribeAfter(seen, drives)
+			wait = &subscription{wake, stop}
+		case len(postponed) > 0: // the cursor must not pass their changes
+			result, err = f.sharedChanges(ctx, tx, r, o.caughtUp, nil)
+		}
+		return err
+	})
+	if err != nil && wait != nil {
+		wait.stop()
+		return result, nil, err
+	}
+	return result, wait, err
 }
 
 // errCursorAhead means that a cursor can only be checked once this node has caught up with the cluster.
@@ -101,14 +123,14 @@ var errCursorAhead = errkind.Errorf(errkind.Unavailable, "the cursor is ahead of
 // readChanges reads one page of changes from a ledger snapshot. caughtUp is true if the snapshot includes everything
 // that was committed before the request arrived.
 func (f *Folders) readChanges(
-	ctx context.Context, tx *replication.Tx, r apitypes.ChangesRequest, caughtUp bool,
+	ctx context.Context, tx feedTx, r apitypes.ChangesRequest, caughtUp bool, omitted []authz.AccountID,
 ) (apitypes.DriveChanges, error) {
 	result := apitypes.DriveChanges{Changes: []apitypes.DriveChange{}}
 	latest := drivetree.PositionAfter(tx.Index())
 	startOver := func(reason string) (apitypes.DriveChanges, error) {
 		return apitypes.DriveChanges{
 			Changes: []apitypes.DriveChange{},
-			Cursor:  f.cursorAt(tx, latest).String(),
+			Cursor:  tx.cursorAt(latest).String(),
 			Anew:    reason,
 		}, nil
 	}
@@ -120,13 +142,13 @@ func (f *Folders) readChanges(
 		return startOver("")
 	}
 	if r.Since == "" {
-		r.Since = f.cursorAt(tx, drivetree.PositionAfter(0)).String()
+		r.Since = tx.cursorAt(drivetree.PositionAfter(0)).String()
 	}
 	since, err := parseCursor(r.Since)
 	if err != nil {
 		return result, err
 	}
-	switch state := f.checkCursor(tx, since); state {
+	switch state := tx.checkCursor(since); state {
 	case cursorOtherLedger:
 		return startOver("restored")
 	case cursorPruned:
@@ -145,8 +167,8 @@ func (f *Folders) readChanges(
 		return result, nil
 	}
 
-	v := viewOf(tx, r.By)
-	page, err := readChangePage(tx, v, r, since.position())
+	v := viewOf(tx.Tx, r.By)
+	page, err := readChangePage(tx, r, since.position(), omitted)
 	if errors.Is(err, drivetree.ErrChangesPruned) {
 		return startOver("old")
 	}
@@ -168,7 +190,7 @@ func (f *Folders) readChanges(
 			result.Changes = append(result.Changes, change)
 		}
 	}
-	result.Cursor = f.cursorAt(tx, page.end).String()
+	result.Cursor = tx.cursorAt(page.end).String()
 	return result, nil
 }
 
@@ -181,18 +203,21 @@ type changePage struct {
 
 // readChangePage reads up to r.Limit changes after since from all drives of a view. Positions are ledger-wide, so the
 // changes of different drives can be merged.
-func readChangePage(tx *replication.Tx, v view, r apitypes.ChangesRequest, since drivetree.Position) (changePage, error) {
+func readChangePage(tx feedTx, r apitypes.ChangesRequest, since drivetree.Position, omitted []authz.AccountID) (changePage, error) {
 	page := changePage{end: drivetree.PositionAfter(tx.Index())}
-	for _, drive := range v.drives() {
-		from := later(since, drivetree.JoinPosition(tx, drive, v.account)) // a member sees no earlier changes
+	for _, drive := range tx.drivesOf(r.By.Account) {
+		if slices.Contains(omitted, drive) || tx.isUnchanged(drive, since) {
+			continue
+		}
+		from := later(since, drivetree.JoinPosition(tx.Tx, drive, r.By.Account)) // a member sees no earlier changes
 		if !r.From.IsZero() {
-			first, err := drivetree.PositionBefore(tx, drive, r.From, tx.Index())
+			first, err := drivetree.PositionBefore(tx.Tx, drive, r.From, tx.Index())
 			if err != nil {
 				return page, err
 			}
 			from = later(from, first)
 		}
-		batch, end, err := drivetree.Changes(tx, drive, from, tx.Index(), r.Limit+1)
+		batch, end, err := tx.changesOf(drive, from, r.Limit+1)
 		if err != nil {
 			return page, err
 		}
@@ -307,70 +332,4 @@ func (v view) applyScope(c *drivetree.Change) (visible bool, err error) {
 		c.Entry, c.Kind = before, drivetree.Gone // do not reveal the new location
 	}
 	return visible, err
-}
-
-// A notifier wakes the requests that are waiting for changes to a drive.
-type notifier struct {
-	mu          sync.Mutex
-	subscribers map[authz.AccountID]map[chan struct{}]bool
-}
-
-// subscribe returns a channel that receives a value when one of the drives may have changed.
-func (n *notifier) subscribe(drives []authz.AccountID) (wake <-chan struct{}, stop func()) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.subscribers == nil {
-		n.subscribers = map[authz.AccountID]map[chan struct{}]bool{}
-	}
-	c := make(chan struct{}, 1)
-	for _, drive := range drives {
-		if n.subscribers[drive] == nil {
-			n.subscribers[drive] = map[chan struct{}]bool{}
-		}
-		n.subscribers[drive][c] = true
-	}
-
-	return c, func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		for _, drive := range drives {
-			delete(n.subscribers[drive], c)
-			if len(n.subscribers[drive]) == 0 {
-				delete(n.subscribers, drive)
-			}
-		}
-	}
-}
-
-// notify wakes a drive's subscribers. The caller must hold n.mu.
-func (n *notifier) notify(drive authz.AccountID) {
-	for c := range n.subscribers[drive] {
-		select {
-		case c <- struct{}{}:
-		default: // a notification is already pending
-		}
-	}
-}
-
-// watch notifies the subscribers of the account that each changed key under prefix belongs to.
-func (n *notifier) watch(ctx context.Context, ledger *replication.DB, prefix []byte, accountOf func([]byte) authz.AccountID) error {
-	for key, err := range ledger.Touched(ctx, prefix) {
-		if err != nil {
-			return cluster.WatchEnded(ctx, err)
-		}
-		n.mu.Lock()
-		if key != nil {
-			n.notify(accountOf(key))
-		} else { // any key may have changed
-			for drive := range n.subscribers {
-				n.notify(drive)
-			}
-		}
-		n.mu.Unlock()
-	}
-	return nil
-}
-
-func (f *Folders) watchChanges(ctx context.Context) error {
-	return f.notifier.watch(ctx, f.Cluster.Ledger, drivetree.ChangePrefix(), drivetree.ChangedDrive)
 }

@@ -44,17 +44,19 @@ type Folders struct {
 	// Backups returns the backups that may still contain a deleted file.
 	Backups func(tx *replication.Tx, d drive.Deletion, now time.Time) ([]apitypes.ReceiptBackup, error)
 
-	notifier        notifier // by drive
-	uploadNotifier  notifier // by uploader
-	writers         writers
-	names           drivetree.Index
-	folderChanges   drivetree.ChangeTracker
-	formUploads     formUploads
-	noticeMu        sync.Mutex
-	lastMaintenance atomic.Pointer[time.Time] // when Maintain last succeeded
-	maintenanceMu   sync.Mutex                // guards the fields below
-	lastExpiryScan  time.Time                 // when expire last scanned for old files
-	uploadMarks     cluster.Migration
+	notifier          notifier // by drive
+	uploadNotifier    notifier // by uploader
+	feedCache         atomic.Pointer[feedCache]
+	feedCacheExpiring atomic.Bool
+	writers           writers
+	names             drivetree.Index
+	folderChanges     drivetree.ChangeTracker
+	formUploads       formUploads
+	noticeMu          sync.Mutex
+	lastMaintenance   atomic.Pointer[time.Time] // when Maintain last succeeded
+	maintenanceMu     sync.Mutex                // guards the fields below
+	lastExpiryScan    time.Time                 // when expire last scanned for old files
+	uploadMarks       cluster.Migration
 }
 
 // Open starts the background tasks.

@@ -2,6 +2,8 @@ package folders
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 )
@@ -30,4 +32,37 @@ func TestChangeWakesOnlyTheListenersOfItsDrive(t *testing.T) {
 	if len(n.subscribers) != 0 {
 		t.Errorf("%d drives remain without listeners", len(n.subscribers))
 	}
+}
+
+func TestBurstWakesACrowdTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var n notifier
+		drives := []authz.AccountID{"own", "shared"}
+		change := func(drive authz.AccountID) {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.notify(drive)
+		}
+		for range 1000 {
+			n.subscribe(drives[1:])
+		}
+		seen := n.sequence.Load()
+		change("shared")
+		wake, _ := n.subscribeAfter(seen, drives)
+		<-wake
+
+		change("shared")
+		change("shared")
+		if len(wake) != 0 || len(n.postponed(drives)) != 1 {
+			t.Error("the burst was not combined")
+		}
+		began := time.Now()
+		change("own")
+		if <-wake; time.Since(began) > 0 {
+			t.Error("a private change waited for the burst")
+		}
+		if <-wake; time.Since(began) > time.Second || len(n.postponed(drives)) != 0 {
+			t.Errorf("the rest of the burst took %v", time.Since(began))
+		}
+	})
 }

@@ -360,3 +360,6 @@ func attributesOf(a apitypes.Attributes) drivetree.Attributes {
 	// The value 0 means unset, but archives often use the Unix epoch, so that time is stored as 1.
 	return drivetree.Attributes{Modified: cmp.Or(a.Modified.UnixNano(), 1), Executable: a.Executable}
 }
+
+// AcceptsCompressedUploads is false while a load balancer could pass one to an older node.
+func (f *Folders) AcceptsCompressedUploads() bool { return len(f.Cluster.MembersBefore04()) == 0 }

@@ -239,9 +239,6 @@ func (f *Folders) receivePart(
 	content apitypes.UploadBody,
 ) error {
 	err := f.setSize(ctx, caller, upload, part.Size)
-	if err == nil && upload.Offset > 0 && !caller.IsOutsider() { // do not receive the rest if it no longer fits
-		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error { return checkDeclaredSize(tx, *upload) })
-	}
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/netio/authwatch"
+	"github.com/valise-mail/valise/internal/netio/httpcompress"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/web"
@@ -141,6 +142,13 @@ func (r *request) serve(m method) (err error) {
 		return err
 	})
 	r.w = watcher
+	if r.Method == "PROPFIND" {
+		return watcher.Finish(httpcompress.ServeListing(watcher, r.Request, func(w http.ResponseWriter) error {
+			defer func() { r.w = watcher }()
+			r.w = w
+			return m.handle(r)
+		}))
+	}
 	return watcher.Finish(m.handle(r))
 }
 

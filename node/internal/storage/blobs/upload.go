@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/bufpool"
+	"github.com/valise-mail/valise/internal/base/transfer"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -340,7 +341,7 @@ func (svc *Service) Download(ctx context.Context, v drive.Version, key [32]byte)
 
 // OpenFile is like Open, but returns the *store.File, which gives access to the chunks.
 func (svc *Service) OpenFile(ctx context.Context, root cid.Cid, key [32]byte) (*store.File, error) {
-	f, err := store.OpenFile(ctx, root, key, Source{Store: svc.Store, Copies: svc.Copies, Root: root})
+	f, err := store.OpenFile(transfer.WithTally(ctx), root, key, Source{Store: svc.Store, Copies: svc.Copies, Root: root})
 	return f, Unavailable(err)
 }
 

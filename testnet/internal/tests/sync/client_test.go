@@ -60,9 +60,10 @@ func runClientProcess(dir, serverURL, token, mountStore string) {
 	transport := connection.NewTransport(connection.Timeout / 4)
 	transport.MaxIdleConnsPerHost = foldersync.MaxConnections
 	client := &driveapi.Client{
-		Site:  serverURL,
-		Token: token,
-		HTTP:  &http.Client{Transport: transport},
+		Site:        serverURL,
+		Token:       token,
+		Compression: new(driveapi.Compression),
+		HTTP:        &http.Client{Transport: transport},
 	}
 	config := foldersync.Config{
 		Dir:     dir,

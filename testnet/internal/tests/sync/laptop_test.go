@@ -126,6 +126,15 @@ func TestExclusionsFollowTheirFolder(t *testing.T) {
 			peer.waitInSync()
 			peer.waitForFiles("a=1 e/ e/b=2")
 		},
+		"the old name becomes free": func(t *testing.T, client, peer *syncClient) {
+			client.save("echo /d >.valiseignore")
+			client.save("rm -r d")
+			peer.save("mv d old")
+			peer.save("mkdir d; echo 3 >d/c")
+			client.waitForFiles("a=1 d/ d/c=3")
+			client.sh("mv d old")
+			client.waitForMessage("d was moved to the excluded path old")
+		},
 		"parent renamed here":      following("mv d e", "", inE+"own=0", inE+"big=3"),
 		"parent renamed elsewhere": following("", "mv d e", inE+"own=0", inE+"big=3"),
 		"parent renamed on both":   following("mv d x", "mv d e", inE+"own=0", inE+"big=3"),

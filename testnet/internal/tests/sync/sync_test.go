@@ -98,7 +98,7 @@ func TestSyncFilesAndChanges(t *testing.T) {
 		"a download is corrupted in transit": func(t *testing.T, client, peer *syncClient) {
 			corrupt := func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
 				resp, err := pass()
-				if err == nil && resp.StatusCode == http.StatusPartialContent {
+				if err == nil && resp.Header.Get("Content-Digest") != "" {
 					resp.Body.Close()
 					resp.Body = io.NopCloser(strings.NewReader("9\n"))
 				}

@@ -97,10 +97,10 @@ func TestFilesBeyondTheQuotaAreNotSent(t *testing.T) {
 	m := startTeam(t)
 	m.setQuota("100kB")
 	m.bob.sh("head -c 150000 /dev/urandom >Team/first")
-	m.bob.waitForMessage("does not fit into the quota of the shared folder")
+	m.bob.waitForMessage("would exceed the shared folder's quota")
 	m.bob.TransfersAtMost(400_000, func() {
 		m.bob.sh("for i in $(seq 8); do head -c 200000 /dev/urandom >Team/$i; done; echo 3 >Team/a")
-		m.bob.waitFor("all to wait", func() bool { return strings.Count(m.bob.status().String(), "does not fit") == 9 })
+		m.bob.waitFor("all to wait", func() bool { return strings.Count(m.bob.status().String(), "would exceed") == 9 })
 		m.ann.waitFor("the file that fits", func() bool { return m.ann.files()["Team/a"] == "3\n" })
 	})
 	m.setQuota("none")

@@ -1,0 +1,124 @@
+// Package httpcompress compresses listings with gzip, and the content of files with Zstandard (RFC 8878). Content is
+// compressed only if a sample shrinks, and only while the link is slower than the compressor.
+package httpcompress
+
+import (
+	"cmp"
+	"io"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress"
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+)
+
+const (
+	// Zstd is the name of the content coding.
+	Zstd = "zstd"
+	// MinSize is the size in bytes below which nothing is compressed.
+	MinSize = 2 << 10
+
+	sampleSize = 16 << 10
+	// Content is a series of independent frames, so that a slow transfer holds no compressor.
+	frameSize = 128 << 10
+	maxWindow = 2 << 20
+)
+
+var encoder = sync.OnceValue(func() *zstd.Encoder {
+	e, _ := zstd.NewWriter(nil, zstd.WithWindowSize(frameSize), zstd.WithEncoderConcurrency(min(4, runtime.GOMAXPROCS(0))))
+	return e // the options are valid
+})
+
+// isCompressible looks at the end of a sample, because even compressed formats begin with a plain header.
+func isCompressible(sample []byte) bool {
+	tail := sample[max(0, len(sample)-MinSize):]
+	return compress.ShannonEntropyBits(tail) < 7*len(tail)
+}
+
+// appendFrame encodes up to frameSize bytes.
+func appendFrame(dst, plain []byte, meter *Meter) []byte {
+	meter.Add(len(plain))
+	if meter.IsSlow() && isCompressible(plain) {
+		return encoder().EncodeAll(plain, dst)
+	}
+	// A frame with a window of 128 KiB and one raw block (RFC 8878, section 3.1.1).
+	block := len(plain)<<3 | 1
+	return append(append(dst, 0x28, 0xb5, 0x2f, 0xfd, 0, 7<<3, byte(block), byte(block>>8), byte(block>>16)), plain...)
+}
+
+// A Meter finds out whether a link is slow enough for compression. Above fastRate it tries without, and continues so
+// while the rate holds. It is safe for concurrent use, and the zero value assumes a slow link.
+type Meter struct {
+	mu               sync.Mutex
+	since, nextTrial time.Time
+	bytes            int
+	isFast           bool
+}
+
+const (
+	fastRate      = 20e6 // uncompressed bytes per second
+	meterInterval = 200 * time.Millisecond
+	trialInterval = 3 * time.Second
+)
+
+// Add counts uncompressed bytes.
+func (m *Meter) Add(n int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	if elapsed := now.Sub(m.since); elapsed >= meterInterval {
+		isFast := float64(m.bytes) > fastRate*elapsed.Seconds() && now.After(m.nextTrial)
+		if m.isFast && !isFast && elapsed < 2*meterInterval { // and not merely idle
+			m.nextTrial = now.Add(trialInterval)
+		}
+		m.isFast, m.since, m.bytes = isFast, now, 0
+	}
+	m.bytes += n
+}
+
+// IsSlow reports whether to compress.
+func (m *Meter) IsSlow() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.isFast || time.Since(m.since) > trialInterval
+}
+
+// Decode decompresses r. It passes r's errors on, which the library would take for the end if they fall between frames.
+func Decode(r io.Reader) io.Reader {
+	source := &errorRecorder{r: r}
+	// The options are valid. Without concurrency, the decoder starts no goroutine and need not be closed.
+	d, _ := zstd.NewReader(source, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderMaxMemory(maxWindow))
+	return decoder{d, source}
+}
+
+type decoder struct {
+	frames *zstd.Decoder
+	source *errorRecorder
+}
+
+func (d decoder) Read(p []byte) (int, error) {
+	n, err := d.frames.Read(p)
+	switch {
+	case err == nil:
+		return n, nil
+	case err == io.EOF:
+		return n, cmp.Or(d.source.err, err)
+	}
+	return n, cmp.Or(d.source.err, errkind.Invalidf("invalid zstd data, or a window above 2 MiB: %v", err))
+}
+
+type errorRecorder struct {
+	r   io.Reader
+	err error // other than io.EOF
+}
+
+func (e *errorRecorder) Read(p []byte) (int, error) {
+	n, err := e.r.Read(p)
+	if err != nil && err != io.EOF {
+		e.err = err
+	}
+	return n, err
+}
