@@ -196,7 +196,7 @@ jitter: ## tests with random goroutine delays, which expose flaky tests; PKG=./n
 	PKG="$(filter-out ./...,$(PKG))" sh scripts/jitter.sh $(TESTFLAGS)
 
 # The figures in docs/benchmarks.md were measured with Go's default, which uses cgo if there is a C compiler.
-bench: ## medians of COUNT runs, with their spread; PKG and BENCH select benchmarks
+bench: ## medians of COUNT runs, with their spread; PKG and BENCH select benchmarks, and RELEASE adds a commit to compare with
 	CGO_ENABLED= GOFLAGS=-tags=long,external COUNT=$(COUNT) PKG="$(PKG)" sh scripts/bench.sh
 
 fuzz: ## every fuzzer, for FUZZTIME each

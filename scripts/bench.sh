@@ -1,14 +1,23 @@
 #!/bin/sh
 # Runs the benchmarks COUNT times and prints, for each figure, the median and the spread (minimum to maximum).
+# With RELEASE=COMMIT, runs alternate between this source and that release, for the benchmarks that start the binary.
 set -eu
 GO=${GO:-go} COUNT=${COUNT:-5} PKG=${PKG:-./...} BENCH=${BENCH:-.} BENCHTIME=${BENCHTIME:-1s}
 export CI=true # fail, instead of skipping, if a program used for comparison is not installed
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
+run() { (cd "$p" && $GO test -run '^$' -bench "$BENCH" -benchtime "$BENCHTIME" -count "$1" -timeout 60m .); }
 for p in $($GO list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' $PKG); do
 	grep -lq '^func Benchmark' "$p"/*_test.go 2>/dev/null || continue
 	echo "benchmarking ${p##*/} ($COUNT runs)" >&2
-	(cd "$p" && $GO test -run '^$' -bench "$BENCH" -benchtime "$BENCHTIME" -count "$COUNT" -timeout 60m .) | tee -a "$out" >&2
+	if [ -z "${RELEASE:-}" ]; then
+		run "$COUNT"
+	else
+		for _ in $(seq "$COUNT"); do
+			run 1
+			VALISE_TEST_RELEASE=$RELEASE run 1 | sed "s/^Benchmark[^[:space:]]*/&@$RELEASE/"
+		done
+	fi | tee -a "$out" >&2
 done
 awk '
 /^pkg: / { sub(/.*valise\/?/, "", $2); pkg = $2 }

@@ -14,11 +14,15 @@ import (
 const LatestRelease = "fc0c8969f"
 
 // Binary returns the path of the valise binary built from this source. All tests share it, because linking is slow.
-// VALISE_TEST_BINARY selects another binary, for example to see whether a release has a fault.
+// VALISE_TEST_BINARY selects another binary, and VALISE_TEST_RELEASE a released commit, for example
+// to see whether a release has a fault.
 func Binary(t testing.TB) string {
 	t.Helper()
 	if file := os.Getenv("VALISE_TEST_BINARY"); file != "" {
 		return file
+	}
+	if commit := os.Getenv("VALISE_TEST_RELEASE"); commit != "" {
+		return BinaryOf(t, commit)
 	}
 	return mustBuild(t, currentBinary)
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"fmt"
+	random "math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -42,13 +43,13 @@ func startSync(b *testing.B, binary string, drive *driveapi.Client, dir string) 
 }
 
 // syncthingConfig is the format of Syncthing's config.xml. Its arguments are the folder, the peer's ID, the peer's
-// address, and the address to listen on.
+// address, the address to listen on, and what to compress.
 const syncthingConfig = `<configuration version="36">
   <gui enabled="false"/>
   <folder id="f" path="%[1]s" rescanIntervalS="3600" fsWatcherEnabled="true" fsWatcherDelayS="0.1">
     <device id="%[2]s"/>
   </folder>
-  <device id="%[2]s"><address>%[3]s</address></device>
+  <device id="%[2]s" compression="%[5]s"><address>%[3]s</address></device>
   <options>
     <listenAddress>%[4]s</listenAddress>
     <reconnectionIntervalS>5</reconnectionIntervalS>
@@ -65,7 +66,7 @@ const syncthingConfig = `<configuration version="36">
 </configuration>`
 
 // startSyncthingPair syncs two folders with two Syncthing processes, with a watcher delay of 0.1 s.
-func startSyncthingPair(b *testing.B, dirs [2]string, quality slowlink.Quality) {
+func startSyncthingPair(b *testing.B, dirs [2]string, quality slowlink.Quality, compression string) {
 	// Generate an identity and choose a port for each process.
 	var homes, ids, listeners, addresses [2]string
 	for i := range homes {
@@ -84,7 +85,7 @@ func startSyncthingPair(b *testing.B, dirs [2]string, quality slowlink.Quality) 
 	// Configure each with the other as its only peer, and start it.
 	for i, home := range homes {
 		peer := 1 - i
-		config := fmt.Appendf(nil, syncthingConfig, dirs[i], ids[peer], addresses[peer], listeners[i])
+		config := fmt.Appendf(nil, syncthingConfig, dirs[i], ids[peer], addresses[peer], listeners[i], compression)
 		must.OK(b, os.WriteFile(home+"/config.xml", config, 0o600))
 
 		cmd := exec.Command("syncthing", "serve", "--home="+home, "--no-browser", "--no-restart", "--no-upgrade")
@@ -143,14 +144,43 @@ func hasSameTail(path string, content []byte) bool {
 
 // BenchmarkSyncLatency measures syncing between two clients of one node, and compares it with Syncthing 2 if that is
 // installed.
-func BenchmarkSyncLatency(b *testing.B) { benchmarkLatency(b, slowlink.Quality{}) }
+func BenchmarkSyncLatency(b *testing.B) {
+	benchmarkLatency(b, slowlink.Quality{}, measureLatency, "metadata")
+}
 
 // BenchmarkSyncLimitedLink is like BenchmarkSyncLatency, with 100 Mbit/s and a round trip of 20 ms for each computer.
 func BenchmarkSyncLimitedLink(b *testing.B) {
-	benchmarkLatency(b, slowlink.Quality{RoundTrip: 20 * time.Millisecond, Rate: 100e6 / 8})
+	benchmarkLatency(b, slowlink.Quality{RoundTrip: 20 * time.Millisecond, Rate: 100e6 / 8}, measureLatency, "metadata")
 }
 
-func benchmarkLatency(b *testing.B, quality slowlink.Quality) {
+// BenchmarkSyncCSV syncs 50 MB of text at 20 Mbit/s, and over loopback. Syncthing compresses only metadata by default.
+func BenchmarkSyncCSV(b *testing.B) {
+	measure := func(b *testing.B, dirs [2]string, _ int) {
+		timePropagation(b, dirs, map[string][]byte{"small": clustertest.RandomBytes(1024)})
+		files := map[string][]byte{}
+		for i := range 50 {
+			files[fmt.Sprint(i, ".csv")] = ordersCSV(1e6)
+		}
+		b.ReportMetric(timePropagation(b, dirs, files).Seconds(), "s")
+	}
+	b.Run("20Mbit", func(b *testing.B) {
+		benchmarkLatency(b, slowlink.Quality{RoundTrip: 20 * time.Millisecond, Rate: 20e6 / 8}, measure, "metadata", "always")
+	})
+	b.Run("loopback", func(b *testing.B) { benchmarkLatency(b, slowlink.Quality{}, measure) })
+}
+
+// ordersCSV returns a table with random customers, dates and amounts.
+func ordersCSV(size int) (table []byte) {
+	pick := func(words string) string { return strings.Fields(words)[random.IntN(5)] }
+	for id := random.IntN(1e7); len(table) < size; id++ {
+		table = fmt.Appendf(table, "%d,2026-%02d-%02d,customer%d@example.org,%s,%s,%d,%.2f,EUR,%s\n", id, 1+random.IntN(12), 1+random.IntN(28),
+			random.IntN(2000), pick("Berlin Paris Madrid Warsaw Vienna"), pick("chair table shelf cabinet lamp"), 1+random.IntN(20),
+			500*random.Float64(), pick("ordered paid shipped delivered returned"))
+	}
+	return table
+}
+
+func benchmarkLatency(b *testing.B, quality slowlink.Quality, measure func(*testing.B, [2]string, int), compressions ...string) {
 	cluster := proctest.Start(b, b.Context(), []string{"berlin"})
 	drive := cluster.DriveClient(b, b.Context(), cluster.AddUser(b, b.Context(), "you@example.org"))
 	b.Run("valise", func(b *testing.B) {
@@ -163,16 +193,18 @@ func benchmarkLatency(b *testing.B, quality slowlink.Quality) {
 			}
 			startSync(b, cluster.Binary, &distant, dir)
 		}
-		measureLatency(b, dirs, 50)
+		measure(b, dirs, 50)
 	})
-	b.Run("syncthing", func(b *testing.B) {
-		if _, err := exec.LookPath("syncthing"); err != nil {
-			b.Skip(err)
-		}
-		dirs := [2]string{b.TempDir(), b.TempDir()}
-		startSyncthingPair(b, dirs, quality)
-		measureLatency(b, dirs, 4)
-	})
+	for _, compression := range compressions {
+		b.Run("syncthing-"+compression, func(b *testing.B) {
+			if _, err := exec.LookPath("syncthing"); err != nil {
+				b.Skip(err)
+			}
+			dirs := [2]string{b.TempDir(), b.TempDir()}
+			startSyncthingPair(b, dirs, quality, compression)
+			measure(b, dirs, 4)
+		})
+	}
 }
 
 // measureLatency reports how long changes take to get from the first folder to the second: the given number of
