@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -31,14 +32,12 @@ const (
 // replicated database). It allows ten requests without delay, and forgets one every minute.
 var deviceRule = rule{tag: 'd', free: 10, decay: time.Minute}
 
-func (pages *Pages) deviceCounters(r *http.Request) []counter {
-	return []counter{{deviceRule, sourceKey(pages.auth.config.Source(r))}}
-}
+func deviceCounters(source netip.Addr) []counter { return []counter{{deviceRule, sourceKey(source)}} }
 
 // newDeviceRequest stores a request for the approval of a device.
 func (pages *Pages) newDeviceRequest(r *http.Request, label string) (request authz.DeviceRequest, deviceCode string, err error) {
 	now := pages.auth.config.Clock()
-	if wait, _ := pages.auth.throttle.try(now, pages.deviceCounters(r)); wait > 0 {
+	if wait, _ := pages.auth.throttle.try(now, deviceCounters(pages.auth.config.Source(r))); wait > 0 {
 		return request, "", &oauthError{
 			code:   "slow_down",
 			status: http.StatusTooManyRequests,
@@ -108,8 +107,6 @@ func (pages *Pages) tokenForDevice(r *http.Request) (map[string]any, error) {
 	switch {
 	// No pending request was loaded, so the secret is already a valid token.
 	case err == nil && pending.Code == "":
-		// A user has approved it, so it does not count against the colleagues at this address.
-		pages.auth.logThrottleError(r.Context(), pages.auth.throttle.refund(pages.deviceCounters(r), false))
 		return tokenResponse(secret.Reveal()), nil
 	case err == nil && pending.Refused:
 		return nil, oauthErrorf("access_denied", "the request was denied")
@@ -219,6 +216,9 @@ func (pages *Pages) handleDeviceConsent(w http.ResponseWriter, r *http.Request) 
 	v.Done = "no"
 	if approved {
 		v.Done = "yes"
+		// The request no longer counts against the colleagues at its address.
+		source, _ := netip.ParseAddr(request.From) // an unknown address has a counter too
+		pages.auth.logThrottleError(r.Context(), pages.auth.throttle.refund(deviceCounters(source), false /* reset */))
 		pages.auth.config.Changed(caller.Account, "devices")
 	}
 	pages.sendConsent(w, r, http.StatusOK, v)
