@@ -31,6 +31,8 @@ var (
 	_ apitypes.ContentSearcher = userAPI{}
 	_ apitypes.UploadFollower  = userAPI{}
 
+	_ apitypes.TransferOptimiser = userAPI{}
+
 	_ gateway.Unlocker = links.Library{}
 	_ gateway.Unlocker = (*relay.Library)(nil)
 

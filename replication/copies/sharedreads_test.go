@@ -156,6 +156,16 @@ func TestScansBypassTheCache(t *testing.T) {
 	b.wantBlocksSent(15)
 }
 
+func TestCacheLimitSpansTheRequestsOfADownload(t *testing.T) {
+	b := newBranchTest(t, "branch")
+	ctx := transfer.WithTally(t.Context())
+	b.download(ctx, 0, 5)
+	transfer.TallyOf(ctx).Bytes.Add(1 << 40) // a long and fast download
+	b.download(ctx, 5, 10)
+	b.download(t.Context(), 0, 10)
+	b.wantBlocksSent(15)
+}
+
 func TestBlocksFromTheSameSiteAreNotCached(t *testing.T) {
 	b := newBranchTest(t, "hq")
 	b.downloadAll()
