@@ -218,7 +218,7 @@ func TestSyncAvoidsKnownDataLossBugs(t *testing.T) {
 					return faultproxy.ServerFault(), nil
 				}
 				resp, err := pass()
-				if err == nil && r.Header.Get("Range") != "" {
+				if err == nil && (r.Header.Get("Range") != "" || r.URL.Query().Get("part") != "") {
 					stalls, w := io.Pipe()
 					context.AfterFunc(r.Context(), func() { w.Close() })
 					resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, 7<<20), stalls))
