@@ -54,7 +54,7 @@ func appendFrame(dst, plain []byte, meter *Meter) []byte {
 type Meter struct {
 	mu               sync.Mutex
 	since, nextTrial time.Time
-	bytes            int
+	bytes, total     int64
 	isFast           bool
 }
 
@@ -62,6 +62,8 @@ const (
 	fastRate      = 20e6 // uncompressed bytes per second
 	meterInterval = 200 * time.Millisecond
 	trialInterval = 3 * time.Second
+	// Once compressed, this much may fit into socket buffers, which make any link look fast.
+	bufferedBytes = 16 << 20
 )
 
 // Add counts uncompressed bytes.
@@ -70,13 +72,14 @@ func (m *Meter) Add(n int) {
 	defer m.mu.Unlock()
 	now := time.Now()
 	if elapsed := now.Sub(m.since); elapsed >= meterInterval {
-		isFast := float64(m.bytes) > fastRate*elapsed.Seconds() && now.After(m.nextTrial)
+		isFast := m.total > bufferedBytes && float64(m.bytes) > fastRate*elapsed.Seconds() && now.After(m.nextTrial)
 		if m.isFast && !isFast && elapsed < 2*meterInterval { // and not merely idle
 			m.nextTrial = now.Add(trialInterval)
 		}
 		m.isFast, m.since, m.bytes = isFast, now, 0
 	}
-	m.bytes += n
+	m.bytes += int64(n)
+	m.total += int64(n)
 }
 
 // IsSlow reports whether to compress.

@@ -63,3 +63,14 @@ func TestMeterFollowsTheLink(t *testing.T) {
 		}
 	})
 }
+
+func TestMeterIgnoresWhatBuffersAbsorb(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m Meter
+		m.Add(10e6)
+		<-time.After(meterInterval)
+		if m.Add(1); !m.IsSlow() {
+			t.Error("the first burst ended compression")
+		}
+	})
+}
