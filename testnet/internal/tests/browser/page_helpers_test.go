@@ -336,11 +336,12 @@ func (u *pageUser) put(client *driveapi.Client, filePath, content string) api.Dr
 	return e
 }
 
-// post sends a POST request to the drive API, and returns the entry in the response.
-func (u *pageUser) post(client *driveapi.Client, route string, body any) (e api.DriveEntry) {
+// post sends a POST request to the drive API, and returns the entry in the response, if any.
+func (u *pageUser) post(client *driveapi.Client, route string, body any) api.DriveEntry {
 	u.T.Helper()
-	must.OK(u.T, client.Call(u.ctx, driveapi.Request{Method: http.MethodPost, Path: route}, body, &e))
-	return e
+	var response struct{ api.DriveEntry } // Call would reject a plain entry that stays empty
+	must.OK(u.T, client.Call(u.ctx, driveapi.Request{Method: http.MethodPost, Path: route}, body, &response))
+	return response.DriveEntry
 }
 
 // shareFolder creates a folder that owner shares with u, who may edit it.
