@@ -16,7 +16,7 @@ const (
 	maxRejectedPerSource = 100
 )
 
-// rejectedLogins remembers the credentials that each source has tried in vain. Repeating them, as a device with an old
+// rejectedLogins remembers the rejected credentials of each source. Repeating them, as a device with an old
 // password does, guesses nothing. It therefore has its own limits, and blocks neither the user nor the colleagues.
 type rejectedLogins struct {
 	salt string
