@@ -175,6 +175,7 @@ func (db *DB) dropState(st *stateDB) {
 		return // the disk has failed, and a blocked write may hold Pebble's locks for ever
 	}
 	closed := db.tryStep(func() {
+		st.latest.drop()
 		if err := st.pdb.Close(); err != nil {
 			db.config.Logger.Warn("closing ledger state", "err", err)
 		}

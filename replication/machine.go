@@ -175,6 +175,7 @@ func (m *machine) commit(b *batch) {
 	if err := b.state.readCache.commit(b.changed, write); err != nil {
 		m.fatal.Park(fmt.Errorf("apply ledger entry %d: %w", b.index, err))
 	}
+	b.state.latest.drop()
 
 	m.term.Store(b.term)
 	m.format.Store(&b.format)

@@ -107,6 +107,7 @@ type stateDB struct {
 	pdb       pebbleutil.DB
 	name      string // directory under Config.Dir
 	readCache readCache
+	latest    latestView
 
 	// guarded by states.mu
 	refs    int

@@ -28,15 +28,13 @@ const (
 // A Tx is used by one goroutine, and is valid until its function returns. After an error, later reads find nothing, and
 // View or Update returns the first error.
 type Tx struct {
-	snap       pebbleutil.Snapshot
-	readCache  *readCache
-	cachePhase uint64 // identifies snap's state to the read cache
-	writable   bool
-	dryRun     bool   // writes are allowed, but there is no read set and no proposal
-	format     uint64 // the log format when it began, which limits the available operations
-	err        error
+	view      *readView
+	readCache *readCache
+	writable  bool
+	dryRun    bool   // writes are allowed, but there is no read set and no proposal
+	format    uint64 // the log format when it began, which limits the available operations
+	err       error
 
-	index   uint64            // cached result of Index; 0 until it is called
 	reads   map[string]uint64 // for each key read, the log index that last changed it
 	ranges  []codec.RangeRead
 	writes  map[string]codec.Write // by key; proposal fills in Write.Key
@@ -76,14 +74,15 @@ func (tx *Tx) fail(err error) {
 
 // Index is the index of the last entry this transaction sees.
 func (tx *Tx) Index() uint64 {
-	if tx.index == 0 && tx.err == nil {
-		index, _, err := readApplied(pebbleutil.UnwrapSnapshot(tx.snap))
+	if tx.view.index.Load() == 0 && tx.err == nil {
+		index, _, err := readApplied(pebbleutil.UnwrapSnapshot(tx.view.snap))
 		if err != nil {
 			tx.fail(err)
+			return 0
 		}
-		tx.index = index
+		tx.view.index.Store(index)
 	}
-	return tx.index
+	return tx.view.index.Load()
 }
 
 // DryRun runs fn on a copy of tx that is then discarded. fn may write, even in a View, and the bounds of AddWithin are
@@ -91,7 +90,7 @@ func (tx *Tx) Index() uint64 {
 func (tx *Tx) DryRun(fn func(tx *Tx) error) error {
 	tx.sortWrittenKeys()
 	dry := &Tx{
-		snap: tx.snap, readCache: tx.readCache, cachePhase: tx.cachePhase, format: tx.format, err: tx.err,
+		view: tx.view, readCache: tx.readCache, format: tx.format, err: tx.err,
 		dryRun: true, writes: tx.writes, sortedKeys: tx.sortedKeys, sharesWrites: true,
 	}
 	defer dry.fail(errTxEnded)
@@ -135,7 +134,7 @@ func (tx *Tx) addToCounter(base []byte, exists bool, delta int64) []byte {
 
 // read reads a key from the snapshot and adds it to the read set.
 func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
-	r, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.snap), key, tx.cachePhase)
+	r, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.view.snap), key, tx.view.phase)
 	if err != nil {
 		tx.fail(err)
 		return 0, nil, false
@@ -302,7 +301,7 @@ func (tx *Tx) scan(from, to []byte, yield func([]byte, []byte) bool) {
 		s.rangeRead.To = append([]byte{}, to...)
 	}
 	var err error
-	s.it, err = pebbleutil.UnwrapSnapshot(tx.snap).NewIter(userBounds(from, to))
+	s.it, err = pebbleutil.UnwrapSnapshot(tx.view.snap).NewIter(userBounds(from, to))
 	if err != nil {
 		tx.fail(err)
 		return

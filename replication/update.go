@@ -33,10 +33,10 @@ func (db *DB) run(writable bool, fn func(tx *Tx) error) (*Tx, error) {
 	defer db.states.release(st)
 
 	tx := &Tx{writable: writable, format: db.machine.activeFormat().Format, readCache: &st.readCache}
-	tx.cachePhase = st.readCache.phaseOf(func() { tx.snap = st.pdb.NewSnapshot() })
+	tx.view = st.acquireView()
 	defer func() {
 		tx.fail(errTxEnded)
-		tx.snap.Close()
+		tx.view.release()
 	}()
 
 	err = fn(tx)

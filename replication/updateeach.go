@@ -110,7 +110,7 @@ func (tx *Tx) checkNewBounds() error {
 			continue
 		}
 		// Bypass the read set, so that additions within the bounds never conflict.
-		stored, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.snap), []byte(entry.key), tx.cachePhase)
+		stored, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.view.snap), []byte(entry.key), tx.view.phase)
 		if err != nil {
 			return err
 		}
