@@ -1,10 +1,13 @@
 package session
 
 import (
+	"cmp"
 	"context"
+	"crypto/subtle"
 	"errors"
 	"net/netip"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -43,8 +46,7 @@ func (auth *Authenticator) CheckLinkPassword(ctx context.Context, link string, c
 	if hash == authz.LockedPassword {
 		hash = ""
 	}
-	counters := append(sourceCounters("link "+link, client), counter{linkRule, link})
-	correct, err := auth.tryPassword(ctx, counters, hash, strings.TrimSpace(password), false /* knownBrowser */, new(bool))
+	correct, err := auth.tryLinkPassword(ctx, link, client, hash, strings.TrimSpace(password))
 	switch {
 	case errors.Is(err, errThrottled):
 		return linktypes.ErrTooManyAttempts
@@ -54,4 +56,60 @@ func (auth *Authenticator) CheckLinkPassword(ctx context.Context, link string, c
 		return linktypes.ErrWrongPassword
 	}
 	return err
+}
+
+// A linkQueue lets the colleagues at one address enter a link's password together. The throttle counts a running attempt
+// as a failure, so they take turns, and only the first needs the slow hash.
+type linkQueue struct {
+	turn    chan struct{} // a lock for correct
+	correct string        // the stored hash and the password that matched it
+	users   int           // guarded by linkQueues.mu
+}
+
+// linkQueues keeps each queue only while attempts are running.
+type linkQueues struct {
+	mu    sync.Mutex
+	byKey map[string]*linkQueue
+}
+
+func (all *linkQueues) join(key string) (queue *linkQueue, leave func()) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byKey == nil {
+		all.byKey = map[string]*linkQueue{}
+	}
+	queue = cmp.Or(all.byKey[key], &linkQueue{turn: make(chan struct{}, 1)})
+	all.byKey[key] = queue
+	queue.users++
+	return queue, func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		if queue.users--; queue.users == 0 {
+			delete(all.byKey, key)
+		}
+	}
+}
+
+func (auth *Authenticator) tryLinkPassword(ctx context.Context, link string, client netip.Addr, hash, password string) (bool, error) {
+	queue, leave := auth.linkQueues.join(sourceKey(client) + " " + link)
+	defer leave()
+	select {
+	case queue.turn <- struct{}{}:
+		defer func() { <-queue.turn }()
+	case <-time.After(2 * hashQueueTimeout):
+		return false, errBusy
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+
+	counters := append(sourceCounters("link "+link, client), counter{linkRule, link})
+	attempt := hash + " " + password
+	if subtle.ConstantTimeCompare([]byte(attempt), []byte(queue.correct)) == 1 {
+		return auth.throttled(ctx, counters, func() (bool, error) { return true, nil })
+	}
+	correct, err := auth.tryPassword(ctx, counters, hash, password, false /* knownBrowser */, new(bool))
+	if correct {
+		queue.correct = attempt
+	}
+	return correct, err
 }

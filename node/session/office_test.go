@@ -1,12 +1,17 @@
 package session
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -48,4 +53,43 @@ func TestPasswordResetsDoNotDelayLogins(t *testing.T) {
 		t.Errorf("got %d resets, want %d", requests, sourceRule.free)
 	}
 	server.logInAlice(office)
+}
+
+func TestColleaguesEnterALinkPasswordTogether(t *testing.T) {
+	t.Parallel()
+	server := newTestServer(t)
+	server.hasher = newHasher(1, cost{memory: 4 << 10, time: 1, threads: 2})
+	hashOf := func(password string) string {
+		return must(server.HashLinkPassword(t.Context(), password))
+	}
+	hash := hashOf("correct horse")
+	office := netip.MustParseAddr("192.0.2.1")
+	_, leave := server.linkQueues.join(sourceKey(office) + " link") // so that all attempts overlap
+	defer leave()
+	count := func(attempts int, password string, want error) int64 {
+		var matches atomic.Int64
+		var running sync.WaitGroup
+		for range attempts {
+			running.Go(func() {
+				if errors.Is(server.CheckLinkPassword(t.Context(), "link", office, hash, password), want) {
+					matches.Add(1)
+				}
+			})
+		}
+		running.Wait()
+		return matches.Load()
+	}
+
+	if got := count(250, "correct horse", nil); got != 250 || server.hasher.runs.Load() != 2 {
+		t.Fatalf("%d of 250 were admitted, with %d hashes", got, server.hasher.runs.Load())
+	}
+	first := hash
+	hash = hashOf("battery staple")
+	if got := count(250, "correct horse", linktypes.ErrWrongPassword); got != accountRule.free {
+		t.Errorf("after a change of the password, %d guesses were checked, want %d", got, accountRule.free)
+	}
+	hash = first
+	if count(1, "correct horse", linktypes.ErrTooManyAttempts) != 1 {
+		t.Error("a remembered password bypassed the rate limit")
+	}
 }

@@ -123,23 +123,28 @@ func loadPasswordRecord(tx authz.Reader, address authz.Address) (record password
 	return record, err
 }
 
-// tryPassword checks a password against storedHash, subject to the throttle. The attempt is counted first, and refunded
-// unless the password was wrong. A known browser, which has logged in before, has priority in the hashing queue.
-// *rehash is set if the hash has outdated parameters.
+// tryPassword checks a password against storedHash, subject to the throttle. A known browser, which has logged in before,
+// has priority in the hashing queue. *rehash is set if the hash has outdated parameters.
 func (auth *Authenticator) tryPassword(
 	ctx context.Context, counters []counter, storedHash, password string, knownBrowser bool, rehash *bool,
-) (correct bool, err error) {
-	now := auth.config.Clock()
-	wait, err := auth.throttle.try(now, counters)
+) (bool, error) {
+	return auth.throttled(ctx, counters, func() (correct bool, err error) {
+		// An invalid password is hashed too, so that it takes as long as any other wrong one.
+		text, normalizeErr := normalizePassword(password)
+		correct, *rehash, err = auth.hasher.check(ctx, storedHash, text, knownBrowser)
+		return correct && normalizeErr == nil, err
+	})
+}
+
+// throttled counts an attempt before it calls check, and refunds it unless the password was wrong.
+func (auth *Authenticator) throttled(ctx context.Context, counters []counter, check func() (bool, error)) (bool, error) {
+	wait, err := auth.throttle.try(auth.config.Clock(), counters)
 	auth.logThrottleError(ctx, err)
 	if wait > 0 {
 		return false, &waitError{wait, errThrottled}
 	}
 
-	// An invalid password is hashed too, so that it takes as long as any other wrong one.
-	text, normalizeErr := normalizePassword(password)
-	correct, *rehash, err = auth.hasher.check(ctx, storedHash, text, knownBrowser)
-	correct = correct && normalizeErr == nil
+	correct, err := check()
 	if correct || err != nil {
 		auth.logThrottleError(ctx, auth.throttle.refund(counters, correct))
 	}

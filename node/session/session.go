@@ -105,9 +105,10 @@ type Config struct {
 
 // An Authenticator identifies the caller of a request. It is safe for concurrent use.
 type Authenticator struct {
-	config   Config
-	hasher   *hasher
-	throttle *throttle
+	config     Config
+	hasher     *hasher
+	linkQueues linkQueues
+	throttle   *throttle
 }
 
 // New returns an Authenticator.
