@@ -45,7 +45,7 @@ func ConnState(raw net.Conn, state http.ConnState) {
 	if c.user == "" && c.from.IsValid() {
 		groups = append(groups, idleGroup{source: c.from})
 	}
-	c.leaveIdle = c.listener.idle.add(c, groups)
+	c.leaveIdle = c.listener.idle.add(idleConn{c, time.Now()}, groups)
 }
 
 // endIdle requires c.mu.
@@ -56,7 +56,7 @@ func (c *conn) endIdle() {
 	}
 }
 
-func (idle *idleConns) add(c *conn, groups []idleGroup) (remove func()) {
+func (idle *idleConns) add(c idleConn, groups []idleGroup) (remove func()) {
 	idle.mu.Lock()
 	defer idle.mu.Unlock()
 	if idle.groups == nil {
@@ -67,7 +67,7 @@ func (idle *idleConns) add(c *conn, groups []idleGroup) (remove func()) {
 		if idle.groups[group] == nil {
 			idle.groups[group] = list.New()
 		}
-		elements = append(elements, idle.groups[group].PushBack(idleConn{c, time.Now()}))
+		elements = append(elements, idle.groups[group].PushBack(c))
 	}
 	return func() {
 		idle.mu.Lock()
@@ -89,8 +89,9 @@ func (idle *idleConns) oldest(group idleGroup) (c idleConn) {
 	return c
 }
 
-// closeOldest reports whether the group had a connection to close.
-func (idle *idleConns) closeOldest(group idleGroup) bool {
+// removeOldest reports whether the group had a connection to remove. Closing one fails a request that is just being sent,
+// so a user's connection joins the waiting ones if they have a free place.
+func (idle *idleConns) removeOldest(group idleGroup) bool {
 	for {
 		c := idle.oldest(group)
 		if c.conn == nil || time.Since(c.since) < minIdle {
@@ -99,9 +100,16 @@ func (idle *idleConns) closeOldest(group idleGroup) bool {
 		c.mu.Lock()
 		isStillIdle := c.leaveIdle != nil
 		c.endIdle()
+		isKept := isStillIdle && c.user != "" && !c.isWaiting && c.sources.moveToWaiting(c.listener.MaxWaiting, 0)
+		if isKept {
+			c.isWaiting = true
+			c.leaveIdle = idle.add(c, []idleGroup{{isWaiting: true}})
+		}
 		c.mu.Unlock()
 		if isStillIdle {
-			c.Close()
+			if !isKept {
+				c.Close()
+			}
 			return true
 		}
 	}
@@ -114,7 +122,7 @@ func (l *Listener) admit(from netip.Prefix) Admission {
 		if admission == SourceFull {
 			group.source = from
 		}
-		if admission == Admitted || !l.idle.closeOldest(group) {
+		if admission == Admitted || !l.idle.removeOldest(group) {
 			return admission
 		}
 	}

@@ -146,7 +146,7 @@ func countedConn(c net.Conn) (*conn, bool) {
 func MayWait(ctx context.Context) bool {
 	raw, _ := ctx.Value(connKey{}).(net.Conn)
 	c, ok := countedConn(raw)
-	return !ok || c.tryWait() || c.listener.idle.closeOldest(idleGroup{isWaiting: true}) && c.tryWait()
+	return !ok || c.tryWait() || c.listener.idle.removeOldest(idleGroup{isWaiting: true}) && c.tryWait()
 }
 
 func (c *conn) tryWait() bool {
@@ -155,7 +155,7 @@ func (c *conn) tryWait() bool {
 	if c.isWaiting || c.closed || c.user == "" {
 		return true
 	}
-	c.isWaiting = c.sources.moveToWaiting(c.listener.MaxWaiting)
+	c.isWaiting = c.sources.moveToWaiting(c.listener.MaxWaiting, c.sources.maxConns/2)
 	return c.isWaiting
 }
 

@@ -165,10 +165,39 @@ func TestIdleAndWaitingConnectionsBlockNobody(t *testing.T) {
 			t.Error("the idle connection is still open")
 		}
 		for range 500 {
-			l.sources.moveToWaiting(l.MaxWaiting)
+			l.sources.moveToWaiting(l.MaxWaiting, 500)
 		}
 		if AssignToUser(last, "last"); MayWait(last) {
 			t.Error("a waiting device took a connection that others need")
+		}
+	})
+}
+
+func TestPollingDevicesKeepTheirConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inner := fakeListener{"203.0.113.7:1000", make(chan net.Conn, 1)}
+		l := Listen(inner, nil, 10)
+		l.MaxWaiting = 20
+		defer l.Close()
+		var devices []net.Conn
+		for i := range 31 {
+			a, _ := net.Pipe()
+			inner.conns <- a
+			c, _ := l.Accept()
+			AssignToUser(ConnContext(t.Context(), c), fmt.Sprint(i))
+			ConnState(c, http.StateIdle)
+			devices = append(devices, c)
+			<-time.After(minIdle)
+		}
+		open := 0
+		for _, c := range devices {
+			if c.SetDeadline(time.Time{}) == nil {
+				open++
+			}
+			c.Close()
+		}
+		if open != 30 || l.sources.total != 0 || l.sources.waiting != 0 {
+			t.Errorf("%d connections stayed open, want 30; %d and %d are still counted", open, l.sources.total, l.sources.waiting)
 		}
 	})
 }

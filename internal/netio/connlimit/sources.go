@@ -91,11 +91,11 @@ func (s *Sources) moveToUser(from netip.Prefix, user string) bool {
 	return true
 }
 
-// moveToWaiting takes a user's connection out of the total. Those beyond maxWaiting stay in it, and can fill half of it.
-func (s *Sources) moveToWaiting(maxWaiting int) bool {
+// moveToWaiting takes a user's connection out of the total. Up to overflow more than maxWaiting may wait, but stay in it.
+func (s *Sources) moveToWaiting(maxWaiting, overflow int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waiting >= maxWaiting+s.maxConns/2 {
+	if s.waiting >= maxWaiting+overflow {
 		return false
 	}
 	if s.waiting++; s.waiting <= maxWaiting {
