@@ -1,6 +1,8 @@
 package driveapi
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -15,16 +17,19 @@ import (
 
 // Compression is what a Client knows about its server and its link. The zero value is ready for concurrent use.
 type Compression struct {
-	isOffered          atomic.Bool // by the server's last response (RFC 7694)
-	uploads, downloads httpcompress.Meter
+	isOffered atomic.Bool // by the server's last response (RFC 7694)
+	uploads   httpcompress.Meter
+	lan       lanDetector
 
 	isAccepted atomic.Bool // by the proxies on the way
 	mu         sync.Mutex  // held during a test of that
 	nextTest   time.Time
 }
 
-// HasSlowUplink reports whether recent uploads have been slow enough for compression.
-func (c *Client) HasSlowUplink() bool { return c.Compression != nil && c.Compression.uploads.IsSlow() }
+// HasSlowUplink reports whether recent uploads have been slow.
+func (c *Client) HasSlowUplink() bool {
+	return c.Compression != nil && !c.Compression.lan.isKnownFast() && c.Compression.uploads.IsSlow()
+}
 
 // doCompressed sends a request, and compresses the content of files in either direction.
 func (c *Client) doCompressed(req *http.Request, request Request) (*http.Response, error) {
@@ -35,15 +40,22 @@ func (c *Client) doCompressed(req *http.Request, request Request) (*http.Respons
 	switch {
 	case !state.isOffered.Load():
 	case request.sendsContent:
-		httpcompress.EncodeRequest(req, &state.uploads, func() bool { return c.proxiesAcceptCompression(req) })
-	case request.receivesContent && state.downloads.IsSlow():
+		httpcompress.EncodeRequest(req, &state.uploads, func() bool {
+			state.lan.compressible.Add(req.ContentLength)
+			return !c.isOnFastLAN(req.Context()) && c.proxiesAcceptCompression(req.Context())
+		})
+	case request.receivesContent && !c.isOnFastLAN(req.Context()):
 		httpcompress.RequestContent(req)
 	}
 	isCompressed := req.Header.Get("Content-Encoding") == httpcompress.Zstd
 	if isCompressed {
 		req.URL.Path = strings.Replace(req.URL.Path, "/api/v1/", apitypes.CompressedPrefix, 1)
 	}
+	began := time.Now()
 	resp, err := c.do(req)
+	if !errors.Is(req.Context().Err(), context.Canceled) {
+		state.lan.noteResponse(time.Since(began), err)
+	}
 	isOffered := err == nil && strings.Contains(resp.Header.Get("Accept-Encoding"), httpcompress.Zstd)
 	if isCompressed && !isOffered { // it has met an older node, or another proxy
 		state.isAccepted.Store(false)
@@ -57,22 +69,32 @@ func (c *Client) doCompressed(req *http.Request, request Request) (*http.Respons
 		return nil, fmt.Errorf("a compressed upload was refused (%s)", resp.Status) // a retry is not compressed
 	}
 	if request.receivesContent {
-		httpcompress.DecodeResponse(resp, &state.downloads)
+		httpcompress.DecodeResponse(resp, func(n int) { state.lan.compressible.Add(int64(n)) })
 	}
 	return resp, nil
 }
 
 // proxiesAcceptCompression sends an empty batch first, because some firewalls refuse compressed requests.
-func (c *Client) proxiesAcceptCompression(req *http.Request) bool {
+func (c *Client) proxiesAcceptCompression(ctx context.Context) bool {
 	state := c.Compression
 	state.mu.Lock()
 	defer state.mu.Unlock()
 	if !state.isAccepted.Load() && time.Now().After(state.nextTest) {
-		header := map[string]string{"Content-Type": filebatch.MediaType, "Content-Encoding": httpcompress.Zstd}
-		test := Request{Method: http.MethodPost, Path: "batch/upload", Header: header, Body: httpcompress.EmptyBody()}
-		err := c.WithBatcher(nil).Call(req.Context(), test, nil, &struct{}{})
-		state.isAccepted.Store(err == nil)
+		state.isAccepted.Store(c.sendEmptyBatch(ctx, 0) == nil)
 		state.nextTest = time.Now().Add(5 * time.Minute)
 	}
 	return state.isAccepted.Load()
+}
+
+func (c *Client) isOnFastLAN(ctx context.Context) bool {
+	if limits, ok := c.HTTP.Transport.(limitedTransport); ok && (limits.upload != nil || limits.download != nil) {
+		return false
+	}
+	return c.Compression.lan.isFast(func(padding uint32) error { return c.sendEmptyBatch(ctx, padding) })
+}
+
+func (c *Client) sendEmptyBatch(ctx context.Context, padding uint32) error {
+	header := map[string]string{"Content-Type": filebatch.MediaType, "Content-Encoding": httpcompress.Zstd}
+	test := Request{Method: http.MethodPost, Path: "batch/upload", Header: header, Body: httpcompress.EmptyBody(padding)}
+	return c.WithBatcher(nil).Call(ctx, test, nil, &struct{}{})
 }

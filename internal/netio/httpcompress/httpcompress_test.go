@@ -14,7 +14,7 @@ import (
 )
 
 func FuzzFrames(f *testing.F) {
-	f.Add(bytes.Repeat([]byte("text "), 30_000), true)
+	f.Add(bytes.Repeat([]byte("text "), 300), true)
 	f.Add(appendFrame(nil, []byte("text"), new(Meter)), false)
 	f.Fuzz(func(t *testing.T, data []byte, isFast bool) {
 		_, _ = io.CopyN(io.Discard, Decode(bytes.NewReader(data)), 1<<20)
@@ -23,6 +23,26 @@ func FuzzFrames(f *testing.F) {
 			t.Errorf("got %d bytes and %v, want %d", len(got), err, len(data))
 		}
 	})
+}
+
+func TestPaddingIsReadAndHasNoContent(t *testing.T) {
+	t.Parallel()
+	var wire bytes.Buffer
+	if got, err := io.ReadAll(Decode(io.TeeReader(EmptyBody(1<<20), &wire))); err != nil || len(got) > 0 || wire.Len() < 1<<20 {
+		t.Errorf("got %d bytes from %d, and %v", len(got), wire.Len(), err)
+	}
+}
+
+func TestPartIsServedWithoutCompressionToo(t *testing.T) {
+	t.Parallel()
+	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/?part=1000-", nil)
+	_ = ServeContent(w, r, func(w http.ResponseWriter) error {
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(strings.Repeat("a", 50_000)))
+		return nil
+	})
+	if w.Body.Len() != 49_000 || w.Header().Get(partHeader) != "bytes 1000-49999/50000" {
+		t.Errorf("got %d bytes with %v", w.Body.Len(), w.Header())
+	}
 }
 
 func TestBrokenConnectionBetweenFramesIsAnError(t *testing.T) {

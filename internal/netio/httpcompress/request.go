@@ -3,7 +3,9 @@ package httpcompress
 import (
 	"bufio"
 	"bytes"
+	"encoding/binary"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 )
@@ -13,25 +15,29 @@ type body struct {
 	io.Closer
 }
 
-// EncodeRequest compresses r's body if that is worth it, and isAccepted then confirms that the server decodes it.
-func EncodeRequest(r *http.Request, meter *Meter, isAccepted func() bool) {
+// EncodeRequest compresses r's body if a sample shrinks, and isWanted then agrees. It adds the body's bytes to uploads.
+func EncodeRequest(r *http.Request, uploads *Meter, isWanted func() bool) {
 	if r.Body == nil || r.Body == http.NoBody || r.ContentLength > 0 && r.ContentLength < sampleSize {
 		return
 	}
-	plain := bufio.NewReaderSize(&stickyReader{r: r.Body}, sampleSize)
-	r.Body, r.GetBody = body{meteredReader{plain, meter}, r.Body}, nil
-	const long = 8 << 20 // the link may slow down meanwhile
+	plain := bufio.NewReaderSize(&stickyReader{r: countedReader{r.Body, uploads.Add}}, sampleSize)
+	r.Body, r.GetBody = body{plain, r.Body}, nil
 	sample, err := plain.Peek(sampleSize)
-	if err != nil || !isCompressible(sample) || !meter.IsSlow() && r.ContentLength < long || !isAccepted() {
+	if err != nil || !isCompressible(sample) || !isWanted() {
 		return
 	}
-	r.Body = body{&frameReader{source: plain, meter: meter, missing: r.ContentLength}, r.Body}
+	r.Body = body{&frameReader{source: plain, meter: new(Meter), missing: r.ContentLength}, r.Body}
 	r.ContentLength = -1
 	r.Header.Set("Content-Encoding", Zstd)
 }
 
-// EmptyBody returns compressed data without content and of unknown length, to test a server and its proxies with.
-func EmptyBody() io.Reader { return io.MultiReader(bytes.NewReader(appendFrame(nil, nil, new(Meter)))) }
+// EmptyBody returns compressed data without content and of unknown length, to test a server and the link to it. The
+// padding is a skippable frame (RFC 8878, section 3.1.2). It is random, because a VPN may compress too.
+func EmptyBody(padding uint32) io.Reader {
+	header := append(appendFrame(nil, nil, new(Meter)), 0x50, 0x2a, 0x4d, 0x18)
+	header = binary.LittleEndian.AppendUint32(header, padding)
+	return io.MultiReader(bytes.NewReader(header), io.LimitReader(rand.NewChaCha8([32]byte{}), int64(padding)))
+}
 
 // A stickyReader repeats its first error, which Peek would consume.
 type stickyReader struct {
@@ -81,26 +87,25 @@ func RequestContent(r *http.Request) {
 	r.Header.Set("Accept-Encoding", Zstd)
 }
 
-// DecodeResponse restores what the response would have been without RequestContent.
-func DecodeResponse(resp *http.Response, meter *Meter) {
+// DecodeResponse restores what the response would have been without RequestContent. It passes the number of
+// decompressed bytes to count.
+func DecodeResponse(resp *http.Response, count func(int)) {
 	if resp.StatusCode == http.StatusOK && resp.Header.Get(partHeader) != "" {
 		resp.StatusCode = http.StatusPartialContent
 	}
 	rename(resp.Header, digestHeader, "Content-Digest")
-	var plain io.Reader = resp.Body
 	if resp.Header.Get("Content-Encoding") == Zstd {
-		plain = Decode(plain)
+		resp.Body = body{countedReader{Decode(resp.Body), count}, resp.Body}
 	}
-	resp.Body = body{meteredReader{plain, meter}, resp.Body}
 }
 
-type meteredReader struct {
+type countedReader struct {
 	r     io.Reader
-	meter *Meter
+	count func(int)
 }
 
-func (m meteredReader) Read(p []byte) (int, error) {
-	n, err := m.r.Read(p)
-	m.meter.Add(n)
+func (c countedReader) Read(p []byte) (int, error) {
+	n, err := c.r.Read(p)
+	c.count(n)
 	return n, err
 }

@@ -43,22 +43,25 @@ func ServeListing(w http.ResponseWriter, r *http.Request, serve func(http.Respon
 // ServeContent is like ServeListing for the content of files. It compresses only for a request with the parameter "part",
 // since browsers need the length and ranges.
 func ServeContent(w http.ResponseWriter, r *http.Request, serve func(http.ResponseWriter) error) error {
-	if !accepts(r, Zstd) || r.Method == http.MethodHead || !r.URL.Query().Has(partParameter) {
+	if !r.URL.Query().Has(partParameter) {
 		return serve(w)
 	}
 	w.Header().Add("Vary", "Accept-Encoding")
-	r.Header.Del("Range")
 	if part := r.URL.Query().Get(partParameter); part != "" {
 		r.Header.Set("Range", "bytes="+part)
 	}
-	out := &response{ResponseWriter: w, coding: Zstd}
+	out := &response{ResponseWriter: w, isPart: true}
+	if accepts(r, Zstd) && r.Method != http.MethodHead { // a proxy may have removed the header
+		out.coding = Zstd
+	}
 	return out.finish(serve(out))
 }
 
 // A response holds back its header until it has a sample of the body.
 type response struct {
 	http.ResponseWriter
-	coding string
+	coding string // empty if the client accepts none
+	isPart bool
 
 	status     int
 	sample     []byte
@@ -100,14 +103,14 @@ func (w *response) Write(p []byte) (int, error) {
 func (w *response) start(next []byte) error {
 	w.isStarted = true
 	h, status := w.Header(), cmp.Or(w.status, http.StatusOK)
-	if status == http.StatusPartialContent && w.coding == Zstd {
+	if status == http.StatusPartialContent && w.isPart {
 		status = http.StatusOK
 		rename(h, "Content-Range", partHeader)
 	}
 	if len(next) < MinSize {
 		next = w.sample
 	}
-	if status < http.StatusMultipleChoices && len(next) >= MinSize && isCompressible(next) {
+	if w.coding != "" && status < http.StatusMultipleChoices && len(next) >= MinSize && isCompressible(next) {
 		w.missing, _ = strconv.ParseInt(h.Get("Content-Length"), 10, 64)
 		h.Del("Content-Length")
 		h.Del("Accept-Ranges")
