@@ -195,9 +195,8 @@ COUNT ?= 5
 jitter: ## tests with random goroutine delays, which expose flaky tests; PKG=./node selects packages
 	PKG="$(filter-out ./...,$(PKG))" sh scripts/jitter.sh $(TESTFLAGS)
 
-# The figures in docs/benchmarks.md were measured with Go's default, which uses cgo if there is a C compiler.
 bench: ## medians of COUNT runs, with their spread; PKG and BENCH select benchmarks, and RELEASE adds a commit to compare with
-	CGO_ENABLED= GOFLAGS=-tags=long,external COUNT=$(COUNT) PKG="$(PKG)" sh scripts/bench.sh
+	GOFLAGS="$$GOFLAGS -tags=long,external" COUNT=$(COUNT) PKG="$(PKG)" sh scripts/bench.sh
 
 fuzz: ## every fuzzer, for FUZZTIME each
 	FUZZTIME=$${FUZZTIME:-60s} sh scripts/fuzz.sh

@@ -1,14 +1,18 @@
 #!/bin/sh
 # Runs the benchmarks COUNT times and prints, for each figure, the median and the spread (minimum to maximum).
 # With RELEASE=COMMIT, runs alternate between this source and that release, for the benchmarks that start the binary.
+# BENCH=headline, which is then the default, selects the README's rows.
 set -eu
+BENCH=${BENCH:-${RELEASE:+headline}}
+[ "$BENCH" != headline ] || BENCH='^Benchmark(Speed(Headline|Mail5MiB(TwoCopies)?|SmallFiles.*|SeparateUploads)|'\
+'Sync(Latency|LimitedLink|CSV)|Mount|BranchLink|Filter)$'
 GO=${GO:-go} COUNT=${COUNT:-5} PKG=${PKG:-./...} BENCH=${BENCH:-.} BENCHTIME=${BENCHTIME:-1s}
 export CI=true # fail, instead of skipping, if a program used for comparison is not installed
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
-run() { (cd "$p" && $GO test -run '^$' -bench "$BENCH" -benchtime "$BENCHTIME" -count "$1" -timeout 60m .); }
+run() { (cd "$p" && $GO test -run '^$' -bench "$BENCH" -benchtime "$BENCHTIME" -count "$1" -timeout 0 .) || echo FAIL; }
 for p in $($GO list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' $PKG); do
-	grep -lq '^func Benchmark' "$p"/*_test.go 2>/dev/null || continue
+	sed -n 's/^func \(Benchmark[^(]*\).*/\1/p' "$p"/*_test.go | grep -Eq "${BENCH%%/*}" || continue
 	echo "benchmarking ${p##*/} ($COUNT runs)" >&2
 	if [ -z "${RELEASE:-}" ]; then
 		run "$COUNT"
@@ -39,3 +43,7 @@ END {
 		printf "%-72s %-14s %12s   %s - %s\n", f[1], f[2], num(m + 0), num(v[k, 1] + 0), num(v[k, c] + 0)
 	}
 }' "$out"
+if grep -q '^FAIL' "$out"; then
+	echo "some benchmarks failed, so their rows are missing" >&2
+	exit 1
+fi

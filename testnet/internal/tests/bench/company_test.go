@@ -137,7 +137,7 @@ func (c *company) follow(ctx context.Context, device *driveapi.Client, onChanges
 		if wait == 0 {
 			c.connected.Add(1)
 		}
-		cursor, wait = changes.Cursor, 50*time.Second
+		cursor, wait = changes.Cursor, 18*time.Second
 		c.told.Add(int64(len(changes.Changes)))
 		if onChanges != nil {
 			onChanges(ctx, device, changes)

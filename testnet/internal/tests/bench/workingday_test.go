@@ -33,7 +33,7 @@ type activity struct {
 
 	mu     sync.Mutex
 	times  []time.Duration
-	failed int
+	failed []error
 }
 
 func (c *company) activities(b *testing.B) []*activity {
@@ -84,7 +84,7 @@ func (a *activity) repeat(ctx context.Context, users int, isRestarting *atomic.B
 			if err == nil {
 				a.times = append(a.times, time.Since(began))
 			} else if !wasRestarting && !isRestarting.Load() {
-				a.failed++
+				a.failed = append(a.failed, err)
 			}
 		})
 	}
@@ -113,7 +113,8 @@ func runWorkingDay(b *testing.B, users int) {
 	var failed atomic.Int64
 	c.connect(b, 1, func(ctx context.Context, device *driveapi.Client, changes api.DriveChanges) {
 		for _, change := range changes.Changes {
-			if device.Get(ctx, change.DriveEntry, io.Discard) != nil && !isRestarting.Load() {
+			if err := device.Get(ctx, change.DriveEntry, io.Discard); err != nil && ctx.Err() == nil && !isRestarting.Load() {
+				b.Log("sync", change.Path, change.What, err)
 				failed.Add(1)
 			}
 		}
@@ -142,7 +143,10 @@ func runWorkingDay(b *testing.B, users int) {
 			b.Fatal(a.name, " never succeeded")
 		}
 		b.ReportMetric(percentile(a.times, 95), a.name+"-p95-ms")
-		failed.Add(int64(a.failed))
+		failed.Add(int64(len(a.failed)))
+		for _, err := range a.failed {
+			b.Log(a.name, err)
+		}
 	}
 	b.ReportMetric(float64(failed.Load()), "failed")
 	b.ReportMetric(max(firstPeak, peak()), "MiB-peak")

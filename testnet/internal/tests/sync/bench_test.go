@@ -105,18 +105,19 @@ func behindLink(b *testing.B, addr string, quality slowlink.Quality) string {
 	return slowlink.Start(b, addr, quality).Addr
 }
 
-// timePropagation renames files into the first folder, and measures the time until the second has them. It detects a
-// file by its last 16 bytes, which must differ from the previous version's.
+// timePropagation renames files, or the folder in their names, into the first folder, and measures the time until the
+// second has them. It detects a file by its last 16 bytes, which must differ from the previous version's.
 func timePropagation(b *testing.B, dirs [2]string, files map[string][]byte) time.Duration {
 	outside := b.TempDir()
 	for name, content := range files {
+		must.OK(b, os.MkdirAll(filepath.Join(outside, filepath.Dir(name)), 0o700))
 		must.OK(b, os.WriteFile(filepath.Join(outside, name), content, 0o600))
 	}
 	syscall.Sync()
 
 	startTime := time.Now()
-	for name := range files {
-		must.OK(b, os.Rename(filepath.Join(outside, name), filepath.Join(dirs[0], name)))
+	for _, entry := range must.Value[[]os.DirEntry](b)(os.ReadDir(outside)) {
+		must.OK(b, os.Rename(filepath.Join(outside, entry.Name()), filepath.Join(dirs[0], entry.Name())))
 	}
 
 	for name, content := range files {
@@ -231,7 +232,7 @@ func measureLatency(b *testing.B, dirs [2]string, edits int) {
 		for _, kib := range []int{4, 100} {
 			many := map[string][]byte{}
 			for i := range 1000 {
-				many[fmt.Sprint(name, kib, i)] = clustertest.RandomBytes(kib << 10)
+				many[fmt.Sprint(name, kib, "/", i)] = clustertest.RandomBytes(kib << 10)
 			}
 			timed(fmt.Sprintf("1000x%dKiB", kib), many)
 		}
