@@ -28,3 +28,10 @@ func sendStateOf(c net.Conn) (state sendState) {
 	})
 	return state
 }
+
+// limitUnsent keeps the kernel from queueing megabytes, which would continue to use a slow link after their transfer has
+// yielded it. Data in flight is not limited.
+func limitUnsent(_, _ string, raw syscall.RawConn) error {
+	const maxUnsent = 64 << 10
+	return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
+}

@@ -25,6 +25,7 @@ var ErrLost = errors.New("the connection was lost")
 // from the environment.
 func NewTransport(timeout time.Duration) *http.Transport {
 	dialer := net.Dialer{
+		Control:         limitUnsent,
 		Timeout:         timeout * 5 / 6,
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: timeout / 3, Interval: timeout / 6, Count: 4},
 	}
@@ -91,7 +92,10 @@ func (c *Conn) Write(p []byte) (int, error) {
 }
 
 func (c *Conn) describe(err error) error {
-	if err != nil && (c.lost.Load() || errors.Is(err, syscall.ETIMEDOUT)) {
+	if errors.Is(err, syscall.ETIMEDOUT) && !c.lost.Swap(true) {
+		go c.transport.CloseIdleConnections() // the caller may hold one of the transport's locks
+	}
+	if err != nil && c.lost.Load() {
 		return ErrLost
 	}
 	return err

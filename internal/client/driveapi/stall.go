@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,12 @@ import (
 )
 
 var errStalled = errors.New("the server has stopped responding")
+
+// StallTimeout lets a transfer recover within 30 seconds of a change of network.
+const StallTimeout = 20 * time.Second
+
+// maxPollDelay is how late the response to a long poll may be.
+const maxPollDelay = 7 * time.Second
 
 // maxStallTimeout limits both the growth of a timeout, and how long other traffic on its connection excuses a request.
 const maxStallTimeout = 5 * time.Minute
@@ -66,22 +73,28 @@ func (t *stallTransport) recordStall(after time.Duration) {
 
 // RoundTrip sends a request, and watches it until its response is closed.
 func (t *stallTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Query().Has("wait") { // a long poll is silent on purpose, and has a deadline
-		return t.next.RoundTrip(r)
-	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	labelled := r.Clone(ctx)
-	labelled.Header.Set(inflight.Header, rand.Text())
 	w := &stallWatch{timeout: t.currentTimeout(), started: time.Now()}
 	if deadline, ok := ctx.Deadline(); ok { // a deadline would leave a dead connection open
 		w.timeout = max(t.timeout, min(w.timeout, time.Until(deadline)*3/4))
 	}
-	go func() {
-		if err := w.awaitStall(ctx, func() bool { return inflight.IsActive(t.next, labelled) }); err != nil {
-			t.recordStall(w.timeout)
-			cancel(err)
-		}
-	}()
+	if seconds, _ := strconv.Atoi(r.URL.Query().Get("wait")); seconds > 0 {
+		w.timeout = maxPollDelay
+		go func() {
+			lifecycle.Sleep(ctx, time.Duration(seconds)*time.Second) // a long poll is silent on purpose
+			w.advance()
+			cancel(w.awaitStall(ctx, func() bool { return false }))
+		}()
+	} else {
+		labelled.Header.Set(inflight.Header, rand.Text())
+		go func() {
+			if err := w.awaitStall(ctx, func() bool { return inflight.IsActive(t.next, labelled) }); err != nil {
+				t.recordStall(w.timeout)
+				cancel(err)
+			}
+		}()
+	}
 
 	r = labelled.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(info httptrace.GotConnInfo) { w.conn.Store(connection.Of(info.Conn)) },

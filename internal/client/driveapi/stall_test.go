@@ -89,3 +89,16 @@ func TestStallTimeoutWaitsWhileServerMakesProgress(t *testing.T) {
 		})
 	}
 }
+
+// A proxy on the same computer keeps acknowledging packets after the network has changed.
+func TestOverdueLongPollIsAborted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { lifecycle.Sleep(r.Context(), time.Hour) })
+		client := Client{Site: "http://node.example.org", HTTP: WithStallTimeout(&http.Client{Transport: handlerTransport{server}}, time.Second)}
+		started := time.Now()
+		_, err := client.Changes(t.Context(), "cursor", 18*time.Second)
+		if waited := time.Since(started); !errors.Is(err, errStalled) || waited < 20*time.Second || waited > 27*time.Second {
+			t.Errorf("got %v after %v", err, waited)
+		}
+	})
+}

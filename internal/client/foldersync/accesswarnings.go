@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/types/accesstext"
@@ -55,17 +56,13 @@ func (e *engine) queueUploadCheck(t *transfer) {
 	}
 }
 
-// runUploadChecks logs each distinct warning once, until ctx is done.
+// runUploadChecks logs each distinct warning once, until ctx is done. It checks a single save immediately, because
+// mailing the file again would change the result.
 func (e *engine) runUploadChecks(ctx context.Context, client *driveapi.Client) {
 	checks, logged := &e.uploadChecks, map[string]bool{}
 	for {
 		select {
 		case <-checks.added:
-		case <-ctx.Done():
-			return
-		}
-		select {
-		case <-time.After(e.scaled(accessCheckDelay)):
 		case <-ctx.Done():
 			return
 		}
@@ -87,6 +84,7 @@ func (e *engine) runUploadChecks(ctx context.Context, client *driveapi.Client) {
 				}
 			}
 		}
+		lifecycle.Sleep(ctx, e.scaled(accessCheckDelay))
 	}
 }
 

@@ -105,7 +105,7 @@ func (e *engine) applyLocalStep(step reconcile.Step) (err error) {
 
 	// Ignore rules that name a path may match other entries after a folder has moved.
 	if item.Folder && step.Kind == reconcile.Move && e.rules.DependOnPaths() {
-		e.applyRules(item.ID)
+		e.scanner.applyRulesAfterMove(item.ID)
 		e.changeSubtree(local, item.ID, e.scanner.unwatch)
 	}
 	return nil

@@ -31,7 +31,7 @@ func (e *engine) reserveDisk(t *transfer) bool {
 		}
 	}
 	if err != nil {
-		e.retryLater(t.item.ID, err)
+		e.retryLater(t.item.ID, localfs.NoSpace(size))
 		return false
 	}
 	t.reservedDisk = size

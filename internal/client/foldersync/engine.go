@@ -20,8 +20,8 @@ const (
 	debounceTime     = 5 * time.Millisecond // to collect all events of one save
 	saveInterval     = 100 * time.Millisecond
 	diskPollInterval = 10 * time.Second
-	longPollWait     = 50 * time.Second
-	slowResponseTime = 3 * time.Second // after this, control requests no longer wait for the server
+	longPollWait     = 18 * time.Second // behind a local proxy, only the missing response reveals a broken connection
+	slowResponseTime = 3 * time.Second  // after this, control requests no longer wait for the server
 )
 
 // An engine keeps one folder in sync. It records each item (a file or folder) in three trees:

@@ -49,7 +49,7 @@ func (e *engine) copyRules(from, to string) {
 	if e.Virtual != nil {
 		e.Virtual.rules.Store(&rules)
 	}
-	e.reportf("The exclusions for %s now apply to its new path, %s. They are listed in %s.", from, to, ignore.FileName)
+	e.reportf("The exclusions for %s also apply to its new path, %s. Edit %s to change them.", from, to, ignore.FileName)
 }
 
 func isWithin(relPath, folder string) bool {
@@ -88,6 +88,12 @@ func (e *engine) dropVacatedRules(ctx context.Context) {
 	if !bytes.Equal(text, e.Rules) && e.checkRules() == nil && !e.rulesMissing && e.save() == nil {
 		_, name, _ := readIgnoreFile(e.Dir)
 		_ = writeIgnoreFile(e.Dir, name, text) // otherwise they stay
+	}
+}
+
+func (s *scanner) applyRulesAfterMove(folder itemID) {
+	if excluded := s.applyRules(folder); excluded != "" {
+		s.notifyf(`%s is no longer synced, because its new path is excluded. To sync it, use "valise include".`, excluded)
 	}
 }
 

@@ -185,7 +185,7 @@ func (f *folder) runEngine(ctx context.Context, db *bbolt.DB) error {
 	client := *base
 	client.Account = f.marker.Account
 	client.Fresh = true
-	client.HTTP = driveapi.WithBandwidth(driveapi.WithGrowingStallTimeout(base.HTTP, stallTimeout),
+	client.HTTP = driveapi.WithBandwidth(driveapi.WithGrowingStallTimeout(base.HTTP, driveapi.StallTimeout),
 		f.settings.UploadLimit, f.settings.DownloadLimit)
 
 	s, err := openState(db, file.Identity)

@@ -24,7 +24,7 @@ func (e *engine) longPoll(ctx context.Context, since string, knownUploads []apit
 	changed := false
 	for !changed {
 		var err error
-		reqCtx, cancel := context.WithTimeout(ctx, longPollWait+15*time.Second)
+		reqCtx, cancel := context.WithTimeout(ctx, longPollWait+time.Minute)
 		if e.Virtual != nil { // a mount downloads nothing ahead
 			result.DriveChanges, err = client.Changes(reqCtx, result.Cursor, longPollWait)
 		} else {

@@ -4,7 +4,6 @@ import (
 	"path"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -77,39 +76,50 @@ func (e *engine) mayOvertake(id itemID) bool {
 	return e.urgentQueue.free > 0 && slices.Contains(e.priorities.urgent, id)
 }
 
-// A rightOfWay gives the link to saved documents, which would otherwise share it with dozens of transfers.
+// A rightOfWay gives the link to saved documents, which would otherwise share it with dozens of transfers. The first files
+// of a bulk copy look like saves too, so a save yields to a much smaller one.
 type rightOfWay struct {
-	mu      sync.Mutex
-	holders int
-	free    chan struct{} // closed when the last holder has finished
-	usedAt  atomic.Int64  // Unix nanoseconds; a holder that waits for the server holds nobody back
+	mu    sync.Mutex
+	saves []*runningSave
 }
 
-func (r *rightOfWay) take() (release func()) {
+type runningSave struct {
+	size   int64
+	done   chan struct{}
+	usedAt time.Time // a save that waits for the server holds nobody back
+}
+
+func (r *rightOfWay) take(size int64) *runningSave {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.holders++; r.holders == 1 {
-		r.free = make(chan struct{})
-	}
-	return func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.holders--; r.holders == 0 {
-			close(r.free)
-			r.free = nil
-		}
-	}
+	save := &runningSave{size: size, done: make(chan struct{})}
+	r.saves = append(r.saves, save)
+	return save
 }
 
-// yield delays a bulk transfer's next bytes, but not so long that it would count as stalled.
-func (r *rightOfWay) yield() {
-	const maxYield = 4 * time.Second
+func (r *rightOfWay) release(save *runningSave) {
 	r.mu.Lock()
-	free := r.free
+	defer r.mu.Unlock()
+	r.saves = slices.DeleteFunc(r.saves, func(other *runningSave) bool { return other == save })
+	close(save.done)
+}
+
+// yield delays a transfer's next bytes, but not so long that it would count as stalled. own is nil for a bulk transfer.
+func (r *rightOfWay) yield(own *runningSave) {
+	const maxYield = 4 * time.Second
+	var done chan struct{}
+	r.mu.Lock()
+	for _, save := range r.saves {
+		if save == own {
+			save.usedAt = time.Now()
+		} else if (own == nil || own.size > max(largeFileSize, 2*save.size)) && time.Since(save.usedAt) < maxYield {
+			done = save.done
+		}
+	}
 	r.mu.Unlock()
-	if free != nil && time.Since(time.Unix(0, r.usedAt.Load())) < maxYield {
+	if done != nil {
 		select {
-		case <-free:
+		case <-done:
 		case <-time.After(maxYield):
 		}
 	}

@@ -3,7 +3,6 @@ package foldersync
 import (
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/i18n"
@@ -31,16 +30,14 @@ func (p Progress) String() string {
 // A byteCounter counts the bytes that are written to it.
 type byteCounter struct {
 	atomic.Int64
-	holds, yieldTo *rightOfWay // optional
+	way  *rightOfWay  // optional
+	save *runningSave // optional
 }
 
 // Write implements io.Writer.
 func (c *byteCounter) Write(p []byte) (int, error) {
-	if c.holds != nil {
-		c.holds.usedAt.Store(time.Now().UnixNano())
-	}
-	if c.yieldTo != nil {
-		c.yieldTo.yield()
+	if c.way != nil {
+		c.way.yield(c.save)
 	}
 	c.Add(int64(len(p)))
 	return len(p), nil

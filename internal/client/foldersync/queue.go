@@ -39,9 +39,6 @@ const (
 	maxSlowUploadBytes = 8 << 20
 )
 
-// stallTimeout aborts a request that transfers no data, so that it frees its slot in the queue.
-const stallTimeout = 20 * time.Second
-
 // A queue limits the number of running transfers, and the total number of running and waiting ones.
 type queue struct {
 	running chan struct{} // a semaphore
@@ -169,10 +166,11 @@ func (e *engine) runTransfer(ctx context.Context, t *transfer, isUrgent bool) {
 	defer func() { <-running }()
 
 	if way := &e.priorities.rightOfWay[t.step.Side]; isUrgent && t.step.Kind >= reconcile.Create && !t.skipContent {
-		defer way.take()()
-		t.transferred.holds = way
+		t.transferred.way = way
+		t.transferred.save = way.take(max(t.item.On[local].Size, t.item.On[remote].Size))
+		defer way.release(t.transferred.save)
 	} else if !isSmall(t.item) { // a batch may contain an urgent file
-		t.transferred.yieldTo = way
+		t.transferred.way = way
 	}
 	if t.err = ctx.Err(); t.err == nil {
 		t.err = t.run(ctx)

@@ -138,7 +138,7 @@ func (e *engine) recordRemoteStep(step reconcile.Step, entry apitypes.DriveEntry
 	e.clearDelay(step.Item)
 	// Ignore rules that name a path may match other entries after a folder has moved.
 	if step.Kind == reconcile.Move && e.rules.DependOnPaths() && e.Get(step.Item).Folder {
-		e.applyRules(step.Item)
+		e.scanner.applyRulesAfterMove(step.Item)
 	}
 	// A move into or out of a shared folder changes the file's ID.
 	e.change(step.Item, func(item *syncItem) { e.feed.updateMetadata(item, entry) })

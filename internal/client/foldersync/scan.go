@@ -391,7 +391,7 @@ func (s *scanner) updateItem(item syncItem, where place, info localfs.Info, rena
 	// Ignore rules that name a path may match other entries after a folder has moved.
 	rulesAffected := old.Has(local) && old.On[local].Place != where && s.rules.DependOnPaths()
 	if rulesAffected {
-		s.applyRules(item.ID)
+		s.applyRulesAfterMove(item.ID)
 	}
 	if rulesAffected || old.Disk.Problem != "" {
 		s.changeSubtree(local, item.ID, s.unwatch)

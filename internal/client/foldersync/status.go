@@ -305,7 +305,10 @@ func (s Status) String() string {
 	if s.Pending > maxShown {
 		fmt.Fprintf(&b, "  and %d more\n", s.Pending-maxShown)
 	}
-	for _, notes := range [][]Note{s.LeftOut, s.Ignored, s.Hidden} {
+	onlyInDrive := slices.DeleteFunc(slices.Clone(s.Hidden), func(n Note) bool {
+		return slices.Contains(s.Ignored, Note{n.Path, reasonIgnoredLocal})
+	})
+	for _, notes := range [][]Note{s.LeftOut, s.Ignored, onlyInDrive} {
 		for _, n := range notes[:min(len(notes), maxShown)] {
 			fmt.Fprintf(&b, "  %q is left out: %s\n", n.Path, n.Why)
 		}

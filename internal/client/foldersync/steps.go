@@ -203,11 +203,15 @@ func (e *engine) execute(ctx context.Context, step reconcile.Step) bool {
 	return true
 }
 
-// applyAndReport applies a step to the disk, and notifies the user of a conflict.
+// applyAndReport applies a step to the disk, and notifies the user of a conflict or the loss of a shared folder.
 func (e *engine) applyAndReport(step reconcile.Step, item syncItem) error {
 	err := e.applyLocalStep(step)
 	if err == nil && step.Kind == reconcile.Conflict {
 		e.reportConflict(item.On[local].Name, step.To)
+	}
+	if after := e.Get(item.ID); step.Kind == reconcile.Delete && item.Drive.Shared && !after.Has(local) {
+		e.reportf("The shared folder %s was removed from this computer. It was deleted or moved, or you are no longer a member.",
+			item.On[local].Name)
 	}
 	return err
 }

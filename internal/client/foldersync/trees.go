@@ -1,10 +1,12 @@
 package foldersync
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"iter"
 	"os"
+	"path"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -139,8 +141,8 @@ func (t *trees) changeAll(fn func(*syncItem)) {
 }
 
 // applyRules removes newly ignored items below a folder from the trees, and schedules listings to find entries that are
-// no longer ignored. It deletes no files.
-func (t *trees) applyRules(folder itemID) {
+// no longer ignored. It deletes no files, and returns the path of one item that was synced until now.
+func (t *trees) applyRules(folder itemID) (example string) {
 	t.change(folder, func(item *syncItem) {
 		if item.Drive.HasIgnored {
 			item.Drive.Unlisted = true
@@ -154,12 +156,16 @@ func (t *trees) applyRules(folder itemID) {
 			switch {
 			case side == remote && item.Has(local): // it is judged by its local name
 			case t.rules.Match(dir, item.On[side].Name, item.Folder):
+				if item.WasSynced() {
+					example = path.Join(dir, item.On[side].Name)
+				}
 				t.forgetIgnored(item)
 			case item.Folder:
-				t.applyRules(id)
+				example = cmp.Or(t.applyRules(id), example)
 			}
 		}
 	}
+	return example
 }
 
 // forgetIgnored removes an ignored item and its descendants from all three trees.

@@ -10,7 +10,12 @@ import (
 // CheckSpace returns ENOSPC if size bytes do not fit into a directory. It returns nil if the free space is unknown.
 func CheckSpace(dir string, size int64) error {
 	if free, known := freeSpace(dir); known && size > free {
-		return fmt.Errorf("%w: the file needs %s", syscall.ENOSPC, units.FormatBinary(size))
+		return NoSpace(size)
 	}
 	return nil
+}
+
+// NoSpace returns ENOSPC for a file of the given size.
+func NoSpace(size int64) error {
+	return fmt.Errorf("%w: the file needs %s", syscall.ENOSPC, units.FormatBinary(size))
 }

@@ -50,7 +50,9 @@ func (n *node) checkWritable() unix.Errno {
 
 // checkNewEntry also refuses a file manager's trash. It then deletes the file, which moves it to the drive's trash.
 func (n *node) checkNewEntry(name string) unix.Errno {
-	if top, _, _ := strings.Cut(path.Join(n.path(), name), "/"); ignore.IsTrash(top) {
+	top, rest, _ := strings.Cut(path.Join(n.path(), name), "/")
+	user, _, _ := strings.Cut(rest, "/")
+	if ignore.IsTrash(top) || top == ".Trash" && ignore.IsTrash(top+"-"+user) { // .Trash/UID is the form for several users
 		return unix.EPERM
 	}
 	return n.checkWritable()

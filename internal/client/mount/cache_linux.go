@@ -30,7 +30,7 @@ const (
 	maxPiecesInMemory = 32 // not counting downloads in progress
 	maxDemandFetches  = 16 // concurrent requests for which a reader is waiting
 	maxPrefetches     = 4  // concurrent read-ahead requests
-	stallTimeout      = 20 * time.Second
+	stallTimeout      = driveapi.StallTimeout
 )
 
 // A cache holds fixed-size pieces of file versions. Each piece is stored as a file with the data followed by its

@@ -90,6 +90,9 @@ func runCopy(ctx context.Context, c *call) error {
 
 	bar := progress.New(c.Stderr.Writer, 0)
 	client.Outsiders = toDrive && driveSources == 0
+	if !toDrive || driveSources == 0 {
+		client = withStallTimeout(client, c.Flags.Args())
+	}
 	copier := c.newCopier(client, bar)
 	copier.Preview = func(action apitypes.AccessAction) []string { return c.sideEffects(ctx, client, action) }
 	switch {
@@ -115,6 +118,19 @@ func runCopy(ctx context.Context, c *call) error {
 		return fmt.Errorf("%d of %s could not be copied", failed, output.Plural(copier.Started(), "file"))
 	}
 	return nil
+}
+
+// withStallTimeout lets a copy recover from a broken connection that a proxy keeps open. A pipe may pause for any time, so
+// it gets no timeout.
+func withStallTimeout(client *driveapi.Client, paths []string) *driveapi.Client {
+	for _, path := range paths {
+		if info, err := os.Stat(path); path == "-" || err == nil && !info.IsDir() && !info.Mode().IsRegular() {
+			return client
+		}
+	}
+	watched := *client
+	watched.HTTP = driveapi.WithGrowingStallTimeout(client.HTTP, driveapi.StallTimeout)
+	return &watched
 }
 
 // newCopier returns a Copier that shows its progress on bar, and prints the error for each file that fails.

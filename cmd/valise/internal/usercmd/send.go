@@ -176,7 +176,7 @@ func (c *call) uploadAttachments(
 ) (ids []string, err error) {
 	bar := progress.New(c.Stderr.Writer, 0)
 	copier := &driveapi.Copier{
-		Client: client,
+		Client: withStallTimeout(client, localPaths),
 		// Never replace an earlier attachment that has the same name.
 		KeepBoth: true,
 		Progress: bar,

@@ -103,7 +103,8 @@ func Follow(data []byte, from, to string) ([]byte, error) {
 		if rules[0].negated {
 			moved = "!" + moved
 		}
-		if !slices.Contains(lines, moved) {
+		isSame := func(line string) bool { return filename.Same(line, moved) }
+		if !slices.ContainsFunc(lines, isSame) && !slices.ContainsFunc(result, isSame) {
 			result = append(result, moved)
 		}
 	}

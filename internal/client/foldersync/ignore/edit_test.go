@@ -37,6 +37,15 @@ func TestFollowCopiesOnlyRulesThatNameThePath(t *testing.T) {
 	}
 }
 
+func TestFollowAddsNoRuleThatDiffersOnlyInCase(t *testing.T) {
+	t.Parallel()
+	for to, want := range map[string]string{"AB": "/Ab/v\n/ab/v", "c": "/Ab/v\n/c/v\n/ab/v"} {
+		if got, err := Follow([]byte("/Ab/v\n/ab/v"), "ab", to); string(got) != want {
+			t.Errorf("got %q and %v, want %q", got, err, want)
+		}
+	}
+}
+
 func FuzzFollow(f *testing.F) {
 	f.Add("/a/b/\n!a/../a/c", "a", "x*")
 	f.Fuzz(func(t *testing.T, text, from, to string) {

@@ -135,6 +135,12 @@ func TestExclusionsFollowTheirFolder(t *testing.T) {
 			client.sh("mv d old")
 			client.waitForMessage("d was moved to the excluded path old")
 		},
+		"a rename brings it under another rule": func(t *testing.T, client, peer *syncClient) {
+			client.save("echo /e/b >.valiseignore")
+			client.sh("mv d e")
+			client.waitForMessage("e/b is no longer synced")
+			peer.waitForFiles("a=1 e/ e/b=2")
+		},
 		"parent renamed here":      following("mv d e", "", inE+"own=0", inE+"big=3"),
 		"parent renamed elsewhere": following("", "mv d e", inE+"own=0", inE+"big=3"),
 		"parent renamed on both":   following("mv d x", "mv d e", inE+"own=0", inE+"big=3"),

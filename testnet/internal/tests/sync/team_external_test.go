@@ -35,11 +35,13 @@ func TestMountShowsAndEnforcesReadOnlyAccess(t *testing.T) {
 
 func TestMountHasNoTrashOfItsOwn(t *testing.T) {
 	mnt := startOneClient(t, newMountClient)
-	mnt.save("echo 1 >a")
-	id := mnt.entry("a").ID
-	mnt.save("mkdir -p ../.Trash-1000/files && mv a ../.Trash-1000/files || rm a")
-	if entry, err := mnt.drive.Stat(t.Context(), id, ""); entry.Deleted == nil {
-		t.Errorf("got %+v and %v, want a file in the drive's trash", entry, err)
+	for _, trash := range []string{"../.Trash-1000/files", "../.Trash/1000/files"} {
+		mnt.save("echo 1 >a")
+		id := mnt.entry("a").ID
+		mnt.save("mkdir -p " + trash + " && mv a " + trash + " || rm a")
+		if entry, err := mnt.drive.Stat(t.Context(), id, ""); entry.Deleted == nil {
+			t.Errorf("%s: got %+v and %v, want a file in the drive's trash", trash, entry, err)
+		}
 	}
 }
 

@@ -142,3 +142,9 @@ func TestLockFileMarksItsDocumentAsOpen(t *testing.T) {
 	m.bob.sh("echo 4 >Team/a; rm -r Team/d")
 	m.ann.waitForFiles("Team/ Team/.~lock.a# Team/a=4 Team/long-report.docx=3")
 }
+
+func TestRemovedMemberIsNotified(t *testing.T) {
+	m := startTeam(t)
+	m.letBob("none")
+	m.bob.waitForMessage("The shared folder Team was removed from this computer")
+}
