@@ -39,7 +39,9 @@ func decoded(r *http.Request, c session.Caller, body io.Reader) io.Reader {
 	return body
 }
 
-func isCompressed(r *http.Request) bool { return r.Header.Get("Content-Encoding") == httpcompress.Zstd }
+func isCompressed(r *http.Request) bool {
+	return strings.EqualFold(r.Header.Get("Content-Encoding"), httpcompress.Zstd) // RFC 9110, section 8.4.1
+}
 
 // withCompressedPrefix resolves apitypes.CompressedPrefix.
 func withCompressedPrefix(next http.Handler) http.Handler {

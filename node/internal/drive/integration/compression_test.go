@@ -33,6 +33,24 @@ func TestCompressedUploadIsLimitedByItsRealSize(t *testing.T) {
 	nodetest.WantEqual(t, "the size", must.Value[api.DriveEntry](t)(put(small)).Size, 500_000)
 }
 
+// Clients label .tar.gz files with gzip, and expect to get the same bytes back.
+func TestOnlyTheOfferedCodingIsDecoded(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	encoder, _ := zstd.NewWriter(nil)
+	const size = 5000
+	body := encoder.EncodeAll(make([]byte, size), nil)
+	for coding, want := range map[string]int{"ZSTD": size, "gzip": len(body), "utf-8": len(body)} {
+		request := driveapi.Request{
+			Method: http.MethodPut, Path: "drive?path=" + coding,
+			Header: map[string]string{"Content-Encoding": coding}, Body: bytes.NewReader(body),
+		}
+		var entry api.DriveEntry
+		must.OK(t, ann.Client.Call(t.Context(), request, nil, &entry))
+		nodetest.WantEqual(t, "the size with "+coding, entry.Size, int64(want))
+	}
+}
+
 func TestOnlyListingsAndRequestedPartsAreCompressed(t *testing.T) {
 	t.Parallel()
 	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
