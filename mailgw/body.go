@@ -84,7 +84,7 @@ func (b *bodyReader) readData(p []byte) (int, error) {
 	}
 
 	// Stop before the next line that may start with a dot, so that the next call handles it.
-	view := cc.buf[cc.bufStart:cc.bufEnd]
+	view := cc.buf[cc.bufStart:min(cc.bufEnd, cc.bufStart+len(p))]
 	dotLine := indexLeadingDot(view)
 	switch {
 	case b.afterCR && view[0] == '\n': // a CRLF split between two reads
