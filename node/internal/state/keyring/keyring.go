@@ -71,6 +71,7 @@ type Ring struct {
 	secrets      map[secretID][]byte
 	newestEpochs map[string]uint32
 	signingKeys  sync.Map // caches ed25519.PrivateKey by seed; deriving one costs as much as signing
+	subkeys      sync.Map // caches [32]byte by subkeyID; deriving one allocates 10 KiB, and each file needs two
 }
 
 // NewRing returns an empty keyring for a node.
@@ -238,9 +239,20 @@ func (r *Ring) ScopeKeyAt(account string, epoch uint32) (store.ScopeKey, error) 
 	if err != nil {
 		return store.ScopeKey{}, err
 	}
-	out := store.ScopeKey{Epoch: epoch, Scope: account}
-	blake3.DeriveKey("valise 2026 content scope 1", secret, out.Secret[:])
-	return out, nil
+	return store.ScopeKey{Epoch: epoch, Scope: account, Secret: r.subkey("valise 2026 content scope 1", secret)}, nil
+}
+
+type subkeyID struct{ purpose, secret string }
+
+// subkey derives a key from one of the ring's secrets.
+func (r *Ring) subkey(purpose string, secret []byte) (key [32]byte) {
+	id := subkeyID{purpose, string(secret)}
+	if cached, ok := r.subkeys.Load(id); ok {
+		return cached.([32]byte)
+	}
+	blake3.DeriveKey(purpose, secret, key[:])
+	r.subkeys.Store(id, key)
+	return key
 }
 
 // Wrap seals a file's root key under the newest Content secret. Despite its name, it is unrelated to WrapTo.
@@ -261,7 +273,7 @@ func (r *Ring) SealUnder(kind string, aad, plain []byte) (uint32, []byte, error)
 	}
 	nonce := make([]byte, nonceSize, nonceSize+len(plain)+tagSize)
 	rand.Read(nonce)
-	return epoch, sealingAEAD(kind, secret).Seal(nonce, nonce, plain, aad), nil
+	return epoch, r.sealingAEAD(kind, secret).Seal(nonce, nonce, plain, aad), nil
 }
 
 // OpenUnder opens what SealUnder sealed.
@@ -273,7 +285,7 @@ func (r *Ring) OpenUnder(kind string, epoch uint32, aad, sealed []byte) ([]byte,
 	if len(sealed) < nonceSize {
 		return nil, fmt.Errorf("sealed %s value is too short: %d bytes", kind, len(sealed))
 	}
-	plain, err := sealingAEAD(kind, secret).Open(nil, sealed[:nonceSize], sealed[nonceSize:], aad)
+	plain, err := r.sealingAEAD(kind, secret).Open(nil, sealed[:nonceSize], sealed[nonceSize:], aad)
 	if err != nil {
 		return nil, fmt.Errorf("open sealed %s value: %w", kind, err)
 	}
@@ -281,9 +293,8 @@ func (r *Ring) OpenUnder(kind string, epoch uint32, aad, sealed []byte) ([]byte,
 }
 
 // sealingAEAD is AES-256-GCM with random nonces under a subkey that seals ledger values only.
-func sealingAEAD(kind string, secret []byte) cipher.AEAD {
-	var key [32]byte
-	blake3.DeriveKey("valise 2026 ledger value of "+kind+" 1", secret, key[:])
+func (r *Ring) sealingAEAD(kind string, secret []byte) cipher.AEAD {
+	key := r.subkey("valise 2026 ledger value of "+kind+" 1", secret)
 	block, err := aes.NewCipher(key[:])
 	if err != nil {
 		panic(err) // the key length is right
