@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -26,7 +27,12 @@ const (
 	// again.
 	ChangeRetention = drivetree.ChangeRetention
 
-	placementDelay      = 50 * time.Millisecond // lets consecutive attachments share a transaction
+	// The leader pauses after it has placed attachments, and for longer during a burst. The next ones then share a
+	// transaction, and a scan of the queue, which has to skip all recently deleted keys.
+	placementDelayPerFile = 5 * time.Millisecond
+	minPlacementDelay     = 50 * time.Millisecond
+	maxPlacementDelay     = 250 * time.Millisecond
+
 	maintenanceInterval = time.Hour
 	batchSize           = 100 // files or changes in one transaction
 )
@@ -53,9 +59,12 @@ func (f *Folders) maintenanceJob() lifecycle.Job {
 				return err
 			}
 			if attachmentsPlaced {
-				return errors.Join(f.placeQueuedAttachments(ctx), f.Maintain(ctx))
+				_, err := f.placeQueuedAttachments(ctx)
+				return errors.Join(err, f.Maintain(ctx))
 			}
-			err := errors.Join(migration.Run(ctx, f.Cluster, "attachments", f.PlaceAll), f.placeQueuedAttachments(ctx))
+			migrationErr := migration.Run(ctx, f.Cluster, "attachments", f.PlaceAll)
+			_, err := f.placeQueuedAttachments(ctx)
+			err = errors.Join(migrationErr, err)
 			attachmentsPlaced = err == nil
 			return err
 		},
@@ -121,32 +130,39 @@ func (f *Folders) watchAttachments(ctx context.Context) error {
 		if err != nil {
 			return cluster.WatchEnded(ctx, err)
 		}
+		placed := 0
 		if f.Cluster.IsLeader() {
-			if err := f.placeQueuedAttachments(ctx); err != nil && ctx.Err() == nil {
+			placed, err = f.placeQueuedAttachments(ctx)
+			if err != nil && ctx.Err() == nil {
 				f.Cluster.Log.WarnContext(ctx, "adding new attachments to drives failed; retrying", "err", err)
 			}
 		}
-		lifecycle.Sleep(ctx, placementDelay)
+		delay := max(time.Duration(placed)*placementDelayPerFile, minPlacementDelay)
+		lifecycle.Sleep(ctx, min(delay, maxPlacementDelay))
 	}
 	return nil
 }
 
-// placeQueuedAttachments works through the queue of new attachments, one batch at a time.
-func (f *Folders) placeQueuedAttachments(ctx context.Context) error {
+// placeQueuedAttachments empties the queue of new attachments, and returns their number.
+func (f *Folders) placeQueuedAttachments(ctx context.Context) (placed int, _ error) {
+	const scanLimit = 10 * batchSize
 	for {
 		var files []authz.FileID
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-			files = drivetree.QueuedAttachments(tx, batchSize)
+			files = drivetree.QueuedAttachments(tx, scanLimit)
 			return nil
 		})
 		if err != nil {
-			return err
+			return placed, err
 		}
-		if err := f.placeAttachments(ctx, files); err != nil {
-			return err
+		for batch := range slices.Chunk(files, batchSize) {
+			if err := f.placeAttachments(ctx, batch); err != nil {
+				return placed, err
+			}
+			placed += len(batch)
 		}
-		if len(files) != batchSize {
-			return nil
+		if len(files) < scanLimit {
+			return placed, nil
 		}
 	}
 }
