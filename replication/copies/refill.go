@@ -59,6 +59,7 @@ func (c *Copies) redundancyOf(holding []peer.ID) redundancy {
 type refill struct {
 	w         *repairWorker
 	attempted [placement.Partitions]bool
+	isDone    bool // a plan found no Incoming partition; a change to the table starts another pass
 
 	mu       sync.Mutex
 	complete map[groupVersion][]int // partitions that are durable but not marked as Held
@@ -82,6 +83,9 @@ func (w *repairWorker) newRefill() *refill {
 
 // run fetches the partitions with at most the given redundancy that it has not attempted before.
 func (r *refill) run(ctx context.Context, limit redundancy) error {
+	if r.isDone {
+		return nil
+	}
 	plan, err := r.plan(limit)
 	if len(plan) == 0 {
 		return err
@@ -106,6 +110,7 @@ func (r *refill) run(ctx context.Context, limit redundancy) error {
 func (r *refill) plan(limit redundancy) (plan []plannedPartition, err error) {
 	c := r.w.c
 	stores := c.stores()
+	incoming := 0
 	err = c.db.View(func(tx scanner) error {
 		for g := range placement.TableKeys {
 			group, err := c.tables.readGroup(tx, g)
@@ -120,6 +125,7 @@ func (r *refill) plan(limit redundancy) (plan []plannedPartition, err error) {
 				if r.attempted[partition] || !r.w.isIncoming(replicaSet) {
 					continue
 				}
+				incoming++
 				if n := c.redundancyOf(holders(&records.Root{}, replicaSet, stores)); n <= limit {
 					plan = append(plan, plannedPartition{partition, groupVersion{g, group.Epoch}, n})
 				}
@@ -130,6 +136,7 @@ func (r *refill) plan(limit redundancy) (plan []plannedPartition, err error) {
 	if err != nil {
 		return nil, err
 	}
+	r.isDone = incoming == 0
 	slices.SortStableFunc(plan, func(a, b plannedPartition) int { return cmp.Compare(a.redundancy, b.redundancy) })
 	return plan, nil
 }

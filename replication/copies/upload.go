@@ -211,7 +211,8 @@ func (u *Upload) add(ctx context.Context, b blocks.Block) error {
 		defer u.shared.leave(pin)
 	}
 	wasStored := false
-	if u.multiSite && len(b.RawData()) >= minQuerySize {
+	localSuffices := u.quorum == 1 && u.inReplicaSet && u.localBatch != nil
+	if u.multiSite && !localSuffices && len(b.RawData()) >= minQuerySize {
 		_, wasStored = u.c.cfg.Disk.Size(b.Cid())
 	}
 
