@@ -132,6 +132,9 @@ func (tx *Tx) addToCounter(base []byte, exists bool, delta int64) []byte {
 	return counterBytes(v + delta)
 }
 
+// typicalKeys is the initial capacity of the read set and the write set. It suffices for saving or sharing one file.
+const typicalKeys = 24
+
 // read reads a key from the snapshot and adds it to the read set.
 func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
 	r, err := readThrough(tx.readCache, pebbleutil.UnwrapSnapshot(tx.view.snap), key, tx.view.phase)
@@ -144,7 +147,7 @@ func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
 	ok = r.exists
 	if _, known := tx.reads[string(key)]; tx.writable && !known {
 		if tx.reads == nil {
-			tx.reads = make(map[string]uint64)
+			tx.reads = make(map[string]uint64, typicalKeys)
 		}
 		tx.reads[string(key)] = index
 		tx.size += len(key) + readOverhead
@@ -268,7 +271,7 @@ func (tx *Tx) write(key []byte, w codec.Write) {
 		tx.sharesWrites = false
 	}
 	if tx.writes == nil {
-		tx.writes = make(map[string]codec.Write)
+		tx.writes = make(map[string]codec.Write, typicalKeys)
 	}
 	name := string(key)
 	previous, existed := tx.writes[name]
@@ -410,15 +413,26 @@ func (s *scan) readStored() (key, value []byte, ok bool) {
 
 // proposal returns the transaction's read and write sets, in key order.
 func (tx *Tx) proposal() *codec.Proposal {
-	p := &codec.Proposal{Ranges: tx.ranges}
-	for _, key := range slices.Sorted(maps.Keys(tx.reads)) {
+	p := &codec.Proposal{
+		Keys:   make([]codec.KeyRead, 0, len(tx.reads)),
+		Ranges: tx.ranges,
+		Writes: make([]codec.Write, 0, len(tx.writes)+len(tx.appends)),
+	}
+	for _, key := range keysInOrder(tx.reads) {
 		p.Keys = append(p.Keys, codec.KeyRead{Key: []byte(key), Index: tx.reads[key]})
 	}
-	for _, key := range slices.Sorted(maps.Keys(tx.writes)) {
+	for _, key := range keysInOrder(tx.writes) {
 		w := tx.writes[key]
 		w.Key = []byte(key)
 		p.Writes = append(p.Writes, w)
 	}
 	p.Writes = append(p.Writes, tx.appends...)
 	return p
+}
+
+// keysInOrder is like slices.Sorted(maps.Keys(m)), but allocates only once.
+func keysInOrder[V any](m map[string]V) []string {
+	keys := slices.AppendSeq(make([]string, 0, len(m)), maps.Keys(m))
+	slices.Sort(keys)
+	return keys
 }

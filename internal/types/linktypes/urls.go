@@ -31,6 +31,7 @@ func EscapeName(name string) string {
 func Escape(s string) string {
 	const hex = "0123456789ABCDEF"
 	var b strings.Builder
+	b.Grow(len(s))
 	for i := range len(s) {
 		c := s[i]
 		isInnerDot := c == '.' && i < len(s)-1

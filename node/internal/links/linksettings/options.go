@@ -38,9 +38,11 @@ func checkCombination(t apitypes.Terms) error {
 	return nil
 }
 
+var noteWhitespace = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ")
+
 // CleanPageNote removes control characters other than line breaks. It rejects a note that is too long.
 func CleanPageNote(note string) (string, error) {
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ").Replace(note), "\n")
+	lines := strings.Split(noteWhitespace.Replace(note), "\n")
 	for i, line := range lines {
 		lines[i] = i18n.Printable(line)
 	}
