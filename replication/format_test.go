@@ -3,6 +3,7 @@ package replication
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"flag"
@@ -468,5 +469,35 @@ func TestEveryFormatNamesItsFirstRelease(t *testing.T) {
 		if firstReleaseWith(format) == "" {
 			t.Errorf("format %d has no release", format)
 		}
+	}
+}
+
+// A node must recognise the entries and the diverged peers of any release, and read its hello.
+func TestGoldenHistories(t *testing.T) {
+	t.Parallel()
+	entry := &raft.Log{Index: 7, Term: 2, Data: []byte("data"), AppendedAt: time.Unix(1700000000, 5)}
+	checkGolden(t, "fingerprint-v1.hex", binary.BigEndian.AppendUint32(nil, uint32(raftstore.FingerprintOf(entry))))
+
+	diverged := divergedRecord{Peers: map[string]divergence{"a": {Run: 3, MustStop: true, Committed: true}}}
+	data := must(codec.Marshal(diverged))
+	checkGolden(t, "diverged-record-v1.hex", data)
+	var decoded divergedRecord
+	if err := codec.Unmarshal(data, &decoded); err != nil || decoded.Peers["a"] != diverged.Peers["a"] {
+		t.Errorf("decoded as %+v, %v", decoded, err)
+	}
+
+	hello := raftnet.Hello{Lowest: 1, Highest: 3, Active: 2, Now: 1700000000000, History: &raftnet.History{
+		Run: 3, Applied: 7, Fingerprint: 0x01020304, Term: 2,
+		DivergedFrom: 5, HasQuorum: true, ConfigIndex: 4, MustStop: true, Committed: true,
+	}}
+	checkGoldenHello(t, "hello-history-v1.hex", hello)
+}
+
+func checkGoldenHello(t *testing.T, name string, hello raftnet.Hello) {
+	t.Helper()
+	data := must(raftnet.EncodeHello(hello))
+	checkGolden(t, name, data)
+	if diff := cmp.Diff(hello, must(raftnet.DecodeHello(data[4:]))); diff != "" { // skip the frame's length
+		t.Error(diff)
 	}
 }
