@@ -15,8 +15,13 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 )
 
-// openGolden opens a state from testdata as if it were still the file that a client wrote.
 func openGolden(t *testing.T, format int) *trees {
+	t.Helper()
+	return openGoldenFile(t, fmt.Sprintf("testdata/state-%d.gz", format))
+}
+
+// openGoldenFile opens a state from testdata as if it were still the file that a client wrote.
+func openGoldenFile(t *testing.T, file string) *trees {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -25,7 +30,7 @@ func openGolden(t *testing.T, format int) *trees {
 		}
 	}
 
-	packed, err := os.Open(fmt.Sprintf("testdata/state-%d.gz", format))
+	packed, err := os.Open(file)
 	check(err)
 	defer packed.Close()
 	r, err := gzip.NewReader(packed)
