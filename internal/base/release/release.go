@@ -2,4 +2,4 @@
 package release
 
 // Version is the release version of Valise.
-const Version = "0.4.0"
+const Version = "0.5.0"
