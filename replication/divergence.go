@@ -53,6 +53,7 @@ type divergences struct {
 
 	mu    sync.Mutex                            // serialises writers; held forever if the disk fails
 	peers atomic.Pointer[map[string]divergence] // replaced, never modified
+	ended map[uint64]bool                       // the runs of diverged peers that have restarted since; guarded by mu
 }
 
 func openDivergences(db *DB) (*divergences, error) {
@@ -67,7 +68,7 @@ func openDivergences(db *DB) (*divergences, error) {
 	// The restart of an older release cannot be recognised, so it is compared again after this node's.
 	maps.DeleteFunc(rec.Peers, func(_ string, known divergence) bool { return known.Run == 0 })
 
-	d := &divergences{db: db, run: rand.Uint64() | 1}
+	d := &divergences{db: db, run: rand.Uint64() | 1, ended: map[uint64]bool{}}
 	d.peers.Store(&rec.Peers)
 	return d, nil
 }
@@ -114,6 +115,8 @@ func (d *divergences) Describe(to peer.ID) *raftnet.History {
 		h.ConfigIndex = configIndex
 		h.MustStop = known.MustStop
 		h.Committed = known.Committed
+	} else {
+		h.Verdicts = d.verdicts()
 	}
 	return h
 }
@@ -149,6 +152,9 @@ func (d *divergences) checkPeer(id peer.ID, hello raftnet.Hello) error {
 	defer d.mu.Unlock()
 	known, ok := d.get(id)
 	if !ok || known.Run != theirs.Run {
+		if ok {
+			d.ended[known.Run] = true
+		}
 		if !differs {
 			d.set(id, nil)
 			return nil

@@ -228,3 +228,120 @@ func TestStrayEntryStopsOnlyItsNode(t *testing.T) {
 	tc.expectLostHistory(2)
 	tc.put(1, "after", "x")
 }
+
+// A node that has lost history stops as soon as one peer tells it to, which may be before it has met the others.
+func TestEveryIntactNodeLearnsWhichNodeStopped(t *testing.T) {
+	t.Parallel()
+	const hq, paris, rome = 0, 1, 2
+	for name, c := range map[string]struct {
+		isOffline, isBehind, hasNoticed bool
+	}{
+		"it could not reach that node":    {},
+		"it had only seen the difference": {hasNoticed: true},
+		"it was offline":                  {isOffline: true},
+		"it lacked the changes too":       {isOffline: true, isBehind: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tc := newOffices(t, nil, "paris", "rome")
+			restore := tc.checkpoint(hq, func() {
+				tc.setPairBlocked(hq, paris, c.isBehind)
+				tc.setPairBlocked(rome, paris, c.isBehind)
+				tc.putMany(rome, "precious", 3)
+			})
+			want := dump(tc.members[rome].db)
+			if !c.isBehind {
+				tc.waitForSameState(paris, rome)
+			}
+			if c.isOffline {
+				tc.stop(paris)
+			}
+
+			tc.isolate(hq)
+			restore()
+			tc.putMany(hq, "other", 5)
+			if c.hasNoticed {
+				hello := raftnet.Hello{History: &raftnet.History{Run: tc.members[hq].db.diverged.run}}
+				hello.History.DivergedFrom = tc.members[paris].db.diverged.run
+				if err := tc.members[paris].db.diverged.checkPeer(tc.members[hq].id(), hello); !errors.Is(err, raftnet.ErrDiverged) {
+					t.Fatalf("got %v, want ErrDiverged", err)
+				}
+			}
+			tc.setPairBlocked(hq, rome, false)
+			tc.expectLostHistory(hq)
+
+			tc.setPairBlocked(rome, paris, false)
+			if c.isOffline {
+				tc.start(paris)
+			}
+			tc.waitForVerdict(paris, hq)
+			tc.expectIntact(paris, want, hq)
+			tc.stop(rome)
+			tc.stop(paris)
+			tc.start(paris)
+			tc.expectIntact(paris, want, hq)
+		})
+	}
+}
+
+// waitForVerdict waits until node i reports that another node has lost history.
+func (tc *testCluster) waitForVerdict(i, rolledBack int) {
+	tc.Helper()
+	tc.waitFor("the verdict to spread", func() bool { return tc.members[i].db.Status().Diverged[tc.members[rolledBack].id()] })
+}
+
+// The operator is told to recover a node that reports a verdict, so that node must have the lost changes.
+func TestVerdictIsNotAdoptedWithoutTheChanges(t *testing.T) {
+	t.Parallel()
+	tc := newOffices(t, nil, "paris")
+	tc.put(1, "key", "x")
+	db, hq := tc.members[1].db, tc.members[0].id()
+	tc.stop(0)
+	index := db.lastChange()
+	own := uint32(db.appliedFingerprint(index))
+	for _, c := range []struct {
+		name     string
+		verdicts raftnet.Verdicts
+		want     bool
+	}{
+		{"a later change", raftnet.Verdicts{LastChange: index + 100, Fingerprint: own}, false},
+		{"another change", raftnet.Verdicts{LastChange: index, Fingerprint: own + 1}, false},
+		{"an unknown change", raftnet.Verdicts{LastChange: index + 100}, false},
+		{"the same change", raftnet.Verdicts{LastChange: index, Fingerprint: own}, true},
+	} {
+		c.verdicts.Runs = map[string]uint64{hq.String(): 7}
+		db.diverged.adoptVerdicts(&raftnet.History{Verdicts: &c.verdicts})
+		if got := db.Status().Diverged[hq]; got != c.want {
+			t.Errorf("the sender has %s: the verdict is adopted: %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+// Rome cannot reach the head office, so it keeps passing on a verdict that no longer holds.
+func TestOutdatedVerdictDoesNotSeparateReunitedNodes(t *testing.T) {
+	t.Parallel()
+	const hq, paris, rome = 0, 1, 2
+	tc := newOffices(t, nil, "paris", "rome")
+	rollBack := tc.checkpoint(hq, func() { tc.putMany(rome, "precious", 3) })
+	tc.waitForSameState(paris, rome)
+	tc.isolate(hq)
+	undo := tc.checkpoint(hq, func() {})
+	rollBack()
+	tc.setPairBlocked(hq, rome, false)
+	tc.expectLostHistory(hq)
+	tc.waitForVerdict(paris, hq)
+
+	tc.setPairBlocked(hq, rome, true)
+	tc.setPairBlocked(hq, paris, false)
+	undo()
+	tc.put(paris, "after", "x")
+	db := tc.members[paris].db
+	outdated := tc.members[rome].db.diverged.Describe(tc.members[paris].id())
+	if outdated.Verdicts == nil {
+		t.Fatal("rome has no verdict")
+	}
+	db.diverged.adoptVerdicts(outdated)
+	if got := db.Status().Diverged; len(got) > 0 {
+		t.Errorf("diverged again: %v", got)
+	}
+}

@@ -491,6 +491,8 @@ func TestGoldenHistories(t *testing.T) {
 		DivergedFrom: 5, HasQuorum: true, ConfigIndex: 4, MustStop: true, Committed: true,
 	}}
 	checkGoldenHello(t, "hello-history-v1.hex", hello)
+	hello.History = &raftnet.History{Run: 3, Verdicts: &raftnet.Verdicts{Runs: map[string]uint64{"a": 5}, LastChange: 6, Fingerprint: 9}}
+	checkGoldenHello(t, "hello-verdicts-v1.hex", hello)
 }
 
 func checkGoldenHello(t *testing.T, name string, hello raftnet.Hello) {

@@ -74,6 +74,9 @@ func (db *DB) checkHello(id peer.ID, theirs raftnet.Hello) error {
 	if errors.Is(err, ErrLostHistory) {
 		db.fatal.Stop(err)
 	}
+	if err == nil {
+		db.diverged.adoptVerdicts(theirs.History)
+	}
 	return err
 }
 

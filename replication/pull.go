@@ -73,6 +73,9 @@ func (p *puller) choosePeers() (ids []peer.ID) {
 
 // poll catches up with one peer. A backlog is fetched from one peer at a time, to spare slow links.
 func (p *puller) poll(ctx context.Context, id peer.ID) {
+	if p.db.diverged.verdicts() != nil {
+		p.db.caller.DropIdle(id) // the next stream's hello passes them on
+	}
 	lastChange := p.pull(ctx, id, pullRequest{})
 	for lastChange > p.committed() {
 		pending := p.bulkSince.Load()

@@ -24,6 +24,18 @@ type History struct {
 	ConfigIndex  uint64 `cbor:"7,keyasint,omitempty"` // index of its Raft configuration
 	MustStop     bool   `cbor:"8,keyasint,omitempty"` // it has concluded that the receiver lost history
 	Committed    bool   `cbor:"9,keyasint,omitempty"` // the difference is known to concern applied entries
+
+	Verdicts *Verdicts `cbor:"10,keyasint,omitempty"` // only for a receiver that is not known to differ
+}
+
+// MaxVerdicts is the number of verdicts that fit into a hello.
+const MaxVerdicts = 8
+
+// Verdicts names the servers that the sender knows to have lost history.
+type Verdicts struct {
+	Runs        map[string]uint64 `cbor:"1,keyasint"`           // the Run of each, by Raft ID
+	LastChange  uint64            `cbor:"2,keyasint,omitempty"` // index of the sender's last change, which they lack
+	Fingerprint uint32            `cbor:"3,keyasint,omitempty"` // of that entry; 0 if unknown
 }
 
 // Histories keeps nodes with different logs apart.
