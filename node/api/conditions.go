@@ -6,21 +6,17 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/format/entitytag"
 )
 
 // parseCondition parses If-Match and If-None-Match. It returns nil if both are absent.
 func parseCondition(r *http.Request) *Condition {
 	var c Condition
-	for _, list := range r.Header.Values("If-Match") {
-		for tag := range strings.SplitSeq(list, ",") {
-			// A weak tag keeps its W/ prefix, so it never matches.
-			c.Is = append(c.Is, strings.Trim(strings.TrimSpace(tag), `"`))
-		}
+	for _, tag := range entitytag.List(r.Header, "If-Match") {
+		c.Is = append(c.Is, entitytag.Value(tag))
 	}
-	for _, list := range r.Header.Values("If-None-Match") {
-		for tag := range strings.SplitSeq(list, ",") {
-			c.IsNot = append(c.IsNot, strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`))
-		}
+	for _, tag := range entitytag.List(r.Header, "If-None-Match") {
+		c.IsNot = append(c.IsNot, entitytag.Value(tag))
 	}
 	if len(c.Is) == 0 && len(c.IsNot) == 0 {
 		return nil

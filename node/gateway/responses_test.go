@@ -224,6 +224,15 @@ func TestResponses(t *testing.T) {
 			wantBody:   "abcdef",
 		},
 		{
+			name:       "If-Range with a tag that a proxy has changed",
+			path:       validPath,
+			headers:    []string{"Range", "bytes=65530-", "If-Range", `W/"bafysent-gzip"`},
+			wantStatus: 206,
+			wantType:   "application/pdf",
+			wantCache:  "private, no-store",
+			wantBody:   "abcdef",
+		},
+		{
 			name:       "resume changed",
 			path:       "/a/bafysent/TOK-changed/report.pdf",
 			headers:    []string{"Range", "bytes=5-", "If-Range", `"bafysent"`},

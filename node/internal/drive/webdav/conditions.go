@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/format/entitytag"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
@@ -110,29 +111,21 @@ func (r *request) checkConditions(tx *folders.Tx, res resource) error {
 
 // failedHeader returns the first conditional header that fails, or "" (RFC 9110, section 13.2.2).
 func (r *request) failedHeader(tx *folders.Tx, res resource) string {
-	// matches reports whether a header lists the resource's ETag or "*". A weak comparison ignores the prefix "W/".
-	const strong, weak = "", "W/"
-	matches := func(header, ignoredPrefix string) bool {
-		if !res.exists {
-			return false
-		}
-		for tag := range strings.SplitSeq(strings.Join(r.Header.Values(header), ","), ",") {
-			tag = strings.TrimPrefix(strings.TrimSpace(tag), ignoredPrefix)
-			if tag == "*" || (tag != "" && tag == etagOf(tx, res.Item)) {
-				return true
-			}
-		}
-		return false
+	// matches reports whether a header lists the resource's ETag or "*".
+	matches := func(header string) bool {
+		return res.exists && slices.ContainsFunc(entitytag.List(r.Header, header), func(tag string) bool {
+			return tag == "*" || tag == etagOf(tx, res.Item)
+		})
 	}
 
 	hasIfMatch := r.Header.Get("If-Match") != ""
 	since, dateErr := http.ParseTime(r.Header.Get("If-Unmodified-Since"))
 	switch {
-	case hasIfMatch && !matches("If-Match", strong):
+	case hasIfMatch && !matches("If-Match"):
 		return "If-Match"
 	case !hasIfMatch && dateErr == nil && modificationTime(res.Item).Truncate(time.Second).After(since):
 		return "If-Unmodified-Since"
-	case matches("If-None-Match", weak):
+	case matches("If-None-Match"):
 		return "If-None-Match"
 	}
 	return ""
@@ -158,7 +151,7 @@ func (r *request) listHolds(tx *folders.Tx, list conditionList, res resource) (b
 	for _, c := range list.conditions {
 		var holds bool
 		if c.etag != "" {
-			holds = res.exists && c.etag == etagOf(tx, res.Item)
+			holds = res.exists && entitytag.Original(c.etag) == etagOf(tx, res.Item)
 		} else {
 			holds = slices.ContainsFunc(locks, func(l drivetree.Lock) bool { return l.Token == c.token })
 		}

@@ -28,7 +28,8 @@
 //   - Shared folders and Attachments cannot be deleted.
 //   - Setting the modification time or the executable bit adds no version. A time that is set on a folder is ignored.
 //   - A file's ETag is derived from its content. A folder's ETag changes with anything below it, and includes the
-//     history mark of that change, so no ETag is reused for different content after a rollback.
+//     history mark of that change, so no ETag is reused for different content after a rollback. Preconditions also
+//     accept an ETag that a proxy has weakened or extended (package entitytag).
 //   - oc:data-fingerprint changes with a restore, a recovery and "valise cluster rolled-back". Nextcloud's client
 //     stores it only after a sync without errors, and rejects the Unix epoch as a date, so the built-in folders are
 //     dated 1 January 2000.

@@ -40,7 +40,7 @@ func TestConditionalFileRequests(t *testing.T) {
 			want:   400,
 		},
 		{method: "PUT", path: path, body: "two", header: "If-Match", value: other, want: 412},
-		{method: "PUT", path: path, body: "two", header: "If-Match", value: "W/" + tag, want: 412},
+		{method: "PUT", path: path, body: "two", header: "If-Match", value: "W/" + other, want: 412},
 		{method: "PUT", path: path, body: "two", header: "If-None-Match", value: "*", want: 412},
 		{method: "PUT", path: path, body: "two", header: "If-None-Match", value: other + ", W/" + tag, want: 412},
 		{method: "PUT", path: "/api/v1/files?name=b.txt", body: "two", header: "If-Match", value: "*", want: 412},
