@@ -22,9 +22,10 @@
 //
 // # Failures
 //
-// Network errors and 5xx responses are retried until a minute has passed without progress. One file's failure does not
-// abort the others. While a folder is being copied to a new name, a marker in the cache directory records that. Without
-// it, a second run would find that the target exists, and copy the folder into it.
+// Network errors and 5xx responses are retried until a minute has passed without progress. A response that cannot be
+// decompressed is not retried. One file's failure does not abort the others. While a folder is being copied to a new name,
+// a marker in the cache directory records that. Without it, a second run would find that the target exists, and copy the
+// folder into it.
 package driveapi
 
 import (
@@ -44,6 +45,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/connection"
+	"github.com/valise-mail/valise/internal/format/entitytag"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -97,6 +99,9 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 	for name, value := range request.Header {
 		req.Header.Set(name, value)
 	}
+	if req.Header.Get("Range") != "" { // a proxy could otherwise return a range of the compressed file
+		req.Header.Set("Accept-Encoding", "identity")
+	}
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	if c.Account != "" {
 		req.Header.Set("Valise-Account", c.Account)
@@ -106,6 +111,7 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 	if err != nil {
 		return resp, c.describeTransportError(ctx, err)
 	}
+	c.decode(resp, request)
 	if resp.StatusCode/100 != 2 {
 		defer resp.Body.Close()
 		return nil, responseError(resp)
@@ -275,7 +281,12 @@ func (c *Client) OpenPart(
 	if err != nil {
 		return nil, "", err
 	}
-	return resp.Body, strings.Trim(strings.TrimPrefix(resp.Header.Get("ETag"), "W/"), `"`), nil
+	cid = entitytag.Value(resp.Header.Get("ETag"))
+	if cid == "" {
+		resp.Body.Close()
+		return nil, "", errors.New("a proxy has removed the ETag of the response, so its version cannot be verified")
+	}
+	return resp.Body, cid, nil
 }
 
 // get requests a file's content. The body starts at offset, even if a proxy has ignored the Range header.

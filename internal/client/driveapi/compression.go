@@ -31,7 +31,7 @@ func (c *Client) HasSlowUplink() bool {
 	return c.Compression != nil && !c.Compression.lan.isKnownFast() && c.Compression.uploads.IsSlow()
 }
 
-// doCompressed sends a request, and compresses the content of files in either direction.
+// doCompressed sends a request, compresses the content of files, and asks the node to do the same.
 func (c *Client) doCompressed(req *http.Request, request Request) (*http.Response, error) {
 	state := c.Compression
 	if state == nil {
@@ -68,10 +68,16 @@ func (c *Client) doCompressed(req *http.Request, request Request) (*http.Respons
 		resp.Body.Close()
 		return nil, fmt.Errorf("a compressed upload was refused (%s)", resp.Status) // a retry is not compressed
 	}
-	if request.receivesContent {
-		httpcompress.DecodeResponse(resp, func(n int) { state.lan.compressible.Add(int64(n)) })
-	}
 	return resp, nil
+}
+
+// decode undoes the compression of a response, whether the node or a proxy has applied it.
+func (c *Client) decode(resp *http.Response, request Request) {
+	httpcompress.DecodeResponse(resp, func(n int) {
+		if c.Compression != nil && request.receivesContent {
+			c.Compression.lan.compressible.Add(int64(n))
+		}
+	})
 }
 
 // proxiesAcceptCompression sends an empty batch first, because some firewalls refuse compressed requests.

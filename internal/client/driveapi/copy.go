@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/netio/httpcompress"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -204,7 +205,7 @@ func isPermanent(err error) bool {
 	if _, isLocal := errors.AsType[*fs.PathError](err); isLocal {
 		return true
 	}
-	if errors.Is(err, ErrLoggedOut) || errors.Is(err, errModified) {
+	if errors.Is(err, ErrLoggedOut) || errors.Is(err, errModified) || errors.Is(err, httpcompress.ErrUndecodable) {
 		return true
 	}
 	status := max(Status(err), connection.ForeignStatus(err))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/netio/httpcompress"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -208,7 +209,7 @@ func (c *Copier) downloadFile(ctx context.Context, e apitypes.DriveEntry, to str
 	}
 	if err != nil {
 		// Keep the partial file only if a later run can resume it.
-		if e.Size < minResumableSize || isClientError(err) || isUnused {
+		if e.Size < minResumableSize || isClientError(err) || isUnused || errors.Is(err, httpcompress.ErrUndecodable) {
 			_ = os.Remove(f.Name())
 		}
 		return err

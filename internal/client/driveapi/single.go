@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/chunking"
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
+	"github.com/valise-mail/valise/internal/netio/httpcompress"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -176,6 +177,9 @@ func (r *rangeReader) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p[:min(int64(len(p)), r.end-r.offset)])
 	r.offset += int64(n)
 	r.progressed = r.progressed || n > 0
+	if errors.Is(err, httpcompress.ErrUndecodable) { // the bytes so far may be wrong
+		return n, err
+	}
 	if err == nil || r.offset == r.end {
 		return n, nil
 	}

@@ -3,16 +3,12 @@
 package httpcompress
 
 import (
-	"cmp"
-	"io"
 	"runtime"
 	"sync"
 	"time"
 
 	"github.com/klauspost/compress"
 	"github.com/klauspost/compress/zstd"
-
-	"github.com/valise-mail/valise/internal/base/errkind"
 )
 
 const (
@@ -24,7 +20,6 @@ const (
 	sampleSize = 16 << 10
 	// Content is a series of independent frames, so that a slow transfer holds no compressor.
 	frameSize = 128 << 10
-	maxWindow = 2 << 20
 )
 
 var encoder = sync.OnceValue(func() *zstd.Encoder {
@@ -87,41 +82,4 @@ func (m *Meter) IsSlow() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !m.isFast || time.Since(m.since) > trialInterval
-}
-
-// Decode decompresses r. It passes r's errors on, which the library would take for the end if they fall between frames.
-func Decode(r io.Reader) io.Reader {
-	source := &errorRecorder{r: r}
-	// The options are valid. Without concurrency, the decoder starts no goroutine and need not be closed.
-	d, _ := zstd.NewReader(source, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderMaxMemory(maxWindow))
-	return decoder{d, source}
-}
-
-type decoder struct {
-	frames *zstd.Decoder
-	source *errorRecorder
-}
-
-func (d decoder) Read(p []byte) (int, error) {
-	n, err := d.frames.Read(p)
-	switch {
-	case err == nil:
-		return n, nil
-	case err == io.EOF:
-		return n, cmp.Or(d.source.err, err)
-	}
-	return n, cmp.Or(d.source.err, errkind.Invalidf("invalid zstd data, or a window above 2 MiB: %v", err))
-}
-
-type errorRecorder struct {
-	r   io.Reader
-	err error // other than io.EOF
-}
-
-func (e *errorRecorder) Read(p []byte) (int, error) {
-	n, err := e.r.Read(p)
-	if err != nil && err != io.EOF {
-		e.err = err
-	}
-	return n, err
 }

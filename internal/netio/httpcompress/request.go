@@ -87,18 +87,6 @@ func RequestContent(r *http.Request) {
 	r.Header.Set("Accept-Encoding", Zstd)
 }
 
-// DecodeResponse restores what the response would have been without RequestContent. It passes the number of
-// decompressed bytes to count.
-func DecodeResponse(resp *http.Response, count func(int)) {
-	if resp.StatusCode == http.StatusOK && resp.Header.Get(partHeader) != "" {
-		resp.StatusCode = http.StatusPartialContent
-	}
-	rename(resp.Header, digestHeader, "Content-Digest")
-	if resp.Header.Get("Content-Encoding") == Zstd {
-		resp.Body = body{countedReader{Decode(resp.Body), count}, resp.Body}
-	}
-}
-
 type countedReader struct {
 	r     io.Reader
 	count func(int)
