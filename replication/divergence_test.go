@@ -255,6 +255,9 @@ func TestEveryIntactNodeLearnsWhichNodeStopped(t *testing.T) {
 			}
 			if c.isOffline {
 				tc.stop(paris)
+			} else { // the branches keep streams whose hellos precede the verdict
+				tc.noError(tc.members[paris].db.AwaitApplied(tc.ctx(), tc.members[rome].id()))
+				tc.noError(tc.members[rome].db.AwaitApplied(tc.ctx(), tc.members[paris].id()))
 			}
 
 			tc.isolate(hq)
