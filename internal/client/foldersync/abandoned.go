@@ -47,13 +47,12 @@ func (e *engine) cancelAbandonedUploads(ctx context.Context) {
 				running.cancel()
 			}
 		case time.Now().Before(notBefore):
-			e.wakeIn(time.Until(notBefore))
 		case e.feed.client.CancelUpload(ctx, uploadMarker(e.Dir, id)) == nil:
 			delete(e.unfinishedUploads, id)
 		default:
-			e.unfinishedUploads[id] = time.Now().Add(e.scaled(diskFullDelay))
-			e.wakeUp()
-			return
+			for id := range e.unfinishedUploads { // the other requests would fail too
+				e.unfinishedUploads[id] = time.Now().Add(e.scaled(diskFullDelay))
+			}
 		}
 	}
 }

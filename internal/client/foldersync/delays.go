@@ -57,7 +57,6 @@ func (e *engine) retryLater(id itemID, err error) {
 
 	d.until = time.Now().Add(d.length)
 	e.delays[id] = d
-	e.wakeIn(d.length)
 	// A file that a program is still writing needs neither a rescan nor a notification.
 	if errors.Is(err, errOpenForWriting) {
 		return
@@ -81,19 +80,8 @@ func (e *engine) clearDelay(id itemID) {
 	delete(e.delays, id)
 }
 
-// isDelayed reports whether an item is backing off, and if so schedules a wake-up.
-func (e *engine) isDelayed(id itemID) bool {
-	d := e.delays[id]
-	remaining := time.Until(d.until)
-	if remaining <= 0 {
-		return false
-	}
-	if d.rejected {
-		remaining = max(remaining, e.passInterval())
-	}
-	e.wakeIn(remaining)
-	return true
-}
+// isDelayed reports whether an item is backing off.
+func (e *engine) isDelayed(id itemID) bool { return time.Now().Before(e.delays[id].until) }
 
 // reviewDelays clears all delays once every item is in sync, and cuts long ones short if the item or its folder has
 // changed.

@@ -62,23 +62,28 @@ func (e *engine) reviewDeletions() {
 	}
 }
 
+// burstEnd returns when the deletions so far stop waiting for further ones.
+func (e *engine) burstEnd() time.Time {
+	quiet := e.scanner.lastDeletion.Add(e.scaled(deletionSettleTime))
+	return earliest(quiet, e.deletions.burstStart.Add(maxDeletionDelay))
+}
+
+// needsPollForDeletions reports whether missing files may have moved to a folder without a watch.
+func (e *engine) needsPollForDeletions() bool {
+	return len(e.scanner.polled) > 0 && e.scanner.lastDeletion.After(e.polledAt)
+}
+
+// pollTime returns when the folders without a watch are next scanned.
+func (e *engine) pollTime() time.Time {
+	if e.needsPollForDeletions() {
+		return earliest(e.nextPoll, e.burstEnd())
+	}
+	return e.nextPoll
+}
+
 // shouldDeferDeletions reports whether missing files may still reappear, for example because they were moved.
 func (e *engine) shouldDeferDeletions() bool {
-	// Wait for pending scans, and for the current burst of deletions to end.
-	justDeleted := time.Since(e.scanner.lastDeletion) < e.scaled(deletionSettleTime)
-	inBurst := justDeleted && time.Since(e.deletions.burstStart) < maxDeletionDelay
-	if len(e.scanner.pendingScans) > 0 || inBurst {
-		e.wakeIn(e.scaled(deletionSettleTime) / 4)
-		return true
-	}
-
-	// The files may have moved to a folder without a watch, so poll those first.
-	if len(e.scanner.polled) > 0 && e.scanner.lastDeletion.After(e.polledAt) {
-		e.nextPoll = time.Time{}
-		e.wakeIn(0)
-		return true
-	}
-	return false
+	return len(e.scanner.pendingScans) > 0 || time.Now().Before(e.burstEnd()) || e.needsPollForDeletions()
 }
 
 // restoreMissing cancels all pending deletions, so that the files are downloaded again.

@@ -73,9 +73,9 @@ type engine struct {
 	pollPause      time.Duration // after the last failed one; only the long poll uses it
 	remoteChanged  atomic.Bool
 	polled         atomic.Pointer[pollResult]
-	wakeAt         time.Time // zero if no timer is needed
-	offline        delay     // backoff of the connection; zero while the server is reachable
-	hasUnsavedStep bool      // a step was executed since the last save
+	roundStarted   time.Time
+	offline        delay // backoff of the connection; zero while the server is reachable
+	hasUnsavedStep bool  // a step was executed since the last save
 	savedAt        time.Time
 	polledAt       time.Time // end of the last poll of unwatched folders
 	nextPoll       time.Time
@@ -123,7 +123,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 
 	e.scanner = &scanner{
 		trees:        t,
-		watcher:      localfs.Watch(),
+		watcher:      f.watch(),
 		pendingScans: map[itemID]map[string]bool{},
 		polled:       map[localfs.Identity]bool{},
 		onChange:     e.onLocalChange,
@@ -186,11 +186,10 @@ func (e *engine) runRounds(ctx context.Context) error {
 		return err
 	}
 	for ctx.Err() == nil {
-		more, err := e.round(ctx)
-		if err != nil {
+		if err := e.round(ctx); err != nil {
 			return err
 		}
-		if !more {
+		if !e.hasReadyWork() {
 			e.wait(ctx)
 		}
 	}
@@ -263,24 +262,23 @@ func (e *engine) upgrade() {
 	e.unsaved++
 }
 
-// round observes both sides and executes a batch of steps. It reports whether more work is ready.
-func (e *engine) round(ctx context.Context) (more bool, err error) {
+// round observes both sides and executes a batch of steps.
+func (e *engine) round(ctx context.Context) error {
+	e.rounds++
+	e.roundStarted = time.Now()
 	e.requests = e.control.dequeueAll()
 	defer func() { e.control.enqueue(e.requests) }()
-	if e.pass.lastID == 0 { // a new pass over the items begins, and will schedule its own wake-ups
-		e.wakeAt = time.Time{}
-	}
 
 	e.finishAll()
 	e.takeFolderRequests()
 	force := len(e.requests) > 0 // replies must be up to date
 	if err := e.observe(ctx, force); err != nil {
-		return false, err
+		return err
 	}
 
 	if force {
 		if err := e.observeUnreported(ctx); err != nil {
-			return false, err
+			return err
 		}
 	}
 
@@ -295,29 +293,36 @@ func (e *engine) round(ctx context.Context) (more bool, err error) {
 		e.reportOnce(reconcile.Root, "%s", deletionPrompt(e.displayDir(), e.Count[missingFiles]))
 	}
 	e.serveFolderRequests(ctx)
-	if e.onDemand.partial {
-		more = e.isOnline() && len(e.inFlight) == 0
-	} else if e.isOnline() {
-		e.cancelAbandonedUploads(ctx)
-		more = e.plan(ctx)
-		e.dropVacatedRules(ctx)
-		e.startPrefetches(ctx)
-		if !more {
-			e.expirePrefetches()
-			e.expireUnconfirmed()
-		}
-		e.evictSome(ctx)
-		e.fetchOfflineFiles(ctx)
-		if !more && len(e.inFlight) == 0 {
-			e.checkFirstListing()
+	if e.canPlan() {
+		if err := e.work(ctx); err != nil {
+			return err
 		}
 	}
-
-	if len(e.scanner.pendingScans) > 0 {
-		e.wakeIn(4 * debounceTime)
-	}
-	return more, e.saveIfDue(more)
+	return e.saveIfDue()
 }
+
+// work executes steps, and does the other work that needs the whole remote tree.
+func (e *engine) work(ctx context.Context) error {
+	e.cancelAbandonedUploads(ctx)
+	e.plan(ctx)
+	if err := e.dropVacatedRules(ctx); err != nil {
+		return err
+	}
+	e.startPrefetches(ctx)
+	isPlanned := !e.hasReadyWork()
+	if isPlanned {
+		e.expirePrefetches()
+		e.expireUnconfirmed()
+	}
+	e.evictSome(ctx)
+	e.fetchOfflineFiles(ctx)
+	if isPlanned && len(e.inFlight) == 0 {
+		e.checkFirstListing()
+	}
+	return nil
+}
+
+func (e *engine) canPlan() bool { return e.isOnline() && !e.onDemand.partial }
 
 func (e *engine) isOnline() bool { return e.offline.reason == "" }
 
@@ -325,6 +330,7 @@ func (e *engine) serveRequests() {
 	for len(e.requests) > 0 {
 		e.requests[0].serve(e)
 		e.requests = e.requests[1:]
+		e.pass.isNeeded = true
 	}
 }
 
@@ -394,9 +400,6 @@ func (e *engine) observe(ctx context.Context, force bool) error {
 			return err
 		}
 	}
-	if !e.isOnline() {
-		e.wakeIn(time.Until(e.offline.until))
-	}
 	return e.observeDisk(ctx, force)
 }
 
@@ -409,7 +412,7 @@ func (e *engine) observeDisk(ctx context.Context, force bool) error {
 		return err
 	}
 
-	shouldPoll := force || time.Now().After(e.nextPoll)
+	shouldPoll := force || time.Now().After(e.pollTime())
 	start := time.Now()
 	if shouldPoll {
 		e.scanner.poll()
@@ -419,10 +422,6 @@ func (e *engine) observeDisk(ctx context.Context, force bool) error {
 		// Spend at most about 5% of the time on polling.
 		e.polledAt = time.Now()
 		e.nextPoll = time.Now().Add(e.scaled(diskPollInterval) + 20*time.Since(start))
-	}
-
-	if len(e.scanner.polled) > 0 {
-		e.wakeIn(time.Until(e.nextPoll))
 	}
 
 	// A scan can be long, so check the folder and the ignore rules again.
@@ -493,6 +492,7 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 	}
 	pause := backoff.Policy{First: minRetryDelay, Max: e.scaled(10 * time.Second)}.Next(e.offline.length)
 	e.pass.lastID = 0
+	e.pass.isNeeded = true
 	e.offline = delay{until: time.Now().Add(pause), length: pause, reason: err.Error()}
 	if pause > time.Second {
 		e.reportPaused(err)
@@ -500,28 +500,33 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 	return nil
 }
 
-// saveIfDue saves the state soon after a step. Observations are saved less often, because they can be repeated after a
-// crash.
-func (e *engine) saveIfDue(more bool) error {
-	if e.unsaved == 0 && !e.feed.unconfirmed.hasSurplus {
+func (e *engine) needsSave() bool { return e.unsaved > 0 || e.feed.unconfirmed.hasSurplus }
+
+// saveTime returns when the state is next saved. Observations are saved less often than steps, because they can be
+// repeated after a crash.
+func (e *engine) saveTime() time.Time {
+	if e.hasUnsavedStep {
+		return e.savedAt.Add(saveInterval)
+	}
+	return e.savedAt.Add(10 * saveInterval)
+}
+
+// saveIfDue saves steps at once if the engine is idle, and observations only then.
+func (e *engine) saveIfDue() error {
+	if !e.needsSave() {
 		return e.err
 	}
-	idle := !more && len(e.inFlight) == 0
+	idle := len(e.inFlight) == 0 && !e.hasReadyWork()
 	if idle {
 		e.removePartialDownloads()
 	}
 
-	var interval time.Duration
-	var due bool
+	isLate := !time.Now().Before(e.saveTime())
+	due := idle && isLate
 	if e.hasUnsavedStep {
-		interval = saveInterval
-		due = idle || time.Since(e.savedAt) >= interval
-	} else {
-		interval = 10 * saveInterval
-		due = idle && time.Since(e.savedAt) >= interval
+		due = idle || isLate
 	}
 	if !due {
-		e.wakeIn(interval)
 		return e.err
 	}
 
@@ -538,46 +543,4 @@ func (e *engine) saveAndCompact() error {
 	}
 	e.feed.unconfirmed.compact()
 	return nil
-}
-
-// wakeIn schedules the next round to start after d at the latest.
-func (e *engine) wakeIn(d time.Duration) {
-	if at := time.Now().Add(d); e.wakeAt.IsZero() || at.Before(e.wakeAt) {
-		e.wakeAt = at
-	}
-}
-
-func (e *engine) wakeUp() { notify(e.wakeup) }
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// wait blocks until there is a reason for another round.
-func (e *engine) wait(ctx context.Context) {
-	if e.isOnline() && !e.longPolling.Swap(true) {
-		cursor, uploads := e.Cursor, e.prefetching.listed
-		e.workers.Go(func() { e.longPoll(ctx, cursor, uploads) })
-	}
-
-	// While the queue is full, an overdue wake-up is ignored: the next finished transfer wakes the engine.
-	var timer <-chan time.Time
-	if !e.wakeAt.IsZero() && (e.smallQueue.free > 0 || e.wakeAt.After(time.Now())) {
-		timer = time.After(max(time.Until(e.wakeAt), debounceTime))
-	}
-	select {
-	case <-ctx.Done():
-	case <-timer:
-	case <-e.wakeup:
-	case <-e.control.queued:
-	case <-e.scanner.watcher.Ready:
-		time.Sleep(debounceTime)
-	}
-
-	if len(e.inFlight) > 2*maxSmallRunning { // the workers are saturated, so batch their results
-		time.Sleep(4 * debounceTime)
-	}
 }

@@ -70,16 +70,16 @@ func (e *engine) hasLocalCopy(relPath string) bool {
 	return err != nil || slices.ContainsFunc(entries, func(entry fs.DirEntry) bool { return filename.Same(entry.Name(), path.Base(relPath)) })
 }
 
-// dropVacatedRules frees the old paths for other folders, unless a local copy is left there. The engine then restarts.
-func (e *engine) dropVacatedRules(ctx context.Context) {
+// dropVacatedRules frees the old paths for other folders, unless a local copy is left there. It then returns
+// errRulesChanged.
+func (e *engine) dropVacatedRules(ctx context.Context) error {
 	defer func() { e.vacated = nil }()
 	// The user may have just moved a copy away. The scan lets the rules follow it first.
 	if e.vacated = slices.DeleteFunc(e.vacated, e.hasLocalCopy); len(e.vacated) == 0 {
-		return
+		return nil
 	}
-	e.wakeUp()
-	if e.observeDisk(ctx, true /* force */) != nil || len(e.scanner.pendingScans) > 0 {
-		return
+	if err := e.observeDisk(ctx, true /* force */); err != nil || len(e.scanner.pendingScans) > 0 {
+		return err
 	}
 	text := e.Rules
 	for _, old := range e.vacated {
@@ -89,6 +89,7 @@ func (e *engine) dropVacatedRules(ctx context.Context) {
 		_, name, _ := readIgnoreFile(e.Dir)
 		_ = writeIgnoreFile(e.Dir, name, text) // otherwise they stay
 	}
+	return e.checkRules()
 }
 
 func (s *scanner) applyRulesAfterMove(folder itemID) {

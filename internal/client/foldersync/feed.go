@@ -45,10 +45,13 @@ type feed struct {
 	localCopies map[string]reconcile.Drive
 }
 
+// isConsistent reports whether all folders are listed, and nothing in the remote tree is ahead of the cursor.
+func (f *feed) isConsistent() bool { return !f.aheadOfCursor && f.Count[unlisted] == 0 }
+
 // catchUp reads listings and changes until the remote tree is a consistent snapshot of the drive. Until then, the tree
 // must not be used for planning.
 func (f *feed) catchUp(ctx context.Context) error {
-	for f.hasUnreadChanges || f.aheadOfCursor || f.Count[unlisted] > 0 {
+	for f.hasUnreadChanges || !f.isConsistent() {
 		var err error
 		if f.Cursor != "" && f.Count[unlisted] > 0 && !f.hasUnreadChanges {
 			err = f.listBatch(ctx)

@@ -44,34 +44,21 @@ type folder struct {
 	incoming *localfs.Dir   // holds downloads in progress
 	retired  *localfs.Dir   // holds files that were recently replaced or deleted
 	traits   localfs.Traits // what the file system supports
+	db       *bbolt.DB      // the sync state
+	watch    func() *localfs.Watcher
 	control  *controlServer
+	rounds   int      // of all engines; it does not grow while the folder is idle
 	settings Settings // as they were when the engine started
 	pausedBy []string // the causes of the current pause that the user has been told
 }
 
 // Run syncs the folder until ctx is done, the folder disappears, or its state turns out to be damaged.
-func Run(ctx context.Context, c Config) (err error) {
-	// Cut the host name at the first character that is not a letter, digit, "_" or "-", and limit it to 30 characters.
-	c.Host = fmt.Sprintf("%.30s", regexp.MustCompile(`[^\pL\pN_-].*`).ReplaceAllString(c.Host, ""))
-	f := &folder{Config: c}
-	f.marker, err = readMarker(c.Dir)
+func Run(ctx context.Context, c Config) error {
+	f, err := openFolder(c)
 	if err != nil {
 		return err
 	}
-	if f.marker.Virtual != (c.Virtual != nil) {
-		return fmt.Errorf(`%s belongs to "valise mount"`, c.Dir)
-	}
-
-	defer f.closeDirs()
-	if err := f.openDirs(); err != nil {
-		return err
-	}
-
-	db, err := f.openDatabase()
-	if err != nil {
-		return err
-	}
-	defer db.Close()
+	defer f.close()
 
 	f.control, err = openControl(f)
 	if err != nil {
@@ -79,7 +66,6 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	defer f.control.close()
 
-	f.recoverPartialDownloads()
 	if c.Virtual != nil {
 		c.Virtual.dir = c.Dir
 		c.Virtual.control.Store(f.control)
@@ -89,7 +75,32 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 
 	f.Started(f.marker)
-	return f.superviseEngine(ctx, db)
+	return f.superviseEngine(ctx)
+}
+
+// openFolder opens and locks a synced folder.
+func openFolder(c Config) (f *folder, err error) {
+	// Cut the host name at the first character that is not a letter, digit, "_" or "-", and limit it to 30 characters.
+	c.Host = fmt.Sprintf("%.30s", regexp.MustCompile(`[^\pL\pN_-].*`).ReplaceAllString(c.Host, ""))
+	f = &folder{Config: c, watch: localfs.Watch}
+	f.marker, err = readMarker(c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if f.marker.Virtual != (c.Virtual != nil) {
+		return nil, fmt.Errorf(`%s belongs to "valise mount"`, c.Dir)
+	}
+
+	err = f.openDirs()
+	if err == nil {
+		f.db, err = f.openDatabase()
+	}
+	if err != nil {
+		f.close()
+		return nil, err
+	}
+	f.recoverPartialDownloads()
+	return f, nil
 }
 
 // openDirs opens the synced folder and its metadata directories, and creates those that are missing.
@@ -116,8 +127,11 @@ func (f *folder) openOrCreateDir(name string) (*localfs.Dir, error) {
 	return localfs.Open(dir)
 }
 
-// closeDirs closes the directories that openDirs has opened.
-func (f *folder) closeDirs() {
+// close releases whatever openFolder has opened.
+func (f *folder) close() {
+	if f.db != nil {
+		f.db.Close()
+	}
 	for _, dir := range []*localfs.Dir{f.retired, f.incoming, f.metaDir, f.root} {
 		if dir != nil {
 			dir.Close()
@@ -126,9 +140,9 @@ func (f *folder) closeDirs() {
 }
 
 // superviseEngine runs the engine. After a recoverable error, it starts a new one from the saved state.
-func (f *folder) superviseEngine(ctx context.Context, db *bbolt.DB) error {
+func (f *folder) superviseEngine(ctx context.Context) error {
 	for ctx.Err() == nil {
-		err := f.runWithSettings(ctx, func(ctx context.Context) error { return f.runEngine(ctx, db) })
+		err := f.runWithSettings(ctx, f.runEngine)
 		switch {
 		case err == nil:
 		case errors.Is(err, errGone):
@@ -169,7 +183,7 @@ func (f *folder) openDatabase() (*bbolt.DB, error) {
 }
 
 // runEngine loads the saved state, and runs one engine until it fails or ctx is done.
-func (f *folder) runEngine(ctx context.Context, db *bbolt.DB) error {
+func (f *folder) runEngine(ctx context.Context) error {
 	base, clientErr := f.Client()
 	file, statErr := f.metaDir.Lookup(stateName)
 	if err := f.checkMetaDir(); err != nil { // a missing folder takes precedence over other errors
@@ -188,7 +202,7 @@ func (f *folder) runEngine(ctx context.Context, db *bbolt.DB) error {
 	client.HTTP = driveapi.WithBandwidth(driveapi.WithGrowingStallTimeout(base.HTTP, driveapi.StallTimeout),
 		f.settings.UploadLimit, f.settings.DownloadLimit)
 
-	s, err := openState(db, file.Identity)
+	s, err := openState(f.db, file.Identity)
 	if err != nil {
 		return err
 	}

@@ -58,17 +58,18 @@ func (e *engine) hasAllOfflineFiles() bool {
 	return len(e.settings.KeepOffline) == 0 || e.kept.complete && e.kept.writes == e.writes
 }
 
+func (e *engine) needsOfflineSearch() bool {
+	return len(e.kept.missing) == 0 && len(e.inFlight) == 0 && !e.hasAllOfflineFiles()
+}
+
 // fetchOfflineFiles starts replacing placeholders with their content.
 func (e *engine) fetchOfflineFiles(ctx context.Context) {
 	if e.Virtual == nil {
 		return
 	}
 	e.Virtual.offlinePaths.Store(new(e.offlinePaths()))
-	if len(e.kept.missing) == 0 && len(e.inFlight) == 0 && !e.hasAllOfflineFiles() {
-		if time.Now().After(e.kept.nextSearch) {
-			e.findMissingOfflineFiles()
-		}
-		e.wakeIn(time.Until(e.kept.nextSearch))
+	if e.needsOfflineSearch() && time.Now().After(e.kept.nextSearch) {
+		e.findMissingOfflineFiles()
 	}
 
 	for len(e.kept.missing) > 0 && e.smallQueue.free > maxSmallQueued/2 && e.largeQueue.free > maxLargeQueued/2 {

@@ -22,6 +22,7 @@ const retryPeriod = 2 * time.Second
 type onDemand struct {
 	partial    bool                        // the first stage
 	busy       bool                        // a request is new or making progress
+	progressed bool                        // the last round has executed a step for a request
 	lastOnline time.Time                   // the start of the last round that began online
 	requested  map[*folderRequest][]itemID // each with the entries that its folder lacked when it was last checked
 }
@@ -103,10 +104,8 @@ func (e *engine) serveFolderRequests(ctx context.Context) {
 		e.Virtual.listing.respond(r, err)
 	}
 
-	e.onDemand.busy = e.writes != writesBefore || len(e.inFlight) > 0
-	if e.writes != writesBefore {
-		e.wakeUp()
-	}
+	e.onDemand.progressed = e.writes != writesBefore
+	e.onDemand.busy = e.onDemand.progressed || len(e.inFlight) > 0
 }
 
 func (e *engine) saveIfChanged() error {

@@ -35,13 +35,13 @@ func (d *openDocuments) noteLock(lock localfs.Event) {
 	if _, known := d.locks[lock]; !known {
 		d.locks[lock] = 0
 	}
-	d.nextReview = time.Time{}
+	d.nextReview = time.Now()
 }
 
 // reviewLocks passes the open documents to runOpenMarks, and forgets the locks that are gone or stale.
 func (e *engine) reviewLocks() {
 	d := &e.documents
-	if len(d.locks) > 0 && time.Now().After(d.nextReview) {
+	if len(d.locks) > 0 && !time.Now().Before(d.nextReview) {
 		paths := map[string]string{}
 		for lock := range d.locks {
 			item, isLive := e.lockedDocument(lock)
@@ -55,9 +55,6 @@ func (e *engine) reviewLocks() {
 		d.nextReview = time.Now().Add(e.scaled(lockReviewInterval))
 		d.paths.Store(&paths)
 		notify(d.changed)
-	}
-	if len(d.locks) > 0 {
-		e.wakeIn(time.Until(d.nextReview))
 	}
 }
 

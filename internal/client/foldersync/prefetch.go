@@ -165,11 +165,7 @@ func (p *prefetch) discard(f *folder) {
 // expirePrefetches discards the content of the uploads that have ended without a download. It must run after planning.
 func (e *engine) expirePrefetches() {
 	for id, p := range e.prefetching.active {
-		switch {
-		case p.expires.IsZero():
-		case time.Now().Before(p.expires):
-			e.wakeIn(time.Until(p.expires))
-		default:
+		if !p.expires.IsZero() && !time.Now().Before(p.expires) {
 			delete(e.prefetching.active, id)
 			p.discard(e.folder)
 		}

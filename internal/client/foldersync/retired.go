@@ -75,7 +75,6 @@ func (e *engine) sweepRetired() {
 			}
 			e.scheduleSweep(name)
 		}
-		e.wakeIn(e.scaled(retireDelay))
 	}
 }
 

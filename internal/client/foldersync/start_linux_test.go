@@ -35,7 +35,7 @@ func writeSyncedState(b testing.TB, dir string) {
 	must(b, err)
 	defer metaDir.Close()
 
-	f := &folder{root: root, metaDir: metaDir, retired: metaDir, marker: Marker{Folder: "top"}}
+	f := &folder{root: root, metaDir: metaDir, retired: metaDir, marker: Marker{Folder: "top"}, watch: localfs.Watch}
 	db, err := f.openDatabase()
 	must(b, err)
 	defer db.Close()

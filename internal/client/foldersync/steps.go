@@ -20,11 +20,13 @@ const (
 	renameDelay   = 300 * time.Millisecond // a file renamed within its folder may be an editor's backup
 )
 
-// A pass is one iteration over all unsettled items, which may span several rounds. If a pass changes nothing, the
-// engine is idle.
+// A pass is one iteration over all unsettled items, which may span several rounds. Planning is finished only when a
+// whole pass has changed nothing.
 type pass struct {
 	lastID        itemID // the last item that was planned; 0 between passes
-	writesAtStart int    // state.writes at the start of the pass
+	writesAtStart int    // state.writes before the first step of the round in which the pass began
+	startedAt     time.Time
+	isNeeded      bool // something other than the trees may have changed since then
 
 	backlog    []itemID // large files whose queue was full
 	finishedAt time.Time
@@ -32,26 +34,20 @@ type pass struct {
 	blockedBatches int // requests of this round that a proxy or firewall has refused
 }
 
-// passInterval returns the minimum pause between passes over waiting items. It is roughly twenty times the duration of
-// a pass.
-func (e *engine) passInterval() time.Duration {
-	return time.Duration(e.Count[unsettled]) * 100 * time.Microsecond
+// afterPassInterval returns the end of a pause after the last pass, of roughly twenty times its duration.
+func (e *engine) afterPassInterval() time.Time {
+	return e.pass.finishedAt.Add(time.Duration(e.Count[unsettled]) * 100 * time.Microsecond)
 }
 
 // shouldDelayPass reports whether to wait before the next pass. Otherwise, while the backlog drains, every finished
 // large file would trigger a pass over all the others.
 func (e *engine) shouldDelayPass() bool {
-	remaining := e.passInterval() - time.Since(e.pass.finishedAt)
-	if e.pass.lastID != 0 || len(e.pass.backlog) == 0 || remaining <= 0 {
-		return false
-	}
-	e.wakeIn(remaining)
-	return true
+	return e.pass.lastID == 0 && len(e.pass.backlog) > 0 && time.Now().Before(e.afterPassInterval())
 }
 
-// continuePass calls planItem for the next items of the pass, until it returns false. It reports whether this pass is
-// unfinished or another is needed.
-func (e *engine) continuePass(planItem func(itemID) bool) (more bool) {
+// continuePass calls planItem for the next items of the pass, until it returns false. writesBefore is state.writes
+// before the round's first step.
+func (e *engine) continuePass(planItem func(itemID) bool, writesBefore int) {
 	p := &e.pass
 	for len(p.backlog) > 0 && e.largeQueue.free > 0 {
 		if !planItem(p.backlog[0]) {
@@ -60,16 +56,16 @@ func (e *engine) continuePass(planItem func(itemID) bool) (more bool) {
 		p.backlog = p.backlog[1:]
 	}
 	if e.shouldDelayPass() {
-		return false
+		return
 	}
 
 	if p.lastID == 0 {
-		p.writesAtStart = e.writes
-		p.backlog = nil
+		*p = pass{writesAtStart: writesBefore, startedAt: e.roundStarted, finishedAt: p.finishedAt}
 	}
 	for _, id := range e.list(unsettled, p.lastID, planBatchSize) {
 		if !planItem(id) {
-			return true
+			p.isNeeded = p.isNeeded || p.lastID == 0
+			return
 		}
 		p.lastID = id
 	}
@@ -78,20 +74,16 @@ func (e *engine) continuePass(planItem func(itemID) bool) (more bool) {
 		p.lastID = 0
 		p.finishedAt = time.Now()
 	}
-	return p.lastID != 0 || p.writesAtStart != e.writes
 }
 
-// plan executes the next step for recently changed items, and for a batch of the other unsettled ones. It reports
-// whether more work is ready.
-func (e *engine) plan(ctx context.Context) (more bool) {
+// plan executes the next step for recently changed items, and for a batch of the other unsettled ones.
+func (e *engine) plan(ctx context.Context) {
+	writesBefore := e.writes
 	var remoteSteps []reconcile.Step
 	planned := map[itemID]bool{}
 	planItem := func(id itemID) (canContinue bool) {
 		roundIsFull := e.smallQueue.free == 0 && !e.mayOvertake(id) || len(remoteSteps) == apitypes.MaxSteps
-		// The record of the drive is consistent only once all folders are listed and the change feed is read to its
-		// end.
-		remoteIncomplete := e.feed.aheadOfCursor || e.Count[unlisted] > 0
-		if roundIsFull || remoteIncomplete || ctx.Err() != nil {
+		if roundIsFull || !e.feed.isConsistent() || ctx.Err() != nil {
 			return false
 		}
 		step := e.nextStep(id, planned)
@@ -112,7 +104,7 @@ func (e *engine) plan(ctx context.Context) (more bool) {
 	for _, id := range touched {
 		planItem(id)
 	}
-	more = e.continuePass(planItem)
+	e.continuePass(planItem, writesBefore)
 
 	// Drop the remote steps that local steps have made obsolete.
 	remoteSteps = slices.DeleteFunc(remoteSteps, func(step reconcile.Step) bool {
@@ -120,11 +112,6 @@ func (e *engine) plan(ctx context.Context) (more bool) {
 	})
 	e.pass.blockedBatches = 0
 	e.applyRemoteSteps(ctx, remoteSteps)
-
-	if e.feed.aheadOfCursor { // the server's change feed must be read next
-		return true
-	}
-	return e.smallQueue.free > 0 && (more || len(e.touched) > 0)
 }
 
 // nextStep returns the planner's step for an item, or a Wait step if that has to be deferred. planned holds the items

@@ -151,9 +151,7 @@ func (e *engine) expireUnconfirmed() {
 		if request.failedAt.IsZero() || e.inFlight[e.byDriveID(version.ID).ID] != nil {
 			continue
 		}
-		if remaining := e.scaled(lateCommitTime) - time.Since(request.failedAt); remaining > 0 {
-			e.wakeIn(remaining)
-		} else {
+		if time.Since(request.failedAt) >= e.scaled(lateCommitTime) {
 			u.remove(version)
 		}
 	}

@@ -231,6 +231,9 @@ type Traits struct {
 	FoldsNames   bool // names are case-insensitive
 	KeepsModes   bool
 	InvalidChars string // not allowed in names
+
+	// WeakIdentities means that a new file may get the Identity of a deleted one, and that a rename may change it.
+	WeakIdentities bool
 }
 
 // Probe detects the traits of d's file system. name must be an existing file with mode 0600.

@@ -43,31 +43,44 @@ type Watcher struct {
 
 // Watch returns a new Watcher. If inotify is unavailable, Add reports the error.
 func Watch() *Watcher {
-	w := &Watcher{
-		Ready:   make(chan struct{}, 1),
-		folders: map[int32]Identity{},
-		watches: map[Identity]int32{},
-		events:  map[Event]bool{},
-	}
-	w.renames = Renames{}
-	w.pendingMoves = map[uint32]Event{}
-	w.fd, w.initErr = unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+	w := WatchManually()
 	if w.initErr != nil {
 		return w
 	}
-
-	w.file = os.NewFile(uintptr(w.fd), "inotify")
 	conn, _ := w.file.SyscallConn() // cannot fail for an open file
 	w.reading.Go(func() {
 		_ = conn.Read(func(uintptr) bool { // until Close
-			w.mu.Lock()
-			w.drain()
-			w.mu.Unlock()
+			w.Poll()
 			time.Sleep(time.Millisecond) // coalesce bursts of events
 			return false
 		})
 	})
 	return w
+}
+
+// WatchManually returns a Watcher without a goroutine, which learns of events only when it is called. It is for
+// simulations, whose clock stands still while a goroutine waits for the kernel.
+func WatchManually() *Watcher {
+	w := &Watcher{
+		Ready:        make(chan struct{}, 1),
+		folders:      map[int32]Identity{},
+		watches:      map[Identity]int32{},
+		events:       map[Event]bool{},
+		renames:      Renames{},
+		pendingMoves: map[uint32]Event{},
+	}
+	w.fd, w.initErr = unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+	if w.initErr == nil {
+		w.file = os.NewFile(uintptr(w.fd), "inotify")
+	}
+	return w
+}
+
+// Poll reads the kernel's events, and signals Ready if there are any.
+func (w *Watcher) Poll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.drain()
 }
 
 // Add watches a folder, but not its subfolders.
@@ -221,4 +234,7 @@ func (w *Watcher) wake() { wake(w.Ready) }
 func (w *Watcher) Close() {
 	w.file.Close()
 	w.reading.Wait()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.fd = -1 // the number may be reused
 }
