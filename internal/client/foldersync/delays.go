@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
 // This file schedules retries for items (files and folders) that failed to sync. Each item backs off separately, so
@@ -30,6 +31,7 @@ type delay struct {
 	localParent itemID
 	reason      string // the error, as shown to the user
 	rejected    bool   // see isRejected
+	awaitsSave  bool   // nothing has failed; see awaitSave
 	forbidden   bool   // the user lacks the permission
 }
 
@@ -57,6 +59,12 @@ func (e *engine) retryLater(id itemID, err error) {
 
 	d.until = time.Now().Add(d.length)
 	e.delays[id] = d
+	if inUse, ok := errors.AsType[*inUseError](err); ok {
+		if e.blockers[inUse.entry] == nil {
+			e.blockers[inUse.entry] = map[itemID]bool{}
+		}
+		e.blockers[inUse.entry][id] = true
+	}
 	// A file that a program is still writing needs neither a rescan nor a notification.
 	if errors.Is(err, errOpenForWriting) {
 		return
@@ -70,6 +78,24 @@ func (e *engine) retryLater(id itemID, err error) {
 	if d.length > time.Second {
 		e.reportStuck(id, d.reason)
 	}
+}
+
+// retryAfterEvent ends the delays that an entry may have caused, because it may have been closed or removed.
+func (e *engine) retryAfterEvent(entry localfs.Event) {
+	if len(e.delays) == 0 {
+		return
+	}
+	folder := e.byIdentity(entry.Folder).ID
+	if e.localAt(place{Parent: folder, Name: entry.Name}).ID == 0 { // the scan reports no change for an ignored entry
+		e.recentlyChanged[folder] = true
+	}
+	for id := range e.blockers[entry] {
+		if d, ok := e.delays[id]; ok {
+			d.until = time.Time{}
+			e.delays[id] = d
+		}
+	}
+	delete(e.blockers, entry)
 }
 
 // clearDelay clears an item's delay. If the server had rejected the item, all other rejected items are retried too.
@@ -89,6 +115,7 @@ func (e *engine) reviewDelays() {
 	e.forgetSolved()
 	if e.Count[unsettled] == 0 && e.hasAllOfflineFiles() {
 		clear(e.delays)
+		clear(e.blockers)
 		clear(e.reported)
 	}
 

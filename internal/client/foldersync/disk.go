@@ -25,40 +25,13 @@ import (
 //   - To retire a file is to move it to a holding folder instead of deleting it, in case a program is still writing to
 //     it.
 
-var errOpenForWriting = errors.New("a program has it open for writing")
-
-// checkUntouched returns an error unless it is safe to move, replace or delete an item. A file that is open in an
-// editor is left alone, because the next save would overwrite the downloaded version.
-func checkUntouched(dir *localfs.Dir, item syncItem) error {
-	name := item.On[local].Name
-	if info, err := dir.Lookup(name); err != nil || info.Stamp != item.Disk.Stamp {
-		return localfs.ErrChanged
-	}
-	if item.Folder {
-		return nil
-	}
-
-	if lock := findEditorLock(dir, name); lock != "" {
-		return fmt.Errorf("it was changed elsewhere, but is open in a program on this computer (%s); "+
-			"close it, or delete that lock file if the program has crashed", lock)
-	}
-	if isBeingWritten(dir, name, item.Disk.Stamp) {
-		return errOpenForWriting
-	}
-	return nil
-}
-
-func isBeingWritten(dir *localfs.Dir, name string, stamp localfs.Stamp) bool {
-	f, err := dir.File(name, stamp)
-	if err != nil {
-		return errors.Is(err, localfs.ErrChanged)
-	}
-	defer f.Close()
-	return localfs.HasWriter(f)
-}
-
 // applyLocalStep applies a step that transfers no content to the local folder.
 func (e *engine) applyLocalStep(step reconcile.Step) (err error) {
+	if step.Kind == reconcile.Conflict {
+		if err := e.saveBeforeConflict(); err != nil {
+			return err
+		}
+	}
 	item := e.Get(step.Item)
 	var from, to *localfs.Dir
 	if item.Has(local) {
@@ -156,6 +129,14 @@ func (e *engine) setDate(dir *localfs.Dir, item *syncItem) error {
 // move renames an item from one open folder to another. It never overwrites an entry.
 func (e *engine) move(from, to *localfs.Dir, target place, item *syncItem) error {
 	name := item.On[local].Name
+	if err := e.checkNotBeingSaved(to, target); err != nil {
+		return err
+	}
+	if item.Folder {
+		if err := e.checkNothingOpenIn(from, name, e.path(local, item.ID)); err != nil {
+			return err
+		}
+	}
 	if item.Folder && e.rules.DependOnPaths() {
 		oldPath := e.path(local, item.ID)
 		newPath := path.Join(e.path(local, target.Parent), target.Name)
@@ -179,6 +160,7 @@ func (e *engine) move(from, to *localfs.Dir, target place, item *syncItem) error
 	if err := from.Move(name, to, target.Name); err != nil {
 		return err
 	}
+	e.scanner.noteOwnRename(localfs.Rename{From: eventOf(from, name), To: eventOf(to, target.Name)})
 	restamp(to, target.Name, item)
 	if e.Virtual != nil {
 		e.Virtual.Moved(e.path(local, item.ID), path.Join(e.path(local, target.Parent), target.Name))
@@ -257,7 +239,7 @@ func (e *engine) install(t *transfer) (err error) {
 			return err
 		}
 		_, err = e.replace(dir, item, t)
-	} else {
+	} else if err = e.checkNotBeingSaved(dir, target); err == nil {
 		err = e.incoming.Move(t.partialName(), dir, target.Name)
 	}
 	if err != nil {
@@ -277,8 +259,20 @@ func (e *engine) displacesLocalFile(remoteItem syncItem, step reconcile.Step) bo
 	return !localItem.Folder && localItem.On[local].Place == remoteItem.On[remote].Place
 }
 
+// saveBeforeConflict saves that the two versions are separate items. After a crash, the conflict copy would otherwise
+// look like a rename of the drive's file, and take its links.
+func (e *engine) saveBeforeConflict() error {
+	if !e.hasUnsavedSplit {
+		return nil
+	}
+	return e.save()
+}
+
 // installOverConflict swaps a download with the local file that has its name, and keeps that file as a conflict copy.
 func (e *engine) installOverConflict(t *transfer) error {
+	if err := e.saveBeforeConflict(); err != nil {
+		return err
+	}
 	// The download's next step is the conflict, and that step names the local file that is in the way.
 	localItem := e.Get(reconcile.Next(e, t.item.ID).Item)
 	target := localItem.On[local].Place
@@ -357,7 +351,8 @@ func (e *engine) freeName(item syncItem, side reconcile.Side, mark string) place
 	inGit := insideGit(e.path(side, target.Parent))
 	target.Name = reconcile.MarkedName(name, mark, inGit)
 	isTaken := func(name string) bool {
-		return e.Children(local, target.Parent, name) != nil || e.Children(remote, target.Parent, name) != nil
+		return e.Children(local, target.Parent, name) != nil || e.Children(remote, target.Parent, name) != nil ||
+			e.lockAt(place{Parent: target.Parent, Name: name}) != "" // a program may be saving it
 	}
 	for n := 2; isTaken(target.Name); n++ {
 		target.Name = reconcile.MarkedName(name, fmt.Sprint(mark, " ", n), inGit)

@@ -24,6 +24,10 @@ func isOfficeLock(name string) bool {
 	return strings.HasPrefix(name, "~$") || strings.HasPrefix(name, ".~lock.") && strings.HasSuffix(name, "#")
 }
 
+func isEditorLock(name string) bool {
+	return isOfficeLock(name) || strings.HasPrefix(name, ".#") || strings.HasPrefix(name, ".") && strings.HasSuffix(name, ".swp")
+}
+
 // isOld reports whether a lock file may be left from a crash.
 func isOld(lock localfs.Info) bool {
 	return time.Since(time.Unix(0, lock.Modified)).Abs() > min(maxLockAge, localfs.Uptime()+time.Minute)

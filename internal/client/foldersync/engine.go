@@ -58,7 +58,8 @@ type engine struct {
 
 	pass            pass // progress through the items that need a step
 	deletions       deletions
-	delays          map[itemID]delay // backoff of failed items
+	delays          map[itemID]delay                  // backoff of failed items
+	blockers        map[localfs.Event]map[itemID]bool // the delayed items that wait for each open file or lock file
 	recentlyChanged map[itemID]bool
 	reported        map[itemID]string // the last notification about each item
 	reportedCauses  map[string][]itemID
@@ -114,6 +115,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		batching:        newBatching(),
 		prefetching:     prefetching{active: map[string]*prefetch{}},
 		delays:          map[itemID]delay{},
+		blockers:        map[localfs.Event]map[itemID]bool{},
 		recentlyChanged: map[itemID]bool{},
 		reported:        map[itemID]string{},
 		toSweep:         map[string]time.Time{},
@@ -128,6 +130,9 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		polled:       map[localfs.Identity]bool{},
 		onChange:     e.onLocalChange,
 		onLock:       e.documents.noteLock,
+		onEvent:      e.retryAfterEvent,
+		setAside:     map[localfs.Event]time.Time{},
+		findings:     newFindings(s.LastID),
 	}
 	e.scanner.foldersWithIgnored = map[localfs.Identity]bool{}
 	e.onDemand = onDemand{partial: f.Virtual.inFirstListing(), requested: map[*folderRequest][]itemID{}}
@@ -223,6 +228,7 @@ func (e *engine) prepare() error {
 	// e.Rules is the text of the rules with which the state was saved.
 	e.updateMentioned(!bytes.Equal(rulesText, e.Rules))
 	if !bytes.Equal(rulesText, e.Rules) {
+		e.FormerRules = append(e.FormerRules, e.Rules)
 		e.applyRules(reconcile.Root)
 		e.Rules = rulesText
 	}
@@ -242,11 +248,18 @@ func (e *engine) prepare() error {
 	return err
 }
 
-// upgrade adds what a state of format 1 lacks. Its items are converted when they are next written.
+// upgrade adds what a state of an earlier format lacks. Its items are converted when they are next written.
 func (e *engine) upgrade() {
-	if e.Format == stateFormat {
-		return
+	if e.Format == 1 {
+		e.upgradeFormat1()
 	}
+	if e.Format != stateFormat {
+		e.Format = stateFormat
+		e.unsaved++
+	}
+}
+
+func (e *engine) upgradeFormat1() {
 	// Format 1 did not record the names of the drive's ignored entries, so their folders are listed again.
 	relistIfHasIgnored := func(item *syncItem) {
 		if item.Drive.HasIgnored {
@@ -258,8 +271,6 @@ func (e *engine) upgrade() {
 		relistIfHasIgnored(item)
 		e.markShared(item.ID)
 	})
-	e.Format = stateFormat
-	e.unsaved++
 }
 
 // round observes both sides and executes a batch of steps.
@@ -460,6 +471,9 @@ func (e *engine) catchUp(ctx context.Context) error {
 		match = e.match
 	}
 	if err := match(ctx); err != nil {
+		return err
+	}
+	if err := e.matchIncluded(ctx); err != nil {
 		return err
 	}
 	e.feed.localCopies = nil

@@ -105,8 +105,8 @@ func (s *scanner) followLocalFolder(current string, folder localfs.Identity, rep
 	if previous == current || filename.Check(path.Base(current)) != nil {
 		return
 	}
-	// An excluded folder that replaces a synced one takes its role. Without birth times, its inode may have been reused.
-	if previous != "" && (s.byIdentity(folder).ID != 0 || replaced.ID == 0 && folder.Born != 0) {
+	// An excluded folder that replaces a synced one takes its role. With weak identities, it may be another folder.
+	if previous != "" && (s.byIdentity(folder).ID != 0 || replaced.ID == 0 && !s.diskTraits.WeakIdentities) {
 		s.onMove(previous, current)
 	}
 	delete(s.Mentioned, key)

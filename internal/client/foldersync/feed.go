@@ -275,6 +275,7 @@ func (f *feed) updateMetadata(item *syncItem, entry apitypes.DriveEntry) {
 	drive.Changed = entry.Changed.Unix()
 	drive.Stale = false
 	drive.Purged = false
+	drive.Duplicate = false
 	content.Size = entry.Size
 	content.Executable = entry.Executable && f.diskTraits.KeepsModes
 	drive.ID = entry.ID
@@ -301,6 +302,9 @@ func (f *feed) drop(id itemID, unsure bool) {
 	f.changeSubtree(remote, id, func(item *syncItem) {
 		item.On[remote].Place = place{}
 		item.Drive.Unsure = unsure
+		if f.diskTraits.HidesEdits { // read the file again before it is removed
+			item.On[local].Hash = reconcile.Hash{}
+		}
 	})
 }
 

@@ -1,165 +1,359 @@
 package foldersync
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
+	"maps"
+	"path"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
-// This file decides whether an entry that the scanner finds on the disk is an item (a tracked file or folder) that is
-// already known, so that a move is not synced as a deletion and a new upload. A place is a parent folder and a name. An
-// item's On[local] is where it was last seen on the disk, and Synced is where it was when it was last in sync.
-
-// maxDisplaced bounds the memory for a scan in which all files have new inodes.
-const maxDisplaced = 10_000
-
-// identify returns the item for a directory entry, or a new item. existing is the item that was at its place.
+// This file decides which item (a tracked file or folder) an entry on the disk is. The item's links and versions follow
+// from that. A folder is identified by its inode. Programs save a file by putting a new inode under its name, so files
+// have this rule:
 //
-// A folder is identified by its inode. A file is identified by its name first, because editors save by putting a new
-// inode under the name, and keep the old one as a backup. The exception is a file that was filed elsewhere.
-func (s *scanner) identify(where place, existing syncItem, info localfs.Info) syncItem {
-	isFolder := info.Mode.IsDir()
-	sameKind := existing.ID != 0 && existing.Folder == isFolder
-	if sameKind && (!isFolder || existing.Disk.Identity == info.Identity) {
+//	If the old file survives under a name that is not a backup's or a temporary one, it was renamed. Otherwise, the next
+//	file at its place is a new version of it.
+//
+// The old file can be anywhere, so the rule is applied at the end of a scan.
+
+// An arrival is a file that has appeared at a place.
+type arrival struct {
+	where      place
+	info       localfs.Info
+	isComplete bool // renamed into place, and not written since
+	isIgnored  bool
+
+	moved    []itemID // the items that were renamed or moved here
+	setAside itemID   // the item of which it is the backup
+	item     itemID   // the result; 0 for a new file
+}
+
+// findings holds what a scan has seen, but not yet recorded in the local tree.
+type findings struct {
+	arrivals map[place]*arrival
+	renames  []localfs.Rename
+	// ownRenames are the engine's since the last scan. The tree has them already.
+	ownRenames map[localfs.Rename]bool
+
+	// For markAmbiguous.
+	lastKnownID itemID
+	lacksEvents bool
+	gone        []syncItem
+}
+
+func newFindings(lastID itemID) findings {
+	return findings{arrivals: map[place]*arrival{}, ownRenames: map[localfs.Rename]bool{}, lastKnownID: lastID}
+}
+
+func (f *findings) noteOwnRename(r localfs.Rename) { f.ownRenames[r] = true }
+
+func (f *findings) withoutOwn(renames []localfs.Rename) []localfs.Rename {
+	return slices.DeleteFunc(renames, func(r localfs.Rename) bool {
+		defer delete(f.ownRenames, r)
+		return f.ownRenames[r]
+	})
+}
+
+// isSameFile reports whether an entry is certain to be an item's file. A weak identity needs the same size and date too.
+func (s *scanner) isSameFile(item syncItem, info localfs.Info) bool {
+	if s.diskTraits.WeakIdentities {
+		return !item.Folder && item.Disk.WithoutCtime() == info.WithoutCtime()
+	}
+	return !item.Folder && item.Disk.Identity == info.Identity
+}
+
+// scanFile records a file that is known or plainly new, and leaves any other to placeArrivals. existing is the item at
+// its place.
+func (s *scanner) scanFile(existing syncItem, file arrival) {
+	if existing.Folder {
+		s.moveToLimbo(existing)
+	}
+	switch {
+	case existing.ID != 0 && s.isSameFile(existing, file.info):
+		s.updateItem(existing, file)
+	case len(s.renames) == 0 && s.holderOf(file.where).ID == 0 && s.byIdentity(file.info.Identity).ID == 0:
+		s.updateItem(syncItem{ID: s.NewID()}, file)
+	default:
+		s.arrivals[file.where] = new(file)
+	}
+}
+
+// holderOf returns the file of which an arrival at a place is a new version, unless that file has been renamed.
+func (s *scanner) holderOf(where place) syncItem {
+	if existing := s.localAt(where); existing.ID != 0 && !existing.Folder {
 		return existing
 	}
+	return s.claimantOf(where)
+}
 
-	// Look for a file that was last synced under this name.
-	for _, id := range s.Children(remote, where.Parent, where.Name) {
-		item := s.Get(id)
-		if isFolder || item.Folder || item.Synced.Place != where || s.isFiling(where, item.On[local].Place) {
+// homeOf returns where a file is, or was before it vanished or got a backup's name.
+func homeOf(item syncItem) place {
+	if item.ClaimsName() || !item.Folder && item.On[local].Parent == limbo {
+		return item.Disk.Departure.Place
+	}
+	return cmp.Or(item.On[local].Place, item.Synced.Place)
+}
+
+func departureOf(item syncItem, kind reconcile.DepartureKind) reconcile.Departure {
+	return reconcile.Departure{Kind: kind, Place: homeOf(item), At: time.Now().UnixNano()}
+}
+
+// placeArrivals applies the rule, and records the arrivals in the local tree.
+func (s *scanner) placeArrivals() {
+	maps.DeleteFunc(s.arrivals, func(where place, _ *arrival) bool { return !s.reachable(where.Parent) })
+	arrivals := slices.SortedFunc(maps.Values(s.arrivals), func(a, b *arrival) int {
+		return cmp.Or(cmp.Compare(a.where.Parent, b.where.Parent), strings.Compare(a.where.Name, b.where.Name))
+	})
+	isTaken := s.findMoved(arrivals)
+	assign := func(a *arrival, id itemID) {
+		if a.item == 0 && !a.isIgnored && id != 0 && !isTaken[id] {
+			a.item = id
+			isTaken[id] = true
+		}
+	}
+	// A file that has a backup's name is the holder of two places. Its own comes first.
+	for _, a := range arrivals {
+		if holder := s.holderOf(a.where); homeOf(holder) == a.where {
+			assign(a, holder.ID)
+		}
+	}
+	for _, a := range arrivals {
+		assign(a, s.holderOf(a.where).ID)
+		if a.item == 0 && !a.isIgnored && len(a.moved) > 0 {
+			a.item, a.moved = a.moved[0], a.moved[1:]
+		}
+	}
+	for _, a := range arrivals {
+		if isTaken[a.setAside] {
+			a.setAside = 0
+		}
+		assign(a, a.setAside)
+	}
+
+	clear(s.arrivals)
+	s.renames = nil
+	for _, a := range arrivals {
+		s.recordArrival(a)
+	}
+	s.checkpoint()
+}
+
+// findMoved sets the arrivals' moved and setAside, and returns the set of the moved items.
+func (s *scanner) findMoved(arrivals []*arrival) map[itemID]bool {
+	byEvents := s.replayRenames()
+	lastPlaces := map[itemID]place{}
+	for where, ids := range byEvents {
+		for _, id := range ids {
+			lastPlaces[id] = where
+		}
+	}
+
+	destinations := map[itemID]*arrival{}
+	for _, a := range arrivals {
+		item := s.byIdentity(a.info.Identity)
+		if item.ID == 0 || !s.isSameFile(item, a.info) || destinations[item.ID] != nil || !s.hasLeft(item) {
 			continue
 		}
-		if item.Has(local) { // the file that was renamed away becomes a new item
-			s.scheduleScan(item.On[local].Parent, item.On[local].Name)
+		switch last := lastPlaces[item.ID]; {
+		case homeOf(item) == a.where && s.holderOf(a.where).ID == item.ID: // it has come back
+		case s.isBackup(homeOf(item), a.where), last.Parent != 0 && s.isBackup(last, a.where):
+			a.setAside = item.ID
+		default:
+			destinations[item.ID] = a
+			a.moved = []itemID{item.ID}
 		}
-		return item
 	}
 
-	if moved := s.movedHere(where, info); moved.ID != 0 {
-		return moved
-	}
-
-	if old, ok := s.displaced[info.Identity]; ok && !isFolder && isSameInode(old, info) && s.isFiling(old.On[local].Place, where) {
-		delete(s.displaced, info.Identity)
-		s.scheduleScan(old.On[local].Parent, old.On[local].Name) // the file that is there now becomes a new item
-		return s.Get(old.ID)
-	}
-
-	// For a new hard link, the first link's folder gets no event.
-	if linked := s.byIdentity(info.Identity); linked.Has(local) && !isFolder {
-		s.scheduleScan(linked.On[local].Parent, linked.On[local].Name)
-	}
-	return syncItem{ID: s.NewID(), Folder: isFolder}
-}
-
-// isFiling reports whether a file's move is the user's. An editor's backup stays in its folder or gets a suffix, and never
-// crosses the boundary of a shared folder. The links of a filed file must not serve the next file that gets its old name.
-func (s *scanner) isFiling(from, to place) bool {
-	if from.Parent == to.Parent || !s.reachable(from.Parent) || !s.reachable(to.Parent) {
-		return false
-	}
-	hasBackupName := to.Name != from.Name && strings.HasPrefix(to.Name, from.Name)
-	return !hasBackupName || reconcile.ShareOf(s, local, from.Parent) != reconcile.ShareOf(s, local, to.Parent)
-}
-
-// isSameInode checks an item that has the identity of info, which is an inode and a birth time (Born). Without a birth time, a
-// new file may have reused the inode, so the size and modification time must match too.
-func isSameInode(item syncItem, info localfs.Info) bool {
-	return info.Born != 0 || !item.Folder && item.Disk.WithoutCtime() == info.WithoutCtime()
-}
-
-// movedHere returns the item that was moved to a place, or the zero item.
-func (s *scanner) movedHere(where place, info localfs.Info) syncItem {
-	isFolder := info.Mode.IsDir()
-	item := s.byIdentity(info.Identity)
-	// The lookup must have found an item (its ID is 0 otherwise) that is not the root.
-	isCandidate := item.ID > reconcile.Root && item.Folder == isFolder
-	switch {
-	case isCandidate && isSameInode(item, info) && s.hasMoved(item, where):
-		return item
-	case isFolder:
-		return syncItem{}
-	}
-	return s.renamedFrom(where)
-}
-
-// noteReplacement is called with the item that identify has returned, in case another inode has taken its name. The old inode
-// may still turn up elsewhere. The new one may be that of another item, whose links must survive its deletion.
-func (s *scanner) noteReplacement(item syncItem, where place, info localfs.Info) {
-	isKnown := item.Has(local) || item.Has(remote)
-	if item.Folder || !isKnown || item.Disk.Identity == info.Identity {
-		return
-	}
-	if item.On[local].Place == where && item.WasSynced() && len(s.displaced) < maxDisplaced {
-		s.displaced[item.Disk.Identity] = item
-	}
-	if moved := s.movedHere(where, info); moved.ID != 0 && moved.ID != item.ID {
-		moved.Disk.MovedOnto = item.ID
-		s.Put(moved)
-	}
-}
-
-// renamedFrom returns the file that was renamed to a place, as the watcher reports it. The inode does not identify
-// a file that was also saved through a temporary one since the last scan.
-func (s *scanner) renamedFrom(where place) syncItem {
-	destination := localfs.Event{Folder: s.Get(where.Parent).Disk.Identity, Name: where.Name}
-	for _, from := range s.renames[destination] {
-		oldPlace := place{Parent: s.byIdentity(from.Folder).ID, Name: from.Name}
-		if oldPlace.Parent == 0 {
-			continue
-		}
-		for _, id := range s.Children(remote, oldPlace.Parent, oldPlace.Name) {
+	// Only the events identify a file that was both renamed and saved. They also tell which of two files came first.
+	for _, a := range arrivals {
+		ids := slices.DeleteFunc(byEvents[a.where], func(id itemID) bool {
 			item := s.Get(id)
-			current := item.On[local].Place
-			// limbo is the parent of items that have left their place and have not been found again.
-			notElsewhere := current == oldPlace || current.Parent == limbo || !item.Has(local)
-			if !item.Folder && item.Synced.Place == oldPlace && notElsewhere && s.isFree(oldPlace) {
-				return item
+			if destinations[id] == nil && homeOf(item) != a.where && s.isAway(item) {
+				destinations[id] = a
+			}
+			return destinations[id] != a
+		})
+		a.moved = append(ids, slices.DeleteFunc(a.moved, func(id itemID) bool { return slices.Contains(ids, id) })...)
+	}
+
+	moved := map[itemID]bool{}
+	for id := range destinations {
+		moved[id] = true
+	}
+	return moved
+}
+
+// beginSave handles the files that were at a place, or came there, just before a program set that file aside. The first
+// one claims the name.
+func (s *scanner) beginSave(files []itemID, where place) {
+	for _, id := range files[1:] {
+		s.recordDeparture(id, reconcile.Filed, files[0])
+	}
+	s.recordDeparture(files[0], reconcile.SetAside, 0)
+	s.change(files[0], func(item *syncItem) {
+		item.Disk.Departure.Place = where
+		item.Disk.IsSuccessor = item.Disk.IsSuccessor || len(files) > 1
+	})
+}
+
+// replayRenames returns the files that the watcher's events have brought to each place, after the one that was there.
+// It also records the saves that have begun, but not ended.
+func (s *scanner) replayRenames() map[place][]itemID {
+	files := map[place][]itemID{}
+	placeOf := func(e localfs.Event) place {
+		where := place{Parent: s.byIdentity(e.Folder).ID, Name: e.Name}
+		if _, known := files[where]; !known {
+			files[where] = nil
+			if holder := s.holderOf(where); holder.ID != 0 {
+				files[where] = []itemID{holder.ID}
 			}
 		}
+		return where
+	}
+	vacated := map[place]bool{}
+	for _, r := range s.renames {
+		from, to := placeOf(r.From), placeOf(r.To)
+		vacated[from] = s.isBackup(from, to)
+		if !vacated[from] {
+			files[to] = append(files[to], files[from]...)
+			files[from] = nil
+		}
+	}
+	for where, ids := range files {
+		ids = slices.DeleteFunc(slices.Clone(ids), func(id itemID) bool { return !s.isAway(s.Get(id)) })
+		if vacated[where] && len(ids) > 0 && s.arrivals[where] == nil && s.localAt(where).ID == 0 {
+			s.beginSave(ids, where)
+		}
+	}
+	return files
+}
+
+// isAway reports whether a file is no longer at its home.
+func (s *scanner) isAway(item syncItem) bool { return item.ClaimsName() || s.hasLeft(item) }
+
+// hasLeft reports whether a file is no longer at its recorded place. If it is, its inode elsewhere is a hard link.
+func (s *scanner) hasLeft(item syncItem) bool {
+	where := item.On[local].Place
+	if !isPlaced(item) || s.arrivals[where] != nil {
+		return true
+	}
+	s.scheduleScan(where.Parent, where.Name) // a new hard link causes no event there
+	dir, err := s.open(where.Parent)
+	if err != nil {
+		return true
+	}
+	defer dir.Close()
+	info, err := dir.Lookup(where.Name)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Identity != item.Disk.Identity
+}
+
+// isBackup reports whether a file's move is part of a save. A backup never crosses the boundary of a shared folder.
+func (s *scanner) isBackup(from, to place) bool {
+	if !isBackupName(from.Name, to.Name) {
+		return false
+	}
+	return !s.reachable(from.Parent) || !s.reachable(to.Parent) ||
+		reconcile.ShareOf(s, local, from.Parent) == reconcile.ShareOf(s, local, to.Parent)
+}
+
+func (s *scanner) recordArrival(a *arrival) {
+	// These files count as deleted. If they have replaced another, that one gets their links.
+	for _, id := range a.moved {
+		s.recordDeparture(id, reconcile.Filed, a.item)
+	}
+	if a.setAside != 0 && a.setAside != a.item {
+		s.recordDeparture(a.setAside, reconcile.SetAside, a.item)
+	}
+	if a.isIgnored {
+		return
+	}
+
+	if existing := s.localAt(a.where); existing.ID != a.item {
+		s.moveToLimbo(existing)
+	}
+	item := s.Get(a.item)
+	switch {
+	case a.item == 0:
+		item.ID = s.NewID()
+	case a.item == a.setAside:
+		item.Disk.Departure = departureOf(item, reconcile.SetAside)
+	default:
+		if homeOf(item) == a.where && !s.isSameFile(item, a.info) {
+			s.noteGone(item)
+		}
+		item.Disk.Departure = reconcile.Departure{}
+	}
+	if item.On[local].Place != a.where {
+		s.rescanOldPlace(item)
+	}
+	item.Disk.IsSuccessor = item.Disk.IsSuccessor || len(a.moved) > 0 || a.setAside != 0
+	s.updateItem(item, *a)
+}
+
+// rescanOldPlace is called before an item gets another place. A backup that is left there becomes a new item.
+func (s *scanner) rescanOldPlace(item syncItem) {
+	if where := item.On[local].Place; isPlaced(item) {
+		s.scheduleScan(where.Parent, where.Name)
+	}
+}
+
+func (s *scanner) recordDeparture(id itemID, kind reconcile.DepartureKind, onto itemID) {
+	if item := s.Get(id); item.Has(local) {
+		s.rescanOldPlace(item)
+		s.moveToLimbo(item)
+	}
+	s.change(id, func(item *syncItem) {
+		if kind == reconcile.Filed && onto != 0 {
+			item.Disk.Stamp = localfs.Stamp{} // its old inode may be a backup by now
+		}
+		item.Disk.Departure.Kind = kind
+		item.Disk.MovedOnto = onto
+	})
+	if kind == reconcile.Filed && s.Get(id).Disk.IsSuccessor {
+		s.replaceSuccessor(id, onto)
+	}
+}
+
+// movedFolder returns the folder that was moved to a place, or the zero item.
+func (s *scanner) movedFolder(parent scanDir, where place, info localfs.Info) syncItem {
+	item := s.byIdentity(info.Identity)
+	if item.ID <= reconcile.Root || !item.Folder {
+		return syncItem{}
+	}
+	for id := where.Parent; id != 0; id = s.Get(id).On[local].Parent {
+		if id == item.ID { // a folder cannot have moved into itself
+			return syncItem{}
+		}
+	}
+	if !s.diskTraits.WeakIdentities {
+		return item
+	}
+
+	// A new folder may have reused the inode.
+	wasRenamed := slices.ContainsFunc(s.renames, func(r localfs.Rename) bool {
+		return r.From.Name == item.On[local].Name && r.To == eventOf(parent.Dir, where.Name)
+	})
+	if wasRenamed || s.holdsFileOf(parent.Dir, where.Name, item) {
+		return item
 	}
 	return syncItem{}
 }
 
-// isFree reports whether nothing exists at a place on the disk.
-func (s *scanner) isFree(where place) bool {
-	dir, err := s.open(where.Parent)
-	if err != nil {
-		return false
+// holdsFileOf reports whether a path leads to a file, or to a folder that has one of a folder's files.
+func (s *scanner) holdsFileOf(dir *localfs.Dir, relPath string, item syncItem) bool {
+	info, err := dir.Lookup(relPath)
+	if err != nil || !item.Folder {
+		return err == nil && s.isSameFile(item, info)
 	}
-	defer dir.Close()
-	_, err = dir.Lookup(where.Name)
-	return errors.Is(err, fs.ErrNotExist)
-}
-
-// hasMoved reports whether an item whose inode was found at newPlace has really moved there. The alternatives are a
-// hard link and an editor's backup.
-func (s *scanner) hasMoved(item syncItem, newPlace place) bool {
-	if item.Folder {
-		// A folder cannot have moved into itself.
-		for id := newPlace.Parent; id != 0; id = s.Get(id).On[local].Parent {
-			if id == item.ID {
-				return false
-			}
-		}
-		return true
-	}
-
-	// A file has moved only if no file has its old name, or if it was filed.
-	dir, err := s.open(item.On[local].Parent)
-	if err != nil {
-		s.scheduleScan(item.On[local].Parent, item.On[local].Name) // check again once the old folder is found
-		return true
-	}
-	defer dir.Close()
-	info, err := dir.Lookup(item.On[local].Name)
-	if err == nil && info.Identity != item.Disk.Identity && s.isFiling(item.On[local].Place, newPlace) {
-		s.scheduleScan(item.On[local].Parent, item.On[local].Name)
-		return true
-	}
-	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Mode.IsDir()
+	return slices.ContainsFunc(s.allChildren(local, item.ID), func(id itemID) bool {
+		child := s.Get(id)
+		return s.holdsFileOf(dir, path.Join(relPath, child.On[local].Name), child)
+	})
 }

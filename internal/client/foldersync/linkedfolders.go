@@ -84,10 +84,10 @@ func (e *engine) isPartOf(part, whole syncItem) bool {
 	return true
 }
 
-func (e *engine) mayHaveLink(ctx context.Context, folder syncItem) (bool, error) {
+func (e *engine) mayHaveLink(ctx context.Context, item syncItem) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	access, err := e.feed.client.AccessIn(ctx, folder.Drive.ID, "")
+	access, err := e.feed.client.AccessIn(ctx, item.Drive.ID, "")
 	switch driveapi.Status(err) {
 	case http.StatusForbidden: // the token may not see links
 		return true, nil

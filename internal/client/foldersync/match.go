@@ -30,13 +30,16 @@ import (
 // sizes and dates. It changes no files: the planner first compares the content, in a Verify step.
 type matcher struct {
 	*engine
-	ctx context.Context
+	ctx  context.Context
+	only map[itemID]bool // if set, the other local items are known to be matched correctly
 }
+
+func (m matcher) covers(id itemID) bool { return m.only == nil || m.only[id] }
 
 // match runs once, when both trees of a new state are complete. It can be repeated after a failure or a crash.
 func (e *engine) match(ctx context.Context) error {
 	e.changeAll(func(item *syncItem) { item.Unverified = !item.Folder && item.Has(local) })
-	m := matcher{e, ctx}
+	m := matcher{engine: e, ctx: ctx}
 	if err := m.matchTree(reconcile.Root); err != nil {
 		return err
 	}
@@ -160,6 +163,9 @@ func (m matcher) matchFolder(folder itemID, trash trashView) error {
 	}
 
 	for localItem := range m.localChildren(folder) {
+		if !m.covers(localItem.ID) {
+			continue
+		}
 		name := localItem.On[local].Name
 		remoteItem := m.findRemoteByName(localItem, folder)
 		deletedWithName := deleted[filename.Fold(name)]
@@ -354,7 +360,7 @@ func (m matcher) resemblesAnyVersion(localItem, remoteItem syncItem, deleted []a
 func (m matcher) localOnly() iter.Seq[syncItem] {
 	return func(yield func(syncItem) bool) {
 		for localItem := range m.all() {
-			if !isNewLocally(localItem) || localItem.Disk.Problem != "" {
+			if !isNewLocally(localItem) || localItem.Disk.Problem != "" || !m.covers(localItem.ID) {
 				continue
 			}
 			where := localItem.On[local].Place

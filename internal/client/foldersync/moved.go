@@ -94,6 +94,9 @@ func (m matcher) isUnmatched(localItem syncItem) bool {
 	if !localItem.Has(local) || localItem.Has(remote) || localItem.Disk.Problem != "" || localItem.Drive.Shared {
 		return false
 	}
+	if !m.covers(localItem.ID) {
+		return false
+	}
 	remoteItem := m.findRemoteByName(localItem, localItem.On[local].Parent)
 	if localItem.Folder {
 		return remoteItem.ID == 0 && !localItem.WasSynced()
@@ -239,6 +242,8 @@ func (m *moveMatcher) assign() error {
 func (m *moveMatcher) isUnassigned(candidate occurrence) bool {
 	candidateItem := m.byDriveID(candidate.ID)
 	switch {
+	case m.isSyncedElsewhere(candidateItem):
+		return true
 	case m.assigned[candidate.ID]:
 		return false
 	case candidateItem.Has(local):
@@ -250,6 +255,12 @@ func (m *moveMatcher) isUnassigned(candidate occurrence) bool {
 		})
 	}
 	return true
+}
+
+// isSyncedElsewhere reports whether a file was moved out of a folder while that was excluded, and has been downloaded at
+// its new place. The copy that was left behind is then a duplicate.
+func (m matcher) isSyncedElsewhere(item syncItem) bool {
+	return m.only != nil && item.WasSynced() && !item.Unverified
 }
 
 // choose returns the first allowed candidate that had a local file's size and date, or the zero occurrence. It requests
@@ -315,17 +326,19 @@ func (m *moveMatcher) versionsOf(id string) ([]apitypes.FileVersion, error) {
 func (m *moveMatcher) linkOccurrence(localItem syncItem, candidate occurrence) {
 	candidateItem := m.byDriveID(candidate.ID)
 	m.unlink(localItem.ID)
-	if candidateItem.Has(remote) {
+	isDuplicate := m.isSyncedElsewhere(candidateItem)
+	if candidateItem.Has(remote) && !isDuplicate {
 		m.link(m.Get(localItem.ID), candidateItem)
 		m.change(candidateItem.ID, func(localItem *syncItem) { localItem.Drive.Guessed = false })
 		return
 	}
 
-	if candidateItem.Has(local) {
+	if candidateItem.Has(local) && !isDuplicate {
 		m.unlink(candidateItem.ID)
 	}
 	m.change(localItem.ID, func(localItem *syncItem) {
 		m.feed.updateMetadata(localItem, candidate.DriveEntry)
+		localItem.Drive.Duplicate = isDuplicate
 		localItem.Synced.Place = localItem.On[local].Place
 	})
 	m.checkpoint()

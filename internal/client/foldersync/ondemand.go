@@ -58,7 +58,7 @@ func (e *engine) listIncrementally(ctx context.Context) error {
 	}
 
 	// Local files that a lost or outdated state does not explain can only be matched with the whole tree.
-	needsMatch := e.Unmatched || len(e.feed.localCopies) > 0
+	needsMatch := e.Unmatched || len(e.feed.localCopies) > 0 || e.hasIncluded()
 	if needsMatch || e.Count[unlisted] == 0 {
 		e.onDemand.partial = false
 		return e.save()

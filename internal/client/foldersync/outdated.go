@@ -47,7 +47,7 @@ func (f *feed) noteCopies(id itemID) {
 
 // matchOutdated links the local entries that an outdated state lacks with their counterparts in the drive.
 func (e *engine) matchOutdated(ctx context.Context) error {
-	m := matcher{e, ctx}
+	m := matcher{engine: e, ctx: ctx}
 	if err := m.matchRecreated(); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ type mountedShare struct {
 }
 
 func (e *engine) publishAccess() {
-	if e.Virtual == nil {
+	if e.Virtual == nil || e.settings.Paused { // a paused engine cannot refresh the limits
 		return
 	}
 	if all := e.quota.limits.byFolder.Load(); all != nil {

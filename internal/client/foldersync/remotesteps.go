@@ -76,7 +76,11 @@ func (e *engine) applyRemoteSteps(ctx context.Context, steps []reconcile.Step) {
 // handleFailedStep schedules a retry or, if the user may not make the change, plans to undo it locally.
 func (e *engine) handleFailedStep(step reconcile.Step, err error) {
 	status := driveapi.Status(err)
+	item := e.Get(step.Item)
 	switch {
+	case step.Kind == reconcile.Move && item.Disk.Departure.Kind == reconcile.Excluded && isClientError(err):
+		// An ignored entry may have the name.
+		e.applyStateStep(reconcile.Step{Kind: reconcile.KeepAll, Item: item.ID, Side: remote}, item)
 	case step.Kind == reconcile.SetDate && status == http.StatusForbidden:
 		// Make the drive's date count as changed, so that it is applied to the local file.
 		e.change(step.Item, func(item *syncItem) { item.Dates[remote] = unknownDate })

@@ -70,7 +70,7 @@ func (f *feed) unpark(driveID string) syncItem {
 		return syncItem{}
 	}
 	item := syncItem{ID: trailingID(data)}
-	f.setError(decodeItem(data, &item))
+	f.setError(decodeItem(data[:max(len(data)-8, 0)], &item))
 	f.setError(f.bucket[parked].Delete([]byte(driveID)))
 	item.On[remote].Place = place{}
 	return item

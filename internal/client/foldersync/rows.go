@@ -38,8 +38,11 @@ func rowsOf(item *syncItem) (rows [numBuckets]row) {
 	if item.Disk.Inode != 0 {
 		rows[inodes] = row{identityKey(item.Disk.Identity), id}
 	}
-	if item.Drive.ID != "" {
+	if item.Drive.ID != "" && !item.Drive.Duplicate {
 		rows[driveIDs] = row{[]byte(item.Drive.ID), id}
+	}
+	if item.ClaimsName() {
+		rows[claims] = row{key: append(claimKey(item.Disk.Departure.Place), id...)}
 	}
 
 	// The remaining buckets are sets of item IDs.
@@ -70,6 +73,10 @@ func identityKey(i localfs.Identity) []byte {
 // nameKey returns the parent's ID, the case-folded name and a zero byte.
 func nameKey(where place) []byte {
 	return append(append(encodeUint64(where.Parent), filename.Fold(where.Name)...), 0)
+}
+
+func claimKey(where place) []byte {
+	return append(append(encodeUint64(where.Parent), where.Name...), 0)
 }
 
 // digestOf hashes a file's metadata, so that a scan can detect changes without decoding the item.
@@ -133,10 +140,19 @@ func (c *codec) item(item *syncItem) {
 	varints(c, &item.Dates[local], &item.Dates[remote], &drive.Changed)
 	varints(c, &drive.OldPlaceDigest)
 	c.flags(&item.Unverified, &disk.RoutineDeletion, &drive.Stale, &drive.OlderThanSynced, &drive.Purged, &drive.Guessed,
-		&drive.Renumbered)
+		&drive.Renumbered, &drive.Duplicate, &disk.Ambiguous, &disk.IsSuccessor)
 
-	if c.decoding && len(c.data) > 0 || disk.MovedOnto != 0 { // optional, and ignored by earlier releases
+	// The remaining fields are stored only if they are set. Format 2 ends after the first.
+	departure := &disk.Departure
+	hasDeparture := *departure != reconcile.Departure{}
+	if c.decoding && len(c.data) > 0 || disk.MovedOnto != 0 || hasDeparture {
 		varints(c, &disk.MovedOnto)
+	}
+	if c.decoding && len(c.data) > 0 || hasDeparture {
+		varints(c, &departure.Kind)
+		varints(c, &departure.Place.Parent)
+		c.strings(&departure.Place.Name)
+		varints(c, &departure.At)
 	}
 }
 

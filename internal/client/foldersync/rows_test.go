@@ -1,9 +1,14 @@
 package foldersync
 
 import (
+	"encoding/hex"
 	"math/rand"
+	"os"
+	"strings"
 	"testing"
 	"testing/quick"
+
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 )
 
 // This test fails if a field is added to Item but not to the codec.
@@ -23,5 +28,24 @@ func TestItemCodecRoundTrip(t *testing.T) {
 	config := &quick.Config{Rand: rand.New(rand.NewSource(1))}
 	if err := quick.Check(roundTrips, config); err != nil {
 		t.Error(err)
+	}
+}
+
+// The golden states hold only settled items, which lack the optional fields at the end of a row.
+func TestGoldenRowOfAMissingFile(t *testing.T) {
+	t.Parallel()
+	want := syncItem{Disk: reconcile.Disk{
+		MovedOnto: 7,
+		Departure: reconcile.Departure{Kind: reconcile.SetAside, Place: place{Parent: 2, Name: "a"}, At: 1e18},
+		Ambiguous: true,
+	}}
+	text, err := os.ReadFile("testdata/row-3.hex")
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, _ := hex.DecodeString(strings.TrimSpace(string(text)))
+	var got syncItem
+	if err := decodeItem(data, &got); err != nil || got != want {
+		t.Errorf("got %+v, %v; want %+v, which is encoded as %x", got, err, want, encodeItem(&want))
 	}
 }

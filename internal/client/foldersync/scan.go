@@ -41,14 +41,15 @@ type scanner struct {
 	polled   map[localfs.Identity]bool
 	onChange func(syncItem)      // called for each changed item
 	onLock   func(localfs.Event) // called when an office program's lock file may have changed
+	onEvent  func(localfs.Event) // called for each of the watcher's events
 	notifyf  func(format string, args ...any)
 
-	foldersWithIgnored map[localfs.Identity]bool     // folders that had an ignored entry when they were last read
-	renames            localfs.Renames               // rename events for the current scan
-	displaced          map[localfs.Identity]syncItem // the files that got another inode in the current scan, as they were before
+	foldersWithIgnored map[localfs.Identity]bool // folders that had an ignored entry when they were last read
+	findings                                     // of the current scan
 
-	lastDeletion time.Time // when a deletion was last detected
-	watchErr     error     // the last error from adding a watch
+	setAside     map[localfs.Event]time.Time // see noteSetAside
+	lastDeletion time.Time                   // when a deletion was last detected
+	watchErr     error                       // the last error from adding a watch
 }
 
 // addPendingScan adds an entry to pendingScans.
@@ -84,8 +85,9 @@ func (s *scanner) poll() {
 // takeEvents turns the watcher's events into pending scans. If events were lost, everything is scanned again.
 func (s *scanner) takeEvents() {
 	events, renames, overflow := s.watcher.Take()
-	s.renames = renames
-	s.displaced = map[localfs.Identity]syncItem{}
+	renames = s.withoutOwn(renames)
+	s.renames = append(s.renames, renames...)
+	s.noteSetAside(renames)
 	if overflow {
 		clear(s.polled)
 		s.scheduleFolderScan(reconcile.Root)
@@ -94,26 +96,48 @@ func (s *scanner) takeEvents() {
 		folder := s.byIdentity(e.Folder).ID
 		s.scheduleScan(folder, e.Name)
 		s.pendingScans[folder][e.Name] = renamed // after a later write, a renamed file may no longer be complete
+		s.onEvent(e)
+		if s.diskTraits.HidesEdits && !renamed {
+			s.forgetHash(place{Parent: folder, Name: e.Name})
+		}
+	}
+}
+
+// forgetHash makes the engine read a file again, even if its stamp is unchanged.
+func (s *scanner) forgetHash(where place) {
+	if item := s.localAt(where); item.On[local].HasHash() {
+		item.On[local].Hash = reconcile.Hash{}
+		s.Put(item)
 	}
 }
 
 // scan updates the local tree. Afterwards, scans remain pending only for folders that are being moved.
 func (s *scanner) scan(ctx context.Context) error {
-	s.takeEvents()
-	// A folder that has moved can only be scanned once its new place is known, so repeat while there is progress.
-	for len(s.pendingScans) > 0 {
-		progress, err := s.runPendingScans(ctx)
-		if err != nil {
+	// A scan may have found a new file under an old name before the event of the old file's move was taken.
+	const maxTakes = 4
+	for range maxTakes {
+		arrived := len(s.arrivals)
+		s.takeEvents()
+		if err := s.scanPending(ctx); err != nil {
 			return err
 		}
-		if !progress {
+		if len(s.arrivals) <= arrived {
 			break
+		}
+	}
+	s.findInExcludedFolders()
+	for len(s.arrivals) > 0 || len(s.renames) > 0 {
+		s.placeArrivals()
+		if err := s.scanPending(ctx); err != nil {
+			return err
 		}
 	}
 
 	for _, id := range s.allChildren(local, limbo) {
 		s.changeSubtree(local, id, s.recordDeletion)
 	}
+	s.markAmbiguous()
+	s.findings = newFindings(s.LastID)
 
 	// The remaining folders were not found at their paths. Look for them next time, unless they were deleted.
 	for _, id := range slices.Collect(maps.Keys(s.pendingScans)) {
@@ -126,6 +150,17 @@ func (s *scanner) scan(ctx context.Context) error {
 		delete(s.pendingScans, id)
 	}
 	return s.err
+}
+
+// scanPending repeats the pending scans while there is progress, because a folder that has moved can only be scanned once
+// its new place is known.
+func (s *scanner) scanPending(ctx context.Context) error {
+	for len(s.pendingScans) > 0 {
+		if progress, err := s.runPendingScans(ctx); err != nil || !progress {
+			return err
+		}
+	}
+	return nil
 }
 
 // runPendingScans tries each pending scan once. Those of folders that are not at their recorded path stay pending.
@@ -155,6 +190,7 @@ func (s *scanner) runPendingScans(ctx context.Context) (progress bool, err error
 // recordDeletion removes an item that is no longer on the disk from the local tree.
 func (s *scanner) recordDeletion(item *syncItem) {
 	s.unwatch(item)
+	s.noteGone(*item)
 	item.On[local].Place = place{}
 	item.Disk.Problem = ""
 	s.lastDeletion = time.Now()
@@ -180,7 +216,10 @@ func (s *scanner) reachable(id itemID) bool {
 
 // unwatch stops watching a folder, so that it is scanned in full when it is next seen.
 func (s *scanner) unwatch(item *syncItem) {
-	if item.Folder {
+	if !item.Folder {
+		return
+	}
+	if owner := s.byIdentity(item.Disk.Identity); owner.ID == item.ID || !owner.Has(local) { // a new folder may have its inode
 		s.watcher.Remove(item.Disk.Identity)
 		delete(s.polled, item.Disk.Identity)
 	}
@@ -189,8 +228,9 @@ func (s *scanner) unwatch(item *syncItem) {
 // A scanDir is an open folder that is being scanned.
 type scanDir struct {
 	*localfs.Dir
-	id   itemID
-	path string
+	id      itemID
+	path    string
+	isWhole bool // all entries are scanned, because events may be missing
 }
 
 // scanFolder scans the given names in a folder. It returns false if the folder is no longer at its recorded path.
@@ -219,6 +259,8 @@ func (s *scanner) scanFolder(id itemID, names map[string]bool) bool {
 // scanNames scans the given names in an open folder, or the whole folder if necessary.
 func (s *scanner) scanNames(dir scanDir, names map[string]bool) error {
 	if _, wantsAll := names[""]; wantsAll {
+		dir.isWhole = true
+		s.lacksEvents = true
 		return s.scanAll(dir, names)
 	}
 	// A case-insensitive folder must be listed to learn the exact spelling of a name.
@@ -292,10 +334,14 @@ func (s *scanner) scanAll(dir scanDir, renamed map[string]bool) error {
 
 // moveToLimbo records that an item has left its place. It does nothing for the zero item.
 func (s *scanner) moveToLimbo(item syncItem) {
-	if item.ID != 0 {
-		item.On[local].Parent = limbo
-		s.Put(item)
+	if item.ID == 0 || item.On[local].Parent == limbo {
+		return
 	}
+	if !item.Folder {
+		item.Disk.Departure = departureOf(item, reconcile.Vanished)
+	}
+	item.On[local].Parent = limbo
+	s.Put(item)
 }
 
 // scanName updates the tree for one directory entry. Only a "no such file" error in an open folder counts as a
@@ -305,8 +351,10 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 	where := place{Parent: dir.id, Name: name}
 	existing := s.localAt(where)
 	info, err := dir.Lookup(name)
+	earlier := s.arrivals[where]
+	delete(s.arrivals, where)
 	if isOfficeLock(name) {
-		s.onLock(localfs.Event{Folder: dir.Info.Identity, Name: name})
+		s.onLock(eventOf(dir.Dir, name))
 	}
 	if err == nil && info.Mode.IsDir() {
 		s.followLocalFolder(path.Join(dir.path, name), info.Identity, existing)
@@ -314,13 +362,12 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 	ignored := err == nil && s.rules.Match(dir.path, name, info.Mode.IsDir())
 	if ignored || errors.Is(err, fs.ErrNotExist) {
 		if ignored {
-			s.foldersWithIgnored[dir.Info.Identity] = true
-			if moved := s.byIdentity(info.Identity); moved.Folder && moved.WasSynced() && moved.Has(local) {
-				s.notifyf("%s was moved to the excluded path %s, so it goes to the drive's trash.", moved.Synced.Name, path.Join(dir.path, name))
-			}
+			s.noteIgnored(dir, existing, where, info)
 		}
-		s.moveToLimbo(existing)
-		s.onChange(s.Get(dir.id)) // an editor's lock file may have been removed
+		if existing.ID != 0 {
+			s.moveToLimbo(s.localAt(where))
+			s.onChange(s.Get(dir.id))
+		}
 		return
 	}
 
@@ -339,13 +386,51 @@ func (s *scanner) scanName(dir scanDir, name string, renamed bool) {
 		return
 	}
 
-	item := s.identify(where, existing, info)
-	if item.ID != existing.ID {
-		s.moveToLimbo(existing)
+	if info.Mode.IsDir() {
+		s.scanSubfolder(dir, existing, where, info)
+		return
 	}
-	s.noteReplacement(item, where, info)
-	unwrittenSinceRename := renamed && s.watcher.Quiet(localfs.Event{Folder: dir.Info.Identity, Name: name})
-	s.updateItem(item, where, info, unwrittenSinceRename)
+	delete(s.setAside, eventOf(dir.Dir, name))
+	found := arrival{where: where, info: info}
+	found.isComplete = renamed && s.watcher.Quiet(eventOf(dir.Dir, name)) ||
+		earlier != nil && earlier.isComplete && earlier.info == info
+	s.scanFile(existing, found)
+}
+
+func eventOf(dir *localfs.Dir, name string) localfs.Event {
+	return localfs.Event{Folder: dir.Info.Identity, Name: name}
+}
+
+// scanSubfolder updates the tree for a folder, and schedules its scan if it is not watched yet.
+func (s *scanner) scanSubfolder(parent scanDir, existing syncItem, where place, info localfs.Info) {
+	old := existing
+	if !existing.Folder || existing.Disk.Identity != info.Identity {
+		s.moveToLimbo(existing)
+		old = s.movedFolder(parent, where, info)
+	}
+	isNew := old.ID == 0
+	if isNew {
+		old = syncItem{ID: s.NewID(), Folder: true}
+	}
+	old.Disk.Departure = reconcile.Departure{}
+	item := s.updateItem(old, arrival{where: where, info: info})
+	if item.Disk.Problem != "" {
+		return
+	}
+
+	// Ignore rules that name a path may match other entries after a folder has moved.
+	rulesAffected := old.Has(local) && old.On[local].Place != where && s.rules.DependOnPaths()
+	if rulesAffected {
+		s.applyRulesAfterMove(item.ID)
+	}
+	if rulesAffected || old.Disk.Problem != "" {
+		s.changeSubtree(local, item.ID, s.unwatch)
+	}
+	// A watch may belong to an earlier folder with the same inode.
+	hasOwnWatch := s.watcher.Has(info.Identity) && !(parent.isWhole && s.diskTraits.WeakIdentities)
+	if isNew || !hasOwnWatch && !s.polled[info.Identity] {
+		s.scheduleFolderScan(item.ID)
+	}
 }
 
 // problemOf returns why an entry cannot be synced, or "".
@@ -363,40 +448,27 @@ func problemOf(info localfs.Info, err error, folder localfs.Info) string {
 	return ""
 }
 
-// updateItem stores an item's new place and metadata, and schedules a scan of a folder that is not watched yet.
-func (s *scanner) updateItem(item syncItem, where place, info localfs.Info, renamed bool) {
-	old := item
+// updateItem stores and returns an item with the place and the metadata of an entry.
+func (s *scanner) updateItem(item syncItem, entry arrival) syncItem {
+	old, info := item, entry.info
 	item.Disk.RoutineDeletion = false
 	item.Disk.MovedOnto = 0
-	item.On[local].Place = where
+	item.On[local].Place = entry.where
 	item.Disk.Problem = ""
 	if item.Disk.Stamp != info.Stamp {
-		item.Disk = reconcile.Disk{Stamp: info.Stamp, Renamed: renamed}
+		item.Disk.Stamp = info.Stamp
+		item.Disk.Renamed = entry.isComplete
 		item.On[local].Content = reconcile.Content{
 			Size:       info.Size,
 			Executable: !item.Folder && s.diskTraits.KeepsModes && info.Mode&0o100 != 0,
 		}
 	}
-	if err := filename.Check(where.Name); err != nil {
+	if err := filename.Check(entry.where.Name); err != nil {
 		item.Disk.Problem = err.Error()
 	}
 	s.Put(item)
 	if item != old {
 		s.onChange(item)
 	}
-
-	if !item.Folder || item.Disk.Problem != "" {
-		return
-	}
-	// Ignore rules that name a path may match other entries after a folder has moved.
-	rulesAffected := old.Has(local) && old.On[local].Place != where && s.rules.DependOnPaths()
-	if rulesAffected {
-		s.applyRulesAfterMove(item.ID)
-	}
-	if rulesAffected || old.Disk.Problem != "" {
-		s.changeSubtree(local, item.ID, s.unwatch)
-	}
-	if !s.watcher.Has(info.Identity) && !s.polled[info.Identity] {
-		s.scheduleFolderScan(item.ID)
-	}
+	return item
 }

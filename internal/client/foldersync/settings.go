@@ -75,7 +75,7 @@ func ChangeSettings(ctx context.Context, dir string, change func(*Settings)) (Se
 	return s, nil
 }
 
-// runWithSettings runs one engine, or waits while syncing is paused. It returns nil when the settings change.
+// runWithSettings runs one engine. It returns nil when the settings change.
 func (f *folder) runWithSettings(ctx context.Context, runEngine func(context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
@@ -94,8 +94,7 @@ func (f *folder) runWithSettings(ctx context.Context, runEngine func(context.Con
 		f.reportf("Note: %s.", pausedProblem)
 		f.control.downReason.Store(new(pausedProblem))
 		defer f.control.downReason.Store(nil)
-		<-ctx.Done()
-		return nil
+		return f.watchWhilePaused(ctx)
 	}
 	if err := runEngine(ctx); ctx.Err() == nil || errors.Is(err, errDamaged) {
 		return err

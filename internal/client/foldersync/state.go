@@ -36,8 +36,8 @@ const (
 	limbo itemID = math.MaxUint64
 )
 
-// The buckets of the state, described as key -> value. Those from localNames to conflicts are indexes derived from the
-// items. Numbers are 8 bytes, big-endian.
+// The buckets of the state, described as key -> value. Those from localNames to conflicts, and claims, are indexes
+// derived from the items. Numbers are 8 bytes, big-endian.
 const (
 	metaBucket    = iota // "meta" -> meta, as CBOR
 	itemBucket           // ID -> item
@@ -52,11 +52,12 @@ const (
 	conflicts            // set of IDs: conflict copies
 	parked               // drive ID -> locally deleted item, set aside during a full relisting
 	ignoredRemote        // drive ID of an ignored entry -> its folder's drive ID, 0, name
+	claims               // parent, name, 0, ID of a file that has left that place; see Item.ClaimsName
 	numBuckets
 )
 
 const (
-	stateFormat = 2    // format 1 is read too; see engine.upgrade
+	stateFormat = 3    // the earlier formats are read too; see engine.upgrade
 	maxUnsaved  = 4000 // item writes after which a checkpoint commits
 )
 
@@ -77,6 +78,8 @@ type meta struct {
 
 	Mentioned map[string]string `cbor:",omitempty"` // inode and birth time -> path, for the local folders that ignore rules name
 	ReadOnly  map[string]bool   `cbor:",omitempty"` // on a mount: by the drive ID of each shared folder
+
+	FormerRules [][]byte `cbor:",omitempty"` // earlier contents of .valiseignore, until engine.matchIncluded has finished
 }
 
 // A state stores the three trees in bbolt, and always has a write transaction open. The first error is sticky and
@@ -227,6 +230,12 @@ func (s *state) Put(item syncItem) {
 		s.replaceRow(bucket, oldRows[bucket], newRows[bucket])
 	}
 
+	// Another item may have taken over the row of its inode while it was missing.
+	hasReturned := !isPlaced(old) && isPlaced(item)
+	if inode := newRows[inodes]; hasReturned && inode.key != nil && bytes.Equal(oldRows[inodes].key, inode.key) {
+		s.setError(s.bucket[inodes].Put(inode.key, inode.value))
+	}
+
 	if newRows[unsettled].key != nil && len(s.touched) < planBatchSize {
 		s.touched = append(s.touched, item.ID)
 	}
@@ -241,6 +250,9 @@ func (s *state) Put(item syncItem) {
 	s.unsaved++
 	s.writes++
 }
+
+// isPlaced reports whether an item is known to be on the disk.
+func isPlaced(item syncItem) bool { return item.Has(local) && item.On[local].Parent != limbo }
 
 // replaceRow updates an item's row in one bucket, and that bucket's count. A nil key means that there is no row.
 func (s *state) replaceRow(bucket int, oldRow, newRow row) {
@@ -342,6 +354,16 @@ func (s *state) localAt(where place) syncItem {
 	for _, id := range s.Children(local, where.Parent, where.Name) {
 		if item := s.Get(id); item.On[local].Name == where.Name {
 			return item
+		}
+	}
+	return syncItem{}
+}
+
+// claimantOf returns the file that has left a place and still claims its name, or the zero item.
+func (s *state) claimantOf(where place) syncItem {
+	if s.Count[claims] > 0 {
+		for key := range s.rows(claims, claimKey(where), claimKey(where)) {
+			return s.Get(trailingID(key))
 		}
 	}
 	return syncItem{}

@@ -118,7 +118,7 @@ func (e *engine) plan(ctx context.Context) {
 // that have had their one step in this round.
 func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 	blocked := func(id itemID) bool {
-		return id != 0 && (e.isDelayed(id) || planned[id] || e.inFlight[id] != nil)
+		return id != 0 && (e.isDelayed(id) || planned[id] || e.inFlight[id] != nil || e.awaitSave(id))
 	}
 	// An echo is one of our own uploads that the change feed has reported before its response arrived.
 	if blocked(id) || e.mayBeEcho(e.Get(id)) {
@@ -143,7 +143,8 @@ func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 	if step.Kind == reconcile.Wait || blocked(step.Item) || blocked(step.Partner) {
 		return reconcile.Step{Kind: reconcile.Wait}
 	}
-	if item.DeletedLocally() && (e.shouldDeferDeletions() || e.needsConfirmation() || e.hasUploadInto(item)) {
+	hasSuccessor := step.Kind == reconcile.Delete && step.Partner != 0 // so it cannot turn up elsewhere
+	if item.DeletedLocally() && (!hasSuccessor && e.shouldDeferDeletions() || e.needsConfirmation() || e.hasUploadInto(item)) {
 		return reconcile.Step{Kind: reconcile.Wait}
 	}
 
@@ -169,6 +170,8 @@ func (e *engine) execute(ctx context.Context, step reconcile.Step) bool {
 	switch {
 	case step.Kind == reconcile.CheckDeleted:
 		err = e.feed.resolveUnsure(ctx, item)
+	case step.Kind == reconcile.CheckLinks:
+		err = e.resolveAmbiguous(ctx, item)
 	case step.Kind == reconcile.Split && step.To.Parent != 0:
 		err = e.moveAcrossShares(ctx, step)
 	case step.Kind == reconcile.Conflict && e.partialCopyOf(item) != 0:
@@ -207,6 +210,9 @@ func (e *engine) applyAndReport(step reconcile.Step, item syncItem) error {
 func (e *engine) applyStateStep(step reconcile.Step, item syncItem) {
 	undeletable := item.Drive.Shared || item.Drive.Immovable
 	switch {
+	case step.Kind == reconcile.KeepAll && item.Disk.Departure.Kind == reconcile.Excluded:
+		e.reportOnce(reconcile.Root, "What you have moved to an excluded path is now a separate copy. "+
+			"The original stays in the drive, and is downloaded again.")
 	case step.Kind == reconcile.KeepAll && step.Side == remote && undeletable:
 		e.reportf("Restoring %s: it cannot be deleted from a synced folder. To stop syncing it, add it to %s.",
 			e.displayPath(item.ID), ignore.FileName)
@@ -218,6 +224,9 @@ func (e *engine) applyStateStep(step reconcile.Step, item syncItem) {
 	}
 
 	e.record(step)
+	if step.Kind == reconcile.KeepAll && step.Side == remote && item.Folder && e.rules.DependOnPaths() {
+		e.applyRules(item.ID) // it may return at another path
+	}
 	e.markShared(step.Partner)
 	e.hasUnsavedStep = true
 

@@ -100,6 +100,9 @@ func (t *transfer) run(ctx context.Context) error {
 		return t.upload(ctx, localFiles[0])
 	default:
 		err = t.download(ctx, localFiles)
+		if err == nil && len(localFiles) > 0 && t.traits.HidesEdits {
+			err = t.checkUnedited(ctx, localFiles[0])
+		}
 	}
 
 	if len(localFiles) > 0 && !localfs.Unchanged(localFiles[0], t.item.Disk.Stamp) { // chunks may have been read from it
@@ -136,7 +139,7 @@ func (t *transfer) openCompleteFile() (*os.File, error) {
 		return f, nil
 	}
 	f.Close()
-	return nil, errOpenForWriting
+	return nil, &inUseError{errOpenForWriting, eventOf(dir, name)}
 }
 
 var hashers = sync.Pool{New: func() any { return blake3.New() }}
@@ -185,6 +188,21 @@ func (t *transfer) hashLocalFile(ctx context.Context, f *os.File) (err error) {
 		return localfs.ErrChanged
 	}
 	return err
+}
+
+// checkUnedited reads the file that a download is about to replace. If that was edited without a change of its stamp, it
+// returns ErrChanged and the new hash.
+func (t *transfer) checkUnedited(ctx context.Context, f *os.File) error {
+	downloaded := t.hash
+	if err := t.hashLocalFile(ctx, f); err != nil {
+		return err
+	}
+	if t.hash != t.item.On[local].Hash {
+		t.hashedLocal = true
+		return localfs.ErrChanged
+	}
+	t.hash = downloaded
+	return nil
 }
 
 // upload stores the local file in the drive. For a placeholder, the server copies the version that it refers to.

@@ -23,7 +23,8 @@ type trees struct {
 	rules                ignore.Rules
 	onMove, onRemoteMove func(from, to string) // lets the rules follow a folder; see exclusions.go
 
-	dirtyDirs map[localfs.Identity]*localfs.Dir // directories that we have modified, and that need an fsync
+	dirtyDirs       map[localfs.Identity]*localfs.Dir // directories that we have modified, and that need an fsync
+	hasUnsavedSplit bool                              // see saveBeforeConflict
 
 	// nextPage holds the position in each partly listed folder. It must be reset if the remote tree may lack entries of
 	// the earlier pages.
@@ -78,6 +79,7 @@ func (t *trees) fsyncDirtyDirs() {
 // state but not on the disk would count as deleted.
 func (t *trees) save() error {
 	t.fsyncDirtyDirs()
+	t.hasUnsavedSplit = false
 	return t.state.save()
 }
 
@@ -91,10 +93,36 @@ func (t *trees) checkpoint() {
 // record calls reconcile.Record. Steps that affect a whole subtree work bottom-up, so they can be checkpointed along
 // the way.
 func (t *trees) record(step reconcile.Step) {
+	t.hasUnsavedSplit = t.hasUnsavedSplit || step.Kind == reconcile.Split
+	item := t.Get(step.Item)
 	if step.Kind == reconcile.Delete || step.Kind == reconcile.KeepAll {
 		reconcile.Record(checkpointingStore{t}, step)
 	} else {
 		reconcile.Record(t, step)
+	}
+	if item.Disk.IsSuccessor && step.Kind >= reconcile.Keep { // Keep, KeepAll, Join or Split
+		t.followSuccessor(item)
+	}
+}
+
+// followSuccessor keeps MovedOnto pointing at a local file after a step has given that another ID. If the file was
+// deleted and is downloaded again, it has someone else's content, and must not get the links.
+func (t *trees) followSuccessor(before syncItem) {
+	var successor itemID
+	if before.Has(local) {
+		successor = t.localAt(before.On[local].Place).ID
+	}
+	if successor != before.ID {
+		t.replaceSuccessor(before.ID, successor)
+	}
+}
+
+func (t *trees) replaceSuccessor(old, successor itemID) {
+	for _, id := range t.listAll(missingFiles) {
+		if item := t.Get(id); item.Disk.MovedOnto == old {
+			item.Disk.MovedOnto = successor
+			t.Put(item)
+		}
 	}
 }
 
@@ -143,19 +171,19 @@ func (t *trees) changeAll(fn func(*syncItem)) {
 // applyRules removes newly ignored items below a folder from the trees, and schedules listings to find entries that are
 // no longer ignored. It deletes no files, and returns the path of one item that was synced until now.
 func (t *trees) applyRules(folder itemID) (example string) {
-	t.change(folder, func(item *syncItem) {
-		if item.Drive.HasIgnored {
-			item.Drive.Unlisted = true
-			delete(t.nextPage, folder)
-		}
-	})
+	if t.Get(folder).Drive.HasIgnored {
+		t.relistFolder(folder)
+	}
 	dir := t.displayPath(folder)
 	for _, side := range []reconcile.Side{local, remote} {
 		for _, id := range t.allChildren(side, folder) {
 			item := t.Get(id)
+			isIgnored := t.rules.Match(dir, item.On[side].Name, item.Folder)
+			isMoving := item.Has(local) && item.Has(remote) && item.WasSynced() && item.On[local].Place != item.Synced.Place
 			switch {
 			case side == remote && item.Has(local): // it is judged by its local name
-			case t.rules.Match(dir, item.On[side].Name, item.Folder):
+			case isIgnored && item.Folder && isMoving: // the next scan finds that it was moved to an ignored path
+			case isIgnored:
 				if item.WasSynced() {
 					example = path.Join(dir, item.On[side].Name)
 				}
@@ -168,17 +196,27 @@ func (t *trees) applyRules(folder itemID) (example string) {
 	return example
 }
 
+func (t *trees) relistFolder(folder itemID) {
+	t.change(folder, func(item *syncItem) { item.Drive.Unlisted = true })
+	delete(t.nextPage, folder)
+}
+
 // forgetIgnored removes an ignored item and its descendants from all three trees.
 func (t *trees) forgetIgnored(ignored syncItem) {
 	if ignored.Has(remote) {
-		t.addIgnoredRemote(ignored.Drive.ID, ignored.On[remote].Place)
+		// If a move is pending, a new listing lets the rule follow it, or else finds the entry again.
+		where := cmp.Or(ignored.On[local].Place, ignored.On[remote].Place)
+		t.addIgnoredRemote(ignored.Drive.ID, where)
+		if where != ignored.On[remote].Place {
+			t.relistFolder(ignored.On[remote].Parent)
+		}
 	}
-	for _, side := range []reconcile.Side{local, remote} {
-		t.changeSubtree(side, ignored.ID, func(item *syncItem) {
-			item.On[side] = reconcile.State{}
-			item.Synced = reconcile.State{}
-		})
-	}
+	t.changeSubtree(local, ignored.ID, func(item *syncItem) {
+		item.On[local] = reconcile.State{}
+		item.Synced = reconcile.State{}
+	})
+	// A file that someone has just moved there is still elsewhere on the disk, and counts as deleted in the drive.
+	t.changeSubtree(remote, ignored.ID, func(item *syncItem) { item.On[remote].Place = place{} })
 }
 
 // errorReason returns the text of err without its operation and path, for display next to a path.

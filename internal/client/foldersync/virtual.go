@@ -58,24 +58,30 @@ func ControlFiles(dir string) map[string][]byte {
 
 // Ignores reports whether a path or one of its ancestors is ignored.
 func (v *Virtual) Ignores(relPath string, folder bool) bool {
-	var rules ignore.Rules
-	if known := v.rules.Load(); known != nil {
-		rules = *known
+	return v.currentRules().MatchPath(relPath, folder)
+}
+
+// KeepsFolderAt reports whether a folder stays in the drive if it is moved to an ignored path (ignoredmoves.go).
+func (v *Virtual) KeepsFolderAt(relPath string) bool {
+	rules := v.currentRules()
+	top := relPath
+	for rules.MatchPath(path.Dir(top), true /* folder */) {
+		top = path.Dir(top)
 	}
-	// The engine may be paused, and so not know the current rules.
+	return top == relPath || rules.Mention(top)
+}
+
+// currentRules reads the ignore file, because the engine may be paused.
+func (v *Virtual) currentRules() ignore.Rules {
 	if text, _, err := readIgnoreFile(v.dir); err == nil {
 		if current, err := ignore.Parse(text); err == nil {
-			rules = current
+			return current
 		}
 	}
-	for relPath != "." {
-		if rules.Match(path.Dir(relPath), path.Base(relPath), folder) {
-			return true
-		}
-		relPath = path.Dir(relPath)
-		folder = true
+	if known := v.rules.Load(); known != nil {
+		return *known
 	}
-	return false
+	return nil
 }
 
 // Evict asynchronously replaces files with placeholders. It skips files that are not in sync.

@@ -9,15 +9,14 @@
 //
 //	                       Linux                 macOS                 Windows
 //	change events          inotify               none (poll)           ReadDirectoryChangesW
-//	old name of a rename   inotify cookies       unknown               unknown
+//	old name of a rename   inotify cookies       unknown               within a folder
 //	detecting a writer     brief read lease      mtime within 2 s      share modes
 //	replacing a file       atomic exchange       two renames           two renames
 //	Valise's attribute     user.valise           none                  none
 //	CopyMetadata copies    owner, group,         owner, group,         nothing
 //	                       xattrs, ACL           xattrs
 //
-// A program that opens a file with O_NONBLOCK during the microseconds of the lease gets EAGAIN. On Windows, a write
-// that preserves both size and mtime goes unnoticed.
+// A program that opens a file with O_NONBLOCK during the microseconds of the lease gets EAGAIN.
 package localfs
 
 import (
@@ -27,6 +26,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -234,6 +234,8 @@ type Traits struct {
 
 	// WeakIdentities means that a new file may get the Identity of a deleted one, and that a rename may change it.
 	WeakIdentities bool
+	// HidesEdits means that a write may leave the Stamp unchanged, if the program restores the modification time.
+	HidesEdits bool
 }
 
 // Probe detects the traits of d's file system. name must be an existing file with mode 0600.
@@ -241,6 +243,8 @@ func (d *Dir) Probe(name string) Traits {
 	info, _ := d.Lookup(name)
 	_, err := d.Lookup(strings.ToUpper(name))
 	t := Traits{FoldsNames: err == nil, KeepsModes: info.Mode == 0o600}
+	t.WeakIdentities = !d.hasStrongIdentities(info)
+	t.HidesEdits = !d.hasOwnChangeTime(name, info)
 
 	// FAT and exFAT reject the name "?" with one of these errors.
 	if err := d.WriteFile("?", nil, 0o600); errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrNotExist) {
@@ -248,6 +252,17 @@ func (d *Dir) Probe(name string) Traits {
 	}
 	_ = d.Remove("?")
 	return t
+}
+
+// hasOwnChangeTime reports whether programs cannot set a file's ctime. On FAT, it is a copy of the mtime.
+func (d *Dir) hasOwnChangeTime(name string, before Info) bool {
+	past := time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)
+	if runtime.GOOS == "windows" || d.Chtimes(name, time.Time{}, past) != nil { // on Windows, they can set all times
+		return false
+	}
+	after, err := d.Lookup(name)
+	_ = d.Chtimes(name, time.Time{}, time.Unix(0, before.Modified)) // only backup programs read it
+	return err == nil && after.Changed > after.Modified
 }
 
 // CheckName returns an error if name is not valid on this file system.
@@ -264,5 +279,5 @@ type Event struct {
 	Name   string
 }
 
-// Renames maps the target of a rename to its earlier names, most recent first.
-type Renames map[Event][]Event
+// A Rename is the event of an entry that was moved between watched folders, or within one.
+type Rename struct{ From, To Event }

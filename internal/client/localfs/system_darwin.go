@@ -37,6 +37,14 @@ func (d *Dir) Lookup(name string) (Info, error) {
 	return infoOf(&s), err
 }
 
+// hasStrongIdentities reports whether d is on one of Apple's file systems, which do not reuse inodes.
+func (d *Dir) hasStrongIdentities(Info) bool {
+	var s unix.Statfs_t
+	err := unix.Fstatfs(int(d.file.Fd()), &s)
+	kind := unix.ByteSliceToString(s.Fstypename[:])
+	return err == nil && (kind == "apfs" || kind == "hfs")
+}
+
 func (d *Dir) rename(name string, to *Dir, newName string, exchange bool) error {
 	if exchange { // swapping is unreliable on some file systems
 		return errors.ErrUnsupported

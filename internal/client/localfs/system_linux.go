@@ -34,6 +34,9 @@ func Describe(f *os.File) (Info, error) { return statx(f, "") }
 // Lookup returns the Info of a directory entry, without following a symbolic link.
 func (d *Dir) Lookup(name string) (Info, error) { return statx(d.file, name) }
 
+// hasStrongIdentities reports whether the file system of an entry of d has birth times.
+func (*Dir) hasStrongIdentities(entry Info) bool { return entry.Born != 0 }
+
 func (d *Dir) rename(name string, to *Dir, newName string, exchange bool) error {
 	flags := uint(unix.RENAME_NOREPLACE)
 	if exchange {

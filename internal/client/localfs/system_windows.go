@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/windows"
 )
@@ -40,6 +41,13 @@ func filetimeNanos(t windows.Filetime) int64 {
 	return nanos(ticks/ticksPerSecond-unixEpoch, (ticks%ticksPerSecond)*nanosPerTick)
 }
 
+// fileBasicInfo is FILE_BASIC_INFO, which must be aligned to 8 bytes.
+type fileBasicInfo struct {
+	_       [3]int64 // the times of creation, last access and last write
+	changed windows.Filetime
+	_       int64 // the attributes
+}
+
 func describe(h windows.Handle) (Info, error) {
 	var s windows.ByHandleFileInformation
 	err := windows.GetFileInformationByHandle(h, &s)
@@ -53,12 +61,16 @@ func describe(h windows.Handle) (Info, error) {
 
 	written := filetimeNanos(s.LastWriteTime)
 	stamp := Stamp{
-		// Born, the birth time, serves to detect inode reuse. It is a constant here, because an NTFS file index
-		// already includes a reuse counter.
+		// Born is a constant, because programs and renames change the creation time. See hasStrongIdentities.
 		Identity: Identity{Inode: joinHalves(s.FileIndexHigh, s.FileIndexLow), Born: 1},
 		Size:     int64(joinHalves(s.FileSizeHigh, s.FileSizeLow)),
 		Modified: written,
 		Changed:  written,
+	}
+	var basic fileBasicInfo
+	basicErr := windows.GetFileInformationByHandleEx(h, windows.FileBasicInfo, (*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic)))
+	if basicErr == nil && basic.changed != (windows.Filetime{}) { // FAT has none
+		stamp.Changed = filetimeNanos(basic.changed)
 	}
 	info := Info{Stamp: stamp, Device: uint64(s.VolumeSerialNumber), Links: uint64(s.NumberOfLinks)}
 	return info.withMode(mode | 0o666), err
@@ -76,6 +88,14 @@ func (d *Dir) Lookup(name string) (Info, error) {
 	}
 	defer windows.CloseHandle(h)
 	return describe(h)
+}
+
+// hasStrongIdentities reports whether the file index of an entry of d includes a reuse counter. NTFS keeps one in the top
+// 16 bits. Wine and Samba also claim to be NTFS, but report inode numbers.
+func (d *Dir) hasStrongIdentities(entry Info) bool {
+	var kind [windows.MAX_PATH + 1]uint16
+	err := windows.GetVolumeInformationByHandle(windows.Handle(d.file.Fd()), nil, 0, nil, nil, nil, &kind[0], uint32(len(kind)))
+	return err == nil && windows.UTF16ToString(kind[:]) == "NTFS" && entry.Inode>>48 != 0
 }
 
 // RemoveFolder removes an empty folder. Unlike Remove, it never removes a file.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,7 +16,6 @@ const (
 		unix.IN_MODIFY | unix.IN_ATTRIB | unix.IN_EXCL_UNLINK
 	maxEvents       = 100_000     // more than this count as an overflow
 	writeDelay      = time.Second // before reporting a write to a file that stays open
-	maxRenames      = 8           // earlier names that are kept for one name
 	maxPendingMoves = 1000        // unpaired IN_MOVED_FROM events; a move out of the tree stays unpaired
 )
 
@@ -35,7 +33,7 @@ type Watcher struct {
 	folders      map[int32]Identity // by watch descriptor
 	watches      map[Identity]int32 // the reverse of folders
 	events       map[Event]bool     // see Take
-	renames      Renames
+	renames      []Rename
 	pendingMoves map[uint32]Event // the old names of renames, by cookie
 	overflow     bool
 	buffer       [64 << 10]byte
@@ -66,7 +64,6 @@ func WatchManually() *Watcher {
 		folders:      map[int32]Identity{},
 		watches:      map[Identity]int32{},
 		events:       map[Event]bool{},
-		renames:      Renames{},
 		pendingMoves: map[uint32]Event{},
 	}
 	w.fd, w.initErr = unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
@@ -124,8 +121,8 @@ func (w *Watcher) Remove(folder Identity) {
 }
 
 // Take returns and clears the pending events. An event's value is true if a file was renamed to that name and not
-// written since. After an overflow, the caller must add and scan all folders again.
-func (w *Watcher) Take() (events map[Event]bool, renames Renames, overflow bool) {
+// written since. The renames are in order. After an overflow, the caller must add and scan all folders again.
+func (w *Watcher) Take() (events map[Event]bool, renames []Rename, overflow bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.drain()
@@ -137,7 +134,7 @@ func (w *Watcher) Take() (events map[Event]bool, renames Renames, overflow bool)
 	overflow = w.overflow
 
 	w.events = map[Event]bool{}
-	w.renames = Renames{}
+	w.renames = nil
 	w.overflow = false
 	return events, renames, overflow
 }
@@ -192,7 +189,7 @@ func (w *Watcher) handleEvent(watch int32, mask, cookie uint32, name string) {
 		if w.watches[e.Folder] == watch {
 			delete(w.watches, e.Folder)
 		}
-	case mask&unix.IN_Q_OVERFLOW != 0 || len(w.events) == maxEvents:
+	case mask&unix.IN_Q_OVERFLOW != 0 || len(w.events) == maxEvents || len(w.renames) == maxEvents:
 		w.overflow = true
 	case name != "":
 		keepsContent := mask&(unix.IN_ATTRIB|unix.IN_CLOSE_WRITE) != 0
@@ -202,7 +199,7 @@ func (w *Watcher) handleEvent(watch int32, mask, cookie uint32, name string) {
 	}
 }
 
-// noteRename pairs the two events of a file's rename by their cookie (inotify(7)).
+// noteRename pairs the two events of a rename by their cookie (inotify(7)).
 func (w *Watcher) noteRename(e Event, mask, cookie uint32) {
 	if mask == unix.IN_MOVED_FROM {
 		if len(w.pendingMoves) == maxPendingMoves {
@@ -216,16 +213,7 @@ func (w *Watcher) noteRename(e Event, mask, cookie uint32) {
 		return
 	}
 	delete(w.pendingMoves, cookie)
-
-	// The target's own earlier names stay: the file may have been renamed first, and then saved by a rename.
-	names := slices.Concat([]Event{from}, w.renames[from], w.renames[e])
-	unique := names[:0]
-	for _, name := range names {
-		if !slices.Contains(unique, name) && len(unique) < maxRenames {
-			unique = append(unique, name)
-		}
-	}
-	w.renames[e] = unique
+	w.renames = append(w.renames, Rename{from, e})
 }
 
 func (w *Watcher) wake() { wake(w.Ready) }
@@ -237,4 +225,5 @@ func (w *Watcher) Close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.fd = -1 // the number may be reused
+	clear(w.watches)
 }

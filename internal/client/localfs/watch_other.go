@@ -20,7 +20,7 @@ func (*Watcher) Has(Identity) bool { return false }
 func (*Watcher) Remove(Identity) {}
 
 // Take returns nothing.
-func (*Watcher) Take() (events map[Event]bool, renames Renames, overflow bool) {
+func (*Watcher) Take() (events map[Event]bool, renames []Rename, overflow bool) {
 	return nil, nil, false
 }
 

@@ -34,6 +34,8 @@ type Watcher struct {
 	err      error      // why nothing can be watched
 	watched  map[Identity]bool
 	events   map[Event]bool
+	renames  []Rename
+	oldName  Event // of a rename whose new name comes next
 	overflow bool
 }
 
@@ -110,7 +112,7 @@ func (w *Watcher) read() error {
 		if err != nil && err != windows.ERROR_NOTIFY_ENUM_DIR {
 			return err
 		}
-		if size == 0 || !w.record(changedPaths(w.buffer[:size])) {
+		if size == 0 || !w.record(parseChanges(w.buffer[:size])) {
 			w.reportOverflow(nil)
 		}
 		if err := w.request(); err != nil {
@@ -119,34 +121,54 @@ func (w *Watcher) read() error {
 	}
 }
 
-// changedPaths reads FILE_NOTIFY_INFORMATION structures: the offset of the next, an action, a length and a path.
-func changedPaths(data []byte) (paths []string) {
+type change struct {
+	action uint32
+	path   string
+}
+
+// parseChanges reads FILE_NOTIFY_INFORMATION structures: the offset of the next, an action, a length and a path.
+func parseChanges(data []byte) (changes []change) {
 	for {
 		next := binary.LittleEndian.Uint32(data)
 		path := make([]uint16, binary.LittleEndian.Uint32(data[8:])/2)
 		_, _ = binary.Decode(data[12:], binary.LittleEndian, path) // Windows guarantees a valid length
-		paths = append(paths, windows.UTF16ToString(path))
+		changes = append(changes, change{binary.LittleEndian.Uint32(data[4:]), windows.UTF16ToString(path)})
 		if next == 0 {
-			return paths
+			return changes
 		}
 		data = data[next:]
 	}
 }
 
-// record adds an event for each path. It returns false if there are too many, or if a path's folder has since been moved.
-func (w *Watcher) record(paths []string) bool {
+// record adds an event for each change. It returns false if there are too many, or if a path's folder has since been moved.
+func (w *Watcher) record(changes []change) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, path := range paths {
-		folder, err := w.root.Lookup(filepath.Dir(path))
-		if err != nil || len(w.events) == maxEvents {
+	for _, c := range changes {
+		folder, err := w.root.Lookup(filepath.Dir(c.path))
+		if err != nil || max(len(w.events), len(w.renames)) == maxEvents {
 			return false
 		}
+		oldName := w.oldName
+		w.oldName = Event{}
 		// Windows reports the client's own writes to its state as changes to this folder.
-		if w.watched[folder.Identity] && path != ".valise" {
-			w.events[Event{folder.Identity, filepath.Base(path)}] = false
-			wake(w.Ready)
+		if !w.watched[folder.Identity] || c.path == ".valise" {
+			continue
 		}
+
+		e := Event{folder.Identity, filepath.Base(c.path)}
+		w.events[e] = c.action != windows.FILE_ACTION_MODIFIED
+		switch {
+		case c.action == windows.FILE_ACTION_RENAMED_OLD_NAME:
+			w.oldName = e
+		case c.action == windows.FILE_ACTION_RENAMED_NEW_NAME && oldName.Name != "":
+			w.renames = append(w.renames, Rename{oldName, e})
+		case c.action == windows.FILE_ACTION_ADDED:
+			if added, err := w.root.Lookup(c.path); err == nil { // a new folder may have the index of a watched one
+				delete(w.watched, added.Identity)
+			}
+		}
+		wake(w.Ready)
 	}
 	return true
 }
@@ -174,16 +196,18 @@ func (w *Watcher) Remove(folder Identity) {
 	delete(w.watched, folder)
 }
 
-// Take returns and clears the pending events. After an overflow, the caller must add and scan all folders again.
-func (w *Watcher) Take() (events map[Event]bool, renames Renames, overflow bool) {
+// Take returns and clears the pending events. An event's value is false if the file was written. After an overflow, the
+// caller must add and scan all folders again.
+func (w *Watcher) Take() (events map[Event]bool, renames []Rename, overflow bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	events, w.events = w.events, map[Event]bool{}
+	renames, w.renames = w.renames, nil
 	overflow, w.overflow = w.overflow, false
 	if overflow {
 		clear(w.watched)
 	}
-	return events, nil, overflow
+	return events, renames, overflow
 }
 
 // Quiet returns false, because an event may still be on its way.

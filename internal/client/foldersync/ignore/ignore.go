@@ -100,7 +100,18 @@ func (rules Rules) Match(dir, name string, folder bool) bool {
 	if folder {
 		return dir == "." && IsTrash(name)
 	}
-	return IsJunk(name) || isTemporary(name)
+	return IsJunk(name) || IsTemporary(name)
+}
+
+// MatchPath reports whether a slash-separated path, or a folder above it, is ignored.
+func (rules Rules) MatchPath(relPath string, folder bool) bool {
+	for ; relPath != "." && relPath != ""; relPath = path.Dir(relPath) {
+		if rules.Match(path.Dir(relPath), path.Base(relPath), folder) {
+			return true
+		}
+		folder = true
+	}
+	return false
 }
 
 var trashName = regexp.MustCompile(`^(\.Trash-\d+|\.Trashes|(?i:\$Recycle\.Bin))$`)
@@ -154,8 +165,8 @@ func IsJunk(name string) bool {
 	return name == ".DS_Store" || name == "Thumbs.db" || name == "desktop.ini" || name == ".directory"
 }
 
-// isTemporary reports whether name is an editor's lock, swap or backup file, or a partial download.
-func isTemporary(name string) bool {
+// IsTemporary reports whether name is an editor's lock, swap or backup file, or a partial download.
+func IsTemporary(name string) bool {
 	if strings.HasSuffix(name, "~") || strings.HasSuffix(name, ".crdownload") {
 		return true
 	}

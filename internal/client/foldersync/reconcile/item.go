@@ -89,7 +89,29 @@ type Disk struct {
 	Problem         string // why the entry could not be scanned
 	RoutineDeletion bool   // its deletion is a program's housekeeping, and needs no confirmation
 	MovedOnto       ID     // the file whose name it has taken; that file counts as edited, and this one as deleted
+	IsSuccessor     bool   // another item may have been MovedOnto this one
+	Departure       Departure
+	// Ambiguous means that a new file may be this one under another name, but the file system cannot confirm it.
+	Ambiguous bool
 }
+
+// A Departure records how an item has left its place on the disk, until that is synced.
+type Departure struct {
+	Kind  DepartureKind
+	Place Place // the place that a file has left, or the new place of an Excluded folder if its parent is synced
+	At    int64 // Unix nanoseconds
+}
+
+// A DepartureKind is stored in the state, so the values must not change.
+type DepartureKind uint32
+
+// The kinds of departure.
+const (
+	Vanished DepartureKind = iota + 1 // a file that was not found elsewhere
+	SetAside                          // a file that has a backup's or a temporary name
+	Filed                             // a file that has replaced another, or has a name that the user ignores
+	Excluded                          // an item that has an ignored path, and stays in the drive
+)
 
 // Drive holds an item's remote metadata.
 type Drive struct {
@@ -113,6 +135,7 @@ type Drive struct {
 	Purged          bool // the server reports that it was permanently deleted
 	Guessed         bool // ID was matched by path or date, so the local file may be unrelated to it
 	Renumbered      bool // on a mount: it has the synced content under another ID or version, and so another hash
+	Duplicate       bool // ID belongs to another item, of which this file may be an outdated copy
 }
 
 // Has reports whether the item exists on a side.
@@ -150,6 +173,18 @@ func (item *Item) needsVerify() bool {
 // DeletedLocally reports whether the item was deleted locally, but not yet in the drive.
 func (item *Item) DeletedLocally() bool {
 	return item.WasSynced() && item.Has(Remote) && !item.Has(Local)
+}
+
+// ClaimsName reports whether the next file at Disk.Departure.Place is a new version of this one.
+func (item *Item) ClaimsName() bool {
+	kind := item.Disk.Departure.Kind
+	return (kind == Vanished || kind == SetAside) && item.WasSynced() && item.Has(Remote) && item.moved(Local)
+}
+
+// survivesElsewhere reports whether an item is missing from the local tree, but was not deleted by the user.
+func (item *Item) survivesElsewhere() bool {
+	kind := item.Disk.Departure.Kind
+	return (kind == Filed || kind == Excluded) && item.DeletedLocally()
 }
 
 func (item *Item) moved(s Side) bool  { return item.On[s].Place != item.Synced.Place }

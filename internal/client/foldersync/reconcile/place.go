@@ -47,6 +47,31 @@ func (p planner) planMove(item Item) Step {
 	return Step{Kind: Split, Item: item.ID, To: step.To} // files cross a shared folder's boundary one by one
 }
 
+// planExcludedMove plans for an item that was moved to an ignored path on the disk. The drive gets the move if that is
+// all that changes for others. Otherwise the item stays where it is there, and is downloaded again.
+func (p planner) planExcludedMove(item Item) Step {
+	to := item.Disk.Departure.Place
+	parent := p.Get(to.Parent)
+	remotePlace := func(other *Item) Place { return other.On[Remote].Place }
+	switch {
+	case !parent.Has(Local) || item.moved(Remote) || item.Drive.Immovable:
+	case !parent.Has(Remote) && !parent.WasSynced(), p.hasLocalDescendant(item.ID): // those steps come first
+		return item.wait()
+	case !parent.Has(Remote) || p.Children(Remote, to.Parent, to.Name) != nil || p.isAncestor(item.ID, to.Parent, remotePlace):
+	case ShareOf(p.Trees, Remote, to.Parent) == ShareOf(p.Trees, Remote, item.On[Remote].Parent):
+		return Step{Kind: Move, Item: item.ID, Side: Remote, To: to}
+	}
+	return item.step(KeepAll, Remote)
+}
+
+// hasLocalDescendant reports whether the user has taken something out of a folder that is missing from the disk.
+func (p planner) hasLocalDescendant(folder ID) bool {
+	return slices.ContainsFunc(p.Children(Remote, folder, ""), func(id ID) bool {
+		child := p.Get(id)
+		return child.Has(Local) && !child.moved(Remote) || child.Folder && p.hasLocalDescendant(id)
+	})
+}
+
 // planPlacement returns the step that creates or moves an item at its target on a side, or that frees the name first.
 func (p planner) planPlacement(item Item, kind Kind, side Side) Step {
 	to := item.target()

@@ -20,6 +20,7 @@ const (
 	Read         // compute the hash on Side
 	Verify       // check whether the drive has or had the local content
 	CheckDeleted // check whether the item was deleted in the drive
+	CheckLinks   // check whether an Ambiguous file has links
 
 	// These change Side.
 	Create
@@ -75,6 +76,10 @@ func (p planner) next(item Item) Step {
 		return item.wait()
 	case item.needsVerify():
 		return item.step(Verify, Local)
+	case item.Disk.Ambiguous && item.Has(Remote):
+		return item.step(CheckLinks, Remote)
+	case item.Disk.Departure.Kind == Excluded && item.DeletedLocally():
+		return p.planExcludedMove(item)
 	case item.onBoth():
 		// The place is reconciled first, and the content when there is no move to make. The content also waits while
 		// the two sides have the file in different shared folders, or an upload could reach the wrong people.
@@ -170,6 +175,8 @@ func joinable(local, remote Item) bool {
 	case local.Folder != remote.Folder:
 		return false
 	case local.Disk.Problem != "" || local.Drive.Unsure || local.needsVerify(): // too little is known yet
+		return false
+	case remote.survivesElsewhere() || remote.Disk.Ambiguous: // its links must not serve its successor
 		return false
 	case local.Drive.Shared: // the copy of a folder that is no longer shared
 		return false
@@ -286,6 +293,9 @@ func (p planner) allDeleted(remote []ID) bool {
 	for _, id := range remote {
 		item := p.Get(id)
 		if !item.DeletedLocally() || deletionOverride(item, Remote) != Wait || p.successorOf(item).ID != 0 {
+			return false
+		}
+		if item.Disk.Ambiguous || item.Disk.Departure.Kind == Excluded { // it needs a step of its own first
 			return false
 		}
 		if item.Folder && !p.allDeleted(p.Children(Remote, id, "")) {

@@ -87,3 +87,63 @@ eventually status_has 'CON.*not allowed on Windows'
 same -x CON -x nul -x a:b -x 'what?' -x dot. -x AUX
 for name in CON nul 'a:b' 'what?' 'dot.' AUX; do mv "l/$name" "l/x$(echo "$name" | tr -d ':?.')"; done
 eventually same
+
+echo '# An edit that keeps the size and the modification time'
+echo aaaa >w/vault
+eventually same
+touch -r w/vault date
+echo bbbb 1<>w/vault
+touch -r date w/vault
+eventually grep bbbb l/vault
+
+echo '# A new file or folder that reuses an index inherits nothing'
+expect_file() { test "$(./valise cp drive:up/$1 -)" = "$2" && test "$(id_of $1)" = "$3"; }
+id_of() { ./valise ls --json drive:up/$1 | grep -o '"id": *"[^"]*"' | head -1; }
+mkdir w/old
+echo Miller >w/offer
+echo 1 >w/old/file
+eventually same
+offer=$(id_of offer)
+mv w/offer recycled
+echo 'for Taylor' >recycled
+mv recycled w/quote
+mv w/old recycled
+rm recycled/file
+echo 22 >recycled/other
+mv recycled w/new
+eventually same
+test "$(id_of quote)" != "$offer"
+
+echo '# A rename keeps the identity, even if the old name is used again'
+quote=$(id_of quote)
+windows pause w
+mv w/quote w/filed
+echo Smith >w/quote
+windows resume w
+eventually same
+expect_file filed 'for Taylor' "$quote"
+
+echo '# If the evidence conflicts, a link keeps its version'
+./valise link drive:up/filed >/dev/null
+eventually status_has 'is in sync'
+wineserver -k
+wineserver -w
+mv w/filed w/renamed
+echo 'edited, or another file' >w/renamed
+windows sync w &
+eventually grep edited l/renamed
+eventually grep Taylor w/filed
+eventually same
+expect_file filed 'for Taylor' "$quote"
+
+echo '# A slow save keeps the history'
+quote=$(id_of quote)
+touch 'w/~$quote'
+echo saved >w/~WRD0001.tmp
+mv w/quote w/~WRL0001.tmp
+rm w/vault
+eventually test ! -e l/vault
+mv w/~WRD0001.tmp w/quote
+rm w/~*
+eventually same
+expect_file quote saved "$quote"

@@ -1,0 +1,43 @@
+package foldersync
+
+import (
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
+)
+
+const backupWord = `(bak|backup|bk|bkp|old|orig|prev|sav|save|tmp|temp|wbk|xlk|skb)`
+
+var (
+	// temporaryName matches the usual temporary files that are not ignored. Excel's have eight hexadecimal digits.
+	temporaryName = regexp.MustCompile(`(?i:\.te?mp)$|^[\dA-F]{8}$`)
+	// backupName matches the names with a backup's extension, and the backups of CorelDRAW and Revit.
+	backupName = regexp.MustCompile(`(?i)\.` + backupWord + `\d*$|^backup_of_.*\.cdr$|\.\d{4}\.r(vt|fa)$`)
+	// backupSuffix matches what programs append to a document's name: a number, a date, or a word and a random text.
+	backupSuffix = regexp.MustCompile(`(?i)^([._~-]*\d[\d._:T-]*|[._~-]+(jb_|sb-|` + backupWord + `).*|~.*)$`)
+)
+
+// isBackupName reports whether a program may give a document this name while it saves a new version. Any other name
+// is the user's choice. In doubt it returns false, because the document's links then keep their content.
+func isBackupName(document, name string) bool {
+	extension := path.Ext(document)
+	isMarked := func(name string) bool {
+		return backupName.MatchString(name) || extension != "" && temporaryName.MatchString(name)
+	}
+	if name != document && (ignore.IsTemporary(name) || isMarked(name) && !isMarked(document)) {
+		return true
+	}
+
+	suffix, hasPrefix := strings.CutPrefix(strings.TrimPrefix(name, "."), strings.TrimPrefix(document, "."))
+	switch {
+	case !hasPrefix:
+		return false
+	case strings.HasPrefix(name, ".") && !strings.HasPrefix(document, "."):
+		return true
+	case extension == "": // "notes2" is no backup of "notes"
+		return strings.HasPrefix(suffix, ".") && backupSuffix.MatchString(suffix)
+	}
+	return backupSuffix.MatchString(suffix) && !strings.HasSuffix(suffix, extension) // a user keeps the extension
+}

@@ -1,0 +1,96 @@
+package foldersync
+
+import (
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/localfs"
+)
+
+// This file recognises the synced files and folders that were moved to an ignored path. Such a file is deleted in the
+// drive, unless it was moved before the exclusion. A folder never is, because an exclusion concerns only this computer.
+
+// maxSearchedFolders bounds the search for a missing folder inside an excluded one.
+const maxSearchedFolders = 10_000
+
+// noteIgnored is called for each ignored entry that the scanner finds. existing is the item at its place.
+func (s *scanner) noteIgnored(dir scanDir, existing syncItem, where place, info localfs.Info) {
+	s.foldersWithIgnored[dir.Info.Identity] = true
+	switch {
+	case existing.On[remote].Place == where && existing.Disk.Identity == info.Identity: // a rule has followed a folder here
+		s.forgetIgnored(existing)
+	case !info.Mode.IsDir():
+		if item := s.byIdentity(info.Identity); item.Has(remote) {
+			s.arrivals[where] = &arrival{where: where, info: info, isIgnored: true}
+		}
+	case !ignore.IsTrash(where.Name):
+		s.markExcluded(s.movedFolder(dir, where, info), where, path.Join(dir.path, where.Name))
+	}
+}
+
+// markExcluded records that an item has an ignored path, and stays in the drive. to is zero if its new parent is ignored too.
+func (s *scanner) markExcluded(item syncItem, to place, newPath string) {
+	if !item.WasSynced() || !item.Has(remote) {
+		return
+	}
+	if item.Folder && item.Disk.Departure.Kind != reconcile.Excluded {
+		s.notifyf(`%s was moved to the excluded path %s. It stays in the drive, but changes at that path are not synced.`,
+			item.Synced.Name, newPath)
+	}
+	if item.Has(local) {
+		s.moveToLimbo(item)
+	}
+	s.changeSubtree(local, item.ID, func(inner *syncItem) {
+		inner.Disk.RoutineDeletion = true // nothing is deleted
+		if inner.ID == item.ID {
+			inner.Disk.Departure = reconcile.Departure{Kind: reconcile.Excluded, Place: to}
+		} else if inner.On[local].Parent != inner.Synced.Parent { // the drive has it elsewhere
+			inner.Disk.Departure = reconcile.Departure{Kind: reconcile.Excluded}
+		}
+	})
+}
+
+// findInExcludedFolders looks for missing folders inside those that a rule names, which are not scanned. In one that has
+// just been excluded, it also looks for files, because they may have been moved there before.
+func (s *scanner) findInExcludedFolders() {
+	isWanted := func(id itemID) bool {
+		item := s.Get(id)
+		return (item.Folder || s.FormerRules != nil) && item.Has(remote) && item.Disk.Departure.Kind != reconcile.Excluded
+	}
+	mayBeReplaced := s.FormerRules != nil && len(s.arrivals) > 0
+	if len(s.Mentioned) == 0 || !mayBeReplaced && !slices.ContainsFunc(s.allChildren(local, limbo), isWanted) {
+		return
+	}
+	former := s.formerRules()
+	for _, top := range slices.Sorted(maps.Values(s.Mentioned)) {
+		if s.rules.Match(path.Dir(top), path.Base(top), true /* folder */) {
+			isNew := slices.ContainsFunc(former, func(rules ignore.Rules) bool { return !rules.MatchPath(top, true /* folder */) })
+			s.searchExcluded(top, isNew)
+		}
+	}
+}
+
+// searchExcluded works breadth first, so that its limit leaves out only the deepest folders.
+func (s *scanner) searchExcluded(top string, withFiles bool) {
+	queue := []string{top}
+	for i := 0; i < min(len(queue), maxSearchedFolders); i++ {
+		entries, _ := fs.ReadDir(s.rootDir.FS(), queue[i])
+		for _, entry := range entries {
+			if !entry.IsDir() && !withFiles {
+				continue
+			}
+			relPath := path.Join(queue[i], entry.Name())
+			info, _ := s.rootDir.Lookup(relPath) // after an error, it matches no item
+			if entry.IsDir() {
+				queue = append(queue, relPath)
+				s.markExcluded(s.movedFolder(scanDir{Dir: s.rootDir}, place{Name: relPath}, info), place{}, relPath)
+			} else if file := s.byIdentity(info.Identity); file.Has(local) && s.isSameFile(file, info) && s.hasLeft(file) {
+				s.markExcluded(file, place{}, relPath)
+			}
+		}
+	}
+}
