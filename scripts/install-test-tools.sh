@@ -43,6 +43,7 @@ need dnsmasq-base dnsmasq
 need man-db man
 need thunderbird thunderbird
 need rsync rsync
+need strace strace
 need exfat-fuse mount.exfat-fuse
 need exfatprogs mkfs.exfat
 need vim-tiny vim.tiny

@@ -51,11 +51,22 @@ func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, u
 		if errno := n.checkWritable(); errno != 0 {
 			return nil, 0, errno
 		}
+		if n.mayUseOldName(ctx) {
+			return nil, 0, unix.ESTALE
+		}
 		n.showRealTimes()
 	}
+	isReopened := n.isDeletedAndOpen()
 	h, errno := n.openHandle(int(flags) & unix.O_ACCMODE)
 	if errno != 0 {
 		return nil, 0, errno
+	}
+	if h.writable && !isReopened {
+		// The file may have been replaced or deleted since it was pinned. From now on, the sync engine sees the writer.
+		if errno := withPinned(n.pinNamed, func(int) error { return nil }); errno != 0 {
+			h.Release(ctx)
+			return nil, 0, errno
+		}
 	}
 	return h, openFlags, 0
 }

@@ -307,7 +307,7 @@ func (n *node) prepareChildMove(ctx context.Context, name string, to *node, newN
 }
 
 // prepareMove downloads (hydrates) a placeholder that is about to get a path which the sync ignores, because the file
-// will then be deleted in the drive. For a folder it returns EXDEV, which makes mv copy the content.
+// will then be deleted in the drive. For a folder that would be deleted, it returns EXDEV, which makes mv copy the content.
 func (n *node) prepareMove(ctx context.Context, to *node, name string) unix.Errno {
 	from := n.path()
 	if from == "" { // the file is unlinked
@@ -315,7 +315,7 @@ func (n *node) prepareMove(ctx context.Context, to *node, name string) unix.Errn
 	}
 	newPath := path.Join(to.path(), name)
 	becomesIgnored := n.virtual.Ignores(newPath, n.IsDir()) && !n.virtual.Ignores(from, n.IsDir())
-	if !becomesIgnored {
+	if !becomesIgnored || n.IsDir() && n.virtual.KeepsFolderAt(newPath) {
 		return 0
 	}
 	if n.IsDir() {

@@ -39,6 +39,7 @@ type node struct {
 	// deleted is an O_PATH descriptor, held from the removal of the last name until the kernel forgets the node. It is
 	// guarded by fileSystem.mu.
 	deleted *os.File
+	oldName *oldName // set by the sync engine's last move; guarded by fileSystem.mu
 }
 
 // identity identifies the backing file. It is zero if there is none yet.
@@ -70,11 +71,20 @@ func (n *node) path() string {
 // pin returns an O_PATH descriptor of the node. Just after a rename it retries briefly, because go-fuse updates its
 // tree slightly later.
 func (n *node) pin() (int, error) {
+	return n.pinOr(n.pinDeleted)
+}
+
+// pinNamed is like pin, but fails for a deleted file.
+func (n *node) pinNamed() (int, error) {
+	return n.pinOr(func() (int, error) { return -1, unix.ESTALE })
+}
+
+func (n *node) pinOr(fallback func() (int, error)) (int, error) {
 	const maxRetries = 20
 	for attempt := 0; ; attempt++ {
 		fd, err := n.pinByPath()
 		if err == unix.ESTALE {
-			fd, err = n.pinDeleted()
+			fd, err = fallback()
 		}
 		if err != unix.ESTALE {
 			return fd, err
@@ -101,7 +111,7 @@ func (n *node) pinDeleted() (int, error) {
 }
 
 // removeName calls fn, which may unlink or overwrite name in this folder. It keeps a descriptor of the old file, so
-// that a process that has just looked it up can still open it.
+// that a process that has just looked it up can still read it.
 func (n *node) removeName(dirFD int, name string, fn func() error) error {
 	n.nameMu.Lock()
 	defer n.nameMu.Unlock()
@@ -341,9 +351,14 @@ func (fsys *fileSystem) followMove(from, to string) {
 			oldParent = oldParent.GetChild(name)
 		}
 	}
-	if oldParent == nil || oldParent.GetChild(path.Base(from)) == nil {
+	if oldParent == nil {
 		return // the kernel has not looked the entry up
 	}
+	moved := oldParent.GetChild(path.Base(from))
+	if moved == nil {
+		return
+	}
+	moved.Operations().(*node).noteOldName()
 
 	// Add the new parent and its ancestors to the inode tree.
 	parent := fsys.root

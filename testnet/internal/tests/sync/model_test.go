@@ -114,7 +114,8 @@ func tryRename(from, to string, flags uint) bool {
 // localOperation makes one random change in the client's folder. It deletes or replaces an entry by atomically moving
 // it out of the folder, so that it knows exactly which content it has discarded.
 func (w *worker) localOperation() {
-	outside := filepath.Join(w.dir, "../outside")
+	outside := filepath.Join(w.dir, "../outside/entry")
+	_ = os.Mkdir(filepath.Dir(outside), 0o700) // it may exist
 	defer os.RemoveAll(outside)
 	content := w.randomContent()
 

@@ -216,12 +216,19 @@ var mountCases = map[string]func(t *testing.T, mnt, peer *syncClient){
 	"moving to an ignored path downloads the content": func(t *testing.T, mnt, peer *syncClient) {
 		// Both new names are ignored, so the files leave the drive. They must stay readable without the trash and the
 		// cache.
-		mnt.sh("mv a a~; mv d ../outside")
+		mnt.sh("mv a a~; mkdir ../outside; mv d ../outside")
 		peer.waitForFiles("")
 		waitIdle(mnt)
 		must.OK(t, mnt.drive.Purge(t.Context(), api.DriveTrash))
 		mnt.whileStopped(func() { must.OK(t, os.RemoveAll(mnt.store+"/cache")) })
-		mnt.waitForOutput("cat a~ ../outside/b", "1\n2")
+		mnt.waitForOutput("cat a~ ../outside/d/b", "1\n2")
+	},
+
+	"a folder that is renamed to an ignored name stays in the drive": func(t *testing.T, mnt, _ *syncClient) {
+		mnt.save("mv d ../outside")
+		_, err := mnt.drive.Find(t.Context(), "outside/b")
+		must.OK(t, err)
+		mnt.waitForOutput("cat ../outside/b", "2")
 	},
 
 	"the cache stays within its limit": func(t *testing.T, mnt, peer *syncClient) {
