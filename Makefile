@@ -19,7 +19,7 @@ endif
 
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean
 .PHONY: test test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
-.PHONY: race-clusters test-install test-upgrades test-go-install check lint api jitter bench fuzz soak chaos
+.PHONY: race-clusters test-install test-upgrades test-go-install check lint api jitter bench fuzz soak chaos simulate
 
 # Building
 
@@ -209,7 +209,12 @@ chaos: ## the tests with random faults, each for CHAOS; SEED repeats a run
 	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test -tags long -count=1 -timeout 0 -v \
 		-run '^TestOfficeNetworkChaos$$' $(SUITES)/branches
 
-soak: chaos ## chaos, COUNT rounds of the other long tests, and a million operations in synced folders
+OPERATIONS ?= 1000000
+simulate: ## the sync engine in a simulation, for OPERATIONS; SEED repeats a run
+	GOGC=400 $(GO) test -vet=off -count=1 -timeout 0 -run '^TestSimulation$$' ./internal/client/foldersync \
+		-operations $(OPERATIONS) -seed $(or $(SEED),0)
+
+soak: chaos simulate ## chaos, the simulation, COUNT rounds of the other long tests, and a million operations in synced folders
 	$(GO_TEST_RACE) -tags long -count=$(COUNT) -timeout 0 -p 1 \
 		-run '^(TestOpensGoldenArchives|TestRollingUpgrade|TestKilledProcesses|TestOverload|TestOutboxSurvivesKilledProcess)' \
 		$(SUITES)/upgrade $(SUITES)/stress $(SUITES)/mail
