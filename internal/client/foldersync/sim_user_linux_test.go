@@ -138,6 +138,9 @@ func (c *simComputer) editKeepingDate(op simOp, old string) {
 	before, err := dir.Lookup(op.Path)
 	c.must(err)
 	content := c.newContent(op, old)
+	for other := range c.each() { // an old copy now has the size and date of the new version, and may cause a conflict
+		other.intent.handled[old] = true
+	}
 	for after := before; after.Changed == before.Changed; after, _ = dir.Lookup(op.Path) { // until the kernel's clock ticks
 		c.write(c.abs(op.Path), content, time.Unix(0, before.Modified))
 	}
@@ -188,6 +191,7 @@ func (c *simComputer) move(from, to string) {
 		c.intent.moved[documentOf(content)] = true
 	}
 	if c.isFile(from) && (isOntoFile || path.Dir(from) != path.Dir(to)) && c.hasExclusions() { // its target may be excluded
+		c.discarded[c.read(from)] = true
 		c.intent.deleted[documentOf(c.read(from))] = true
 	}
 	c.noteLeaving(c.read(from))

@@ -55,7 +55,7 @@ func (p planner) planExcludedMove(item Item) Step {
 	remotePlace := func(other *Item) Place { return other.On[Remote].Place }
 	switch {
 	case !parent.Has(Local) || item.moved(Remote) || item.Drive.Immovable:
-	case !parent.Has(Remote) && !parent.WasSynced(), p.hasLocalDescendant(item.ID): // those steps come first
+	case !parent.Has(Remote) && !parent.WasSynced(), p.hasEntryTakenOut(item.ID): // those steps come first
 		return item.wait()
 	case !parent.Has(Remote) || p.Children(Remote, to.Parent, to.Name) != nil || p.isAncestor(item.ID, to.Parent, remotePlace):
 	case ShareOf(p.Trees, Remote, to.Parent) == ShareOf(p.Trees, Remote, item.On[Remote].Parent):
@@ -64,11 +64,14 @@ func (p planner) planExcludedMove(item Item) Step {
 	return item.step(KeepAll, Remote)
 }
 
-// hasLocalDescendant reports whether the user has taken something out of a folder that is missing from the disk.
-func (p planner) hasLocalDescendant(folder ID) bool {
+// hasEntryTakenOut reports whether the user has taken something out of a folder that is missing from the disk.
+func (p planner) hasEntryTakenOut(folder ID) bool {
 	return slices.ContainsFunc(p.Children(Remote, folder, ""), func(id ID) bool {
 		child := p.Get(id)
-		return child.Has(Local) && !child.moved(Remote) || child.Folder && p.hasLocalDescendant(id)
+		if child.Has(Local) {
+			return child.moved(Local) && !child.moved(Remote)
+		}
+		return child.Folder && p.hasEntryTakenOut(id)
 	})
 }
 
