@@ -327,6 +327,7 @@ func (t *transfer) inheritMetadata(dir *localfs.Dir, localItem syncItem) {
 // recordInstalled updates the trees after a download was moved into place.
 func (e *engine) recordInstalled(dir *localfs.Dir, target place, t *transfer) {
 	item := t.item
+	e.feed.unconfirmed.forget(item) // the download must not pass for the user's undo of an earlier request
 	item.On[remote].Hash = t.hash
 	item.SentHash = reconcile.Hash{}
 	item.Disk = reconcile.Disk{Stamp: t.stamp}

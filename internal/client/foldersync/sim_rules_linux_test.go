@@ -61,7 +61,8 @@ func (s *simulation) checkDeletion(by string, file *simEntry) {
 	intent := &s.computers[by].intent
 	// Links follow a file that is moved onto another, unless someone has deleted that.
 	target, wasMovedOnto := intent.overwritten[documentOf(file.content())]
-	hasTarget := s.drive.find(func(e *simEntry) bool { return s.drive.isLive(e) && slices.Contains(e.contents, target) }) != nil
+	targets := s.drive.find(func(e *simEntry) bool { return slices.Contains(e.contents, target) })
+	hasTarget := len(targets) > 0 && !slices.ContainsFunc(targets, func(e *simEntry) bool { return !s.drive.isLive(e) })
 	if intent.mustKeep(file) && (!wasMovedOnto || hasTarget) {
 		s.failf("rules 3 and 4: %s moved %q to the trash, although its user has not deleted it", by, file.content())
 	}
@@ -126,13 +127,17 @@ var simPassingReason = regexp.MustCompile(`^(it is being|it has just changed|wai
 // checkStatus fails unless the computer has the drive's files, or explains why not.
 func (c *simComputer) checkStatus(inDrive, onDisk simTree) {
 	rules := c.rules()
+	status := c.process.control.serve(request{}).Status
 	synced := func(tree simTree) simTree {
 		tree = maps.Clone(tree)
-		maps.DeleteFunc(tree, func(relPath, content string) bool { return rules.MatchPath(relPath, content == simFolder) })
+		maps.DeleteFunc(tree, func(relPath, content string) bool {
+			// An excluded folder stays so for a while if its rule could not follow it.
+			isHidden := len(rules) > 0 && slices.ContainsFunc(status.Hidden, func(n Note) bool { return isWithin(relPath, n.Path) })
+			return isHidden || rules.MatchPath(relPath, content == simFolder)
+		})
 		return tree
 	}
 	diff := cmp.Diff(synced(inDrive), synced(onDisk))
-	status := c.process.control.serve(request{}).Status
 	isExplained := func(n Note) bool { return !simPassingReason.MatchString(n.Why) }
 	switch {
 	case status.Same && diff != "":

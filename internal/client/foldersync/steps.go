@@ -224,9 +224,6 @@ func (e *engine) applyStateStep(step reconcile.Step, item syncItem) {
 	}
 
 	e.record(step)
-	if step.Kind == reconcile.KeepAll && step.Side == remote && item.Folder && e.rules.DependOnPaths() {
-		e.applyRules(item.ID) // it may return at another path
-	}
 	e.markShared(step.Partner)
 	e.hasUnsavedStep = true
 

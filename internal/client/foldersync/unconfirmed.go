@@ -125,6 +125,13 @@ func (u *unconfirmedRequests) finish(item syncItem, err error) {
 	}
 }
 
+// forget removes the note about an item's version, if there is one.
+func (u *unconfirmedRequests) forget(item syncItem) {
+	if _, ok := u.requests[versionToSupersede(item)]; ok {
+		u.remove(versionToSupersede(item))
+	}
+}
+
 func (u *unconfirmedRequests) remove(version supersededVersion) {
 	delete(u.requests, version)
 	u.hasSurplus = true
