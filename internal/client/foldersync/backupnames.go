@@ -15,8 +15,8 @@ var (
 	temporaryName = regexp.MustCompile(`(?i:\.te?mp)$|^[\dA-F]{8}$`)
 	// backupName matches the names with a backup's extension, and the backups of CorelDRAW and Revit.
 	backupName = regexp.MustCompile(`(?i)\.` + backupWord + `\d*$|^backup_of_.*\.cdr$|\.\d{4}\.r(vt|fa)$`)
-	// backupSuffix matches what programs append to a document's name: a number, a date, or a word and a random text.
-	backupSuffix = regexp.MustCompile(`(?i)^([._~-]*\d[\d._:T-]*|[._~-]+(jb_|sb-|` + backupWord + `).*|~.*)$`)
+	// backupSuffix matches what programs append to a document's name: a counter, or a word and a random text.
+	backupSuffix = regexp.MustCompile(`(?i)^([._~-]*\d{1,3}~?|[._~-]+(jb_|sb-|` + backupWord + `).*|~.*)$`)
 )
 
 // isBackupName reports whether a program may give a document this name while it saves a new version. Any other name
@@ -24,7 +24,8 @@ var (
 func isBackupName(document, name string) bool {
 	extension := path.Ext(document)
 	isMarked := func(name string) bool {
-		return backupName.MatchString(name) || extension != "" && temporaryName.MatchString(name)
+		isNumber := strings.Trim(name, "0123456789") == "" // a date or an invoice number
+		return backupName.MatchString(name) || extension != "" && temporaryName.MatchString(name) && !isNumber
 	}
 	if name != document && (ignore.IsTemporary(name) || isMarked(name) && !isMarked(document)) {
 		return true

@@ -8,13 +8,13 @@ func TestBackupNamesAreToldFromRenames(t *testing.T) {
 		"Offer.pdf": {
 			backups: []string{
 				"Offer.pdf~", "Offer.pdf.bak", "Offer.BAK", "Offer.pdf.old", "Offer.pdf.orig", "Offer.pdf.1", "Offer.pdf.~2~",
-				"Offer.pdf.2027-01-02", "Offer.pdf-bak", ".Offer.pdf.Xy12Ab", "~WRL0001.tmp", "9F8E7D61.tmp", "A1B2C100",
+				"Offer.pdf-bak", ".Offer.pdf.Xy12Ab", "~WRL0001.tmp", "9F8E7D61.tmp", "A1B2C100",
 				"Offer.pdf~RF1a2b3c.TMP", "Offer.pdf.sb-1a2b3c4d-XyZ123", "Offer.pdf___jb_old___", "Backup of Offer.wbk",
 			},
 			renames: []string{
 				"Offer.pdf", "offer.pdf", "Offer Miller.pdf", "Offer.old.pdf", "Offer (1).pdf", "Offer - Copy.pdf", "Offer.2026.pdf",
 				"Offer.pdf Miller.pdf", "Offer.pdf.Miller", "Offer.pdf.pdf", "Offer.pdf-old.pdf", "Offer_backup.pdf", "Miller",
-				"~Offer.pdf", "Offer (conflict 2027-01-02 desk).pdf", "Backup of Offer.pdf",
+				"~Offer.pdf", "Offer (conflict 2027-01-02 desk).pdf", "Backup of Offer.pdf", "Offer.pdf.2027-01-02", "20270102",
 			},
 		},
 		"notes": {

@@ -92,6 +92,7 @@ func (e *engine) retryAfterEvent(entry localfs.Event) {
 	for id := range e.blockers[entry] {
 		if d, ok := e.delays[id]; ok {
 			d.until = time.Time{}
+			d.reason = ""
 			e.delays[id] = d
 		}
 	}

@@ -123,9 +123,8 @@ func (f *feed) followRemoteEntry(entry apitypes.DriveEntry, item, parent syncIte
 		return
 	}
 	was := item.On[remote].Place
-	if excluded := f.bucket[ignoredRemote].Get([]byte(entry.ID)); excluded != nil {
-		parentID, name, _ := strings.Cut(string(excluded), "\x00")
-		was = place{Parent: f.byDriveID(parentID).ID, Name: name}
+	if where, isIgnored := f.ignoredPlace(entry.ID); isIgnored {
+		was = where
 	}
 	// If a local item has the name, the new rule would make it look deleted.
 	if dir := f.displayPath(was.Parent); dir != "" && f.Children(local, parent.ID, entry.Name) == nil {

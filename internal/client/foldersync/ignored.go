@@ -34,6 +34,12 @@ func (t *trees) addIgnoredRemote(driveID string, where place) {
 	t.setError(t.bucket[ignoredRemote].Put([]byte(driveID), []byte(value)))
 }
 
+// ignoredPlace returns the place of an ignored remote entry.
+func (t *trees) ignoredPlace(driveID string) (where place, isIgnored bool) {
+	parentDriveID, name, isIgnored := strings.Cut(string(t.bucket[ignoredRemote].Get([]byte(driveID))), "\x00")
+	return place{Parent: t.byDriveID(parentDriveID).ID, Name: name}, isIgnored
+}
+
 func (t *trees) removeIgnoredRemote(driveID string) {
 	t.setError(t.bucket[ignoredRemote].Delete([]byte(driveID)))
 }

@@ -70,7 +70,7 @@ func (e *engine) checkNothingOpenIn(parent *localfs.Dir, folderName, folderPath 
 	defer dir.Close()
 	inUse := func(name, format string) error {
 		text := fmt.Sprintf(format, path.Join(folderPath, name))
-		return &inUseError{errors.New("it was moved elsewhere, but " + text), eventOf(dir, name)}
+		return &inUseError{errors.New("it was renamed or moved in the drive, but " + text), eventOf(dir, name)}
 	}
 	if name := e.fileBeingSavedIn(e.byIdentity(info.Identity).ID); name != "" {
 		return inUse(name, "a program on this computer is saving a file in it (%s)")

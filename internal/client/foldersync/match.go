@@ -185,6 +185,10 @@ func (m matcher) matchFolder(folder itemID, trash trashView) error {
 // matchSubfolder matches a local folder. It is joined with a shared folder only if it is known to be a copy of it.
 func (m matcher) matchSubfolder(localItem, remoteItem syncItem, trash trashView) error {
 	// The local copy of a shared folder has a marker file, from which sharedID reads the folder's ID.
+	if m.only != nil && remoteItem.Drive.Shared && !remoteItem.WasSynced() { // another folder may have got its excluded name
+		remoteItem.Drive.NewShare = true
+		m.Put(remoteItem)
+	}
 	isUnjoinedShare := remoteItem.Drive.NewShare && remoteItem.ID != localItem.ID
 	if isUnjoinedShare && m.sharedID(localItem.ID) != remoteItem.Drive.ID {
 		isCopy, err := m.matchUnmarked(localItem.ID, remoteItem.ID)

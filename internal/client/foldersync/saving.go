@@ -117,7 +117,7 @@ func (e *engine) awaitReturn(item syncItem) bool {
 		return true
 	}
 	if e.isSetAside(item) {
-		e.delayForSave(item.ID, home.Parent, until, "it has a backup's or a temporary name, so a program may be saving it")
+		e.delayForSave(item.ID, home.Parent, until, "it has a backup or temporary name, so a program may be saving it")
 		return true
 	}
 

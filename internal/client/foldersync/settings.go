@@ -61,10 +61,12 @@ func ChangeSettings(ctx context.Context, dir string, change func(*Settings)) (Se
 	}
 
 	name := filepath.Join(dir, metaDirName, settingsName)
-	if err := writeJSON(name+".new", s); err != nil {
-		return s, err
+	if writeJSON(name+".new", s) == nil {
+		err = os.Rename(name+".new", name)
+	} else {
+		err = writeJSON(name, s) // a full disk must not keep syncing paused
 	}
-	if err := os.Rename(name+".new", name); err != nil {
+	if err != nil {
 		return s, err
 	}
 	var r reply

@@ -79,7 +79,8 @@ type meta struct {
 	Mentioned map[string]string `cbor:",omitempty"` // inode and birth time -> path, for the local folders that ignore rules name
 	ReadOnly  map[string]bool   `cbor:",omitempty"` // on a mount: by the drive ID of each shared folder
 
-	FormerRules [][]byte `cbor:",omitempty"` // earlier contents of .valiseignore, until engine.matchIncluded has finished
+	FormerRules [][]byte          `cbor:",omitempty"` // earlier contents of .valiseignore, until engine.matchIncluded has finished
+	Origins     map[string]origin `cbor:",omitempty"` // with the keys of Mentioned, for the folders that were synced until their exclusion
 }
 
 // A state stores the three trees in bbolt, and always has a write transaction open. The first error is sticky and

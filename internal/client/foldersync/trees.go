@@ -203,6 +203,7 @@ func (t *trees) relistFolder(folder itemID) {
 
 // forgetIgnored removes an ignored item and its descendants from all three trees.
 func (t *trees) forgetIgnored(ignored syncItem) {
+	t.noteOrigin(ignored)
 	if ignored.Has(remote) {
 		// If a move is pending, a new listing lets the rule follow it, or else finds the entry again.
 		where := cmp.Or(ignored.On[local].Place, ignored.On[remote].Place)

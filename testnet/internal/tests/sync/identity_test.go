@@ -118,6 +118,22 @@ func TestFolderChangesOnOneComputerSpareTheTeam(t *testing.T) {
 			expectBoth(client, peer, "a=1 d/ d/b=3 d/final=draft d/own=4 filed=filed")
 		},
 
+		"the excluded copy is renamed, and included": func(_ *testing.T, client, peer *syncClient) {
+			setExcluded(client, "d", true)
+			peer.save("echo 3 >d/b")
+			client.save("mv d e")
+			setExcluded(client, "e", false)
+			expectBoth(client, peer, "a=1 e/ e/b=3")
+		},
+
+		"the excluded folder is renamed elsewhere, and its copy included": func(_ *testing.T, client, peer *syncClient) {
+			setExcluded(client, "d", true)
+			peer.save("mv d e")
+			client.save("echo 3 >d/own")
+			setExcluded(client, "d", false)
+			expectBoth(client, peer, "a=1 e/ e/b=2 e/own=3")
+		},
+
 		"renamed to a name that is excluded and taken": func(_ *testing.T, client, _ *syncClient) {
 			client.save("mkdir v; echo 3 >v/c")
 			setExcluded(client, "v", true)
@@ -155,4 +171,19 @@ func TestFolderChangesOnOneComputerSpareTheTeam(t *testing.T) {
 			expectBoth(client, peer, "a=1 f/ f/b=2 f/e/ f/e/c=4")
 		},
 	})
+}
+
+func TestIncludeSharesNoOtherFolder(t *testing.T) {
+	m := startTeam(t)
+	shared := filepath.Join(m.bob.dir, "Team")
+	must.OK(t, foldersync.SetExcluded(t.Context(), shared, true))
+	m.bob.waitInSync()
+	m.bob.save("rm -r Team; mkdir Team; echo 0 >Team/private")
+
+	must.OK(t, foldersync.SetExcluded(t.Context(), shared, false))
+
+	m.bob.waitForFiles("Team!/ Team!/private=0 " + teamStart)
+	m.bob.waitInSync()
+	m.ann.waitInSync()
+	m.ann.waitForFiles(teamStart)
 }
