@@ -275,7 +275,7 @@ func (e *engine) upgradeFormat1() {
 
 // round observes both sides and executes a batch of steps.
 func (e *engine) round(ctx context.Context) error {
-	e.rounds++
+	e.rounds.Add(1)
 	e.roundStarted = time.Now()
 	e.requests = e.control.dequeueAll()
 	defer func() { e.control.enqueue(e.requests) }()

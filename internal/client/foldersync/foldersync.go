@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -47,9 +48,9 @@ type folder struct {
 	db       *bbolt.DB      // the sync state
 	watch    func() *localfs.Watcher
 	control  *controlServer
-	rounds   int      // of all engines; it does not grow while the folder is idle
-	settings Settings // as they were when the engine started
-	pausedBy []string // the causes of the current pause that the user has been told
+	rounds   atomic.Int64 // of all engines; it does not grow while the folder is idle
+	settings Settings     // as they were when the engine started
+	pausedBy []string     // the causes of the current pause that the user has been told
 }
 
 // Run syncs the folder until ctx is done, the folder disappears, or its state turns out to be damaged.

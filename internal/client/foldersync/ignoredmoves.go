@@ -35,6 +35,12 @@ func (s *scanner) noteIgnored(dir scanDir, existing syncItem, where place, info 
 // markExcluded records that an item has an ignored path, and stays in the drive. to is zero if its new parent is ignored too.
 func (s *scanner) markExcluded(item syncItem, to place, newPath string) {
 	if !item.WasSynced() || !item.Has(remote) {
+		if item.Folder { // a new folder may hold synced entries
+			for _, id := range s.allChildren(local, item.ID) {
+				child := s.Get(id)
+				s.markExcluded(child, place{}, path.Join(newPath, child.On[local].Name))
+			}
+		}
 		return
 	}
 	if item.Folder && item.Disk.Departure.Kind != reconcile.Excluded {
@@ -59,7 +65,7 @@ func (s *scanner) markExcluded(item syncItem, to place, newPath string) {
 func (s *scanner) findInExcludedFolders() {
 	isWanted := func(id itemID) bool {
 		item := s.Get(id)
-		return (item.Folder || s.FormerRules != nil) && item.Has(remote) && item.Disk.Departure.Kind != reconcile.Excluded
+		return (item.Folder || s.FormerRules != nil && item.Has(remote)) && item.Disk.Departure.Kind != reconcile.Excluded
 	}
 	mayBeReplaced := s.FormerRules != nil && len(s.arrivals) > 0
 	if len(s.Mentioned) == 0 || !mayBeReplaced && !slices.ContainsFunc(s.allChildren(local, limbo), isWanted) {

@@ -109,13 +109,13 @@ func (s *simulation) snapshot() map[string]simTree {
 // checkIdle fails if an engine keeps waking up.
 func (s *simulation) checkIdle() {
 	const period, maxRounds = 30 * time.Second, 40 // a waiting item is retried, and an open document is reviewed
-	rounds := map[string]int{}
+	rounds := map[string]int64{}
 	for c := range s.each() {
-		rounds[c.name] = c.process.rounds
+		rounds[c.name] = c.process.rounds.Load()
 	}
 	s.advance(period)
 	for c := range s.each() {
-		if count := c.process.rounds - rounds[c.name]; count > maxRounds {
+		if count := c.process.rounds.Load() - rounds[c.name]; count > maxRounds {
 			s.failf("rule 2: %s ran %d rounds in %s without any change", c.name, count, period)
 		}
 	}
