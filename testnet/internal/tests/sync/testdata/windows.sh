@@ -26,6 +26,7 @@ diff -r up down
 echo '# Changes on both sides, without polling'
 mkdir w l
 windows sync w up &
+windows_sync=$!
 ./valise sync l up &
 eventually cmp up/large w/large
 eventually same
@@ -126,8 +127,8 @@ expect_file filed 'for Taylor' "$quote"
 echo '# If the evidence conflicts, a link keeps its version'
 ./valise link drive:up/filed >/dev/null
 eventually status_has 'is in sync'
-wineserver -k
-wineserver -w
+wine taskkill /f /im valise.exe
+wait "$windows_sync" || true
 mv w/filed w/renamed
 echo 'edited, or another file' >w/renamed
 windows sync w &
