@@ -2,6 +2,7 @@ package foldersync
 
 import (
 	"context"
+	"io"
 	"iter"
 	"path"
 	"slices"
@@ -244,9 +245,7 @@ func (m matcher) matchFile(localItem, remoteItem syncItem, deleted []apitypes.Dr
 	if len(deletedFiles) == 0 {
 		return
 	}
-	best := slices.IndexFunc(deletedFiles, func(e apitypes.DriveEntry) bool {
-		return hasSizeAndDate(localItem, e.Size, modifiedOf(e))
-	})
+	best := m.indexOfOriginal(localItem, deletedFiles)
 	if best < 0 {
 		if remoteItem.ID != 0 {
 			return
@@ -261,6 +260,23 @@ func (m matcher) matchFile(localItem, remoteItem syncItem, deleted []apitypes.Dr
 	// change dates.
 	localItem.Drive.Guessed = !m.Copied
 	m.Put(localItem)
+}
+
+// indexOfOriginal finds the file that has a local file's size and date, or returns -1. Among several, the content decides.
+func (m matcher) indexOfOriginal(localItem syncItem, files []apitypes.DriveEntry) int {
+	resembles := func(e apitypes.DriveEntry) bool { return hasSizeAndDate(localItem, e.Size, modifiedOf(e)) }
+	first := slices.IndexFunc(files, resembles)
+	if first < 0 || m.Virtual != nil || !slices.ContainsFunc(files[first+1:], resembles) {
+		return first
+	}
+	f, err := m.root.File(m.path(local, localItem.ID), localItem.Disk.Stamp)
+	if err != nil {
+		return first // a wrong guess keeps the file
+	}
+	defer f.Close()
+	return max(first, slices.IndexFunc(files, func(e apitypes.DriveEntry) bool {
+		return resembles(e) && m.feed.client.Get(m.ctx, e, &comparer{want: io.NewSectionReader(f, 0, e.Size)}, f) == nil
+	}))
 }
 
 // matchUnmarked handles a local folder that has a shared folder's name, but no marker file. It reports whether all its
