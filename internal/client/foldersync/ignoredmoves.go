@@ -34,6 +34,7 @@ func (s *scanner) noteIgnored(dir scanDir, existing syncItem, where place, info 
 
 // markExcluded records that an item has an ignored path, and stays in the drive. to is zero if its new parent is ignored too.
 func (s *scanner) markExcluded(item syncItem, to place, newPath string) {
+	s.keepMovedOnto(item.ID)
 	if !item.WasSynced() || !item.Has(remote) {
 		if item.Folder { // a new folder may hold synced entries
 			for _, id := range s.allChildren(local, item.ID) {
@@ -58,6 +59,32 @@ func (s *scanner) markExcluded(item syncItem, to place, newPath string) {
 			inner.Disk.Departure = reconcile.Departure{Kind: reconcile.Excluded}
 		}
 	})
+}
+
+// keepMovedOnto cancels the deletion of the files that have replaced another at or below an item that is no longer synced.
+// The drive would otherwise lose them without getting the replacement.
+func (t *trees) keepMovedOnto(top itemID) {
+	successors := map[itemID]bool{}
+	var collect func(itemID)
+	collect = func(id itemID) {
+		if item := t.Get(id); item.Disk.IsSuccessor {
+			successors[id] = true
+		} else if item.Folder {
+			for _, child := range t.allChildren(local, id) {
+				collect(child)
+			}
+		}
+	}
+	if collect(top); len(successors) == 0 {
+		return
+	}
+	for _, id := range t.listAll(missingFiles) {
+		if item := t.Get(id); item.DeletedLocally() && successors[item.Disk.MovedOnto] {
+			item.Disk.MovedOnto = 0
+			item.Disk.Departure = reconcile.Departure{Kind: reconcile.Excluded}
+			t.Put(item)
+		}
+	}
 }
 
 // findInExcludedFolders looks for missing folders inside those that a rule names, which are not scanned. In one that has

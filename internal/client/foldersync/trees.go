@@ -212,6 +212,7 @@ func (t *trees) forgetIgnored(ignored syncItem) {
 			t.relistFolder(ignored.On[remote].Parent)
 		}
 	}
+	t.keepMovedOnto(ignored.ID)
 	t.changeSubtree(local, ignored.ID, func(item *syncItem) {
 		item.On[local] = reconcile.State{}
 		item.Synced = reconcile.State{}
