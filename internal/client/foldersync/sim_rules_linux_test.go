@@ -51,9 +51,13 @@ func (s *simulation) checkUpload(by string, file *simEntry, content string) {
 	if !intent.handled[content] && !intent.moved[documentOf(content)] && !intent.isUnsure {
 		s.failf("rule 4: %s uploaded %q, which its user has not touched", by, content)
 	}
-	if file.Version > 0 && documentOf(file.content()) != documentOf(content) && intent.mustKeep(file) {
+	if file.Version == 0 || documentOf(file.content()) == documentOf(content) {
+		return
+	}
+	if intent.mustKeep(file) {
 		s.failf("rule 3: the link to %q now serves %q", file.content(), content)
 	}
+	intent.replaced[documentOf(content)] = true // a new inode has become this file, and a crash may forget that
 }
 
 func (s *simulation) checkDeletion(by string, file *simEntry) {
