@@ -195,7 +195,7 @@ func (w *Watcher) handleEvent(watch int32, mask, cookie uint32, name string) {
 		keepsContent := mask&(unix.IN_ATTRIB|unix.IN_CLOSE_WRITE) != 0
 		stillUnwritten := w.events[e] && keepsContent // since an earlier rename into place
 		w.events[e] = mask == unix.IN_MOVED_TO || stillUnwritten
-		w.noteRename(e, mask, cookie)
+		w.noteRename(e, mask&^unix.IN_ISDIR, cookie)
 	}
 }
 
