@@ -104,7 +104,25 @@ func (m matcher) matchCovered() error {
 	if err := m.matchMovedShared(); err != nil {
 		return err
 	}
-	return m.matchMoved()
+	if err := m.matchMoved(); err != nil {
+		return err
+	}
+	m.joinByName()
+	return nil
+}
+
+// joinByName does now what the planner would do later. If a file were deleted in between, its copy would count as new.
+func (m matcher) joinByName() {
+	for id := range m.only {
+		if item := m.Get(id); item.Folder || !isNewLocally(item) {
+			continue
+		}
+		step := reconcile.Next(m, id)
+		if partner := m.Get(step.Partner); step.Kind == reconcile.Join && !partner.WasSynced() {
+			m.link(m.Get(id), partner)
+			m.change(step.Partner, func(joined *syncItem) { joined.Drive.Guessed = false }) // the dates need not match
+		}
+	}
 }
 
 // joinWithOrigin joins a folder with the one that it was synced with, so that a rename does not duplicate it. If that is
