@@ -210,11 +210,13 @@ func (e *engine) finishTransfer(t *transfer) {
 		t.err = e.installRescued(item, t)
 	case t.step.Kind == reconcile.Verify:
 		e.recordVerdict(item, t)
+		e.agreeOnContent(item.ID)
 	case t.step.Kind == reconcile.Read:
 		if t.step.Side == remote && remoteVersion(item) == remoteVersion(t.item) {
 			e.recordRemoteHash(&item, t.hash)
 		}
 		e.Put(item)
+		e.agreeOnContent(item.ID)
 	case t.step.Side == remote:
 		e.recordUpload(item, t)
 		e.queueUploadCheck(t)
@@ -233,6 +235,18 @@ func (e *engine) finishTransfer(t *transfer) {
 		e.hasUnsavedStep = true
 		delete(e.changedBeforeStart, item.ID)
 		e.clearDelay(item.ID)
+	}
+}
+
+// agreeOnContent records at once that a comparison has found both sides equal. Until the next step, the drive's file may
+// change, and the local one would then count as edited.
+func (e *engine) agreeOnContent(id itemID) {
+	item := e.Get(id)
+	content := item.On[local].Content
+	isEqual := item.Has(local) && item.Has(remote) && content.HasHash() && content == item.On[remote].Content
+	if isEqual && content != item.Synced.Content && !item.Unverified {
+		e.record(reconcile.Step{Kind: reconcile.Agree, Item: id})
+		e.hasUnsavedStep = true
 	}
 }
 
