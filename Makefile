@@ -130,7 +130,7 @@ RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKi
 # This test needs a count that is quick enough not to be cached.
 RACE_SKIP := ^TestSiteLossCountsTheReplicasThatExist$$|$(RACE_SKIP)
 # The simulator orders its goroutines by simulated time, which the race detector does not count as synchronisation.
-RACE_SKIP := ^TestSimulation$$|^TestSavedHistories$$|$(RACE_SKIP)
+RACE_SKIP := ^TestSimulat|^TestSavedHistories$$|$(RACE_SKIP)
 RACE := $(GO_TEST_RACE) $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)'
 race: race-clusters ## the race detector, on all packages that start goroutines
 	$(RACE) -tags long $$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')

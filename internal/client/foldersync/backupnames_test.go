@@ -14,7 +14,7 @@ func TestBackupNamesAreToldFromRenames(t *testing.T) {
 			renames: []string{
 				"Offer.pdf", "offer.pdf", "Offer Miller.pdf", "Offer.old.pdf", "Offer (1).pdf", "Offer - Copy.pdf", "Offer.2026.pdf",
 				"Offer.pdf Miller.pdf", "Offer.pdf.Miller", "Offer.pdf.pdf", "Offer.pdf-old.pdf", "Offer_backup.pdf", "Miller",
-				"~Offer.pdf", "Offer (conflict 2027-01-02 desk).pdf", "Backup of Offer.pdf", "Offer.pdf.2027-01-02", "20270102",
+				"~Offer.pdf", "Offer (conflict 2027-01-02 laptop).pdf", "Backup of Offer.pdf", "Offer.pdf.2027-01-02", "20270102",
 			},
 		},
 		"notes": {

@@ -131,6 +131,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		onChange:     e.onLocalChange,
 		onLock:       e.documents.noteLock,
 		onEvent:      e.retryAfterEvent,
+		lockAt:       e.lockAt,
 		setAside:     map[localfs.Event]time.Time{},
 		findings:     newFindings(s.LastID),
 	}

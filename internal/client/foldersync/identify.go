@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -14,9 +13,8 @@ import (
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
-// This file decides which item (a tracked file or folder) an entry on the disk is. The item's links and versions follow
-// from that. A folder is identified by its inode. Programs save a file by putting a new inode under its name, so files
-// have this rule:
+// This file decides which item (a tracked file) a file on the disk is. The item's links and versions follow from that.
+// Programs save a file by putting a new inode under its name, so the rule is:
 //
 //	If the old file survives under a name that is not a backup's or a temporary one, it was renamed. Otherwise, the next
 //	file at its place is a new version of it.
@@ -52,15 +50,6 @@ func newFindings(lastID itemID) findings {
 	return findings{arrivals: map[place]*arrival{}, ownRenames: map[localfs.Rename]bool{}, lastKnownID: lastID}
 }
 
-func (f *findings) noteOwnRename(r localfs.Rename) { f.ownRenames[r] = true }
-
-func (f *findings) withoutOwn(renames []localfs.Rename) []localfs.Rename {
-	return slices.DeleteFunc(renames, func(r localfs.Rename) bool {
-		defer delete(f.ownRenames, r)
-		return f.ownRenames[r]
-	})
-}
-
 // isSameFile reports whether an entry is certain to be an item's file. A weak identity needs the same size and date too.
 func (s *scanner) isSameFile(item syncItem, info localfs.Info) bool {
 	if s.diskTraits.WeakIdentities {
@@ -75,6 +64,7 @@ func (s *scanner) scanFile(existing syncItem, file arrival) {
 	if existing.Folder {
 		s.moveToLimbo(existing)
 	}
+	s.expireClaim(file)
 	switch {
 	case existing.ID != 0 && s.isSameFile(existing, file.info):
 		s.updateItem(existing, file)
@@ -105,12 +95,16 @@ func departureOf(item syncItem, kind reconcile.DepartureKind) reconcile.Departur
 	return reconcile.Departure{Kind: kind, Place: homeOf(item), At: time.Now().UnixNano()}
 }
 
+func (f *findings) sortedArrivals() []*arrival {
+	return slices.SortedFunc(maps.Values(f.arrivals), func(a, b *arrival) int {
+		return cmp.Or(cmp.Compare(a.where.Parent, b.where.Parent), strings.Compare(a.where.Name, b.where.Name))
+	})
+}
+
 // placeArrivals applies the rule, and records the arrivals in the local tree.
 func (s *scanner) placeArrivals() {
 	maps.DeleteFunc(s.arrivals, func(where place, _ *arrival) bool { return !s.reachable(where.Parent) })
-	arrivals := slices.SortedFunc(maps.Values(s.arrivals), func(a, b *arrival) int {
-		return cmp.Or(cmp.Compare(a.where.Parent, b.where.Parent), strings.Compare(a.where.Name, b.where.Name))
-	})
+	arrivals := s.sortedArrivals()
 	isTaken := s.findMoved(arrivals)
 	assign := func(a *arrival, id itemID) {
 		if a.item == 0 && !a.isIgnored && id != 0 && !isTaken[id] {
@@ -175,7 +169,8 @@ func (s *scanner) findMoved(arrivals []*arrival) map[itemID]bool {
 	for _, a := range arrivals {
 		ids := slices.DeleteFunc(byEvents[a.where], func(id itemID) bool {
 			item := s.Get(id)
-			if destinations[id] == nil && homeOf(item) != a.where && s.isAway(item) {
+			wasHere := homeOf(item) == a.where || item.ClaimsName() && item.On[local].Place == a.where // the latter as a backup
+			if destinations[id] == nil && !wasHere && s.isAway(item) {
 				destinations[id] = a
 			}
 			return destinations[id] != a
@@ -188,51 +183,6 @@ func (s *scanner) findMoved(arrivals []*arrival) map[itemID]bool {
 		moved[id] = true
 	}
 	return moved
-}
-
-// beginSave handles the files that were at a place, or came there, just before a program set that file aside. The first
-// one claims the name.
-func (s *scanner) beginSave(files []itemID, where place) {
-	for _, id := range files[1:] {
-		s.recordDeparture(id, reconcile.Filed, files[0])
-	}
-	s.recordDeparture(files[0], reconcile.SetAside, 0)
-	s.change(files[0], func(item *syncItem) {
-		item.Disk.Departure.Place = where
-		item.Disk.IsSuccessor = item.Disk.IsSuccessor || len(files) > 1
-	})
-}
-
-// replayRenames returns the files that the watcher's events have brought to each place, after the one that was there.
-// It also records the saves that have begun, but not ended.
-func (s *scanner) replayRenames() map[place][]itemID {
-	files := map[place][]itemID{}
-	placeOf := func(e localfs.Event) place {
-		where := place{Parent: s.byIdentity(e.Folder).ID, Name: e.Name}
-		if _, known := files[where]; !known {
-			files[where] = nil
-			if holder := s.holderOf(where); holder.ID != 0 {
-				files[where] = []itemID{holder.ID}
-			}
-		}
-		return where
-	}
-	vacated := map[place]bool{}
-	for _, r := range s.renames {
-		from, to := placeOf(r.From), placeOf(r.To)
-		vacated[from] = s.isBackup(from, to)
-		if !vacated[from] {
-			files[to] = append(files[to], files[from]...)
-			files[from] = nil
-		}
-	}
-	for where, ids := range files {
-		ids = slices.DeleteFunc(slices.Clone(ids), func(id itemID) bool { return !s.isAway(s.Get(id)) })
-		if vacated[where] && len(ids) > 0 && s.arrivals[where] == nil && s.localAt(where).ID == 0 {
-			s.beginSave(ids, where)
-		}
-	}
-	return files
 }
 
 // isAway reports whether a file is no longer at its home.
@@ -284,6 +234,7 @@ func (s *scanner) recordArrival(a *arrival) {
 		item.ID = s.NewID()
 	case a.item == a.setAside:
 		item.Disk.Departure = departureOf(item, reconcile.SetAside)
+	case item.ClaimsName() && item.On[local].Place == a.where && homeOf(item) != a.where: // the next save has replaced the backup
 	default:
 		if homeOf(item) == a.where && !s.isSameFile(item, a.info) {
 			s.noteGone(item)
@@ -319,41 +270,4 @@ func (s *scanner) recordDeparture(id itemID, kind reconcile.DepartureKind, onto 
 	if kind == reconcile.Filed && s.Get(id).Disk.IsSuccessor {
 		s.replaceSuccessor(id, onto)
 	}
-}
-
-// movedFolder returns the folder that was moved to a place, or the zero item.
-func (s *scanner) movedFolder(parent scanDir, where place, info localfs.Info) syncItem {
-	item := s.byIdentity(info.Identity)
-	if item.ID <= reconcile.Root || !item.Folder {
-		return syncItem{}
-	}
-	for id := where.Parent; id != 0; id = s.Get(id).On[local].Parent {
-		if id == item.ID { // a folder cannot have moved into itself
-			return syncItem{}
-		}
-	}
-	if !s.diskTraits.WeakIdentities {
-		return item
-	}
-
-	// A new folder may have reused the inode.
-	wasRenamed := slices.ContainsFunc(s.renames, func(r localfs.Rename) bool {
-		return r.From.Name == item.On[local].Name && r.To == eventOf(parent.Dir, where.Name)
-	})
-	if wasRenamed || s.holdsFileOf(parent.Dir, where.Name, item) {
-		return item
-	}
-	return syncItem{}
-}
-
-// holdsFileOf reports whether a path leads to a file, or to a folder that has one of a folder's files.
-func (s *scanner) holdsFileOf(dir *localfs.Dir, relPath string, item syncItem) bool {
-	info, err := dir.Lookup(relPath)
-	if err != nil || !item.Folder {
-		return err == nil && s.isSameFile(item, info)
-	}
-	return slices.ContainsFunc(s.allChildren(local, item.ID), func(id itemID) bool {
-		child := s.Get(id)
-		return s.holdsFileOf(dir, path.Join(relPath, child.On[local].Name), child)
-	})
 }

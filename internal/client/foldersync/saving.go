@@ -39,6 +39,19 @@ func (s *scanner) noteSetAside(renames []localfs.Rename) {
 	}
 }
 
+// expireClaim is called for each file that is found. No save leaves a name free for long, unless the document is open. The
+// old file may instead have left the synced folder, so its links must not serve the new one.
+func (s *scanner) expireClaim(file arrival) {
+	item := s.claimantOf(file.where)
+	if item.Disk.Departure.Kind != reconcile.Vanished || s.isSameFile(item, file.info) {
+		return
+	}
+	arrived := earliest(time.Now(), time.Unix(0, max(file.info.Changed, file.info.Modified))) // the scan may be late
+	if arrived.Sub(time.Unix(0, item.Disk.Departure.At)) > maxSaveTime {
+		s.change(item.ID, func(item *syncItem) { item.Disk.Departure.Kind = reconcile.Filed })
+	}
+}
+
 var errBeingSaved = errors.New("a program on this computer is saving a file of that name")
 
 // checkNotBeingSaved returns an error if a name is free only because a program is in the middle of a save.

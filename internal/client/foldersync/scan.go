@@ -42,6 +42,7 @@ type scanner struct {
 	onChange func(syncItem)      // called for each changed item
 	onLock   func(localfs.Event) // called when an office program's lock file may have changed
 	onEvent  func(localfs.Event) // called for each of the watcher's events
+	lockAt   func(place) string  // returns the live lock file of a missing document, or ""
 	notifyf  func(format string, args ...any)
 
 	foldersWithIgnored map[localfs.Identity]bool // folders that had an ignored entry when they were last read
@@ -125,6 +126,10 @@ func (s *scanner) scan(ctx context.Context) error {
 			break
 		}
 	}
+	s.inferRenames()
+	if err := s.scanPending(ctx); err != nil {
+		return err
+	}
 	s.findInExcludedFolders()
 	for len(s.arrivals) > 0 || len(s.renames) > 0 {
 		s.placeArrivals()
@@ -191,6 +196,9 @@ func (s *scanner) runPendingScans(ctx context.Context) (progress bool, err error
 func (s *scanner) recordDeletion(item *syncItem) {
 	s.unwatch(item)
 	s.noteGone(*item)
+	if departure := &item.Disk.Departure; departure.Kind == reconcile.Vanished && s.lockAt(departure.Place) != "" {
+		departure.Kind = reconcile.VanishedOpen
+	}
 	item.On[local].Place = place{}
 	item.Disk.Problem = ""
 	s.lastDeletion = time.Now()

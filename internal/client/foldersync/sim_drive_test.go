@@ -26,6 +26,7 @@ type simDrive struct {
 	// onStore is called before a version is added, and onTrash for each file that is deleted together with its links.
 	onStore func(by string, file *simEntry, content string)
 	onTrash func(by string, file *simEntry)
+	onMove  func(by string, moved *simEntry)
 
 	mu      sync.Mutex
 	entries map[string]*simEntry
@@ -316,6 +317,7 @@ func (d *simDrive) applyStep(r *http.Request, s apitypes.DriveStep) (e *simEntry
 		}
 		was = apitypes.DriveLocation{Parent: e.Parent, Name: e.Name}
 		e.Parent, e.Name = s.In, s.Name
+		d.onMove(senderOf(r), e)
 	}
 	d.entries[e.ID] = e
 	d.record(r, e, was)

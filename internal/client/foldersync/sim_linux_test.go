@@ -165,7 +165,7 @@ func simulate(t *testing.T, count int, next func(*simulation) simOp) *simulation
 		time.Sleep(time.Until(realTime.Add(time.Minute))) // the engine compares its clock with the files' times
 		s.t, s.started = t, time.Now()
 		s.drive = newSimDrive()
-		s.drive.onStore, s.drive.onTrash = s.checkUpload, s.checkDeletion
+		s.drive.onStore, s.drive.onTrash, s.drive.onMove = s.checkUpload, s.checkDeletion, s.checkMove
 		for _, name := range simNames {
 			c := s.addComputer(name)
 			c.start()

@@ -5,6 +5,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -33,9 +34,9 @@ func (i *simIntent) reset() {
 	}
 }
 
-// mustKeep reports whether a file in the drive must neither be deleted, nor get the content of another document.
-func (i *simIntent) mustKeep(file *simEntry) bool {
-	document := documentOf(file.content())
+// mustKeep reports whether a file in the drive must remain the document that has a content.
+func (i *simIntent) mustKeep(file *simEntry, content string) bool {
+	document := documentOf(content)
 	isGone := i.deleted[document] || i.lacksEvents && i.moved[document] && i.replaced[document]
 	// A file that leaves its name before the response to its first upload is recorded has no history and no link yet.
 	isNew := slices.ContainsFunc(i.leftAt[document], func(t time.Time) bool { return t.Sub(file.Created).Abs() < 3*time.Second })
@@ -54,10 +55,19 @@ func (s *simulation) checkUpload(by string, file *simEntry, content string) {
 	if file.Version == 0 || documentOf(file.content()) == documentOf(content) {
 		return
 	}
-	if intent.mustKeep(file) {
+	isBackup := strings.HasSuffix(file.Name, ".bak") // each save overwrites it
+	if intent.mustKeep(file, file.content()) && !isBackup {
 		s.failf("rule 3: the link to %q now serves %q", file.content(), content)
 	}
 	intent.replaced[documentOf(content)] = true // a new inode has become this file, and a crash may forget that
+}
+
+func (s *simulation) checkMove(by string, moved *simEntry) {
+	s.logf("%s moves %s to %s", by, moved.ID, s.drive.describe(moved).Path)
+	mayBeGone := func(content string) bool { return !s.computers[by].intent.mustKeep(moved, content) }
+	if simScratchName.MatchString(moved.Name) && !slices.ContainsFunc(moved.contents, mayBeGone) {
+		s.failf("rule 3: the history of %q went to the backup %s", moved.content(), moved.Name)
+	}
 }
 
 func (s *simulation) checkDeletion(by string, file *simEntry) {
@@ -67,7 +77,7 @@ func (s *simulation) checkDeletion(by string, file *simEntry) {
 	target, wasMovedOnto := intent.overwritten[documentOf(file.content())]
 	targets := s.drive.find(func(e *simEntry) bool { return slices.Contains(e.contents, target) })
 	hasTarget := len(targets) > 0 && !slices.ContainsFunc(targets, func(e *simEntry) bool { return !s.drive.isLive(e) })
-	if intent.mustKeep(file) && (!wasMovedOnto || hasTarget) {
+	if intent.mustKeep(file, file.content()) && (!wasMovedOnto || hasTarget) {
 		s.failf("rules 3 and 4: %s moved %q to the trash, although its user has not deleted it", by, file.content())
 	}
 }

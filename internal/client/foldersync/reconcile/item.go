@@ -107,10 +107,11 @@ type DepartureKind uint32
 
 // The kinds of departure.
 const (
-	Vanished DepartureKind = iota + 1 // a file that was not found elsewhere
-	SetAside                          // a file that has a backup's or a temporary name
-	Filed                             // a file that has replaced another, or has a name that the user ignores
-	Excluded                          // an item that has an ignored path, and stays in the drive
+	Vanished     DepartureKind = iota + 1 // a file that was not found elsewhere
+	SetAside                              // a file that has a backup's or a temporary name
+	Filed                                 // a file that has replaced another, or has a name that the user ignores, or has been gone for long
+	Excluded                              // an item that has an ignored path, and stays in the drive
+	VanishedOpen                          // like Vanished, but an editor had it open
 )
 
 // Drive holds an item's remote metadata.
@@ -178,7 +179,8 @@ func (item *Item) DeletedLocally() bool {
 // ClaimsName reports whether the next file at Disk.Departure.Place is a new version of this one.
 func (item *Item) ClaimsName() bool {
 	kind := item.Disk.Departure.Kind
-	return (kind == Vanished || kind == SetAside) && item.WasSynced() && item.Has(Remote) && item.moved(Local)
+	mayReturn := kind == Vanished || kind == VanishedOpen || kind == SetAside
+	return mayReturn && item.WasSynced() && item.Has(Remote) && item.moved(Local)
 }
 
 // survivesElsewhere reports whether an item is missing from the local tree, but was not deleted by the user.

@@ -31,7 +31,7 @@ func (c *syncClient) link(relPath string) (expect func(content string)) {
 	}
 }
 
-// The file a has a link. The changes are made while syncing is paused, so that only their result can be seen.
+// The file a has a link. The changes are made while syncing is paused or stopped, so that only their result can be seen.
 func TestLinksFollowRenamesAndSaves(t *testing.T) {
 	t.Parallel()
 	paused := func(script, files, served string) func(*testing.T, *syncClient, *syncClient) {
@@ -40,6 +40,14 @@ func TestLinksFollowRenamesAndSaves(t *testing.T) {
 			client.configure(foldersync.Settings{Paused: true})
 			client.sh(script)
 			client.configure(foldersync.Settings{})
+			expectBoth(client, peer, files)
+			expectServed(served)
+		}
+	}
+	stopped := func(script, files, served string) func(*testing.T, *syncClient, *syncClient) {
+		return func(_ *testing.T, client, peer *syncClient) {
+			expectServed := client.link("a")
+			client.whileStopped(func() { client.sh(script) })
 			expectBoth(client, peer, files)
 			expectServed(served)
 		}
@@ -53,6 +61,10 @@ func TestLinksFollowRenamesAndSaves(t *testing.T) {
 		"saved with a backup":          paused("mv a a.bak; echo 3 >a", "a.bak=1 a=3 d/ d/b=2", "3"),
 		"saved as Excel does":          paused("echo 3 >A1B2C100; mv a 9F8E7D61.tmp; mv A1B2C100 a; rm *.tmp", "a=3 d/ d/b=2", "3"),
 		"deleted and written again":    paused("rm a; echo 3 >a", "a=3 d/ d/b=2", "3"),
+
+		"renamed and saved while stopped": stopped("mv a c; mv c c.bak; echo 4 >c; echo 3 >a", "a=3 c.bak=1 c=4 d/ d/b=2", "4"),
+		"moved and saved while stopped":   stopped("mv a d/a; mv d/a d/a.old; echo 4 >d/a; echo 3 >a", "a=3 d/ d/a.old=1 d/a=4 d/b=2", "4"),
+		"saved while stopped":             stopped("mv a a.bak; echo 4 >a.odt; echo 3 >a", "a.bak=1 a.odt=4 a=3 d/ d/b=2", "3"),
 
 		"renamed while offline": func(_ *testing.T, client, peer *syncClient) {
 			expectServed := client.link("a")
