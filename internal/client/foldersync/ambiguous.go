@@ -68,7 +68,7 @@ func (e *engine) resolveAmbiguous(ctx context.Context, item syncItem) error {
 		action = "replaced"
 		step.Kind = reconcile.Split
 	}
-	e.reportf("This disk cannot tell whether %s was renamed or %s. Its links keep their version, and that is downloaded "+
+	e.reportf("On this disk, Valise cannot tell whether %s was renamed or %s. Its links keep their version, and that is downloaded "+
 		"again. Delete or overwrite it if that is what you meant.", e.path(remote, item.ID), action)
 	e.record(step)
 	return nil

@@ -28,8 +28,21 @@ func (s *scanner) noteIgnored(dir scanDir, existing syncItem, where place, info 
 			s.arrivals[where] = &arrival{where: where, info: info, isIgnored: true}
 		}
 	case !ignore.IsTrash(where.Name):
-		s.markExcluded(s.movedFolder(dir, where, info), where, path.Join(dir.path, where.Name))
+		s.markExcludedFolder(dir, where, info)
 	}
+}
+
+// markExcludedFolder is called for an ignored folder. where has no parent if that is ignored too.
+func (s *scanner) markExcludedFolder(dir scanDir, where place, info localfs.Info) {
+	item, to := s.movedFolder(dir, where, info), where
+	if where.Parent == 0 {
+		to = place{}
+	}
+	// A weak identity alone is too little to move the team's folder, but enough not to delete it.
+	if other := s.byIdentity(info.Identity); item.ID == 0 && other.Folder && other.ID > reconcile.Root && s.hasLeft(other) {
+		item, to = other, place{}
+	}
+	s.markExcluded(item, to, path.Join(dir.path, where.Name))
 }
 
 // markExcluded records that an item has an ignored path, and stays in the drive. to is zero if its new parent is ignored too.
@@ -120,7 +133,7 @@ func (s *scanner) searchExcluded(top string, withFiles bool) {
 			info, _ := s.rootDir.Lookup(relPath) // after an error, it matches no item
 			if entry.IsDir() {
 				queue = append(queue, relPath)
-				s.markExcluded(s.movedFolder(scanDir{Dir: s.rootDir}, place{Name: relPath}, info), place{}, relPath)
+				s.markExcludedFolder(scanDir{Dir: s.rootDir}, place{Name: relPath}, info)
 			} else if file := s.byIdentity(info.Identity); file.Has(local) && s.isSameFile(file, info) && s.hasLeft(file) {
 				s.markExcluded(file, place{}, relPath)
 			}

@@ -227,12 +227,17 @@ func (m *moveMatcher) assign() error {
 	for _, search := range unassigned {
 		localItem := m.Get(search.file)
 		candidate, err := m.choose(localItem, search.candidates, m.isUnassigned)
+		// A file that was moved out of an excluded folder may have been downloaded again, and its old copy left behind.
+		isDuplicate := err == nil && candidate.ID == "" && m.only != nil
+		if isDuplicate {
+			candidate, err = m.choose(localItem, search.candidates, func(occurrence) bool { return true })
+		}
 		if err != nil {
 			return err
 		}
 		if candidate.ID != "" {
 			m.assigned[candidate.ID] = true
-			m.linkOccurrence(localItem, candidate)
+			m.linkOccurrence(localItem, candidate, isDuplicate)
 		}
 	}
 	return nil
@@ -242,9 +247,7 @@ func (m *moveMatcher) assign() error {
 func (m *moveMatcher) isUnassigned(candidate occurrence) bool {
 	candidateItem := m.byDriveID(candidate.ID)
 	switch {
-	case m.isSyncedElsewhere(candidateItem):
-		return true
-	case m.assigned[candidate.ID]:
+	case m.assigned[candidate.ID], m.only != nil && candidateItem.WasSynced() && !candidateItem.Unverified:
 		return false
 	case candidateItem.Has(local):
 		return m.isUnmatched(candidateItem) // then it was linked only by its path in the trash
@@ -255,12 +258,6 @@ func (m *moveMatcher) isUnassigned(candidate occurrence) bool {
 		})
 	}
 	return true
-}
-
-// isSyncedElsewhere reports whether a file was moved out of a folder while that was excluded, and has been downloaded at
-// its new place. The copy that was left behind is then a duplicate.
-func (m matcher) isSyncedElsewhere(item syncItem) bool {
-	return m.only != nil && item.WasSynced() && !item.Unverified
 }
 
 // choose returns the first allowed candidate that had a local file's size and date, or the zero occurrence. It requests
@@ -323,10 +320,9 @@ func (m *moveMatcher) versionsOf(id string) ([]apitypes.FileVersion, error) {
 // linkOccurrence links a local file with its counterpart, which counts as moved or deleted. The link is not marked as
 // Guessed, because that would make the later verification compare the dates again, and the drive may have changed the
 // version's date since.
-func (m *moveMatcher) linkOccurrence(localItem syncItem, candidate occurrence) {
+func (m *moveMatcher) linkOccurrence(localItem syncItem, candidate occurrence, isDuplicate bool) {
 	candidateItem := m.byDriveID(candidate.ID)
 	m.unlink(localItem.ID)
-	isDuplicate := m.isSyncedElsewhere(candidateItem)
 	if candidateItem.Has(remote) && !isDuplicate {
 		m.link(m.Get(localItem.ID), candidateItem)
 		m.change(candidateItem.ID, func(localItem *syncItem) { localItem.Drive.Guessed = false })

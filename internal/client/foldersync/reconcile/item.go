@@ -189,6 +189,9 @@ func (item *Item) survivesElsewhere() bool {
 	return (kind == Filed || kind == Excluded) && item.DeletedLocally()
 }
 
+// isUncompared reports whether a file's two sides have never been found equal, as after a Join of two new files.
+func (item *Item) isUncompared() bool { return !item.Folder && item.Synced.Content == Content{} }
+
 func (item *Item) moved(s Side) bool  { return item.On[s].Place != item.Synced.Place }
 func (item *Item) edited(s Side) bool { return !item.Folder && !item.On[s].same(item.Synced.Content) }
 func (item *Item) onBoth() bool       { return item.Has(Local) && item.Has(Remote) }

@@ -84,6 +84,11 @@ func (p planner) next(item Item) Step {
 		// The place is reconciled first, and the content when there is no move to make. The content also waits while
 		// the two sides have the file in different shared folders, or an upload could reach the wrong people.
 		step := p.planMove(item)
+		if step.Kind == Move && step.Side == Remote && step.Item == item.ID && item.isUncompared() {
+			if contentStep := planContent(item); contentStep.Kind != Update { // the drive's file may be someone else's
+				return contentStep
+			}
+		}
 		if step.Kind == Wait && !item.Folder && !p.lookingAhead && !p.crossesShares(item) {
 			if contentStep := planContent(item); contentStep.Kind != Wait {
 				return contentStep
