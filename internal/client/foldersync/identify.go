@@ -169,8 +169,7 @@ func (s *scanner) findMoved(arrivals []*arrival) map[itemID]bool {
 	for _, a := range arrivals {
 		ids := slices.DeleteFunc(byEvents[a.where], func(id itemID) bool {
 			item := s.Get(id)
-			wasHere := homeOf(item) == a.where || item.ClaimsName() && item.On[local].Place == a.where // the latter as a backup
-			if destinations[id] == nil && !wasHere && s.isAway(item) {
+			if destinations[id] == nil && homeOf(item) != a.where && s.isAway(item) {
 				destinations[id] = a
 			}
 			return destinations[id] != a

@@ -52,10 +52,12 @@ func (s *scanner) replayRenames() map[place][]itemID {
 	for _, r := range s.renames {
 		from, to := placeOf(r.From), placeOf(r.To)
 		vacated[from] = s.isBackup(from, to)
-		if !vacated[from] {
-			files[to] = append(files[to], files[from]...)
-			files[from] = nil
+		if vacated[from] { // an earlier save may have left the document there
+			files[to] = slices.DeleteFunc(files[to], func(id itemID) bool { return homeOf(s.Get(id)) == from })
+			continue
 		}
+		files[to] = append(files[to], files[from]...)
+		files[from] = nil
 	}
 	for where, ids := range files {
 		ids = slices.DeleteFunc(slices.Clone(ids), func(id itemID) bool { return !s.isAway(s.Get(id)) })

@@ -133,6 +133,10 @@ func (e *engine) awaitReturn(item syncItem) bool {
 		e.delayForSave(item.ID, home.Parent, until, "it has a backup or temporary name, so a program may be saving it")
 		return true
 	}
+	// The document may have been renamed before this save, so that its lock file has another name.
+	if temporaryName.MatchString(item.On[local].Name) && item.Has(local) && e.awaitRename(item) {
+		return true
+	}
 
 	if item.Has(local) { // the rename stands
 		item.Disk.Departure = reconcile.Departure{}
