@@ -59,6 +59,14 @@ func ListFlag(into *[]string) func(string) error {
 	}
 }
 
+// JoinedFlag is like ListFlag, for a list that is kept as text. A repeated flag adds to it.
+func JoinedFlag(into *string) func(string) error {
+	return func(text string) error {
+		*into = strings.TrimPrefix(*into+","+text, ",")
+		return nil
+	}
+}
+
 // ParseSpan parses the value of a flag as a duration, which may be in days, weeks or years. An empty value is 0.
 func ParseSpan(flag, text string) (time.Duration, error) {
 	if text == "" {

@@ -96,8 +96,8 @@ func nodeFlags(c *call) {
 	c.Flags.IntVar(&c.opt.listenBase, "listen-base", 0,
 		"use six consecutive ports starting at `PORT`, for SMTP, files, app, metrics, libp2p and the "+
 			"ledger (default ports: 2525, 8080, 8081, 9091, 4101, 4102)")
-	c.Flags.StringVar(&c.opt.advertise, "advertise", "",
-		"the `HOSTS` (names or IP addresses) at which other nodes can reach this one, separated by commas")
+	c.Flags.Func("advertise",
+		"the `HOSTS` (names or IP addresses) at which other nodes can reach this one, separated by commas", cli.JoinedFlag(&c.opt.advertise))
 }
 
 // validateNodeFlags checks the values of the flags that nodeFlags declares.

@@ -30,10 +30,8 @@ the folders above it no longer include it.`,
 # Bob and the group Sales can edit, and Carl can view
 valise folder share --with bob@example.org,Sales --read carl@example.org Projects`,
 	Flags: func(c *call) {
-		c.Flags.StringVar(&c.opt.writers, "with", "",
-			"email `ADDRESSES` or groups that can read and write, separated by commas")
-		c.Flags.StringVar(&c.opt.readers, "read", "",
-			"email `ADDRESSES` or groups that can only read, separated by commas")
+		c.Flags.Func("with", "email `ADDRESSES` or groups that can read and write, separated by commas", cli.JoinedFlag(&c.opt.writers))
+		c.Flags.Func("read", "email `ADDRESSES` or groups that can only read, separated by commas", cli.JoinedFlag(&c.opt.readers))
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {
