@@ -2,11 +2,11 @@ package journal
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -37,6 +37,7 @@ type changes struct {
 	// a replay only takes access away.
 	awaitingJournal bool
 	endTime         time.Time // of the latest line
+	writer          string    // the release that wrote the line that is being read
 
 	// These fields concern rollbacks.
 	reading         history // of the line that is being read
@@ -136,6 +137,10 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 	err = readWithoutCopies(journal, cluster, restored.BackupRestored, startOver, func(e Entry) error {
 		if e.Version != 0 {
 			c.addHeader(tx, e)
+			c.writer = e.Release
+			return nil
+		}
+		if e.Substitute {
 			return nil
 		}
 		e.History = c.reading
@@ -336,7 +341,7 @@ func (c *changes) addEvent(tx *replication.Tx, e Entry) error {
 	case e.ErasedPerson != "":
 		c.erasedPersons = append(c.erasedPersons, e)
 	default:
-		return fmt.Errorf("the entry dated %s has an unknown type", e.At.Format(time.RFC3339))
+		return needsRelease(errkind.Invalidf("the entry dated %s has an unknown type", e.At.Format(time.RFC3339)), c.writer)
 	}
 	return nil
 }

@@ -25,12 +25,15 @@ type Entry struct {
 	// Header.
 	Version int    `json:"valise_revocations,omitempty"`
 	Cluster string `json:"cluster,omitempty"`
+	Release string `json:"release,omitempty"` // that wrote the following lines
 	Mark    *mark  `json:"mark,omitempty"`
 
 	// At is when the event happened, or when the state was read.
 	At time.Time `json:"at,omitzero"`
 	// Index is the ledger index at which the line was produced. Version 1 lines have none.
 	Index uint64 `json:"index,omitempty"`
+	// Substitute means that the line is only for older releases. See olderreleases.go.
+	Substitute bool `json:"substitute,omitempty"`
 
 	// Events.
 	RevokedGrant   string               `json:"revoked,omitempty"`
@@ -189,6 +192,9 @@ type setting struct {
 func (e Entry) Subject() string {
 	join := func(parts ...string) string { return strings.Join(parts, "/") }
 	switch {
+	case e.Substitute:
+		e.Substitute = false
+		return join("substitute", e.Subject())
 	case e.RevokedGrant != "":
 		return join("revoked", e.RevokedGrant, e.File)
 	case e.DeletedFile != "":

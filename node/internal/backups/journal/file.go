@@ -50,7 +50,7 @@ func (j *journalFile) load(cluster string, restoredAt time.Time) error {
 	if version == Version {
 		return nil
 	}
-	if _, err := j.osFile.Write(EncodeLine(Entry{Version: Version, Cluster: cluster})); err != nil {
+	if _, err := j.osFile.Write(EncodeLine(header(cluster))); err != nil {
 		return err
 	}
 	return errors.Join(j.osFile.Sync(), syncParent(j.osFile.Name()))

@@ -23,10 +23,13 @@ import (
 // that the destination's members never saw. Their links work, and "valise check" reports the folder.
 var LinkOnlyDrive = authz.AccountID(substituteID("moved files", ""))
 
-func filingLines(_ *replication.Tx, _, value []byte) ([]Entry, error) {
+func filingLines(tx *replication.Tx, _, value []byte) ([]Entry, error) {
 	var r filing.Record
-	err := replication.Unmarshal(value, &r)
-	return []Entry{{LinkFiled: &r}}, err
+	if err := replication.Unmarshal(value, &r); err != nil {
+		return nil, err
+	}
+	substitute, err := substituteForFiling(tx, r)
+	return withSubstitute(Entry{LinkFiled: &r}, substitute), err
 }
 
 // addFiling keeps the last move of a link away from each file, unless the ledger is past it.

@@ -32,7 +32,7 @@ type Fork struct {
 // ReadFork compares a whole journal with the ledger, and copies its text to w.
 func (j *Journal) ReadFork(stored io.Reader, tail Tail, w io.Writer) (f Fork, err error) {
 	f.tail = tail
-	if _, err := w.Write(EncodeLine(Entry{Version: Version, Cluster: j.Cluster.File.Cluster})); err != nil {
+	if _, err := w.Write(EncodeLine(header(j.Cluster.File.Cluster))); err != nil {
 		return f, err
 	}
 	err = j.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {

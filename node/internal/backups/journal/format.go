@@ -114,9 +114,8 @@ func parseLine(text string) (Entry, error) {
 
 func checkHeader(e Entry, cluster string) error {
 	if e.Version > Version {
-		return errhint.Add(errkind.Invalidf("the revocation journal has format version %d; this release reads up to %d",
-			e.Version, Version),
-			"use the release of Valise that wrote the journal, or a newer one")
+		err := errkind.Invalidf("the revocation journal has format version %d; this release reads up to %d", e.Version, Version)
+		return needsRelease(err, e.Release)
 	}
 	if e.Version < 1 || e.Cluster != cluster {
 		return errhint.Add(errkind.Invalidf("the revocation journal belongs to cluster %q, not %q", e.Cluster, cluster),

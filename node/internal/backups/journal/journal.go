@@ -55,7 +55,7 @@ func (a Admin) Revocations(ctx context.Context, w io.Writer) error {
 
 // export writes a header, followed by the lines of every source.
 func (j *Journal) export(ctx context.Context, tx *replication.Tx, w io.Writer) error {
-	if _, err := w.Write(EncodeLine(Entry{Version: Version, Cluster: j.Cluster.File.Cluster})); err != nil {
+	if _, err := w.Write(EncodeLine(header(j.Cluster.File.Cluster))); err != nil {
 		return err
 	}
 	return j.eachLine(ctx, tx, func(e Entry) error {

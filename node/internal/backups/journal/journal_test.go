@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/ledgertest"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -140,6 +142,10 @@ func TestGoldenJournal(t *testing.T) {
 			Grant: "0001", From: "file", To: "copy", Number: 2, By: "account",
 			Content: "cc", Versions: []drive.RootDigest{"aa", "bb"}, Kept: "bb",
 		}}}},
+		{"journal-2-substitute.txt", 2, withSubstitute(
+			Entry{LinkFiled: &filing.Record{Grant: "0001", From: "file", To: "copy", Number: 1, By: "account"}},
+			Entry{LinkMoved: &linkMove{Grant: "0001", From: "file", To: "copy"}},
+		)},
 	} {
 		stored, err := os.ReadFile(filepath.Join("testdata", golden.name))
 		if err != nil {
@@ -150,6 +156,41 @@ func TestGoldenJournal(t *testing.T) {
 		}
 		if diff := cmp.Diff(golden.entries, readAll(t, stored), cmp.AllowUnexported(replication.Unknown{})); diff != "" {
 			t.Errorf("%s is decoded differently (-want +got):\n%s", golden.name, diff)
+		}
+	}
+}
+
+func TestNewerJournalNamesTheReleaseToInstall(t *testing.T) {
+	t.Parallel()
+	db := ledgertest.Open(t)
+	for _, version := range []int{Version, Version + 1} {
+		text := append(EncodeLine(Entry{Version: version, Cluster: "cluster", Release: "7.1.0"}), EncodeLine(Entry{Index: 1})...)
+		_, err := Replay(t.Context(), db, "cluster", bytes.NewReader(text), time.Now())
+		if !strings.Contains(errhint.Of(err), "install Valise 7.1.0") {
+			t.Errorf("version %d: got %v with the hint %q", version, err, errhint.Of(err))
+		}
+	}
+}
+
+// A field that makes a line a new kind of event needs withSubstitute, and a step in TestUpgradeIsReverted.
+func TestEveryKindOfLineIsKnownToOlderReleases(t *testing.T) {
+	t.Parallel()
+	const knownTo030 = "revoked deleted left erased version folder restricted edited downloaded link offboarded merged " +
+		"member shared shared_file group location survivors holds inventory setting"
+	const withSubstitutes = "filed"
+	kinds := strings.Fields(knownTo030 + " " + withSubstitutes)
+	for field := range reflect.TypeFor[Entry]().Fields() {
+		var e Entry
+		switch value := reflect.ValueOf(&e).Elem().FieldByIndex(field.Index); value.Kind() {
+		case reflect.Pointer:
+			value.Set(reflect.New(field.Type.Elem()))
+		case reflect.Slice:
+			value.Set(reflect.MakeSlice(field.Type, 1, 1))
+		case reflect.String:
+			value.SetString("x")
+		}
+		if kind, _, _ := strings.Cut(e.Subject(), "/"); kind != "" && !slices.Contains(kinds, kind) {
+			t.Errorf("older releases stop at a line with the field %s", field.Name)
 		}
 	}
 }
@@ -199,9 +240,10 @@ func TestFileOfVersion1IsContinued(t *testing.T) {
 	}
 
 	added := version2Sample()[:4]
+	_, addedLines, _ := strings.Cut(string(encodeJournal(2, added)), "\n")
 	for range 2 { // a restart adds nothing
 		got := appendTo(t, name, slices.Concat(version1Sample, added)...)
-		if diff := cmp.Diff(string(old)+string(encodeJournal(2, added)), string(got)); diff != "" {
+		if diff := cmp.Diff(string(old)+string(EncodeLine(header("cluster")))+addedLines, string(got)); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}

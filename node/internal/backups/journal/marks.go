@@ -167,7 +167,11 @@ func (j *Journal) commitMark(ctx context.Context, ours history, last mark, text 
 }
 
 func (j *Journal) markLine(m mark, index uint64) Entry {
-	return Entry{Version: Version, Cluster: j.Cluster.File.Cluster, At: j.Cluster.Clock().UTC(), Index: index, Mark: &m}
+	e := header(j.Cluster.File.Cluster)
+	e.At = j.Cluster.Clock().UTC()
+	e.Index = index
+	e.Mark = &m
+	return e
 }
 
 // scanLines calls fn for the valid lines in a part of a journal. It does not expand group deltas.

@@ -38,7 +38,7 @@ func (j *Journal) openOrRepair(ctx context.Context, tx *replication.Tx, stored *
 // rewrite returns the intact lines, followed by all lines of a snapshot. None of the latter is omitted as already
 // written, because a lost line may have superseded it. end is the number of the record that will hold the text.
 func (j *Journal) rewrite(ctx context.Context, tx *replication.Tx, intact []byte, ours history, end uint64) ([]byte, error) {
-	text := EncodeLine(Entry{Version: Version, Cluster: j.Cluster.File.Cluster})
+	text := EncodeLine(header(j.Cluster.File.Cluster))
 	lines := newLineFilter()
 	for line := range bytes.Lines(intact) {
 		// A delta may refer to a lost line.
