@@ -46,6 +46,7 @@ require (
 	go.etcd.io/bbolt v1.4.3 // sync state; it does no background work, and reports a full disk as an ordinary error
 	golang.org/x/crypto v0.58.0 // argon2id: passwords
 	golang.org/x/image v0.47.0 // thumbnails: scaling, WebP
+	golang.org/x/mod v0.41.0
 	golang.org/x/net v0.62.0 // host names in addresses (IDNA), and HTML
 	golang.org/x/oauth2 v0.37.0 // OAuth for mail servers that do not accept passwords
 	golang.org/x/sys v0.49.0 // peer credentials of the admin socket
@@ -198,7 +199,6 @@ require (
 	go.uber.org/zap v1.28.0 // indirect
 	golang.org/x/exp v0.0.0-20260718201538-764159d718ef // indirect
 	golang.org/x/exp/typeparams v0.0.0-20260811152304-ee035b5b010f // indirect
-	golang.org/x/mod v0.41.0 // indirect
 	golang.org/x/tools v0.51.0 // indirect
 	golang.org/x/xerrors v0.0.0-20240903120638-7835f813f4da // indirect
 	gonum.org/v1/gonum v0.17.0 // indirect

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 	"github.com/valise-mail/valise/node/internal/mail/mailserver"
@@ -36,7 +37,7 @@ func (c *Config) mailProblems(l *links.Links, maxAccounts int) (findings []api.F
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		var nodes []cluster.SettingsRecord
 		for _, m := range l.Cluster.Members.All() {
-			if m.Witness || !m.HasLedger() || l.Cluster.RunsOtherRelease(m) {
+			if m.Witness || !m.HasLedger() || l.Cluster.Lacks(m, feature.MailSettings) {
 				continue
 			}
 			node, err := cluster.SettingsOf(tx, m.ID)

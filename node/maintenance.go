@@ -16,7 +16,9 @@ import (
 	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/health/status"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/mail/slim"
+	"github.com/valise-mail/valise/replication"
 )
 
 // maintenance holds the components for backups, status, health checks and other background tasks.
@@ -30,6 +32,7 @@ type maintenance struct {
 	exports  *export.Service
 	slimming *slim.Service
 	ldap     ldapsync.Service
+	notices  *notices.Loop
 }
 
 // initMaintenance creates the background tasks without starting them.
@@ -41,6 +44,20 @@ func initMaintenance(n *Node) {
 	n.resumer = &accounts.Resumer{Accounts: n.accounts}
 	n.slimming = n.newSlimmingService()
 	n.ldap = ldapsync.New(n.directoryService())
+	n.notices = &notices.Loop{
+		Queues: []notices.Queue{
+			notices.Listed(n.links.DueNotices),
+			notices.Listed(n.links.DueLostLinkNotices),
+			notices.Listed(n.links.DueQuotaNotices),
+			notices.Listed(n.folders.DueNotices),
+			invitations.Queue(n.accounts, n.links.Config.Language),
+		},
+		Update: func(ctx context.Context, fn func(*replication.Tx) error) error {
+			return n.cluster.Ledger.Update(ctx, fn)
+		},
+		Now: n.cluster.Now,
+		Log: n.cluster.Log,
+	}
 	n.wireHealth()
 }
 
@@ -57,7 +74,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.StartJob(m.resumer.Job())
 	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
 	c.Lifecycle.StartJob(m.ldap.Job())
-	c.Lifecycle.StartJob(invitations.Job(m.resumer.Accounts, m.backups.Links.Config.Language))
+	c.Lifecycle.StartJob(m.notices.Job())
 	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)
 	c.Lifecycle.StartJob(m.settings.publishJob(c))
 	c.Lifecycle.StartJob(m.health.History.Job())

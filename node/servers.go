@@ -111,7 +111,6 @@ func (n *Node) openServers(ctx context.Context) error {
 		listeners = append(listeners, f.listener)
 	}
 
-	n.lifecycle.StartJob(n.links.NoticeJob())
 	n.servers.composer = &compose.Composer{
 		Ledger: n.cluster.Ledger, Log: n.cluster.Log, Now: n.cluster.Now, Net: n.cluster.Net,
 		Lifecycle: n.lifecycle, Links: n.links, Mailboxes: n.mailboxes,

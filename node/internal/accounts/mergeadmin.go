@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -109,8 +110,7 @@ func checkMerge(tx *replication.Tx, m drivetree.Merge) error {
 }
 
 func (a Admin) startMerge(tx *replication.Tx, m drivetree.Merge, event adminlog.Event) error {
-	// An older node would journal the merge as a deletion, and a restore would then delete the second account's files.
-	if older := a.Cluster.MembersBefore03(); len(older) > 0 {
+	if older := a.Cluster.MembersWithout(feature.Merges); len(older) > 0 {
 		return errkind.Errorf(errkind.Duplicate, "the user has a second account, which cannot be merged until these nodes are upgraded: %s",
 			strings.Join(older, ", "))
 	}

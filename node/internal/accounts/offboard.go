@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -190,7 +191,7 @@ func (d departure) revokeLinks(ctx context.Context, o drivetree.Offboarding) err
 			if err != nil {
 				return err
 			}
-			if g.RevokedAt.IsZero() {
+			if !linkstate.IsRevoked(&g) {
 				unrevoked = append(unrevoked, g.ID)
 			}
 		}

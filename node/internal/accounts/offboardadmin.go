@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -316,7 +317,7 @@ type linkCounts struct {
 // countLinks counts the user's working links, and those that an offboarding would affect even though they are kept.
 func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts linkCounts, err error) {
 	isSharedFolder := func(f authz.GrantFile) bool { return linksToSharedFolder(tx, o.Account, f) }
-	keepsWorking := func(f authz.GrantFile) bool { return f.RevokedAt.IsZero() && !isSharedFolder(f) }
+	keepsWorking := func(f authz.GrantFile) bool { return !linkstate.IsRemoved(f) && !isSharedFolder(f) }
 
 	for link, err := range authz.ListGrants(tx, o.Account) {
 		if err != nil {
@@ -349,7 +350,7 @@ func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts
 // linksToSharedFolder reports whether an item of a link is an unrevoked folder outside the account's own drive.
 // Folders that received the account's files in an offboarding do not count, nor do moved ones, which serve a snapshot.
 func linksToSharedFolder(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
-	if f.Mode != authz.Folder || !f.RevokedAt.IsZero() || len(f.Kept) > 0 {
+	if !linkstate.IsFolder(f) || linkstate.IsRemoved(f) || linkstate.HasSnapshot(f) {
 		return false
 	}
 	owner := authz.AccountID(f.File) // the top of a shared folder has the id of its drive
@@ -366,7 +367,7 @@ func (a Admin) offboardingWarnings(
 	tx authz.Reader, account authz.Account, o drivetree.Offboarding, links linkCounts,
 ) ([]string, error) {
 	var warnings []string
-	if older := a.Service.Cluster.OlderMembers(); len(older) > 0 {
+	if older := a.Service.Cluster.MembersWithout(feature.Suspension); len(older) > 0 {
 		warnings = append(warnings, olderNodesWarning(older, o.KeepLinks))
 	}
 	linksClosedNow := account.Status == authz.Disabled && !account.KeepLinks

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/brand"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -75,7 +76,7 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 			return s, err
 		}
 	}
-	older := a.Cluster.MembersBefore04()
+	older := a.Cluster.MembersWithout(feature.InternalLinks)
 	policyEvent := a.NewEvent(adminlog.PolicyChanged)
 	brandingEvent := a.NewEvent(adminlog.BrandingChanged)
 	err = a.Update(ctx, func(tx *replication.Tx) error {

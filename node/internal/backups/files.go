@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +22,7 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -378,12 +378,8 @@ func wasWithdrawn(tx authz.Reader, id authz.FileID, root cid.Cid) (bool, error) 
 		if err != nil {
 			return false, err
 		}
-		for _, linked := range grant.Files {
-			active := grant.RevokedAt.IsZero() && linked.RevokedAt.IsZero()
-			sameVersion := linked.File == id && bytes.Equal(linked.Root, root.Bytes())
-			if active && sameVersion && !linked.Withdrawn.IsZero() {
-				return true, nil
-			}
+		if linkstate.HasWithdrawn(&grant, id, root) {
+			return true, nil
 		}
 	}
 	return false, nil

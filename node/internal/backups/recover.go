@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -37,11 +38,9 @@ func (f *fileRestorer) checkNoLinkAbove(tx *replication.Tx, folderPath string) e
 			if err != nil {
 				return err
 			}
-			for _, linked := range grant.Files {
-				if linked.File == id && grant.RevokedAt.IsZero() && linked.RevokedAt.IsZero() {
-					return errhint.Add(errkind.Invalidf("link %s would serve the files recovered to %q", grant.ID, folderPath),
-						`revoke that link with "valise revoke", and run the command again`)
-				}
+			if linkstate.Includes(&grant, id) {
+				return errhint.Add(errkind.Invalidf("link %s would serve the files recovered to %q", grant.ID, folderPath),
+					`revoke that link with "valise revoke", and run the command again`)
 			}
 		}
 		if len(names) == 0 {

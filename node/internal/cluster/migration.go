@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/ledger/timeline"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -39,7 +40,7 @@ func (m *Migration) Run(ctx context.Context, c *Cluster, name string, pass func(
 		return err
 	}
 
-	upgraded := c.AllMarkUploads()
+	upgraded := c.Supports(feature.Migrations)
 	if !upgraded && current == m.lastFor && !timeline.IsDue(m.nextRun, c.Now(), 24*time.Hour) {
 		return nil
 	}

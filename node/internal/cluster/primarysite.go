@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -58,13 +59,10 @@ func (c *Cluster) checkPrimarySite(tx *replication.Tx, site string) error {
 	if err != nil {
 		return err
 	}
-	var sites, older []string
+	var sites []string
 	for _, server := range raftServers(members, "") {
 		if !server.NoVote {
 			sites = append(sites, server.Site)
-		}
-		if report, responded := c.Contacts.lastReport(server.ID); responded && !report.KnowsPrimarySite {
-			older = append(older, c.Members.Label(server.ID))
 		}
 	}
 
@@ -73,7 +71,7 @@ func (c *Cluster) checkPrimarySite(tx *replication.Tx, site string) error {
 		return errhint.Add(errkind.Invalidf("site %q has no node that can vote", site),
 			"choose a site with a full node that is not drained: "+strings.Join(slices.Compact(sites), ", "))
 	}
-	if len(older) > 0 {
+	if older := c.MembersWithout(feature.PrimarySite); len(older) > 0 {
 		return errhint.Add(errkind.Invalidf("the release on %s does not support a primary site", strings.Join(older, ", ")),
 			"upgrade all full nodes first")
 	}

@@ -22,16 +22,18 @@ type Report struct {
 	FreeBytes       int64    `cbor:"6,keyasint,omitempty"` // free disk space in bytes; 0 if unknown
 
 	Assessing bool `cbor:"7,keyasint,omitempty"` // it has lost data and does not yet know which replicas
-	Level     int  `cbor:"9,keyasint,omitempty"` // see currentLevel; 0 from older releases
 
 	Disk *DiskUsage `cbor:"10,keyasint,omitempty"` // nil from older releases
 	// Milliseconds since it confirmed that it can read its bucket, at least 1; 0 if it cannot.
 	BucketAgeMillis int64 `cbor:"11,keyasint,omitempty"`
 
-	DataOnly           [][]byte `cbor:"14,keyasint,omitempty"` // the full nodes that it reaches only on the data network
-	KnowsPrimarySite   bool     `cbor:"15,keyasint,omitempty"` // as the leader, it applies PolicyRecord.PrimarySite
-	KnowsMailRules     bool     `cbor:"16,keyasint,omitempty"` // it applies the cluster's mail rules
-	KnowsInternalLinks bool     `cbor:"17,keyasint,omitempty"` // it applies the policy for internal mail
+	DataOnly [][]byte `cbor:"14,keyasint,omitempty"` // the full nodes that it reaches only on the data network
+
+	// Releases before 0.5 learn a node's features from these constant fields. Later ones use package feature.
+	Level              int  `cbor:"9,keyasint,omitempty"`
+	KnowsPrimarySite   bool `cbor:"15,keyasint,omitempty"`
+	KnowsMailRules     bool `cbor:"16,keyasint,omitempty"`
+	KnowsInternalLinks bool `cbor:"17,keyasint,omitempty"`
 
 	// See RollbackGate.
 	Comparison      Comparison `cbor:"20,keyasint,omitempty"`
@@ -40,65 +42,8 @@ type Report struct {
 	Clock ClockState `cbor:"22,keyasint,omitempty"`
 }
 
-// currentLevel is the version of the access rules that this release enforces. Unlike a ledger format version, it does
-// not stop an older node from serving requests. Level 1 adds suspended accounts, the offboarding of users, and links
-// that keep working after their sender's account is disabled.
-const currentLevel = 1
-
-// AllMarkUploads reports whether every other full node is known to mark the files that outsiders upload. The releases
-// that do so are those that report a Comparison.
-func (c *Cluster) AllMarkUploads() bool {
-	return !slices.ContainsFunc(c.Members.All(), func(m Member) bool {
-		report, _ := c.Contacts.lastReport(m.ID)
-		return c.isOtherFullNode(m) && report.Comparison == 0
-	})
-}
-
-// OlderMembers returns the names of the members that ran an older release when they last answered.
-func (c *Cluster) OlderMembers() (names []string) {
-	for _, m := range c.Members.All() {
-		if c.isOtherFullNode(m) && c.Contacts.isOlder(m.ID) {
-			names = append(names, c.Members.Label(m.ID))
-		}
-	}
-	return names
-}
-
-// MembersBefore03 returns the names of the members that ran a version before 0.3 when they last answered. They know
-// neither the cluster's mail rules nor merges of accounts.
-func (c *Cluster) MembersBefore03() []string {
-	return c.membersWithout(func(r Report) bool { return r.KnowsMailRules })
-}
-
-// MembersBefore04 is like MembersBefore03, for the members that do not protect internal mail.
-func (c *Cluster) MembersBefore04() []string {
-	return c.membersWithout(func(r Report) bool { return r.KnowsInternalLinks })
-}
-
-func (c *Cluster) membersWithout(feature func(Report) bool) (names []string) {
-	for _, m := range c.Members.All() {
-		if report, responded := c.Contacts.lastReport(m.ID); responded && c.isOtherFullNode(m) && !feature(report) {
-			names = append(names, c.Members.Label(m.ID))
-		}
-	}
-	return names
-}
-
 func (c *Cluster) isOtherFullNode(m Member) bool {
 	return m.ID != c.Identity.ID && dht.Class(m.Class)&dht.Member != 0
-}
-
-func (c *Contacts) isOlder(id peer.ID) bool {
-	report, responded := c.lastReport(id)
-	return responded && report.Level < currentLevel
-}
-
-// lastReport returns a member's last Report, however old, and whether the member has ever responded.
-func (c *Contacts) lastReport(id peer.ID) (Report, bool) {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	_, responded := c.LastResponse[id]
-	return c.reports[id], responded
 }
 
 const (
@@ -113,7 +58,7 @@ func (c *Cluster) encodeOwnReport(request byte) []byte {
 		return nil
 	}
 	r := Report{LedgerAgeMillis: -1, DiskFull: c.LowOnSpace(), UptimeMillis: c.ClockWatch.Status().Uptime.Milliseconds()}
-	r.Level = currentLevel
+	r.Level = 1
 	r.FreeBytes, _ = c.FreeSpace() // 0 means unknown
 	if disk, known := c.Members.diskOf(c.Identity.ID); known {
 		r.Disk = &disk.DiskUsage

@@ -48,13 +48,6 @@ func SettingsOf(tx *replication.Tx, id peer.ID) (SettingsRecord, error) {
 	return record, err
 }
 
-// RunsOtherRelease reports whether a member is a full node whose release differs from this node's. It may then ignore
-// records, and publish fewer settings.
-func (c *Cluster) RunsOtherRelease(m Member) bool {
-	isSameAsOwn := func(own Member) bool { return own.ID == c.Identity.ID && own.Program == m.Program }
-	return c.isOtherFullNode(m) && !slices.ContainsFunc(c.Members.All(), isSameAsOwn)
-}
-
 // ConnectorNodes returns the settings of the current members that have a connector.
 func ConnectorNodes(tx *replication.Tx) (nodes []SettingsRecord, err error) {
 	for key := range tx.Scan(SettingsPrefix, replication.PrefixEnd(SettingsPrefix)) {

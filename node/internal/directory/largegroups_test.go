@@ -89,7 +89,7 @@ func checkLargeGroup(t *testing.T, size int) {
 	}
 	nodetest.WantEqual(t, "access as a member", canOpen(f.Node, ids[0]), true)
 	must.OK(t, f.Node.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		notices, err := drivetree.PendingNotices(tx, nil)
+		notices, err := drivetree.PendingNotices(tx)
 		nodetest.WantEqual(t, "queued emails", len(notices), 0)
 		return err
 	}))

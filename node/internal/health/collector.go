@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/health/growth"
@@ -129,7 +130,7 @@ func (c *Collector) addOutboxState(state *checks.State) (err error) {
 	if err != nil {
 		return err
 	}
-	state.NotArchiving = c.Cluster.MembersBefore04()
+	state.NotArchiving = c.Cluster.MembersWithout(feature.ArchiveCopies)
 	state.Archive, err = c.Outbox.Service.ArchiveStatus()
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/damage"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -29,7 +30,7 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 		return err
 	}
 	_, state.HasMailRules = tx.Get(orgsettings.MailRulesKey)
-	state.MailRuleProblems = mailrules.Problems(tx, rules, c.Cluster.MembersBefore03())
+	state.MailRuleProblems = mailrules.Problems(tx, rules, c.Cluster.MembersWithout(feature.MailRules))
 	state.BackupIncomplete, err = backups.NewestIncomplete(tx)
 	if err != nil {
 		return err

@@ -1,10 +1,9 @@
 package health
 
 import (
-	"slices"
-
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/replication"
 )
@@ -17,13 +16,12 @@ func CompareSettings(tx *replication.Tx, cl *cluster.Cluster, state *checks.Stat
 		return err
 	}
 	differing, missing := map[string][]string{}, map[string][]string{}
-	older := cl.OlderMembers()
 	for _, m := range cl.Members.All() {
-		name, isSelf := cl.Members.Label(m.ID), m.ID == cl.Identity.ID
+		isSelf := m.ID == cl.Identity.ID
 		if isSelf && m.Witness {
 			return nil
 		}
-		if m.Witness || dht.Class(m.Class)&dht.Member == 0 || slices.Contains(older, name) {
+		if m.Witness || dht.Class(m.Class)&dht.Member == 0 || cl.Lacks(m, feature.SharedSettings) {
 			continue
 		}
 		published, err := cluster.SettingsOf(tx, m.ID)

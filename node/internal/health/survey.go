@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/replication"
 )
@@ -36,11 +37,11 @@ func (c *Collector) takeSurvey() (s *survey, err error) {
 		return s, err
 	}
 	return s, c.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		s.mixed, err = mixedCluster(tx, c.Cluster.OlderMembers())
+		s.mixed, err = mixedCluster(tx, c.Cluster.MembersWithout(feature.Suspension))
 		if err != nil {
 			return err
 		}
-		s.mixed.NodesBefore03 = c.Cluster.MembersBefore03()
+		s.mixed.NodesBefore03 = c.Cluster.MembersWithout(feature.ReceivedFiles)
 		if len(s.mixed.NodesBefore03) > 0 {
 			s.mixed.Receiving = receivingAccounts(tx)
 		}

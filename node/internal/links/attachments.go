@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -147,10 +148,10 @@ func (l *Links) MailedLink(ctx context.Context, account authz.AccountID, link st
 
 func (l *Links) sentAttachments(tx authz.Reader, g *authz.Grant) (files []Attachment, err error) {
 	for _, f := range g.Files {
-		if f.Mode == authz.Folder {
+		if linkstate.IsFolder(f) {
 			return nil, ErrFolder
 		}
-		if !g.RevokedAt.IsZero() || !f.RevokedAt.IsZero() || !f.Withdrawn.IsZero() {
+		if !linkstate.OffersSent(g, f) {
 			return nil, ErrFileUnavailable
 		}
 		file, err := l.attachment(tx, g.Account, f.File, f.Root)

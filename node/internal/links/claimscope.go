@@ -7,6 +7,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -24,7 +25,7 @@ func contentIDOf(path string, root []byte) contentID {
 
 // requestedContent identifies the content that an authorised request gets now.
 func requestedContent(tx *replication.Tx, r linktypes.Request, d *authz.Decision) (contentID, error) {
-	if d.File.Mode != authz.Folder {
+	if !linkstate.IsFolder(d.File) {
 		choice, err := chooseVersion(tx, r, d)
 		return contentIDOf("", choice.version.Root.Bytes()), err
 	}
@@ -50,7 +51,7 @@ func requestedContent(tx *replication.Tx, r linktypes.Request, d *authz.Decision
 
 // claimOpens reports whether the request's claim was issued for the content that the request gets now.
 func (l Library) claimOpens(tx *replication.Tx, r linktypes.Request, d *authz.Decision) bool {
-	if d.File.Mode != authz.Folder {
+	if !linkstate.IsFolder(d.File) {
 		_, claimed, err := l.chooseClaimedVersion(tx, r, d)
 		return err == nil && claimed
 	}

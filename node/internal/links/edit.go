@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -61,14 +62,14 @@ func ownGrant(tx authz.Reader, account authz.AccountID, id authz.GrantID) (authz
 // checkEditable fails unless the owner could still share all of a link's files. Otherwise, a former member of a shared
 // folder could read its files through their old links, or extend those.
 func checkEditable(tx authz.Reader, g *authz.Grant) error {
-	if !g.RevokedAt.IsZero() {
+	if linkstate.IsRevoked(g) {
 		return errhint.Add(errkind.Invalidf("the link has been revoked"), "create a new link")
 	}
 	if g.Archived {
 		return errhint.Add(errkind.Invalidf("the link of a slimmed message cannot be changed"), "share the file from the drive")
 	}
-	for _, f := range g.Files {
-		if f.RevokedAt.IsZero() && !mayShare(tx, g.Account, f) {
+	for _, f := range linkstate.RemainingFiles(g) {
+		if !mayShare(tx, g.Account, f) {
 			return errkind.Errorf(apitypes.ErrForbidden, "you can no longer share %q, so you can only revoke this link", f.Name)
 		}
 	}
@@ -76,7 +77,7 @@ func checkEditable(tx authz.Reader, g *authz.Grant) error {
 }
 
 func mayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
-	if f.Mode == authz.Folder {
+	if linkstate.IsFolder(f) {
 		_, err := shareableFolder(tx, account, f.File)
 		return err == nil
 	}
@@ -202,11 +203,10 @@ func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings
 	switch {
 	case !e.Expires.IsZero() && !s.Expires.After(e.now):
 		return errAlreadyExpired
-	case !g.Ended(e.now).IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return lostSentVersion(tx, f) }):
+	case !g.Ended(e.now).IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return lostSentVersion(tx, g, f) }):
 		return errhint.Add(errkind.Invalidf("the link has expired, and the version that it shared has been deleted"), "create a new link")
 	}
-	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
-	kind := linksettings.Kind{HasFolder: hasFolder, IsFileRequest: g.UploadOnly}
+	kind := linksettings.Kind{HasFolder: linkstate.HasFolder(g), IsFileRequest: g.UploadOnly}
 	if err := cmp.Or(linksettings.RequireSupport(tx, s), linksettings.Check(s, kind)); err != nil {
 		return err
 	}
@@ -226,9 +226,9 @@ func checkGrantPolicy(p apitypes.LinkPolicy, g *authz.Grant, s authz.LinkSetting
 }
 
 // lostSentVersion reports whether a link would offer a version that no longer exists. Expired links do not protect theirs.
-func lostSentVersion(tx *replication.Tx, f authz.GrantFile) bool {
+func lostSentVersion(tx *replication.Tx, g *authz.Grant, f authz.GrantFile) bool {
 	root, err := cid.Cast(f.Root)
-	if err != nil || f.Mode == authz.Folder || !f.RevokedAt.IsZero() || !f.Withdrawn.IsZero() {
+	if err != nil || !linkstate.OffersSent(g, f) {
 		return false
 	}
 	_, _, err = drive.WithRoot(tx, f.File, root)

@@ -7,15 +7,14 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
-	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -37,7 +36,7 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 	if err := checkLinksOpen(tx); err != nil {
 		return Sharing{}, err
 	}
-	if len(l.Cluster.MembersBefore04()) > 0 { // a revocation at such a node would miss the forward
+	if !l.Cluster.Supports(feature.Forwards) {
 		return Sharing{}, ErrCannotForward
 	}
 	g := grantForMailbox(tx, &link.grant, link.quote.Address)
@@ -49,8 +48,7 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 		return Sharing{}, err
 	}
 	// A recipient may not know the password, and must not multiply a limit or give access to a folder's future files.
-	hasFolder := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder })
-	isOwnersDecision := g.Password != "" || g.MaxDownloads > 0 || hasFolder
+	isOwnersDecision := g.Password != "" || g.MaxDownloads > 0 || linkstate.HasFolder(g)
 	if isOwnersDecision && link.Account != g.Account {
 		return Sharing{}, ErrCannotForward
 	}
@@ -68,7 +66,7 @@ func (l *Links) forwardSharing(tx *replication.Tx, link *QuotedLink) (Sharing, e
 		if link.Account == g.Account && !mayShare(tx, g.Account, g.Files[i]) {
 			return Sharing{}, ErrCannotForward // the user was removed from its shared folder
 		}
-		if f.Folder.Folder && len(g.Files[i].Kept) > 0 {
+		if f.Folder.Folder && linkstate.HasSnapshot(g.Files[i]) {
 			return Sharing{}, ErrCannotForward // a new link would also serve what was added since the folder was moved
 		}
 		version := f.Sent
@@ -103,7 +101,7 @@ func grantFor(tx authz.Reader, g *authz.Grant, a authz.Address) *authz.Grant {
 		return g
 	}
 	for _, forward := range forwardsOf(tx, g) {
-		if forward.RevokedAt.IsZero() && forward.Names(a) && forward.Admits(tx, a) {
+		if !linkstate.IsRevoked(&forward) && forward.Names(a) && forward.Admits(tx, a) {
 			return &forward
 		}
 	}
@@ -156,12 +154,15 @@ func (l *Links) Forward(ctx context.Context, link QuotedLink, chosen []string, c
 	s.Sending.Created = l.Cluster.Now()
 	s.Terms.To = to
 	s.sessionCheck = check
-	s.inTransaction = func(tx *replication.Tx, id authz.GrantID) error { return recordForward(tx, link, id) }
-	shared, err := l.Share(ctx, s)
-	if err != nil {
+	var queued []notices.Notice
+	s.inTransaction = func(tx *replication.Tx, id authz.GrantID) error {
+		queued = l.queueForwardNotices(tx, id, link.quote.Address, to, s.Sending.Created)
+		return recordForward(tx, link, id)
+	}
+	if _, err := l.Share(ctx, s); err != nil {
 		return nil, err
 	}
-	l.announceForward(ctx, link, to, shared.Issued)
+	l.announceForward(ctx, queued)
 	return to, nil
 }
 
@@ -179,30 +180,6 @@ func recordForward(tx *replication.Tx, link QuotedLink, id authz.GrantID) error 
 		return ErrLinkChanged
 	}
 	return authz.RecordQuotes(tx, current.ID, nil, id)
-}
-
-// announceForward only logs a failure, because the link that the people already have works now.
-func (l *Links) announceForward(ctx context.Context, link QuotedLink, to []authz.Address, issued Issued) {
-	const timeout = 20 * time.Second // the user is waiting
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	url := issued.Landing
-	if len(issued.Files) == 1 {
-		url = issued.Files[0]
-	}
-	sender := link.quote.Address
-	mail := mailbox.Notice{Account: link.Account, Sender: sender}
-	mail.Lang = cmp.Or(i18n.Lang(l.Mailboxes.LanguageOf(link.Account)), l.Config.Language)
-	mail.Compose = func(lang i18n.Lang) (subject, text string) {
-		subject = lang.T("mail.forwarded.subject", "sender", sender)
-		return subject, subject + "\n\n" + indented(link.Files) + "\n" + url + "\n"
-	}
-	for _, a := range to {
-		mail.To = a
-		if err := l.Mailboxes.Notify(ctx, mail); err != nil {
-			l.Cluster.Log.WarnContext(ctx, "cannot email a link that was passed on", "link", issued.Grant, "err", err)
-		}
-	}
 }
 
 // grantOf returns the grant of a token that the cluster signed. It authorises nothing.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
 )
@@ -44,7 +45,7 @@ func onlyColleagues(tx authz.Reader, domains []string, from authz.Address, to []
 
 // olderNodeFindings warns of members that ignore the policy.
 func (l *Links) olderNodeFindings(policy orgsettings.Policy) []apitypes.Finding {
-	older := l.Cluster.MembersBefore04()
+	older := l.Cluster.MembersWithout(feature.InternalLinks)
 	if !policy.ProtectInternal || len(older) == 0 {
 		return nil
 	}

@@ -117,7 +117,7 @@ func landingFile(tx authz.Reader, g *authz.Grant, f authz.GrantFile) (line linkt
 	if errors.Is(err, linktypes.ErrWithdrawn) {
 		return line, false, nil
 	}
-	line = linktypes.LandingFile{CID: root.String(), Name: f.Name, Size: f.Size, Folder: f.Mode == authz.Folder}
+	line = linktypes.LandingFile{CID: root.String(), Name: f.Name, Size: f.Size, Folder: linkstate.IsFolder(f)}
 	if state.Follows {
 		line.Size = state.Newest.Size
 	}
@@ -145,7 +145,7 @@ func (l Library) recheck(tx *replication.Tx, r linktypes.Request) error {
 	if err != nil {
 		return err
 	}
-	if d.File.Mode == authz.Folder {
+	if linkstate.IsFolder(d.File) {
 		return recheckFolder(tx, &d)
 	}
 	state, err := linkstate.Served(tx, &d.Grant, d.File)
@@ -361,7 +361,7 @@ func (l Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.Op
 		return nil, err
 	}
 	l.recordView(r, &decision)
-	if decision.File.Mode == authz.Folder {
+	if linkstate.IsFolder(decision.File) {
 		return l.resolveFolder(tx, r, &decision)
 	}
 

@@ -62,7 +62,7 @@ func (l *Links) addLinkedFiles(tx *replication.Tx, linked *LinkedFiles, g *authz
 		switch {
 		case isQuoted:
 			omit("quoted from <" + sent.MessageID + ">")
-		case f.Mode == authz.Folder:
+		case linkstate.IsFolder(f):
 			omit("folder")
 		case !g.Ended(l.Cluster.Now()).IsZero(), errors.Is(err, linktypes.ErrWithdrawn):
 			omit("no longer available")
@@ -78,7 +78,7 @@ func (l *Links) addLinkedFiles(tx *replication.Tx, linked *LinkedFiles, g *authz
 // servedAttachment returns the version that a recipient gets now, since the link may be much older than the message.
 func (l *Links) servedAttachment(tx authz.Reader, g *authz.Grant, f authz.GrantFile) (Attachment, error) {
 	state, err := linkstate.Served(tx, g, f)
-	if err != nil || f.Mode == authz.Folder {
+	if err != nil || linkstate.IsFolder(f) {
 		return Attachment{}, err
 	}
 	version := state.Default()

@@ -274,10 +274,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 	if err != nil {
 		return status, err
 	}
-	if !g.RevokedAt.IsZero() {
-		status.Revoked = &g.RevokedAt
-		status.Why = g.RevokedWhy
-	}
+	status.Revoked, status.Why = linkstate.Revocation(g)
 
 	for i, f := range g.Files {
 		file, err := describeFile(tx, g, f, addressOf)
@@ -287,7 +284,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		file.Pinned = file.Pinned || state.Files[i].EditsWithheld
 		file.Unavailable = state.Files[i].Unavailable
 		file.Replaced = state.Files[i].Sent.Number > 0 && state.Files[i].HasOtherVersion()
-		file.Withdrawn = !f.Withdrawn.IsZero()
+		file.Withdrawn = linkstate.IsSentWithdrawn(f)
 		status.Files = append(status.Files, file)
 	}
 	linksettings.Show(g.Settings(), &status)
@@ -356,9 +353,9 @@ func describeFile(
 	file := apitypes.LinkFile{
 		File:    string(f.File),
 		Name:    f.Name,
-		Pinned:  f.Mode == authz.Pinned,
-		Revoked: !f.RevokedAt.IsZero(),
-		Folder:  f.Mode == authz.Folder,
+		Pinned:  linkstate.IsPinned(f),
+		Revoked: linkstate.IsRemoved(f),
+		Folder:  linkstate.IsFolder(f),
 		Taken:   int(authz.DownloadsUsed(tx, g.ID, f.File)),
 		Uses:    []apitypes.LinkUse{},
 	}

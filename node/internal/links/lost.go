@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/links/lostlinks"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -58,10 +59,10 @@ func (l *Links) RecordDeclaredRollback(ctx context.Context, started time.Time) e
 	})
 }
 
-// notifyOfLostLinks sends the due notices about lost links. It does nothing while a replay may still add to them.
-func (l *Links) notifyOfLostLinks(ctx context.Context) error {
+// DueLostLinkNotices lists the notices about lost links that are due. It lists none while a replay may still add to them.
+func (l *Links) DueLostLinkNotices(ctx context.Context, now time.Time) ([]notices.Notice, error) {
 	if l.AreClosed() {
-		return nil
+		return nil, nil
 	}
 	notifier := lostlinks.Notifier{
 		Ledger:    l.Cluster.Ledger,
@@ -69,5 +70,5 @@ func (l *Links) notifyOfLostLinks(ctx context.Context) error {
 		Language:  l.Config.Language,
 		App:       l.App,
 	}
-	return notifier.SendDue(ctx, l.Cluster.Now())
+	return notifier.Due(ctx, now)
 }

@@ -10,18 +10,16 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file emails the owner of a link about its first download and about uploads. Pending notices are in the ledger, and
-// the leader sends them. If it fails just after sending one, the next leader sends it again.
+// This file queues the notices about links for package notices, and writes those about a first download and about uploads.
 
 // noticePrefix, followed by a kind and a grant's ID, is the key of a notice.
 var noticePrefix = []byte("nj")
@@ -29,10 +27,10 @@ var noticePrefix = []byte("nj")
 const (
 	downloadNotice = 'd'
 	uploadNotice   = 'u'
-	quoteNotice    = 'q' // its key ends with a hash, because a link can have several
+	// The keys of these end with a hash, because a link can have several.
+	quoteNotice   = 'q'
+	forwardNotice = 'f'
 
-	noticeInterval    = 5 * time.Second
-	noticeRetryDelay  = 15 * time.Minute
 	noticeRetryPeriod = 3 * day
 	// Uploads are reported together, once they have paused or have gone on for a while.
 	uploadPause    = 2 * time.Minute
@@ -43,10 +41,11 @@ const (
 type notice struct {
 	Files     []authz.FileID `cbor:"1,keyasint"` // the first maxNoticeFiles
 	Count     int            `cbor:"2,keyasint"`
-	Recipient [32]byte       `cbor:"3,keyasint,omitzero"` // the authz.RecipientHash of the person who downloaded, if known
+	Recipient [32]byte       `cbor:"3,keyasint,omitzero"` // the authz.RecipientHash of the person who downloaded, or is notified
 	Created   time.Time      `cbor:"4,keyasint"`
 	Due       time.Time      `cbor:"5,keyasint"`
 	Quote     *quote         `cbor:"6,keyasint,omitempty"`
+	Forwarder authz.Address  `cbor:"7,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -92,77 +91,65 @@ func (l *Links) RecordUpload(tx *replication.Tx, id authz.GrantID, file authz.Fi
 	return nil
 }
 
-// NoticeJob sends the notices that are due.
-func (l *Links) NoticeJob() lifecycle.Job {
-	return lifecycle.Job{
-		Name: "link notifications", Every: noticeInterval, Aligned: true, LeaderOnly: true,
-		Failure: "sending link notifications failed",
-		Run:     func(ctx context.Context) error { return errors.Join(l.sendDueNotices(ctx), l.notifyOfLostLinks(ctx)) },
-	}
-}
-
-func (l *Links) sendDueNotices(ctx context.Context) error {
-	now := l.Cluster.Now()
-	due := map[string]notice{}
-	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+// DueNotices lists the notices about links that are due.
+func (l *Links) DueNotices(_ context.Context, now time.Time) (due []notices.Notice, err error) {
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for key, value := range tx.Scan(noticePrefix, replication.PrefixEnd(noticePrefix)) {
 			var n notice
 			if err := replication.Unmarshal(value, &n); err != nil {
 				return err
 			}
-			if timeline.IsDue(n.Due, now, noticeRetryDelay) {
-				due[string(key)] = n
+			if timeline.IsDue(n.Due, now, notices.MaxRetryDelay) {
+				due = append(due, l.queued(slices.Clone(key), n, now))
 			}
 		}
 		return nil
 	})
-	for key, n := range due {
-		lifecycle.Progress(ctx)
-		err = errors.Join(err, l.deliverNotice(ctx, []byte(key), n, now))
-	}
-	return err
+	return due, err
 }
 
-// deliverNotice first postpones a notice, so that it is not sent over and over if the ledger cannot be written.
-func (l *Links) deliverNotice(ctx context.Context, key []byte, sent notice, now time.Time) error {
-	if err := l.updateNotice(ctx, key, func(n *notice) { n.Due = now.Add(noticeRetryDelay) }); err != nil {
-		return err
-	}
-	sendErr := l.sendNotice(ctx, key[len(noticePrefix)], authz.GrantID(key[len(noticePrefix)+1:]), sent)
-	mayWorkLater := !mailgw.Refused(sendErr) || errors.Is(sendErr, mailbox.ErrNoSystemRoute)
-	if sendErr != nil && mayWorkLater && now.Sub(sent.Created) < noticeRetryPeriod {
-		backoff := min(max(now.Sub(sent.Created), time.Minute), noticeRetryDelay)
-		return errors.Join(sendErr, l.updateNotice(ctx, key, func(n *notice) { n.Due = now.Add(backoff) }))
-	}
-	return errors.Join(sendErr, l.updateNotice(ctx, key, func(n *notice) { // more files may have arrived meanwhile
-		n.Count -= sent.Count
-		n.Files = n.Files[min(len(sent.Files), len(n.Files)):]
-		n.Created = now
-		n.Due = now
-	}))
+// newDirectNotice returns a notice for notices.SendNow. The leader sends it only if that fails, or this node does.
+func newDirectNotice(now time.Time) notice {
+	return notice{Count: 1, Created: now, Due: now.Add(notices.MaxRetryDelay)}
 }
 
-// updateNotice changes a notice, and deletes it if it has nothing left to report.
-func (l *Links) updateNotice(ctx context.Context, key []byte, change func(*notice)) error {
-	return l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+func (l *Links) queued(key []byte, sent notice, now time.Time) notices.Notice {
+	kind, id := key[len(noticePrefix)], authz.GrantID(key[len(noticePrefix)+1:])
+	record := func(tx *replication.Tx, outcome notices.Outcome) error {
 		var n notice
-		if _, err := records.Get(tx, key, &n); err != nil {
-			return err
+		if found, err := records.Get(tx, key, &n); err != nil || !found || n.Created.Unix() != sent.Created.Unix() {
+			return err // it has been recorded already
 		}
-		change(&n)
+		if outcome == notices.Postponed {
+			n.Due = now.Add(notices.FirstRetryDelay)
+		} else { // more files may have arrived meanwhile
+			n.Count -= sent.Count
+			n.Files = n.Files[min(len(sent.Files), len(n.Files)):]
+			n.Created = now
+			n.Due = now
+		}
 		if n.Count > 0 {
 			records.Put(tx, key, n)
 		} else {
 			tx.Delete(key)
 		}
 		return nil
-	})
+	}
+	return notices.Notice{
+		Key:           string(key),
+		IsLastAttempt: now.Sub(sent.Created) >= noticeRetryPeriod,
+		Send:          func(ctx context.Context) error { return l.sendNotice(ctx, kind, id, sent) },
+		Record:        record,
+	}
 }
 
 // sendNotice does nothing if the link is gone, or if its address no longer reaches its owner.
 func (l *Links) sendNotice(ctx context.Context, kind byte, id authz.GrantID, n notice) error {
 	if n.Quote != nil {
 		return l.sendQuoteNotice(ctx, *n.Quote)
+	}
+	if kind == forwardNotice {
+		return l.sendForwardNotice(ctx, id, n)
 	}
 	mail := mailbox.Notice{Lang: l.Config.Language}
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {

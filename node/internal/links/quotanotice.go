@@ -2,11 +2,13 @@ package links
 
 import (
 	"context"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -48,16 +50,47 @@ func (l *Links) sendQuotaNotice(ctx context.Context, n quotaNotice) error {
 	if err != nil || quota == 0 { // it has been lifted meanwhile
 		return err
 	}
-	return l.Mailboxes.NotifyQuotaOnce(ctx, quota, mailbox.Notice{
-		Account: n.account,
+	mail := l.quotaMail(n.account, address, quota)
+	mail.Send = n.send
+	return l.Mailboxes.NotifyQuotaOnce(ctx, quota, mail)
+}
+
+func (l *Links) quotaMail(account authz.AccountID, address authz.Address, quota int64) mailbox.Notice {
+	return mailbox.Notice{
+		Account: account,
 		Sender:  address,
 		To:      address,
 		Lang:    l.Config.Language,
-		Send:    n.send,
 		Compose: func(lang i18n.Lang) (subject, text string) {
 			return lang.T("mail.quota.subject"), lang.T("mail.quota.body", "quota", lang.Size(quota), "link", l.App().JoinPath("drive"))
 		},
+	}
+}
+
+// DueQuotaNotices lists the notices whose first attempt has failed, unless the quota or the address has changed since.
+func (l *Links) DueQuotaNotices(_ context.Context, now time.Time) (due []notices.Notice, err error) {
+	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		unsent, err := mailbox.UnsentQuotaNotices(tx, now)
+		for _, n := range unsent {
+			if quota, _ := blobs.QuotaOf(tx, n.Account); quota != n.Quota || OwnerOfAddress(tx, n.Address) != n.Account {
+				continue
+			}
+			due = append(due, notices.Notice{
+				Key: "quota " + string(n.Account),
+				Send: func(ctx context.Context) error {
+					return l.Mailboxes.Notify(ctx, l.quotaMail(n.Account, n.Address, n.Quota))
+				},
+				Record: func(tx *replication.Tx, outcome notices.Outcome) error {
+					if outcome == notices.Postponed {
+						return nil
+					}
+					return n.Dequeue(tx, outcome == notices.Sent)
+				},
+			})
+		}
+		return err
 	})
+	return due, err
 }
 
 // QuotaNoticeOf returns the state of the notice about an account's quota.

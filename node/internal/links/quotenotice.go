@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/replication"
 )
@@ -65,10 +66,8 @@ func (l *Links) loadQuotedLink(tx *replication.Tx, q quote) (QuotedLink, error) 
 	}
 	link.To = newPeople(tx, &link.grant, addressesOfPersons(tx, q.Persons))
 	if q.Exposed {
-		for _, f := range link.grant.Files {
-			if f.RevokedAt.IsZero() {
-				link.Files = append(link.Files, i18n.Printable(f.Name))
-			}
+		for _, f := range linkstate.RemainingFiles(&link.grant) {
+			link.Files = append(link.Files, i18n.Printable(f.Name))
 		}
 		return link, nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -217,7 +218,8 @@ func (l *Links) noticeQuote(ctx context.Context, q quote, people []authz.Address
 		return err
 	}
 	now := l.Cluster.Now()
-	n := notice{Count: 1, Created: now, Due: now.Add(noticeRetryDelay), Quote: &q}
+	n := newDirectNotice(now)
+	n.Quote = &q
 	var key []byte
 	var isDue bool
 	err = l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
@@ -242,5 +244,5 @@ func (l *Links) noticeQuote(ctx context.Context, q quote, people []authz.Address
 	if err != nil || !isDue {
 		return err
 	}
-	return l.deliverNotice(ctx, key, n, now)
+	return notices.SendNow(ctx, l.Cluster.Ledger.Update, l.queued(key, n, now))
 }

@@ -50,7 +50,7 @@ func (l *Links) findReusable(tx *replication.Tx, account authz.AccountID, id aut
 		if err != nil {
 			return nil, err
 		}
-		if g.Account != account || g.UploadOnly || len(g.Files) != 1 || !g.RevokedAt.IsZero() || !g.Files[0].RevokedAt.IsZero() {
+		if g.Account != account || g.UploadOnly || len(g.Files) != 1 || !linkstate.Includes(&g, id) {
 			continue
 		}
 		sending, err := authz.LoadSending(tx, g.Sending)
@@ -92,7 +92,7 @@ func isCurrent(tx authz.Reader, g *authz.Grant, now time.Time) bool {
 	// A locked link is returned too, because its replacement would have no password.
 	isLocked := state.Name == linkstate.Unavailable && g.Password == authz.LockedPassword
 	f := state.Files[0]
-	isOutdated := f.EditsWithheld || len(g.Files[0].Kept) > 0 || !f.Follows && f.Sent.Number != f.Newest.Number
+	isOutdated := f.EditsWithheld || linkstate.HasSnapshot(g.Files[0]) || !f.Follows && f.Sent.Number != f.Newest.Number
 	return (state.Serves(f.ID) || isLocked) && !isOutdated
 }
 
@@ -100,7 +100,7 @@ func isCurrent(tx authz.Reader, g *authz.Grant, now time.Time) bool {
 // recipients, and the change may have been a redaction.
 func withdrawIfChanged(tx *replication.Tx, g *authz.Grant, now time.Time) error {
 	f := g.Files[0]
-	if f.Mode != authz.Following || !f.Withdrawn.IsZero() {
+	if !linkstate.MayWithdrawSent(f) {
 		return nil
 	}
 	_, newest, err := drive.Newest(tx, f.File)

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -126,7 +127,7 @@ func (a Admin) revokeLink(ctx context.Context, r apitypes.RevokeRequest, now tim
 			return err
 		}
 		g, err = authz.LoadGrant(tx, id)
-		if err != nil || !g.RevokedAt.IsZero() {
+		if err != nil || linkstate.IsRevoked(&g) {
 			return err // that was the last recipient
 		}
 		s, err := StatusOf(tx, &g, now)

@@ -212,7 +212,7 @@ func (s *search) check(id authz.GrantID) (link apitypes.FoundLink, matches bool,
 	}
 	for _, f := range g.Files {
 		link.Bytes += f.Size
-		link.Folder = link.Folder || f.Mode == authz.Folder
+		link.Folder = link.Folder || linkstate.IsFolder(f)
 	}
 	return link, true, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links/filing"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -256,8 +257,7 @@ func (l *Links) ServesOlderVersion(file authz.FileID, newest cid.Cid) (serves bo
 				continue // only for the owner, revoked or expired
 			}
 			for _, f := range g.Files {
-				active := f.Withdrawn.IsZero() && f.RevokedAt.IsZero()
-				if f.File == file && active && !bytes.Equal(f.Root, newest.Bytes()) {
+				if f.File == file && linkstate.OffersSent(&g, f) && !bytes.Equal(f.Root, newest.Bytes()) {
 					serves = true
 					return nil
 				}

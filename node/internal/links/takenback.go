@@ -30,8 +30,8 @@ func (l Library) checkTakenBack(tx authz.Reader, token authz.Token, denial error
 	if asksVisitor {
 		return cmp.Or(linkstate.Check(tx, &g, linkstate.Anything), markVerificationRequired(denial))
 	}
-	hasFiles := slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.RevokedAt.IsZero() })
-	if g.UploadOnly || hasFiles && !g.RevokedAt.IsZero() { // the link was revoked as a whole
+	hasFiles := len(linkstate.RemainingFiles(&g)) > 0
+	if g.UploadOnly || hasFiles && linkstate.IsRevoked(&g) { // the link was revoked as a whole
 		return denial
 	}
 	return fmt.Errorf("%w: %w", denial, linktypes.ErrWithdrawn)

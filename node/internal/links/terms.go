@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
-	"github.com/valise-mail/valise/node/internal/links/lostlinks"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -91,7 +91,7 @@ func (t Terms) grants(s authz.Sending, signer authz.Signer, now time.Time) ([]au
 	var grants []authz.Grant
 	var links []Issued
 	for _, to := range audiences {
-		g := t.newGrant(lostlinks.NewGrantID(now), s.Created)
+		g := t.newGrant(linkstate.NewGrantID(now), s.Created)
 		recipients := t.To
 		if to != "" {
 			g.Given = authz.RecipientHash(g.ID, to) // whose personal link this is

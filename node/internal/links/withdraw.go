@@ -182,7 +182,7 @@ func (w *withdrawal) addLinksOfMessage(tx *replication.Tx, granted authz.GrantFi
 			if err != nil {
 				return err
 			}
-			if !g.RevokedAt.IsZero() || g.Archived != w.grant.Archived || !slices.ContainsFunc(g.Files, isSame) {
+			if linkstate.IsRevoked(&g) || g.Archived != w.grant.Archived || !slices.ContainsFunc(g.Files, isSame) {
 				continue
 			}
 			sent, err := authz.LoadSending(tx, g.Sending)
@@ -249,7 +249,7 @@ func countWithdrawn(tx authz.Reader, affected map[authz.FileID][]authz.GrantID, 
 
 // wasSentWithVersion reports whether a grant is unrevoked and was sent with the given version of a file.
 func wasSentWithVersion(g *authz.Grant, file authz.GrantFile) bool {
-	return g.RevokedAt.IsZero() && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool {
+	return !linkstate.IsRevoked(g) && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool {
 		return f.File == file.File && bytes.Equal(f.Root, file.Root)
 	})
 }

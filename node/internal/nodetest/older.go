@@ -1,28 +1,26 @@
 package nodetest
 
 import (
-	"encoding/binary"
-	"io"
 	"testing"
-	"time"
 
-	"github.com/libp2p/go-libp2p/core/network"
-
-	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
-// PoseAsOlderRelease makes n answer probes like the first release, and waits until observer has noticed.
+// PoseAsOlderRelease gives n's member record the version of the first release, and waits until observer has noticed.
 func PoseAsOlderRelease(t *testing.T, n, observer *Node) {
 	t.Helper()
-	n.Cluster.Net.Ledger().Handle(cluster.AliveProtocol, dht.Member, nil)
-	n.Cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, func(s network.Stream) {
-		_, _ = io.ReadAll(s)
-		_, _ = s.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
-		_ = s.Close()
+	WriteLedger(t, observer, func(tx *replication.Tx) error {
+		var record cluster.MemberRecord
+		_, err := records.Get(tx, cluster.MemberKey(n.ID()), &record)
+		record.Program = "0.1.0"
+		records.Put(tx, cluster.MemberKey(n.ID()), record)
+		cluster.BumpMembers(tx)
+		return err
 	})
-	Eventually(t, "the node to appear older", func() bool { return len(observer.Cluster.MembersBefore03()) > 0 })
+	Eventually(t, "the node to appear older", func() bool { return !observer.Cluster.Supports(feature.Suspension) })
 }
 
 // PoseAsUpgraded writes n's member record again, as the first start after another release does.

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/accounts"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -92,7 +93,7 @@ func (a Admin) prepare(request apitypes.InviteUsersRequest) (Record, error) {
 	if !a.Service.Mailboxes.HasSystemSender() { // users also need it to replace an expired invitation
 		return r, errhint.Add(errkind.Invalidf("sending invitations needs a system sender"), mailbox.SystemSenderHint)
 	}
-	if older := a.Cluster.MembersBefore04(); len(older) > 0 { // as the leader, it would send nothing
+	if older := a.Cluster.MembersWithout(feature.Invitations); len(older) > 0 {
 		return r, errhint.Add(apitypes.ErrUpgradePending, "upgrade "+older[0]+" first")
 	}
 	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {

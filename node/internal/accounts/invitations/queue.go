@@ -4,18 +4,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"iter"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -30,18 +30,16 @@ const (
 
 var errCancelled = errkind.Invalidf("the invitations were cancelled")
 
-// Job sends the messages of the current request. After a crash, one user may get two, of which the second is valid.
-func Job(service *accounts.Accounts, lang i18n.Lang) lifecycle.Job {
-	return lifecycle.Job{
-		Name: "invitations", Every: 2 * time.Second, Aligned: true, LeaderOnly: true, Retry: backoff.Policy{First: time.Minute},
-		Failure: "cannot send an invitation; retrying",
-		Run: func(ctx context.Context) error {
-			s := sender{Admin: accounts.Admin{Operator: operator.Operator{Cluster: service.Cluster}, Service: service}, lang: lang}
-			if err := s.run(ctx); !errors.Is(err, errCancelled) {
-				return err
+// Queue returns the messages of the current request, for package notices. After a crash, one user may get two, of which the
+// second is valid.
+func Queue(service *accounts.Accounts, lang i18n.Lang) notices.Queue {
+	s := sender{Admin: accounts.Admin{Operator: operator.Operator{Cluster: service.Cluster}, Service: service}, lang: lang}
+	return func(ctx context.Context, _ time.Time) iter.Seq2[notices.Notice, error] {
+		return func(yield func(notices.Notice, error) bool) {
+			if err := s.yieldRemaining(ctx, yield); err != nil {
+				yield(notices.Notice{}, err)
 			}
-			return nil
-		},
+		}
 	}
 }
 
@@ -50,7 +48,8 @@ type sender struct {
 	lang i18n.Lang
 }
 
-func (s sender) run(ctx context.Context) error {
+// yieldRemaining stops at an invitation that was not recorded as done, because the record has only the last such account.
+func (s sender) yieldRemaining(ctx context.Context, yield func(notices.Notice, error) bool) error {
 	var r Record
 	var ids []authz.AccountID
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -62,47 +61,72 @@ func (s sender) run(ctx context.Context) error {
 	if err != nil || r.ID == "" {
 		return err
 	}
-	s.By = r.By
-	s.Session = func(tx authz.Reader) error {
-		current, err := load(tx)
-		if current.ID != r.ID || current.Last != r.Last { // or another leader has continued
-			return cmp.Or(err, errCancelled)
-		}
-		return nil
-	}
-	save := func(next Record) error {
-		err := s.Update(ctx, func(tx *replication.Tx) error {
-			records.Put(tx, recordKey, next)
-			return nil
-		})
-		r = next
-		return err
-	}
 
-	r.Total = r.Sent + r.Failed + len(ids)
+	request, total := r.ID, r.Sent+r.Failed+len(ids)
 	for _, id := range ids {
-		lifecycle.Progress(ctx)
-		sendErr := s.invite(ctx, id)
-		if err := save(r.after(id, sendErr)); err != nil || r.Attempts > 0 {
-			return cmp.Or(err, sendErr)
+		r.Total = total
+		if !yield(s.noticeFor(r, id), nil) {
+			return nil
 		}
-		if sendErr != nil {
-			s.Cluster.Log.WarnContext(ctx, "an invitation was not sent", "account", id, "err", sendErr)
+		err = s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+			r, err = load(tx)
+			return err
+		})
+		if err != nil || r.ID != request || r.Last != id {
+			return err
 		}
 	}
 	finished := r
-	finished.ID = ""
-	return save(finished)
+	finished.ID, finished.Total = "", total
+	return s.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return r.replace(tx, finished) })
+}
+
+// noticeFor returns the invitation that is next after the progress r.
+func (s sender) noticeFor(r Record, id authz.AccountID) notices.Notice {
+	s.By = r.By
+	s.Session = r.checkCurrent
+	return notices.Notice{
+		Key:           "invitation " + r.ID + string(id),
+		IsLastAttempt: r.Attempts+1 >= maxAttempts,
+		Send: func(ctx context.Context) error {
+			err := s.invite(ctx, id)
+			if errors.Is(err, authz.ErrDisabled) || errors.Is(err, errCancelled) {
+				return fmt.Errorf("%w: %w", notices.ErrUndeliverable, err)
+			}
+			return err
+		},
+		Record: func(tx *replication.Tx, outcome notices.Outcome) error { return r.replace(tx, r.after(id, outcome)) },
+	}
+}
+
+// checkCurrent fails if the request was cancelled, or another leader has continued it.
+func (r Record) checkCurrent(tx authz.Reader) error {
+	current, err := load(tx)
+	if current.ID != r.ID || current.Last != r.Last {
+		return cmp.Or(err, errCancelled)
+	}
+	return nil
+}
+
+// replace stores the next progress, unless r is outdated.
+func (r Record) replace(tx *replication.Tx, next Record) error {
+	err := r.checkCurrent(tx)
+	if errors.Is(err, errCancelled) {
+		return nil
+	}
+	records.Put(tx, recordKey, next)
+	return err
 }
 
 // after returns the progress after an attempt.
-func (r Record) after(id authz.AccountID, err error) Record {
-	switch r.Attempts++; {
-	case err == nil:
+func (r Record) after(id authz.AccountID, outcome notices.Outcome) Record {
+	switch outcome {
+	case notices.Sent:
 		r.Sent++
-	case r.Attempts < maxAttempts && !mailgw.Refused(err) && !errors.Is(err, authz.ErrDisabled):
+	case notices.Postponed:
+		r.Attempts++
 		return r
-	default:
+	case notices.GivenUp:
 		if r.Failed++; r.Failed <= maxUnsent {
 			r.Unsent = append(r.Unsent, id)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/links/lostlinks"
 	"github.com/valise-mail/valise/replication"
 )
@@ -44,7 +45,7 @@ func linkLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 // isDated reports whether a grant's ID has its time. Other grants get no line, so that an upgrade does not add every
 // existing link to the journal.
 func isDated(g *authz.Grant) bool {
-	return lostlinks.CreatedAt(g.ID).Sub(g.Created).Abs() < 365*24*time.Hour
+	return linkstate.CreatedAt(g.ID).Sub(g.Created).Abs() < 365*24*time.Hour
 }
 
 // missingLinks collects the journal's lines about the links that the ledger lacks.
@@ -77,7 +78,7 @@ func (c *changes) noteLink(tx *replication.Tx, e Entry) (isLinkLine bool, err er
 	if err != nil {
 		return isLinkLine, err
 	}
-	c.noteKnownUntil(lostlinks.CreatedAt(id)) // more precise than the time of a revocation
+	c.noteKnownUntil(linkstate.CreatedAt(id)) // more precise than the time of a revocation
 
 	if !isLinkLine || len(e.Setting.Value) == 0 {
 		delete(c.missing.working, id)
@@ -103,7 +104,7 @@ func (c *changes) noteLink(tx *replication.Tx, e Entry) (isLinkLine bool, err er
 // lostGrant reports whether the ledger lacks a grant because of the restore. In service, it may have deleted it itself.
 func (c *changes) lostGrant(tx *replication.Tx, id authz.GrantID) bool {
 	_, exists := tx.Get(authz.GrantKey(id))
-	created := lostlinks.CreatedAt(id)
+	created := linkstate.CreatedAt(id)
 	return !exists && (c.awaitingJournal || created.After(c.restored.Backup) && created.Before(restoreEnd(c.restored)))
 }
 

@@ -76,7 +76,7 @@ func (r *replay) findOutdatedLinks(context.Context) error {
 				if err != nil {
 					return err
 				}
-				if f, _ := grantFile(g, id); followsChanges(&g, f) {
+				if f, _ := grantFile(g, id); linkstate.FollowsChanges(&g, f) {
 					r.outdatedLinks[g.ID.String()] = append(r.outdatedLinks[g.ID.String()], id)
 				}
 			}
@@ -86,7 +86,7 @@ func (r *replay) findOutdatedLinks(context.Context) error {
 			if err != nil {
 				return err
 			}
-			if f, _ := grantFile(g, m.From); entries[m.To] && followsChanges(&g, f) {
+			if f, _ := grantFile(g, m.From); entries[m.To] && linkstate.FollowsChanges(&g, f) {
 				r.outdatedLinks[m.Grant] = append(r.outdatedLinks[m.Grant], m.From)
 			}
 		}
@@ -94,14 +94,10 @@ func (r *replay) findOutdatedLinks(context.Context) error {
 	})
 }
 
-func followsChanges(g *authz.Grant, f authz.GrantFile) bool {
-	return !g.UploadOnly && f.RevokedAt.IsZero() && f.Mode != authz.Pinned && f.Moves == 0
-}
-
 // mayRelax reports whether a link serves the same content as when its edit e was journaled.
 func (r *replay) mayRelax(g *authz.Grant, e Entry) bool {
 	if !e.TracksVersions {
-		return !slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return followsChanges(g, f) })
+		return !slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return linkstate.FollowsChanges(g, f) })
 	}
 	return len(r.outdatedLinks[g.ID.String()]) == 0
 }
@@ -125,7 +121,7 @@ func (r *replay) pinStoppedLinks(ctx context.Context) error {
 func (r *replay) pinIfStopped(tx *replication.Tx, link string, id authz.FileID) error {
 	g, active, err := activeGrant(tx, link)
 	granted, found := grantFile(g, id)
-	if err != nil || !active || !found || !followsChanges(&g, granted) {
+	if err != nil || !active || !found || !linkstate.FollowsChanges(&g, granted) {
 		return err
 	}
 	state, err := linkstate.FileOf(tx, &g, granted)

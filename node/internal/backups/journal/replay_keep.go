@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -77,7 +78,7 @@ func (r *replay) keepVersions(ctx context.Context, id authz.FileID) error {
 			serves := func(v drive.Version) bool {
 				isCurrent := v.Number == newest.Number || v.Number == newest.Mailed()
 				isSent := f.Withdrawn.IsZero() && bytes.Equal(f.Root, v.Root.Bytes())
-				return isCurrent && followsChanges(&g, f) || isSent || bytes.Equal(f.Kept, v.Root.Bytes())
+				return isCurrent && linkstate.FollowsChanges(&g, f) || isSent || bytes.Equal(f.Kept, v.Root.Bytes())
 			}
 			if slices.ContainsFunc(deleted, serves) {
 				exposing = append(exposing, g.ID)

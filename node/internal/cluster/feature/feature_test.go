@@ -1,26 +1,35 @@
-package cluster
+package feature
 
-import "testing"
+import (
+	"testing"
 
-// A node's response to a probe may include a Report, whose Level is the version of the access rules that it enforces.
-func TestOlderReleaseIsDetectedFromLastReport(t *testing.T) {
-	var contacts Contacts
-	if contacts.isOlder("node") {
-		t.Error("a member that never answered counts as older")
-	}
+	"github.com/valise-mail/valise/internal/base/release"
+	"github.com/valise-mail/valise/replication"
+)
 
-	steps := []struct {
-		report *Report
-		older  bool
+func TestFeaturesAreDecidedByVersion(t *testing.T) {
+	t.Parallel()
+	const before, after = replication.FormatLinkSettings - 1, replication.FormatLinkSettings
+	for _, test := range []struct {
+		version string
+		format  uint64
+		feature Feature
+		want    bool
 	}{
-		{report: nil, older: true}, // a release that sends no report
-		{report: &Report{Level: currentLevel}, older: false},
-		{report: &Report{}, older: true}, // a release that reports no level
-	}
-	for _, step := range steps {
-		contacts.recordResponse("node", step.report)
-		if got := contacts.isOlder("node"); got != step.older {
-			t.Errorf("after the report %+v: isOlder = %v, want %v", step.report, got, step.older)
+		{"", after, Suspension, false},
+		{"unknown", after, Suspension, false},
+		{"0.1.0-oldest", before, Suspension, false},
+		{"0.2.0", before, Suspension, false},
+		{"0.2.0", after, Suspension, true},
+		{"0.2.0", after, MailRules, false},
+		{"0.3.0", before, Suspension, true},
+		{"0.3.0", after, MailRules, true},
+		{"0.3.0", after, Forwards, false},
+		{release.Version, after, Forwards, true},
+		{"0.10.0", after, Forwards, true},
+	} {
+		if got := test.feature.IsIn(test.version, func() uint64 { return test.format }); got != test.want {
+			t.Errorf("%+v: got %t", test, got)
 		}
 	}
 }

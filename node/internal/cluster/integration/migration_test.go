@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
@@ -41,4 +42,17 @@ func TestMigrationIsNotCompleteBesideAnOlderRelease(t *testing.T) {
 	for range 2 {
 		nodetest.WantEqual(t, "runs after a start", countRuns(t, berlin, new(cluster.Migration)), 1)
 	}
+}
+
+func TestOlderNodeCountsEvenIfItHasNotAnsweredSinceTheStart(t *testing.T) {
+	t.Parallel()
+	berlin, paris, _ := nodetest.StartPair(t, nil)
+	makeOnlyVoter(t, berlin, paris)
+	nodetest.PoseAsOlderRelease(t, paris, berlin)
+	must.OK(t, paris.Close())
+	must.OK(t, berlin.Close())
+
+	berlin = must.Value[*nodetest.Node](t)(nodetest.Open(t.Context(), berlin.Config))
+	nodetest.CloseAtEnd(t, berlin)
+	nodetest.WantEqual(t, "the older nodes", len(berlin.Cluster.MembersWithout(feature.Merges)), 1)
 }

@@ -1,15 +1,11 @@
 package integration
 
 import (
-	"encoding/binary"
-	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/dht"
@@ -18,7 +14,6 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
@@ -65,13 +60,7 @@ func TestPrimarySiteWorksAlone(t *testing.T) {
 func TestPrimarySiteRequiresUpgradedNodes(t *testing.T) {
 	t.Parallel()
 	berlin, paris, _ := nodetest.StartPair(t, nil)
-	paris.Cluster.Net.Ledger().Handle(cluster.AliveProtocol, dht.Member, nil)
-	paris.Cluster.Net.Bulk().Handle(cluster.AliveProtocol, dht.Member, func(s network.Stream) {
-		_, _ = io.ReadAll(s)
-		_, _ = s.Write(binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
-		_ = s.Close()
-	})
-	nodetest.Eventually(t, "paris to appear older", func() bool { return len(berlin.Cluster.OlderMembers()) > 0 })
+	nodetest.PoseAsOlderRelease(t, paris, berlin)
 	err := berlin.Cluster.SetPrimarySite(t.Context(), apitypes.PrimarySiteRequest{Site: "berlin"})
 	if !strings.Contains(errhint.Of(err), "upgrade") {
 		t.Errorf("got %v, want a hint to upgrade", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/directory/ldapclient"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -95,7 +96,7 @@ func (s Service) preview(c connection, listing ldapclient.Listing, confirmed int
 
 // save also stops a run that uses the previous settings.
 func (s Service) save(ctx context.Context, c connection) error {
-	if older := s.Cluster.MembersBefore04(); len(older) > 0 {
+	if older := s.Cluster.MembersWithout(feature.LDAP); len(older) > 0 {
 		return errhint.Add(apitypes.ErrUpgradePending, "upgrade "+strings.Join(older, ", ")+" first")
 	}
 	event := s.Cluster.NewEvent(adminlog.LDAPChanged).WithDetail("%s, base: %s, group: %s, keep links: %t",

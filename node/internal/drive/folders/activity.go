@@ -89,12 +89,6 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 	return activity, err
 }
 
-// grantServes reports whether a grant still gives access to a file or folder.
-func grantServes(g *authz.Grant, id authz.FileID, now time.Time) bool {
-	return !g.Archived && g.Ended(now).IsZero() &&
-		slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == id && f.RevokedAt.IsZero() })
-}
-
 // activeGrants returns an account's active grants for an entry. It stops at one more than a page, so that callers can
 // tell whether there are more.
 func activeGrants(tx authz.Reader, account authz.AccountID, id authz.FileID, now time.Time) ([]authz.Grant, error) {
@@ -106,7 +100,7 @@ func matchingGrants(tx authz.Reader, id authz.FileID, now time.Time, match func(
 		if err != nil || len(grants) > links.PageSize {
 			return grants, err
 		}
-		if match(&g) && grantServes(&g, id, now) {
+		if match(&g) && linkstate.Shares(&g, id, now) {
 			grants = append(grants, g)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/links/audience"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -31,7 +32,7 @@ func (f *Folders) Access(ctx context.Context, caller authtypes.Caller, id, path 
 }
 
 func (f *Folders) audienceConditions(now time.Time) audience.Conditions {
-	return audience.Conditions{Now: now, ServesReceived: len(f.Cluster.MembersBefore03()) > 0}
+	return audience.Conditions{Now: now, ServesReceived: !f.Cluster.Supports(feature.ReceivedFiles)}
 }
 
 func (tx *Tx) audienceConditions() audience.Conditions { return tx.folders.audienceConditions(tx.Now) }

@@ -52,7 +52,6 @@ type Folders struct {
 	names             drivetree.Index
 	folderChanges     drivetree.ChangeTracker
 	formUploads       formUploads
-	noticeMu          sync.Mutex
 	lastMaintenance   atomic.Pointer[time.Time] // when Maintain last succeeded
 	maintenanceMu     sync.Mutex                // guards the fields below
 	lastExpiryScan    time.Time                 // when expire last scanned for old files
@@ -73,7 +72,6 @@ func (f *Folders) Open(context.Context) error {
 	f.Lifecycle.StartJob(lifecycle.Job{
 		Name: "form uploads", Every: time.Second, Aligned: true, Level: slog.LevelDebug, Run: f.sweepFormUploads,
 	})
-	f.Lifecycle.Start("drive notifications", f.watchNotices)
 	return nil
 }
 

@@ -223,11 +223,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 
 // maintainWithoutAges runs the tasks to which a wrong clock does no harm.
 func (f *Folders) maintainWithoutAges(ctx context.Context) error {
-	err := errors.Join(f.syncAllGroupMembers(ctx), f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads))
-	if err := f.sendNotices(ctx, nil, f.Cluster.Now()); err != nil {
-		f.Cluster.Log.InfoContext(ctx, "sending shared-folder notifications failed", "err", err)
-	}
-	return err
+	return errors.Join(f.syncAllGroupMembers(ctx), f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads))
 }
 
 func (f *Folders) pruneChanges(ctx context.Context, owner authz.AccountID, before time.Time) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -18,7 +19,7 @@ import (
 // A move to another drive, or onto an existing file, copies its source. This file moves the links to the copy before the
 // source goes to the trash. An interruption leaves both in place, and each link works through one of them.
 
-func (f *Folders) hasOlderNodes() bool { return len(f.Cluster.MembersBefore04()) > 0 }
+func (f *Folders) hasOlderNodes() bool { return !f.Cluster.Supports(feature.FiledLinks) }
 
 // MoveOver completes the move of a file whose content CopyOver has added to another.
 func (tx *Tx) MoveOver(from, to Item) error {

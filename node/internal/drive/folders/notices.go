@@ -3,14 +3,13 @@ package folders
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
-	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -18,60 +17,27 @@ import (
 // noticeRetryPeriod is how long delivery of a shared-folder notification is retried.
 const noticeRetryPeriod = 3 * 24 * time.Hour
 
-// watchNotices emails users as soon as a folder is shared with them, while this node is the leader. Maintain retries
-// failed deliveries.
-func (f *Folders) watchNotices(ctx context.Context) error {
-	for key, err := range f.Cluster.Ledger.Touched(ctx, drivetree.NoticePrefix()) {
-		if err != nil {
-			return cluster.WatchEnded(ctx, err)
-		}
-		if !f.Cluster.IsLeader() {
-			continue
-		}
-		err := lifecycle.Contain(ctx, f.Cluster.Log, "drive notifications", func() error { return f.sendNotices(ctx, key, f.Cluster.Now()) })
-		if err != nil && ctx.Err() == nil {
-			f.Cluster.Log.WarnContext(ctx, "sending shared-folder notifications failed; retrying", "err", err)
-		}
-	}
-	return nil
-}
-
-// sendNotices sends the pending notification with the given key, or all of them if key is nil. A failed delivery does
-// not block the others.
-func (f *Folders) sendNotices(ctx context.Context, key []byte, now time.Time) error {
-	f.noticeMu.Lock()
-	defer f.noticeMu.Unlock()
-
-	var notices []drivetree.Notice
-	err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		notices, err = drivetree.PendingNotices(tx, key)
+// DueNotices lists the notices about shared folders and files, for package notices.
+func (f *Folders) DueNotices(_ context.Context, now time.Time) (due []notices.Notice, err error) {
+	var pending []drivetree.Notice
+	err = f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		pending, err = drivetree.PendingNotices(tx)
 		return err
 	})
-	if err != nil {
-		return err
-	}
-
-	var lastErr error
-	for _, n := range notices {
-		err := f.sendNotice(ctx, n)
-		if err != nil && !mailgw.Refused(err) && now.Sub(n.At) < noticeRetryPeriod {
-			lastErr = err
-			continue
-		}
-		if err != nil {
-			f.Cluster.Log.InfoContext(ctx, "giving up on a shared-folder notification", "folder",
-				string(n.Drive), "err", err)
-		}
-
-		err = f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
-			drivetree.DeleteNotice(tx, n)
-			return nil
+	for _, n := range pending {
+		due = append(due, notices.Notice{
+			Key:           fmt.Sprint("shared ", n.Drive, " ", n.To),
+			IsLastAttempt: now.Sub(n.At) >= noticeRetryPeriod,
+			Send:          func(ctx context.Context) error { return f.sendNotice(ctx, n) },
+			Record: func(tx *replication.Tx, outcome notices.Outcome) error {
+				if outcome != notices.Postponed {
+					drivetree.DeleteNotice(tx, n)
+				}
+				return nil
+			},
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return lastErr
+	return due, err
 }
 
 // sendNotice emails a user that a folder or file was shared with them, unless they no longer have access to it.

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -271,7 +272,7 @@ func (v view) linkedEntries(address string, now time.Time) (entries []drivetree.
 		}
 
 		for _, file := range g.Files {
-			revoked := !file.RevokedAt.IsZero()
+			revoked := linkstate.IsRemoved(file)
 			if seen[file.File] || (revoked && address == "") {
 				continue
 			}

@@ -81,7 +81,7 @@ func addActiveLinks(tx authz.Reader, found *[]folderLink, e drivetree.Entry, now
 		if err != nil {
 			return err
 		}
-		if !grantServes(&g, e.ID, now) {
+		if !linkstate.Shares(&g, e.ID, now) {
 			continue
 		}
 		path, err := drivetree.Path(tx, e)

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -362,4 +363,6 @@ func attributesOf(a apitypes.Attributes) drivetree.Attributes {
 }
 
 // AcceptsCompressedUploads is false while a load balancer could pass one to an older node.
-func (f *Folders) AcceptsCompressedUploads() bool { return len(f.Cluster.MembersBefore04()) == 0 }
+func (f *Folders) AcceptsCompressedUploads() bool {
+	return f.Cluster.Supports(feature.CompressedUploads)
+}

@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -297,14 +298,14 @@ func checkNotLinked(tx authz.Reader, id authz.FileID, root cid.Cid, now time.Tim
 		if err != nil {
 			return err
 		}
-		for _, file := range g.Files {
-			switch {
-			case file.File != id || g.Archived || !file.RevokedAt.IsZero() || !g.Ended(now).IsZero():
-			case string(file.Kept) == root.KeyString():
-				return errhint.Add(errVersionLinked, `revoke it first with "valise revoke LINK"`)
-			case string(file.Root) == root.KeyString() && file.Withdrawn.IsZero():
-				return errhint.Add(errVersionLinked, `withdraw it first with "valise revoke --as-sent LINK"`)
-			}
+		if !linkstate.Shares(&g, id, now) {
+			continue
+		}
+		switch linkstate.UseOf(&g, id, root) {
+		case linkstate.ServedSinceMove:
+			return errhint.Add(errVersionLinked, `revoke it first with "valise revoke LINK"`)
+		case linkstate.OfferedAsSent:
+			return errhint.Add(errVersionLinked, `withdraw it first with "valise revoke --as-sent LINK"`)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 )
 
 // The tables are unsorted slices without pointers, which are smaller and faster to scan than maps. Sharding keeps the
@@ -34,7 +35,7 @@ func summarise(g *authz.Grant) row {
 		id: g.ID, created: seconds(g.Created), expires: seconds(g.Expires),
 		owner: shortHash(g.Account), sending: shortHash(g.Sending), given: startOf(g.Given),
 	}
-	if !g.RevokedAt.IsZero() {
+	if linkstate.IsRevoked(g) {
 		r.flags |= isRevoked
 	}
 	if g.Password != "" {

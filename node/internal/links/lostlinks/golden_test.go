@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
 func TestGoldenRecords(t *testing.T) {
 	t.Parallel()
 	at, sender := time.Unix(1_800_000_000, 0).UTC(), digestOf("ann+tag@example.org")
-	id := NewGrantID(at)
+	id := linkstate.NewGrantID(at)
 	for golden, record := range map[string]any{
 		"480006651728988000": id[8:],
 		"a1011a6b49d200":     lostLink{Expires: at},

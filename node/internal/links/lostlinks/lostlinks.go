@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -26,19 +27,6 @@ type lostLink struct {
 }
 
 func linkKey(id authz.GrantID) []byte { return slices.Concat(linkPrefix, id[:]) }
-
-// NewGrantID returns an ID of 8 random bytes and the time in Unix microseconds, because a token has no date. Earlier
-// releases used 16 random bytes, which fall into a given year with a chance of 2 in a million.
-func NewGrantID(now time.Time) authz.GrantID {
-	id := authz.NewGrantID()
-	binary.BigEndian.PutUint64(id[8:], uint64(now.UnixMicro()))
-	return id
-}
-
-// CreatedAt returns the time that NewGrantID was given. For any other ID, the result is arbitrary.
-func CreatedAt(id authz.GrantID) time.Time {
-	return time.UnixMicro(int64(binary.BigEndian.Uint64(id[8:])))
-}
 
 // A gapRecord is a period, in Unix microseconds, from which all links were lost.
 type gapRecord struct {
@@ -83,7 +71,7 @@ func IsLost(tx *replication.Tx, id authz.GrantID, now time.Time) (bool, error) {
 		return link.Expires.IsZero() || now.Before(link.Expires), nil
 	}
 
-	created := CreatedAt(id).UnixMicro()
+	created := linkstate.CreatedAt(id).UnixMicro()
 	for _, value := range tx.Scan(gapPrefix, replication.PrefixEnd(gapPrefix)) {
 		var gap gapRecord
 		if err := replication.Unmarshal(value, &gap); err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/losttext"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
+	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -26,7 +26,6 @@ var noticePrefix = []byte("nign")
 
 const (
 	listPeriod      = 30 * 24 * time.Hour
-	retryDelay      = 15 * time.Minute
 	maxMailed       = 200 // messages in one notice
 	deleteBatchSize = 400
 )
@@ -67,10 +66,10 @@ type Notifier struct {
 	App       func() *url.URL // the public URL of the web app
 }
 
-// SendDue sends the notices that are due, and deletes the lists that have expired or whose account is gone.
-func (f Notifier) SendDue(ctx context.Context, now time.Time) error {
-	var due, obsolete []notice
-	err := f.Ledger.View(func(tx *replication.Tx) error {
+// Due lists the notices that are due. It also deletes the lists that have expired or whose account is gone.
+func (f Notifier) Due(ctx context.Context, now time.Time) (due []notices.Notice, err error) {
+	var obsolete []notice
+	err = f.Ledger.View(func(tx *replication.Tx) error {
 		for _, value := range tx.Scan(noticePrefix, replication.PrefixEnd(noticePrefix)) {
 			var n notice
 			if err := replication.Unmarshal(value, &n); err != nil {
@@ -82,8 +81,9 @@ func (f Notifier) SendDue(ctx context.Context, now time.Time) error {
 				return err
 			case !exists || timeline.Load(tx).Confirmed(now).After(n.Expires):
 				obsolete = append(obsolete, n)
-			case owner.Status == authz.Active && !n.Due.IsZero() && timeline.IsDue(n.Due, now, retryDelay):
-				due = append(due, n)
+			case owner.Status == authz.Active && !n.Due.IsZero() && timeline.IsDue(n.Due, now, notices.MaxRetryDelay):
+				send := func(ctx context.Context) error { return f.send(ctx, n) }
+				due = append(due, notices.Notice{Key: string(n.key(noticePrefix)), Send: send, Record: n.record})
 			}
 		}
 		return nil
@@ -91,10 +91,7 @@ func (f Notifier) SendDue(ctx context.Context, now time.Time) error {
 	for _, n := range obsolete {
 		err = errors.Join(err, paging.UpdateUntilDone(ctx, f.Ledger.Update, n.deleteBatch))
 	}
-	for _, n := range due {
-		err = errors.Join(err, f.deliver(ctx, n, now))
-	}
-	return err
+	return due, err
 }
 
 func (n notice) deleteBatch(tx *replication.Tx) (more bool, err error) {
@@ -114,30 +111,15 @@ func (n notice) deleteBatch(tx *replication.Tx) (more bool, err error) {
 	return len(keys) > 0, nil
 }
 
-// deliver first postpones a notice, so that it is not sent over and over if the ledger cannot be written.
-func (f Notifier) deliver(ctx context.Context, n notice, now time.Time) error {
-	retry := now.Add(retryDelay)
-	if err := f.reschedule(ctx, n, n.Due, retry); err != nil {
-		return err
+// record marks a notice as sent, unless a replay has queued it again meanwhile.
+func (n notice) record(tx *replication.Tx, outcome notices.Outcome) error {
+	var current notice
+	found, err := records.Get(tx, n.key(noticePrefix), &current)
+	if err == nil && found && outcome != notices.Postponed && current.Due.Equal(n.Due) {
+		current.Due = time.Time{}
+		records.Put(tx, n.key(noticePrefix), current)
 	}
-	err := f.send(ctx, n)
-	if err != nil && !mailgw.Refused(err) {
-		return err
-	}
-	return errors.Join(err, f.reschedule(ctx, n, retry, time.Time{}))
-}
-
-// reschedule changes when a notice is due, unless a replay has queued it again meanwhile.
-func (f Notifier) reschedule(ctx context.Context, n notice, from, to time.Time) error {
-	return f.Ledger.Update(ctx, func(tx *replication.Tx) error {
-		var current notice
-		found, err := records.Get(tx, n.key(noticePrefix), &current)
-		if err == nil && found && current.Due.Equal(from) {
-			current.Due = to
-			records.Put(tx, n.key(noticePrefix), current)
-		}
-		return err
-	})
+	return err
 }
 
 // send writes only to the mailbox from which the messages were sent, and only if that still belongs to the account.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -19,7 +20,7 @@ func LastKnown(tx *replication.Tx, started time.Time) (time.Time, error) {
 	}
 	prefix := authz.GrantPrefix()
 	for key := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
-		note(CreatedAt(authz.GrantID(key[len(prefix):])))
+		note(linkstate.CreatedAt(authz.GrantID(key[len(prefix):])))
 	}
 	for deletion, err := range drive.Deletions(tx) {
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -79,10 +80,8 @@ func SentOf(tx authz.Reader, g *authz.Grant) (Sent, error) {
 	if len(message.MessageID) <= maxMessageID && !strings.Contains(strings.ToLower(message.MessageID), string(g.Sender)) {
 		s.MessageID = message.MessageID
 	}
-	for _, f := range g.Files {
-		if f.RevokedAt.IsZero() {
-			s.Files = append(s.Files, f.File)
-		}
+	for _, f := range linkstate.RemainingFiles(g) {
+		s.Files = append(s.Files, f.File)
 	}
 	s.FileCount = len(s.Files)
 	s.Files = s.Files[:min(s.FileCount, maxListed)]

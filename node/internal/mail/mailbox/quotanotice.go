@@ -22,13 +22,15 @@ const (
 
 // A quotaNoticeRecord suppresses further notices until it expires, or the quota changes.
 type quotaNoticeRecord struct {
-	Expires time.Time `cbor:"1,keyasint"`
-	Quota   int64     `cbor:"2,keyasint"`
-	Retry   time.Time `cbor:"3,keyasint,omitzero"` // the notice could not be sent, and is due again then
+	Expires time.Time     `cbor:"1,keyasint"`
+	Quota   int64         `cbor:"2,keyasint"`
+	Retry   time.Time     `cbor:"3,keyasint,omitzero"`  // the notice could not be sent, and is due again then
+	Address authz.Address `cbor:"4,keyasint,omitempty"` // of its recipient, while Retry is set
 	replication.Unknown
 }
 
 // NotifyQuotaOnce sends a notice about a full quota, unless any node has recently sent the account one about that quota.
+// Only this node may have the sender's login, so it makes the first attempt. UnsentQuotaNotices lists those that failed.
 func (m *Mailboxes) NotifyQuotaOnce(ctx context.Context, quota int64, n Notice) error {
 	key, now := slices.Concat(quotaNoticePrefix, []byte(n.Account)), m.Cluster.Now()
 	var record quotaNoticeRecord
@@ -58,7 +60,7 @@ func (m *Mailboxes) NotifyQuotaOnce(ctx context.Context, quota int64, n Notice) 
 		if err := load(tx); err != nil || !isDue {
 			return err
 		}
-		record.Retry = time.Time{}
+		record.Retry, record.Address = time.Time{}, ""
 		return suppress(tx, quotaNoticeRetry)
 	})
 	if err != nil || !isDue {
@@ -66,10 +68,46 @@ func (m *Mailboxes) NotifyQuotaOnce(ctx context.Context, quota int64, n Notice) 
 	}
 	sendErr := m.Notify(ctx, n)
 	if sendErr != nil {
-		record.Retry = now.Add(quotaNoticeRetry)
+		record.Retry, record.Address = now.Add(quotaNoticeRetry), n.To
 	}
 	err = m.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return suppress(tx, quotaNoticeInterval) })
 	return errors.Join(sendErr, err)
+}
+
+// An UnsentQuotaNotice could not be sent when a message exceeded the quota.
+type UnsentQuotaNotice struct {
+	Account authz.AccountID
+	Address authz.Address
+	Quota   int64
+}
+
+// UnsentQuotaNotices returns the notices that are due again, and have not expired.
+func UnsentQuotaNotices(tx *replication.Tx, now time.Time) (unsent []UnsentQuotaNotice, err error) {
+	for key, value := range tx.Scan(quotaNoticePrefix, replication.PrefixEnd(quotaNoticePrefix)) {
+		var r quotaNoticeRecord
+		if err := replication.Unmarshal(value, &r); err != nil {
+			return nil, err
+		}
+		if r.Address != "" && !r.Retry.IsZero() && timeline.IsDue(r.Retry, now, quotaNoticeRetry) && now.Before(r.Expires) {
+			unsent = append(unsent, UnsentQuotaNotice{authz.AccountID(key[len(quotaNoticePrefix):]), r.Address, r.Quota})
+		}
+	}
+	return unsent, nil
+}
+
+// Dequeue ends the retries of the notice. If it was not sent, it still counts as failed.
+func (n UnsentQuotaNotice) Dequeue(tx *replication.Tx, wasSent bool) error {
+	key := slices.Concat(quotaNoticePrefix, []byte(n.Account))
+	var r quotaNoticeRecord
+	if found, err := records.Get(tx, key, &r); err != nil || !found || r.Quota != n.Quota {
+		return err
+	}
+	r.Address = ""
+	if wasSent {
+		r.Retry = time.Time{}
+	}
+	records.Put(tx, key, r)
+	return nil
 }
 
 // A NoticeState says whether a notice about a full quota was due in the past week, and what became of it.

@@ -14,6 +14,7 @@ func TestExpiringRecordsGolden(t *testing.T) {
 	for golden, record := range map[string]any{
 		"a2011a6b49d200021903e8":             &quotaNoticeRecord{Expires: at, Quota: 1000},
 		"a3011a6b49d200021903e8031a6b49d200": &quotaNoticeRecord{Expires: at, Quota: 1000, Retry: at},
+		"a3011a6b49d200021903e80463614062":   &quotaNoticeRecord{Expires: at, Quota: 1000, Address: "a@b"},
 		"a3011a6b49d20002f50382f5f4":         &Attempt{Expires: at, Finished: true, Accepted: []bool{true, false}},
 
 		"a6011a6b49d2000281070302041a6b49d2000581080609": &splitRecord{

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -92,6 +93,5 @@ func (m *Mailboxes) UpdateSplit(ctx context.Context, sender, message uint64, cha
 
 // Replicated reports whether all nodes have applied this node's changes, and understand splits.
 func (m *Mailboxes) Replicated(ctx context.Context) bool {
-	mixed := slices.ContainsFunc(m.Cluster.Members.All(), m.Cluster.RunsOtherRelease)
-	return !mixed && len(m.Cluster.Unapplied(ctx)) == 0
+	return m.Cluster.Supports(feature.SplitMessages) && len(m.Cluster.Unapplied(ctx)) == 0
 }

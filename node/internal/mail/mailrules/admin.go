@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -56,7 +57,7 @@ func (a Admin) MailRules(context.Context) (result apitypes.MailRules, err error)
 		for _, r := range stored.Rules {
 			result.Rules = append(result.Rules, toAPI(tx, r))
 		}
-		result.Warnings, err = warnings(tx, stored, local, c.MembersBefore03())
+		result.Warnings, err = warnings(tx, stored, local, c.MembersWithout(feature.MailRules))
 		return err
 	})
 	return result, err
@@ -66,7 +67,7 @@ func (a Admin) MailRules(context.Context) (result apitypes.MailRules, err error)
 // member, it only removes rules and turns observe mode off.
 func (a Admin) ChangeMailRules(ctx context.Context, change apitypes.MailRulesChange) (apitypes.MailRules, error) {
 	if removes := change.Remove != "" || change.Observe != nil && !*change.Observe; !removes {
-		if err := a.requireUpgradedNodes(ctx); err != nil {
+		if err := a.requireUpgradedNodes(); err != nil {
 			return apitypes.MailRules{}, err
 		}
 	}
@@ -85,9 +86,8 @@ func (a Admin) ChangeMailRules(ctx context.Context, change apitypes.MailRulesCha
 	return a.MailRules(ctx)
 }
 
-func (a Admin) requireUpgradedNodes(ctx context.Context) error {
-	a.Operator.Cluster.ProbeMembers(ctx) // a node may just have been upgraded
-	older := a.Operator.Cluster.MembersBefore03()
+func (a Admin) requireUpgradedNodes() error {
+	older := a.Operator.Cluster.MembersWithout(feature.MailRules)
 	if len(older) == 0 {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -185,7 +186,7 @@ func (a *attempt) checkStillWanted(rcpt recipient) error {
 		}
 		grant, err := authz.LoadGrant(tx, rcpt.grant())
 		grantDeleted := errors.Is(err, authz.ErrNotFound)
-		grantRevoked := err == nil && !grant.RevokedAt.IsZero()
+		grantRevoked := err == nil && linkstate.IsRevoked(&grant)
 		_, queued := tx.Get(RecipientKey(a.id, rcpt.number))
 		if !queued || grantDeleted || grantRevoked {
 			return errCancelled

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -112,13 +112,7 @@ func (s *Service) checkNotRolledBack(ctx context.Context) error {
 // checkUpgraded fails if a member may run a release that applies retention to slimmed attachments, and copies the
 // master login into its backups.
 func (s *Service) checkUpgraded() error {
-	older := s.Cluster.MembersBefore03()
-	for _, m := range s.Cluster.Members.All() {
-		name := s.Cluster.Members.Label(m.ID)
-		if s.Cluster.IsUnreachable(m.ID) && s.Cluster.RunsOtherRelease(m) && !slices.Contains(older, name) {
-			older = append(older, name)
-		}
-	}
+	older := s.Cluster.MembersWithout(feature.Slimming)
 	if len(older) == 0 {
 		return nil
 	}

@@ -3,7 +3,6 @@ package drivetree
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -30,17 +29,9 @@ func QueueNotice(tx authz.Writer, n Notice) {
 // DeleteNotice removes a notice from the queue.
 func DeleteNotice(tx authz.Writer, n Notice) { tx.Delete(noticeKey(n.Drive, n.To)) }
 
-// NoticePrefix returns the key prefix of notices, for watching them.
-func NoticePrefix() []byte { return slices.Clone(noticeKeys) }
-
-// PendingNotices returns the notice with the given key, or all notices if key is nil.
-func PendingNotices(tx authz.Reader, key []byte) (notices []Notice, err error) {
-	from, to := noticeKeys, replication.PrefixEnd(noticeKeys)
-	if key != nil {
-		from, to = key, append(slices.Clone(key), 0)
-	}
-
-	for k, data := range tx.Scan(from, to) {
+// PendingNotices returns all notices.
+func PendingNotices(tx authz.Reader) (notices []Notice, err error) {
+	for k, data := range tx.Scan(noticeKeys, replication.PrefixEnd(noticeKeys)) {
 		var r record
 		if err := replication.Unmarshal(data, &r); err != nil {
 			return nil, fmt.Errorf("notice %q: %w", k, err)
