@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the benchmarks COUNT times and prints, for each figure, the median and the spread (minimum to maximum).
 # With RELEASE=COMMIT, runs alternate between this source and that release, for the benchmarks that start the binary.
-# BENCH=headline, which is then the default, selects the README's rows.
+# BENCH=headline, which is then the default, selects the main benchmarks.
 set -eu
 BENCH=${BENCH:-${RELEASE:+headline}}
 [ "$BENCH" != headline ] || BENCH='^Benchmark(Speed(Headline|Mail5MiB(TwoCopies)?|SmallFiles.*|SeparateUploads)|'\
