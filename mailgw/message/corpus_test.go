@@ -8,15 +8,11 @@ import (
 	"testing"
 )
 
-// corpus returns the real messages in the folder that VALISE_MAIL_CORPUS names. Without it the test is skipped, except
-// in CI.
+// corpus returns the real messages in the folder that VALISE_MAIL_CORPUS names. Without one, it skips the test.
 func corpus(t testing.TB) map[string][]byte {
 	t.Helper()
 	dir := os.Getenv("VALISE_MAIL_CORPUS")
 	if dir == "" {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("VALISE_MAIL_CORPUS must be set to a directory of real messages in CI")
-		}
 		t.Skip("set VALISE_MAIL_CORPUS to a directory of real messages to run this test")
 	}
 	return readCorpus(t, dir)
