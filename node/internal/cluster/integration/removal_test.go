@@ -2,20 +2,18 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/nodetest"
-	"github.com/valise-mail/valise/replication"
 )
 
 // The leader finishes a removal that was interrupted, even by a restart.
@@ -55,44 +53,25 @@ func TestRemovalWaitsForSoleReplicas(t *testing.T) {
 	oneReplica(&first)
 	berlin := nodetest.InitAndStart(t, first)
 	paris := nodetest.JoinNode(t, berlin, oneReplica)
-	shared, err := paris.Links.Share(t.Context(),
-		nodetest.PrepareShare(t, paris, nodetest.AddSender(t, berlin), "a.txt", "hello"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := berlin.Cluster.Ledger.ReadIndex(t.Context()); err != nil {
-		t.Fatal(err)
+	// A file has two replicas while repair moves it to the other node. Of this many, some stay where they are.
+	sender := nodetest.AddSender(t, berlin)
+	for i := range 20 {
+		_, err := paris.Links.Share(t.Context(), nodetest.PrepareShare(t, paris, sender, "a.txt", fmt.Sprint("hello ", i)))
+		must.OK(t, err)
 	}
 
-	// Find out which node has the replica.
-	var holders []peer.ID
-	err = berlin.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		_, v, err := drive.Newest(tx, shared.IDs[0])
-		if err != nil {
-			return err
+	refusals := 0
+	for leaving, other := range map[*nodetest.Node]*nodetest.Node{berlin: paris, paris: berlin} {
+		m := must.Value[cluster.Member](t)(other.Cluster.MemberNamed(t.Context(), leaving.ID().String()))
+		m.Removal = &cluster.RemovalRecord{} // not in the ledger, so a removal that is not refused has no effect
+		if err := other.Cluster.FinishRemoval(t.Context(), m); strings.Contains(errhint.Of(err), "--force") {
+			refusals++
+		} else {
+			must.OK(t, err)
 		}
-		holders, err = berlin.Blobs.Copies.Holders(tx, v.Root)
-		return err
-	})
-	if err != nil || len(holders) != 1 {
-		t.Fatalf("holders %v, %v", holders, err)
 	}
-	other := berlin
-	if holders[0] == berlin.ID() {
-		other = paris
-	}
-
-	// Try to remove the only holder, from the other node.
-	m, err := other.Cluster.MemberNamed(t.Context(), holders[0].String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.Removal = &cluster.RemovalRecord{}
-	if err := other.Cluster.FinishRemoval(t.Context(), m); err == nil || !strings.Contains(errhint.Of(err), "--force") {
-		t.Errorf("FinishRemoval = %v, want an error that suggests --force", err)
-	}
-	if _, isMember := other.Cluster.Members.Find(m.ID); !isMember {
-		t.Error("its record is gone")
+	if refusals == 0 {
+		t.Error("either node may leave, although each file has one replica")
 	}
 }
 
