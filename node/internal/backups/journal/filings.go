@@ -23,13 +23,10 @@ import (
 // that the destination's members never saw. Their links work, and "valise check" reports the folder.
 var LinkOnlyDrive = authz.AccountID(substituteID("moved files", ""))
 
-func filingLines(tx *replication.Tx, _, value []byte) ([]Entry, error) {
+func filingLines(_ *replication.Tx, _, value []byte) ([]Entry, error) {
 	var r filing.Record
-	if err := replication.Unmarshal(value, &r); err != nil {
-		return nil, err
-	}
-	substitute, err := substituteForFiling(tx, r)
-	return withSubstitute(Entry{LinkFiled: &r}, substitute), err
+	err := replication.Unmarshal(value, &r)
+	return withSubstitute(Entry{LinkFiled: &r}, substituteForFiling(r)), err
 }
 
 // addFiling keeps the last move of a link away from each file, unless the ledger is past it.

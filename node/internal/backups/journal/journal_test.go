@@ -143,7 +143,7 @@ func TestGoldenJournal(t *testing.T) {
 			Content: "cc", Versions: []drive.RootDigest{"aa", "bb"}, Kept: "bb",
 		}}}},
 		{"journal-2-substitute.txt", 2, withSubstitute(
-			Entry{LinkFiled: &filing.Record{Grant: "0001", From: "file", To: "copy", Number: 1, By: "account"}},
+			Entry{LinkFiled: &filing.Record{Grant: "0001", From: "file", To: "copy", Number: 1, By: "account", IsFirst: true}},
 			Entry{LinkMoved: &linkMove{Grant: "0001", From: "file", To: "copy"}},
 		)},
 	} {

@@ -2,14 +2,12 @@ package journal
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/release"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links/filing"
-	"github.com/valise-mail/valise/replication"
 )
 
 // An operator who reverts an upgrade makes an older release replay this one's journal. Releases from 0.3.0 on must be able
@@ -37,25 +35,10 @@ func withSubstitute(event, substitute Entry) []Entry {
 // substituteForFiling returns a line for 0.3.0, which cannot hide a version from the members of the destination. The link
 // moves only if the new file began with the one version that the link needs. Otherwise, it is revoked. In 0.4.0, the
 // link has left its old file before either line applies.
-func substituteForFiling(tx *replication.Tx, r filing.Record) (Entry, error) {
-	var numbers []uint32 // of the versions with that content
-	err := tx.DryRun(func(unlimited *replication.Tx) error {
-		for v, err := range drive.Versions(unlimited, r.To) {
-			if err != nil {
-				return err
-			}
-			if drive.DigestOf(v.Root) == r.Content {
-				numbers = append(numbers, v.Number)
-			}
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, drive.ErrNoFile) {
-		return Entry{}, err
-	}
+func substituteForFiling(r filing.Record) Entry {
 	needsOtherVersion := slices.ContainsFunc(r.Versions, func(d drive.RootDigest) bool { return d != r.Content })
-	if needsOtherVersion || !slices.Equal(numbers, []uint32{1}) {
-		return Entry{RevokedGrant: r.Grant, File: string(r.From), Reason: replayReason}, nil
+	if needsOtherVersion || !r.IsFirst {
+		return Entry{RevokedGrant: r.Grant, File: string(r.From), Reason: replayReason}
 	}
-	return Entry{LinkMoved: &linkMove{Grant: r.Grant, From: r.From, To: r.To}}, nil
+	return Entry{LinkMoved: &linkMove{Grant: r.Grant, From: r.From, To: r.To}}
 }

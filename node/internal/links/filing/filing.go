@@ -157,6 +157,7 @@ func (m Move) fileLink(tx *replication.Tx, g authz.Grant) error {
 
 	r := m.record(g.ID, granted.Moves)
 	r.Content = drive.DigestOf(content)
+	r.IsFirst = m.To.Version == 1
 	for _, root := range roots {
 		r.Versions = append(r.Versions, drive.DigestOf(root))
 		if bytes.Equal(root.Bytes(), granted.Kept) {

@@ -27,6 +27,7 @@ type Record struct {
 	Content  drive.RootDigest   `cbor:"6,keyasint,omitempty" json:"content,omitempty"`  // what the destination's members got
 	Versions []drive.RootDigest `cbor:"7,keyasint,omitempty" json:"versions,omitempty"` // what the link needs
 	Kept     drive.RootDigest   `cbor:"8,keyasint,omitempty" json:"kept,omitempty"`
+	IsFirst  bool               `cbor:"9,keyasint,omitempty" json:"first,omitempty"` // Content is the first version of To
 
 	replication.Unknown `json:"-"`
 }
