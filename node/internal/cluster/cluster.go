@@ -52,7 +52,8 @@ type Cluster struct {
 	WrapBatchSize int         // maximum number of nodes for which one transaction wraps new secrets
 
 	rollback       currentGate
-	sharedSettings atomic.Value // the last argument of PublishSettings, which may not be in the ledger yet
+	sharedSettings atomic.Value           // the last argument of PublishSettings, which may not be in the ledger yet
+	posedProgram   atomic.Pointer[string] // see PoseAs
 }
 
 // Self describes the local node, and holds its callbacks into higher layers.

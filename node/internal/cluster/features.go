@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"slices"
 
 	"github.com/valise-mail/valise/node/internal/cluster/feature"
@@ -9,6 +10,12 @@ import (
 // Lacks reports whether a member is another full node whose release does not have a feature.
 func (c *Cluster) Lacks(m Member, f feature.Feature) bool {
 	return c.isOtherFullNode(m) && !f.IsIn(m.Program, func() uint64 { return c.Ledger.Status().Format })
+}
+
+// PoseAs makes this node publish another version. It is for tests.
+func (c *Cluster) PoseAs(ctx context.Context, version string) error {
+	c.posedProgram.Store(&version)
+	return c.updateOwnRecord(ctx)
 }
 
 // Supports reports whether all full nodes have a feature.

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -394,7 +395,7 @@ func (c *Cluster) ownRecord(m MemberRecord) (_ MemberRecord, err error) {
 	id := c.StoreID()
 	m.Store = id[:]
 	m.Name = c.Name
-	m.Program = c.Program
+	m.Program = *cmp.Or(c.posedProgram.Load(), &c.Program)
 	m.Files = c.FilesAddress
 	if sealed, err := keyring.IsSealed(c.FS, c.Dir); err == nil {
 		m.Sealed = sealed

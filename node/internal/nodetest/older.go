@@ -5,21 +5,15 @@ import (
 
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/feature"
-	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
-// PoseAsOlderRelease gives n's member record the version of the first release, and waits until observer has noticed.
+// PoseAsOlderRelease makes n publish the version of the first release, and waits until observer has noticed.
 func PoseAsOlderRelease(t *testing.T, n, observer *Node) {
 	t.Helper()
-	WriteLedger(t, observer, func(tx *replication.Tx) error {
-		var record cluster.MemberRecord
-		_, err := records.Get(tx, cluster.MemberKey(n.ID()), &record)
-		record.Program = "0.1.0"
-		records.Put(tx, cluster.MemberKey(n.ID()), record)
-		cluster.BumpMembers(tx)
-		return err
-	})
+	if err := n.Cluster.PoseAs(t.Context(), "0.1.0"); err != nil {
+		t.Fatal(err)
+	}
 	Eventually(t, "the node to appear older", func() bool { return !observer.Cluster.Supports(feature.Suspension) })
 }
 
