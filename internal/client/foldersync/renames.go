@@ -4,6 +4,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
@@ -30,6 +31,7 @@ func (s *scanner) beginSave(files []itemID, where place) {
 	s.recordDeparture(files[0], reconcile.SetAside, 0)
 	s.change(files[0], func(item *syncItem) {
 		item.Disk.Departure.Place = where
+		item.Disk.Departure.At = time.Now().UnixNano() // it may have been away for an earlier save
 		item.Disk.IsSuccessor = item.Disk.IsSuccessor || len(files) > 1
 	})
 }
