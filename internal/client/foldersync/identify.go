@@ -152,7 +152,11 @@ func (s *scanner) findMoved(arrivals []*arrival) map[itemID]bool {
 	destinations := map[itemID]*arrival{}
 	for _, a := range arrivals {
 		item := s.byIdentity(a.info.Identity)
-		if item.ID == 0 || !s.isSameFile(item, a.info) || destinations[item.ID] != nil || !s.hasLeft(item) {
+		if !s.isSameFile(item, a.info) {
+			s.noteLikelySave(item, a.where)
+			continue
+		}
+		if item.ID == 0 || destinations[item.ID] != nil || !s.hasLeft(item) {
 			continue
 		}
 		switch last := lastPlaces[item.ID]; {
@@ -182,6 +186,15 @@ func (s *scanner) findMoved(arrivals []*arrival) map[itemID]bool {
 		moved[id] = true
 	}
 	return moved
+}
+
+// noteLikelySave is called if only the weak identity of a file matches an arrival. If the file has just left its name, and
+// the arrival has a backup's, that is enough to wait for the end of a save.
+func (s *scanner) noteLikelySave(item syncItem, backup place) {
+	home := homeOf(item)
+	if !item.Folder && item.On[local].Parent == limbo && s.arrivals[home] == nil && s.isBackup(home, backup) {
+		s.change(item.ID, func(item *syncItem) { item.Disk.Departure.Kind = reconcile.SetAside })
+	}
 }
 
 // isAway reports whether a file is no longer at its home.
