@@ -303,7 +303,7 @@ func (f *feed) drop(id itemID, unsure bool) {
 		item.On[remote].Place = place{}
 		item.Drive.Unsure = unsure
 		item.Disk.Ambiguous = item.Disk.Ambiguous && unsure // a deleted file has no links to protect
-		if f.diskTraits.HidesEdits { // read the file again before it is removed
+		if f.diskTraits.HidesEdits {                        // read the file again before it is removed
 			item.On[local].Hash = reconcile.Hash{}
 		}
 	})
