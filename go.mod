@@ -3,34 +3,34 @@ module github.com/valise-mail/valise
 go 1.26.0
 
 require (
-	filippo.io/age v1.3.2 // node keys and the organisation's secrets, sealed with a passphrase
-	github.com/PlakarKorp/go-cdc-chunkers v1.0.3 // content-defined chunks (gear table and its tests)
-	github.com/anishathalye/porcupine v1.0.3 // tests: linearizability of the ledger
+	filippo.io/age v1.4.0 // node keys and the organisation's secrets, sealed with a passphrase
+	github.com/PlakarKorp/go-cdc-chunkers v1.1.0 // content-defined chunks (gear table and its tests)
+	github.com/anishathalye/porcupine v1.3.1 // tests: linearizability of the ledger
 	github.com/cespare/xxhash/v2 v2.3.0 // words in the search index
 	github.com/cockroachdb/pebble/v2 v2.1.7 // on-disk state, log and block index; tests inject faults through its vfs package
-	github.com/coreos/go-oidc/v3 v3.21.0 // verifying OpenID Connect ID tokens
+	github.com/coreos/go-oidc/v3 v3.22.0 // verifying OpenID Connect ID tokens
 	github.com/d--j/go-milter v0.10.1 // the milter protocol (emersion/go-milter stops at version 2: no progress, no leading blanks)
 	github.com/elimity-com/scim v0.0.0-20260728105928-2641426a1539 // SCIM routing, schemas and validation
-	github.com/emersion/go-imap/v2 v2.0.0-beta.8 // IMAP errors, and an independent client and server for tests
+	github.com/emersion/go-imap/v2 v2.0.0-beta.9 // IMAP errors, and an independent client and server for tests
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // AUTH PLAIN
-	github.com/emersion/go-smtp v0.25.1 // the submission port
-	github.com/fxamacker/cbor/v2 v2.9.4 // records, tokens, manifests
-	github.com/go-jose/go-jose/v4 v4.1.4 // the signing keys of ID tokens
+	github.com/emersion/go-smtp v0.26.0 // the submission port
+	github.com/fxamacker/cbor/v2 v2.10.0 // records, tokens, manifests
+	github.com/go-jose/go-jose/v4 v4.1.9 // the signing keys of ID tokens
 	github.com/go-webauthn/webauthn v0.18.2 // passkeys
-	github.com/godbus/dbus/v5 v5.2.2 // desktop notifications
+	github.com/godbus/dbus/v5 v5.2.4 // desktop notifications
 	github.com/google/go-cmp v0.7.0 // tests
 	github.com/hanwen/go-fuse/v2 v2.12.1 // the mount; tests use its posixtest package
 	github.com/hashicorp/golang-lru/v2 v2.0.7 // bounded caches
 	github.com/hashicorp/raft v1.8.0 // the ledger
-	github.com/ipfs/boxo v0.41.0 // Bitswap, the fallback when fetching from one node at a time fails
+	github.com/ipfs/boxo v0.43.0 // Bitswap, the fallback when fetching from one node at a time fails
 	github.com/ipfs/go-cid v0.6.2 // content addresses
 	github.com/ipld/go-car/v2 v2.17.0 // tests: checking that packs and streams are valid CAR files
-	github.com/klauspost/compress v1.20.1 // HTTP compression, and text in the search index
-	github.com/libp2p/go-libp2p v0.51.0 // the network between nodes
-	github.com/libp2p/go-libp2p-kad-dht v0.42.2 // finding replicas that the ledger does not list
+	github.com/klauspost/compress v1.21.0 // HTTP compression, and text in the search index
+	github.com/libp2p/go-libp2p v0.55.0 // the network between nodes
+	github.com/libp2p/go-libp2p-kad-dht v0.43.1 // finding replicas that the ledger does not list
 	github.com/minio/minio-go/v7 v7.4.1 // S3-compatible object stores
 	github.com/multiformats/go-multiaddr v0.16.1 // addresses of nodes
-	github.com/multiformats/go-multihash v0.2.3 // content addresses
+	github.com/multiformats/go-multihash v0.3.0 // content addresses
 	github.com/pelletier/go-toml/v2 v2.4.3 // strict parsing of the configuration file
 	github.com/pires/go-proxyproto v0.15.0 // the PROXY protocol of load balancers
 	github.com/prometheus/client_golang v1.25.0 // /metrics
@@ -40,24 +40,24 @@ require (
 	github.com/segmentio/asm v1.2.1 // SIMD base64
 	github.com/veraison/go-cose v1.3.0 // tokens
 	github.com/yaronf/httpsign v0.5.2 // RFC 9421 signatures on requests between partners; v0.6.2 needs Go 1.27
-	github.com/yuin/goldmark v1.8.7 // previews of Markdown
-	github.com/zalando/go-keyring v0.2.8 // storing a client's token in the system keyring
-	github.com/zeebo/blake3 v0.2.4 // deriving chunk keys
-	go.etcd.io/bbolt v1.4.3 // sync state; it does no background work, and reports a full disk as an ordinary error
-	golang.org/x/crypto v0.58.0 // argon2id: passwords
-	golang.org/x/image v0.47.0 // thumbnails: scaling, WebP
-	golang.org/x/mod v0.41.0
-	golang.org/x/net v0.62.0 // host names in addresses (IDNA), and HTML
-	golang.org/x/oauth2 v0.37.0 // OAuth for mail servers that do not accept passwords
-	golang.org/x/sys v0.49.0 // peer credentials of the admin socket
-	golang.org/x/term v0.47.0 // passwords from the terminal
-	golang.org/x/text v0.43.0 // mail character sets and Unicode normalisation
-	golang.org/x/time v0.15.0 // rate limits for partners and handshakes
+	github.com/yuin/goldmark v1.8.8 // previews of Markdown
+	github.com/zalando/go-keyring v0.2.9 // storing a client's token in the system keyring
+	github.com/zeebo/blake3 v0.3.0 // deriving chunk keys
+	go.etcd.io/bbolt v1.5.1 // sync state; it does no background work, and reports a full disk as an ordinary error
+	golang.org/x/crypto v0.62.0 // argon2id: passwords
+	golang.org/x/image v0.49.0 // thumbnails: scaling, WebP
+	golang.org/x/mod v0.44.0
+	golang.org/x/net v0.65.0 // host names in addresses (IDNA), and HTML
+	golang.org/x/oauth2 v0.38.0 // OAuth for mail servers that do not accept passwords
+	golang.org/x/sys v0.51.0 // peer credentials of the admin socket
+	golang.org/x/term v0.49.0 // passwords from the terminal
+	golang.org/x/text v0.45.0 // mail character sets and Unicode normalisation
+	golang.org/x/time v0.16.0 // rate limits for partners and handshakes
 )
 
 require (
 	github.com/go-ldap/ldap/v3 v3.4.15
-	golang.org/x/sync v0.24.0
+	golang.org/x/sync v0.25.0
 )
 
 require (
@@ -69,7 +69,7 @@ require (
 	github.com/emersion/go-message v0.18.2 // indirect
 	github.com/evanw/esbuild v0.28.2 // indirect
 	github.com/gammazero/chanqueue v1.1.2 // indirect
-	github.com/gammazero/deque v1.2.1 // indirect
+	github.com/gammazero/deque v1.2.3 // indirect
 	github.com/go-asn1-ber/asn1-ber v1.5.8 // indirect
 	github.com/go-viper/mapstructure/v2 v2.5.0 // indirect
 	github.com/go-webauthn/x v0.3.1 // indirect
@@ -77,7 +77,7 @@ require (
 	github.com/golang-jwt/jwt/v5 v5.3.1 // indirect
 	github.com/google/go-tpm v0.9.8 // indirect
 	github.com/ipfs/bbloom v0.1.0 // indirect
-	github.com/ipfs/go-cidutil v0.1.1 // indirect
+	github.com/ipfs/go-cidutil v0.1.2 // indirect
 	github.com/ipfs/go-dsqueue v0.2.0 // indirect
 	github.com/ipfs/go-ipfs-pq v0.0.4 // indirect
 	github.com/ipfs/go-metrics-interface v0.3.0 // indirect
@@ -96,6 +96,7 @@ require (
 	github.com/lestrrat-go/option/v2 v2.0.0 // indirect
 	github.com/minio/crc64nvme v1.1.1 // indirect
 	github.com/minio/md5-simd v1.1.2 // indirect
+	github.com/pandatix/go-abnf v0.5.5 // indirect
 	github.com/philhofer/fwd v1.2.0 // indirect
 	github.com/q-uint/parser v0.3.1 // indirect
 	github.com/q-uint/xsd-datetime v1.0.0 // indirect
@@ -103,7 +104,8 @@ require (
 	github.com/tinylib/msgp v1.6.4 // indirect
 	github.com/valyala/fastjson v1.6.4 // indirect
 	github.com/zeebo/xxh3 v1.1.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
+	go.opentelemetry.io/otel/log v1.47.0 // indirect
+	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	gopkg.in/ini.v1 v1.67.3 // indirect
 )
 
@@ -122,11 +124,11 @@ require (
 	github.com/cockroachdb/tokenbucket v0.0.0-20230807174530-cc333fc44b06 // indirect
 	github.com/davidlazar/go-crypto v0.0.0-20200604182044-b73af7476f6c // indirect
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // indirect
-	github.com/dunglas/httpsfv v1.1.1 // indirect
+	github.com/dunglas/httpsfv v1.1.2 // indirect
 	github.com/fatih/color v1.19.0 // indirect
 	github.com/filecoin-project/go-clock v0.1.0 // indirect
 	github.com/getsentry/sentry-go v0.27.0 // indirect
-	github.com/go-logr/logr v1.4.3 // indirect
+	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
 	github.com/gogo/protobuf v1.3.2 // indirect
 	github.com/golang/snappy v0.0.5-0.20231225225746-43d5d4cd4e0e // indirect
@@ -137,17 +139,17 @@ require (
 	github.com/hashicorp/go-metrics v0.7.0 // indirect
 	github.com/hashicorp/go-msgpack/v2 v2.1.5 // indirect
 	github.com/hashicorp/golang-lru v1.0.2 // indirect
-	github.com/huin/goupnp v1.3.0 // indirect
+	github.com/huin/goupnp v1.3.1 // indirect
 	github.com/ipfs/go-block-format v0.2.4 // required by the API of raft, libp2p or Bitswap
 	github.com/ipfs/go-datastore v0.9.2 // required by the API of raft, libp2p or Bitswap
 	github.com/ipfs/go-ipld-cbor v0.2.1 // indirect
-	github.com/ipfs/go-ipld-format v0.6.3 // required by the API of raft, libp2p or Bitswap
+	github.com/ipfs/go-ipld-format v0.6.4 // required by the API of raft, libp2p or Bitswap
 	github.com/ipfs/go-log/v2 v2.9.2 // indirect
 	github.com/ipld/go-ipld-prime v0.24.0 // indirect
-	github.com/jackpal/go-nat-pmp v1.0.2 // indirect
+	github.com/jackpal/go-nat-pmp v1.1.0 // indirect
 	github.com/jbenet/go-temp-err-catcher v0.1.0 // indirect
-	github.com/klauspost/cpuid/v2 v2.4.0 // indirect
-	github.com/koron/go-ssdp v0.9.1 // indirect
+	github.com/klauspost/cpuid/v2 v2.4.2 // indirect
+	github.com/koron/go-ssdp v0.9.2 // indirect
 	github.com/kr/pretty v0.3.1 // indirect
 	github.com/kr/text v0.2.0 // indirect
 	github.com/libp2p/go-buffer-pool v0.1.0 // indirect
@@ -163,7 +165,7 @@ require (
 	github.com/libp2p/go-yamux/v5 v5.1.0 // required by the API of raft, libp2p or Bitswap
 	github.com/marten-seemann/tcp v0.0.0-20210406111302-dfbc87cc63fd // indirect
 	github.com/mattn/go-colorable v0.1.15 // indirect
-	github.com/mattn/go-isatty v0.0.22 // indirect
+	github.com/mattn/go-isatty v0.0.24 // indirect
 	github.com/mikioh/tcpinfo v0.0.0-20190314235526-30a79bb1804b // indirect
 	github.com/mikioh/tcpopt v0.0.0-20190314235656-172688c1accc // indirect
 	github.com/minio/minlz v1.0.1-0.20250507153514-87eb42fe8882 // indirect
@@ -183,28 +185,28 @@ require (
 	github.com/pkg/errors v0.9.1 // indirect
 	github.com/polydawn/refmt v0.90.0 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
-	github.com/prometheus/common v0.72.0 // indirect
-	github.com/prometheus/procfs v0.22.0 // indirect
-	github.com/quic-go/quic-go v0.64.1 // required by the API of raft, libp2p or Bitswap
+	github.com/prometheus/common v0.74.0 // indirect
+	github.com/prometheus/procfs v0.23.0 // indirect
+	github.com/quic-go/quic-go v0.67.0 // required by the API of raft, libp2p or Bitswap
 	github.com/spaolacci/murmur3 v1.1.0 // indirect
 	github.com/whyrusleeping/cbor v0.0.0-20171005072247-63513f603b11 // indirect
 	github.com/whyrusleeping/cbor-gen v0.3.1 // indirect
 	github.com/whyrusleeping/go-keyspace v0.0.0-20160322163242-5b898ac5add1 // indirect
 	github.com/x448/float16 v0.8.4 // indirect
-	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
-	go.opentelemetry.io/otel v1.44.0 // indirect
-	go.opentelemetry.io/otel/metric v1.44.0 // indirect
-	go.opentelemetry.io/otel/trace v1.44.0 // indirect
+	go.opentelemetry.io/auto/sdk v1.2.2 // indirect
+	go.opentelemetry.io/otel v1.47.0 // indirect
+	go.opentelemetry.io/otel/metric v1.47.0 // indirect
+	go.opentelemetry.io/otel/trace v1.47.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.28.0 // indirect
-	golang.org/x/exp v0.0.0-20260718201538-764159d718ef // indirect
+	golang.org/x/exp v0.0.0-20261120182113-8801fbdfac81 // indirect
 	golang.org/x/exp/typeparams v0.0.0-20260811152304-ee035b5b010f // indirect
-	golang.org/x/tools v0.51.0 // indirect
+	golang.org/x/tools v0.53.0 // indirect
 	golang.org/x/xerrors v0.0.0-20240903120638-7835f813f4da // indirect
 	gonum.org/v1/gonum v0.17.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 	honnef.co/go/tools v0.8.2 // indirect
-	lukechampine.com/blake3 v1.4.1 // indirect
+	lukechampine.com/blake3 v1.5.1 // indirect
 )
 
 tool (
