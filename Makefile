@@ -12,9 +12,10 @@ GO_TEST_RACE := CGO_ENABLED=1 $(GO) test -race
 NO_DEBUG_INFO := -gcflags=all=-dwarf=false -gcflags=std= -ldflags=-w
 # The compiler and the linker, but not the tests, collect garbage less often while they use less than the limit.
 TOOL_ENV ?= env GOGC=400 GOMEMLIMIT=1GiB
-# GOFLAGS also reaches the builds that tests start, which therefore share the build cache. Your own flags take precedence.
+# GOFLAGS also reaches the builds that tests start, which therefore share the build cache. With -trimpath, so do all
+# checkouts, and a binary does not depend on its directory. Your own flags take precedence.
 ifeq ($(MAKELEVEL),0)
-export GOFLAGS := $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(GO) env GOFLAGS)
+export GOFLAGS := -trimpath $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(GO) env GOFLAGS)
 endif
 
 .PHONY: build cross packages clients desk addon page reference screenshots demo clean

@@ -14,10 +14,13 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/directory"
+	"github.com/valise-mail/valise/node/internal/drive/changefeed"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailrules"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
@@ -35,6 +38,7 @@ type admin struct {
 	maintenance *maintenance
 	servers     *servers
 	mailStats   *mailstats.Service
+	publisher   *publisher.Publisher
 	mailboxAdmin
 	mailRulesAdmin
 	linksAdmin
@@ -46,6 +50,7 @@ type admin struct {
 	backupsAdmin
 	journalAdmin
 	foldersAdmin
+	membersAdmin
 	partnersAdmin
 	directoryAdmin
 	healthAdmin
@@ -65,6 +70,7 @@ type (
 	backupsAdmin   = backups.Admin
 	journalAdmin   = journal.Admin
 	foldersAdmin   = folders.Admin
+	membersAdmin   = membership.Admin
 	partnersAdmin  = trust.Admin
 	directoryAdmin = directory.Admin
 	healthAdmin    = health.Admin
@@ -98,12 +104,14 @@ func (n *Node) admin() admin {
 	a.outboxAdmin.Service = n.outbox
 	a.slimAdmin.Service = n.slimming
 	a.mailStats = n.mailStats
+	a.publisher = n.publisher
 	a.accountsAdmin.Service = n.accounts
 	a.auditAdmin.Service = n.auditLog
 	a.retentionAdmin.Service = n.retention
 	a.backupsAdmin.Service = n.backups
 	a.journalAdmin.Service = n.backups.Journal
 	a.foldersAdmin.Folders = n.folders
+	a.membersAdmin.Members = n.folders.Members
 	a.directoryAdmin.Service = n.directoryService()
 	a.exportAdmin.Service = n.exports
 	a.healthAdmin.Collector = n.health
@@ -112,7 +120,7 @@ func (n *Node) admin() admin {
 }
 
 func (n *Node) directoryService() directory.Service {
-	return directory.Service{Cluster: n.cluster, Accounts: n.accounts, Folders: n.folders, Origin: n.appOrigin}
+	return directory.Service{Cluster: n.cluster, Accounts: n.accounts, Members: n.folders.Members, Origin: n.appOrigin}
 }
 
 // onBehalfOf returns a copy of a whose operations are attributed to actor.
@@ -129,6 +137,7 @@ func (a admin) onBehalfOf(actor operator.Operator) admin {
 	a.backupsAdmin.Operator = actor
 	a.journalAdmin.Operator = actor
 	a.foldersAdmin.Operator = actor
+	a.membersAdmin.Operator = actor
 	a.partnersAdmin.Operator = actor
 	a.directoryAdmin.Operator = actor
 	a.exportAdmin.Operator = actor
@@ -148,6 +157,7 @@ func (n *Node) Admin() api.Admin { return n.admin() }
 
 // userAPI returns the backend of the HTTP API for users' clients.
 func (n *Node) userAPI() userAPI {
+	drives := drives{n.folders, n.folders.Feed, n.folders.Members}
 	return userAPI{
 		UserService: links.UserService{
 			Core: n.links,
@@ -155,19 +165,26 @@ func (n *Node) userAPI() userAPI {
 			AuthenticatedRecently: func(c session.Caller) bool { return n.authenticator.AuthenticatedRecently(c) },
 		},
 		Attachments:       folders.Attachments{Folders: n.folders},
-		Drive:             n.folders,
-		Uploads:           n.folders,
+		Drive:             drives,
+		Uploads:           n.folders.Uploads,
 		BatchUploads:      n.folders,
-		SharedFolders:     n.folders,
+		SharedFolders:     drives,
 		Activity:          n.folders,
-		Workspace:         n.folders,
+		Workspace:         drives,
 		Composer:          n.servers.composer,
 		ForcePurger:       n.folders,
 		ContentSearcher:   n.folders,
-		UploadFollower:    n.folders,
-		TransferOptimiser: n.folders,
+		UploadFollower:    n.folders.Uploads,
+		TransferOptimiser: drives,
 		folders:           n.folders,
 	}
+}
+
+// drives implements the released interfaces that span several packages.
+type drives struct {
+	*folders.Folders
+	*changefeed.Feed
+	*membership.Members
 }
 
 // userAPI combines the components that serve users' clients.

@@ -109,7 +109,7 @@ func (n *Node) mountAppRoutes(a *appserver.Server) error {
 		return err
 	}
 	err = quotepage.Mount(a.Mux, quotepage.Config{
-		Links: n.links, Authenticate: n.authenticator.Who, AskToLogIn: a.LoginPages.AskToLogIn, Theme: a.Theme,
+		LinkNotices: n.linkNotices, Authenticate: n.authenticator.Who, AskToLogIn: a.LoginPages.AskToLogIn, Theme: a.Theme,
 	})
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (n *Node) mountAppRoutes(a *appserver.Server) error {
 	return partnerweb.MountPages(a.Mux, partnerweb.PagesConfig{
 		Registry:     n.federation.registry,
 		Relay:        n.federation.relay,
-		Drive:        n.folders,
+		Drive:        n.userAPI().Drive,
 		Authenticate: n.authenticator.Who,
 		AskToLogIn:   a.LoginPages.AskToLogIn,
 		Theme:        a.Theme,

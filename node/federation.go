@@ -34,7 +34,7 @@ func (n *Node) wireFederation(c Config) {
 	}
 	n.federation = federation{
 		registry: registry,
-		issuer:   issuer.New(issuer.Config{Registry: registry, Links: n.links, MaxStreams: n.servers.budget.partnerTransfers()}),
+		issuer:   issuer.New(issuer.Config{Registry: registry, Library: n.library, MaxStreams: n.servers.budget.partnerTransfers()}),
 	}
 }
 

@@ -49,7 +49,7 @@ func (n *Node) wireHealth() {
 		CheckConfigFile: n.checkConfigFile,
 		MailProblems: func() ([]api.Finding, error) {
 			config, _ := n.settings.get()
-			return config.mailProblems(n.links, allAccounts)
+			return config.mailProblems(n.publisher, allAccounts)
 		},
 	}
 

@@ -8,7 +8,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/federation/relay"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/store"
 )
 
@@ -33,7 +33,7 @@ var (
 
 	_ apitypes.TransferOptimiser = userAPI{}
 
-	_ gateway.Unlocker = links.Library{}
+	_ gateway.Unlocker = (*library.Library)(nil)
 	_ gateway.Unlocker = (*relay.Library)(nil)
 
 	_ delta.Skipper         = (*delta.Reader)(nil)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -34,19 +33,21 @@ func (n *Node) openMail() error {
 	n.lifecycle.Start("allowance", n.mailboxes.RunSendLimiter)
 	n.mailboxes.ServeRelays()
 	n.lifecycle.StartJob(n.mailboxes.RetestJob())
-	n.links.OpenPublisher()
+	n.publisher.Start()
+	n.fallback.Start()
+	n.lifecycle.Start("quoted links", n.linkNotices.Run)
 	n.logMailProblems()
 
 	err := n.servers.mail.Open(n.lifecycle, mailgw.Config{
 		Hostname:  n.cfg.mailHostname(),
 		TLS:       n.servers.tls,
-		Publisher: links.Publisher{Core: n.links},
+		Publisher: n.publisher,
 		Directory: mailbox.Directory{Mailboxes: n.mailboxes},
 		// Table lets users log in with the password of their own mail server.
 		Table:     mailbox.PassThrough{Mailboxes: n.mailboxes},
 		Threshold: int64(n.cfg.Mail.Threshold),
 		Policy:    n.cfg.Mail.rules().ClusterPolicy(n.cfg.Organisation, n.cluster.Ledger),
-		Attaching: n.links.Attaching,
+		Attaching: n.publisher.Attaching,
 		// Originals keeps what is needed to restore a message with its attachments.
 		Originals:       n.cfg.Mail.Restore,
 		SpoolDir:        n.cfg.spoolDir(),
@@ -61,7 +62,7 @@ func (n *Node) openMail() error {
 			Filings:  min(100, n.servers.budget.mailSessions/2), // copies being saved to Sent folders
 		},
 		// Ended is called when the next mail server has, or may have, accepted a message with links.
-		Ended:     links.Publisher{Core: n.links}.Ended,
+		Ended:     n.publisher.Ended,
 		Report:    n.mailStats.Record,
 		Refused:   func() { n.auditLog.Count(adminlog.LoginRefused) },
 		Allowance: n.mailboxes.SendLimiter,
@@ -72,7 +73,7 @@ func (n *Node) openMail() error {
 		Mark:     n.mailboxes.Mark,
 		Filing:   n.mailboxes.Filing,  // for saving a copy in the sender's Sent folder
 		Unfiled:  n.mailboxes.Unfiled, // called if that copy could not be saved
-		Fallback: links.Fallback{Core: n.links},
+		Fallback: n.fallback,
 		Outbox:   n.servers.composer.Archiver,
 		LinkEach: n.cfg.Mail.Links == linksEach,
 	})

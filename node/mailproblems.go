@@ -11,7 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/feature"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/mail/mailfilter"
 	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 	"github.com/valise-mail/valise/replication"
@@ -33,7 +33,8 @@ func (c *Config) hasOutgoingFilter() bool {
 }
 
 // mailProblems returns the problems of the whole cluster, if this node runs with c.
-func (c *Config) mailProblems(l *links.Links, maxAccounts int) (findings []api.Finding, err error) {
+func (c *Config) mailProblems(p *publisher.Publisher, maxAccounts int) (findings []api.Finding, err error) {
+	l := p.Core
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		var nodes []cluster.SettingsRecord
 		for _, m := range l.Cluster.Members.All() {
@@ -50,7 +51,7 @@ func (c *Config) mailProblems(l *links.Links, maxAccounts int) (findings []api.F
 			node.Node = l.Cluster.Members.Label(m.ID)
 			nodes = append(nodes, node)
 		}
-		findings, err = l.MailProblems(tx, nodes, maxAccounts)
+		findings, err = p.MailProblems(tx, nodes, maxAccounts)
 		return err
 	})
 
@@ -78,14 +79,14 @@ func (a admin) MailProblems(context.Context) (api.Checked, error) { return a.mai
 
 func (a admin) mailProblems(maxAccounts int) (api.Checked, error) {
 	running, _ := a.maintenance.settings.get()
-	findings, err := running.mailProblems(a.linksAdmin.Core, maxAccounts)
+	findings, err := running.mailProblems(a.publisher, maxAccounts)
 	if err != nil || running.File == "" {
 		return api.Checked{Findings: findings}, err
 	}
 
 	var future []api.Finding
 	if onDisk, loadErr := LoadConfig(running.File); loadErr == nil { // Check and Reload report an invalid file
-		future, err = onDisk.mailProblems(a.linksAdmin.Core, maxAccounts)
+		future, err = onDisk.mailProblems(a.publisher, maxAccounts)
 	}
 	for _, f := range future {
 		isKnown := func(now api.Finding) bool {
@@ -108,7 +109,7 @@ func (ra roleAPI) MailProblems(context.Context) (api.Checked, error) {
 
 // logMailProblems warns at start-up, when a changed config file takes effect.
 func (n *Node) logMailProblems() {
-	findings, _ := n.cfg.mailProblems(n.links, allAccounts) // the health checks report an error
+	findings, _ := n.cfg.mailProblems(n.publisher, allAccounts) // the health checks report an error
 	for _, f := range findings {
 		n.cluster.Log.Warn("a setting can stop mail", "problem", f.What, "effect", f.Why, "hint", f.Mend)
 	}

@@ -46,10 +46,10 @@ func initMaintenance(n *Node) {
 	n.ldap = ldapsync.New(n.directoryService())
 	n.notices = &notices.Loop{
 		Queues: []notices.Queue{
-			notices.Listed(n.links.DueNotices),
+			notices.Listed(n.linkNotices.DueNotices),
 			notices.Listed(n.links.DueLostLinkNotices),
-			notices.Listed(n.links.DueQuotaNotices),
-			notices.Listed(n.folders.DueNotices),
+			notices.Listed(n.fallback.DueQuotaNotices),
+			notices.Listed(n.folders.Members.DueNotices),
 			invitations.Queue(n.accounts, n.links.Config.Language),
 		},
 		Update: func(ctx context.Context, fn func(*replication.Tx) error) error {

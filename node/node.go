@@ -34,9 +34,15 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
+	"github.com/valise-mail/valise/node/internal/drive/changefeed"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
+	"github.com/valise-mail/valise/node/internal/drive/uploads"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
+	"github.com/valise-mail/valise/node/internal/links/linknotices"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
@@ -60,12 +66,16 @@ type Node struct {
 	// dialReadOnly is for the virus scanner and the identity providers, which a trial may use too.
 	dialReadOnly func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	blobs     *blobs.Service
-	mailboxes *mailbox.Mailboxes
-	links     *links.Links
-	folders   *folders.Folders
-	accounts  *accounts.Accounts
-	auditLog  *auditlog.Log
+	blobs       *blobs.Service
+	mailboxes   *mailbox.Mailboxes
+	links       *links.Links
+	library     *library.Library
+	publisher   *publisher.Publisher
+	fallback    *publisher.Fallback
+	linkNotices *linknotices.Notifier
+	folders     *folders.Folders
+	accounts    *accounts.Accounts
+	auditLog    *auditlog.Log
 
 	outbox     *outbox.Outbox
 	mailStats  *mailstats.Service
@@ -262,8 +272,6 @@ func (n *Node) wireUserServices(c Config) {
 
 		InternalDomains: n.internalDomains,
 
-		// Codes is the queue of verification codes to email to recipients.
-		Codes: make(chan links.CodeRequest, links.CodeQueueSize),
 		Config: links.Config{
 			Organisation:   c.Organisation,
 			Language:       c.pageLanguage(),
@@ -272,17 +280,11 @@ func (n *Node) wireUserServices(c Config) {
 			ShortIntervals: c.Seams.Fast,
 		},
 	}
-
-	n.folders = &folders.Folders{
-		Cluster:   n.cluster,
-		Blobs:     n.blobs,
-		Links:     n.links,
-		AuditLog:  n.auditLog,
-		Lifecycle: n.lifecycle,
-		App:       n.appOrigin,
-		// Deletion receipts list the backups that may still contain the deleted file.
-		Backups: backups.MayContain,
-	}
+	n.library = library.New(n.links)
+	n.linkNotices = linknotices.New(n.links)
+	n.publisher = &publisher.Publisher{Core: n.links, Notices: n.linkNotices}
+	n.fallback = &publisher.Fallback{Core: n.links}
+	n.wireDrives(c)
 
 	n.outbox = outbox.New(n.mailboxes, n.blobs, outbox.Config{
 		Hostname:       c.mailHostname(),
@@ -303,6 +305,27 @@ func (n *Node) wireUserServices(c Config) {
 	}
 }
 
+func (n *Node) wireDrives(c Config) {
+	resumable := &uploads.Uploads{Cluster: n.cluster, Blobs: n.blobs, Lifecycle: n.lifecycle}
+	n.folders = &folders.Folders{
+		Cluster:   n.cluster,
+		Blobs:     n.blobs,
+		Links:     n.links,
+		AuditLog:  n.auditLog,
+		Lifecycle: n.lifecycle,
+		Uploads:   resumable,
+		Feed:      &changefeed.Feed{Cluster: n.cluster, Lifecycle: n.lifecycle, Uploads: resumable, RestoredAt: links.RestoredAt},
+		Members: &membership.Members{
+			Cluster: n.cluster, Lifecycle: n.lifecycle, Mailboxes: n.mailboxes, Language: c.pageLanguage(), App: n.appOrigin,
+			AccessChanged: resumable.CancelDenied,
+		},
+		RecordReceived: n.linkNotices.RecordUpload,
+		// Deletion receipts list the backups that may still contain the deleted file.
+		Backups: backups.MayContain,
+	}
+	resumable.DestinationOf = n.folders.DestinationOf
+}
+
 // wireOperations creates the components for retention, backups and status reports.
 func (n *Node) wireOperations(c Config) {
 	n.retention = retention.New(n.cluster)
@@ -317,6 +340,7 @@ func (n *Node) wireOperations(c Config) {
 
 	n.status = &status.Reporter{
 		Cluster: n.cluster, Blobs: n.blobs, Links: n.links, Mailboxes: n.mailboxes, Retention: n.retention,
+		Publisher: n.publisher, Fallback: n.fallback,
 		Config: status.Config{
 			Organisation: c.Organisation,
 			Site:         c.Site,

@@ -17,7 +17,6 @@ import (
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
@@ -59,7 +58,7 @@ func TestNodeWithoutLedgerAsksClientsToRetry(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
 	n.Cluster.Members.Set(nil, nil, cluster.PolicyRecord{}) // such a node knows no members
-	_, err := (links.Library{Core: n.Links}).Open(t.Context(), gateway.Request{Token: "x"})
+	_, err := n.Library.Open(t.Context(), gateway.Request{Token: "x"})
 	if !errors.Is(err, gateway.ErrGrantNotReplicated) {
 		t.Errorf("a link: got %v, want %v", err, gateway.ErrGrantNotReplicated)
 	}

@@ -14,5 +14,5 @@ var _ api.AccessReporter = userAPI{}
 func (u userAPI) AccessBeyond(
 	ctx context.Context, caller session.Caller, folder string, members []api.FolderMember,
 ) ([]api.RemainingAccess, error) {
-	return u.folders.AccessBeyond(ctx, caller, folder, members)
+	return u.folders.Members.AccessBeyond(ctx, caller, folder, members)
 }

@@ -30,7 +30,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/health/metrics"
 	"github.com/valise-mail/valise/node/internal/httpserver"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/compose"
 	"github.com/valise-mail/valise/node/internal/mail/mailserver"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
@@ -215,7 +214,7 @@ func (n *Node) serveRedirects(l net.Listener) error {
 }
 
 func (n *Node) metrics() metrics.Server {
-	return metrics.Server{Cluster: n.cluster, Blobs: n.blobs, Links: n.links, Health: n.health, Mail: n.mailStats}
+	return metrics.Server{Cluster: n.cluster, Blobs: n.blobs, Library: n.library, Fallback: n.fallback, Health: n.health, Mail: n.mailStats}
 }
 
 func (n *Node) serveMetrics(l net.Listener) error {
@@ -253,8 +252,8 @@ func (n *Node) serveFiles(l net.Listener) error {
 	}
 	config := gateway.Config{
 		LogIn:          loginURL,
-		LoggedIn:       links.Library{Core: n.links}.LoggedIn,
-		Library:        links.Library{Core: n.links},
+		LoggedIn:       n.library.LoggedIn,
+		Library:        n.library,
 		Origin:         n.filesOrigin(),
 		Hosts:          loopbackHosts(n.servers.files),
 		Organisation:   n.cfg.Organisation,
@@ -262,11 +261,11 @@ func (n *Node) serveFiles(l net.Listener) error {
 		Former:         isFormerHost,
 		TrustedProxies: proxies,
 		Files:          n.blobs.DownloadLimit,
-		Served:         n.links.Served,
+		Served:         n.library.Served,
 		Logger:         n.cluster.Log,
 		Lost:           n.blobs.IsLost,
 		Previews:       n.servers.previews,
-		Uploads:        filerequest.New(n.folders),
+		Uploads:        filerequest.New(n.folders, n.library),
 		Branding:       orgsettings.Source{Ledger: n.cluster.Ledger},
 	}
 	files, err := gateway.New(config)
@@ -276,10 +275,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 	n.federation.mount(files, config)
 
 	// Start the tasks that record the use of links and that email verification codes to recipients.
-	n.lifecycle.Start("uses", n.links.RunUsageFlusher)
-	for range links.CodeMailers {
-		n.lifecycle.Start("codes", n.links.MailCodes)
-	}
+	n.library.Start()
 
 	handler := httpserver.WithPublicHeaders(n.filesOrigin(), n.servers.previews.Middleware(files))
 	// If the app server has its own port, sharedApp is nil and the handler stays unchanged.

@@ -19,7 +19,7 @@ func (n *Node) newSlimmingService() *slim.Service {
 		Archive: func() archive.Config {
 			current, _ := n.settings.get()
 			return archive.Config{
-				Links:     n.links,
+				Library:   n.library,
 				Threshold: int64(current.Mail.Threshold),
 				Never:     current.Mail.Never,
 				SpoolDir:  n.cfg.spoolDir(),

@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -214,7 +214,7 @@ func groupMessage(lang web.Lang, err error) string {
 	return translate(lang, err, []translation{
 		{drivetree.ErrNoGroup, i18n.Key("settings.error.group")},
 		{drivetree.ErrDirectoryGroup, i18n.Key("console.groups.read_only")},
-		{folders.ErrGroupExists, i18n.Key("console.groups.error.exists")},
+		{membership.ErrGroupExists, i18n.Key("console.groups.error.exists")},
 		{api.ErrUpgradePending, i18n.Key("settings.error.upgrade")},
 	})
 }

@@ -121,12 +121,14 @@ var table = map[string][]Kind{
 		{"niv", 1, Restored, Unwatched, "daily storage usage"},
 	},
 	"node/internal/links": {
-		{"nj", 1, Dropped, Unwatched, "pending link notification"},
 		{"nr", 1, Rebuilt, Unwatched, "restore marker"},
 		{"nu", 1, Restored, Unwatched, "cancelled message"},
 	},
 	"node/internal/links/filing": {
 		{"nif", 1, Restored, Watched, "link that followed a moved file"},
+	},
+	"node/internal/links/linknotices": {
+		{"nj", 1, Dropped, Unwatched, "pending link notification"},
 	},
 	"node/internal/links/lostlinks": {
 		{"nigl", 1, Restored, Unwatched, "link that a restore lost"},

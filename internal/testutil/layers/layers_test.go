@@ -76,6 +76,16 @@ var forbidden = []struct {
 		imports:  []string{"mailgw"},
 		indirect: true,
 	},
+	{
+		reason:   "views and the change feed only read the ledger",
+		packages: []string{"node/internal/drive/driveview", "node/internal/drive/changefeed"},
+		imports:  []string{"node/internal/storage", "node/internal/links", "node/internal/mail", "node/internal/drive/drivetx"},
+	},
+	{
+		reason:   "uploads store content, and leave files, audit events and mail to their destination",
+		packages: []string{"node/internal/drive/uploads"},
+		imports:  []string{"node/internal/drive/folders", "node/internal/compliance", "node/internal/mail"},
+	},
 }
 
 func TestImportsPointDownwards(t *testing.T) {
@@ -121,9 +131,10 @@ func TestForbiddenImports(t *testing.T) {
 // clusterImporters lists the packages under node/internal that may import package cluster.
 var clusterImporters = []string{
 	"accounts", "backups", "backups/journal", "backups/restore", "blocksonly", "cluster/acmecert", "cluster/operator",
-	"compliance/auditlog", "compliance/retention", "components", "directory", "drive/folders", "drive/search/indexer",
-	"federation/issuer", "health", "health/growth", "health/metrics", "health/status", "links", "mail/mailbox", "mail/mailstats",
-	"mail/outbox", "mail/slim", "nodetest", "storage/blobs", "storage/offload",
+	"compliance/auditlog", "compliance/retention", "components", "directory", "drive/changefeed", "drive/drivetx", "drive/folders",
+	"drive/membership", "drive/search/indexer", "drive/uploads", "federation/issuer", "health", "health/growth", "health/metrics",
+	"health/status", "links", "links/publisher", "mail/mailbox", "mail/mailstats", "mail/outbox",
+	"mail/slim", "nodetest", "storage/blobs", "storage/offload",
 }
 
 func TestOnlyListedPackagesImportCluster(t *testing.T) {

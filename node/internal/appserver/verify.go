@@ -7,7 +7,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/linktypes"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -27,8 +27,8 @@ func (a *Server) verifyByLogin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	token, err := a.cfg.Sealer.Write(links.LogInPurpose, a.cfg.Sealer.Now().Add(links.LoginTokenTTL),
-		links.LoginPayload{Account: string(caller.Account), Session: caller.LogIn})
+	token, err := a.cfg.Sealer.Write(library.LogInPurpose, a.cfg.Sealer.Now().Add(library.LoginTokenTTL),
+		library.LoginPayload{Account: string(caller.Account), Session: caller.LogIn})
 	if err != nil {
 		a.cfg.Log.WarnContext(r.Context(), "failed to issue a login verification token", "err", err)
 		http.Error(w, http.StatusText(http.StatusServiceUnavailable), http.StatusServiceUnavailable)

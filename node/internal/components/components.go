@@ -16,6 +16,9 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
+	"github.com/valise-mail/valise/node/internal/links/linknotices"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/mail/outbox"
@@ -26,22 +29,26 @@ import (
 
 // A Set holds the components of a running node.
 type Set struct {
-	Cluster   *cluster.Cluster
-	Blobs     *blobs.Service
-	AuditLog  *auditlog.Log
-	Retention *retention.Retention
-	Mailboxes *mailbox.Mailboxes
-	Links     *links.Links
-	Outbox    *outbox.Outbox
-	Slimming  *slim.Service
-	MailStats *mailstats.Service
-	Folders   *folders.Folders
-	Accounts  *accounts.Accounts
-	Directory directory.Service
-	Backups   *backups.Backups
-	Schedule  *backups.Schedule
-	Reporter  *status.Reporter
-	Health    func(context.Context) (api.Health, error)
+	Cluster     *cluster.Cluster
+	Blobs       *blobs.Service
+	AuditLog    *auditlog.Log
+	Retention   *retention.Retention
+	Mailboxes   *mailbox.Mailboxes
+	Links       *links.Links
+	Library     *library.Library
+	Publisher   *publisher.Publisher
+	Fallback    *publisher.Fallback
+	LinkNotices *linknotices.Notifier
+	Outbox      *outbox.Outbox
+	Slimming    *slim.Service
+	MailStats   *mailstats.Service
+	Folders     *folders.Folders
+	Accounts    *accounts.Accounts
+	Directory   directory.Service
+	Backups     *backups.Backups
+	Schedule    *backups.Schedule
+	Reporter    *status.Reporter
+	Health      func(context.Context) (api.Health, error)
 
 	Addrs         api.ListenersStatus // the addresses that the servers are bound to
 	Certificate   *tlscert.Certificate

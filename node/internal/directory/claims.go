@@ -8,7 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -19,7 +19,7 @@ func (s Service) SyncGroups(ctx context.Context, provider string, identity authz
 	if identity.GroupsUnknown {
 		return nil
 	}
-	var updates []folders.GroupUpdate
+	var updates []membership.GroupUpdate
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		updates, err = updatesForClaims(tx, provider, identity)
 		return err
@@ -30,7 +30,7 @@ func (s Service) SyncGroups(ctx context.Context, provider string, identity authz
 
 	ctx = context.WithoutCancel(ctx) // closing the connection must not preserve a membership
 	for _, update := range updates {
-		err := s.Folders.UpdateGroup(ctx, operator.Operator{Cluster: s.Cluster}, update)
+		err := s.Members.UpdateGroup(ctx, operator.Operator{Cluster: s.Cluster}, update)
 		if errors.Is(err, authz.ErrTooMany) {
 			s.Cluster.Log.WarnContext(ctx, "cannot add a user to a full group", "group", update.Name, "err", err)
 		} else if err != nil {
@@ -40,7 +40,7 @@ func (s Service) SyncGroups(ctx context.Context, provider string, identity authz
 	return nil
 }
 
-func updatesForClaims(tx authz.Reader, provider string, identity authz.Identity) ([]folders.GroupUpdate, error) {
+func updatesForClaims(tx authz.Reader, provider string, identity authz.Identity) ([]membership.GroupUpdate, error) {
 	p, err := authz.LoadProvider(tx, provider)
 	if err != nil {
 		return nil, err
@@ -54,12 +54,12 @@ func updatesForClaims(tx authz.Reader, provider string, identity authz.Identity)
 	for _, claim := range identity.Groups {
 		claimed[filename.Fold(p.SyncGroups[claim])] = true
 	}
-	var updates []folders.GroupUpdate
+	var updates []membership.GroupUpdate
 	for _, name := range p.SyncGroups {
 		wanted := claimed[filename.Fold(name)]
 		if wanted != drivetree.IsInGroup(tx, name, account.ID) && !drivetree.IsSCIMGroup(tx, name) {
 			members := map[authz.AccountID]bool{account.ID: wanted}
-			updates = append(updates, folders.GroupUpdate{Name: name, Members: members, FromDirectory: true})
+			updates = append(updates, membership.GroupUpdate{Name: name, Members: members, FromDirectory: true})
 		}
 	}
 	return updates, nil

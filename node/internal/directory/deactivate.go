@@ -8,7 +8,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/internal/accounts"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -89,8 +89,8 @@ func (p Provisioner) ReleaseUser(ctx context.Context, id authz.AccountID) error 
 		return err
 	}
 	for _, name := range groups {
-		removal := folders.GroupUpdate{Name: name, Members: map[authz.AccountID]bool{id: false}, FromDirectory: true}
-		if err := p.drives.UpdateGroup(ctx, p.Operator, removal); err != nil {
+		removal := membership.GroupUpdate{Name: name, Members: map[authz.AccountID]bool{id: false}, FromDirectory: true}
+		if err := p.members.UpdateGroup(ctx, p.Operator, removal); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -28,7 +28,7 @@ const maxAttributeLength = 512
 type Service struct {
 	Cluster  *cluster.Cluster
 	Accounts *accounts.Accounts
-	Folders  *folders.Folders
+	Members  *membership.Members
 	Origin   func() *url.URL // of the app server
 }
 
@@ -39,13 +39,13 @@ func (s Service) SCIMURL() string { return s.Origin().JoinPath(SCIMPath).String(
 type Provisioner struct {
 	operator.Operator
 	accounts *accounts.Accounts
-	drives   *folders.Folders
+	members  *membership.Members
 	protocol string // for the audit log
 }
 
 // NewProvisioner returns a Provisioner that begins each transaction with check.
 func (s Service) NewProvisioner(protocol string, check operator.SessionCheck) Provisioner {
-	return Provisioner{Operator: operator.Operator{Cluster: s.Cluster, Session: check}, accounts: s.Accounts, drives: s.Folders, protocol: protocol}
+	return Provisioner{Operator: operator.Operator{Cluster: s.Cluster, Session: check}, accounts: s.Accounts, members: s.Members, protocol: protocol}
 }
 
 // Authenticate returns a Provisioner, or authz.ErrBadCredentials. It first catches up with the cluster, because a

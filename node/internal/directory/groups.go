@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/format/textinput"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -70,8 +70,8 @@ func (p Provisioner) CreateGroup(ctx context.Context, change GroupChange) (drive
 	if err := p.checkUnique(g.SCIM); err != nil {
 		return g, err
 	}
-	if len(change.Members) > folders.MaxGroupSize {
-		return g, errkind.Errorf(authz.ErrTooMany, "a group can have at most %d members", folders.MaxGroupSize)
+	if len(change.Members) > membership.MaxGroupSize {
+		return g, errkind.Errorf(authz.ErrTooMany, "a group can have at most %d members", membership.MaxGroupSize)
 	}
 
 	event := p.NewEvent(adminlog.GroupChanged)
@@ -138,8 +138,8 @@ func (p Provisioner) forGroup(g drivetree.Group) Provisioner {
 }
 
 func (p Provisioner) setMembers(ctx context.Context, g drivetree.Group, change GroupChange) error {
-	update := folders.GroupUpdate{Name: g.Ref(), Members: change.Members, Replace: change.Replace, FromDirectory: true}
-	return p.drives.UpdateGroup(ctx, p.Operator, update)
+	update := membership.GroupUpdate{Name: g.Ref(), Members: change.Members, Replace: change.Replace, FromDirectory: true}
+	return p.members.UpdateGroup(ctx, p.Operator, update)
 }
 
 // setAttributes stores a group's attributes, and renames the group if its displayName has changed.

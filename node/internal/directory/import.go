@@ -16,7 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -121,7 +121,7 @@ func (a Admin) checkGroups(tx authz.Reader, names []string, valid map[string]boo
 		if valid[name] {
 			continue
 		}
-		if err := folders.CheckGroupChange(tx, a.Operator, name); err != nil {
+		if err := membership.CheckGroupChange(tx, a.Operator, name); err != nil {
 			return fmt.Errorf("group: %w", err)
 		}
 		valid[name] = true
@@ -220,8 +220,8 @@ func (a Admin) applyImport(ctx context.Context, plan importPlan, paused func() b
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(plan.joins)) {
-		update := folders.GroupUpdate{Name: name, Members: plan.joins[name]}
-		if err := a.Service.Folders.UpdateGroup(ctx, a.Operator, update); err != nil {
+		update := membership.GroupUpdate{Name: name, Members: plan.joins[name]}
+		if err := a.Service.Members.UpdateGroup(ctx, a.Operator, update); err != nil {
 			return fmt.Errorf("add accounts to group %q: %w", name, err)
 		}
 		if paused() {

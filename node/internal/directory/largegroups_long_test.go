@@ -5,9 +5,9 @@ package directory_test
 import (
 	"testing"
 
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 )
 
 func TestGroupOfMaximumSize(t *testing.T) {
-	checkLargeGroup(t, folders.MaxGroupSize)
+	checkLargeGroup(t, membership.MaxGroupSize)
 }

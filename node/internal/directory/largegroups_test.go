@@ -11,7 +11,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -37,7 +37,7 @@ func addBareAccounts(t testing.TB, n *nodetest.Node, count int) ([]authz.Account
 }
 
 func updateStaff(t testing.TB, n *nodetest.Node, members map[authz.AccountID]bool) error {
-	return n.Folders.UpdateGroup(t.Context(), n.Operator(), folders.GroupUpdate{Name: "Staff", Members: members})
+	return n.Folders.Members.UpdateGroup(t.Context(), n.Operator(), membership.GroupUpdate{Name: "Staff", Members: members})
 }
 
 // The group has more members than one transaction can scan.
@@ -50,7 +50,7 @@ func TestConcurrentUpdatesRespectTheGroupLimit(t *testing.T) {
 	t.Parallel()
 	const vacancies = 2
 	n := nodetest.New(t)
-	for batch := range slices.Chunk(make([]struct{}, folders.MaxGroupSize-vacancies), 1000) {
+	for batch := range slices.Chunk(make([]struct{}, membership.MaxGroupSize-vacancies), 1000) {
 		must.OK(t, n.Cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
 			for range batch {
 				drivetree.AddToGroup(tx, "Staff", authz.AccountID(authz.NewID()))
@@ -75,7 +75,7 @@ func TestConcurrentUpdatesRespectTheGroupLimit(t *testing.T) {
 		error) {
 		return drivetree.GroupMembers(tx, "Staff")
 	})
-	nodetest.WantEqual(t, "members", len(members), folders.MaxGroupSize)
+	nodetest.WantEqual(t, "members", len(members), membership.MaxGroupSize)
 }
 
 func checkLargeGroup(t *testing.T, size int) {
@@ -95,7 +95,7 @@ func checkLargeGroup(t *testing.T, size int) {
 	}))
 
 	excess := map[authz.AccountID]bool{}
-	for range folders.MaxGroupSize - size + 1 {
+	for range membership.MaxGroupSize - size + 1 {
 		excess[authz.AccountID(authz.NewID())] = true
 	}
 	nodetest.WantEqual(t, "limit enforced", errors.Is(updateStaff(t, f.Node, excess), authz.ErrTooMany), true)
@@ -119,7 +119,7 @@ func checkLargeGroup(t *testing.T, size int) {
 }
 
 func BenchmarkGroup(b *testing.B) {
-	for _, size := range []int{500, folders.MaxGroupSize} {
+	for _, size := range []int{500, membership.MaxGroupSize} {
 		b.Run(strconv.Itoa(size), func(b *testing.B) {
 			n := nodetest.New(b)
 			ids, members := addBareAccounts(b, n, size)

@@ -18,7 +18,7 @@ func TestRenamedGroupKeepsItsAccess(t *testing.T) {
 	folder := owner.ShareWithGroup("Offers", "sales")
 	file := owner.Save("", "a.txt", "text").ID
 	shareFile := func(group, right string) {
-		must.Value[api.FolderMembers](t)(n.Folders.ChangeFileMembers(ctx, owner.Caller(), file,
+		must.Value[api.FolderMembers](t)(n.Folders.Members.ChangeFileMembers(ctx, owner.Caller(), file,
 			[]api.FolderMember{{Address: group, May: right}}))
 	}
 	access := func(e nodetest.Employee) string { return fmt.Sprint(e.CanOpen(folder), e.CanOpen(file)) }
@@ -32,8 +32,8 @@ func TestRenamedGroupKeepsItsAccess(t *testing.T) {
 	nodetest.WantEqual(t, "access of the renamed group", access(ann), "true true")
 	nodetest.WantEqual(t, "access of the group with the old name", access(bob), "false false")
 	nodetest.WantEqual(t, "folder member",
-		must.Value[api.FolderMembers](t)(n.Folders.FolderMembers(ctx, owner.Caller(), folder)).Members[0].Address, "Field")
-	nodetest.WantEqual(t, "file member", must.Value[api.FolderMembers](t)(n.Folders.FileMembers(ctx, owner.Caller(),
+		must.Value[api.FolderMembers](t)(n.Folders.Members.FolderMembers(ctx, owner.Caller(), folder)).Members[0].Address, "Field")
+	nodetest.WantEqual(t, "file member", must.Value[api.FolderMembers](t)(n.Folders.Members.FileMembers(ctx, owner.Caller(),
 		file)).Members[0].Address, "Field")
 	nodetest.WantEqual(t, "public links", must.Value[api.Settings](t)(n.Admin().Settings(ctx)).PublicLinks, "group:Field")
 

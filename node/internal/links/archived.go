@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/mail"
-	"slices"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
@@ -61,9 +59,9 @@ func (l *Links) Archive(
 			},
 			Files:    m.Files,
 			Mode:     authz.Pinned,
-			Terms:    Terms{To: []authz.Address{box}, Proof: true, viaLogin: true, origin: archivedMail},
+			Terms:    Terms{To: []authz.Address{box}, Proof: true, ViaLogin: true, Origin: archivedMail},
 			To:       &auditlog.Recipients{}, // it was sent to nobody
-			author:   author,
+			Author:   author,
 			Message:  m.Rest,
 			archived: &m.Archived,
 		})
@@ -73,7 +71,7 @@ func (l *Links) Archive(
 
 // OwnerCanVerify reports whether a mailbox's user can log in or be sent a verification code.
 func (l *Links) OwnerCanVerify(ctx context.Context, account authz.AccountID, box authz.Address) bool {
-	return !l.hasNoLogin(account) || l.Mailboxes.CheckCanSend(ctx, account, box) == nil
+	return !l.HasNoLogin(account) || l.Mailboxes.CheckCanSend(ctx, account, box) == nil
 }
 
 // ReusableFiles returns the attachments of an archived message that are still in the account's own drive and not in the
@@ -94,7 +92,7 @@ func ReusableFiles(tx authz.Reader, m blobs.StoredMessage) (map[int]File, error)
 		case err != nil:
 			return nil, err
 		case file.Account == m.Account:
-			files[part] = File{existingID: file.ID, existingRoot: root}
+			files[part] = File{ExistingID: file.ID, ExistingRoot: root}
 		}
 	}
 	return files, nil
@@ -107,7 +105,7 @@ func (l *Links) ArchivedBlock(tx *replication.Tx, id authz.SendingID) (message.B
 		if err != nil {
 			return message.Block{}, err
 		}
-		token, _ := l.tokenOf(&g)
+		token, _ := l.TokenOf(&g)
 		landing, err := authz.DecideLanding(tx, l.Cluster.SigningKeys, token, []authz.Address{g.Sender}, l.Cluster.Now())
 		if err != nil && !errors.Is(err, authz.ErrAccessDenied) {
 			return message.Block{}, err
@@ -130,52 +128,6 @@ func (l *Links) SentBlock(tx *replication.Tx, link FoundLink) (authz.Sending, me
 	return sent, l.blockOf(tx, &g, link.token), err
 }
 
-// ServesAttachments reports whether a user who has verified their addresses could download all of the given contents
-// through a link, without a password or a download limit.
-func (l *Links) ServesAttachments(account authz.AccountID, link FoundLink, roots [][]byte) (bool, error) {
-	var addresses []authz.Address
-	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		for box, err := range authz.Mailboxes(tx, account) {
-			if err != nil {
-				return err
-			}
-			addresses = append(append(addresses, box.Address), box.Aliases...)
-		}
-		return nil
-	})
-	if err != nil {
-		return false, err
-	}
-	library := Library{Core: l}
-	r := linktypes.Request{Token: link.token, Version: linktypes.AsSent}
-	r.Proof, err = library.IssueProof(r, addresses...)
-	if err != nil {
-		return false, err
-	}
-
-	served := map[string]bool{}
-	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		g, err := authz.LoadGrant(tx, link.grant)
-		if err != nil {
-			return err
-		}
-		for _, f := range g.Files {
-			root, err := cid.Cast(f.Root)
-			if err != nil {
-				continue // not an attachment
-			}
-			r.CID = root.String()
-			r.Name = f.Name
-			if opened, err := library.resolve(tx, r); err == nil && !opened.Limited && opened.Root == r.CID {
-				served[string(f.Root)] = true
-			}
-		}
-		return nil
-	})
-	isDenied := func(root []byte) bool { return !served[string(root)] }
-	return err == nil && !slices.ContainsFunc(roots, isDenied), err
-}
-
 // BlockWith returns the block of an archived message as it would be with another link.
 func (l *Links) BlockWith(tx *replication.Tx, id authz.SendingID, link FoundLink) (message.Block, error) {
 	for g, err := range authz.GrantsOfSending(tx, id) {
@@ -188,8 +140,8 @@ func (l *Links) BlockWith(tx *replication.Tx, id authz.SendingID, link FoundLink
 }
 
 func (l *Links) blockOf(tx *replication.Tx, g *authz.Grant, token authz.Token) message.Block {
-	url := l.urlWith(g, token)
-	b := message.Block{Landing: url, Until: g.TokenExpiry(), Archived: g.Archived, Incoming: isIncoming(tx, g)}
+	url := l.URLWith(g, token)
+	b := message.Block{Landing: url, Until: g.TokenExpiry(), Archived: g.Archived, Incoming: IsIncoming(tx, g)}
 	for _, f := range g.Files {
 		b.Files = append(b.Files, message.File{Name: f.Name, Size: f.Size, URL: url})
 	}

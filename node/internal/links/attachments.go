@@ -10,9 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
-	"github.com/valise-mail/valise/internal/format/recipientlist"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -20,24 +18,6 @@ import (
 )
 
 // This file decides whether files may leave as ordinary attachments, and finds their content.
-
-// allowsAttachments reports whether a policy demands nothing that only a link can provide.
-func allowsAttachments(p apitypes.LinkPolicy) bool {
-	return p.MaxExpiryDays == 0 && !mailNeedsVerification(p)
-}
-
-// Attaching implements mailgw.Config.Attaching. If the policy cannot be read, attachments are not allowed.
-func (l *Links) Attaching(s mailgw.Sending) (listed, allowed bool) {
-	id := authz.AccountID(s.Sender.Account)
-	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		account, _ := authz.LoadAccount(tx, id) // a forecast may have no account yet
-		listed = recipientlist.MatchesAny(account.AttachFor, s.Recipients)
-		policy, err := policyFor(tx, id)
-		allowed = allowsAttachments(policy)
-		return err
-	})
-	return listed, allowed && err == nil
-}
 
 // Reasons why files cannot be attached.
 var (
@@ -132,7 +112,7 @@ func (l *Links) MailedLink(ctx context.Context, account authz.AccountID, link st
 			return err
 		}
 
-		m = MailedLink{Grant: id, Sending: sent, Subject: l.subjectOf(tx, sent.ID), To: status.To}
+		m = MailedLink{Grant: id, Sending: sent, Subject: l.SubjectOf(tx, sent.ID), To: status.To}
 		m.Files, err = l.sentAttachments(tx, &g)
 		if err != nil {
 			return err

@@ -32,19 +32,19 @@ func (l *Links) ForMessage(
 		return nil, nil, err
 	}
 
-	sharing := Sharing{Mode: mode, Terms: terms, sessionCheck: check, Sending: s}
+	sharing := Sharing{Mode: mode, Terms: terms, SessionCheck: check, Sending: s}
 	for _, id := range ids {
-		sharing.Files = append(sharing.Files, File{existingID: authz.FileID(id)})
+		sharing.Files = append(sharing.Files, File{ExistingID: authz.FileID(id)})
 	}
 	shared, err := l.Share(ctx, sharing)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := l.routeThroughPartners(shared.allLinks, t.To); err != nil {
+	if err := l.RouteThroughPartners(shared.All, t.To); err != nil {
 		return nil, nil, err
 	}
 	files, err = l.FileSummaries(s.Account, ids)
-	return shared.allLinks, files, err
+	return shared.All, files, err
 }
 
 // FileSummaries returns the names and sizes of files and folders. It fails if the account may not send one of them.

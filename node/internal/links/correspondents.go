@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
 )
 
 const (
@@ -98,4 +99,49 @@ func (l *Links) MessageOf(tx authz.Reader, g *authz.Grant) (m apitypes.FoundMess
 	}
 	m.To, err = l.correspondents(tx, sent, sent.To...)
 	return m, m.Subject != "" || len(m.To) > 0, err
+}
+
+// IsIncoming reports whether a grant is for the attachments of incoming mail. Only then does the record of its message
+// (authz.Sending) have an outside author, in By.
+func IsIncoming(tx *replication.Tx, g *authz.Grant) bool {
+	s, err := authz.LoadSending(tx, g.Sending)
+	return err == nil && s.By != nil
+}
+
+// AuthorOf returns the address that pages show as the sender: the grant's sender, or the author of an incoming message.
+// It is empty if that person's record was erased.
+func AuthorOf(tx *replication.Tx, g *authz.Grant) (string, error) {
+	s, err := authz.LoadSending(tx, g.Sending)
+	if err != nil && !errors.Is(err, authz.ErrNotFound) {
+		return "", err
+	}
+	if s.By == nil {
+		return string(g.Sender), nil
+	}
+	var p auditlog.PersonRecord
+	_, err = records.Get(tx, auditlog.PersonKey(s.By), &p)
+	return p.Address, err
+}
+
+// SentTo returns the recipients of a grant's message, as far as they can be read.
+func SentTo(tx authz.Reader, g *authz.Grant) []authz.Address {
+	sent, _ := authz.LoadSending(tx, g.Sending)
+	return AddressesOfPersons(tx, sent.To)
+}
+
+func AddressesOfPersons(tx authz.Reader, persons [][]byte) (addresses []authz.Address) {
+	texts, _ := addressesOf(tx, authz.Sending{To: persons})
+	for _, text := range texts {
+		addresses = append(addresses, authz.Address(text))
+	}
+	return addresses
+}
+
+// OwnerOfAddress returns the account that has an address, or "".
+func OwnerOfAddress(tx authz.Reader, a authz.Address) authz.AccountID {
+	box, err := authz.FindMailbox(tx, a)
+	if err != nil {
+		return ""
+	}
+	return box.Account
 }

@@ -43,7 +43,7 @@ func (s UserService) Link(ctx context.Context, caller authtypes.Caller, link str
 		details.LinkStatus, err = StatusOf(tx, &g, s.Core.Cluster.Now())
 		details.Editable = checkEditable(tx, &g) == nil
 		if details.Editable {
-			details.URL = s.Core.urlOf(&g)
+			details.URL = s.Core.URLOf(&g)
 		}
 		details.PageNote = s.Core.PageNote(tx, &g)
 		return err
@@ -69,14 +69,14 @@ func checkEditable(tx authz.Reader, g *authz.Grant) error {
 		return errhint.Add(errkind.Invalidf("the link of a slimmed message cannot be changed"), "share the file from the drive")
 	}
 	for _, f := range linkstate.RemainingFiles(g) {
-		if !mayShare(tx, g.Account, f) {
+		if !MayShare(tx, g.Account, f) {
 			return errkind.Errorf(apitypes.ErrForbidden, "you can no longer share %q, so you can only revoke this link", f.Name)
 		}
 	}
 	return nil
 }
 
-func mayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
+func MayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
 	if linkstate.IsFolder(f) {
 		_, err := shareableFolder(tx, account, f.File)
 		return err == nil
@@ -85,16 +85,16 @@ func mayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool 
 	return err == nil && drivetree.RightOf(tx, account, file.Account) > 0
 }
 
-// urlOf returns the URL of a link, or "" if its token cannot be reproduced.
-func (l *Links) urlOf(g *authz.Grant) string {
-	token, ok := l.tokenOf(g)
+// URLOf returns the URL of a link, or "" if its token cannot be reproduced.
+func (l *Links) URLOf(g *authz.Grant) string {
+	token, ok := l.TokenOf(g)
 	if !ok {
 		return ""
 	}
-	return l.urlWith(g, token)
+	return l.URLWith(g, token)
 }
 
-func (l *Links) urlWith(g *authz.Grant, token authz.Token) string {
+func (l *Links) URLWith(g *authz.Grant, token authz.Token) string {
 	root, err := cid.Cast(g.Files[0].Root)
 	switch {
 	case err != nil:
@@ -107,9 +107,9 @@ func (l *Links) urlWith(g *authz.Grant, token authz.Token) string {
 	return linktypes.FileURL(l.Origin(), root.String(), token, g.Files[0].Name)
 }
 
-// tokenOf signs a grant's token again, since only its hash is stored. Signatures are deterministic, so that gives the same
+// TokenOf signs a grant's token again, since only its hash is stored. Signatures are deterministic, so that gives the same
 // text. It fails for a reshareable token, which contains a random key.
-func (l *Links) tokenOf(g *authz.Grant) (authz.Token, bool) {
+func (l *Links) TokenOf(g *authz.Grant) (authz.Token, bool) {
 	claims := authz.Claims{Grant: g.ID, Role: authz.Receiver, Expires: g.TokenExpiry()}
 	_, newest, _ := l.Cluster.Keys.SigningKey()
 	for epoch := newest; epoch > 0; epoch-- {
@@ -214,7 +214,7 @@ func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings
 		return nil
 	}
 
-	policy, err := policyFor(tx, g.Account)
+	policy, err := PolicyFor(tx, g.Account)
 	if err != nil {
 		return err
 	}

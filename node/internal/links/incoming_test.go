@@ -12,11 +12,11 @@ func TestReadErrorIsNotTakenForAnAccountWithoutLogin(t *testing.T) {
 	t.Parallel()
 	db := ledgertest.Open(t)
 	l := &Links{Cluster: &cluster.Cluster{Ledger: db}}
-	if !l.hasNoLogin("account") {
+	if !l.HasNoLogin("account") {
 		t.Error("an account without credentials has a login")
 	}
 	must.OK(t, db.Close())
-	if l.hasNoLogin("account") {
+	if l.HasNoLogin("account") {
 		t.Error("incoming mail would get unrestricted links after a read error")
 	}
 }

@@ -32,7 +32,7 @@ func (l *Links) LinkedFiles(ctx context.Context, messageID string, tokens []auth
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		seen := map[authz.GrantID]bool{}
 		for _, token := range tokens {
-			g, err := l.grantOf(tx, token)
+			g, err := l.GrantOf(tx, token)
 			if err == nil && !seen[g.ID] && !g.UploadOnly {
 				seen[g.ID] = true
 				err = l.addLinkedFiles(tx, &linked, &g, messageID)

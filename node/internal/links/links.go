@@ -1,25 +1,26 @@
-// Package links creates, opens, lists and revokes links to files, folders and original messages. See DESIGN.md.
+// Package links creates, lists, changes and revokes links to files, folders and original messages. See DESIGN.md.
 package links
 
 import (
 	"context"
+	"errors"
 	"net"
+	"net/netip"
 	"net/url"
-	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/i18n"
-	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linkindex"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
 )
 
-// Links holds the state and dependencies that the package's services share.
+// Links creates and changes links. The packages library, publisher and linknotices build on it.
 type Links struct {
 	Config    Config
 	Cluster   *cluster.Cluster
@@ -36,16 +37,7 @@ type Links struct {
 	App       func() *url.URL
 	Passwords Passwords
 
-	index             linkindex.Index
-	uses              usageBuffer
-	Codes             chan CodeRequest // queue of verification codes to send
-	UnverifiedWarning UnverifiedWarning
-
-	SentUnchanged  atomic.Int64 // messages that Fallback has recorded
-	openedAt       time.Time    // set by OpenPublisher
-	hasPendingUndo atomic.Bool
-	quotaNotices   chan quotaNotice
-	quotes         chan mailhooks.Quote
+	index linkindex.Index
 }
 
 // Config holds the operator's settings for links.
@@ -64,4 +56,16 @@ type Admin struct {
 
 	mailOnly     bool // the caller is a mail client, which may see only attachments
 	withSubjects bool
+}
+
+// LacksQuorum reports whether a write to the ledger failed, or may have failed, for lack of a quorum.
+func LacksQuorum(err error) bool {
+	return errors.Is(err, replication.ErrNoQuorum) || errors.Is(err, replication.ErrUnknown)
+}
+
+// Passwords hashes and checks the passwords of links.
+type Passwords interface {
+	HashLinkPassword(ctx context.Context, password string) (string, error)
+	// CheckLinkPassword limits the failed attempts for each link and each client.
+	CheckLinkPassword(ctx context.Context, link string, client netip.Addr, hash, password string) error
 }

@@ -114,7 +114,7 @@ func (a Admin) share(ctx context.Context, r apitypes.ShareRequest, forMessage bo
 		}
 	}
 	links, err := a.Core.Share(ctx, Sharing{
-		Mode: mode, Terms: terms, sessionCheck: a.Session, Files: []File{{existingID: id}},
+		Mode: mode, Terms: terms, SessionCheck: a.Session, Files: []File{{ExistingID: id}},
 		Sending: authz.Sending{
 			ID:      authz.SendingID(authz.NewID()),
 			Account: account,
@@ -129,7 +129,7 @@ func (a Admin) share(ctx context.Context, r apitypes.ShareRequest, forMessage bo
 }
 
 func (s Shared) apiLinks() (links []apitypes.SharedLink) {
-	for _, link := range s.allLinks {
+	for _, link := range s.All {
 		links = append(links, apitypes.SharedLink{
 			Link:    link.Files[0],
 			To:      string(link.to),
@@ -197,7 +197,7 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 			}
 			status.CodesFailing = status.Proof && status.State == linkstate.Open && a.Core.Mailboxes.CannotSend(tx, account, g.Sender)
 			if a.withSubjects {
-				status.Subject = a.Core.subjectOf(tx, g.Sending)
+				status.Subject = a.Core.SubjectOf(tx, g.Sending)
 			}
 			resp.Links = append(resp.Links, status)
 			last = g
@@ -259,7 +259,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 	status.MessageID = sent.MessageID
 	// By is set only for incoming mail, and identifies its outside author.
 	if sent.By != nil {
-		status.Writer, err = authorOf(tx, g)
+		status.Writer, err = AuthorOf(tx, g)
 		if err != nil {
 			return status, err
 		}

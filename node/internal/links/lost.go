@@ -2,39 +2,12 @@ package links
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
-	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/links/lostlinks"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/replication"
 )
-
-// explainDenial adds ErrLinkLost to the denial of a link that a restore has lost, and otherwise calls markInactive and
-// markInTrash.
-func (l Library) explainDenial(r linktypes.Request, denial error) error {
-	// After a key rotation, a missing grant is reported as a distrusted key.
-	if !errors.Is(denial, authz.ErrUnknownGrant) && !errors.Is(denial, authz.ErrDistrustedKey) {
-		return l.markInTrash(r, "", markInactive(denial))
-	}
-	c := l.Core.Cluster
-	lost := false
-	err := c.Ledger.View(func(tx *replication.Tx) error {
-		claims, err := authz.VerifySignature(r.Token, c.SigningKeys)
-		if err != nil {
-			return err
-		}
-		lost, err = lostlinks.IsLost(tx, claims.Grant, c.Now())
-		return err
-	})
-	if err != nil || !lost {
-		return markInactive(denial)
-	}
-	return fmt.Errorf("%w: %w", linktypes.ErrLinkLost, denial)
-}
 
 // RecordDeclaredRollback marks the links from between a snapshot and this node's start as lost, for their recipients. It
 // leaves out the period that the replay of a journal covers.

@@ -27,8 +27,8 @@ import (
 type SentMessage struct {
 	blobs.PlacedContent
 	Octets     int64 // size of the whole original message
-	private    bool  // recipients may not download the original
-	traceBytes int64 // length of the leading trace fields, which recipients do not get
+	Private    bool  // recipients may not download the original
+	TraceBytes int64 // length of the leading trace fields, which recipients do not get
 }
 
 // recordMessage records a message in the transaction that grants its files.
@@ -50,8 +50,8 @@ func (l *Links) recordMessage(tx *replication.Tx, s *Sharing, files []authz.Gran
 	}
 	r.Rest = m.Content.Encode(sent.Created)
 	r.Octets = m.Octets
-	r.Private = m.private
-	r.Trace = m.traceBytes
+	r.Private = m.Private
+	r.Trace = m.TraceBytes
 	records.Put(tx, blobs.MessageKey(sent.Account, sent.ID), r)
 	tx.Add(drive.SpaceKey(sent.Account), m.Content.Size) // charge the quota
 	return l.Blobs.Copies.Record(tx, m.Placed)

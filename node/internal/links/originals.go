@@ -1,25 +1,15 @@
 package links
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw/message"
-	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
-	"github.com/valise-mail/valise/node/internal/links/linkstate"
-	"github.com/valise-mail/valise/node/internal/state/keyring"
-	"github.com/valise-mail/valise/node/internal/state/records"
-	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -90,110 +80,15 @@ func (s UserService) Message(ctx context.Context, account, link string) (io.Read
 	return s.Core.OpenOriginal(ctx, original)
 }
 
-var errNoOriginal = fmt.Errorf("%w: this link does not give access to the message", authz.ErrInvalidAccess)
-
-// checkOriginal returns errNoOriginal unless a link gives access to the original message. That requires it to serve all
-// of the message's files as sent. A link that a recipient derived from theirs by resharing, or one with a download
-// limit, gives access only to files.
-func checkOriginal(tx *replication.Tx, t authz.Token, g *authz.Grant) error {
-	isDerived := sha256.Sum256([]byte(t)) != g.TokenHash
-	if isDerived || g.MaxDownloads > 0 {
-		return errNoOriginal
-	}
-	var r blobs.MessageRecord
-	ok, err := records.Get(tx, blobs.MessageKey(g.Account, g.Sending), &r)
-	// Private hides the original from recipients. Rest refers to the stored message without its attachments.
-	if err != nil || !ok || r.Private || len(r.Rest) == 0 {
-		return cmp.Or(err, errNoOriginal)
-	}
-
-	for i, id := range r.Files {
-		isSame := func(f authz.GrantFile) bool { return string(f.File) == id && bytes.Equal(f.Root, r.Roots[i]) }
-		if !slices.ContainsFunc(g.Files, isSame) {
-			return errNoOriginal
-		}
-	}
-	err = linkstate.Check(tx, g, linkstate.Original)
-	if errors.Is(err, linktypes.ErrWithdrawn) {
-		return fmt.Errorf("%w: %w", errNoOriginal, linktypes.ErrWithdrawn)
-	}
-	return err
-}
-
-// offersOriginal reports whether a link's page offers the original message. A restricted link knows its visitor, who may be
-// the owner or a colleague instead of a recipient.
-func (l Library) offersOriginal(tx *replication.Tx, r linktypes.Request, g *authz.Grant) (bool, error) {
-	err := checkOriginal(tx, r.Token, g)
-	if errors.Is(err, errNoOriginal) {
-		return false, nil
-	}
-	if err != nil || len(g.Recipients) == 0 {
-		return err == nil, err
-	}
-	verified, _ := l.verifiedAddresses(r)
-	return slices.ContainsFunc(verified, func(a authz.Address) bool { return wasRecipient(tx, g, a) }), nil
-}
-
-// decideMessage is like decide, for the original message. People forward links to share a file, but the message's text
-// and recipient list are only for its recipients. The request must therefore have verified one of their addresses,
-// which decideMessage returns.
-func (l Library) decideMessage(tx *replication.Tx, r linktypes.Request) (d authz.Landing, to authz.Address, err error) {
-	d, err = l.decideLanding(tx, r)
-	if err != nil {
-		return d, "", err
-	}
-	if err := checkOriginal(tx, r.Token, &d.Grant); err != nil {
-		return d, "", err
-	}
-
-	verified, _ := l.verifiedAddresses(r)
-	for _, a := range verified {
-		if wasRecipient(tx, &d.Grant, a) {
-			return d, a, nil
-		}
-	}
-	return d, "", fmt.Errorf("%w: only the message's recipients may download it", linktypes.ErrVerificationRequired)
-}
-
-// wasRecipient reports whether a grant's message was addressed to the current owner of address a.
-func wasRecipient(tx *replication.Tx, g *authz.Grant, a authz.Address) bool {
-	if g.Archived {
-		return g.Names(a) && OwnerOfAddress(tx, a) == g.Account
-	}
-	sent, err := authz.LoadSending(tx, g.Sending)
-	if err != nil {
-		return false
-	}
-	pseudonyms := auditlog.PersonOf(tx, a) // the record lists its recipients by pseudonym
-	if len(pseudonyms) == 0 || !authz.SentToCurrentOwner(tx, a, g.Created) {
-		return false
-	}
-	return slices.ContainsFunc(sent.To, func(id []byte) bool { return bytes.Equal(id, pseudonyms[0]) })
-}
-
-// resolveMessage is like resolve, for the original message.
-func (l Library) resolveMessage(tx *replication.Tx, r linktypes.Request) (*linktypes.Opened, error) {
-	d, _, err := l.decideMessage(tx, r)
-	if err != nil {
-		return nil, err
-	}
-	m, err := l.Core.Original(tx, d.Grant.Account, d.Grant.Sending)
-	if errors.Is(err, keyring.ErrNoKey) {
-		return nil, fmt.Errorf("%w: %w", errkind.ErrUnavailable, err)
-	}
-	if err != nil {
-		return nil, err
-	}
-
+// ForRecipient returns an original message without its trace fields.
+func (l *Links) ForRecipient(m *SentOriginal) *linktypes.Opened {
 	return &linktypes.Opened{
-		Name:     "original.eml",
-		Size:     m.octets - m.traceBytes,
-		Root:     m.remainder.root.String(),
-		AsSent:   true,
-		Sent:     d.Sent,
-		Modified: d.Sent,
+		Name:   "original.eml",
+		Size:   m.octets - m.traceBytes,
+		Root:   m.remainder.root.String(),
+		AsSent: true,
 		Content: func(ctx context.Context) (io.ReadSeekCloser, error) {
-			whole, err := l.Core.OpenOriginal(ctx, m)
+			whole, err := l.OpenOriginal(ctx, m)
 			if err != nil || m.traceBytes == 0 {
 				return whole, err
 			}
@@ -203,7 +98,7 @@ func (l Library) resolveMessage(tx *replication.Tx, r linktypes.Request) (*linkt
 			}
 			return skipper, nil
 		},
-	}, nil
+	}
 }
 
 // A traceSkipper reads an original message without the trace fields that servers prepended.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 )
 
@@ -30,12 +29,4 @@ func (l *Links) PageNote(tx authz.Reader, g *authz.Grant) string {
 	}
 	note, _ := l.Cluster.Keys.OpenUnder(keyring.Content, s.PageNote.Epoch, pageNoteContext(s.ID), s.PageNote.Box)
 	return string(note)
-}
-
-// pageNoteFor spares downloads and previews the lookup.
-func (l Library) pageNoteFor(tx authz.Reader, r linktypes.Request, g *authz.Grant) string {
-	if !r.ForPage {
-		return ""
-	}
-	return l.Core.PageNote(tx, g)
 }

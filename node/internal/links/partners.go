@@ -6,8 +6,6 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
-	"github.com/valise-mail/valise/node/audit"
-	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -15,26 +13,9 @@ import (
 
 // This file has what links need to know about partner organisations, which can serve our links to their own users.
 
-// purposeFor ties a claim or a proof to the partnership through which it was obtained. The partner sees the value, and
-// must not be able to use it directly or after the partnership has ended.
-func purposeFor(purpose string, r linktypes.Request) string {
-	if r.Through == nil {
-		return purpose
-	}
-	return purpose + " through " + r.Through.PartnershipID
-}
-
-// AuditRelease records that a partner was given the means to read a file, folder or message. Unlike the partner's report
-// of the download, this event does not depend on its honesty.
-func (l *Links) AuditRelease(r linktypes.Request, opened *linktypes.Opened) {
-	e := audit.Event{Act: adminlog.PartnerApproved, Content: RootOf(opened.Root)}
-	l.describeLink(&e, r)
-	l.AuditLog.RecordAggregated(e)
-}
-
-// routeThroughPartners moves each link to the files server of the partner that has all of its recipients, if there is
+// RouteThroughPartners moves each link to the files server of the partner that has all of its recipients, if there is
 // one. recipients are those of the whole message.
-func (l *Links) routeThroughPartners(issued []Issued, recipients []string) error {
+func (l *Links) RouteThroughPartners(issued []Issued, recipients []string) error {
 	ownBase := linktypes.BaseURL(l.Origin())
 	return l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		list, err := partners.List(tx)

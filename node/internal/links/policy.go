@@ -22,8 +22,8 @@ const day = 24 * time.Hour
 // expiryGrace lets a user choose the end of the last permitted day.
 const expiryGrace = day
 
-// policyFor returns the policy as it applies to an account.
-func policyFor(tx authz.Reader, account authz.AccountID) (apitypes.LinkPolicy, error) {
+// PolicyFor returns the policy as it applies to an account.
+func PolicyFor(tx authz.Reader, account authz.AccountID) (apitypes.LinkPolicy, error) {
 	p, err := orgsettings.LoadPolicy(tx)
 	mayCreatePublicLinks := !p.RestrictPublicLinks || drivetree.IsInGroup(tx, p.PublicLinksGroup, account)
 	return apitypes.LinkPolicy{
@@ -38,7 +38,7 @@ func policyFor(tx authz.Reader, account authz.AccountID) (apitypes.LinkPolicy, e
 // Policy returns the sharing policy as it applies to an account.
 func (l *Links) Policy(account authz.AccountID) (p apitypes.LinkPolicy, err error) {
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		p, err = policyFor(tx, account)
+		p, err = PolicyFor(tx, account)
 		return err
 	})
 	return p, err
@@ -55,7 +55,7 @@ func (t *Terms) applyPolicy(p apitypes.LinkPolicy, now time.Time) error {
 	if t.Expires.IsZero() && !t.noExpiry && p.DefaultExpiryDays > 0 {
 		t.Expires = now.Add(time.Duration(p.DefaultExpiryDays) * day)
 	}
-	if t.origin == outgoingMail { // a mail client cannot choose options, so its message is adjusted instead of rejected
+	if t.Origin == OutgoingMail { // a mail client cannot choose options, so its message is adjusted instead of rejected
 		if latest := now.Add(time.Duration(p.MaxExpiryDays) * day); p.MaxExpiryDays > 0 && t.Expires.After(latest) {
 			t.Expires = latest
 		}
@@ -69,8 +69,8 @@ func (t *Terms) applyPolicy(p apitypes.LinkPolicy, now time.Time) error {
 	return cmp.Or(checkExpiryPolicy(p, t.Expires, now), checkProtectionPolicy(p, t.Proof, hasPassword))
 }
 
-// mailNeedsVerification reports whether applyPolicy adds email verification to the links of outgoing mail.
-func mailNeedsVerification(p apitypes.LinkPolicy) bool {
+// MailNeedsVerification reports whether applyPolicy adds email verification to the links of outgoing mail.
+func MailNeedsVerification(p apitypes.LinkPolicy) bool {
 	return p.RequireVerification || p.RequirePassword || p.RequireEither
 }
 

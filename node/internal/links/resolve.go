@@ -70,7 +70,7 @@ func (l *Links) findTarget(
 			return fmt.Errorf("file %s: %w", id, drive.ErrNoFile)
 		}
 		if everywhere {
-			usage, err := l.usageOf(tx, grantID, id, isDirect)
+			usage, err := usageOf(tx, grantID, id, isDirect)
 			target.OtherSendCount = usage.otherSendCount
 			return err
 		}
@@ -92,7 +92,7 @@ func (l *Links) findTarget(
 	// Find the other files that have the same content.
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		var sendCount int
-		target.SameContentFiles, sendCount, err = l.filesWithSameContent(tx, grantID, target.File)
+		target.SameContentFiles, sendCount, err = filesWithSameContent(tx, grantID, target.File)
 		if everywhere {
 			sendCount += target.OtherSendCount
 		}

@@ -70,9 +70,9 @@ func (r RestoredRecord) Origin() time.Time {
 	return r.At
 }
 
-// checkLinksOpen returns ErrRestoring if the cluster was restored and does not know yet which links were revoked after the
+// CheckLinksOpen returns ErrRestoring if the cluster was restored and does not know yet which links were revoked after the
 // backup.
-func checkLinksOpen(tx *replication.Tx) error {
+func CheckLinksOpen(tx *replication.Tx) error {
 	var r RestoredRecord
 	ok, err := records.Get(tx, RestoredKey, &r)
 	if err != nil {
@@ -86,7 +86,7 @@ func checkLinksOpen(tx *replication.Tx) error {
 
 // ReadClosed reports whether all links are disabled because a restore is not complete.
 func (l *Links) ReadClosed() (bool, error) {
-	err := l.Cluster.Ledger.View(checkLinksOpen)
+	err := l.Cluster.Ledger.View(CheckLinksOpen)
 	if errors.Is(err, linktypes.ErrRestoring) {
 		return true, nil
 	}

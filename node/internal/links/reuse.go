@@ -34,13 +34,13 @@ func (l *Links) reusableLink(ctx context.Context, account authz.AccountID, id au
 	}
 
 	err = l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { return withdrawIfChanged(tx, found, now) })
-	return apitypes.SharedLink{Link: l.urlOf(found), ID: found.ID.String(), Expires: found.Expires, Reused: true}, err
+	return apitypes.SharedLink{Link: l.URLOf(found), ID: found.ID.String(), Expires: found.Expires, Reused: true}, err
 }
 
 // findReusable chooses among the account's links without recipients that still work, serve the newest version and comply
 // with the sharing policy. If there is none, it returns errWeakerLink where the owner has restricted an unrevoked one.
 func (l *Links) findReusable(tx *replication.Tx, account authz.AccountID, id authz.FileID, now time.Time) (*authz.Grant, error) {
-	policy, err := policyFor(tx, account)
+	policy, err := PolicyFor(tx, account)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (l *Links) findReusable(tx *replication.Tx, account authz.AccountID, id aut
 		}
 		hasOwnExpiry := !g.Expires.IsZero() && policy.DefaultExpiryDays == 0 && policy.MaxExpiryDays == 0
 		wasRestricted = wasRestricted || g.Password != "" || g.MaxDownloads > 0 || hasOwnExpiry
-		if isPreferred(&g, found) && isCurrent(tx, &g, now) && checkGrantPolicy(policy, &g, g.Settings(), now) == nil && l.urlOf(&g) != "" {
+		if isPreferred(&g, found) && isCurrent(tx, &g, now) && checkGrantPolicy(policy, &g, g.Settings(), now) == nil && l.URLOf(&g) != "" {
 			found = &g
 		}
 	}

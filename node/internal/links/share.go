@@ -36,29 +36,29 @@ type Sharing struct {
 	Mode         authz.Mode
 	Terms        Terms
 	To           *auditlog.Recipients // nil if no recipients are named
-	author       *auditlog.Recipients // for incoming mail; nil: the sender. Further ones are the Addressees.
+	Author       *auditlog.Recipients // for incoming mail; nil: the sender. Further ones are the Addressees.
 	Message      *SentMessage
 	archived     *blobs.Archived // for a message from an existing mailbox
-	sessionCheck operator.SessionCheck
+	SessionCheck operator.SessionCheck
 	// inTransaction, if set, runs before the first grant is stored, and can abort the transaction.
-	inTransaction func(*replication.Tx, authz.GrantID) error
+	InTransaction func(*replication.Tx, authz.GrantID) error
 }
 
 // A File is a file to share: either newly uploaded content with a name, or an existing entry of the drive.
 type File struct {
 	Name string
 	blobs.PlacedContent
-	existingID   authz.FileID // set for an existing entry
-	existingRoot cid.Cid      // selects one of its versions; undefined: the newest
+	ExistingID   authz.FileID // set for an existing entry
+	ExistingRoot cid.Cid      // selects one of its versions; undefined: the newest
 }
 
 // Shared is the result of Share: the links to insert into a message.
 type Shared struct {
 	Issued                // the first link, usually the only one
-	allLinks     []Issued // all links, including the first
+	All          []Issued // all links, including the first
 	IDs          []authz.FileID
 	versions     []uint32 // newest version of each file
-	deduplicated []bool   // for each file: the content was already stored, and uses no more quota
+	Deduplicated []bool   // for each file: the content was already stored, and uses no more quota
 }
 
 // Share commits the files, versions, replica records, sent-message record and grants in one transaction. The links are
@@ -119,7 +119,7 @@ func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
 	}
 
 	for i, f := range s.Files {
-		if f.existingID == "" && !f.Content.Root.Defined() {
+		if f.ExistingID == "" && !f.Content.Root.Defined() {
 			return errkind.Invalidf("the ID of a file is empty")
 		}
 		if err := l.Blobs.AwaitScan(ctx, s.Sending, i+1, s.Files[i].Name, &s.Files[i].PlacedContent); err != nil {
@@ -133,7 +133,7 @@ func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
 func (l *Links) commitSharing(ctx context.Context, s Sharing) (Shared, error) {
 	var uploads []*blobs.PlacedContent
 	for i := range s.Files {
-		if s.Files[i].existingID == "" {
+		if s.Files[i].ExistingID == "" {
 			uploads = append(uploads, &s.Files[i].PlacedContent)
 		}
 	}
@@ -193,17 +193,17 @@ func (l *Links) newShareAttempt(s Sharing) (*shareAttempt, error) {
 		roots:        make([]string, len(s.Files)),
 		names:        make([]string, len(s.Files)),
 		result: Shared{
-			allLinks:     links,
+			All:          links,
 			IDs:          make([]authz.FileID, len(s.Files)),
 			versions:     make([]uint32, len(s.Files)),
-			deduplicated: make([]bool, len(s.Files)),
+			Deduplicated: make([]bool, len(s.Files)),
 		},
 	}, nil
 }
 
 // recordShare writes all records of an attempt.
 func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
-	if err := s.sessionCheck.Check(tx); err != nil {
+	if err := s.SessionCheck.Check(tx); err != nil {
 		return err
 	}
 	if _, undone := tx.Get(undoneKey(s.Sending.ID)); undone {
@@ -220,10 +220,10 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 	var files []authz.GrantFile
 	usesQuota := s.Message != nil
 	for i, f := range s.Files {
-		id := f.existingID
+		id := f.ExistingID
 		if id == "" {
-			s.result.deduplicated[i] = drive.Stores(tx, s.Sending.Account, f.Content.Root)
-			usesQuota = usesQuota || !s.result.deduplicated[i]
+			s.result.Deduplicated[i] = drive.Stores(tx, s.Sending.Account, f.Content.Root)
+			usesQuota = usesQuota || !s.result.Deduplicated[i]
 			var err error
 			id, err = l.attach(tx, s.newIDs[i], s.Sending, f)
 			if err != nil {
@@ -231,10 +231,10 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 			}
 		}
 
-		entry, err := s.grantEntry(tx, id, f.existingID != "")
-		if err == nil && f.existingRoot.Defined() {
+		entry, err := s.grantEntry(tx, id, f.ExistingID != "")
+		if err == nil && f.ExistingRoot.Defined() {
 			err = entry.pin(tx, f)
-			entry.file.Chosen = s.Terms.forwardedBy != "" // as another message, it would stop edits from reaching the first
+			entry.file.Chosen = s.Terms.ForwardedBy != "" // as another message, it would stop edits from reaching the first
 		}
 		if err != nil {
 			return err
@@ -256,8 +256,8 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 			return err
 		}
 	}
-	if s.inTransaction != nil {
-		if err := s.inTransaction(tx, s.grants[0].ID); err != nil {
+	if s.InTransaction != nil {
+		if err := s.InTransaction(tx, s.grants[0].ID); err != nil {
 			return err
 		}
 	}
@@ -266,7 +266,7 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 
 // finishShare audits a committed attempt, and returns its links.
 func (l *Links) finishShare(s *shareAttempt) Shared {
-	links := s.result.allLinks
+	links := s.result.All
 	for i := range links {
 		links[i].setURLs(l, s.roots, s.names)
 		if s.Terms.fileRequest {
@@ -291,7 +291,7 @@ func (l *Links) finishShare(s *shareAttempt) Shared {
 func (l *Links) rewrapUploads(s Sharing) (Sharing, error) {
 	s.Files = slices.Clone(s.Files)
 	for i := range s.Files {
-		if s.Files[i].existingID != "" {
+		if s.Files[i].ExistingID != "" {
 			continue
 		}
 		if err := l.Blobs.Rewrap(&s.Files[i].PlacedContent); err != nil {
@@ -317,9 +317,9 @@ type grantedEntry struct {
 
 // pin makes the entry refer to the version and the name that f had as an attachment.
 func (e *grantedEntry) pin(tx authz.Reader, f File) error {
-	_, v, err := drive.WithRoot(tx, f.existingID, f.existingRoot)
-	e.root = f.existingRoot
-	e.file = authz.GrantFile{File: f.existingID, Name: f.Name, Root: e.root.Bytes(), Mode: authz.Pinned, Size: v.Size}
+	_, v, err := drive.WithRoot(tx, f.ExistingID, f.ExistingRoot)
+	e.root = f.ExistingRoot
+	e.file = authz.GrantFile{File: f.ExistingID, Name: f.Name, Root: e.root.Bytes(), Mode: authz.Pinned, Size: v.Size}
 	return err
 }
 
@@ -329,7 +329,7 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 	file, newest, err := drive.Newest(tx, id)
 	if errors.Is(err, drive.ErrNoFile) && fromDrive {
 		folder, err := s.grantFolder(tx, id)
-		return grantedEntry{file: folder, root: folderRoot(id)}, err
+		return grantedEntry{file: folder, root: FolderRoot(id)}, err
 	}
 	if err != nil {
 		return grantedEntry{}, err
@@ -340,7 +340,7 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 	}
 	mode := s.Mode
 	// It must be in one of the sender's shared folders, unless the link that is being passed on serves it.
-	if file.Account != s.Sending.Account && s.Terms.forwardedBy == "" {
+	if file.Account != s.Sending.Account && s.Terms.ForwardedBy == "" {
 		if drivetree.RightOf(tx, s.Sending.Account, file.Account) == 0 {
 			if right, _ := drivetree.SharedFileRight(tx, s.Sending.Account, id); right > 0 {
 				return grantedEntry{}, errhint.As(errors.New("only the file's owner can create a link to it"), apitypes.ErrForbidden)
@@ -373,10 +373,10 @@ func (s *Sharing) issueGrants(tx *replication.Tx, grants []authz.Grant, files []
 	}
 
 	s.To.Record(tx)
-	s.author.Record(tx)
+	s.Author.Record(tx)
 	sent := s.Sending
 	sent.To = s.To.IDs()
-	if authors := s.author.IDs(); len(authors) > 0 {
+	if authors := s.Author.IDs(); len(authors) > 0 {
 		sent.By, sent.Addressees = authors[0], authors[1:]
 	}
 	return authz.IssueGrants(tx, sent, grants...)

@@ -34,7 +34,7 @@ func (l *Links) ShareUpload(
 	}
 	sent.Created = l.Cluster.Now()
 	shared, err := l.Share(ctx, Sharing{
-		Mode: mode, Terms: terms, sessionCheck: actor.Session, Sending: sent,
+		Mode: mode, Terms: terms, SessionCheck: actor.Session, Sending: sent,
 		Files: []File{{Name: authz.CleanName(r.Name), PlacedContent: uploaded}},
 	})
 	if err != nil {

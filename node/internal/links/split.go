@@ -41,7 +41,7 @@ type fileUsage struct {
 }
 
 // usageOf classifies the grants of a file relative to one link.
-func (l *Links) usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileID, isDirect directRule) (usage fileUsage, err error) {
+func usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileID, isDirect directRule) (usage fileUsage, err error) {
 	g, err := authz.LoadGrant(tx, link)
 	if err != nil {
 		return usage, err
@@ -125,7 +125,7 @@ func isDirect(f drive.File, g *authz.Grant, sent authz.Sending) bool {
 
 // filesWithSameContent returns the other files through which a link's original content was sent, and the number of
 // messages and shares that use them. Such files result from earlier splits.
-func (l *Links) filesWithSameContent(
+func filesWithSameContent(
 	tx *replication.Tx, link authz.GrantID, file authz.FileID,
 ) (files []authz.FileID, count int, err error) {
 	g, err := authz.LoadGrant(tx, link)
@@ -184,7 +184,7 @@ func (l *Links) splitFile(
 	var usage fileUsage
 	var newest drive.Version
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		usage, err = l.usageOf(tx, link, file, isDirect)
+		usage, err = usageOf(tx, link, file, isDirect)
 		if err != nil {
 			return err
 		}

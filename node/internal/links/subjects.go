@@ -29,8 +29,8 @@ func (l *Links) SealSubject(id authz.SendingID, subject string) *authz.Sealed {
 	return &authz.Sealed{Epoch: epoch, Box: box}
 }
 
-// subjectOf returns "" if the message has no stored subject.
-func (l *Links) subjectOf(tx authz.Reader, id authz.SendingID) string {
+// SubjectOf returns "" if the message has no stored subject.
+func (l *Links) SubjectOf(tx authz.Reader, id authz.SendingID) string {
 	s, err := authz.LoadSending(tx, id)
 	if err != nil {
 		return ""

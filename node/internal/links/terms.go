@@ -23,19 +23,19 @@ type Terms struct {
 	To           []authz.Address // the recipients
 	Each         bool            // create a separate link for each recipient
 	Proof        bool            // require email verification
-	viaLogin     bool            // recipients can log in, so the link works even if codes cannot be sent
+	ViaLogin     bool            // recipients can log in, so the link works even if codes cannot be sent
 	PassOn       bool            // holders may derive more restricted links
 	followNewest bool            // serve later versions even of a file in a shared folder or in several messages
 	forMessage   bool            // the sender's mail client puts the link into a message
 
-	origin   origin
+	Origin   origin
 	noExpiry bool   // the default expiry does not apply
 	password string // as it was entered; prepare stores its hash in Password
 	reusable bool
 	pageNote string
 
 	internal    []string // see authz.Grant.Internal
-	forwardedBy authz.AccountID
+	ForwardedBy authz.AccountID
 
 	fileRequest bool
 	title       string // of a file request
@@ -46,8 +46,8 @@ type origin int
 
 const (
 	userRequest  origin = iota
-	outgoingMail        // by the mail gateway
-	incomingMail        // for the organisation's own user, so the sharing policy does not apply
+	OutgoingMail        // by the mail gateway
+	IncomingMail        // for the organisation's own user, so the sharing policy does not apply
 	archivedMail        // likewise, for a message from an existing mailbox
 )
 
@@ -56,13 +56,13 @@ var errAlreadyExpired = errhint.Add(errkind.Invalidf("the link would already hav
 // newGrant returns a grant without files, recipients or a token.
 func (t Terms) newGrant(id authz.GrantID, created time.Time) authz.Grant {
 	g := authz.Grant{ID: id, Created: created, Reusable: t.reusable, UploadOnly: t.fileRequest}
-	g.Archived = t.origin == archivedMail
+	g.Archived = t.Origin == archivedMail
 	g.Internal = t.internal
-	g.ForwardedBy = t.forwardedBy
+	g.ForwardedBy = t.ForwardedBy
 	linksettings.Assign(&g, t.LinkSettings)
 	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
 	// derived from it offline, and the expiry of mail is the operator's decision.
-	if !t.Expires.IsZero() && !t.PassOn && t.origin == userRequest {
+	if !t.Expires.IsZero() && !t.PassOn && t.Origin == userRequest {
 		g.Revision = 1
 	}
 	return g
@@ -126,8 +126,8 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 		if err := linksettings.RequireSupport(tx, t.LinkSettings); err != nil {
 			return err
 		}
-		policy, err := policyFor(tx, s.Account)
-		if err != nil || t.origin == incomingMail || t.origin == archivedMail {
+		policy, err := PolicyFor(tx, s.Account)
+		if err != nil || t.Origin == IncomingMail || t.Origin == archivedMail {
 			return err
 		}
 		if err := t.protectInternal(tx, l, s, policy); err != nil {
@@ -139,7 +139,7 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.Sending) error {
 		return err
 	}
 	if err := t.check(ctx, l, s); err != nil {
-		if t.origin == outgoingMail && !wantedVerification && t.Proof && !errors.Is(err, mailgw.ErrTryLater) {
+		if t.Origin == OutgoingMail && !wantedVerification && t.Proof && !errors.Is(err, mailgw.ErrTryLater) {
 			// The cause is not wrapped, so that the message is deferred until an operator fixes it, instead of bounced.
 			return fmt.Errorf("%w: %w: %s", mailgw.ErrNotGranted, mailgw.ErrNoCodeSender, err.Error())
 		}
@@ -172,7 +172,7 @@ func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 			return err
 		}
 	}
-	if t.Proof && !t.viaLogin {
+	if t.Proof && !t.ViaLogin {
 		return l.Mailboxes.CheckCanSend(ctx, s.Account, s.From, t.To...)
 	}
 	return nil

@@ -199,7 +199,7 @@ func (w *withdrawal) addLinksOfMessage(tx *replication.Tx, granted authz.GrantFi
 
 // audienceOfVersion returns link and the grants with the same audience that were sent with the same version of f.
 func (l *Links) audienceOfVersion(tx *replication.Tx, link authz.GrantID, f authz.GrantFile) ([]authz.GrantID, error) {
-	usage, err := l.usageOf(tx, link, f.File, isDirect)
+	usage, err := usageOf(tx, link, f.File, isDirect)
 	if err != nil {
 		return nil, err
 	}

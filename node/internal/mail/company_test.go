@@ -17,7 +17,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -118,8 +118,8 @@ func (c *company) awaitMail(address string, since int) string {
 }
 
 func requestCode(t *testing.T, n *nodetest.Node, link, address string) error {
-	request := links.CodeRequest{Token: must.Value[authz.Token](t)(linktoken.Of(link)), To: authz.Address(address), At: n.Now()}
-	return links.Library{Core: n.Links}.MailCode(t.Context(), request)
+	request := library.CodeRequest{Token: must.Value[authz.Token](t)(linktoken.Of(link)), To: authz.Address(address), At: n.Now()}
+	return n.Library.MailCode(t.Context(), request)
 }
 
 func (c *company) wantNoCode(link string, addresses ...string) {

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linknotices"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 )
@@ -30,7 +31,7 @@ func (c *company) quote(from, link string, to ...string) []string {
 	beforeOfSender := len(c.inbox(from))
 	account := must.Value[authz.AccountID](c.T)(c.node.Operator().Account(c.Context(), from))
 	message := mailhooks.Quote{Account: string(account), From: from, Recipients: to, Links: []string{link}}
-	must.OK(c.T, c.node.Links.NoticeQuotes(c.Context(), message))
+	must.OK(c.T, c.node.LinkNotices.NoticeQuotes(c.Context(), message))
 	if from == annAddress {
 		return c.inbox(from)[before:]
 	}
@@ -291,7 +292,7 @@ func TestNoticeIsSentOnceItsRouteIsRepaired(t *testing.T) {
 	mismatched.User = carolAddress // the server rejects the sender permanently
 	must.OK(t, n.Admin().AddMailbox(t.Context(), mismatched))
 	reply := mailhooks.Quote{From: bobAddress, Recipients: []string{patAddress}, Links: []string{link}}
-	if err := n.Links.NoticeQuotes(t.Context(), reply); err == nil {
+	if err := n.LinkNotices.NoticeQuotes(t.Context(), reply); err == nil {
 		t.Fatal("the broken route sent a notice")
 	}
 
@@ -353,7 +354,7 @@ func TestRestoreKeepsTheAudienceOfInternalMail(t *testing.T) {
 
 	check := func(n *nodetest.Node) {
 		c.node = n
-		if _, err := n.Links.QuotedLink(t.Context(), path.Base(page)); !errors.Is(err, links.ErrQuoteExpired) {
+		if _, err := n.LinkNotices.QuotedLink(t.Context(), path.Base(page)); !errors.Is(err, linknotices.ErrQuoteExpired) {
 			t.Errorf("the successor used the leaver's notice: got %v", err)
 		}
 		c.wantNoCode(link, bobAddress, quinnAddress)

@@ -10,7 +10,6 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -22,9 +21,9 @@ func TestNoticesWaitForAMailRoute(t *testing.T) {
 	nodetest.NewEmployee(t, n, "bob")
 	nodetest.ShareFolder(t, ann.Client, api.ShareFolderRequest{Name: "Team", Members: []api.FolderMember{{Address: bobAddress, May: "read"}}})
 	nodetest.SetQuota(t, n, ann.ID, "2KiB")
-	links.Fallback{Core: n.Links}.NotifyQuota(string(ann.ID), ann.Address, nil)
+	n.Fallback.NotifyQuota(string(ann.ID), ann.Address, nil)
 	nodetest.Eventually(t, "the quota notice to fail", func() bool { return mailFindings(t, n, "quota notice") != "" })
-	for _, notice := range must.Value[[]notices.Notice](t)(n.Folders.DueNotices(t.Context(), n.Now())) {
+	for _, notice := range must.Value[[]notices.Notice](t)(n.Folders.Members.DueNotices(t.Context(), n.Now())) {
 		if notices.SendNow(t.Context(), n.Cluster.Ledger.Update, notice) == nil {
 			t.Fatal("a notice was sent without a route")
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 )
@@ -67,7 +66,7 @@ func TestQuotaNoticeWithoutAMailServer(t *testing.T) {
 	tab := nodetest.AcceptInvitation(t, n, ann.Address)
 	nodetest.SetQuota(t, n, ann.ID, "2KiB")
 
-	links.Fallback{Core: n.Links}.NotifyQuota(string(ann.ID), ann.Address, nil)
+	n.Fallback.NotifyQuota(string(ann.ID), ann.Address, nil)
 	nodetest.Eventually(t, "a warning for the administrator", func() bool {
 		return strings.Contains(mailFindings(t, n, "quota notice"), ann.Address)
 	})

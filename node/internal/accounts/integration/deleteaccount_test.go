@@ -13,7 +13,6 @@ import (
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -32,7 +31,7 @@ func shareNewFile(t *testing.T, n *nodetest.Node, id authz.AccountID, name strin
 
 func openLink(t *testing.T, n *nodetest.Node, r gateway.Request) error {
 	t.Helper()
-	_, err := links.Library{Core: n.Links}.Open(t.Context(), r)
+	_, err := n.Library.Open(t.Context(), r)
 	return err
 }
 

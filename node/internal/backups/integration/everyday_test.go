@@ -16,7 +16,6 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -37,7 +36,7 @@ func TestOnlyMailWithLinksWaitsForTheScheduledTarget(t *testing.T) {
 
 	sender := mailgw.Sender{Account: string(f.owner.ID), Mailbox: f.owner.Address}
 	must.Value[mailgw.NextHop](t)(mailbox.Directory{Mailboxes: f.Node.Mailboxes}.Upstream(t.Context(), sender, ""))
-	_, err := links.Publisher{Core: f.Node.Links}.Grant(t.Context(), mailgw.Sending{Sender: sender}, nil)
+	_, err := f.Node.Publisher.Grant(t.Context(), mailgw.Sending{Sender: sender}, nil)
 	if !errors.Is(err, mailgw.ErrNoQuorum) {
 		t.Errorf("links during the comparison: %v", err)
 	}

@@ -533,7 +533,7 @@ func (m *model) revokeAsManager() error {
 
 func (m *model) useDownload() error {
 	l := m.linkWhere(func(l modelLink) bool { return l.terms.Downloads > 0 })
-	_, err := links.Library{Core: m.Node.Links}.Take(m.T.Context(), l.request)
+	_, err := m.Node.Library.Take(m.T.Context(), l.request)
 	return err
 }
 
@@ -574,7 +574,7 @@ func (m *model) shareFolder() error {
 	for range 1 + m.random.IntN(2) {
 		r.Members = append(r.Members, m.anyMember("read", "write", "manage"))
 	}
-	e, err := m.Node.Folders.ShareFolder(m.T.Context(), caller, r)
+	e, err := m.Node.Folders.Members.ShareFolder(m.T.Context(), caller, r)
 	if err == nil {
 		m.note("->", m.driveName(authz.AccountID(e.ID)))
 	}
@@ -586,7 +586,7 @@ func (m *model) changeMember() error {
 	_, caller := m.logInMemberOf(folder)
 	// "none" removes the member. It is listed twice to make it more likely.
 	member := m.anyMember("read", "write", "manage", "none", "none")
-	_, err := m.Node.Folders.ChangeFolderMember(m.T.Context(), caller, string(folder), member)
+	_, err := m.Node.Folders.Members.ChangeFolderMember(m.T.Context(), caller, string(folder), member)
 	return err
 }
 
@@ -601,7 +601,7 @@ func (m *model) unshareFile() error {
 
 func (m *model) changeFileMember(file modelEntry, member api.FolderMember) error {
 	_, caller := m.logInMemberOf(file.Drive)
-	_, err := m.Node.Folders.ChangeFileMembers(m.T.Context(), caller, string(file.ID), []api.FolderMember{member})
+	_, err := m.Node.Folders.Members.ChangeFileMembers(m.T.Context(), caller, string(file.ID), []api.FolderMember{member})
 	return err
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -261,7 +260,7 @@ func (m *model) observeLinks(n *nodetest.Node, s *modelState) {
 		m.observeLink(n, s, l.name, l.request)
 		for _, address := range l.terms.To {
 			r := l.request
-			r.Proof = must.Value[string](m.T)(links.Library{Core: n.Links}.IssueProof(gateway.Request{},
+			r.Proof = must.Value[string](m.T)(n.Library.IssueProof(gateway.Request{},
 				authz.Address(address)))
 			m.observeLink(n, s, l.name+" for "+address, r)
 		}
@@ -337,7 +336,7 @@ func (m *model) observeUser(tx *replication.Tx, s *modelState, u *modelUser) {
 func (m *model) observeLink(n *nodetest.Node, s *modelState, reader string, r gateway.Request) {
 	for _, version := range []gateway.Version{gateway.Newest, gateway.AsSent} {
 		r.Version = version
-		opened, err := links.Library{Core: n.Links}.Open(m.T.Context(), r)
+		opened, err := n.Library.Open(m.T.Context(), r)
 		if errors.Is(err, authz.ErrAccessDenied) || errors.Is(err, gateway.ErrVerificationRequired) ||
 			errors.Is(err, authz.ErrExpired) {
 			continue

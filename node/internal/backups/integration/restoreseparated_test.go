@@ -86,7 +86,7 @@ func TestRestoreRevealsNoVersionThroughASeparatedFile(t *testing.T) {
 	}{
 		{"shared file", "sent", func(s separatedAttachment) {
 			members := []api.FolderMember{{Address: s.bob.Address, May: "read"}}
-			if _, err := s.Node.Folders.ChangeFileMembers(s.T.Context(), s.ann.Caller(), s.copyID, members); err != nil {
+			if _, err := s.Node.Folders.Members.ChangeFileMembers(s.T.Context(), s.ann.Caller(), s.copyID, members); err != nil {
 				s.T.Fatal(err)
 			}
 		}},

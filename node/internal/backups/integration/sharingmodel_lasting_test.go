@@ -59,7 +59,7 @@ func (s *sharingModel) slim(u *worldUser, name, text string) *worldEntry {
 		"Content-Type: multipart/mixed; boundary=x\r\n\r\n--x\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\nHello\r\n--x\r\n"+
 		"Content-Type: application/octet-stream; name=%[2]q\r\n\r\n%s\r\n--x--\r\n", customers[0], name, text)
 	box := archive.New(archive.Config{
-		Links: s.Node.Links, Account: authz.AccountID(u.id), Address: authz.Address(u.address), SpoolDir: s.T.TempDir(),
+		Library: s.Node.Library, Account: authz.AccountID(u.id), Address: authz.Address(u.address), SpoolDir: s.T.TempDir(),
 	})
 	old := imapslim.Message{Date: s.now, Size: int64(len(raw)), Sum: sha256.Sum256([]byte(raw)), Content: strings.NewReader(raw)}
 	result := must.Value[[]imapslim.Result](s.T)(box.Store(s.T.Context(), []imapslim.Message{old}, false))[0]

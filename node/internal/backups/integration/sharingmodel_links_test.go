@@ -299,7 +299,7 @@ func (s *sharingModel) receiveAttachment() {
 		ID: mailgw.SendingID(authz.NewID()), MessageID: s.newName("message"), Incoming: true,
 		Sender: mailgw.Sender{Account: u.id, Mailbox: u.address}, From: u.address, HeaderFrom: customers[0], Recipients: []string{u.address},
 	}
-	publisher := links.Publisher{Core: s.Node.Links}
+	publisher := s.Node.Publisher
 	attachment := mailgw.Attachment{Sender: message.Sender, Sending: message.ID, Name: name, MediaType: "application/octet-stream"}
 	stored := must.Value[mailgw.StoredAttachment](s.T)(publisher.Put(s.T.Context(), attachment, strings.NewReader(text)))
 	must.OK(s.T, stored.Durable())

@@ -14,7 +14,6 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -419,7 +418,7 @@ func (s *sharingModel) visit(v visitor, r *http.Request) (*http.Response, string
 	}
 	if v.address != "" {
 		if s.kept.proofs[v.address] == "" {
-			library := links.Library{Core: s.Node.Links}
+			library := s.Node.Library
 			s.kept.proofs[v.address] = must.Value[string](s.T)(library.IssueProof(gateway.Request{}, authz.Address(v.address)))
 		}
 		r.AddCookie(&http.Cookie{Name: "valise-proof", Value: s.kept.proofs[v.address]})

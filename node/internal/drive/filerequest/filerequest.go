@@ -17,20 +17,20 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 )
 
 // A Receiver implements gateway.Uploads. It is safe for concurrent use.
 type Receiver struct {
 	folders   *folders.Folders
-	library   links.Library
+	library   *library.Library
 	limits    *limits
 	resumable http.Handler
 }
 
-// New returns a Receiver that stores files with f.
-func New(f *folders.Folders) *Receiver {
-	r := &Receiver{folders: f, library: links.Library{Core: f.Links}, limits: newLimits()}
+// New returns a Receiver that stores files with f, if l authorises them.
+func New(f *folders.Folders, l *library.Library) *Receiver {
+	r := &Receiver{folders: f, library: l, limits: newLimits()}
 	r.resumable = api.LinkUploadHandler("/u/{token}/files", r, r.authenticate)
 	return r
 }
@@ -45,7 +45,7 @@ type visitor struct {
 
 type visitorKey struct{}
 
-func (r *Receiver) authorise(ctx context.Context) (links.UploadAccess, error) {
+func (r *Receiver) authorise(ctx context.Context) (library.UploadAccess, error) {
 	v, _ := ctx.Value(visitorKey{}).(visitor)
 	return r.library.AuthoriseUpload(ctx, v.request)
 }
@@ -71,7 +71,7 @@ func (r *Receiver) ServeResumable(w http.ResponseWriter, req *http.Request, requ
 
 // Store receives a file of unknown size in one request.
 func (r *Receiver) Store(ctx context.Context, request linktypes.Request, from, name string, content io.Reader) (err error) {
-	note, end := r.folders.TrackFormUpload()
+	note, end := r.folders.Uploads.TrackFormUpload()
 	defer func() { end(err) }()
 	ctx = context.WithValue(ctx, visitorKey{}, visitor{request: request, name: from, note: note})
 	access, err := r.authorise(ctx)
@@ -115,12 +115,12 @@ func (r *Receiver) BeginUpload(
 	v, _ := ctx.Value(visitorKey{}).(visitor)
 	request.StoreRequest = apitypes.StoreRequest{In: string(access.Folder), Path: storedPath(access.Uploader, v, request.Path)}
 	request.Note = v.note
-	return r.folders.BeginUpload(ctx, caller, request)
+	return r.folders.Uploads.BeginUpload(ctx, caller, request)
 }
 
 // UploadState implements api.Uploads. It needs a slot, because it finishes an upload that has all its bytes.
 func (r *Receiver) UploadState(ctx context.Context, caller authtypes.Caller, id string) (apitypes.UploadState, error) {
-	return r.transfer(ctx, caller, id, func() (apitypes.UploadState, error) { return r.folders.UploadState(ctx, caller, id) })
+	return r.transfer(ctx, caller, id, func() (apitypes.UploadState, error) { return r.folders.Uploads.UploadState(ctx, caller, id) })
 }
 
 // Append implements api.Uploads.
@@ -141,7 +141,7 @@ func (r *Receiver) Append(
 				return err
 			},
 		}
-		return r.folders.Append(ctx, caller, part, content)
+		return r.folders.Uploads.Append(ctx, caller, part, content)
 	})
 }
 
@@ -169,12 +169,12 @@ func (r *Receiver) transfer(
 
 // CancelUpload implements api.Uploads.
 func (r *Receiver) CancelUpload(ctx context.Context, caller authtypes.Caller, id string) error {
-	return r.publicError(ctx, r.folders.CancelUpload(ctx, caller, id))
+	return r.publicError(ctx, r.folders.Uploads.CancelUpload(ctx, caller, id))
 }
 
 // discard frees the space of a failed upload. If that fails, the upload expires later.
 func (r *Receiver) discard(ctx context.Context, caller authtypes.Caller, id string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
-	_ = r.folders.CancelUpload(ctx, caller, id)
+	_ = r.folders.Uploads.CancelUpload(ctx, caller, id)
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/links/audience"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -84,7 +86,7 @@ func checkAction(a apitypes.AccessAction) error {
 }
 
 func (p *preview) run(a apitypes.AccessAction) error {
-	id := folderID(a.ID)
+	id := driveview.FolderID(a.ID)
 	switch {
 	case len(a.Steps) > 0:
 		return p.steps(a.Steps)
@@ -96,7 +98,7 @@ func (p *preview) run(a apitypes.AccessAction) error {
 		return p.changeMember(authz.AccountID(id), *a.Member)
 	}
 
-	e, err := p.before.view.find(id)
+	e, err := p.before.view.Find(id)
 	if err != nil {
 		return err
 	}
@@ -139,7 +141,7 @@ func (p *preview) steps(steps []apitypes.DriveStep) error {
 	}
 
 	for i, s := range steps {
-		source, err := p.before.view.find(authz.FileID(cmp.Or(s.Move, s.Copy, s.Delete, s.Undelete)))
+		source, err := p.before.view.Find(authz.FileID(cmp.Or(s.Move, s.Copy, s.Delete, s.Undelete)))
 		switch {
 		case errors.Is(err, drivetree.ErrNotFound): // the step has no source
 			continue
@@ -204,7 +206,7 @@ func (p *preview) copy(id authz.FileID, r apitypes.CopyRequest) (err error) {
 	}
 
 	for i, copied := range copies {
-		source, err := p.before.view.byID(sources[i].ID) // the job has past states, and other parents
+		source, err := p.before.view.ByID(sources[i].ID) // the job has past states, and other parents
 		if err != nil {
 			return err
 		}
@@ -266,50 +268,20 @@ func (p *preview) rewind(folder authz.FileID, at time.Time) error {
 
 // share previews only the start of the handover, because the entries inside keep their own links and members.
 func (p *preview) share(folder drivetree.Entry) error {
-	tx, account := p.after, p.after.caller.Account
-	if _, err := tx.view.findShareable(folder.ID, drivetree.SharedWith(tx, account)); err != nil {
-		return err
-	}
-	record := drivetree.SharedFolder{Drive: authz.AccountID(folder.ID), Name: folder.Name, Created: tx.Now}
-	owner, err := createShared(tx.Tx, account, record, tx.newID)
+	tx := p.after
+	err := membership.BeginHandover(tx.Tx, tx.caller, folder.ID, drivetree.SharedWith(tx, tx.caller.Account), tx.newID, tx.Now)
 	if err != nil {
 		return err
 	}
-	handover := drivetree.Handover{From: account, To: record.Drive}
-	if err := handover.Begin(tx.Tx, owner, actorOf(tx, tx.caller, tx.Now)); err != nil {
-		return err
-	}
-	return p.compare(folder, owner.Entry)
+	return p.compare(folder, tx.newID)
 }
 
 // changeMember finds the links that stop or resume. A folder link works only while its sender is a manager, and a file
 // link follows changes only while its sender is a member.
 func (p *preview) changeMember(folder authz.AccountID, m apitypes.FolderMember) error {
-	member, err := parseMemberOrRemoval(m)
+	linked, err := membership.PreviewChange(p.before.Tx, p.after.Tx, p.after.caller, folder, m, p.after.Now)
 	if err != nil {
 		return err
-	}
-	tx, actor := p.after, actorOf(p.after, p.after.caller, p.after.Now)
-	changes, err := planChanges(tx.Tx, tx.caller, folder, []drivetree.Invitation{member})
-	if err != nil {
-		return err
-	}
-	if err := changes[0].apply(tx.Tx, folder, tx.newID, actor); err != nil {
-		return err
-	}
-
-	accounts, err := changes[0].accounts(p.before)
-	if err != nil {
-		return err
-	}
-	linked, senders, err := entriesLinkedBy(p.before, folder, accounts)
-	if err != nil {
-		return err
-	}
-	for account := range senders { // the other members of a group do not matter
-		if err := syncMember(tx.Tx, folder, account, drive.NewFileID(), actor, false); err != nil {
-			return err
-		}
 	}
 	for _, e := range linked {
 		p.compared[e.ID] = true
@@ -376,9 +348,9 @@ func (p *preview) compareCopy(source drivetree.Entry, version uint32, result aut
 }
 
 func (p *preview) audiences(source drivetree.Entry, result authz.FileID) (before, after *audience.Audience, err error) {
-	e := viewEntry{Entry: source}
+	e := driveview.Entry{Entry: source}
 	if result != source.ID || source.Folder || p.moved[result] {
-		e, err = p.after.view.byID(result)
+		e, err = p.after.view.ByID(result)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -11,6 +11,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -23,7 +25,7 @@ func (f *Folders) ActivityOf(
 	ctx context.Context, caller authtypes.Caller, ids []string,
 ) (result apitypes.Activities, err error) {
 	now := f.Cluster.Now()
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result.Entries = []apitypes.EntryActivity{}
 		favourites, err := authz.Favourites(tx, caller.Account)
 		if err != nil {
@@ -50,7 +52,7 @@ func (f *Folders) ActivityOf(
 // activityOf returns the activity of one entry. It counts links by their grants, the records that authorise them.
 func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now time.Time) (apitypes.EntryActivity, error) {
 	activity := apitypes.EntryActivity{ID: string(id)}
-	entry, err := viewOf(tx, caller).find(id)
+	entry, err := viewOf(tx, caller).Find(id)
 	if err != nil {
 		return activity, err
 	}
@@ -61,7 +63,7 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 			return activity, err
 		}
 		activity.Links = min(len(grants), links.PageSize)
-		if entry.Drive != caller.Account && entry.Parent != sharedWithMeID || entry.Shared != "" {
+		if entry.Drive != caller.Account && entry.Parent != driveview.SharedWithMeID || entry.Shared != "" {
 			grants, err = matchingGrants(tx, id, now, func(g *authz.Grant) bool { return g.Account != caller.Account })
 			if err != nil {
 				return activity, err
@@ -79,12 +81,12 @@ func activityOf(tx authz.Reader, caller authtypes.Caller, id authz.FileID, now t
 	activity.Members = len(members)
 	for _, account := range drivetree.OpenBy(tx, id, now) {
 		if account != caller.Account && drivetree.ContentRight(tx, account, entry.Resource()) > 0 {
-			activity.Open = append(activity.Open, displayName(tx, account))
+			activity.Open = append(activity.Open, driveview.DisplayName(tx, account))
 		}
 	}
 	v, err := drive.VersionByNumber(tx, id, entry.Version)
 	if author := cmp.Or(v.By, entry.Drive); author != caller.Account {
-		activity.By = displayName(tx, author)
+		activity.By = driveview.DisplayName(tx, author)
 	}
 	return activity, err
 }
@@ -110,8 +112,8 @@ func matchingGrants(tx authz.Reader, id authz.FileID, now time.Time, match func(
 // LinksTo lists the caller's active links to a file or folder, newest first.
 func (f *Folders) LinksTo(ctx context.Context, caller authtypes.Caller, id string) (result apitypes.LinksResponse, err error) {
 	now := f.Cluster.Now()
-	err = f.view(ctx, func(tx *replication.Tx) error {
-		if _, err := viewOf(tx, caller).find(authz.FileID(id)); err != nil {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
+		if _, err := viewOf(tx, caller).Find(authz.FileID(id)); err != nil {
 			return err
 		}
 		grants, err := activeGrants(tx, caller.Account, authz.FileID(id), now)
@@ -139,8 +141,8 @@ func (f *Folders) SetOpen(ctx context.Context, caller authtypes.Caller, file str
 	if open {
 		until = f.Cluster.Now().Add(drivetree.OpenMarkTTL)
 	}
-	return f.update(ctx, caller, func(tx *replication.Tx) error {
-		owner, err := checkReadable(tx, caller, file)
+	return drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) error {
+		owner, err := driveview.CheckReadable(tx, caller, file)
 		if err != nil {
 			return err
 		}

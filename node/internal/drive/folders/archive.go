@@ -9,6 +9,8 @@ import (
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/format/zipstream"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -22,11 +24,11 @@ func (f *Folders) Archive(
 		return "", nil, errkind.Invalidf("an archive needs the id of at least one file or folder")
 	}
 
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		entries = nil
 		v, taken := viewOf(tx, caller), map[string]bool{}
 		for _, id := range ids {
-			entry, err := v.find(folderID(id))
+			entry, err := v.Find(driveview.FolderID(id))
 			if err != nil {
 				return err
 			}
@@ -73,14 +75,14 @@ func (f *Folders) addToArchive(
 	}
 
 	*entries = append(*entries, zipstream.Entry{Path: entryPath + "/", Changed: e.Changed})
-	if err := drivetree.CheckNotInHandover(v.tx, v.account, e); err != nil {
+	if err := drivetree.CheckNotInHandover(v.Tx, v.Account, e); err != nil {
 		return err
 	}
 
-	drive, folder := viewEntry{Entry: e}.childLocation()
+	drive, folder := driveview.Entry{Entry: e}.ChildLocation()
 	// The listing of the root folder does not include the built-in Attachments folder.
 	if folder == drivetree.Top {
-		attachments, err := drivetree.Find(v.tx, drive, drivetree.Attachments)
+		attachments, err := drivetree.Find(v.Tx, drive, drivetree.Attachments)
 		if err != nil {
 			return err
 		}
@@ -88,7 +90,7 @@ func (f *Folders) addToArchive(
 			return err
 		}
 	}
-	for child, err := range v.children(viewEntry{Entry: e}, "") {
+	for child, err := range v.Children(driveview.Entry{Entry: e}, "") {
 		if err != nil {
 			return err
 		}

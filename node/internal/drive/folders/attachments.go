@@ -17,6 +17,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -49,7 +51,7 @@ func (s Attachments) Put(
 	ctx context.Context, caller authtypes.Caller, r apitypes.PutRequest, content io.Reader,
 ) (apitypes.PutDone, error) {
 	done, err := s.as(caller).Put(ctx, r, content)
-	return done, hideFullDisk(err)
+	return done, drivetx.HideFullDisk(err)
 }
 
 // Delete permanently deletes one of the caller's files.
@@ -206,7 +208,7 @@ func (f *Folders) replaceWith(
 	if err != nil {
 		return file, uploaded, err
 	}
-	uploaded, err = f.receive(ctx, account, target{driveID: account, name: file.Name}, mediaType, content)
+	uploaded, err = f.receive(ctx, account, driveview.Target{DriveID: account, Name: file.Name}, mediaType, content)
 	if err != nil {
 		return file, uploaded, err
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
-	"github.com/valise-mail/valise/node/internal/cluster/feature"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/links/audience"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -21,7 +22,7 @@ import (
 func (f *Folders) Access(ctx context.Context, caller authtypes.Caller, id, path string) (result apitypes.Access, err error) {
 	f.catchUp(ctx) // a link may have just been created on another node
 	err = f.View(ctx, caller, func(tx *Tx) error {
-		e, err := tx.view.lookup(folderID(id), path)
+		e, err := tx.view.Lookup(driveview.FolderID(id), path)
 		if err != nil {
 			return err
 		}
@@ -31,22 +32,20 @@ func (f *Folders) Access(ctx context.Context, caller authtypes.Caller, id, path 
 	return result, err
 }
 
-func (f *Folders) audienceConditions(now time.Time) audience.Conditions {
-	return audience.Conditions{Now: now, ServesReceived: !f.Cluster.Supports(feature.ReceivedFiles)}
+func (tx *Tx) audienceConditions() audience.Conditions {
+	return audience.NewConditions(tx.folders.Cluster, tx.Now)
 }
 
-func (tx *Tx) audienceConditions() audience.Conditions { return tx.folders.audienceConditions(tx.Now) }
-
-func (tx *Tx) describeAccess(e viewEntry) (result apitypes.Access, err error) {
+func (tx *Tx) describeAccess(e driveview.Entry) (result apitypes.Access, err error) {
 	e.Deleted, err = drivetree.DeletedAt(tx, e.ID)
-	if err != nil && e.ID != sharedWithMeID { // that folder has no record
+	if err != nil && e.ID != driveview.SharedWithMeID { // that folder has no record
 		return result, err
 	}
-	result.Entry, err = tx.view.entryWithPath(e.Entry)
+	result.Entry, err = tx.view.EntryWithPath(e.Entry)
 	if err != nil {
 		return result, err
 	}
-	result.Partial = e.Parent == sharedWithMeID
+	result.Partial = e.Parent == driveview.SharedWithMeID
 
 	a, err := tx.view.audienceOf(audience.NewReader(tx, tx.audienceConditions()), e.Entry)
 	if err != nil {
@@ -85,13 +84,13 @@ func (tx *Tx) describeResumable(id authz.FileID) ([]apitypes.AccessLink, error) 
 // audienceOf returns as much of an entry's audience as the account may know. A member of a single file sees only its
 // owner and its other members.
 func (v view) audienceOf(r *audience.Reader, e drivetree.Entry) (*audience.Audience, error) {
-	if e.ID == sharedWithMeID {
-		return r.Of(drivetree.Entry{ID: drivetree.Top, Drive: v.account, Folder: true})
+	if e.ID == driveview.SharedWithMeID {
+		return r.Of(drivetree.Entry{ID: drivetree.Top, Drive: v.Account, Folder: true})
 	}
-	if e.Parent != sharedWithMeID {
+	if e.Parent != driveview.SharedWithMeID {
 		return r.Of(e)
 	}
-	e, err := drivetree.FindAny(v.tx, e.ID)
+	e, err := drivetree.FindAny(v.Tx, e.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -109,18 +108,18 @@ func (tx *Tx) viewer() audience.Viewer {
 		Account: tx.caller.Account,
 		Path:    func(id authz.FileID) string { return tx.folders.FolderPath(tx.Tx, tx.caller.Account, id) },
 		Member: func(g drivetree.Grantee) apitypes.FolderMember {
-			return describeMembers(tx, []drivetree.Grantee{g}).Members[0]
+			return membership.DescribeMembers(tx, []drivetree.Grantee{g}).Members[0]
 		},
 	}
 }
 
 // omittedInside returns what a link to e omits, whether or not one exists.
 func (tx *Tx) omittedInside(e drivetree.Entry) (_ []audience.Omission, complete bool, err error) {
-	if !e.Folder || e.Parent == "" || e.ID == drivetree.Attachments || e.ID == sharedWithMeID {
+	if !e.Folder || e.Parent == "" || e.ID == drivetree.Attachments || e.ID == driveview.SharedWithMeID {
 		return nil, true, nil
 	}
 	if e.Shared != "" {
-		e = sharedRoot(e.Shared)
+		e = driveview.SharedRoot(e.Shared)
 	}
 	entries, complete, err := tx.view.subtree(e, maxImpactFiles)
 	if err != nil {
@@ -128,10 +127,6 @@ func (tx *Tx) omittedInside(e drivetree.Entry) (_ []audience.Omission, complete 
 	}
 	omissions, err := audience.OmittedFrom(tx, tx.audienceConditions(), e.ID, entries)
 	return omissions, complete, err
-}
-
-func sharedRoot(drive authz.AccountID) drivetree.Entry {
-	return drivetree.Entry{ID: drivetree.SharedTop(drive), Drive: drive, Folder: true}
 }
 
 // subtree returns top and up to limit of its descendants in the same drive, breadth-first. It includes all mount points,
@@ -142,7 +137,7 @@ func (v view) subtree(top drivetree.Entry, limit int) (entries []drivetree.Entry
 		if !entries[i].Folder || entries[i].Shared != "" {
 			continue
 		}
-		for e, err := range drivetree.List(v.tx, top.Drive, entries[i].ID, "") {
+		for e, err := range drivetree.List(v.Tx, top.Drive, entries[i].ID, "") {
 			if err != nil {
 				return nil, false, err
 			}
@@ -157,12 +152,12 @@ func (v view) subtree(top drivetree.Entry, limit int) (entries []drivetree.Entry
 }
 
 func (v view) mountPointsBelow(folder drivetree.Entry) (mounts []drivetree.Entry, err error) {
-	for _, shared := range drivetree.SharedWith(v.tx, v.account) {
-		mount, err := v.mountPoint(shared)
+	for _, shared := range drivetree.SharedWith(v.Tx, v.Account) {
+		mount, err := v.MountPoint(shared)
 		if err != nil {
 			return nil, err
 		}
-		ancestors := drivetree.Resource{Drive: mount.Drive, ID: mount.ID}.Ancestors(v.tx)
+		ancestors := drivetree.Resource{Drive: mount.Drive, ID: mount.ID}.Ancestors(v.Tx)
 		if slices.Contains(ancestors, folder.Resource()) {
 			mounts = append(mounts, mount)
 		}
@@ -181,7 +176,7 @@ type marker struct {
 func (f *Folders) newMarker(tx *replication.Tx, caller authtypes.Caller, now time.Time) marker {
 	return marker{
 		view:      viewOf(tx, caller),
-		audiences: audience.NewMarker(tx, f.audienceConditions(now)),
+		audiences: audience.NewMarker(tx, audience.NewConditions(f.Cluster, now)),
 		seesLinks: caller.May(authz.List, authz.Grants),
 	}
 }
@@ -190,13 +185,13 @@ func (m marker) mark(id string) (mark apitypes.Outsiders, err error) {
 	if !m.seesLinks {
 		return mark, nil
 	}
-	var e viewEntry
+	var e driveview.Entry
 	if loaded := m.loaded[authz.FileID(id)]; loaded != nil {
 		e.Entry = *loaded
 	} else {
-		e, err = m.view.byID(authz.FileID(id))
+		e, err = m.view.ByID(authz.FileID(id))
 	}
-	if err == nil && e.Parent != sharedWithMeID {
+	if err == nil && e.Parent != driveview.SharedWithMeID {
 		mark, err = m.audiences.Mark(e.Entry)
 	}
 	if errors.Is(err, drivetree.ErrNotFound) { // "Shared with me", or a folder that is being handed over

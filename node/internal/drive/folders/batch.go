@@ -14,6 +14,9 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/changefeed"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -46,7 +49,7 @@ func (f *Folders) Arrange(
 			if err != nil {
 				return stepError(i, len(steps), err)
 			}
-			entry, err := tx.view.entryWithPath(e)
+			entry, err := tx.view.EntryWithPath(e)
 			if err != nil {
 				return err
 			}
@@ -67,7 +70,7 @@ func (f *Folders) Arrange(
 // newStepIDs returns an ID for each entry that a step may create.
 func newStepIDs(s apitypes.DriveStep) []authz.FileID {
 	separators := min(strings.Count(s.Make, "/"), drivetree.MaxDepth+1)
-	return newIDs(separators + 1)
+	return drivetx.NewIDs(separators + 1)
 }
 
 // step applies one step, and records which entries it deleted and which folders it created or moved.
@@ -75,7 +78,7 @@ func (tx *Tx) step(s apitypes.DriveStep, ids []authz.FileID) (drivetree.Entry, e
 	if s.Successor != "" {
 		return tx.deleteWithSuccessor(s)
 	}
-	actor := actorOf(tx, tx.caller, tx.Now)
+	actor := drivetx.ActorOf(tx, tx.caller, tx.Now)
 	var renamed drivetree.Entry
 	if s.Move != "" && s.Name != "" {
 		renamed, _ = drivetree.FindAny(tx, authz.FileID(s.Move)) // the step reports any error
@@ -117,16 +120,6 @@ func (tx *Tx) step(s apitypes.DriveStep, ids []authz.FileID) (drivetree.Entry, e
 	return e, err
 }
 
-// actorOf returns the account, device and time to record for a change by the caller.
-func actorOf(tx authz.Reader, caller authtypes.Caller, now time.Time) drivetree.Actor {
-	actor := drivetree.Actor{Account: caller.Account, At: now}
-	// With names the device, by the label of the caller's login.
-	if l, err := authz.FindLogIn(tx, caller.LogIn); err == nil {
-		actor.With = l.Label
-	}
-	return actor
-}
-
 // applyStep validates a step, checks the caller's rights and performs it. ids are unused IDs for the entries that it
 // creates.
 func applyStep(
@@ -150,7 +143,7 @@ func applyStep(
 	if err := drive.EnsureTreeEntry(tx, id, actor.At); err != nil {
 		return drivetree.Entry{}, err
 	}
-	target, err := v.find(id)
+	target, err := v.Find(id)
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
@@ -178,28 +171,28 @@ func applyStep(
 }
 
 // checkStep checks that target has the version that the step expects (s.If), and that the caller may change it.
-func checkStep(v view, s apitypes.DriveStep, target viewEntry) error {
-	if s.If != "" && !target.Folder && apiEntry(target.Entry).CID != s.If {
-		return changedError(target.Entry)
+func checkStep(v view, s apitypes.DriveStep, target driveview.Entry) error {
+	if s.If != "" && !target.Folder && driveview.APIEntry(target.Entry).CID != s.If {
+		return driveview.ChangedError(target.Entry)
 	}
 	if s.Copy != "" {
 		return nil // a copy does not change its source
 	}
-	if v.scope != "" && (target.ID == v.scope || authz.FileID(target.Shared) == v.scope) {
-		return errReadOnly // a token cannot move or delete the folder that it is restricted to
+	if v.Scope != "" && (target.ID == v.Scope || authz.FileID(target.Shared) == v.Scope) {
+		return driveview.ErrReadOnly // a token cannot move or delete the folder that it is restricted to
 	}
 	if s.Touch != "" {
-		return v.requireEditor(target)
+		return v.RequireEditor(target)
 	}
 	if target.Shared != "" {
 		return nil // every member may move their own entry for a shared folder
 	}
-	return target.require(drivetree.Write)
+	return target.Require(drivetree.Write)
 }
 
 // stepDestination returns the drive and the folder that a move or copy step writes to. The folder is empty for a move
 // that only renames target.
-func stepDestination(v view, s apitypes.DriveStep, target viewEntry) (authz.AccountID, authz.FileID, error) {
+func stepDestination(v view, s apitypes.DriveStep, target driveview.Entry) (authz.AccountID, authz.FileID, error) {
 	destID := authz.FileID(s.In)
 	if s.Copy != "" && destID == "" {
 		destID = target.OriginalParent()
@@ -208,19 +201,19 @@ func stepDestination(v view, s apitypes.DriveStep, target viewEntry) (authz.Acco
 		return target.Drive, "", nil
 	}
 
-	dest, err := v.find(destID)
+	dest, err := v.Find(destID)
 	if err != nil {
 		return "", "", err
 	}
-	if err := dest.require(drivetree.Write); err != nil {
+	if err := dest.Require(drivetree.Write); err != nil {
 		return "", "", err
 	}
-	destDrive, folder := dest.childLocation()
+	destDrive, folder := dest.ChildLocation()
 	return destDrive, folder, nil
 }
 
 // touch sets the modification time of a file's newest version. It creates no version.
-func touch(tx *replication.Tx, file viewEntry, modified time.Time, actor drivetree.Actor) (drivetree.Entry, error) {
+func touch(tx *replication.Tx, file driveview.Entry, modified time.Time, actor drivetree.Actor) (drivetree.Entry, error) {
 	if file.Folder {
 		return drivetree.Entry{}, errkind.Invalidf("touch %q: only a file has a modification time", file.Name)
 	}
@@ -228,7 +221,7 @@ func touch(tx *replication.Tx, file viewEntry, modified time.Time, actor drivetr
 	if !modified.Equal(time.Unix(0, modified.UnixNano())) {
 		return drivetree.Entry{}, errkind.Invalidf("touch %q: modified must be a time in the years 1678 to 2261", file.Name)
 	}
-	attributes := attributesOf(apitypes.Attributes{Modified: modified, Executable: file.Executable})
+	attributes := driveview.AttributesOf(apitypes.Attributes{Modified: modified, Executable: file.Executable})
 	if err := drive.SetAttributes(tx, file.ID, attributes, actor); err != nil {
 		return drivetree.Entry{}, err
 	}
@@ -239,12 +232,12 @@ func touch(tx *replication.Tx, file viewEntry, modified time.Time, actor drivetr
 func makeFolders(
 	tx *replication.Tx, v view, s apitypes.DriveStep, ids []authz.FileID, actor drivetree.Actor,
 ) (drivetree.Entry, error) {
-	parent, err := v.find(folderID(s.In))
+	parent, err := v.Find(driveview.FolderID(s.In))
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
-	if parent.ID == sharedWithMeID {
-		return drivetree.Entry{}, errReadOnly
+	if parent.ID == driveview.SharedWithMeID {
+		return drivetree.Entry{}, driveview.ErrReadOnly
 	}
 	live, err := drivetree.IsLive(tx, parent.ID)
 	if err != nil {
@@ -256,9 +249,9 @@ func makeFolders(
 
 	names := strings.FieldsFunc(s.Make, func(r rune) bool { return r == '/' })
 	for ; len(names) > 0; names = names[1:] {
-		next, err := v.child(parent, names[0])
+		next, err := v.Child(parent, names[0])
 		// A sync client does not know "Shared with me", and must be able to create a folder of that name.
-		if err != nil || !next.Folder || next.ID == sharedWithMeID && s.New {
+		if err != nil || !next.Folder || next.ID == driveview.SharedWithMeID && s.New {
 			break
 		}
 		parent = next
@@ -267,17 +260,17 @@ func makeFolders(
 	if s.New && len(names) == 0 {
 		return drivetree.Entry{}, fmt.Errorf("%q: %w", parent.Name, drivetree.ErrNameTaken)
 	}
-	if err := parent.require(drivetree.Write); err != nil || len(names) == 0 {
+	if err := parent.Require(drivetree.Write); err != nil || len(names) == 0 {
 		return parent.Entry, err
 	}
-	drive, folder := parent.childLocation()
+	drive, folder := parent.ChildLocation()
 	return drivetree.MakeFolders(tx, drive, folder, strings.Join(names, "/"), ids, actor)
 }
 
 // copyFile copies a file within a drive or to another one.
 func copyFile(
 	tx *replication.Tx,
-	target viewEntry,
+	target driveview.Entry,
 	s apitypes.DriveStep,
 	destDrive authz.AccountID,
 	folder, id authz.FileID,
@@ -288,7 +281,7 @@ func copyFile(
 			target.Name, apitypes.ErrInvalidLocation)
 		return drivetree.Entry{}, errhint.Add(err, "use POST /api/v1/drive/{id}/copy")
 	}
-	if _, err := visibleVersion(tx, actor.Account, target.ID, cmp.Or(s.Version, target.Version)); err != nil {
+	if _, err := driveview.VisibleVersion(tx, actor.Account, target.ID, cmp.Or(s.Version, target.Version)); err != nil {
 		return drivetree.Entry{}, err
 	}
 	if err := blobs.EnforceQuota(tx, destDrive); err != nil {
@@ -298,12 +291,6 @@ func copyFile(
 	created, err := drive.Copy(tx, target.ID, s.Version, destDrive, id, folder, cmp.Or(s.Name, target.Name), actor)
 	drivetree.CopyProperties(tx, target.Resource(), created.Resource())
 	return created, err
-}
-
-// changedError returns the error for a request that is based on an outdated version of e.
-func changedError(e drivetree.Entry) error {
-	return errhint.Add(fmt.Errorf("%q: %w: its newest version is %s", e.Name, apitypes.ErrChanged, apiEntry(e).CID),
-		"review the newest version, then try again")
 }
 
 // maxCheckedChanges limits the changes that checkUnchanged reads, because an update can scan at most 1,000 keys.
@@ -316,27 +303,27 @@ func (f *Folders) checkUnchanged(tx *replication.Tx, v view, steps []apitypes.Dr
 		if s.Since == "" {
 			continue
 		}
-		since, err := parseCursor(s.Since)
+		since, err := changefeed.ParseCursor(s.Since)
 		if err != nil {
 			return err
 		}
-		target, err := v.find(authz.FileID(s.Delete))
+		target, err := v.Find(authz.FileID(s.Delete))
 		if err != nil {
 			return err
 		}
 
-		if target.Parent == sharedWithMeID {
-			return errNotOwner
+		if target.Parent == driveview.SharedWithMeID {
+			return driveview.ErrNotOwner
 		}
 
-		changes, _, err := drivetree.Changes(tx, target.Drive, since.position(), 0, budget)
+		changes, _, err := drivetree.Changes(tx, target.Drive, since.Position(), 0, budget)
 		changesFolder := func(c drivetree.Change) bool {
 			// A view that is restricted to the folder tells whether the changed entry is inside it.
-			inside, err := view{tx: tx, account: v.account, scope: target.ID}.inScope(c.Entry)
+			inside, err := driveview.View{Tx: tx, Account: v.Account, Scope: target.ID}.InScope(c.Entry)
 			return c.Kind == drivetree.Changed && (inside || err != nil)
 		}
 		budget -= len(changes)
-		unverifiable := err != nil || budget == 0 || f.checkCursor(tx, since) != cursorValid
+		unverifiable := err != nil || budget == 0 || !f.Feed.IsValid(tx, since)
 		if unverifiable || slices.ContainsFunc(changes, changesFolder) {
 			return errhint.As(fmt.Errorf("%q may have changed since that cursor", target.Name), apitypes.ErrChanged)
 		}

@@ -11,6 +11,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/store"
@@ -25,18 +27,18 @@ const (
 )
 
 // findWritable returns an entry that the caller may write to, and the drive that stores its contents.
-func findWritable(tx authz.Reader, caller authtypes.Caller, id string) (entry viewEntry, owner authz.AccountID, err error) {
-	entry, err = viewOf(tx, caller).find(folderID(id))
+func findWritable(tx authz.Reader, caller authtypes.Caller, id string) (entry driveview.Entry, owner authz.AccountID, err error) {
+	entry, err = viewOf(tx, caller).Find(driveview.FolderID(id))
 	if err == nil {
-		err = entry.require(drivetree.Write)
+		err = entry.Require(drivetree.Write)
 	}
-	owner, _ = entry.childLocation()
+	owner, _ = entry.ChildLocation()
 	return entry, owner, err
 }
 
 // ChunkKeys returns the keys with which a client splits and names chunks for the drive that an entry belongs to.
 func (f *Folders) ChunkKeys(ctx context.Context, caller authtypes.Caller, id string) (result apitypes.ChunkKeys, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		_, owner, err := findWritable(tx, caller, id)
 		if err != nil {
 			return err
@@ -68,7 +70,7 @@ func (f *Folders) KnownChunks(
 	}
 
 	var versions []similarVersion
-	err := f.view(ctx, func(tx *replication.Tx) (err error) {
+	err := drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) (err error) {
 		versions, err = findSimilar(tx, caller, id, missing)
 		return err
 	})
@@ -106,11 +108,11 @@ func findSimilar(
 	// addIfReadable appends a version unless its content (identified by Root) is already listed. It reports whether
 	// the caller may read the version.
 	addIfReadable := func(file authz.FileID, number uint32) bool {
-		v, err := visibleVersion(tx, caller.Account, file, number)
+		v, err := driveview.VisibleVersion(tx, caller.Account, file, number)
 		if err != nil {
 			return false
 		}
-		if _, err := checkReadable(tx, caller, string(file)); err != nil {
+		if _, err := driveview.CheckReadable(tx, caller, string(file)); err != nil {
 			return false
 		}
 		if !slices.ContainsFunc(similar, func(s similarVersion) bool { return s.Root == v.Root }) {
@@ -202,15 +204,15 @@ func (f *Folders) ChunksOf(
 	ctx context.Context, caller authtypes.Caller, id string, number uint32,
 ) (result apitypes.VersionChunks, err error) {
 	var v drive.Version
-	err = f.view(ctx, func(tx *replication.Tx) error {
-		owner, err := checkReadable(tx, caller, id)
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
+		owner, err := driveview.CheckReadable(tx, caller, id)
 		if err != nil {
 			return err
 		}
-		if drivetree.RightOf(tx, caller.Account, owner) == noRight {
+		if drivetree.RightOf(tx, caller.Account, owner) == driveview.NoRight {
 			return nil // the keys belong to the whole drive, so the member of a single file gets an empty list
 		}
-		v, err = visibleVersion(tx, caller.Account, authz.FileID(id), number)
+		v, err = driveview.VisibleVersion(tx, caller.Account, authz.FileID(id), number)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
 	"github.com/valise-mail/valise/node/internal/drive/search"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -35,19 +36,19 @@ func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) searc
 	space := search.Space{Drives: drives, Open: v.openFound}
 	seen := map[authz.FileID]bool{}
 	for _, e := range singles {
-		if inside, err := v.inScope(e); err == nil && inside && !seen[e.ID] && !slices.Contains(drives, e.Drive) {
+		if inside, err := v.InScope(e); err == nil && inside && !seen[e.ID] && !slices.Contains(drives, e.Drive) {
 			seen[e.ID] = true
 			space.Singles = append(space.Singles, e)
 		}
 	}
-	if v.scope == "" {
+	if v.Scope == "" {
 		return space
 	}
 
 	included := map[authz.FileID]bool{}
 	space.Includes = func(drive authz.AccountID, folder authz.FileID) bool {
 		if _, isKnown := included[folder]; !isKnown {
-			inside, err := v.inScope(drivetree.Entry{Drive: drive, Parent: folder})
+			inside, err := v.InScope(drivetree.Entry{Drive: drive, Parent: folder})
 			included[folder] = err == nil && inside
 		}
 		return included[folder]
@@ -56,21 +57,21 @@ func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) searc
 }
 
 func (v view) openFound(id authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error) {
-	e, err := v.findLive(id)
+	e, err := v.FindLive(id)
 	if errors.Is(err, drivetree.ErrHandover) {
 		err = drivetree.ErrNotFound
 	}
 	if err != nil {
 		return e.Entry, apitypes.DriveEntry{}, err
 	}
-	found, err := v.entryWithPath(e.Entry)
+	found, err := v.EntryWithPath(e.Entry)
 	return e.Entry, found, err
 }
 
 // Searchability implements apitypes.ContentSearcher.
 func (f *Folders) Searchability(ctx context.Context, caller authtypes.Caller, file string) (result apitypes.Searchability, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) error {
-		e, err := viewOf(tx, caller).find(authz.FileID(file))
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
+		e, err := viewOf(tx, caller).Find(authz.FileID(file))
 		if err == nil {
 			result.State = f.Searcher.StateOf(e.Entry)
 		}

@@ -18,6 +18,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -112,7 +114,7 @@ func (f *Folders) CopyReplacing(
 // undoCopy moves a partial copy to the trash, and restores the entry that it replaced, if any.
 func (f *Folders) undoCopy(ctx context.Context, job *copyJob, replacedID string) error {
 	return f.Update(ctx, job.caller, func(tx *Tx) error {
-		partial, err := tx.view.lookup(folderID(job.In), job.Name)
+		partial, err := tx.view.Lookup(driveview.FolderID(job.In), job.Name)
 		if err == nil && partial.Folder {
 			_, err = tx.Step(apitypes.DriveStep{Delete: string(partial.ID)})
 		}
@@ -137,8 +139,8 @@ func (f *Folders) planCopy(
 
 	job := f.newCopyJob(caller, id, r)
 	f.catchUp(ctx)
-	err := f.view(ctx, func(tx *replication.Tx) (err error) {
-		job.sourceEntries, err = job.list(tx, folderID(id))
+	err := drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) (err error) {
+		job.sourceEntries, err = job.list(tx, driveview.FolderID(id))
 		if err != nil {
 			return err
 		}
@@ -161,13 +163,13 @@ func (f *Folders) runCopy(ctx context.Context, job *copyJob) (result apitypes.Ba
 func (f *Folders) copyInBatches(ctx context.Context, job *copyJob) (apitypes.DriveEntry, error) {
 	var created apitypes.DriveEntry
 	for batch := range slices.Chunk(job.sourceEntries, batchSize) {
-		ids := newIDs(len(batch))
+		ids := drivetx.NewIDs(len(batch))
 		err := f.updateRange(ctx, job.caller, 0, len(batch), func(tx *replication.Tx, from, to int) error {
 			for i := from; i < to; i++ {
 				e := batch[i]
 				copied, err := job.copy(tx, e, ids[i])
 				if err == nil && e.ID == job.sourceEntries[0].ID {
-					created, err = viewOf(tx, job.caller).entryWithPath(copied)
+					created, err = viewOf(tx, job.caller).EntryWithPath(copied)
 				}
 				if err != nil {
 					return err
@@ -198,8 +200,8 @@ func (f *Folders) copyInBatches(ctx context.Context, job *copyJob) (apitypes.Dri
 // id of an earlier entry in the list.
 func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree.Entry, err error) {
 	v := viewOf(tx, c.caller)
-	find := v.find
-	children := v.children
+	find := v.Find
+	children := v.Children
 	if !c.At.IsZero() {
 		past, err := v.at(tx, c.At, c.now)
 		if err != nil {
@@ -214,7 +216,7 @@ func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree
 	}
 	isRootFolder := top.Parent == ""
 	// The scope is the folder to which the caller's token is restricted, if any.
-	immovable := top.ID == drivetree.Attachments || top.ID == v.scope
+	immovable := top.ID == drivetree.Attachments || top.ID == v.Scope
 	if isRootFolder || (c.Move && immovable) {
 		return nil, drivetree.ErrBuiltinFolder
 	}
@@ -235,13 +237,13 @@ func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree
 		if !entries[i].Folder {
 			continue
 		}
-		for e, err := range children(viewEntry{Entry: entries[i]}, "") {
+		for e, err := range children(driveview.Entry{Entry: entries[i]}, "") {
 			if err != nil {
 				return nil, err
 			}
 			// A handover is the conversion of a private folder into a shared one. Its contents are incomplete
 			// meanwhile.
-			if err := drivetree.CheckNotInHandover(tx, v.account, e); err != nil {
+			if err := drivetree.CheckNotInHandover(tx, v.Account, e); err != nil {
 				return nil, err
 			}
 			if len(entries) == maxCopyEntries {
@@ -255,7 +257,7 @@ func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree
 }
 
 // checkMove checks that the destination is in another drive, and that the caller may write to both drives.
-func (c *copyJob) checkMove(tx authz.Reader, source viewEntry) error {
+func (c *copyJob) checkMove(tx authz.Reader, source driveview.Entry) error {
 	_, destDrive, err := findWritable(tx, c.caller, c.In)
 	if err != nil {
 		return err
@@ -264,7 +266,7 @@ func (c *copyJob) checkMove(tx authz.Reader, source viewEntry) error {
 		return errhint.As(errors.New("to move an entry within one drive, use a move step of POST /api/v1/drive"),
 			apitypes.ErrInvalidLocation)
 	}
-	return source.require(drivetree.Write)
+	return source.Require(drivetree.Write)
 }
 
 // copy copies one entry, unless an earlier attempt already did.
@@ -284,16 +286,16 @@ func (c *copyJob) copyEntry(tx *replication.Tx, e drivetree.Entry, newID authz.F
 	if err != nil {
 		return e, err
 	}
-	source := viewEntry{right: drivetree.ContentRight(tx, c.caller.Account, drivetree.Resource{Drive: e.Drive, ID: e.ID})}
-	if err := source.require(drivetree.Read); err != nil {
+	source := driveview.Entry{Right: drivetree.ContentRight(tx, c.caller.Account, drivetree.Resource{Drive: e.Drive, ID: e.ID})}
+	if err := source.Require(drivetree.Read); err != nil {
 		return e, err
 	}
 	if err := filename.Check(name); err != nil {
 		return e, err
 	}
 
-	_, folder := parent.childLocation()
-	actor := actorOf(tx, c.caller, c.now)
+	_, folder := parent.ChildLocation()
+	actor := drivetx.ActorOf(tx, c.caller, c.now)
 	if e.Folder {
 		created, err := drivetree.MakeFolders(tx, destDrive, folder, name, []authz.FileID{newID}, actor)
 		if err == nil && c.Move && created.Shared != "" { // the source might be inside that shared folder
@@ -308,7 +310,7 @@ func (c *copyJob) copyEntry(tx *replication.Tx, e drivetree.Entry, newID authz.F
 		return created, err
 	}
 
-	v, err := visibleVersion(tx, c.caller.Account, e.ID, e.Version)
+	v, err := driveview.VisibleVersion(tx, c.caller.Account, e.ID, e.Version)
 	// Root is the hash of the content. Content that the drive already stores needs no more quota.
 	if err == nil && !drive.Stores(tx, destDrive, v.Root) {
 		err = blobs.EnforceQuota(tx, destDrive)
@@ -340,21 +342,21 @@ func (c *copyJob) copyEntry(tx *replication.Tx, e drivetree.Entry, newID authz.F
 // deleteCopied completes a move by moving the links to the copy, and the source to the trash. If the source changed
 // meanwhile, both are kept.
 func (f *Folders) deleteCopied(ctx context.Context, c *copyJob) (result apitypes.BatchResult, err error) {
-	if err := f.view(ctx, c.checkSourceUnchanged); err != nil {
+	if err := drivetx.View(ctx, f.Cluster, c.checkSourceUnchanged); err != nil {
 		return result, err
 	}
 	if err := f.moveLinks(ctx, c); err != nil {
 		return result, err
 	}
 	if c.keepCopy { // there were links, and moving them has taken time
-		if err := f.view(ctx, c.checkSourceUnchanged); err != nil {
+		if err := drivetx.View(ctx, f.Cluster, c.checkSourceUnchanged); err != nil {
 			return result, err
 		}
 	}
 
 	// Arrange runs a batch update. The If field makes it fail if the file has got a new version.
 	top := c.sourceEntries[0]
-	result, err = f.Arrange(ctx, c.caller, []apitypes.DriveStep{{Delete: string(top.ID), If: apiEntry(top).CID}})
+	result, err = f.Arrange(ctx, c.caller, []apitypes.DriveStep{{Delete: string(top.ID), If: driveview.APIEntry(top).CID}})
 	if err != nil {
 		return result, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -24,9 +25,9 @@ type destination struct {
 	depth  int
 }
 
-func destinationAt(tx authz.Reader, folder viewEntry) (destination, error) {
-	d := destination{right: folder.right}
-	d.drive, d.folder = folder.childLocation()
+func destinationAt(tx authz.Reader, folder driveview.Entry) (destination, error) {
+	d := destination{right: folder.Right}
+	d.drive, d.folder = folder.ChildLocation()
 	if folder.Shared != "" {
 		return d, nil
 	}
@@ -74,8 +75,8 @@ func (c *copyJob) check(tx *replication.Tx, replacing bool) error {
 
 // checkEntry checks that e can be copied into dest under the given name.
 func (c *copyCheck) checkEntry(e drivetree.Entry, dest destination, name string, replacing bool) error {
-	parent := viewEntry{right: dest.right}
-	if err := parent.require(drivetree.Write); err != nil {
+	parent := driveview.Entry{Right: dest.right}
+	if err := parent.Require(drivetree.Write); err != nil {
 		return err
 	}
 	if err := filename.Check(name); err != nil {
@@ -84,7 +85,7 @@ func (c *copyCheck) checkEntry(e drivetree.Entry, dest destination, name string,
 
 	var existing *drivetree.Entry
 	if dest.folder != "" && !replacing {
-		child, err := drivetree.Child(c.view.tx, dest.drive, dest.folder, name)
+		child, err := drivetree.Child(c.view.Tx, dest.drive, dest.folder, name)
 		if err == nil {
 			existing = &child
 		} else if !errors.Is(err, drivetree.ErrNotFound) {
@@ -112,14 +113,14 @@ func (c *copyCheck) checkFolder(e drivetree.Entry, dest destination, existing *d
 		return fmt.Errorf("%q: %w", existing.Name, drivetree.ErrNameTaken)
 	}
 
-	merged, err := destinationAt(c.view.tx, c.view.withRight(*existing))
+	merged, err := destinationAt(c.view.Tx, c.view.WithRight(*existing))
 	c.folders[e.ID] = merged
 	return err
 }
 
 // checkFile checks the copy of a file, and records the storage that it would add.
 func (c *copyCheck) checkFile(e drivetree.Entry, dest destination, existing *drivetree.Entry) error {
-	v, err := visibleVersion(c.view.tx, c.caller.Account, e.ID, e.Version)
+	v, err := driveview.VisibleVersion(c.view.Tx, c.caller.Account, e.ID, e.Version)
 	if err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func (c *copyCheck) checkFile(e drivetree.Entry, dest destination, existing *dri
 		}
 	}
 
-	if drive.Stores(c.view.tx, dest.drive, v.Root) {
+	if drive.Stores(c.view.Tx, dest.drive, v.Root) {
 		return nil
 	}
 	if c.added[dest.drive] == nil {
@@ -143,16 +144,16 @@ func (c *copyCheck) checkFile(e drivetree.Entry, dest destination, existing *dri
 // checkQuotas checks that the added storage fits each drive's quota.
 func (c *copyCheck) checkQuotas() error {
 	for owner, sizes := range c.added {
-		quota, err := blobs.QuotaOf(c.view.tx, owner)
+		quota, err := blobs.QuotaOf(c.view.Tx, owner)
 		if err != nil {
 			return err
 		}
-		total := drive.Space(c.view.tx, owner)
+		total := drive.Space(c.view.Tx, owner)
 		for _, size := range sizes {
 			total += size
 		}
 		if quota > 0 && total > quota {
-			return blobs.QuotaErrorFor(c.view.tx, owner, replication.ErrBound)
+			return blobs.QuotaErrorFor(c.view.Tx, owner, replication.ErrBound)
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -94,7 +95,7 @@ func (f *Folders) expireAccount(ctx context.Context, id authz.AccountID, maxAge 
 		if err != nil {
 			return err
 		}
-		address, err = primaryAddress(tx, id)
+		address, err = driveview.PrimaryAddress(tx, id)
 		return err
 	})
 	if err != nil {

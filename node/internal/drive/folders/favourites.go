@@ -1,7 +1,6 @@
 package folders
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,39 +9,29 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
 
 const maxFavourites = 500
 
-// findLive is like view.find, but treats an entry in the trash as missing.
-func (v view) findLive(id authz.FileID) (viewEntry, error) {
-	e, err := v.find(id)
-	if err != nil {
-		return e, err
-	}
-	if live, err := drivetree.IsLive(v.tx, e.ID); !live {
-		return e, cmp.Or(err, drivetree.ErrNotFound)
-	}
-	return e, nil
-}
-
 // Favourites lists those of the caller's favourites that they can currently open.
 func (f *Folders) Favourites(ctx context.Context, caller authtypes.Caller) (result apitypes.Favourites, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result.Entries = []apitypes.DriveEntry{}
 		ids, err := authz.Favourites(tx, caller.Account)
 		v := viewOf(tx, caller)
 		for _, id := range ids {
-			e, err := v.findLive(id)
+			e, err := v.FindLive(id)
 			if errors.Is(err, drivetree.ErrNotFound) {
 				continue
 			}
 			if err != nil {
 				return err
 			}
-			entry, err := v.entryWithPath(e.Entry)
+			entry, err := v.EntryWithPath(e.Entry)
 			if err != nil {
 				return err
 			}
@@ -61,7 +50,7 @@ func (f *Folders) SetFavourite(ctx context.Context, caller authtypes.Caller, id 
 // SetFavourite is Folders.SetFavourite within a transaction.
 func (tx *Tx) SetFavourite(id string, favourite bool) error {
 	caller := tx.caller
-	if _, err := tx.view.find(authz.FileID(id)); err != nil {
+	if _, err := tx.view.Find(authz.FileID(id)); err != nil {
 		return err
 	}
 	ids, err := authz.Favourites(tx, caller.Account)
@@ -74,7 +63,7 @@ func (tx *Tx) SetFavourite(id string, favourite bool) error {
 	}
 	if len(ids) > maxFavourites {
 		ids = slices.DeleteFunc(ids, func(other authz.FileID) bool {
-			_, err := view{tx: tx, account: caller.Account}.byID(other)
+			_, err := driveview.View{Tx: tx, Account: caller.Account}.ByID(other)
 			return errors.Is(err, drivetree.ErrNotFound)
 		})
 	}

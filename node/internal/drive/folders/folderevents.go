@@ -6,6 +6,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -19,13 +21,13 @@ const (
 // FolderActivity lists the latest changes in a folder and its subfolders, newest first. It leaves out shared folders
 // inside it, and the changes from before the caller became a member.
 func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, id string) (result apitypes.FolderEvents, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result.Events = []apitypes.FolderEvent{}
-		folder, err := viewOf(tx, caller).findLive(authz.FileID(id))
+		folder, err := viewOf(tx, caller).FindLive(authz.FileID(id))
 		if err != nil || !folder.Folder {
 			return err
 		}
-		driveID, root := folder.childLocation()
+		driveID, root := folder.ChildLocation()
 		inside := subtree{tx: tx, drive: driveID, known: map[authz.FileID]bool{root: true, "": false}}
 		scanned := 0
 		for c, err := range drivetree.LatestChanges(tx, driveID, drivetree.JoinPosition(tx, driveID, caller.Account), tx.Index()) {
@@ -65,9 +67,9 @@ func (s subtree) eventOf(c drivetree.Change) (apitypes.FolderEvent, bool) {
 	if !isInside && !wasInside {
 		return apitypes.FolderEvent{}, false
 	}
-	event := apitypes.FolderEvent{ID: apiEntry(c.Entry).ID, Name: c.Name, At: c.By.At}
+	event := apitypes.FolderEvent{ID: driveview.APIEntry(c.Entry).ID, Name: c.Name, At: c.By.At}
 	if c.By.Account != "" {
-		event.By, event.ByAddress = nameAndAddress(s.tx, c.By.Account)
+		event.By, event.ByAddress = driveview.NameAndAddress(s.tx, c.By.Account)
 	}
 	switch {
 	case c.Kind == drivetree.Gone:

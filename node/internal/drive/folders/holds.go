@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -190,4 +191,25 @@ func (a Admin) changeInherited(
 		}
 	}
 	return nil
+}
+
+// Holds lists all legal holds.
+func (a Admin) Holds(context.Context) (result apitypes.HoldsResponse, err error) {
+	result.Holds = []apitypes.HoldStatus{}
+	err = a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		holds, err := drive.Holds(tx)
+		for _, h := range holds {
+			owner := string(h.Drive)
+			if address, err := driveview.PrimaryAddress(tx, h.Drive); err == nil && address != "" {
+				owner = string(address)
+			}
+			status := apitypes.HoldStatus{Of: owner, Since: h.Since, Why: h.Why}
+			if folder, err := drivetree.LoadShared(tx, h.Drive); err == nil {
+				status.Name = folder.Name
+			}
+			result.Holds = append(result.Holds, status)
+		}
+		return err
+	})
+	return result, err
 }

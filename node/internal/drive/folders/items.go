@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
@@ -15,11 +16,11 @@ import (
 func (i Item) Number() int64 { return drivetree.NumberOf(authz.FileID(i.ID)) }
 
 // Managed reports whether the caller owns the item or manages its shared folder.
-func (i Item) Managed() bool { return i.entry.right == drivetree.Manage }
+func (i Item) Managed() bool { return i.entry.Right == drivetree.Manage }
 
 // Find returns the item with an id, which may be in the trash.
 func (tx *Tx) Find(id string) (Item, error) {
-	entry, err := tx.view.find(authz.FileID(id))
+	entry, err := tx.view.Find(authz.FileID(id))
 	return tx.itemOf(entry), err
 }
 
@@ -35,7 +36,7 @@ func (tx *Tx) FindNumber(number int64) (Item, error) {
 
 // Path returns an item's path from the root of the view, without a leading slash.
 func (tx *Tx) Path(item Item) (string, error) {
-	e, err := tx.view.entryWithPath(item.entry.Entry)
+	e, err := tx.view.EntryWithPath(item.entry.Entry)
 	return e.Path, err
 }
 
@@ -44,25 +45,25 @@ func (tx *Tx) Contains(folder, item Item) (bool, error) {
 	if folder.entry.ID == drivetree.Top {
 		return true, nil
 	}
-	return view{tx: tx, account: tx.caller.Account, scope: authz.FileID(folder.ID)}.inScope(item.entry.Entry)
+	return driveview.View{Tx: tx, Account: tx.caller.Account, Scope: authz.FileID(folder.ID)}.InScope(item.entry.Entry)
 }
 
 // Search yields the items outside the trash whose names contain all words. It needs a read-only transaction.
 func (tx *Tx) Search(words string) iter.Seq2[Item, error] {
 	q := drivetree.Query{Words: drivetree.ParseWords(words)}
 	return func(yield func(Item, error) bool) {
-		for e, err := range tx.view.sharedFiles("") {
-			if (err != nil || q.Matches(e)) && !yield(tx.itemOf(viewEntry{e, drivetree.Read}), err) {
+		for e, err := range tx.view.SharedFiles("") {
+			if (err != nil || q.Matches(e)) && !yield(tx.itemOf(driveview.Entry{e, drivetree.Read}), err) {
 				return
 			}
 		}
-		for _, drive := range tx.view.drives() {
+		for _, drive := range tx.view.Drives() {
 			for e, err := range tx.folders.names.Search(tx, tx.Index(), drive, q) {
 				visible := false
 				if err == nil && drivetree.CheckNotInHandover(tx, tx.caller.Account, e) == nil {
-					visible, err = tx.view.inScope(e)
+					visible, err = tx.view.InScope(e)
 				}
-				if (err != nil || visible) && !yield(tx.itemOf(tx.view.withRight(e)), err) {
+				if (err != nil || visible) && !yield(tx.itemOf(tx.view.WithRight(e)), err) {
 					return
 				}
 			}
@@ -77,7 +78,7 @@ func (tx *Tx) SharedItems() (items []Item, err error) {
 	files, filesErr := tx.view.filesSharedWith("")
 	var ids []string
 	for _, e := range append(linked, files...) {
-		ids = append(ids, apiEntry(e).ID)
+		ids = append(ids, driveview.APIEntry(e).ID)
 	}
 	for _, drive := range drivetree.SharedWith(tx, tx.caller.Account) {
 		ids = append(ids, string(drive))

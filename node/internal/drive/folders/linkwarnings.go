@@ -43,7 +43,7 @@ func (f *Folders) omissionWarnings(ctx context.Context, caller authtypes.Caller,
 // openLinkWarnings names the unprotected links that serve an entry, for a user who has just created a protected one.
 func (f *Folders) openLinkWarnings(ctx context.Context, caller authtypes.Caller, id string) (warnings []string) {
 	err := f.View(ctx, caller, func(tx *Tx) error {
-		e, err := tx.view.find(authz.FileID(id))
+		e, err := tx.view.Find(authz.FileID(id))
 		if err != nil {
 			return err
 		}

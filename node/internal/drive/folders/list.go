@@ -11,11 +11,13 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
 
-const defaultPageSize = 1000 // entries or changes per response
+const defaultPageSize = 1000 // entries per response
 
 // afterAttachments is the page cursor that follows the Attachments folder, which is listed first in the root folder. It
 // is not a valid entry name.
@@ -31,16 +33,16 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 	if !r.At.IsZero() {
 		return f.lookupPast(ctx, r)
 	}
-	if in := folderID(r.In); in == drivetree.Top || in == sharedWithMeID {
-		f.tryAcceptInvitations(ctx, r.By.Account)
+	if in := driveview.FolderID(r.In); in == drivetree.Top || in == driveview.SharedWithMeID {
+		f.Members.AcceptInvitations(ctx, r.By.Account)
 	}
 
 	var children []drivetree.Entry // kept for marking, which would otherwise load them again
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result = apitypes.Listing{Entries: []apitypes.DriveEntry{}}
 		children = nil
 		v := viewOf(tx, r.By)
-		entry, err := v.lookup(folderID(r.In), r.Path)
+		entry, err := v.Lookup(driveview.FolderID(r.In), r.Path)
 		if errors.Is(err, drivetree.ErrNotFound) && v.permanentlyDeleted(authz.FileID(r.In)) {
 			return apitypes.ErrGone
 		}
@@ -48,11 +50,11 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 			return err
 		}
 
-		if entry.ID == sharedWithMeID {
-			result.Entry = apiEntry(entry.Entry)
+		if entry.ID == driveview.SharedWithMeID {
+			result.Entry = driveview.APIEntry(entry.Entry)
 			result.Entry.Path = entry.Name
-			return fillPage(&result, r, v.sharedFiles(r.After), func(e drivetree.Entry) (apitypes.DriveEntry, error) {
-				return v.describeSharedFile(e), nil
+			return fillPage(&result, r, v.SharedFiles(r.After), func(e drivetree.Entry) (apitypes.DriveEntry, error) {
+				return v.DescribeSharedFile(e), nil
 			})
 		}
 
@@ -60,14 +62,14 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 		if err != nil {
 			return err
 		}
-		result.Entry, err = v.entryWithPath(entry.Entry)
+		result.Entry, err = v.EntryWithPath(entry.Entry)
 		if err != nil || !entry.Folder {
 			return err
 		}
 
-		drive, folder := entry.childLocation()
+		drive, folder := entry.ChildLocation()
 		if r.Trash || folder == drivetree.Trash {
-			return fillPage(&result, r, v.trash(drive, r.After), v.entryWithPath)
+			return fillPage(&result, r, v.trash(drive, r.After), v.EntryWithPath)
 		}
 		return v.fillFolderPage(&result, r, folder, func(after string) iter.Seq2[drivetree.Entry, error] {
 			list := drivetree.List(tx, drive, folder, after)
@@ -95,17 +97,17 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 // permanentlyDeleted distinguishes a file that was deleted from one of the account's drives from one that is merely
 // unknown, for example after a restore.
 func (v view) permanentlyDeleted(id authz.FileID) bool {
-	d, err := drive.LoadDeletion(v.tx, id)
-	return err == nil && drivetree.RightOf(v.tx, v.account, d.Account) > 0
+	d, err := drive.LoadDeletion(v.Tx, id)
+	return err == nil && drivetree.RightOf(v.Tx, v.Account, d.Account) > 0
 }
 
 // trash yields the entries in a drive's trash that are within the view.
 func (v view) trash(drive authz.AccountID, after string) iter.Seq2[drivetree.Entry, error] {
 	return func(yield func(drivetree.Entry, error) bool) {
-		for e, err := range drivetree.List(v.tx, drive, drivetree.Trash, after) {
+		for e, err := range drivetree.List(v.Tx, drive, drivetree.Trash, after) {
 			inside := false
 			if err == nil {
-				inside, err = v.inScope(e)
+				inside, err = v.InScope(e)
 			}
 			if err == nil && !inside {
 				continue
@@ -125,14 +127,14 @@ func (v view) fillFolderPage(
 	list func(after string) iter.Seq2[drivetree.Entry, error],
 ) error {
 	if folder == drivetree.Top && r.After == "" {
-		attachments, err := drivetree.Find(v.tx, v.account, drivetree.Attachments)
+		attachments, err := drivetree.Find(v.Tx, v.Account, drivetree.Attachments)
 		if err != nil {
 			return err
 		}
-		result.Entries = append(result.Entries, apiEntry(attachments))
+		result.Entries = append(result.Entries, driveview.APIEntry(attachments))
 	}
 	children := list(strings.TrimPrefix(r.After, afterAttachments))
-	withoutPath := func(e drivetree.Entry) (apitypes.DriveEntry, error) { return apiEntry(e), nil }
+	withoutPath := func(e drivetree.Entry) (apitypes.DriveEntry, error) { return driveview.APIEntry(e), nil }
 	return fillPage(result, r, children, withoutPath)
 }
 

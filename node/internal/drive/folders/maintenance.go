@@ -193,7 +193,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 	}
 	err = errors.Join(
 		f.maintainWithoutAges(ctx),
-		f.dropUploads(ctx, now),
+		f.Uploads.DropExpired(ctx, now),
 		f.deleteAbandonedFolders(ctx, now),
 		f.pruneVersions(ctx, now),
 		f.expire(ctx, now),
@@ -223,7 +223,7 @@ func (f *Folders) Maintain(ctx context.Context) error {
 
 // maintainWithoutAges runs the tasks to which a wrong clock does no harm.
 func (f *Folders) maintainWithoutAges(ctx context.Context) error {
-	return errors.Join(f.syncAllGroupMembers(ctx), f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads))
+	return errors.Join(f.Members.SyncAllGroups(ctx), f.uploadMarks.Run(ctx, f.Cluster, "uploads", f.markOldUploads))
 }
 
 func (f *Folders) pruneChanges(ctx context.Context, owner authz.AccountID, before time.Time) error {
@@ -301,4 +301,11 @@ func (f *Folders) DeleteIfAbandoned(ctx context.Context, id authz.AccountID, now
 		return nil
 	}
 	return err
+}
+
+// pruneHistory deletes the history marks, from which tags are computed, that are older than a time.
+func (f *Folders) pruneHistory(ctx context.Context, before time.Time) error {
+	return paging.UpdateUntilDone(ctx, f.Cluster.Ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+		return drivetree.PruneHistory(tx, before, batchSize)
+	})
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/feature"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -43,7 +45,7 @@ func (tx *Tx) deleteWithSuccessor(s apitypes.DriveStep) (drivetree.Entry, error)
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
-	if err := cmp.Or(checkStep(tx.view, s, source), successor.require(drivetree.Write)); err != nil {
+	if err := cmp.Or(checkStep(tx.view, s, source), successor.Require(drivetree.Write)); err != nil {
 		return drivetree.Entry{}, err
 	}
 	if _, err := tx.replaceByCopy(source.ID, successor.ID, false /* isNew */); err != nil {
@@ -52,8 +54,8 @@ func (tx *Tx) deleteWithSuccessor(s apitypes.DriveStep) (drivetree.Entry, error)
 	return drivetree.FindAny(tx, source.ID)
 }
 
-func (tx *Tx) findLiveFile(id string) (viewEntry, error) {
-	e, err := tx.view.find(authz.FileID(id))
+func (tx *Tx) findLiveFile(id string) (driveview.Entry, error) {
+	e, err := tx.view.Find(authz.FileID(id))
 	if err != nil {
 		return e, err
 	}
@@ -74,7 +76,7 @@ func (tx *Tx) replaceByCopy(sourceID, copyID authz.FileID, isNew bool) (drivetre
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
-	m := filing.Move{From: sourceID, By: actorOf(tx, tx.caller, tx.Now), OlderNodes: tx.folders.hasOlderNodes()}
+	m := filing.Move{From: sourceID, By: drivetx.ActorOf(tx, tx.caller, tx.Now), OlderNodes: tx.folders.hasOlderNodes()}
 	m.To, err = drivetree.FindAny(tx, copyID)
 	if err != nil {
 		return drivetree.Entry{}, err
@@ -102,7 +104,7 @@ func moveLinksAndTrash(m filing.Move, source drivetree.Entry) filing.Task {
 			return false, err
 		}
 		if current.Version != source.Version {
-			return false, changedError(current)
+			return false, driveview.ChangedError(current)
 		}
 		done, err := m.FileLinks(tx, budget)
 		if err == nil && done {
@@ -116,7 +118,7 @@ func moveLinksAndTrash(m filing.Move, source drivetree.Entry) filing.Task {
 func (f *Folders) runLinkTasks(ctx context.Context, caller authtypes.Caller, tasks []filing.Task) error {
 	for len(tasks) > 0 {
 		var remaining []filing.Task
-		err := f.update(ctx, caller, func(tx *replication.Tx) (err error) {
+		err := drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) (err error) {
 			remaining, err = runWithin(tx, tasks, filing.BatchSize)
 			return err
 		})
@@ -139,7 +141,7 @@ func runWithin(tx *replication.Tx, tasks []filing.Task, budget int) (remaining [
 
 // planLinks returns the tasks that move the links of all entries that have been copied.
 func (c *copyJob) planLinks(tx authz.Reader) ([]filing.Task, error) {
-	actor := actorOf(tx, c.caller, c.now)
+	actor := drivetx.ActorOf(tx, c.caller, c.now)
 	return filing.PlanTree(tx, c.sourceEntries, func(id authz.FileID) (filing.Move, bool) {
 		copied, ok := c.moved[id]
 		return filing.Move{From: id, To: copied, By: actor, OlderNodes: c.olderNodes}, ok
@@ -168,7 +170,7 @@ func (c *copyJob) copyForMove(tx *replication.Tx, e drivetree.Entry, newID authz
 	if err != nil || e.Version <= 1 {
 		return copied, err
 	}
-	m := filing.Move{From: e.ID, To: copied, By: actorOf(tx, c.caller, c.now), OlderNodes: c.olderNodes}
+	m := filing.Move{From: e.ID, To: copied, By: drivetx.ActorOf(tx, c.caller, c.now), OlderNodes: c.olderNodes}
 	if err := m.CarryVersions(tx, copied.ID == newID && copied.Version == 1); err != nil {
 		return copied, err
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -62,11 +64,11 @@ func (pv *pastView) driveState(drive authz.AccountID) (state drivetree.PastState
 	if cached, ok := pv.drives[drive]; ok {
 		return cached, nil
 	}
-	if s, err := drivetree.LoadShared(pv.tx, drive); err == nil && pv.at.Before(timeline.Load(pv.tx).Actual(s.Created, time.Now())) {
+	if s, err := drivetree.LoadShared(pv.Tx, drive); err == nil && pv.at.Before(timeline.Load(pv.Tx).Actual(s.Created, time.Now())) {
 		return state, fmt.Errorf("%w: the folder was shared on %s; use its files' version history instead",
 			errPastUnavailable, s.Created.Format(time.RFC3339))
 	}
-	state, err = drivetree.AsOf(pv.tx, drive, pv.at, pv.index)
+	state, err = drivetree.AsOf(pv.Tx, drive, pv.at, pv.index)
 	if err != nil {
 		return state, err
 	}
@@ -75,7 +77,7 @@ func (pv *pastView) driveState(drive authz.AccountID) (state drivetree.PastState
 }
 
 // lookup returns the entry that was at relPath below startFolder.
-func (pv *pastView) lookup(startFolder authz.FileID, relPath string) (viewEntry, error) {
+func (pv *pastView) lookup(startFolder authz.FileID, relPath string) (driveview.Entry, error) {
 	entry, err := pv.find(startFolder)
 	for name := range strings.SplitSeq(relPath, "/") {
 		if err != nil {
@@ -92,11 +94,11 @@ func (pv *pastView) lookup(startFolder authz.FileID, relPath string) (viewEntry,
 }
 
 // pastChild returns the entry that had the given name in parent.
-func (pv *pastView) pastChild(parent viewEntry, name string) (viewEntry, error) {
+func (pv *pastView) pastChild(parent driveview.Entry, name string) (driveview.Entry, error) {
 	if !parent.Folder {
 		return parent, fmt.Errorf("%w: %q was a file", drivetree.ErrNotFound, parent.Name)
 	}
-	drive, folder := parent.childLocation()
+	drive, folder := parent.ChildLocation()
 	past, err := pv.driveState(drive)
 	if err != nil {
 		return parent, err
@@ -106,7 +108,7 @@ func (pv *pastView) pastChild(parent viewEntry, name string) (viewEntry, error) 
 		return parent, err
 	}
 
-	child, err := pv.view.find(pastEntry.ID) // checks the present permissions
+	child, err := pv.view.Find(pastEntry.ID) // checks the present permissions
 	if err != nil {
 		return child, err
 	}
@@ -115,12 +117,12 @@ func (pv *pastView) pastChild(parent viewEntry, name string) (viewEntry, error) 
 }
 
 // find returns the past state of an entry. The root folder and shared folders are returned as they are now.
-func (pv *pastView) find(id authz.FileID) (viewEntry, error) {
-	entry, err := pv.view.find(id)
+func (pv *pastView) find(id authz.FileID) (driveview.Entry, error) {
+	entry, err := pv.view.Find(id)
 	if err != nil || entry.Shared != "" || entry.ID == drivetree.Top {
 		return entry, err
 	}
-	if entry.ID == sharedWithMeID || entry.Parent == sharedWithMeID {
+	if entry.ID == driveview.SharedWithMeID || entry.Parent == driveview.SharedWithMeID {
 		return entry, fmt.Errorf("%w: use the version history of the files that are shared with you", errPastUnavailable)
 	}
 	past, err := pv.driveState(entry.Drive)
@@ -136,17 +138,17 @@ func (pv *pastView) find(id authz.FileID) (viewEntry, error) {
 }
 
 // list yields a folder's past children.
-func (pv *pastView) list(entry viewEntry, after string) iter.Seq2[drivetree.Entry, error] {
+func (pv *pastView) list(entry driveview.Entry, after string) iter.Seq2[drivetree.Entry, error] {
 	return func(yield func(drivetree.Entry, error) bool) {
-		drive, folder := entry.childLocation()
+		drive, folder := entry.ChildLocation()
 		past, err := pv.driveState(drive)
 		if err != nil {
 			yield(drivetree.Entry{}, err)
 			return
 		}
 		for e, err := range past.List(folder, after) {
-			if err == nil && pv.scope != "" {
-				if _, err := pv.view.find(e.ID); err != nil {
+			if err == nil && pv.Scope != "" {
+				if _, err := pv.view.Find(e.ID); err != nil {
 					continue // it has since been moved out of the token's folder
 				}
 			}
@@ -167,7 +169,7 @@ func (pv *pastView) withPastVersion(e drivetree.Entry) (drivetree.Entry, error) 
 	if e.Folder || e.Root != nil {
 		return e, nil
 	}
-	for v, err := range drive.Versions(pv.tx, e.ID) {
+	for v, err := range drive.Versions(pv.Tx, e.ID) {
 		if err != nil {
 			return e, err
 		}
@@ -181,13 +183,13 @@ func (pv *pastView) withPastVersion(e drivetree.Entry) (drivetree.Entry, error) 
 }
 
 // entryWithPath converts an entry for the API, with the path that it had at the time.
-func (pv *pastView) entryWithPath(entry viewEntry) (apitypes.DriveEntry, error) {
-	result := apiEntry(entry.Entry)
+func (pv *pastView) entryWithPath(entry driveview.Entry) (apitypes.DriveEntry, error) {
+	result := driveview.APIEntry(entry.Entry)
 	result.Path = entry.Name
 	isRoot := func(id authz.FileID) bool {
-		return id == "" || id == drivetree.Top || id == drivetree.SharedTop(entry.Drive) || id == pv.scope
+		return id == "" || id == drivetree.Top || id == drivetree.SharedTop(entry.Drive) || id == pv.Scope
 	}
-	for ancestorID := entry.Parent; entry.ID != pv.scope && !isRoot(ancestorID); {
+	for ancestorID := entry.Parent; entry.ID != pv.Scope && !isRoot(ancestorID); {
 		ancestor, err := pv.find(ancestorID)
 		if err != nil {
 			return result, err
@@ -197,15 +199,15 @@ func (pv *pastView) entryWithPath(entry viewEntry) (apitypes.DriveEntry, error) 
 	}
 
 	// Prepend the current path of the enclosing shared folder.
-	if entry.Drive != pv.account {
-		shared, err := pv.view.find(authz.FileID(entry.Drive))
+	if entry.Drive != pv.Account {
+		shared, err := pv.view.Find(authz.FileID(entry.Drive))
 		if errors.Is(err, drivetree.ErrNotFound) { // the token is restricted to a subfolder of the shared folder
 			return result, nil
 		}
 		if err != nil {
 			return result, err
 		}
-		above, err := pv.view.entryWithPath(shared.Entry)
+		above, err := pv.view.EntryWithPath(shared.Entry)
 		result.Path = path.Join(above.Path, result.Path)
 		return result, err
 	}
@@ -215,13 +217,13 @@ func (pv *pastView) entryWithPath(entry viewEntry) (apitypes.DriveEntry, error) 
 // lookupPast implements Look for a request with a time.
 func (f *Folders) lookupPast(ctx context.Context, r apitypes.LookupRequest) (result apitypes.Listing, err error) {
 	now := f.Cluster.Now()
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result = apitypes.Listing{Entries: []apitypes.DriveEntry{}}
 		pv, err := viewOf(tx, r.By).at(tx, r.At, now)
 		if err != nil {
 			return err
 		}
-		entry, err := pv.lookup(folderID(r.In), r.Path)
+		entry, err := pv.lookup(driveview.FolderID(r.In), r.Path)
 		if err != nil {
 			return err
 		}

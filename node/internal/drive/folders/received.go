@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -197,7 +198,7 @@ func unmarkedUploads(ctx context.Context, tx authz.Reader) (map[authz.FileID]aut
 		}
 		folder, err := drivetree.FindAny(tx, g.Files[0].File)
 		if err != nil {
-			folder = sharedRoot(authz.AccountID(g.Files[0].File))
+			folder = driveview.SharedRoot(authz.AccountID(g.Files[0].File))
 		}
 		folders[folder.Resource()] = true
 		folders[drivetree.Resource{Drive: folder.Drive, ID: drivetree.Trash}] = true

@@ -12,6 +12,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -22,16 +24,6 @@ import (
 // maxFolderNumber limits the search for a usable name.
 const maxFolderNumber = 100
 
-// checkFolderNames validates the part of a path before its file name.
-func checkFolderNames(dir string) error {
-	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
-		if err := filename.Check(name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // makeReceivedFolders creates the folders in the path of an outsider's upload. It returns the request for the last one.
 func makeReceivedFolders(
 	tx *replication.Tx, caller authtypes.Caller, r apitypes.StoreRequest, now time.Time,
@@ -40,7 +32,7 @@ func makeReceivedFolders(
 	if dir == "" {
 		return r, nil
 	}
-	top, err := viewOf(tx, caller).lookup(folderID(r.In), "")
+	top, err := viewOf(tx, caller).Lookup(driveview.FolderID(r.In), "")
 	if err != nil {
 		return r, err
 	}
@@ -49,10 +41,10 @@ func makeReceivedFolders(
 		return r, cmp.Or(err, drivetree.ErrNotFound)
 	}
 
-	driveID, receiver := top.childLocation()
+	driveID, receiver := top.ChildLocation()
 	parent := drivetree.Resource{Drive: driveID, ID: receiver}
 	for segment := range strings.SplitSeq(strings.TrimSuffix(dir, "/"), "/") {
-		parent.ID, err = receivedFolder(tx, parent, segment, receiver, actorOf(tx, caller, now))
+		parent.ID, err = receivedFolder(tx, parent, segment, receiver, drivetx.ActorOf(tx, caller, now))
 		if err != nil {
 			return r, err
 		}

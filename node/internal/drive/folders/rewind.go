@@ -14,6 +14,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -28,12 +30,12 @@ func (f *Folders) Rewind(
 	now := f.Cluster.Now()
 	var changed []drivetree.Entry
 	f.catchUp(ctx) // the changes to undo may have just been made on another node
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		pv, err := viewOf(tx, caller).at(tx, at, now)
 		if err != nil {
 			return err
 		}
-		changed, err = pv.planRewind(folderID(folder))
+		changed, err = pv.planRewind(driveview.FolderID(folder))
 		return err
 	})
 	if err != nil {
@@ -47,7 +49,7 @@ func (f *Folders) Rewind(
 			Act:     adminlog.FolderRewound,
 			Outcome: at.UTC().Format(time.RFC3339),
 			Account: string(caller.Account),
-			Files:   []string{string(folderID(folder))},
+			Files:   []string{string(driveview.FolderID(folder))},
 		})
 	}
 	return result, records.WithHint(err)
@@ -85,19 +87,19 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 		return nil, errhint.As(fmt.Errorf("%q is a file; restore one of its versions instead", top.Name),
 			apitypes.ErrInvalidLocation)
 	}
-	if err := top.require(drivetree.Write); err != nil {
+	if err := top.Require(drivetree.Write); err != nil {
 		return nil, err
 	}
 
 	// If the folder itself is in the trash, restore it too. If its parent is gone, it goes to the root of its drive.
-	live, err := drivetree.IsLive(pv.tx, top.ID)
+	live, err := drivetree.IsLive(pv.Tx, top.ID)
 	if err != nil {
 		return nil, err
 	}
 	if !live {
-		if parentLive, err := drivetree.IsLive(pv.tx, top.Parent); err != nil || !parentLive {
+		if parentLive, err := drivetree.IsLive(pv.Tx, top.Parent); err != nil || !parentLive {
 			top.Parent = drivetree.Top
-			if top.Drive != pv.account {
+			if top.Drive != pv.Account {
 				top.Parent = drivetree.SharedTop(top.Drive)
 			}
 		}
@@ -105,16 +107,16 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 	}
 
 	// Compare each past entry with its current state, breadth-first.
-	queue := []viewEntry{top}
+	queue := []driveview.Entry{top}
 	if top.ID == drivetree.Top {
-		queue = append(queue, viewEntry{Entry: drivetree.Entry{ID: drivetree.Attachments, Drive: top.Drive}})
+		queue = append(queue, driveview.Entry{Entry: drivetree.Entry{ID: drivetree.Attachments, Drive: top.Drive}})
 	}
 	for ; len(queue) > 0; queue = queue[1:] {
 		for e, err := range pv.list(queue[0], "") {
 			if err != nil {
 				return nil, err
 			}
-			current, err := drivetree.Find(pv.tx, e.Drive, e.ID)
+			current, err := drivetree.Find(pv.Tx, e.Drive, e.ID)
 			if err != nil {
 				return nil, err
 			}
@@ -125,7 +127,7 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 				changed = append(changed, e)
 			}
 			if e.Folder && e.Shared == "" {
-				queue = append(queue, viewEntry{Entry: e})
+				queue = append(queue, driveview.Entry{Entry: e})
 			}
 		}
 	}
@@ -134,7 +136,7 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 
 // nameTakenByNewEntry reports whether an entry's old name now belongs to a newer entry, which keeps it.
 func (pv *pastView) nameTakenByNewEntry(e drivetree.Entry) bool {
-	existing, err := drivetree.Child(pv.tx, e.Drive, e.Parent, e.Name)
+	existing, err := drivetree.Child(pv.Tx, e.Drive, e.Parent, e.Name)
 	if err != nil {
 		return false
 	}
@@ -147,21 +149,21 @@ func (pv *pastView) nameTakenByNewEntry(e drivetree.Entry) bool {
 func (f *Folders) restoreEntries(
 	tx *replication.Tx, caller authtypes.Caller, entries []drivetree.Entry, now time.Time, isFirstRound bool,
 ) error {
-	v, actor := viewOf(tx, caller), actorOf(tx, caller, now)
+	v, actor := viewOf(tx, caller), drivetx.ActorOf(tx, caller, now)
 	for _, e := range entries {
 		if drivetree.RightOf(tx, caller.Account, e.Drive) < drivetree.Write {
-			return errReadOnly
+			return driveview.ErrReadOnly
 		}
 		_, lookupErr := drivetree.Child(tx, e.Drive, e.Parent, e.Name)
 		if !isFirstRound && lookupErr == nil {
 			continue // the entry has its old name already, or another entry keeps it
 		}
-		inside, err := v.inScope(e)
+		inside, err := v.InScope(e)
 		if err != nil {
 			return err
 		}
 		if !inside {
-			return errReadOnly
+			return driveview.ErrReadOnly
 		}
 
 		current, err := drive.PutBack(tx, e.Drive, e.ID, e.Parent, e.Name, actor)

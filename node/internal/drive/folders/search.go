@@ -120,11 +120,11 @@ func (f *Folders) Search(ctx context.Context, r apitypes.SearchRequest) (result 
 // message's sender or subject. Subjects are encrypted, so it reads every archived message of the account.
 func (f *Folders) searchArchivedMail(q drivetree.Query, c searchCollector) error {
 	added := map[authz.FileID]bool{}
-	for m, err := range blobs.ArchivedMessages(c.view.tx, c.view.account, "") {
+	for m, err := range blobs.ArchivedMessages(c.view.Tx, c.view.Account, "") {
 		if err != nil {
 			return err
 		}
-		message, err := f.Links.DescribeArchived(c.view.tx, m)
+		message, err := f.Links.DescribeArchived(c.view.Tx, m)
 		if err != nil {
 			return err
 		}
@@ -135,7 +135,7 @@ func (f *Folders) searchArchivedMail(q drivetree.Query, c searchCollector) error
 		}
 
 		for _, id := range m.Files {
-			file, err := c.view.findLive(authz.FileID(id))
+			file, err := c.view.FindLive(authz.FileID(id))
 			if err != nil || added[file.ID] || q.Matches(file.Entry) || !forName.Matches(file.Entry) {
 				continue
 			}
@@ -151,13 +151,13 @@ func (f *Folders) searchArchivedMail(q drivetree.Query, c searchCollector) error
 // searchSpace returns the whole drives and the single entries that a request covers.
 func (v view) searchSpace(r apitypes.SearchRequest, now time.Time) (drives []authz.AccountID, singles []drivetree.Entry, err error) {
 	if r.With == "" && !r.Shared {
-		for e, err := range v.sharedFiles("") {
+		for e, err := range v.SharedFiles("") {
 			if err != nil {
 				return nil, nil, err
 			}
 			singles = append(singles, e)
 		}
-		return v.drives(), singles, nil
+		return v.Drives(), singles, nil
 	}
 
 	drives, err = v.sharedWith(r.With)
@@ -175,16 +175,16 @@ func (v view) searchSpace(r apitypes.SearchRequest, now time.Time) (drives []aut
 // filesSharedWith is like sharedWith for single files. It reads the member list of every shared file of the organisation.
 func (v view) filesSharedWith(addressOrGroup string) (files []drivetree.Entry, err error) {
 	prefix, matches := drivetree.FileSharePrefix(), v.memberFilter(addressOrGroup)
-	for key := range v.tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+	for key := range v.Tx.Scan(prefix, replication.PrefixEnd(prefix)) {
 		id := authz.FileID(key[len(prefix):])
-		grantees, err := drivetree.FileGrantees(v.tx, id)
+		grantees, err := drivetree.FileGrantees(v.Tx, id)
 		if err != nil {
 			return nil, err
 		}
 		if !slices.ContainsFunc(grantees, matches) {
 			continue
 		}
-		if file, err := v.findLive(id); err == nil {
+		if file, err := v.FindLive(id); err == nil {
 			files = append(files, file.Entry)
 		}
 	}
@@ -194,7 +194,7 @@ func (v view) filesSharedWith(addressOrGroup string) (files []drivetree.Entry, e
 func (v view) memberFilter(addressOrGroup string) func(drivetree.Grantee) bool {
 	name := auditlog.PersonAddress(addressOrGroup)
 	return func(grantee drivetree.Grantee) bool {
-		return grantee.Account != v.account && (addressOrGroup == "" || filename.Same(grantee.Name, name))
+		return grantee.Account != v.Account && (addressOrGroup == "" || filename.Same(grantee.Name, name))
 	}
 }
 
@@ -207,17 +207,17 @@ type searchCollector struct {
 
 // add appends e to the result if the caller may see it, and reports whether the search should continue.
 func (c searchCollector) add(e drivetree.Entry) (more bool, err error) {
-	if inside, err := c.view.inScope(e); err != nil || !inside {
+	if inside, err := c.view.InScope(e); err != nil || !inside {
 		return true, err
 	}
-	if drivetree.CheckNotInHandover(c.view.tx, c.view.account, e) != nil {
+	if drivetree.CheckNotInHandover(c.view.Tx, c.view.Account, e) != nil {
 		return true, nil // hidden while its folder is being converted to a shared folder
 	}
 	c.result.More = len(c.result.Entries) == c.limit
 	if c.result.More {
 		return false, nil
 	}
-	found, err := c.view.entryWithPath(e)
+	found, err := c.view.EntryWithPath(e)
 	c.result.Entries = append(c.result.Entries, found)
 	return true, err
 }
@@ -227,8 +227,8 @@ func (c searchCollector) add(e drivetree.Entry) (more bool, err error) {
 // address has an account.
 func (v view) sharedWith(addressOrGroup string) (drives []authz.AccountID, err error) {
 	matches := v.memberFilter(addressOrGroup)
-	for _, drive := range v.drives()[1:] { // the first drive is the account's own
-		grantees, err := drivetree.Grantees(v.tx, drive)
+	for _, drive := range v.Drives()[1:] { // the first drive is the account's own
+		grantees, err := drivetree.Grantees(v.Tx, drive)
 		if err != nil {
 			return nil, err
 		}
@@ -242,7 +242,7 @@ func (v view) sharedWith(addressOrGroup string) (drives []authz.AccountID, err e
 // linkedEntries returns the entries that the account has sent to an address by link, newest first. If address is empty,
 // it returns all entries with an active link.
 func (v view) linkedEntries(address string, now time.Time) (entries []drivetree.Entry, err error) {
-	tx := v.tx.(*replication.Tx)
+	tx := v.Tx.(*replication.Tx)
 	// Messages record their recipients by pseudonym. An address has one pseudonym, or none if nothing was sent to it.
 	personIDs := auditlog.PersonOf(tx, authz.Address(auditlog.PersonAddress(address)))
 	if address != "" && personIDs == nil {
@@ -260,7 +260,7 @@ func (v view) linkedEntries(address string, now time.Time) (entries []drivetree.
 	}
 
 	seen := map[authz.FileID]bool{}
-	for g, err := range authz.ListGrants(tx, v.account) {
+	for g, err := range authz.ListGrants(tx, v.Account) {
 		if err != nil {
 			return nil, err
 		}
@@ -278,7 +278,7 @@ func (v view) linkedEntries(address string, now time.Time) (entries []drivetree.
 			}
 			seen[file.File] = true
 
-			entry, err := v.find(file.File)
+			entry, err := v.Find(file.File)
 			if errors.Is(err, drivetree.ErrNotFound) {
 				continue // deleted, or no longer accessible to the account
 			}

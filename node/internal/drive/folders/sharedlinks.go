@@ -10,6 +10,9 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -22,11 +25,11 @@ import (
 
 // requireManager fails unless the caller manages the shared folder.
 func requireManager(tx authz.Reader, caller authtypes.Caller, folder string) error {
-	entry, err := findShared(tx, caller, folder)
+	entry, err := driveview.FindShared(tx, caller, folder)
 	if err != nil {
 		return err
 	}
-	return entry.require(drivetree.Manage)
+	return entry.Require(drivetree.Manage)
 }
 
 // FolderLinks lists all members' active links into a shared folder, newest first, without their recipients.
@@ -35,9 +38,9 @@ func (f *Folders) FolderLinks(
 ) (result apitypes.FolderLinks, err error) {
 	now, id := f.Cluster.Now(), authz.AccountID(folder)
 	var found []folderLink
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		found = nil
-		if _, err := findShared(tx, caller, folder); err != nil {
+		if _, err := driveview.FindShared(tx, caller, folder); err != nil {
 			return err
 		}
 		for e, err := range drivetree.AllEntries(tx, id) {
@@ -106,8 +109,8 @@ func (f *Folders) EndFolderLink(
 	}
 
 	now := f.Cluster.Now()
-	event := f.newEvent(caller, adminlog.LinkRevoked).WithDetail("access to files in a shared folder")
-	err = f.update(ctx, caller, func(tx *replication.Tx) error {
+	event := operator.ForCaller(f.Cluster, caller).NewEvent(adminlog.LinkRevoked).WithDetail("access to files in a shared folder")
+	err = drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) error {
 		result = apitypes.RevokeResponse{Grant: link, Links: 1}
 		if err := requireManager(tx, caller, folder); err != nil {
 			return err

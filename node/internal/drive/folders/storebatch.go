@@ -10,6 +10,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 )
 
@@ -23,7 +25,7 @@ type UploadBatch struct {
 }
 
 type batchFile struct {
-	target  target
+	target  driveview.Target
 	version *newVersion
 	err     error
 }
@@ -49,7 +51,7 @@ func (f *Folders) StoreGuardedBatch(
 	results := make([]apitypes.StoreResult, len(b.files))
 	for i, file := range b.files {
 		if file.err != nil {
-			results[i].Err = f.uploadError(f.quotaError(caller.Account, file.target.driveID, file.err))
+			results[i].Err = drivetx.UploadError(f.Blobs, drivetx.QuotaError(f.Cluster.Ledger, caller.Account, file.target.DriveID, file.err))
 			continue
 		}
 		f.afterStore(file.version)
@@ -88,8 +90,8 @@ func (b *UploadBatch) Reject(err error) { b.files = append(b.files, &batchFile{e
 
 // AddGuarded is like Add, but takes the destination and extra conditions from a Guard.
 func (b *UploadBatch) AddGuarded(ctx context.Context, g Guard, content io.Reader) {
-	var t target
-	err := retryAfterCatchUp(b.catchUp, func() (err error) {
+	var t driveview.Target
+	err := drivetx.RetryAfterCatchUp(b.catchUp, func() (err error) {
 		t, err = b.folders.localTarget(b.caller, g)
 		return err
 	})
@@ -97,8 +99,8 @@ func (b *UploadBatch) AddGuarded(ctx context.Context, g Guard, content io.Reader
 		b.Reject(err)
 		return
 	}
-	uploaded, err := b.blobs.Add(ctx, t.driveID, mime.TypeByExtension(path.Ext(t.name)), content)
-	b.files = append(b.files, &batchFile{t, b.folders.newVersion(b.caller, g, t.driveID, uploaded), err})
+	uploaded, err := b.blobs.Add(ctx, t.DriveID, mime.TypeByExtension(path.Ext(t.Name)), content)
+	b.files = append(b.files, &batchFile{t, b.folders.newVersion(b.caller, g, t.DriveID, uploaded), err})
 }
 
 // record waits for the virus scans, and creates the files that have not failed.
@@ -108,7 +110,7 @@ func (b *UploadBatch) record(ctx context.Context) {
 	var refs []blobs.Reference
 	for _, file := range b.files {
 		if file.err == nil {
-			file.err = service.AwaitScan(ctx, authz.Sending{Account: b.caller.Account}, 1, file.target.name, file.version.uploaded)
+			file.err = service.AwaitScan(ctx, authz.Sending{Account: b.caller.Account}, 1, file.target.Name, file.version.uploaded)
 		}
 		if file.err == nil {
 			accepted = append(accepted, file)

@@ -14,6 +14,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links/filing"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -63,8 +65,8 @@ func (tx Tx) withLedger(ledgerTx *replication.Tx) *Tx {
 // View runs fn on a snapshot of the caller's drives. If fn fails with an apitypes error that a stale snapshot could
 // explain, View catches up and retries once.
 func (f *Folders) View(ctx context.Context, caller authtypes.Caller, fn func(*Tx) error) error {
-	f.tryAcceptInvitations(ctx, caller.Account)
-	return f.view(ctx, func(tx *replication.Tx) error { return fn(f.begin(caller).withLedger(tx)) })
+	f.Members.AcceptInvitations(ctx, caller.Account)
+	return drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error { return fn(f.begin(caller).withLedger(tx)) })
 }
 
 // CatchUp waits until this node has applied everything committed so far, so that the next View includes it.
@@ -89,7 +91,7 @@ func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*
 
 	var tx *Tx
 	base := f.begin(caller)
-	err = f.update(ctx, caller, func(ledger *replication.Tx) error {
+	err = drivetx.Update(ctx, f.Cluster, caller, func(ledger *replication.Tx) error {
 		tx = base.withLedger(ledger)
 		if err := fn(tx); err != nil {
 			return err
@@ -111,7 +113,7 @@ func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*
 
 	// A quota error can name the full drive only if a single drive was charged.
 	if tx != nil && len(slices.Compact(tx.quotaDrives)) == 1 {
-		err = f.quotaError(caller.Account, tx.quotaDrives[0], err)
+		err = drivetx.QuotaError(f.Cluster.Ledger, caller.Account, tx.quotaDrives[0], err)
 	}
 	return records.WithHint(err)
 }
@@ -144,28 +146,28 @@ type Item struct {
 	Resource drivetree.Resource
 	Writable bool // the caller may change its content, unless their token forbids it
 	Movable  bool // the caller may also rename, move and delete it
-	entry    viewEntry
+	entry    driveview.Entry
 }
 
-func (tx *Tx) itemOf(entry viewEntry) Item {
+func (tx *Tx) itemOf(entry driveview.Entry) Item {
 	return Item{
-		DriveEntry: apiEntry(entry.Entry),
+		DriveEntry: driveview.APIEntry(entry.Entry),
 		Resource:   entry.Resource(),
-		Writable:   tx.view.requireEditor(entry) == nil,
-		Movable:    entry.right >= drivetree.Write,
+		Writable:   tx.view.RequireEditor(entry) == nil,
+		Movable:    entry.Right >= drivetree.Write,
 		entry:      entry,
 	}
 }
 
 // Builtin reports whether the item is "Attachments" or "Shared with me". List yields these first, regardless of name order.
 func (i Item) Builtin() bool {
-	return i.entry.ID == drivetree.Attachments || i.entry.ID == sharedWithMeID
+	return i.entry.ID == drivetree.Attachments || i.entry.ID == driveview.SharedWithMeID
 }
 
 // Lookup resolves a path. It returns the entries along it, starting with the root folder and ending with the last one
 // that exists.
 func (tx *Tx) Lookup(names []string) (chain []Item, err error) {
-	current, err := tx.view.find(drivetree.Top)
+	current, err := tx.view.Find(drivetree.Top)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +177,7 @@ func (tx *Tx) Lookup(names []string) (chain []Item, err error) {
 		if !current.Folder {
 			break
 		}
-		current, err = tx.view.child(current, name)
+		current, err = tx.view.Child(current, name)
 		if errors.Is(err, drivetree.ErrNotFound) {
 			break
 		}
@@ -191,19 +193,19 @@ func (tx *Tx) Lookup(names []string) (chain []Item, err error) {
 func (tx *Tx) List(folder Item, after string) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		if folder.entry.ID == drivetree.Top && after == "" {
-			attachments, err := tx.view.find(drivetree.Attachments)
+			attachments, err := tx.view.Find(drivetree.Attachments)
 			if !yield(tx.itemOf(attachments), err) {
 				return
 			}
-			if tx.view.hasSharedWithMe() && !yield(tx.itemOf(tx.view.sharedWithMe()), nil) {
+			if tx.view.HasSharedWithMe() && !yield(tx.itemOf(tx.view.SharedWithMe()), nil) {
 				return
 			}
 		}
 
-		for e, err := range tx.view.children(folder.entry, after) {
-			entry := viewEntry{e, folder.entry.right}
+		for e, err := range tx.view.Children(folder.entry, after) {
+			entry := driveview.Entry{e, folder.entry.Right}
 			if e.Shared != "" {
-				entry = tx.view.withRight(e)
+				entry = tx.view.WithRight(e)
 			}
 			if !yield(tx.itemOf(entry), err) {
 				return
@@ -216,12 +218,12 @@ func (tx *Tx) List(folder Item, after string) iter.Seq2[Item, error] {
 // folder in total.
 func (tx *Tx) Step(s apitypes.DriveStep) (Item, error) {
 	e, err := tx.step(s, []authz.FileID{tx.newID})
-	return tx.itemOf(tx.view.withRight(e)), err
+	return tx.itemOf(tx.view.WithRight(e)), err
 }
 
 // CopyOver adds the newest version of from as a new version of to, which keeps its id, older versions and links.
 func (tx *Tx) CopyOver(from, to Item) error {
-	if err := tx.view.requireEditor(to.entry); err != nil {
+	if err := tx.view.RequireEditor(to.entry); err != nil {
 		return err
 	}
 	_, v, err := drive.Newest(tx, from.Resource.ID)
@@ -238,15 +240,15 @@ func (tx *Tx) CopyOver(from, to Item) error {
 	drivetree.CopyProperties(tx, from.Resource, to.Resource)
 	from.ID = to.ID // the audit event has the destination's ID and the source's content
 	tx.replaced = append(tx.replaced, from)
-	return drive.CopyOver(tx.Tx, v, to.Resource.Drive, to.Resource.ID, actorOf(tx, tx.caller, tx.Now))
+	return drive.CopyOver(tx.Tx, v, to.Resource.Drive, to.Resource.ID, drivetx.ActorOf(tx, tx.caller, tx.Now))
 }
 
 // SetAttributes changes the attributes of a file's newest version.
 func (tx *Tx) SetAttributes(file Item, a apitypes.Attributes) error {
-	if err := tx.view.requireEditor(file.entry); err != nil {
+	if err := tx.view.RequireEditor(file.entry); err != nil {
 		return err
 	}
-	return drive.SetAttributes(tx.Tx, file.Resource.ID, attributesOf(a), actorOf(tx, tx.caller, tx.Now))
+	return drive.SetAttributes(tx.Tx, file.Resource.ID, driveview.AttributesOf(a), drivetx.ActorOf(tx, tx.caller, tx.Now))
 }
 
 // Space returns a drive's usage and quota in bytes. A quota of 0 means unlimited.
@@ -272,11 +274,11 @@ func (tx *Tx) Tag(folder drivetree.Resource) string {
 		lastChange := drivetree.LastChange(tx, drive, tx.Index())
 		fmt.Fprintln(h, drive, tx.historyAt(lastChange), drivetree.RightOf(tx, tx.caller.Account, drive))
 	}
-	if folder.ID == drivetree.Top || folder.ID == sharedWithMeID {
-		if tx.view.hasSharedWithMe() {
-			fmt.Fprintln(h, sharedWithMeID)
+	if folder.ID == drivetree.Top || folder.ID == driveview.SharedWithMeID {
+		if tx.view.HasSharedWithMe() {
+			fmt.Fprintln(h, driveview.SharedWithMeID)
 		}
-		for e := range tx.view.sharedFiles("") {
+		for e := range tx.view.SharedFiles("") {
 			fmt.Fprintln(h, e.ID, e.Name, e.Newest, drivetree.ContentRight(tx, tx.caller.Account, e.Resource()))
 		}
 	}
@@ -287,7 +289,7 @@ func (tx *Tx) Tag(folder drivetree.Resource) string {
 func (tx *Tx) findSharedBelow() map[drivetree.Resource][]authz.AccountID {
 	below := map[drivetree.Resource][]authz.AccountID{}
 	for _, drive := range drivetree.SharedWith(tx, tx.caller.Account) {
-		mount, err := tx.view.findUnscoped(drivetree.SharedTop(drive))
+		mount, err := tx.view.FindUnscoped(drivetree.SharedTop(drive))
 		if err != nil {
 			continue
 		}
@@ -300,17 +302,17 @@ func (tx *Tx) findSharedBelow() map[drivetree.Resource][]authz.AccountID {
 }
 
 // Generation returns a value that changes when the cluster is reset to an earlier state, for example by a restore.
-func (tx *Tx) Generation() string { return fmt.Sprintf("%x", tx.folders.ledgerName(tx.Tx)) }
+func (tx *Tx) Generation() string { return fmt.Sprintf("%x", tx.folders.Feed.LedgerName(tx.Tx)) }
 
 // AddressOf returns the name that users see for an account.
-func (tx *Tx) AddressOf(account authz.AccountID) string { return displayName(tx, account) }
+func (tx *Tx) AddressOf(account authz.AccountID) string { return driveview.DisplayName(tx, account) }
 
 // updateRange changes the items from..to-1 of a batch in one transaction, or in several if one would scan too many keys,
 // as for files with many links.
 func (f *Folders) updateRange(
 	ctx context.Context, caller authtypes.Caller, from, to int, change func(tx *replication.Tx, from, to int) error,
 ) error {
-	err := f.update(ctx, caller, func(tx *replication.Tx) error { return change(tx, from, to) })
+	err := drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) error { return change(tx, from, to) })
 	if !errors.Is(err, replication.ErrTooManyScanned) || to-from == 1 {
 		return err
 	}
@@ -319,4 +321,10 @@ func (f *Folders) updateRange(
 		return err
 	}
 	return f.updateRange(ctx, caller, middle, to, change)
+}
+
+// historyAt identifies a log index together with the history that led to it, for folder ETags.
+// The index alone is not enough, because indexes repeat after a rollback.
+func (tx *Tx) historyAt(index uint64) string {
+	return fmt.Sprintf("%d%x", index, drivetree.HistoryAt(tx, index))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -104,7 +105,7 @@ type purgeCheck func(authz.Reader, []authz.FileID) error
 func (f *Folders) purgeIf(ctx context.Context, caller authtypes.Caller, id string, check purgeCheck) error {
 	updater := operator.ForCaller(f.Cluster, caller)
 	var e drivetree.Entry
-	err := f.view(ctx, func(tx *replication.Tx) (err error) {
+	err := drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) (err error) {
 		e, err = findPurgeable(tx, caller, authz.FileID(id))
 		if err != nil || check == nil {
 			return err
@@ -129,11 +130,11 @@ func (f *Folders) purgeIf(ctx context.Context, caller authtypes.Caller, id strin
 
 // findPurgeable returns the trash, or an entry in it, if the caller may permanently delete it.
 func findPurgeable(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (drivetree.Entry, error) {
-	target, err := viewOf(tx, caller).find(id)
+	target, err := viewOf(tx, caller).Find(id)
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
-	if err := target.require(drivetree.Manage); err != nil { // write access does not permit permanent deletion
+	if err := target.Require(drivetree.Manage); err != nil { // write access does not permit permanent deletion
 		return drivetree.Entry{}, err
 	}
 	if target.Shared != "" {
@@ -309,11 +310,11 @@ func (f *Folders) TrashDays() (days int, err error) {
 // trash.
 func (v view) checkSharedNotTrashed(shared []authz.AccountID) error {
 	for _, id := range shared {
-		mount, err := v.byID(drivetree.SharedTop(id))
+		mount, err := v.ByID(drivetree.SharedTop(id))
 		if err != nil {
 			continue // the account has just lost access to it
 		}
-		live, err := drivetree.IsLive(v.tx, mount.ID)
+		live, err := drivetree.IsLive(v.Tx, mount.ID)
 		if err != nil {
 			return err
 		}

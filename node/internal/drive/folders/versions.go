@@ -3,7 +3,6 @@ package folders
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -21,6 +20,8 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -35,9 +36,9 @@ import (
 func (f *Folders) Versions(
 	ctx context.Context, caller authtypes.Caller, file string,
 ) (result apitypes.FileVersions, err error) {
-	err = f.view(ctx, func(tx *replication.Tx) error {
+	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result = apitypes.FileVersions{Versions: []apitypes.FileVersion{}}
-		owner, err := checkReadable(tx, caller, file)
+		owner, err := driveview.CheckReadable(tx, caller, file)
 		if err != nil {
 			return err
 		}
@@ -46,10 +47,10 @@ func (f *Folders) Versions(
 			if err != nil {
 				return err
 			}
-			if !isVisible(tx, caller.Account, v) {
+			if !driveview.IsVisible(tx, caller.Account, v) {
 				continue
 			}
-			author := displayName(tx, cmp.Or(v.By, owner))
+			author := driveview.DisplayName(tx, cmp.Or(v.By, owner))
 			result.Versions = append(result.Versions, apitypes.FileVersion{
 				Version:  v.Number,
 				CID:      v.Root.String(),
@@ -58,7 +59,7 @@ func (f *Folders) Versions(
 				By:       author,
 				With:     v.With, // the device that saved it
 				Name:     v.Name,
-				Modified: apiAttributes(v.Attributes).Modified,
+				Modified: driveview.APIAttributes(v.Attributes).Modified,
 			})
 		}
 		slices.Reverse(result.Versions)
@@ -67,50 +68,20 @@ func (f *Folders) Versions(
 	return result, err
 }
 
-// isVisible reports whether a reader of a file may see one of its versions.
-func isVisible(tx authz.Reader, reader authz.AccountID, v drive.Version) bool {
-	return v.OnlyFor() == "" || drivetree.CurrentAccount(tx, v.OnlyFor()) == reader
-}
-
-// visibleVersion loads a version whose number a user has chosen.
-func visibleVersion(tx authz.Reader, reader authz.AccountID, id authz.FileID, number uint32) (drive.Version, error) {
-	v, err := drive.VersionByNumber(tx, id, number)
-	if err == nil && !isVisible(tx, reader, v) {
-		return drive.Version{}, errkind.Errorf(drive.ErrNoVersion, "the file has no version %d", number)
-	}
-	return v, err
-}
-
-// checkReadable checks that the caller may read a file, which may be in the trash, and returns the file's drive.
-func checkReadable(tx authz.Reader, caller authtypes.Caller, file string) (owner authz.AccountID, err error) {
-	id := authz.FileID(file)
-	record, _, err := drive.NewestIncludingTrash(tx, id)
-	if err != nil {
-		return record.Account, err
-	}
-	if drivetree.ContentRight(tx, caller.Account, drivetree.Resource{Drive: record.Account, ID: id}) == noRight {
-		return record.Account, fmt.Errorf("file %s: %w", file, drive.ErrNoFile)
-	}
-	if caller.Folder != "" { // the caller's token is restricted to a folder, which must contain the file
-		_, err = viewOf(tx, caller).find(id)
-	}
-	return record.Account, err
-}
-
 // Version opens a version of a file for reading. Number 0 selects the newest. Reads fail once the caller loses access.
 func (f *Folders) Version(
 	ctx context.Context, caller authtypes.Caller, file string, number uint32,
 ) (apitypes.Content, error) {
 	var v drive.Version
 	var key [32]byte
-	err := f.view(ctx, func(tx *replication.Tx) (err error) {
-		if _, err = checkReadable(tx, caller, file); err != nil {
+	err := drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) (err error) {
+		if _, err = driveview.CheckReadable(tx, caller, file); err != nil {
 			return err
 		}
 		if number == 0 { // fails for a file in the trash
 			_, v, err = drive.Newest(tx, authz.FileID(file))
 		} else {
-			v, err = visibleVersion(tx, caller.Account, authz.FileID(file), number)
+			v, err = driveview.VisibleVersion(tx, caller.Account, authz.FileID(file), number)
 		}
 		if err != nil {
 			return err
@@ -129,7 +100,7 @@ func (f *Folders) Version(
 
 	checkAccess := func() error {
 		return f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-			_, err := checkReadable(tx, caller, file)
+			_, err := driveview.CheckReadable(tx, caller, file)
 			return err
 		})
 	}
@@ -140,9 +111,6 @@ func (f *Folders) Version(
 	}, nil
 }
 
-// accessCheckInterval is how often a download checks that the user still has access to the file.
-const accessCheckInterval = 250 * time.Millisecond
-
 // A checkedReader fails once the user loses access to the file.
 type checkedReader struct {
 	io.ReadSeekCloser
@@ -152,7 +120,7 @@ type checkedReader struct {
 
 // Read implements io.Reader.
 func (r *checkedReader) Read(p []byte) (int, error) {
-	if time.Since(r.lastCheck) > accessCheckInterval {
+	if time.Since(r.lastCheck) > driveview.AccessCheckInterval {
 		if err := r.checkAccess(); err != nil {
 			return 0, err
 		}
@@ -162,16 +130,16 @@ func (r *checkedReader) Read(p []byte) (int, error) {
 }
 
 // findWritableFile returns a file that the caller may change and that is not in the trash.
-func findWritableFile(tx *replication.Tx, caller authtypes.Caller, file string) (viewEntry, error) {
+func findWritableFile(tx *replication.Tx, caller authtypes.Caller, file string) (driveview.Entry, error) {
 	if _, _, err := drive.Newest(tx, authz.FileID(file)); err != nil {
-		return viewEntry{}, err
+		return driveview.Entry{}, err
 	}
 	v := viewOf(tx, caller)
-	e, err := v.find(authz.FileID(file))
+	e, err := v.Find(authz.FileID(file))
 	if err != nil {
 		return e, err
 	}
-	return e, v.requireEditor(e)
+	return e, v.RequireEditor(e)
 }
 
 // Restore adds a copy of an older version as the file's newest, if the file meets the precondition c.
@@ -179,27 +147,27 @@ func (f *Folders) Restore(
 	ctx context.Context, caller authtypes.Caller, file string, number uint32, c *apitypes.Condition,
 ) (result apitypes.DriveEntry, err error) {
 	now, id := f.Cluster.Now(), authz.FileID(file)
-	err = f.update(ctx, caller, func(tx *replication.Tx) error {
+	err = drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) error {
 		e, err := findWritableFile(tx, caller, file)
 		if err != nil {
 			return err
 		}
-		if c != nil && !c.Allows(apiEntry(e.Entry).CID) {
-			return changedError(e.Entry)
+		if c != nil && !c.Allows(driveview.APIEntry(e.Entry).CID) {
+			return driveview.ChangedError(e.Entry)
 		}
-		if _, err := visibleVersion(tx, caller.Account, id, number); err != nil {
+		if _, err := driveview.VisibleVersion(tx, caller.Account, id, number); err != nil {
 			return err
 		}
-		if err := drive.RestoreVersion(tx, e.Drive, id, number, actorOf(tx, caller, now)); err != nil {
+		if err := drive.RestoreVersion(tx, e.Drive, id, number, drivetx.ActorOf(tx, caller, now)); err != nil {
 			return err
 		}
 
 		v := viewOf(tx, caller)
-		e, err = v.find(id)
+		e, err = v.Find(id)
 		if err != nil {
 			return err
 		}
-		result, err = v.entryWithPath(e.Entry)
+		result, err = v.EntryWithPath(e.Entry)
 		return err
 	})
 	if err == nil {
@@ -217,16 +185,16 @@ func (f *Folders) NameVersion(ctx context.Context, caller authtypes.Caller, file
 	if i18n.Printable(name) != name {
 		return errkind.Invalidf("%q: the name contains non-printable characters", name)
 	}
-	err := f.update(ctx, caller, func(tx *replication.Tx) error {
+	err := drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) error {
 		e, err := findWritableFile(tx, caller, file)
 		if err != nil {
 			return err
 		}
 		// The editor of a single file must not expose the owner's versions to pruning.
-		if err := e.require(drivetree.Write); err != nil {
+		if err := e.Require(drivetree.Write); err != nil {
 			return err
 		}
-		if _, err := visibleVersion(tx, caller.Account, e.ID, number); err != nil {
+		if _, err := driveview.VisibleVersion(tx, caller.Account, e.ID, number); err != nil {
 			return err
 		}
 		return drive.NameVersion(tx, authz.FileID(file), number, name)
@@ -250,10 +218,10 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		if err := caller.Check(tx); err != nil {
 			return err
 		}
-		if err := e.require(drivetree.Manage); err != nil {
+		if err := e.Require(drivetree.Manage); err != nil {
 			return err
 		}
-		v, err := visibleVersion(tx, caller.Account, id, number)
+		v, err := driveview.VisibleVersion(tx, caller.Account, id, number)
 		if err != nil {
 			return err
 		}
@@ -261,7 +229,7 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		return drive.MayDeleteVersion(tx, e.Drive, v, now)
 	}
 
-	err := f.view(ctx, func(tx *replication.Tx) error {
+	err := drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		if err := authorize(tx); err != nil {
 			return err
 		}
@@ -334,7 +302,7 @@ func (f *Folders) deleteVersion(
 		if err != nil {
 			return err
 		}
-		if err := f.dropVersions(tx, id, plan); err != nil {
+		if err := f.Blobs.DropVersions(tx, id, plan); err != nil {
 			return err
 		}
 
@@ -345,20 +313,6 @@ func (f *Folders) deleteVersion(
 		drive.NoteVersionDeleted(tx, id, v.Root, at)
 		return nil
 	})
-}
-
-// dropVersions removes versions, and their bytes unless another file has them.
-func (f *Folders) dropVersions(tx *replication.Tx, id authz.FileID, plans ...drive.DropPlan) error {
-	for _, plan := range plans {
-		unusedRoot, err := drive.Drop(tx, id, plan)
-		if err == nil && unusedRoot.Defined() {
-			err = f.Blobs.Copies.Forget(tx, unusedRoot)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // pruneVersions thins out the old versions of all files whose check is due.
@@ -399,7 +353,7 @@ func (f *Folders) pruneFile(ctx context.Context, id authz.FileID, now time.Time)
 			if err := drive.CheckStillPrunable(tx, id, batch, now); err != nil {
 				return err
 			}
-			return f.dropVersions(tx, id, batch...)
+			return f.Blobs.DropVersions(tx, id, batch...)
 		})
 		if err != nil {
 			return err

@@ -69,7 +69,7 @@ func oneStep(s api.DriveStep) apitypes.AccessAction {
 
 func addFileViewer(e nodetest.Employee, file, address string) {
 	e.T.Helper()
-	_, err := e.Node.Folders.ChangeFileMembers(e.T.Context(), e.Caller(), file, []api.FolderMember{{Address: address, May: "read"}})
+	_, err := e.Node.Folders.Members.ChangeFileMembers(e.T.Context(), e.Caller(), file, []api.FolderMember{{Address: address, May: "read"}})
 	must.OK(e.T, err)
 }
 

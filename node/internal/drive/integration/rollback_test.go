@@ -230,7 +230,7 @@ func TestRollbackIgnoresIfModifiedSince(t *testing.T) {
 	n, ann := s.resume()
 	caller := session.Caller{Account: s.ann, LogIn: authz.ParseSecret(s.token).Hash()}
 	doc := ann.Entry("d/doc")
-	editing := officeedit.Handler{Ledger: n.Cluster.Ledger, Log: n.Cluster.Log, Now: n.Cluster.Now, Drive: n.Folders}
+	editing := officeedit.Handler{Ledger: n.Cluster.Ledger, Log: n.Cluster.Log, Now: n.Cluster.Now, Drive: n.UserAPI.(api.Drive)}
 	editPath := must.Value[string](t)(editing.Begin(t.Context(),
 		caller, doc.ID))
 	futureDate := time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)

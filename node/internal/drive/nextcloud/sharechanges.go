@@ -123,11 +123,11 @@ func (s *Server) setRight(c call, sh share, right string) (err error) {
 	members := []apitypes.FolderMember{{Address: sh.member.Address, May: right}}
 	switch {
 	case sh.item.Shared:
-		_, err = s.Folders.ChangeFolderMember(c.ctx, c.caller, sh.item.ID, members[0])
+		_, err = s.Folders.Members.ChangeFolderMember(c.ctx, c.caller, sh.item.ID, members[0])
 	case sh.item.Folder:
-		_, err = s.Folders.ShareFolder(c.ctx, c.caller, apitypes.ShareFolderRequest{Folder: sh.item.ID, Members: members})
+		_, err = s.Folders.Members.ShareFolder(c.ctx, c.caller, apitypes.ShareFolderRequest{Folder: sh.item.ID, Members: members})
 	default:
-		_, err = s.Folders.ChangeFileMembers(c.ctx, c.caller, sh.item.ID, members)
+		_, err = s.Folders.Members.ChangeFileMembers(c.ctx, c.caller, sh.item.ID, members)
 	}
 	return err
 }

@@ -137,9 +137,9 @@ func (s *Server) sharesOf(c call, item folders.Item) (shares []share, err error)
 
 	var members apitypes.FolderMembers
 	if item.Shared {
-		members, err = s.Folders.FolderMembers(c.ctx, c.caller, item.ID)
+		members, err = s.Folders.Members.FolderMembers(c.ctx, c.caller, item.ID)
 	} else if !item.Folder {
-		members, err = s.Folders.FileMembers(c.ctx, c.caller, item.ID)
+		members, err = s.Folders.Members.FileMembers(c.ctx, c.caller, item.ID)
 	}
 	for _, member := range members.Members {
 		shares = append(shares, share{item: item, member: member})
@@ -237,8 +237,8 @@ func (s *Server) describeLink(c call, link apitypes.LinkStatus, o object) error 
 // sharees suggests users and groups. If suggestions are turned off, any complete address is offered as it was typed.
 func (s *Server) sharees(c call) (any, error) {
 	text := strings.TrimSpace(c.params.Get("search"))
-	colleagues, usersErr := s.Folders.Colleagues(c.ctx, c.caller, text)
-	groupNames, groupsErr := s.Folders.Groups(c.ctx)
+	colleagues, usersErr := s.Folders.Members.Colleagues(c.ctx, c.caller, text)
+	groupNames, groupsErr := s.Folders.Members.Groups(c.ctx)
 	if address, err := authz.ParseTypedAddress(text); err == nil && !colleagues.Enabled {
 		colleagues.Users = []apitypes.Colleague{{Address: string(address)}}
 	}

@@ -41,7 +41,7 @@ func (s *Server) childListings(r *http.Request, caller authtypes.Caller, e apity
 		return []apitypes.LookupRequest{{By: caller, In: e.ID}}, nil
 	}
 	listings := []apitypes.LookupRequest{{By: caller, Trash: true}}
-	shared, err := s.Folders.MyShared(r.Context(), caller)
+	shared, err := s.Folders.Members.MyShared(r.Context(), caller)
 	for _, folder := range shared.Folders {
 		if folder.May != drivetree.Read.String() && folder.ID != string(caller.Folder) {
 			listings = append(listings, apitypes.LookupRequest{By: caller, In: folder.ID, Trash: true})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
+	"github.com/valise-mail/valise/node/internal/drive/uploads"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -36,7 +37,7 @@ func (r *request) uploadID(components int) (string, error) {
 	if len(r.loc.names) != components {
 		return "", errChunkPath
 	}
-	return folders.UnplacedID(r.caller, r.loc.names[0]), nil
+	return uploads.UnplacedID(r.caller, r.loc.names[0]), nil
 }
 
 // beginChunks handles MKCOL of the upload folder by starting an upload.
@@ -49,18 +50,18 @@ func (r *request) beginChunks() error {
 		return err
 	}
 	// The Android app sends MKCOL before it resumes. Other clients send it to start again.
-	if state, err := r.Folders.UploadState(r.ctx, r.caller, id); err == nil {
+	if state, err := r.Folders.Uploads.UploadState(r.ctx, r.caller, id); err == nil {
 		if state.Size == unknownSize && progressOf(state).numbered {
 			return httpError(http.StatusMethodNotAllowed, "the upload already exists")
 		}
-		if err := r.Folders.CancelUpload(r.ctx, r.caller, id); err != nil {
+		if err := r.Folders.Uploads.CancelUpload(r.ctx, r.caller, id); err != nil {
 			return err
 		}
 	}
 	if err := r.checkTotalLength(); err != nil {
 		return err
 	}
-	return r.writeStatus(http.StatusCreated, r.Folders.BeginUnplaced(r.ctx, r.caller, id))
+	return r.writeStatus(http.StatusCreated, r.Folders.Uploads.BeginUnplaced(r.ctx, r.caller, id))
 }
 
 // totalLength returns the declared size of the whole file, or 0.
@@ -85,17 +86,17 @@ func (r *request) checkTotalLength() error {
 // dropChunks handles DELETE. Deleting the folder cancels the upload, and deleting its one listed chunk empties it.
 func (r *request) dropChunks() error {
 	if id, err := r.uploadID(uploadEntryDepth); err == nil {
-		state, err := r.Folders.UploadState(r.ctx, r.caller, id)
+		state, err := r.Folders.Uploads.UploadState(r.ctx, r.caller, id)
 		if err != nil || r.loc.name() != progressOf(state).listedName {
 			return cmp.Or(err, errChunkPath)
 		}
-		return r.writeStatus(http.StatusNoContent, r.Folders.BeginUnplaced(r.ctx, r.caller, id))
+		return r.writeStatus(http.StatusNoContent, r.Folders.Uploads.BeginUnplaced(r.ctx, r.caller, id))
 	}
 	id, err := r.uploadID(uploadFolderDepth)
 	if err != nil {
 		return err
 	}
-	return r.writeStatus(http.StatusNoContent, r.Folders.CancelUpload(r.ctx, r.caller, id))
+	return r.writeStatus(http.StatusNoContent, r.Folders.Uploads.CancelUpload(r.ctx, r.caller, id))
 }
 
 // listChunks reports all received data as a single chunk. Clients resume after it.
@@ -104,7 +105,7 @@ func (r *request) listChunks() error {
 	if err != nil {
 		return err
 	}
-	state, err := r.Folders.UploadState(r.ctx, r.caller, id)
+	state, err := r.Folders.Uploads.UploadState(r.ctx, r.caller, id)
 	if err != nil {
 		return err
 	}
@@ -131,7 +132,7 @@ func (r *request) putChunk() error {
 		return err
 	}
 
-	state, err := r.Folders.UploadState(r.ctx, r.caller, id)
+	state, err := r.Folders.Uploads.UploadState(r.ctx, r.caller, id)
 	if err == nil && state.Offset == 0 {
 		err = r.checkTotalLength()
 	}
@@ -144,7 +145,7 @@ func (r *request) putChunk() error {
 	}
 	offset := progress.lastOffset
 	if offset == 0 && state.Offset > 0 && state.Entry == nil { // the client is starting again, and the file may have changed
-		if err := r.Folders.BeginUnplaced(r.ctx, r.caller, id); err != nil {
+		if err := r.Folders.Uploads.BeginUnplaced(r.ctx, r.caller, id); err != nil {
 			return err
 		}
 	}
@@ -156,7 +157,7 @@ func (r *request) putChunk() error {
 		Checked: true, // store all of the chunk or none of it
 		Stop:    stopper.Stop,
 	}
-	state, err = r.Folders.Append(r.ctx, r.caller, apitypes.UploadPart{ID: id, Offset: offset, Size: unknownSize, Note: progress.String()}, body)
+	state, err = r.Folders.Uploads.Append(r.ctx, r.caller, apitypes.UploadPart{ID: id, Offset: offset, Size: unknownSize, Note: progress.String()}, body)
 	stopper.Close()
 	// If the upload ends exactly with this chunk, the client is retrying after a lost response.
 	if errors.Is(err, apitypes.ErrOffset) && r.ContentLength > 0 && offset+r.ContentLength == state.Offset {
@@ -204,7 +205,7 @@ func (r *request) joinChunks() error {
 	if strings.EqualFold(r.Header.Get("Overwrite"), "F") {
 		r.Header.Set("If-None-Match", "*")
 	}
-	file, err := r.Folders.FinishUnplaced(r.ctx, r.caller, id, size, sum, guard)
+	file, err := r.Folders.Uploads.FinishUnplaced(r.ctx, r.caller, id, size, sum, r.Folders.GuardedDestination(r.caller, guard))
 	if isRetry := !guard.quotaChecked; err == nil && isRetry {
 		err = r.checkStoredAt(to, file)
 	}

@@ -65,7 +65,7 @@ func (s *Server) blocks(ctx context.Context, c *call, request protocol.BlocksReq
 		return err
 	}
 
-	source := blobs.Source{Store: s.config.Links.Blobs.Store, Copies: s.config.Links.Blobs.Copies, Root: root}
+	source := blobs.Source{Store: s.library.Core.Blobs.Store, Copies: s.library.Core.Blobs.Copies, Root: root}
 	want, err := selectBlocks(ctx, source, request)
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func (s *Server) message(ctx context.Context, c *call, request protocol.MessageR
 	if _, err := content.Seek(offset, io.SeekStart); err != nil {
 		return err
 	}
-	s.config.Links.AuditRelease(req, opened)
+	s.library.AuditRelease(req, opened)
 
 	buf := bufpool.Get(protocol.SegmentSize)
 	defer bufpool.Put(buf)

@@ -11,7 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/federation/slots"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 )
 
 // Limits for one partner at one node.
@@ -48,7 +48,7 @@ func newPartnerLimits(maxStreams int) *partnerLimits {
 		requestRate:       rate.NewLimiter(requestsPerSecond, 2*requestsPerSecond),
 		batchRate:         rate.NewLimiter(checksPerSecond, 2*checksPerSecond),
 		formerPartnerRate: rate.NewLimiter(5, 50),
-		codeRate:          rate.NewLimiter(codesPerSecond, links.CodeQueueSize/2),
+		codeRate:          rate.NewLimiter(codesPerSecond, library.CodeQueueSize/2),
 		calls:             slots.NewPool(maxCalls, slotTimeout),
 		batches:           slots.NewPool(maxBatches, slotTimeout),
 		archives:          slots.NewPool(maxArchives, slotTimeout),

@@ -69,7 +69,7 @@ func (s *Server) open(ctx context.Context, c *call, request protocol.OpenRequest
 	}
 	file.Access, err = s.grantAccess(req, opened.Root, opened.RootKey)
 	if err == nil {
-		s.config.Links.AuditRelease(req, opened)
+		s.library.AuditRelease(req, opened)
 	}
 	return file, err
 }
@@ -77,7 +77,7 @@ func (s *Server) open(ctx context.Context, c *call, request protocol.OpenRequest
 // openIntact is like Library.Open, but fails for a file that is known to be lost.
 func (s *Server) openIntact(ctx context.Context, req linktypes.Request) (*linktypes.Opened, error) {
 	opened, err := s.library.Open(ctx, req)
-	if err == nil && opened.Folder == nil && s.config.Links.Blobs.IsLost(opened.Root) {
+	if err == nil && opened.Folder == nil && s.library.Core.Blobs.IsLost(opened.Root) {
 		return nil, errkind.ErrDamaged
 	}
 	return opened, err
@@ -178,7 +178,7 @@ func (s *Server) archive(ctx context.Context, c *call, link protocol.Link) (prot
 		}
 		response.Entries = append(response.Entries, entry)
 	}
-	s.config.Links.AuditRelease(req, opened)
+	s.library.AuditRelease(req, opened)
 	return response, nil
 }
 
@@ -205,7 +205,7 @@ func (s *Server) askCode(ctx context.Context, c *call, request protocol.AskCodeR
 	if err != nil {
 		return protocol.Opaque{}, err
 	}
-	lang := i18n.ChooseForRecipient(request.Language, s.config.Links.Config.Language)
+	lang := i18n.ChooseForRecipient(request.Language, s.library.Core.Config.Language)
 	challenge, err := s.library.AskCode(ctx, req, request.Address, lang)
 	return protocol.Opaque{Value: challenge}, err
 }
@@ -262,7 +262,7 @@ func (s *Server) report(ctx context.Context, c *call, request protocol.ReportReq
 		}
 		// The event names no version, because the partner could invent any number of them to fill the audit log.
 		// The event for the key's release names it.
-		s.config.Links.Served(ctx, req, &linktypes.Opened{}, min(max(report.Bytes, 0), protocol.MaxFileSize),
+		s.library.Served(ctx, req, &linktypes.Opened{}, min(max(report.Bytes, 0), protocol.MaxFileSize),
 			report.Whole, netip.Addr{})
 	}
 	return protocol.Empty{}, nil

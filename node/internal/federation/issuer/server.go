@@ -20,7 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/federation/slots"
 	"github.com/valise-mail/valise/node/internal/federation/trust"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/web"
@@ -29,7 +29,7 @@ import (
 // Config holds the dependencies of a Server.
 type Config struct {
 	Registry   *trust.Registry
-	Links      *links.Links
+	Library    *library.Library
 	MaxStreams int // concurrent block transfers per partner
 }
 
@@ -37,7 +37,7 @@ type Config struct {
 type Server struct {
 	config      Config
 	cluster     *cluster.Cluster
-	library     links.Library
+	library     *library.Library
 	operations  map[protocol.Operation]handler
 	noncePrefix string // set by Start
 
@@ -65,8 +65,8 @@ type handler func(ctx context.Context, c *call) error
 func New(config Config) *Server {
 	s := &Server{
 		config:  config,
-		cluster: config.Links.Cluster,
-		library: links.Library{Core: config.Links},
+		cluster: config.Library.Core.Cluster,
+		library: config.Library,
 		limits:  map[string]*partnerLimits{},
 	}
 	s.operations = map[protocol.Operation]handler{
@@ -253,7 +253,7 @@ func (s *Server) logFailure(ctx context.Context, c *call, err error) {
 	isViolation := errors.Is(err, protocol.ErrBadVouch) || errors.Is(err, protocol.ErrReplayed) ||
 		errors.Is(err, protocol.ErrBadRequest) || errors.Is(err, linktypes.ErrBusy)
 	if isViolation && c.peer != nil {
-		s.config.Links.AuditLog.RecordAggregated(audit.Event{
+		s.library.Core.AuditLog.RecordAggregated(audit.Event{
 			Act:   adminlog.PartnerRefused,
 			About: c.partner.Name + ": " + protocol.ErrorOf(code).Error(),
 		})

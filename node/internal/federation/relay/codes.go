@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/replication"
 )
@@ -26,7 +27,7 @@ const (
 
 // A codeProof lists every address that the partner's proof may contain.
 type codeProof struct {
-	Verified []links.Verification `cbor:"1,keyasint"`
+	Verified []library.Verification `cbor:"1,keyasint"`
 	replication.Unknown
 }
 
@@ -54,7 +55,7 @@ func (l *Library) AskCode(ctx context.Context, r linktypes.Request, address stri
 	}
 
 	// The owner is added later, or the cookie's length would reveal whether the address has an account.
-	pending := links.Verification{Address: parsed, Millis: now.UnixMilli()}
+	pending := library.Verification{Address: parsed, Millis: now.UnixMilli()}
 	sealed, err := l.relay.config.Sealer.Write(l.challengePurpose(challenge), now.Add(mailbox.CodeRequestLifetime), pending)
 	return challenge + "." + sealed, err
 }
@@ -67,13 +68,13 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, cookie, code
 	}
 	sealer := l.relay.config.Sealer
 	challenge, sealed, _ := strings.Cut(cookie, ".")
-	var pending links.Verification
+	var pending library.Verification
 	if sealer.Read(l.challengePurpose(challenge), sealed, &pending) != nil {
 		return "", authz.ErrNoSuchCode
 	}
 
 	p := parseProof(r.Proof)
-	others := slices.DeleteFunc(l.verifiedByCode(p), func(v links.Verification) bool { return v.Address == pending.Address })
+	others := slices.DeleteFunc(l.verifiedByCode(p), func(v library.Verification) bool { return v.Address == pending.Address })
 	if len(others) == 0 || len(others) >= maxVerifications {
 		others = nil
 		link.Proof = ""
@@ -108,14 +109,14 @@ func (l *Library) TryCode(ctx context.Context, r linktypes.Request, cookie, code
 
 // verifiedByCode returns the verifications behind the partner's proof. That proof cannot be split, so the result is
 // empty once any of them has ended.
-func (l *Library) verifiedByCode(p proof) []links.Verification {
+func (l *Library) verifiedByCode(p proof) []library.Verification {
 	var codes codeProof
 	if p.codes == "" || l.relay.config.Sealer.Read(l.codeProofPurpose(p.fromIssuer), p.codes, &codes) != nil {
 		return nil
 	}
 	var ended bool
 	err := l.relay.config.Ledger.View(func(tx *replication.Tx) error {
-		ended = slices.ContainsFunc(codes.Verified, func(v links.Verification) bool { return !v.Valid(tx) })
+		ended = slices.ContainsFunc(codes.Verified, func(v library.Verification) bool { return !v.Valid(tx) })
 		return nil
 	})
 	if err != nil || ended {

@@ -14,7 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 )
 
@@ -40,7 +40,7 @@ func opaqueOrEmpty(value string) string {
 
 // parseRoot returns cid.Undef unless text is a canonical CID with a SHA-256 hash.
 func parseRoot(text string) cid.Cid {
-	root, err := cid.Cast(links.RootOf(text))
+	root, err := cid.Cast(library.RootOf(text))
 	if err != nil || root.Prefix().MhType != multihash.SHA2_256 || root.Prefix().MhLength != sha256.Size {
 		return cid.Undef
 	}

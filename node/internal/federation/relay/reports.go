@@ -11,7 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
 
@@ -34,7 +34,7 @@ func (l *Library) Served(
 	event := audit.Event{
 		Act:     adminlog.PartnerDownloaded,
 		Outcome: "part",
-		Content: links.RootOf(opened.Root),
+		Content: library.RootOf(opened.Root),
 		Bytes:   sent,
 		Client:  l.relay.config.AuditLog.ClientTag(client, l.relay.config.Sealer.Now()),
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/internal/federation/protocol"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/state/partners"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -46,8 +46,8 @@ func (l *Library) loginPurpose() string { return "partner login " + l.peer.ID }
 // LoggedIn exchanges a login token from the app server for a verification cookie. It returns ErrVerificationRequired if
 // the link is not for that account. It is used as gateway.Config.LoggedIn.
 func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, err error) {
-	var login links.LoginPayload
-	if err := l.relay.config.Sealer.Read(links.LogInPurpose, token, &login); err != nil {
+	var login library.LoginPayload
+	if err := l.relay.config.Sealer.Read(library.LogInPurpose, token, &login); err != nil {
 		return "", fmt.Errorf("%w: %w", linktypes.ErrVerificationRequired, err)
 	}
 	_ = records.CatchUp(l.tasks.ctx, l.relay.config.Ledger) // another node may just have created the session
@@ -74,7 +74,7 @@ func (l *Library) LoggedIn(r linktypes.Request, token string) (cookie string, er
 func (l *Library) WithAccount(r linktypes.Request, account authz.AccountID, session [32]byte) (linktypes.Request, error) {
 	now := l.relay.config.Sealer.Now()
 	login := loginProof{Account: account, Millis: now.UnixMilli(), Session: session}
-	sealed, err := l.relay.config.Sealer.Write(l.loginPurpose(), now.Add(links.SessionProofTTL), login)
+	sealed, err := l.relay.config.Sealer.Write(l.loginPurpose(), now.Add(library.SessionProofTTL), login)
 	p := parseProof(r.Proof)
 	p.login = sealed
 	r.Proof = p.String()

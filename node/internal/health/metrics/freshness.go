@@ -6,7 +6,6 @@ import (
 
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/httpserver"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -31,8 +30,7 @@ func (s Server) WithFreshness(next http.Handler) http.Handler {
 // serveFreshness gives no details, because it responds to unauthenticated clients.
 func (s Server) serveFreshness(w http.ResponseWriter, r *http.Request) {
 	ledger := s.Cluster.Ledger.Status()
-	library := links.Library{Core: s.Links}
-	if !ledger.Confirmed || ledger.Age > cluster.StaleAfter || library.CheckFresh(r.Context()) != nil {
+	if !ledger.Confirmed || ledger.Age > cluster.StaleAfter || s.Library.CheckFresh(r.Context()) != nil {
 		writeHealth(w, false, "this node's copy of the ledger is stale")
 		return
 	}

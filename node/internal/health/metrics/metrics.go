@@ -19,7 +19,8 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/health"
 	"github.com/valise-mail/valise/node/internal/httpserver"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/mail/mailstats"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/node/web"
@@ -27,11 +28,12 @@ import (
 
 // A Server serves the endpoints of one node.
 type Server struct {
-	Cluster *cluster.Cluster
-	Blobs   *blobs.Service
-	Links   *links.Links
-	Health  *health.Collector
-	Mail    *mailstats.Service
+	Cluster  *cluster.Cluster
+	Blobs    *blobs.Service
+	Library  *library.Library
+	Fallback *publisher.Fallback
+	Health   *health.Collector
+	Mail     *mailstats.Service
 }
 
 // Handler serves the read-only endpoints /metrics, /healthz (the process is alive) and /readyz (the node can
@@ -94,7 +96,7 @@ func (s Server) newRegistry() *prometheus.Registry {
 	reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "valise", Name: "mail_sent_unchanged_total",
 		Help: "Number of messages that this node has sent unchanged since it started, because they could not be stored.",
-	}, func() float64 { return float64(s.Links.SentUnchanged.Load()) }))
+	}, func() float64 { return float64(s.Fallback.SentUnchanged.Load()) }))
 	gauge("jobs_failing", "Number of background jobs on this node that keep failing.",
 		func() float64 { return s.countJobs(lifecycle.Failing) })
 	gauge("jobs_stuck", "Number of background jobs on this node that have stopped making progress.",

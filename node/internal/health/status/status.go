@@ -33,6 +33,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -55,6 +56,8 @@ type Reporter struct {
 	Cluster   *cluster.Cluster
 	Blobs     *blobs.Service
 	Links     *links.Links
+	Publisher *publisher.Publisher
+	Fallback  *publisher.Fallback
 	Mailboxes *mailbox.Mailboxes
 	Retention *retention.Retention
 	Config    Config
@@ -110,7 +113,7 @@ func (r *Reporter) Status(ctx context.Context) (apitypes.Status, error) {
 		},
 		Faces: r.Config.Servers(), // the listeners
 
-		MailSentUnchanged: r.Links.SentUnchanged.Load(),
+		MailSentUnchanged: r.Fallback.SentUnchanged.Load(),
 	}
 	// An age of -1 means that no majority has confirmed this node's ledger since it started.
 	if !ledger.Confirmed {
@@ -407,7 +410,7 @@ func (r *Reporter) warnRedundancy(s apitypes.Status, ledger replication.Status, 
 
 // warnServices adds the warnings of the node's other components.
 func (r *Reporter) warnServices(s apitypes.Status, warn warnFunc) {
-	if problem := r.Links.UnverifiedWarning.String(); problem != "" {
+	if problem := r.Publisher.UnverifiedWarning.String(); problem != "" {
 		warn("%s", problem)
 	}
 	if warning := r.Config.Certificate(); warning != "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -327,4 +328,9 @@ func (r *Reader) Resumable(id authz.FileID) (links []*Link, err error) {
 		}
 	}
 	return links, nil
+}
+
+// NewConditions returns the conditions at a time, in a cluster that supports some features.
+func NewConditions(cluster interface{ Supports(feature.Feature) bool }, now time.Time) Conditions {
+	return Conditions{Now: now, ServesReceived: !cluster.Supports(feature.ReceivedFiles)}
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
@@ -21,7 +20,7 @@ func TestAuditEventOfAMailedLinkSurvivesAPowerFailure(t *testing.T) {
 	n := nodetest.InitAndStart(t, c)
 	ann := nodetest.NewHostedSender(t, n, "ann")
 
-	publisher := links.Publisher{Core: n.Links}
+	publisher := n.Publisher
 	s := mailgw.Sending{
 		ID:         mailgw.SendingID(authz.NewID()),
 		Sender:     mailgw.Sender{Account: string(ann.ID)},

@@ -9,7 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/gateway"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
@@ -33,21 +33,21 @@ func TestDownloadClaimCoversOneFile(t *testing.T) {
 	to := []authz.Address{"one@example.net"}
 	firstLink, _ := shareFiles(t, n, id, to, "a.txt", "b.txt")
 	secondLink, _ := shareFiles(t, n, id, to, "c.txt")
-	library, request := links.Library{Core: n.Links}, firstLink[0]
+	request := firstLink[0]
 	// Verify the recipient's address (IssueProof), then start a download of a.txt (Take), which yields the claim.
 	var err error
-	request.Proof, err = library.IssueProof(request, to[0])
+	request.Proof, err = n.Library.IssueProof(request, to[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	claim, err := library.Take(t.Context(), request)
+	claim, err := n.Library.Take(t.Context(), request)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	for _, r := range append(firstLink, secondLink...) {
 		r.Claim = claim
-		opened, err := library.Open(t.Context(), r)
+		opened, err := n.Library.Open(t.Context(), r)
 		if r.Name == "a.txt" {
 			if err != nil || !opened.Claimed {
 				t.Errorf("a claim to a.txt does not open it: %v", err)
@@ -55,21 +55,21 @@ func TestDownloadClaimCoversOneFile(t *testing.T) {
 		} else if !errors.Is(err, gateway.ErrVerificationRequired) {
 			t.Errorf("%s with a claim to a.txt: got %v, want ErrVerificationRequired", r.Name, err)
 		}
-		if _, err := library.Landing(t.Context(), r); !errors.Is(err, gateway.ErrVerificationRequired) {
+		if _, err := n.Library.Landing(t.Context(), r); !errors.Is(err, gateway.ErrVerificationRequired) {
 			t.Errorf("a claim to a.txt opens the list with %s: %v", r.Name, err)
 		}
 	}
 
 	// Exchanging the claim for a new one shortly before it expires does not extend it.
-	clockOffset.Store(int64(links.ClaimTTL - time.Hour))
+	clockOffset.Store(int64(library.ClaimTTL - time.Hour))
 	request.Proof = ""
 	request.Claim = claim
-	request.Claim, err = library.Take(t.Context(), request)
+	request.Claim, err = n.Library.Take(t.Context(), request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	clockOffset.Store(int64(links.ClaimTTL + time.Minute))
-	if _, err := library.Open(t.Context(), request); !errors.Is(err, gateway.ErrVerificationRequired) {
+	clockOffset.Store(int64(library.ClaimTTL + time.Minute))
+	if _, err := n.Library.Open(t.Context(), request); !errors.Is(err, gateway.ErrVerificationRequired) {
 		t.Errorf("a claim derived from another claim outlives it: %v", err)
 	}
 }
@@ -79,15 +79,15 @@ func TestVerificationIsNotExtendedByAnotherAddress(t *testing.T) {
 	t.Parallel()
 	n, id, clockOffset := startMailNodeWithClock(t)
 	requests, _ := shareFiles(t, n, id, []authz.Address{"one@example.net"}, "a.txt")
-	library, r := links.Library{Core: n.Links}, requests[0]
+	r := requests[0]
 	var err error
-	r.Proof, err = library.IssueProof(r, "one@example.net")
+	r.Proof, err = n.Library.IssueProof(r, "one@example.net")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	clockOffset.Store(int64(links.SessionProofTTL + time.Minute))
-	if _, err := library.Open(t.Context(), r); !errors.Is(err, gateway.ErrVerificationRequired) {
+	clockOffset.Store(int64(library.SessionProofTTL + time.Minute))
+	if _, err := n.Library.Open(t.Context(), r); !errors.Is(err, gateway.ErrVerificationRequired) {
 		t.Errorf("a verification without Remember lasted more than a day: %v", err)
 	}
 
@@ -106,11 +106,11 @@ func TestVerificationIsNotExtendedByAnotherAddress(t *testing.T) {
 	}
 	for _, step := range steps {
 		clockOffset.Store(int64(step.days * 24 * time.Hour))
-		r.Proof, err = library.IssueProof(r, step.prove)
+		r.Proof, err = n.Library.IssueProof(r, step.prove)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := library.Open(t.Context(), r); !errors.Is(err, step.want) {
+		if _, err := n.Library.Open(t.Context(), r); !errors.Is(err, step.want) {
 			t.Errorf("day %d: got %v, want %v", step.days, err, step.want)
 		}
 	}

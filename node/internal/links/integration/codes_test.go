@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -56,11 +57,11 @@ func TestNoCodeForLinkWithoutFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, err := (links.Library{Core: n.Links}).AskCode(t.Context(), requests[0], "x@example.net", web.English)
+	_, err := n.Library.AskCode(t.Context(), requests[0], "x@example.net", web.English)
 	if !errors.Is(err, authz.ErrAccessDenied) {
 		t.Errorf("got %v, want %v", err, authz.ErrAccessDenied)
 	}
-	err = (links.Library{Core: n.Links}).MailCode(t.Context(), links.CodeRequest{
+	err = n.Library.MailCode(t.Context(), library.CodeRequest{
 		Token: requests[0].Token,
 		To:    "x@example.net",
 		At:    n.Now(),
@@ -88,8 +89,8 @@ func TestCodesGoToRecipientsOnly(t *testing.T) {
 	}
 	for _, tt := range tests {
 		before := attempts.Load()
-		err := links.Library{Core: n.Links}.MailCode(t.Context(),
-			links.CodeRequest{Token: tt.token, To: tt.to, At: n.Now()})
+		err := n.Library.MailCode(t.Context(),
+			library.CodeRequest{Token: tt.token, To: tt.to, At: n.Now()})
 		wantErr := tt.wantAttempts > 0 // every delivery attempt fails
 		if got := attempts.Load() - before; got != tt.wantAttempts || (err != nil) != wantErr {
 			t.Errorf("%q: %d mails, want %d: %v", tt.to, got, tt.wantAttempts, err)
@@ -113,7 +114,7 @@ func TestStatusWarnsOfUndeliveredCodes(t *testing.T) {
 	if warned() {
 		t.Error("warning before any code was requested")
 	}
-	err := (links.Library{Core: n.Links}).MailCode(t.Context(), links.CodeRequest{
+	err := n.Library.MailCode(t.Context(), library.CodeRequest{
 		Token: requests[0].Token,
 		To:    "one@example.net",
 		At:    n.Now(),
@@ -135,8 +136,8 @@ func TestCodeResponsesDoNotRevealRecipients(t *testing.T) {
 		try := func(typed string, want error) {
 			t.Helper()
 			began := time.Now()
-			_, err := links.Library{Core: n.Links}.TryCode(t.Context(), requests[0], cookie, typed)
-			if took := time.Since(began); !errors.Is(err, want) || took < n.Links.FailureDelay() {
+			_, err := n.Library.TryCode(t.Context(), requests[0], cookie, typed)
+			if took := time.Since(began); !errors.Is(err, want) || took < n.Library.FailureDelay() {
 				t.Errorf("%q: got %v after %s, want %v", to, err, took, want)
 			}
 		}
@@ -161,8 +162,8 @@ func TestFullCodeQueueDoesNotRevealRecipients(t *testing.T) {
 	})
 	requests, _ := shareFiles(t, n, id, []authz.Address{"one@example.net"}, "a.txt")
 	// Every delivery hangs, so these requests occupy all mailer goroutines and overflow the queue. None may fail.
-	for i := range 2 * (links.CodeMailers + links.CodeQueueSize) {
-		_, err := (links.Library{Core: n.Links}).AskCode(t.Context(), requests[0], "one@example.net", web.English)
+	for i := range 2 * (library.CodeMailers + library.CodeQueueSize) {
+		_, err := n.Library.AskCode(t.Context(), requests[0], "one@example.net", web.English)
 		if err != nil {
 			t.Fatalf("request %d: %v", i+1, err)
 		}
@@ -183,8 +184,8 @@ func TestCodeSenderRecoversFromPanic(t *testing.T) {
 	requests, _ := shareFiles(t, n, id, []authz.Address{"one@example.net"}, "a.txt")
 	n.AllowPanics = true
 	// Request one more code than there are mailer goroutines, so that the last needs one that has already panicked.
-	for i := range int32(links.CodeMailers + 1) {
-		_, err := (links.Library{Core: n.Links}).AskCode(t.Context(), requests[0], "one@example.net", web.English)
+	for i := range int32(library.CodeMailers + 1) {
+		_, err := n.Library.AskCode(t.Context(), requests[0], "one@example.net", web.English)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/gateway"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/replication"
@@ -43,7 +43,7 @@ func TestRootOfIsBounded(t *testing.T) {
 		"too long":    {newCID(multihash.IDENTITY, 100).String(), nil},
 	}
 	for name, tt := range tests {
-		if got := links.RootOf(tt.cid); !bytes.Equal(got, tt.want) {
+		if got := library.RootOf(tt.cid); !bytes.Equal(got, tt.want) {
 			t.Errorf("%s: got %x, want %x", name, got, tt.want)
 		}
 	}
@@ -60,7 +60,7 @@ func TestMissingKeyIsUnavailable(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := gateway.Request{Token: shared.Token, CID: s.Files[0].Content.Root.String(), Name: "a.txt"}
-	if _, err := (links.Library{Core: n.Links}).Open(t.Context(), r); err != nil {
+	if _, err := n.Library.Open(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
 
@@ -68,7 +68,7 @@ func TestMissingKeyIsUnavailable(t *testing.T) {
 	n.Cluster.Keys.Replace(slices.DeleteFunc(n.Cluster.Keys.Secrets(), func(s keyring.Secret) bool {
 		return s.Kind == keyring.Content
 	}))
-	_, err = (links.Library{Core: n.Links}).Open(t.Context(), r)
+	_, err = n.Library.Open(t.Context(), r)
 	if !errors.Is(err, gateway.ErrUnavailable) || !errors.Is(err, keyring.ErrNoKey) {
 		t.Errorf("got %v, want %v", err, gateway.ErrUnavailable)
 	}
@@ -101,12 +101,12 @@ func TestLandingPageListsServedVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		got, err := links.Library{Core: n.Links}.Landing(t.Context(), gateway.Request{Token: shared.Token})
+		got, err := n.Library.Landing(t.Context(), gateway.Request{Token: shared.Token})
 		if err != nil || len(got.Files) != 1 || got.Files[0].Name != "changed.txt" || got.Files[0].Size != want {
 			t.Errorf("mode %d: got %+v, %v; want changed.txt alone, of %d bytes", mode, got, err, want)
 		}
 		deleted := gateway.Request{Token: shared.Token, CID: s.Files[1].Content.Root.String(), Name: "deleted.txt"}
-		if _, err := (links.Library{Core: n.Links}).Open(t.Context(), deleted); !errors.Is(err, authz.ErrAccessDenied) {
+		if _, err := n.Library.Open(t.Context(), deleted); !errors.Is(err, authz.ErrAccessDenied) {
 			t.Errorf("mode %d: the deleted file: got %v, want %v", mode, err, authz.ErrAccessDenied)
 		}
 	}

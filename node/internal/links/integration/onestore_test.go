@@ -13,7 +13,6 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
@@ -39,7 +38,7 @@ func TestOneStoreForAllMailboxes(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	publisher := links.Publisher{Core: n.Links}
+	publisher := n.Publisher
 	// send stores an attachment and creates its link, as the mail gateway does.
 	send := func(from, name, content string) {
 		t.Helper()

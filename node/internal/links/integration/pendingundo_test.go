@@ -8,7 +8,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 )
@@ -24,7 +23,7 @@ func TestUndoWithoutQuorumIsFinishedAfterRestart(t *testing.T) {
 
 	expired, cancel := context.WithTimeout(t.Context(), 0) // the ledger reports this as a missing quorum
 	defer cancel()
-	must.OK(t, links.Publisher{Core: n.Links}.Undo(expired, sharing.Sending.ID))
+	must.OK(t, n.Publisher.Undo(expired, sharing.Sending.ID))
 	must.OK(t, n.Close())
 
 	n = nodetest.Start(t, c)

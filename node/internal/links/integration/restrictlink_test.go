@@ -13,7 +13,6 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
@@ -91,11 +90,11 @@ func TestRecipientsSeeEffectiveExpiry(t *testing.T) {
 	}
 	for token, want := range map[authz.Token]time.Time{shared.Token: expiry, narrowed: sooner} {
 		r := gateway.Request{Token: token, CID: s.Files[0].Content.Root.String(), Name: "a.txt"}
-		o, err := links.Library{Core: n.Links}.Open(t.Context(), r)
+		o, err := n.Library.Open(t.Context(), r)
 		if err != nil || !o.Expires.Equal(want) {
 			t.Errorf("file: got %+v, %v, want expiry %v", o, err, want)
 		}
-		l, err := links.Library{Core: n.Links}.Landing(t.Context(), r)
+		l, err := n.Library.Landing(t.Context(), r)
 		if err != nil || !l.Expires.Equal(want) {
 			t.Errorf("landing page: got %+v, %v, want expiry %v", l, err, want)
 		}

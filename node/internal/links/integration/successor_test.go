@@ -30,7 +30,7 @@ func TestVerificationDoesNotOutliveAddressOwner(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	library := links.Library{Core: n.Links}
+	library := n.Library
 	earlierLink := linkFor(t, n, carl, "ann@example.org")
 	// verify returns the cookie of a browser that has just verified Ann's address and an external one. The gateway
 	// calls this cookie a Proof.
@@ -137,7 +137,7 @@ func TestASuccessorInheritsNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened, err := links.Library{Core: n.Links}.Open(ctx, gateway.Request{Token: token, CID: put.CID, Name: "plan.pdf"})
+	opened, err := n.Library.Open(ctx, gateway.Request{Token: token, CID: put.CID, Name: "plan.pdf"})
 	if err != nil {
 		t.Fatalf("the old link: %v", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -24,10 +25,10 @@ import (
 // requestCode processes a request for a verification code, and returns the browser's cookie and the code.
 func requestCode(t *testing.T, n *nodetest.Node, token authz.Token, to authz.Address) (cookie, code string) {
 	t.Helper()
-	req := links.CodeRequest{Token: token, To: to, At: n.Now()}
+	req := library.CodeRequest{Token: token, To: to, At: n.Now()}
 	rand.Read(req.ID[:])
-	_ = (links.Library{Core: n.Links}).MailCode(t.Context(), req) // delivery fails, since there is no mail server
-	cookie, err := n.Cluster.Sealer().Write(links.CodeRequestPurpose, req.At.Add(mailbox.CodeRequestLifetime),
+	_ = n.Library.MailCode(t.Context(), req) // delivery fails, since there is no mail server
+	cookie, err := n.Cluster.Sealer().Write(library.CodeRequestPurpose, req.At.Add(mailbox.CodeRequestLifetime),
 		mailbox.CodeRequest{ID: req.ID[:], Address: string(to), At: req.At})
 	if err != nil {
 		t.Fatal(err)
@@ -79,10 +80,10 @@ func checkCodeRateLimit(t *testing.T, attempts int) {
 
 	try := func(token authz.Token, cookie, code string) error {
 		var request mailbox.CodeRequest
-		if err := n.Cluster.Sealer().Read(links.CodeRequestPurpose, cookie, &request); err != nil {
+		if err := n.Cluster.Sealer().Read(library.CodeRequestPurpose, cookie, &request); err != nil {
 			t.Fatal(err)
 		}
-		_, err := links.Library{Core: n.Links}.VerifyCode(t.Context(), gateway.Request{Token: token}, request, code)
+		_, err := n.Library.VerifyCode(t.Context(), gateway.Request{Token: token}, request, code)
 		return err
 	}
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
@@ -47,7 +48,7 @@ func TestGrantErrorDistinguishesCertainFailure(t *testing.T) {
 		{errors.New("some other error"), false},
 	}
 	for _, tt := range tests {
-		err := links.GrantError(fmt.Errorf("update: %w", tt.err))
+		err := publisher.GrantError(fmt.Errorf("update: %w", tt.err))
 		if !errors.Is(err, tt.err) || errors.Is(err, mailgw.ErrNotGranted) != tt.certain {
 			t.Errorf("%v: got %v, want certainly not granted: %v", tt.err, err, tt.certain)
 		}

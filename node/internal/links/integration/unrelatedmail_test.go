@@ -85,7 +85,7 @@ func TestNoWriteReachesUnrelatedMessages(t *testing.T) {
 		},
 		"office": func(ann nodetest.Employee, file string) {
 			caller := session.Caller{Account: ann.ID, LogIn: authz.ParseSecret(ann.Client.Token).Hash()}
-			editing := officeedit.Handler{Ledger: n.Cluster.Ledger, Log: n.Cluster.Log, Now: n.Cluster.Now, Drive: n.Folders}
+			editing := officeedit.Handler{Ledger: n.Cluster.Ledger, Log: n.Cluster.Log, Now: n.Cluster.Now, Drive: n.UserAPI.(api.Drive)}
 			path := must.Value[string](t)(editing.Begin(t.Context(), caller, file))
 			save := must.Value[*http.Request](t)(http.NewRequest(http.MethodPut, ann.Client.Site+path, strings.NewReader("prices")))
 			must.Value[*http.Response](t)(http.DefaultClient.Do(save)).Body.Close()

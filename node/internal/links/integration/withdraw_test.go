@@ -85,7 +85,7 @@ func wantWithdrawn(t *testing.T, what string, err error) {
 func TestTakenBackFileIsNotInTheOriginal(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
-	library, tab := links.Library{Core: n.Links}, nodetest.NewTab(t, n)
+	library, tab := n.Library, nodetest.NewTab(t, n)
 	for name, takeBack := range map[string]func(nodetest.Employee, links.Shared){
 		"trash": func(e nodetest.Employee, m links.Shared) { e.Apply(api.DriveStep{Delete: string(m.IDs[1])}) },
 		"file":  func(e nodetest.Employee, m links.Shared) { must.OK(t, withdraw(e, m, "file=salaries.txt")) },
@@ -114,7 +114,7 @@ func TestTakenBackFileIsNotInTheOriginal(t *testing.T) {
 func TestTakenBackLinkOffersNothing(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
-	library, tab := links.Library{Core: n.Links}, nodetest.NewTab(t, n)
+	library, tab := n.Library, nodetest.NewTab(t, n)
 	ann := newVerifyingSender(t, n)
 	m := mailOffer(ann, "1", links.Terms{LinkSettings: authz.LinkSettings{MaxUploadBytes: 1000, MaxDownloads: 1}})
 	verified := mailOffer(ann, "2", links.Terms{Proof: true})
@@ -185,7 +185,7 @@ func TestWithdrawalOfVersionStopsRunningArchive(t *testing.T) {
 	n := nodetest.New(t)
 	ann := nodetest.NewEmployee(t, n, "ann")
 	m := mailOffer(ann, "1", links.Terms{})
-	server := must.Value[*gateway.Gateway](t)(gateway.New(gateway.Config{Library: links.Library{Core: n.Links}, Origin: n.Links.Origin()}))
+	server := must.Value[*gateway.Gateway](t)(gateway.New(gateway.Config{Library: n.Library, Origin: n.Links.Origin()}))
 	w := pausedRecorder{httptest.NewRecorder(), func() {
 		correct(ann, m.IDs[0])
 		correct(ann, m.IDs[1])

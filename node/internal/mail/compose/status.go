@@ -42,7 +42,7 @@ func (c *Composer) SenderStatus(account string) (status mailhooks.SenderStatus, 
 			return err
 		}
 		status.MaySlim = policy.UserSlimming
-		notice, err := c.Links.QuotaNoticeOf(tx, id)
+		notice, err := c.Links.Mailboxes.QuotaNoticeOf(tx, id)
 		status.QuotaFull = notice != mailbox.NoNotice
 		return err
 	})

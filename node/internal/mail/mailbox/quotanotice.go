@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -131,4 +132,13 @@ func (m *Mailboxes) QuotaNotice(tx *replication.Tx, account authz.AccountID, quo
 		return NoticeSent, nil
 	}
 	return NoticeFailed, nil
+}
+
+// QuotaNoticeOf returns the state of the notice about an account's quota.
+func (m *Mailboxes) QuotaNoticeOf(tx *replication.Tx, account authz.AccountID) (NoticeState, error) {
+	quota, err := blobs.QuotaOf(tx, account)
+	if err != nil || quota == 0 {
+		return NoNotice, err
+	}
+	return m.QuotaNotice(tx, account, quota)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/node/audit"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/publisher"
 )
 
 // Record counts a sent message and logs the decision about it. It waits for no write to the disk or the ledger.
@@ -43,7 +43,7 @@ func (s *Service) count(day date, report mailreport.Report) {
 	defer s.mu.Unlock()
 	for _, file := range report.Files {
 		c.AttachmentBytes += file.Size
-		duplicate := links.WasDeduplicated(file.Stored)
+		duplicate := publisher.WasDeduplicated(file.Stored)
 		if report.Observed {
 			duplicate = s.observed.add(file.Fingerprint)
 		}

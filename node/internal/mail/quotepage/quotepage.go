@@ -11,7 +11,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
-	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linknotices"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
@@ -24,7 +24,7 @@ const maxForm = 64 << 10 // bytes
 
 // Config holds the dependencies of the page.
 type Config struct {
-	Links        *links.Links
+	LinkNotices  *linknotices.Notifier
 	Authenticate func(*http.Request) (session.Caller, error)
 	AskToLogIn   func(w http.ResponseWriter, r *http.Request, err error)
 	Theme        *web.Theme
@@ -42,13 +42,13 @@ func Mount(mux *http.ServeMux, c Config) error {
 		return err
 	}
 	h := http.NewCrossOriginProtection().Handler(&handler{c, page})
-	mux.Handle("GET "+links.QuotePath+"{quote}", h)
-	mux.Handle("POST "+links.QuotePath+"{quote}", h)
+	mux.Handle("GET "+linknotices.QuotePath+"{quote}", h)
+	mux.Handle("POST "+linknotices.QuotePath+"{quote}", h)
 	return nil
 }
 
 type view struct {
-	Link          *links.QuotedLink // nil if there is no form
+	Link          *linknotices.QuotedLink // nil if there is no form
 	Action        string
 	Done, Problem string
 }
@@ -57,9 +57,9 @@ var errOtherAccount = errors.New("the notice was sent to another user")
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	lang := web.ChooseLang(r.Header.Get("Accept-Language"), h.Links.Config.Language)
+	lang := web.ChooseLang(r.Header.Get("Accept-Language"), h.LinkNotices.Core.Config.Language)
 	v := view{Action: r.URL.EscapedPath()}
-	link, err := h.Links.QuotedLink(r.Context(), r.PathValue("quote"))
+	link, err := h.LinkNotices.QuotedLink(r.Context(), r.PathValue("quote"))
 	if err == nil {
 		err = h.handle(r, lang, link, &v)
 	}
@@ -73,7 +73,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		status, v.Problem = explain(lang, err)
 	}
 	if status >= http.StatusInternalServerError {
-		h.Links.Cluster.Log.WarnContext(r.Context(), "the page of a quoted link failed", "err", err)
+		h.LinkNotices.Core.Cluster.Log.WarnContext(r.Context(), "the page of a quoted link failed", "err", err)
 	}
 	title := lang.T("quoted.forward.title")
 	if link.Exposed {
@@ -90,7 +90,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // handle authorises the request, submits any form, and fills in v.
-func (h *handler) handle(r *http.Request, lang web.Lang, link links.QuotedLink, v *view) error {
+func (h *handler) handle(r *http.Request, lang web.Lang, link linknotices.QuotedLink, v *view) error {
 	check, err := h.authorize(r, link)
 	switch {
 	case err != nil:
@@ -110,7 +110,7 @@ func (h *handler) handle(r *http.Request, lang web.Lang, link links.QuotedLink, 
 	return err
 }
 
-func (h *handler) authorize(r *http.Request, link links.QuotedLink) (operator.SessionCheck, error) {
+func (h *handler) authorize(r *http.Request, link linknotices.QuotedLink) (operator.SessionCheck, error) {
 	caller, err := h.Authenticate(r)
 	switch {
 	case err == nil && caller.Account != link.Account:
@@ -126,17 +126,17 @@ func (h *handler) authorize(r *http.Request, link links.QuotedLink) (operator.Se
 }
 
 // submit returns the confirmation to show.
-func (h *handler) submit(r *http.Request, lang web.Lang, link links.QuotedLink, check operator.SessionCheck) (string, error) {
+func (h *handler) submit(r *http.Request, lang web.Lang, link linknotices.QuotedLink, check operator.SessionCheck) (string, error) {
 	if !link.Exposed {
 		_ = r.ParseForm() // unparsable fields are treated as missing
-		to, err := h.Links.Forward(r.Context(), link, r.PostForm["to"], check)
+		to, err := h.LinkNotices.Forward(r.Context(), link, r.PostForm["to"], check)
 		if err != nil {
 			return "", err
 		}
 		return lang.T("quoted.forward.done", "emails", strings.Join(operator.AddressStrings(to), ", ")), nil
 	}
 
-	unconfirmed, err := h.Links.RevokeQuoted(r.Context(), link, check)
+	unconfirmed, err := h.LinkNotices.RevokeQuoted(r.Context(), link, check)
 	switch {
 	case err != nil:
 		return "", err
@@ -148,15 +148,15 @@ func (h *handler) submit(r *http.Request, lang web.Lang, link links.QuotedLink, 
 
 func explain(lang web.Lang, err error) (status int, text string) {
 	switch {
-	case errors.Is(err, links.ErrQuoteExpired):
+	case errors.Is(err, linknotices.ErrQuoteExpired):
 		return http.StatusNotFound, lang.T("quoted.error.expired")
-	case errors.Is(err, links.ErrLinkEnded):
+	case errors.Is(err, linknotices.ErrLinkEnded):
 		return http.StatusGone, lang.T("quoted.error.ended")
 	case errors.Is(err, errOtherAccount):
 		return http.StatusForbidden, lang.T("quoted.error.other_account")
-	case errors.Is(err, links.ErrCannotForward), errors.Is(err, apitypes.ErrPolicy):
+	case errors.Is(err, linknotices.ErrCannotForward), errors.Is(err, apitypes.ErrPolicy):
 		return http.StatusForbidden, lang.T("quoted.error.denied")
-	case errors.Is(err, links.ErrNoneChosen):
+	case errors.Is(err, linknotices.ErrNoneChosen):
 		return http.StatusBadRequest, lang.T("quoted.error.none_chosen")
 	case errors.Is(err, mailbox.ErrNoSystemRoute), errors.Is(err, mailbox.ErrCannotSend):
 		return http.StatusServiceUnavailable, lang.T("sent.codes_failing")

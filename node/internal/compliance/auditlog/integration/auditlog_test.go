@@ -23,6 +23,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/replication"
@@ -39,7 +40,7 @@ import (
 // recordDownload reports a complete download of the opened file, as the files server does.
 func recordDownload(t *testing.T, n *nodetest.Node, r gateway.Request, opened *gateway.Opened) {
 	const complete = true
-	n.Links.Served(t.Context(), r, opened, opened.Size, complete, netip.MustParseAddr("192.0.2.7"))
+	n.Library.Served(t.Context(), r, opened, opened.Size, complete, netip.MustParseAddr("192.0.2.7"))
 }
 
 // verifyAuditLog fails the test unless every node's hash chain is intact.
@@ -72,7 +73,7 @@ func TestAuditLogQueries(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := gateway.Request{Token: shared.Token, CID: s.Files[0].Content.Root.String(), Name: name}
-		opened, err := links.Library{Core: n.Links}.Open(t.Context(), r)
+		opened, err := n.Library.Open(t.Context(), r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +126,7 @@ func TestAuditLogQueries(t *testing.T) {
 func TestAuditLogRecordsMessageOutcome(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
-	publisher := links.Publisher{Core: n.Links}
+	publisher := n.Publisher
 	id := nodetest.AddSender(t, n)
 	// The second argument of Ended reports whether the next mail server confirmed that it accepted the message.
 	tests := map[string]struct {
@@ -249,7 +250,7 @@ func openNewLink(t *testing.T, n *nodetest.Node) (links.Shared, gateway.Request,
 		t.Fatal(err)
 	}
 	r := gateway.Request{Token: shared.Token, CID: s.Files[0].Content.Root.String(), Name: "a.txt"}
-	opened, err := links.Library{Core: n.Links}.Open(t.Context(), r)
+	opened, err := n.Library.Open(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,11 +269,11 @@ func TestRepeatedRequestsCannotFloodAuditLog(t *testing.T) {
 	wrongFile := r
 	wrongFile.Name = "b.txt"
 	for range 100 {
-		n.Links.Served(t.Context(), r, opened, 2, false, netip.MustParseAddr("192.0.2.7"))
-		if _, err := (links.Library{Core: n.Links}).Open(t.Context(), wrongFile); err == nil {
+		n.Library.Served(t.Context(), r, opened, 2, false, netip.MustParseAddr("192.0.2.7"))
+		if _, err := n.Library.Open(t.Context(), wrongFile); err == nil {
 			t.Fatal("another name was opened")
 		}
-		if _, err := (links.Library{Core: n.Links}).Open(t.Context(), gateway.Request{Token: "nonsense"}); err == nil {
+		if _, err := n.Library.Open(t.Context(), gateway.Request{Token: "nonsense"}); err == nil {
 			t.Fatal("an invalid token was accepted")
 		}
 	}
@@ -303,7 +304,7 @@ func TestRepeatedRequestsCannotFloodAuditLog(t *testing.T) {
 	// The events for requests from many different IP addresses are bounded too. The margin of 20 allows for the events
 	// above.
 	for i := range 2 * auditlog.MaxDistinctEvents {
-		n.Links.Served(t.Context(), r, opened, 5, true, netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}))
+		n.Library.Served(t.Context(), r, opened, 5, true, netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}))
 	}
 	n.AuditLog.FlushAggregates(false)
 	if events := nodetest.AuditEvents(t, n, api.AuditRequest{}); len(events) > auditlog.MaxDistinctEvents+20 {
@@ -378,13 +379,13 @@ func TestAuditLogNamesRevokedRecipients(t *testing.T) {
 	}
 
 	// Bob downloads the file with proof that he has verified his address.
-	proof, err := n.Cluster.Sealer().Write(links.ProofPurpose, time.Now().Add(time.Hour),
-		links.ProofPayload{Addresses: []string{string(bob)}})
+	proof, err := n.Cluster.Sealer().Write(library.ProofPurpose, time.Now().Add(time.Hour),
+		library.ProofPayload{Addresses: []string{string(bob)}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := gateway.Request{Token: shared.Token, CID: s.Files[0].Content.Root.String(), Name: "a.txt", Proof: proof}
-	opened, err := links.Library{Core: n.Links}.Open(t.Context(), r)
+	opened, err := n.Library.Open(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}

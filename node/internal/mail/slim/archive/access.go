@@ -68,7 +68,7 @@ func (a *Archive) checkAccess(m imapslim.Message, sent authz.Sending, link links
 	if err != nil || !linkDecides {
 		return skip, err
 	}
-	if served, err := a.links.ServesAttachments(a.config.Account, link, stored.Roots); !served {
+	if served, err := a.config.Library.ServesAttachments(a.config.Account, link, stored.Roots); !served {
 		return NoAccess, err
 	}
 	return "", nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 )
@@ -32,7 +33,7 @@ const (
 
 // Config describes one mailbox.
 type Config struct {
-	Links   *links.Links
+	Library *library.Library
 	Account authz.AccountID
 	Address authz.Address
 	// Inherited lists the mailbox's addresses whose mail is restored even if an earlier account stored it. Only the
@@ -60,7 +61,7 @@ type Archive struct {
 var _ imapslim.Archive = (*Archive)(nil)
 
 // New returns the archive of a mailbox.
-func New(c Config) *Archive { return &Archive{config: c, links: c.Links} }
+func New(c Config) *Archive { return &Archive{config: c, links: c.Library.Core} }
 
 // Rules returns the value for imapslim.Config.Rules.
 func (a *Archive) Rules(mode imapslim.Mode) string {

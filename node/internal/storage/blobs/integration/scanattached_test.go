@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/types/mailhooks"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
@@ -24,7 +23,7 @@ func TestScanPolicyAppliesToAttachedFiles(t *testing.T) {
 			conn.Write([]byte("PONG\x00"))
 		})
 		n, id := nodetest.NewScanningNode(t, clamd.Addr().String(), policy, policy)
-		publisher := links.Publisher{Core: n.Links}
+		publisher := n.Publisher
 		file := mailhooks.AttachedFile{Account: string(id)}
 
 		for name, err := range map[string]error{

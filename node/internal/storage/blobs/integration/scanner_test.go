@@ -18,7 +18,6 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
@@ -32,7 +31,7 @@ func sendAttachments(ctx context.Context, n *nodetest.Node, id authz.AccountID, 
 		Recipients: []string{"to@example.net"},
 		Sender:     mailgw.Sender{Account: string(id)},
 	}
-	publisher := links.Publisher{Core: n.Links}
+	publisher := n.Publisher
 	var files []mailgw.StoredAttachment
 	for i, text := range texts {
 		attachment := mailgw.Attachment{Sender: s.Sender, Sending: s.ID, Name: string(rune('a'+i)) + ".doc"}

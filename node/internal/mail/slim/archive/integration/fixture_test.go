@@ -17,7 +17,6 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/archive"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -40,7 +39,7 @@ func newBox(t *testing.T, n *nodetest.Node, name string) box {
 }
 
 func boxOf(e nodetest.Employee) box {
-	config := archive.Config{Links: e.Node.Links, Account: e.ID, Address: authz.Address(e.Address), SpoolDir: e.T.TempDir()}
+	config := archive.Config{Library: e.Node.Library, Account: e.ID, Address: authz.Address(e.Address), SpoolDir: e.T.TempDir()}
 	return box{e, archive.New(config)}
 }
 
@@ -143,7 +142,7 @@ func linkIn(slimmed string) string {
 // openAs returns what the link to a message's only file serves to a browser that has verified an address, or "".
 func (b box) openAs(address authz.Address, slimmed string) string {
 	b.T.Helper()
-	library := links.Library{Core: b.Node.Links}
+	library := b.Node.Library
 	path := strings.Split(linkIn(slimmed), "/")
 	slices.Reverse(path)
 	request := linktypes.Request{Name: path[0], Token: authz.Token(path[1]), CID: path[2]}

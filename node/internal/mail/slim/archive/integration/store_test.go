@@ -214,7 +214,7 @@ func TestLinkOpensOnlyForItsOwner(t *testing.T) {
 
 func BenchmarkStore(b *testing.B) {
 	n := nodetest.New(b)
-	a := archive.New(archive.Config{Links: n.Links, Account: nodetest.AddSender(b, n), Address: "sender@example.org", SpoolDir: b.TempDir()})
+	a := archive.New(archive.Config{Library: n.Library, Account: nodetest.AddSender(b, n), Address: "sender@example.org", SpoolDir: b.TempDir()})
 	content := make([]byte, 150<<10)
 	for b.Loop() {
 		b.StopTimer()

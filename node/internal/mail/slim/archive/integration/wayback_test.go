@@ -18,7 +18,7 @@ func TestForecastAgreesWithStore(t *testing.T) {
 	ann := newBox(t, nodetest.New(t), "ann")
 	nodetest.SetQuota(t, ann.Node, ann.ID, "30KiB")
 	ann.archive = archive.New(archive.Config{
-		Links: ann.Node.Links, Account: ann.ID, Address: authz.Address(ann.Address), Never: []string{"*.DWG"},
+		Library: ann.Node.Library, Account: ann.ID, Address: authz.Address(ann.Address), Never: []string{"*.DWG"},
 	})
 	const slimmable = 2
 	texts := []string{

@@ -1,0 +1,365 @@
+// Package driveview shows the drives as one user sees them: which entries exist, under which paths, and with which rights.
+// It only reads the ledger. See ../folders/DESIGN.md.
+package driveview
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"iter"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+)
+
+// A View is the folder tree that an account sees in one transaction: its own drive, with its shared folders mounted in
+// it. Each shared folder is a drive of its own, and drives are identified by account IDs. A mount point is an entry in
+// the member's drive whose Shared field names the other drive. Clients see it under the ID of that drive, which is the
+// same for all members.
+type View struct {
+	Tx      authz.Reader
+	Account authz.AccountID
+	Scope   authz.FileID // the folder that the caller's token is restricted to, if any
+}
+
+func Of(tx authz.Reader, caller authtypes.Caller) View {
+	return View{Tx: tx, Account: caller.Account, Scope: caller.Folder}
+}
+
+// A Entry is an entry together with the account's right to it.
+type Entry struct {
+	drivetree.Entry
+	Right drivetree.Right
+}
+
+var ErrReadOnly = errkind.Errorf(errkind.Forbidden, "you have read-only access to this folder")
+
+// ChildLocation returns the drive and the parent id under which a folder's children are stored.
+func (e Entry) ChildLocation() (drive authz.AccountID, folder authz.FileID) {
+	if e.Shared != "" {
+		return e.Shared, drivetree.SharedTop(e.Shared)
+	}
+	return e.Drive, e.ID
+}
+
+// Require fails unless the account has at least the given right.
+func (e Entry) Require(r drivetree.Right) error {
+	switch {
+	case e.Right >= r:
+		return nil
+	case e.Right == NoRight:
+		return drivetree.ErrNotFound
+	case e.Parent == SharedWithMeID:
+		return ErrNotOwner
+	case r == drivetree.Manage:
+		return ErrNotManager
+	}
+	return ErrReadOnly
+}
+
+// Find returns the entry with the given id. Entries that the account cannot access, or that are outside the token's
+// scope, are reported as not found. For a restricted token, its folder is the root.
+func (v View) Find(id authz.FileID) (Entry, error) {
+	if v.Scope == "" {
+		return v.FindUnscoped(id)
+	}
+	if id == drivetree.Top {
+		id = v.Scope
+	}
+	if live, err := drivetree.IsLive(v.Tx, v.Scope); err == nil && !live {
+		return Entry{}, fmt.Errorf("the folder of this token is in the trash: %w", drivetree.ErrNotFound)
+	}
+
+	entry, err := v.FindUnscoped(id)
+	if err != nil {
+		return entry, err
+	}
+	inside, err := v.InScope(entry.Entry)
+	if err != nil {
+		return entry, err
+	}
+	if !inside {
+		return entry, fmt.Errorf("%s: %w", id, drivetree.ErrNotFound)
+	}
+	return entry, nil
+}
+
+// InScope reports whether e is the folder that the token is restricted to, is inside it, or was deleted from it.
+func (v View) InScope(e drivetree.Entry) (bool, error) {
+	if v.Scope == "" {
+		return true, nil
+	}
+	for e.ID != v.Scope && authz.FileID(e.Shared) != v.Scope {
+		if e.Parent == "" {
+			return false, nil
+		}
+		parent, err := v.parentOf(e)
+		if errors.Is(err, drivetree.ErrNotFound) {
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		e = parent
+	}
+	return true, nil
+}
+
+// parentOf returns the folder that e is in, or was deleted from. For a shared folder, that is its mount point.
+func (v View) parentOf(e drivetree.Entry) (drivetree.Entry, error) {
+	id := e.OriginalParent()
+	if id == drivetree.SharedTop(e.Drive) {
+		return v.MountPoint(e.Drive)
+	}
+	parent, err := drivetree.Find(v.Tx, e.Drive, id)
+	if errors.Is(err, drivetree.ErrNotFound) { // it may have been shared since, and so be in another drive
+		moved, err := v.ByID(id)
+		return moved.Entry, err
+	}
+	return parent, err
+}
+
+// MountPoint returns the entry for a shared folder in the account's own drive.
+func (v View) MountPoint(shared authz.AccountID) (drivetree.Entry, error) {
+	member, err := drivetree.MemberOf(v.Tx, shared, v.Account)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	return drivetree.Find(v.Tx, v.Account, member.Entry)
+}
+
+// FindUnscoped is like find, but ignores the token's scope. It fails during a handover, that is, while the entry's
+// folder is being converted to a shared folder.
+func (v View) FindUnscoped(id authz.FileID) (Entry, error) {
+	entry, err := v.ByID(id)
+	if err != nil {
+		return entry, err
+	}
+	return entry, drivetree.CheckNotInHandover(v.Tx, v.Account, entry.Entry)
+}
+
+// ByID looks up id in the account's own drive, then as a shared folder, inside its shared folders, and finally among
+// the files that are shared with it.
+func (v View) ByID(id authz.FileID) (Entry, error) {
+	if id == SharedWithMeID {
+		return v.SharedWithMe(), nil
+	}
+	e, err := drivetree.Find(v.Tx, v.Account, id)
+	if err == nil {
+		return v.WithRight(e), nil
+	}
+	if !errors.Is(err, drivetree.ErrNotFound) {
+		return Entry{}, err
+	}
+
+	if m, err := drivetree.MemberOf(v.Tx, authz.AccountID(id), v.Account); err == nil {
+		e, err := drivetree.Find(v.Tx, v.Account, m.Entry)
+		return Entry{e, m.May}, err
+	}
+
+	e, err = drivetree.FindAny(v.Tx, id)
+	if err != nil {
+		return Entry{}, err
+	}
+	entry := Entry{e, drivetree.RightOf(v.Tx, v.Account, e.Drive)}
+	if entry.Right == NoRight {
+		return v.sharedFileByID(id)
+	}
+	return entry, nil
+}
+
+// WithRight adds the account's right to an entry of one of its drives.
+func (v View) WithRight(e drivetree.Entry) Entry {
+	drive := e.Drive
+	if e.Shared != "" {
+		drive = e.Shared
+	}
+	return Entry{e, drivetree.RightOf(v.Tx, v.Account, drive)}
+}
+
+// Lookup resolves a path relative to startFolder.
+func (v View) Lookup(startFolder authz.FileID, path string) (Entry, error) {
+	current, err := v.Find(startFolder)
+	for name := range strings.SplitSeq(path, "/") {
+		if err != nil {
+			break
+		}
+		if name == "" {
+			continue
+		}
+		if !current.Folder {
+			err = fmt.Errorf("%w: %q is a file", drivetree.ErrNotFound, current.Name)
+			break
+		}
+		current, err = v.Child(current, name)
+	}
+	if err != nil && path != "" {
+		err = fmt.Errorf("%q: %w", path, err)
+	}
+	return current, err
+}
+
+// Child returns a folder's child with the given name.
+func (v View) Child(parent Entry, name string) (Entry, error) {
+	if parent.ID == SharedWithMeID {
+		return v.sharedFileByName(name)
+	}
+	drive, folder := parent.ChildLocation()
+	e, err := drivetree.Child(v.Tx, drive, folder, name)
+	if errors.Is(err, drivetree.ErrNotFound) && folder == drivetree.Top && v.namesSharedWithMe(name) {
+		return v.SharedWithMe(), nil
+	}
+	if err != nil {
+		return Entry{}, err
+	}
+	return v.WithRight(e), drivetree.CheckNotInHandover(v.Tx, v.Account, e)
+}
+
+// Children yields a folder's children that sort after a name, except for the built-in folders.
+func (v View) Children(parent Entry, after string) iter.Seq2[drivetree.Entry, error] {
+	if parent.ID == SharedWithMeID {
+		return v.SharedFiles(after)
+	}
+	drive, folder := parent.ChildLocation()
+	return drivetree.List(v.Tx, drive, folder, after)
+}
+
+// APIEntry converts an entry to its API form, without a path.
+func APIEntry(e drivetree.Entry) apitypes.DriveEntry {
+	result := apitypes.DriveEntry{
+		ID:      string(e.ID),
+		Parent:  string(e.Parent),
+		Name:    e.Name,
+		Folder:  e.Folder,
+		Size:    e.Size,
+		Version: e.Version,
+		Created: e.Created,
+		Changed: e.Changed,
+	}
+	if e.Shared != "" {
+		result.ID = string(e.Shared)
+		result.Shared = true
+	}
+	if root, err := cid.Cast(e.Root); err == nil {
+		result.CID = root.String()
+	}
+	result.Attributes = APIAttributes(e.Attributes)
+	if !e.Deleted.IsZero() {
+		result.Deleted = new(e.Deleted)
+	}
+	return result
+}
+
+func APIAttributes(a drivetree.Attributes) (result apitypes.Attributes) {
+	result.Executable = a.Executable
+	if a.Modified != 0 {
+		result.Modified = time.Unix(0, a.Modified).UTC()
+	}
+	return result
+}
+
+// EntryWithPath is like apiEntry, but includes the path from the root of the view. It fails for an entry outside the
+// token's scope.
+func (v View) EntryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
+	if drivetree.RightOf(v.Tx, v.Account, e.Drive) == NoRight && e.Parent != SharedWithMeID {
+		file, err := v.sharedFileByID(e.ID)
+		if err != nil {
+			return apitypes.DriveEntry{}, err
+		}
+		e = file.Entry
+	}
+	if e.Parent == SharedWithMeID {
+		e.Name = v.sharedFileNames(e.Name)[e.ID]
+		return v.DescribeSharedFile(e), nil
+	}
+
+	result := APIEntry(e)
+	var err error
+	result.Path, err = drivetree.Path(v.Tx, e)
+	if err != nil {
+		return result, err
+	}
+
+	// For an entry in a shared folder, prepend the path at which the account has mounted that folder.
+	if e.Drive != v.Account {
+		result.Drive = string(e.Drive)
+		mount, err := v.MountPoint(e.Drive)
+		if err != nil {
+			return result, err
+		}
+		mountPath, err := drivetree.Path(v.Tx, mount)
+		result.Path = path.Join(mountPath, result.Path)
+		if err != nil {
+			return result, err
+		}
+	}
+	if v.Scope == "" {
+		return result, nil
+	}
+
+	// For a restricted token, make the path relative to its folder.
+	if inside, err := v.InScope(e); err != nil || !inside { // in case the calling code did not check
+		return apitypes.DriveEntry{}, cmp.Or(err, fmt.Errorf("%s: %w", e.ID, drivetree.ErrNotFound))
+	}
+	scopeFolder, err := v.FindUnscoped(v.Scope)
+	if err != nil {
+		return result, err
+	}
+	unrestricted := View{Tx: v.Tx, Account: v.Account}
+	base, err := unrestricted.EntryWithPath(scopeFolder.Entry)
+	result.Path = strings.TrimPrefix(strings.TrimPrefix(result.Path, base.Path), "/")
+	return result, err
+}
+
+// Drives returns the account's own drive, followed by those of its shared folders.
+func (v View) Drives() []authz.AccountID {
+	return append([]authz.AccountID{v.Account}, drivetree.SharedWith(v.Tx, v.Account)...)
+}
+
+var ErrNotManager = errhint.Add(errkind.Errorf(errkind.Forbidden, "only a manager of this folder can do that"),
+	`"valise folder members" lists the managers; if there are none, an operator can add one with "valise cluster folders"`)
+
+// FindLive is like view.find, but treats an entry in the trash as missing.
+func (v View) FindLive(id authz.FileID) (Entry, error) {
+	e, err := v.Find(id)
+	if err != nil {
+		return e, err
+	}
+	if live, err := drivetree.IsLive(v.Tx, e.ID); !live {
+		return e, cmp.Or(err, drivetree.ErrNotFound)
+	}
+	return e, nil
+}
+
+func SharedRoot(drive authz.AccountID) drivetree.Entry {
+	return drivetree.Entry{ID: drivetree.SharedTop(drive), Drive: drive, Folder: true}
+}
+
+// FolderID converts a folder ID from a request, where an empty ID means the root folder.
+func FolderID(id string) authz.FileID {
+	if id == "" {
+		return drivetree.Top
+	}
+	return authz.FileID(id)
+}
+
+// NoRight is the right of a user without access. Giving it to a member removes them.
+const NoRight drivetree.Right = 0
+
+// FindShared returns one of the caller's shared folders, or drivetree.ErrNotFound.
+func FindShared(tx authz.Reader, caller authtypes.Caller, folder string) (Entry, error) {
+	entry, err := Of(tx, caller).Find(authz.FileID(folder))
+	if err == nil && string(entry.Shared) != folder {
+		err = fmt.Errorf("%s is not shared: %w", folder, drivetree.ErrNotFound)
+	}
+	return entry, err
+}

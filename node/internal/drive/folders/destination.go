@@ -1,0 +1,65 @@
+package folders
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
+	"github.com/valise-mail/valise/node/internal/drive/uploads"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
+)
+
+// DestinationOf returns the destination of a resumable upload.
+func (f *Folders) DestinationOf(caller authtypes.Caller, r apitypes.StoreRequest) uploads.Destination {
+	return f.GuardedDestination(caller, unguarded(r))
+}
+
+// GuardedDestination is like DestinationOf, but takes the destination and extra conditions from a Guard.
+func (f *Folders) GuardedDestination(caller authtypes.Caller, g Guard) uploads.Destination {
+	return uploadDestination{f, caller, g}
+}
+
+type uploadDestination struct {
+	folders *Folders
+	caller  authtypes.Caller
+	guard   Guard
+}
+
+func (d uploadDestination) Check(ctx context.Context) (driveview.Target, error) {
+	return d.folders.checkTarget(ctx, d.caller, d.guard)
+}
+
+func (d uploadDestination) NewFile(owner authz.AccountID, content *blobs.PlacedContent) uploads.NewFile {
+	return finishedUpload{d.folders.newVersion(d.caller, d.guard, owner, content)}
+}
+
+type finishedUpload struct{ *newVersion }
+
+func (u finishedUpload) Commit(tx *replication.Tx) (apitypes.DriveEntry, error) {
+	err := u.commit(tx)
+	if err == nil && u.caller.IsOutsider() {
+		err = u.folders.RecordReceived(tx, u.caller.Link, authz.FileID(u.entry.ID), u.Now)
+	}
+	return u.entry, err
+}
+
+func (u finishedUpload) Audit() {
+	content := u.uploaded.Content
+	if !u.caller.IsOutsider() {
+		u.folders.AuditLog.RecordVersion(u.action, u.caller.Account, authz.FileID(u.entry.ID), content)
+		return
+	}
+	u.folders.AuditLog.Record(audit.Event{
+		Act:     adminlog.FileReceived,
+		Account: string(u.caller.Account),
+		Grant:   u.caller.Link[:],
+		Files:   []string{u.entry.ID},
+		Content: content.Root.Bytes(),
+		Bytes:   content.Size,
+	})
+}

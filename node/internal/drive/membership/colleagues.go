@@ -1,0 +1,43 @@
+package membership
+
+import (
+	"context"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textmatch"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/replication"
+)
+
+const maxColleagues = 20
+
+// Colleagues returns active users whose name or first address contains text, unless an administrator has turned that off.
+func (s *Members) Colleagues(ctx context.Context, caller authtypes.Caller, text string) (result apitypes.Colleagues, err error) {
+	query := textmatch.Parse(text)
+	err = drivetx.View(ctx, s.Cluster, func(tx *replication.Tx) error {
+		policy, err := orgsettings.LoadPolicy(tx)
+		result = apitypes.Colleagues{Enabled: !policy.HideDirectory, Users: []apitypes.Colleague{}}
+		if err != nil || policy.HideDirectory || len(query) == 0 {
+			return err
+		}
+		for a, err := range authz.Accounts(tx) {
+			if err != nil || len(result.Users) == maxColleagues {
+				return err
+			}
+			if a.ID == caller.Account || !a.CanLogIn() {
+				continue
+			}
+			for box, err := range authz.Mailboxes(tx, a.ID) {
+				if err == nil && query.Matches(a.Name, string(box.Address)) {
+					result.Users = append(result.Users, apitypes.Colleague{Name: a.Name, Address: string(box.Address)})
+				}
+				break
+			}
+		}
+		return nil
+	})
+	return result, err
+}

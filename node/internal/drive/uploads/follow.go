@@ -1,0 +1,195 @@
+package uploads
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
+)
+
+// A device follows an upload by downloading its pieces (see uploads.go) while more are arriving. Pieces are replicated
+// like files, so any node can serve them. Only the uploader's account may follow, and only content that awaits no scan.
+
+const (
+	minFollowedSize  = 4 * followedPieceSize
+	maxListedUploads = 8
+	// followTimeout ends a stream that has had nothing to send, before a proxy does. It exceeds pieceTime.
+	followTimeout = 45 * time.Second
+	// abandonedAfter is the time without a new piece after which an upload is no longer listed.
+	abandonedAfter = 4 * pieceTime
+)
+
+var errNotFollowable = fmt.Errorf("no such upload can be followed: %w", drive.ErrNoFile)
+
+func (u *Uploads) watch(ctx context.Context) error {
+	prefix := drive.IncomingPrefix()
+	err := u.notifier.Watch(ctx, u.Cluster.Ledger, prefix, func(key []byte) authz.AccountID {
+		account, _, _ := bytes.Cut(key[len(prefix):], []byte{0})
+		return authz.AccountID(account)
+	})
+	return cluster.WatchEnded(ctx, err)
+}
+
+// Subscribe returns a channel that receives a value when one of the account's uploads may have changed.
+func (u *Uploads) Subscribe(account authz.AccountID) (wake <-chan struct{}, stop func()) {
+	return u.notifier.Subscribe([]authz.AccountID{account})
+}
+
+// mayFollow reports whether the caller may read an upload now.
+func (u *Uploads) mayFollow(tx authz.Reader, caller authtypes.Caller, upload drive.Incoming) bool {
+	isOwn := upload.Account == caller.Account && upload.Link == authz.GrantID{} && !caller.IsOutsider()
+	mayNeedScan := u.Blobs.Scanner != nil || upload.Offset > 0 && !upload.Followable
+	if !isOwn || mayNeedScan || upload.Done != "" || upload.Size < minFollowedSize {
+		return false
+	}
+	if checkWriteAccess(tx, upload) != nil {
+		return false
+	}
+
+	_, err := driveview.Of(tx, caller).Find(upload.Folder)
+	isTopOfOtherScope := upload.Folder == drivetree.Top && caller.Folder != "" // find has returned the token's folder instead
+	return err == nil && !isTopOfOtherScope
+}
+
+// Followable lists running uploads for the change feed.
+func (u *Uploads) Followable(tx authz.Reader, caller authtypes.Caller) (list []apitypes.RunningUpload, err error) {
+	for upload, err := range drive.AllIncoming(tx, caller.Account) {
+		if err != nil || len(list) == maxListedUploads {
+			return list, err
+		}
+		if u.Cluster.Now().Sub(upload.Changed) > abandonedAfter || !u.mayFollow(tx, caller, upload) {
+			continue
+		}
+		list = append(list, apitypes.RunningUpload{ID: string(upload.ID), In: string(upload.Folder), Name: upload.Path, Size: upload.Size})
+	}
+	return list, nil
+}
+
+// isFollowed reports whether a device has begun to follow an upload, on any node.
+func (u *Uploads) isFollowed(upload drive.Incoming) bool {
+	err := u.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		upload, err = drive.LoadIncoming(tx, upload.Account, upload.ID)
+		return err
+	})
+	return err == nil && upload.Followed && u.Blobs.Scanner == nil
+}
+
+func (u *Uploads) loadToFollow(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (drive.Incoming, error) {
+	if err := caller.Check(tx); err != nil {
+		return drive.Incoming{}, err
+	}
+	upload, err := drive.LoadIncoming(tx, caller.Account, id)
+	if err == nil && !u.mayFollow(tx, caller, upload) {
+		err = errNotFollowable
+	}
+	return upload, err
+}
+
+// FollowUpload implements apitypes.UploadFollower.
+func (u *Uploads) FollowUpload(
+	ctx context.Context, caller authtypes.Caller, id string, begin func() io.Writer, flush func() error,
+) error {
+	ctx, cancel := u.Lifecycle.UntilStopped(ctx)
+	defer cancel()
+	changed, stop := u.Subscribe(caller.Account)
+	defer stop()
+	err := drivetx.Update(ctx, u.Cluster, caller, func(tx *replication.Tx) error {
+		upload, err := u.loadToFollow(tx, caller, authz.FileID(id))
+		if err == nil && !upload.Followed {
+			upload.Followed = true
+			drive.PutIncoming(tx, upload)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	s := &pieceStream{uploads: u, ctx: ctx, caller: caller, upload: authz.FileID(id), to: begin()}
+	idle := time.NewTimer(followTimeout)
+	defer idle.Stop()
+	for {
+		sent, err := s.sendNew()
+		if errors.Is(err, errNotFollowable) {
+			return nil
+		}
+		if err := errors.Join(err, flush()); err != nil {
+			return err
+		}
+		if sent {
+			idle.Reset(followTimeout)
+		}
+		select {
+		case <-changed:
+		case <-idle.C:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// A pieceStream writes the pieces of an upload to a follower.
+type pieceStream struct {
+	uploads *Uploads
+	ctx     context.Context
+	caller  authtypes.Caller
+	upload  authz.FileID
+	to      io.Writer
+
+	last      uint32 // the number of the last piece that was written
+	lastCheck time.Time
+}
+
+// sendNew writes the pieces that have arrived since the last call.
+func (s *pieceStream) sendNew() (sent bool, err error) {
+	var pieces []drive.Version
+	err = drivetx.View(s.ctx, s.uploads.Cluster, func(tx *replication.Tx) error {
+		pieces = nil
+		if _, err := s.uploads.loadToFollow(tx, s.caller, s.upload); err != nil {
+			return err
+		}
+		for piece, err := range drive.Versions(tx, s.upload) {
+			if err != nil {
+				return err
+			}
+			if piece.Number > s.last {
+				pieces = append(pieces, piece)
+			}
+		}
+		return nil
+	})
+	if err != nil || len(pieces) == 0 {
+		return false, err
+	}
+	s.last = pieces[len(pieces)-1].Number
+	s.lastCheck = time.Now()
+	return true, s.uploads.Blobs.CopyUnfinished(s.ctx, s, pieces)
+}
+
+// Write fails once the upload has ended, or the caller has lost access.
+func (s *pieceStream) Write(p []byte) (int, error) {
+	if time.Since(s.lastCheck) > driveview.AccessCheckInterval {
+		err := s.uploads.Cluster.Ledger.View(func(tx *replication.Tx) error {
+			_, err := s.uploads.loadToFollow(tx, s.caller, s.upload)
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+		s.lastCheck = time.Now()
+	}
+	return s.to.Write(p)
+}

@@ -1,0 +1,55 @@
+package publisher
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
+	"github.com/valise-mail/valise/node/audit"
+	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/scan"
+)
+
+// This file connects the mail gateway to the virus scanner, for files that are not stored.
+
+var _ mailhooks.Scanner = (*Publisher)(nil)
+
+// Scans implements mailhooks.Scanner.
+func (p *Publisher) Scans() bool { return p.Core.Blobs.Scanner != nil }
+
+// Scan implements mailhooks.Scanner.
+func (p *Publisher) Scan(ctx context.Context, f mailhooks.AttachedFile, content io.Reader) error {
+	_, err := p.Core.Blobs.ScanStream(ctx, content, func(event audit.Event) { p.recordScan(f, event) })
+	// ScanStream suspects a slow source if clamd fails but still answers a ping. The spool is as fast as the store.
+	if errors.Is(err, scan.ErrUnavailable) && p.Core.Blobs.Config.Scan.AllowIfUnavailable {
+		p.recordScan(f, audit.Event{Act: adminlog.FileUnscanned, Outcome: "let through", About: "no answer"})
+		return nil
+	}
+	if rejection, ok := errors.AsType[*errkind.FileError](err); ok {
+		rejection.Number = f.Number
+		rejection.File = f.Name
+		p.Core.Cluster.Log.WarnContext(ctx, "file rejected by the virus scan", "account", f.Account, "sending", f.Sending,
+			"file", f.Name, "why", rejection.Why)
+	}
+	return err
+}
+
+// SkipTooLarge implements mailhooks.Scanner.
+func (p *Publisher) SkipTooLarge(f mailhooks.AttachedFile) error {
+	const why = "message too large"
+	if p.Core.Blobs.Config.Scan.AllowIfIncomplete {
+		p.recordScan(f, audit.Event{Act: adminlog.FileUnscanned, Outcome: "let through", About: why})
+		return nil
+	}
+	p.recordScan(f, audit.Event{Act: adminlog.FileUnscanned, Outcome: "refused", About: why})
+	return &errkind.FileError{Why: "cannot be scanned for viruses: " + why}
+}
+
+func (p *Publisher) recordScan(f mailhooks.AttachedFile, event audit.Event) {
+	event.Account = f.Account
+	event.Sending = f.Sending
+	event.Message = audit.MessageDigest(f.MessageID)
+	p.Core.AuditLog.Record(event)
+}
