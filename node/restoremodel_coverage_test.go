@@ -157,7 +157,9 @@ func allOperations(t *testing.T) (operations []string) {
 // operationsUsedIn returns the operations that source files mention.
 func operationsUsedIn(t *testing.T, patterns ...string) map[string]bool {
 	// prefixes maps the receiver of a call, as it is written in the source, to the prefix of the operation's name.
-	prefixes := map[string]string{"m.Node.Admin()": "admin.", "m.Node.Folders": "user.", "authz": "authz."}
+	prefixes := map[string]string{
+		"m.Node.Admin()": "admin.", "m.Node.Folders": "user.", "m.Node.Folders.Members": "user.", "authz": "authz.",
+	}
 	used := map[string]bool{}
 	for _, file := range parseSources(t, patterns...) {
 		for node := range ast.Preorder(file) {

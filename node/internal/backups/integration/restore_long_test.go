@@ -61,26 +61,14 @@ func TestRestoreReplaysLargeChanges(t *testing.T) {
 	}
 }
 
-// In this history, a hold is placed on an account after its offboarding, and released on the folder that has its files.
-func TestRestoreDoesNotRepeatAReleasedHold(t *testing.T) {
+func TestSavedRestoreHistories(t *testing.T) {
 	t.Parallel()
-	runRestoreModel(t, modelOperations, 115, 115)
-}
-
-// In this history, the replay is interrupted after it has turned a private folder into a shared one.
-func TestResumedReplayKeepsFilesInANewlySharedFolder(t *testing.T) {
-	t.Parallel()
-	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 151, 151)
-}
-
-// In this history, a file is in the trash at the backup, and is replaced before it is recovered.
-func TestRestoredLinkServesTheVersionFromBeforeTheTrash(t *testing.T) {
-	t.Parallel()
-	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 13, 13)
-}
-
-// In this history, a link gets its own copy of a file, and the version in the backup is then thinned from the original.
-func TestRestoredLinkServesAVersionThinnedFromTheOriginal(t *testing.T) {
-	t.Parallel()
-	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 57, 57)
+	forSavedHistories(t, "restore", func(t *testing.T, file string) {
+		m := newModel(t, allRestoreOperations, 0)
+		steps := map[string]func(){"EARLIER BACKUP": m.addGeneration, "BACK UP": m.takeBackup, "RESTORE": m.checkRestores}
+		for _, op := range allRestoreOperations {
+			steps[op.name] = func() { m.runAndObserve(op) }
+		}
+		m.replay(file, steps)
+	})
 }

@@ -35,9 +35,10 @@ type modelState struct {
 
 	// readTree leaves these empty.
 	readable    map[readAccess]bool
-	withdrawn   map[readAccess]bool // sent versions that their link no longer serves
-	rights      map[string]bool     // all other forms of access, each described in a sentence
-	folderMoves map[string]uint32   // by link: how often its folder has changed drives
+	withdrawn   map[readAccess]bool        // sent versions that their link no longer serves
+	rights      map[string]bool            // all other forms of access, each described in a sentence
+	folderMoves map[string]uint32          // by link: how often its folder has changed drives
+	owners      map[string]authz.AccountID // by link
 	retention   string
 	directory   string // the login policy, the SCIM settings and the provisioned groups
 }
@@ -249,10 +250,13 @@ func (m *model) observe(n *nodetest.Node) *modelState {
 // observeLinks opens each link anonymously, and as each of its recipients with a verified address.
 func (m *model) observeLinks(n *nodetest.Node, s *modelState) {
 	s.folderMoves = map[string]uint32{}
+	s.owners = map[string]authz.AccountID{}
 	for _, l := range m.links {
 		s.folderMoves[l.name] = nodetest.ReadLedger(m.T, n, func(tx *replication.Tx) (uint32, error) {
 			claims, _ := authz.VerifySignature(l.request.Token, n.Cluster.SigningKeys)
-			if g, err := authz.LoadGrant(tx, claims.Grant); err == nil && g.Files[0].Mode == authz.Folder {
+			g, err := authz.LoadGrant(tx, claims.Grant)
+			s.owners[l.name] = drivetree.CurrentAccount(tx, g.Account)
+			if err == nil && g.Files[0].Mode == authz.Folder {
 				return g.Files[0].Moves, nil
 			}
 			return 0, nil

@@ -44,7 +44,7 @@ import (
 func TestRestoreModel(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 1, 2)
-	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations, mergeOperations), first, last)
+	runRestoreModel(t, allRestoreOperations, first, last)
 }
 
 // modelSeeds returns the range in VALISE_RESTORE_SEEDS, or else the given one.
@@ -73,33 +73,54 @@ func runRestoreModel(t *testing.T, operations []modelOperation, first, last uint
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
 			m := newModel(t, operations, seed)
-			m.play(20+m.random.IntN(60), buildPhaseWeight)
-			m.AddGeneration()
-			m.play(m.random.IntN(30), changePhaseWeight)
-			m.takeBackup()
-
-			for _, name := range m.play(20+m.random.IntN(70), changePhaseWeight) {
+			for _, name := range m.playHistory(seed) {
 				exercised.Store(name, true)
 			}
-			// Each seed also tries a different sixth of all operations, so that the rare ones have their turn.
-			const stride = 6
-			for i := int(seed % stride); i < len(operations); i += stride {
-				if m.tryRepeatedly(operations[i]) {
-					exercised.Store(operations[i].name, true)
-				}
-			}
 			played.Add(1)
-			m.checkRestores()
 		})
 	}
 }
+
+func TestRestoreModelWithFreshSeeds(t *testing.T) {
+	t.Parallel()
+	forFreshSeeds(t, func(t *testing.T, seed uint64) {
+		m := newModel(t, allRestoreOperations, seed)
+		m.saveIfFailed("restore", seed)
+		m.playHistory(seed)
+	})
+}
+
+var allRestoreOperations = slices.Concat(modelOperations, directoryOperations, mergeOperations)
+
+// playHistory plays a history and restores it. It returns the operations that succeeded after the backup.
+func (m *model) playHistory(seed uint64) (succeeded []string) {
+	m.play(20+m.random.IntN(60), buildPhaseWeight)
+	m.do("EARLIER BACKUP", m.addGeneration)
+	m.play(m.random.IntN(30), changePhaseWeight)
+	m.do("BACK UP", m.takeBackup)
+
+	succeeded = m.play(20+m.random.IntN(70), changePhaseWeight)
+	// Each seed also tries a different sixth of all operations, so that the rare ones have their turn.
+	const stride = 6
+	for i := int(seed % stride); i < len(m.operations); i += stride {
+		if m.tryRepeatedly(m.operations[i]) {
+			succeeded = append(succeeded, m.operations[i].name)
+		}
+	}
+	m.do("RESTORE", m.checkRestores)
+	return succeeded
+}
+
+func (m *model) addGeneration() { m.AddGeneration() }
 
 // A model is one random history.
 type model struct {
 	*nodetest.RestoreFixture
 	operations []modelOperation
-	random     *rand.Rand
-	history    []string // one line for each operation, for the failure report
+	source     *rand.PCG
+	random     *rand.Rand // draws from source
+	steps      []string   // for saveIfFailed
+	history    []string   // one line for each operation, for the failure report
 
 	// What the history has created. Nothing is removed from these.
 	users    []*modelUser
@@ -134,9 +155,11 @@ func newEmptyModel(t *testing.T, seed uint64) *model {
 	const week = 7 * 24 * time.Hour
 	start := time.Now().Truncate(week).Add(week)
 
+	source := rand.NewPCG(seed, 33)
 	m := &model{
 		RestoreFixture: nodetest.NewRestoreFixtureWithClock(t, func() time.Time { return start }),
-		random:         rand.New(rand.NewPCG(seed, 33)),
+		source:         source,
+		random:         rand.New(source),
 		texts:          map[cid.Cid]string{},
 		order:          map[string]int{},
 		thinned:        map[fileVersion]bool{},
@@ -184,7 +207,12 @@ func (m *model) tryRepeatedly(op modelOperation) bool {
 }
 
 // try runs an operation on random objects. Many are rejected, for example because of a missing permission.
-func (m *model) try(op modelOperation) bool {
+func (m *model) try(op modelOperation) (succeeded bool) {
+	m.do(op.name, func() { succeeded = m.runAndObserve(op) })
+	return succeeded
+}
+
+func (m *model) runAndObserve(op modelOperation) bool {
 	m.Advance(time.Duration(m.random.IntN(2)) * 2 * time.Second) // by either 0 or 2 seconds
 	line := len(m.history)
 	m.history = append(m.history, op.name)
@@ -490,15 +518,23 @@ func (m *model) checkNothingLost(scenario string, got, end *modelState) {
 
 // checkLinksStillWork checks that a link serves the content that it served both at the backup and at the end. It skips
 // the links that a replay may revoke to be safe: those with a withdrawn version, those to a whole shared folder, and those
-// to a folder that has moved to another drive.
+// to a folder that has moved to another drive. A restore also enables nobody, even an account into which a sender was merged.
 func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 	for _, l := range m.links {
 		if got.drives[authz.AccountID(l.target)] || end.folderMoves[l.name] > m.atBackup.folderMoves[l.name] {
 			continue
 		}
+		viaThisLink := func(r readAccess) bool { return r.reader == l.name || r.reader == l.name+" for "+outsideRecipient }
+		staysDisabled := slices.ContainsFunc(m.users, func(u *modelUser) bool {
+			mayLogIn := u.name + " can log in"
+			return u.id == end.owners[l.name] && u.id != m.atBackup.owners[l.name] && end.rights[mayLogIn] && !got.rights[mayLogIn]
+		})
+		isWithdrawn := func(r readAccess) bool { return end.withdrawn[r] && viaThisLink(r) }
+		if staysDisabled || slices.ContainsFunc(slices.Collect(maps.Keys(end.withdrawn)), isWithdrawn) {
+			continue
+		}
 		for r := range m.atBackup.readable {
-			viaThisLink := r.reader == l.name || r.reader == l.name+" for "+outsideRecipient
-			if viaThisLink && end.readable[r] && !end.withdrawn[r] && !got.readable[r] {
+			if viaThisLink(r) && end.readable[r] && !got.readable[r] {
 				m.T.Errorf("%s: %s served %q at the backup and at the end, but no longer does",
 					scenario, r.reader, m.texts[r.root])
 			}

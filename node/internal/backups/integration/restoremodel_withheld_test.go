@@ -28,11 +28,17 @@ func unlockLinks(t *testing.T, n *nodetest.Node) {
 
 // mayBeWithheld reports whether a user's way into a shared folder leads to a file that differs from the one at the end.
 func (m *model) mayBeWithheld(user, folder authz.AccountID, got, end *modelState) bool {
+	versionIn := func(s *modelState, id authz.FileID) uint32 {
+		if i := slices.IndexFunc(s.entries, func(e modelEntry) bool { return e.ID == id }); i >= 0 {
+			return s.entries[i].Version
+		}
+		return 0
+	}
 	older := matching(got.entries, func(e modelEntry) bool {
 		restored, final := got.files[e.ID], end.files[e.ID]
 		inBackup := m.atBackup.files[e.ID].roots
 		return !slices.Equal(restored.roots, final.roots) || inBackup != nil && !slices.Equal(inBackup, final.roots) ||
-			final.expiring && !restored.expiring
+			final.expiring && !restored.expiring || inBackup != nil && versionIn(end, e.ID) != versionIn(m.atBackup, e.ID)
 	})
 	return user != folder && nodetest.ReadLedger(m.T, m.Node, func(tx *replication.Tx) (bool, error) {
 		grantees, err := drivetree.Grantees(tx, folder)

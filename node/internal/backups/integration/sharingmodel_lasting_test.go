@@ -48,7 +48,7 @@ var scan = strings.Repeat("a line of the scan\r\n", 400) + "end"
 
 // playSlimmedMail slims a message, and continues with random changes to the drive, most of them near its attachment.
 func (s *sharingModel) playSlimmedMail() {
-	s.step("slim", func(s *sharingModel) { s.slim(pickNoted(s, s.activeUsers()), "scan", scan) })
+	s.playStep("slim")
 	weights := map[string]int{"copy or move to any drive": 4, "move": 1, "save": 2, "move to the trash": 1, "restore from the trash": 1}
 	s.playSteps(5, func(op sharingOperation) int { return weights[op.name] })
 }

@@ -164,6 +164,10 @@ func (r restoreRules) mayBeLost(x exposure) bool {
 	if hasMoved && x.link.files[0].entry.isFolder() || x.link.password == lostPassword {
 		return true
 	}
+	// A restore enables nobody, even an account into which the sender was merged. allowedSettings has judged an expiry.
+	if x.link.sender.disabled || r.isExpired(x.link) {
+		return true
+	}
 	// Links with a withdrawn version, or to a moved or a whole shared folder, may be revoked. A raised limit may be reset.
 	return slices.ContainsFunc(x.link.files, func(f *linkedEntry) bool {
 		return f.withdrawn || f.entry.isSharedFolder() || f.moved && f.entry.isFolder() || f.isUsedUp() || f.link.isFull()

@@ -18,56 +18,48 @@ import (
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
-// TestSharingModel plays random histories on a real node. After each step, three answers to "who has access" must agree:
+// TestSharingModel plays histories on a real node. After each step, three answers to "who has access" must agree:
 //   - The rules of the manual, applied to an independent copy of the state (sharingmodel_rules_test.go).
 //   - The audience and the link states that the node displays (sharingmodel_display_test.go).
 //   - The bytes that each user and visitor can download or upload over HTTP (sharingmodel_probes_test.go).
 //
 // A history continues on the restored node after each restore (sharingmodel_restore_test.go).
-// VALISE_RESTORE_SEEDS=100-400 plays other histories than the usual ones.
+// The saved histories must exercise every operation.
 func TestSharingModel(t *testing.T) {
 	t.Parallel()
-	seeds := usualSharingSeeds
-	if first, last := modelSeeds(t, 0, 0); last > 0 {
-		seeds = nil
-		for seed := first; seed <= last; seed++ {
-			seeds = append(seeds, seed)
-		}
-	}
 	var exercised sync.Map
 	var played atomic.Int64
+	saved := forSavedHistories(t, "sharing", func(t *testing.T, file string) {
+		s := newSharingModel(t, 0, &exercised)
+		s.replay(file, s.namedSteps)
+		played.Add(1)
+	})
 	t.Cleanup(func() {
-		if !slices.Equal(seeds, usualSharingSeeds) || int(played.Load()) < len(seeds) {
-			return
-		}
 		for _, op := range sharingOperations {
-			if _, ok := exercised.Load(op.name); !ok {
-				t.Errorf("%q never succeeded: choose other usualSharingSeeds", op.name)
+			if _, ok := exercised.Load(op.name); !ok && int(played.Load()) == saved {
+				t.Errorf("%q never succeeded: add it to a saved history", op.name)
 			}
 		}
 	})
-
-	for _, seed := range seeds {
-		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			t.Parallel()
-			s := newSharingModel(t, seed, &exercised)
-			for _, buildSteps := range []int{18, 4} {
-				s.playSteps(buildSteps, func(op sharingOperation) int { return op.buildWeight })
-				s.playChanges(s.random.IntN(10))
-				s.step("BACK UP", (*sharingModel).backUp)
-				s.playChanges(8 + s.random.IntN(16))
-				s.step("RESTORE", (*sharingModel).restore)
-			}
-			s.playChanges(5)
-			s.playSlimmedMail()
-			s.step("years pass", (*sharingModel).letYearsPass)
-			played.Add(1)
-		})
-	}
 }
 
-// usualSharingSeeds exercise every operation. Changing an operation or a weight changes all histories.
-var usualSharingSeeds = []uint64{1, 2, 3, 4, 9, 18, 23, 25}
+func TestSharingModelWithFreshSeeds(t *testing.T) {
+	t.Parallel()
+	forFreshSeeds(t, func(t *testing.T, seed uint64) {
+		s := newSharingModel(t, seed, &sync.Map{})
+		s.saveIfFailed("sharing", seed)
+		for _, buildSteps := range []int{18, 4} {
+			s.playSteps(buildSteps, func(op sharingOperation) int { return op.buildWeight })
+			s.playChanges(s.random.IntN(10))
+			s.playStep("BACK UP")
+			s.playChanges(8 + s.random.IntN(16))
+			s.playStep("RESTORE")
+		}
+		s.playChanges(5)
+		s.playSlimmedMail()
+		s.playStep("years pass")
+	})
+}
 
 // A sharingOperation picks its objects from the world, performs the operation on the node, and updates the world. It takes
 // nothing but IDs and URLs from the node.
@@ -83,11 +75,12 @@ var sharingOperations = slices.Concat(sharingDriveOperations, sharingLinkOperati
 type sharingModel struct {
 	*model
 	world
-	exercised *sync.Map   // names of the operations that have succeeded
-	refused   bool        // the current operation was refused, as it had to be
-	focus     *worldEntry // the entry of the previous step
-	previewed *previewedAction
-	redacted  *worldLink // a link to relax in the next step
+	namedSteps map[string]func()
+	exercised  *sync.Map   // names of the operations that have succeeded
+	refused    bool        // the current operation was refused, as it had to be
+	focus      *worldEntry // the entry of the previous step
+	previewed  *previewedAction
+	redacted   *worldLink // a link to relax in the next step
 
 	mail      *nodetest.FakeMailServer
 	transport *http.Transport
@@ -104,6 +97,7 @@ func newSharingModel(t *testing.T, seed uint64, exercised *sync.Map) *sharingMod
 		clients:   map[*worldUser]*driveapi.Client{},
 		kept:      newKeptByVisitors(),
 	}
+	s.nameSteps()
 	t.Cleanup(s.transport.CloseIdleConnections)
 	s.mail = s.StartMailServer()
 	nodetest.CloseAtEnd(t, s.Node) // before the mail server
@@ -126,11 +120,27 @@ func (s *sharingModel) playSteps(steps int, weight func(sharingOperation) int) {
 		weighted = append(weighted, slices.Repeat([]sharingOperation{op}, weight(op))...)
 	}
 	for end, tries := len(s.history)+steps, 0; len(s.history) < end && tries < 20*steps; tries++ {
-		op := choose(s.model, weighted)
-		s.step(op.name, op.run)
-		if l := s.redacted; l != nil {
-			s.redacted = nil
-			s.step("relax that link", func(s *sharingModel) { s.relaxLink(l) })
+		s.playStep(choose(s.model, weighted).name)
+	}
+}
+
+func (s *sharingModel) playStep(name string) { s.do(name, s.namedSteps[name]) }
+
+// nameSteps lists all that a history can contain.
+func (s *sharingModel) nameSteps() {
+	s.namedSteps = map[string]func(){}
+	for _, op := range append(slices.Clone(sharingOperations),
+		sharingOperation{name: "BACK UP", run: (*sharingModel).backUp},
+		sharingOperation{name: "RESTORE", run: (*sharingModel).restore},
+		sharingOperation{name: "slim", run: func(s *sharingModel) { s.slim(pickNoted(s, s.activeUsers()), "scan", scan) }},
+		sharingOperation{name: "years pass", run: (*sharingModel).letYearsPass},
+	) {
+		s.namedSteps[op.name] = func() {
+			s.step(op.name, op.run)
+			if l := s.redacted; l != nil {
+				s.redacted = nil
+				s.step("relax that link", func(s *sharingModel) { s.relaxLink(l) })
+			}
 		}
 	}
 }

@@ -133,7 +133,7 @@ func (r *replay) recreateMoved(
 		return err
 	}
 	// It gets the version's time, so that a later deletion of that version applies.
-	if err := drive.CopyAt(tx, m.From, v.Number, m.To, to, drivetree.Actor{Account: m.By, At: v.Created}); err != nil {
+	if err := copyAt(tx, m.From, v.Number, m.To, to, drivetree.Actor{Account: m.By, At: v.Created}); err != nil {
 		return err
 	}
 	return drivetree.MarkMoved(tx, m.To, nil)

@@ -107,6 +107,10 @@ func (f *lineFilter) remember(e Entry) bool {
 		return false
 	}
 	f.written[subject] = content
+	if e.Merged != nil { // the main account's next line is needed even if it equals the one before the merge
+		main := Entry{Account: string(e.Merged.Into), AccountState: &accountState{}}
+		delete(f.written, fingerprintOf([]byte(main.Subject())))
+	}
 	return true
 }
 

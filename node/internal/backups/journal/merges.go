@@ -19,9 +19,16 @@ type accountMerge struct {
 	Primary bool            `json:"primary,omitempty"`
 }
 
-func mergeLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
+// mergeLines ends with the state of the main account. A replay gives that account the other one's addresses, and only a
+// later line can take them away again.
+func mergeLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 	m, err := drivetree.DecodeMerge(key, value)
-	return []Entry{{At: m.At, Merged: &accountMerge{Account: m.From, Into: m.Into, Primary: m.Primary}}}, err
+	if err != nil {
+		return nil, err
+	}
+	merged := Entry{At: m.At, Merged: &accountMerge{Account: m.From, Into: m.Into, Primary: m.Primary}}
+	state, err := accountStateLines(tx, m.Into)
+	return append([]Entry{merged}, state...), err
 }
 
 // mergeAccounts repeats the merges that were not replayed before an offboarding.

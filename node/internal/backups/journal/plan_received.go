@@ -1,11 +1,15 @@
 package journal
 
 import (
+	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/replication"
 )
 
 // Folder links omit an outsider's upload while it is below the folder that received it. Moving such a file within a linked
@@ -34,4 +38,23 @@ func (p *planner) mayRevealUpload(e drivetree.Entry, stays bool) bool {
 		visited[loc.Parent] = true
 	}
 	return visited[receiver]
+}
+
+// copyAt is drive.CopyAt. The copy names no device, so it needs a mark unless it is to count as an outsider's upload.
+func copyAt(tx *replication.Tx, from authz.FileID, version uint32, id authz.FileID, to drivetree.Location, actor drivetree.Actor) error {
+	var receiver authz.FileID
+	err := tx.DryRun(func(unlimited *replication.Tx) error {
+		source, err := drivetree.FindAny(unlimited, from)
+		if err == nil {
+			receiver, err = linkstate.ReceivedIn(unlimited, source)
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, drivetree.ErrNotFound) { // a new attachment has no entry yet
+		return err
+	}
+	if err := drive.CopyAt(tx, from, version, id, to, actor); err != nil {
+		return err
+	}
+	return drivetree.SetReceivedIn(tx, id, cmp.Or(receiver, drivetree.NotReceived))
 }

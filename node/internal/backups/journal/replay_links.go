@@ -68,6 +68,15 @@ func (r *replay) moveLinksBetween(ctx context.Context, from, to authz.FileID, gr
 		if err != nil || len(rootsByVersion) == 0 {
 			return err
 		}
+		deleted, _, err := r.partitionVersions(tx, from)
+		if err != nil {
+			return err
+		}
+		for _, v := range deleted {
+			if !r.survivesInCopy(v.Root) { // it may have been deleted before the links moved
+				delete(rootsByVersion, v.Number)
+			}
+		}
 		newest, keep, err := r.newestToKeep(tx, from, to)
 		if keep {
 			rootsByVersion[newest.Number] = newest.Root
@@ -90,6 +99,22 @@ func (r *replay) moveLinksBetween(ctx context.Context, from, to authz.FileID, gr
 		}
 	}
 	return len(grantsToMove) > 0, nil
+}
+
+// survivesInCopy reports whether a file to which a link has moved still had some content at the end.
+func (r *replay) survivesInCopy(root cid.Cid) bool {
+	survivors := r.survivors[drive.DigestOf(root)]
+	for _, m := range r.linkMoves {
+		if slices.Contains(survivors, m.To) {
+			return true
+		}
+	}
+	for _, m := range r.filings {
+		if slices.Contains(survivors, m.To) {
+			return true
+		}
+	}
+	return false
 }
 
 // grantsReferringTo returns those of the given grants that refer to a file, and the roots of the versions that they

@@ -202,7 +202,7 @@ func (r *replay) recreateCopy(tx *replication.Tx, c survivingCopy) error {
 			return err
 		}
 	}
-	return drive.CopyAt(tx, c.source, c.version, c.id, c.to, actor)
+	return copyAt(tx, c.source, c.version, c.id, c.to, actor)
 }
 
 // placeDetachedFolders moves the former owner's entry for each newly shared folder to where the folder was.

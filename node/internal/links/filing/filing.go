@@ -109,6 +109,12 @@ func (m Move) carry(tx *replication.Tx, roots []cid.Cid, isNew bool) error {
 	case m.OlderNodes:
 		return errOlderNodes
 	}
+	// The copy now begins with a version that may name no device, like an outsider's upload to an older release.
+	if e, err := drivetree.FindAny(tx, m.To.ID); err == nil && isNew && e.ReceivedIn == "" {
+		if err := drivetree.SetReceivedIn(tx, e.ID, drivetree.NotReceived); err != nil {
+			return err
+		}
+	}
 	return blobs.EnforceQuota(tx, m.To.Drive)
 }
 

@@ -51,11 +51,9 @@ func reflects(appended, exported journal.Entry) bool {
 		return false
 	}
 
-	// A survivors line is only appended on a deletion, so it lacks later copies. Accept any non-empty subset.
+	// A survivors line is only appended on a deletion, so it lacks later copies. Accept any subset. It is empty if the
+	// content was then only kept for links.
 	have, want := appended.Survivors.Files, exported.Survivors.Files
-	if len(have) == 0 {
-		return len(want) == 0
-	}
 	for _, id := range have {
 		if !slices.Contains(want, id) {
 			return false

@@ -43,7 +43,7 @@ func bodyWith(t testing.TB, m *message.Message, b message.Block) []byte {
 
 func isRewriteOf(t testing.TB, m *message.Message, body []byte) bool {
 	return slices.ContainsFunc(variantsOf(blockAt("files.example.org", "a.pdf")), func(b message.Block) bool {
-		_, same, err := New(Config{}).compare(io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body))), m, b, testToken)
+		_, same, err := new(Archive).compare(io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body))), m, b, testToken)
 		must.OK(t, err)
 		return same
 	})
