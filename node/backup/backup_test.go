@@ -25,6 +25,8 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 	car "github.com/ipld/go-car/v2"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
 )
 
 // These tests back up an in-memory cluster (fakeSource in helper_test.go) with writeBackup, and compare the result with
@@ -476,6 +478,10 @@ func TestGoldenState(t *testing.T) {
 	overwrite(t, fs, firstStatePath, data)
 	if _, err := Open(fs, backupDir); !errors.Is(err, ErrNewer) {
 		t.Errorf("a newer version: got %v, want ErrNewer", err)
+	}
+	overwrite(t, fs, firstStatePath, []byte(stateMagic+"\x09h\x14"+`{"release":"0.9.1"}`))
+	if _, err := Open(fs, backupDir); !strings.Contains(errhint.Of(err), "install Valise 0.9.1") {
+		t.Errorf("a newer version with a name: got %v, with the hint %q", err, errhint.Of(err))
 	}
 }
 

@@ -8,12 +8,14 @@ import (
 	"io"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/release"
 )
 
 // unknownVersion returns the error for a ledger file whose version byte has just been read. The file is damaged, and not
 // of a newer release, if its checksum fits one of the known versions.
 func (s *stateReader) unknownVersion() error {
-	newer := fmt.Errorf("%s has version %d: %w", s.name, s.version, ErrNewer)
+	rest, _ := s.r.Peek(s.r.Size())
+	newer := errhint.Add(fmt.Errorf("%s has version %d: %w", s.name, s.version, ErrNewer), release.Hint(rest))
 	var sums []hash.Hash
 	var writers []io.Writer
 	for version := byte(stateVersion); version <= sharedVersion; version++ {
@@ -24,7 +26,6 @@ func (s *stateReader) unknownVersion() error {
 	}
 
 	const endRecordSize = 2 + sha256.Size
-	rest, _ := s.r.Peek(s.r.Size())
 	for ; len(rest) > endRecordSize; rest, _ = s.r.Peek(s.r.Size()) {
 		if _, err := io.CopyN(io.MultiWriter(writers...), s.r, int64(len(rest)-endRecordSize)); err != nil {
 			return newer

@@ -24,6 +24,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/base/release"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
@@ -303,7 +304,7 @@ func Hint(err error) error {
 			"check the network and the endpoint (s3-endpoint under [backup], or AWS_ENDPOINT_URL; "+
 				"the default is Amazon S3), and try again")
 	case errors.Is(err, backup.ErrNewer):
-		return errhint.Add(err, "use the version of valise that wrote it, or a newer one")
+		return errhint.Add(err, release.Hint(nil))
 	case errors.Is(err, backup.ErrKeys):
 		return errhint.Add(err,
 			`a restore needs the file that "valise backup keys" wrote after the last key rotation, and its passphrase`)

@@ -23,6 +23,7 @@ import (
 	"github.com/valise-mail/valise/dht"
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/release"
 )
 
 // Names of the identity files in the data directory. The private key is the only secret that is not in the ledger; all
@@ -184,8 +185,8 @@ func LoadCluster(fs vfs.FS, dir string, id *Identity, organisation string) (Clus
 		return ClusterFile{}, fmt.Errorf("%s: %w", name, err)
 	}
 	if file.Version != 1 && (file.Version != trialVersion || file.Trial == nil) {
-		return ClusterFile{}, errhint.Add(fmt.Errorf("%s has version %d", name, file.Version),
-			"this data directory was written by a newer valise; use that version")
+		return ClusterFile{}, errhint.Add(fmt.Errorf("%s has version %d: it was written by a newer valise", name, file.Version),
+			release.Hint(data))
 	}
 	if len(file.OrgKey) != ed25519.PublicKeySize || dht.ClusterID(file.OrgKey) != file.Cluster {
 		return ClusterFile{}, fmt.Errorf("%s: the organisation's key does not match cluster %s", name, file.Cluster)
