@@ -24,6 +24,8 @@ cp "$here/valise-upgrade.service" tree/lib/systemd/system
 "$native" config example >tree/usr/share/doc/valise/valise.toml
 cp -R "$here"/../[A-Z]*.md "$here/../docs" "$here/previews.conf" tree/usr/share/doc/valise
 cp "$here/../LICENSE" tree/usr/share/doc/valise/copyright
+${GO:-go} -C "$here/.." run ./internal/testutil/thirdparty licences "$program" >tree/usr/share/doc/valise/THIRD-PARTY-LICENCES
+chmod -R u=rwX,go=rX tree # whatever the modes in the checkout
 
 cp -R tree deb
 install -m 644 "$here/copyright" deb/usr/share/doc/valise
@@ -43,7 +45,7 @@ Package: valise
 Version: $version
 Architecture: $arch
 Maintainer: $maintainer
-Installed-Size: $(du -sk tree | cut -f1)
+Installed-Size: $(find tree -type f -printf '%s\n' | awk '{ kib += int(($1 + 1023) / 1024) } END { print kib }')
 Depends: passwd, ca-certificates
 Section: mail
 Priority: optional

@@ -20,4 +20,4 @@ if [ "$arch" = arm ]; then
 	patch_module github.com/d--j/go-milter modifier.go 's/index > math.MaxUint32/int64(index) > math.MaxUint32/'
 	patch_module github.com/hanwen/go-fuse/v2 splice/pair_linux.go 's/var \(s[nm]\) int64/var \1 int/'
 fi
-CGO_ENABLED=0 GOOS=linux GOARCH=$arch $GO build -modfile $modfile -ldflags='-s -w' -o "$out" ./cmd/valise
+CGO_ENABLED=0 GOOS=linux GOARCH=$arch $GO build -trimpath -modfile $modfile -ldflags='-s -w' -o "$out" ./cmd/valise

@@ -105,6 +105,8 @@ mkdir layer
 tar -C layer -xf "copied/$(ls -S copied | head -1)"
 chroot --userspec 65532:65532 layer /usr/bin/valise setup --org example.test --site berlin --files localhost
 test -e layer/var/lib/valise/cluster.json
+grep -A2 "hashicorp/raft@.*: LICENSE" layer/usr/share/doc/valise/THIRD-PARTY-LICENCES
+dpkg-deb -c root/packages/valise_2_$arch.deb | grep THIRD-PARTY-LICENCES
 
 # The manual pages render without warnings.
 for page in valise valise-setup valise-export; do
