@@ -18,9 +18,9 @@ ifeq ($(MAKELEVEL),0)
 export GOFLAGS := -trimpath $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(GO) env GOFLAGS)
 endif
 
-.PHONY: build cross packages clients desk addon page reference screenshots demo clean
-.PHONY: test test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
-.PHONY: race-clusters test-install test-upgrades test-go-install check lint api jitter bench fuzz soak chaos simulate
+.PHONY: build cross packages release clients desk addon page reference screenshots demo clean
+.PHONY: test test-cluster test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
+.PHONY: race-clusters test-install test-upgrades test-go-install check lint api jitter bench fuzz soak chaos simulate models
 
 # Building
 
@@ -34,6 +34,10 @@ cross: ## bin/linux-ARCH/valise for each of ARCHS
 packages: ARCHS = amd64 arm64
 packages: build cross ## a .deb and a container image archive for each of ARCHS, in bin; needs dpkg-deb
 	for arch in $(ARCHS); do sh packaging/build.sh $$arch bin || exit; done
+
+PLATFORMS ?= linux/amd64 linux/arm64 linux/arm darwin/arm64 windows/amd64
+release: ## the packages and clients of this commit, with checksums, SBOMs and licences, in bin/release
+	PLATFORMS='$(PLATFORMS)' sh scripts/release.sh
 
 desk: clients # the former name of the target
 clients: ## the client for macOS and Windows, which has only the commands for users
@@ -62,7 +66,7 @@ demo: build ## start three nodes at two sites and send a message through them; C
 clean:
 	rm -rf bin
 
-# Tests. Files without a build tag belong to "make test", the others to the target named after their tag.
+# Tests. Files without a build tag belong to "make test" and "make test-cluster", the others to the target named after their tag.
 
 PKG ?= ./...
 SUITES := ./testnet/internal/tests
@@ -74,11 +78,34 @@ WITH_TOOLS := sh scripts/install-test-tools.sh
 RETRY := -retry
 EXTERNAL := $(WITH_TOOLS) $(TIER) $(RETRY) external
 
-test: ## unit tests, and cluster tests of mail, the drive, sync and permissions; PKG=./node selects packages
+# The packages whose tests start whole nodes, or many replicas.
+CLUSTER_PKG := /(integration|testnet|testnet/internal/tests/.*|cmd/valise|configgen|sitecmd|replication|replication/copies)$$
+CLUSTER_PKG := /node(/office|/internal/(directory|federation|health|mail))?$$|$(CLUSTER_PKG)
+# One of their tests for each main job: mail, permissions, the drive, sync, backup, and the command line.
+END_TO_END := TestSendAndDownloadEndToEnd|TestRevocationInterruptsDownloads|TestConcurrentUploadsAreIndependentAndDurable
+END_TO_END := $(END_TO_END)|TestSyncKeepsIdentityAndMetadata|TestRestoreModel|TestDemoInstructionsWork
+END_TO_END_PKG := $(addprefix $(SUITES)/,mail permissions drive sync) ./node/internal/backups/integration ./cmd/valise
+# Unit tests that try every case of a fault, or that simulate for a long time.
+EXHAUSTIVE := TestCrashAtAnyBucketStepLosesNothing|TestErrorAtAnyBucketStepLosesNothing|TestSealReusingMatchesSeal
+EXHAUSTIVE := $(EXHAUSTIVE)|TestEveryStepCanBeInterrupted|TestLeadersOfAllReleasesKeepARefinedTable|TestSimulation
+
+test: ## unit tests, and one end-to-end test of each main job; PKG=./node runs all untagged tests of some packages
+ifeq ($(PKG),./...)
+	$(GO) test $(TESTFLAGS) -run '^($(END_TO_END))$$' $(END_TO_END_PKG) & \
+	$(GO) test $(TESTFLAGS) -p 4 -skip '^($(EXHAUSTIVE))$$' $$($(GO) list ./... | grep -vE '$(CLUSTER_PKG)'); \
+	status=$$?; wait $$! && exit $$status
+else
 	$(GO) test $(TESTFLAGS) -p 4 $(PKG)
+endif
+
+test-cluster: ## the untagged tests that "make test" leaves out; needs only Go
+	$(GO) test $(TESTFLAGS) -p 3 -skip '^($(END_TO_END))$$' $$($(GO) list ./... | grep -E '$(CLUSTER_PKG)')
+	$(GO) test $(TESTFLAGS) -run '^($(EXHAUSTIVE))$$' \
+		$$(grep -rlE --include='*_test.go' --exclude-dir=bin '^func ($(EXHAUSTIVE))\(' . | sed 's|/[^/]*$$||' | sort -u)
 
 test-all: ## the tests that CI runs; needs root on Debian
 	$(MAKE) test
+	$(MAKE) test-cluster
 	$(MAKE) test-long
 	$(MAKE) test-external
 	$(MAKE) race-core
@@ -178,7 +205,7 @@ api: ## compare the exported Go names with those of each release
 # Longer runs, which CI does not include
 
 # The check takes hours, so a part that fails does not stop the others.
-RELEASE_PARTS ?= race test-mail test-login test-page test-install test-upgrades fuzz cross clients packages test-go-install
+RELEASE_PARTS ?= race test-mail test-login test-page test-install test-upgrades fuzz release test-go-install
 release-check: ## the full race run, external tests without retries, upgrades, fuzzers, all builds and packages, and "go install"
 	@failed=; for part in $(RELEASE_PARTS); do \
 		echo "=== make $$part ($$(date +%T))"; \
@@ -217,7 +244,11 @@ simulate: ## the sync engine in a simulation, for OPERATIONS; SEED repeats a run
 	GOGC=400 $(GO) test -vet=off -count=1 -timeout 0 -run '^TestSimulation$$' ./internal/client/foldersync \
 		-operations $(OPERATIONS) -seed $(or $(SEED),0)
 
-soak: chaos simulate ## chaos, the simulation, COUNT rounds of the other long tests, and a million operations in synced folders
+MODELS ?= 1h
+models: ## the sharing and restore models with fresh seeds, for MODELS; a history that fails is saved
+	VALISE_CHAOS=$(MODELS) $(GO) test -vet=off -count=1 -timeout 0 -run 'ModelWithFreshSeeds$$' ./node/internal/backups/integration
+
+soak: chaos simulate models ## chaos, the simulation, the models, COUNT rounds of the other long tests, and a million operations in synced folders
 	$(GO_TEST_RACE) -tags long -count=$(COUNT) -timeout 0 -p 1 \
 		-run '^(TestOpensGoldenArchives|TestRollingUpgrade|TestKilledProcesses|TestOverload|TestOutboxSurvivesKilledProcess)' \
 		$(SUITES)/upgrade $(SUITES)/stress $(SUITES)/mail

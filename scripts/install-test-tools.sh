@@ -100,11 +100,11 @@ once() {
 	rm -rf "$work"
 }
 build_dex() {
-	export GOWORK=off GOFLAGS= CGO_ENABLED=0
+	export GOWORK=off GOFLAGS=-trimpath CGO_ENABLED=0
 	$go mod init dex && $go get "github.com/dexidp/dex/cmd/dex@$dex" && $go build -o result github.com/dexidp/dex/cmd/dex
 }
 build_pebble() {
-	export GOWORK=off GOFLAGS= CGO_ENABLED=0
+	export GOWORK=off GOFLAGS=-trimpath CGO_ENABLED=0
 	from=github.com/letsencrypt/pebble/v2/cmd
 	$go mod init pebble && $go get "$from/pebble@$pebble" "$from/pebble-challtestsrv@$pebble" && $go build -o result/ $from/pebble $from/pebble-challtestsrv
 }
