@@ -1,5 +1,7 @@
 // Package api implements a node's two JSON APIs: the admin API on a Unix socket in the data directory, together with
 // its Client, and the HTTP API that the app server offers to users under /api/v1/. See DESIGN.md.
+//
+// This package is meant for import; see the example.
 package api
 
 import (

@@ -1,5 +1,7 @@
 // Package sent serves the pages on which users review and revoke their links, and post files to chats.
 //
+// This package is a part of the server, and is not meant for import. Its released names keep working.
+//
 // The list shows 100 links per page, with their recipients, expiry, downloads and original message. It needs no
 // JavaScript. The package makes no access decisions: package session identifies the caller, authz checks the
 // permission, and the data comes from api.UserService, as for the HTTP API. App passwords are not accepted, and cross-site
