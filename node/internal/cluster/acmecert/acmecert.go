@@ -44,8 +44,9 @@ type Manager struct {
 }
 
 const (
-	checkInterval = time.Minute
-	orderTimeout  = 10 * time.Minute // duration of an attempt's lock
+	checkInterval  = time.Minute
+	orderTimeout   = 10 * time.Minute // duration of an attempt's lock
+	releaseTimeout = 3 * time.Second  // delays a shutdown if there is no quorum
 )
 
 // Job keeps the certificate up to date.
@@ -163,6 +164,10 @@ func (m *Manager) renew(ctx context.Context) error {
 		cert, orderErr = m.order(orderCtx)
 	}
 
+	if orderErr != nil && ctx.Err() != nil {
+		return errors.Join(orderErr, m.releaseLock(ctx, attempt))
+	}
+
 	// Record the outcome and release the lock.
 	recordErr := m.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		for _, name := range m.Config.Names {
@@ -181,6 +186,17 @@ func (m *Manager) renew(ctx context.Context) error {
 		return nil
 	})
 	return errors.Join(orderErr, recordErr)
+}
+
+// releaseLock lets other nodes take over from one that is shutting down. The attempt still counts as interrupted.
+func (m *Manager) releaseLock(ctx context.Context, attempt attemptRecord) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	attempt.LockedUntil = attempt.NextAttempt
+	return m.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		records.Put(tx, m.ledgerKey(attemptPrefix), attempt)
+		return nil
+	})
 }
 
 // beginAttempt takes the cluster-wide lock for ordering. The attempt counts as a failure until it has succeeded.

@@ -3,8 +3,8 @@
 //
 // Each node checks the ledger once a minute. A new certificate is due at the renewal time, when the names change, and
 // when the organisation's secrets are rotated, because a removed node knew the private key. The first node to notice
-// writes an attempt record, which locks the others out for ten minutes. A failure is stored in that record, so every
-// node reports it.
+// writes an attempt record, which locks the others out for ten minutes, or until that node is shut down. A failure is
+// stored in that record, so every node reports it.
 //
 // The CA may connect to any node, so the response to a challenge is written to the ledger one second before the CA is
 // asked to validate it.

@@ -200,6 +200,35 @@ func TestACMECertificateIsSharedAndRenewed(t *testing.T) {
 	}
 }
 
+// A node that is stopped during a challenge releases its lock, so that the others need not wait ten minutes.
+func TestACMEOrderPassesToAnotherNodeAfterAStop(t *testing.T) {
+	t.Parallel()
+	server := startACMEServer(t, 3600)
+	// The first node to call its hook names itself, and stays in the hook.
+	proctest.RunScript(t, server.dir, `
+		for i in 0 1 2; do
+			printf '#!/bin/sh\nln -s %s %s/first && exec sleep 600\nexec %s/hook "$@"\n' $i "$PWD" "$PWD" >hook$i
+			chmod +x hook$i
+		done`)
+	adjust := server.adjust("dns-01", -1)
+	cluster, ctx := clustertest.Start(t, testnet.Config{
+		Sites: clustertest.ThreeNodesTwoSites,
+		Adjust: func(i int, c *node.Config) {
+			adjust(i, c)
+			c.TLS.ACMEHook += strconv.Itoa(i)
+		},
+	})
+
+	var name string
+	must.OK(t, cluster.Wait(ctx, "a challenge", func() (found bool, err error) {
+		name, err = os.Readlink(server.dir + "/first")
+		return err == nil, nil
+	}))
+	first := must.Value[int](t)(strconv.Atoi(name))
+	must.OK(t, cluster.Stop(first))
+	server.waitForNewCertificate(t, ctx, cluster, "", (first+1)%3, (first+2)%3)
+}
+
 // The node's status reports why a challenge failed, and a reload retries it.
 func TestACMEFailureIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
