@@ -278,6 +278,7 @@ func (m *model) takeBackup() {
 
 // checkRestores restores the backup with each form of the journal, and compares the result with the end of the history.
 func (m *model) checkRestores() {
+	m.Advance(2 * time.Second) // a verification at the very moment of its revocation does not count
 	m.maintainAndNoteThinning()
 	end := m.observe(m.Node)
 	exported, fromFile := m.Journals()
@@ -521,7 +522,8 @@ func (m *model) checkNothingLost(scenario string, got, end *modelState) {
 // to a folder that has moved to another drive. A restore also enables nobody, even an account into which a sender was merged.
 func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 	for _, l := range m.links {
-		if got.drives[authz.AccountID(l.target)] || end.folderMoves[l.name] > m.atBackup.folderMoves[l.name] {
+		if end.drives[authz.AccountID(l.target)] || got.drives[authz.AccountID(l.target)] ||
+			end.folderMoves[l.name] > m.atBackup.folderMoves[l.name] {
 			continue
 		}
 		viaThisLink := func(r readAccess) bool { return r.reader == l.name || r.reader == l.name+" for "+outsideRecipient }
@@ -533,8 +535,13 @@ func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 		if staysDisabled || slices.ContainsFunc(slices.Collect(maps.Keys(end.withdrawn)), isWithdrawn) {
 			continue
 		}
+		isFolder := slices.ContainsFunc(end.entries, func(e modelEntry) bool { return e.Folder && string(e.ID) == l.target })
 		for r := range m.atBackup.readable {
-			if viaThisLink(r) && end.readable[r] && !got.readable[r] {
+			// At the end, a folder may have had the content only in a copy, which the restore loses.
+			hasLaterCopy := func(e modelEntry) bool {
+				return !m.atBackup.has(e.ID) && slices.Contains(end.files[e.ID].roots, r.root)
+			}
+			if viaThisLink(r) && end.readable[r] && !got.readable[r] && !(isFolder && slices.ContainsFunc(end.entries, hasLaterCopy)) {
 				m.T.Errorf("%s: %s served %q at the backup and at the end, but no longer does",
 					scenario, r.reader, m.texts[r.root])
 			}

@@ -393,7 +393,7 @@ func (s *sharingModel) storedFileID(f *linkedEntry) string {
 // separate gives some links a copy of their file. The node chooses which of the old versions the owner finds there.
 func (s *sharingModel) separate(moved []*linkedEntry, hasNewVersion bool) {
 	l, source := moved[0].link, moved[0].entry
-	fork := s.add(l.sender.attachments, source.name, s.storedFileID(moved[0]))
+	fork := s.add(cmp.Or(source.drive().owner, l.sender).attachments, source.name, s.storedFileID(moved[0]))
 	fork.isHeld = source.isHeld
 	fork.carried = maps.Clone(source.carried)
 	stored := nodetest.ReadLedger(s.T, s.Node, func(tx *replication.Tx) ([]string, error) { return s.storedVersions(tx, fork), nil })

@@ -122,7 +122,7 @@ func (r restoreRules) check() {
 			r.errorf("%s is in the group: %t, want %t", u, u.inGroup, final)
 		}
 	}
-	exists := func(f *linkedEntry) bool { return !f.entry.deleted }
+	exists := func(f *linkedEntry) bool { return !f.entry.deleted && !f.revoked }
 	for _, l := range matching(r.sent, func(l *worldLink) bool { return !l.revoked && slices.ContainsFunc(l.files, exists) }) {
 		if allowed := r.allowedSettings(l); !slices.ContainsFunc(allowed, l.equals) {
 			r.errorf("%s has the settings %+v, want one of %+v", l, l.linkSettings, allowed)
@@ -152,7 +152,8 @@ func (r restoreRules) checkPlace(e *worldEntry, got entrySnapshot) {
 	final, existed := r.end.entries[e]
 	switch {
 	case !existed:
-	case before.versions == nil && (len(r.linksTo(e)) > 0 || !final.live) && got.in.isSharedFolder() && len(got.in.members) == 0:
+	case before.versions == nil && (len(r.linksTo(e)) > 0 || !final.live || r.isOutdated(e)) &&
+		got.in.isSharedFolder() && len(got.in.members) == 0:
 		// It was edited and then moved, and is kept only for its links, which may have moved on.
 	case got.in != final.in && !final.in.deleted:
 		r.errorf("%s has left %s", e, final.in)

@@ -68,20 +68,7 @@ func (r *replay) moveLinksBetween(ctx context.Context, from, to authz.FileID, gr
 		if err != nil || len(rootsByVersion) == 0 {
 			return err
 		}
-		deleted, _, err := r.partitionVersions(tx, from)
-		if err != nil {
-			return err
-		}
-		for _, v := range deleted {
-			if !r.survivesInCopy(v.Root) { // it may have been deleted before the links moved
-				delete(rootsByVersion, v.Number)
-			}
-		}
-		newest, keep, err := r.newestToKeep(tx, from, to)
-		if keep {
-			rootsByVersion[newest.Number] = newest.Root
-		}
-		return err
+		return r.adjustForkVersions(tx, from, to, rootsByVersion)
 	})
 	if err != nil {
 		return false, err
@@ -99,6 +86,28 @@ func (r *replay) moveLinksBetween(ctx context.Context, from, to authz.FileID, gr
 		}
 	}
 	return len(grantsToMove) > 0, nil
+}
+
+// adjustForkVersions completes the versions of from that its copy gets, given those that the links were sent with.
+func (r *replay) adjustForkVersions(tx *replication.Tx, from, to authz.FileID, rootsByVersion map[uint32]cid.Cid) error {
+	newest, keep, err := r.newestToKeep(tx, from, to)
+	if err != nil {
+		return err
+	}
+	if mailed, err := drive.VersionByNumber(tx, from, newest.Mailed()); keep && newest.Mailed() != 0 && err == nil {
+		rootsByVersion[mailed.Number] = mailed.Root // messages serve it instead of the newest
+	}
+
+	deleted, _, err := r.partitionVersions(tx, from)
+	for _, v := range deleted {
+		if !r.survivesInCopy(v.Root) { // it may have been deleted before the links moved
+			delete(rootsByVersion, v.Number)
+		}
+	}
+	if keep {
+		rootsByVersion[newest.Number] = newest.Root
+	}
+	return err
 }
 
 // survivesInCopy reports whether a file to which a link has moved still had some content at the end.
