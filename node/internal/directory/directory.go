@@ -45,7 +45,9 @@ type Provisioner struct {
 
 // NewProvisioner returns a Provisioner that begins each transaction with check.
 func (s Service) NewProvisioner(protocol string, check operator.SessionCheck) Provisioner {
-	return Provisioner{Operator: operator.Operator{Cluster: s.Cluster, Session: check}, accounts: s.Accounts, members: s.Members, protocol: protocol}
+	return Provisioner{
+		Operator: operator.Operator{Cluster: s.Cluster, Session: check}, accounts: s.Accounts, members: s.Members, protocol: protocol,
+	}
 }
 
 // Authenticate returns a Provisioner, or authz.ErrBadCredentials. It first catches up with the cluster, because a

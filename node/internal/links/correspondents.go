@@ -129,6 +129,7 @@ func SentTo(tx authz.Reader, g *authz.Grant) []authz.Address {
 	return AddressesOfPersons(tx, sent.To)
 }
 
+// AddressesOfPersons returns the addresses behind pseudonyms, except for those that were erased.
 func AddressesOfPersons(tx authz.Reader, persons [][]byte) (addresses []authz.Address) {
 	texts, _ := addressesOf(tx, authz.Sending{To: persons})
 	for _, text := range texts {

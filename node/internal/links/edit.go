@@ -76,6 +76,7 @@ func checkEditable(tx authz.Reader, g *authz.Grant) error {
 	return nil
 }
 
+// MayShare reports whether an account may still create a link to a grant's file or folder.
 func MayShare(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
 	if linkstate.IsFolder(f) {
 		_, err := shareableFolder(tx, account, f.File)
@@ -94,6 +95,7 @@ func (l *Links) URLOf(g *authz.Grant) string {
 	return l.URLWith(g, token)
 }
 
+// URLWith returns a grant's URL with the given token.
 func (l *Links) URLWith(g *authz.Grant, token authz.Token) string {
 	root, err := cid.Cast(g.Files[0].Root)
 	switch {

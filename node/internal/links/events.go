@@ -7,7 +7,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 )
 
-// This file writes the audit events for creating, using and denying links. In an event, Act is the action, Grant
+// This file writes the audit events for new links. In an event, Act is the action, Grant
 // identifies the link, Sending identifies the message that carried it, and Persons are pseudonyms of its recipients.
 
 // auditShared writes an audit event for each new link, with its files and recipients.

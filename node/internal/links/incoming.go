@@ -23,6 +23,7 @@ func (l *Links) HasNoLogin(account authz.AccountID) bool {
 	return none && err == nil
 }
 
+// LacksLogin is Links.HasNoLogin within a transaction.
 func LacksLogin(tx authz.Reader, account authz.AccountID) bool {
 	for range authz.Passkeys(tx, account) {
 		return false

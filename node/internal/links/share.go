@@ -40,7 +40,7 @@ type Sharing struct {
 	Message      *SentMessage
 	archived     *blobs.Archived // for a message from an existing mailbox
 	SessionCheck operator.SessionCheck
-	// inTransaction, if set, runs before the first grant is stored, and can abort the transaction.
+	// InTransaction, if set, runs before the first grant is stored, and can abort the transaction.
 	InTransaction func(*replication.Tx, authz.GrantID) error
 }
 

@@ -56,7 +56,7 @@ func RetryIfStale(ctx context.Context, c *cluster.Cluster, op func() error) erro
 	return RetryAfterCatchUp(func() bool { return c.CatchUp(ctx) == nil }, op)
 }
 
-// RetryAfterCatchUp implements retryIfStale, so that several operations can share one call of catchUp.
+// RetryAfterCatchUp implements RetryIfStale, so that several operations can share one call of catchUp.
 func RetryAfterCatchUp(catchUp func() bool, op func() error) error {
 	err := op()
 	if err == nil || !isStateError(err) {
@@ -82,6 +82,7 @@ func isStateError(err error) bool {
 	return false
 }
 
+// NewIDs returns n unused IDs. Choose them before a transaction, which may run twice.
 func NewIDs(n int) (ids []authz.FileID) {
 	for range n {
 		ids = append(ids, drive.NewFileID())

@@ -26,7 +26,7 @@ func QuotaErrorFor(tx authz.Reader, writer, owner authz.AccountID, err error) er
 	return errhint.Add(&errhint.Summary{Text: text, Err: err}, "ask them to free space, or save a copy in your own drive")
 }
 
-// QuotaError is quotaErrorFor outside a transaction.
+// QuotaError is QuotaErrorFor outside a transaction.
 func QuotaError(ledger *replication.DB, writer, owner authz.AccountID, err error) error {
 	if err == nil {
 		return nil
@@ -47,6 +47,7 @@ func UploadError(b *blobs.Service, err error) error {
 	return HideFullDisk(blobs.QuotaError(b.UploadError(err)))
 }
 
+// HideFullDisk replaces the error of a full disk, which names its files.
 func HideFullDisk(err error) error {
 	if !errors.Is(err, copies.ErrNoSpace) {
 		return err

@@ -26,6 +26,7 @@ func NameAndAddress(tx authz.Reader, id authz.AccountID) (label, address string)
 	return DisplayName(tx, id), ""
 }
 
+// ShowsDirectory reports whether users may search for colleagues.
 func ShowsDirectory(tx authz.Reader) bool {
 	policy, err := orgsettings.LoadPolicy(tx)
 	return err == nil && !policy.HideDirectory

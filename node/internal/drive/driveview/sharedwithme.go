@@ -19,8 +19,10 @@ import (
 // shared individually with the account, from drives that it cannot otherwise read. Their entries have this folder as
 // their parent, so that nothing reveals where they are stored.
 
+// SharedWithMeID is the ID of the folder in every view.
 const SharedWithMeID authz.FileID = apitypes.DriveSharedWithMe
 
+// ErrNotOwner means that the member of a single file has tried more than to edit it.
 var ErrNotOwner = errkind.Errorf(errkind.Forbidden,
 	`files in "Shared with me" can be renamed, moved, deleted or shared only by their owners`)
 
@@ -98,7 +100,7 @@ func (v View) sharedFileByName(name string) (Entry, error) {
 }
 
 // sharedFile returns a file's entry with the given name, or ErrNotFound if it does not belong in the folder. The entry's
-// right is Read even for an editor: only requireEditor considers the right to the file itself.
+// right is Read even for an editor: only RequireEditor considers the right to the file itself.
 func (v View) sharedFile(id authz.FileID, name string) (Entry, error) {
 	e, err := drivetree.FindAny(v.Tx, id)
 	if err != nil {

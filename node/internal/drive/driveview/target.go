@@ -128,6 +128,7 @@ func (v View) fileTarget(file Entry, r apitypes.StoreRequest) (Target, error) {
 	return t, nil
 }
 
+// AttributesOf converts a request's attributes to their stored form.
 func AttributesOf(a apitypes.Attributes) drivetree.Attributes {
 	if a.Modified.IsZero() {
 		return drivetree.Attributes{}

@@ -31,6 +31,7 @@ type View struct {
 	Scope   authz.FileID // the folder that the caller's token is restricted to, if any
 }
 
+// Of returns a caller's view.
 func Of(tx authz.Reader, caller authtypes.Caller) View {
 	return View{Tx: tx, Account: caller.Account, Scope: caller.Folder}
 }
@@ -41,6 +42,7 @@ type Entry struct {
 	Right drivetree.Right
 }
 
+// ErrReadOnly means that the caller may not write to a folder.
 var ErrReadOnly = errkind.Errorf(errkind.Forbidden, "you have read-only access to this folder")
 
 // ChildLocation returns the drive and the parent id under which a folder's children are stored.
@@ -259,6 +261,7 @@ func APIEntry(e drivetree.Entry) apitypes.DriveEntry {
 	return result
 }
 
+// APIAttributes is the inverse of AttributesOf.
 func APIAttributes(a drivetree.Attributes) (result apitypes.Attributes) {
 	result.Executable = a.Executable
 	if a.Modified != 0 {
@@ -267,7 +270,7 @@ func APIAttributes(a drivetree.Attributes) (result apitypes.Attributes) {
 	return result
 }
 
-// EntryWithPath is like apiEntry, but includes the path from the root of the view. It fails for an entry outside the
+// EntryWithPath is like APIEntry, but includes the path from the root of the view. It fails for an entry outside the
 // token's scope.
 func (v View) EntryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
 	if drivetree.RightOf(v.Tx, v.Account, e.Drive) == NoRight && e.Parent != SharedWithMeID {
@@ -325,6 +328,7 @@ func (v View) Drives() []authz.AccountID {
 	return append([]authz.AccountID{v.Account}, drivetree.SharedWith(v.Tx, v.Account)...)
 }
 
+// ErrNotManager means that an operation needs a manager of the shared folder.
 var ErrNotManager = errhint.Add(errkind.Errorf(errkind.Forbidden, "only a manager of this folder can do that"),
 	`"valise folder members" lists the managers; if there are none, an operator can add one with "valise cluster folders"`)
 
@@ -340,6 +344,7 @@ func (v View) FindLive(id authz.FileID) (Entry, error) {
 	return e, nil
 }
 
+// SharedRoot returns the top folder of a shared drive, which has no record.
 func SharedRoot(drive authz.AccountID) drivetree.Entry {
 	return drivetree.Entry{ID: drivetree.SharedTop(drive), Drive: drive, Folder: true}
 }

@@ -52,7 +52,7 @@ func (s *Notifier) forwardSharing(tx *replication.Tx, link *QuotedLink) (links.S
 
 	sharing := links.Sharing{
 		Sending: authz.Sending{Account: g.Account, From: cmp.Or(currentAddress(tx, g.Account, g.Sender), g.Sender)},
-		Mode:    authz.Following, // for folders; files are pinned to existingRoot
+		Mode:    authz.Following, // for folders; files are pinned to ExistingRoot
 		Terms:   links.Terms{Proof: true, Origin: links.OutgoingMail, ForwardedBy: link.Account},
 	}
 	sharing.Terms.LinkSettings = authz.LinkSettings{Expires: g.Expires, MaxDownloads: g.MaxDownloads, Password: g.Password}
