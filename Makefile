@@ -88,6 +88,7 @@ END_TO_END_PKG := $(addprefix $(SUITES)/,mail permissions drive sync) ./node/int
 # Unit tests that try every case of a fault, or that simulate for a long time.
 EXHAUSTIVE := TestCrashAtAnyBucketStepLosesNothing|TestErrorAtAnyBucketStepLosesNothing|TestSealReusingMatchesSeal
 EXHAUSTIVE := $(EXHAUSTIVE)|TestEveryStepCanBeInterrupted|TestLeadersOfAllReleasesKeepARefinedTable|TestSimulation
+EXHAUSTIVE := $(EXHAUSTIVE)|TestSavedHistories|TestRewriteWithLargeParts
 
 test: ## unit tests, and one end-to-end test of each main job; PKG=./node runs all untagged tests of some packages
 ifeq ($(PKG),./...)
