@@ -53,7 +53,7 @@ func (tx *Tx) Search(words string) iter.Seq2[Item, error] {
 	q := drivetree.Query{Words: drivetree.ParseWords(words)}
 	return func(yield func(Item, error) bool) {
 		for e, err := range tx.view.SharedFiles("") {
-			if (err != nil || q.Matches(e)) && !yield(tx.itemOf(driveview.Entry{e, drivetree.Read}), err) {
+			if (err != nil || q.Matches(e)) && !yield(tx.itemOf(driveview.Entry{Entry: e, Right: drivetree.Read}), err) {
 				return
 			}
 		}

@@ -198,7 +198,7 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 	if err := nv.reportOmission(tx, e); err != nil {
 		return err
 	}
-	return nv.guard.After(guarded, guarded.itemOf(driveview.Entry{e, drivetree.Write}))
+	return nv.guard.After(guarded, guarded.itemOf(driveview.Entry{Entry: e, Right: drivetree.Write}))
 }
 
 // addOrReplace creates the target file, or adds a version to it if it exists.

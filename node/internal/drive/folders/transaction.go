@@ -203,7 +203,7 @@ func (tx *Tx) List(folder Item, after string) iter.Seq2[Item, error] {
 		}
 
 		for e, err := range tx.view.Children(folder.entry, after) {
-			entry := driveview.Entry{e, folder.entry.Right}
+			entry := driveview.Entry{Entry: e, Right: folder.entry.Right}
 			if e.Shared != "" {
 				entry = tx.view.WithRight(e)
 			}

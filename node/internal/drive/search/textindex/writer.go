@@ -79,6 +79,7 @@ func (w *segmentWriter) writeBlock(data []byte) {
 func (w *segmentWriter) writeText(text string) {
 	start, firstPosition := 0, w.position
 	cut := func(end int) {
+		//lint:ignore SA1019 the index format stores its text as S2
 		w.writeBlock(s2.Encode(nil, []byte(text[start:end])))
 		w.TextStarts = append(w.TextStarts, firstPosition)
 		start, firstPosition = end, w.position
