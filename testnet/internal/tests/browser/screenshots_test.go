@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,9 +76,15 @@ func TestScreenshots(t *testing.T) {
 	u.WaitForText("Password-protected")
 	u.Screenshot("share")
 
-	messages := u.cluster.Mail.Messages()
+	// The notice about the shared folder can arrive before or after this message.
+	messages := slices.DeleteFunc(u.cluster.Mail.Messages(), func(m testnet.ReceivedMessage) bool {
+		return !slices.Contains(m.To, "client@example.net")
+	})
+	if len(messages) != 1 {
+		t.Fatalf("the client got %d messages, want 1", len(messages))
+	}
 	u.cdp("Emulation.setDeviceMetricsOverride", viewport, 584)
-	u.Open(testnet.Links(messages[len(messages)-1].Data)[0])
+	u.Open(testnet.Links(messages[0].Data)[0])
 	u.WaitForText("Design proposal.pdf")
 	u.WaitForText("Floor plans.zip")
 	u.Screenshot("recipient")
