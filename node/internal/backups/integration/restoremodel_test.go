@@ -539,7 +539,7 @@ func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 		for r := range m.atBackup.readable {
 			// At the end, a folder may have had the content only in a copy, which the restore loses.
 			hasLaterCopy := func(e modelEntry) bool {
-				return !m.atBackup.has(e.ID) && slices.Contains(end.files[e.ID].roots, r.root)
+				return !slices.Contains(m.atBackup.files[e.ID].roots, r.root) && slices.Contains(end.files[e.ID].roots, r.root)
 			}
 			if viaThisLink(r) && end.readable[r] && !got.readable[r] && !(isFolder && slices.ContainsFunc(end.entries, hasLaterCopy)) {
 				m.T.Errorf("%s: %s served %q at the backup and at the end, but no longer does",

@@ -59,7 +59,7 @@ type changes struct {
 	deletedFiles    map[authz.FileID]Entry
 	deletedVersions map[authz.FileID][]drive.VersionTombstone
 	deletedFolders  map[authz.FileID]time.Time
-	deletedAccounts map[authz.AccountID]time.Time
+	deletedAccounts map[authz.AccountID]Entry
 	erasedPersons   []Entry
 
 	earlyLogins map[authz.AccountID]bool // accounts with a login before the backup that it has no record of
@@ -76,6 +76,7 @@ type states struct {
 	sharedFileStates   map[authz.FileID]Entry
 	groupStates        map[string]Entry
 	locations          map[authz.FileID]drivetree.Location
+	displaced          map[authz.FileID]bool // see location.Displaced
 	lostVersions       map[authz.FileID]lostVersion
 	keptVersions       map[authz.FileID]int                // of a file that has lost versions: how many of the ledger's it still had, at least
 	survivors          map[drive.RootDigest][]authz.FileID // files that still have content that another file lost
@@ -97,7 +98,7 @@ func newChanges(restored links.RestoredRecord, since newHistory) *changes {
 		deletedFiles:    map[authz.FileID]Entry{},
 		deletedVersions: map[authz.FileID][]drive.VersionTombstone{},
 		deletedFolders:  map[authz.FileID]time.Time{},
-		deletedAccounts: map[authz.AccountID]time.Time{},
+		deletedAccounts: map[authz.AccountID]Entry{},
 		earlyLogins:     map[authz.AccountID]bool{},
 		states:          newStates(),
 	}
@@ -110,6 +111,7 @@ func newStates() states {
 		sharedFileStates:   map[authz.FileID]Entry{},
 		groupStates:        map[string]Entry{},
 		locations:          map[authz.FileID]drivetree.Location{},
+		displaced:          map[authz.FileID]bool{},
 		lostVersions:       map[authz.FileID]lostVersion{},
 		keptVersions:       map[authz.FileID]int{},
 		survivors:          map[drive.RootDigest][]authz.FileID{},
@@ -284,6 +286,10 @@ func (c *changes) addLocation(tx *replication.Tx, l location) error {
 	if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
 		return err
 	}
+	delete(c.displaced, l.ID)
+	if l.Displaced {
+		c.displaced[l.ID] = true
+	}
 	if err == nil && treeEntry.Location().Equal(l.inTree()) {
 		delete(c.locations, l.ID)
 	} else {
@@ -337,7 +343,7 @@ func (c *changes) addEvent(tx *replication.Tx, e Entry) error {
 			c.deletedFolders[e.DeletedFolder] = e.At
 		}
 	case e.DeletedAccount != "":
-		c.deletedAccounts[authz.AccountID(e.DeletedAccount)] = e.At
+		c.deletedAccounts[authz.AccountID(e.DeletedAccount)] = e
 	case e.ErasedPerson != "":
 		c.erasedPersons = append(c.erasedPersons, e)
 	default:

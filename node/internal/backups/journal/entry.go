@@ -147,6 +147,7 @@ type location struct {
 	Parent      authz.FileID    `json:"parent"`
 	DeletedFrom authz.FileID    `json:"deleted_from,omitempty"`
 	Deleted     time.Time       `json:"deleted,omitzero"`
+	Displaced   bool            `json:"displaced,omitempty"` // it is not where its offboarded owner left it
 }
 
 func (l location) inTree() drivetree.Location {

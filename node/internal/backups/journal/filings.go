@@ -20,7 +20,8 @@ import (
 // creates it in the trash of the original's drive, where it has no new readers, and the planner moves it from there.
 
 // LinkOnlyDrive is a shared folder without members. It receives the moved files of which the backup has only versions
-// that the destination's members never saw. Their links work, and "valise check" reports the folder.
+// that the destination's members never saw, or whose destination is unknown. Their links work, and "valise check" reports
+// the folder.
 var LinkOnlyDrive = authz.AccountID(substituteID("moved files", ""))
 
 func filingLines(_ *replication.Tx, _, value []byte) ([]Entry, error) {

@@ -142,6 +142,7 @@ func TestGoldenJournal(t *testing.T) {
 			Grant: "0001", From: "file", To: "copy", Number: 2, By: "account",
 			Content: "cc", Versions: []drive.RootDigest{"aa", "bb"}, Kept: "bb",
 		}}}},
+		{"journal-2-displaced.txt", 2, []Entry{{Index: 100, Location: &location{ID: "file", Drive: "team", Parent: "folder", Displaced: true}}}},
 		{"journal-2-substitute.txt", 2, withSubstitute(
 			Entry{LinkFiled: &filing.Record{Grant: "0001", From: "file", To: "copy", Number: 1, By: "account", IsFirst: true}},
 			Entry{LinkMoved: &linkMove{Grant: "0001", From: "file", To: "copy"}},

@@ -116,7 +116,7 @@ func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 		}
 	}
 	treeMayChange := len(p.locations) > 0 || len(p.becomesShared) > 0 ||
-		len(p.revertedFiles) > 0 || len(p.deletedFolders) > 0
+		len(p.revertedFiles) > 0 || len(p.deletedFolders) > 0 || len(p.deletedAccounts) > 0
 	if treeMayChange {
 		p.planAllEntries()
 	}
@@ -158,6 +158,13 @@ func (p *planner) findEntry(id authz.FileID) (drivetree.Entry, bool) {
 func (p *planner) ownerDeleted(e drivetree.Entry) bool {
 	_, deleted := p.deletedAccounts[e.Drive]
 	return deleted
+}
+
+// outlivedOwner reports whether a file that was not deleted would be lost with an account. A version 1 journal (whose lines
+// have no index) lists each file that was deleted with an account, but does not say where the others had gone.
+func (p *planner) outlivedOwner(e drivetree.Entry, final drivetree.Location) bool {
+	deletion, deleted := p.deletedAccounts[p.finalZone(final).drive]
+	return deleted && deletion.Index == 0 && !e.Folder
 }
 
 // planNewlyShared finds the private folders that were shared after the backup.
@@ -443,7 +450,7 @@ func (p *planner) planEntry(e drivetree.Entry) (zone, bool) {
 	}
 
 	loc := p.finalLocation(e)
-	if p.isOnlyForLinks(e) {
+	if p.isOnlyForLinks(e) || p.outlivedOwner(e, loc) {
 		loc = p.withoutReaders(loc)
 	}
 	final := p.finalZone(loc)

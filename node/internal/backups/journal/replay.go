@@ -90,6 +90,7 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		{"protect slimmed mail", r.restoreSlimming},
 		{"keep deleted data", r.cancelDeletions},
 		{"move files and folders", r.relocate},
+		{"keep moved files out of offboarded users' links", r.keepDisplaced},
 		{"restore legal holds of shared folders", r.restoreHolds},
 		{"withhold older content from new members", r.withholdMembers},
 		{"set members of groups and shared folders", r.setMembers},

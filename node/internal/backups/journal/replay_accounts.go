@@ -283,10 +283,10 @@ func (r *replay) revokeCredentials(tx *replication.Tx, id authz.AccountID, line 
 
 // deleteAccounts deletes the accounts that were deleted after the backup.
 func (r *replay) deleteAccounts(ctx context.Context) error {
-	for id, at := range r.deletedAccounts {
+	for id, line := range r.deletedAccounts {
 		exists := false
 		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
-			err := authz.BeginDeletion(tx, id, at)
+			err := authz.BeginDeletion(tx, id, line.At)
 			exists = err == nil
 			if errors.Is(err, authz.ErrNotFound) {
 				return nil
@@ -301,7 +301,7 @@ func (r *replay) deleteAccounts(ctx context.Context) error {
 			continue
 		}
 
-		err = accounts.Delete(ctx, r.ledger, id, at, replayReason)
+		err = accounts.Delete(ctx, r.ledger, id, line.At, replayReason)
 		if err != nil && !errors.Is(err, drive.ErrHeld) { // the leader finishes the deletion once the hold is released
 			return err
 		}

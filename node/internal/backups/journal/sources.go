@@ -178,8 +178,11 @@ func locationLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 func locationLine(tx authz.Reader, e drivetree.Entry) (Entry, error) {
 	newest, err := describeVersions(tx, e)
 	return Entry{
-		Location: &location{ID: e.ID, Drive: e.Drive, Parent: e.Parent, DeletedFrom: e.DeletedFrom, Deleted: e.Deleted},
-		Newest:   newest,
+		Location: &location{
+			ID: e.ID, Drive: e.Drive, Parent: e.Parent, DeletedFrom: e.DeletedFrom, Deleted: e.Deleted,
+			Displaced: e.HandedOverIn != "" && e.HandedOverIn != e.Parent,
+		},
+		Newest: newest,
 	}, err
 }
 

@@ -398,20 +398,23 @@ func Remove(tx authz.ReadWriter, id authz.FileID, actor Actor) error {
 }
 
 // Erase deletes up to limit entries and changes of a drive whose files have been deleted, and reports whether more may
-// remain.
-func Erase(tx authz.ReadWriter, drive authz.AccountID, limit int) (more bool) {
+// remain. It also returns the folders that it has deleted.
+func Erase(tx authz.ReadWriter, drive authz.AccountID, limit int) (folders []authz.FileID, more bool) {
 	for _, kind := range [][]byte{entryKeys, changeKeys} {
 		prefix := drivePrefix(kind, drive)
 		for k, data := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
 			limit--
 			if limit < 0 {
-				return true
+				return folders, true
 			}
 			var rec record
 			if bytes.HasPrefix(k, entryKeys) && replication.Unmarshal(data, &rec) == nil {
 				tx.Delete(locationKey(authz.FileID(rec.ID)))
 				tx.Delete(Resource{ID: authz.FileID(rec.ID)}.key(propertyKeys))
 				dropFileShare(tx, authz.FileID(rec.ID))
+				if rec.Folder {
+					folders = append(folders, authz.FileID(rec.ID))
+				}
 			}
 			tx.Delete(k)
 		}
@@ -421,5 +424,5 @@ func Erase(tx authz.ReadWriter, drive authz.AccountID, limit int) (more bool) {
 		tx.Delete(Resource{drive, id}.key(propertyKeys))
 	}
 	tx.Delete(lastPrunedKey(drive))
-	return false
+	return folders, false
 }

@@ -77,7 +77,8 @@ type Entry struct {
 	Deleted     time.Time    // set only for direct children of Trash
 	DeletedFrom authz.FileID // likewise: the previous parent
 
-	ReceivedIn authz.FileID // the folder to which an outsider uploaded the file
+	ReceivedIn   authz.FileID // the folder to which an outsider uploaded the file
+	HandedOverIn authz.FileID // the folder that it was in when its owner was offboarded
 }
 
 // Newest summarises a file's newest version.
@@ -240,18 +241,19 @@ func encode(v any) []byte {
 
 func (r *record) entry(drive authz.AccountID, parent authz.FileID) Entry {
 	return Entry{
-		ID:          authz.FileID(r.ID),
-		Drive:       drive,
-		Parent:      parent,
-		Name:        r.Name,
-		Folder:      r.Folder,
-		Shared:      authz.AccountID(r.Shared),
-		Newest:      Newest{Version: r.Version, Size: r.Size, Root: r.Root, Attributes: r.Attributes},
-		Created:     r.Created.UTC(),
-		Changed:     r.Changed.UTC(),
-		Deleted:     utc(r.Deleted),
-		DeletedFrom: authz.FileID(r.From),
-		ReceivedIn:  authz.FileID(r.ReceivedIn),
+		ID:           authz.FileID(r.ID),
+		Drive:        drive,
+		Parent:       parent,
+		Name:         r.Name,
+		Folder:       r.Folder,
+		Shared:       authz.AccountID(r.Shared),
+		Newest:       Newest{Version: r.Version, Size: r.Size, Root: r.Root, Attributes: r.Attributes},
+		Created:      r.Created.UTC(),
+		Changed:      r.Changed.UTC(),
+		Deleted:      utc(r.Deleted),
+		DeletedFrom:  authz.FileID(r.From),
+		ReceivedIn:   authz.FileID(r.ReceivedIn),
+		HandedOverIn: authz.FileID(r.HandedOverIn),
 	}
 }
 

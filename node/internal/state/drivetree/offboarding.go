@@ -164,3 +164,15 @@ func UnmovedSinceOffboarding(tx authz.Reader, id authz.FileID) (bool, error) {
 	loc, r, err := loadEntry(tx, id)
 	return err == nil && r.HandedOverIn == loc.Parent, err
 }
+
+// MarkDisplaced makes UnmovedSinceOffboarding false, wherever the entry is.
+func MarkDisplaced(tx authz.ReadWriter, id authz.FileID) error {
+	loc, rec, err := loadEntry(tx, id)
+	if err != nil {
+		return err
+	}
+	rec.HandedOverIn = rec.ID // which is never its parent
+	rec.Moved = true          // so that the revocation journal has a line for it
+	tx.Put(loc.key(), encode(rec))
+	return nil
+}

@@ -206,7 +206,7 @@ func DeleteDriveIf(
 			continue
 		}
 
-		if err := deleteFolders(ctx, checked, owner); err != nil {
+		if err := deleteFolders(ctx, checked, owner, at); err != nil {
 			return err
 		}
 
@@ -215,6 +215,7 @@ func DeleteDriveIf(
 				return errFilesLeft
 			}
 			tx.Delete(drive.SpaceKey(owner))
+			noteSharedFoldersDeleted(tx, owner, at, drivetree.SharedTop(owner))
 			return onEmpty(tx)
 		})
 		if !errors.Is(err, errFilesLeft) {
@@ -246,14 +247,27 @@ func deleteDriveFiles(
 }
 
 // deleteFolders deletes a drive's folders and change records in batches.
-func deleteFolders(ctx context.Context, ledger Updater, owner authz.AccountID) error {
+func deleteFolders(ctx context.Context, ledger Updater, owner authz.AccountID, at time.Time) error {
 	err := paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
-		return drivetree.Erase(tx, owner, folderBatchSize), nil
+		folders, more := drivetree.Erase(tx, owner, folderBatchSize)
+		noteSharedFoldersDeleted(tx, owner, at, folders...)
+		return more, nil
 	})
 	if err != nil {
 		return fmt.Errorf("delete folders of %s: %w", owner, err)
 	}
 	return nil
+}
+
+// noteSharedFoldersDeleted writes tombstones unless owner is an account. A backup from before a folder was shared has it in
+// a user's drive, so a restore would otherwise bring it back.
+func noteSharedFoldersDeleted(tx *replication.Tx, owner authz.AccountID, at time.Time, folders ...authz.FileID) {
+	if _, isAccount := tx.Get(authz.AccountKey(owner)); isAccount {
+		return
+	}
+	for _, id := range folders {
+		drive.NoteFolderDeleted(tx, id, at)
+	}
 }
 
 // nextFiles returns up to fileBatchSize files of a drive.
