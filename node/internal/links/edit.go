@@ -174,7 +174,7 @@ func (a Admin) editLink(ctx context.Context, account authz.AccountID, link strin
 			return err
 		}
 		adminlog.Record(tx, event.OfGrant(g).WithDetail("%s", linksettings.Describe(g.Settings(), settings)))
-		return authz.EditGrant(tx, id, settings, g.NextRevision())
+		return editWithForwards(tx, &g, settings)
 	})
 	if errors.Is(err, authz.ErrNotExtendable) {
 		err = errhint.Add(err, "create a new link instead")
@@ -220,7 +220,7 @@ func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings
 	if err != nil {
 		return err
 	}
-	return checkGrantPolicy(policy, g, s, e.now)
+	return cmp.Or(checkGrantPolicy(policy, g, s, e.now), checkWithinSource(tx, g, s))
 }
 
 func checkGrantPolicy(p apitypes.LinkPolicy, g *authz.Grant, s authz.LinkSettings, now time.Time) error {

@@ -45,6 +45,6 @@ func (a OrgAdmin) UnlockLink(ctx context.Context, r apitypes.UnlockRequest) erro
 			return fmt.Errorf("unlock the link for %s: %w", g.Sender, err)
 		}
 		adminlog.Record(tx, event.OfGrant(g).WithDetail("unlocked, %s", linksettings.Describe(g.Settings(), settings)))
-		return authz.EditGrant(tx, id, settings, g.NextRevision())
+		return editWithForwards(tx, &g, settings)
 	}))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -205,6 +206,39 @@ func TestForwardEndsWithItsSource(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestForwardNeverAllowsMoreThanItsSource(t *testing.T) {
+	t.Parallel()
+	c, f := newRestorableCompany(t)
+	ann := nodetest.NewEmployee(t, c.node, "ann")
+	link := c.sendFile(bobAddress)
+	c.confirm(c.noticeURL(c.quote(annAddress, link, patAddress)), patAddress)
+	tab := c.openWithCode(link, patAddress)
+	forward := tab.Location.String()
+	edit := func(link string, change apitypes.LinkChange) error {
+		_, err := links.UserService{Core: c.node.Links}.EditLink(t.Context(), ann.Caller(), link, change)
+		return err
+	}
+	f.Backup()
+
+	must.OK(t, edit(link, apitypes.LinkChange{Password: new("a new password")}))
+	wantLinkClosed(t, tab)
+	if edit(forward, apitypes.LinkChange{Password: new("")}) == nil {
+		t.Error("the password was removed from the forward alone")
+	}
+	must.OK(t, edit(link, apitypes.LinkChange{Password: new(""), Expires: c.node.Now().Add(time.Minute)}))
+	tab.Do(http.MethodPost, "?", url.Values{"do": {"get"}}).WantText(margins)
+	if edit(forward, apitypes.LinkChange{NoExpiry: true}) == nil {
+		t.Error("the forward was extended beyond its source")
+	}
+
+	f.Advance(2 * time.Minute)
+	wantExpired := func(n *nodetest.Node) {
+		nodetest.NewTab(t, n).Open("http://" + n.Addrs.Files + tab.Location.Path).WantText("has expired")
+	}
+	wantExpired(c.node)
+	f.EachRestore(wantExpired)
 }
 
 func TestOnlySendersWithAccessPassFilesOn(t *testing.T) {
