@@ -107,7 +107,16 @@ func (a *fakeArchive) wantCopies(want int) {
 func (a *fakeArchive) onlyCopy(envelope ...string) (parts []string) {
 	a.Helper()
 	a.wantCopies(1)
-	m := must.Value[*mail.Message](a.T)(mail.ReadMessage(strings.NewReader(<-a.copies)))
+	parts = a.partsOf(<-a.copies)
+	if !nodetest.ContainsAll(parts[0], envelope...) {
+		a.Errorf("got the envelope %q, want %q", parts[0], envelope)
+	}
+	return parts[1:]
+}
+
+func (a *fakeArchive) partsOf(message string) (parts []string) {
+	a.Helper()
+	m := must.Value[*mail.Message](a.T)(mail.ReadMessage(strings.NewReader(message)))
 	_, params, err := mime.ParseMediaType(m.Header.Get("Content-Type"))
 	must.OK(a.T, err)
 	reader := multipart.NewReader(m.Body, params["boundary"])
@@ -123,10 +132,7 @@ func (a *fakeArchive) onlyCopy(envelope ...string) (parts []string) {
 		}
 		parts = append(parts, string(must.Value[[]byte](a.T)(io.ReadAll(content))))
 	}
-	if !nodetest.ContainsAll(parts[0], envelope...) {
-		a.Errorf("got the envelope %q, want %q", parts[0], envelope)
-	}
-	return parts[1:]
+	return parts
 }
 
 func TestArchiveGetsOneCopyOfEachMessageWithLinks(t *testing.T) {
@@ -153,14 +159,15 @@ func TestArchiveGetsOneCopyOfEachMessageWithLinks(t *testing.T) {
 
 			file := ann.Save(api.DriveTop, "plan.txt", "The plan.")
 			must.OK(t, c.submit(annAddress, "\n"+ann.NewLink(file.ID, api.Terms{})+"\n", patAddress, quinnAddress))
-			nodetest.WantEqual(t, "the file of an inserted link", strings.Join(archive.onlyCopy(envelope...)[1:], "|"), "The plan.")
+			parts := archive.partsOf(archive.onlyCopy(envelope...)[0])
+			nodetest.WantEqual(t, "the file of an inserted link", strings.Join(parts[1:], "|"), "The plan.")
 
 			fromDrive := apitypes.Message{
 				To: []string{patAddress}, Bcc: []string{quinnAddress}, Terms: api.Terms{Each: each},
 				Files: []string{file.ID, ann.Apply(api.DriveStep{Make: "Drafts", In: api.DriveTop}).ID},
 			}
 			must.Value[apitypes.SendResult](t)(sendMessage(t, ann.Client, fromDrive))
-			parts := archive.onlyCopy(append(envelope, "Not-Attached: Drafts (folder)")...)
+			parts = archive.partsOf(archive.onlyCopy(append(envelope, "Not-Attached: Drafts (folder)")...)[0])
 			nodetest.WantEqual(t, "the file from the drive", strings.Join(parts[1:], "|"), "The plan.")
 
 			must.OK(t, c.submit(annAddress, "\nNo links.\n", patAddress))

@@ -23,7 +23,7 @@ import (
 )
 
 // An Archiver extends the outbox: it builds the copies for the organisation's mail archive. A copy has the layout of a
-// journal report: the envelope as text, then the message, then the files behind the links that the sender wrote.
+// journal report: the envelope as text, then the message with the files behind the links that the sender wrote.
 type Archiver struct {
 	*outbox.Outbox
 	Links *links.Links
@@ -134,15 +134,30 @@ func (a Archiver) writeCopy(
 	if err != nil {
 		return err
 	}
-	if err := m.Write(body); err != nil {
+	if err := a.writeMessage(ctx, body, m, files); err != nil {
+		return err
+	}
+	return errors.Join(parts.Close(), out.Flush())
+}
+
+// writeMessage attaches the files to the message itself, because an archive may discard the report around it.
+func (a Archiver) writeMessage(ctx context.Context, w io.Writer, m mailhooks.Outgoing, files []links.Attachment) error {
+	if len(files) == 0 {
+		return m.Write(w)
+	}
+	message := newEncloser(w)
+	if err := m.Write(message); err != nil {
+		return err
+	}
+	if err := message.endMessage(); err != nil {
 		return err
 	}
 	for _, f := range files {
-		if err := writeFile(ctx, a.Links, parts, f); err != nil {
+		if err := writeFile(ctx, a.Links, message.parts, f); err != nil {
 			return unreadable(err)
 		}
 	}
-	return errors.Join(parts.Close(), out.Flush())
+	return message.parts.Close()
 }
 
 // envelopeText is read by programs, so it is not translated.
