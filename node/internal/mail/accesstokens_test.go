@@ -9,8 +9,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
@@ -194,4 +196,33 @@ func TestMailboxOAuthTokensAreRefreshed(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
+}
+
+func TestIdleOAuthTokenIsRenewedDaily(t *testing.T) {
+	t.Parallel()
+	provider := newTokenEndpoint(t)
+	f := nodetest.NewRestoreFixture(t)
+	f.DirectoryAddr = provider.Listener.Addr().String() // the fixture dials nothing else
+	ann, bob := nodetest.NewEmployee(t, f.Node, "ann"), nodetest.NewEmployee(t, f.Node, "bob")
+	must.OK(t, f.Node.Admin().AddMailbox(t.Context(), api.MailboxRequest{
+		Account: ann.Address, Address: ann.Address, NextHop: "127.0.0.1:1", TLS: "none", User: ann.Address,
+		Tokens: &api.TokenAccess{URL: provider.URL, ClientID: "valise", ClientSecret: "hush", RefreshToken: "refresh-0"},
+	}))
+	renewAfter := func(d time.Duration) error {
+		f.Advance(d)
+		return f.Node.Mailboxes.TokenJob().Run(t.Context())
+	}
+	for range 3 {
+		must.OK(t, renewAfter(13*time.Hour))
+	}
+	provider.mu.Lock()
+	nodetest.WantEqual(t, "renewals", provider.issued, 2)
+	provider.refresh = "revoked"
+	provider.mu.Unlock()
+
+	if err := renewAfter(25 * time.Hour); err == nil || !nodetest.ContainsAll(err.Error(), ann.Address, "invalid_grant") {
+		t.Errorf("got %v for a revoked token", err)
+	}
+	nodetest.Offboard(t, ann, bob, api.KeepLinks)
+	must.OK(t, renewAfter(time.Hour))
 }

@@ -36,6 +36,7 @@ type cachedToken struct {
 	mu         sync.Mutex // guards the fields below; held during a refresh to avoid duplicates
 	ciphertext []byte     // the ledger's encrypted secret when token was obtained
 	token      *oauth2.Token
+	obtained   time.Time
 }
 
 // A refreshSecret is encrypted and stored as the password of an OAuth mailbox.
@@ -102,6 +103,7 @@ func (m *Mailboxes) accessToken(ctx context.Context, key authz.MailboxKey, rejec
 
 	cached.ciphertext = mailbox.Password.Box
 	cached.token = token
+	cached.obtained = m.Cluster.Now()
 	if token.RefreshToken != secret.RefreshToken {
 		secret.RefreshToken = token.RefreshToken
 		cached.ciphertext = m.storeRefreshSecret(ctx, mailbox, secret)
