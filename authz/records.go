@@ -238,6 +238,9 @@ type Sending struct {
 	Names *Sealed `cbor:"11,keyasint,omitempty"`
 	// Addressees is like To, for a message from an existing mailbox. They have no link.
 	Addressees [][]byte `cbor:"12,keyasint,omitempty"`
+	// SentAs is set if the message named a sender that is not the account's, such as a shared mailbox. Recipients see it in
+	// place of From. Access decisions do not use it.
+	SentAs Address `cbor:"13,keyasint,omitempty"`
 }
 
 // A Mode selects which versions of a file a grant gives access to. The values are stored, so never renumber them.

@@ -15,6 +15,7 @@ var blindCopyFields = []string{"Bcc", "Resent-Bcc"}
 // behave. It never re-enables extraction that checkHeader disabled, and ignores the field unless the sender has an
 // account.
 func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
+	d.secondPass = d.relayed && !d.explaining && (d.alreadyProcessed(h) || d.isForArchive())
 	// A message that a trusted mail server has relayed is unowned if it belongs to no account.
 	if d.unowned() {
 		if d.disabledBy == mailreport.StoreUnavailable { // the sender may well have an account
@@ -22,7 +23,6 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 		}
 		return nil
 	}
-	d.secondPass = d.relayed && !d.explaining && (d.alreadyProcessed(h) || d.isForArchive())
 	if d.scanOnly != "" {
 		d.disable(opts, d.scanOnly)
 		return nil
@@ -62,7 +62,7 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 		d.disable(opts, mailreport.AutomaticReport)
 	}
 
-	rule := d.policy.choose(defaults, d.sending.From, d.sending.Recipients)
+	rule := d.policy.choose(defaults, d.senderAddress(), d.sending.Recipients)
 	d.report.Rule = rule.Name
 	choice := rule.Choice
 	req = d.addSenderChoice(req, choice, h, opts)

@@ -53,7 +53,8 @@ type delivery struct {
 	policyErr    error             // the rules could not be loaded
 	observing    bool              // the message passes unchanged, and the report is a forecast
 	explaining   bool              // the message is neither stored nor sent
-	pendingLogin string            // the login that the MTA reported, if its lookup waits for chooseMode
+	login        string            // the login that the MTA reported
+	pendingLogin string            // the same, if its lookup waits for chooseMode
 	fingerprints map[int][32]byte  // replaces stored in a forecast
 	disabledBy   mailreport.Reason // why the threshold is extractNothing
 	report       mailreport.Report
@@ -140,6 +141,9 @@ func (d *delivery) read(ctx context.Context, r io.Reader) (*message.Message, err
 // onHeader validates the header and applies the attachment policy.
 func (d *delivery) onHeader(ctx context.Context, h *message.Header, opts *message.Options) error {
 	defer d.lookahead.release()
+	if d.port.Login == InReceived {
+		d.login = d.port.qualifyLogin(authenticatedSender(h))
+	}
 	d.chooseMode()
 	if err := d.checkHeader(ctx, h, opts); err != nil {
 		return err
@@ -243,7 +247,7 @@ func (d *delivery) checkHeader(ctx context.Context, h *message.Header, opts *mes
 	return d.checkHeaderSenders(ctx, h, opts)
 }
 
-// checkHeaderSenders checks that the logged-in user owns the addresses that the header names as senders.
+// checkHeaderSenders checks that the logged-in user may use the addresses that the header names as senders.
 func (d *delivery) checkHeaderSenders(ctx context.Context, h *message.Header, opts *message.Options) error {
 	if h.Count("From") > 1 || h.Count("Sender") > 1 {
 		return errTwoSenders
@@ -258,8 +262,12 @@ func (d *delivery) checkHeaderSenders(ctx context.Context, h *message.Header, op
 		return fmt.Errorf("%s: %w: %w", field.Name, errUnreadableSender, err)
 	}
 
+	sender := d.sending.Sender
+	if !passThrough { // the envelope has selected the mailbox whose server gets the message
+		sender.Mailbox = d.senderAddress()
+	}
 	for _, addr := range senders {
-		err := d.cfg.Directory.Owns(ctx, d.sending.Sender, addr)
+		err := d.cfg.Directory.Owns(ctx, sender, addr)
 		// After a pass-through login, the mailbox's server decides whether to send the message, but it gets no links.
 		if errors.Is(err, ErrNotYours) && passThrough {
 			d.log.InfoContext(ctx, "sending message without links: its header names another address in our domains",

@@ -224,7 +224,7 @@ var errorReplies = []errorReply{
 		code:     550,
 		enhanced: smtp.EnhancedCode{5, 7, 1},
 		text: "the header's sender is not an address of the authenticated account: " +
-			"choose the account that owns it, or add the address to this one",
+			"choose the account that owns it, or ask an administrator to let you send from it",
 	},
 	{
 		err:      errUnreadableSender,
@@ -243,7 +243,7 @@ var errorReplies = []errorReply{
 		err:      ErrNotYours,
 		code:     553,
 		enhanced: smtp.EnhancedCode{5, 7, 1},
-		text:     "not an address of the authenticated account",
+		text:     "not an address of the authenticated account: an administrator can let you send from it",
 	},
 	// The message.
 	{err: message.ErrHeaderTooLarge, code: 552, enhanced: smtp.EnhancedCode{5, 3, 4}, text: "message header too large"},

@@ -164,20 +164,19 @@ func (d *delivery) recordFallback(sent bool) {
 	if !ok || !errors.Is(d.fallback.cause, ErrQuota) {
 		return
 	}
-	nextHop := d.fallback.nextHop
+	nextHop, sender := d.fallback.nextHop, d.senderAddress()
 	if nextHop.Addr == "" {
-		notifier.NotifyQuota(d.sending.Sender.Account, d.sending.From, nil)
+		notifier.NotifyQuota(d.sending.Sender.Account, sender, nil)
 		return
 	}
 
 	nextHop.Origin = nil // it describes the sender's message
-	sender := d.sending.From
 	submission := Submission{Hostname: d.cfg.Hostname, Dial: d.cfg.Dial}
 	var marker []byte
 	if d.port.Connector != nil {
 		marker = []byte(markerLine)
 	}
-	notifier.NotifyQuota(d.sending.Sender.Account, d.sending.From, func(ctx context.Context, notice []byte) error {
+	notifier.NotifyQuota(d.sending.Sender.Account, sender, func(ctx context.Context, notice []byte) error {
 		return Submit(ctx, submission, nextHop, sender, sender, slices.Concat(marker, notice))
 	})
 }

@@ -35,6 +35,7 @@ type heldMessage struct {
 	skipReason   error // why the message passes unchanged; found at a step that allows no reply
 	size         int64
 	chunks       chan []byte // input for process; closed at the end of the message
+	optional     bool        // it belongs to no account, so it passes if it cannot be examined
 	replied      bool        // the MTA has been sent the final reply
 
 	// done is nil until the process goroutine starts, and is closed when it returns. In between, only that
@@ -187,6 +188,9 @@ func (hm *heldMessage) end() {
 
 // sendEdits sends the MTA the changed header fields and, if links were inserted, the new body.
 func (hm *heldMessage) sendEdits(m milter.Modifier) error {
+	if hm.optional {
+		return nil
+	}
 	editor := &milterwire.Editor{Modifier: m, Old: milterwire.SplitFields(hm.header), KeepBody: hm.linkedFiles == 0}
 	err := hm.write(editor)
 	if err == milterwire.ErrHeadOnly { // the editor stopped after the header, because the body is kept

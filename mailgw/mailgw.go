@@ -43,18 +43,18 @@ type Directory interface {
 	// Authenticate verifies a login. ErrBadCredentials counts against the source address's rate limit; ErrTryLater does
 	// not.
 	Authenticate(ctx context.Context, l Login) (Sender, error)
-	// Upstream returns the next hop of the mailbox that from belongs to, or ErrNotYours if from is not a mailbox, alias
-	// or +tag of the account. Every sender may use an empty from, the null reverse path of bounces and receipts. It
+	// Upstream returns the next hop for mail from an address, or ErrNotYours if the account may not send from
+	// it. Every sender may use an empty from, the null reverse path of bounces and receipts. It
 	// selects the mailbox used to log in, or else the account's first.
 	//
 	// Upstream is called at MAIL and again before the final dot. It returns ErrDenied if the sender's credential has
 	// been revoked.
 	Upstream(ctx context.Context, s Sender, from string) (smtpclient.NextHop, error)
 	// Vouched returns the sender for login, an address that a trusted MTA reports as authenticated. It returns
-	// ErrNotYours if login is unknown or from is not a mailbox, alias or +tag of that account, and ErrDenied if the
+	// ErrNotYours if login is unknown or may not send from the address from, and ErrDenied if the
 	// account may not send. In both cases the message passes through unchanged.
 	Vouched(ctx context.Context, login, from string) (Sender, error)
-	// Owns returns nil if addr is a mailbox, alias or +tag of the account, and ErrNotYours otherwise. It is called for
+	// Owns returns nil if the account may name addr as the sender, and ErrNotYours otherwise. It is called for
 	// the addresses in the message's originator field (such as From or Sender), so addr may be arbitrary text.
 	Owns(ctx context.Context, s Sender, addr string) error
 }
@@ -161,6 +161,6 @@ type Sender struct {
 	LogIn   string // identifies the credential to the Directory during the session; may be empty
 	// Own marks a pass-through login: the mailbox's own server accepted the password or access token, which proves
 	// ownership of Mailbox only. The Directory then returns next hops without credentials, since the session holds
-	// them, and that server checks the sender in the header.
+	// them, and that server checks the sender.
 	Own bool
 }

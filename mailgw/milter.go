@@ -91,14 +91,14 @@ func negotiate(
 }
 
 // MailFrom begins a message. One that belongs to no account is accepted at once, so the MTA does not send the rest of
-// it.
+// it, unless it may have to be examined.
 func (s *milterSession) MailFrom(from, _ string, m milter.Modifier) (resp *milter.Response, _ error) {
 	defer s.recoverPanic(&resp)
 	s.endMessage()
 	login := m.Get(milter.MacroAuthAuthen)
 	// Mail without a login and bounces, which have no sender, belong to no account.
 	if login == "" || m.Get(milter.MacroAuthType) == "" || from == "" {
-		return milter.RespAccept, nil
+		return s.beginUnowned(newHeldMessage(s, from)), nil
 	}
 	from, err := parsePath(from)
 	if err != nil {
@@ -112,11 +112,28 @@ func (s *milterSession) MailFrom(from, _ string, m milter.Modifier) (resp *milte
 		return s.reject(err)
 	}
 	if held.unowned() && held.pendingLogin == "" {
-		held.reportSkipped(mailreport.NoAccount)
-		return milter.RespAccept, nil
+		return s.beginUnowned(held), nil
 	}
 	s.held = held
 	return milter.RespContinue, nil
+}
+
+func (s *milterSession) beginUnowned(held *heldMessage) *milter.Response {
+	held.optional = true
+	s.held = held
+	if held.examinesUnowned() {
+		return milter.RespContinue
+	}
+	return s.skipUnowned()
+}
+
+func (s *milterSession) skipUnowned() *milter.Response {
+	held := s.held
+	s.endMessage()
+	if held.login != "" { // the statistics omit incoming mail
+		held.reportSkipped(mailreport.NoAccount)
+	}
+	return milter.RespAccept
 }
 
 // RcptTo records a recipient.
@@ -149,6 +166,9 @@ func (s *milterSession) Headers(m milter.Modifier) (resp *milter.Response, _ err
 	defer s.recoverPanic(&resp)
 	if s.held == nil || s.isProcessing() {
 		return s.passUnchanged(milterwire.ErrBadFrame), nil
+	}
+	if s.held.optional && !s.held.isOutgoing() {
+		return s.skipUnowned(), nil
 	}
 	if err := s.held.start(); err != nil {
 		return s.passUnchanged(err), nil
@@ -272,6 +292,9 @@ func (s *milterSession) reject(err error) (*milter.Response, error) {
 		s.log.InfoContext(s.srv.ctx, "milter message aborted by the MTA", "err", err)
 		s.endMessage()
 		return nil, io.EOF
+	}
+	if s.held != nil && s.held.optional && !isRejectedFile(err) {
+		return s.passUnchanged(err), nil
 	}
 
 	return s.refuse(err), nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -14,8 +15,16 @@ import (
 // In observe mode, a message takes the usual path, except that its attachments are hashed instead of stored, and are
 // then put back. Nothing is written, so the mode needs neither a quorum nor free storage.
 
-// senderAddress returns the address by which rules match the sender.
-func (d *delivery) senderAddress() string { return cmp.Or(d.sending.From, d.sending.Sender.Mailbox) }
+// senderAddress returns the address by which rules match the sender, and to which notices go. That is the login's, unless the
+// envelope has another address of the same account.
+func (d *delivery) senderAddress() string {
+	from, login := d.sending.From, cmp.Or(d.sending.Sender.Mailbox, d.login)
+	book, ok := d.cfg.Directory.(mailhooks.AddressBook)
+	if !ok || from == "" || login == "" || from == login || book.SameAccount(login, from) {
+		return cmp.Or(from, d.sending.Sender.Mailbox)
+	}
+	return login
+}
 
 // chooseMode loads the sender's rules and decides whether the message is observed. The recipients must be known.
 func (d *delivery) chooseMode() {
@@ -45,7 +54,7 @@ func (d *delivery) forecasting() bool { return d.observing || d.explaining }
 
 // assumeAccount continues a forecast as if an account had just been created for mailbox.
 func (d *delivery) assumeAccount(mailbox string) {
-	from, fromErr := authz.ParseAddress(d.sending.From)
+	from, fromErr := authz.ParseAddress(d.senderAddress())
 	owner, ownerErr := authz.ParseAddress(mailbox)
 	untagged, _ := from.Tagged()
 	if fromErr == nil && ownerErr == nil && untagged == owner {

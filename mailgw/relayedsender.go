@@ -13,15 +13,15 @@ import (
 )
 
 // identifySender finds the account behind a message that a trusted mail server (MTA) relayed. The message belongs to
-// the account whose login the MTA reports, provided that this account owns the MAIL FROM address. That address and the
-// header prove nothing by themselves, since the MTA may also relay forged mail from outside.
+// the account whose login the MTA reports. The MAIL FROM address and the header
+// prove nothing by themselves, since the MTA may also relay forged mail from outside.
 //
-// Any other message is "unowned" and passes unchanged. This covers a missing or unknown login, another person's
-// address, and bounces.
+// Any other message is "unowned" and passes unchanged. This covers a missing or unknown login, and bounces.
 //
 // identifySender is called at MAIL. The lookup can fail or create an account, so it is postponed if the recipients may
 // yet put the message into observe mode.
 func (d *delivery) identifySender(ctx context.Context, login string) error {
+	d.login = login
 	if login != "" && d.mayObserve() {
 		d.pendingLogin = login
 		return nil
@@ -29,7 +29,7 @@ func (d *delivery) identifySender(ctx context.Context, login string) error {
 	return d.resolveLogin(ctx, login)
 }
 
-// resolveLogin sets the sender to the account of login, if that owns the MAIL FROM address.
+// resolveLogin sets the sender to the account of login.
 func (d *delivery) resolveLogin(ctx context.Context, login string) error {
 	d.relayed = true
 	d.sending.Sender = Sender{}
@@ -42,7 +42,7 @@ func (d *delivery) resolveLogin(ctx context.Context, login string) error {
 		return nil
 	}
 	if errors.Is(err, ErrNotYours) || errors.Is(err, ErrDenied) {
-		d.log.InfoContext(ctx, "passing message through unchanged: its login does not own the sender address",
+		d.log.InfoContext(ctx, "passing message through unchanged: its login has no active account",
 			"login", login, "from", d.sending.From, "err", err)
 		return nil
 	}
@@ -75,11 +75,6 @@ func (d *delivery) lookUpSender(ctx context.Context, login string) (Sender, erro
 	return d.cfg.Directory.Vouched(ctx, login, d.sending.From)
 }
 
-// unowned reports whether the message was relayed and belongs to no account, so that it must pass unchanged.
-func (d *delivery) unowned() bool {
-	return d.relayed && d.sending.Sender.Account == "" && !d.report.NewAccount
-}
-
 // checkRelayedHeader is the part of checkHeader for messages from an MTA. The MTA has already authorised the sender, so
 // an ambiguous header disables extraction instead of causing a rejection.
 func (d *delivery) checkRelayedHeader(ctx context.Context, h *message.Header, opts *message.Options) error {
@@ -89,11 +84,10 @@ func (d *delivery) checkRelayedHeader(ctx context.Context, h *message.Header, op
 		}
 	}
 	if d.port.Login == InReceived {
-		login := authenticatedSender(h)
-		if login == "" {
+		if d.login == "" {
 			d.warnIfClientHidden(ctx, h)
 		}
-		if err := d.resolveLogin(ctx, d.port.qualifyLogin(login)); err != nil {
+		if err := d.resolveLogin(ctx, d.login); err != nil {
 			return err
 		}
 	}

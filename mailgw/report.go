@@ -81,12 +81,16 @@ func (d *delivery) reportOutcome(sent bool) {
 	if d.linkedFiles > 0 {
 		d.cfg.Ended(d.sending, sent)
 	}
-	if watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher); ok && len(d.quotedLinks) > 0 {
+	if watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher); ok && len(d.quotedLinks) > 0 && !d.secondPass {
 		watcher.LinksQuoted(mailhooks.Quote{
 			Account: d.sending.Sender.Account, From: d.senderAddress(), Recipients: d.uniqueRecipients(), Links: d.quotedLinks,
 		})
 	}
 	d.report.Unconfirmed = !sent
+	d.report.Unprotected = d.bypassesPolicy()
+	if d.report.Unprotected {
+		d.log.WarnContext(d.ctx, "a message that belongs to no account bypasses the sharing policy", "from", d.sending.From)
+	}
 	d.cfg.Report(d.finalReport())
 }
 

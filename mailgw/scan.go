@@ -15,8 +15,9 @@ import (
 	"github.com/valise-mail/valise/mailgw/message"
 )
 
-// This file enforces one rule: outside observe mode, every attachment in an account's mail is scanned for viruses. The
-// Publisher scans the files that it stores, and scanAttached covers the others without asking why they stay.
+// This file enforces one rule: outside observe mode, every attachment in an account's mail and in outgoing mail is scanned
+// for viruses. The Publisher scans the files that it stores, and scanAttached covers the others without asking why
+// they stay.
 
 // maxScans limits concurrent scans. clamd has ten threads by default, and also scans the stored files.
 const maxScans = 4
@@ -47,7 +48,12 @@ func (s *scanner) scanInTurn(ctx context.Context, f mailhooks.AttachedFile, cont
 }
 
 // mustScan reports whether the rule applies to the message. The sender and the mode must be known.
-func (d *delivery) mustScan() bool { return d.cfg.scanner != nil && !d.forecasting() && !d.unowned() }
+func (d *delivery) mustScan() bool {
+	return d.cfg.scanner != nil && !d.forecasting() && (!d.unowned() || d.isOutgoing())
+}
+
+// waitsForScanner is false for the mail that only a rejection stops.
+func (d *delivery) waitsForScanner() bool { return !d.sending.Incoming && !d.unowned() }
 
 // scanAttached returns an error if the files that stay in m must not be sent. It must be called again after parts are
 // put back, and then scans only those.
@@ -65,12 +71,11 @@ func (d *delivery) scanAttached(ctx context.Context, m *message.Message) error {
 			continue
 		}
 		err := d.cfg.scanner.scanInTurn(ctx, d.attachedFile(numbers[a.Index], a.Name), content)
-		// As with linked files, only a rejection stops incoming mail.
-		if isRejectedFile(err) || err != nil && !d.sending.Incoming {
+		if isRejectedFile(err) || err != nil && d.waitsForScanner() {
 			return fmt.Errorf("scan attachment: %w", err)
 		}
 		if err != nil {
-			d.log.WarnContext(ctx, "delivering an incoming attachment without a virus scan", "err", err)
+			d.log.WarnContext(ctx, "delivering an attachment without a virus scan", "err", err)
 		}
 		d.scanned = append(d.scanned, a.Index)
 	}
@@ -81,7 +86,7 @@ func (d *delivery) scanAttached(ctx context.Context, m *message.Message) error {
 // these verdicts are not cached, so a message that gave up earlier would fail at every retry.
 func (d *delivery) scanContext(ctx context.Context) (_ context.Context, stop func()) {
 	limit := d.cfg.Timeouts.Answer / 3
-	if d.sending.Incoming { // it is delivered anyway, and occupies a slot of the messageLimit
+	if !d.waitsForScanner() { // it is delivered anyway, and occupies a slot of the messageLimit
 		limit = d.cfg.Timeouts.Copies
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, ErrNotScanned)
@@ -133,7 +138,7 @@ func (d *delivery) checkUnread(ctx context.Context, cause error) error {
 		}
 	}
 	switch {
-	case !d.mustScan():
+	case !d.mustScan(), d.unowned():
 		return nil
 	case errors.Is(cause, errTooLarge):
 		return d.cfg.scanner.SkipTooLarge(d.attachedFile(0, ""))

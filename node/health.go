@@ -49,7 +49,12 @@ func (n *Node) wireHealth() {
 		CheckConfigFile: n.checkConfigFile,
 		MailProblems: func() ([]api.Finding, error) {
 			config, _ := n.settings.get()
-			return config.mailProblems(n.publisher, allAccounts)
+			problems, err := config.mailProblems(n.publisher, allAccounts)
+			if err != nil {
+				return problems, err
+			}
+			unprotected, err := n.mailStats.Findings()
+			return append(problems, unprotected...), err
 		},
 	}
 

@@ -39,6 +39,7 @@ type Options struct {
 	LinksRequested bool
 	// LinksRequired means that the sender may not choose attachments. An invoice, invitation, encrypted envelope or
 	// other file for a program then stays in the message alone, instead of keeping all attachments there.
+	// An attached message is extracted whole, like any other file.
 	LinksRequired bool
 	// MaxHeaderBytes limits the top-level header; see ErrHeaderTooLarge. Zero means 1 MiB.
 	MaxHeaderBytes int64

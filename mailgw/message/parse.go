@@ -8,6 +8,8 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"path"
+	"strings"
 
 	"github.com/valise-mail/valise/internal/format/maillayout"
 	"github.com/valise-mail/valise/internal/types/mailreport"
@@ -472,7 +474,12 @@ func (p *parser) classify(n *node, h *Header) {
 		n.index = len(p.msg.leaves)
 		p.msg.leaves = append(p.msg.leaves, n)
 	}
-	n.reason = cmp.Or(keptByHeader(n), p.msg.vetoKind, exemption)
+	// Forwarding a message as an attachment must not carry its files past the policy, so it counts as one file.
+	isMessageFile := p.opts.LinksRequired && isMessage(n.media)
+	if isMessageFile && !strings.EqualFold(path.Ext(n.name), ".eml") {
+		n.name = cmp.Or(n.name, "message") + ".eml"
+	}
+	n.reason = cmp.Or(keptByHeader(n, isMessageFile), p.msg.vetoKind, exemption)
 	if n.reason == "" {
 		n.reason = p.keptByOptions(n, h)
 	}

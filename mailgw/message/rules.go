@@ -227,11 +227,11 @@ var (
 )
 
 // keptByHeader returns a reason if n's header or position prevents extracting it.
-func keptByHeader(n *node) mailreport.Reason {
+func keptByHeader(n *node, isMessageFile bool) mailreport.Reason {
 	switch {
 	case n.container || strings.HasPrefix(n.media, "multipart/"):
 		return mailreport.Malformed // a multipart is reported only if it could not be parsed
-	case strings.HasPrefix(n.media, "message/"):
+	case strings.HasPrefix(n.media, "message/") && !isMessageFile:
 		return mailreport.AttachedMessage
 	case n.media == "application/ms-tnef", n.media == "application/vnd.ms-tnef", strings.EqualFold(n.name, "winmail.dat"):
 		return mailreport.TNEF

@@ -36,6 +36,7 @@ func ruleFields(rule apitypes.MailRule) map[string]string {
 		"always":     patterns(rule.Always),
 		"links":      rule.Links,
 		"observe":    "",
+		"send_as":    strings.Join(rule.SendAs, ", "),
 	}
 	if rule.Threshold != nil {
 		fields["threshold"] = units.Size(*rule.Threshold).String()
@@ -61,6 +62,7 @@ func parseRule(r *request) (apitypes.MailRule, error) {
 		Never:      patterns("never"),
 		Always:     patterns("always"),
 		Links:      r.field("links"),
+		SendAs:     textinput.Entries(r.field("send_as")),
 	}
 	for line := range strings.Lines(r.field("from")) {
 		if line = strings.TrimSpace(line); strings.HasPrefix(line, senderGroup) { // its name may contain commas

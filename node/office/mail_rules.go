@@ -84,6 +84,9 @@ func ruleSettings(r *request, rule apitypes.MailRule) (terms []string) {
 	} else if rule.Observe != nil {
 		terms = append(terms, r.T("console.mail.rule.observe"))
 	}
+	if len(rule.SendAs) > 0 {
+		terms = append(terms, r.T("console.mail.rules.send_as", "list", abridge(rule.SendAs)))
+	}
 	if slices.Contains(rule.Never, "*") {
 		return append(terms, r.T("console.mail.rules.keep_all"))
 	}

@@ -12,6 +12,9 @@ import (
 // Password is the password of every user.
 const Password = "secret"
 
+// SharedMailbox is an address from which every user may send.
+const SharedMailbox = "enquiries@example.org"
+
 // CheckSender returns the *smtp.SMTPError with which a submission server rejects MAIL FROM, or nil. user is the login
 // name, and is empty before a login. It must equal the sender's address or its local part. Every user may use the null
 // sender (RFC 6409, section 3.2).
@@ -20,7 +23,7 @@ func CheckSender(user, from string) error {
 		return &smtp.SMTPError{Code: 530, EnhancedCode: smtp.EnhancedCode{5, 7, 0}, Message: "authentication required"}
 	}
 	localPart, _, _ := strings.Cut(from, "@")
-	if from == "" || strings.EqualFold(user, from) || strings.EqualFold(user, localPart) {
+	if from == "" || from == SharedMailbox || strings.EqualFold(user, from) || strings.EqualFold(user, localPart) {
 		return nil
 	}
 	return &smtp.SMTPError{Code: 553, EnhancedCode: smtp.EnhancedCode{5, 7, 1}, Message: user + " may not send as " + from}

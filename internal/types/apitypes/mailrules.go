@@ -25,6 +25,9 @@ type MailRule struct {
 	Always    []string `json:"always,omitzero"`
 	Links     string   `json:"links,omitempty"` // "shared" or "each"
 	Observe   *bool    `json:"observe,omitempty"`
+
+	// SendAs lists further addresses from which the users and groups in From may send. Every such rule applies.
+	SendAs []string `json:"send_as,omitempty"`
 }
 
 // Conditions describes the messages that r matches.
@@ -59,6 +62,9 @@ func (r MailRule) Settings() string {
 	}
 	if r.Links != "" {
 		terms = append(terms, "links "+r.Links)
+	}
+	if len(r.SendAs) > 0 {
+		terms = append(terms, "send as "+strings.Join(r.SendAs, ", "))
 	}
 	return strings.Join(terms, "; ")
 }

@@ -59,3 +59,9 @@ type SenderStatus struct {
 type SenderStatusSource interface {
 	SenderStatus(account string) (SenderStatus, error)
 }
+
+// An AddressBook is a mailgw.Directory that lets users send from addresses that are not their own.
+type AddressBook interface {
+	// SameAccount reports whether an address belongs to the account of a login. It must not block or create an account.
+	SameAccount(login, address string) bool
+}

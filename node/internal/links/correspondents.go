@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -108,15 +109,15 @@ func IsIncoming(tx *replication.Tx, g *authz.Grant) bool {
 	return err == nil && s.By != nil
 }
 
-// AuthorOf returns the address that pages show as the sender: the grant's sender, or the author of an incoming message.
-// It is empty if that person's record was erased.
+// AuthorOf returns the address that pages show as the sender: the one from which the message was sent, or the author of an
+// incoming message. It is empty if that person's record was erased.
 func AuthorOf(tx *replication.Tx, g *authz.Grant) (string, error) {
 	s, err := authz.LoadSending(tx, g.Sending)
 	if err != nil && !errors.Is(err, authz.ErrNotFound) {
 		return "", err
 	}
 	if s.By == nil {
-		return string(g.Sender), nil
+		return string(cmp.Or(s.SentAs, g.Sender)), nil
 	}
 	var p auditlog.PersonRecord
 	_, err = records.Get(tx, auditlog.PersonKey(s.By), &p)

@@ -2,6 +2,7 @@ package links
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -138,7 +139,7 @@ func chooseMessage(candidates []messageCandidate, h *message.Header) (authz.Send
 	if field, ok := h.Responsible(); ok {
 		senders, _ := field.Senders() // an unreadable field matches no candidate
 		prefer(func(c messageCandidate) bool {
-			return c.By == nil && len(senders) > 0 && strings.EqualFold(senders[0], string(c.From))
+			return c.By == nil && len(senders) > 0 && strings.EqualFold(senders[0], string(cmp.Or(c.SentAs, c.From)))
 		})
 	}
 

@@ -59,7 +59,6 @@ func TestNeverAnOpenRelay(t *testing.T) {
 	const ownSender = "MAIL FROM:<sender@example.org>"
 	appPasswordLogin := plain(added.AppPassword)
 	wrongLogin := plain("wrong")
-	mailboxLogin := plain("right")
 	tests := []struct {
 		name      string
 		plaintext bool     // without TLS
@@ -114,11 +113,7 @@ func TestNeverAnOpenRelay(t *testing.T) {
 			name:  "another's address, with an AUTH parameter",
 			lines: []string{appPasswordLogin, "MAIL FROM:<victim@example.net> AUTH=<sender@example.org>"},
 		},
-		{
-			name:  "mailbox password, another's address",
-			lines: []string{mailboxLogin, "MAIL FROM:<victim@example.net>"},
-		},
-		{name: "mailbox password, another mailbox", lines: []string{mailboxLogin, "MAIL FROM:<private@example.com>"}},
+		// With the mailbox's own password, its server decides; see TestLoginOwnsMailFromASharedAddress.
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -84,7 +84,7 @@ func TestPassThroughLogin(t *testing.T) {
 	}
 }
 
-// A mailbox's own password allows sending only from that mailbox, and only while the domain is configured and the
+// A mailbox's own password allows sending only through that mailbox, and only while the domain is configured and the
 // account is active.
 func TestPassThroughLoginIsLimitedToOneMailbox(t *testing.T) {
 	t.Parallel()
@@ -109,37 +109,20 @@ func TestPassThroughLoginIsLimitedToOneMailbox(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Upstream checks the envelope sender, and Owns checks the From header.
+	// The server decides about the envelope and the header, but the links belong to the mailbox that has logged in.
 	directory := mailbox.Directory{Mailboxes: n.Mailboxes}
-	envelopeSenders := map[string]error{
-		"":                         nil,
-		"sender@example.org":       nil,
-		"Sender+lists@example.org": nil,
-		"private@example.com":      mailgw.ErrNotYours,
-		"other@example.org":        mailgw.ErrNotYours,
-	}
-	for from, want := range envelopeSenders {
+	for from, want := range map[string]string{
+		"":                         "sender@example.org",
+		"Sender+lists@example.org": "Sender+lists@example.org",
+		"private@example.com":      "sender@example.org",
+		"ceo@example.org":          "sender@example.org",
+		"no address":               "sender@example.org",
+	} {
 		hop, err := directory.Upstream(ctx, sender, from)
-		if !errors.Is(err, want) {
-			t.Errorf("MAIL FROM:<%s>: got %v, want %v", from, err, want)
+		if err := errors.Join(err, directory.Owns(ctx, sender, from)); err != nil || hop.Addr != "127.0.0.1:1" {
+			t.Errorf("from <%s>: got %v and %v, want the domain's server", from, hop, err)
 		}
-		if err == nil && hop.Addr != "127.0.0.1:1" {
-			t.Errorf("MAIL FROM:<%s>: next hop %v, want the domain's server", from, hop)
-		}
-	}
-
-	headerSenders := map[string]error{
-		"sender@example.org":     nil,
-		"private@example.com":    nil,
-		"ceo@example.org":        mailgw.ErrNotYours,
-		"CEO@Example.org":        mailgw.ErrNotYours,
-		"team@lists.example.net": nil,
-		"no address":             nil, // left to the mail server to check
-	}
-	for from, want := range headerSenders {
-		if err := directory.Owns(ctx, sender, from); !errors.Is(err, want) {
-			t.Errorf("From: %s: got %v, want %v", from, err, want)
-		}
+		nodetest.WantEqual(t, "the sender of links from "+from, n.Mailboxes.OwnAddress(sender, from), want)
 	}
 
 	if err := adminAPI.RemoveDomain(ctx, api.DomainName{Domain: "example.org"}); err != nil {

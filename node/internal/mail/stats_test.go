@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/smtp"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,8 +83,8 @@ func TestStatsAndMetricsCountSentMail(t *testing.T) {
 	must.OK(t, send("1@example.org", ann.Address, 600)) // a retry, which the outbox recognises
 	must.OK(t, send("2@example.org", ann.Address, 600))
 	must.OK(t, send("3@example.org", ann.Address, 30))
-	if send("4@example.org", "bob@example.org", 600) == nil {
-		t.Fatal("a message with another sender was accepted")
+	if send("4@example.org", ann.Address+"\nFrom: bob@example.org", 600) == nil {
+		t.Fatal("a message with two senders was accepted")
 	}
 
 	want := apitypes.MailCounts{
@@ -221,4 +222,22 @@ func TestGoldenStatsOpenAndOldDaysExpire(t *testing.T) {
 	must.OK(t, n.MailStats.Prune(t.Context()))
 	wantCounted(t, n, "after pruning", 9*apitypes.MaxMailStatsDays)
 	nodetest.WantEqual(t, "records", len(statsRecords(t, n)), apitypes.MaxMailStatsDays)
+}
+
+func TestCheckReportsRecentUnprotectedMail(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	warns := func(n *nodetest.Node) bool {
+		findings := must.Value[api.Checked](t)(n.Admin().Check(t.Context())).Findings
+		return slices.ContainsFunc(findings, func(f api.Finding) bool { return f.Check == "unprotected mail" })
+	}
+	f.Node.MailStats.Record(mailreport.Report{Reason: mailreport.NoAccount})
+	nodetest.WantEqual(t, "without a policy", warns(f.Node), false)
+	f.Node.MailStats.Record(mailreport.Report{Reason: mailreport.NoAccount, Unprotected: true})
+	nodetest.Eventually(t, "the warning", func() bool { return warns(f.Node) })
+
+	f.Backup()
+	nodetest.WantEqual(t, "from the ledger", warns(f.Restore(nil)), true)
+	f.Advance(5 * 24 * time.Hour)
+	nodetest.Eventually(t, "the end of the warning", func() bool { return !warns(f.Node) })
 }

@@ -145,7 +145,7 @@ sent from a removed alias stop working.
 
 Addresses with a tag, such as ann+news@example.org, do not need an alias.`,
 	Examples: `
-valise mailbox alias ann@example.org ann.lee@example.org sales@example.org`,
+valise mailbox alias ann@example.org ann.lee@example.org a.lee@example.org`,
 	RemovesAccess: true,
 	Flags:         (*call).DirFlag,
 	Run: func(ctx context.Context, c *call) error {

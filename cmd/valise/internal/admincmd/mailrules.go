@@ -58,11 +58,16 @@ A message must meet each of --from, --to and --recipients that is given. Omitted
 settings come from [mail] in valise.toml. Separate list entries with commas, or
 repeat the flag.
 
-A sender's address also matches the aliases and +tags of its mailbox.`,
+A sender's address also matches the aliases and +tags of its mailbox. Mail from
+a shared address matches the user who logged in.
+
+--send-as is needed only if Valise does not submit mail with the user's own login.
+Otherwise, the mail server decides which addresses a user may send from.`,
 	Examples: `
 valise mail rules add pilot --from group:Pilot --observe=false
 valise mail rules add billing --from billing@example.org --never "*"
-valise mail rules add internal --to internal --threshold 25MiB`,
+valise mail rules add internal --to internal --threshold 25MiB
+valise mail rules add sales --from group:Sales --send-as sales@example.org`,
 	Flags: (*mailRulesCall).ruleFlags,
 	Run: func(ctx context.Context, c *mailRulesCall) error {
 		c.change.Add = &c.rule
@@ -111,6 +116,8 @@ func (c *mailRulesCall) ruleFlags() {
 	field("links", "the `KIND` of links: shared, or each for one per recipient", setText(&r.Links))
 	c.Flags.BoolFunc("observe", "only observe matching mail; add =false to exempt it from observe mode",
 		c.fieldSetter("observe", cli.Optional(&r.Observe, strconv.ParseBool)))
+	c.Flags.Func("send-as", "let the users and groups in --from send from these `ADDRESSES` too",
+		c.fieldSetter("send_as", commaList(&r.SendAs)))
 	c.Flags.StringVar(&c.change.Before, "before", "", "put the rule before this `RULE`")
 }
 

@@ -570,6 +570,6 @@ func (p *planner) closestSafeFolder(loc drivetree.Location, allowedLinkedFolders
 	return top, zone{drive: owner, linkedFolders: p.appendIfLinked(nil, top.Parent)}
 }
 
-func isSubset(subset, superset []authz.FileID) bool {
-	return !slices.ContainsFunc(subset, func(id authz.FileID) bool { return !slices.Contains(superset, id) })
+func isSubset[T comparable](subset, superset []T) bool {
+	return !slices.ContainsFunc(subset, func(v T) bool { return !slices.Contains(superset, v) })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -29,7 +30,7 @@ func settings() []settingKind {
 		{name: "keep deleted", key: drive.DeletedRetentionKey()},
 		{name: "sharing policy", key: orgsettings.PolicyKey, tightens: tightensSharingPolicy},
 		{name: "login policy", key: authz.LoginPolicyKey(), tightens: tightensLoginPolicy},
-		{name: "mail rules", key: orgsettings.MailRulesKey},
+		{name: "mail rules", key: orgsettings.MailRulesKey, tightens: tightensMailRules},
 		{name: "system sender", key: orgsettings.SystemSenderKey},
 		{name: "mail archive", key: orgsettings.MailArchiveKey},
 		{name: "scim", key: provisioning.SettingsKey, tightens: tightensSCIMSettings},
@@ -57,6 +58,18 @@ func tightensSharingPolicy(tx authz.Reader, value []byte) (bool, error) {
 		next.ProtectInternal && !current.ProtectInternal ||
 		!next.MailFallback && current.MailFallback ||
 		!next.UserSlimming && current.UserSlimming
+	return tightens, errors.Join(decodeErr, loadErr)
+}
+
+// tightensMailRules reports whether a rule that lets users send from another address has lost a user or an address.
+func tightensMailRules(tx authz.Reader, value []byte) (bool, error) {
+	var next orgsettings.MailRules
+	decodeErr := replication.Unmarshal(value, &next)
+	current, loadErr := orgsettings.LoadMailRules(tx)
+	tightens := slices.ContainsFunc(current.Rules, func(old orgsettings.MailRule) bool {
+		covers := func(r orgsettings.MailRule) bool { return isSubset(old.SendAs, r.SendAs) && isSubset(old.From, r.From) }
+		return len(old.SendAs) > 0 && !slices.ContainsFunc(next.Rules, covers)
+	})
 	return tightens, errors.Join(decodeErr, loadErr)
 }
 

@@ -32,6 +32,8 @@ const (
 	InternalLinks     Feature = "0.4.0" // does not protect internal mail
 	Invitations       Feature = "0.4.0" // as the leader, sends none of the queued ones
 	LDAP              Feature = "0.4.0" // neither reads the directory nor asks it for logins
+
+	SendAs Feature = "0.5.0" // refuses to send a queued copy from an address that its account lacks
 )
 
 // IsIn reports whether a node of a version has the feature. format returns the active format of the ledger. An unknown

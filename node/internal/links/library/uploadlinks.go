@@ -7,7 +7,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
-	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
@@ -61,7 +60,8 @@ func (l *Library) AuthoriseUpload(ctx context.Context, r linktypes.Request) (acc
 // senderName returns the display name of a link's owner, or "" for the attachments of incoming mail.
 func senderName(tx *replication.Tx, g *authz.Grant) string {
 	owner, err := authz.LoadAccount(tx, g.Account)
-	if err != nil || links.IsIncoming(tx, g) {
+	sent, _ := authz.LoadSending(tx, g.Sending)
+	if err != nil || sent.By != nil || sent.SentAs != "" { // the page shows somebody else's address
 		return ""
 	}
 	return owner.Name

@@ -55,6 +55,9 @@ func (s *Notifier) forwardSharing(tx *replication.Tx, link *QuotedLink) (links.S
 		Mode:    authz.Following, // for folders; files are pinned to ExistingRoot
 		Terms:   links.Terms{Proof: true, Origin: links.OutgoingMail, ForwardedBy: link.Account},
 	}
+	if sent, err := authz.LoadSending(tx, g.Sending); err == nil {
+		sharing.Sending.SentAs = sent.SentAs
+	}
 	sharing.Terms.LinkSettings = authz.LinkSettings{Expires: g.Expires, MaxDownloads: g.MaxDownloads, Password: g.Password}
 	for i, f := range state.Files {
 		if !state.Serves(f.ID) {

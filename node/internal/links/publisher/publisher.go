@@ -3,6 +3,7 @@
 package publisher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -164,13 +165,7 @@ func (p *Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.
 
 // newSharing converts the sender, the recipients and the link options of a message. The result has no files yet.
 func (p *Publisher) newSharing(ctx context.Context, s mailgw.Sending) (links.Sharing, error) {
-	from := s.From
-	if from == "" && !s.Sender.Own { // in pass-through mode, the next hop has not accepted the From header yet
-		from = s.HeaderFrom
-	}
-	if from == "" {
-		from = s.Sender.Mailbox
-	}
+	from := p.Core.Mailboxes.OwnAddress(s.Sender, cmp.Or(s.From, s.HeaderFrom))
 	sender, err := authz.ParseAddress(from)
 	if err != nil {
 		return links.Sharing{}, fmt.Errorf("sender %q: %w", from, err)
@@ -203,6 +198,7 @@ func (p *Publisher) newSharing(ctx context.Context, s mailgw.Sending) (links.Sha
 		Subject:   p.Core.SealSubject(s.ID, s.Subject),
 		Names:     p.Core.SealNames(s.ID, s.Correspondents),
 		From:      sender,
+		SentAs:    p.sentAs(s),
 		Created:   p.Core.Cluster.Now(),
 	}
 	sharing.Terms.Expires = s.Expires
@@ -213,6 +209,16 @@ func (p *Publisher) newSharing(ctx context.Context, s mailgw.Sending) (links.Sha
 		}
 	}
 	return sharing, nil
+}
+
+// sentAs returns the address that recipients see, unless it is the sender's own.
+func (p *Publisher) sentAs(s mailgw.Sending) authz.Address {
+	shown := cmp.Or(s.HeaderFrom, s.From)
+	address, err := authz.ParseAddress(shown)
+	if err != nil || s.Incoming || p.Core.Mailboxes.OwnAddress(s.Sender, shown) == shown {
+		return ""
+	}
+	return address
 }
 
 // GrantError is like mailbox.MailError, for errors of Grant. It adds mailgw.ErrNotGranted if the grant was certainly

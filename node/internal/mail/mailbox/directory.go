@@ -101,12 +101,12 @@ func (d Directory) Upstream(ctx context.Context, sender mailgw.Sender, from stri
 		return d.Mailboxes.relayUpstream(sender, from)
 	}
 	if sender.Own { // a pass-through login
-		return PassThrough(d).upstream(sender, from)
+		return PassThrough(d).upstream(sender)
 	}
 
 	var box authz.Mailbox
 	err := d.Mailboxes.Cluster.ViewFresh(ctx, errNoNextHop, func(tx *replication.Tx) (err error) {
-		box, err = mailboxOf(tx, sender, from)
+		box, err = sendingMailbox(tx, sender, from)
 		if err == nil && box.NextHop == "" {
 			err = errNoNextHop
 		}
@@ -144,8 +144,9 @@ func (d Directory) nextHopWithCredentials(box authz.Mailbox) (mailgw.NextHop, er
 	return hop, nil
 }
 
-// Vouched returns the sender for a login that a trusted MTA has authenticated, and checks that it owns from.
-func (d Directory) Vouched(ctx context.Context, login, from string) (mailgw.Sender, error) {
+// Vouched returns the sender for a login that a trusted MTA has authenticated. The MTA decides from which addresses that
+// login may send.
+func (d Directory) Vouched(ctx context.Context, login, _ string) (mailgw.Sender, error) {
 	if !d.Mailboxes.Cluster.HasSynced() {
 		return mailgw.Sender{}, fmt.Errorf("%w: no copy of the ledger yet", mailgw.ErrTryLater)
 	}
@@ -169,30 +170,15 @@ func (d Directory) Vouched(ctx context.Context, login, from string) (mailgw.Send
 		return mailgw.Sender{}, err
 	}
 	sender := mailgw.Sender{Account: string(box.Account), Mailbox: string(box.Address)}
-	return sender, d.Owns(ctx, sender, from)
+	return sender, d.Owns(ctx, sender, sender.Mailbox)
 }
 
 // Owns returns nil if sender may name addr as the author of a message.
 func (d Directory) Owns(ctx context.Context, sender mailgw.Sender, addr string) error {
 	return d.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		_, err := mailboxOf(tx, sender, addr)
-		if sender.Own && errors.Is(err, mailgw.ErrNotYours) && !isLocalAddress(tx, addr) {
-			return nil // the mailbox's own server decides
-		}
+		_, err := sendingMailbox(tx, sender, addr)
 		return err
 	})
-}
-
-// isLocalAddress reports whether an address is a known mailbox or is in one of the organisation's domains. Recipients
-// would attribute links to the owner of such an address.
-func isLocalAddress(tx *replication.Tx, text string) bool {
-	a, err := authz.ParseAddress(text)
-	if err != nil {
-		return false
-	}
-	_, domainErr := authz.LoadDomain(tx, a.Domain())
-	_, boxErr := authz.FindMailbox(tx, a)
-	return !errors.Is(domainErr, authz.ErrNotFound) || !errors.Is(boxErr, authz.ErrNotFound)
 }
 
 // mailboxOf returns the sender's mailbox for an address, after checking that the sender may still send.

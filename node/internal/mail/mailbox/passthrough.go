@@ -125,18 +125,14 @@ func (p PassThrough) IsEnabled() bool {
 	})
 }
 
-// upstream returns the next hop for a pass-through sender, who may send only from the mailbox that logged in.
-func (p PassThrough) upstream(sender mailgw.Sender, from string) (mailgw.NextHop, error) {
-	var box authz.Mailbox
-	err := p.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		box, err = mailboxOf(tx, sender, from)
+// upstream returns the server that has verified a pass-through login. It decides from which addresses the user may send.
+func (p PassThrough) upstream(sender mailgw.Sender) (mailgw.NextHop, error) {
+	err := p.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		_, err := mailboxOf(tx, sender, sender.Mailbox)
 		return err
 	})
 	if err != nil {
 		return mailgw.NextHop{}, err
-	}
-	if string(box.Address) != sender.Mailbox {
-		return mailgw.NextHop{}, fmt.Errorf("%s requires a separate login: %w", from, mailgw.ErrNotYours)
 	}
 	hop, err := p.serverOf(authz.Address(sender.LogIn))
 	if errors.Is(err, mailgw.ErrBadCredentials) {

@@ -63,8 +63,9 @@ func SentFolderOf(req apitypes.MailboxRequest) (folder sentfolder.Mailbox, err e
 // is the case if the envelope sender is empty, as in a read receipt, and for OAuth logins, whose providers save a copy
 // themselves.
 func (m *Mailboxes) Filing(message mailgw.Sending, hop mailgw.NextHop) mailgw.SaveSentFunc {
-	address, err := authz.ParseAddress(message.From)
-	if err != nil || message.Sender.LogIn == relayLogin { // a relay's password must not reach the user's IMAP server
+	address, err := authz.ParseAddress(m.OwnAddress(message.Sender, message.From))
+	// A relay's password must not reach the user's IMAP server.
+	if err != nil || message.From == "" || message.Sender.LogIn == relayLogin {
 		return nil
 	}
 	passThrough := message.Sender.Own

@@ -130,5 +130,8 @@ func toAPI(tx authz.Reader, r orgsettings.MailRule) apitypes.MailRule {
 	for _, entry := range r.From {
 		rule.From = append(rule.From, senderText(tx, entry))
 	}
+	for _, address := range r.SendAs {
+		rule.SendAs = append(rule.SendAs, string(address))
+	}
 	return rule
 }

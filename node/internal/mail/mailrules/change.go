@@ -23,7 +23,7 @@ const maxEncodedSize = 256 << 10
 
 var (
 	validName = regexp.MustCompile(`^[\pL\pN]([\pL\pM\pN._ -]{0,62}[\pL\pM\pN])?$`)
-	allFields = []string{"from", "to", "recipients", "threshold", "never", "always", "links", "observe"}
+	allFields = []string{"from", "to", "recipients", "threshold", "never", "always", "links", "observe", "send_as"}
 )
 
 // An editor applies one change to the rules. Its methods return the detail for the audit log.
@@ -137,6 +137,8 @@ func (e *editor) setFields(rule *orgsettings.MailRule, source apitypes.MailRule,
 			rule.Links = source.Links
 		case "observe":
 			rule.Observe = source.Observe
+		case "send_as":
+			rule.SendAs, err = parseSendAs(source.SendAs)
 		default:
 			err = errkind.Invalidf("a mail rule has no field %.80q", field)
 		}
@@ -156,11 +158,12 @@ func validate(r orgsettings.MailRule) error {
 		return errkind.Invalidf(`links: %.80q is neither "shared" nor "each"`, r.Links)
 	case r.Threshold != nil && *r.Threshold < 0:
 		return errkind.Invalidf("the threshold must not be negative")
-	case !selectsAttachments(r) && r.Observe == nil:
+	case !selectsAttachments(r) && r.Observe == nil && len(r.SendAs) == 0:
 		return errhint.Add(errkind.Invalidf("mail rule %q changes nothing", r.Name),
-			"set its threshold, never, always, links or observe")
+			"set its threshold, never, always, links, observe or send-as")
 	}
 	return cmp.Or(
+		checkSendAs(r),
 		checkPatterns("recipients", r.Recipients, mailgw.CheckRecipient),
 		checkPatterns("never", r.Never, mailgw.CheckFile),
 		checkPatterns("always", r.Always, mailgw.CheckFile),
@@ -181,6 +184,7 @@ func (e *editor) auditText(stored orgsettings.MailRule, before string) string {
 	r := toAPI(e.tx, stored)
 	r.From = withoutLocalParts(r.From)
 	r.Recipients = withoutLocalParts(r.Recipients)
+	r.SendAs = withoutLocalParts(r.SendAs)
 	for i, entry := range stored.From {
 		if entry.Account != "" {
 			r.From[i] = "account " + string(entry.Account)

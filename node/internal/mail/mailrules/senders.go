@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errfield"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/mailgw"
@@ -123,4 +124,30 @@ func senderText(tx authz.Reader, entry orgsettings.MailSender) string {
 		return groupMarker + cmp.Or(drivetree.GroupName(tx, entry.Group), entry.GroupName)
 	}
 	return cmp.Or(entry.Domain, string(entry.Address))
+}
+
+func parseSendAs(texts []string) (addresses []authz.Address, err error) {
+	for _, text := range texts {
+		address, err := authz.ParseTypedAddress(text)
+		if err != nil || strings.Contains(string(address), "*") {
+			return nil, errkind.Invalidf("send-as: %.80q is not an address", text)
+		}
+		addresses = append(addresses, address)
+	}
+	return addresses, nil
+}
+
+// checkSendAs rejects the conditions that package mailbox would ignore when it grants an address.
+func checkSendAs(r orgsettings.MailRule) error {
+	namesNobody := func(s orgsettings.MailSender) bool { return s.Account == "" && s.Group == "" }
+	switch {
+	case len(r.SendAs) == 0:
+		return nil
+	case len(r.From) == 0 || slices.ContainsFunc(r.From, namesNobody):
+		return errhint.Add(errfield.Add(errkind.Invalidf("an address can be granted only to existing users and groups"), "from"),
+			"name them as the rule's senders, as in anna@example.org or group:NAME")
+	case r.To != "" || len(r.Recipients) > 0:
+		return errfield.Add(errkind.Invalidf("a rule that grants an address cannot depend on the recipients"), "send_as")
+	}
+	return nil
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -97,6 +98,9 @@ func (o *Outbox) leaseDuration() time.Duration { return cmp.Or(o.cfg.Lease, 2*ti
 // its credentials must be in the ledger. A pass-through login (s.Own) qualifies only if the mailbox has stored
 // credentials too.
 func (o *Outbox) Serves(ctx context.Context, s mailgw.Sender, from string) bool {
+	if from != "" && o.mailboxes.OwnAddress(s, from) != from && !o.mailboxes.Cluster.Supports(feature.SendAs) {
+		return false
+	}
 	hop, err := o.upstream(ctx, s.Account, s.Mailbox, from)
 	if err != nil {
 		return false

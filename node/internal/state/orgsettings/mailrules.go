@@ -19,15 +19,16 @@ type MailRules struct {
 
 // A MailRule is the stored form of an apitypes.MailRule.
 type MailRule struct {
-	Name       string       `cbor:"1,keyasint"`
-	From       []MailSender `cbor:"2,keyasint,omitempty"`
-	To         string       `cbor:"3,keyasint,omitempty"`
-	Recipients []string     `cbor:"4,keyasint,omitempty"`
-	Threshold  *int64       `cbor:"5,keyasint,omitzero"`
-	Never      []string     `cbor:"6,keyasint,omitzero"`
-	Always     []string     `cbor:"7,keyasint,omitzero"`
-	Links      string       `cbor:"8,keyasint,omitempty"`
-	Observe    *bool        `cbor:"9,keyasint,omitzero"`
+	Name       string          `cbor:"1,keyasint"`
+	From       []MailSender    `cbor:"2,keyasint,omitempty"`
+	To         string          `cbor:"3,keyasint,omitempty"`
+	Recipients []string        `cbor:"4,keyasint,omitempty"`
+	Threshold  *int64          `cbor:"5,keyasint,omitzero"`
+	Never      []string        `cbor:"6,keyasint,omitzero"`
+	Always     []string        `cbor:"7,keyasint,omitzero"`
+	Links      string          `cbor:"8,keyasint,omitempty"`
+	Observe    *bool           `cbor:"9,keyasint,omitzero"`
+	SendAs     []authz.Address `cbor:"10,keyasint,omitempty"`
 
 	replication.Unknown
 }

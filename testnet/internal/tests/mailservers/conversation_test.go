@@ -30,7 +30,8 @@ const (
 	annAddress    = "ann@example.org"
 	bobAddress    = "bob@example.org"
 	carolAddress  = "carol@example.org"
-	teamList      = "team@example.org" // Bob and Carol
+	teamList      = "team@example.org"      // Bob and Carol
+	sharedAddress = "enquiries@example.org" // Ann and Bob may send from it
 	systemAddress = "valise@example.org"
 	patAddress    = "pat@example.net"
 	quinnAddress  = "quinn@example.com"
@@ -74,6 +75,9 @@ func TestConversation(t *testing.T) {
 			c.valise("setup", "--system-sender", systemAddress, "--protect-internal", "yes")
 			c.awaitMail(systemAddress, "tests the system sender")
 			c.play()
+			if !c.hosted { // a host reports no login
+				c.playSharedMailbox()
+			}
 		})
 	}
 }
@@ -118,6 +122,33 @@ func (c *conversation) play() {
 	}
 }
 
+// playSharedMailbox sends files from one address with different logins.
+func (c *conversation) playSharedMailbox() {
+	t := c.t
+	c.valise("sharing", "policy", "--require", "verification")
+	send := func(login, to string, attached files) error {
+		return submit(t, c.submission, login, c.dovecot.Password, sharedAddress, []string{to}, compose(sharedAddress, attached))
+	}
+	for login, customer := range map[string]string{annAddress: "first@example.net", bobAddress: "second@example.net"} {
+		name, content := login[:3]+"-offer.pdf", random(300<<10)
+		check(t, send(login, customer, files{name: content}))
+		links := testnet.Links([]byte(c.awaitMail(customer, name)))
+		if len(links) == 0 {
+			t.Fatalf("the file of %s has left as an attachment", login)
+		}
+		c.wantDownload(links[0], customer, content)
+		if code := c.awaitMail(customer, "Your code is"); !strings.Contains(code, sharedAddress) {
+			t.Errorf("the code does not name the shared address:\n%s", code)
+		}
+		if listed := c.valise("links", "--account", login); !strings.Contains(listed, name) {
+			t.Errorf("%s does not own the link:\n%s", login, listed)
+		}
+	}
+	if send(carolAddress, patAddress, nil) == nil {
+		t.Error("Carol has sent from the shared address")
+	}
+}
+
 // setUpPostfix uses the configuration under a heading of the manual. Without one, mail clients submit to Valise.
 func (c *conversation) setUpPostfix(heading string) {
 	t := c.t
@@ -159,8 +190,8 @@ func (c *conversation) setUpConnector() {
 }
 
 // valise runs a command, with the mailbox password on its standard input.
-func (c *conversation) valise(args ...string) {
-	c.Run(c.t, c.ctx, c.dovecot.Password+"\n", c.Binary, append(args, "--dir", c.Daemons[0].Dir)...)
+func (c *conversation) valise(args ...string) string {
+	return c.Run(c.t, c.ctx, c.dovecot.Password+"\n", c.Binary, append(args, "--dir", c.Daemons[0].Dir)...)
 }
 
 func (c *conversation) send(from string, message []byte, to ...string) {

@@ -83,7 +83,8 @@ var postfixSubmission = map[string]string{
 	"smtpd_sasl_type":           "dovecot",
 	"smtpd_relay_restrictions":  "permit_sasl_authenticated, reject_unauth_destination",
 	"smtpd_sender_restrictions": "reject_sender_login_mismatch",
-	"smtpd_sender_login_maps":   `regexp:{ {/^(.+)@example\.org$$/ $${1}, $${1}@example.org} }`,
+	"smtpd_sender_login_maps": `regexp:{ {/^enquiries@example\.org$$/ ann@example.org, bob@example.org}, ` +
+		`{/^(.+)@example\.org$$/ $${1}, $${1}@example.org} }`,
 }
 
 // allowAnySender is the main.cf line for tests of Valise's own sender check, which Postfix's would hide.
