@@ -25,11 +25,12 @@ import (
 // again. VALISE_UPGRADE_FROM selects another release.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
-	defer cancel()
 	current := proctest.Binary(t)
 	voters := len(clustertest.ThreeNodesTwoSites)
 	released := proctest.BinaryOf(t, cmp.Or(os.Getenv("VALISE_UPGRADE_FROM"), proctest.LatestRelease))
+	// The timeout starts after the builds, which take minutes with an empty cache.
+	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
+	defer cancel()
 	cluster := proctest.StartWith(t, ctx, released, nil, clustertest.ThreeNodesTwoSites, voters)
 	before := cluster.Status(t, ctx, 0)
 	user := cluster.AddUser(t, ctx, "sender@example.org")
