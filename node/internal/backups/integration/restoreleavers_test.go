@@ -84,3 +84,29 @@ func TestVersion1JournalKeepsAFileThatOutlivedItsOwner(t *testing.T) {
 		t.Errorf("the restore has kept %q", got)
 	}
 }
+
+// A group without members is dropped with its last folder, which the replay may handle before the group's next one.
+func TestRestoreMovesAnEmptiedGroupToAnotherFolder(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	ann, bob := nodetest.NewEmployee(t, f.Node, "ann"), nodetest.NewEmployee(t, f.Node, "bob")
+	folders := map[string][2]string{}
+	for _, group := range []string{"A", "B", "C", "D", "E", "F"} { // the order of the replay is random
+		must.Value[api.GroupStatus](t)(f.Node.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: group, Add: []string{bob.Address}}))
+		folders[group] = [2]string{ann.NewSharedFolder("Old "+group, group, "read").ID, ann.NewSharedFolder("New " + group).ID}
+	}
+	f.Backup()
+	for group, ids := range folders {
+		nodetest.SetMember(t, ann.Client, ids[1], group, "read")
+		nodetest.SetMember(t, ann.Client, ids[0], group, "none")
+	}
+	nodetest.Offboard(t, bob, ann, api.KeepLinks)
+
+	f.EachRestore(func(n *nodetest.Node) {
+		carol := nodetest.NewEmployee(t, n, "carol")
+		for group := range folders {
+			must.Value[api.GroupStatus](t)(n.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: group, Add: []string{carol.Address}}))
+		}
+		carol.WantDrive("New A/", "New B/", "New C/", "New D/", "New E/", "New F/")
+	})
+}

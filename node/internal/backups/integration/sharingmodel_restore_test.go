@@ -156,6 +156,9 @@ func (s *sharingModel) restore() {
 
 // mayBeLost reports whether a restore may end an access that was never interrupted.
 func (r restoreRules) mayBeLost(x exposure) bool {
+	if x.user != nil && !r.end.entries[x.file].live && r.mayWithhold(x.file.drive()) {
+		return true // only the members of its shared folder can read a file in the trash
+	}
 	if x.user != nil { // the user may have come to depend on a group
 		return r.end.users[x.user].inGroup && (r.mayWithhold(x.file) || r.mayWithhold(x.file.drive()) || !x.user.inGroup)
 	}

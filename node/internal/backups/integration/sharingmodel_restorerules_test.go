@@ -16,6 +16,8 @@ type snapshot struct {
 	entries map[*worldEntry]entrySnapshot // without the deleted ones
 	links   map[*worldLink]worldLink
 	linked  map[*linkedEntry]linkedEntry
+
+	deletedSince map[*worldEntry][]string // contents; storing one again makes a new version
 }
 
 type entrySnapshot struct {
@@ -37,6 +39,7 @@ func (w *world) snapshot() snapshot {
 	s := snapshot{
 		users: map[*worldUser]worldUser{}, entries: map[*worldEntry]entrySnapshot{},
 		links: map[*worldLink]worldLink{}, linked: map[*linkedEntry]linkedEntry{},
+		deletedSince: map[*worldEntry][]string{},
 	}
 	for _, u := range w.people {
 		s.users[u] = *u
@@ -136,7 +139,9 @@ func (r restoreRules) checkVersions(e *worldEntry) {
 	if !existed || before.isFolder() {
 		return
 	}
-	want := matching(before.versions, func(text string) bool { return slices.Contains(r.end.entries[e].versions, text) })
+	want := matching(before.versions, func(text string) bool {
+		return slices.Contains(r.end.entries[e].versions, text) && !slices.Contains(r.backup.deletedSince[e], text)
+	})
 	distinct := func(texts []string) []string { return slices.Compact(slices.Sorted(slices.Values(texts))) }
 	switch {
 	case e.deleted != (len(want) == 0):

@@ -349,7 +349,12 @@ func (r *replay) grantRight(
 	address := authz.Address(grantee.Name)
 	return r.ledger.Update(ctx, func(tx *replication.Tx) error {
 		if grantee.Group {
-			drivetree.ShareWithGroup(tx, folder, grantee.Ref(), right)
+			if drivetree.CheckGroup(tx, grantee.Ref()) != nil { // it has no members, and has just lost its last folder
+				drivetree.PutGroup(tx, grantee.Ref())
+			}
+			if drivetree.CheckGroup(tx, grantee.Ref()) == nil { // only its directory can recreate a group that has an ID
+				drivetree.ShareWithGroup(tx, folder, grantee.Ref(), right)
+			}
 			return nil
 		}
 		if grantee.Account == "" {
