@@ -2,6 +2,7 @@ package mail_test
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"strings"
 	"testing"
@@ -17,6 +18,8 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/replication"
 )
 
 const sharedAddress = smtptest.SharedMailbox
@@ -176,4 +179,14 @@ func TestAttachedMessageObeysThePolicy(t *testing.T) {
 		t.Fatalf("the file has left without protection:\n%s", mail)
 	}
 	nodetest.WantEqual(t, "verification", c.linksOfAnn()[0].Proof, true)
+}
+
+func TestGoldenSharedAddressFields(t *testing.T) {
+	t.Parallel()
+	for want, record := range map[string]any{
+		"a401617302616104636140620d63634062": authz.Sending{ID: "s", Account: "a", From: "a@b", SentAs: "c@b"},
+		"a10281a20161720a8163634062":         orgsettings.MailRules{Rules: []orgsettings.MailRule{{Name: "r", SendAs: []authz.Address{"c@b"}}}},
+	} {
+		nodetest.WantEqual(t, "the encoding", hex.EncodeToString(must.Value[[]byte](t)(replication.Marshal(record))), want)
+	}
 }
