@@ -61,7 +61,7 @@ func (l *Library) AuthoriseUpload(ctx context.Context, r linktypes.Request) (acc
 func senderName(tx *replication.Tx, g *authz.Grant) string {
 	owner, err := authz.LoadAccount(tx, g.Account)
 	sent, _ := authz.LoadSending(tx, g.Sending)
-	if err != nil || sent.By != nil || sent.SentAs != "" { // the page shows somebody else's address
+	if err != nil || sent.By != nil || sent.SentAs != "" { // the address on the page is not the owner's
 		return ""
 	}
 	return owner.Name

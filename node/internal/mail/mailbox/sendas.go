@@ -48,7 +48,7 @@ func hasPersonalLogin(box authz.Mailbox) bool {
 	return isUser(box.Address) || slices.ContainsFunc(box.Aliases, isUser)
 }
 
-// grantsAddress reports whether a rule lets an account send from an address. It compares accounts, so that whoever inherits
+// grantsAddress reports whether a rule lets an account send from an address. It compares accounts, so that a successor who gets
 // a user's address does not inherit the right.
 func grantsAddress(tx authz.Reader, r orgsettings.MailRule, account authz.AccountID, from string) bool {
 	address, err := authz.ParseAddress(from)
