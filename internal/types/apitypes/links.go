@@ -129,6 +129,8 @@ type LinkStatus struct {
 
 	Internal    bool   `json:"internal,omitempty"`     // it also opens for all colleagues who verify their address
 	ForwardedBy string `json:"forwarded_by,omitempty"` // the user who passed on the files of another link
+
+	SentAs string `json:"sent_as,omitempty"` // the From address, such as a shared mailbox, if it is not one of the owner's
 }
 
 // DefaultUploadLimit is the total size in bytes of the files that a link accepts, unless its owner sets another limit.
@@ -170,6 +172,8 @@ type LinkFile struct {
 	Unavailable string `json:"unavailable,omitempty"` // why the link does not currently serve the file
 	Replaced    bool   `json:"replaced,omitempty"`    // the link serves a newer version, and still offers the one that was sent
 	Withdrawn   bool   `json:"withdrawn,omitempty"`   // the version that was sent is withdrawn
+
+	ReplacedBy string `json:"replaced_by,omitempty"` // with revoked: the name of the file that the message serves instead
 }
 
 // LinkUse counts one recipient's accesses to a file. Downloads started with the button on the link's page are counted

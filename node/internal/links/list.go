@@ -257,6 +257,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		return status, err
 	}
 	status.MessageID = sent.MessageID
+	status.SentAs = string(sent.SentAs)
 	// By is set only for incoming mail, and identifies its outside author.
 	if sent.By != nil {
 		status.Writer, err = AuthorOf(tx, g)
