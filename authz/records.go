@@ -284,6 +284,8 @@ type GrantFile struct {
 	// CID of a later version than the one sent, if any, or the name of a folder's snapshot.
 	Moves uint32 `cbor:"10,keyasint,omitempty"`
 	Kept  []byte `cbor:"11,keyasint,omitempty"`
+	// Replaces identifies the files whose URLs lead to this one; see Grant.ReplacementOf.
+	Replaces [][16]byte `cbor:"12,keyasint,omitempty"`
 }
 
 // Opens reports whether a link with the given root and name refers to this file. A link to a folder may refer to an

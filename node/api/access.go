@@ -30,5 +30,17 @@ func (s *userServer) mailedRoutes(m apitypes.MailedFiles) map[string]route {
 	update := func(r *http.Request, c session.Caller) (PutDone, error) {
 		return m.UpdateMessage(r.Context(), c, r.PathValue("id"), r.PathValue("link"), parseCondition(r))
 	}
-	return map[string]route{"POST /api/v1/files/{id}/links/{link}/newest": jsonRoute(s, right{authz.Share, authz.Drive}, update)}
+	replace := func(w http.ResponseWriter, r *http.Request, c session.Caller) error {
+		var replacement apitypes.Replacement
+		if err := decode(w, r, &replacement); err != nil {
+			return err
+		}
+		result, err := m.ReplaceAttachment(r.Context(), c, r.PathValue("id"), replacement)
+		return s.writeJSON(w, result, err)
+	}
+	mayShare := right{authz.Share, authz.Drive}
+	return map[string]route{
+		"POST /api/v1/files/{id}/links/{link}/newest": jsonRoute(s, mayShare, update),
+		"POST /api/v1/links/{id}/replace":             {right: mayShare, handle: replace},
+	}
 }

@@ -379,6 +379,12 @@ var operations = map[string]operation{
 		response: PutDone{},
 		status:   changeErrors,
 	},
+	"POST /api/v1/links/{id}/replace": {
+		summary:  "Gives a link's message the right file, and takes the wrong one from its recipients.",
+		request:  apitypes.Replacement{},
+		response: apitypes.ReplacementResult{},
+		status:   changeErrors,
+	},
 	"POST /api/v1/shared": {
 		summary:  "Creates a shared folder.",
 		request:  ShareFolderRequest{},

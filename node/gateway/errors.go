@@ -279,6 +279,10 @@ func (g *Gateway) ServeError(w http.ResponseWriter, r *http.Request, err error) 
 
 // fail logs err and sends the matching error response.
 func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
+	if forward := forwardOf(err); forward.kind != noLink && web.WantsPage(r) {
+		g.redirect(w, forward.path())
+		return
+	}
 	response := responseFor(err)
 	if response == verificationRequired && r.Context().Err() == nil {
 		g.verifyPage(w, r, linktypes.RestrictionOf(err))

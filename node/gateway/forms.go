@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"path"
 	"strings"
 	"time"
 
@@ -338,11 +337,6 @@ func (g *Gateway) finishLogin(w http.ResponseWriter, r *http.Request, l link) {
 func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request, restriction linktypes.Restriction) {
 	if !web.WantsPage(r) {
 		g.reject(w, r, verificationRequired)
-		return
-	}
-	// The path may come from a partner, and must stay among that partner's links.
-	if forward := parseLink(restriction.Forward); forward.kind != noLink && path.Clean(forward.path()) == forward.path() {
-		g.redirect(w, forward.path())
 		return
 	}
 

@@ -290,6 +290,15 @@ func (g *Gateway) serveFile(w http.ResponseWriter, r *http.Request, l link) {
 	req.ForDownload = g.config.Partner != nil && wantsDownload && r.Method == http.MethodGet
 	opened, err := g.open(r.Context(), req)
 
+	// A client such as curl follows no redirect, so it gets a replacement under the old URL. A claim is for the old content.
+	if errors.Is(err, linktypes.ErrWithdrawn) && !web.WantsPage(r) && req.Version == Newest && req.Claim == "" {
+		if right := forwardOf(err); right.kind == fileLink {
+			req.CID = right.cid
+			req.Name = right.name
+			opened, err = g.open(r.Context(), req)
+		}
+	}
+
 	// Punctuation may have been copied along with the link. Retry without it.
 	if trimmedPath := l.trimmedPath(); trimmedPath != "" && errors.Is(err, authz.ErrInvalidAccess) {
 		if r.URL.RawQuery != "" {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"net/url"
+	"path"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
@@ -76,6 +77,16 @@ func parseLandingLink(escapedToken string) link {
 		return link{}
 	}
 	return link{kind: landingLink, token: token}
+}
+
+// forwardOf returns the link to which a denial refers the visitor. It may come from a partner, and must stay among that
+// partner's links.
+func forwardOf(denial error) link {
+	forward := parseLink(linktypes.RestrictionOf(denial).Forward)
+	if path.Clean(forward.path()) != forward.path() {
+		return link{}
+	}
+	return forward
 }
 
 // trimmedPath returns the link's path without trailing punctuation, or "" if there is none to remove.

@@ -21,6 +21,8 @@ type MailedFiles interface {
 	ShareForMessage(ctx context.Context, caller authtypes.Caller, r ShareRequest) (ShareResponse, error)
 	// UpdateMessage gives the recipients of one link's message the newest version of a file, which must satisfy c.
 	UpdateMessage(ctx context.Context, caller authtypes.Caller, file, link string, c *Condition) (PutDone, error)
+	// ReplaceAttachment changes all links of the message that has the given link.
+	ReplaceAttachment(ctx context.Context, caller authtypes.Caller, link string, r Replacement) (ReplacementResult, error)
 }
 
 // An Audience is a set of colleagues and links.

@@ -3,7 +3,9 @@ package apitypes
 // A Replacement gives a message the right file, and takes the wrong one from its recipients.
 type Replacement struct {
 	File string `json:"file,omitempty"` // the wrong file's id, or its name in the message; optional if there is only one
-	With string `json:"with"`           // id of the right file; the message serves its current version and name
+	With string `json:"with"`           // id of the right file; the message serves its current version
+	// the name that recipients see; default: the one in the drive, to which an upload may have added a number
+	Name string `json:"name,omitempty"`
 }
 
 // ReplacementResult describes a finished Replacement.

@@ -2,11 +2,13 @@ package linktypes
 
 import "errors"
 
-// A Restriction is an error that describes a link whose visitor must verify their address.
+// A Restriction is a denial with details that help the visitor.
 type Restriction struct {
-	Err      error  // matches ErrVerificationRequired
-	Internal bool   // the link opens for all colleagues, and for nobody else
-	Forward  string // the path of the link by which the files were passed on to this visitor, if any
+	Err      error
+	Internal bool // the link opens for all colleagues, and for nobody else
+	// Forward is the path to open instead, if any. With ErrVerificationRequired, it is the link by which the files were
+	// passed on to this visitor. With ErrWithdrawn, it is the file that has replaced the requested one.
+	Forward string
 }
 
 func (r Restriction) Error() string { return r.Err.Error() }

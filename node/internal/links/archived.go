@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/mail"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/mailgw/message"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -140,9 +142,13 @@ func (l *Links) BlockWith(tx *replication.Tx, id authz.SendingID, link FoundLink
 }
 
 func (l *Links) blockOf(tx *replication.Tx, g *authz.Grant, token authz.Token) message.Block {
-	url := l.URLWith(g, token)
+	asSent := *g
+	if files := slices.DeleteFunc(slices.Clone(g.Files), linkstate.IsReplacement); len(files) > 0 {
+		asSent.Files = files
+	}
+	url := l.URLWith(&asSent, token)
 	b := message.Block{Landing: url, Until: g.TokenExpiry(), Archived: g.Archived, Incoming: IsIncoming(tx, g)}
-	for _, f := range g.Files {
+	for _, f := range asSent.Files {
 		b.Files = append(b.Files, message.File{Name: f.Name, Size: f.Size, URL: url})
 	}
 	return b

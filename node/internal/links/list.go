@@ -286,6 +286,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		file.Unavailable = state.Files[i].Unavailable
 		file.Replaced = state.Files[i].Sent.Number > 0 && state.Files[i].HasOtherVersion()
 		file.Withdrawn = linkstate.IsSentWithdrawn(f)
+		file.ReplacedBy = linkstate.ReplacedBy(g, f)
 		status.Files = append(status.Files, file)
 	}
 	linksettings.Show(g.Settings(), &status)

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktoken"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -127,11 +129,16 @@ func (l *Links) FileAndLink(ctx context.Context, text string) (id authz.FileID, 
 		if err != nil {
 			return err
 		}
+		if files := linkstate.CurrentFiles(&g); len(files) == 1 {
+			id = files[0].File
+			return nil
+		}
 		for _, f := range g.Files {
-			// If the grant has several files, the link names one by its root, after "/a/".
+			// The link names one of several files by its root, after "/a/".
 			root, err := cid.Cast(f.Root)
-			if err == nil && (len(g.Files) == 1 || strings.Contains(textinput.Link(text), "/a/"+root.String()+"/")) {
-				id = f.File
+			if err == nil && strings.Contains(textinput.Link(text), "/a/"+root.String()+"/") {
+				right, _ := g.ReplacementOf(f.Root, f.Name)
+				id = cmp.Or(right.File, f.File)
 				return nil
 			}
 		}

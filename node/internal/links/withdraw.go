@@ -28,6 +28,8 @@ type withdrawal struct {
 	grant    authz.Grant // of the link that the request names
 	names    []string
 	affected map[authz.FileID][]authz.GrantID
+
+	includeRevoked bool
 }
 
 // withdraw carries out a request with File or AsSent. Repeating an interrupted request completes it.
@@ -136,11 +138,12 @@ func (l *Links) planWithdrawal(tx *replication.Tx, link authz.GrantID, r apitype
 // selectFiles returns a grant's entries for the file with the given ID or name, or all entries if that is empty. A file
 // that was attached under two names has two entries.
 func selectFiles(g *authz.Grant, idOrName string) ([]authz.GrantFile, error) {
+	files := linkstate.CurrentFiles(g)
 	if idOrName == "" {
-		return g.Files, nil
+		return files, nil
 	}
 	var id authz.FileID
-	for _, f := range g.Files {
+	for _, f := range files {
 		if string(f.File) != idOrName && f.Name != idOrName {
 			continue
 		}
@@ -154,7 +157,7 @@ func selectFiles(g *authz.Grant, idOrName string) ([]authz.GrantFile, error) {
 		return nil, errhint.Add(errkind.Invalidf("the link has no file %q", idOrName),
 			"give the file's ID, or the name that the recipients see")
 	}
-	return slices.DeleteFunc(slices.Clone(g.Files), func(f authz.GrantFile) bool { return f.File != id }), nil
+	return slices.DeleteFunc(files, func(f authz.GrantFile) bool { return f.File != id }), nil
 }
 
 // addLinksOfMessage adds the links of all deliveries of the message. If the file had changed before a later delivery,
@@ -182,7 +185,8 @@ func (w *withdrawal) addLinksOfMessage(tx *replication.Tx, granted authz.GrantFi
 			if err != nil {
 				return err
 			}
-			if linkstate.IsRevoked(&g) || g.Archived != w.grant.Archived || !slices.ContainsFunc(g.Files, isSame) {
+			isSkipped := linkstate.IsRevoked(&g) && !w.includeRevoked || g.Archived != w.grant.Archived
+			if isSkipped || !slices.ContainsFunc(g.Files, isSame) {
 				continue
 			}
 			sent, err := authz.LoadSending(tx, g.Sending)

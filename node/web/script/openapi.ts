@@ -701,6 +701,8 @@ export type LinkDetails = {
   proof?: boolean
   revoked?: string
   sender: string
+  /** the From address, such as a shared mailbox, if it is not one of the owner's */
+  sent_as?: string
   /** Open, expired, revoked, disabled (until its account is enabled), or unavailable (see its files). */
   state: string
   /** of the message; only in the owner's list of links */
@@ -734,6 +736,8 @@ export type LinkFile = {
   pinned?: boolean
   /** the link serves a newer version, and still offers the one that was sent */
   replaced?: boolean
+  /** with revoked: the name of the file that the message serves instead */
+  replaced_by?: string
   revoked?: boolean
   /** downloads counted against Limit */
   taken?: number
@@ -788,6 +792,8 @@ export type LinkStatus = {
   proof?: boolean
   revoked?: string
   sender: string
+  /** the From address, such as a shared mailbox, if it is not one of the owner's */
+  sent_as?: string
   /** Open, expired, revoked, disabled (until its account is enabled), or unavailable (see its files). */
   state: string
   /** of the message; only in the owner's list of links */
@@ -981,6 +987,15 @@ export type Outsiders = {
   upload?: boolean
 }
 
+/** A PassedOnLink is a link by which the files of another one were passed on. */
+export type PassedOnLink = {
+  /** it had no other file */
+  ended?: boolean
+  /** its id */
+  link: string
+  to: string[]
+}
+
 /** A Problem is an RFC 9457 error response, extended with a hint on what to do next. */
 export type Problem = {
   detail: string
@@ -1091,6 +1106,32 @@ export type RemainingAccess = {
   may: string
   /** the name it was created with */
   name: string
+}
+
+/** A Replacement gives a message the right file, and takes the wrong one from its recipients. */
+export type Replacement = {
+  /** the wrong file's id, or its name in the message; optional if there is only one */
+  file?: string
+  /** the name that recipients see; default: the one in the drive, to which an upload may have added a number */
+  name?: string
+  /** id of the right file; the message serves its current version */
+  with: string
+}
+
+/** ReplacementResult describes a finished Replacement. */
+export type ReplacementResult = {
+  /** id of the file that the message now serves */
+  file: string
+  /** number of links that serve it */
+  links: number
+  name: string
+  old_name: string
+  /** Passed-on links have lost the wrong file, and do not get the right one. */
+  passed_on?: PassedOnLink[]
+  /** unreachable nodes, which may serve the wrong file until they reconnect, and whose downloads may be missing from uses */
+  unheard?: string[]
+  /** Views and downloads of the wrong file, also through passed-on links. Those of a personal link name its recipient. */
+  uses: LinkUse[]
 }
 
 /** RevokeResponse reports what was revoked. */

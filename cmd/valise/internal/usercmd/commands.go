@@ -70,6 +70,7 @@ type options struct {
 	details       bool
 	force         bool
 	revokeID      string
+	replaceID     string
 	revokeFile    string
 	asSent        bool
 	noBrowser     bool

@@ -190,7 +190,7 @@ func (c *call) uploadAttachments(
 	stored, failed := copier.Wait()
 	bar.End()
 	if err == nil && failed > 0 {
-		err = errors.New("some files could not be uploaded, so the message was not sent")
+		err = errors.New("some files could not be uploaded, so nothing was sent")
 	}
 	for _, e := range stored {
 		ids = append(ids, e.ID)

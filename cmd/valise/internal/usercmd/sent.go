@@ -15,7 +15,7 @@ import (
 )
 
 var sentCommand = command{
-	Name: "sent", Args: "[ADDRESS]", Short: "list the links that you have sent, or revoke one",
+	Name: "sent", Args: "[ADDRESS | FILE]", Short: "list the links that you have sent, or revoke or correct one",
 	Long: `
 Lists your messages and links, newest first. Each entry shows the time, the
 recipients, and the link's ID and state, followed by its files under the names that
@@ -23,6 +23,10 @@ the recipients see. The state "open" means that the link works.
 
 With ADDRESS, only links sent to that address are listed. To find those files in
 your drive, use "valise search --with ADDRESS".
+
+With --replace, the message gets FILE in place of a wrong attachment, which its
+recipients can then no longer open. FILE is a local file or a drive: path. The link
+in the delivered message keeps working.
 
 Operators can list and revoke the links of any account with "valise links" and
 "valise revoke".`,
@@ -33,7 +37,10 @@ valise sent anna@example.net
 valise sent --revoke LINK-ID
 
 # Withdraw one file from that message
-valise sent --revoke LINK-ID --file salaries.xlsx`,
+valise sent --revoke LINK-ID --file salaries.xlsx
+
+# Give that message the right file instead
+valise sent --replace LINK-ID --file salaries.xlsx prices.xlsx`,
 	Flags: func(c *call) {
 		c.JSONFlag()
 		c.Flags.BoolVar(&c.opt.details, "details", false, "also show each link's expiry, protection, views and downloads")
@@ -41,16 +48,20 @@ valise sent --revoke LINK-ID --file salaries.xlsx`,
 		c.Flags.StringVar(&c.opt.revokeID, "revoke", "", "revoke the link with this `ID` for all its recipients")
 		c.FlagAlias("end", "revoke")
 		c.Flags.StringVar(&c.opt.revokeFile, "file", "",
-			"with --revoke, withdraw only the `FILE` with this name or ID, from all links of the message")
+			"the `NAME` or ID of the one file to withdraw or replace, in all links of the message")
+		c.Flags.StringVar(&c.opt.replaceID, "replace", "", "replace a wrong attachment in the message that has the link with this `ID`")
 		c.Flags.BoolVar(&c.opt.asSent, "as-sent", false, "with --file, withdraw only the version that was sent")
 	},
 	Run: func(ctx context.Context, c *call) error {
+		if c.opt.replaceID != "" {
+			return c.replaceAttachment(ctx)
+		}
 		revokeWithAddress := c.opt.revokeID != "" && c.Flags.NArg() > 0
 		if c.Flags.NArg() > 1 || c.opt.limit < 1 || revokeWithAddress {
 			return c.UsageError("expected at most one address and a --limit above 0, or --revoke without an address")
 		}
 		if c.opt.revokeFile != "" && c.opt.revokeID == "" || c.opt.asSent && c.opt.revokeFile == "" {
-			return c.UsageError("--file requires --revoke, and --as-sent requires --file")
+			return c.UsageError("--file requires --revoke or --replace, and --as-sent requires --file")
 		}
 		client, err := cli.DriveClient()
 		if err != nil {
@@ -79,6 +90,8 @@ valise sent --revoke LINK-ID --file salaries.xlsx`,
 				cmp.Or(strings.Join(l.To, ", "), "anyone with the link"), l.Link, l.State)
 			for _, f := range l.Files {
 				switch {
+				case f.ReplacedBy != "":
+					f.Name += " (replaced)"
 				case f.Revoked:
 					f.Name += " (withdrawn)"
 				case f.Unavailable != "" && l.State == "open":

@@ -33,7 +33,9 @@ const (
 	Invitations       Feature = "0.4.0" // as the leader, sends none of the queued ones
 	LDAP              Feature = "0.4.0" // neither reads the directory nor asks it for logins
 
-	SendAs Feature = "0.5.0" // refuses to send a queued copy from an address that its account lacks
+	AccessRequests Feature = "0.5.0" // has no form for them, and drops a request about an expired link
+	Replacements   Feature = "0.5.0" // does not lead from the URL of a replaced file to the right one
+	SendAs         Feature = "0.5.0" // refuses to send a queued copy from an address that its account lacks
 )
 
 // IsIn reports whether a node of a version has the feature. format returns the active format of the ledger. An unknown

@@ -134,7 +134,7 @@ type problem struct {
 	Lost bool `json:"lost,omitempty"`
 	// Withdrawn refines a denial in the same way; see linktypes.ErrWithdrawn.
 	Withdrawn bool `json:"withdrawn,omitempty"`
-	// Forward refines verification_required; see linktypes.Restriction.
+	// Forward refines verification_required and Withdrawn; see linktypes.Restriction.
 	Forward string `json:"forward,omitempty"`
 }
 
@@ -164,13 +164,14 @@ func readError(resp *http.Response) (answered bool, err error) {
 		if p.Lost {
 			return true, fmt.Errorf("%w: %w", linktypes.ErrLinkLost, ErrorOf(p.Code))
 		}
+		err := ErrorOf(p.Code)
 		if p.Withdrawn {
-			return true, fmt.Errorf("%w: %w", ErrorOf(p.Code), linktypes.ErrWithdrawn)
+			err = fmt.Errorf("%w: %w", err, linktypes.ErrWithdrawn)
 		}
 		if p.Forward != "" {
-			return true, linktypes.Restriction{Err: ErrorOf(p.Code), Forward: p.Forward}
+			err = linktypes.Restriction{Err: err, Forward: p.Forward}
 		}
-		return true, ErrorOf(p.Code)
+		return true, err
 	}
 	if resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMisdirectedRequest {
 		return false, ErrNotFederated

@@ -166,7 +166,7 @@ func (l *Library) Take(ctx context.Context, r linktypes.Request) (string, error)
 		return err
 	}
 	if err := l.viewFresh(ctx, decide); err != nil {
-		return "", l.explainDenial(r, err)
+		return "", l.explainDenial(r, l.withReplacement(r, err))
 	}
 
 	// A download limit is enforced across all nodes, so it needs a write to the replicated ledger.

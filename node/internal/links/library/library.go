@@ -74,6 +74,10 @@ func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Ope
 		o, err = resolve(tx, r)
 		return err
 	})
+	err = l.withReplacement(r, err)
+	if linktypes.RestrictionOf(err).Forward != "" {
+		return nil, err
+	}
 	l.auditDenied(r, err)
 	return o, l.withRestriction(r, l.explainDenial(r, err))
 }
@@ -407,7 +411,7 @@ func (l *Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.O
 		Left:        choice.Left,
 		Claimed:     claimed,
 		PassOn:      decision.Claims.PassOn, // the link may be reshared
-		Siblings:    len(decision.Grant.Files) > 1,
+		Siblings:    hasSiblings(&decision),
 		Name:        decision.File.Name,
 		MediaType:   version.MediaType,
 		Size:        version.Size,
@@ -415,7 +419,7 @@ func (l *Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.O
 		AsSent:      choice.isAsSent,
 		Newest:      choice.isNewest,
 		Pinned:      !choice.Follows || choice.Frozen && choice.isAsSent && choice.isNewest,
-		Withdrawn:   !decision.MaySent,
+		Withdrawn:   !decision.MaySent || linkstate.IsReplacement(decision.File),
 		Incoming:    links.IsIncoming(tx, &decision.Grant),
 		Sender:      sender,
 		SenderName:  senderName(tx, &decision.Grant),
@@ -429,7 +433,8 @@ func (l *Library) resolve(tx *replication.Tx, r linktypes.Request) (*linktypes.O
 			return l.Core.Blobs.Open(ctx, version.Root, key)
 		},
 	}
-	if r.ForPage || opened.Limited && !claimed { // without a claim, a browser gets the page
+	opened.Pinned = opened.Pinned && !opened.Withdrawn // it is not the version that was sent
+	if r.ForPage || opened.Limited && !claimed {       // without a claim, a browser gets the page
 		if err := l.describeForPage(tx, r, &decision.Grant, choice, opened); err != nil {
 			return nil, err
 		}

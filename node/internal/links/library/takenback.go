@@ -52,7 +52,7 @@ func (l *Library) checkLanding(tx authz.Reader, token authz.Token, d *authz.Land
 func sentFileCount(tx *replication.Tx, g *authz.Grant) (int, error) {
 	var message blobs.MessageRecord
 	_, err := records.Get(tx, blobs.MessageKey(g.Account, g.Sending), &message)
-	return max(len(g.Files), len(message.Files)), err
+	return max(len(linkstate.CurrentFiles(g)), len(message.Files)), err
 }
 
 // isOwner reports whether the visitor has verified an address of the link's owner.

@@ -11,15 +11,15 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/links/linknotices"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
 const (
-	usageFlushInterval = 2 * time.Second
-	maxPendingUsage    = 10_000 // files with pending counts; further ones appear only in the audit log
-	usageBatchSize     = 100
+	maxPendingUsage = 10_000 // files with pending counts; further ones appear only in the audit log
+	usageBatchSize  = 100
 )
 
 // A usageBuffer collects the open and download counts of links for periodic writing, so that a download needs no ledger
@@ -82,14 +82,14 @@ func (u *usageBuffer) take(n int) map[usedFile][]authz.Use {
 // runUsageFlusher writes pending usage counts periodically until ctx is done, and then one last time.
 func (l *Library) runUsageFlusher(ctx context.Context) error {
 	l.Core.Lifecycle.RunJob(ctx, lifecycle.Job{
-		Name: "link usage", Every: usageFlushInterval, Aligned: true,
+		Name: "link usage", Every: links.UsageFlushInterval, Aligned: true,
 		Failure: "writing link usage failed; retrying", Level: slog.LevelInfo,
 		Run: l.flushUsage,
 	})
 
 	flushCtx, release := l.Core.Lifecycle.UntilAbandoned(context.WithoutCancel(ctx))
 	defer release()
-	flushCtx, cancel := context.WithTimeout(flushCtx, usageFlushInterval)
+	flushCtx, cancel := context.WithTimeout(flushCtx, links.UsageFlushInterval)
 	defer cancel()
 	if err := l.flushUsage(flushCtx); err != nil {
 		l.Core.Cluster.Log.InfoContext(ctx, "writing link usage failed", "err", err)

@@ -32,6 +32,26 @@ func RemainingFiles(g *authz.Grant) []authz.GrantFile {
 	return slices.DeleteFunc(slices.Clone(g.Files), IsRemoved)
 }
 
+// ReplacedBy returns the name of the file that has taken the place of f, or "".
+func ReplacedBy(g *authz.Grant, f authz.GrantFile) string {
+	if !IsRemoved(f) {
+		return ""
+	}
+	right, _ := g.ReplacementOf(f.Root, f.Name)
+	if right.File == f.File { // a replacement was undone
+		return ""
+	}
+	return right.Name
+}
+
+// IsReplacement reports whether a file was added to its link in place of another one.
+func IsReplacement(f authz.GrantFile) bool { return len(f.Replaces) > 0 }
+
+// CurrentFiles returns the files and folders that were not replaced. There is at least one.
+func CurrentFiles(g *authz.Grant) []authz.GrantFile {
+	return slices.DeleteFunc(slices.Clone(g.Files), func(f authz.GrantFile) bool { return ReplacedBy(g, f) != "" })
+}
+
 // Includes reports whether a file or folder is part of a link, and neither of the two is revoked. The link may have expired.
 func Includes(g *authz.Grant, id authz.FileID) bool {
 	return !IsRevoked(g) && slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == id && !IsRemoved(f) })

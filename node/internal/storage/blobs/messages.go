@@ -140,7 +140,10 @@ func releaseMessagesOf(tx *replication.Tx, deleted authz.FileID, limit int) erro
 		if limit < 0 {
 			break
 		}
-		keys = append(keys, MessageKey(g.Account, g.Sending))
+		wasAttached := func(f authz.GrantFile) bool { return f.File == deleted && len(f.Replaces) == 0 }
+		if slices.ContainsFunc(g.Files, wasAttached) {
+			keys = append(keys, MessageKey(g.Account, g.Sending))
+		}
 	}
 
 	for _, key := range keys {
