@@ -13,10 +13,11 @@ import (
 )
 
 // This file rate-limits and checks email verification codes. The caller generates and sends the codes; only counters
-// and attempts are stored here. Codes have two uses:
+// and attempts are stored here. Codes have three uses:
 //   - A recipient enters one to open a link whose grant (the record behind the link) is restricted to certain
 //     addresses.
 //   - A user enters one to "claim" an address, that is, to add it to their account.
+//   - A visitor enters one to ask the owner of a link for access.
 //
 // A limit "per mailbox" is shared by a base address, such as user@example.org, and all its +tags, such as
 // user+news@example.org.
@@ -44,6 +45,9 @@ const (
 	maxClaimCodes       = 3  // per day, account and address
 	maxClaimsPerMailbox = 5  // per day and mailbox, across accounts
 	maxClaimsPerAccount = 10 // per day and account
+
+	// A visitor can name any address too, and has the same limits for it.
+	maxVisitorCodes = 20 // per day and link
 )
 
 // A CodeKind is the type of verification code to send to a recipient.
@@ -109,6 +113,8 @@ const (
 	subjectClaimedAddress   = "\x01"     // + address: all claims to an address
 	subjectClaimingAccount  = "\x01\x01" // + account ID: all claims by an account
 	subjectSpentSecret      = "\x02"     // + hash: the use of a single-use secret
+	subjectVisitor          = "\x03"     // + address: all of its requests for access
+	subjectVisitedGrant     = "\x03\x03" // + grant ID: all requests for access to it
 )
 
 // loadIfPresent is like load, but leaves rec unchanged and returns nil if the key does not exist.
@@ -204,37 +210,61 @@ func ClaimID(account AccountID) (g GrantID) {
 // daily limit has been reached, it returns false and writes nothing. Claims have their own counters, so they cannot
 // exhaust the codes for links. challengeID must be random and unique.
 func RequestClaimCode(rw ReadWriter, account AccountID, a Address, challengeID [16]byte, now time.Time) (bool, error) {
+	quota := codeQuota{ClaimID(account), subjectClaimedAddress, subjectClaimingAccount + string(account), maxClaimsPerAccount}
+	return quota.request(rw, a, challengeID, now)
+}
+
+// VisitorsOf returns the pseudo grant ID under which codes are issued and checked when visitors ask for access to a link.
+func VisitorsOf(link GrantID) GrantID {
+	sum := sha256.Sum256(append([]byte("valise visitors 1\x00"), link[:]...))
+	return GrantID(sum[:])
+}
+
+// RequestVisitorCode is like RequestClaimCode, for a visitor who asks for access to a link. Its limits end at midnight UTC.
+func RequestVisitorCode(rw ReadWriter, link GrantID, a Address, challengeID [16]byte, now time.Time) (bool, error) {
+	quota := codeQuota{VisitorsOf(link), subjectVisitor, subjectVisitedGrant + string(link[:]), maxVisitorCodes}
+	return quota.request(rw, a, challengeID, now)
+}
+
+// A codeQuota limits the short codes that one account or link can send to arbitrary addresses.
+type codeQuota struct {
+	scope          GrantID
+	mailboxSubject string // a prefix
+	totalSubject   string
+	maxTotal       uint32
+}
+
+func (q codeQuota) request(rw ReadWriter, a Address, challengeID [16]byte, now time.Time) (bool, error) {
 	today := dayOf(now)
 	baseAddress, _ := a.Tagged()
 
 	var issued challenges
-	issuedKey := challengesKey(today, ClaimID(account), a)
+	issuedKey := challengesKey(today, q.scope, a)
 	if err := loadIfPresent(rw, issuedKey, &issued, "codes"); err != nil {
 		return false, err
 	}
 
-	var perMailbox, perAccount codeCounter
-	mailboxKey := counterKey(today, subjectClaimedAddress+string(baseAddress))
-	accountKey := counterKey(today, subjectClaimingAccount+string(account))
+	var perMailbox, total codeCounter
+	mailboxKey := counterKey(today, q.mailboxSubject+string(baseAddress))
+	totalKey := counterKey(today, q.totalSubject)
 	if err := loadIfPresent(rw, mailboxKey, &perMailbox, "verification message count"); err != nil {
 		return false, err
 	}
-	if err := loadIfPresent(rw, accountKey, &perAccount, "verification message count"); err != nil {
+	if err := loadIfPresent(rw, totalKey, &total, "verification message count"); err != nil {
 		return false, err
 	}
 
-	if len(issued.All) >= maxClaimCodes || perMailbox.Short >= maxClaimsPerMailbox ||
-		perAccount.Short >= maxClaimsPerAccount {
+	if len(issued.All) >= maxClaimCodes || perMailbox.Short >= maxClaimsPerMailbox || total.Short >= q.maxTotal {
 		return false, nil
 	}
 
 	issued.All = append(issued.All, Challenge{ID: challengeID, Asked: now})
 	perMailbox.Short++
-	perAccount.Short++
+	total.Short++
 	issuedErr := save(rw, issuedKey, &issued)
 	mailboxErr := save(rw, mailboxKey, &perMailbox)
-	accountErr := save(rw, accountKey, &perAccount)
-	return true, errors.Join(issuedErr, mailboxErr, accountErr)
+	totalErr := save(rw, totalKey, &total)
+	return true, errors.Join(issuedErr, mailboxErr, totalErr)
 }
 
 // TryCode consumes one attempt at a short code and reports whether typed equals want. The caller must commit the

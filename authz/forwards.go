@@ -3,9 +3,13 @@ package authz
 import (
 	"bytes"
 	"cmp"
+	"time"
 )
 
 // This file records what happens when messages quote a link to new people.
+
+// maxQuotes keeps a grant small. Beyond it, a notice may be repeated, but is never omitted.
+const maxQuotes = 2000
 
 // RecordQuotes appends to a grant's Quotes and Forwards.
 func RecordQuotes(rw ReadWriter, id GrantID, quotes []uint64, forwards ...GrantID) error {
@@ -14,6 +18,7 @@ func RecordQuotes(rw ReadWriter, id GrantID, quotes []uint64, forwards ...GrantI
 		return err
 	}
 	g.Quotes = append(g.Quotes, quotes...)
+	g.Quotes = g.Quotes[max(0, len(g.Quotes)-maxQuotes):]
 	g.Forwards = append(g.Forwards, forwards...)
 	return save(rw, GrantKey(id), &g)
 }
@@ -54,4 +59,26 @@ func (g *Grant) inheritRestrictions(source *Grant) {
 			g.revokeIfNoFileLeft(f.RevokedAt, "withdrawn from the original link")
 		}
 	}
+}
+
+// revokeInForwards ends the access that was passed on to or by a recipient who is being removed from g.
+func revokeInForwards(rw ReadWriter, g *Grant, a Address, at time.Time, reason string) error {
+	box, err := FindMailbox(rw, a)
+	if err != nil && !isNotFound(err) {
+		return err
+	}
+	for _, id := range g.Forwards {
+		forward, err := LoadGrant(rw, id)
+		switch {
+		case err != nil:
+		case forward.ForwardedBy == box.Account && box.Account != g.Account:
+			err = revoke(rw, &forward, at, reason)
+		case forward.Names(a):
+			err = RevokeRecipient(rw, id, a, at, reason)
+		}
+		if err != nil && !isNotFound(err) {
+			return err
+		}
+	}
+	return nil
 }

@@ -356,8 +356,10 @@ type Grant struct {
 	// Forwards lists the grants by which this link's files were passed on. ForwardedBy is set in those.
 	Forwards    []GrantID `cbor:"24,keyasint,omitempty"`
 	ForwardedBy AccountID `cbor:"25,keyasint,omitempty"`
-	// Quotes has a hash for each user and new recipient about whom that user was notified.
+	// Quotes has a hash for each of the latest people and messages about which a notice was sent.
 	Quotes []uint64 `cbor:"26,keyasint,omitempty"`
+	// Renewal marks a forward that the owner made of an expired link. It has an expiry of its own.
+	Renewal bool `cbor:"27,keyasint,omitempty"`
 }
 
 // LinkSettings are the fields of a Grant that can be changed.

@@ -86,6 +86,9 @@ func RevokeRecipient(rw ReadWriter, id GrantID, a Address, at time.Time, reason 
 		return revoke(rw, &g, at, reason)
 	}
 	g.Recipients = slices.Delete(g.Recipients, i, i+1)
+	if err := revokeInForwards(rw, &g, a, at, reason); err != nil {
+		return err
+	}
 	return save(rw, GrantKey(id), &g)
 }
 

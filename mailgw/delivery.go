@@ -59,6 +59,7 @@ type delivery struct {
 	disabledBy   mailreport.Reason // why the threshold is extractNothing
 	report       mailreport.Report
 	quotedLinks  []string              // the organisation's links that the text already had
+	subject      string                // for the notice about them
 	archiveCopy  mailhooks.ArchiveCopy // must be settled, unless it is nil
 	secondPass   bool                  // a gateway has handled the message before, or it is an archive copy
 }
@@ -134,6 +135,7 @@ func (d *delivery) read(ctx context.Context, r io.Reader) (*message.Message, err
 	}
 	if d.port.Direction != In && !d.explaining {
 		d.quotedLinks = m.OwnLinks()
+		d.subject = m.Subject()
 	}
 	return m, nil
 }
@@ -387,12 +389,13 @@ func (d *delivery) checkLinks(links Links, numFiles int) error {
 // linkBlock returns the block of links to insert into m.
 func (d *delivery) linkBlock(m *message.Message, files []StoredAttachment, links Links) message.Block {
 	b := message.Block{
-		Lang:     cmp.Or(links.Lang, m.Language(), d.cfg.Language),
-		Intro:    d.cfg.Intro,
-		Until:    cmp.Or(links.Expires, d.sending.Expires),
-		Accent:   links.Accent,
-		Landing:  links.Landing,
-		Incoming: d.sending.Incoming,
+		Lang:      cmp.Or(links.Lang, m.Language(), d.cfg.Language),
+		Intro:     d.cfg.Intro,
+		Until:     cmp.Or(links.Expires, d.sending.Expires),
+		Accent:    links.Accent,
+		Landing:   links.Landing,
+		Incoming:  d.sending.Incoming,
+		NeedsCode: links.NeedsCode,
 	}
 	for i, f := range files {
 		b.Files = append(b.Files, message.File{Name: f.Name, Size: f.Size, URL: links.Files[i]})

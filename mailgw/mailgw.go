@@ -132,6 +132,8 @@ type Links struct {
 
 	Expires time.Time // if set, the links expire then instead of at Sending.Expires
 	Accent  string    // the colour of the link block in HTML, as #rrggbb; empty for the default
+
+	NeedsCode bool // the link block says that recipients must verify their address
 }
 
 // A Login holds the credentials that a mail client presents with AUTH.

@@ -84,6 +84,7 @@ func (d *delivery) reportOutcome(sent bool) {
 	if watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher); ok && len(d.quotedLinks) > 0 && !d.secondPass {
 		watcher.LinksQuoted(mailhooks.Quote{
 			Account: d.sending.Sender.Account, From: d.senderAddress(), Recipients: d.uniqueRecipients(), Links: d.quotedLinks,
+			MessageID: d.sending.MessageID, Subject: d.subject,
 		})
 	}
 	d.report.Unconfirmed = !sent

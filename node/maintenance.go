@@ -71,6 +71,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	})
 	m.schedule.Start()
 	c.Lifecycle.StartJob(m.backups.Links.IndexJob())
+	c.Lifecycle.StartJob(m.backups.Links.ForwardsJob())
 	c.Lifecycle.StartJob(m.resumer.Job())
 	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
 	c.Lifecycle.StartJob(m.ldap.Job())

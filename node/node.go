@@ -282,8 +282,8 @@ func (n *Node) wireUserServices(c Config) {
 			ShortIntervals: c.Seams.Fast,
 		},
 	}
-	n.library = library.New(n.links)
 	n.linkNotices = linknotices.New(n.links)
+	n.library = library.New(n.links, n.linkNotices)
 	n.publisher = &publisher.Publisher{Core: n.links, Notices: n.linkNotices}
 	n.fallback = &publisher.Fallback{Core: n.links}
 	n.wireDrives(c)

@@ -82,6 +82,14 @@ func (b *Block) expiryLine(lang i18n.Lang) string {
 	return lang.T("mail.links.expires", "date", date+until.Format(" 15:04 MST"))
 }
 
+// codeNote returns the sentence about email verification, or "" if there is none.
+func (b *Block) codeNote(lang i18n.Lang) string {
+	if !b.NeedsCode {
+		return ""
+	}
+	return lang.T("mail.share.verification")
+}
+
 // plain returns the block as lines of plain text. encodable reports whether the target part can represent a string;
 // anything else falls back to ASCII. No line starts with a space, ">", "From " or "--", or ends with a space, so the
 // lines are safe in format=flowed text and cannot be mistaken for a boundary.
@@ -90,7 +98,7 @@ func (b *Block) plain(encodable func(string) bool) []string {
 	intro := b.intro(lang)
 	// Use the block's language only if its sentences and size units can all be represented.
 	otherTexts := b.expiryLine(lang) + lang.Size(1) + lang.Size(2) + lang.Size(5) + lang.T("format.size_units")
-	if !encodable(intro + otherTexts) {
+	if !encodable(intro + b.codeNote(lang) + otherTexts) {
 		lang = i18n.English
 		intro = b.intro(lang)
 		if !encodable(intro) {
@@ -98,6 +106,9 @@ func (b *Block) plain(encodable func(string) bool) []string {
 		}
 	}
 
+	if b.NeedsCode { // on the same line, because unslimming recognises a block by its number of lines
+		intro = lang.T("format.sentences", "first", b.codeNote(lang), "second", intro)
+	}
 	lines := []string{intro, "<" + b.link() + ">"}
 	if expiry := b.expiryLine(lang); expiry != "" {
 		lines = append(lines, expiry)
@@ -160,8 +171,10 @@ func (b *Block) html() []string {
 		`border:solid `+accent+`;border-width:10px 20px;border-radius:6px;`,
 		`font-weight:bold;text-decoration:none">`+escapeHTML(lang.T("mail.links.download"))+`</a></td></tr>`,
 	)
-	if expiry := b.expiryLine(lang); expiry != "" {
-		lines = append(lines, `<tr><td colspan="2"><small>`+escapeHTML(expiry)+`</small></td></tr>`)
+	for _, note := range []string{b.codeNote(lang), b.expiryLine(lang)} {
+		if note != "" {
+			lines = append(lines, `<tr><td colspan="2"><small>`+escapeHTML(note)+`</small></td></tr>`)
+		}
 	}
 	return append(lines, `</table>`, `</div>`)
 }

@@ -122,7 +122,8 @@ type Block struct {
 	// Landing is the link to a page with all files. It is required, and the only link written, when there are several.
 	Landing string
 
-	Accent string // the colour of the button in HTML, as #rrggbb; empty for the default
+	Accent    string // the colour of the button in HTML, as #rrggbb; empty for the default
+	NeedsCode bool   // adds a sentence about email verification
 }
 
 // A File is one line of a Block.

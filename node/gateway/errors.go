@@ -283,6 +283,9 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 		g.redirect(w, forward.path())
 		return
 	}
+	if g.serveRequestStep(w, r, err) {
+		return
+	}
 	response := responseFor(err)
 	if response == verificationRequired && r.Context().Err() == nil {
 		g.verifyPage(w, r, linktypes.RestrictionOf(err))

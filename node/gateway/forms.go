@@ -30,8 +30,9 @@ const (
 	actionRequestCode = "ask"  // email a verification code
 	actionSubmitCode  = "code" // check a verification code
 
-	actionUnlock  = "unlock" // check the link's password
-	actionReshare = "narrow" // create a restricted link for someone else
+	actionRequest = "request" // ask the owner for access
+	actionUnlock  = "unlock"  // check the link's password
+	actionReshare = "narrow"  // create a restricted link for someone else
 
 	actionMessage = "message" // download the original message
 
@@ -130,6 +131,8 @@ func (g *Gateway) handlePost(w http.ResponseWriter, r *http.Request, l link) {
 		g.handleRequestCode(w, r, l, req)
 	case action == actionSubmitCode:
 		g.handleSubmitCode(w, r, l, req)
+	case action == actionRequest:
+		g.handleRequestForm(w, r, l, req)
 	case action == actionReshare && l.kind == fileLink:
 		g.handleReshare(w, r, l, req)
 	case action == actionMessage:
@@ -232,7 +235,8 @@ func (g *Gateway) handleRequestCode(w http.ResponseWriter, r *http.Request, l li
 		g.fail(w, r, err)
 		return
 	}
-	g.rememberChallenge(w, r, req.Token, challenge)
+	g.setCookie(w, codeCookie, challenge, codeCookieTTL)
+	g.addChallenge(w, r, pendingCookie(req.Token), challenge)
 	g.redirect(w, l.path()+codeQuery(r, ""))
 }
 
@@ -305,6 +309,7 @@ type verifyView struct {
 	Action        string // form target
 	LogIn         string // login URL for the organisation's users
 	LogInButton   string // if set, logging in is offered first, with this label
+	MayRequest    bool   // the visitor can ask for access
 }
 
 // startLogin redirects to Config.LogIn.
@@ -376,6 +381,7 @@ func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request, restriction
 		}
 	}
 
+	view.MayRequest = g.mayRequestAccess(r)
 	view.Action = cmp.Or(messageQuery(r), "?")
 	if g.config.LogIn != nil {
 		view.LogIn = pageQuery(r, "login=1") // relative, so the page reveals nothing about the file

@@ -44,7 +44,7 @@ var (
 )
 
 // pages holds the parsed templates.
-type pages struct{ file, folder, landing, verify, reshare, scanning, password, document, upload, withdrawn *web.Page }
+type pages struct{ file, folder, landing, verify, reshare, scanning, password, document, upload, withdrawn, request *web.Page }
 
 func parsePages(theme *web.Theme) (p pages, err error) {
 	sources := []struct {
@@ -63,6 +63,7 @@ func parsePages(theme *web.Theme) (p pages, err error) {
 		{&p.document, "document.html"},
 		{&p.upload, "upload.html"},
 		{&p.withdrawn, "withdrawn.html"},
+		{&p.request, "request.html"},
 	}
 	for _, source := range sources {
 		*source.into, err = theme.PageWithParts(templates, source.name, "parts.html")

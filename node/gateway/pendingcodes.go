@@ -21,9 +21,9 @@ const (
 
 func pendingCookie(token authz.Token) string { return cookieFor("valise-pending", string(token)) }
 
-// pendingChallenges returns the browser's challenges for a link, newest first.
-func (g *Gateway) pendingChallenges(r *http.Request, token authz.Token) []string {
-	value := g.cookie(r, pendingCookie(token))
+// challengesIn returns the challenges in a cookie, newest first.
+func (g *Gateway) challengesIn(r *http.Request, cookie string) []string {
+	value := g.cookie(r, cookie)
 	if value == "" {
 		return nil
 	}
@@ -31,15 +31,14 @@ func (g *Gateway) pendingChallenges(r *http.Request, token authz.Token) []string
 	return challenges[:min(len(challenges), maxPendingCodes)]
 }
 
-func (g *Gateway) rememberChallenge(w http.ResponseWriter, r *http.Request, token authz.Token, challenge string) {
+func (g *Gateway) addChallenge(w http.ResponseWriter, r *http.Request, cookie, challenge string) {
 	value := challenge
-	for i, earlier := range g.pendingChallenges(r, token) {
+	for i, earlier := range g.challengesIn(r, cookie) {
 		if i+1 < maxPendingCodes && len(value)+len(earlier) < maxPendingBytes {
 			value += challengeSeparator + earlier
 		}
 	}
-	g.setCookie(w, codeCookie, challenge, codeCookieTTL)
-	g.setCookie(w, pendingCookie(token), value, pendingCookieTTL)
+	g.setCookie(w, cookie, value, pendingCookieTTL)
 }
 
 // awaitsCode reports whether the verification page prompts for a code instead of an address.
@@ -51,22 +50,27 @@ func (g *Gateway) awaitsCode(r *http.Request) bool {
 	case query.Has("code") && g.cookie(r, codeCookie) != "":
 		return true
 	}
-	l := parseLink(strings.TrimPrefix(r.URL.EscapedPath(), g.prefix))
-	return len(g.pendingChallenges(r, l.token)) > 0
+	return len(g.challengesIn(r, pendingCookie(g.linkOf(r).token))) > 0
 }
 
-// tryCode calls Library.TryCode for each challenge until one matches. Each call counts as an attempt at its code, so
-// guessing is no easier than with separate browsers.
+// tryCode calls Library.TryCode for the browser's challenges.
 func (g *Gateway) tryCode(r *http.Request, req Request, code string) (proof string, err error) {
-	challenges := g.pendingChallenges(r, req.Token)
+	challenges := g.challengesIn(r, pendingCookie(req.Token))
 	// A long code outlasts the link's cookie, and older nodes set only codeCookie.
 	if last := g.cookie(r, codeCookie); len(challenges) == 0 || last != "" && !slices.Contains(challenges, last) {
 		challenges = append(challenges, last)
 	}
+	return tryChallenges(challenges, func(challenge string) (string, error) {
+		return g.config.Library.TryCode(r.Context(), req, challenge, code)
+	})
+}
 
+// tryChallenges calls try for each challenge until one matches. Each call counts as an attempt at its code, so guessing is
+// no easier than with separate browsers.
+func tryChallenges(challenges []string, try func(challenge string) (proof string, err error)) (string, error) {
 	failure := authz.ErrNoSuchCode
 	for _, challenge := range challenges {
-		proof, err := g.config.Library.TryCode(r.Context(), req, challenge, code)
+		proof, err := try(challenge)
 		switch {
 		case errors.Is(err, ErrWrongCode):
 			failure = err

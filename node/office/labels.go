@@ -38,6 +38,7 @@ var eventMessages = map[string]i18n.Key{
 	"files.exported":           "audit.event.files.exported",
 	"link.revoked":             "audit.event.link.revoked",
 	"link.refused":             "audit.event.link.refused",
+	"link.requested":           "audit.event.link.requested",
 	"links.opened":             "audit.event.links.opened",
 	"links.searched":           "audit.event.links.searched",
 	"mail.traced":              "audit.event.mail.traced",

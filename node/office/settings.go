@@ -69,6 +69,7 @@ func savePolicy(r *request) error {
 		SuggestColleagues: new(r.PostForm.Has("suggest")),
 		UserSlimming:      new(r.PostForm.Has("slimming")),
 		ProtectInternal:   new(r.PostForm.Has("internal")),
+		AccessRequests:    new(r.PostForm.Has("requests")),
 	})
 }
 

@@ -39,6 +39,7 @@ type Settings struct {
 	UserSlimming bool `json:"user_slimming"` // users can slim their own mailboxes
 	// mail that goes only to colleagues gets links that open only for colleagues
 	ProtectInternal bool `json:"protect_internal"`
+	AccessRequests  bool `json:"access_requests"` // visitors can ask for access to restricted and expired links
 
 	DisplayName  string `json:"display_name"`  // empty: the name from the configuration
 	AccentColour string `json:"accent_colour"` // #rrggbb; empty: the default
@@ -55,6 +56,7 @@ type SettingsChange struct {
 	MailFallback      *bool       `json:"mail_fallback,omitempty"`
 	UserSlimming      *bool       `json:"user_slimming,omitempty"`
 	ProtectInternal   *bool       `json:"protect_internal,omitempty"`
+	AccessRequests    *bool       `json:"access_requests,omitempty"`
 
 	DisplayName  *string `json:"display_name,omitempty"`
 	AccentColour *string `json:"accent_colour,omitempty"`

@@ -6,8 +6,8 @@ import "errors"
 type Restriction struct {
 	Err      error
 	Internal bool // the link opens for all colleagues, and for nobody else
-	// Forward is the path to open instead, if any. With ErrVerificationRequired, it is the link by which the files were
-	// passed on to this visitor. With ErrWithdrawn, it is the file that has replaced the requested one.
+	// Forward is the path to open instead, if any. With ErrWithdrawn, it is the file that has replaced the requested one.
+	// Otherwise, it is the link by which the files were passed on to this visitor.
 	Forward string
 }
 

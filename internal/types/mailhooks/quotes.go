@@ -2,10 +2,11 @@ package mailhooks
 
 // A Quote describes a sent message whose text contains existing links of the organisation.
 type Quote struct {
-	Account    string // empty if the sender has none
-	From       string
-	Recipients []string
-	Links      []string
+	Account            string // empty if the sender has none
+	From               string
+	Recipients         []string
+	Links              []string
+	MessageID, Subject string
 }
 
 // A QuoteWatcher is a mailgw.Publisher that is told about such messages.

@@ -56,6 +56,7 @@ func loadSettings(tx authz.Reader) (apitypes.Settings, error) {
 		MailFallback:      policy.MailFallback,
 		UserSlimming:      policy.UserSlimming,
 		ProtectInternal:   policy.ProtectInternal,
+		AccessRequests:    !policy.NoAccessRequests,
 		DisplayName:       branding.Name,
 		AccentColour:      branding.Accent,
 		HasLogo:           branding.LogoHash != "",
@@ -100,9 +101,9 @@ func (a Admin) ChangeSettings(ctx context.Context, change apitypes.SettingsChang
 		if policyChanged {
 			adminlog.Record(tx, policyEvent.WithDetail(
 				"default expiry: %d days, maximum: %d days, require: %s, suggestions: %t, mail fallback: %t, "+
-					"user slimming: %t, protect internal: %t, public links: %s",
+					"user slimming: %t, protect internal: %t, access requests: %t, public links: %s",
 				s.DefaultExpiryDays, s.MaxExpiryDays, s.Require, s.SuggestColleagues, s.MailFallback, s.UserSlimming,
-				s.ProtectInternal, s.PublicLinks))
+				s.ProtectInternal, s.AccessRequests, s.PublicLinks))
 		}
 		if brandingChanged {
 			adminlog.Record(tx, brandingEvent.WithDetail("logo: %t, colour: %s, name: %s",
@@ -131,6 +132,9 @@ func changePolicy(tx *replication.Tx, change apitypes.SettingsChange) (changed b
 	setIfPresent(&p.MailFallback, change.MailFallback)
 	setIfPresent(&p.UserSlimming, change.UserSlimming)
 	setIfPresent(&p.ProtectInternal, change.ProtectInternal)
+	if change.AccessRequests != nil {
+		p.NoAccessRequests = !*change.AccessRequests
+	}
 	if change.SuggestColleagues != nil {
 		p.HideDirectory = !*change.SuggestColleagues
 	}

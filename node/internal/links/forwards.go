@@ -1,17 +1,19 @@
 package links
 
 import (
+	"slices"
+	"time"
+
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/node/internal/links/linkstate"
 )
 
-// GrantFor returns g or the forward of it that admits an address, or nil.
-func GrantFor(tx authz.Reader, g *authz.Grant, a authz.Address) *authz.Grant {
-	if g.Admits(tx, a) {
+// GrantFor returns g or the newest forward of it that admits an address and has not ended, or nil.
+func GrantFor(tx authz.Reader, g *authz.Grant, a authz.Address, now time.Time) *authz.Grant {
+	if g.Ended(now).IsZero() && g.Admits(tx, a) {
 		return g
 	}
-	for _, forward := range ForwardsOf(tx, g) {
-		if !linkstate.IsRevoked(&forward) && forward.Names(a) && forward.Admits(tx, a) {
+	for _, forward := range slices.Backward(ForwardsOf(tx, g)) {
+		if forward.Ended(now).IsZero() && forward.Names(a) && forward.Admits(tx, a) {
 			return &forward
 		}
 	}
@@ -28,21 +30,18 @@ func ForwardsOf(tx authz.Reader, g *authz.Grant) (forwards []authz.Grant) {
 	return forwards
 }
 
-// forwardsOfMessage returns the forwards of a message's links, and theirs in turn.
-func forwardsOfMessage(tx authz.Reader, id authz.SendingID) (map[authz.GrantID]bool, error) {
-	var pending []authz.Grant
-	for g, err := range authz.GrantsOfSending(tx, id) {
+// forwardSources maps each forward of a file to a link that it was passed on from.
+func forwardSources(tx authz.Reader, file authz.FileID) (map[authz.GrantID]*authz.Grant, error) {
+	sources := map[authz.GrantID]*authz.Grant{}
+	for g, err := range authz.GrantsOfFile(tx, file) {
 		if err != nil {
 			return nil, err
 		}
-		pending = append(pending, ForwardsOf(tx, &g)...)
+		for _, id := range g.Forwards {
+			sources[id] = &g
+		}
 	}
-	forwards := map[authz.GrantID]bool{}
-	for len(pending) > 0 {
-		forwards[pending[0].ID] = true
-		pending = append(pending[1:], ForwardsOf(tx, &pending[0])...)
-	}
-	return forwards, nil
+	return sources, nil
 }
 
 // GrantOf returns the grant of a token that the cluster signed. It authorises nothing.

@@ -1,11 +1,17 @@
 package links
 
 import (
+	"context"
+	"errors"
 	"slices"
+
+	"github.com/valise-mail/valise/node/internal/cluster"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
@@ -16,12 +22,19 @@ import (
 
 // editWithForwards changes the settings of a link, and restricts its forwards accordingly.
 func editWithForwards(tx *replication.Tx, g *authz.Grant, settings authz.LinkSettings) error {
+	if err := restrictForwards(tx, g, settings); err != nil {
+		return err
+	}
+	return authz.EditGrant(tx, g.ID, settings, g.NextRevision())
+}
+
+func restrictForwards(tx *replication.Tx, g *authz.Grant, settings authz.LinkSettings) error {
 	for _, forward := range ForwardsOf(tx, g) {
 		next := forward.Settings()
 		if next.Password == g.Password || settings.Password != g.Password && settings.Password != "" {
 			next.Password = settings.Password
 		}
-		next = limitedTo(settings, next)
+		next = limitedTo(settings, next, &forward)
 		if next == forward.Settings() || linkstate.IsRevoked(&forward) {
 			continue
 		}
@@ -29,11 +42,14 @@ func editWithForwards(tx *replication.Tx, g *authz.Grant, settings authz.LinkSet
 			return err
 		}
 	}
-	return authz.EditGrant(tx, g.ID, settings, g.NextRevision())
+	return nil
 }
 
-// limitedTo returns the settings of a forward without the read access that its source lacks.
-func limitedTo(source, forward authz.LinkSettings) authz.LinkSettings {
+// limitedTo returns the settings of the forward g without the read access that its source lacks.
+func limitedTo(source, forward authz.LinkSettings, g *authz.Grant) authz.LinkSettings {
+	if g.Renewal {
+		source.Expires = forward.Expires
+	}
 	source.MaxUploadBytes = forward.MaxUploadBytes
 	return linksettings.OnlyRestrictions(source, forward)
 }
@@ -60,9 +76,58 @@ func checkWithinSource(tx *replication.Tx, g *authz.Grant, settings authz.LinkSe
 		return errhint.Add(errkind.Invalidf("this link was passed on from one that no longer exists"), "create a new link")
 	}
 	source, err := authz.LoadGrant(tx, id)
-	if err != nil || limitedTo(source.Settings(), settings) == settings {
+	if err != nil || limitedTo(source.Settings(), settings, g) == settings {
 		return err
 	}
 	return errhint.Add(errkind.Invalidf("this link was passed on from link %s, and cannot allow more than that one", id),
 		"change that link first, or create a new one")
+}
+
+// ForwardsJob restricts the forwards of links that were edited in 0.4.0, which left them unchanged.
+func (l *Links) ForwardsJob() lifecycle.Job {
+	var migration cluster.Migration
+	return lifecycle.Job{
+		Name: "passed-on links", Every: l.Blobs.Config.UrgentCollectInterval(), LeaderOnly: true,
+		Failure: "cannot restrict passed-on links; retrying",
+		Run: func(ctx context.Context) error {
+			return migration.Run(ctx, l.Cluster, "forwards", l.restrictAllForwards)
+		},
+	}
+}
+
+func (l *Links) restrictAllForwards(ctx context.Context) error {
+	for sources, err := range paging.Pages(ctx, l.Cluster.Ledger.View, authz.GrantPrefix(), editedSources) {
+		if err != nil {
+			return err
+		}
+		for _, id := range sources {
+			err := l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+				g, err := authz.LoadGrant(tx, id)
+				if err != nil {
+					return err
+				}
+				return restrictForwards(tx, &g, g.Settings())
+			})
+			if err != nil && !errors.Is(err, authz.ErrNotFound) {
+				return err
+			}
+		}
+		lifecycle.Progress(ctx)
+	}
+	return nil
+}
+
+// editedSources reads a page of grants, and returns the edited ones that have forwards.
+func editedSources(tx *replication.Tx, from []byte) (sources []authz.GrantID, next []byte, _ error) {
+	remaining := 1000
+	for key, value := range tx.Scan(from, replication.PrefixEnd(authz.GrantPrefix())) {
+		if remaining == 0 {
+			return sources, slices.Clone(key), nil
+		}
+		remaining--
+		if g, err := authz.DecodeGrant(value); err == nil && g.WasEdited() && len(g.Forwards) > 0 {
+			sources = append(sources, g.ID)
+		}
+	}
+	return sources, nil, nil
 }

@@ -57,7 +57,7 @@ func usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileID, isDirect
 	}
 	usage.direct = isDirect(f, &g, usage.sent)
 
-	forwards, err := forwardsOfMessage(tx, g.Sending)
+	sources, err := forwardSources(tx, file)
 	if err != nil {
 		return usage, err
 	}
@@ -67,12 +67,17 @@ func usageOf(tx *replication.Tx, link authz.GrantID, file authz.FileID, isDirect
 		if err != nil {
 			return usage, err
 		}
-		s, err := authz.LoadSending(tx, g.Sending)
+		// A forward stays with its source, so that a withdrawal finds it.
+		origin := &g
+		for origin.ID != link && sources[origin.ID] != nil {
+			origin = sources[origin.ID]
+		}
+		s, err := authz.LoadSending(tx, origin.Sending)
 		if err != nil {
 			return usage, err
 		}
-		direct := isDirect(f, &g, s)
-		inAudience := forwards[g.ID] || direct == usage.direct && (direct || s.SameMessage(usage.sent))
+		direct := isDirect(f, origin, s)
+		inAudience := direct == usage.direct && (direct || s.SameMessage(usage.sent))
 		switch {
 		case inAudience && g.ID != link:
 			usage.audience = append(usage.audience, g.ID)

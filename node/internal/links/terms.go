@@ -36,6 +36,7 @@ type Terms struct {
 
 	internal    []string // see authz.Grant.Internal
 	ForwardedBy authz.AccountID
+	Renewal     bool // see authz.Grant.Renewal
 
 	fileRequest bool
 	title       string // of a file request
@@ -59,6 +60,7 @@ func (t Terms) newGrant(id authz.GrantID, created time.Time) authz.Grant {
 	g.Archived = t.Origin == archivedMail
 	g.Internal = t.internal
 	g.ForwardedBy = t.ForwardedBy
+	g.Renewal = t.Renewal
 	linksettings.Assign(&g, t.LinkSettings)
 	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
 	// derived from it offline, and the expiry of mail is the operator's decision.

@@ -68,7 +68,7 @@ func TestInternalMailOpensOnlyForColleagues(t *testing.T) {
 	c := newCompany(t, nodetest.New(t), protectInternal)
 	bob := nodetest.NewEmployee(t, c.node, "bob")
 	link := c.sendFile(bobAddress, "sales@example.org")
-	wantLinkClosed(t, nodetest.NewTab(t, c.node).Open(link).WantText("sender's organisation").WantText("ask the person"))
+	wantLinkClosed(t, nodetest.NewTab(t, c.node).Open(link).WantText("sender's organisation").WantText("Ask for access"))
 	c.wantNoCode(link, patAddress, "pat@example.org.client.test")
 	c.openWithCode(link, carolAddress) // on the list, without an account
 	nodetest.WantServed(t, c.sendFile(bobAddress, patAddress), margins)
@@ -248,7 +248,7 @@ func TestOnlySendersWithAccessPassFilesOn(t *testing.T) {
 	nodetest.NewEmployee(t, c.node, "bob")
 	nodetest.NewEmployee(t, c.node, "carol")
 	link := c.sendFile(bobAddress, quinnAddress)
-	if notices := c.quote(carolAddress, link, patAddress); c.noticeURL(notices) != "" || strings.Contains(notices[0], "margins") {
+	if notices := c.quote(carolAddress, link, "eve@client.test"); c.noticeURL(notices) != "" || strings.Contains(notices[0], "margins") {
 		t.Errorf("a sender without access got %q", notices)
 	}
 	limited := ann.NewLink(ann.Save("", "once.pdf", margins).ID, api.Terms{To: []string{bobAddress}, Downloads: 1})
@@ -388,7 +388,7 @@ func TestRestoreKeepsTheAudienceOfInternalMail(t *testing.T) {
 
 	check := func(n *nodetest.Node) {
 		c.node = n
-		if _, err := n.LinkNotices.QuotedLink(t.Context(), path.Base(page)); !errors.Is(err, linknotices.ErrQuoteExpired) {
+		if _, err := n.LinkNotices.Decision(t.Context(), path.Base(page)); !errors.Is(err, linknotices.ErrNoticeExpired) {
 			t.Errorf("the successor used the leaver's notice: got %v", err)
 		}
 		c.wantNoCode(link, bobAddress, quinnAddress)

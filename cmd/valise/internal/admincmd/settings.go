@@ -65,6 +65,8 @@ valise sharing policy --require either --public-links group:Marketing`,
 			cli.Optional(&change.UserSlimming, strconv.ParseBool))
 		c.Flags.BoolFunc("protect-internal", "restrict links in mail between colleagues to colleagues; add =false to turn that off",
 			cli.Optional(&change.ProtectInternal, strconv.ParseBool))
+		c.Flags.BoolFunc("access-requests", "let visitors ask for access to restricted and expired links; add =false to turn that off",
+			cli.Optional(&change.AccessRequests, strconv.ParseBool))
 	},
 	Run: func(ctx context.Context, c *policyCall) error {
 		s, err := c.applySettings(ctx, c.settings)
@@ -83,6 +85,7 @@ valise sharing policy --require either --public-links group:Marketing`,
 		fmt.Fprintf(c.Stdout, "Mail fallback:       %s\n", cli.YesOrNo(s.MailFallback))
 		fmt.Fprintf(c.Stdout, "User slimming:       %s\n", cli.YesOrNo(s.UserSlimming))
 		fmt.Fprintf(c.Stdout, "Protect internal:    %s\n", cli.YesOrNo(s.ProtectInternal))
+		fmt.Fprintf(c.Stdout, "Access requests:     %s\n", cli.YesOrNo(s.AccessRequests))
 		return nil
 	},
 }

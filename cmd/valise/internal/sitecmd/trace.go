@@ -122,6 +122,7 @@ func describeEvent(e api.AuditEvent) string {
 		"mail.downloaded": downloader + " downloaded the original message",
 		"file.downloaded": fmt.Sprintf("%s downloaded %s, %s", downloader, files, units.FormatBinary(e.Bytes)),
 		"link.refused":    "a request for its link was refused",
+		"link.requested":  "a visitor asked for access",
 		"link.revoked":    cmp.Or(e.ByAddress, "an operator") + " revoked its link",
 	}
 

@@ -30,6 +30,8 @@ var sharingLinkOperations = []sharingOperation{
 	{"send from a mail client", 2, 1, (*sharingModel).sendNewAttachment},
 	{"send the same attachment again", 6, 2, (*sharingModel).sendAttachmentAgain},
 	{"receive an attachment", 2, 1, (*sharingModel).receiveAttachment},
+	{"grant a request for access", 5, 5, (*sharingModel).requestAccess},
+	{"replace a wrong attachment", 3, 4, (*sharingModel).replaceAttachment},
 	{"reshare", 4, 3, (*sharingModel).reshare},
 	{"change an upload limit", 0, 3, (*sharingModel).changeUploadLimit},
 	{"replace through a link", 0, 3, (*sharingModel).replaceForLink},
@@ -304,7 +306,7 @@ func (s *sharingModel) receiveAttachment() {
 	stored := must.Value[mailgw.StoredAttachment](s.T)(publisher.Put(s.T.Context(), attachment, strings.NewReader(text)))
 	must.OK(s.T, stored.Durable())
 	granted := must.Value[mailgw.Links](s.T)(publisher.Grant(s.T.Context(), message, []mailgw.StoredAttachment{stored}))
-	s.trackAttachment(u, api.Terms{To: message.Recipients}, granted.Files, name, text) // the policy does not apply
+	s.trackAttachment(u, api.Terms{To: message.Recipients}, granted.Files, name, text).isIncoming = true // the policy does not apply
 }
 
 // trackAttachment lets the node reuse a file, if that gives no colleague access to the new attachment.
@@ -335,7 +337,10 @@ func (s *sharingModel) saveLinked() {
 
 // sameAudience reports whether two links to a file are changed together: each message is on its own, and all links that
 // were made from the drive belong together.
-func sameAudience(a, b *linkedEntry) bool { return a == b || !isAttached(a) && !isAttached(b) }
+func sameAudience(a, b *linkedEntry) bool {
+	a, b = a.origin(), b.origin()
+	return a == b || !isAttached(a) && !isAttached(b)
+}
 
 // replaceForLink changes a file for one audience. If it has others, messages get a copy of the file.
 func (s *sharingModel) replaceForLink() {
@@ -358,9 +363,9 @@ func (s *sharingModel) updateMessage() {
 
 func (s *sharingModel) replaceForAudience(f *linkedEntry, text string) {
 	e, alone := f.entry, s.keepsVersion(f)
-	moved := matching(s.linksTo(e), func(other *linkedEntry) bool { return other != f && (alone || !sameAudience(f, other)) })
+	moved := matching(s.linksTo(e), func(other *linkedEntry) bool { return other.origin() != f && (alone || !sameAudience(f, other)) })
 	if (alone || isAttached(f)) && (len(moved) > 0 || s.storedFileID(f) != e.id) { // the owner may keep the original in any case
-		moved = []*linkedEntry{f}
+		moved = matching(s.linksTo(e), func(other *linkedEntry) bool { return other.origin() == f })
 	}
 	if len(moved) > 0 {
 		s.separate(moved, moved[0] == f)
@@ -527,6 +532,9 @@ func (s *sharingModel) edit(l *worldLink, before linkSettings, change api.LinkCh
 	if !s.outcome(allowed, s.call(l.sender, "PATCH links/"+l.id, change, &details)) {
 		l.linkSettings = before
 		return
+	}
+	for _, forward := range matching(s.sent, func(other *worldLink) bool { return other.source == l && other.password == before.password }) {
+		forward.password = l.password
 	}
 	s.checkState("the response to the edit", l, details.State)
 }

@@ -136,7 +136,7 @@ func (s *sharingModel) probePreviews(l *worldLink) {
 	v := l.intendedVisitor()
 	for _, f := range matching(l.files, func(f *linkedEntry) bool { return strings.HasSuffix(f.name, ".txt") }) {
 		for query, asSent := range map[string]bool{"?preview=text": false, "?v=sent&preview=text": true} {
-			want := s.offered(f, asSent)
+			want := s.offeredAtURL(f, asSent)
 			response, body := s.visit(v, s.newRequest(http.MethodGet, s.urlOf(f.path+query), ""))
 			isShown := response.StatusCode == http.StatusOK
 			if isShown != (want != "" && l.admits(v) && l.limit == 0) || isShown && !strings.Contains(body, strings.TrimSpace(want)) {
@@ -192,15 +192,16 @@ func (s *sharingModel) probingVisitors(l *worldLink) []visitor {
 
 // learnPassword enters a link's password once. Visitors then use the cookie, because wrong passwords are rate-limited.
 func (s *sharingModel) learnPassword(l *worldLink) {
-	if l.password == "" || l.password == lostPassword || s.kept.unlocks[l.password] != nil {
+	if l.password == "" || l.password == lostPassword || s.kept.unlocks[l.id+l.password] != nil {
 		return
 	}
 	if !slices.Contains(s.kept.passwords[l.id], l.password) {
 		s.kept.passwords[l.id] = append(s.kept.passwords[l.id], l.password)
 	}
-	response, _ := s.visit(visitor{}, s.post(l.files[0].path, formType, "do=unlock&password="+l.password))
+	response, _ := s.visit(visitor{password: l.password}, s.post(l.files[0].path, formType, "do=unlock&password="+l.password))
 	for _, cookie := range response.Cookies() {
 		s.kept.unlocks[l.password] = cookie
+		s.kept.unlocks[l.id+l.password] = cookie // a forward has the password of its source
 	}
 }
 
@@ -254,7 +255,7 @@ func (s *sharingModel) probeFile(f *linkedEntry, v visitor) {
 	for _, query := range []string{"", "?v=sent"} {
 		want := ""
 		if l.admits(v) && l.limit == 0 {
-			want = s.offered(f, query != "")
+			want = s.offeredAtURL(f, query != "")
 		}
 		if got := s.fetch(v, f.path+query); got != want {
 			s.T.Errorf("%s%s serves %q to %+v, want %q", f, query, got, v, want)

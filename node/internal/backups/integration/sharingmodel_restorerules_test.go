@@ -95,7 +95,14 @@ func (r restoreRules) predict() {
 		if _, existed := r.backup.links[l]; !existed {
 			l.revoked = true
 			l.lost = true
+			continue
 		}
+		for _, f := range l.files { // a later replacement is lost, but the wrong file stays withdrawn
+			before, existed := r.backup.linked[f]
+			f.replacedBy = before.replacedBy
+			f.revoked = f.revoked || !existed
+		}
+		l.files = r.backup.links[l].files
 	}
 }
 

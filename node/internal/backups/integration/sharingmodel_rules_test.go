@@ -142,9 +142,13 @@ type worldLink struct {
 	files       []*linkedEntry
 	isMail      bool
 	isRequest   bool
+	isIncoming  bool
 	isSlimmed   bool // it replaces the attachments of a message in its sender's own mailbox
 	hasOriginal bool
 	addressee   string // of the original
+
+	source    *worldLink // from which it was passed on
+	isRenewal bool       // source had expired by then
 
 	revoked    bool
 	lost       bool     // it was not in the backup that was restored
@@ -191,6 +195,8 @@ type linkedEntry struct {
 	withdrawn bool // sentText is no longer offered
 	revoked   bool
 	downloads int
+
+	source, replacedBy *linkedEntry
 
 	// After a move to another drive, a link serves what it had followed, or these entries of its folder.
 	moved    bool

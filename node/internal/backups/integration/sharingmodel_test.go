@@ -160,6 +160,7 @@ func (s *sharingModel) step(name string, run func(*sharingModel)) {
 	}
 	must.OK(s.T, s.Node.Folders.PlaceAll(s.T.Context()))
 	s.unmountLostFolders()
+	s.restrictForwards()
 	s.pass(2 * time.Second)
 
 	s.checkRealAccess()
@@ -235,7 +236,7 @@ func (s *sharingModel) pickEntry(match func(*worldEntry) bool) *worldEntry {
 
 func (s *sharingModel) pickLink(match func(*linkedEntry) bool) *linkedEntry {
 	usable := matching(s.linkedEntries(), func(f *linkedEntry) bool {
-		return !f.link.revoked && !f.link.isSlimmed && !f.revoked && !f.entry.deleted && match(f)
+		return !f.link.revoked && !f.link.isSlimmed && f.source == nil && !f.revoked && !f.entry.deleted && match(f)
 	})
 	return pickNearFocus(s, usable, func(f *linkedEntry) *worldEntry { return f.entry })
 }

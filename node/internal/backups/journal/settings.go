@@ -56,6 +56,7 @@ func tightensSharingPolicy(tx authz.Reader, value []byte) (bool, error) {
 		next.RestrictPublicLinks && (!current.RestrictPublicLinks || next.PublicLinksGroup != current.PublicLinksGroup) ||
 		next.HideDirectory && !current.HideDirectory ||
 		next.ProtectInternal && !current.ProtectInternal ||
+		next.NoAccessRequests && !current.NoAccessRequests ||
 		!next.MailFallback && current.MailFallback ||
 		!next.UserSlimming && current.UserSlimming
 	return tightens, errors.Join(decodeErr, loadErr)

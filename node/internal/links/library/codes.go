@@ -1,6 +1,7 @@
 package library
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,7 +10,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/format/textinput"
@@ -35,9 +35,6 @@ import (
 
 const (
 	CodeRequestPurpose = "asked" // a pending code request, in a cookie
-
-	CodeMailers   = 4  // concurrent code deliveries per node
-	CodeQueueSize = 32 // requests that can wait for a mailer
 
 	maxCodeInput        = 160 // bytes
 	codeCleanupBatch    = 20  // old code records that each new request deletes
@@ -67,10 +64,7 @@ func (l *Library) AskCode(ctx context.Context, r linktypes.Request, input string
 	req := CodeRequest{Token: r.Token, forOriginal: r.Version == linktypes.Message, lang: lang, At: l.Core.Cluster.Now()}
 	rand.Read(req.ID[:])
 	req.To, _ = authz.ParseTypedAddress(input) // an invalid address matches no recipient
-	select {
-	case l.codes <- req:
-	default: // drop silently: only real recipients fill the queue, so an error would reveal one
-	}
+	l.queueCode(req)
 	return l.Core.Cluster.Sealer().Write(purposeFor(CodeRequestPurpose, r), req.At.Add(mailbox.CodeRequestLifetime),
 		mailbox.CodeRequest{ID: req.ID[:], Address: string(req.To), At: req.At, Millis: l.Core.Cluster.Clock().UnixMilli()})
 }
@@ -83,20 +77,6 @@ type CodeRequest struct {
 	ID          [16]byte
 	lang        i18n.Lang
 	At          time.Time
-}
-
-// mailCodes sends the codes that AskCode queues, until ctx is done.
-func (l *Library) mailCodes(ctx context.Context) error {
-	for {
-		select {
-		case req := <-l.codes:
-			if err := l.MailCode(ctx, req); err != nil {
-				l.Core.Cluster.Log.WarnContext(ctx, "sending a verification code failed", "err", err, "hint", errhint.Of(err))
-			}
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }
 
 // errNotRecipient means that verifying an address would not give access: the link is for other recipients, needs no
@@ -289,25 +269,28 @@ func (l *Library) VerifyCode(ctx context.Context, r linktypes.Request, request m
 	if err != nil {
 		return "", err
 	}
-	want, err := l.Core.Mailboxes.ShortCode(claims.Grant, to, request.ID)
-	if err != nil {
-		return "", err
-	}
-
-	var correct bool
-	now := l.Core.Cluster.Now()
-	requestID := [codeRequestIDLength]byte(request.ID)
-	err = l.Core.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-		correct, err = authz.TryCode(tx, claims.Grant, to, requestID, request.At, now, want, entered)
-		return err
-	})
-	switch {
-	case err != nil:
-		return "", mapLedgerError(err)
-	case !correct || !isRecipient:
-		return "", linktypes.ErrWrongCode
+	correct, err := l.tryShortCode(ctx, claims.Grant, request, entered)
+	if err != nil || !correct || !isRecipient {
+		return "", cmp.Or(err, linktypes.ErrWrongCode)
 	}
 	return l.IssueProof(r, to)
+}
+
+// tryShortCode uses up one attempt.
+func (l *Library) tryShortCode(
+	ctx context.Context, grant authz.GrantID, request mailbox.CodeRequest, entered string,
+) (correct bool, err error) {
+	to := authz.Address(request.Address)
+	want, err := l.Core.Mailboxes.ShortCode(grant, to, request.ID)
+	if err != nil {
+		return false, err
+	}
+	now := l.Core.Cluster.Now()
+	err = l.Core.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
+		correct, err = authz.TryCode(tx, grant, to, [codeRequestIDLength]byte(request.ID), request.At, now, want, entered)
+		return err
+	})
+	return correct, mapLedgerError(err)
 }
 
 // IssueProof returns a proof for the request's verified addresses plus newAddresses. It expires no later than the

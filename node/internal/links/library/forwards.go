@@ -19,17 +19,18 @@ func (l *Library) tokenFor(tx authz.Reader, token authz.Token, a authz.Address) 
 	if err != nil || len(g.Forwards) == 0 || token.Hash() != g.TokenHash {
 		return token
 	}
-	forward := links.GrantFor(tx, &g, a)
-	if forward == nil || forward.ID == g.ID || !forward.Ended(l.Core.Cluster.LinkTime()).IsZero() {
+	forward := links.GrantFor(tx, &g, a, l.Core.Cluster.LinkTime())
+	if forward == nil || forward.ID == g.ID {
 		return token
 	}
 	forwarded, _ := l.Core.TokenOf(forward)
 	return cmp.Or(forwarded, token)
 }
 
-// withRestriction adds a linktypes.Restriction to an error that asks for verification.
+// withRestriction adds a linktypes.Restriction to an error that asks for verification, or reports an expiry.
 func (l *Library) withRestriction(r linktypes.Request, denial error) error {
-	if !errors.Is(denial, linktypes.ErrVerificationRequired) || r.Version == linktypes.Message {
+	mayHaveForward := errors.Is(denial, linktypes.ErrVerificationRequired) || errors.Is(denial, authz.ErrExpired)
+	if !mayHaveForward || r.Version == linktypes.Message {
 		return denial
 	}
 	verified, _ := l.verifiedAddresses(r)

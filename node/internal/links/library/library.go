@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linknotices"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/mailedfiles"
@@ -44,22 +45,25 @@ const downloadCatchUpWait = 500 * time.Millisecond
 // Library authorises and resolves requests for links, on behalf of the files server (see gateway.Library). It uses only
 // this node's copy of the ledger.
 type Library struct {
-	Core *links.Links
+	Core    *links.Links
+	Notices *linknotices.Notifier
 
-	codes chan CodeRequest // verification codes to send
-	uses  usageBuffer
+	codes, otherCodes codeQueue
+	uses              usageBuffer
 }
 
 // New returns a Library. It sends no codes and writes no statistics until Start is called.
-func New(core *links.Links) *Library {
-	return &Library{Core: core, codes: make(chan CodeRequest, CodeQueueSize)}
+func New(core *links.Links, notices *linknotices.Notifier) *Library {
+	return &Library{Core: core, Notices: notices, codes: make(codeQueue, CodeQueueSize), otherCodes: make(codeQueue, otherQueueSize)}
 }
 
 // Start starts the background tasks.
 func (l *Library) Start() {
 	l.Core.Lifecycle.Start("uses", l.runUsageFlusher)
 	for range CodeMailers {
-		l.Core.Lifecycle.Start("codes", l.mailCodes)
+		for _, queue := range []codeQueue{l.codes, l.otherCodes} {
+			l.Core.Lifecycle.Start("codes", func(ctx context.Context) error { return l.mailCodes(ctx, queue) })
+		}
 	}
 }
 

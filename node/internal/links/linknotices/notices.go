@@ -1,5 +1,5 @@
-// Package linknotices writes the emails about links: first downloads, uploads, and links that a message has quoted to new
-// people, whose files the notified user can pass on. Package notices delivers them. See ../DESIGN.md.
+// Package linknotices writes the emails about links: first downloads, uploads, requests for access, and links that a message
+// has quoted to new people. The notified user can pass the files on. Package notices delivers the emails. See ../DESIGN.md.
 package linknotices
 
 import (
@@ -41,9 +41,9 @@ var noticePrefix = []byte("nj")
 const (
 	downloadNotice = 'd'
 	uploadNotice   = 'u'
-	// The keys of these end with a hash, because a link can have several.
-	quoteNotice   = 'q'
-	forwardNotice = 'f'
+	// The keys of these have a suffix, because a link can have several.
+	questionNotice = 'q'
+	forwardNotice  = 'f'
 
 	noticeRetryPeriod = 3 * 24 * time.Hour
 	// Uploads are reported together, once they have paused or have gone on for a while.
@@ -53,13 +53,15 @@ const (
 )
 
 type notice struct {
-	Files     []authz.FileID `cbor:"1,keyasint"` // the first maxNoticeFiles
-	Count     int            `cbor:"2,keyasint"`
-	Recipient [32]byte       `cbor:"3,keyasint,omitzero"` // the authz.RecipientHash of the person who downloaded, or is notified
-	Created   time.Time      `cbor:"4,keyasint"`
-	Due       time.Time      `cbor:"5,keyasint"`
-	Quote     *quote         `cbor:"6,keyasint,omitempty"`
-	Forwarder authz.Address  `cbor:"7,keyasint,omitempty"`
+	Files        []authz.FileID  `cbor:"1,keyasint"` // the first maxNoticeFiles
+	Count        int             `cbor:"2,keyasint"`
+	Recipient    [32]byte        `cbor:"3,keyasint,omitzero"` // the authz.RecipientHash of the person who downloaded, or is notified
+	Created      time.Time       `cbor:"4,keyasint"`
+	Due          time.Time       `cbor:"5,keyasint"`
+	Question     *question       `cbor:"6,keyasint,omitempty"`
+	Forwarder    authz.Address   `cbor:"7,keyasint,omitempty"`
+	Thread       string          `cbor:"8,keyasint,omitempty"` // a sealed thread
+	MoreForwards []authz.GrantID `cbor:"9,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -127,6 +129,18 @@ func newDirectNotice(now time.Time) notice {
 	return notice{Count: 1, Created: now, Due: now.Add(notices.MaxRetryDelay)}
 }
 
+// sendWhileUserWaits makes the first attempt for direct notices. It only logs a failure, because the leader retries them.
+func (s *Notifier) sendWhileUserWaits(ctx context.Context, queued ...notices.Notice) {
+	const timeout = 20 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for _, n := range queued {
+		if err := notices.SendNow(ctx, s.Core.Cluster.Ledger.Update, n); err != nil {
+			s.Core.Cluster.Log.WarnContext(ctx, "sending a notice about a link failed", "err", err)
+		}
+	}
+}
+
 func (s *Notifier) queued(key []byte, sent notice, now time.Time) notices.Notice {
 	kind, id := key[len(noticePrefix)], authz.GrantID(key[len(noticePrefix)+1:])
 	record := func(tx *replication.Tx, outcome notices.Outcome) error {
@@ -159,8 +173,8 @@ func (s *Notifier) queued(key []byte, sent notice, now time.Time) notices.Notice
 
 // sendNotice does nothing if the link is gone, or if its address no longer reaches its owner.
 func (s *Notifier) sendNotice(ctx context.Context, kind byte, id authz.GrantID, n notice) error {
-	if n.Quote != nil {
-		return s.sendQuoteNotice(ctx, *n.Quote)
+	if n.Question != nil {
+		return s.sendQuestion(ctx, *n.Question, n.Thread)
 	}
 	if kind == forwardNotice {
 		return s.sendForwardNotice(ctx, id, n)

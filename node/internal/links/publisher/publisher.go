@@ -151,6 +151,8 @@ func (p *Publisher) Grant(ctx context.Context, s mailgw.Sending, files []mailgw.
 			Lang:    language,
 			Expires: l.Expires,
 			Accent:  accent,
+
+			NeedsCode: l.RequiresVerification && !s.Incoming, // the user logs in to open incoming mail
 		}
 	}
 	if !s.Each {

@@ -14,7 +14,7 @@ import (
 )
 
 // A CodeMail is a message with a verification code. With Files, the code opens a link. Otherwise it adds an address to
-// an account, or confirms a user's identity.
+// an account, confirms a user's identity, or lets a visitor ask for access.
 type CodeMail struct {
 	From, To, Sender authz.Address
 	owner            string // the account that the address will be added to; empty for a confirmation
@@ -26,6 +26,7 @@ type CodeMail struct {
 	At               time.Time
 	ID               [16]byte // the Message-ID is ID@Host
 	Host             string
+	inReplyTo        string
 }
 
 // Message returns the mail as an ASCII-only message. It explains what the code is for and warns against sharing it, so
@@ -76,6 +77,14 @@ func (m CodeMail) confirmationText() (subject, text string) {
 	return m.Lang.T("mail.code.confirm.subject"), text
 }
 
+// visitorText names neither the files nor their sender.
+func (m CodeMail) visitorText() (subject, text string) {
+	text = m.Lang.T("mail.code.request.body", "organisation", m.Organisation, "code", m.Code, "validity", m.Lang.T("mail.code.link.validity"))
+	return m.Lang.T("mail.code.request.subject"), text
+}
+
+const maxMessageID = 900 // bytes, so that a field fits on one line (RFC 5322, section 2.1.1)
+
 func (m CodeMail) render(subject, text string) []byte {
 	var b bytes.Buffer
 	field := func(name, value string) { fmt.Fprintf(&b, "%s: %s\r\n", name, value) }
@@ -85,6 +94,11 @@ func (m CodeMail) render(subject, text string) []byte {
 	// A long subject is folded between its encoded words.
 	field("Subject", strings.ReplaceAll(mime.QEncoding.Encode("utf-8", subject), "?= =?", "?=\r\n =?"))
 	field("Message-ID", "<"+hex.EncodeToString(m.ID[:])+"@"+m.Host+">")
+	isUnsafe := func(r rune) bool { return r <= ' ' || r > '~' || r == '<' || r == '>' }
+	if id := m.inReplyTo; id != "" && len(id) <= maxMessageID && !strings.ContainsFunc(id, isUnsafe) {
+		field("In-Reply-To", "<"+id+">")
+		field("References", "<"+id+">")
+	}
 	field("Auto-Submitted", "auto-generated") // suppresses automatic replies (RFC 3834, section 5)
 	field("MIME-Version", "1.0")
 	field("Content-Type", "text/plain; charset=utf-8")

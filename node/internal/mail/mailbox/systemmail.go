@@ -27,6 +27,20 @@ func (m *Mailboxes) SendCode(ctx context.Context, account authz.AccountID, sende
 	return m.sendSystemMail(ctx, routes, mail.To, mail.messageFrom)
 }
 
+// SendVisitorCode is like SendCode, for a visitor who asks for access. Anyone can choose the address, so a failure is not
+// recorded against the route, where it would defer the organisation's mail.
+func (m *Mailboxes) SendVisitorCode(ctx context.Context, account authz.AccountID, sender authz.Address, mail CodeMail) error {
+	routes, err := m.currentRoutes(ctx, account, sender)
+	for _, route := range routes {
+		mail.From = route.from
+		err = m.submit(ctx, route, mail.To, mail.render(mail.visitorText()))
+		if err == nil {
+			break
+		}
+	}
+	return err
+}
+
 // sendSystemMail tries routes until one accepts the message. A lost reply can cause a duplicate, which is better than a
 // missing code.
 func (m *Mailboxes) sendSystemMail(

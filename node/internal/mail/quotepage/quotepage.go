@@ -1,5 +1,5 @@
-// Package quotepage serves the page behind a notice about a quoted link. On it, a sender passes the files on, or an owner
-// revokes the link. Only its form changes anything, because scanners follow the links in mail.
+// Package quotepage serves the page behind a notice about quoted links or a request for access. On it, a user passes files
+// on, or revokes a link. Only its forms change anything, because scanners follow the links in mail.
 package quotepage
 
 import (
@@ -42,15 +42,29 @@ func Mount(mux *http.ServeMux, c Config) error {
 		return err
 	}
 	h := http.NewCrossOriginProtection().Handler(&handler{c, page})
-	mux.Handle("GET "+linknotices.QuotePath+"{quote}", h)
-	mux.Handle("POST "+linknotices.QuotePath+"{quote}", h)
+	mux.Handle("GET "+linknotices.QuestionPath+"{quote}", h)
+	mux.Handle("POST "+linknotices.QuestionPath+"{quote}", h)
 	return nil
 }
 
 type view struct {
-	Link          *linknotices.QuotedLink // nil if there is no form
-	Action        string
-	Done, Problem string
+	linknotices.Decision // empty unless the request is authorised
+	Action               string
+	Done, Problem        string
+}
+
+// Notes returns what the user should know before passing a link on.
+func (view) Notes(lang web.Lang, c linknotices.Choice) (notes []string) {
+	if c.Subject != "" {
+		notes = append(notes, lang.T("quoted.forward.subject", "subject", c.Subject))
+	}
+	if c.Expired {
+		notes = append(notes, lang.T("quoted.forward.expired", "date", lang.Time(c.Until)))
+	}
+	if c.HasPassword {
+		notes = append(notes, lang.T("quoted.forward.password"))
+	}
+	return notes
 }
 
 var errOtherAccount = errors.New("the notice was sent to another user")
@@ -59,9 +73,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	lang := web.ChooseLang(r.Header.Get("Accept-Language"), h.LinkNotices.Core.Config.Language)
 	v := view{Action: r.URL.EscapedPath()}
-	link, err := h.LinkNotices.QuotedLink(r.Context(), r.PathValue("quote"))
+	d, err := h.LinkNotices.Decision(r.Context(), r.PathValue("quote"))
 	if err == nil {
-		err = h.handle(r, lang, link, &v)
+		err = h.handle(r, lang, d, &v)
 	}
 	if errors.Is(err, session.ErrUnauthenticated) {
 		h.AskToLogIn(w, r, err)
@@ -76,7 +90,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.LinkNotices.Core.Cluster.Log.WarnContext(r.Context(), "the page of a quoted link failed", "err", err)
 	}
 	title := lang.T("quoted.forward.title")
-	if link.Exposed {
+	switch {
+	case d.IsRequest:
+		title = lang.T("quoted.request.title")
+	case len(d.Exposed) > 0 && len(d.Closed) == 0:
 		title = lang.T("sent.revoke.button")
 	}
 	body, err := h.page.Render(web.View{Lang: lang, Title: title, Data: v})
@@ -90,32 +107,34 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // handle authorises the request, submits any form, and fills in v.
-func (h *handler) handle(r *http.Request, lang web.Lang, link linknotices.QuotedLink, v *view) error {
-	check, err := h.authorize(r, link)
+func (h *handler) handle(r *http.Request, lang web.Lang, d linknotices.Decision, v *view) error {
+	check, err := h.authorize(r, d)
 	switch {
 	case err != nil:
 		return err
-	case !link.Exposed && len(link.To) == 0:
+	case d.IsSettled():
 		v.Done = lang.T("quoted.forward.already")
 		return nil
+	case len(d.Exposed)+len(d.Closed) == 0:
+		return linknotices.ErrCannotForward
 	case r.Method != http.MethodPost:
-		v.Link = &link
+		v.Decision = d
 		return nil
 	}
 
-	v.Done, err = h.submit(r, lang, link, check)
-	if err != nil {
-		v.Link = &link
+	v.Done, err = h.submit(r, lang, d, check)
+	if remaining, err := h.LinkNotices.Decision(r.Context(), r.PathValue("quote")); err == nil {
+		v.Decision = remaining
 	}
 	return err
 }
 
-func (h *handler) authorize(r *http.Request, link linknotices.QuotedLink) (operator.SessionCheck, error) {
+func (h *handler) authorize(r *http.Request, d linknotices.Decision) (operator.SessionCheck, error) {
 	caller, err := h.Authenticate(r)
 	switch {
-	case err == nil && caller.Account != link.Account:
+	case err == nil && caller.Account != d.Account:
 		return nil, errOtherAccount
-	case !link.NeedsLogin:
+	case !d.NeedsLogin:
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -126,17 +145,22 @@ func (h *handler) authorize(r *http.Request, link linknotices.QuotedLink) (opera
 }
 
 // submit returns the confirmation to show.
-func (h *handler) submit(r *http.Request, lang web.Lang, link linknotices.QuotedLink, check operator.SessionCheck) (string, error) {
-	if !link.Exposed {
-		_ = r.ParseForm() // unparsable fields are treated as missing
-		to, err := h.LinkNotices.Forward(r.Context(), link, r.PostForm["to"], check)
-		if err != nil {
+func (h *handler) submit(r *http.Request, lang web.Lang, d linknotices.Decision, check operator.SessionCheck) (string, error) {
+	_ = r.ParseForm() // unparsable fields are treated as missing
+	// The forms of 0.4.0 do not name their link.
+	revoke := r.PostForm.Get("revoke")
+	if revoke == "" && len(d.Exposed) > 0 {
+		revoke = d.OnlyLink()
+	}
+	if revoke == "" {
+		to, err := h.LinkNotices.Forward(r.Context(), d, append(r.PostForm["link"], d.OnlyLink()), r.PostForm["to"], check)
+		if len(to) == 0 {
 			return "", err
 		}
-		return lang.T("quoted.forward.done", "emails", strings.Join(operator.AddressStrings(to), ", ")), nil
+		return lang.T("quoted.forward.done", "emails", strings.Join(operator.AddressStrings(to), ", ")), err
 	}
 
-	unconfirmed, err := h.LinkNotices.RevokeQuoted(r.Context(), link, check)
+	unconfirmed, err := h.LinkNotices.RevokeExposed(r.Context(), d, revoke, check)
 	switch {
 	case err != nil:
 		return "", err
@@ -148,7 +172,7 @@ func (h *handler) submit(r *http.Request, lang web.Lang, link linknotices.Quoted
 
 func explain(lang web.Lang, err error) (status int, text string) {
 	switch {
-	case errors.Is(err, linknotices.ErrQuoteExpired):
+	case errors.Is(err, linknotices.ErrNoticeExpired):
 		return http.StatusNotFound, lang.T("quoted.error.expired")
 	case errors.Is(err, linknotices.ErrLinkEnded):
 		return http.StatusGone, lang.T("quoted.error.ended")

@@ -24,6 +24,7 @@ const (
 	MailSentCopyFailed = "mail.uncopied"   // sent, but not copied to the Sent folder
 	MailUndone         = "mail.undone"     // the message was not sent, and its links were revoked
 	LinkRefused        = "link.refused"    // a link was rejected; invalid tokens are only counted
+	LinkRequested      = "link.requested"  // a visitor asked its owner for access
 	LinksSearched      = "links.searched"  // an administrator listed other users' links
 	MailTraced         = "mail.traced"     // an administrator viewed the history of a message
 	MailboxCodeSent    = "mailbox.asked"   // a verification code was mailed for a new mailbox

@@ -39,6 +39,9 @@ type Policy struct {
 	// ProtectInternal restricts the links in mail that goes only to colleagues.
 	ProtectInternal bool `cbor:"9,keyasint,omitempty"`
 
+	// NoAccessRequests stops visitors from asking the owner of a link for access.
+	NoAccessRequests bool `cbor:"10,keyasint,omitempty"`
+
 	replication.Unknown
 }
 
