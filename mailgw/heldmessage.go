@@ -57,7 +57,7 @@ func newHeldMessage(s *milterSession, from string) *heldMessage {
 
 // rcpt records a recipient.
 func (hm *heldMessage) rcpt(to string) {
-	to, err := parsePath(to)
+	to, err := parseUTF8Path(to)
 	if err != nil {
 		hm.skipReason = err
 		return

@@ -100,7 +100,7 @@ func (s *milterSession) MailFrom(from, _ string, m milter.Modifier) (resp *milte
 	if login == "" || m.Get(milter.MacroAuthType) == "" || from == "" {
 		return s.beginUnowned(newHeldMessage(s, from)), nil
 	}
-	from, err := parsePath(from)
+	from, err := parseUTF8Path(from)
 	if err != nil {
 		return s.passUnchanged(err), nil
 	}

@@ -173,6 +173,16 @@ func changeField(t testing.TB, fields []string, a milter.ModifyAction) []string 
 	return nil
 }
 
+func TestMilterDoesNotSkipInternationalAddresses(t *testing.T) {
+	t.Parallel()
+	backend := newFakeBackend(newFakeHop(t, hopOptions{}))
+	backend.configure = (&fakeScanner{}).install
+	m := newMTA(t, startMilter(t, backend, nil)).login("ann")
+	if _, _, reply := m.submit("büro@example.org", messageOf(filePart("scan.pdf", "UNWANTED"))); !strings.Contains(reply, "virus") {
+		t.Errorf("got %q", reply)
+	}
+}
+
 func TestMilterReplacesAttachmentWithLink(t *testing.T) {
 	t.Parallel()
 	backend := newFakeBackend(newFakeHop(t, hopOptions{}))

@@ -490,7 +490,7 @@ func (p *parser) classify(n *node, h *Header) {
 		p.hold(partHold(n))
 	}
 	n.machineReadable = isMachineReadable(n) && !p.opts.LinksRequested
-	if n.parent == nil || n.media == "multipart/mixed" {
+	if n.parent == nil || n.isList() {
 		n.group = &group{overThreshold: p.opts.Threshold == 0}
 	}
 }

@@ -78,13 +78,13 @@ func (m *Message) placeBlock() string {
 
 // partsToRemove returns the outermost parts to remove so that no extracted part is left and no container is empty. If
 // retained is not nil, it is an extracted part whose position is kept for the link block. Parts can be removed only
-// from a multipart/mixed; ok is false if one would have to be removed from anywhere else.
+// from a list; ok is false if one would have to be removed from anywhere else.
 func (m *Message) partsToRemove(retained *node) (partsToRemove []*node, ok bool) {
 	for _, n := range m.extracted {
 		// Climb from n to the outermost part that has nothing left in it.
 		for n != retained {
 			parent := n.parent
-			if parent == nil || parent.media != "multipart/mixed" {
+			if parent == nil || !parent.isList() {
 				return nil, false
 			}
 			if slices.ContainsFunc(parent.children, func(c *node) bool { return stays(c, retained) }) {

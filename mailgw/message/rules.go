@@ -226,6 +226,9 @@ var (
 	}
 )
 
+// isList reports whether the parts of n are independent of each other. Mail clients use a digest to forward several messages.
+func (n *node) isList() bool { return n.media == "multipart/mixed" || n.media == "multipart/digest" }
+
 // keptByHeader returns a reason if n's header or position prevents extracting it.
 func keptByHeader(n *node, isMessageFile bool) mailreport.Reason {
 	switch {
@@ -248,6 +251,9 @@ func keptByHeader(n *node, isMessageFile bool) mailreport.Reason {
 	// The part must be the whole message or a child of a multipart/mixed, with only mixed and alternative multiparts
 	// above it. In other multiparts, such as multipart/related, the parts depend on each other.
 	for up := n.parent; up != nil; up = up.parent {
+		if up == n.parent && up.isList() && isMessageFile {
+			continue
+		}
 		if up.media != "multipart/mixed" && (up == n.parent || up.media != "multipart/alternative") {
 			return mailreport.Inline
 		}

@@ -179,6 +179,18 @@ func TestAttachedMessageObeysThePolicy(t *testing.T) {
 		t.Fatalf("the file has left without protection:\n%s", mail)
 	}
 	nodetest.WantEqual(t, "verification", c.linksOfAnn()[0].Proof, true)
+
+	// Some clients forward several messages as a digest.
+	digest := "Content-Type: multipart/digest; boundary=ZZ\n\n--ZZ\n\n" + withMargins + "--ZZ--\n"
+	for i, message := range []string{
+		strings.Replace(forward, "Content-Type: message/rfc822\n\n"+withMargins, digest, 1),
+		"X-Valise: link\nMIME-Version: 1.0\n" + digest,
+	} {
+		must.OK(t, c.submit(annAddress, message, patAddress))
+		if mail := c.awaitMail(patAddress, i+1); strings.Contains(mail, margins) || !strings.Contains(mail, "message.eml") {
+			t.Errorf("the file has left in a digest:\n%s", mail)
+		}
+	}
 }
 
 func TestGoldenSharedAddressFields(t *testing.T) {
