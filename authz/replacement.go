@@ -14,7 +14,7 @@ import (
 // file. The right file has hashes of the wrong one's URL, which therefore keeps working when the wrong file is erased.
 
 func (g *Grant) urlHash(root []byte, name string) [16]byte {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %x %q", g.ID, root, name))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %x %s", g.ID, root, name))
 	return [16]byte(sum[:])
 }
 

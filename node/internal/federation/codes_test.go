@@ -3,10 +3,13 @@ package federation
 import (
 	"bytes"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -86,4 +89,19 @@ func TestLinkAtAPartnerLeadsToFilesThatWerePassedOn(t *testing.T) {
 		r.get(page.want(http.StatusOK, "plan.pdf").Request.URL.String()).wantContent(content)
 	}
 	b.logIn(b.addUser("kim")).identify(link).want(http.StatusOK, "none of your")
+}
+
+func TestLinkAtAPartnerLeadsToAReplacement(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	direct, right := a.share(randomBytes(100), api.Terms{}), randomBytes(100)
+	drive := a.logIn(a.user).drive()
+	stored, err := drive.Store(a.ctx, api.DriveTop, "right.pdf", "", bytes.NewReader(right), int64(len(right)))
+	must.OK(t, err)
+	request := driveapi.Request{Method: http.MethodPost, Path: "links/" + url.PathEscape(direct) + "/replace"}
+	must.OK(t, drive.Call(a.ctx, request, apitypes.Replacement{With: stored.ID}, new(any)))
+
+	link := b.relayed(a, direct)
+	b.newReader().get(link).wantContent(right)
+	b.newReader().get(link + "?v=sent").want(http.StatusForbidden)
 }

@@ -47,6 +47,9 @@ func restrictForwards(tx *replication.Tx, g *authz.Grant, settings authz.LinkSet
 
 // limitedTo returns the settings of the forward g without the read access that its source lacks.
 func limitedTo(source, forward authz.LinkSettings, g *authz.Grant) authz.LinkSettings {
+	if source.Password == authz.LockedPassword { // a restore decides for each link whether to lock it
+		source.Password = ""
+	}
 	if g.Renewal {
 		source.Expires = forward.Expires
 	}
@@ -83,7 +86,7 @@ func checkWithinSource(tx *replication.Tx, g *authz.Grant, settings authz.LinkSe
 		"change that link first, or create a new one")
 }
 
-// ForwardsJob restricts the forwards of links that were edited in 0.4.0, which left them unchanged.
+// ForwardsJob restricts the forwards of links that a restore or release 0.4.0 has restricted without them.
 func (l *Links) ForwardsJob() lifecycle.Job {
 	var migration cluster.Migration
 	return lifecycle.Job{
@@ -96,7 +99,7 @@ func (l *Links) ForwardsJob() lifecycle.Job {
 }
 
 func (l *Links) restrictAllForwards(ctx context.Context) error {
-	for sources, err := range paging.Pages(ctx, l.Cluster.Ledger.View, authz.GrantPrefix(), editedSources) {
+	for sources, err := range paging.Pages(ctx, l.Cluster.Ledger.View, authz.GrantPrefix(), sourcesFrom) {
 		if err != nil {
 			return err
 		}
@@ -117,15 +120,15 @@ func (l *Links) restrictAllForwards(ctx context.Context) error {
 	return nil
 }
 
-// editedSources reads a page of grants, and returns the edited ones that have forwards.
-func editedSources(tx *replication.Tx, from []byte) (sources []authz.GrantID, next []byte, _ error) {
+// sourcesFrom reads a page of grants, and returns those that have forwards.
+func sourcesFrom(tx *replication.Tx, from []byte) (sources []authz.GrantID, next []byte, _ error) {
 	remaining := 1000
 	for key, value := range tx.Scan(from, replication.PrefixEnd(authz.GrantPrefix())) {
 		if remaining == 0 {
 			return sources, slices.Clone(key), nil
 		}
 		remaining--
-		if g, err := authz.DecodeGrant(value); err == nil && g.WasEdited() && len(g.Forwards) > 0 {
+		if g, err := authz.DecodeGrant(value); err == nil && len(g.Forwards) > 0 {
 			sources = append(sources, g.ID)
 		}
 	}

@@ -39,6 +39,9 @@ func (w *world) restrictForwards() {
 	for _, l := range matching(w.sent, func(l *worldLink) bool { return l.source != nil }) {
 		l.revoked = l.revoked || l.source.revoked
 		limits := l.source.linkSettings
+		if limits.password == lostPassword {
+			limits.password = ""
+		}
 		if l.isRenewal {
 			limits.expires = l.expires
 		}

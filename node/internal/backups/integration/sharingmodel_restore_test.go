@@ -123,6 +123,7 @@ func (s *sharingModel) restore() {
 	s.JournalFile = ""
 	oldNode.Close()
 	s.maintain(s.Node)
+	must.OK(s.T, s.Node.Links.ForwardsJob().Run(s.T.Context()))
 	s.loadWorld()
 	rules.predictUploads()
 	rules.check()

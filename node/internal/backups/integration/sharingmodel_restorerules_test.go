@@ -257,7 +257,7 @@ func (r restoreRules) allowedSettings(l *worldLink) []linkSettings {
 	if !outdated {
 		allowed = append(allowed, final)
 	}
-	if edited && !mustLock {
+	if edited && !mustLock || l.source != nil {
 		allowed = append(allowed, strict)
 	}
 	if mayLock {

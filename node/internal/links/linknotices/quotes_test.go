@@ -12,7 +12,7 @@ import (
 func TestQuoteEncoding(t *testing.T) {
 	t.Parallel()
 	for want, record := range map[string]any{
-		"\xa8\x01\x50" + strings.Repeat("\x00", 16) + "\x02\xf5\x03\x63bob\x04\x63b@c\x05\x81\x41p\x06\x01\x07\xf5\x08\x63c@d": &quote{
+		"\xa8\x01\x50" + strings.Repeat("\x00", 16) + "\x02\xf5\x03\x63bob\x04\x63b@c\x05\x81\x41p\x06\x01\x07\xf5\x08\x63c@d": &question{
 			Exposed: true, Account: "bob", Address: "b@c", Persons: [][]byte{[]byte("p")}, Millis: 1, Derived: true, By: "c@d",
 		},
 	} {

@@ -75,6 +75,7 @@ func TestConversation(t *testing.T) {
 			c.valise("setup", "--system-sender", systemAddress, "--protect-internal", "yes")
 			c.awaitMail(systemAddress, "tests the system sender")
 			c.play()
+			c.playThread()
 			if !c.hosted { // a host reports no login
 				c.playSharedMailbox()
 			}
@@ -104,7 +105,7 @@ func (c *conversation) play() {
 	}
 	patsLink := testnet.Links([]byte(c.awaitMail(patAddress, "See below")))[0]
 	pat := c.newVisitor()
-	if page := pat.post(patsLink, "do", "ask", "address", patAddress); !strings.Contains(page, "ask the person who wrote to you") {
+	if page := pat.post(patsLink, "do", "ask", "address", patAddress); !strings.Contains(page, "Ask for access") {
 		t.Errorf("the page does not tell Pat what to do:\n%s", page)
 	}
 

@@ -313,7 +313,7 @@ func TestFilterBehindDovecotSubmission(t *testing.T) {
 		t.Error("the next hop accepts unauthenticated mail")
 	}
 
-	// Both users can log in, but only "sender" owns the sender address, so Eve's message gets no links.
+	// Both users can log in, but Eve has no account, so her message gets no links.
 	sender := addUser(t, ctx, cluster, "sender@example.org", mailSink.Addr())
 	attached := files{"plan.pdf": random(300 << 10)}
 	for i, user := range []string{"sender", "eve"} {

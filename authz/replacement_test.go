@@ -1,0 +1,17 @@
+package authz
+
+import (
+	"encoding/hex"
+	"testing"
+)
+
+// Delivered URLs depend on the hash, so it must never change.
+func TestGoldenReplacement(t *testing.T) {
+	t.Parallel()
+	g := Grant{ID: GrantID{1}}
+	encoded, err := GrantFile{File: "f", Replaces: [][16]byte{g.urlHash([]byte{2}, "Größe.pdf")}}.MarshalCBOR()
+	const want = "a6016166026003f6040005000c81502a5f5f30188ad7bf13055891231215d7"
+	if got := hex.EncodeToString(encoded); err != nil || got != want {
+		t.Errorf("encoded as %s, want %s (%v)", got, want, err)
+	}
+}
