@@ -151,7 +151,7 @@ test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chr
 # The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only
 # compute, that measure memory, or that move hundreds of megabytes.
 SEQUENTIAL := apicheck|chunking|codec|delta|desktop|drive|dsn|filebatch|httpdigest|i18n|ignore|layers|office|placeholder|placement
-SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|sent|status|tiers|voters|zipstream
+SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|status|tiers|voters|zipstream
 RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)

@@ -21,7 +21,8 @@ func TestFormsAreForOneAccount(t *testing.T) {
 	ann := nodetest.NewTab(t, n).LogInAsAdmin("ann@example.org")
 	var openPages []*nodetest.Tab
 	paths := []string{
-		"/account", "/links", "/chats", "/people", "/people/" + string(nodetest.AddSender(t, n)), "/drive",
+		"/account", "/chats", "/people", "/people/" + string(nodetest.AddSender(t, n)), "/drive",
+		ann.Open("/links").OpenMessage().Location.RequestURI(),
 	}
 	for _, path := range paths {
 		openPages = append(openPages, ann.Open(path).WantText(`method="post"`))
@@ -70,11 +71,11 @@ func TestNavigationHasNoDeadEnds(t *testing.T) {
 		}
 	}
 
-	links := ann.Open("/links?all=1")
+	links := ann.Open("/links?all=1").OpenMessage()
 	ann.Submit("/logout")
 	loginPage := links.Submit("/links").WantText("session has expired, so nothing was changed")
 	destination := loginPage.Submit("/login", "address", "ann@example.org ", "password", "correct horse battery staple").Location
-	if destination.RequestURI() != "/links?all=1" {
+	if destination.RequestURI() != links.Location.RequestURI() {
 		t.Errorf("the login leads to %s", destination)
 	}
 }
@@ -91,7 +92,7 @@ func TestIrreversibleActionsNeedConfirmation(t *testing.T) {
 	confirmation := regexp.MustCompile(`(?s)<details class="sure">.*?<p class="small">.*?</details>`)
 	// For each page, these fragments of HTML identify its irreversible actions.
 	tests := map[string][]string{
-		"/links":   {`method="post" action="/links"`},
+		ann.Open("/links").OpenMessage().Location.RequestURI(): {`method="post" action="/links"`},
 		"/account": {"app-passwords/end", "Revoke token"},
 		"/people/" + string(nodetest.AddSender(t, n)): {`value="disabled"`},
 	}
@@ -108,7 +109,7 @@ func TestIrreversibleActionsNeedConfirmation(t *testing.T) {
 
 func TestLinksPageShowsUsedDownloads(t *testing.T) {
 	t.Parallel()
-	nodetest.NewTab(t, nodetest.New(t)).LogInAsAdmin("ann@example.org").Open("/links").WantText("0 of 1 used")
+	nodetest.NewTab(t, nodetest.New(t)).LogInAsAdmin("ann@example.org").Open("/links").OpenMessage().WantText("0 of 1 used")
 }
 
 func TestMailSettingsBehindProxyShowsLocalSMTPAddress(t *testing.T) {

@@ -28,7 +28,7 @@ func (p *Pages) postToChat(w http.ResponseWriter, r *http.Request, caller sessio
 		p.chatFailed(w, r, lang, err)
 		return
 	}
-	http.Redirect(w, r, "/links?done=passed", http.StatusSeeOther)
+	returnToList(w, r, "done", "passed")
 }
 
 // chatFailed renders the error page for a link that could not be posted.

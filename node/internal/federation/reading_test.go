@@ -102,13 +102,15 @@ func TestBothSidesRecordADownload(t *testing.T) {
 	if e := b.waitForEvent("partner.downloaded", "from example.org"); e.Bytes != 1000 || e.Address != b.user.Address {
 		t.Errorf("the relay recorded %+v, want 1000 bytes for %s", e, b.user.Address)
 	}
+	var linkID string
 	a.waitFor("the sender's statistics", func() bool {
 		sent, err := a.admin().Links(a.ctx, api.LinksRequest{Account: a.user.Address})
 		must.OK(t, err)
+		linkID = sent.Links[0].Link
 		uses := sent.Links[0].Files[0].Uses
 		return len(uses) == 1 && uses[0].Downloaded == 1 && uses[0].Through == b.name
 	})
-	a.logIn(a.user).page(a.appURL("/links")).want(http.StatusOK, "alice@example.net (through example.net)")
+	a.logIn(a.user).page(a.appURL("/links?open="+linkID)).want(http.StatusOK, "alice@example.net (through example.net)")
 	if n := len(a.Mail.Messages()); n != 0 {
 		t.Errorf("%d verification codes were sent, want none", n)
 	}

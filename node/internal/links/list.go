@@ -175,6 +175,7 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 				return err
 			}
 		}
+		d := newDescriber(tx, now)
 		for g, err := range grants {
 			if err != nil {
 				return err
@@ -185,19 +186,14 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 			if !g.Ended(now).IsZero() && !r.All {
 				continue
 			}
-			status, err := StatusOf(tx, &g, now)
-			if err != nil {
-				return err
-			}
-
 			if len(resp.Links) == limit {
 				resp.More = true
 				resp.Next = cursorAfter(last)
 				return nil
 			}
-			status.CodesFailing = status.Proof && status.State == linkstate.Open && a.Core.Mailboxes.CannotSend(tx, account, g.Sender)
-			if a.withSubjects {
-				status.Subject = a.Core.SubjectOf(tx, g.Sending)
+			status, err := a.listedStatus(d, &g)
+			if err != nil {
+				return err
 			}
 			resp.Links = append(resp.Links, status)
 			last = g
@@ -205,6 +201,19 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 		return nil
 	})
 	return resp, err
+}
+
+// listedStatus is like StatusOf, with the fields that only lists have.
+func (a Admin) listedStatus(d *describer, g *authz.Grant) (apitypes.LinkStatus, error) {
+	status, err := d.status(g)
+	if err != nil {
+		return status, err
+	}
+	status.CodesFailing = status.Proof && status.State == linkstate.Open && a.Core.Mailboxes.CannotSend(d.tx, g.Account, g.Sender)
+	if a.withSubjects {
+		status.Subject = a.Core.SubjectOf(d.tx, g.Sending)
+	}
+	return status, nil
 }
 
 // cursorAfter returns the page cursor that follows g. It stays valid if g is deleted.
@@ -226,7 +235,53 @@ func parseCursor(text string) (g authz.Grant, err error) {
 
 // StatusOf describes a grant for its owner.
 func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkStatus, error) {
-	state, err := linkstate.Of(tx, g, now)
+	return newDescriber(tx, now).status(g)
+}
+
+// A describer describes grants in one snapshot of the ledger. It reads the records that they share only once.
+type describer struct {
+	tx         *replication.Tx
+	now        time.Time
+	deliveries map[authz.SendingID]*delivery
+	senders    map[authz.FileID][]string
+}
+
+// A delivery is a sent-message record with the addresses of its recipients.
+type delivery struct {
+	authz.Sending
+	addresses []string
+}
+
+func newDescriber(tx *replication.Tx, now time.Time) *describer {
+	return &describer{tx: tx, now: now, deliveries: map[authz.SendingID]*delivery{}, senders: map[authz.FileID][]string{}}
+}
+
+// delivery treats a missing record as an empty one.
+func (d *describer) delivery(id authz.SendingID) (*delivery, error) {
+	if cached := d.deliveries[id]; cached != nil {
+		return cached, nil
+	}
+	sent, err := authz.LoadSending(d.tx, id)
+	if err != nil && !errors.Is(err, authz.ErrNotFound) {
+		return nil, err
+	}
+	sent.ID = id
+	addresses, err := addressesOf(d.tx, sent)
+	d.deliveries[id] = &delivery{sent, addresses}
+	return d.deliveries[id], err
+}
+
+// otherSenders returns the addresses that a file was sent from, except for one.
+func (d *describer) otherSenders(id authz.FileID, except authz.Address) (senders []string, err error) {
+	if d.senders[id] == nil {
+		d.senders[id], err = SentFrom(d.tx, id)
+	}
+	return slices.DeleteFunc(slices.Clone(d.senders[id]), func(a string) bool { return a == string(except) }), err
+}
+
+func (d *describer) status(g *authz.Grant) (apitypes.LinkStatus, error) {
+	tx := d.tx
+	state, err := linkstate.Of(tx, g, d.now)
 	if err != nil {
 		return apitypes.LinkStatus{}, err
 	}
@@ -251,9 +306,8 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		status.UploadedBytes = usage.Bytes
 	}
 
-	// The sent-message record (authz.Sending) has the Message-ID and the recipients.
-	sent, err := authz.LoadSending(tx, g.Sending)
-	if err != nil && !errors.Is(err, authz.ErrNotFound) {
+	sent, err := d.delivery(g.Sending)
+	if err != nil {
 		return status, err
 	}
 	status.MessageID = sent.MessageID
@@ -266,10 +320,7 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 		}
 	}
 
-	addressOf, err := describeRecipients(tx, g, sent, &status)
-	if err != nil {
-		return status, err
-	}
+	addressOf := addRecipients(g, sent.addresses, &status)
 
 	status.Original, err = blobs.HasOriginal(tx, g.Account, g.Sending)
 	if err != nil {
@@ -279,6 +330,10 @@ func StatusOf(tx *replication.Tx, g *authz.Grant, now time.Time) (apitypes.LinkS
 
 	for i, f := range g.Files {
 		file, err := describeFile(tx, g, f, addressOf)
+		if err != nil {
+			return status, err
+		}
+		file.Also, err = d.otherSenders(f.File, g.Sender)
 		if err != nil {
 			return status, err
 		}
@@ -344,7 +399,7 @@ func addressesOf(tx authz.Reader, sent authz.Sending) (addresses []string, err e
 	return addresses, nil
 }
 
-// describeFile describes one file of a link, with its access counts and the other addresses that it was sent from.
+// describeFile describes one file of a link, with its access counts.
 func describeFile(
 	tx *replication.Tx, g *authz.Grant, f authz.GrantFile, addressOf map[[32]byte]string,
 ) (apitypes.LinkFile, error) {
@@ -361,11 +416,6 @@ func describeFile(
 		Taken:   int(authz.DownloadsUsed(tx, g.ID, f.File)),
 		Uses:    []apitypes.LinkUse{},
 	}
-	senders, err := SentFrom(tx, f.File)
-	if err != nil {
-		return apitypes.LinkFile{}, err
-	}
-	file.Also = slices.DeleteFunc(senders, func(a string) bool { return a == string(g.Sender) })
 
 	// Opened counts presses of the download button, Downloads the completed downloads after one, and Fetched those
 	// without one, such as by a link scanner.

@@ -152,7 +152,7 @@ func (a *attachTest) wantMail(texts ...string) {
 // openResendPage follows the offer on the Sent page for the link with the given text in its subject or files.
 func openResendPage(t *testing.T, tab *nodetest.Tab, find string) *nodetest.Tab {
 	t.Helper()
-	path := regexp.MustCompile(`/links/\w+/resend`).FindString(tab.Open("/links?find=" + find).Page)
+	path := regexp.MustCompile(`/links/\w+/resend`).FindString(tab.Open("/links?find=" + find).OpenMessage().Page)
 	if path == "" {
 		t.Fatalf("the Sent page does not offer to send %q again", find)
 	}
@@ -296,7 +296,7 @@ func TestSendAgainChecksTheFiles(t *testing.T) {
 	resend(page, toBob).WantText("was deleted")
 
 	_, page = mail("", "revoked.txt", "revoked")
-	a.tab.Open("/links?find=revoked.txt").Submit("/links")
+	a.tab.Open("/links?find=revoked.txt").OpenMessage().Submit("/links")
 	resend(page, toBob).WantText("was revoked")
 
 	owner := nodetest.NewEmployee(t, a.Node, "max")

@@ -163,9 +163,11 @@ func TestSenderPassesOnAQuotedLink(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("got %+v, want a link that Bob passed on under the policy", listed)
 	}
-	sent := nodetest.AcceptInvitation(t, c.node, annAddress).Open("/links").Page
-	nodetest.WantEqual(t, "links with the subject", strings.Count(sent, ">Second quarter<"), 2)
-	nodetest.WantEqual(t, "messages that can be sent again", strings.Count(sent, "/resend"), 1)
+	sent := nodetest.AcceptInvitation(t, c.node, annAddress).Open("/links")
+	nodetest.WantEqual(t, "links with the subject", strings.Count(sent.Page, ">Second quarter<"), 2)
+	passedOn := sent.Open("/links?find=" + patAddress).WantText(">1 message<").OpenMessage().WantText("Passed on by")
+	nodetest.WantEqual(t, "the forward can be sent again", strings.Contains(passedOn.Page, "/resend"), false)
+	sent.Open("/links?find=" + bobAddress).OpenMessage().WantText("/resend").WantText("lose access too:</strong> <bdi>" + patAddress)
 	c.revoke(api.RevokeRequest{Link: listed[i].Link})
 	c.confirm(page, patAddress) // this must not undo the owner's decision
 	wantLinkClosed(t, tab)

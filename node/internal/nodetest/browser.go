@@ -65,6 +65,16 @@ func (b *Tab) send(method, target, contentType string, content io.Reader) *Tab {
 
 func (b *Tab) Open(target string) *Tab { return b.Do(http.MethodGet, target, nil) }
 
+// OpenMessage opens the details of the first message on the Sent page.
+func (b *Tab) OpenMessage() *Tab {
+	b.t.Helper()
+	link := regexp.MustCompile(`class="opens" href="([^"]*)"`).FindStringSubmatch(b.Page)
+	if link == nil {
+		b.t.Fatalf("no message is listed:\n%s", b.Page)
+	}
+	return b.Open(link[1])
+}
+
 // Submit submits the page's first form with the given action. values are pairs of a field name and its input.
 func (b *Tab) Submit(action string, values ...string) *Tab {
 	b.t.Helper()

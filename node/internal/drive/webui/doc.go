@@ -35,6 +35,7 @@
 //     determines which tab owns them.
 //   - The page has no rules about who has access. access.ts shows the node's answer, and accesschange.ts requests a preview
 //     of an action, and asks first if that has warnings.
+//   - Package sent renders its own page, and loads the same script through WithScript. Only sent.ts is mounted there.
 //   - Links are copied through clipboard.ts, which starts to write during the click, and shows every failure.
 //   - Requests name their account in the Valise-Account header, so an open page never acts for a user who logged in
 //     later.

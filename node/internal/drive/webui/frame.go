@@ -2,6 +2,8 @@ package webui
 
 import (
 	"bytes"
+	"context"
+	"crypto/rand"
 	"net/http"
 	"strings"
 
@@ -25,6 +27,17 @@ type frameView struct {
 	Places, Settings []navLink // the drive's sections; the administration and settings pages
 	Shared           apitypes.MyShared
 	Console          *console.Frame // set on the pages of the administration console
+
+	Script, Nonce string // see WithScript
+	InitialState  initialState
+}
+
+type nonceKey struct{}
+
+// WithScript returns a request whose frame loads the web app's script, and the content security policy for its response.
+func WithScript(r *http.Request) (scripted *http.Request, policy string) {
+	nonce := rand.Text()
+	return r.WithContext(context.WithValue(r.Context(), nonceKey{}, nonce)), scriptPolicy(nonce, "'self'")
 }
 
 // renderFrame renders the navigation around a page. It returns nil if the user is not logged in with a browser.
@@ -69,7 +82,14 @@ func (p *Page) renderFrame(r *http.Request, page web.Framed) ([]byte, error) {
 	}
 	v.Settings = append(v.Settings, link(authtypes.WelcomePath, "info", v.T("start.title")), link("/mail-settings", "mail", v.T("nav.mail_settings")))
 
-	v.Shared, err = p.config.Shared.MyShared(r.Context(), caller)
+	if nonce, ok := r.Context().Value(nonceKey{}).(string); ok {
+		v.Nonce = nonce
+		v.Script = scriptPath(page.Lang)
+		v.InitialState, err = p.loadInitialState(r.Context(), caller)
+		v.Shared = v.InitialState.Shared
+	} else {
+		v.Shared, err = p.config.Shared.MyShared(r.Context(), caller)
+	}
 	if err != nil {
 		return nil, err
 	}

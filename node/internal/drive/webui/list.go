@@ -76,17 +76,20 @@ func (p *Page) showWithError(w http.ResponseWriter, r *http.Request, caller auth
 	}
 
 	web.Headers(w.Header(), v.Lang)
-	w.Header().Set("Content-Security-Policy",
-		fmt.Sprintf("default-src 'none'; script-src 'nonce-%s'; style-src 'self'; manifest-src 'self'; "+
-			"img-src %[2]s; media-src %[2]s; frame-src %[2]s; connect-src %[2]s; form-action 'self'; base-uri 'none'; "+
-			"frame-ancestors 'none'; require-trusted-types-for 'script'",
-			v.Nonce, "'self' "+p.config.Previews.Origin()))
+	w.Header().Set("Content-Security-Policy", scriptPolicy(v.Nonce, "'self' "+p.config.Previews.Origin()))
 	if r.URL.RawQuery == "" && acceptsGzip(r) { // compressing reflected query text would leak file names (BREACH)
 		w.Header().Set("Content-Encoding", "gzip")
 		body = compress(body)
 	}
 	web.Send(w, r, status, body)
 	return nil
+}
+
+// scriptPolicy returns the content security policy of a page that runs the script, and loads content from sources.
+func scriptPolicy(nonce, sources string) string {
+	return fmt.Sprintf("default-src 'none'; script-src 'nonce-%s'; style-src 'self'; manifest-src 'self'; "+
+		"img-src %[2]s; media-src %[2]s; frame-src %[2]s; connect-src %[2]s; form-action 'self'; base-uri 'none'; "+
+		"frame-ancestors 'none'; require-trusted-types-for 'script'", nonce, sources)
 }
 
 func (p *Page) loadInitialState(ctx context.Context, caller authtypes.Caller) (initialState, error) {

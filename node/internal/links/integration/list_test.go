@@ -52,7 +52,7 @@ func TestOwnersSeeAllTheirLinks(t *testing.T) {
 	}
 
 	// htmlPage and apiPage each return the link IDs on one page and the path of the next.
-	linkIDPattern := regexp.MustCompile(`name="link" value="([^"]+)"`)
+	linkIDPattern := regexp.MustCompile(`name="message" value="([^"]+)"`)
 	nextPagePattern := regexp.MustCompile(`rel="next" href="([^"]+)"`)
 	htmlPage := func(path string) (links []string, next string) {
 		body := get(path)

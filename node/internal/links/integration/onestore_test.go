@@ -1,8 +1,6 @@
 package integration
 
 import (
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -101,24 +99,13 @@ func TestOneStoreForAllMailboxes(t *testing.T) {
 		t.Error(diff)
 	}
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Addrs.App+"/links", nil)
+	listed, err := n.Admin().Links(ctx, api.LinksRequest{Account: string(id)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Authorization", "Bearer "+nodetest.NewDeviceToken(t, n, id).Reveal())
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	page, err := io.ReadAll(resp.Body)
-	wantParts := []string{
-		"Stored once and also sent from <bdi>sender@example.org</bdi>",
-		"From <bdi>private@example.com</bdi>",
-	}
-	for _, want := range wantParts {
-		if err != nil || !strings.Contains(string(page), want) {
-			t.Errorf("the page lacks %q: %v\n%s", want, err, page)
-		}
-	}
+	private := slices.IndexFunc(listed.Links, func(l api.LinkStatus) bool {
+		return l.Sender == "private@example.com" && len(l.Files[0].Also) > 0
+	})
+	page := nodetest.AcceptInvitation(t, n, "sender@example.org").Open("/links?open=" + listed.Links[private].Link)
+	page.WantText("Stored once and also sent from <bdi>sender@example.org</bdi>").WantText("From <bdi>private@example.com</bdi>")
 }

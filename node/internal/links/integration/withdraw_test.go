@@ -153,7 +153,7 @@ func TestWithdrawalCoversOneMessage(t *testing.T) {
 	nodetest.WantEqual(t, "a colleague fails", withdraw(nodetest.NewEmployee(t, n, "bob"), first, "file=offer.txt") != nil, true)
 	wantNoText(t, tab.Open(first.Landing), withdrawnNote)
 
-	sent := openApp(&ann).Open("/links").WantText("Anyone with the link")
+	sent := openApp(&ann).Open("/links").OpenMessage().WantText("Anyone with the link")
 	sent.Submit("/links/withdraw", "from", "").WantText("Link not found")
 	sent.Submit("/links/withdraw", "as_sent", "1").WantText("Nothing was withdrawn")
 	sent.Submit("/links/withdraw", "from", first.Grant.String(), "file", string(first.IDs[1])).WantText("Withdrawn from all links")
@@ -189,7 +189,7 @@ func TestWithdrawalOfVersionStopsRunningArchive(t *testing.T) {
 	w := pausedRecorder{httptest.NewRecorder(), func() {
 		correct(ann, m.IDs[0])
 		correct(ann, m.IDs[1])
-		openApp(&ann).Open("/links").WantText("only the version that was sent")
+		openApp(&ann).Open("/links").OpenMessage().WantText("only the version that was sent")
 		must.OK(t, withdraw(ann, m, "file=salaries.txt&as_sent=1"))
 		nodetest.WantServed(t, m.Files[0]+"?v=sent", "offer")
 		nodetest.WantServed(t, m.Files[1], "corrected")

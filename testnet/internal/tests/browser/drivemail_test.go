@@ -21,6 +21,7 @@ func TestMailFromTheDriveIsTracedAndShownInLocalTime(t *testing.T) {
 	u.cdp("Emulation.setTimezoneOverride", `{"timezoneId": "Asia/Tokyo"}`)
 	u.Open(u.site + "/login?again=1")
 	u.Open(u.site + "/links")
+	u.click("Plans")
 	u.WaitForText("JST")
 
 	messages := u.cluster.Mail.Messages()

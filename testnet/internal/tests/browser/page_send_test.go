@@ -265,5 +265,6 @@ func TestSentPageUsesBrowserTimeZone(t *testing.T) {
 
 	u.click("Sent")
 	u.WaitForText("Not opened yet")
+	u.click("css:.opens")
 	u.WaitForText(" JST")
 }

@@ -191,7 +191,7 @@ func TestTablePagesAndSettings(t *testing.T) {
 		u.post(u.drive, "letters", api.Message{To: []string{"bob@example.net", "cy@example.com"}, Subject: "Our offer", Files: files, Terms: terms})
 		u.Open(u.site + "/links")
 		u.check("sent", "Our offer")
-		u.click("Copy or edit")
+		u.click("Our offer", "Copy or edit")
 		u.Open(u.shownLink())
 		u.check("landing", "Prices 2027.xlsx")
 

@@ -98,20 +98,20 @@ func TestRecipientDownloadsAndSenderRevokes(t *testing.T) {
 	sender.Type("#password", "four words of mine\n")
 	sender.WaitForText("Your password has been set")
 	berlin := appServer(t, ctx, cluster, 0)
+	issued, err := admin.Links(ctx, api.LinksRequest{Account: user.Address})
+	must.OK(t, err)
+	// Links that were created in the same second are listed in any order.
+	partnerIndex := slices.IndexFunc(issued.Links, func(l api.LinkStatus) bool { return l.Proof })
 	must.OK(t, cluster.Wait(ctx, "the download to be recorded", func() (bool, error) {
-		sender.Open(berlin + "/links")
+		sender.Open(berlin + "/links?open=" + issued.Links[partnerIndex].Link)
 		return strings.Contains(sender.Text(), "partner@example.net: downloaded"), nil
 	}))
 	sender.Screenshot("sent")
 
 	// The sender revokes the first link while node 2 is cut off.
 	cluster.Partition(2)
-	issued, err := admin.Links(ctx, api.LinksRequest{Account: user.Address})
-	must.OK(t, err)
-	// Links that were created in the same second are listed in any order.
-	partnerIndex := slices.IndexFunc(issued.Links, func(l api.LinkStatus) bool { return l.Proof })
-	sender.Confirm(`input[value="` + issued.Links[partnerIndex].Link + `"]`)
-	sender.WaitForText("The link has been revoked")
+	sender.Confirm(`input[name="messages"]`)
+	sender.WaitForText("have been revoked")
 
 	// Nodes 0 and 1 deny the link. Node 2 still serves it, because its ledger (metadata database) is out of date.
 	statusByNode := []int{http.StatusForbidden, http.StatusForbidden, http.StatusOK}

@@ -124,7 +124,9 @@ func TestLoginPagesAreAccessible(t *testing.T) {
 		window.Element(`[role="alert"]`)
 		checkPage("chat-elsewhere", "")
 		window.Open(site + "/links")
-		window.Click("main summary")
+		checkPage("sent", "")
+		window.Click(".opens")
+		window.Click(`details:has([name="chat"]) summary`)
 		checkPage("links", "")
 	}
 	clustertest.Verify(t, ctx, cluster)

@@ -68,7 +68,8 @@ func TestShareLinkToChatRoom(t *testing.T) {
 	stored := laptop.put(origin(cluster, 0), "site plan.pdf", content)
 	laptop.start(ctx, "link", "--share-to", "plans", "--note", "as we said", stored.File).succeeds("Posted to plans")
 	window.Open(origin(cluster, 0) + "/links") // share it again from the web page
-	window.Click("main summary")
+	window.Click(".opens")
+	window.Click(`details:has([name="chat"]) summary`)
 	window.Type(`input[name="note"]`, "now from the page\n")
 	window.WaitForText("Posted to the chat")
 

@@ -10,7 +10,7 @@ import { formatList, formatRelativeDate, t } from './format'
 
 const recipientsText = (link: Link) => formatList(link.to) || t('drive.links.anyone')
 
-function usageText(usage: LinkUsage) {
+export function usageText(usage: LinkUsage) {
   const activity = activityText(usage)
   return usage.through ? t('drive.links.through', { activity, partner: usage.through }) : activity
 }

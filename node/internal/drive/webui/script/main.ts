@@ -12,30 +12,39 @@ import { showCurrentUrl } from './navigation'
 import { notifySticky, placeNotices } from './notices'
 import { mountPointer } from './pointer'
 import { resumeDraft } from './compose'
+import { mountSent } from './sent'
 import { state } from './state'
 import { resumeUploads } from './upload/queue'
 import { mountTray } from './upload/tray'
 
 // Actions report failure by throwing. Errors that no dialog handles are shown here.
 addEventListener('unhandledrejection', event => notifySticky(event.reason.message))
-watchHistory(showCurrentUrl)
 // The other pages have no script, so the server needs the time zone to format their dates.
 document.cookie = `valise-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; samesite=lax; max-age=31536000`
 
-const serverError = document.getElementById('problem')?.textContent
-mountFrame()
-mountToolbar()
-mountList()
-mountDetails()
-mountTray()
-mountPointer()
-mountKeyboard()
-mountDragging()
-placeNotices()
-watchActivity()
+function mountDrive() {
+  watchHistory(showCurrentUrl)
+  const serverError = document.getElementById('problem')?.textContent
+  mountFrame()
+  mountToolbar()
+  mountList()
+  mountDetails()
+  mountTray()
+  mountPointer()
+  mountKeyboard()
+  mountDragging()
+  placeNotices()
+  watchActivity()
 
-void showCurrentUrl().then(() => {
-  if (serverError && !state.error) notifySticky(serverError)
-  resumeDraft()
-  return Promise.all([watchChanges(), resumeUploads(), openRequestedDialog()])
-})
+  void showCurrentUrl().then(() => {
+    if (serverError && !state.error) notifySticky(serverError)
+    resumeDraft()
+    return Promise.all([watchChanges(), resumeUploads(), openRequestedDialog()])
+  })
+}
+
+if (document.getElementById('sent')) {
+  mountSent()
+} else {
+  mountDrive()
+}
