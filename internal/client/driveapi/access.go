@@ -45,7 +45,7 @@ const maxOverwritePreviews = 20
 
 // announceOverwrite reports which of a file's links serve its new version.
 func (c *Copier) announceOverwrite(t target) {
-	if !t.existing.Outsiders.Read || c.KeepBoth || c.Preview == nil {
+	if !t.existing.Outsiders.IsLinked() || c.KeepBoth || c.Preview == nil {
 		return
 	}
 	c.overwritePreviews++
@@ -55,7 +55,7 @@ func (c *Copier) announceOverwrite(t target) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.OnWarnings([]string{`outsiders can read more of the files that this overwrites; "valise ls" marks them`})
+	c.OnWarnings([]string{`links serve more of the files that this overwrites; "valise ls" marks them`})
 }
 
 func (c *Copier) warnIfOmitted(stored apitypes.DriveEntry) {

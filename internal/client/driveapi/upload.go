@@ -147,7 +147,7 @@ func (c *Copier) uploadFolder(ctx context.Context, source string, t target) erro
 	if err != nil {
 		return err
 	}
-	if t.existing.Shared || t.existing.Outsiders.Read {
+	if t.existing.Shared || t.existing.Outsiders.IsLinked() {
 		c.announce(apitypes.AccessAction{ID: t.existing.ID, Upload: true})
 	}
 	folder, err := c.makeFolder(ctx, t)

@@ -3,6 +3,7 @@ package accesstext
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -20,7 +21,19 @@ func Warnings(c apitypes.AccessChange) (warnings []string) {
 		}
 	}
 	add("this gives access to %s", members(c.Gained), 0)
-	add("this gives outsiders access through %s", links(c.Gained), c.Gained.More)
+	var internal, external []string
+	for _, l := range c.Gained.Links {
+		if l.ColleaguesOnly || l.Internal { // an older server sets only Internal
+			internal = append(internal, Link(l, maxNamed))
+		} else {
+			external = append(external, Link(l, maxNamed))
+		}
+	}
+	add("this gives colleagues access through %s", internal, 0)
+	add("this gives outsiders access through %s", external, c.Gained.More)
+	if len(external) == 0 && c.Gained.More > 0 {
+		warnings = append(warnings, "this gives access through "+errhint.Plural(c.Gained.More, "more link", "more links"))
+	}
 	add("this removes access for %s", members(c.Lost), 0)
 	add("this removes access through %s", links(c.Lost), c.Lost.More)
 	for _, o := range c.Omitted {
@@ -30,10 +43,26 @@ func Warnings(c apitypes.AccessChange) (warnings []string) {
 		warnings = append(warnings, errhint.Plural(c.Kept, "mailed link keeps its", "mailed links keep their")+
 			" version, because several messages have the file; send it again, or update a message under Share in the web app")
 	}
+	if len(c.Mailed) > 0 {
+		warnings = append(warnings, sentVersionStays(c.Mailed))
+	}
 	if c.Incomplete {
 		warnings = append(warnings, Incomplete)
 	}
 	return warnings
+}
+
+// sentVersionStays warns that a new version does not take the old one from the recipients of some messages.
+func sentVersionStays(mailed []apitypes.AccessLink) string {
+	text := "the version that was sent stays available through " + enumerate(links(apitypes.Audience{Links: mailed}), maxNamed, 0)
+	if !slices.ContainsFunc(mailed, func(l apitypes.AccessLink) bool { return l.Own }) {
+		return text
+	}
+	id := "LINK-ID"
+	if len(mailed) == 1 {
+		id = mailed[0].Link
+	}
+	return text + fmt.Sprintf(`; if it was the wrong file, run "valise sent --replace %s FILE"`, id)
 }
 
 // StillOpen warns of unprotected links beside a protected one.

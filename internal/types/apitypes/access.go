@@ -87,6 +87,8 @@ type AccessLink struct {
 	PageNote  bool      `json:"page_note,omitempty"` // its page shows a note or instructions
 	// OlderVersion is an earlier version that the link still serves, usually the one that was sent.
 	OlderVersion uint32 `json:"older_version,omitempty"`
+	// no outsider can open it: it requires verification, and accepts only the addresses of colleagues
+	ColleaguesOnly bool `json:"colleagues_only,omitempty"`
 
 	To       []string `json:"to,omitempty"`       // the recipients; only for the caller's own links
 	Partners []string `json:"partners,omitempty"` // likewise: partners that have a recipient, or have served the link
@@ -113,7 +115,12 @@ type Outsiders struct {
 	Upload bool `json:"upload,omitempty"` // through a file request
 	// a link to an enclosing folder omits the entry, for this reason: shared or received
 	Omitted string `json:"omitted,omitempty"`
+	// instead of read: links serve the entry, but only colleagues can open them
+	ColleaguesOnly bool `json:"colleagues_only,omitempty"`
 }
+
+// IsLinked reports whether any link serves the entry.
+func (o Outsiders) IsLinked() bool { return o.Read || o.ColleaguesOnly }
 
 // An AccessAction is an action to preview. Exactly one field other than ID is set.
 type AccessAction struct {
@@ -138,4 +145,8 @@ type AccessChange struct {
 	Kept       int        `json:"kept,omitempty"`       // number of mailed links that keep their version of an overwritten file
 	Incomplete bool       `json:"incomplete,omitempty"` // only 10,000 entries were checked
 	Warnings   []string   `json:"warnings,omitempty"`   // the same in English; absent if there are no side effects
+
+	// up to 1,000 messages that still offer the version that was sent of an overwritten file, each as one of its links
+	// with the recipients of all
+	Mailed []AccessLink `json:"mailed,omitempty"`
 }

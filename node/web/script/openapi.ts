@@ -48,6 +48,8 @@ export type AccessChange = {
   /** number of mailed links that keep their version of an overwritten file */
   kept?: number
   lost: Audience
+  /** up to 1,000 messages that still offer the version that was sent of an overwritten file, each as one of its links with the recipients of all */
+  mailed?: AccessLink[]
   omitted?: Omission[]
   /** the same in English; absent if there are no side effects */
   warnings?: string[]
@@ -55,6 +57,8 @@ export type AccessChange = {
 
 /** An AccessLink is a working link. It never includes the URL. */
 export type AccessLink = {
+  /** no outsider can open it: it requires verification, and accepts only the addresses of colleagues */
+  colleagues_only?: boolean
   created: string
   /** download limit */
   downloads?: number
@@ -979,6 +983,8 @@ export type Omission = {
 
 /** Outsiders marks what people without an account can do with an entry. */
 export type Outsiders = {
+  /** instead of read: links serve the entry, but only colleagues can open them */
+  colleagues_only?: boolean
   /** a link to an enclosing folder omits the entry, for this reason: shared or received */
   omitted?: string
   /** through a link to it or to an enclosing folder */

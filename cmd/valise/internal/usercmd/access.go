@@ -126,6 +126,9 @@ func describeMark(o apitypes.Outsiders) string {
 	if o.Read {
 		marks = append(marks, "readable by link")
 	}
+	if o.ColleaguesOnly {
+		marks = append(marks, "link for colleagues")
+	}
 	if o.Upload {
 		marks = append(marks, "file request")
 	}

@@ -369,6 +369,10 @@ func (p *preview) describe() (result apitypes.AccessChange, err error) {
 	if err != nil {
 		return result, err
 	}
+	result.Mailed, err = after.DescribeMailed(slices.Collect(maps.Keys(p.change.OfferSent)))
+	if err != nil {
+		return result, err
+	}
 	result.Lost, err = p.describeSet(before, p.change.Lost)
 	result.Omitted = after.DescribeOmissions(p.change.Omissions)
 	result.Kept = len(p.change.Kept)

@@ -33,7 +33,13 @@ func (f *Folders) Access(ctx context.Context, caller authtypes.Caller, id, path 
 }
 
 func (tx *Tx) audienceConditions() audience.Conditions {
-	return audience.NewConditions(tx.folders.Cluster, tx.Now)
+	return tx.folders.audienceConditions(tx.Now)
+}
+
+func (f *Folders) audienceConditions(now time.Time) audience.Conditions {
+	c := audience.NewConditions(f.Cluster, now)
+	c.InternalDomains = f.Links.InternalDomains()
+	return c
 }
 
 func (tx *Tx) describeAccess(e driveview.Entry) (result apitypes.Access, err error) {
@@ -176,7 +182,7 @@ type marker struct {
 func (f *Folders) newMarker(tx *replication.Tx, caller authtypes.Caller, now time.Time) marker {
 	return marker{
 		view:      viewOf(tx, caller),
-		audiences: audience.NewMarker(tx, audience.NewConditions(f.Cluster, now)),
+		audiences: audience.NewMarker(tx, f.audienceConditions(now)),
 		seesLinks: caller.May(authz.List, authz.Grants),
 	}
 }

@@ -42,6 +42,9 @@ type Link struct {
 	Pinned       bool
 	Kept         bool // it is pinned only because several messages have the file
 	Outdated     bool // it is kept, and the file has changed
+
+	OffersSent     bool // it is a link to a file, and serves the version with which it was created
+	ColleaguesOnly bool
 }
 
 // A linkSet holds links that serve the same entries, so that each entry is checked once for all of them.
@@ -66,6 +69,12 @@ func (a *Audience) Links() []*Link {
 	return links
 }
 
+func (l *Link) admitsOutsiders() bool { return !l.ColleaguesOnly }
+
+func (a *Audience) outsidersCanRead() bool {
+	return slices.ContainsFunc(a.readers, func(set linkSet) bool { return slices.ContainsFunc(set.links, (*Link).admitsOutsiders) })
+}
+
 // InTrash reports whether the entry is in the trash, where its links do not work.
 func (a *Audience) InTrash() bool { return a.inTrash }
 
@@ -81,6 +90,8 @@ type Conditions struct {
 	// ServesReceived is set while the cluster has a node whose folder links do not omit received files. Any node serves
 	// any link, so the holders of those links can read such files.
 	ServesReceived bool
+	// InternalDomains are the patterns for authz.IsColleague.
+	InternalDomains []string
 }
 
 // A Reader computes audiences in one snapshot of the ledger. It reads each enclosing folder once.
@@ -88,14 +99,18 @@ type Reader struct {
 	tx         authz.Reader
 	conditions Conditions
 	folders    map[drivetree.Resource]*Audience
+	colleagues map[authz.SendingID][]authz.Address // among the recipients
 
-	firstLinkOnly bool         // stop at a file's first working link, and ignore its members
+	firstLinkOnly bool         // stop at a file's first link for outsiders, and ignore its members
 	assumedLink   authz.FileID // treat this folder as linked
 }
 
 // NewReader returns a Reader. The transaction must not be written to while the Reader is in use.
 func NewReader(tx authz.Reader, c Conditions) *Reader {
-	return &Reader{tx: tx, conditions: c, folders: map[drivetree.Resource]*Audience{}}
+	return &Reader{
+		tx: tx, conditions: c,
+		folders: map[drivetree.Resource]*Audience{}, colleagues: map[authz.SendingID][]authz.Address{},
+	}
 }
 
 // OfUploads returns the audience of the files that outsiders upload to a folder, whose own audience is a.
@@ -219,7 +234,9 @@ func (r *Reader) inherited(e drivetree.Entry) (*Audience, error) {
 
 // withOwn adds an entry's own members and links to the audience that it inherits.
 func (r *Reader) withOwn(inherited *Audience, e drivetree.Entry) (*Audience, error) {
-	if inherited.inTrash || r.firstLinkOnly && !e.Folder && len(inherited.readers) > 0 {
+	// A file's own links change neither its omissions nor a mark that it already has.
+	isSettled := r.firstLinkOnly && !e.Folder && (r.assumedLink != "" || inherited.outsidersCanRead())
+	if inherited.inTrash || isSettled {
 		return inherited, nil
 	}
 	var grantees []drivetree.Grantee
@@ -261,6 +278,10 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 			return nil, nil, err
 		}
 		link := &Link{Grant: g, Target: e.ID}
+		link.ColleaguesOnly, err = r.admitsOnlyColleagues(&g)
+		if err != nil {
+			return nil, nil, err
+		}
 		if g.UploadOnly && state.AcceptsUploads() {
 			requests = append(requests, link)
 		}
@@ -276,6 +297,7 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 		if err != nil {
 			return nil, nil, err
 		}
+		link.OffersSent = !e.Folder && file.Sent.Number > 0
 		link.Pinned = !follows || link.Kept
 		link.Outdated = link.Kept && !bytes.Equal(file.Newest.Root.Bytes(), e.Root)
 		if !bytes.Equal(file.Sent.Root.Bytes(), e.Root) {
@@ -290,11 +312,38 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 			readers = append(readers, linkSet{access: file.Access})
 		}
 		readers[i].links = append(readers[i].links, link)
-		if r.firstLinkOnly && !e.Folder {
+		if r.firstLinkOnly && !e.Folder && !link.ColleaguesOnly {
 			break
 		}
 	}
 	return readers, requests, nil
+}
+
+// admitsOnlyColleagues reports whether a link requires verification, and accepts no outsider's address.
+func (r *Reader) admitsOnlyColleagues(g *authz.Grant) (bool, error) {
+	if g.Archived || len(g.Internal) > 0 {
+		return true, nil
+	}
+	if len(g.Recipients) == 0 {
+		return false, nil
+	}
+	colleagues, isCached := r.colleagues[g.Sending]
+	if !isCached {
+		m, err := loadMessage(r.tx, g.Sending)
+		if err != nil {
+			return false, err
+		}
+		colleagues = slices.DeleteFunc(m.to, func(a authz.Address) bool {
+			return a != g.Sender && !authz.IsColleague(r.tx, r.conditions.InternalDomains, a)
+		})
+		r.colleagues[g.Sending] = colleagues
+	}
+
+	isColleague := map[[32]byte]bool{}
+	for _, a := range colleagues {
+		isColleague[authz.RecipientHash(g.ID, a)] = true
+	}
+	return !slices.ContainsFunc(g.Recipients, func(hash [32]byte) bool { return !isColleague[hash] }), nil
 }
 
 // stateFor reduces g to one file, and returns its state. A message can have hundreds of others.

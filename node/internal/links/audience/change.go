@@ -15,6 +15,7 @@ type Change struct {
 	Omissions    []Omission             // new ones
 	Kept         map[authz.GrantID]bool // mailed links that do not serve a new version
 	Frozen       map[authz.GrantID]bool // links that stop following changes
+	OfferSent    map[*Link]bool         // links that still offer the version that was sent of an overwritten file
 
 	compared map[[2]*Audience]bool
 }
@@ -31,7 +32,7 @@ func newSet() Set { return Set{Members: map[string]Member{}, Links: map[authz.Gr
 func NewChange() *Change {
 	return &Change{
 		Gained: newSet(), Lost: newSet(),
-		Kept: map[authz.GrantID]bool{}, Frozen: map[authz.GrantID]bool{},
+		Kept: map[authz.GrantID]bool{}, Frozen: map[authz.GrantID]bool{}, OfferSent: map[*Link]bool{},
 		compared: map[[2]*Audience]bool{},
 	}
 }
@@ -80,9 +81,12 @@ func (c *Change) CompareCopy(source, copied *Audience) {
 	}
 }
 
-// AddKept notes the messages that keep their version when a file with audience a is overwritten.
+// AddKept notes the links that keep or still offer their version when a file with audience a is overwritten.
 func (c *Change) AddKept(a *Audience) {
 	for _, l := range a.Links() {
+		if l.OffersSent && !l.Grant.Archived {
+			c.OfferSent[l] = true
+		}
 		if l.Kept {
 			c.Kept[l.Grant.ID] = true
 		}

@@ -36,19 +36,15 @@ func (v Viewer) Describe(members []Member, links []*Link) (apitypes.Audience, er
 		return cmp.Or(cmp.Compare(b.Through, a.Through), cmp.Compare(a.Address, b.Address))
 	})
 
-	slices.SortFunc(links, func(a, b *Link) int { return linkstate.NewestFirst(&a.Grant, &b.Grant) })
+	slices.SortFunc(links, newestFirst)
 	result.More = max(0, len(links)-maxListedLinks)
-	messages := map[authz.SendingID]message{} // a message can have a link for each recipient
+	messages := messageCache{}
 	for _, l := range links[:len(links)-result.More] {
-		id := l.Grant.Sending
-		if _, loaded := messages[id]; !loaded {
-			m, err := v.loadMessage(id)
-			if err != nil {
-				return result, err
-			}
-			messages[id] = m
+		m, err := messages.load(v.Tx, l.Grant.Sending)
+		if err != nil {
+			return result, err
 		}
-		link, err := v.describeLink(l, messages[id])
+		link, err := v.describeLink(l, m)
 		if err != nil {
 			return result, err
 		}
@@ -57,21 +53,69 @@ func (v Viewer) Describe(members []Member, links []*Link) (apitypes.Audience, er
 	return result, nil
 }
 
-type message struct {
-	isMail  bool
-	hasNote bool
-	to      []authz.Address
+// DescribeMailed selects the links of outgoing mail, and merges those with the same message and file. It reorders links.
+func (v Viewer) DescribeMailed(links []*Link) (mailed []apitypes.AccessLink, err error) {
+	type attachment struct {
+		account authz.AccountID
+		origin  string
+		file    authz.FileID
+	}
+	indexOf := map[attachment]int{}
+	messages := messageCache{}
+	slices.SortFunc(links, newestFirst)
+	for _, l := range links {
+		m, err := messages.load(v.Tx, l.Grant.Sending)
+		if err != nil {
+			return nil, err
+		}
+		if !m.OfMessage() || m.By != nil {
+			continue
+		}
+		link, err := v.describeLink(l, m)
+		if err != nil {
+			return nil, err
+		}
+		key := attachment{m.Account, m.Origin(), l.Target}
+		if i, isListed := indexOf[key]; isListed {
+			mailed[i].To = append(mailed[i].To, link.To...)
+		} else if len(mailed) < maxListedLinks {
+			indexOf[key] = len(mailed)
+			mailed = append(mailed, link)
+		}
+	}
+	for i := range mailed {
+		slices.Sort(mailed[i].To)
+		mailed[i].To = slices.Compact(mailed[i].To)
+	}
+	return mailed, nil
 }
 
-func (v Viewer) loadMessage(id authz.SendingID) (message, error) {
-	sent, err := authz.LoadSending(v.Tx, id)
+func newestFirst(a, b *Link) int { return linkstate.NewestFirst(&a.Grant, &b.Grant) }
+
+// A messageCache saves reads, because a message can have a link for each recipient.
+type messageCache map[authz.SendingID]message
+
+func (c messageCache) load(tx authz.Reader, id authz.SendingID) (m message, err error) {
+	if _, isCached := c[id]; !isCached {
+		c[id], err = loadMessage(tx, id)
+	}
+	return c[id], err
+}
+
+type message struct {
+	authz.Sending
+	to []authz.Address
+}
+
+func loadMessage(tx authz.Reader, id authz.SendingID) (message, error) {
+	sent, err := authz.LoadSending(tx, id)
 	if err != nil && !errors.Is(err, authz.ErrNotFound) {
 		return message{}, err
 	}
-	m := message{isMail: sent.MessageID != "" || len(sent.Message) > 0, hasNote: sent.PageNote != nil}
+	m := message{Sending: sent}
 	for _, personID := range sent.To {
 		var person auditlog.PersonRecord
-		found, err := records.Get(v.Tx, auditlog.PersonKey(personID), &person)
+		found, err := records.Get(tx, auditlog.PersonKey(personID), &person)
 		if err != nil {
 			return m, err
 		}
@@ -100,13 +144,15 @@ func (v Viewer) describeLink(l *Link, m message) (link apitypes.AccessLink, err 
 		Internal:     len(g.Internal) > 0,
 		OlderVersion: l.OlderVersion,
 		Downloads:    g.MaxDownloads,
-		PageNote:     m.hasNote,
+		PageNote:     m.PageNote != nil,
+
+		ColleaguesOnly: l.ColleaguesOnly,
 	}
 	switch {
 	case g.UploadOnly:
 		link.Kind = apitypes.KindRequest
 		link.Title = g.Files[0].Name
-	case m.isMail:
+	case m.OfMessage():
 		link.Kind = apitypes.KindMail
 	}
 	if !link.Own {

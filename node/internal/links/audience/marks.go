@@ -1,6 +1,8 @@
 package audience
 
 import (
+	"slices"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -22,7 +24,8 @@ func (m Marker) Mark(e drivetree.Entry) (apitypes.Outsiders, error) {
 	if err != nil {
 		return apitypes.Outsiders{}, err
 	}
-	mark := apitypes.Outsiders{Read: len(a.readers) > 0, Upload: len(a.requests) > 0}
+	mark := apitypes.Outsiders{Read: a.outsidersCanRead(), Upload: slices.ContainsFunc(a.requests, (*Link).admitsOutsiders)}
+	mark.ColleaguesOnly = len(a.readers) > 0 && !mark.Read
 	for _, o := range a.Omissions {
 		if !e.Folder || o.Reason == apitypes.OmittedShared { // a folder that receives files is itself served
 			mark.Omitted = o.Reason

@@ -1,4 +1,5 @@
 // Lists who has access to a file or folder, and through what. The node computes the answer.
+import { sentVersionWarning } from './accesschange'
 import { linkHolders, linkOrigin, linkTerms, omissionNotes } from './accesstext'
 import { get, request, sharedFolderIdOf } from './api'
 import { askChoice } from './dialogs'
@@ -21,7 +22,11 @@ function withIcon(name: string, item: HTMLElement) {
 
 async function updateMessage(entry: Entry, link: AccessLink) {
   const label = t('drive.access.update')
-  if (!(await askChoice(label, t('drive.access.update_warning', { recipients: linkHolders(link) }), label))) return
+  const question = [
+    element('p', {}, t('drive.access.update_warning', { recipients: linkHolders(link) })),
+    ...sentVersionWarning([link], new Map([[entry.id, entry]])),
+  ]
+  if (!(await askChoice(label, question, label))) return
   await request('POST', `files/${entry.id}/links/${link.link}/newest`, undefined, { headers: { 'If-Match': `"${entry.cid}"` } })
   notifyDone(t('drive.access.updated'))
   emit('links')
@@ -39,7 +44,7 @@ function linkItem(entry: Entry, link: AccessLink, usage?: Link) {
     [linkOrigin(link), ...(usage ? usageNotes(entry, usage) : [])].filter(Boolean).join(' · '),
     !!link.own && !!link.outdated && !drive && button(t('drive.access.update'), () => updateMessage(entry, link)),
   ]
-  const iconName = { mail: 'mail', request: 'upload' }[link.kind] ?? 'globe'
+  const iconName = { mail: 'mail', request: 'upload' }[link.kind] ?? (link.colleagues_only ? 'link' : 'globe')
   return withIcon(iconName, listItem(linkHolders(link), notes, ...controls))
 }
 

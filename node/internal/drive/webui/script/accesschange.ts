@@ -2,9 +2,10 @@
 import { linkHolders, linkOrigin, linkTerms, omissionNotes } from './accesstext'
 import { ApiError, chunks, get, hasStatus, maxBatchSize, request } from './api'
 import { askChoice } from './dialogs'
-import { element, listItem } from './dom'
+import { button, element, listItem } from './dom'
 import { t } from './format'
-import type { AccessAction, AccessChange, Activities, Audience, Entry, Step } from './types'
+import { replaceAttachment } from './replace'
+import type { AccessAction, AccessChange, AccessLink, Activities, Audience, Entry, Step } from './types'
 
 const maxConcurrent = 4
 
@@ -30,8 +31,36 @@ function audienceList(title: string, audiences: Audience[]) {
   return items.length ? [element('div', { class: 'section' }, element('h3', {}, title), element('ul', {}, ...items))] : []
 }
 
+/** The new content of files, by their id. */
+type Updates = Map<string, File | Entry | undefined>
+
+/** Warns that messages still offer the version that was sent. Choosing Replace cancels the dialog that shows this. */
+export function sentVersionWarning(mailed: AccessLink[], updates?: Updates) {
+  if (!mailed.length) return []
+  const items = mailed.map(link => {
+    const replace = (source: HTMLElement) => {
+      source.closest('dialog')?.close()
+      return replaceAttachment(link.link, link.target, updates?.get(link.target))
+    }
+    const offer = link.own && button(t('drive.replace.title'), replace, '', 'outlined')
+    return listItem(linkHolders(link), [`${link.path} · ${linkOrigin(link)}`, offer])
+  })
+  return [
+    element(
+      'div',
+      { class: 'outcome' },
+      element('p', {}, element('strong', {}, t('drive.access.sent_stays'))),
+      mailed.some(link => link.own) && element('p', {}, t('drive.access.replace_offer')),
+      element('ul', {}, ...items),
+    ),
+  ]
+}
+
+/** Returns the warning for a file that is about to be edited elsewhere. */
+export const editWarning = async ({ id }: Entry) => sentVersionWarning((await preview({ id, upload: true }))?.mailed ?? [])
+
 /** Returns a description of the actions' side effects, which is empty if there are none. */
-export async function sideEffectsOf(actions: AccessAction[]): Promise<HTMLElement[]> {
+export async function sideEffectsOf(actions: AccessAction[], updates?: Updates): Promise<HTMLElement[]> {
   const changes: AccessChange[] = []
   const isUpload = actions.every(action => action.upload)
   let incomplete = false
@@ -39,7 +68,7 @@ export async function sideEffectsOf(actions: AccessAction[]): Promise<HTMLElemen
     for (const group of chunks(actions, maxConcurrent)) {
       for (const change of await Promise.all(group.map(preview))) {
         // Members are the purpose of uploading to a shared place, not a side effect.
-        if (change?.warnings && (!isUpload || change.gained.links.length || change.kept)) changes.push(change)
+        if (change?.warnings && (!isUpload || change.gained.links.length || change.kept || change.mailed)) changes.push(change)
       }
     }
   } catch (error) {
@@ -51,6 +80,7 @@ export async function sideEffectsOf(actions: AccessAction[]): Promise<HTMLElemen
   if (changes.some(c => c.kept)) notes.push(t('drive.access.kept'))
   if (incomplete || changes.some(c => c.incomplete)) notes.push(t('drive.access.incomplete'))
   return [
+    ...sentVersionWarning(changes.flatMap(c => c.mailed ?? []), updates),
     ...audienceList(t('drive.access.gained'), changes.map(c => c.gained)),
     ...audienceList(t('drive.access.lost'), changes.map(c => c.lost)),
     ...notes.map(note => element('p', { class: 'outcome' }, note)),
@@ -58,10 +88,11 @@ export async function sideEffectsOf(actions: AccessAction[]): Promise<HTMLElemen
 }
 
 /** Reports whether to go ahead. It asks only if there are side effects, with label on the button that confirms. */
-export async function confirmSideEffects(label: string, actions: AccessAction[], title = t('drive.access.confirm_title')) {
-  const effects = await sideEffectsOf(actions)
-  return !effects.length || !!(await askChoice(title, effects, label))
-}
+export const confirmSideEffects = async (label: string, actions: AccessAction[], title?: string) =>
+  confirmEffects(label, await sideEffectsOf(actions), title)
+
+const confirmEffects = async (label: string, effects: HTMLElement[], title = t('drive.access.confirm_title')) =>
+  !effects.length || !!(await askChoice(title, effects, label))
 
 /** Adds the side effects to the text of a question that is asked in any case. */
 export const withSideEffects = async (text: string, actions: AccessAction[]) => [
@@ -69,8 +100,8 @@ export const withSideEffects = async (text: string, actions: AccessAction[]) => 
   ...(await sideEffectsOf(actions)),
 ]
 
-export const confirmUpload = (targets: { id: string }[], label = t('drive.action.upload')) =>
-  confirmSideEffects(label, targets.map(({ id }) => ({ id, upload: true })))
+export const confirmUpload = async (targets: { id: string }[], label = t('drive.action.upload'), updates?: Updates) =>
+  confirmEffects(label, await sideEffectsOf(targets.map(({ id }) => ({ id, upload: true })), updates))
 
 /** Selects the entries that have links of their own, which saves previewing each entry of a large upload. */
 export async function linkedAmong(entries: Entry[]) {

@@ -41,8 +41,9 @@ function errorMessage(status: number, detail: string) {
     case 503:
       return t('drive.error.try_later')
   }
-  // A name conflict is recognized by the text of the server's error.
+  // These conflicts are recognized by the text of the server's error.
   if (detail.includes('has that name')) return t('drive.error.name_taken')
+  if (detail.includes('has the same content as')) return t('drive.replace.same_content')
   return t('drive.error.unexpected', { error: detail || status })
 }
 

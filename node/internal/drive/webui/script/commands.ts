@@ -55,7 +55,8 @@ async function uploadNewVersion(entry: Entry) {
   const [file] = await chooseFiles({ multiple: false })
   // After a conflict, the upload becomes a new file in this folder.
   const folder = canEdit(entry) ? entry.parent! : 'top'
-  if (file && (await confirmUpload([entry]))) enqueue(file, { folder, name: entry.name, base: entry })
+  if (!file || !(await confirmUpload([entry], t('drive.action.upload_version'), new Map([[entry.id, file]])))) return
+  enqueue(file, { folder, name: entry.name, base: entry })
 }
 
 /**

@@ -1,4 +1,5 @@
 // Opens a document in a locally installed office app, which saves it back to the drive.
+import { editWarning } from './accesschange'
 import { request } from './api'
 import { askChoice } from './dialogs'
 import { element } from './dom'
@@ -19,7 +20,7 @@ export async function openInOfficeApp(entry: Entry) {
   if (prefersLibreOffice) names.reverse()
   const name = await askChoice(
     t('drive.open_with.title', { name: describeEntries([entry]) }),
-    t('drive.open_with.note'),
+    [element('p', {}, t('drive.open_with.note')), ...(await editWarning(entry))],
     ...names,
   )
   if (!name) return

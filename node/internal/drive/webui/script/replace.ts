@@ -58,7 +58,6 @@ export async function replaceAttachment(linkId: string, fileId: string, chosen?:
   if (!wrong) throw new Error(t('drive.error.not_found'))
 
   let right = chosen
-  let result: Promise<void> | undefined
   const status = new Text()
   const choice = element('ul', { 'aria-live': 'polite' })
   const choose = ([file = right, ...others]: (File | Entry)[]) => {
@@ -67,6 +66,7 @@ export async function replaceAttachment(linkId: string, fileId: string, chosen?:
     status.data = file ? formatSize(file.size) : ''
     setChildren(choice, file && listItem(file.name, [status]))
     submitButton.disabled = !file
+    form.querySelector('.problem')?.replaceChildren()
   }
   const fromDevice = () => chooseFiles({ multiple: false }).then(choose)
   const fromDrive = () => pick('files', t('drive.replace.right'), t('drive.replace.choose')).then(choose)
@@ -75,18 +75,26 @@ export async function replaceAttachment(linkId: string, fileId: string, chosen?:
     button(t('drive.compose.attach.from_drive'), fromDrive, 'folder'),
   ]
   const submit = async () => {
+    if (!right) return
+    const { name, size } = right // the upload gets another name if this one is taken
     for (const source of sources) source.disabled = true
     try {
-      if (right instanceof File) right = await upload(right, status, signal)
-      if (!right) return
-      result = showResult(await request('POST', `links/${linkId}/replace`, { file: fileId, with: right.id }))
+      const stored = right instanceof File ? await upload(right, status, signal) : right
+      if (!stored) return
+      right = { ...stored, name }
+      status.data = t('drive.replace.running')
+      const result = await request<ReplacementResult>('POST', `links/${linkId}/replace`, { file: fileId, with: stored.id, name })
+      modal.close()
+      await showResult(result)
+      emit('links')
     } finally {
+      status.data = formatSize(size)
       for (const source of sources) source.disabled = false
     }
   }
 
   const sent = [formatList(link.to), formatRelativeDate(link.created)].filter(Boolean).join(' · ')
-  const { submitButton, closed, signal } = formDialog({
+  const { modal, form, submitButton, closed, signal } = formDialog({
     title: t('drive.replace.title'),
     submitLabel: t('drive.replace.submit'),
     submit,
@@ -98,6 +106,4 @@ export async function replaceAttachment(linkId: string, fileId: string, chosen?:
   })
   choose([])
   await closed
-  await result
-  emit('links')
 }

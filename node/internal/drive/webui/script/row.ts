@@ -26,7 +26,7 @@ function accessText(entry: Entry) {
   if (activity?.members) labels.push(t('drive.list.access.file_members', { count: activity.members }))
   const links = (activity?.links ?? 0) + (activity?.others_links ?? 0)
   if (links) labels.push(t('drive.list.access.links', { count: links }))
-  if (!links && activity?.outsiders?.read) labels.push(t('drive.list.access.folder_link'))
+  if (!links && (activity?.outsiders?.read || activity?.outsiders?.colleagues_only)) labels.push(t('drive.list.access.folder_link'))
   if (activity?.outsiders?.omitted) labels.unshift(t('drive.list.access.omitted'))
   return labels.join(', ')
 }

@@ -65,14 +65,14 @@ function onClick(event: MouseEvent) {
   event.preventDefault()
   const { link, replace: file } = control.dataset
   return whileBusy(control, () => {
-    if (!link) return show(control.getAttribute('href')!)
+    if (!link) return show((control as HTMLAnchorElement).href)
     return file ? replaceAttachment(link, file) : linkSettings(link)
   })
 }
 
 function onChange(event: Event) {
   const input = event.target as HTMLInputElement
-  if (input.name === 'all') input.form!.requestSubmit()
+  if (input.name === 'all') input.form?.requestSubmit()
   if (input.id === 'select-page') {
     for (const box of checkboxes()) box.checked = input.checked
   }

@@ -78,7 +78,9 @@ async function resolveConflicts(conflicts: Conflict[]) {
   )
   if (!choice) return
   const replace = choice === t('drive.upload.conflict.replace')
-  if (replace && !(await confirmUpload(await linkedAmong(conflicts.map(c => c.existing)), choice))) return
+  const linked = replace ? await linkedAmong(conflicts.map(c => c.existing)) : []
+  const updates = new Map(conflicts.map(c => [c.existing.id, c.file]))
+  if (!(await confirmUpload(linked, t('drive.action.upload_version'), updates))) return
   for (const { file, folder, existing } of conflicts) {
     enqueue(file, replace ? { folder, base: existing } : { folder, beside: true })
   }
