@@ -82,7 +82,7 @@ var statuses = []struct {
 }
 
 func hasUse(match func(api.LinkUse) bool) func(api.LinkStatus) bool {
-	wasUsed := func(f api.LinkFile) bool { return slices.ContainsFunc(f.Uses, match) }
+	wasUsed := func(f api.LinkFile) bool { return f.ReplacedBy == "" && slices.ContainsFunc(f.Uses, match) }
 	return func(l api.LinkStatus) bool { return l.State == linkstate.Open && slices.ContainsFunc(l.Files, wasUsed) }
 }
 

@@ -87,7 +87,9 @@ func TestSenderRevokesMessagesToCustomer(t *testing.T) {
 		u.Type("[name=find]", "brandt.example"+keyCodes["Enter"])
 		u.click("css:#select-page")
 		u.check("sent-selected", "2 messages")
-		u.click("Revoke selected")
+		u.click("Revoke selected", "Cancel")
+		u.waitUntil(`!$('#panel')`)
+		u.click("Revoke selected") // the selection is kept
 		u.check("sent-revoke", "lose access too: cy@adler.example")
 		u.click("Revoke")
 		u.check("sent-revoked", "The links of 2 messages have been revoked")

@@ -40,7 +40,7 @@ export function sentVersionWarning(mailed: AccessLink[], updates?: Updates) {
   const items = mailed.map(link => {
     const replace = (source: HTMLElement) => {
       source.closest('dialog')?.close()
-      return replaceAttachment(link.link, link.target, updates?.get(link.target))
+      return replaceAttachment(link, updates?.get(link.target))
     }
     const offer = link.own && button(t('drive.replace.title'), replace, '', 'outlined')
     return listItem(linkHolders(link), [`${link.path} · ${linkOrigin(link)}`, offer])

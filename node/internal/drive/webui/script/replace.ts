@@ -6,7 +6,7 @@ import { formatList, formatRelativeDate, formatSize, t } from './format'
 import { usageText } from './links'
 import { pick } from './picker'
 import { emit } from './state'
-import type { Entry, Link, ReplacementResult } from './types'
+import type { AccessLink, Entry, Link, ReplacementResult } from './types'
 import { chooseFiles } from './upload/intake'
 import { cancel, enqueue, onProgress } from './upload/queue'
 import { statusText } from './upload/tray'
@@ -46,13 +46,14 @@ function showResult({ name, old_name: wrong, uses, passed_on: passedOn, unheard 
       element('p', { class: 'outcome' }, uses.length ? t('drive.replace.seen') : t('drive.replace.not_seen')),
       element('ul', {}, ...useItems),
       passedOnItems && group(t('drive.replace.passed_on'), ...passedOnItems),
-      element('p', { class: 'soft' }, t('drive.replace.old_name', { name: wrong })),
+      element('p', { class: 'outcome' }, t('drive.replace.old_name', { name: wrong })),
     ],
   }).closed
 }
 
 /** Replaces a file in the message of a link. chosen is the right file, if the user has already selected it. */
-export async function replaceAttachment(linkId: string, fileId: string, chosen?: File | Entry) {
+export async function replaceAttachment(attachment: Pick<AccessLink, 'link' | 'target' | 'to'>, chosen?: File | Entry) {
+  const { link: linkId, target: fileId, to = [] } = attachment
   const link = await get<Link>(`links/${linkId}`)
   const wrong = link.files.find(f => f.file === fileId)
   if (!wrong) throw new Error(t('drive.error.not_found'))
@@ -93,7 +94,7 @@ export async function replaceAttachment(linkId: string, fileId: string, chosen?:
     }
   }
 
-  const sent = [formatList(link.to), formatRelativeDate(link.created)].filter(Boolean).join(' · ')
+  const sent = [formatList(to), formatRelativeDate(link.created)].filter(Boolean).join(' · ')
   const { modal, form, submitButton, closed, signal } = formDialog({
     title: t('drive.replace.title'),
     submitLabel: t('drive.replace.submit'),

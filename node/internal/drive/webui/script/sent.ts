@@ -66,7 +66,8 @@ function onClick(event: MouseEvent) {
   const { link, replace: file } = control.dataset
   return whileBusy(control, () => {
     if (!link) return show((control as HTMLAnchorElement).href)
-    return file ? replaceAttachment(link, file) : linkSettings(link)
+    const to = all('[data-to]')[0]?.dataset.to?.split(' ').filter(Boolean)
+    return file ? replaceAttachment({ link, target: file, to }) : linkSettings(link)
   })
 }
 
@@ -76,6 +77,8 @@ function onChange(event: Event) {
   if (input.id === 'select-page') {
     for (const box of checkboxes()) box.checked = input.checked
   }
+  // An open confirmation is about the previous selection.
+  if (input.form?.id === 'selection') all('.question .closes')[0]?.click()
   updateControls()
 }
 
