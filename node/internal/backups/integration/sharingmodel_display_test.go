@@ -147,8 +147,10 @@ func (s *sharingModel) checkMarks(u *worldUser, folder *worldEntry) {
 		}
 		want := apitypes.Outsiders{Omitted: listed.Outsiders.Omitted}
 		for _, f := range s.linkedEntries() {
-			want.Read = want.Read || s.isShownFor(f, e)
-			want.Upload = want.Upload || s.isRequestFor(f, e)
+			forOutsiders := slices.ContainsFunc(customers, func(a string) bool { return f.link.admits(visitor{f.link.password, a}) })
+			want.Read = want.Read || forOutsiders && s.isShownFor(f, e)
+			want.Upload = want.Upload || forOutsiders && s.isRequestFor(f, e)
+			want.ColleaguesOnly = !want.Read && (want.ColleaguesOnly || s.isShownFor(f, e))
 		}
 		if listed.Outsiders != want {
 			s.T.Errorf("%s is marked %+v for %s, want %+v", e, listed.Outsiders, u, want)

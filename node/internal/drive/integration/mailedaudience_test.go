@@ -23,6 +23,7 @@ func TestUpdateWarnsWhileTheSentVersionIsAvailable(t *testing.T) {
 	n := nodetest.New(t)
 	ann := nodetest.NewEmployee(t, n, "ann")
 	s := ann.PrepareMail("offer.txt", "offer")
+	s.Sending.MessageID = "offer"
 	s.Terms = links.Terms{To: []authz.Address{"a@example.net", "b@example.net"}, Each: true}
 	sent := must.Value[links.Shared](t)(n.Links.Share(t.Context(), s))
 	file := string(sent.IDs[0])
