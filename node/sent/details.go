@@ -27,7 +27,7 @@ type link struct {
 // CanResend reports whether to offer sending the link's files as attachments. That page makes the actual decision.
 func (l link) CanResend() bool {
 	wasMailed := l.isOwn() && len(l.To) > 0 && (l.MessageID != "" || l.Subject != "" || l.Original)
-	cannotAttach := func(f api.LinkFile) bool { return f.ReplacedBy == "" && (f.Folder || f.Revoked || f.Unavailable != "") }
+	cannotAttach := func(f api.LinkFile) bool { return f.Folder || f.Revoked || f.Unavailable != "" }
 	return wasMailed && l.Revoked == nil && !slices.ContainsFunc(l.Files, cannotAttach)
 }
 

@@ -24,7 +24,7 @@ function activityText(usage: LinkUsage) {
 }
 
 function revokeOwnLink(link: Link) {
-  const files = formatList(link.files.map(f => t('drive.common.quoted', { name: f.name })))
+  const files = formatList(link.files.filter(f => !f.revoked).map(f => t('drive.common.quoted', { name: f.name })))
   const warning = link.file_request
     ? t('drive.request.revoke_warning')
     : t('drive.links.revoke.warning', { recipients: recipientsText(link), files })

@@ -15,7 +15,7 @@ const note = (text: string) => element('p', { class: 'outcome' }, text)
 
 /** Leads to the share dialog for one file, and to a new message for several. */
 function newLinkOffer(link: LinkDetails, reason: string) {
-  const query = new URLSearchParams(link.files.slice(0, 200).map(f => ['share', f.file]))
+  const query = new URLSearchParams(link.files.filter(f => !f.revoked).slice(0, 200).map(f => ['share', f.file]))
   const offer = element('a', { href: `/drive?${query}`, target: '_self' }, t('drive.link_settings.new_link'))
   return element('p', { class: 'outcome' }, `${reason} `, offer)
 }
@@ -83,7 +83,7 @@ export async function linkSettings(id: string) {
     submitLabel: t('drive.link_settings.save'),
     submit,
     content: [
-      element('p', { class: 'soft', dir: 'auto' }, formatList(link.files.map(f => f.name))),
+      element('p', { class: 'soft', dir: 'auto' }, formatList(link.files.filter(f => !f.revoked).map(f => f.name))),
       link.url ? urlRow(link.url) : newLinkOffer(link, t('drive.link_settings.no_url')),
       link.locked && note(t('drive.link_settings.locked')),
       expiry.node,
