@@ -1215,6 +1215,8 @@ export type Senders = {
 export type Settings = {
   /** #rrggbb; empty: the default */
   accent_colour: string
+  /** visitors can ask for access to restricted and expired links */
+  access_requests: boolean
   /** 0: links do not expire by default */
   default_expiry_days: number
   /** empty: the name from the configuration */
@@ -1239,6 +1241,7 @@ export type Settings = {
 /** A SettingsChange changes the Settings whose fields are present. */
 export type SettingsChange = {
   accent_colour?: string
+  access_requests?: boolean
   default_expiry_days?: number
   display_name?: string
   /** a PNG, JPEG, GIF or WebP image */
