@@ -59,7 +59,7 @@ type delivery struct {
 	disabledBy   mailreport.Reason // why the threshold is extractNothing
 	report       mailreport.Report
 	quotedLinks  []string              // the organisation's links that the text already had
-	subject      string                // for the notice about them
+	quote        mailhooks.Quote       // the facts from the header, for a notice about them
 	archiveCopy  mailhooks.ArchiveCopy // must be settled, unless it is nil
 	secondPass   bool                  // a gateway has handled the message before, or it is an archive copy
 }
@@ -135,7 +135,7 @@ func (d *delivery) read(ctx context.Context, r io.Reader) (*message.Message, err
 	}
 	if d.port.Direction != In && !d.explaining {
 		d.quotedLinks = m.OwnLinks()
-		d.subject = m.Subject()
+		d.quote = quoteOf(m)
 	}
 	return m, nil
 }

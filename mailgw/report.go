@@ -2,6 +2,7 @@ package mailgw
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/internal/types/mailreport"
@@ -82,10 +83,12 @@ func (d *delivery) reportOutcome(sent bool) {
 		d.cfg.Ended(d.sending, sent)
 	}
 	if watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher); ok && len(d.quotedLinks) > 0 && !d.secondPass {
-		watcher.LinksQuoted(mailhooks.Quote{
-			Account: d.sending.Sender.Account, From: d.senderAddress(), Recipients: d.uniqueRecipients(), Links: d.quotedLinks,
-			MessageID: d.sending.MessageID, Subject: d.subject,
-		})
+		d.quote.Account = d.sending.Sender.Account
+		d.quote.From = d.senderAddress()
+		d.quote.Recipients = d.uniqueRecipients()
+		d.quote.Links = d.quotedLinks
+		d.quote.MessageID = d.sending.MessageID
+		watcher.LinksQuoted(d.quote)
 	}
 	d.report.Unconfirmed = !sent
 	d.report.Unprotected = d.bypassesPolicy()
@@ -100,4 +103,9 @@ func (d *delivery) reportSkipped(reason mailreport.Reason) {
 	d.chooseMode()
 	d.reportPutBack(reason)
 	d.cfg.Report(d.finalReport())
+}
+
+func quoteOf(m *message.Message) mailhooks.Quote {
+	field, _ := m.Header().First("Auto-Submitted") // RFC 3834, section 5
+	return mailhooks.Quote{Subject: m.Subject(), Automatic: strings.HasPrefix(strings.ToLower(field.Value()), "auto-")}
 }

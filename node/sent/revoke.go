@@ -29,11 +29,11 @@ type revocation struct {
 	Others   []string // people who lose access although the filter does not name them
 }
 
-// planRevocation returns nil if none of the messages is active.
+// planRevocation returns nil if all messages are revoked. An expired one counts, because visitors can ask for its files.
 func planRevocation(messages []*message, f filter) *revocation {
 	var r revocation
 	for _, m := range messages {
-		if !m.Active {
+		if !slices.ContainsFunc(m.Links, func(l api.LinkStatus) bool { return l.State != linkstate.Revoked }) {
 			continue
 		}
 		r.Messages = append(r.Messages, m)

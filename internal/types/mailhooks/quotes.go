@@ -2,11 +2,13 @@ package mailhooks
 
 // A Quote describes a sent message whose text contains existing links of the organisation.
 type Quote struct {
-	Account            string // empty if the sender has none
-	From               string
-	Recipients         []string
-	Links              []string
-	MessageID, Subject string
+	Account    string // empty if the sender has none
+	From       string
+	Recipients []string
+	Links      []string
+	MessageID  string
+	Subject    string
+	Automatic  bool // a program has sent it, for example Valise itself
 }
 
 // A QuoteWatcher is a mailgw.Publisher that is told about such messages.

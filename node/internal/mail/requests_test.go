@@ -118,6 +118,17 @@ func TestExpiredLinkIsRenewedForOneVisitor(t *testing.T) {
 	}
 }
 
+func TestExpiredMessageCanBeRevokedUnderSent(t *testing.T) {
+	t.Parallel()
+	n, advance := nodetest.NewWithClock(t)
+	c := newCompany(t, n, api.SettingsChange{DefaultExpiryDays: new(1)})
+	link := c.sendFile(patAddress)
+	id := c.linksOfAnn()[0].Link
+	advance(25 * time.Hour)
+	nodetest.AcceptInvitation(t, n, annAddress).Open("/links?all=1&open=" + id).Submit("/links")
+	c.wantNotRequestable(link)
+}
+
 func TestAccessCannotAlwaysBeRequested(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t, nodetest.New(t), protectInternal)

@@ -61,6 +61,17 @@ func TestMessageCausesOneNoticeInItsThread(t *testing.T) {
 	nodetest.WantServed(t, exposed, margins)
 }
 
+func TestAutomaticMailCausesNoNotice(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), protectInternal)
+	link := c.sendFile(bobAddress)
+	must.OK(t, c.submit(annAddress, "Auto-Submitted: auto-generated\n\n"+link+"\n", patAddress))
+	must.OK(t, c.submit(annAddress, "Auto-Submitted: no\n\n"+link+"\n", quinnAddress))
+	if first := c.awaitMail(annAddress, 0); !strings.Contains(first, quinnAddress) {
+		t.Errorf("got the notice\n%s", first)
+	}
+}
+
 func TestNoticeKeepsTheSubjectOutOfOtherFields(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t, nodetest.New(t), protectInternal)

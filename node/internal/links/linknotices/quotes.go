@@ -95,7 +95,7 @@ func (s *Notifier) examineMessage(tx *replication.Tx, message mailhooks.Quote) m
 		own.quoted = append(own.quoted, g.ID)
 		f := s.examineLink(tx, &g, token, message)
 		f.people = f.unreported(&g)
-		if len(f.people) == 0 {
+		if len(f.people) == 0 || message.Automatic && !f.Exposed {
 			continue
 		}
 
